@@ -27,7 +27,7 @@ def three(binary: Path, folder: Path) -> Iterator[Cluster]:
     """Three servers that are not started yet; gone at the end."""
     folder.mkdir()
     with Cluster(binary, folder, [], _free_block()) as cluster:
-        cluster.servers = [cluster.spare() for _ in range(3)]
+        cluster.servers = [cluster.new_server() for _ in range(3)]
         yield cluster
 
 
@@ -66,7 +66,7 @@ def replace(cluster: Cluster, client: EtcdClient, dead: Server) -> float:
     survivor = alive[0].client_url
     entry = next(each for each in _retry(lambda: client.membership(survivor)).members if each.name == dead.name)
     _retry(lambda: client.remove(survivor, entry.id))
-    new = cluster.spare()
+    new = cluster.new_server()
     member = _retry(lambda: client.add_learner(survivor, new.peer_url))
     cluster.servers = alive
     began = time.monotonic()

@@ -205,7 +205,7 @@ def _restored(bench: Bench, restore: Callable[[Path, Server], object]) -> float:
     with tempfile.TemporaryDirectory(prefix="restored-", dir=bench.folder) as name:
         folder = Path(name)
         with Cluster(bench.etcd.etcd, folder, [], _free_block()) as cluster:
-            server = cluster.spare()
+            server = cluster.new_server()
             os.sync()  # neither side waits for what the other one wrote
             began = time.monotonic()
             restore(folder, server)

@@ -134,7 +134,7 @@ class Server:
 
 @dataclass
 class Cluster:
-    """The servers of one address block. `servers` are the initial members, and `spare()` creates more."""
+    """The servers of one address block. `servers` are the initial members, and `new_server()` creates more."""
 
     binary: Path
     folder: Path
@@ -144,7 +144,7 @@ class Cluster:
     started: list[Server] = field(default_factory=list)
     environment: Mapping[str, str] = field(default_factory=dict)
 
-    def spare(self) -> Server:
+    def new_server(self) -> Server:
         """A server that is not running and not in the member list yet."""
         number = len(self.started) + 1
         server = Server(self.binary, f"m{number}", f"{self.block}.{number}", self.folder, self.tls)
@@ -207,7 +207,7 @@ def running(
     block = _free_block()
     addresses = tuple(f"{block}.{number}" for number in range(1, size + 2))
     with Cluster(binary, folder, [], block, tls(addresses) if tls else None, environment=environment) as cluster:
-        cluster.servers = [cluster.spare() for _ in range(size)]
+        cluster.servers = [cluster.new_server() for _ in range(size)]
         cluster.start()
         yield cluster
 

@@ -46,7 +46,7 @@ def test_a_changed_value_stops_a_start_and_raises_an_alarm_after_a_compaction(
     version: EtcdVersion, tmp_path: Path
 ) -> None:
     with Cluster(version.etcd, tmp_path, [], _free_block()) as cluster, closing(EtcdClient()) as client:
-        cluster.servers = [cluster.spare() for _ in range(3)]
+        cluster.servers = [cluster.new_server() for _ in range(3)]
         for server in cluster.servers:
             start(version, cluster, server, compare=True)
         cluster.settle()

@@ -43,7 +43,7 @@ def joiner(version: EtcdVersion, tmp_path: Path) -> Iterator[Server]:
         )  # fmt: skip
         leader.start([leader])
         wait_until(leader.healthy, "the restored one does not serve")
-        newcomer = cluster.spare()
+        newcomer = cluster.new_server()
         deaf = tmp_path / "deaf"  # only a snapshot needs the learner's peer port
         deaf.write_text(f'#!/bin/sh\nexec {version.etcd} "$@" --listen-peer-urls=http://{newcomer.address}:2399\n')
         deaf.chmod(0o755)

@@ -164,7 +164,7 @@ def test_each_endpoint_has_its_own_status_or_reason(
 @pytest.mark.every_line
 def test_the_life_of_a_learner(etcd: Etcd, three: Cluster) -> None:
     leader, follower, _ = by_leadership(three)
-    newcomer = three.spare()
+    newcomer = three.new_server()
     learner = add_when_settled(etcd, follower.client_url, newcomer.peer_url)
 
     entry = etcd.membership(leader.client_url).find(learner)
@@ -219,7 +219,7 @@ def test_after_a_restart_3_7_lists_a_peer_url_that_it_had_refused(
     version: EtcdVersion, etcd: Etcd, single: Cluster
 ) -> None:
     """A fault of etcd: it replays an update without validating it. A later, valid update corrects the list."""
-    (server,), taken = single.servers, single.spare().peer_url
+    (server,), taken = single.servers, single.new_server().peer_url
     member = etcd.status(server.client_url).member_id
     etcd.add_learner(server.client_url, taken)
     with pytest.raises(Refused, match="Peer URLs already exists"):

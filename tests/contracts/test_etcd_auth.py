@@ -107,7 +107,7 @@ def test_a_token_of_a_replaced_cluster_is_forgotten(version: EtcdVersion, tmp_pa
 def test_a_learner_takes_a_voters_token(version: EtcdVersion, tmp_path: Path) -> None:
     """A learner issues no token, and does not know those from before it joined."""
     with running(version.etcd, tmp_path, 1) as cluster:
-        voter, learner = cluster.servers[0].client_url, cluster.spare()
+        voter, learner = cluster.servers[0].client_url, cluster.new_server()
         enable_auth(version, voter)
         etcd = EtcdClient(deadlines=QUICK, login=login(tmp_path))
         add_when_settled(etcd, voter, learner.peer_url)

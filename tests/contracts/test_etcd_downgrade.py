@@ -27,7 +27,7 @@ def test_the_older_line_joins_only_after_the_downgrade_is_cancelled(older: str, 
         assert client.status(url).downgrade_to == f"{older}.0"
         wait_until(lambda: client.status(url).storage_version == f"{older}.0", "the data is not converted")
 
-        joiner = cluster.spare()
+        joiner = cluster.new_server()
         joiner.binary = of_line(older).etcd
         client.add_learner(url, joiner.peer_url)
         cluster.join(joiner)
@@ -47,7 +47,7 @@ def test_the_older_line_joins_only_after_the_downgrade_is_cancelled(older: str, 
 def test_3_5_hides_a_downgrade_and_cancels_it_without_a_reply(tmp_path: Path) -> None:
     client = EtcdClient()
     with running(of_line("3.6").etcd, tmp_path, 1) as cluster:
-        (server,), joiner = cluster.servers, cluster.spare()
+        (server,), joiner = cluster.servers, cluster.new_server()
         url = server.client_url
         wait_until(lambda: client.status(url).storage_version == "3.6.0", "no cluster version")
         client.enable_downgrade(url, (3, 5))

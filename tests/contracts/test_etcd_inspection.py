@@ -75,15 +75,15 @@ def test_the_files_match_the_member_through_every_change_of_membership(
         gone.kill()
         refused = "unhealthy cluster"  # on a busy machine the others may not have been connected for long yet
         wait_until(lambda: succeeds(lambda: etcd.remove(leader.client_url, member), refused), "never removed")
-        spare = cluster.spare()
-        learner = add_when_settled(etcd, leader.client_url, spare.peer_url)
+        newcomer = cluster.new_server()
+        learner = add_when_settled(etcd, leader.client_url, newcomer.peer_url)
         make_refused_changes(etcd, leader)
         agrees(etcd, leader)
-        spare.start([*(each for each in cluster.servers if each is not gone), spare], state="existing")
+        newcomer.start([*(each for each in cluster.servers if each is not gone), newcomer], state="existing")
         promote_when_in_sync(etcd, leader.client_url, learner)
         put(first.client_url if first is not gone else leader.client_url, ["last"])
-        wait_until(spare.healthy, "the newcomer does not serve")
-        for server in (leader, spare):
+        wait_until(newcomer.healthy, "the newcomer does not serve")
+        for server in (leader, newcomer):
             agrees(etcd, server)
 
 
@@ -422,7 +422,7 @@ def test_both_member_lists_are_reported_where_log_and_database_differ(tmp_path: 
     with running(old.etcd, tmp_path, 1) as cluster:
         (server,) = cluster.servers
         await_cluster_version(server, old)
-        learner = etcd.add_learner(server.client_url, cluster.spare().peer_url)
+        learner = etcd.add_learner(server.client_url, cluster.new_server().peer_url)
         end(server)
     database = server.data / "member" / "snap" / "db"
     database.write_bytes(database.read_bytes().replace(b'"isLearner":true', b'"isLearner":null'))
@@ -436,7 +436,7 @@ def test_both_member_lists_are_reported_where_log_and_database_differ(tmp_path: 
 
 
 def a_joiner(version: EtcdVersion, cluster: Cluster, etcd: EtcdClient) -> Server:
-    server, joiner = cluster.servers[0], cluster.spare()
+    server, joiner = cluster.servers[0], cluster.new_server()
     put(server.client_url, [f"k{number}" for number in range(90)])
     restart_on(version, server, **cluster.environment)  # it forgets the entries before its last disk snapshot
     add_when_settled(etcd, server.client_url, joiner.peer_url)

@@ -80,7 +80,7 @@ def test_a_replay_has_the_same_bytes_as_the_cluster(version: EtcdVersion, tmp_pa
         etcdctl(version, url, "txn", stdin='value("before2") = "other"\n\nput then 1\n\nput else 1\n\n')
         rig.etcd.compact(url, write(rig, "compacted") - 2)
         rig.ship()
-        rig.etcd.remove(url, add_when_settled(rig.etcd, url, cluster.spare().peer_url))
+        rig.etcd.remove(url, add_when_settled(rig.etcd, url, cluster.new_server().peer_url))
         rig.etcd.move_leader(leader.client_url, rig.etcd.status(other.client_url).member_id)
         member = rig.etcd.status(url).member_id
         raise_alarm(url, member, "NOSPACE")

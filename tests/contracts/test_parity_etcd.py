@@ -59,8 +59,8 @@ class Real:
         for etcd in self._clients:
             etcd.close()
 
-    def spare(self) -> Place:
-        return self._cluster.spare()
+    def new_server(self) -> Place:
+        return self._cluster.new_server()
 
     def join(self, place: Place) -> None:
         self._cluster.join(self._server(place))
@@ -128,11 +128,11 @@ class Simulated:
     def _start(self, place: SimPlace, state: str, beside: tuple[tuple[str, PeerUrl], ...] = ()) -> None:
         machine = self._sim.machines[place.name]
         machine.prepared = True
-        founders = tuple((str(name), url) for name, url in self._record.founders.items())
-        launch = Launch(place.name, place.peer_url, state, self._record.token, (*founders, *beside))
+        initial_members = tuple((str(name), url) for name, url in self._record.founders.items())
+        launch = Launch(place.name, place.peer_url, state, self._record.token, (*initial_members, *beside))
         self._sim.start_etcd(machine, launch)
 
-    def spare(self) -> Place:
+    def new_server(self) -> Place:
         return self._place(self._sim.launch())
 
     def join(self, place: Place) -> None:
@@ -276,7 +276,7 @@ def knows(backend: Backend, place: Place, entries: set[MemberEntry]) -> bool:
 
 def test_the_life_of_a_learner(three: Backend) -> None:
     leader, follower, _ = leader_first(three)
-    newcomer = three.spare()
+    newcomer = three.new_server()
     learner = add(three, follower, newcomer.peer_url)
     entry = listed(three, leader).find(learner)
     assert entry is not None
@@ -449,7 +449,7 @@ def test_with_one_of_three_down_no_member_is_added_and_no_live_one_removed(three
     three.until(lambda: not answers(three, down), "still answers")
     for asked in (leader, other):
         assert len(listed(three, asked).voters) == 3
-        refused(partial(three.etcd.add_learner, asked.client_url, three.spare().peer_url), "unhealthy")
+        refused(partial(three.etcd.add_learner, asked.client_url, three.new_server().peer_url), "unhealthy")
         refused(partial(three.etcd.remove, asked.client_url, alive), "unhealthy")
     moved = PeerUrl(down.peer_url.replace("2380", "2390"))
     three.etcd.update_peer_url(leader.client_url, dead, moved)
@@ -504,19 +504,19 @@ def test_without_a_quorum_only_local_reads_are_answered(three: Backend) -> None:
 def test_a_learner_serves_no_member_list_with_or_without_a_quorum(three: Backend) -> None:
     """A learner never campaigns, so its status keeps naming the last leader and proves nothing."""
     leader, *_ = leader_first(three)
-    spare = three.spare()
-    learner = add(three, leader, spare.peer_url)
-    three.join(spare)
-    three.until(lambda: answers(three, spare), "the learner never answered")
-    assert_serves_no_list(three, spare)
+    newcomer = three.new_server()
+    learner = add(three, leader, newcomer.peer_url)
+    three.join(newcomer)
+    three.until(lambda: answers(three, newcomer), "the learner never answered")
+    assert_serves_no_list(three, newcomer)
     for place in three.places:
         three.kill(place)
     three.rest(5)  # several elections
-    assert_serves_no_list(three, spare)
-    status = three.etcd.status(spare.client_url)
+    assert_serves_no_list(three, newcomer)
+    status = three.etcd.status(newcomer.client_url)
     assert (status.member_id, status.is_learner) == (learner, True)
     assert status.leader is not None
-    assert not three.has_leader(spare)
+    assert not three.has_leader(newcomer)
     restored(three, *three.places)
 
 

@@ -42,7 +42,7 @@ class Real:
     """An instance with an empty disk, beside a neighbour that runs a cluster of one."""
 
     def __init__(self, cluster: Cluster, root: Path) -> None:
-        (neighbour,), place = cluster.servers, cluster.spare()
+        (neighbour,), place = cluster.servers, cluster.new_server()
         self.peer_url, self.client_url = place.peer_url, place.client_url
         self.neighbour = (InstanceId(neighbour.name), neighbour.peer_url)
         self.neighbours_client_url = neighbour.client_url

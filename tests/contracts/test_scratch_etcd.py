@@ -98,7 +98,7 @@ def test_running_members_accept_a_plain_copy_and_reject_a_prepared_one(version: 
         end(stopped)
         wait_until(lambda: all(each.healthy() for each in others), "the others do not serve")
         put(others[0].client_url, ["later"])
-        prepared = cluster.spare()
+        prepared = cluster.new_server()
         copy_data_dir(stopped.data, prepared.data)
         prepare(prepared.data, str(version))
         prepared.start([prepared])
@@ -180,19 +180,19 @@ def test_a_learners_log_is_served_whole_too(
 ) -> None:
     """Without a promotion etcd exits, because a forced new cluster would have no voter."""
     with running(version.etcd, tmp_path, 1, ETCD_SNAPSHOT_COUNT=snapshot_count) as cluster:
-        (server,), spare = cluster.servers, cluster.spare()
+        (server,), newcomer = cluster.servers, cluster.new_server()
         await_cluster_version(server, version)
         put(server.client_url, [f"k{number}" for number in range(20)])
-        etcd.add_learner(server.client_url, spare.peer_url)
-        cluster.join(spare)
+        etcd.add_learner(server.client_url, newcomer.peer_url)
+        cluster.join(newcomer)
         put(server.client_url, [f"l{number}" for number in range(20)])
         revision = etcd.status(server.client_url).revision
         wait_until(
-            lambda: confirmed(lambda: etcd.status(spare.client_url).revision == revision), "the learner is behind"
+            lambda: confirmed(lambda: etcd.status(newcomer.client_url).revision == revision), "the learner is behind"
         )
         server.kill()
-        end(spare)
-    plain, marked = copied(spare.data, tmp_path / "plain"), copied(spare.data, tmp_path / "marked")
+        end(newcomer)
+    plain, marked = copied(newcomer.data, tmp_path / "plain"), copied(newcomer.data, tmp_path / "marked")
     with pytest.raises(Refused, match="removed all voters"), serving(version, plain):
         pytest.fail("etcd has become better: is the promotion still needed?")
     assert marked_log(marked) == marked_log(marked)

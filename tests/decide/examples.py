@@ -181,16 +181,16 @@ def fleet(*instances: Instance, desired: int = 3, **more: Any) -> Fleet:
     return Fleet(tuple(sorted(instances, key=lambda each: each.id)), (Group("group", desired),), **more)
 
 
-def record(*founders: InstanceId, generation: int = 1) -> GenerationRecord:
+def record(*initial_members: InstanceId, generation: int = 1) -> GenerationRecord:
     return GenerationRecord(
         generation=GenerationNumber(generation),
         cluster="prod",
         token=f"prod-{generation:06d}-abcd",
-        created_by=founders[0],
+        created_by=initial_members[0],
         created_at=LONG_AGO,
         agent="0",
         nonce=OLD_NONCE,
-        founders={each: peer(each) for each in founders},
+        founders={each: peer(each) for each in initial_members},
         cause=Cause("first", {}),
     )
 

@@ -282,14 +282,14 @@ def test_a_standby_learner_reloads_too() -> None:
     """Otherwise the members after it would wait, and the rotation would never end."""
     names = (A, B, C, D)
     members = membership(voter(A), voter(B), voter(C), learner(D))
-    spare = certified(a_learner(D), issued=issued(D, BOTH), authorities=BOTH)
-    spare = spare.seeing(
+    standby = certified(a_learner(D), issued=issued(D, BOTH), authorities=BOTH)
+    standby = standby.seeing(
         membership=members,
         fleet=fleet(*(instance(each) for each in names)),
         answers=answers(*names),
         trusting={MEMBERS[each]: frozenset((1,) if each == D else (1, 2)) for each in names},
     )
-    assert reloads(spare.remembering(all_answer_since=NOW - HEALTHY_FOR, must_reload=True))
+    assert reloads(standby.remembering(all_answer_since=NOW - HEALTHY_FOR, must_reload=True))
 
 
 def test_no_reload_while_a_member_lags_or_has_no_leader() -> None:

@@ -345,9 +345,9 @@ class TestWithoutData:
     @pytest.mark.parametrize("by", ["founders", "formed", "manifest"])
     def test_every_member_that_a_document_names_is_awaited(self, by: str) -> None:
         example, missing = all_terminated(), InstanceId("i-missing")
-        founders = {each: peer(each) for each in (A, B, C)}
+        initial_urls = {each: peer(each) for each in (A, B, C)}
         changed = {
-            "founders": example.seeing(head=replace(record(A), founders={**founders, missing: peer(E)})),
+            "founders": example.seeing(head=replace(record(A), founders={**initial_urls, missing: peer(E)})),
             "formed": example.seeing(
                 formed=replace(formed(A, B, C), voters={**formed(A, B, C).voters, MEMBERS[E]: missing})
             ),

@@ -149,7 +149,7 @@ def test_an_interrupt_undoes_the_switch(rig: Rig) -> None:
 
 
 @pytest.mark.etcd
-def test_after_a_killed_run_it_stays_on_and_the_spare_user_switches_it_off(rig: Rig) -> None:
+def test_after_a_killed_run_it_stays_on_and_the_fallback_user_switches_it_off(rig: Rig) -> None:
     etcd, switch = rig.client(), rig.switch(rig.login("right"))
     for user in ("root", FALLBACK_USER):
         etcd.add_user(rig.url, user, "right")

@@ -91,9 +91,9 @@ class Desk:
         groups = client("autoscaling").describe_auto_scaling_groups(AutoScalingGroupNames=[self.cluster])
         return tuple(sorted(InstanceId(each["InstanceId"]) for each in groups["AutoScalingGroups"][0]["Instances"]))
 
-    def generation(self, *founders: InstanceId) -> None:
+    def generation(self, *initial_members: InstanceId) -> None:
         raw = json.loads(record(InstanceId("i-a")).to_json())
-        urls = {name: f"http://10.9.9.{number}:2380" for number, name in enumerate(founders, 1)}
+        urls = {name: f"http://10.9.9.{number}:2380" for number, name in enumerate(initial_members, 1)}
         text = json.dumps({**raw, "cluster": self.cluster, "founders": urls})
         assert self.side.bucket.create_generation(GenerationRecord.from_json(text))
 

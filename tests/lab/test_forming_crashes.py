@@ -41,7 +41,7 @@ OFTEN = 1_000_000
 @pytest.fixture(scope="module")
 def shared_machines(tmp_path_factory: pytest.TempPathFactory, etcd_binary: str) -> Iterator[Lab]:
     spec = LabSpec(etcd=etcd_binary, pace=MANUAL_START)
-    with running_lab(spec, tmp_path_factory.mktemp("founders") / "lab") as lab:
+    with running_lab(spec, tmp_path_factory.mktemp("forming") / "lab") as lab:
         wait_for_machines(lab)
         yield lab
 
@@ -90,13 +90,13 @@ STEPS: Mapping[str, Step] = {
 
 
 @contextmanager
-def kept_waiting(lab: Lab, step: Step, founders: list[str], prefix: str) -> Iterator[Callable[[str], bool]]:
+def kept_waiting(lab: Lab, step: Step, initial_members: list[str], prefix: str) -> Iterator[Callable[[str], bool]]:
     """Block the initial members at a step. Yields a function that says whether one has reached it."""
     if step.mark is not None:
         mark = step.mark
         yield lambda initial: mark(lab, initial)
         return
-    for each in founders:
+    for each in initial_members:
         waiting = {"operation": step.operation, "match": step.key(each), "caller": each}
         lab.fault(service="s3", hang=True, after=step.applied, times=OFTEN, **waiting)
 
@@ -109,10 +109,10 @@ def kept_waiting(lab: Lab, step: Step, founders: list[str], prefix: str) -> Iter
     lab.clear_faults()
 
 
-def kill_agents_at(lab: Lab, reached: Callable[[str], bool], founders: list[str]) -> None:
+def kill_agents_at(lab: Lab, reached: Callable[[str], bool], initial_members: list[str]) -> None:
     """Start the agents, and kill each as soon as it reaches the step."""
     start_all(lab)
-    left = dict.fromkeys(founders, 0)
+    left = dict.fromkeys(initial_members, 0)
     deadline = time.monotonic() + 60
     while left:
         assert time.monotonic() < deadline, f"{left} never came to this step"
@@ -131,11 +131,11 @@ def kill_agents_at(lab: Lab, reached: Callable[[str], bool], founders: list[str]
 @pytest.mark.parametrize("name", STEPS)
 def test_initial_members_that_die_at_a_step_still_form_one_cluster(machines: Lab, name: str) -> None:
     prefix = reset(machines)
-    founders = wait_for_machines(machines)
-    random.Random(name).shuffle(founders)
-    without_agent, without_power, without_disk = founders
-    with kept_waiting(machines, STEPS[name], founders, prefix) as reached:
-        kill_agents_at(machines, reached, founders)
+    initial_members = wait_for_machines(machines)
+    random.Random(name).shuffle(initial_members)
+    without_agent, without_power, without_disk = initial_members
+    with kept_waiting(machines, STEPS[name], initial_members, prefix) as reached:
+        kill_agents_at(machines, reached, initial_members)
         claimed = {key: claim for key, claim in objects(machines, "generations/", prefix).items() if "/claims/" in key}
     born = etcd_pids(without_agent)
     logged = log_size(machines.instance(without_disk))
@@ -144,21 +144,21 @@ def test_initial_members_that_die_at_a_step_still_form_one_cluster(machines: Lab
     machines.wipe(without_disk)
 
     held = wait_formed(machines, prefix)
-    founded = {name: int(member, 16) for member, name in held[FORMED]["voters"].items()}
-    assert set(founded) == set(founders)
+    formed_with = {name: int(member, 16) for member, name in held[FORMED]["voters"].items()}
+    assert set(formed_with) == set(initial_members)
     for survivor in (without_agent, without_power):
-        assert member_id(machines.instance(survivor)) == founded[survivor], f"{survivor} did not resume"
+        assert member_id(machines.instance(survivor)) == formed_with[survivor], f"{survivor} did not resume"
     if born:
         assert etcd_pids(without_agent) == born, "the etcd of a killed agent was started again"
     assert claimed.items() <= held.items(), "a claim was written twice"
     if claim_of(without_disk) in claimed:
         assert starts_as_new(machines.instance(without_disk), logged) == [], "it started again without its disk"
-        assert member_id(machines.instance(without_disk)) != founded[without_disk]
+        assert member_id(machines.instance(without_disk)) != formed_with[without_disk]
         listed = member_list(machines)
         assert listed is not None
-        assert founded[without_disk] not in {member.id for member in listed}
+        assert formed_with[without_disk] not in {member.id for member in listed}
     else:
-        assert member_id(machines.instance(without_disk)) == founded[without_disk]
+        assert member_id(machines.instance(without_disk)) == formed_with[without_disk]
     assert_signed_as_claimed(machines, held)
 
 

@@ -73,8 +73,8 @@ def wait_made_of(lab: Lab, survivor: Instance, lost: int) -> None:
     assert record["cause"]["kind"] == "quorum-lost"
     assert survivor.id in record["founders"]
     assert len(record["founders"]) == 3
-    founded = {int(member, 16) for member in document(lab, formed_key(lost + 1))["voters"]}
-    assert {each.id for each in member_list(lab) or ()} == founded, (
+    formed_with = {int(member, 16) for member in document(lab, formed_key(lost + 1))["voters"]}
+    assert {each.id for each in member_list(lab) or ()} == formed_with, (
         "an initial member came too late and joined as a learner"
     )
     for each in lab.instances():

@@ -192,16 +192,16 @@ def test_a_learner_whose_etcd_never_starts_blocks_the_next_no_longer_than_join_t
 
 def the_next_one_joins(lab: Lab, besides: Instance) -> None:
     """Assert that another instance is a voter soon after `join_timeout`, and that no voter was lost."""
-    founders = voters(lab)
-    assert founders is not None
+    initial_members = voters(lab)
+    assert initial_members is not None
     entered = only(actions_done(lab, LONG_AGO, "AddLearner")).at
     lab.scale(5)
 
     def has_joined() -> set[str]:
-        return (voters(lab) or set()) - founders - {besides.id}
+        return (voters(lab) or set()) - initial_members - {besides.id}
 
     wait_until(has_joined, JOIN_TIMEOUT_S + 30, "the next instance to join")
-    assert founders <= (voters(lab) or set())
+    assert initial_members <= (voters(lab) or set())
     removal = actions_done(lab, entered, "RemoveMember")[0]
     assert "no progress" in removal.because
     assert removal.at - entered >= timedelta(seconds=JOIN_TIMEOUT_S) - timedelta(seconds=1), (

@@ -242,13 +242,13 @@ def test_initial_members_resume_a_restore_after_their_agents_are_killed(fleet: L
     wait_until(
         lambda: len({each.id for each in fleet.instances()} - {each.id for each in gone}) == 3, 30, "three replacements"
     )
-    founders = fleet.instances()
-    for each in founders:
+    initial_members = fleet.instances()
+    for each in initial_members:
         fleet.fault(service="s3", operation="GetObject", match=DATA, caller=each.id, hang=True, times=OFTEN)
-    wait_until(lambda: all(fetches(fleet, each) for each in founders), 60, "three downloads", every_s=0.01)
-    kill_agent(fleet, founders[0])
+    wait_until(lambda: all(fetches(fleet, each) for each in initial_members), 60, "three downloads", every_s=0.01)
+    kill_agent(fleet, initial_members[0])
     fleet.clear_faults()
-    due = {founders[1]: restores, founders[2]: has_put_in_place}
+    due = {initial_members[1]: restores, initial_members[2]: has_put_in_place}
 
     def all_died() -> bool:
         for initial in [each for each, step in due.items() if step(each)]:
@@ -259,8 +259,8 @@ def test_initial_members_resume_a_restore_after_their_agents_are_killed(fleet: L
     wait_until(all_died, 60, "the two others at their steps", every_s=0.01)
     written = document(fleet, record_key(lost + 1))
     assert wait_recovered(fleet, lost + 1) == written
-    founded = document(fleet, formed_key(lost + 1))["voters"]  # a member that had not started has no name there
+    formed_with = document(fleet, formed_key(lost + 1))["voters"]  # a member that had not started has no name there
     members = {f"{each.id:x}": each.name for each in member_list(fleet) or ()}
-    assert set(members) == set(founded), "an initial member did not resume"
-    assert set(members.values()) == set(written["founders"]) == {each.id for each in founders}
+    assert set(members) == set(formed_with), "an initial member did not resume"
+    assert set(members.values()) == set(written["founders"]) == {each.id for each in initial_members}
     assert all(load.missing(each) == [] for each in fleet.addresses())

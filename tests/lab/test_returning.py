@@ -175,7 +175,7 @@ def _addresses_true(lab: Lab) -> bool:
 # ---- an older generation --------------------------------------------------------------------------------------------
 
 
-def forge_generation_two(lab: Lab, founders: list[Instance]) -> None:
+def forge_generation_two(lab: Lab, initial_members: list[Instance]) -> None:
     """Write the next record, with its own token, as a recovery would."""
     record = objects(lab, "generations/")["generations/000001.json"]
     state = lab.status()
@@ -184,8 +184,8 @@ def forge_generation_two(lab: Lab, founders: list[Instance]) -> None:
         "generation": 2,
         "token": f"{state['cluster']}-000002-f0f0f0f0",
         "nonce": "f0" * 16,
-        "created_by": founders[0].id,
-        "founders": {each.id: f"http://{each.address}:2380" for each in founders},
+        "created_by": initial_members[0].id,
+        "founders": {each.id: f"http://{each.address}:2380" for each in initial_members},
         "cause": {"kind": "operator", "evidence": {"why": "a test"}},
     }
     lab.aws("s3").put_object(
@@ -233,11 +233,11 @@ def test_an_instance_of_an_older_generation_is_fenced_and_joins_the_new_one(make
     assert int(held["generations/000002/formed.json"]["cluster_id"], 16) == new_cluster
 
 
-def wait_for_two(lab: Lab, founders: list[Instance], old_cluster: int) -> bool:
+def wait_for_two(lab: Lab, initial_members: list[Instance], old_cluster: int) -> bool:
     """Return whether these two are the voters of another cluster than before."""
     listed = member_list(lab)
     names = {each.name for each in listed or ()}
-    return names == {each.id for each in founders} and old_cluster not in cluster_ids(lab)
+    return names == {each.id for each in initial_members} and old_cluster not in cluster_ids(lab)
 
 
 def assert_set_aside(instance: Instance, cluster: int) -> Path:

@@ -295,12 +295,12 @@ def test_a_fleet_that_is_half_upgraded_snapshots_and_recovers(make_lab: MakeLab)
     newer = next(each for each in lab.instances() if statuses(lab)[each.id].version == new)
     for each in lab.instances():
         lab.wipe(each.id)
-    founders = set(wait_formed(lab, 2, timeout_s=120)["founders"])
-    report(f"the snapshot was taken by etcd {taken_by}, and {len(founders)} of 3 are initial members")
+    initial_members = set(wait_formed(lab, 2, timeout_s=120)["founders"])
+    report(f"the snapshot was taken by etcd {taken_by}, and {len(initial_members)} of 3 are initial members")
     all_ids = {each.id for each in lab.instances()}
-    assert founders == (all_ids if taken_by == old else {newer.id})
+    assert initial_members == (all_ids if taken_by == old else {newer.id})
     for each in lab.instances():
-        if each.id not in founders:
+        if each.id not in initial_members:
             said = wait_until(lambda each=each: alert_of(each), 60, "an alert")  # type: ignore[misc]
             assert "install etcd 3.7" in said
             terminate_and_wait(lab, each, smaller=False)

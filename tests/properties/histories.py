@@ -75,7 +75,7 @@ class Machine:
     process: bool = False
     serves: bool = False  # it has seen a leader since its start; only then does it answer requests
     damaged: bool = False  # its member list cannot be read either
-    seat: InitialSlot = InitialSlot.NONE
+    slot: InitialSlot = InitialSlot.NONE
     entry: int | None = None  # the learner's ID that it has added, and not started with yet
     excluded: bool = False
     heard: float = 0.0  # when it last saw a leader
@@ -109,7 +109,7 @@ class History:
     chance: random.Random
     clock: float = 0.0
     machines: list[Machine] = field(default_factory=list)
-    founders: tuple[Machine, ...] = ()
+    initial_members: tuple[Machine, ...] = ()
     formed: Formed | None = None
     homes: dict[int, Machine] = field(default_factory=dict)  # the machine that has or had each member
     excluded_ids: set[int] = field(default_factory=set)  # members that an operator excluded by ID
@@ -120,13 +120,13 @@ class History:
     def begin(cls, chance: random.Random) -> History:
         history = cls(chance)
         count = chance.choice((1, 2, 3, 3, 3, 3, 4, 5))
-        history.founders = tuple(history.launch() for _ in range(count))
-        for number, machine in enumerate(history.founders, 1):
-            machine.seat = InitialSlot.OPEN
+        history.initial_members = tuple(history.launch() for _ in range(count))
+        for number, machine in enumerate(history.initial_members, 1):
+            machine.slot = InitialSlot.OPEN
             history.homes[number] = machine
-        for machine in history.founders:
+        for machine in history.initial_members:
             if chance.random() < 0.9:
-                history.found(machine)
+                history.start_initial_member(machine)
         for _ in range(chance.choice((0, 1, 1, 2))):
             history.launch()
         return history
@@ -178,12 +178,12 @@ class History:
 
     # ---- raft's steps
 
-    def found(self, machine: Machine) -> None:
+    def start_initial_member(self, machine: Machine) -> None:
         """Start an initial member, at most once."""
-        if machine.seat is InitialSlot.OPEN and machine.up:
-            number = self.founders.index(machine) + 1
-            machine.member = Member.founder(number, range(1, len(self.founders) + 1))
-            machine.seat, machine.process, machine.serves = InitialSlot.SPENT, True, True
+        if machine.slot is InitialSlot.OPEN and machine.up:
+            number = self.initial_members.index(machine) + 1
+            machine.member = Member.initial(number, range(1, len(self.initial_members) + 1))
+            machine.slot, machine.process, machine.serves = InitialSlot.SPENT, True, True
             self.tell(f"{machine.name} starts as initial member {number}")
 
     def beside(self, machine: Machine) -> list[Machine]:
@@ -249,24 +249,27 @@ class History:
     # ---- membership changes, as agents make them
 
     def add(self, leader: Machine) -> Machine | None:
-        spare = self.some(lambda each: each.up and each.member is None and each.entry is None and not each.excluded)
+        newcomer = self.some(lambda each: each.up and each.member is None and each.entry is None and not each.excluded)
         lead = leader.raft
-        if spare is None or lead is None or spare.side != leader.side or lead.lists.learners:
+        if newcomer is None or lead is None or newcomer.side != leader.side or lead.lists.learners:
             return None
         number = len(self.homes) + 1
         if not self.say(leader, Kind.ADD_LEARNER, number):
             return None
-        self.homes[number] = spare
-        spare.entry, spare.seat = number, InitialSlot.NONE if spare.seat is InitialSlot.NONE else InitialSlot.SPENT
-        return spare
+        self.homes[number] = newcomer
+        newcomer.entry, newcomer.slot = (
+            number,
+            InitialSlot.NONE if newcomer.slot is InitialSlot.NONE else InitialSlot.SPENT,
+        )
+        return newcomer
 
-    def start_joined(self, leader: Machine, spare: Machine) -> None:
-        lead, entry = leader.raft, spare.entry
-        if lead is None or entry is None or not spare.up or spare.side != leader.side:
+    def start_joined(self, leader: Machine, newcomer: Machine) -> None:
+        lead, entry = leader.raft, newcomer.entry
+        if lead is None or entry is None or not newcomer.up or newcomer.side != leader.side:
             return
         if entry in lead.lists.learners and lead.leading:
-            spare.member, spare.process, spare.entry = Member(entry), True, None
-            self.tell(f"{spare.name} starts as learner {entry}")
+            newcomer.member, newcomer.process, newcomer.entry = Member(entry), True, None
+            self.tell(f"{newcomer.name} starts as learner {entry}")
 
     def promote(self, leader: Machine) -> None:
         lead = leader.raft
@@ -292,10 +295,10 @@ class History:
         if self.chance.random() < 0.5:
             self.remove(leader)
             self.sync(leader)
-        spare = self.add(leader)
+        newcomer = self.add(leader)
         self.sync(leader)
-        if spare is not None:
-            self.start_joined(leader, spare)
+        if newcomer is not None:
+            self.start_joined(leader, newcomer)
             self.sync(leader)
             if self.chance.random() < 0.15:
                 self.doze()
@@ -358,7 +361,7 @@ class History:
             if member and member.id in lead.lists.voters | lead.lists.learners:
                 self.send(leader, follower, min(len(lead.log), lead.match.get(member.id, 0)))
                 follower.sees = True
-        if self.formed is None and lead.commit >= len(self.founders) + 1:
+        if self.formed is None and lead.commit >= len(self.initial_members) + 1:
             names = {MemberId(number): self.homes[number].name for number in sorted(lead.lists.voters)}
             self.formed = Formed(CLUSTER, names)
         for machine in self.machines:
@@ -373,7 +376,7 @@ class History:
         if member is None:
             entry = None if machine.entry is None else MemberId(machine.entry)
             return Report(
-                machine.name, machine.url, "boot", ReportedData.NONE, member_id=entry, seat=machine.seat, sight=sight
+                machine.name, machine.url, "boot", ReportedData.NONE, member_id=entry, seat=machine.slot, sight=sight
             )
         return Report(
             machine.name,
@@ -508,7 +511,7 @@ class History:
 
     def exclude_a_ghost(self) -> None:
         """Exclude by ID a member that joined and whose instance is gone. It may never have had a name."""
-        joined = [each for each in self.homes if each > len(self.founders)]
+        joined = [each for each in self.homes if each > len(self.initial_members)]
         ghosts = [each for each in joined if not self.homes[each].exists]
         if ghosts:
             self.excluded_ids.add(self.chance.choice(ghosts))
@@ -518,9 +521,9 @@ class History:
             self.launch()
 
     def found_one(self) -> None:
-        machine = self.some(lambda each: each.seat is InitialSlot.OPEN)
+        machine = self.some(lambda each: each.slot is InitialSlot.OPEN)
         if machine is not None:
-            self.found(machine)
+            self.start_initial_member(machine)
 
     def live(self, steps: int) -> None:
         for _ in range(steps):
@@ -620,9 +623,9 @@ class History:
     def holders(self) -> list[Member]:
         """All members with usable data, including the initial members that may still start."""
         found = [each.member for each in self.machines if each.exists and each.member and not each.damaged]
-        unstarted = [each for each in self.founders if each.exists and each.seat is InitialSlot.OPEN]
-        numbers = range(1, len(self.founders) + 1)
-        return found + [Member.founder(self.founders.index(each) + 1, numbers) for each in unstarted]
+        unstarted = [each for each in self.initial_members if each.exists and each.slot is InitialSlot.OPEN]
+        numbers = range(1, len(self.initial_members) + 1)
+        return found + [Member.initial(self.initial_members.index(each) + 1, numbers) for each in unstarted]
 
     @property
     def repaired(self) -> list[Member]:
@@ -645,7 +648,7 @@ class History:
             each
             for each in self.machines
             if each.exists
-            and (each.member is not None or each.seat is InitialSlot.OPEN)
+            and (each.member is not None or each.slot is InitialSlot.OPEN)
             and each.name not in named
             and not (each.report and each.report.member_id and self.clock - each.filed <= limit)
         ]
@@ -690,11 +693,11 @@ class History:
                 FIRST_GENERATION,
                 "prod",
                 "prod-000001-abcd",
-                self.founders[0].name,
+                self.initial_members[0].name,
                 EPOCH + timedelta(days=1),
                 "0",
                 Nonce("o"),
-                {each.name: each.url for each in self.founders},
+                {each.name: each.url for each in self.initial_members},
                 Cause("first", {}),
             ),
             formed=self.formed,

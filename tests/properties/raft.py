@@ -96,8 +96,8 @@ def has_changes(log: Log) -> bool:
     return any(entry.kind in CHANGES for entry in log)
 
 
-def founding_log(founders: Iterable[int]) -> Log:
-    return tuple(Entry(1, Kind.ADD_VOTER, founder) for founder in sorted(founders))
+def initial_log(initial_members: Iterable[int]) -> Log:
+    return tuple(Entry(1, Kind.ADD_VOTER, member) for member in sorted(initial_members))
 
 
 @dataclass(slots=True)
@@ -116,8 +116,8 @@ class Member:
     match: dict[int, int] = field(default_factory=dict)  # on a leader: how far each log is known to match its own
 
     @classmethod
-    def founder(cls, who: int, founders: Iterable[int]) -> Member:
-        log = founding_log(founders)
+    def initial(cls, who: int, initial_members: Iterable[int]) -> Member:
+        log = initial_log(initial_members)
         whole = len(log)
         return cls(who, log, term=1, saved_commit=whole, saved_applied=whole, commit=whole, applied=whole)
 

@@ -136,7 +136,7 @@ def test_the_closed_form_agrees_with_the_exhaustive_search() -> None:
 
 
 def test_the_model_elects_and_commits_as_raft_does() -> None:
-    a, b, c = (Member.founder(who, (1, 2, 3)) for who in (1, 2, 3))
+    a, b, c = (Member.initial(who, (1, 2, 3)) for who in (1, 2, 3))
     assert campaign(a, [b])
     assert replicate(a, b)
     assert a.commit == len(a.log) == 4
@@ -150,7 +150,7 @@ def test_the_model_elects_and_commits_as_raft_does() -> None:
 
 
 def test_the_model_waits_for_a_change_to_be_applied() -> None:
-    a, b, c = (Member.founder(who, (1, 2, 3)) for who in (1, 2, 3))
+    a, b, c = (Member.initial(who, (1, 2, 3)) for who in (1, 2, 3))
     assert campaign(a, [b, c])
     assert propose(a, Kind.REMOVE, 3)
     assert not propose(a, Kind.REMOVE, 2), "one at a time"
@@ -177,8 +177,8 @@ def with_all_reporting(seed: int) -> History:
             continue
         machine.state, machine.asleep, machine.damaged = InstanceState.RUNNING, False, False
         machine.process = machine.member is not None
-    for founder in [each for each in history.founders if each.exists]:
-        history.found(founder)
+    for machine in [each for each in history.initial_members if each.exists]:
+        history.start_initial_member(machine)
     history.heal()
     history.pass_time(31)
     for machine in [each for each in history.machines if each.up and not each.sees]:
@@ -399,33 +399,33 @@ class Even(random.Random):
 
 def unstarted_fleet(count: int) -> History:
     history = History(Even())
-    history.founders = tuple(history.launch() for _ in range(count))
-    for number, machine in enumerate(history.founders, 1):
-        history.homes[number], machine.seat = machine, InitialSlot.OPEN
+    history.initial_members = tuple(history.launch() for _ in range(count))
+    for number, machine in enumerate(history.initial_members, 1):
+        history.homes[number], machine.slot = machine, InitialSlot.OPEN
     return history
 
 
 def fleet_of(count: int) -> tuple[History, list[Machine]]:
     """Return a cluster of started initial members. The first one leads."""
     history = unstarted_fleet(count)
-    for machine in history.founders:
-        history.found(machine)
-    history.elect(history.founders[0])
-    history.sync(history.founders[0])
-    return history, list(history.founders)
+    for machine in history.initial_members:
+        history.start_initial_member(machine)
+    history.elect(history.initial_members[0])
+    history.sync(history.initial_members[0])
+    return history, list(history.initial_members)
 
 
 def join(history: History, leader: Machine) -> Machine:
     """Return a new instance that runs as a learner, is in sync, and has published its name."""
-    spare = history.launch()
+    newcomer = history.launch()
     history.add(leader)
     history.sync(leader)
-    history.start_joined(leader, spare)
+    history.start_joined(leader, newcomer)
     history.sync(leader)
-    assert spare.member is not None
-    history.say(leader, Kind.PUBLISH, spare.member.id)
+    assert newcomer.member is not None
+    history.say(leader, Kind.PUBLISH, newcomer.member.id)
     history.sync(leader)
-    return spare
+    return newcomer
 
 
 def change(history: History, leader: Machine, kind: Kind, machine: Machine) -> None:
@@ -502,15 +502,15 @@ def test_known_limit_a_member_that_is_neither_named_nor_listed_defeats_the_proof
 
 def test_unstarted_initial_members_block_the_proof_when_no_list_is_readable() -> None:
     history = unstarted_fleet(3)
-    broken = history.founders[2]
-    history.found(broken)
+    broken = history.initial_members[2]
+    history.start_initial_member(broken)
     history.kill(broken)
     broken.damaged = True
     after_a_silence(history)
     assert history.can_come_back
     found = verdict(history.example(clear=True))
     assert isinstance(found, NotProven)
-    assert {each.who for each in found.blockers} == {each.name for each in history.founders[:2]}
+    assert {each.who for each in found.blockers} == {each.name for each in history.initial_members[:2]}
 
 
 def test_reports_from_before_a_termination_prove_nothing() -> None:
@@ -646,10 +646,10 @@ def test_two_voters_lose_the_quorum_if_the_remaining_one_misses_the_commit_of_a_
 def test_an_unstarted_learner_without_an_instance_is_excluded_by_its_id() -> None:
     """One history in twenty ends like this: the disaster also terminates an instance that is joining."""
     history, (a, b, c) = fleet_of(3)
-    spare = history.launch()
+    newcomer = history.launch()
     history.add(a)
     history.sync(a)
-    for machine in (spare, b, c):
+    for machine in (newcomer, b, c):
         history.end(machine)
     after_a_silence(history)
     assert history.can_come_back is None
@@ -662,15 +662,15 @@ def test_an_unstarted_learner_without_an_instance_is_excluded_by_its_id() -> Non
 
 def test_a_learner_with_an_empty_log_does_not_block_the_proof() -> None:
     history, (a, b, c) = fleet_of(3)
-    spare = history.launch()
+    newcomer = history.launch()
     history.add(a)
     history.sync(a)
-    history.start_joined(a, spare)
+    history.start_joined(a, newcomer)
     for machine in (b, c):
         history.end(machine)
     after_a_silence(history)
-    assert spare.member is not None
-    assert not spare.member.log
+    assert newcomer.member is not None
+    assert not newcomer.member.log
     assert history.can_come_back is None
     assert isinstance(verdict(history.example(clear=True)), Lost)
 
@@ -698,7 +698,7 @@ def test_a_stale_branch_may_look_more_complete_than_what_was_committed() -> None
     E's log ends with X of term 2, and B's with an uncommitted entry of term 3 at the same index. Raft's order prefers
     B, so reports include the end of each term. 20,000 random histories do not reach this case.
     """
-    a, b, c, d, e = (Member.founder(who, range(1, 6)) for who in range(1, 6))
+    a, b, c, d, e = (Member.initial(who, range(1, 6)) for who in range(1, 6))
     assert campaign(a, [c, d])
     replicate(a, e)
     assert not campaign(b, [c, d]), "term 2 is taken"
@@ -718,7 +718,7 @@ def test_a_stale_branch_may_look_more_complete_than_what_was_committed() -> None
 
 def test_a_survivor_that_is_being_removed_is_not_the_best() -> None:
     """A rescue stops before its own member's removal. C has that and a later write; only B knows of their commit."""
-    a, b, c = (Member.founder(who, (1, 2, 3)) for who in (1, 2, 3))
+    a, b, c = (Member.initial(who, (1, 2, 3)) for who in (1, 2, 3))
     assert campaign(a, [b, c])
     assert propose(a, Kind.REMOVE, 3)
     assert propose(a, Kind.WRITE)
@@ -734,7 +734,7 @@ def test_a_survivor_that_is_being_removed_is_not_the_best() -> None:
 
 def test_entries_after_its_own_removal_do_not_count_for_a_survivor() -> None:
     """C's log continues in a later term than B's, but a rescue keeps none of that."""
-    a, b, c = (Member.founder(who, (1, 2, 3)) for who in (1, 2, 3))
+    a, b, c = (Member.initial(who, (1, 2, 3)) for who in (1, 2, 3))
     assert campaign(a, [b, c])
     assert propose(a, Kind.REMOVE, 3)
     replicate(a, b)

@@ -194,7 +194,7 @@ class Promises:
 
     # ---- (4): one source snapshot
 
-    def at_founding(self, lineage: Lineage, seed: str | None) -> None:
+    def at_forming(self, lineage: Lineage, seed: str | None) -> None:
         if lineage.seed != seed:
             raise Broken(f"initial members of lineage {lineage.cluster_id} start from {lineage.seed} and from {seed}")
 

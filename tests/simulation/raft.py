@@ -183,10 +183,10 @@ class Raft:
 
     def _late(self, leader: Machine, listed: list[Machine]) -> list[Machine]:
         voters = _voters(leader)
-        spare = 1 + sum(_member(each) in voters for each in listed) - quorum_of(len(voters))
+        may_lag = 1 + sum(_member(each) in voters for each in listed) - quorum_of(len(voters))
         late: list[Machine] = []
         for each in listed:
-            if len(late) < spare and self.sim.random.random() < SLOW:
+            if len(late) < may_lag and self.sim.random.random() < SLOW:
                 late.append(each)
         return late
 

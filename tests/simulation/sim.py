@@ -391,7 +391,7 @@ class Sim:
         host = url.split("/")[2].split(":", maxsplit=1)[0]
         return next((each for each in self.machines.values() if each.ip == host and each.up), None)
 
-    def proclaim(self, founders: dict[InstanceId, PeerUrl]) -> GenerationRecord:
+    def proclaim(self, initial_members: dict[InstanceId, PeerUrl]) -> GenerationRecord:
         """Write the next generation's record directly. Older lineages must not accept a write afterwards."""
         last = max((int(key[12:18]) for key in self.objects if key.startswith("generations/")), default=0)
         generation = GenerationNumber(last + 1)
@@ -403,7 +403,7 @@ class Sim:
             self.now,
             "0",
             Nonce("cafe"),
-            founders,
+            initial_members,
             Cause("operator", {}),
         )
         self.records[generation] = record
@@ -514,7 +514,7 @@ class Sim:
         if machine.data is None:
             if not machine.prepared:
                 raise Broken(f"{machine.id} started etcd without a prepared directory")
-            born = self._found(launch) if launch.state == "new" else self._join(machine, launch)
+            born = self._form(launch) if launch.state == "new" else self._join(machine, launch)
             if born is None:
                 machine.exit_code = 1
                 return
@@ -571,30 +571,35 @@ class Sim:
         self.born.add(data.member)
         return data
 
-    def _found(self, launch: Launch) -> DataDir:
-        return self._founder(launch.token, launch.initial_cluster, launch.peer_url, None, None)
+    def _form(self, launch: Launch) -> DataDir:
+        return self._initial_member(launch.token, launch.initial_cluster, launch.peer_url, None, None)
 
     def restored(self, task: RestoreSource) -> DataDir:
         """Return an initial member's data directory, restored from the source snapshot."""
         seed = task.seed
         how = f"{seed.sha256} bumped by {seed.bump_revision}"
-        return self._born(self._founder(task.token, task.initial_cluster, task.peer_url, how, seed.sha256))
+        return self._born(self._initial_member(task.token, task.initial_cluster, task.peer_url, how, seed.sha256))
 
-    def _founder(
-        self, token: str, founders: tuple[tuple[str, PeerUrl], ...], url: PeerUrl, seed: str | None, sha256: str | None
+    def _initial_member(
+        self,
+        token: str,
+        initial_members: tuple[tuple[str, PeerUrl], ...],
+        url: PeerUrl,
+        seed: str | None,
+        sha256: str | None,
     ) -> DataDir:
-        key = f"{token} {sorted(founders)}"
+        key = f"{token} {sorted(initial_members)}"
         if key not in self.lineages:
-            ids = {name: MemberId(number(each, token)) for name, each in founders}
+            ids = {name: MemberId(number(each, token)) for name, each in initial_members}
             named = sha256 is None  # a restored member has no name until it starts
-            members = {ids[name]: Member(ids[name], name if named else "", (each,)) for name, each in founders}
+            members = {ids[name]: Member(ids[name], name if named else "", (each,)) for name, each in initial_members}
             content = None if sha256 is None else self.contents[sha256]
             first = Entry(1, len(members), members, 1 if content is None else content.revision + 10**9, content)
             alarms = set() if sha256 is None else set(self.alarmed[sha256])
             self.lineages[key] = Lineage(ClusterId(number(key)), token, first, seed, alarms=alarms)
             self._supersede()
         lineage = self.lineages[key]
-        self.promises.at_founding(lineage, seed)
+        self.promises.at_forming(lineage, seed)
         member = MemberId(number(url, token))
         if member in lineage.gone:
             raise Broken(f"initial member {member} starts after its removal")

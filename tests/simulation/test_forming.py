@@ -100,16 +100,16 @@ def test_one_of_three_never_founds_alone(begin: Begin, seed: int) -> None:
 
 
 @pytest.mark.parametrize("seed", only(range(140, 150), 140))
-def test_four_instances_have_three_founders_and_a_spare_that_takes_over(begin: Begin, seed: int) -> None:
+def test_four_instances_have_three_initial_members_and_a_standby_that_takes_over(begin: Begin, seed: int) -> None:
     sim = staggered(begin, seed, 4)
     sim.run_until(sim.whole, within=A_MINUTE + 30)
     assert (len(sim.voters()), len(the_record(sim).founders)) == (3, 3)
     sim.run_until(lambda: any(sim.learners()), within=30)
-    spare, doomed = sim.learners(), InstanceId(sim.voters()[0])
+    standby, doomed = sim.learners(), InstanceId(sim.voters()[0])
     sim.run(60)
     sim.terminate(doomed)
     sim.run_until(lambda: sim.voters() == sorted({*sim.live()}) and not sim.learners(), within=30)
-    assert spare[0] in sim.voters()
+    assert standby[0] in sim.voters()
 
 
 @pytest.mark.parametrize("seed", range(165, 170))
@@ -214,7 +214,9 @@ def test_an_initial_member_may_die_repeatedly(begin: Begin, seed: int, moment: s
 
 
 @pytest.mark.parametrize("seed", seeds(5))
-def test_a_late_founder_with_another_address_joins_and_never_uses_its_seat_again(begin: Begin, seed: int) -> None:
+def test_a_late_initial_member_with_another_address_joins_and_never_uses_its_slot_again(
+    begin: Begin, seed: int
+) -> None:
     """It joined at a new address without a claim. Wiped and back at the old address, it must not start as `new`."""
     sim = begin(seed, 3)
     late = sim.live()[seed % 3]
@@ -230,7 +232,7 @@ def test_a_late_founder_with_another_address_joins_and_never_uses_its_seat_again
 
 @pytest.mark.parametrize("restarted", only([False, True], True))
 @pytest.mark.parametrize("seed", seeds(2))
-def test_old_data_on_one_disk_keeps_the_others_from_founding(begin: Begin, seed: int, restarted: bool) -> None:
+def test_old_data_on_one_disk_keeps_the_others_from_forming(begin: Begin, seed: int, restarted: bool) -> None:
     """The bucket is emptied and two of three are replaced. The surviving member reports its data and alerts."""
     sim = begin(seed, 3)
     sim.run_until(sim.whole, within=30)
@@ -346,7 +348,7 @@ class Unstartable(SimHost):
 
 
 @pytest.mark.parametrize("seed", seeds(2))
-def test_founders_that_have_not_started_yet_are_waited_for(begin: Begin, seed: int) -> None:
+def test_initial_members_that_have_not_started_yet_are_waited_for(begin: Begin, seed: int) -> None:
     """One of three runs without a quorum. The others report and hold their claims, but cannot start etcd."""
     sim = begin(seed, 3)
     late = [sim.agents[name] for name in sim.random.sample(sim.live(), 2)]

@@ -56,15 +56,15 @@ def with_an_old_standby(begin: Begin, seed: int) -> tuple[Sim, InstanceId]:
 
 
 @pytest.mark.parametrize("seed", SEEDS)
-def test_a_spare_is_never_taken_for_stalled_when_the_leader_changes(begin: Begin, seed: int) -> None:
+def test_a_standby_is_never_taken_for_stalled_when_the_leader_changes(begin: Begin, seed: int) -> None:
     """The new leader's agent has known the standby learner for long, but has never probed it."""
-    sim, spare = with_an_old_standby(begin, seed)
+    sim, standby = with_an_old_standby(begin, seed)
     before = members(sim)
     leader = sim.leader_agent().name
-    sim.isolate(spare)
+    sim.isolate(standby)
     sim.reboot(leader, after=30)
     sim.run(10)
-    sim.heal(spare)
+    sim.heal(standby)
     sim.run(60)
     assert members(sim) == before
 
@@ -72,14 +72,14 @@ def test_a_spare_is_never_taken_for_stalled_when_the_leader_changes(begin: Begin
 @pytest.mark.parametrize("seed", SEEDS)
 def test_a_suspended_agent_does_not_take_a_standby_learner_for_stalled(begin: Begin, seed: int) -> None:
     """One lost answer after the suspension is not minutes of silence."""
-    sim, spare = with_an_old_standby(begin, seed)
+    sim, standby = with_an_old_standby(begin, seed)
     before = members(sim)
     faults = sim.leader_agent().faults
     faults.pause_after, faults.pause = sim.random.randrange(30), 400
     sim.run_until(lambda: faults.pause_after is None, within=120)
-    sim.isolate(spare)
+    sim.isolate(standby)
     sim.run(20)
-    sim.heal(spare)
+    sim.heal(standby)
     sim.run(60)
     assert members(sim) == before
 
@@ -99,7 +99,7 @@ def test_a_joiner_that_is_slow_to_start_keeps_its_entry(begin: Begin, seed: int)
 
 
 @pytest.mark.parametrize("seed", SEEDS)
-def test_a_spare_that_moves_gets_no_vote_by_it(begin: Begin, seed: int) -> None:
+def test_a_standby_that_moves_gets_no_vote_by_it(begin: Begin, seed: int) -> None:
     """etcd below 3.5.31 makes a voter of a learner whose address is corrected."""
     sim = whole(begin, seed, 4)
     sim.run_until(lambda: any(sim.learners()), within=60)

@@ -55,13 +55,13 @@ def test_one_member_at_a_time_and_the_leader_last(begin: Begin, seed: int) -> No
 
 
 @pytest.mark.parametrize("seed", SEEDS)
-def test_a_spare_is_left_as_it_is(begin: Begin, seed: int) -> None:
+def test_a_standby_is_left_as_it_is(begin: Begin, seed: int) -> None:
     sim = kept(begin, seed, instances=4)
-    (spare,) = sim.learners()
+    (standby,) = sim.learners()
     sim.fragment(UNUSED)
     sim.run(300)
     assert len(defragmented(sim)) == 3
-    assert spare not in defragmented(sim)
+    assert standby not in defragmented(sim)
     assert not any("rpc not supported for learner" in line for line in sim.story)
 
 

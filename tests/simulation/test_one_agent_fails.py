@@ -28,7 +28,7 @@ def trouble(sim: Sim, name: InstanceId, without: str) -> None:
 @pytest.mark.parametrize(
     ("instances", "troubled", "dead"),
     only(
-        [(3, "leader", "follower"), (3, "follower", "leader"), (4, "leader", "follower"), (4, "spare", "follower")],
+        [(3, "leader", "follower"), (3, "follower", "leader"), (4, "leader", "follower"), (4, "standby", "follower")],
         (3, "leader", "follower"),
     ),
 )
@@ -38,7 +38,7 @@ def test_a_terminated_voter_is_replaced_within_two_minutes(
 ) -> None:
     sim = whole(begin, seed, instances)
     leader = sim.leader_agent().name
-    roles = {"leader": leader, "follower": max({*sim.voters()} - {leader}), "spare": "".join(sim.learners())}
+    roles = {"leader": leader, "follower": max({*sim.voters()} - {leader}), "standby": "".join(sim.learners())}
     trouble(sim, InstanceId(roles[troubled]), without)
     lose(sim, InstanceId(roles[dead]))
     replace_the_lost(sim, within=5)
@@ -70,31 +70,31 @@ def about_to_restore(begin: Begin, seed: int) -> Sim:
 
 PROGRESS: dict[str, Callable[[Machine], bool]] = {
     "chosen": lambda _: True,
-    "prepared": lambda founder: founder.prepared,
-    "restored": lambda founder: founder.data is not None,
+    "prepared": lambda initial_member: initial_member.prepared,
+    "restored": lambda initial_member: initial_member.data is not None,
 }
 
 
 @pytest.mark.parametrize(("change", "progress"), crossed(["address", "address and disk", "disk", "instance"], PROGRESS))
 @pytest.mark.parametrize("seed", seeds(1))
-def test_a_founder_that_changes_before_its_first_start_gets_a_member(
+def test_an_initial_member_that_changes_before_its_first_start_gets_a_member(
     begin: Begin, seed: int, change: str, progress: str
 ) -> None:
     sim = about_to_restore(begin, seed)
-    founder = sim.machines[min(sim.newest().founders)]
-    sim.run_until(lambda: PROGRESS[progress](founder), within=60)
-    sim.stop(founder.id)
+    initial_member = sim.machines[min(sim.newest().founders)]
+    sim.run_until(lambda: PROGRESS[progress](initial_member), within=60)
+    sim.stop(initial_member.id)
     sim.run_until(lambda: sim.formed(2), within=120)
     assert "" in sim.voters()
     if change == "instance":
-        sim.move_volume(founder.id, sim.launch())
+        sim.move_volume(initial_member.id, sim.launch())
     else:
-        sim.reboot(founder.id, ip="10.0.9.9" if "address" in change else None, wipe="disk" in change)
+        sim.reboot(initial_member.id, ip="10.0.9.9" if "address" in change else None, wipe="disk" in change)
     recovers(sim, within=120)
 
 
 @pytest.mark.parametrize("seed", seeds(2))
-def test_founders_whose_flags_are_refused_too_late_make_way_for_the_other(begin: Begin, seed: int) -> None:
+def test_initial_members_whose_flags_are_refused_too_late_make_way_for_the_other(begin: Begin, seed: int) -> None:
     sim = about_to_restore(begin, seed)
     fit, *unfit = sorted(sim.newest().founders)
     for name in unfit:
@@ -106,7 +106,7 @@ def test_founders_whose_flags_are_refused_too_late_make_way_for_the_other(begin:
     recovers(sim, 3)
 
 
-def without_one_founder(begin: Begin, seed: int) -> Sim:
+def without_one_initial_member(begin: Begin, seed: int) -> Sim:
     """Return a restored cluster with an initial member that was terminated before its first start."""
     sim = about_to_restore(begin, seed)
     sim.terminate(min(sim.newest().founders))
@@ -115,8 +115,8 @@ def without_one_founder(begin: Begin, seed: int) -> Sim:
 
 
 @pytest.mark.parametrize("seed", seeds(2))
-def test_a_founder_that_ends_before_its_first_start_is_replaced(begin: Begin, seed: int) -> None:
-    sim = without_one_founder(begin, seed)
+def test_an_initial_member_that_ends_before_its_first_start_is_replaced(begin: Begin, seed: int) -> None:
+    sim = without_one_initial_member(begin, seed)
     replace_the_lost(sim, within=5)
     recovers(sim, within=60)
 
@@ -124,7 +124,7 @@ def test_a_founder_that_ends_before_its_first_start_is_replaced(begin: Begin, se
 @pytest.mark.parametrize("survivors", only([0, 1], 1))
 @pytest.mark.parametrize("seed", seeds(2))
 def test_an_unnamed_initial_member_does_not_block_the_next_recovery(begin: Begin, seed: int, survivors: int) -> None:
-    sim = without_one_founder(begin, seed)
+    sim = without_one_initial_member(begin, seed)
     sim.hold()
     sim.run(30)
     assert "" in sim.voters()

@@ -94,7 +94,7 @@ def test_a_generation_starts_from_an_unknown_snapshot_or_empty_after_a_restore(b
 def test_initial_members_restore_different_snapshots(begin: Begin) -> None:
     sim = whole(begin, 0)
     with pytest.raises(Broken, match="start from None and from another"):
-        sim.promises.at_founding(sim.current(), "another")
+        sim.promises.at_forming(sim.current(), "another")
 
 
 # ---- no deletions

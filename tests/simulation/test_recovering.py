@@ -150,14 +150,14 @@ def test_a_full_database_that_was_restored_accepts_writes_again(begin: Begin, se
 
 @pytest.mark.parametrize("voters", only([0, 1], 0))
 @pytest.mark.parametrize("seed", SEEDS)
-def test_a_spare_that_runs_does_not_stand_in_the_way_and_its_log_counts(begin: Begin, seed: int, voters: int) -> None:
+def test_a_standby_that_runs_does_not_stand_in_the_way_and_its_log_counts(begin: Begin, seed: int, voters: int) -> None:
     """A learner serves no member list, and reports its last leader for as long as it runs."""
     sim = whole(begin, seed, 4)
     sim.run_until(lambda: any(sim.learners()), within=60)
     sim.run(60)
-    spare = InstanceId(sim.learners()[0])
-    others = [name for name in sim.live() if name != spare]
-    left = [spare, *others[:voters]]
+    standby = InstanceId(sim.learners()[0])
+    others = [name for name in sim.live() if name != standby]
+    left = [standby, *others[:voters]]
     lose(sim, *others[voters:])
     before = [writes_on(sim, name) for name in left]
     replace_the_lost(sim)

@@ -167,8 +167,8 @@ def test_generation_2_is_lost_before_it_formed(begin: Begin, seed: int) -> None:
     sim.run(sim.random.uniform(0, 8))
     if sim.formed(2):
         return
-    founders = [InstanceId(name) for name in sim.newest().founders]
-    lose(sim, *(founders if seed % 2 else sim.random.sample(founders, 2)))
+    initial_members = [InstanceId(name) for name in sim.newest().founders]
+    lose(sim, *(initial_members if seed % 2 else sim.random.sample(initial_members, 2)))
     replace_the_lost(sim, within=20)
     sim.run_until(lambda: 3 in sim.records and sim.whole(), within=WITHIN)
     assert held <= sim.kept()
@@ -210,7 +210,7 @@ def test_a_cluster_forms_after_its_initial_members_are_lost(begin: Begin, seed: 
 
 @pytest.mark.parametrize("seed", seeds(2))
 @pytest.mark.parametrize("effect", [3, 4])
-def test_founders_that_moved_right_after_their_claim_let_go_of_it(begin: Begin, seed: int, effect: int) -> None:
+def test_initial_members_that_moved_right_after_their_claim_withdraw_it(begin: Begin, seed: int, effect: int) -> None:
     """They have claimed but not started, and the claim is useless at the new address."""
     sim = begin(seed, 3)
     for count, name in enumerate(sim.random.sample(sim.live(), 2)):

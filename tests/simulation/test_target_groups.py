@@ -60,14 +60,14 @@ def test_a_terminating_voter_deregisters_before_it_leaves(begin: Begin, seed: in
 
 
 @pytest.mark.parametrize("seed", SEEDS)
-def test_a_spare_is_no_target_until_it_takes_a_vote(begin: Begin, seed: int) -> None:
+def test_a_standby_is_no_target_until_it_takes_a_vote(begin: Begin, seed: int) -> None:
     sim = balanced(begin, seed, instances=4)
-    (spare,) = sim.learners()
+    (standby,) = sim.learners()
     for group in sim.targets.values():
-        group.add(InstanceId(spare))  # an operator's mistake
-    sim.run_until(lambda: spare not in registered(sim), within=90)
+        group.add(InstanceId(standby))  # an operator's mistake
+    sim.run_until(lambda: standby not in registered(sim), within=90)
     sim.terminate(sim.random.choice([InstanceId(each) for each in sim.voters()]))
-    sim.run_until(lambda: registered(sim) == set(sim.voters()) and spare in sim.voters(), within=240)
+    sim.run_until(lambda: registered(sim) == set(sim.voters()) and standby in sim.voters(), within=240)
 
 
 @pytest.mark.parametrize("seed", SEEDS)

@@ -162,7 +162,7 @@ def test_a_refresh_that_launches_first_keeps_three_voters(begin: Begin, seed: in
 
 
 @pytest.mark.parametrize("seed", SEEDS)
-def test_a_refresh_that_launches_first_gets_past_a_spare(begin: Begin, seed: int) -> None:
+def test_a_refresh_that_launches_first_gets_past_a_standby(begin: Begin, seed: int) -> None:
     """The standby learner has etcd's only learner slot, so a fifth instance cannot join until a member leaves."""
     sim = whole(begin, seed, 4)
     for name in sim.live():
@@ -176,7 +176,7 @@ def test_a_refresh_that_launches_first_gets_past_a_spare(begin: Begin, seed: int
 
 @pytest.mark.parametrize("notice", [None, 120, 30, 5])
 @pytest.mark.parametrize("seed", SEEDS)
-def test_the_only_voter_gives_its_vote_to_a_spare(begin: Begin, seed: int, notice: float | None) -> None:
+def test_the_only_voter_gives_its_vote_to_a_standby(begin: Begin, seed: int, notice: float | None) -> None:
     """Only the voter's own agent may know of the termination, so it has to promote the standby learner."""
     sim = whole(begin, seed, 1)
     name, newcomer = sim.live()[0], sim.launch()
@@ -266,7 +266,7 @@ def test_a_reclaimed_member_leaves_in_time(begin: Begin, seed: int, seconds: flo
 
 
 @pytest.mark.parametrize("seed", SEEDS)
-def test_a_spare_gets_the_vote_of_one_that_only_ec2_takes(begin: Begin, seed: int) -> None:
+def test_a_standby_gets_the_vote_of_one_that_only_ec2_takes(begin: Begin, seed: int) -> None:
     """Only its own agent knows of the notice. There are never fewer than three voters."""
     sim = whole(begin, seed, 4)
     sim.run_until(lambda: bool(sim.learners()), within=60)
@@ -455,7 +455,7 @@ def test_two_of_three_that_nothing_keeps_leave_a_quorum(begin: Begin, seed: int,
 
 
 @pytest.mark.parametrize("seed", SEEDS)
-def test_the_only_voter_is_saved_where_no_spare_takes_its_vote(begin: Begin, seed: int) -> None:
+def test_the_only_voter_is_saved_where_no_standby_takes_its_vote(begin: Begin, seed: int) -> None:
     """etcd keeps refusing the promotion, and EC2 does not wait."""
     sim = whole(begin, seed, 1)
     name, newcomer = sim.live()[0], sim.launch()

@@ -87,9 +87,9 @@ class MixedSim(Sim):
         return machine
 
     def _found_old_cluster(self, size: int) -> None:
-        founders = tuple((each.id, peer_url_of(each)) for each in [self.add_unmanaged() for _ in range(size)])
-        for name, url in founders:
-            self.start_etcd(self.machines[name], Launch(name, url, "new", "old", founders))
+        initial_members = tuple((each.id, peer_url_of(each)) for each in [self.add_unmanaged() for _ in range(size)])
+        for name, url in initial_members:
+            self.start_etcd(self.machines[name], Launch(name, url, "new", "old", initial_members))
         self.run_until(lambda: self.writes() > 0, within=120)
 
     def groups(self) -> tuple[Group, ...]:

@@ -78,7 +78,7 @@ FAULTS = {
     "rot": 1,
     "hold": 1,
     "trouble_one_agent": 4,
-    "lose_a_founder": 4,
+    "lose_an_initial_member": 4,
     "miss_a_member_twice": 1,
     "copy_the_settings": 1,
 }
@@ -157,7 +157,7 @@ class Walk:
         self.random = random.Random(0)
         self.met: set[str] = set()  # the rare faults that took place; a step may find no target
         self.lasts_until = 0.0  # seconds: the walk waits for the second part of a step
-        self.loses_a_founder_of = 0  # a generation
+        self.loses_an_initial_member_of = 0  # a generation
         sim.promises.no_other_faults = False
 
     def play(self) -> None:
@@ -176,9 +176,9 @@ class Walk:
 
     def _notice(self, rule: str) -> None:
         number = self.taken
-        if self.loses_a_founder_of in self.sim.records:
-            self.loses_a_founder_of = 0
-            self.sim.after(0, self._end_a_founder)
+        if self.loses_an_initial_member_of in self.sim.records:
+            self.loses_an_initial_member_of = 0
+            self.sim.after(0, self._end_an_initial_member)
         if number < len(self.steps) and self.steps[number].moment == rule:
             self.sim.after(0, lambda: self._take(number))
 
@@ -200,7 +200,7 @@ class Walk:
     def end(self) -> None:
         """End all faults, start every stopped instance, and fill the group."""
         self.sim.weather, self.sim.agenda = Faults, []
-        self.loses_a_founder_of, self.sim.archive.is_read_only = 0, False
+        self.loses_an_initial_member_of, self.sim.archive.is_read_only = 0, False
         self.sim.release()
         for name in sorted(self.sim.machines):
             self._come_back(self.sim.machines[name])
@@ -455,18 +455,18 @@ class Walk:
                 self.sim.terminate(machine.id)
         self.sim.after(self.random.uniform(0, 60), self.fill)
 
-    def lose_a_founder(self) -> None:
+    def lose_an_initial_member(self) -> None:
         """All instances end. So does an initial member of the restored cluster, before its first start."""
         generation = max(self.sim.records, default=0)
         if not self.fatal or not any(name.generation == generation for name, _ in self.sim.sound_snapshots()):
             return
         for machine in self.machines():
             self.sim.terminate(machine.id)
-        self.took_a_quorum, self.loses_a_founder_of = True, generation + 1
+        self.took_a_quorum, self.loses_an_initial_member_of = True, generation + 1
         self._last_for(60)
         self.fill()
 
-    def _end_a_founder(self) -> None:
+    def _end_an_initial_member(self) -> None:
         unstarted = [each for each in self.machines() if each.id in self.sim.newest().founders and each.data is None]
         if unstarted:
             self.met.add("an initial member ends without a name")
@@ -688,11 +688,11 @@ class Walk:
         self.fill()
         while len(self.counted()) > self.sim.desired:
             there = self.random.sample(self.counted(), len(self.counted()))
-            spare = next((each for each in there if not each.protected and self.may_lose(each)), None)
-            if spare is None:
+            unneeded = next((each for each in there if not each.protected and self.may_lose(each)), None)
+            if unneeded is None:
                 self.sim.desired = len(there)
                 return
-            self.sim.terminate(spare.id)
+            self.sim.terminate(unneeded.id)
         self.to_zero |= self.sim.desired == 0  # a terminating voter has no successor
 
     def refresh(self) -> None:

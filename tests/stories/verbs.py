@@ -512,7 +512,7 @@ def same_members(stage: Stage) -> None:
 
 
 @HOLDS.means("the members are the initial members")
-def founders(stage: Stage) -> None:
+def initial_members(stage: Stage) -> None:
     """The expected IDs follow from the record's peer URLs and token."""
     record = stage.sim.newest()
     expected = {name: MemberId(number(url, record.token)) for name, url in record.founders.items()}

@@ -55,7 +55,7 @@ MUTANTS = (
     Mutant(
         "a-standby-votes-because-it-moved",
         "A learner's address is updated in the member list, which makes etcd turn it into a voter.",
-        "test_a_spare_that_moves_gets_no_vote_by_it",
+        "test_a_standby_that_moves_gets_no_vote_by_it",
         replaces("announce_move", "is_learner", "not entry.started"),
         never("_check_update_peer_url", "is_learner"),
     ),

@@ -38,7 +38,7 @@ MUTANTS = (
     Mutant(
         "a-standby-is-a-target",
         "A load balancer that checks only the port sends clients to a learner, which serves no reads.",
-        "test_a_spare_is_no_target_until_it_takes_a_vote",
+        "test_a_standby_is_no_target_until_it_takes_a_vote",
         never("_why_deregister", "is_standby"),
     ),
     Mutant(

@@ -79,7 +79,7 @@ MUTANTS = (
     Mutant(
         "every-instance-is-an-initial-member",
         "A fourth initial member makes four voters, which tolerate no more failures than three.",
-        "test_four_instances_have_three_founders_and_a_spare_that_takes_over",
+        "test_four_instances_have_three_initial_members_and_a_standby_that_takes_over",
         replaces("choose_by_peer_url", "count", "count + 1"),
     ),
     Mutant(
@@ -91,7 +91,7 @@ MUTANTS = (
     Mutant(
         "forming-beside-old-data",
         "The bucket was emptied, and new instances form a second cluster beside the old data.",
-        "test_old_data_on_one_disk_keeps_the_others_from_founding",
+        "test_old_data_on_one_disk_keeps_the_others_from_forming",
         never("form_first_generation", "with_data"),
         sets("_check_first", "no_instance_reports_data", "True"),
     ),
@@ -126,26 +126,26 @@ MUTANTS = (
     Mutant(
         "an-initial-member-that-joined-keeps-its-slot",
         "An initial member that joined as a learner is wiped, and then starts under its unused initial ID.",
-        "test_a_late_founder_with_another_address_joins_and_never_uses_its_seat_again",
+        "test_a_late_initial_member_with_another_address_joins_and_never_uses_its_slot_again",
         replaces("_join", "_give_up_initial_slot(...)", "None"),
         replaces("_why_it_cannot_start", "s.me.instance not in ...", "..."),
     ),
     Mutant(
         "an-initial-member-needs-a-name",
         "An initial member that is terminated before its first start is never removed.",
-        "test_a_founder_that_ends_before_its_first_start_is_replaced",
+        "test_an_initial_member_that_ends_before_its_first_start_is_replaced",
         returns("instance_of", "InstanceId(member.name)"),
     ),
     Mutant(
         "a-moved-initial-member-overlooks-its-entry",
         "An initial member's unnamed entry stays after its address changed, and etcd refuses every join.",
-        "test_a_founder_that_changes_before_its_first_start_gets_a_member",
+        "test_an_initial_member_that_changes_before_its_first_start_gets_a_member",
         replaces("_remove_stale_entry", "instance_of(...)", "entry.name"),
     ),
     Mutant(
         "an-unfit-initial-member-keeps-its-slot",
         "The other initial members wait for ever for one whose flags etcd refuses.",
-        "test_founders_whose_flags_are_refused_too_late_make_way_for_the_other",
+        "test_initial_members_whose_flags_are_refused_too_late_make_way_for_the_other",
         replaces("_why_it_cannot_start", "etcd_refuses_flags(...)", "s.running"),
     ),
     Mutant(

@@ -55,7 +55,7 @@ MUTANTS = (
     Mutant(
         "a-standby-blocks-every-launch",
         "With an even capacity, a refresh that launches first never ends: each new instance is abandoned.",
-        "test_a_refresh_that_launches_first_gets_past_a_spare",
+        "test_a_refresh_that_launches_first_gets_past_a_standby",
         returns("_blocking_standby", "None"),
     ),
     Mutant(

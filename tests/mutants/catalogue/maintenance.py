@@ -14,7 +14,7 @@ MUTANTS = (
     Mutant(
         "a-standby-is-defragmented",
         "etcd refuses to defragment a learner, hour after hour, and a full learner keeps the alarm raised.",
-        "test_a_spare_is_left_as_it_is",
+        "test_a_standby_is_left_as_it_is",
         replaces("_leader_last", "voters", "membership.members"),
         sets("_check_defragment", "the_member_is_a_voter", "True"),
     ),

@@ -15,7 +15,7 @@ MUTANTS = (
     Mutant(
         "standbys-vote",
         "Standby learners are promoted. Each write waits for more disks, and no more failures are tolerated.",
-        "test_four_instances_have_three_founders_and_a_spare_that_takes_over",
+        "test_four_instances_have_three_initial_members_and_a_standby_that_takes_over",
         replaces("has_enough_voters", "... >= voters_wanted(membership, fleet)", "... > 7"),
     ),
     Mutant(

@@ -112,14 +112,14 @@ MUTANTS = (
     Mutant(
         "open-slots-are-not-waited-for",
         "A slow initial member starts, and completes the quorum that was declared lost.",
-        "test_founders_that_have_not_started_yet_are_waited_for",
+        "test_initial_members_that_have_not_started_yet_are_waited_for",
         never("_why_instance_unaccounted", "InitialSlot.OPEN"),
         sets("_check_loss", "no_initial_member_may_still_start", "True"),
     ),
     Mutant(
         "an-initial-member-denies-its-slot",
         "An initial member that has its claim but has not started yet reports that it never will.",
-        "test_founders_that_have_not_started_yet_are_waited_for",
+        "test_initial_members_that_have_not_started_yet_are_waited_for",
         never("_initial_slot", "Data.EMPTY"),
     ),
     Mutant(
@@ -177,7 +177,7 @@ MUTANTS = (
     Mutant(
         "a-learners-word-counts",
         "A running standby learner names its last leader for ever, so a lost cluster is never recovered.",
-        "test_a_spare_that_runs_does_not_stand_in_the_way_and_its_log_counts",
+        "test_a_standby_that_runs_does_not_stand_in_the_way_and_its_log_counts",
         never("MemberStatus.sees_a_leader", "is_learner"),
     ),
     Mutant(

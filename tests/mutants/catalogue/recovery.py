@@ -141,7 +141,7 @@ MUTANTS = (
     Mutant(
         "claims-of-the-moved-stay",
         "An initial member whose address changed before its start keeps its claim, and is waited for for ever.",
-        "test_founders_that_moved_right_after_their_claim_let_go_of_it",
+        "test_initial_members_that_moved_right_after_their_claim_withdraw_it",
         replaces("give_up_initial_slot", "_invalidate_claim(...)", "None"),
     ),
     Mutant(

@@ -53,7 +53,7 @@ MUTANTS = (
     Mutant(
         "no-standby-is-waited-for",
         "A voter leaves before the standby learner is promoted, so for a while no failure is tolerated.",
-        "test_a_spare_gets_the_vote_of_one_that_only_ec2_takes",
+        "test_a_standby_gets_the_vote_of_one_that_only_ec2_takes",
         replaces("can_promote", "_deadline_is_near(...)", "s.terminating"),
     ),
     Mutant(
@@ -122,13 +122,13 @@ MUTANTS = (
     Mutant(
         "a-refused-promotion-has-time",
         "AWS reclaims the only voter while etcd refuses to promote the standby learner, and nothing is saved.",
-        "test_the_only_voter_is_saved_where_no_spare_takes_its_vote",
+        "test_the_only_voter_is_saved_where_no_standby_takes_its_vote",
         never("_leave_as_only_voter", "_was_refused_for_long"),
     ),
     Mutant(
         "the-only-voter-keeps-its-vote",
         "The only voter stops without promoting the standby learner, which forces a needless recovery.",
-        "test_the_only_voter_gives_its_vote_to_a_spare",
+        "test_the_only_voter_gives_its_vote_to_a_standby",
         replaces("_leave_as_only_voter", "standby_in_sync(...)", "None"),
     ),
     Mutant(
