@@ -1,6 +1,6 @@
 """What a case is: a fault script as a value, with what it may cost and whether a new generation may appear.
 
-A case's function does harm and mends what it broke around the cluster; the runner waits until the cluster is whole
+A case's function does harm and fixes what it broke around the cluster; the runner waits until the cluster is whole
 again, and the checker judges.
 """
 

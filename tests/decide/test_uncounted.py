@@ -1,4 +1,4 @@
-"""A desired capacity in weights, vCPUs or memory forms no cluster, but a running cluster is still healed."""
+"""A desired capacity in weights, vCPUs or memory forms no cluster, but a running cluster is still repaired."""
 
 from __future__ import annotations
 

@@ -362,7 +362,7 @@ class TestADowngrade:
     def test_it_does_not_go_to_a_patch_that_could_not_be_upgraded_again(self) -> None:
         assert alert(with_status(joining("3.5.27", NEWER, NEWER), storage_version="3.5.0")) is Reason.UPGRADE_PATH
 
-    def test_the_first_older_member_heals(self) -> None:
+    def test_the_first_older_member_rejoins(self) -> None:
         assert (
             with_status(examples.a_broken_member(), version=NEWER, storage_version="3.5.0").rule == "remove-own-broken"
         )

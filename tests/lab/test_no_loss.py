@@ -168,7 +168,7 @@ class Keys:
         self._put(self.folder / "old.key", "here.key")
         self._put(self.folder / "old.pem", "here.pem")
 
-    def mend(self) -> None:
+    def restore_files(self) -> None:
         for name in ("ca.pem", "here.pem", "here.key"):
             self._put(self.folder / f"kept-{name}", name)
 
@@ -207,7 +207,7 @@ def tls(shared_keys: Keys) -> Iterator[Keys]:
     """Three voters with TLS. Their files are restored after each test."""
     wait_until(lambda: all_ready(shared_keys.lab), 60, "three members that serve over TLS")
     yield shared_keys
-    shared_keys.mend()
+    shared_keys.restore_files()
     print_logs(shared_keys.lab.folder)
 
 
@@ -258,7 +258,7 @@ def test_agents_with_unusable_certificates_change_nothing(spoil: Callable[[Keys]
         assert tls.etcdctl("put", "meanwhile", "it").returncode == 0
     assert seen, "no report was written"
     assert seen <= {"leader", "untold"}, "an agent took its own failure for a loss of the quorum"
-    tls.mend()
+    tls.restore_files()
     wait_until(lambda: all_ready(lab), 40, "three members that serve, as their agents see it")
     assert etcd_as_it_is(tls) == before
     assert tls.etcdctl("get", "before", "--print-value-only").stdout.strip() == "it"

@@ -113,11 +113,11 @@ def an_unmanaged_member_is_terminated(sim: MixedSim, operator: Operator, by: Age
 def _cut(sim: MixedSim, *machines: Machine) -> None:
     sim.isolate(*(each.id for each in machines))
 
-    def mend() -> None:
+    def reconnect() -> None:
         for each in machines:
             sim.heal(each.id)
 
-    _for_a_while(sim, mend)
+    _for_a_while(sim, reconnect)
 
 
 def the_two_sides_are_cut_apart(sim: MixedSim, operator: Operator, by: Agent) -> None:

@@ -121,7 +121,7 @@ def test_failed_rounds_change_nothing_and_end_the_agent(sim: Sim, function: Func
 
 
 @pytest.mark.parametrize("function", PLACES)
-def test_timers_are_kept_and_healing_goes_on(sim: Sim, function: Function) -> None:
+def test_timers_are_kept_and_repairs_go_on(sim: Sim, function: Function) -> None:
     daemon, since = Daemon(sim.leader_agent()), sim.leader_agent().memory.etcd.serving_since
     daemon.run(([function] * (MAX_FAILED_ROUNDS - 1) + [None]) * 2 + [None] * 20)
     assert since is not None

@@ -1,4 +1,4 @@
-"""Healing does not depend on any single agent."""
+"""Repairs do not depend on any single agent."""
 
 from __future__ import annotations
 

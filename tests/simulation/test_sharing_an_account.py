@@ -120,7 +120,7 @@ def reads_a_second(sim: Sim, seconds: float) -> float:
 
 @pytest.mark.long
 @pytest.mark.timeout(900)
-def test_300_instances_form_heal_and_recover_on_half_of_the_quota(begin: Begin) -> None:
+def test_300_instances_form_repair_and_recover_on_half_of_the_quota(begin: Begin) -> None:
     """EC2 refills 20 calls a second. Each agent's first read is not counted: it tells how large the fleet is."""
     sim = begin(0, 300)
     sim.longest_turn_ms = 2

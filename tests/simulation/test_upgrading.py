@@ -161,7 +161,7 @@ def test_a_downgrade_ends_with_a_snapshot_by_the_older_version(begin: Begin, see
 
 @pytest.mark.parametrize("seed", SEEDS)
 def test_a_lost_member_is_replaced_during_a_downgrade(begin: Begin, seed: int) -> None:
-    """The group still launches the newer image: healing comes first, and the downgrade ends."""
+    """The group still launches the newer image: the repair comes first, and the downgrade ends."""
     sim = rolled_out(begin, seed, NEW)
     sim.current().downgrade_to = (3, 5)
     sim.run(5)

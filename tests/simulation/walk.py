@@ -393,7 +393,7 @@ class Walk:
         there = self.machines()
         cut = sorted(each.id for each in self.random.sample(there, self.random.randint(1, len(there))))
 
-        def mend() -> None:
+        def reconnect() -> None:
             for name in cut:
                 self.sim.heal(name)
 
@@ -402,7 +402,7 @@ class Walk:
         else:
             for name in cut:
                 self.sim.isolate(name)
-        self.for_a_while(mend)
+        self.for_a_while(reconnect)
 
     def lose(self) -> None:
         self._replace(self.any_machine(), promptly=self.random.random() < 0.8)

@@ -34,7 +34,7 @@ def test_damaged_data_is_replaced_by_a_new_member_and_nothing_is_lost(begin: Beg
 
 @pytest.mark.parametrize("seed", SEEDS)
 @pytest.mark.parametrize(("effects", "moment"), crash_points(range(5)))
-def test_healing_survives_an_agent_crash_at_any_step(begin: Begin, seed: int, moment: str, effects: int) -> None:
+def test_a_repair_survives_an_agent_crash_at_any_step(begin: Begin, seed: int, moment: str, effects: int) -> None:
     sim = whole(begin, seed)
     (name,) = sim.random.sample(sim.live(), 1)
     sim.damage(name)
@@ -90,7 +90,7 @@ def test_an_instance_with_a_failed_disk_is_replaced_if_configured(begin: Begin, 
 
 
 @pytest.mark.parametrize("seed", SEEDS)
-def test_a_second_damage_within_an_hour_is_not_healed_at_once(begin: Begin, seed: int) -> None:
+def test_a_second_damage_within_an_hour_is_not_repaired_at_once(begin: Begin, seed: int) -> None:
     sim = whole(begin, seed)
     (name,) = sim.random.sample(sim.live(), 1)
     for _ in range(2):
@@ -145,7 +145,7 @@ def test_a_corrupt_alarm_stops_removals(begin: Begin, seed: int) -> None:
 
 
 @pytest.mark.parametrize("seed", SEEDS)
-def test_a_corrupt_alarm_stops_the_healing_of_a_member_that_cannot_start(begin: Begin, seed: int) -> None:
+def test_a_corrupt_alarm_stops_the_repair_of_a_member_that_cannot_start(begin: Begin, seed: int) -> None:
     """Its copy may be the good one. Its agent learns of the alarm from the other members."""
     sim = whole(begin, seed)
     before = set(sim.current().members)

@@ -55,7 +55,7 @@ REMOVE_B = RemoveMember(MEMBERS[B])
 FAILS = StartFailure(StartFailureKind.DISK, "the filesystem is read-only")
 
 
-def healed_before(example: Example, minutes_ago: float = 59) -> Example:
+def quarantined_before(example: Example, minutes_ago: float = 59) -> Example:
     """The member on this instance was last replaced `minutes_ago`."""
     disk = example.o.disk
     assert isinstance(disk, Disk)
@@ -66,7 +66,7 @@ def replaceable(example: Example) -> Example:
     return example.with_policy(replace_unhealthy=True)
 
 
-class TestHealing:
+class TestRejoining:
     def test_a_member_with_damaged_data_removes_itself_after_two_crashes(self) -> None:
         assert a_broken_member(lives=1).action != REMOVE_B
         assert a_broken_member(lives=2).action == REMOVE_B
@@ -169,24 +169,24 @@ class TestHealing:
 
 class TestOnceAnHour:
     def test_a_second_broken_member_within_an_hour_raises_an_alert(self) -> None:
-        example = healed_before(a_broken_member())
+        example = quarantined_before(a_broken_member())
         assert isinstance(example.action, AlertOperator)
         assert "last hour" in example.checked.because
-        later = healed_before(a_broken_member(), minutes_ago=RECENT_QUARANTINE / timedelta(minutes=1) + 1)
+        later = quarantined_before(a_broken_member(), minutes_ago=RECENT_QUARANTINE / timedelta(minutes=1) + 1)
         assert later.action == REMOVE_B
 
-    def test_a_clock_that_was_set_back_delays_healing_by_two_hours_at_most(self) -> None:
-        assert isinstance(healed_before(a_broken_member(), minutes_ago=-59).action, AlertOperator)
-        assert healed_before(a_broken_member(), minutes_ago=-61).action == REMOVE_B
+    def test_a_clock_that_was_set_back_delays_a_repair_by_two_hours_at_most(self) -> None:
+        assert isinstance(quarantined_before(a_broken_member(), minutes_ago=-59).action, AlertOperator)
+        assert quarantined_before(a_broken_member(), minutes_ago=-61).action == REMOVE_B
 
     def test_etcd_is_still_started_when_it_is_due(self) -> None:
-        due = healed_before(a_broken_member()).remembering(etcd_exited_at=LONG_AGO)
+        due = quarantined_before(a_broken_member()).remembering(etcd_exited_at=LONG_AGO)
         assert due.rule == "restart-in-place"
 
 
 class TestReplacement:
     def test_a_new_instance_is_requested_only_if_configured(self) -> None:
-        example = healed_before(a_broken_member())
+        example = quarantined_before(a_broken_member())
         assert isinstance(example.action, AlertOperator)
         assert replaceable(example).action == AskToBeReplaced()
 
@@ -204,7 +204,7 @@ class TestReplacement:
 
     @pytest.mark.parametrize("change", [{"membership": TIMEOUT}, {"answers": answers(A, silent=(B, C))}])
     def test_no_request_while_the_other_members_may_need_this_data(self, change: dict[str, Any]) -> None:
-        for example in (healed_before(a_broken_member()), a_broken_member().seeing(obstacle=FAILS)):
+        for example in (quarantined_before(a_broken_member()), a_broken_member().seeing(obstacle=FAILS)):
             assert replaceable(example).seeing(**change).decided.action != AskToBeReplaced()
 
     def test_safety_checks(self) -> None:
@@ -251,12 +251,12 @@ class TestTerminating:
 
     def test_a_broken_member_removes_itself_whatever_the_cause(self) -> None:
         assert self.terminating(a_broken_member(damaged=False)).action == REMOVE_B
-        assert self.terminating(healed_before(a_broken_member())).action == REMOVE_B
+        assert self.terminating(quarantined_before(a_broken_member())).action == REMOVE_B
         assert self.terminating(a_broken_member().seeing(obstacle=FAILS)).action == REMOVE_B
         assert self.terminating(a_broken_member().seeing(obstacle=TIMEOUT)).action == REMOVE_B
 
     def test_the_termination_must_be_read_in_this_round(self) -> None:
-        for example in (a_broken_member(damaged=False), healed_before(a_broken_member())):
+        for example in (a_broken_member(damaged=False), quarantined_before(a_broken_member())):
             unconfirmed = self.terminating(example).seeing(lifecycle_target=TIMEOUT)
             assert unconfirmed.decided.action != REMOVE_B
 

@@ -19,7 +19,7 @@ MUTANTS = (
     Mutant(
         "any-fatal-message-condemns-the-data",
         "A member with sound data is removed after two failed starts.",
-        "tests/decide/test_healing.py",
+        "tests/decide/test_crash_loop.py",
         replaces("_why_data_is_broken", "lost_entries", "s.process.message"),
     ),
     Mutant(
@@ -31,26 +31,26 @@ MUTANTS = (
     Mutant(
         "rejoining-without-end",
         "An instance on which every etcd fails adds and removes members all day.",
-        "test_a_second_damage_within_an_hour_is_not_healed_at_once",
+        "test_a_second_damage_within_an_hour_is_not_repaired_at_once",
         returns("quarantined_recently", "False"),
     ),
     Mutant(
         "a-broken-member-is-set-aside-like-any-other",
         "Quarantined data is not marked as broken, so a failing instance joins again and again.",
-        "test_a_second_damage_within_an_hour_is_not_healed_at_once",
+        "test_a_second_damage_within_an_hour_is_not_repaired_at_once",
         replaces("quarantine_fenced_data", "BROKEN_SUFFIX", "'fenced'"),
     ),
     Mutant(
         "removing-a-broken-member-costs-the-quorum",
         "A damaged member removes itself while another is down, and the cluster loses its quorum.",
-        "tests/decide/test_healing.py",
+        "tests/decide/test_crash_loop.py",
         always("_removable_entry", "quorum_survives_without"),
         returns("_has_quorum_without", "True"),
     ),
     Mutant(
         "another-clusters-list-completes-the-hook",
         "Another cluster answers at the members' addresses, and its member list releases the last disk.",
-        "tests/decide/test_healing.py",
+        "tests/decide/test_crash_loop.py",
         always("complete_hook_for_failed_disk", "_is_own_cluster"),
         always("_was_removed", "cluster_id"),
     ),

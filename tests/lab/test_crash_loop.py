@@ -1,4 +1,4 @@
-"""A member whose etcd cannot run heals by itself, and no acknowledged write is lost."""
+"""A member whose etcd cannot run rejoins by itself, and no acknowledged write is lost."""
 
 from __future__ import annotations
 
@@ -54,7 +54,7 @@ def seized(instance: Instance, port: int) -> socket.socket | None:
         return None
 
 
-def heals(lab: Lab, victim: Instance) -> None:
+def rejoins(lab: Lab, victim: Instance) -> None:
     """Damage a member's raft log. Assert that it is removed once, its data is quarantined, and it joins again."""
     before = wait_until(lambda: member_id(victim), 10, "the member's ID")
     cluster, since = cluster_ids(lab), log_size(victim)
@@ -76,14 +76,14 @@ def heals(lab: Lab, victim: Instance) -> None:
 
 
 def test_a_member_with_a_damaged_log_joins_again_under_load(three: Lab) -> None:
-    heals(three, a_follower(three))
+    rejoins(three, a_follower(three))
 
 
 @pytest.mark.long
-def test_a_leader_with_a_damaged_log_and_a_member_with_a_damaged_database_heal(make_lab: MakeLab) -> None:
+def test_a_leader_with_a_damaged_log_and_a_member_with_a_damaged_database_rejoin(make_lab: MakeLab) -> None:
     lab = make_lab(settings=QUICK, pace=PACE)
     wait_whole(lab, 3)
-    heals(lab, the_leader(lab))
+    rejoins(lab, the_leader(lab))
     other = next(each for each in lab.instances() if not quarantined(each))
     kill_etcd(other)
     spoil_database(other)
@@ -110,7 +110,7 @@ def test_replace_unhealthy_replaces_an_instance_that_breaks_twice(make_lab: Make
     lab = make_lab(settings=settings, pace=PACE, terminate_hook_s=60)
     wait_whole(lab, 3)
     victim = a_follower(lab)
-    heals(lab, victim)
+    rejoins(lab, victim)
     kill_etcd(victim)
     spoil_log(victim)
     wait_until(lambda: victim.id not in {each.id for each in lab.instances()}, 120, "the instance to be replaced")
