@@ -26,7 +26,7 @@ SCOPE = Scope(
 
 
 def rendered() -> str:
-    """The policy with Terraform's variables in it. The module always has a key, and drills are on by default."""
+    """The policy with Terraform's variables in it. The module always has a key, and restore tests are on by default."""
     text = json.dumps(policy(SCOPE), indent=2)
     return text.replace("arn:KEY", "${kms_key_arn}").replace("amazonaws.com", "${dns_suffix}") + "\n"
 

@@ -212,11 +212,11 @@ def test_the_data_identifies_its_member_while_etcd_runs_and_after(backend: Backe
     assert backend.host.disk() == Disk(member, Data.PRESENT)
     with pytest.raises(Refused):
         backend.host.stamp(identity(backend), prepare=True)
-    for survey in (while_it_runs, inspection_of(backend)):
-        assert (survey.member_id, survey.cluster_id) == (said.member_id, said.cluster_id)
-        (entry,) = survey.members
+    for inspection in (while_it_runs, inspection_of(backend)):
+        assert (inspection.member_id, inspection.cluster_id) == (said.member_id, said.cluster_id)
+        (entry,) = inspection.members
         assert (entry.id, entry.peer_urls, entry.is_learner) == (said.member_id, (backend.peer_url,), False)
-        assert 0 < survey.position.committed_index <= survey.position.last_index
+        assert 0 < inspection.position.committed_index <= inspection.position.last_index
     assert inspection_of(backend).position.last_index >= said.committed_index
     assert inspection_of(backend).position.ends[-1] == inspection_of(backend).position.end
     assert inspection_of(backend).members[0].name == ME

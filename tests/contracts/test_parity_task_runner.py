@@ -92,8 +92,8 @@ def fails(backend: Backend, task: Task, *, final: bool) -> None:
 
 
 def rescue(backend: Backend) -> RescueLog:
-    survey = inspection_of(backend)
-    return RescueLog(GENERATION, Rescued(ME, survey.member_id, survey.position))
+    inspection = inspection_of(backend)
+    return RescueLog(GENERATION, Rescued(ME, inspection.member_id, inspection.position))
 
 
 def restoring(backend: Backend, manifest: Manifest) -> RestoreSource:

@@ -76,7 +76,7 @@ def marked_log(copy: Path) -> wal.Log:
 
 
 def test_not_one_write_is_lost_that_the_survivors_disk_holds(version: EtcdVersion, tmp_path: Path) -> None:
-    """The leader dies at the last acknowledgement, before the only other holder learns of the commit.
+    """The leader dies at the last acknowledgement, before the only other member with the entry learns of the commit.
 
     etcd alone would discard that entry.
     """

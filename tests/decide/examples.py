@@ -103,8 +103,8 @@ class Example:
     def checked(self) -> Decision:
         """The decision after the safety checks. A rejected action becomes a wait."""
         decided = self.decided
-        objections = failed_checks(decided, self.o, self.memory)
-        return rejected(decided, objections) if objections else decided
+        rejections = failed_checks(decided, self.o, self.memory)
+        return rejected(decided, rejections) if rejections else decided
 
     @property
     def action(self) -> Action:

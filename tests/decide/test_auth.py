@@ -73,7 +73,7 @@ def test_nothing_stands_in_the_way(facts: AuthFacts) -> None:
         (replace(three(), statuses={**three().statuses, MEMBERS[B]: TIMEOUT}), f"member {voter(B)} does not answer"),
     ],
 )
-def test_one_fault_is_one_obstacle(facts: AuthFacts, begins: str) -> None:
+def test_one_fault_is_one_blocker(facts: AuthFacts, begins: str) -> None:
     (found,) = auth_blockers(facts)
     assert found.startswith(begins)
 

@@ -178,10 +178,10 @@ class TestTakingOver:
         assert (end.number, end.phase, end.removed) == (3, Phase.TAKEN_OVER, entry.removed)
         assert isinstance(scene.but(entry=end).next(TAKE_OVER), Done)
 
-    @pytest.mark.parametrize("stranger", [static(4), static(4, name="i-0other")])
-    def test_a_member_that_another_tool_adds_is_recorded(self, stranger: Member) -> None:
-        scene = sharing(Phase.TAKING_OVER).but(members=(*OLD, stranger, *OWN))
-        assert scene.change(TAKE_OVER).members == tuple(map(unmanaged, (*OLD, stranger)))
+    @pytest.mark.parametrize("added", [static(4), static(4, name="i-0other")])
+    def test_a_member_that_another_tool_adds_is_recorded(self, added: Member) -> None:
+        scene = sharing(Phase.TAKING_OVER).but(members=(*OLD, added, *OWN))
+        assert scene.change(TAKE_OVER).members == tuple(map(unmanaged, (*OLD, added)))
 
     def test_a_member_of_the_fleet_that_was_taken_for_another_tools_is_dropped(self) -> None:
         scene = sharing().but(entry=handover(Phase.SHARED, *OLD, OWN[0]))

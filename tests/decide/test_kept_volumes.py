@@ -344,8 +344,8 @@ class TestRetiring:
         assert example.checks_against(RetireVolume(retirement(first_use(C))))
 
     def test_the_member_list_of_another_cluster_retires_nothing(self) -> None:
-        strangers = replace(membership(voter(A), voter(B)), cluster_id=OTHER_CLUSTER)
-        assert with_a_moving_member().seeing(membership=strangers).decided.rule != "retire-volume"
+        other_cluster = replace(membership(voter(A), voter(B)), cluster_id=OTHER_CLUSTER)
+        assert with_a_moving_member().seeing(membership=other_cluster).decided.rule != "retire-volume"
 
     def test_a_failed_retirement_lets_other_rules_act(self) -> None:
         example = with_a_moving_member(600)

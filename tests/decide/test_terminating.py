@@ -407,8 +407,8 @@ class TestASurvivingMember:
             *(instance(each, InstanceState.TERMINATED) for each in (B, C, D, E)),
             desired=0,
         )
-        survey = replace(INSPECTION, members=tuple(map(entry, (A, B, C))))
-        last = lost.seeing(manifest=made, fleet=ended, survey=survey)
+        inspection = replace(INSPECTION, members=tuple(map(entry, (A, B, C))))
+        last = lost.seeing(manifest=made, fleet=ended, survey=inspection)
         last = last.seeing(disk=Disk(identity(A), Data.PRESENT, seeds=frozenset({made.sha256})))
         assert last.action == COMPLETE_TERMINATION
         assert last.remembering(completed=JUST_COMPLETED).action == Wait(Blocker.REPORTS)

@@ -25,7 +25,7 @@ class FakeBucket:
     listed: tuple[ListedSnapshot, ...] = ()
     manifests: dict[SnapshotName, Manifest | CallError] = field(default_factory=dict)
     words: dict[SnapshotName, str] = field(default_factory=dict)
-    drill: RestoreTestRecord | None = None
+    restore_test_record: RestoreTestRecord | None = None
     filed: tuple[FiledReport, ...] = ()
     off: tuple[Exclusion, ...] = ()
     ledger: Ledger = ()
@@ -82,7 +82,7 @@ class FakeBucket:
         self.written.append(tuple(names))
 
     def last_restore_test(self) -> RestoreTestRecord | None:
-        return self.drill
+        return self.restore_test_record
 
 
 @dataclass

@@ -279,17 +279,17 @@ def test_take_prints_the_manifest(capsys: pytest.CaptureFixture[str]) -> None:
 @pytest.mark.parametrize(("result", "code"), [("passed", 0), ("failed", 1), ("skipped", 1)])
 def test_drill_prints_the_result(result: str, code: int, capsys: pytest.CaptureFixture[str]) -> None:
     task, word = FakeSnapshotTask(manifest(NEW)), RestoreTestRecord(NEW, A, RestoreTestResult(result), "compared", 2.5)
-    assert restore_test(a_bucket(drill=word), task, "latest", A, as_json=False) == code
+    assert restore_test(a_bucket(restore_test_record=word), task, "latest", A, as_json=False) == code
     assert task.asked == [NEW]
     assert capsys.readouterr().out == f"{result}  {NEW}  in 2.5 s: compared\n"
-    assert restore_test(a_bucket(drill=word), task, str(NEW), A, as_json=True) == code
+    assert restore_test(a_bucket(restore_test_record=word), task, str(NEW), A, as_json=True) == code
     assert printed(capsys)["result"] == result
 
 
 @pytest.mark.parametrize("found", [None, RestoreTestRecord(NEW, B, RestoreTestResult.PASSED, "another's", 1.0)])
 def test_drill_fails_without_its_own_record(found: RestoreTestRecord | None) -> None:
     with pytest.raises(Unavailable, match="not in the bucket"):
-        restore_test(a_bucket(drill=found), FakeSnapshotTask(manifest(NEW)), "latest", A, as_json=False)
+        restore_test(a_bucket(restore_test_record=found), FakeSnapshotTask(manifest(NEW)), "latest", A, as_json=False)
 
 
 # ---- the command line -----------------------------------------------------------------------------------------------

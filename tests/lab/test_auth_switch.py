@@ -118,14 +118,14 @@ def test_by_password_once_every_agent_has_the_right_one(make_lab: MakeLab, tmp_p
 def test_by_certificate(make_lab: MakeLab, tmp_path: Path) -> None:
     lab = make_lab(settings={**SETTINGS, "tls": {"mode": "ca"}}, pace=PACE)
     wait_settled(lab)
-    app, stranger = issue(lab, tmp_path / "app"), issue(lab, tmp_path / "stranger", "stranger")
+    app, unauthorized = issue(lab, tmp_path / "app"), issue(lab, tmp_path / "stranger", "stranger")
     for words in (
         "role add app",
         "role grant-permission app --prefix readwrite load/",
         "user add app --no-password",
         "user grant-role app app",
     ):
-        done = stranger.etcdctl(*words.split(), "--dial-timeout=20s", "--command-timeout=20s")
+        done = unauthorized.etcdctl(*words.split(), "--dial-timeout=20s", "--command-timeout=20s")
         assert done.returncode == 0, done.stderr
     with Load(app) as load:
         switch_on(lab)
@@ -134,7 +134,7 @@ def test_by_certificate(make_lab: MakeLab, tmp_path: Path) -> None:
         wait_writes(lambda: load.acknowledged)
     stored = wait_until(lambda: app.etcdctl("get", "load/", "--prefix", "--keys-only").stdout, 60, "the keys")
     assert set(load.acknowledged) <= set(stored.split())
-    wait_until(lambda: "permission denied" in stranger.etcdctl("put", "load/x", "y").stderr, 60, "a rejection")
+    wait_until(lambda: "permission denied" in unauthorized.etcdctl("put", "load/x", "y").stderr, 60, "a rejection")
 
 
 @runs("auth.md")

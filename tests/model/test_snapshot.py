@@ -24,7 +24,7 @@ TEXT = "snapshots/000001/00000000000000123456-20261122T070000Z"
 MANIFEST = replace(manifest(NAME), fingerprint=Fingerprint(12, 0xFFFF_FFFF, 3))
 RESCUE = rescue_of(data_report(A, position=LogPosition(7, 12, 10, pending_changes=True)))
 IMPORTED = replace(manifest(NAME), cluster_id=None, member_id=None, members=())
-DRILL = RestoreTestRecord(NAME, A, RestoreTestResult.FAILED, "revision 3 instead of 4", 1.5)
+RESTORE_TEST = RestoreTestRecord(NAME, A, RestoreTestResult.FAILED, "revision 3 instead of 4", 1.5)
 
 
 class TestNames:
@@ -63,14 +63,14 @@ class TestNames:
 
 class TestDocuments:
     @pytest.mark.parametrize(
-        "document", [MANIFEST, RESCUE, IMPORTED, DRILL], ids=["plain", "rescue", "import", "drill"]
+        "document", [MANIFEST, RESCUE, IMPORTED, RESTORE_TEST], ids=["plain", "rescue", "import", "restore test"]
     )
     def test_round_trip(self, document: Any) -> None:
         assert type(document).from_json(document.to_json()) == document
 
     def test_each_instance_has_its_own_restore_test_key(self) -> None:
-        assert DRILL.key == "drills/000001/00000000000000123456-20261122T070000Z-i-a.json"
-        assert replace(DRILL, instance=InstanceId("i-b")).key != DRILL.key
+        assert RESTORE_TEST.key == "drills/000001/00000000000000123456-20261122T070000Z-i-a.json"
+        assert replace(RESTORE_TEST, instance=InstanceId("i-b")).key != RESTORE_TEST.key
 
 
 @pytest.mark.parametrize(

@@ -388,10 +388,10 @@ class History:
             member_id=MemberId(member.id),
             sight=sight,
             running=machine.serves,
-            **({} if machine.damaged else self.running(member) if machine.serves else self.survey(member)),
+            **({} if machine.damaged else self.running(member) if machine.serves else self.inspect_files(member)),
         )
 
-    def survey(self, member: Member) -> dict[str, Any]:
+    def inspect_files(self, member: Member) -> dict[str, Any]:
         """Return what its files show: its member list, and the list that raft would restart with."""
         known = max(member.saved_commit, member.saved_applied)
         kept = max(known, rescuable_end(member))
@@ -406,7 +406,7 @@ class History:
 
     def running(self, member: Member) -> dict[str, Any]:
         """Return what a running etcd says of itself, completed from its files."""
-        read, listed = self.survey(member), self.entries(member.log[: member.applied])
+        read, listed = self.inspect_files(member), self.entries(member.log[: member.applied])
         position, on_disk = read["position"], read["restart_members"] or read["members"]
         committed, pending = max(member.commit, position.committed_index), member.applied < member.commit
         return {
@@ -620,7 +620,7 @@ class History:
     # ---- what is true, and what an agent observes of it
 
     @property
-    def holders(self) -> list[Member]:
+    def with_data(self) -> list[Member]:
         """All members with usable data, including the initial members that may still start."""
         found = [each.member for each in self.machines if each.exists and each.member and not each.damaged]
         unstarted = [each for each in self.initial_members if each.exists and each.slot is InitialSlot.OPEN]
@@ -634,14 +634,14 @@ class History:
 
     @property
     def can_come_back(self) -> Member | None:
-        return can_ever_lead(self.holders, also_voting=self.repaired, forgetful=True)
+        return can_ever_lead(self.with_data, also_voting=self.repaired, forgetful=True)
 
     @property
     def exclusions(self) -> list[InstanceId]:
         ghosts = [InstanceId(str(MemberId(each))) for each in sorted(self.excluded_ids)]
         return [each.name for each in self.machines if each.excluded] + ghosts
 
-    def strangers(self) -> list[Machine]:
+    def unreported(self) -> list[Machine]:
         """Return the machines with data that no report names, and that have no fresh report."""
         named, limit = self.named(), POLICY.report_max_age.total_seconds()
         return [
@@ -717,9 +717,9 @@ class History:
         )
 
     def hidden(self) -> Sequence[Machine]:
-        """Return the live machines that this listing omits. Omitting a stranger would defeat the proof."""
-        strangers = self.strangers()
-        machine = self.some(lambda each: each.state is not InstanceState.TERMINATED and each not in strangers)
+        """Return the live machines that this listing omits. Omitting an unreported one would defeat the proof."""
+        unreported = self.unreported()
+        machine = self.some(lambda each: each.state is not InstanceState.TERMINATED and each not in unreported)
         return [machine] if machine is not None and self.chance.random() < 0.15 else []
 
     def instance(self, machine: Machine) -> Instance:

@@ -565,8 +565,8 @@ def is_lost(example: Example) -> dict[MemberId | None, Report]:
     for report in heard.values():
         assert report.sight is LeaderView.LONG_LEADERLESS
     held = {each.member_id: each for each in heard.values() if each.data is not ReportedData.NONE}
-    for holder in held.values():
-        for members in (holder.members, holder.restart_members):
+    for report in held.values():
+        for members in (report.members, report.restart_members):
             voters = [each.id for each in members if not each.is_learner]
             assert not voters or len([each for each in voters if each in held]) <= len(voters) // 2, "a majority"
             for entry in members:

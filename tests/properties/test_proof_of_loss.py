@@ -119,8 +119,8 @@ def few(seed: int) -> Iterator[tuple[list[Member], list[Member]]]:
     history = History.begin(random.Random(seed))
     for _ in range(6):
         history.live(3)
-        if 1 <= len(history.holders) <= 3:
-            yield history.holders, history.repaired
+        if 1 <= len(history.with_data) <= 3:
+            yield history.with_data, history.repaired
 
 
 def test_the_closed_form_agrees_with_the_exhaustive_search() -> None:
@@ -188,7 +188,7 @@ def with_all_reporting(seed: int) -> History:
 
 def has_lost_its_quorum(report: Report, history: History) -> bool:
     voters = {each.id for each in report.members if not each.is_learner}
-    there = {member.id for member in history.holders} & voters
+    there = {member.id for member in history.with_data} & voters
     return 2 * len(there) <= len(voters)
 
 
@@ -197,8 +197,8 @@ def test_a_loss_is_proven_once_all_have_reported_and_no_list_has_a_quorum() -> N
     for seed in range(LIVES // 2):
         history = with_all_reporting(seed)
         found = verdict(history.example(clear=True))
-        holders = [machine.report for machine in history.machines if machine.raft is not None and machine.report]
-        if history.leaders or not all(has_lost_its_quorum(each, history) for each in holders):
+        with_data = [machine.report for machine in history.machines if machine.raft is not None and machine.report]
+        if history.leaders or not all(has_lost_its_quorum(each, history) for each in with_data):
             said["alive"] += 1
             assert isinstance(found, NotProven), told(seed, history, history.example(clear=True))
         elif is_plain(history) and any(each.up for each in history.machines):
@@ -214,8 +214,8 @@ def is_plain(history: History) -> bool:
     """Return whether the reports lack unnamed members, restart lists and pending changes, which block the proof."""
     told = [each.report for each in history.filed()]
     unnamed = any(not entry.name for report in told for entry in report.members)
-    holders = [each for each in told if each.data is not ReportedData.NONE]
-    vague = any(each.restart_members or (each.position and each.position.pending_changes) for each in holders)
+    with_data = [each for each in told if each.data is not ReportedData.NONE]
+    vague = any(each.restart_members or (each.position and each.position.pending_changes) for each in with_data)
     return not unnamed and not vague
 
 
@@ -343,9 +343,9 @@ def only_members_count(facts: loss._Facts) -> Iterator[loss.Blocked]:
     held: set[MemberId | None] = {each.member_id for each in facts.with_data}
     newest = max(facts.with_data, key=lambda each: each.position.committed_index if each.position else 0, default=None)
     listed = {each.id for each in newest.members} if newest else set()
-    for holder in facts.with_data:
-        if holder.member_id in listed and loss._why_electable(holder, held & listed):
-            yield loss.Blocked(holder.instance, "may be elected")
+    for report in facts.with_data:
+        if report.member_id in listed and loss._why_electable(report, held & listed):
+            yield loss.Blocked(report.instance, "may be elected")
 
 
 def most_of_the_fleet_will_do(facts: loss._Facts) -> Iterator[loss.Blocked]:
@@ -556,7 +556,7 @@ def test_a_member_that_is_killed_after_its_report_may_restart_with_its_old_list(
     """
     history, a = one_that_grew_to_two()
     after_a_silence(history)
-    assert can_ever_lead(history.holders) is None
+    assert can_ever_lead(history.with_data) is None
     example = history.example(clear=True)
     history.kill(a)
     assert a.member is not None

@@ -286,7 +286,7 @@ shippings = st.builds(
     st.one_of(st.none(), unknowns),
 )
 replays = st.builds(ReplayArchive, st.one_of(st.just(header()), headers))
-surveys = st.one_of(
+inspections = st.one_of(
     st.builds(DataInspection, clusters, member_ids, lists, positions, st.integers(0, 999), lists),
     st.just(Damaged("a checksum")),
 )
@@ -300,7 +300,7 @@ target_groups = st.builds(
 registrations = st.builds(
     lambda kind, arn: kind(arn), st.sampled_from([RegisterTarget, DeregisterTarget]), st.sampled_from(GROUPS)
 )
-obstacles = st.builds(StartFailure, st.sampled_from(StartFailureKind), st.just("it is"))
+start_failures = st.builds(StartFailure, st.sampled_from(StartFailureKind), st.just("it is"))
 seeds = st.builds(told.seed, manifests, st.sampled_from(["snapshot", "survivor i-a"]))
 tasks = st.one_of(
     st.builds(TakeSnapshot, generations, st.sampled_from(Origin), st.one_of(st.none(), rescues)),
@@ -319,7 +319,7 @@ works = st.one_of(
     ),
 )
 alarms = st.lists(st.builds(Alarm, member_ids, st.sampled_from(AlarmKind)), max_size=2).map(tuple)
-drills = st.builds(
+restore_tests = st.builds(
     RestoreTestRecord,
     snapshot_names,
     instances,
@@ -373,15 +373,15 @@ FIELDS: dict[str, st.SearchStrategy[Any]] = {
     "snapshots": perhaps(listings),
     "manifest": perhaps(st.one_of(st.none(), manifests, manifests)),
     "log_archive": perhaps(st.one_of(st.none(), archive_ends, archive_ends)),
-    "survey": perhaps(surveys),
-    "obstacle": perhaps(st.one_of(st.none(), st.none(), obstacles)),
+    "survey": perhaps(inspections),
+    "obstacle": perhaps(st.one_of(st.none(), st.none(), start_failures)),
     "own_list": perhaps(lists),
     "leader_seen": perhaps(st.booleans()),
     "alarms": perhaps(alarms),
     "can_bump_revisions": perhaps(st.booleans()),
     "dns": perhaps(published),
     "targets": perhaps(st.lists(target_groups, max_size=2).map(tuple)),
-    "last_drill": perhaps(st.one_of(st.none(), drills)),
+    "last_drill": perhaps(st.one_of(st.none(), restore_tests)),
     "work": works,
     "shipping": shippings,
     "lifecycle_target": perhaps(lifecycle_targets),

@@ -176,8 +176,8 @@ def test_bad_settings_print_no_policy(capsys: pytest.CaptureFixture[str]) -> Non
 # ---- the line about a denied call -----------------------------------------------------------------------------------
 
 
-DRILLS = "arn:aws:s3:::acme/etcd/prod/drills/*"
-PUT = ApiCall("s3", "PutObject", "s3://acme/etcd/prod/drills/x", DRILLS, "drills/x")
+RESTORE_TESTS = "arn:aws:s3:::acme/etcd/prod/drills/*"
+PUT = ApiCall("s3", "PutObject", "s3://acme/etcd/prod/drills/x", RESTORE_TESTS, "drills/x")
 GET = ApiCall("s3", "GetObject", "s3://acme/etcd/prod/x", "arn:aws:s3:::acme/etcd/prod/*", "x")
 SSM = ApiCall("ssm", "GetParametersByPath", "/etcd-asg-agent/prod", "arn:aws:ssm:*:*:parameter/etcd-asg-agent/prod")
 NOT_AUTHORIZED = "User: arn:aws:sts::1:assumed-role/etcd/i-0abc is not authorized to perform:"
@@ -185,7 +185,7 @@ DENIALS = {
     "the call's own action": (
         PUT,
         "Access Denied",
-        f'{{"Sid":"FileDrills","Effect":"Allow","Action":"s3:PutObject","Resource":"{DRILLS}"}}',
+        f'{{"Sid":"FileDrills","Effect":"Allow","Action":"s3:PutObject","Resource":"{RESTORE_TESTS}"}}',
     ),
     "a missing object needs the listing": (
         GET,

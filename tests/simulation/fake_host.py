@@ -112,7 +112,7 @@ class SimHost(Fake):
 
     def start_failure(self) -> StartFailure | None:
         self.read()
-        return self.machine.obstacle
+        return self.machine.start_failure
 
     def can_bump_revisions(self) -> bool:
         self.read()
@@ -261,7 +261,7 @@ class SimTaskRunner(Fake):
             case RestoreSource():
                 return self._restore(task)
             case RestoreTest(name=name):
-                return self._drill(name)
+                return self._restore_test(name)
             case Defragment(member=member, endpoint=endpoint):
                 return self._defragment(member, endpoint)
 
@@ -417,8 +417,8 @@ class SimTaskRunner(Fake):
         yield seconds
         return None
 
-    def _drill(self, name: SnapshotName) -> Steps:
-        if self.machine.cannot_drill:
+    def _restore_test(self, name: SnapshotName) -> Steps:
+        if self.machine.cannot_test_restores:
             yield self._pause()
             raise Unavailable(UnknownReason.OURS, "there is no etcdutl")
         text, data = self._get(name.manifest_key), self._get(name.data_key)

@@ -51,8 +51,8 @@ class HandoverWalk(Walk):
     def machines(self) -> list[Machine]:
         return [each for each in super().machines() if each not in self.sim.unmanaged]
 
-    def _holders(self, lineage: Lineage) -> list[Machine]:
-        return super()._holders(lineage) + self.sim.unmanaged
+    def _with_data(self, lineage: Lineage) -> list[Machine]:
+        return super()._with_data(lineage) + self.sim.unmanaged
 
     def some_agent(self) -> Agent | None:
         """Return an agent, or sometimes an operator: commands meet the same faults."""

@@ -48,7 +48,7 @@ class KeptSim(Sim):
 
     def __init__(self, seed: int, instances: int = 3, *, keeps: bool = True, **choices: Any) -> None:
         self.keeps, self.zones = keeps, ["z0", "z1", "z2"]
-        self.holders: dict[VolumeId, Machine] = {}  # the machine that has each volume's data, or had it last
+        self.machine_of: dict[VolumeId, Machine] = {}  # the machine that has each volume's data, or had it last
         self.provided: set[VolumeId] = set()  # made by an operator from an EBS snapshot
         self.stuck: set[VolumeId] = set()  # cannot be detached
         self.attaching: set[InstanceId] = set()
@@ -79,17 +79,17 @@ class KeptSim(Sim):
         if machine.terminating_or_losing_data:
             self.complete_hook(machine.id)
             return
-        wanted = [each for each in sorted(self.holders) if self._is_wanted(each, machine.zone)]
+        wanted = [each for each in sorted(self.machine_of) if self._is_wanted(each, machine.zone)]
         free = [each for each in wanted if self._is_free(each)]
         soon = [each for each in wanted if self._is_about_to_be_free(each)]
         if not free and soon and (self.now - machine.launched_at).total_seconds() < VOLUME_WAIT:
             self.after(3, lambda: self._attach(machine))
             return
         if free:
-            machine.take_disk_of(self.holders[free[0]])
-            self.holders[free[0]].volume = None
+            machine.take_disk_of(self.machine_of[free[0]])
+            self.machine_of[free[0]].volume = None
         machine.volume = free[0] if free else self._new_id()
-        self.holders[machine.volume] = machine
+        self.machine_of[machine.volume] = machine
         self.attaching.remove(machine.id)
         self.tell(f"{machine.id} in {machine.zone} {'takes' if free else 'creates'} {machine.volume}")
         self._new_agent(machine.id, self.random.uniform(0, 3))
@@ -100,16 +100,18 @@ class KeptSim(Sim):
 
     def _is_wanted(self, volume: VolumeId, zone: str) -> bool:
         entry = self.entry(volume)
-        return self.holders[volume].zone == zone and (volume in self.provided if entry is None else not entry.retired)
+        return self.machine_of[volume].zone == zone and (
+            volume in self.provided if entry is None else not entry.retired
+        )
 
     def _is_free(self, volume: VolumeId) -> bool:
-        holder = self.holders[volume]
-        return volume not in self.stuck and (not holder.exists or holder.id in self.handed_over)
+        owner = self.machine_of[volume]
+        return volume not in self.stuck and (not owner.exists or owner.id in self.handed_over)
 
     def _is_about_to_be_free(self, volume: VolumeId) -> bool:
-        holder = self.holders[volume]
-        is_terminating = (holder.lifecycle or "").startswith("Terminating") and self.desired >= 3
-        return is_terminating or holder.state in (InstanceState.SHUTTING_DOWN, InstanceState.TERMINATED)
+        owner = self.machine_of[volume]
+        is_terminating = (owner.lifecycle or "").startswith("Terminating") and self.desired >= 3
+        return is_terminating or owner.state in (InstanceState.SHUTTING_DOWN, InstanceState.TERMINATED)
 
     def hand_over(self, machine: Machine) -> None:
         def detach() -> None:
@@ -137,10 +139,10 @@ class KeptSim(Sim):
 
     def destroy(self, volume: VolumeId) -> None:
         """Terminate the volume's instance, and delete the volume."""
-        holder = self.holders.pop(volume)
-        self.terminate(holder.id)
-        holder.lose_disk()
-        holder.volume = None
+        owner = self.machine_of.pop(volume)
+        self.terminate(owner.id)
+        owner.lose_disk()
+        owner.volume = None
 
     def ebs_snapshot(self, name: InstanceId) -> Machine:
         """Return the instance's disk as it is now."""
@@ -153,7 +155,7 @@ class KeptSim(Sim):
     def restore(self, snapshot: Machine) -> VolumeId:
         """Create a free volume with the cluster's tags from an EBS snapshot."""
         snapshot.volume = self._new_id()
-        self.holders[snapshot.volume] = snapshot
+        self.machine_of[snapshot.volume] = snapshot
         self.provided.add(snapshot.volume)
         return snapshot.volume
 
@@ -165,7 +167,7 @@ class KeptPromises(Promises):
         lineage = self.sim.lineage_of(record)
         waiting = [
             each
-            for volume, each in sorted(self.sim.holders.items())
+            for volume, each in sorted(self.sim.machine_of.items())
             if not each.exists and each.data is not None and each.data.lineage is lineage and not _is_copy(each)
             if (record.generation, InstanceId(volume)) not in self.excluded_ids and not self.sim.is_retired(volume)
             if each.identity is not None and each.identity.stage != "fenced"
@@ -228,10 +230,10 @@ class KeptPromises(Promises):
 
     def at_removal(self, by: Machine, lineage: Lineage, entry: Member, *, blind: bool, late: bool) -> None:
         super().at_removal(by, lineage, entry, blind=blind, late=late)
-        for volume, holder in self.sim.holders.items():
-            is_kept = holder.identity is not None and holder.identity.member_id == entry.id and not _is_copy(holder)
-            by_another = by.volume is not None and by is not holder and not late
-            if is_kept and by_another and holder.data and not entry.is_learner and not self.sim.is_retired(volume):
+        for volume, owner in self.sim.machine_of.items():
+            is_kept = owner.identity is not None and owner.identity.member_id == entry.id and not _is_copy(owner)
+            by_another = by.volume is not None and by is not owner and not late
+            if is_kept and by_another and owner.data and not entry.is_learner and not self.sim.is_retired(volume):
                 raise Broken(f"{by.id} removes voter {entry}, whose data is on {volume}")
 
 

@@ -63,7 +63,7 @@ class Machine:
     restored: dict[Nonce, RestoreSource] = field(default_factory=dict)
     quarantine: list[DataDir | None] = field(default_factory=list)
     broken_at: list[datetime] = field(default_factory=list)  # when data was quarantined because etcd kept exiting
-    obstacle: StartFailure | None = None  # keeps etcd from starting, whatever its data is
+    start_failure: StartFailure | None = None  # keeps etcd from starting, whatever its data is
     issued: IssuedCertificates | None = None  # its certificates
     # ---- etcd
     peer_port: int = 2380  # from the agent's settings
@@ -84,7 +84,7 @@ class Machine:
     unused_bytes: int = 0  # of its database
     cannot_be_rescued: bool = False  # etcd does not run on a copy of its log
     hook: Transition = Transition.LAUNCHING  # the hook that waits on the way into the warm pool
-    cannot_drill: bool = False  # etcdutl is missing
+    cannot_test_restores: bool = False  # etcdutl is missing
     boot: int = 1
     starts: int = 0
     stops: int = 0  # of etcd, by its agent

@@ -298,24 +298,24 @@ class Promises:
 
         A removal that arrives late was right when it was requested. A member whose volume has returned since rejoins.
         """
-        holders = [
+        with_data = [
             each
             for each in self.sim.machines.values()
             if each.data is not None and each.data.member == entry.id and each.state not in SHUTTING_DOWN_OR_TERMINATED
         ]
-        if late and any(self.sim.is_fresh(each) for each in holders):
+        if late and any(self.sim.is_fresh(each) for each in with_data):
             return
-        if by in holders and by.id == entry.name and (by.terminating_or_losing_data or self._has_only_imds(by)):
+        if by in with_data and by.id == entry.name and (by.terminating_or_losing_data or self._has_only_imds(by)):
             return  # a terminating member removes itself
-        if any(each.data and each.data.unfit and each.id == entry.name and each is by for each in holders):
+        if any(each.data and each.data.unfit and each.id == entry.name and each is by for each in with_data):
             return  # etcd cannot run on its data
-        serving = [each for each in holders if each.speaks and each.reaches(by)]
+        serving = [each for each in with_data if each.speaks and each.reaches(by)]
         if entry.is_learner:  # a learner that moved without updating its peer URL gets no entries
             serving = [each for each in serving if set(each.listens_at) & set(entry.peer_urls)]
         if serving and not (entry.is_learner and (blind or self.sim.is_fresh(serving[0]))):
             raise Broken(f"{by.id} removes {entry}, which serves on {serving[0].id}")
-        if any(each.id == entry.name for each in holders) and not entry.is_learner:
-            raise Broken(f"{by.id} removes voter {entry}, whose data can come back on {holders[0].id}")
+        if any(each.id == entry.name for each in with_data) and not entry.is_learner:
+            raise Broken(f"{by.id} removes voter {entry}, whose data can come back on {with_data[0].id}")
 
     def _has_only_imds(self, machine: Machine) -> bool:
         """Return whether IMDS says `Terminated` and the agent does not yet know of the root volume replacement."""

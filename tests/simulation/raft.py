@@ -309,11 +309,11 @@ class Raft:
         - `whatever_is_longer`: ignore the logs, and ask only whether a quorum of the member's list has disks.
         - `where_they_are`: count only the votes of members that the candidate finds at their current addresses.
         """
-        holders = {_member(each): each for each in machines if not is_dead(each)}
+        with_data = {_member(each): each for each in machines if not is_dead(each)}
         start = (1, len(next(iter(unstarted.values())))) if unstarted else (1, 0)
-        logs = dict.fromkeys(unstarted, start) | {member: _position(each) for member, each in holders.items()}
+        logs = dict.fromkeys(unstarted, start) | {member: _position(each) for member, each in with_data.items()}
         lists: list[tuple[MemberId, Members]] = list(unstarted.items())
-        for member, each in holders.items():
+        for member, each in with_data.items():
             assert each.data is not None
             lists.append((member, each.data.members))
             told = (each.data.committed, each.data.earlier if each.running else None)
@@ -322,9 +322,9 @@ class Raft:
         for member, members in lists:
             voters = [each.id for each in members.values() if not each.is_learner]
             votes = [each for each in voters if each in logs and (whatever_is_longer or logs[each] <= logs[member])]
-            if where_they_are and member in holders:
-                votes = [each for each in votes if each in holders and _finds(holders[member], holders[each])]
-            winner = holders.get(member, member)
+            if where_they_are and member in with_data:
+                votes = [each for each in votes if each in with_data and _finds(with_data[member], with_data[each])]
+            winner = with_data.get(member, member)
             may_win = member in votes or whatever_is_longer
             if may_win and len(votes) >= quorum_of(len(voters)) and winner not in found:
                 found.append(winner)

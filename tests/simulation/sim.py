@@ -519,7 +519,7 @@ class Sim:
                 machine.exit_code = 1
                 return
             machine.data = self._born(born)
-        if machine.data.damaged or machine.data.unfit or machine.obstacle is not None:
+        if machine.data.damaged or machine.data.unfit or machine.start_failure is not None:
             machine.exit_code = 2
             return
         if not self._fits(machine, machine.data):

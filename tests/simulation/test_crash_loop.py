@@ -63,7 +63,7 @@ def test_what_any_etcd_would_meet_there_changes_no_membership(begin: Begin, seed
     sim = whole(begin, seed)
     (name,) = sim.random.sample(sim.live(), 1)
     before = dict(sim.current().members)
-    sim.machines[name].obstacle = StartFailure(kind, "it is")
+    sim.machines[name].start_failure = StartFailure(kind, "it is")
     sim.kill_etcd(name)
     called: list[bool] = []
     for _ in range(100):
@@ -72,7 +72,7 @@ def test_what_any_etcd_would_meet_there_changes_no_membership(begin: Begin, seed
         called.append(last is not None and isinstance(last.decision.action, AlertOperator))
     assert any(called)
     assert set(sim.current().members) == set(before)
-    sim.machines[name].obstacle = None
+    sim.machines[name].start_failure = None
     sim.run_until(sim.whole, within=60)
     assert set(sim.current().members) == set(before), "the same member after the repair"
 
@@ -82,7 +82,7 @@ def test_an_instance_with_a_failed_disk_is_replaced_if_configured(begin: Begin, 
     sim = whole(begin, seed, replace_unhealthy=True)
     (name,) = sim.random.sample(sim.live(), 1)
     written = sim.acknowledged()
-    sim.machines[name].obstacle = StartFailure(StartFailureKind.DISK, "the filesystem is read-only")
+    sim.machines[name].start_failure = StartFailure(StartFailureKind.DISK, "the filesystem is read-only")
     sim.kill_etcd(name)
     sim.run_until(lambda: not sim.machines[name].exists and sim.whole(), within=300)
     assert name not in sim.voters()
@@ -163,7 +163,7 @@ def test_a_disk_that_fails_is_kept_while_the_others_may_need_it(begin: Begin, se
     sim = whole(begin, seed, replace_unhealthy=True)
     failing, away = sim.random.sample(sim.live(), 2)
     sim.stop(away)
-    sim.machines[failing].obstacle = StartFailure(StartFailureKind.DISK, "the filesystem is read-only")
+    sim.machines[failing].start_failure = StartFailure(StartFailureKind.DISK, "the filesystem is read-only")
     sim.kill_etcd(failing)
     sim.run(300)
     assert not sim.machines[failing].terminating_or_losing_data

@@ -48,7 +48,7 @@ def never_loses_the_quorum(sim: KeptSim) -> None:
 
 
 def in_use(sim: KeptSim) -> set[str]:
-    return {each for each in sim.holders if sim.entry(each) is not None and not sim.is_retired(each)}
+    return {each for each in sim.machine_of if sim.entry(each) is not None and not sim.is_retired(each)}
 
 
 @pytest.mark.parametrize("instances", only([1, 2, 3, 5], 1, 3))
@@ -94,13 +94,13 @@ def test_a_zone_that_is_lost_for_good_costs_one_member(kept: Kept) -> None:
     sim.launch(after=30)
     comes_to_rest(sim, gone, within=120)
     assert sim.is_retired(volume)
-    assert sim.holders[volume].data is not None
+    assert sim.machine_of[volume].data is not None
 
 
 def test_without_a_quorum_a_lost_zone_needs_an_exclusion(kept: Kept) -> None:
     sim = kept(0)
     volume = sim.volume_of(sim.live()[0])
-    sim.zones.remove(sim.holders[volume].zone)
+    sim.zones.remove(sim.machine_of[volume].zone)
     lose(sim, *sim.live())
     replace_the_lost(sim)
     assert sim.run_until(lambda: alerts_on_missing_volume(sim), within=VOLUME_WAIT + 90) >= VOLUME_WAIT
@@ -121,7 +121,7 @@ def test_a_zone_that_returns_after_an_hour_finds_its_volume_retired(kept: Kept) 
     new = sim.launch(after=30)
     sim.attaching.remove(new)  # an operator attaches the retired volume
     sim.machines[new].take_disk_of(sim.machines[gone])
-    sim.machines[new].volume, sim.holders[volume] = volume, sim.machines[new]
+    sim.machines[new].volume, sim.machine_of[volume] = volume, sim.machines[new]
     sim.kill_agent(new)
     comes_to_rest(sim)
     assert len(sim.machines[new].quarantine) == 1
@@ -144,7 +144,7 @@ def test_a_volume_from_an_older_ebs_snapshot_never_starts(kept: Kept, others_end
         sim.run_until(lambda: alerts_on_missing_volume(sim), within=VOLUME_WAIT + 90)
         sim.exclude(InstanceId(original))
     comes_to_rest(sim, first)
-    assert len(sim.holders[copy].quarantine) == 1
+    assert len(sim.machine_of[copy].quarantine) == 1
     assert nothing_is_lost(sim)
 
 

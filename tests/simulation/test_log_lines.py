@@ -45,9 +45,9 @@ def no_quorum(sim: Sim) -> Callable[[], object]:
 
 def port_taken(sim: Sim) -> Callable[[], object]:
     machine = sim.leader_agent().machine
-    machine.obstacle = StartFailure(StartFailureKind.PORT, "2380")
+    machine.start_failure = StartFailure(StartFailureKind.PORT, "2380")
     sim.kill_etcd(machine.id)
-    return lambda: setattr(machine, "obstacle", None)
+    return lambda: setattr(machine, "start_failure", None)
 
 
 TROUBLES: dict[str, Trouble] = {
@@ -71,7 +71,9 @@ TROUBLES: dict[str, Trouble] = {
 )
 def test_a_lasting_trouble(begin: Begin, caplog: pytest.LogCaptureFixture, trouble: str, minutes: int) -> None:
     sim = backed_up(begin, 0)
-    tellers = {name: Reporter(a.policy, Metrics(version="0", rules=[], blockers=[])) for name, a in sim.agents.items()}
+    reporters = {
+        name: Reporter(a.policy, Metrics(version="0", rules=[], blockers=[])) for name, a in sim.agents.items()
+    }
     told: dict[str, Round] = {}
     lines: dict[str, list[str]] = defaultdict(list)
 
@@ -80,7 +82,7 @@ def test_a_lasting_trouble(begin: Begin, caplog: pytest.LogCaptureFixture, troub
             if agent.last is not None and agent.last is not told.get(name):
                 told[name] = agent.last
                 caplog.clear()
-                tellers[name].report_round(agent.last)
+                reporters[name].report_round(agent.last)
                 lines[name] += counted(map(JsonLines(journal=False).format, caplog.records))
         return False
 

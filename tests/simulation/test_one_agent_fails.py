@@ -98,11 +98,11 @@ def test_initial_members_whose_flags_are_refused_too_late_make_way_for_the_other
     sim = about_to_restore(begin, seed)
     fit, *unfit = sorted(sim.newest().founders)
     for name in unfit:
-        sim.machines[name].obstacle = StartFailure(StartFailureKind.FLAGS, "the settings do not fit")
+        sim.machines[name].start_failure = StartFailure(StartFailureKind.FLAGS, "the settings do not fit")
     sim.run_until(lambda: sim.formed(3), within=120)
     assert sim.voters() == [fit]
     for name in unfit:
-        sim.machines[name].obstacle = None
+        sim.machines[name].start_failure = None
     recovers(sim, 3)
 
 

@@ -57,6 +57,6 @@ def test_a_restore_test_that_cannot_run_causes_no_extra_s3_calls(begin: Begin) -
     sim = settled(begin, 1)
     sim.raft.idle = True
     for machine in sim.machines.values():
-        machine.cannot_drill = True
+        machine.cannot_test_restores = True
     sim.run(600)
     assert asked_while_idle(sim) < 200

@@ -139,15 +139,19 @@ def test_retention_deletes_only_behind_newer_ones(begin: Begin, seed: int) -> No
 def test_restore_tests_run_daily_and_leave_etcd_alone(begin: Begin, seed: int) -> None:
     sim = backed_up(begin, seed)
     sim.run(INTERVAL)
-    drills = [RestoreTestRecord.from_json(text) for key, (text, _) in sim.objects.items() if key.startswith("drills/")]
-    assert [each.result for each in drills] == [RestoreTestResult.PASSED]
+    restore_tests = [
+        RestoreTestRecord.from_json(text) for key, (text, _) in sim.objects.items() if key.startswith("drills/")
+    ]
+    assert [each.result for each in restore_tests] == [RestoreTestResult.PASSED]
     sim.skip(90_000)
     for name in snapshots(sim):
         sim.objects[name.data_key] = ("rotten", sim.now)
     sim.raft.idle = True
     sim.run(2 * INTERVAL)
-    drills = [RestoreTestRecord.from_json(text) for key, (text, _) in sim.objects.items() if key.startswith("drills/")]
-    assert len(drills) <= 3
+    restore_tests = [
+        RestoreTestRecord.from_json(text) for key, (text, _) in sim.objects.items() if key.startswith("drills/")
+    ]
+    assert len(restore_tests) <= 3
     assert all(each.running and each.stops == 0 for each in sim.machines.values())
 
 

@@ -413,7 +413,7 @@ def test_a_failed_disk_does_not_block_the_way_into_the_warm_pool(begin: Begin, s
     """Its member is removed, but the fence cannot be written."""
     sim = whole(begin, seed)
     (name,) = sim.random.sample(sim.live(), 1)
-    sim.machines[name].obstacle = StartFailure(StartFailureKind.DISK, "the filesystem is read-only")
+    sim.machines[name].start_failure = StartFailure(StartFailureKind.DISK, "the filesystem is read-only")
     sim.kill_etcd(name)
     sim.run(20)
     sim.desired = 2

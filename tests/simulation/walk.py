@@ -215,7 +215,7 @@ class Walk:
         self.sim.tell("all faults have ended")
 
     def _come_back(self, machine: Machine) -> None:
-        machine.blocked, machine.obstacle = False, None
+        machine.blocked, machine.start_failure = False, None
         if machine.side:
             self.sim.heal(machine.id)
         self.sim.thaw_etcd(machine.id)
@@ -262,7 +262,7 @@ class Walk:
         lineage = self.sim.lineage_of(self.sim.newest())
         if lineage is None or not lineage.writes:
             return False
-        return keeps_a_quorum(lineage, [each.data for each in self._holders(lineage) if each is not machine])
+        return keeps_a_quorum(lineage, [each.data for each in self._with_data(lineage) if each is not machine])
 
     def _leaves_something(self, machine: Machine) -> bool:
         record = self.sim.newest()
@@ -274,10 +274,10 @@ class Walk:
             return lineage is None or not lineage.writes
         if lineage is None or not lineage.writes:
             return record.seed is None and not self.sim.formed(record.generation)
-        there = [each.data for each in self._holders(lineage) if each.data is not None and each is not machine]
+        there = [each.data for each in self._with_data(lineage) if each.data is not None and each is not machine]
         return any(each.applied is not None and not each.unfit for each in there)
 
-    def _holders(self, lineage: Lineage) -> list[Machine]:
+    def _with_data(self, lineage: Lineage) -> list[Machine]:
         return [each for each in self.machines() if each.data is not None and each.data.lineage is lineage]
 
     # ---- instances, agents and etcd
@@ -310,10 +310,10 @@ class Walk:
     def obstruct(self) -> None:
         """Keep etcd from starting for a while: the disk is full, or the port is in use."""
         machine, kind = self.any_machine(), self.random.choice((StartFailureKind.FULL, StartFailureKind.PORT))
-        machine.obstacle = StartFailure(kind, "a test")
+        machine.start_failure = StartFailure(kind, "a test")
         self.sim.tell(f"etcd cannot run on {machine.id}: {kind}")
         self.sim.kill_etcd(machine.id)
-        self.for_a_while(lambda: setattr(machine, "obstacle", None))
+        self.for_a_while(lambda: setattr(machine, "start_failure", None))
 
     def fill_up(self) -> None:
         """Raise NOSPACE for a while: etcd accepts no writes until an operator makes room."""
