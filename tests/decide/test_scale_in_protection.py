@@ -124,8 +124,8 @@ def test_an_unknown_or_launching_instance_changes_nothing() -> None:
 
 
 def test_a_terminating_instance_is_not_protected() -> None:
-    leaving = degraded().seeing(lifecycle_target="Terminated").remembering(leaving_since=NOW - timedelta(seconds=1))
-    assert not isinstance(leaving.decided.action, ProtectFromScaleIn)
+    terminating = degraded().seeing(lifecycle_target="Terminated").remembering(leaving_since=NOW - timedelta(seconds=1))
+    assert not isinstance(terminating.decided.action, ProtectFromScaleIn)
 
 
 def test_learners_and_non_members_are_not_protected() -> None:

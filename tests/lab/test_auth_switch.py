@@ -118,7 +118,7 @@ def test_by_password_once_every_agent_has_the_right_one(make_lab: MakeLab, tmp_p
 def test_by_certificate(make_lab: MakeLab, tmp_path: Path) -> None:
     lab = make_lab(settings={**SETTINGS, "tls": {"mode": "ca"}}, pace=PACE)
     wait_settled(lab)
-    app, unauthorized = issue(lab, tmp_path / "app"), issue(lab, tmp_path / "stranger", "stranger")
+    app, unauthorized = issue(lab, tmp_path / "app"), issue(lab, tmp_path / "unauthorized", "unauthorized")
     for words in (
         "role add app",
         "role grant-permission app --prefix readwrite load/",

@@ -19,7 +19,7 @@ from tests.lab.evidence import events
 from tests.lab.group import a_target_group, terminate_in_group, wait_gone, wait_in_service
 from tests.lab.harness import Writer, a_follower, stays, wait_until, wait_whole
 from tests.lab.losing import PACE, QUICK, keys, on_machine, wait_snapshot
-from tests.lab.test_crash_loop import rejoins, kill_etcd, spoil_log
+from tests.lab.test_crash_loop import kill_etcd, rejoins, spoil_log
 
 pytestmark = [pytest.mark.lab, pytest.mark.timeout(400)]
 

@@ -419,7 +419,7 @@ def reload_is_sound(o: Observation) -> None:
 
 
 def registering_is_sound(action: RegisterTarget | DeregisterTarget, example: Example) -> None:
-    """Register a voter that stays. Deregister a terminating or non-voting instance only if another target is healthy."""
+    """Register a voter that stays. Deregister a terminating or non-voting target only if another one is healthy."""
     o, memory = example.o, example.memory
     assert isinstance(o.membership, Membership)
     assert memory.routing.targets is not None, "never read"

@@ -76,7 +76,7 @@ class KeptSim(Sim):
     def _attach(self, machine: Machine) -> None:
         if machine.id not in self.attaching or not machine.up:
             return
-        if machine.terminating_or_losing_data:
+        if machine.terminating:
             self.complete_hook(machine.id)
             return
         wanted = [each for each in sorted(self.machine_of) if self._is_wanted(each, machine.zone)]
@@ -201,7 +201,7 @@ class KeptPromises(Promises):
             raise Broken(f"{machine.id} starts on {machine.volume}, whose last entry is {entry}")
 
     def at_stop(self, machine: Machine) -> None:
-        if machine.volume is None or not (machine.terminating_or_losing_data or self._has_only_imds(machine)):
+        if machine.volume is None or not (machine.terminating or self._has_only_imds(machine)):
             super().at_stop(machine)
 
     def at_replacement(self, machine: Machine) -> None:
@@ -221,7 +221,7 @@ class KeptPromises(Promises):
     def _ends_in_the_bucket(self, machine: Machine, data: DataDir) -> bool:
         """Parked members cannot bring the generation back, even with this one."""
         record = self.sim.record_of(data.lineage)
-        if record is None or machine.running or not machine.terminating_or_losing_data or self._unsaved(data):
+        if record is None or machine.running or not machine.terminating or self._unsaved(data):
             return super()._ends_in_the_bucket(machine, data)
         may_start = [each for each in (*self.disks(record), machine) if not self._is_parked(each)]
         return super()._ends_in_the_bucket(machine, data) or not self.sim.raft.could_elect(

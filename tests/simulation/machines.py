@@ -112,7 +112,7 @@ class Machine:
         )
 
     @property
-    def terminating_or_losing_data(self) -> bool:
+    def terminating(self) -> bool:
         """Whether it is `ending`, or about to lose its data with the root volume."""
         return self.ending or (self.on_root and phase_of(self.lifecycle) is LifecyclePhase.REPLACING)
 

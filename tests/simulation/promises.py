@@ -234,9 +234,7 @@ class Promises:
         if machine.data is None or _is_fenced(machine):
             self.may_be_set_aside(machine, "stops")
             return
-        if machine.terminating_or_losing_data and {each.id for each in machine.data.lineage.voters} == {
-            machine.data.member
-        }:
+        if machine.terminating and {each.id for each in machine.data.lineage.voters} == {machine.data.member}:
             return
         if machine.issued is not None and machine.trusts != frozenset(machine.issued.authorities.trusted):
             return  # a restart in place; `they_believe_each_other` and the tests check the rest
@@ -305,7 +303,7 @@ class Promises:
         ]
         if late and any(self.sim.is_fresh(each) for each in with_data):
             return
-        if by in with_data and by.id == entry.name and (by.terminating_or_losing_data or self._has_only_imds(by)):
+        if by in with_data and by.id == entry.name and (by.terminating or self._has_only_imds(by)):
             return  # a terminating member removes itself
         if any(each.data and each.data.unfit and each.id == entry.name and each is by for each in with_data):
             return  # etcd cannot run on its data
@@ -361,7 +359,7 @@ class Promises:
 
     def at_completing_launch(self, machine: Machine) -> None:
         """Check a completed launching hook. An instance that enters the warm pool will be stopped."""
-        if machine.terminating_or_losing_data:
+        if machine.terminating:
             self.at_completing_termination(machine)
 
     def at_replacing_the_root(self, machine: Machine) -> None:
@@ -393,7 +391,7 @@ class Promises:
 
 def _goes(machine: Machine) -> bool:
     """Return whether its group terminates it or AWS reclaims it."""
-    return machine.terminating_or_losing_data or (machine.notice is not None and machine.notice.is_termination)
+    return machine.terminating or (machine.notice is not None and machine.notice.is_termination)
 
 
 def _is_fenced(machine: Machine) -> bool:

@@ -174,8 +174,7 @@ def _check_final_state(sim: Sim, walk: Walk) -> None:
 def _check_archive(sim: Sim) -> None:
     """Check that the log archive works again. A snapshot does not count while a clock is behind the last rollback."""
     if not any(
-        each.shipper and each.name in sim.voters() and not each.machine.terminating_or_losing_data
-        for each in sim.agents.values()
+        each.shipper and each.name in sim.voters() and not each.machine.terminating for each in sim.agents.values()
     ):
         return
     rollbacks = [series.rolled_back_at for _, series in sim.archive_promises.series if series.rolled_back_at]

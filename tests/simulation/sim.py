@@ -221,7 +221,7 @@ class Sim:
 
     def set_unhealthy(self, name: InstanceId) -> None:
         """Let the group terminate the instance, with a hook, and launch another."""
-        if not self.machines[name].terminating_or_losing_data:
+        if not self.machines[name].terminating:
             self.promises.at_replacement(self.machines[name])
             self.terminate_with_hook(name)
             self.launch()

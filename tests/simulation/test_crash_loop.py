@@ -166,6 +166,6 @@ def test_a_disk_that_fails_is_kept_while_the_others_may_need_it(begin: Begin, se
     sim.machines[failing].start_failure = StartFailure(StartFailureKind.DISK, "the filesystem is read-only")
     sim.kill_etcd(failing)
     sim.run(300)
-    assert not sim.machines[failing].terminating_or_losing_data
+    assert not sim.machines[failing].terminating
     sim.reboot(away)
     sim.run_until(lambda: not sim.machines[failing].exists and sim.whole(), within=300)

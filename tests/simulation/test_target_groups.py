@@ -148,4 +148,4 @@ def test_after_a_random_walk_all_voters_are_targets(begin: Begin, seed: int) -> 
 
 
 def _terminating(sim: Sim) -> list[str]:
-    return [name for name in sim.live() if sim.machines[name].terminating_or_losing_data]
+    return [name for name in sim.live() if sim.machines[name].terminating]
