@@ -71,6 +71,11 @@ def is_due(fact: str, every: timedelta | None, o: Observation, memory: Memory) -
     return last is None or o.now - last >= every
 
 
+def needs_every_status(o: Observation, memory: Memory, policy: Policy) -> bool:
+    """Return whether this agent's rules need the other members' status in every round, even while all is well."""
+    return o.local_is_leader or policy.protect_voters or memory.etcd.must_reload
+
+
 def absence_timer_at_risk(o: Observation, memory: Memory, policy: Policy) -> bool:
     """Return whether to read the fleet despite a backoff: a longer gap would reset the timer of a missing instance."""
     listed_at = memory.ec2.listed_at

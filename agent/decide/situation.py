@@ -107,7 +107,7 @@ class Situation:
     def imds_reports_termination(self) -> bool:
         """Like `terminating`, but IMDS says so in this round. A remembered answer must not change the membership."""
         taken = isinstance(self.o.spot, SpotNotice) and self.o.spot.is_termination
-        return self.o.terminating or taken
+        return self.o.group_terminates or taken
 
     @property
     def spot(self) -> SpotNotice | None:
@@ -133,13 +133,15 @@ class Situation:
         Auto Scaling never reverses that, so the last answer counts while IMDS does not respond.
         """
         if isinstance(self.o.lifecycle_target, Unknown):
-            return self.memory.lifecycle.leaving_since is not None
-        return self.o.terminating
+            return self.memory.lifecycle.group_terminates_since is not None
+        return self.o.group_terminates
 
     @property
     def in_warm_pool(self) -> bool:
         """Whether this instance is in the warm pool or moving there, according to the last answer of IMDS."""
-        return self.memory.lifecycle.pooled if isinstance(self.o.lifecycle_target, Unknown) else self.o.in_warm_pool
+        return (
+            self.memory.lifecycle.in_warm_pool if isinstance(self.o.lifecycle_target, Unknown) else self.o.in_warm_pool
+        )
 
     @property
     def without_a_cluster(self) -> bool:

@@ -12,7 +12,7 @@ from functools import partial
 from agent.archive.search import archive_end
 from agent.decide.alerts.settings import is_about_to_join
 from agent.decide.large_fleet import REPORTS_SKIPPED, is_far_back_in_queue
-from agent.decide.polling import keeps_failing, may_be_last_voter
+from agent.decide.polling import keeps_failing, may_be_last_voter, needs_every_status
 from agent.decide.recovery.source import manifest_wanted
 from agent.decide.situation import knows_kept_volumes
 from agent.decide.standing_in import has_unhealthy_member, polls_other_members
@@ -126,7 +126,7 @@ def _with_member_check(clients: Clients, near: Observation, memory: Memory, poli
 
     Otherwise the metrics derived from the answers would appear and disappear with each check.
     """
-    always = near.local_is_leader or policy.protect_voters or memory.etcd.must_reload
+    always = needs_every_status(near, memory, policy)
     if not isinstance(near.membership, Membership) or not (always or polls_other_members(near, memory)):
         return near
     o = with_others(clients, near, memory, policy)

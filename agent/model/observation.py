@@ -157,8 +157,8 @@ class Observation:
         return isinstance(self.local, MemberStatus) and self.local.leads
 
     @property
-    def terminating(self) -> bool:
-        """Whether, as read in this round, this instance is terminating or entering the warm pool with a member's data.
+    def group_terminates(self) -> bool:
+        """Whether IMDS says in this round that the group terminates this instance, or moves its data to the warm pool.
 
         An instance without data has nothing to leave: it waits in the warm pool until it is needed.
         """

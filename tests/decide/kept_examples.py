@@ -125,5 +125,5 @@ def terminating(name: InstanceId = B, *also: InstanceId, seconds: float = 10, de
     return (
         a_kept_three(name)
         .seeing(lifecycle_target="Terminated", fleet=listed)
-        .remembering(fleet=listed, leaving_since=NOW - timedelta(seconds=seconds), heartbeat_at=NOW)
+        .remembering(fleet=listed, group_terminates_since=NOW - timedelta(seconds=seconds), heartbeat_at=NOW)
     )

@@ -136,5 +136,5 @@ def test_an_old_report_of_an_empty_disk_is_no_proof() -> None:
 
 
 def test_a_suspected_copy_can_be_terminated_while_a_quorum_answers() -> None:
-    leaves = with_a_silent_original().seeing(lifecycle_target="Terminated").remembering(leaving_since=NOW)
+    leaves = with_a_silent_original().seeing(lifecycle_target="Terminated").remembering(group_terminates_since=NOW)
     assert leaves.action == StampIdentity(identity(B, Stage.FENCED))

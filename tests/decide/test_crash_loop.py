@@ -247,7 +247,7 @@ class TestStartFailures:
 class TestTerminating:
     @staticmethod
     def terminating(example: Example) -> Example:
-        return example.seeing(lifecycle_target="Terminated").remembering(leaving_since=NOW)
+        return example.seeing(lifecycle_target="Terminated").remembering(group_terminates_since=NOW)
 
     def test_a_broken_member_removes_itself_whatever_the_cause(self) -> None:
         assert self.terminating(a_broken_member(damaged=False)).action == REMOVE_B

@@ -121,7 +121,7 @@ def test_a_follower_does_not_undo_what_the_leaders_agent_decided() -> None:
     assert following(B, 60, A, B, C).seeing(answers=answers(A, B, silent=(C,))).action == NoAction()
     dropped = following(B, 60, A, C)
     assert dropped.remembering(dns_checked_at=NOW).action == NoAction()
-    assert not isinstance(dropped.remembering(leaving_since=NOW).action, PublishRecords)
+    assert not isinstance(dropped.remembering(group_terminates_since=NOW).action, PublishRecords)
     longer = frozenset(replace(each, ttl_seconds=300) for each in known(A, B, C))
     assert dropped.seeing(dns=longer).action == NoAction()
 

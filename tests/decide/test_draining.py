@@ -29,7 +29,7 @@ from tests.decide.examples import (
 def terminating(seconds_ago: float, drain: float = 0) -> Example:
     """B has been terminating for `seconds_ago`."""
     example = a_healthy_three(seen_by=B).seeing(lifecycle_target="Terminated", answers=answers(A, B, C))
-    example = example.remembering(leaving_since=NOW - timedelta(seconds=seconds_ago), heartbeat_at=NOW)
+    example = example.remembering(group_terminates_since=NOW - timedelta(seconds=seconds_ago), heartbeat_at=NOW)
     return example.with_policy(drain=timedelta(seconds=drain))
 
 

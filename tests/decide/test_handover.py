@@ -95,7 +95,7 @@ def of_adopted(example: Example) -> Example:
 def terminating(name: InstanceId) -> Example:
     since = NOW - timedelta(seconds=1)
     example = a_healthy_three(name).seeing(lifecycle_target="Terminated")
-    return example.remembering(leaving_since=since, heartbeat_at=since)
+    return example.remembering(group_terminates_since=since, heartbeat_at=since)
 
 
 def tagged(example: Example, value: str) -> Example:

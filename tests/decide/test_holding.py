@@ -63,12 +63,16 @@ def with_inherited_alarm() -> Example:
 
 
 def a_terminating_voter() -> Example:
-    example = examples.a_healthy_three(seen_by=B).remembering(leaving_since=A_MOMENT_AGO, heartbeat_at=NOW)
+    example = examples.a_healthy_three(seen_by=B).remembering(group_terminates_since=A_MOMENT_AGO, heartbeat_at=NOW)
     return example.seeing(local=examples.status(B), **TERMINATING)
 
 
 def a_terminating_leader() -> Example:
-    return examples.a_healthy_three().remembering(leaving_since=A_MOMENT_AGO, heartbeat_at=NOW).seeing(**TERMINATING)
+    return (
+        examples.a_healthy_three()
+        .remembering(group_terminates_since=A_MOMENT_AGO, heartbeat_at=NOW)
+        .seeing(**TERMINATING)
+    )
 
 
 def a_launching_voter() -> Example:
@@ -174,7 +178,7 @@ def test_reports_and_heartbeats_continue() -> None:
     report = FileReport(examples.record(A).generation, examples.empty_report(A))
     assert held(examples.a_lost_three(A)).checks_against(report) == ()
     a_while_ago = NOW - timedelta(seconds=21)
-    terminating = held(a_terminating_voter()).remembering(leaving_since=a_while_ago, heartbeat_at=a_while_ago)
+    terminating = held(a_terminating_voter()).remembering(group_terminates_since=a_while_ago, heartbeat_at=a_while_ago)
     assert terminating.action == HeartbeatHook()
 
 

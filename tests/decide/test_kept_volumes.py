@@ -224,6 +224,8 @@ class TestTakingOver:
         alone = an_arrived_volume().seeing(membership=SILENT, survey=files_of(B))
         assert alone.action_as(StampIdentity).identity.instance == D
         assert alone.seeing(head=TIMEOUT).action == Wait(Blocker.VOLUME)
+        assert alone.seeing(head=TIMEOUT).checks_against(alone.action)
+        assert alone.seeing(survey=TIMEOUT).checks_against(alone.action)
 
     def test_a_member_that_never_got_a_name_joins_anew(self) -> None:
         unnamed = membership(voter(A), replace(voter(B), name=""), voter(C))

@@ -90,10 +90,10 @@ def test_a_termination_from_before_a_launch_is_outdated_until_a_new_state_is_rea
 
 @pytest.mark.parametrize(("before", "leaves"), [("InService", False), ("Terminating:Wait", True)])
 def test_the_group_refutes_a_termination_unless_it_confirmed_it_before(before: str, leaves: bool) -> None:
-    memory = listed(before).remembering(leaving_since=LONG_AGO).memory
+    memory = listed(before).remembering(group_terminates_since=LONG_AGO).memory
     for seen in map(listed, (before, "InService", "InService", "InService")):
         memory = remember(memory, with_lifecycle_from_group(seen.o, memory), seen.policy)
-    assert memory.lifecycle.leaving_since == (LONG_AGO if leaves else None)
+    assert memory.lifecycle.group_terminates_since == (LONG_AGO if leaves else None)
 
 
 @pytest.mark.parametrize("lifecycle", ["Terminating", "Terminating:Wait", "Terminating:Retained", None])
@@ -111,9 +111,9 @@ def test_an_older_listing_does_not_refute_imds() -> None:
     example = a_healthy_three(B).seeing(lifecycle_target="Terminated", fleet=NOT_ASKED)
     since = NOW - timedelta(seconds=3)
     assert isinstance(target_of(example), Unknown), "it was read a moment ago, and is read again soon"
-    assert isinstance(target_of(example.remembering(leaving_since=since)), Unknown), "it was read since then"
-    assert target_of(example.remembering(leaving_since=since, fleet_read_at=LONG_AGO)) == "Terminated"
-    assert target_of(example.remembering(leaving_since=since, fleet_read_at=None)) == "Terminated"
+    assert isinstance(target_of(example.remembering(group_terminates_since=since)), Unknown), "it was read since then"
+    assert target_of(example.remembering(group_terminates_since=since, fleet_read_at=LONG_AGO)) == "Terminated"
+    assert target_of(example.remembering(group_terminates_since=since, fleet_read_at=None)) == "Terminated"
     assert target_of(example.seeing(fleet=TIMEOUT)) == "Terminated"
 
 
@@ -125,7 +125,9 @@ def test_the_groups_state_counts_while_a_zone_is_impaired() -> None:
     assert isinstance(target_of(example.remembering(fleet=None)), Unknown)
     others = Unlisted(UnknownReason.FAILED, "", FleetDescription((instance(A),), ()))
     assert target_of(example.seeing(fleet=others)) == "Terminated", "nothing is known of this one"
-    later = example.seeing(fleet=NOT_ASKED).remembering(leaving_since=NOW, fleet_read_at=LONG_AGO, described_at=NOW)
+    later = example.seeing(fleet=NOT_ASKED).remembering(
+        group_terminates_since=NOW, fleet_read_at=LONG_AGO, described_at=NOW
+    )
     assert isinstance(target_of(later.remembering(described=seen.described)), Unknown)
     assert target_of(later.remembering(described=others.described)) == "Terminated"
 
@@ -156,7 +158,7 @@ def test_the_group_is_read_as_soon_as_imds_reports_a_termination() -> None:
     again = example.remembering(fleet_read_at=NOW - example.policy.trouble_interval)
     assert asks(again)
     assert asks(example.remembering(fleet_read_at=None))
-    assert not asks(again.remembering(leaving_since=NOW)), "a terminating instance reads it anyway"
+    assert not asks(again.remembering(group_terminates_since=NOW)), "a terminating instance reads it anyway"
     assert not asks(again.seeing(fleet=TIMEOUT)), "once a round"
 
 

@@ -102,7 +102,7 @@ def test_the_copy_does_not_blame_its_missing_certificate_authority() -> None:
 
 def test_an_instance_of_the_copy_can_be_terminated() -> None:
     copy = here(a_new_instance()).seeing(location=THERE, lifecycle_target="Terminated", membership=NOT_ASKED)
-    assert isinstance(copy.remembering(leaving_since=NOW, heartbeat_at=NOW).action, CompleteHook)
+    assert isinstance(copy.remembering(group_terminates_since=NOW, heartbeat_at=NOW).action, CompleteHook)
 
 
 def test_a_cluster_that_an_operator_moved_elsewhere_is_fenced() -> None:

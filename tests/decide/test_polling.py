@@ -95,7 +95,7 @@ def test_a_follower_reads_no_alarms() -> None:
 
 
 def test_a_terminating_instance_reads_the_fleet_and_the_other_members() -> None:
-    assert asked(FOLLOWER.remembering(leaving_since=NOW), 2) == {Reads.FLEET, Reads.OTHERS}
+    assert asked(FOLLOWER.remembering(group_terminates_since=NOW), 2) == {Reads.FLEET, Reads.OTHERS}
 
 
 def test_the_first_round_reads_all_that_is_not_in_memory() -> None:
@@ -327,7 +327,7 @@ class TestALostQuorum:
         stopped = self.lost.seeing(process=EtcdStopped(), local=NOT_ASKED).remembering(no_quorum_since=NOW)
         assert not may_be_last_voter(stopped.o, stopped.memory)
         assert Reads.SNAPSHOTS not in asked(stopped, 0)
-        leaving = stopped.remembering(leaving_since=NOW)
+        leaving = stopped.remembering(group_terminates_since=NOW)
         assert may_be_last_voter(leaving.o, leaving.memory)
         assert Reads.SNAPSHOTS in asked(leaving, 0)
 

@@ -15,7 +15,7 @@ MEMBERS_OF_A = membership(voter(A), voter(B), voter(C))
 
 def reason(**changes: Any) -> str | None:
     example = a_healthy_three().seeing(membership=MEMBERS_OF_A)
-    remembered = {key: changes.pop(key) for key in ("leaving_since",) if key in changes}
+    remembered = {key: changes.pop(key) for key in ("group_terminates_since",) if key in changes}
     example = example.seeing(**changes).remembering(**remembered)
     return why_not_ready(example.o, example.memory, example.policy)
 
@@ -32,7 +32,7 @@ def test_a_voter_that_served_in_this_round_is_ready() -> None:
         ({"membership": membership(voter(A), voter(B), via=B)}, "not through the local etcd"),
         ({"membership": membership(voter(B), voter(C))}, "not a voter in the current member list"),
         ({"local": replace(status(A), errors=("memberID:12 alarm:CORRUPT",))}, "may be wrong"),
-        ({"leaving_since": LONG_AGO}, "is terminating"),
+        ({"group_terminates_since": LONG_AGO}, "is terminating"),
     ],
 )
 def test_otherwise_the_reason_is_given(changes: dict[str, Any], why: str) -> None:

@@ -161,7 +161,7 @@ class TestRescue:
         in_warm_pool = all_terminated().seeing(lifecycle_target="Warmed:Stopped")
         assert in_warm_pool.action == Wait(Blocker.TERMINATING)
         silent = in_warm_pool.seeing(lifecycle_target=TIMEOUT)
-        assert silent.remembering(pooled=True).action == Wait(Blocker.TERMINATING)
+        assert silent.remembering(in_warm_pool=True).action == Wait(Blocker.TERMINATING)
         assert isinstance(task_of(silent), FetchSource)
 
     def test_a_restore_test_is_not_awaited(self) -> None:
@@ -336,7 +336,7 @@ class TestAnEmptyLog:
         terminating = self.example().seeing(
             disk=here, fleet=listed, reports=fresh(self.joiner), lifecycle_target="Terminated"
         )
-        example = terminating.remembering(fleet=listed, leaving_since=LONG_AGO, heartbeat_at=NOW)
+        example = terminating.remembering(fleet=listed, group_terminates_since=LONG_AGO, heartbeat_at=NOW)
         assert example.checked.action == CompleteHook(Transition.TERMINATING)
 
     def test_does_not_block_the_snapshot(self) -> None:

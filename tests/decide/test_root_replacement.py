@@ -73,7 +73,7 @@ def replaced(example: Example, seconds_ago: float = FLEET_READ_TIME.total_second
     states = {**dict.fromkeys((A, B, C), "InService"), me: WAITS, **{InstanceId(k): v for k, v in others.items()}}
     listed = fleet(*(instance(name, lifecycle=state) for name, state in states.items()))
     example = example.seeing(lifecycle_target="Terminated", fleet=listed, answers=answers(A, B, C))
-    return example.remembering(fleet=listed, fleet_read_at=NOW, leaving_since=since, heartbeat_at=NOW)
+    return example.remembering(fleet=listed, fleet_read_at=NOW, group_terminates_since=since, heartbeat_at=NOW)
 
 
 def of(name: InstanceId, **more: Any) -> Example:
@@ -124,7 +124,7 @@ class TestWithItsDataOnAnotherVolume:
     def test_the_other_instances_states_are_read_first(self) -> None:
         assert of(B, seconds_ago=FLEET_READ_TIME.total_seconds() - 1).action == WAIT
         assert of(B).seeing(fleet=TIMEOUT).action == WAIT
-        assert of(B).remembering(leaving_since=None).action == WAIT
+        assert of(B).remembering(group_terminates_since=None).action == WAIT
 
     def test_it_waits_while_another_voter_is_silent_or_lags(self) -> None:
         assert of(B).seeing(answers=answers(A, B, silent=(C,))).action == WAIT

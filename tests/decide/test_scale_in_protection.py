@@ -124,7 +124,9 @@ def test_an_unknown_or_launching_instance_changes_nothing() -> None:
 
 
 def test_a_terminating_instance_is_not_protected() -> None:
-    terminating = degraded().seeing(lifecycle_target="Terminated").remembering(leaving_since=NOW - timedelta(seconds=1))
+    terminating = (
+        degraded().seeing(lifecycle_target="Terminated").remembering(group_terminates_since=NOW - timedelta(seconds=1))
+    )
     assert not isinstance(terminating.decided.action, ProtectFromScaleIn)
 
 

@@ -5,6 +5,7 @@ from __future__ import annotations
 from dataclasses import replace
 from datetime import timedelta
 
+from agent.decide.polling import needs_every_status
 from agent.decide.standing_in import has_unhealthy_member, polls_other_members
 from agent.loop.facts import Reads, facts_to_read
 from agent.model.actions import NoAction, Outcome, PromoteMember, RemoveMember, Result
@@ -61,6 +62,17 @@ def test_a_follower_checks_the_others_every_fifteen_seconds_and_while_one_is_sil
         return sum(polls_other_members(each.o, each.memory) for each in rounds)
 
     assert (checks(a_healthy_three(B)), checks(silent_for(1))) == (4, 20)
+
+
+def test_a_follower_needs_every_status_only_to_protect_voters_or_to_reload() -> None:
+    follower = a_healthy_three(B)
+    assert not needs_every_status(*follower.values)
+    for example in (
+        a_healthy_three(A),
+        follower.with_policy(protect_voters=True),
+        follower.remembering(must_reload=True),
+    ):
+        assert needs_every_status(*example.values)
 
 
 def test_a_follower_removes_a_silent_learner_that_never_started() -> None:

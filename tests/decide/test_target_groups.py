@@ -75,7 +75,7 @@ def terminating(*groups: TargetGroup, seconds_ago: float = 1, **gone: Any) -> Ex
     listed = fleet(instance(A), instance(B, lifecycle="Terminating:Wait"), instance(C, **gone))
     example = configured(a_healthy_three(B), *groups).seeing(lifecycle_target="Terminated", answers=answers(A, B, C))
     since = NOW - timedelta(seconds=seconds_ago)
-    example = example.remembering(leaving_since=since, heartbeat_at=NOW)
+    example = example.remembering(group_terminates_since=since, heartbeat_at=NOW)
     return example.seeing(fleet=listed).remembering(fleet=listed, fleet_read_at=NOW)
 
 

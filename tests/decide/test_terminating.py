@@ -94,7 +94,7 @@ JUST_COMPLETED = {Transition.TERMINATING: NOW}
 def terminating(example: Example, seconds_ago: float = 1) -> Example:
     """Auto Scaling has been terminating the instance for `seconds_ago`. The last heartbeat was at that time."""
     since = NOW - timedelta(seconds=seconds_ago)
-    return example.seeing(lifecycle_target="Terminated").remembering(leaving_since=since, heartbeat_at=since)
+    return example.seeing(lifecycle_target="Terminated").remembering(group_terminates_since=since, heartbeat_at=since)
 
 
 def one_terminating(name: InstanceId = B) -> Example:
@@ -135,7 +135,7 @@ class TestAVoter:
         unread = one_terminating(A).seeing(fleet=TIMEOUT).remembering(fleet_read_at=LONG_AGO)
         assert unread.action == Wait(Blocker.UNKNOWN_FACT)
         assert terminating(unread, FLEET_READ_TIME.total_seconds()).action == MoveLeader(MEMBERS[B])
-        assert unread.remembering(leaving_since=None).action == MoveLeader(MEMBERS[B])
+        assert unread.remembering(group_terminates_since=None).action == MoveLeader(MEMBERS[B])
         assert reclaimed(unread, 5).action == MoveLeader(MEMBERS[B]), "no time for that"
 
     def test_leadership_does_not_go_to_a_silent_voter(self) -> None:
@@ -169,7 +169,7 @@ class TestAVoter:
     def test_the_promotion_has_a_timeout(self) -> None:
         late = with_standby(terminating(one_terminating(B), PROMOTION_TIMEOUT.total_seconds()))
         assert late.remembering(heartbeat_at=NOW).action == REMOVE_B
-        just_restarted = with_standby(one_terminating(B)).remembering(leaving_since=None)
+        just_restarted = with_standby(one_terminating(B)).remembering(group_terminates_since=None)
         assert just_restarted.action == REMOVE_B
 
     def test_once_removed_it_waits_for_etcd_to_exit(self) -> None:
@@ -263,7 +263,7 @@ class TestConfirmationByTheGroup:
     def test_a_learner_stays_until_the_group_is_read(self) -> None:
         standby = a_learner().seeing(lifecycle_target="Terminated", fleet=TIMEOUT)
         since = NOW - SECOND
-        standby = standby.remembering(leaving_since=since, heartbeat_at=since, fleet_read_at=LONG_AGO)
+        standby = standby.remembering(group_terminates_since=since, heartbeat_at=since, fleet_read_at=LONG_AGO)
         assert standby.action == Wait(Blocker.UNKNOWN_FACT)
         assert standby.remembering(fleet_read_at=NOW).action == RemoveMember(MEMBERS[D])
 
@@ -513,7 +513,7 @@ class TestCompletingTheLaunch:
         back = one_terminating(B).seeing(lifecycle_target="Warmed:Stopped")
         assert back.action == REMOVE_B
         assert back.checks_against(COMPLETE_LAUNCH)
-        slow = back.remembering(leaving_since=A_MINUTE_AGO, heartbeat_at=A_MINUTE_AGO)
+        slow = back.remembering(group_terminates_since=A_MINUTE_AGO, heartbeat_at=A_MINUTE_AGO)
         assert slow.action == HeartbeatHook(Transition.TERMINATING)
 
     def test_the_last_voter_saves_its_log_before_it_returns_to_the_warm_pool(self) -> None:
@@ -736,7 +736,7 @@ class TestTheOnlyVoterOfASpotFleet:
 
     def test_its_whole_log_is_saved_and_it_is_not_started_again(self) -> None:
         stopped = reclaimed(stopped_for_good(), 40).seeing(lifecycle_target="InService", fleet=fleet(instance(A)))
-        stopped = stopped.remembering(leaving_since=None)
+        stopped = stopped.remembering(group_terminates_since=None)
         assert stopped.action == BeginTask(TASK)
         assert stopped.seeing(manifest=RESCUED).action == FENCE
         assert isinstance(reclaimed(stopped, 100).action, StartEtcd), "there is still time to serve"

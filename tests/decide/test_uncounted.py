@@ -99,7 +99,7 @@ def test_instances_missing_from_a_full_listing_do_not_raise_the_target() -> None
 def test_a_terminating_member_does_not_wait_for_one_voter_per_weight() -> None:
     seen = weighted(fleet(instance(A), instance(B, lifecycle="Terminating:Wait"), instance(C)))
     leaves = a_healthy_three(B).seeing(lifecycle_target="Terminated", fleet=seen, answers=answers(A, B, C))
-    leaves = leaves.remembering(leaving_since=NOW - timedelta(seconds=1), heartbeat_at=NOW)
+    leaves = leaves.remembering(group_terminates_since=NOW - timedelta(seconds=1), heartbeat_at=NOW)
     assert leaves.action == RemoveMember(MEMBERS[B])
 
 

@@ -38,7 +38,7 @@ def test_tags_that_were_never_read_may_hold_the_cluster(example: Example) -> Non
 
 def test_unread_tags_block_neither_a_restart_nor_a_termination() -> None:
     assert isinstance(without_ec2(a_stopped_member()).action, StartEtcd)
-    ends = without_ec2(a_broken_member()).seeing(lifecycle_target="Terminated").remembering(leaving_since=NOW)
+    ends = without_ec2(a_broken_member()).seeing(lifecycle_target="Terminated").remembering(group_terminates_since=NOW)
     assert isinstance(ends.action, RemoveMember)
 
 

@@ -175,7 +175,8 @@ class TestEc2:
         assert after(now=due).ec2.groups_read_at == due
 
     @pytest.mark.parametrize(
-        "change", [{"unsettled_since": NOW}, {"groups_read_at": None}, {"leaving_since": NOW}, {"launching_since": NOW}]
+        "change",
+        [{"unsettled_since": NOW}, {"groups_read_at": None}, {"group_terminates_since": NOW}, {"launching_since": NOW}],
     )
     def test_groups_are_due_at_once_during_a_change(self, change: dict[str, Any]) -> None:
         assert groups_are_due(memory_with(HEALTHY.memory, **change), NOW, POLICY)
@@ -202,17 +203,20 @@ class TestLifecycle:
     )
     def test_termination_lasts_until_imds_says_otherwise(self, target: object, listing: object, since: object) -> None:
         terminating = after(EMPTY, lifecycle_target="Terminated")
-        assert after(terminating, now=LATER, lifecycle_target=target, fleet=listing).lifecycle.leaving_since == since
+        assert (
+            after(terminating, now=LATER, lifecycle_target=target, fleet=listing).lifecycle.group_terminates_since
+            == since
+        )
 
     @pytest.mark.parametrize("target", ["Terminated", TIMEOUT])
     def test_termination_restarts_once_after_a_failed_root_volume_replacement(self, target: object) -> None:
         replacing = fleet(instance(A, lifecycle="ReplacingRootVolume:Wait"))
         terminating = fleet(instance(A, lifecycle="Terminating:Wait"))
         first = after(EMPTY, fleet=replacing, lifecycle_target="Terminated")
-        assert after(first, now=LATER, fleet=replacing, lifecycle_target=target).lifecycle.leaving_since == NOW
+        assert after(first, now=LATER, fleet=replacing, lifecycle_target=target).lifecycle.group_terminates_since == NOW
         failed = after(first, now=LATER, fleet=terminating, lifecycle_target=target)
         again = after(failed, now=LATER + timedelta(seconds=10), fleet=terminating, lifecycle_target=target)
-        assert failed.lifecycle.leaving_since == again.lifecycle.leaving_since == LATER
+        assert failed.lifecycle.group_terminates_since == again.lifecycle.group_terminates_since == LATER
 
     def test_a_spot_notice_lasts_until_imds_withdraws_it(self) -> None:
         notice = SpotNotice(SpotAction.TERMINATE, LATER)
@@ -221,7 +225,7 @@ class TestLifecycle:
             lifecycle = after(first, now=LATER, spot=seen).lifecycle
             assert (lifecycle.spot, lifecycle.spot_since, lifecycle.terminating_since) == (notice, NOW, NOW)
         assert after(first, now=LATER, spot=None).lifecycle.terminating_since is None
-        assert memory_with(first, leaving_since=LONG_AGO).lifecycle.terminating_since == LONG_AGO
+        assert memory_with(first, group_terminates_since=LONG_AGO).lifecycle.terminating_since == LONG_AGO
         assert after(EMPTY, spot=replace(notice, action=SpotAction.STOP)).lifecycle.terminating_since is None
 
 

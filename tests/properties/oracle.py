@@ -425,7 +425,7 @@ def registering_is_sound(action: RegisterTarget | DeregisterTarget, example: Exa
     assert memory.routing.targets is not None, "never read"
     groups = [each for each in memory.routing.targets if each.arn == action.group]
     voters = {each.id for each in o.membership.members if not each.is_learner}
-    ending = memory.lifecycle.leaving_since is not None or (
+    ending = memory.lifecycle.group_terminates_since is not None or (
         memory.lifecycle.spot is not None and memory.lifecycle.spot.is_termination
     )
     if isinstance(action, RegisterTarget):
@@ -759,7 +759,7 @@ def leaves_alone(example: Example) -> bool:
     """Return whether this instance is terminating, and is the only voter according to its own files."""
     o = example.o
     memory = example.memory
-    told = loses_its_disk(o) or memory.lifecycle.leaving_since is not None or memory.lifecycle.spot is not None
+    told = loses_its_disk(o) or memory.lifecycle.group_terminates_since is not None or memory.lifecycle.spot is not None
     voters = (
         [each.id for each in o.survey.members if not each.is_learner] if isinstance(o.survey, DataInspection) else []
     )

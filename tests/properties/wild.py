@@ -437,7 +437,7 @@ MEMORY_FIELDS: dict[str, st.SearchStrategy[Any]] = {
     "failures": st.integers(0, 20),
     "tasks_ended_at": st.one_of(st.none(), times),
     "unsettled_since": st.one_of(st.none(), times),
-    "leaving_since": st.one_of(st.none(), times),
+    "group_terminates_since": st.one_of(st.none(), times),
     "spot": st.one_of(st.none(), notices),
     "spot_since": st.one_of(st.none(), times),
     "handed_over_at": st.one_of(st.none(), times),

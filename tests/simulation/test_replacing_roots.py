@@ -106,7 +106,7 @@ def test_an_incomplete_listing_confirms_no_end(begin: Begin, lacks: str, listed_
     agent = sim.agents[name]
     sim.replace_root(name, ANSWERS["terminated"])
     if listed_before:
-        sim.run_until(lambda: agent.memory.lifecycle.leaving_since is not None, within=10)
+        sim.run_until(lambda: agent.memory.lifecycle.group_terminates_since is not None, within=10)
     agent.cloud.groups_unseen = lacks == "the group"
     agent.cloud.denied = {name} if lacks == "the instance" else set()
     sim.run(seconds)
@@ -154,7 +154,7 @@ def test_a_stale_imds_answer_and_failed_listings_remove_no_member(begin: Begin, 
         sim.agents[name].faults.down = down
         sim.run(10)
     assert members(sim) == before
-    assert sim.agents[name].memory.lifecycle.leaving_since is None
+    assert sim.agents[name].memory.lifecycle.group_terminates_since is None
 
 
 @pytest.mark.parametrize("seed", SEEDS)

@@ -226,7 +226,7 @@ def test_a_quorum_that_answers_only_through_another_member_is_not_enough(reporte
 
 def test_a_terminating_instance_is_not_ready_from_the_first_round(reporter: Reporter) -> None:
     terminating = examples.a_healthy_three(examples.B).seeing(lifecycle_target="Terminated")
-    assert not ready(reporter, terminating.remembering(leaving_since=NOW))
+    assert not ready(reporter, terminating.remembering(group_terminates_since=NOW))
 
 
 def test_advice_is_logged_once_for_each_version(reporter: Reporter, caplog: pytest.LogCaptureFixture) -> None:

@@ -34,7 +34,7 @@ TERMINATED = "Terminated"
 
 def must_read_own_group(o: Observation, memory: Memory, policy: Policy) -> bool:
     """Return whether this round needs an extra read of the groups for this instance's lifecycle state."""
-    is_new = o.lifecycle_target == TERMINATED and memory.lifecycle.leaving_since is None
+    is_new = o.lifecycle_target == TERMINATED and memory.lifecycle.group_terminates_since is None
     if is_new and not groups_are_due(memory, o.now, policy):  # even a new listing has states that are minutes old
         return o.fleet == NOT_ASKED or isinstance(o.fleet, Fleet)
     if o.fleet != NOT_ASKED:
@@ -85,8 +85,8 @@ def _is_current(o: Observation, memory: Memory) -> bool:
     if o.fleet != NOT_ASKED:
         listing = described(o.fleet)
         return listing is not None and listing.lifecycle_of(o.me.instance) is not None
-    return memory.lifecycle.leaving_since is None or memory.ec2.lifecycle_was_read(
-        o.me.instance, memory.lifecycle.leaving_since
+    return memory.lifecycle.group_terminates_since is None or memory.ec2.lifecycle_was_read(
+        o.me.instance, memory.lifecycle.group_terminates_since
     )
 
 

@@ -140,7 +140,7 @@ LAUNCHED = frozenset({"InService", "Pending:Proceed"})
 
 def send_hook_heartbeat(s: Situation) -> Decision | None:
     """Send a heartbeat for the lifecycle hook while this instance is still terminating or launching."""
-    since = s.memory.lifecycle.leaving_since
+    since = s.memory.lifecycle.group_terminates_since
     sent_at = s.memory.attempts.last_at(HeartbeatHook, *ANSWERED)
     if since is None:
         return _heartbeat_launching_hook(s)
@@ -437,7 +437,7 @@ def _remove(s: Situation, entry: Member, because: str) -> Decision:
 
 
 def is_unconfirmed(s: Situation) -> bool:
-    since = s.memory.lifecycle.leaving_since
+    since = s.memory.lifecycle.group_terminates_since
     if since is None or s.memory.ec2.lifecycle_was_read(s.me.instance, since):
         return False
     return s.o.now - since < CONFIRMATION_TIMEOUT and _hook_is_waiting(s, since)

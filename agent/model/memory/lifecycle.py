@@ -22,34 +22,34 @@ class LifecycleMemory:
 
     state: str | None = None  # the last lifecycle state in its group; a listing that omits the instance keeps it
     launching_since: datetime | None = None  # by the listings; a launching hook may be waiting
-    leaving_since: datetime | None = None
+    group_terminates_since: datetime | None = None
     """Since when Auto Scaling has been terminating this instance, or returning it to the warm pool with its data."""
     termination_confirmed: bool = False
     """Whether the group has listed this instance as terminating. A later listing that says otherwise is stale."""
     termination_outdated: bool = False
     """Whether `Terminated` in IMDS is left over from a replacement of this instance's root volume."""
-    pooled: bool = False  # in a warm pool or entering one, by IMDS
+    in_warm_pool: bool = False  # in a warm pool or entering one, by IMDS
     spot: SpotNotice | None = None
     spot_since: datetime | None = None  # since when IMDS has had a spot interruption notice
     protected: bool | None = None  # from scale-in, as last read or set; None: unknown
 
     @property
     def terminating_since(self) -> datetime | None:
-        """The earlier of `leaving_since` and a spot notice of termination."""
+        """The earlier of `group_terminates_since` and a spot notice of termination."""
         interrupted = self.spot is not None and self.spot.is_termination
-        times = (self.leaving_since, self.spot_since if interrupted else None)
+        times = (self.group_terminates_since, self.spot_since if interrupted else None)
         return min((each for each in times if each is not None), default=None)
 
     def after(self, o: Observation, previous_listing: FleetDescription | None) -> LifecycleMemory:
         listing = described(o.fleet)
         phase = _own_phase(listing, o)
-        since = self._group_terminates_since(o, _own_phase(previous_listing, o), phase)
+        since = self._termination_start(o, _own_phase(previous_listing, o), phase)
         confirmed = self.termination_confirmed or phase is LifecyclePhase.TERMINATING
         updated = replace(
             self if listing is None else self._after_listing(listing, o),
-            leaving_since=since,
+            group_terminates_since=since,
             termination_confirmed=confirmed and since is not None,
-            pooled=self.pooled if isinstance(o.lifecycle_target, Unknown) else o.in_warm_pool,
+            in_warm_pool=self.in_warm_pool if isinstance(o.lifecycle_target, Unknown) else o.in_warm_pool,
         )
         if isinstance(o.spot, Unknown):
             return updated
@@ -72,7 +72,7 @@ class LifecycleMemory:
             updated = replace(updated, launching_since=(self.launching_since or o.now) if launching else None)
         return updated
 
-    def _group_terminates_since(
+    def _termination_start(
         self, o: Observation, was: LifecyclePhase | None, now: LifecyclePhase | None
     ) -> datetime | None:
         """Return since when this instance has been heading for the terminating hook.
@@ -83,9 +83,9 @@ class LifecycleMemory:
         if (was, now) == (LifecyclePhase.REPLACING, LifecyclePhase.TERMINATING):
             return o.now
         if isinstance(o.lifecycle_target, Unknown):
-            refuted = now in LAUNCHING_OR_IN_SERVICE and not self.termination_confirmed and not self.pooled
-            return None if refuted else self.leaving_since
-        return (self.leaving_since or o.now) if o.terminating else None
+            refuted = now in LAUNCHING_OR_IN_SERVICE and not self.termination_confirmed and not self.in_warm_pool
+            return None if refuted else self.group_terminates_since
+        return (self.group_terminates_since or o.now) if o.group_terminates else None
 
 
 def _own_phase(listing: FleetDescription | None, o: Observation) -> LifecyclePhase | None:

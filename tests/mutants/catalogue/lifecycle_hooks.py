@@ -71,6 +71,18 @@ MUTANTS = (
         replaces("_why_launch_is_delayed", "s.running and not _launch_hangs(s) and ...", "_launch_hangs(s)"),
     ),
     Mutant(
+        "a-launch-is-completed-before-the-join",
+        "An instance refresh terminates the next voter while the new instance is no member yet.",
+        "tests/decide/test_terminating.py",
+        sets("_check_launch", "this_instance_is_a_member_or_cannot_join", "True"),
+    ),
+    Mutant(
+        "needed-data-goes-into-the-warm-pool",
+        "An instance is stopped in the warm pool while its member still counts for the quorum.",
+        "tests/decide/test_terminating.py",
+        sets("_check_launch", "no_needed_data_goes_into_the_warm_pool", "True"),
+    ),
+    Mutant(
         "a-warm-pool-joins",
         "An instance in the warm pool joins, is stopped as a member, and counts against the quorum.",
         "test_what_waits_in_a_warm_pool_is_no_member_until_it_is_wanted",
@@ -80,7 +92,7 @@ MUTANTS = (
         "a-warm-pool-takes-voters",
         "A group that scales in stops its voters in the warm pool, and the cluster loses its quorum.",
         "test_members_that_a_warm_pool_takes_back_leave_their_cluster_first",
-        never("Observation.terminating", "in_warm_pool"),
+        never("Observation.group_terminates", "in_warm_pool"),
     ),
     Mutant(
         "a-warm-pools-hook-is-not-completed",
