@@ -24,12 +24,13 @@ from agent.lab import members
 from agent.lab.client import Instance, Lab
 from agent.lab.processes import ETCD_IN_SCRATCH, marked
 from agent.lab.spec import Pace
-from tests.lab.evidence import Document, events, quarantined
+from tests.lab.evidence import Document, events, identity, quarantined
 from tests.lab.harness import (
     Write,
     Writer,
     cluster_ids,
     member_list,
+    statuses,
     stays,
     the_leader,
     wait_until,
@@ -126,6 +127,24 @@ def wait_snapshot(lab: Lab, generation: int, *, after: int = 0) -> Document:
     """Return the newest manifest of a generation, once there are more than `after`."""
     wait_until(lambda: len(manifests(lab, generation)) > after, 60, f"snapshot {after + 1} of generation {generation}")
     return manifests(lab, generation)[-1]
+
+
+def wait_all_writes_saved(lab: Lab, generation: int) -> Document:
+    """Return the newest manifest, once it has the present revision. Call it after the last write."""
+    revision = max(each.revision for each in wait_until(lambda: statuses(lab), 30, "a member's status").values())
+    wait_until(lambda: wait_snapshot(lab, generation)["revision"] >= revision, 60, f"a snapshot of revision {revision}")
+    return manifests(lab, generation)[-1]
+
+
+def wait_recorded(lab: Lab) -> None:
+    """Wait until the agents have written down the first cluster: `formed.json`, and each member's ID on its disk.
+
+    etcd serves a round or more before that, so `wait_whole` is not enough for a test that then stops or damages one.
+    """
+    wait_formed(lab, 1)
+    wait_until(
+        lambda: all((identity(each) or {}).get("stage") == "member" for each in lab.instances()), 60, "the member IDs"
+    )
 
 
 def wait_formed(lab: Lab, generation: int, timeout_s: float = 60.0) -> Document:

@@ -22,9 +22,9 @@ from tests.lab.losing import (
     root,
     terminate_together,
     under_load,
+    wait_all_writes_saved,
     wait_formed,
     wait_recovered,
-    wait_snapshot,
 )
 
 pytestmark = [pytest.mark.lab, pytest.mark.timeout(900)]
@@ -45,7 +45,7 @@ def archived(fleet: Lab) -> Iterator[tuple[Lab, Document, Document]]:
         for _ in range(2):
             with under_load(fleet) as load:
                 load.grows()
-            wait_snapshot(fleet, generation, after=len(manifests(fleet, generation)))
+            wait_all_writes_saved(fleet, generation)
         terminate_together(fleet, *fleet.instances())
         older, newest = manifests(fleet, generation)[-2:]
         bucket, prefix = root(fleet)

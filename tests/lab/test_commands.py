@@ -36,7 +36,7 @@ from tests.lab.harness import (
     wait_until,
     wait_whole,
 )
-from tests.lab.losing import environment_of
+from tests.lab.losing import environment_of, wait_snapshot
 from tests.lab.watching import SETTINGS, checked_lab, wait_idle
 from tests.pages import Blocks, runs
 
@@ -48,10 +48,12 @@ AGENT = (sys.executable, "-m", "agent.cli")
 
 @pytest.fixture(scope="module")
 def four(tmp_path_factory: pytest.TempPathFactory, etcd_binary: str) -> Iterator[Lab]:
-    """Three voters and a standby learner."""
-    spec = LabSpec(instances=4, etcd=etcd_binary, settings=SETTINGS)
+    """Three voters and a standby learner. No task begins after the first snapshot, so an idle agent stays idle."""
+    settings = {**SETTINGS, "snapshots": {"interval": "1h", "drill_interval": "0s"}}
+    spec = LabSpec(instances=4, etcd=etcd_binary, settings=settings)
     with checked_lab(spec, tmp_path_factory.mktemp("commands") / "lab") as lab:
         wait_until(lambda: len(voters(lab) or ()) == 3 and learner_of(lab), 90, "three voters and a standby learner")
+        wait_snapshot(lab, 1)
         yield lab
 
 

@@ -5,6 +5,7 @@ from __future__ import annotations
 import os
 import signal
 import socket
+from collections.abc import Callable
 from pathlib import Path
 
 import pytest
@@ -15,14 +16,21 @@ from agent.lab.ledger import Ledger
 from tests.lab.conftest import MakeLab
 from tests.lab.evidence import actions, etcd_pids, log_size, member_id, quarantined
 from tests.lab.harness import a_follower, alert_of, cluster_ids, member_list, the_leader, wait_until, wait_whole
-from tests.lab.losing import PACE, QUICK
+from tests.lab.losing import PACE, QUICK, wait_recorded
 
 pytestmark = [pytest.mark.lab, pytest.mark.timeout(400)]
 
 
-def kill_etcd(instance: Instance) -> None:
+def signal_etcd(instance: Instance, number: signal.Signals) -> None:
     for pid in etcd_pids(instance.id):
-        os.kill(pid, signal.SIGKILL)
+        os.kill(pid, number)
+
+
+def crash_with(damage: Callable[[Instance], None], instance: Instance) -> None:
+    """Damage a member's data and kill its etcd. etcd is frozen meanwhile, so it cannot restart before the damage."""
+    signal_etcd(instance, signal.SIGSTOP)
+    damage(instance)
+    signal_etcd(instance, signal.SIGKILL)
 
 
 def spoil(path: Path, at: int) -> None:
@@ -47,7 +55,7 @@ def spoil_database(instance: Instance) -> None:
 
 def seized(instance: Instance, port: int) -> socket.socket | None:
     """Kill etcd and take its port before the restart. Return None if that fails."""
-    kill_etcd(instance)
+    signal_etcd(instance, signal.SIGKILL)
     try:
         return socket.create_server((instance.address, port))
     except OSError:
@@ -56,13 +64,13 @@ def seized(instance: Instance, port: int) -> socket.socket | None:
 
 def rejoins(lab: Lab, victim: Instance) -> None:
     """Damage a member's raft log. Assert that it is removed once, its data is quarantined, and it joins again."""
+    wait_recorded(lab)
     before = wait_until(lambda: member_id(victim), 10, "the member's ID")
     cluster, since = cluster_ids(lab), log_size(victim)
     put_aside = quarantined(victim)
     with Ledger(lab.addresses) as ledger:
         wait_until(lambda: len(ledger.acknowledged) > 20, 20, "some writes")
-        kill_etcd(victim)
-        spoil_log(victim)
+        crash_with(spoil_log, victim)
         wait_until(lambda: len(quarantined(victim)) > len(put_aside), 40, "the data in quarantine")
         wait_whole(lab, 3)
         acknowledged = len(ledger.acknowledged)
@@ -85,8 +93,7 @@ def test_a_leader_with_a_damaged_log_and_a_member_with_a_damaged_database_rejoin
     wait_whole(lab, 3)
     rejoins(lab, the_leader(lab))
     other = next(each for each in lab.instances() if not quarantined(each))
-    kill_etcd(other)
-    spoil_database(other)
+    crash_with(spoil_database, other)
     wait_until(lambda: quarantined(other), 240, "the data in quarantine")
     wait_whole(lab, 3)
 
@@ -111,7 +118,6 @@ def test_replace_unhealthy_replaces_an_instance_that_breaks_twice(make_lab: Make
     wait_whole(lab, 3)
     victim = a_follower(lab)
     rejoins(lab, victim)
-    kill_etcd(victim)
-    spoil_log(victim)
+    crash_with(spoil_log, victim)
     wait_until(lambda: victim.id not in {each.id for each in lab.instances()}, 120, "the instance to be replaced")
     wait_whole(lab, 3, timeout_s=90)

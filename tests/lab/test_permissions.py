@@ -19,7 +19,7 @@ from tests.lab.evidence import events
 from tests.lab.group import a_target_group, terminate_in_group, wait_gone, wait_in_service
 from tests.lab.harness import Writer, a_follower, stays, wait_until, wait_whole
 from tests.lab.losing import PACE, QUICK, keys, on_machine, wait_snapshot
-from tests.lab.test_crash_loop import kill_etcd, rejoins, spoil_log
+from tests.lab.test_crash_loop import crash_with, rejoins, spoil_log
 
 pytestmark = [pytest.mark.lab, pytest.mark.timeout(400)]
 
@@ -187,8 +187,7 @@ def break_twice(lab: Lab) -> None:
     wait_whole(lab, 3)
     victim = a_follower(lab)
     rejoins(lab, victim)
-    kill_etcd(victim)
-    spoil_log(victim)
+    crash_with(spoil_log, victim)
 
 
 def with_names(lab: Lab) -> dict[str, Any]:

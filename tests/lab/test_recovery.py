@@ -41,6 +41,7 @@ from tests.lab.losing import (
     roles,
     terminate_together,
     under_load,
+    wait_all_writes_saved,
     wait_recovered,
     wait_snapshot,
     watch,
@@ -169,7 +170,7 @@ def test_an_old_leaders_longer_log_loses_to_a_snapshot_of_a_later_term(fleet: La
         fleet.reboot(each.id)  # after a thaw they would read the leader's entries from their sockets
     with under_load(fleet, [each.address for each in others], pause_s=0.1) as load:
         load.grows(3)
-    newest = wait_snapshot(fleet, generation, after=len(manifests(fleet, generation)))
+    newest = wait_all_writes_saved(fleet, generation)
     log = wal.read(old.disk / "data")
     reached = newest["raft_term"], newest["raft_index"]
     report(f"the log ends at {(log.last_term, log.last_index)}, the snapshot at {reached}")
@@ -205,7 +206,7 @@ def test_three_new_instances_restore_the_newest_snapshot_exactly_and_write_one_r
     fleet.change(settings=with_bump(0))
     with under_load(fleet) as load:
         load.grows()
-    newest = wait_snapshot(fleet, generation, after=len(manifests(fleet, generation)))
+    newest = wait_all_writes_saved(fleet, generation)
     race = {"service": "s3", "operation": "PutObject", "match": record_key(generation + 1)}
     fleet.fault(**race, delay_s=4.0, status=500, after=True, times=1)
     fleet.fault(**race, delay_s=4.5)

@@ -312,8 +312,11 @@ def test_expiry_of_many_snapshots_keeps_the_needed_ones_and_foreign_objects(flee
     assert seed in left
     assert {name for name in best.values() if name.generation < generation} <= left
     assert max(left) >= newest.name
-    gone = [call["resource"] for call in fleet.calls(since) if call["operation"].startswith("Delete")]
+    gone = [
+        call["resource"] for call in fleet.calls(since) if call["operation"] == "DeleteObject"
+    ]  # chunks go in batches
     ours = [key.removeprefix(f"/{store.bucket}/{store.root}").rpartition(".")[0] for key in gone]
+    assert ours
     assert all(SnapshotName.parse(key.removesuffix(".db")) not in {None, seed, *left} for key in ours), ours
     assert {key: store.body(key) for key in foreign} == foreign
     store.remove(*past)

@@ -26,7 +26,6 @@ from tests.lab.losing import (
     head,
     keys,
     keys_on_disk,
-    manifests,
     record_key,
     report,
     rescues,
@@ -34,8 +33,8 @@ from tests.lab.losing import (
     scratch_pids,
     terminate_together,
     under_load,
+    wait_all_writes_saved,
     wait_recovered,
-    wait_snapshot,
 )
 
 pytestmark = [pytest.mark.lab, pytest.mark.timeout(240)]
@@ -237,7 +236,7 @@ def test_initial_members_resume_a_restore_after_their_agents_are_killed(fleet: L
     lost, gone = head(fleet), fleet.instances()
     with under_load(fleet) as load:
         load.grows()
-    wait_snapshot(fleet, lost, after=len(manifests(fleet, lost)))
+    wait_all_writes_saved(fleet, lost)
     terminate_together(fleet, *gone)
     wait_until(
         lambda: len({each.id for each in fleet.instances()} - {each.id for each in gone}) == 3, 30, "three replacements"

@@ -38,6 +38,7 @@ from tests.lab.harness import (
     wait_until,
     wait_whole,
 )
+from tests.lab.losing import wait_recorded
 
 pytestmark = [pytest.mark.lab, pytest.mark.timeout(400)]
 
@@ -200,6 +201,7 @@ def test_an_instance_of_an_older_generation_is_fenced_and_joins_the_new_one(make
     """Two of three form generation 2 while the third is stopped. Then it starts with the data of generation 1."""
     lab = make_lab(pace=QUICK)
     wait_whole(lab, 3)
+    wait_recorded(lab)
     (old_cluster,) = cluster_ids(lab)
     with Ledger(lab.addresses) as ledger:
         grows(ledger)

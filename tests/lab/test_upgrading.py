@@ -34,7 +34,7 @@ from tests.lab.harness import (
     wait_until,
     wait_whole,
 )
-from tests.lab.losing import PACE, QUICK, head, manifests, on_machine, report, wait_formed, wait_snapshot
+from tests.lab.losing import PACE, QUICK, head, manifests, on_machine, report, wait_formed, wait_recorded, wait_snapshot
 from tests.lab.test_auth import PASSWORD, turn_on
 from tests.lab.watching import Watch
 
@@ -57,6 +57,7 @@ def upgradable(make_lab: MakeLab, line: str, **wanted: object) -> Lab:
     """Return a lab of three instances on this line, whose group can get the image of any line."""
     lab = make_lab(**{"etcd": str(of_line(line).etcd), "images": images(), "settings": QUICK, "pace": PACE, **wanted})
     wait_whole(lab, 3)
+    wait_recorded(lab)
     return lab
 
 
