@@ -78,4 +78,4 @@ def _listed_by_ec2(etcd: KeyClient, settings: Settings) -> list[ClientUrl]:
     fleet = clients.cloud.fleet(frozenset(), desired_capacity_too=False)
     urls = sorted({url for each in fleet.up if each.private_ip for url in clients.policy.client_urls(each.private_ip)})
     answers = etcd.statuses(urls)
-    return sorted(urls, key=lambda url: (isinstance(answers[url], Unknown), clients.policy.is_second_choice(url)))
+    return sorted(urls, key=lambda url: (isinstance(answers[url], Unknown), clients.policy.has_other_scheme(url)))

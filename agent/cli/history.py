@@ -138,24 +138,31 @@ def _local_changes(root: Path, cluster: str) -> tuple[Change, ...] | Unknown:
     return changes
 
 
-def _read(bucket: S3Bucket | Unknown, local: tuple[Change, ...] | Unknown) -> History:
-    """Collect all sources. Local notes of generations and replays count only if a record could not be read."""
+def _read(bucket: S3Bucket | Unknown, local_changes: tuple[Change, ...] | Unknown) -> History:
+    """Merge the bucket's history with the changes that the local agent recorded."""
+    history = _read_bucket(bucket)
+    source = "changes of members, leader and hold"
+    if isinstance(local_changes, Unknown):
+        history.add(source, [local_changes])
+        return history
+
+    # The bucket has generations and replays too. The local entries stand in only if those could not be read.
+    generations_read = all(name not in ("the bucket", "generations") for name, _ in history.unread)
+    duplicates = (GENERATION, REPLAY) if generations_read else ()
+    history.add(source, [timeline.of_change(each) for each in local_changes if each.subject not in duplicates])
+    return history
+
+
+def _read_bucket(bucket: S3Bucket | Unknown) -> History:
+    """Read all sources in the bucket at once, so that an unreachable bucket takes one timeout."""
     history = History()
-    has_generations = False
     if isinstance(bucket, Unknown):
         history.add("the bucket", [bucket])
-    else:
-        with ThreadPoolExecutor() as pool:  # an unreachable bucket then takes one timeout
-            reads = {what: pool.submit(_or_unknown, read, bucket) for what, read in FROM_THE_BUCKET.items()}
-        for what, read in reads.items():
-            history.add(what, read.result())
-        has_generations = all(what != "generations" for what, _ in history.unread)
-    what = "changes of members, leader and hold"
-    if isinstance(local, Unknown):
-        history.add(what, [local])
-    else:
-        in_records = (GENERATION, REPLAY) if has_generations else ()
-        history.add(what, [timeline.of_change(each) for each in local if each.subject not in in_records])
+        return history
+    with ThreadPoolExecutor() as pool:
+        futures = {source: pool.submit(_or_unknown, read, bucket) for source, read in FROM_THE_BUCKET.items()}
+    for source, future in futures.items():
+        history.add(source, future.result())
     return history
 
 

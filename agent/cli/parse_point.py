@@ -73,7 +73,7 @@ def _in_zone(time: datetime, zone: tzinfo | None) -> datetime:
     raise ValueError(f"{time} occurs twice in that zone, because the clocks were put back: write {either}")
 
 
-def refuse_the_future(point: Point, now: datetime) -> None:
+def reject_future_time(point: Point, now: datetime) -> None:
     """Raise Refused for a time after `now`."""
     if isinstance(point, AtTime) and point.time > now:
         raise Refused(f"{describe_point(point)} is in the future: it is {now.astimezone(UTC):%F %X} UTC now")

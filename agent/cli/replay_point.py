@@ -12,11 +12,11 @@ import sys
 import tempfile
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import TYPE_CHECKING
 
-from agent.cli.parse_point import describe_point, refuse_the_future
+from agent.cli.parse_point import describe_point, reject_future_time
 from agent.cli.progress import progress
 from agent.decide.recovery.points import Reached, gap_warnings, generation_at
 from agent.etcd.files import bolt
@@ -27,6 +27,7 @@ from agent.model.snapshot import IMPORTED_GENERATION, BackupInspection, Manifest
 from agent.system import durable
 
 if TYPE_CHECKING:
+    from agent.archive.replay import D, Replay, Replayer
     from agent.settings.schema import Settings
     from agent.tasks.replay import ArchiveTasks
 
@@ -55,36 +56,42 @@ def replay_with(settings: Settings, point: Point) -> Iterator[ReplayedPoint]:
 
 @contextmanager
 def replay_to(tasks: ArchiveTasks, point: Point) -> Iterator[ReplayedPoint]:
-    """Provide the database of exactly this point, and write nothing to the bucket. Raise Refused if there is none."""
-    refuse_the_future(point, tasks.clock.wall())
-    with tasks.replayer(lambda _: None) as replayer:
+    """Replay the log archive to `point`, and provide the temporary database.
+
+    Nothing is uploaded unless the caller calls `store`. Raise Refused if exactly this point cannot be reached.
+    """
+    reject_future_time(point, tasks.clock.wall())
+    with tasks.replayer(on_bytes=lambda _: None) as replayer:
         print(f"replaying the log archive to {describe_point(point)} ...", file=sys.stderr)
-        replay = replayer.to_point(
-            point, generation_at(point.time, tasks.records()) if isinstance(point, AtTime) else None
-        )
-        database, wanted = replay.database, replay.wanted
+        generation = generation_at(point.time, tasks.records()) if isinstance(point, AtTime) else None
+        replay = replayer.to_point(point, generation)
+        database = replay.database
         if replay.stopped:
-            best = f"the nearest point before it is --at {database.revision}"
-            raise Refused(f"{describe_point(point)} cannot be reached: {replay.stopped}; {best}")
-        at = replay.facts.at
-        warnings = tuple[str, ...]()
-        if isinstance(point, AtTime):
-            following = tasks.chunks.header(wanted.generation, wanted.number + 1)
-            readable = following if isinstance(following, ChunkHeader) else None
-            damaged = following is not None and readable is None
-            at = wanted.at
-            warnings = gap_warnings(point, wanted, database.revision, readable, replayer.listed, damaged=damaged)
+            nearest = f"the nearest point before it is --at {database.revision}"
+            raise Refused(f"{describe_point(point)} cannot be reached: {replay.stopped}; {nearest}")
 
         def store() -> Manifest:
             with progress("storing the snapshot", database.path.stat().st_size, sys.stderr) as on_bytes:
                 return tasks.store_snapshot(replay, IMPORTED_GENERATION, Origin.DEMAND, on_bytes)
 
-        reached = Reached(
-            describe_point(point), replay.base.name, database.revision, at, replayer.etcd_version, warnings
-        )
+        reached = _describe_result(tasks, point, replayer, replay)
         with translate_copy_errors("the replayed database"):
             contents = BackupInspection(database.path.stat().st_size, database.revision, bolt.users(database.path))
         yield ReplayedPoint(reached, contents, store)
+
+
+def _describe_result(tasks: ArchiveTasks, point: Point, replayer: Replayer[D], replay: Replay[D]) -> Reached:
+    """Describe where the replay ended. For a point in time, warn if the archive may lack writes just before it."""
+    revision, chunk = replay.database.revision, replay.wanted
+    reached = Reached(describe_point(point), replay.base.name, revision, replay.facts.at, replayer.etcd_version, ())
+    if not isinstance(point, AtTime):
+        return reached
+
+    header = tasks.chunks.header(chunk.generation, chunk.number + 1)
+    next_chunk = header if isinstance(header, ChunkHeader) else None
+    is_damaged = header is not None and next_chunk is None
+    warnings = gap_warnings(point, chunk, revision, next_chunk, replayer.listed, damaged=is_damaged)
+    return replace(reached, at=chunk.at, warnings=warnings)
 
 
 @contextmanager

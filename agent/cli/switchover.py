@@ -5,7 +5,7 @@ from __future__ import annotations
 import argparse
 import json
 import sys
-from collections.abc import Callable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass, replace
 from datetime import timedelta
@@ -15,7 +15,7 @@ from urllib.parse import urlsplit
 
 from agent.cli.config import add_settings_arguments, load_settings
 from agent.daemon.status_client import read_agent_status
-from agent.daemon.wiring import operator_clients
+from agent.daemon.wiring import OperatorClients, operator_clients
 from agent.decide.switchover import Candidates, NoTransfer, Transfer, choose
 from agent.model.cluster import Member, Membership, MemberStatus
 from agent.model.faults import Refused, Unavailable, try_read
@@ -65,25 +65,36 @@ def _switchover(args: argparse.Namespace) -> int:
     """Transfer the leadership and print the result. A hold is reported, but does not prevent the transfer."""
     settings = load_settings(args)
     clients = operator_clients(settings)
-    listing = try_read(lambda: clients.cloud.fleet(frozenset(), desired_capacity_too=True))
-    fleet = described(listing)
-    if isinstance(listing, Unknown):
-        _warn(f"EC2 did not list the instances, so a terminating one may be chosen: {listing.detail}")
-    addresses = [clients.me.private_ip, *(each.private_ip for each in (fleet.up if fleet else ()))]
-    switch = Switchover(clients.etcd, partial(clients.clock.sleep, CHECK_PAUSE), clients.policy.preferred)
-    urls = sorted({url for each in addresses if each for url in clients.policy.client_urls(each)})
-    membership = switch.find_members(sorted(urls, key=clients.policy.is_second_choice))
-    reclaimed = _with_spot_notice(settings, clients.me.instance, membership.voters)
-    done = switch.run(membership, fleet, reclaimed, args.to)
-    if not args.json:
-        print(one_line(_result(done)), flush=True)
-    hold = next(_holds(fleet, clients.bucket.hold), None)  # last, so that an S3 outage does not delay the transfer
+    switchover = Switchover(clients.etcd, partial(clients.clock.sleep, CHECK_PAUSE), clients.policy.preferred)
+
+    fleet = _read_fleet(clients)
+    membership = switchover.find_members(_client_urls(clients, fleet))
+    spot_interrupted = _with_spot_notice(settings, clients.me.instance, membership.voters)
+    transfer = switchover.run(membership, fleet, spot_interrupted, args.to)
+
+    # The hold is read last, so that an S3 outage delays neither the transfer nor its message.
     if args.json:
-        members = {"leader": _named(done.to), "previous_leader": _named(done.leader)}
-        print(json.dumps({"changed": done.to != done.leader, **members, "hold": _plain(hold)}, indent=2))
-    elif isinstance(hold, Hold):
+        print(json.dumps(_as_json(transfer, _read_hold(clients, fleet)), indent=2))
+        return 0
+    print(one_line(_result(transfer)), flush=True)
+    if isinstance(hold := _read_hold(clients, fleet), Hold):
         print(one_line(f"The hold stays on, and does not apply to this command: {hold}"))
     return 0
+
+
+def _read_fleet(clients: OperatorClients) -> FleetDescription | None:
+    """Return the instances that EC2 describes, if any. Warn unless the listing is complete."""
+    listing = try_read(lambda: clients.cloud.fleet(frozenset(), desired_capacity_too=True))
+    if isinstance(listing, Unknown):
+        _warn(f"EC2 did not list the instances, so a terminating one may be chosen: {listing.detail}")
+    return described(listing)
+
+
+def _client_urls(clients: OperatorClients, fleet: FleetDescription | None) -> list[ClientUrl]:
+    """Return where etcd may answer, on this instance or another. URLs with the configured scheme come first."""
+    addresses = [clients.me.private_ip, *(each.private_ip for each in (fleet.up if fleet else ()))]
+    urls = {url for each in addresses if each for url in clients.policy.client_urls(each)}
+    return sorted(urls, key=lambda url: (clients.policy.has_other_scheme(url), url))
 
 
 @dataclass(frozen=True, slots=True)
@@ -111,21 +122,25 @@ class Switchover:
         raise Unavailable(UnknownReason.UNREACHABLE, f"nothing was changed: no quorum answers{detail}; see `status`")
 
     def run(
-        self, membership: Membership, fleet: FleetDescription | None, reclaimed: frozenset[MemberId], wanted: str | None
+        self,
+        membership: Membership,
+        fleet: FleetDescription | None,
+        spot_interrupted: frozenset[MemberId],
+        wanted: str | None,
     ) -> Transfer:
         """Choose the new leader, and return once it leads. Raise a CallError otherwise."""
-        choice = choose(Candidates(membership, self._statuses(membership), fleet, reclaimed), wanted)
+        choice = choose(Candidates(membership, self._statuses(membership), fleet, spot_interrupted), wanted)
         if isinstance(choice, NoTransfer):
             raise Refused(f"nothing was changed: {choice.why}")
-        if choice.to == choice.leader:
+        if choice.new_leader == choice.old_leader:
             return choice
         try:
-            self.etcd.move_leader(self.preferred(choice.leader.client_urls), choice.to.id)
+            self.etcd.move_leader(self.preferred(choice.old_leader.client_urls), choice.new_leader.id)
         except (Refused, Unavailable) as error:
             definite = isinstance(error, Refused) or error.unknown.why is UnknownReason.OURS
-            self._confirm(membership, choice.to, str(error), checks=1 if definite else CHECKS)
+            self._confirm(membership, choice.new_leader, str(error), checks=1 if definite else CHECKS)
         else:
-            self._confirm(membership, choice.to, "etcd accepted the transfer", checks=CHECKS)
+            self._confirm(membership, choice.new_leader, "etcd accepted the transfer", checks=CHECKS)
         return choice
 
     def _confirm(self, membership: Membership, to: Member, reply: str, checks: int) -> None:
@@ -163,23 +178,29 @@ def _with_spot_notice(settings: Settings, me: str, voters: Sequence[Member]) -> 
         return frozenset(each.id for each, found in zip(voters, pool.map(has_notice, voters), strict=True) if found)
 
 
-def _holds(fleet: FleetDescription | None, read: Callable[[], Hold | None]) -> Iterator[Hold | Unknown | None]:
-    yield from (each.hold for each in (fleet.groups if fleet else ()) if each.hold is not None)
-    yield try_read(read)
+def _read_hold(clients: OperatorClients, fleet: FleetDescription | None) -> Hold | Unknown | None:
+    """Return the hold in a group's tag, or else the one in the bucket."""
+    tagged = [each.hold for each in (fleet.groups if fleet else ()) if each.hold is not None]
+    return tagged[0] if tagged else try_read(clients.bucket.hold)
 
 
-def _result(done: Transfer) -> str:
-    if done.to == done.leader:
-        return f"{done.to} is already the leader. Nothing was changed."
-    return f"{done.to} is now the leader, in place of {done.leader}."
+def _result(transfer: Transfer) -> str:
+    if transfer.new_leader == transfer.old_leader:
+        return f"{transfer.new_leader} is already the leader. Nothing was changed."
+    return f"{transfer.new_leader} is now the leader, in place of {transfer.old_leader}."
+
+
+def _as_json(transfer: Transfer, hold: Hold | Unknown | None) -> dict[str, object]:
+    return {
+        "changed": transfer.new_leader != transfer.old_leader,
+        "leader": _named(transfer.new_leader),
+        "previous_leader": _named(transfer.old_leader),
+        "hold": {"unknown": plain(hold)} if isinstance(hold, Unknown) else plain(hold),
+    }
 
 
 def _named(member: Member) -> dict[str, str]:
     return {"instance": member.name, "member": str(member.id)}
-
-
-def _plain(hold: Hold | Unknown | None) -> object:
-    return {"unknown": plain(hold)} if isinstance(hold, Unknown) else plain(hold)
 
 
 def _warn(text: str) -> None:

@@ -19,7 +19,7 @@ class Candidates:
     membership: Membership
     statuses: Mapping[MemberId, MemberStatus]  # of the members that answer
     fleet: FleetDescription | None  # None: EC2 did not answer
-    reclaimed: frozenset[MemberId] = frozenset()  # their agents report a spot interruption notice
+    spot_interrupted: frozenset[MemberId] = frozenset()  # their agents report a spot interruption notice
 
     @property
     def leader(self) -> Member | None:
@@ -33,8 +33,8 @@ class Candidates:
 class Transfer:
     """A transfer of leadership. There is nothing to do if both members are the same."""
 
-    leader: Member
-    to: Member
+    old_leader: Member
+    new_leader: Member
 
 
 @dataclass(frozen=True, slots=True)
@@ -86,7 +86,7 @@ def why_unfit(c: Candidates, leader: Member, member: Member) -> str | None:
     behind = c.statuses[leader.id].committed_index - status.applied_index
     if behind >= FAR_BEHIND:
         return f"is {behind} raft entries behind the leader"
-    if member.id in c.reclaimed:
+    if member.id in c.spot_interrupted:
         return "has a spot interruption notice"
     return None if c.fleet is None else _why_shutting_down(c.fleet, member)
 

@@ -76,14 +76,14 @@ class DataRoot:
         with durable.refusing(f"reading {self.root}"):
             identity = identity_file.read(self._identity)
             data = state_of(self.data)
-            names = _names(self.scratch)
+            scratch_files = _names(self.scratch)
             quarantined = _names(self._quarantine)
-        digests = frozenset(self._of_this_boot(SOURCE_SNAPSHOT, names))
-        restored = frozenset(map(Nonce, self._of_this_boot(RESTORED, names)))
+        source_snapshots = frozenset(self._of_this_boot(SOURCE_SNAPSHOT, scratch_files))
+        restored = frozenset(map(Nonce, self._of_this_boot(RESTORED, scratch_files)))
         return Disk(
             identity=identity,
             data=data,
-            seeds=digests,
+            seeds=source_snapshots,
             restored=restored,
             broken_at=tuple(_broken_at(quarantined)),
             on_root=self._on_root,

@@ -78,7 +78,7 @@ class Ebs:
         Instance.teardown_defaults = _delete_on_termination  # type: ignore[assignment, method-assign]
 
     @property
-    def _on(self) -> Mapping[str, str]:
+    def _refusals(self) -> Mapping[str, str]:
         return refusals.read(self._spec().refusals)
 
     def attached_to(self, volume_id: str) -> str | None:
@@ -91,7 +91,7 @@ class Ebs:
     def settle(self, now: float) -> None:
         """Advance every volume and attachment that is due."""
         pace = self._spec().pace
-        on = self._on
+        on = self._refusals
         for volume in list(self._ec2.volumes.values()):
             if volume.snapshot_id is None:  # as on AWS, it is empty for none
                 is_root = volume.attachment is not None and volume.attachment.device == volumes.ROOT
@@ -161,8 +161,8 @@ class Ebs:
             if before != sent:
                 raise EC2ClientError("IdempotentParameterMismatch", "The client token was used with other parameters.")
             return ActionResult(volume)
-        _refuse_in_lost_zone(sent.get("AvailabilityZone", ""), self._on)
-        if "volume-limit" in self._on:
+        _refuse_in_lost_zone(sent.get("AvailabilityZone", ""), self._refusals)
+        if "volume-limit" in self._refusals:
             raise EC2ClientError("VolumeLimitExceeded", "You have exceeded your maximum storage limit in this region.")
         known = set(self._ec2.volumes)
         result: ActionResult = _create_volume(response)
@@ -180,7 +180,7 @@ class Ebs:
         instance = self._ec2.get_instance(sent["InstanceId"])
         device = sent["Device"]
         response.error_on_dryrun()
-        _refuse_in_lost_zone(volume.availability_zone, self._on)
+        _refuse_in_lost_zone(volume.availability_zone, self._refusals)
         if volume.availability_zone != instance.placement.zone:
             text = f"The volume '{volume.id}' is not in the same availability zone as instance '{instance.id}'"
             raise EC2ClientError("InvalidVolume.ZoneMismatch", text)
@@ -190,12 +190,12 @@ class Ebs:
             raise EC2ClientError("IncorrectState", f"{volume.id} is not 'available'.")
         if instance.state not in ("running", "stopped"):
             raise EC2ClientError("IncorrectState", f"Instance '{instance.id}' is not 'running'.")
-        if "attachment-limit" in self._on:
+        if "attachment-limit" in self._refusals:
             raise EC2ClientError("AttachmentLimitExceeded", f"{instance.id} has reached its limit of attachments.")
         taken = [*instance.block_device_mapping]
-        if "device-taken" in self._on:
-            taken.append(self._taken.setdefault(instance.id, device))
-        if _letters(device) in map(_letters, taken):
+        if "device-taken" in self._refusals:
+            taken.append(self._taken.setdefault(instance.id, device))  # the first name requested stays taken
+        if _device_suffix(device) in map(_device_suffix, taken):
             text = f"Invalid value '{device}' for unixDevice. Attachment point {device} is already in use"
             raise EC2ClientError("InvalidParameterValue", text)
         return _described(self._ec2.attach_volume(volume.id, instance.id, device))
@@ -205,7 +205,7 @@ class Ebs:
         volume = self._ec2.get_volume(sent["VolumeId"])
         attachment = volume.attachment
         response.error_on_dryrun()
-        _refuse_in_lost_zone(volume.availability_zone, self._on)
+        _refuse_in_lost_zone(volume.availability_zone, self._refusals)
         if attachment is None:
             raise EC2ClientError("IncorrectState", f"Volume '{volume.id}' is in the '{volume.status}' state.")
         instance, device = sent.get("InstanceId", attachment.instance.id), sent.get("Device", attachment.device)
@@ -222,7 +222,7 @@ class Ebs:
         """Begin to delete a volume that is not attached."""
         volume = self._ec2.get_volume(sent["VolumeId"])
         response.error_on_dryrun()
-        _refuse_in_lost_zone(volume.availability_zone, self._on)
+        _refuse_in_lost_zone(volume.availability_zone, self._refusals)
         if volume.attachment is not None:
             text = f"Volume {volume.id} is currently attached to {volume.attachment.instance.id}"
             raise EC2ClientError("VolumeInUse", text)
@@ -267,7 +267,7 @@ def _described(attachment: Any) -> ActionResult:
     return ActionResult({**names, "State": attachment.status, "AttachTime": attachment.attach_time})
 
 
-def _letters(device: str) -> str:
+def _device_suffix(device: str) -> str:
     """Return what identifies an attachment point: /dev/sdf and xvdf are the same."""
     return device.removeprefix("/dev/").removeprefix("sd").removeprefix("xvd")
 

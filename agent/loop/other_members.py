@@ -82,7 +82,7 @@ def _membership_through(
         return Unknown(UnknownReason.FAILED, f"the members that answer belong to another cluster than {cluster_id}")
     leading = [url for url in related if answered[url].leader is not None]
     last = Unknown(UnknownReason.FAILED, "the members that answer know no leader")
-    for url in sorted(leading, key=lambda each: (policy.is_second_choice(each), not answered[each].leads, each)):
+    for url in sorted(leading, key=lambda each: (policy.has_other_scheme(each), not answered[each].leads, each)):
         found = try_read(partial(clients.etcd.membership, url))
         if isinstance(found, Membership):
             return found

@@ -81,9 +81,10 @@ class Policy:
 
     def preferred(self, urls: Sequence[ClientUrl]) -> ClientUrl:
         """Return the first URL with this agent's own scheme, else the first. A certificate may be the agent's login."""
-        return min(urls, key=self.is_second_choice)
+        return min(urls, key=self.has_other_scheme)
 
-    def is_second_choice(self, url: ClientUrl) -> bool:
+    def has_other_scheme(self, url: ClientUrl) -> bool:
+        """Return whether the URL is plain while TLS is configured, or the reverse. Such URLs are tried last."""
         return not url.startswith(f"{self.client_scheme}:")
 
     def metrics_url(self, private_ip: str) -> str:

@@ -397,7 +397,7 @@ class TestTheNewestSnapshot:
         assert all_terminated().seeing(manifest=invalid).action == MarkBad(snapshot_name(), "field 'sha256'")
 
     @pytest.mark.parametrize(
-        ("found", "said"), [(None, "gone"), (TIMEOUT, "timeout"), (manifest(snapshot_name(1)), "0000001-")]
+        ("found", "said"), [(None, "missing"), (TIMEOUT, "timeout"), (manifest(snapshot_name(1)), "0000001-")]
     )
     def test_a_missing_manifest_is_read_again(self, found: Any, said: str) -> None:
         assert_waits(all_terminated().seeing(manifest=found), Blocker.UNKNOWN_FACT, said)

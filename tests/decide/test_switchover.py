@@ -45,7 +45,7 @@ UNFIT = {
     "does not answer": silent(B),
     "does not follow the leader": answering(B, leader=None),
     "is 1000 raft entries behind the leader": answering(B, applied_index=INDEX - 1000),
-    "has a spot interruption notice": replace(LED_BY_A, reclaimed=frozenset({MEMBERS[B]})),
+    "has a spot interruption notice": replace(LED_BY_A, spot_interrupted=frozenset({MEMBERS[B]})),
     "is leaving its Auto Scaling group (Terminating:Wait)": b_in_ec2(lifecycle="Terminating:Wait"),
     "is leaving its Auto Scaling group (Warmed:Pending:Wait)": b_in_ec2(lifecycle="Warmed:Pending:Wait"),
     "is about to reboot (ReplacingRootVolume:Wait)": b_in_ec2(lifecycle="ReplacingRootVolume:Wait"),
@@ -72,7 +72,7 @@ def test_a_learner_never_leads() -> None:
 
 
 def test_naming_the_leader_changes_nothing_even_if_it_is_unfit() -> None:
-    assert choose(replace(LED_BY_A, reclaimed=frozenset({MEMBERS[A]})), A) == Transfer(voter(A), voter(A))
+    assert choose(replace(LED_BY_A, spot_interrupted=frozenset({MEMBERS[A]})), A) == Transfer(voter(A), voter(A))
 
 
 def test_the_leader_must_answer_and_be_of_the_newest_term() -> None:

@@ -71,7 +71,7 @@ def test_each_problem_is_listed_at_its_step() -> None:
 
 def test_a_bad_target_an_older_snapshot_and_a_downgrade_are_problems() -> None:
     assert "must not be used" in str(problems(cluster(V5), "3.6.2"))
-    assert problems(cluster(V6, snapshot_by=V5), "3.7") == [[f"the newest snapshot is by etcd {V5}, not 3.6"]]
+    assert problems(cluster(V6, snapshot_by=V5), "3.7") == [[f"the newest snapshot was taken by etcd {V5}, not 3.6"]]
     assert problems(cluster(V6, downgrade_to="3.5.0"), "3.7") == [["a downgrade to 3.5 is under way"]]
     assert problems(cluster(V6, downgrade_to="3.6.0"), "3.5") == [["a downgrade to 3.6 is under way"]]
 

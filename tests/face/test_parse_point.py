@@ -11,7 +11,7 @@ from zoneinfo import ZoneInfo
 import pytest
 
 from agent.cli import main as cli
-from agent.cli.parse_point import describe_point, parse_point, refuse_the_future
+from agent.cli.parse_point import describe_point, parse_point, reject_future_time
 from agent.model.faults import Refused
 from agent.model.log_archive import AtRevision, AtTime
 
@@ -70,10 +70,10 @@ def test_a_time_without_a_zone_is_in_this_machines(text: str, said: str) -> None
 
 def test_the_future_is_refused() -> None:
     now = datetime(2026, 12, 18, 13, 3, tzinfo=UTC)
-    refuse_the_future(AtTime(now), now)
-    refuse_the_future(AtRevision(10**18), now)
+    reject_future_time(AtTime(now), now)
+    reject_future_time(AtRevision(10**18), now)
     with pytest.raises(Refused, match="is in the future: it is 2026-12-18 13:03:00 UTC now"):
-        refuse_the_future(AtTime(now + timedelta(seconds=1)), now)
+        reject_future_time(AtTime(now + timedelta(seconds=1)), now)
 
 
 @pytest.mark.parametrize(

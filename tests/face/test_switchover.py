@@ -94,7 +94,7 @@ def test_a_failure_says_which_member_leads(etcd: FakeEtcd, said: str, pauses: in
 
 
 def test_a_refusal_is_no_failure_if_the_chosen_voter_leads_anyway() -> None:
-    assert FakeEtcd([B], Refused("etcdserver: not leader")).switch().to == voter(B)
+    assert FakeEtcd([B], Refused("etcdserver: not leader")).switch().new_leader == voter(B)
 
 
 @pytest.mark.parametrize(
@@ -134,6 +134,8 @@ def test_real_members_with_tls_and_a_password(tmp_path: Path) -> None:
         switch = Switchover(etcd, partial(sleep, 1))
         members = switch.find_members(urls)
         there = switch.run(members, None, frozenset(), None)
-        assert there.to != there.leader
-        assert etcd.status(there.to.client_urls[0]).leads
-        assert switch.run(members, None, frozenset(), there.to.name) == Transfer(there.to, there.to)
+        assert there.new_leader != there.old_leader
+        assert etcd.status(there.new_leader.client_urls[0]).leads
+        assert switch.run(members, None, frozenset(), there.new_leader.name) == Transfer(
+            there.new_leader, there.new_leader
+        )

@@ -143,8 +143,9 @@ def _plan_exclusions(facts: RecoveryReport, exclude: tuple[Exclusion, ...]) -> R
         return Refusal("there is no generation to recover: name a source with --from")
     if state is Liveness.SERVES:
         return Refusal(f"generation {facts.head.generation} is serving ({why}): there is nothing to recover")
-    if state is Liveness.LOST:
+    if state is Liveness.LOST:  # the loss is proven already, so nothing needs to be excluded
         return RecoveryPlan(facts.head.generation, consequences=(why, *describe_outlook(facts)))
+
     new = tuple(each for each in exclude if each.instance not in facts.excluded_ids)
     if not new:
         return Refusal(
@@ -152,7 +153,8 @@ def _plan_exclusions(facts: RecoveryReport, exclude: tuple[Exclusion, ...]) -> R
         )
     if UNMANAGED in (each.instance for each in new) and (answering := _answering_unmanaged(facts)):
         return Refusal(f"members without an agent answer at {answering}: stop them for good, and then exclude them")
-    after = facts.with_exclusions(new)
+
+    after = facts.with_exclusions(new)  # drops an exclusion that a longer raft log has outdated
     if not after.excluded_ids.issuperset(each.instance for each in new):
         return Refusal("a longer raft log has been reported since: run this command again and check its output")
     names = ", ".join(each.instance for each in new)

@@ -154,23 +154,23 @@ def _newest_snapshot(s: Situation, record: GenerationRecord) -> Manifest | Decis
     if isinstance(s.o.snapshots, Unknown):
         return wait(Blocker.UNKNOWN_FACT, f"generation lost, and the snapshot listing is {s.o.snapshots}")
     name = best_snapshot(record, s.o.snapshots)
-    manifest = s.o.manifest
     if name is None:
         return None
-    if isinstance(manifest, Unknown):
-        if manifest.why is UnknownReason.MALFORMED:
-            return do(MarkBad(name, manifest.detail), f"the manifest of {name} is invalid: {manifest.detail}")
-        archived = archiving.find(name, s.o.snapshots)
-        if archived is not None and archived.manifest_archived:
-            return archiving.await_s3_restore(archived)
-        found = str(manifest)
-    elif manifest is None:
-        found = "gone"
-    elif manifest.name != name:
-        found = str(manifest.name)
-    else:
-        return manifest
-    return wait(Blocker.UNKNOWN_FACT, f"the newest snapshot is {name}, and its manifest is {found}")
+
+    manifest = s.o.manifest
+    if manifest is None:
+        return wait(Blocker.UNKNOWN_FACT, f"the manifest of the newest snapshot, {name}, is missing")
+    if isinstance(manifest, Manifest):
+        if manifest.name == name:
+            return manifest
+        return wait(Blocker.UNKNOWN_FACT, f"the newest snapshot is {name}, but the manifest read is of {manifest.name}")
+
+    if manifest.why is UnknownReason.MALFORMED:
+        return do(MarkBad(name, manifest.detail), f"the manifest of {name} is invalid: {manifest.detail}")
+    archived = archiving.find(name, s.o.snapshots)
+    if archived is not None and archived.manifest_archived:
+        return archiving.await_s3_restore(archived)
+    return wait(Blocker.UNKNOWN_FACT, f"the manifest of the newest snapshot, {name}, is {manifest}")
 
 
 def _snapshot_supersedes(newest: Manifest | None, survivor: Report) -> bool:

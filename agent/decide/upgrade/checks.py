@@ -128,24 +128,29 @@ def alarms(members: Statuses) -> Iterator[Problem]:
         yield Problem(Blocker.UPGRADE, f"etcd reports {alarm}", "clear the alarm before the version changes")
 
 
-def missing_snapshot(
-    line: Minor, members: Statuses, record: GenerationRecord | None, o: Observation, policy: Policy
+def snapshot_problems(
+    running_minor: Minor, members: Statuses, record: GenerationRecord | None, o: Observation, policy: Policy
 ) -> Iterator[Problem]:
-    """Require a snapshot that was taken by the running line, and is recent or has no later write."""
+    """Yield a problem unless the newest snapshot could undo a failed change of version. For that it must:
+
+    - be readable;
+    - be recent, or contain the latest write;
+    - have been taken by the minor version that runs now.
+    """
     fix = "the version changes only after a fresh snapshot: `etcd-asg-agent snapshot take` makes one"
-    listed, manifest = o.snapshots, o.manifest
-    newest = None if record is None or isinstance(listed, Unknown) else newest_snapshot(record, listed)
+    manifest = o.manifest
+    newest = None if record is None or isinstance(o.snapshots, Unknown) else newest_snapshot(record, o.snapshots)
     if newest is None or not isinstance(manifest, Manifest) or manifest.name != newest.name:
         yield Problem(Blocker.UPGRADE, "no snapshot of this generation can be read", fix)
         return
+
     age = timedelta(seconds=round(newest.age_seconds))
-    written_since = any(not is_current(manifest, each) for each in answering(members))
-    if age > FRESH_INTERVALS * policy.snapshot_interval and written_since:
+    lacks_writes = any(not is_current(manifest, each) for each in answering(members))
+    if age > FRESH_INTERVALS * policy.snapshot_interval and lacks_writes:
         yield Problem(Blocker.UPGRADE, f"the newest snapshot is {age} old", fix)
-    elif minor_of(manifest.etcd_version) != line:
-        yield Problem(
-            Blocker.UPGRADE, f"the newest snapshot is by etcd {manifest.etcd_version}, not {dotted(line)}", fix
-        )
+    elif minor_of(manifest.etcd_version) != running_minor:
+        text = f"the newest snapshot was taken by etcd {manifest.etcd_version}, not {dotted(running_minor)}"
+        yield Problem(Blocker.UPGRADE, text, fix)
 
 
 def is_ready_for(older: Minor, status: MemberStatus) -> bool:

@@ -109,7 +109,7 @@ def _not_ready(cluster: Running, old: Minor, line: Minor) -> Iterator[Problem]:
     yield from checks.unhealthy_members(cluster.members)
     yield from checks.alarms(cluster.members)
     if len(cluster.lines) == 1:
-        yield from checks.missing_snapshot(old, cluster.members, cluster.head, cluster.o, cluster.policy)
+        yield from checks.snapshot_problems(old, cluster.members, cluster.head, cluster.o, cluster.policy)
     if cluster.downgrade_to is not None and line != cluster.downgrade_to:
         fact = f"a downgrade to {dotted(cluster.downgrade_to)} is under way"
         yield Problem(Blocker.UPGRADE, fact, "finish it, or end it with `etcd-asg-agent upgrade back --cancel`")

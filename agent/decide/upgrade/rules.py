@@ -147,7 +147,7 @@ def _upgrade_problems(s: Situation, version: str, cluster: Minor) -> Iterator[Pr
     if checks.lines_of(others) == {cluster}:
         if not s.holds_data and not s.policy.nospace:  # clearing NOSPACE waits for every member and instance
             yield from checks.alarms(others)
-        yield from checks.missing_snapshot(cluster, others, s.record, s.o, s.policy)
+        yield from checks.snapshot_problems(cluster, others, s.record, s.o, s.policy)
 
 
 def _older_member_problems(version: str, line: Minor, cluster: Minor, voters: Statuses) -> Iterator[Problem]:

@@ -119,21 +119,24 @@ def _peer_fault(member: OldMember) -> Finding | None:
 def judge_probe(facts: ClusterFacts, own_peer_url: PeerUrl, probed: Probed) -> Iterator[Finding]:
     """Check that every old member connected to the probe's learner, and that the learner was removed."""
     check, impact = "probe", "a member of the group could not catch up, or would be cut off by an election"
-    silent = [each for each in facts.members if each.entry.id not in probed.connected]
+    not_connected = [each for each in facts.members if each.entry.id not in probed.connected]
     if probed.left_behind is not None:
         found = f"the probe's learner at {own_peer_url} may still be listed: {probed.left_behind.detail}"
-        yield failure(check, found, "etcd adds no other learner meanwhile", "run the command again: it removes it")
+        yield failure(check, found, "etcd adds no other learner meanwhile", "run the command again to remove it")
     if probed.failure is not None:
         found = f"the probe failed: {probed.failure.detail}"
         yield failure(check, found, "a member of the group would fail likewise", "remove that cause, and try again")
-    elif silent and probed.rejected:
+    elif not_connected and probed.rejected:
         reasons = "; ".join(f"from {address}: {why}" for address, why in sorted(probed.rejected.items()))
-        found = f"{listed(each.entry for each in silent)} did not get through TLS at {own_peer_url} ({reasons})"
-        fix = "each side must trust the other's peer certificate, which must allow server and client use"
-        yield failure(check, found, impact, f"{fix} and name its address")
-    elif silent:
-        found = f"{listed(each.entry for each in silent)} did not connect to {own_peer_url}"
-        yield failure(check, found, impact, "admit the old members to that port in the group's security group")
+        found = f"{listed(each.entry for each in not_connected)} did not get through TLS at {own_peer_url} ({reasons})"
+        fix = (
+            "each side must trust the other's peer certificate, "
+            "which must allow server and client use and name its address"
+        )
+        yield failure(check, found, impact, fix)
+    elif not_connected:
+        found = f"{listed(each.entry for each in not_connected)} did not connect to {own_peer_url}"
+        yield failure(check, found, impact, "allow that port from the old members in the group's security group")
     else:
         yield ok(check, f"every old member connects to {own_peer_url}")
 
