@@ -124,7 +124,7 @@ long-lab: setup etcd distribution-etcd awscli ## the long lab tests; on another 
 .PHONY: quick
 quick: setup ## in under a minute: ruff, the layers, and the tests of the decision logic, settings and commands
 	@$(MAKE) lint
-	@$(BIN)/python -m pytest -q -n 2 -m "not lab and not etcd and not long" $(LOGIC) tests/settings tests/face tests/mutants
+	@$(BIN)/python -m pytest -q -n 2 -m "not (lab or etcd or long or slow)" $(LOGIC) tests/settings tests/face tests/mutants
 
 .PHONY: unit
 unit: setup ## only the tests that need no etcd

@@ -134,6 +134,7 @@ def test_cloudwatch_alarms_have_the_same_delay_and_entry() -> None:
         assert entry[name] == [f"docs/operate.md#{rule['alert'].lower()}"]
 
 
+@pytest.mark.slow
 @needs("promtool")
 @pytest.mark.parametrize(
     "words", [("check", "rules", "docs/alerts.yaml"), ("test", "rules", "tests/face/alerts.promtool.yaml")]

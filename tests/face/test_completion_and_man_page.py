@@ -15,6 +15,8 @@ import pytest
 
 from agent.cli.completion import all_parsers
 
+pytestmark = pytest.mark.slow
+
 ROOT = Path(__file__).parents[2]
 WITHOUT_THE_LABS_LIBRARIES = (
     "import sys; sys.modules.update(moto=None, flask=None, werkzeug=None);"

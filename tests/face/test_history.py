@@ -21,6 +21,8 @@ from tests.decide.examples import NOW, A, B, a_snapshot, identity, manifest, nex
 from tests.face import test_on_an_operators_machine as operator
 from tests.face.test_on_an_operators_machine import BUCKET, Desk, client
 
+pytestmark = pytest.mark.slow
+
 gateway, desk = operator.gateway, operator.desk
 Capture = pytest.CaptureFixture[str]
 

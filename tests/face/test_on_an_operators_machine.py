@@ -33,6 +33,8 @@ from tests.contracts.aws_stand_in import Gateway, moto_behind_a_gateway
 from tests.contracts.etcd_files import put
 from tests.decide.examples import record
 
+pytestmark = pytest.mark.slow
+
 REGION, BUCKET = "eu-west-1", "acme-etcd"
 ONE = GenerationNumber(1)
 names = (f"prod{number}" for number in itertools.count(1))

@@ -14,6 +14,8 @@ from agent.model.limits import HTTP_CONNECTIONS, HTTP_REQUEST, HTTP_TIME
 from agent.telemetry.status import ServerFiles, Sources, StatusServer
 from tests.contracts.tls_material import Authority
 
+pytestmark = pytest.mark.slow
+
 READYZ, METRICS = b"GET /readyz HTTP/1.0\r\n\r\n", b"GET /metrics HTTP/1.0\r\n\r\n"
 Tls = tuple[ServerFiles, ssl.SSLContext] | tuple[None, None]
 
