@@ -46,6 +46,12 @@ def has_an_agent(member: Member | MemberEntry, o: Observation, memory: Memory) -
     return not is_named and member.name not in {each.name or None for each in others} and member.name[:2] in ("", "i-")
 
 
+def has_open_handover(o: Observation, memory: Memory) -> bool:
+    """Return whether the cluster may have members without an agent: an adoption or a release has begun."""
+    entry = _entry(o, memory)
+    return _awaits_first_entry(o, memory) or (entry is not None and entry.phase is not Phase.TAKEN_OVER)
+
+
 def is_being_handed_over(o: Observation, memory: Memory) -> bool:
     entry = _entry(o, memory)
     return entry is not None and entry.phase in (Phase.HANDING_OVER, Phase.HANDED_OVER)
@@ -71,9 +77,7 @@ def check_promotion_in_handover(member: MemberId, o: Observation, memory: Memory
 def no_unmanaged_member_may_serve(excluded: Collection[str], o: Observation, memory: Memory) -> bool:
     if isinstance(o.handover, Unknown) and o.handover != NOT_ASKED:
         return False
-    entry = _entry(o, memory)
-    is_open = _awaits_first_entry(o, memory) or (entry is not None and entry.phase is not Phase.TAKEN_OVER)
-    return not is_open or "unmanaged" in excluded
+    return not has_open_handover(o, memory) or "unmanaged" in excluded
 
 
 def absent_unmanaged_members(
