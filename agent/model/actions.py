@@ -56,6 +56,10 @@ class ActionTraits:
         """Return whether a hold suspends this action."""
         return not self.runs_on_hold
 
+    def removed_member(self) -> MemberId | None:
+        """Return the member that this action removes from the cluster. The memory records that once it is done."""
+        return None
+
 
 @dataclass(frozen=True, slots=True)
 class NoAction(ActionTraits):
@@ -243,6 +247,9 @@ class RemoveMember(ActionTraits):
     """Remove a member from the member list."""
 
     member: MemberId
+
+    def removed_member(self) -> MemberId:
+        return self.member
 
 
 @dataclass(frozen=True, slots=True)

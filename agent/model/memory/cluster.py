@@ -6,7 +6,6 @@ from collections.abc import Mapping
 from dataclasses import dataclass, field
 from datetime import datetime, timedelta
 
-from agent.model.actions import RemoveMember
 from agent.model.cluster import Membership, MemberStatus
 from agent.model.copying import replace
 from agent.model.ids import InstanceId, MemberId
@@ -61,8 +60,9 @@ class ClusterMemory:
         return replace(updated, all_answer_since=None) if reload_became_due else updated
 
     def after_attempt(self, attempt: Attempt) -> ClusterMemory:
-        if isinstance(attempt.action, RemoveMember) and attempt.done:
-            return replace(self, removed=self.removed | {attempt.action.member})
+        member = attempt.action.removed_member()
+        if member is not None and attempt.done:
+            return replace(self, removed=self.removed | {member})
         return self
 
     def _after_member_list(self, membership: Membership, o: Observation) -> ClusterMemory:
