@@ -19,7 +19,7 @@ import re
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from typing import Any, cast
-from urllib.parse import parse_qs
+from urllib.parse import parse_qs, parse_qsl
 
 from moto.iam.access_control import PermissionResult
 from moto.s3.models import FakeBucket, FakeDeleteMarker
@@ -128,8 +128,7 @@ class Enforcement:
         balanced = re.search(r"TargetGroupArn=([^&]+)", call.resource)
         if balanced and not call.operation.startswith("Describe"):
             return Request(action, balanced[1], _common_context())
-        named = re.search(r"AutoScalingGroupName=([^&]+)", call.resource)
-        group = self._backends.groups.autoscaling_groups.get(named[1]) if named else None
+        group = self._group_of(call)
         if group is None or call.operation.startswith("Describe"):
             return Request(action, "*", _common_context())
         tags = {
@@ -138,6 +137,16 @@ class Enforcement:
             for prefix in ("aws", "autoscaling")
         }
         return Request(action, group.arn, {**_common_context(), **tags})
+
+    def _group_of(self, call: Call) -> Any:
+        """Return the group that an Auto Scaling call acts on, or None. SetInstanceHealth names only an instance."""
+        if call.service != "autoscaling":
+            return None
+        sent, groups = dict(parse_qsl(call.resource)), self._backends.groups.autoscaling_groups
+        if "AutoScalingGroupName" in sent:
+            return groups.get(sent["AutoScalingGroupName"])
+        group_of = {state.instance.id: group for group in groups.values() for state in group.instance_states}
+        return group_of.get(sent.get("InstanceId"))
 
     # ---- what the policies grant -------------------------------------------------------------------------------------
 

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Callable
 from contextlib import nullcontext
+from functools import partial
 from pathlib import Path
 from typing import Any
 
@@ -211,6 +212,14 @@ def test_the_role_reaches_only_its_own_instance_and_the_clusters_volumes(make_la
     role.create_tags(Resources=[ours], Tags=retired)
     role.attach_volume(VolumeId=ours, InstanceId=one.id, Device="/dev/sdg")
     role.detach_volume(VolumeId=ours, InstanceId=one.id)
+
+    autoscaling = client("autoscaling", lab.endpoint, role_keys(one))
+    set_health = partial(autoscaling.set_instance_health, InstanceId=one.id, HealthStatus="Healthy")
+    set_health()
+    lab.aws("autoscaling").delete_tags(
+        Tags=[{"ResourceId": "lab", "ResourceType": "auto-scaling-group", "Key": "etcd-cluster"}]
+    )
+    assert refusal(set_health) == "AccessDenied", "the instance's group no longer has the cluster's tag"
 
 
 # ---- the command line ------------------------------------------------------------------------------------------------
