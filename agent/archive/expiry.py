@@ -2,6 +2,7 @@
 
 - Chunks of a generation newer than the given one are never touched, and its own newest chunk always stays.
 - If the archive continues none of a generation's kept snapshots, nothing of that generation is deleted.
+- After a rollback, a snapshot keeps the chunks that may follow it on either side of the rollback.
 """
 
 from __future__ import annotations
@@ -14,6 +15,7 @@ from itertools import groupby
 from agent.archive.search import archive_end, chunk_with, series_ends, valid_manifests
 from agent.interfaces import ChunkStore
 from agent.model.ids import GenerationNumber
+from agent.model.log_archive import ChunkHeader
 from agent.model.policy import Policy
 from agent.model.retention import starts_of_replays
 from agent.model.snapshot import ListedSnapshot, Manifest, SnapshotName
@@ -57,12 +59,28 @@ def _oldest_needed(
     names: Sequence[SnapshotName],
     manifest: Callable[[SnapshotName], Manifest | None],
 ) -> int:
-    """Return the number of the first chunk that a replay on the oldest usable one of these snapshots reads."""
+    """Return the number of the first chunk that a replay on one of these snapshots may read."""
     end = archive_end(store, generation)
-    ends = () if end is None or end.header is None else tuple(series_ends(store, end.header))
-    for _, same in groupby(names if ends else (), key=lambda name: name.revision):  # only clocks order these
-        for base in sorted(valid_manifests(manifest, same), key=lambda each: each.raft_index):
-            wanted = next((each for each in ends if each.series.continues(base)), None)
-            if wanted is not None:
-                return chunk_with(store, wanted, base.raft_index)
-    return 1
+    if end is None or end.header is None:
+        return 1
+    ends = tuple(series_ends(store, end.header))
+    starts = (start for base in _oldest_first(names, manifest) for start in _starts_for(store, ends, base))
+
+    # A rollback repeats indexes and revisions, and only clocks tell on which side of it a snapshot was taken.
+    spans_a_rollback = len({each.series.rolled_back_at for each in ends}) > 1
+    return min(starts, default=1) if spans_a_rollback else next(starts, 1)
+
+
+def _oldest_first(
+    names: Sequence[SnapshotName], manifest: Callable[[SnapshotName], Manifest | None]
+) -> Iterator[Manifest]:
+    for _, same in groupby(names, key=lambda name: name.revision):  # only clocks order these names
+        yield from sorted(valid_manifests(manifest, same), key=lambda each: each.raft_index)
+
+
+def _starts_for(store: ChunkStore, ends: Sequence[ChunkHeader], base: Manifest) -> Iterator[int]:
+    """Yield where a replay on this snapshot starts: in the newest series that continues it, then in older ones."""
+    continuing = [each for each in ends if each.series.continues(base)]
+    older = [each for each in continuing[1:] if each.end.index >= base.raft_index]
+    for end in (*continuing[:1], *older):
+        yield chunk_with(store, end, base.raft_index)

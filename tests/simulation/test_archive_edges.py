@@ -58,9 +58,9 @@ class Built:
         self.sim.objects[name.manifest_key] = (made.to_json(), self.sim.now)
         return made
 
-    def ship(self, first: int, last: int, size: int = 10) -> None:
+    def ship(self, first: int, last: int, size: int = 10, *, after_rollback: bool = False) -> None:
         """Store a series: a chunk with the entry `first`, then chunks of `size` entries."""
-        series = Series(len(self.headers) + 1, first, CLUSTER, "3.5.30")
+        series = Series(len(self.headers) + 1, first, CLUSTER, "3.5.30", self.sim.now if after_rollback else None)
         ends = [*range(first, last, size), last]
         for after, end in zip([first - 1, *ends], ends, strict=False):
             self.sim.skip(1)
@@ -285,6 +285,30 @@ def test_snapshots_of_one_revision_keep_their_chunks_whatever_the_clocks_say() -
     built.snapshot(75)
     built.sim.skip(60)
     assert built.expired(keep=2) == [1, 2]
+
+
+def with_a_rollback(skew: float) -> Built:
+    """Return a snapshot at entry 55 and chunks 1 to 11. After a rollback to entry 30, chunks 12 to 22 reach 130."""
+    built = Built()
+    built.ship(10, 110)
+    built.snapshot(55, skew=skew)
+    built.roll_back(30)
+    built.ship(30, 130, after_rollback=True)
+    return built
+
+
+@pytest.mark.parametrize("skew", [0, 30])
+def test_a_snapshot_before_a_rollback_keeps_its_chunks_whatever_its_clock_says(skew: float) -> None:
+    built = with_a_rollback(skew)
+    built.sim.skip(60)
+    assert built.expired(keep=1) == [1, 2, 3, 4, 5]
+
+
+def test_chunks_before_a_rollback_expire_once_no_kept_snapshot_can_precede_them() -> None:
+    built = with_a_rollback(0)
+    built.snapshot(125)
+    built.sim.skip(60)
+    assert built.expired(keep=1) == list(range(1, 22))
 
 
 # ---- shipping

@@ -177,6 +177,12 @@ MUTANTS = (
         always("expired_chunks", "age_seconds"),
     ),
     Mutant(
+        "expiry-trusts-clocks-after-a-rollback",
+        "A fast clock puts a snapshot behind a rollback, and the chunks that really follow it are deleted.",
+        "test_a_snapshot_before_a_rollback_keeps_its_chunks_whatever_its_clock_says",
+        never("_oldest_needed", "spans_a_rollback"),
+    ),
+    Mutant(
         "no-chunk-expires",
         "The archive grows for ever.",
         "test_chunks_expire_with_the_snapshots_that_need_them",
