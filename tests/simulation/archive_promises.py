@@ -20,7 +20,7 @@ from typing import TYPE_CHECKING
 from agent.archive.replay import Replay
 from agent.model.generation import GenerationRecord
 from agent.model.ids import Nonce
-from agent.model.log_archive import Chunk, Series, ShippingState
+from agent.model.log_archive import Chunk, ChunkHeader, Series, Shipping, ShippingState
 from agent.model.policy import Policy
 from agent.model.snapshot import Manifest, SnapshotName
 from tests.simulation.fake_archive import SimDatabase, StoredChunk
@@ -33,6 +33,9 @@ if TYPE_CHECKING:
 
 ChunkId = tuple[int, int]
 """A generation, and a chunk's number."""
+
+RETRY_AFTER_DENIAL_S = 300
+"""An agent that was denied notices the end of that fault within this time."""
 
 OLD_ENOUGH = timedelta(minutes=1)
 """Younger chunks need not expire."""
@@ -205,8 +208,17 @@ class ArchivePromises:
 
     def shippers(self) -> list[str]:
         """Return the agents that believe that they ship."""
-        states = {name: each.shipper.state().state for name, each in self.sim.agents.items() if each.shipper}
-        return sorted(name for name, state in states.items() if state is ShippingState.SHIPPING)
+        return sorted(self._in_state(ShippingState.SHIPPING))
+
+    def _in_state(self, wanted: ShippingState) -> dict[str, Shipping]:
+        states = {str(name): each.shipper.state() for name, each in self.sim.agents.items() if each.shipper}
+        return {name: each for name, each in states.items() if each.state is wanted}
+
+    def _was_replaced_without_a_write(self, header: ChunkHeader | None) -> bool:
+        """Return whether a new series began at this chunk's last entry and has no other. Only a write reveals that."""
+        stored = {} if header is None else self.sim.archive.of(header.generation)
+        last = stored[max(stored)].chunk.header if stored else None
+        return header is not None and last is not None and last.series != header.series and last.end == header.end
 
     def catches_up(self, within: float) -> None:
         """Run until a recovery would have all writes so far."""
@@ -220,6 +232,7 @@ class ArchivePromises:
     def comes_to_rest(self, within: float) -> None:
         """End the clients' writes. Check that at most one agent ships after that time, and that shippers then rest."""
         sim = self.sim
+        sim.run_until(lambda: not self._in_state(ShippingState.DENIED), within=RETRY_AFTER_DENIAL_S + within)
         sim.raft.idle = True
         sim.run(within / 2)
         committed = self._committed()
@@ -227,8 +240,10 @@ class ArchivePromises:
         before = sim.archive.requests["shipper"]
         sim.run(within)
         sim.raft.idle = False
-        if len(self.shippers()) > 1:
-            raise Broken(f"{' and '.join(self.shippers())} ship at once")
+        shipping = self._in_state(ShippingState.SHIPPING)
+        names = sorted(name for name, each in shipping.items() if not self._was_replaced_without_a_write(each.newest))
+        if len(names) > 1:
+            raise Broken(f"{' and '.join(names)} ship at once")
         if sim.archive.requests["shipper"] != before and self._committed() == committed:
             raise Broken("an idle cluster makes requests for the log archive")
 
