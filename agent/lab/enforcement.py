@@ -19,7 +19,7 @@ import re
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from typing import Any, cast
-from urllib.parse import parse_qs, parse_qsl
+from urllib.parse import parse_qs
 
 from moto.iam.access_control import PermissionResult
 from moto.s3.models import FakeBucket, FakeDeleteMarker
@@ -80,13 +80,15 @@ class Enforcement:
         principal = (
             f"arn:aws:iam::{ACCOUNT}:user/operator" if role is None else f"arn:aws:sts::{ACCOUNT}:assumed-role/{role}"
         )
+        sent = {} if call.service == "s3" else form_parameters(cast("dict[str, Any]", environ))
         if call.service == "ssm":
             requests: Iterable[Request] = _ssm_requests(call)
         elif call.service == "ec2" and call.operation in ebs_requests.OPERATIONS:
-            sent = form_parameters(cast("dict[str, Any]", environ))
             requests = ebs_requests.of(call, sent, self._backends.ec2, _common_context())
+        elif call.service == "s3":
+            requests = self._s3_requests(environ, call)
         else:
-            requests = self._s3_requests(environ, call) if call.service == "s3" else [self._other_request(call)]
+            requests = [self._other_request(call, sent)]
         for request in requests:
             if denied(request, self._bucket_policy(call)):
                 return f"User: {principal} {_not_authorized(request)} with an explicit deny in a resource-based policy"
@@ -122,13 +124,13 @@ class Enforcement:
         found = self._backends.s3.buckets.get(bucket)
         return None if found is None else found.multiparts.get(upload)
 
-    def _other_request(self, call: Call) -> Request:
+    def _other_request(self, call: Call, sent: Mapping[str, str]) -> Request:
         """Return the request for a service other than S3 and SSM. An action on a group carries the group's tags."""
         action = f"{call.service}:{call.operation}"
         balanced = re.search(r"TargetGroupArn=([^&]+)", call.resource)
         if balanced and not call.operation.startswith("Describe"):
             return Request(action, balanced[1], _common_context())
-        group = self._group_of(call)
+        group = self._group_of(sent) if call.service == "autoscaling" else None
         if group is None or call.operation.startswith("Describe"):
             return Request(action, "*", _common_context())
         tags = {
@@ -138,11 +140,9 @@ class Enforcement:
         }
         return Request(action, group.arn, {**_common_context(), **tags})
 
-    def _group_of(self, call: Call) -> Any:
+    def _group_of(self, sent: Mapping[str, str]) -> Any:
         """Return the group that an Auto Scaling call acts on, or None. SetInstanceHealth names only an instance."""
-        if call.service != "autoscaling":
-            return None
-        sent, groups = dict(parse_qsl(call.resource)), self._backends.groups.autoscaling_groups
+        groups = self._backends.groups.autoscaling_groups
         if "AutoScalingGroupName" in sent:
             return groups.get(sent["AutoScalingGroupName"])
         group_of = {state.instance.id: group for group in groups.values() for state in group.instance_states}

@@ -312,9 +312,8 @@ def test_expiry_of_many_snapshots_keeps_the_needed_ones_and_foreign_objects(flee
     assert seed in left
     assert {name for name in best.values() if name.generation < generation} <= left
     assert max(left) >= newest.name
-    gone = [
-        call["resource"] for call in fleet.calls(since) if call["operation"] == "DeleteObject"
-    ]  # chunks go in batches
+    # Snapshots are deleted one by one. DeleteObjects is the expiry of the log archive's chunks.
+    gone = [call["resource"] for call in fleet.calls(since) if call["operation"] == "DeleteObject"]
     ours = [key.removeprefix(f"/{store.bucket}/{store.root}").rpartition(".")[0] for key in gone]
     assert ours
     assert all(SnapshotName.parse(key.removesuffix(".db")) not in {None, seed, *left} for key in ours), ours

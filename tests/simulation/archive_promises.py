@@ -216,9 +216,10 @@ class ArchivePromises:
 
     def _was_replaced_without_a_write(self, header: ChunkHeader | None) -> bool:
         """Return whether a new series began at this chunk's last entry and has no other. Only a write reveals that."""
-        stored = {} if header is None else self.sim.archive.of(header.generation)
-        last = stored[max(stored)].chunk.header if stored else None
-        return header is not None and last is not None and last.series != header.series and last.end == header.end
+        if header is None or not (stored := self.sim.archive.of(header.generation)):
+            return False
+        last = stored[max(stored)].chunk.header
+        return last.series != header.series and last.end == header.end
 
     def catches_up(self, within: float) -> None:
         """Run until a recovery would have all writes so far."""
