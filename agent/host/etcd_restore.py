@@ -21,7 +21,7 @@ from agent.host.scratch_etcd import exit_error, inherited_environment, timeout_f
 from agent.model.faults import Refused, Unavailable
 from agent.model.ids import PeerUrl
 from agent.model.known import UnknownReason
-from agent.system import durable
+from agent.system import durable, linux
 from agent.system.attached import attached
 
 TOOLS: Final = ("etcdutl", "etcdctl")
@@ -194,15 +194,7 @@ def _copy(source: Path, target: Path) -> None:
             return
         left = os.fstat(old.fileno()).st_size
         while left > 0:
-            done = _copy_chunk(old.fileno(), new.fileno(), min(left, CHUNK_BYTES))
+            done = linux.copy_bytes(old.fileno(), new.fileno(), min(left, CHUNK_BYTES))
             if done == 0:
                 raise OSError(0, f"{source} became shorter: does etcd run on it?")
             left -= done
-
-
-def _copy_chunk(old: int, new: int, count: int) -> int:
-    """Copy up to `count` bytes inside the kernel, at the files' current positions."""
-    try:
-        return os.copy_file_range(old, new, count)
-    except OSError:
-        return os.sendfile(new, old, None, count)

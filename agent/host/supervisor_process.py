@@ -28,7 +28,7 @@ from agent.model.disk import EtcdProcess, EtcdRunning, EtcdStopped
 from agent.model.faults import Refused, Unavailable
 from agent.model.known import UnknownReason
 from agent.model.limits import DOCUMENT
-from agent.system import bounded, durable
+from agent.system import bounded, durable, linux
 
 INHERITED = ("PATH", "HOME", "TMPDIR", "TZ", "GODEBUG", "GOGC", "GOMAXPROCS", "GOMEMLIMIT", "GOTRACEBACK")
 """The variables that etcd inherits from the agent. They exclude AWS credentials and `ETCD_…`."""
@@ -174,7 +174,7 @@ class ProcessSupervisor:
     def _terminate(self, pid: int, timeout: timedelta) -> bool:
         """Stop the process and return whether it exited. A pidfd guards against reuse of the process ID."""
         try:
-            process = os.pidfd_open(pid)
+            process = linux.open_process(pid)
         except ProcessLookupError:
             return True
         try:
@@ -221,7 +221,7 @@ def _has_open(pid: int, file: os.stat_result) -> bool:
 def _signal_and_wait(process: int, number: int, timeout: timedelta) -> bool:
     """Send the signal, wait, and return whether the process exited."""
     try:
-        signal.pidfd_send_signal(process, number)
+        linux.send_signal(process, number)
     except ProcessLookupError:
         return True
     except PermissionError as error:

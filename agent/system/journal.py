@@ -7,7 +7,6 @@ library is used, because the protocol is this small and the maintained libraries
 from __future__ import annotations
 
 import errno
-import fcntl
 import os
 import re
 import socket
@@ -15,13 +14,13 @@ import struct
 from collections.abc import Mapping
 from pathlib import Path
 
+from agent.system import linux
 from agent.system.terminal import escaped
 
 SOCKET = Path("/run/systemd/journal/socket")
 TIMEOUT_SECONDS = 1.0
 MAX_NAME_LENGTH = 64
 NOT_IN_NAMES = re.compile(r"[^A-Z0-9_]")
-SEALS = fcntl.F_SEAL_SHRINK | fcntl.F_SEAL_GROW | fcntl.F_SEAL_WRITE | fcntl.F_SEAL_SEAL
 
 
 class Journal:
@@ -50,10 +49,10 @@ def _send(out: socket.socket, event: bytes) -> None:
     except OSError as error:
         if error.errno not in (errno.EMSGSIZE, errno.ENOBUFS):
             raise
-        memory = os.memfd_create("event", os.MFD_CLOEXEC | os.MFD_ALLOW_SEALING)
+        memory = linux.memory_file("event")
         try:
             os.write(memory, event)
-            fcntl.fcntl(memory, fcntl.F_ADD_SEALS, SEALS)
+            linux.seal(memory)
             socket.send_fds(out, [b""], [memory])
         finally:
             os.close(memory)

@@ -65,6 +65,14 @@ def test_a_failed_import_is_a_finding(tmp_path: Path) -> None:
     assert found["etcd-version"]["level"] == "unknown"
 
 
+def test_a_daemon_that_cannot_be_imported_is_a_finding_although_its_libraries_can(tmp_path: Path) -> None:
+    blocked = "import sys; sys.modules['agent.system.journal'] = None; from agent.cli.main import main; "
+    words = ["doctor", "--image", "--set", f"etcd.data_root={tmp_path}"]
+    command = [sys.executable, "-c", f"{blocked} main({words!r})"]
+    said = subprocess.check_output(command, cwd=ROOT, text=True, timeout=120)
+    assert re.search(r"FAILURE +libraries .* cannot import agent.daemon.run", said), said
+
+
 def test_every_check_is_in_the_docs() -> None:
     """Scripts and runbooks rely on the names of the checks."""
     source = "".join(each.read_text() for each in (ROOT / "agent" / "doctor").rglob("*.py"))

@@ -31,6 +31,7 @@ LIBRARIES = {
         each: each
         for each in ("boto3", "google_crc32c", "grpc", "prometheus_client", "tenacity", "urllib3", "zstandard")
     },
+    "agent.daemon.run": "agent.daemon.run",  # needs further libraries, and parts of Python that a build may lack
 }
 """The agent's libraries, each with the module to import as a test."""
 VERIFY_TIMEOUT_SECONDS = 30
