@@ -144,6 +144,8 @@ class ApiCall:
     arn: str = "*"
     key: str = ""
     """For an object of the cluster, its key relative to the cluster's root."""
+    is_foreign: bool = False
+    """Whether the resource is not the cluster's, such as a file to import. The printed policy does not cover it."""
 
     @property
     def need(self) -> Permission | None:
@@ -329,7 +331,7 @@ def _statement(error: aws.ClientError, request: ApiCall) -> str:
     if need is not None and need.only is Feature.KEPT_VOLUMES:  # without their conditions, they allow far too much
         sids = [each.sid for each in PERMISSIONS if each.only is need.only and action in each.actions]
         return f"{' and '.join(sids)} from `etcd-asg-agent iam-policy`"
-    sid = {} if need is None else {"Sid": need.sid}
+    sid = {} if need is None or request.is_foreign else {"Sid": need.sid}  # IAM refuses a policy with an ID twice
     return json.dumps({**sid, "Effect": "Allow", "Action": action, "Resource": resource}, separators=(",", ":"))
 
 

@@ -179,7 +179,7 @@ class SnapshotStore:
         match = S3_URL.fullmatch(url)
         if match is None:
             raise Refused(f"{url}: expected s3://BUCKET/KEY", UnknownReason.OURS)
-        request = ApiCall("s3", "GetObject", url, f"arn:aws:s3:::{match[1]}/{match[2]}")
+        request = ApiCall("s3", "GetObject", url, f"arn:aws:s3:::{match[1]}/{match[2]}", is_foreign=True)
         source = Source(self._client(request), request, match[1], match[2])
         size, etag = source.size_and_etag()
         with open_stream(source, size, etag, self._transfers.range_bytes, self._transfers.downloads) as stream:

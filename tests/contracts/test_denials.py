@@ -37,3 +37,13 @@ def test_only_a_missing_allow_of_the_role_is_added_to_the_role() -> None:
 def test_a_denied_upload_names_the_encryption_setting() -> None:
     assert "storage.encryption" in advice("with an explicit deny")
     assert "storage.encryption" not in advice("with an explicit deny", "GetObject")
+
+
+@pytest.mark.parametrize("action", ["s3:GetObject", "s3:ListBucket", "kms:Decrypt"])
+def test_the_statement_for_a_foreign_file_takes_no_id_of_the_printed_policy(action: str) -> None:
+    """Added to the role, it would be a duplicate. In place of that statement, it would lock the agents out."""
+    message = f"User: arn:aws:sts::1:r is not authorized to perform: {action} on resource: arn:aws:s3:::backups"
+    error = ClientError({"Error": {"Code": "AccessDenied", "Message": message}}, "GetObject")
+    ours, foreign = (str(translate_error(error, ApiCall("s3", "GetObject", is_foreign=it))) for it in (False, True))
+    assert 'add {"Sid":' in ours
+    assert f'add {{"Effect":"Allow","Action":"{action}"' in foreign

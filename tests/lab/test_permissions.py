@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import re
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field
 from typing import Any
@@ -36,6 +37,8 @@ OPTIONAL = {
     Feature.LOAD_BALANCER,
     Feature.CERTIFICATE_AUTHORITY,
     Feature.AUTHORITY_KMS_KEY,
+    Feature.KEPT_VOLUMES,
+    Feature.VOLUMES_KMS_KEY,
 }
 """Features that are tested with their own settings."""
 
@@ -54,6 +57,11 @@ class Policy:
     def put(self, statements: list[dict[str, Any]]) -> None:
         document = json.dumps({"Version": "2012-10-17", "Statement": statements})
         self.lab.aws("iam").put_role_policy(RoleName=ROLE, PolicyName=ROLE, PolicyDocument=document)
+
+    def add_the_one_named_in(self, error: str) -> None:
+        """Follow the advice of a denied command."""
+        (statement,) = re.findall(r"was denied: add (\{.*?\}) to the instance role", error)
+        self.put([*self.statements(), json.loads(statement)])
 
     def without(self, sid: str) -> None:
         left = [each for each in self.statements() if each["Sid"] != sid]

@@ -28,6 +28,7 @@ from tests.lab.evidence import etcd_pids, log_size
 from tests.lab.forming import MANUAL_START, start_all, wait_for_machines
 from tests.lab.harness import decision_of, print_logs, stays, wait_until, wait_whole
 from tests.lab.losing import PACE, QUICK, on_machine, rescues, terminate_together, wait_recovered
+from tests.lab.test_permissions import Policy
 from tests.lab.watching import checked_lab, sample
 
 pytestmark = [pytest.mark.lab, pytest.mark.long, pytest.mark.timeout(150)]
@@ -327,7 +328,7 @@ def test_expiry_of_many_snapshots_keeps_the_needed_ones_and_foreign_objects(flee
 @pytest.fixture(scope="module")
 def machines(tmp_path_factory: pytest.TempPathFactory, etcd_binary: str) -> Iterator[Lab]:
     """Three machines that run, without agents."""
-    spec = LabSpec(etcd=etcd_binary, settings=QUICK, pace=MANUAL_START)
+    spec = LabSpec(etcd=etcd_binary, settings=QUICK, pace=MANUAL_START, enforces_iam=True)
     with checked_lab(spec, tmp_path_factory.mktemp("machines") / "lab") as lab:
         wait_for_machines(lab)
         yield lab
@@ -395,6 +396,12 @@ def test_an_etcdctl_snapshot_starts_a_first_generation_and_replaces_a_living_clu
     one, two, three = wait_for_machines(machines)
     start_all(machines, {one: 0, two: 0})
     wait_until(lambda: len(store.keys("assembly/000001/")) == 2, 30, "two that wait for the third")
+    for name in ("first", "second"):  # the printed policy allows no other bucket
+        denied = on_machine(
+            machines, machines.instance(one), "recover", "--from", f"s3://backups/old/{name}.db", "--yes"
+        )
+        assert (denied.returncode, store.keys("generations/")) == (1, []), denied
+        Policy(machines).add_the_one_named_in(denied.stderr)
     done = on_machine(machines, machines.instance(one), "recover", "--from", "s3://backups/old/first.db", "--yes")
     assert done.returncode == 0, done
     machines.start_agent(three)

@@ -39,6 +39,7 @@ from tests.lab.losing import (
     wait_snapshot,
 )
 from tests.lab.shell import type_on
+from tests.lab.test_permissions import Policy
 from tests.lab.watching import CALM, checked_lab, runs_a_task, wait_idle
 from tests.pages import Blocks, runs
 
@@ -273,7 +274,7 @@ def test_a_compromised_instance_is_isolated_and_replaced(prod: Lab, blocks: Bloc
 @pytest.fixture
 def backed_up(make_lab: MakeLab) -> Lab:
     """Three voters of their own, whose newest snapshot has the key `state` with the value `saved`."""
-    lab = make_lab(settings={"timing": TIMING_UNDER_LOAD, "snapshots": SNAPSHOTS}, **NAMES)
+    lab = make_lab(settings={"timing": TIMING_UNDER_LOAD, "snapshots": SNAPSHOTS}, enforces_iam=True, **NAMES)
     wait_whole(lab, 3)
     wait_snapshot(lab, 1)
     wait_write(lab, "state", "saved")
@@ -320,6 +321,7 @@ def test_a_living_cluster_is_replaced_from_each_source(backed_up: Lab, blocks: B
     type_on(lab, "leader", backup)
     lab.aws("s3").create_bucket(Bucket="backups", CreateBucketConfiguration={"LocationConstraint": lab.region})
     lab.aws("s3").put_object(Bucket="backups", Key="prod/2026-11-22.db", Body=(tmp_path / "backup.db").read_bytes())
+    Policy(lab).add_the_one_named_in(type_on(lab, "leader", file, code=1))
 
     for generation, block in enumerate([*recoveries, file], start=2):
         wait_write(lab, "state", "to be undone")
