@@ -2,11 +2,17 @@
 
 from __future__ import annotations
 
+import os
 import re
 import shutil
+from contextlib import suppress
 from pathlib import Path
 
+from agent.host.client import EtcdBinary
+from agent.host.etcd_restore import restore_tool
 from agent.lab.spec import LabError
+from agent.model.faults import CallError
+from agent.model.versions import advice_on
 
 PREFERRED_LINE = (3, 6)
 """The line that the image installs."""
@@ -15,10 +21,28 @@ RELEASE = re.compile(r"\d+\.\d+\.\d+")
 
 
 def find_etcd(given: str | None = None) -> str:
-    """Return the given etcd, else the one on PATH, else one that `make etcd` fetched."""
+    """Return the given etcd, else a supported one on PATH, else one that `make etcd` fetched, else any on PATH."""
     if given:
         return str(Path(given).absolute()) if "/" in given else given  # each machine runs in its own folder
-    return shutil.which("etcd") or str(fetched_etcd(Path(".cache/etcd")))
+    if supported := supported_etcd():
+        return supported
+    try:
+        return str(fetched_etcd(Path(".cache/etcd")))
+    except LabError:
+        if found := shutil.which("etcd"):
+            return str(Path(found).absolute())
+        raise
+
+
+def supported_etcd() -> str | None:
+    """Return the first etcd on PATH that is of a supported version, and has a tool that restores snapshots."""
+    for folder in os.get_exec_path():
+        etcd = str(Path(folder, "etcd").absolute())
+        with suppress(CallError):
+            if advice_on(EtcdBinary(etcd).version()) is None:
+                restore_tool(etcd)  # raises if there is none
+                return etcd
+    return None
 
 
 def beside(etcd: str, tool: str) -> str:

@@ -123,9 +123,12 @@ def add_parser(subparsers: Verbs) -> argparse.ArgumentParser:
     return lab
 
 
-def _verb(verbs: Verbs, name: str, text: str, handler: Callable[[argparse.Namespace], int]) -> argparse.ArgumentParser:
+def _verb(
+    verbs: Verbs, name: str, text: str, handler: Callable[[argparse.Namespace], int], *, temporary: bool = False
+) -> argparse.ArgumentParser:
     parser = verbs.add_parser(name, help=text, description=f"{text[0].upper()}{text[1:]}.")
-    parser.add_argument("--state-dir", type=Path, default=default_folder(), metavar="DIR", help="default: %(default)s")
+    folder, shown = (None, "a temporary folder") if temporary else (default_folder(), "%(default)s")
+    parser.add_argument("--state-dir", type=Path, default=folder, metavar="DIR", help=f"default: {shown}")
     parser.set_defaults(handler=handler)
     return parser
 
@@ -223,7 +226,7 @@ def _add_demo(verbs: Verbs) -> None:
     from agent.lab import demo
 
     text = "run a demo in a temporary lab: form a cluster, replace the leader, grow, recover"
-    demo.add_arguments(_verb(verbs, "demo", text, demo.main))
+    demo.add_arguments(_verb(verbs, "demo", text, demo.main, temporary=True))
 
 
 def main(args: argparse.Namespace) -> int:

@@ -12,6 +12,7 @@ every exception.
 from __future__ import annotations
 
 import argparse
+import gc
 import json
 import logging
 import os
@@ -29,6 +30,8 @@ from pathlib import Path
 from typing import Any, cast
 
 os.environ["MOTO_EC2_LOAD_DEFAULT_AMIS"] = "false"  # read by moto at import; saves half a second
+if __name__ == "__main__":
+    gc.disable()  # until the lab is up: moto's tables are never garbage, and scanning them takes a quarter of the start
 
 from moto.autoscaling.models import autoscaling_backends
 from moto.ec2.models import ec2_backends
@@ -444,6 +447,8 @@ def _run(folder: Path, spec: LabSpec, block: Block, listener: socket.socket, dow
         cloud = Cloud(folder, spec, block, listener, down)
     try:
         cloud.start()
+        gc.freeze()
+        gc.enable()
         down.wait()
     except LabError as error:
         print(f"lab: {error}", file=sys.stderr, flush=True)

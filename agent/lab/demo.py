@@ -15,13 +15,15 @@ import shutil
 import sys
 import tempfile
 import time
+from collections.abc import Callable
+from functools import partial
 from pathlib import Path
 from typing import Any
 
 from agent.lab import members
-from agent.lab.binaries import find_etcd
 from agent.lab.client import Instance, Lab
 from agent.lab.ledger import Ledger
+from agent.lab.setbacks import alert, exit_of_an_agent, last_lines
 from agent.lab.spec import LabError, LabSpec
 
 TIMEOUT_S = 120.0
@@ -41,24 +43,27 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
 
 def main(args: argparse.Namespace) -> int:
     """Run the demo. Return 0 if no write was lost avoidably, else 1."""
-    etcd = args.etcd or find_etcd()
-    spec = LabSpec(instances=3, etcd=etcd, settings=FAST_RECOVERY, leaves_nothing=not args.keep)
-    folder = Path(tempfile.mkdtemp(prefix="etcd-asg-agent-demo-"))
+    from agent.lab.binaries import find_etcd
+
+    spec = LabSpec(instances=3, etcd=find_etcd(args.etcd), settings=FAST_RECOVERY, leaves_nothing=not args.keep)
+    folder = args.state_dir or Path(tempfile.mkdtemp(prefix="etcd-asg-agent-demo-"))
     timeline = Timeline()
     try:
         lab = Lab.start(spec, folder, lifeline=not args.keep)
     except BaseException:
-        shutil.rmtree(folder, ignore_errors=True)
+        if args.state_dir is None:
+            shutil.rmtree(folder, ignore_errors=True)
         raise
     try:
         timeline.event(f"an emulated AWS is up at {lab.endpoint}; an Auto Scaling group launches three instances")
         lost = run_stages(lab, timeline)
+    except LabError as error:
+        raise LabError("\n".join([str(error), *last_lines(lab)])) from None
     finally:
         if args.keep:
             print(f"\nThe lab stays up: etcd-asg-agent lab status --state-dir {folder}")
         else:
             lab.down()
-            shutil.rmtree(folder, ignore_errors=True)
     if not args.keep:
         timeline.event("the lab is down; no process and no file is left")
     return 1 if lost else 0
@@ -98,13 +103,31 @@ def run_stages(lab: Lab, timeline: Timeline) -> int:
 
 
 def _form(lab: Lab, timeline: Timeline) -> None:
-    lab.wait_agents(3, TIMEOUT_S)
+    _wait(lab, "three agents", lambda lab: sum(each.agent_listens() for each in lab.instances()) == 3)
     timeline.cause("three agents are running, each on an empty disk")
-    lab.wait_for("three voters with a leader", lambda lab: len(_voters(lab)) == 3, TIMEOUT_S)
+    _wait(lab, "three voters with a leader", _has_formed)
     revision = members.put(_a_voter(lab).address, "hello", "world")
     if revision is None:
         raise LabError("the cluster formed but does not accept a write")
     timeline.event(f"one cluster of three voters; the first write is revision {revision}", measured=True)
+
+
+def _has_formed(lab: Lab) -> bool:
+    """Raise LabError at an alert. On empty disks it means that etcd cannot run here, and that will not change."""
+    if said := alert(lab):
+        raise LabError(said)
+    return _has_voters(3, lab)
+
+
+def _wait(lab: Lab, what: str, done: Callable[[Lab], bool]) -> None:
+    """Wait until `done` is true. Raise LabError as soon as an agent has exited, which the demo never causes."""
+
+    def is_over(lab: Lab) -> bool:
+        if said := exit_of_an_agent(lab):
+            raise LabError(said)
+        return done(lab)
+
+    lab.wait_for(what, is_over, TIMEOUT_S)
 
 
 def _lose_the_leader(lab: Lab, timeline: Timeline) -> None:
@@ -112,7 +135,7 @@ def _lose_the_leader(lab: Lab, timeline: Timeline) -> None:
     dead = next(each for each in lab.instances() if each.role() == "leader")
     timeline.cause(f"EC2 terminates {dead.id}, which runs the raft leader")
     lab.terminate(dead.id)
-    lab.wait_for("removal of the terminated member", lambda lab: dead.id not in _names(lab), TIMEOUT_S)
+    _wait(lab, "removal of the terminated member", lambda lab: dead.id not in _names(lab))
     timeline.event("its member is removed: EC2 says terminated, and the other two keep a quorum", measured=True)
     new = _await_replacement(lab, before)
     timeline.event(f"the group launched {new.id}, and its agent started", measured=True)
@@ -124,7 +147,7 @@ def _grow(lab: Lab, timeline: Timeline) -> None:
     timeline.cause("the group is scaled to five")
     lab.scale(5)
     for number in (4, 5):
-        lab.wait_for(f"{number} voters", lambda lab, number=number: len(_voters(lab)) >= number, TIMEOUT_S)  # type: ignore[misc]
+        _wait(lab, f"{number} voters", partial(_has_voters, number))
         joined = sorted(_voters(lab) - before)
         before |= set(joined)
         timeline.event(f"{', '.join(joined)} joined as learner and is a voter: {number} voters", measured=True)
@@ -142,10 +165,10 @@ def _lose_the_majority(lab: Lab, timeline: Timeline, ledger: Ledger) -> Instance
     lab.aws("ec2").terminate_instances(InstanceIds=[each.id for each in dead])
     timeline.event(f"(agents suspect a loss after {GRACE_S} s without a leader here, and after 30 s by default)")
 
-    lab.wait_for("the replacements' agents", lambda lab: _new_agents(lab, before) >= len(dead), TIMEOUT_S)
+    _wait(lab, "the replacements' agents", lambda lab: _new_agents(lab, before) >= len(dead))
     timeline.event(f"the group launched {len(dead)} replacements; their agents report empty disks", measured=True)
 
-    lab.wait_for("the record of generation 2", lambda lab: _record(lab) is not None, TIMEOUT_S)
+    _wait(lab, "the record of generation 2", lambda lab: _record(lab) is not None)
     record = _record(lab)
     assert record is not None
     survivor = lab.instance(record["seed"]["source"].removeprefix("survivor "))
@@ -156,10 +179,10 @@ def _lose_the_majority(lab: Lab, timeline: Timeline, ledger: Ledger) -> Instance
     timeline.event(f"generation 2 is recorded: {len(record['founders'])} initial members restore it", measured=True)
 
     acknowledged_before = len(ledger.acknowledged)
-    lab.wait_for("a write", lambda _: len(ledger.acknowledged) > acknowledged_before, TIMEOUT_S)
+    _wait(lab, "a write", lambda _: len(ledger.acknowledged) > acknowledged_before)
     timeline.event("writes are acknowledged again", measured=True)
 
-    lab.wait_for("five voters", lambda lab: len(_voters(lab)) == 5, TIMEOUT_S)
+    _wait(lab, "five voters", lambda lab: len(_voters(lab)) == 5)
     timeline.event("generation 2 has five voters", measured=True)
     timeline.event(f"the longest time without an acknowledged write was {ledger.longest_gap_s(began):.2f} s")
     return survivor
@@ -199,9 +222,9 @@ def _record(lab: Lab) -> dict[str, Any] | None:
 
 
 def _await_join(lab: Lab, timeline: Timeline, new: Instance) -> None:
-    lab.wait_for(f"{new.id} to be a member", lambda lab: new.id in _names(lab) or _has_learner(lab), TIMEOUT_S)
+    _wait(lab, f"{new.id} to be a member", lambda lab: new.id in _names(lab) or _has_learner(lab))
     timeline.event(f"{new.id} is added as a learner", measured=True)
-    lab.wait_for(f"{new.id} to be a voter", lambda lab: new.id in _voters(lab), TIMEOUT_S)
+    _wait(lab, f"{new.id} to be a voter", lambda lab: new.id in _voters(lab))
     timeline.event(f"{new.id} is in sync and promoted: three voters again", measured=True)
 
 
@@ -229,6 +252,10 @@ def _names(lab: Lab) -> set[str]:
     return {member.name for member in found} if found else {instance.id for instance in lab.instances(all=True)}
 
 
+def _has_voters(number: int, lab: Lab) -> bool:
+    return len(_voters(lab)) >= number
+
+
 def _has_learner(lab: Lab) -> bool:
     return any(member.is_learner for member in _member_list(lab))
 
@@ -239,11 +266,7 @@ def _voters(lab: Lab) -> set[str]:
 
 
 def _await_replacement(lab: Lab, before: set[str]) -> Instance:
-    lab.wait_for(
-        "the replacement's agent to start",
-        lambda lab: any(each.id not in before and each.agent_starts for each in lab.instances()),
-        TIMEOUT_S,
-    )
+    _wait(lab, "the replacement's agent to start", lambda lab: _new_agents(lab, before) > 0)
     return next(each for each in lab.instances() if each.id not in before)
 
 

@@ -22,8 +22,10 @@ import pytest
 
 from agent.lab import processes
 from agent.lab.addresses import Block, claim_block
+from agent.lab.client import Lab, clean_up
 from agent.lab.network import table_name
 from agent.lab.spec import LabError
+from tests.delivery.releases import fake_etcd
 from tests.etcd_versions import LINES, of_line
 from tests.lab.harness import wait_until
 
@@ -106,10 +108,10 @@ def start_demo(tmp_path: Path, etcd_binary: str) -> Iterator[Callable[..., Demo]
     folder = tmp_path / "temporary"
     folder.mkdir()
 
-    def start(etcd: str = etcd_binary) -> Demo:
+    def start(etcd: str = etcd_binary, *words: str, python: str = sys.executable) -> Demo:
         before = signal.signal(signal.SIGINT, signal.default_int_handler)  # a background job inherits an ignored SIGINT
         process = subprocess.Popen(
-            [sys.executable, "-m", "agent.cli", "lab", "demo", "--etcd", etcd],
+            [python, "-m", "agent.cli", "lab", "demo", "--etcd", etcd, *words],
             cwd=ROOT,
             env=os.environ | {"TMPDIR": str(folder), "HOME": str(folder / "home")},
             stdout=subprocess.PIPE,
@@ -226,6 +228,39 @@ def test_sigterm_ends_the_demo_and_leaves_nothing_behind(start_demo: Callable[..
     demo.process.terminate()
     demo.end(120)
     assert "Traceback" not in "".join(demo.lines + demo.errors)
+    assert_nothing_left(demo)
+
+
+def test_a_demo_whose_agents_exit_shows_their_last_lines(
+    start_demo: Callable[..., Demo], etcd_binary: str, tmp_path: Path
+) -> None:
+    """It also runs in the folder that it is given, and leaves what else is there."""
+    python, folder = tmp_path / "python", tmp_path / "given"
+    agent_fails = '[ "$3" != run ] || { echo "ImportError: planted" >&2; exit 1; }'
+    as_this_script = f"import runpy, sys; sys.executable = '{python}'; runpy.run_module('$module', run_name='__main__')"
+    python.write_text(
+        f'#!/bin/sh\n{agent_fails}\nmodule=$2; shift 2\nexec {sys.executable} -c "{as_this_script}" "$@"\n'
+    )
+    python.chmod(0o755)
+    folder.mkdir()
+    (folder / "notes").touch()
+    demo = start_demo(etcd_binary, "--state-dir", str(folder), "--keep", python=str(python))
+    try:
+        assert demo.end(120) == 1
+        assert Lab.attach(folder).instances()
+    finally:
+        clean_up(folder)
+    assert re.fullmatch(r"lab: the agent on i-\w+ exited with code 1\n", demo.errors[0])
+    assert "  ImportError: planted\n" in demo.errors
+    assert [each.name for each in folder.iterdir()] == ["notes"]
+    assert_nothing_left(demo)
+
+
+@pytest.mark.long
+def test_a_demo_whose_etcd_cannot_run_says_why(start_demo: Callable[..., Demo], tmp_path: Path) -> None:
+    demo = start_demo(str(fake_etcd(tmp_path / "etcd", "3.6.2") / "etcd"))
+    assert demo.end(200) == 1
+    assert re.match(r"lab: the agent on i-\w+ alerts: .*3\.6\.2", demo.errors[0]), demo.errors
     assert_nothing_left(demo)
 
 
