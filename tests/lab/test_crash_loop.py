@@ -28,9 +28,19 @@ def signal_etcd(instance: Instance, number: signal.Signals) -> None:
 
 def crash_with(damage: Callable[[Instance], None], instance: Instance) -> None:
     """Damage a member's data and kill its etcd. etcd is frozen meanwhile, so it cannot restart before the damage."""
-    signal_etcd(instance, signal.SIGSTOP)
+    (pid,) = wait_until(lambda: etcd_pids(instance.id), 60, "its etcd")
+    os.kill(pid, signal.SIGSTOP)
+    wait_until(lambda: is_stopped(pid), 60, "etcd to stop: a write that is under way would undo the damage", 0.005)
     damage(instance)
-    signal_etcd(instance, signal.SIGKILL)
+    os.kill(pid, signal.SIGKILL)
+
+
+def is_stopped(pid: int) -> bool:
+    """Return whether every thread has stopped. A signal is delivered later than `kill` returns."""
+    try:
+        return all(each.read_text().rpartition(") ")[2][0] == "T" for each in Path(f"/proc/{pid}").glob("task/*/stat"))
+    except (FileNotFoundError, ProcessLookupError):  # a thread has ended
+        return False
 
 
 def spoil(path: Path, at: int) -> None:

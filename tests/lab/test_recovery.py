@@ -19,6 +19,7 @@ from agent.etcd.files import wal
 from agent.lab.client import Instance, Lab
 from agent.lab.spec import LabSpec
 from tests import etcd_versions
+from tests.lab.archiving import SLOW_DOWN, kill_at_once
 from tests.lab.evidence import etcd_pids, log_size
 from tests.lab.harness import member_list, statuses, wait_whole
 from tests.lab.losing import (
@@ -46,6 +47,7 @@ from tests.lab.losing import (
     wait_snapshot,
     watch,
 )
+from tests.lab.stored_chunks import read_chunks, wait_in_archive, written_in
 from tests.lab.watching import checked_lab
 
 pytestmark = [pytest.mark.lab, pytest.mark.timeout(400)]
@@ -230,15 +232,17 @@ def test_three_new_instances_restore_the_newest_snapshot_exactly_and_write_one_r
 
 
 @pytest.mark.long
-def test_losing_all_disks_loses_only_writes_after_the_newest_snapshot(fleet: Lab) -> None:
-    """A watch is cancelled as compacted, so its client knows that it must list again."""
+def test_losing_all_disks_loses_only_writes_after_the_end_of_the_archive(fleet: Lab) -> None:
+    """The last snapshots fail, so only a replay has the later writes. A watch is cancelled as compacted."""
     generation = head(fleet)
     bump = 1_000_000_000
     with under_load(fleet) as load:
         wait_snapshot(fleet, generation, after=len(manifests(fleet, generation)))
-        load.grows()
-        began = time.monotonic()
-        terminate_together(fleet, *fleet.instances())
+        with fleet.injecting(service="s3", operation="PutObject", match="snapshots/", **SLOW_DOWN):
+            before_the_fault = max(each.revision for each in statuses(fleet).values())
+            load.grows()
+            wait_in_archive(fleet, generation, max(write.revision or 0 for write in load.acknowledged))
+            began = kill_at_once(fleet, *fleet.instances())
         record = wait_recovered(fleet, generation + 1)
         load.grows()
     newest = manifests(fleet, generation)[-1]
@@ -252,6 +256,12 @@ def test_losing_all_disks_loses_only_writes_after_the_newest_snapshot(fleet: Lab
     assert all(load.missing(address) == missing for address in fleet.addresses())
     assert set(missing) <= set(old), "what the new generation acknowledged is gone"
     assert [write for write in missing if acknowledged_at(write) < taken_at] == []
+    archived = written_in(read_chunks(fleet, generation))
+    assert newest.get("replayed")
+    assert (
+        streamed[-1]["revision"] <= before_the_fault < max(each.revision or 0 for each in old if each.key in archived)
+    )
+    assert [write for write in missing if write.key in archived] == []
     seconds = max((began - (write.at + write.took_s) for write in missing), default=0.0)
     report(f"{len(missing)} of {len(old)} writes were lost, the oldest {seconds:.1f} s before the loss")
     assert seconds <= 1.5 * INTERVAL_S
