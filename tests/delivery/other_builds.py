@@ -1,6 +1,6 @@
 """Builds what `make delivery` tests beside this commit's .deb. The tests themselves have no network.
 
-- `released/`: the .deb and the .rpm of the last release.
+- `0.1.0/` and so on: the .deb and the .rpm of each release.
 - `next/`: those of this checkout, with a higher version and a changed default settings file.
 - `wheel/`: what `pip install .` installs.
 """
@@ -15,8 +15,9 @@ import sys
 import tempfile
 from pathlib import Path
 
+from tests.releases import RELEASES
+
 ROOT = Path(__file__).parents[2]
-RELEASE = "e99eb57"
 NEXT_VERSION = "999.0.0"
 NEW_DEFAULT = "# a line that the next version adds"
 
@@ -26,11 +27,6 @@ def build(source: Path, arch: str, into: Path) -> None:
     targets = ("--target", "debian12", "--target", "amazon2023")
     command = [f"{source}/packer/package/build", *targets, "--arch", arch, "--into", str(into)]
     subprocess.run(command, env={**os.environ, "SOURCE_DATE_EPOCH": "1700000000"}, check=True)
-
-
-def check_out_release(folder: Path) -> None:
-    archive = subprocess.check_output(["git", "archive", RELEASE], cwd=ROOT)
-    subprocess.run(["tar", "-x", "-C", folder], input=archive, check=True)
 
 
 def check_out_next(folder: Path) -> None:
@@ -46,7 +42,7 @@ def main() -> None:
     parser.add_argument("arch")
     args = parser.parse_args()
     cache: Path = args.cache.resolve()
-    for name, check_out in (("released", check_out_release), ("next", check_out_next)):
+    for name, check_out in (*((each.name, each.check_out) for each in RELEASES), ("next", check_out_next)):
         with tempfile.TemporaryDirectory() as folder:
             check_out(Path(folder))
             build(Path(folder), args.arch, cache / name)

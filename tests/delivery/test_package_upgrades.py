@@ -12,6 +12,7 @@ import pytest
 
 from tests.delivery.booted import copied
 from tests.delivery.other_builds import NEW_DEFAULT, NEXT_VERSION
+from tests.releases import Release, each_release
 
 CACHE = Path(__file__).parents[2] / ".cache" / "delivery"
 SETTINGS = "etc/etcd-asg-agent/config.toml"
@@ -48,7 +49,9 @@ def agent(root: Path, *words: str) -> str:
     return run("chroot", root, "etcd-asg-agent", *words)
 
 
-@pytest.mark.parametrize("builds", ["released one next", "released next released", "one next"])
+@pytest.mark.parametrize(
+    "builds", ["0.1.0 one next", "0.1.0 next 0.1.0", "0.1.0 0.2.0 one", "0.2.0 next 0.2.0", "one next"]
+)
 def test_a_deb_keeps_edited_settings_without_asking(builds: str, root: Path) -> None:
     first, *later = builds.split()
     dpkg_install(root, first)
@@ -78,10 +81,11 @@ def test_a_deb_on_a_minimal_system_with_settings_from_cloud_init(root: Path) -> 
 
 
 @pytest.mark.skipif(shutil.which("rpm") is None, reason="needs rpm")
-def test_an_rpm_keeps_edited_settings_without_asking(root: Path) -> None:
+@each_release()
+def test_an_rpm_keeps_edited_settings_without_asking(release: Release, root: Path) -> None:
     """On Debian, which has the Python that Amazon Linux has, but no rpm database to satisfy the dependencies."""
     rpm = ("rpm", "--root", str(root), "--nodeps")
-    run(*rpm, "--install", *(CACHE / "released").glob("*.rpm"))
+    run(*rpm, "--install", *(CACHE / release.name).glob("*.rpm"))
     (root / SETTINGS).write_bytes(EDITED)
     run(*rpm, "--upgrade", *(CACHE / "next").glob("*.rpm"))
     assert (root / SETTINGS).read_bytes() == EDITED

@@ -14,6 +14,7 @@ import pytest
 
 from agent import __version__
 from agent.cli.completion import all_parsers
+from tests.releases import RELEASES
 
 ROOT = Path(__file__).resolve().parents[2]
 PACKAGE = ROOT / "packer" / "package"
@@ -71,7 +72,18 @@ def test_the_same_commit_makes_the_same_bytes() -> None:
     one, two = (sorted((BUILT / each).glob("*.deb")) for each in ("one", "two"))
     assert [each.name for each in one] == [each.name for each in two]
     assert one[0].read_bytes() == two[0].read_bytes()
-    assert one[0].name.startswith(f"etcd-asg-agent_{__version__}-1~debian12_")
+    assert one[0].name.startswith(f"etcd-asg-agent_{__version__.replace('.dev', '~dev')}-1~debian12_")
+
+
+@pytest.mark.delivery
+def test_a_package_is_newer_than_each_release_and_not_newer_than_its_own() -> None:
+    def version(build: str) -> str:
+        (package,) = (BUILT / build).glob("*.deb")
+        return subprocess.check_output(["dpkg-deb", "--field", package, "Version"], text=True).strip()
+
+    final = f"{__version__.partition('.dev')[0]}-1~debian12"
+    for comparison in (*(("gt", version(each.name)) for each in RELEASES), ("le", final)):
+        subprocess.run(["dpkg", "--compare-versions", version("one"), *comparison], check=True)
 
 
 @pytest.mark.delivery

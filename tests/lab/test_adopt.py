@@ -29,9 +29,10 @@ from tests.lab.losing import (
     terminate_together,
     wait_formed,
 )
+from tests.lab.mixed_fleet import Versions, runs_this_checkout
 from tests.lab.shell import type_on
-from tests.lab.test_agent_upgrade import CHECKOUT, ETCD_LINE, Versions
 from tests.pages import ROOT, Blocks, runs
+from tests.releases import CHECKOUT, Release, each_release
 
 __all__ = ["scenes"]
 
@@ -378,10 +379,11 @@ def test_the_agents_recover_only_once_the_lost_old_members_are_excluded(scenes: 
 
 
 @long
-def test_an_agent_of_the_last_release_alerts_and_does_not_join(scenes: Scenes) -> None:
-    versions = Versions(scenes.folder / "versions")
+@each_release(hands_over=False)
+def test_an_agent_that_knows_no_handover_alerts_and_does_not_join(release: Release, scenes: Scenes) -> None:
+    versions = Versions(release, scenes.folder)
     versions.set_default(CHECKOUT)
-    scene = scenes.to_adopt(etcd=str(etcd_versions.of_line(ETCD_LINE).etcd), agent_command=versions.command)
+    scene = scenes.to_adopt(**versions.lab)
     lab, before = scene.lab, scene.lab.instances()
     with serving(scene):
         scene.step_until(lambda: generations(lab), "adopt", *scene.urls)
@@ -393,6 +395,19 @@ def test_an_agent_of_the_last_release_alerts_and_does_not_join(scenes: Scenes) -
         report(wait_until(lambda: alert_of(older), WITHIN_S, "the older agent's alert"))
         assert_no_recovery(lab, LONGER_THAN_A_RECOVERY_S, lambda: len(scene.members()) == 5)
     assert not lab.instance(older.id).etcd_pids
+
+
+@long
+@each_release(hands_over=True)
+def test_released_agents_and_a_new_one_adopt_together(release: Release, scenes: Scenes) -> None:
+    versions = Versions(release, scenes.folder)
+    scene = scenes.to_adopt(**versions.lab)
+    before = scene.lab.instances()
+    versions.set_default(CHECKOUT)
+    scene.lab.terminate("any")
+    wait_until(wait_newcomer(scene.lab, before).agent_listens, WITHIN_S, "the new agent")
+    adopt_and_finish(scene)
+    assert sorted(map(runs_this_checkout, scene.lab.instances())) == [False, False, True]
 
 
 # ---- hard cases ------------------------------------------------------------------------------------------------------

@@ -11,7 +11,6 @@ import pytest
 
 from agent.lab.client import Instance, Lab
 from agent.lab.volume_units import LOG
-from tests import etcd_versions
 from tests.lab.conftest import MakeLab
 from tests.lab.evidence import actions, member_id, quarantined
 from tests.lab.group import terminate_in_group, wait_gone
@@ -44,7 +43,8 @@ from tests.lab.losing import (
     wait_formed,
     wait_snapshot,
 )
-from tests.lab.test_agent_upgrade import CHECKOUT, ETCD_LINE, Versions, runs_this_checkout
+from tests.lab.mixed_fleet import Versions, runs_this_checkout
+from tests.releases import CHECKOUT, Release, each_release
 
 pytestmark = [pytest.mark.lab, pytest.mark.timeout(900)]
 
@@ -53,7 +53,7 @@ HOOKS = {"launch_hook_s": 600, "terminate_hook_s": 600}
 SHORT_WAIT = settings(volume_wait="10s")
 LIGHT_LOAD = 30
 UNRELEASED = {"ETCD_ASG_AGENT__SNAPSHOTS__ARCHIVE_INTERVAL": "0s", "ETCD_ASG_AGENT__TIMING__VOLUME_WAIT": "20s"}
-"""In the environment, because a released agent would refuse these settings in the shared file."""
+"""In the environment, because an agent of release 0.1.0 would refuse these settings in the shared file."""
 NO_RECOVERY_S = 15.0
 """Several times what a proof of loss takes with these timings."""
 
@@ -233,8 +233,7 @@ def test_a_volume_from_an_older_snapshot_does_not_stand_in_for_the_real_one(make
 def mixed_lab(make_lab: MakeLab, versions: Versions) -> Lab:
     """Return three voters on kept volumes, with a snapshot. The next instances run the release, without one."""
     versions.set_default(CHECKOUT)
-    etcd = str(etcd_versions.of_line(ETCD_LINE).etcd)
-    lab = kept_lab(make_lab, etcd=etcd, agent_command=versions.command, settings=QUICK, environment=UNRELEASED)
+    lab = kept_lab(make_lab, **versions.lab, settings=QUICK, environment=UNRELEASED)
     wait_snapshot(lab, 1)
     versions.set_default(versions.released)
     lab.change(kept_volumes=False, environment={})
@@ -247,8 +246,11 @@ def launch_this_checkout(lab: Lab, versions: Versions) -> None:
 
 
 @pytest.mark.long
-def test_a_released_agent_that_is_the_last_voter_proves_no_loss(make_lab: MakeLab, tmp_path: Path) -> None:
-    versions = Versions(tmp_path / "versions")
+@each_release()
+def test_a_released_agent_that_is_the_last_voter_proves_no_loss(
+    release: Release, make_lab: MakeLab, tmp_path: Path
+) -> None:
+    versions = Versions(release, tmp_path)
     lab = mixed_lab(make_lab, versions)
     before = lab.instances()
     lab.terminate(a_follower(lab).id)
@@ -271,10 +273,11 @@ def test_a_released_agent_that_is_the_last_voter_proves_no_loss(make_lab: MakeLa
 
 
 @pytest.mark.long
+@each_release()
 def test_a_released_agent_that_starts_after_the_end_of_all_instances_proves_no_loss(
-    make_lab: MakeLab, tmp_path: Path
+    release: Release, make_lab: MakeLab, tmp_path: Path
 ) -> None:
-    versions = Versions(tmp_path / "versions")
+    versions = Versions(release, tmp_path)
     lab = mixed_lab(make_lab, versions)
     with no_launches(lab):
         outage = terminate_all_under_load(lab, LIGHT_LOAD)

@@ -39,12 +39,13 @@ from tests.lab.losing import (
     wait_recovered,
     wait_snapshot,
 )
+from tests.lab.mixed_fleet import Versions, runs_this_checkout
 from tests.lab.stored_chunks import chunk_keys, gaps, read_chunks, wait_in_archive, written_in
-from tests.lab.test_agent_upgrade import CHECKOUT, ETCD_LINE, Versions, runs_this_checkout
 from tests.lab.test_auth import PASSWORD, turn_on
 from tests.lab.test_no_loss import Keys
 from tests.lab.test_permissions import KEY
 from tests.lab.test_upgrading import in_place, install, step_forward
+from tests.releases import CHECKOUT, Release, each_release
 
 pytestmark = [pytest.mark.lab, pytest.mark.timeout(600)]
 
@@ -107,12 +108,36 @@ def test_a_survivor_with_a_longer_log_wins_against_the_archive(make_lab: MakeLab
 
 
 @pytest.mark.long
-def test_released_agents_ignore_the_archive_and_start_from_a_replayed_snapshot(
-    make_lab: MakeLab, tmp_path: Path
+@each_release(archives=True)
+@pytest.mark.parametrize("new_replays", [True, False], ids=["new replays", "old replays"])
+def test_each_agent_continues_and_replays_the_archive_of_the_other(
+    release: Release, new_replays: bool, make_lab: MakeLab, tmp_path: Path
 ) -> None:
-    versions, etcd = Versions(tmp_path / "versions"), str(etcd_versions.of_line(ETCD_LINE).etcd)
+    versions = Versions(release, tmp_path)
+    first, second = (versions.released, CHECKOUT) if new_replays else (CHECKOUT, versions.released)
+    versions.set_default(first)
+    lab = archiving_lab(make_lab, **versions.lab)
+    early = write_and_archive(lab)
+    for each in lab.instances():
+        versions.switch(lab, each, second)
+    late = write_and_archive(lab)
+    assert gaps(read_chunks(lab, 1)) == []
+    assert manifests(lab, 1)[-1]["revision"] < min(early.acknowledged).revision
+    versions.set_default(second)
+    lose_all(lab)
+    assert {runs_this_checkout(each) for each in lab.instances()} == {new_replays}
+    assert early.missing() == late.missing() == []
+    assert tracebacks(lab.folder.rglob("agent.log")) == []
+
+
+@pytest.mark.long
+@each_release(archives=False)
+def test_released_agents_ignore_the_archive_and_start_from_a_replayed_snapshot(
+    release: Release, make_lab: MakeLab, tmp_path: Path
+) -> None:
+    versions = Versions(release, tmp_path)
     settings = with_snapshots(interval="10s")
-    lab = make_lab(etcd=etcd, agent_command=versions.command, settings=settings, pace=PACE)
+    lab = make_lab(**versions.lab, settings=settings, pace=PACE)
     wait_whole(lab, 3, 120)
     new = roles(lab).leader  # the last in turn for snapshots
     versions.switch(lab, new, CHECKOUT)

@@ -40,10 +40,11 @@ from tests.lab.losing import (
     wait_recovered,
     wait_snapshot,
 )
+from tests.lab.mixed_fleet import Versions
 from tests.lab.shell import type_on
-from tests.lab.test_agent_upgrade import CHECKOUT, ETCD_LINE, Versions
 from tests.lab.test_auth import PASSWORD, guarded
 from tests.pages import Blocks, runs
+from tests.releases import CHECKOUT, Release, each_release
 
 pytestmark = [pytest.mark.lab, pytest.mark.long, pytest.mark.timeout(600)]
 
@@ -199,11 +200,17 @@ def test_a_cluster_with_passwords_is_stopped(make_lab: MakeLab, tmp_path: Path) 
         assert read(lab, "state/") == {"state/": "wanted"}
 
 
-def test_a_quorum_with_released_agents_takes_no_put_until_it_is_fenced(make_lab: MakeLab, tmp_path: Path) -> None:
-    """Only one agent is new. It ships only while its etcd runs, so its member must lead."""
-    versions, etcd = Versions(tmp_path / "versions"), etcd_versions.of_line(ETCD_LINE).etcd
+@each_release()
+def test_a_quorum_with_released_agents_takes_no_put_until_it_is_fenced(
+    release: Release, make_lab: MakeLab, tmp_path: Path
+) -> None:
+    """Only one agent is new. It ships only while its etcd runs, so its member must lead.
+
+    Agents that have the archive also stop their followers for the command, which ends the quorum.
+    """
+    versions = Versions(release, tmp_path)
     settings = {**SETTINGS, "timing": TIMING_UNDER_LOAD}
-    lab = make_lab(etcd=str(etcd), agent_command=versions.command, settings=settings, pace=PACE)
+    lab = make_lab(**versions.lab, settings=settings, pace=PACE)
     new = roles(lab).leader
     versions.switch(lab, new, CHECKOUT)
     archived(lab, "state/", "wanted", on=new)
@@ -213,7 +220,7 @@ def test_a_quorum_with_released_agents_takes_no_put_until_it_is_fenced(make_lab:
         load.grows()
         result = recover(lab, "--at", str(point), on=new)
         record = wait_recovered(lab, 2)
-    assert "kept its quorum" in result["said"]
+    assert ("kept its quorum" in result["said"]) is not release.archives
     assert read(lab, "state/") == {"state/": "wanted"}
     end = on_machine(lab, new, "snapshot", "take", "--at", end_of_the_undone(result), "--json")
     by_the_old = [

@@ -4,13 +4,13 @@ from __future__ import annotations
 
 import pytest
 
-from tests import etcd_versions
 from tests.lab.handing_over import GRACE_S, Scene, Scenes, Security, scenes, serving
 from tests.lab.harness import wait_whole
 from tests.lab.losing import assert_no_recovery, generations, keys, wait_formed
+from tests.lab.mixed_fleet import Versions, runs_this_checkout
 from tests.lab.shell import type_on
-from tests.lab.test_agent_upgrade import ETCD_LINE, Versions
 from tests.pages import Blocks, runs
+from tests.releases import Release, each_release
 from tests.selection import only
 
 __all__ = ["scenes"]
@@ -60,13 +60,29 @@ def test_back_removes_the_new_members_and_one_that_never_started(scenes: Scenes)
 
 
 @pytest.mark.long
-def test_it_is_refused_beside_an_agent_of_the_last_release(scenes: Scenes) -> None:
-    versions = Versions(scenes.folder / "versions")
-    scene = scenes.group(etcd=str(etcd_versions.of_line(ETCD_LINE).etcd), agent_command=versions.command)
+@each_release(hands_over=False)
+def test_it_is_refused_beside_an_agent_that_knows_no_handover(release: Release, scenes: Scenes) -> None:
+    versions = Versions(release, scenes.folder)
+    scene = scenes.group(**versions.lab)
     wait_formed(scene.lab, 1)
     before = wait_whole(scene.lab, 3)
     assert "knows no handover" in scene.run("release", *scene.add_servers("a"), "--yes", code=1)
     assert (scene.members(), keys(scene.lab, "generations/handover/")) == (before, [])
+
+
+@pytest.mark.long
+@each_release(hands_over=True)
+def test_released_agents_hand_their_cluster_over_to_this_command(release: Release, scenes: Scenes) -> None:
+    scene = scenes.group(**Versions(release, scenes.folder).lab)
+    wait_formed(scene.lab, 1)
+    scene.wait_fleet_alone()
+    assert not any(map(runs_this_checkout, scene.lab.instances()))
+    new = scene.add_servers("a", "b", "c")
+    with serving(scene):
+        scene.release(*new)
+        scene.run("release", "--finish", "--yes")
+        scene.wait_servers_alone()
+    assert generations(scene.lab) == [1]
 
 
 @pytest.mark.long

@@ -23,7 +23,8 @@ from tests.lab.group import terminate_in_group, wait_gone
 from tests.lab.handing_over import OLD_TIMING, PASSWORD, SETTINGS, Scenes, Security, scenes
 from tests.lab.harness import Write, Writer, alert_of, ready, wait_until
 from tests.lab.losing import PACE, TIMING_UNDER_LOAD, acted, generations, on_machine, terminate_together, wait_formed
-from tests.lab.test_agent_upgrade import CHECKOUT, ETCD_LINE, Versions
+from tests.lab.mixed_fleet import Versions
+from tests.releases import CHECKOUT, Release, each_release
 
 __all__ = ["scenes"]
 
@@ -249,9 +250,12 @@ def test_back_to_plain_text_and_no_step_is_skipped(make_lab: MakeLab, tmp_path: 
 
 
 @pytest.mark.long
-def test_released_agents_serve_beside_the_first_step_and_bar_the_last(make_lab: MakeLab, tmp_path: Path) -> None:
-    versions = Versions(tmp_path / "versions")
-    lab = started(make_lab, OFF, etcd=str(etcd_versions.of_line(ETCD_LINE).etcd), agent_command=versions.command)
+@each_release()
+def test_released_agents_serve_beside_the_first_step_and_bar_the_last(
+    release: Release, make_lab: MakeLab, tmp_path: Path
+) -> None:
+    versions = Versions(release, tmp_path)
+    lab = started(make_lab, OFF, **versions.lab)
     with Client(lab, "by/plain/") as plain:
         one, two, _ = lab.instances()
         versions.set_default(CHECKOUT)
