@@ -18,8 +18,10 @@ PYTHON ?= $(shell for p in $(SYSTEM_PYTHON) python3 python3.14 python3.13 python
 GET_ETCD := tests/etcd_builds/get
 ETCD_LINES := $(sort $(patsubst tests/etcd_builds/%/go.mod,%,$(wildcard tests/etcd_builds/*/go.mod)))
 PRODUCTION_LINE := $(basename $(shell sed -n 's/^PINNED=//p' packer/install-etcd))
+GIVEN_LINE := $(ETCD_LINE)
 export ETCD_LINE ?= $(PRODUCTION_LINE)
-export PATH := $(CURDIR)/.cache/go/bin:$(PATH)
+TOOLS := tests/tools
+export PATH := $(CURDIR)/.cache/go/bin:$(CURDIR)/.cache/tools/terraform/bin:$(CURDIR)/.cache/tools/actionlint/bin:$(PATH)
 
 LOGIC := tests/model tests/decide tests/telemetry tests/summary
 comma := ,
@@ -43,6 +45,11 @@ $(VENV)/.ready: pyproject.toml requirements-dev.lock
 	@$(PROGRESS) "installing the agent" $(BIN)/python -m pip install --quiet --disable-pip-version-check --no-deps -e .
 	@$(BIN)/python -m pip check --disable-pip-version-check >/dev/null || $(BIN)/python -m pip check
 	@touch $@
+
+.PHONY: tools
+tools: ## install the programs that the suites need: Debian's packages (needs root), and conda-forge's with micromamba
+	@$(TOOLS) install
+	@.ci/install-go
 
 .PHONY: etcd
 etcd: ## fetch or build one etcd of each line, into .cache/etcd
@@ -94,32 +101,48 @@ test: setup ## everything that must hold: lint, types, layers, unit tests with c
 	$(call STEP,ran on these versions; labs that name no line on $(ETCD_LINE))
 	@$(GET_ETCD)
 	@grep '^SKIPPED' $(TEST_LOG) || echo "nothing was skipped"
-	@echo "not part of this run: make long, chaos, bad-day, mutants, delivery, terraform"
+	@echo "not part of this run: the suites of make everything"
 
 .PHONY: logic
 logic: setup ## the tests of the decision logic, which must cover every branch
 	$(call STEP,model$(comma) decide$(comma) telemetry: every branch of the decision logic)
 	@$(BIN)/python -m pytest -q $(DRAWN) -n 2 $(LOGIC) --cov=agent.model --cov=agent.decide --cov=agent.safety --cov=agent.loop.facts --cov-report= --cov-fail-under=100
 
-LONG := $(BIN)/python -m pytest -q -n 2 --dist worksteal
+# A suite fails where `make test` would skip. `make everything` names a file of RESULTS, from which the suite goes on.
+# These are not read from the environment, because some tests run `make` themselves.
+SHARD :=
+RESULTS :=
+JOBS ?= 2
+LABS ?= 3
+KEPT = $(RESULTS:%=--results=%)
+SUITE = $(BIN)/python -m pytest -q --suite $(KEPT)
+LONG = $(SUITE) $(SHARD:%=--shard=%) --dist worksteal
+OTHER_LINES := $(filter-out $(PRODUCTION_LINE),$(ETCD_LINES))
+
+.PHONY: everything
+everything: setup ## all suites that `make test` leaves out, with one table; goes on where it was stopped (hours; SUITES='long chaos')
+	@$(BIN)/python -m tests.suites $(SUITES)
 
 .PHONY: long
-long: setup ## what `make test` leaves out: long-unit, long-contracts, and long-lab on each line (hours)
-	@failed=; for part in long-unit long-contracts $(foreach line,$(ETCD_LINES),'long-lab ETCD_LINE=$(line)'); do \
-		printf '\n== %s\n' "$$part"; $(MAKE) $$part || failed+=" [make $$part]"; \
+long: setup ## long-unit, long-contracts, and long-lab on each line (hours; SHARD=3/16 is a part that keeps its tests)
+	@$(TOOLS) check long
+	@failed=; for part in 'long-lab ETCD_LINE=$(PRODUCTION_LINE)' long-contracts long-unit \
+			$(foreach line,$(OTHER_LINES),'long-lab ETCD_LINE=$(line)'); do \
+		printf '\n== %s\n' "$$part"; $(MAKE) $$part || failed+=" [make $$part$(SHARD:%= SHARD=%)]"; \
 	done; [ -z "$$failed" ] || { echo "failed:$$failed"; exit 1; }
 
 .PHONY: long-unit
 long-unit: setup ## the long tests that need no etcd: more seeds of the simulation
-	@$(LONG) -m "long and not etcd and not lab"
+	@$(LONG) -n $(JOBS) -m "long and not etcd and not lab"
 
 .PHONY: long-contracts
 long-contracts: setup etcd ## the long contracts, and the others on the lines that the image does not install
-	@$(LONG) -m "long and etcd and not lab"
+	@$(LONG) -n $(LABS) -m "long and etcd and not lab"
 
 .PHONY: long-lab
-long-lab: setup etcd distribution-etcd awscli ## the long lab tests; on another line than the image's (ETCD_LINE=3.7), all lab tests
-	@LAB_ENFORCES_IAM=1 $(LONG) -m "lab$(if $(filter $(PRODUCTION_LINE),$(ETCD_LINE)), and long)"
+long-lab: setup etcd distribution-etcd awscli promtool ## the long lab tests, LABS=3 at a time; with ETCD_LINE=3.7, all that run on that line
+	@LAB_ENFORCES_IAM=1 PATH=$$PATH:$(CURDIR)/$(AWSCLI)/bin $(LONG) -n $(LABS) tests/lab tests/chaos \
+		-m "lab and $(if $(filter $(PRODUCTION_LINE),$(ETCD_LINE)),long,follows_line)"
 
 .PHONY: quick
 quick: setup ## in under a minute: ruff, the layers, and the tests of the decision logic, settings and commands
@@ -131,19 +154,25 @@ unit: setup ## only the tests that need no etcd
 	@$(BIN)/python -m pytest -q -n 2 -m "not lab and not etcd and not delivery and not long"
 
 .PHONY: lint
-lint: setup ## ruff, the layers, shellcheck and gofmt where they are installed
+lint: setup ## ruff and the layers; shellcheck, gofmt and actionlint where they are installed
 	$(call STEP,lint: ruff)
 	@$(BIN)/ruff check .
 	@$(BIN)/ruff format --check .
 	$(call STEP,layers: import-linter)
 	@$(BIN)/lint-imports --no-logo --cache-dir .cache/import-linter
-	$(call STEP,lint: shellcheck and gofmt)
-	@if command -v shellcheck >/dev/null; then shellcheck packer/install-etcd packer/image/provision packer/image/check .ci/* $(GET_ETCD) $(PROGRESS); \
+	$(call STEP,lint: shellcheck$(comma) gofmt and actionlint)
+	@if command -v shellcheck >/dev/null; then shellcheck packer/install-etcd packer/image/provision packer/image/check .ci/* $(GET_ETCD) $(PROGRESS) $(TOOLS); \
 		else echo "SKIPPED shellcheck: not installed"; fi
 	@if command -v gofmt >/dev/null; then gofmt -d tests | { ! grep ''; }; else echo "SKIPPED gofmt: not installed"; fi
+	@if command -v actionlint >/dev/null; then actionlint .github/workflows/*.yml; else echo "SKIPPED actionlint: not installed"; fi
+
+.PHONY: workflows
+workflows: ## actionlint on the workflows of GitHub Actions
+	@$(TOOLS) check workflows
+	@actionlint .github/workflows/*.yml
 
 .PHONY: types
-types: setup ## mypy --strict
+types: setup ## mypy --strict, on the source
 	$(call STEP,types: mypy --strict)
 	@$(BIN)/mypy
 
@@ -153,38 +182,41 @@ format: setup ## let ruff format and fix what it safely can
 	@$(BIN)/ruff format .
 	@$(BIN)/ruff check .
 
+# Sets the shell's $etcd: a supported one on PATH, unless ETCD_LINE is given, and else the pinned one.
+ON_PATH := from agent.lab.binaries import supported_etcd; print(supported_etcd() or "")
+CHOOSE_ETCD = etcd=$(if $(GIVEN_LINE),,$$($(BIN)/python -c '$(ON_PATH)')); \
+	if [ -n "$$etcd" ]; then echo "$$etcd, which is on PATH"; \
+	else $(GET_ETCD) $(ETCD_LINE); etcd=$$($(GET_ETCD) --folder $(ETCD_LINE))/etcd; fi
+
 .PHONY: demo
 demo: setup ## a cluster forms, loses its leader, grows, loses its majority: in the lab, with a timeline (ETCD_LINE=3.7)
-	$(call STEP,etcd $(ETCD_LINE): the real one$(comma) in .cache/etcd)
-	@$(GET_ETCD) $(ETCD_LINE)
-	$(call STEP,demo: starting an emulated AWS on this computer; about a minute$(comma) and Ctrl-C cleans up)
-	@$(BIN)/etcd-asg-agent lab demo --etcd "$$($(GET_ETCD) --folder $(ETCD_LINE))/etcd"
+	$(call STEP,demo: real etcd and an emulated AWS on this computer; about a minute$(comma) and Ctrl-C cleans up)
+	@$(CHOOSE_ETCD); exec $(BIN)/etcd-asg-agent lab demo --etcd "$$etcd"
 	@printf '\nNext: `make lab` starts a cluster that stays up, for you to break.\n'
 
 .PHONY: lab
 lab: setup ## a cluster of three that stays up, with its status page and three things to try (ETCD_LINE=3.7)
-	$(call STEP,etcd $(ETCD_LINE): the real one$(comma) in .cache/etcd)
-	@$(GET_ETCD) $(ETCD_LINE)
-	$(call STEP,lab: starting an emulated AWS on this computer)
-	@$(BIN)/etcd-asg-agent lab up --etcd "$$($(GET_ETCD) --folder $(ETCD_LINE))/etcd"
+	$(call STEP,lab: real etcd and an emulated AWS on this computer)
+	@$(CHOOSE_ETCD); exec $(BIN)/etcd-asg-agent lab up --etcd "$$etcd"
 
 SEEDS ?= 1000
 FIRST ?= 0
-JOBS ?= 2
 
 .PHONY: simulate
 simulate: setup ## SEEDS=1000 FIRST=0 JOBS=2 STEPS=20: whole fleets in virtual time, each seed a walk through faults
-	@$(BIN)/python -m tests.simulation --seeds $(SEEDS) --first $(FIRST) --jobs $(JOBS) $(STEPS:%=--steps %)
+	@$(BIN)/python -m tests.simulation --seeds $(SEEDS) --first $(FIRST) --jobs $(JOBS) $(STEPS:%=--steps %) $(KEPT)
 
 .PHONY: chaos
 chaos: setup ## real etcd broken in every way we know (CASE=name,name TIMES=3, RANDOM_MINUTES=60 SEED=7, ETCD_LINE=3.7)
+	@$(TOOLS) check chaos
 	@$(GET_ETCD) $(ETCD_LINE)
-	@$(BIN)/python -m tests.chaos --case '$(CASE)' --times $(or $(TIMES),1) --random $(or $(RANDOM_MINUTES),0) --seed $(SEED)
+	@$(BIN)/python -m tests.chaos --case '$(CASE)' --times $(or $(TIMES),1) --random $(or $(RANDOM_MINUTES),0) --seed $(SEED) $(KEPT)
 
 .PHONY: bad-day
 bad-day: setup ## one lab, trouble after trouble: no leaks, no log floods (MINUTES=60, ONLY='s3-down hold'; needs root)
+	@$(TOOLS) check bad-day
 	@$(GET_ETCD) $(ETCD_LINE)
-	@$(BIN)/python -m tests.chaos.bad_day --minutes $(or $(MINUTES),60) --only $(ONLY)
+	@$(BIN)/python -m tests.chaos.bad_day --minutes $(or $(MINUTES),60) --only $(ONLY) $(KEPT)
 
 .PHONY: packages
 packages: ## .deb and .rpm for each distribution and processor, into dist/packages (PACKAGES='--target debian12 --arch amd64')
@@ -197,7 +229,8 @@ TREE := systemd,systemd-sysv,dbus,polkitd,python3,iproute2,procps,ca-certificate
 BY_TERRAFORM := $(wildcard tests/delivery/test_terraform*.py tests/delivery/test_aws*.py)
 
 .PHONY: delivery
-delivery: setup ## the built package and the image on a booted Debian (needs root, mmdebstrap, systemd-container, rpm; minutes)
+delivery: setup ## the built package and the image on a booted Debian (needs root; minutes)
+	@$(TOOLS) check delivery
 	@$(GET_ETCD) $(ETCD_LINE)
 	@[ -d $(DELIVERY)/tree ] || { mkdir -p $(DELIVERY) && rm -rf $(DELIVERY)/tree.new && \
 		mmdebstrap --quiet --variant=minbase --include=$(TREE) bookworm $(DELIVERY)/tree.new && \
@@ -208,8 +241,7 @@ delivery: setup ## the built package and the image on a booted Debian (needs roo
 	@[ -x $(DELIVERY)/packer/usr/bin/packer ] || \
 		(cd $(DELIVERY) && apt-get -q -o APT::Sandbox::User=root download packer >/dev/null && dpkg -x packer_*.deb packer && rm packer_*.deb)
 	@$(BIN)/python -m tests.delivery.provisioned $(DELIVERY)
-	@unshare --net sh -ec 'ip link set lo up; exec "$$@"' sh $(BIN)/python -m pytest -q -m delivery tests/delivery \
-		$(BY_TERRAFORM:%=--ignore=%)
+	@unshare --net sh -ec 'ip link set lo up; exec "$$@"' sh $(SUITE) -m delivery tests/delivery $(BY_TERRAFORM:%=--ignore=%)
 
 AWSCLI := .cache/awscli
 
@@ -224,23 +256,31 @@ bench: setup ## how fast it forms, replaces and recovers, and what the log archi
 	@$(MAKE) awscli
 	@$(BIN)/python -m tests.bench
 
-JOBS ?= 2
-
 .PHONY: mutants
 mutants: setup ## the agent made wrong on purpose, one rule at a time: each time a check must break (JOBS=2)
 	@$(MAKE) etcd
-	@$(BIN)/python -m tests.mutants --jobs $(JOBS)
+	@$(BIN)/python -m tests.mutants --jobs $(JOBS) $(KEPT)
 
 .PHONY: terraform
-terraform: setup ## the Terraform example, its quickstart page and aws-check against the emulated AWS (needs terraform; minutes)
+terraform: setup ## the Terraform example, its quickstart page and aws-check against the emulated AWS (minutes)
+	@$(TOOLS) check terraform
 	@$(GET_ETCD) $(ETCD_LINE)
 	@$(MAKE) awscli
-	@$(BIN)/python -m pytest -q -m delivery $(BY_TERRAFORM)
+	@$(SUITE) -m delivery $(BY_TERRAFORM)
 
 .PHONY: aws-check
 aws-check: setup ## the Terraform example on a real AWS account, and away again: asks before it spends money (CHECK=--help)
 	@$(GET_ETCD) $(ETCD_LINE)
 	@$(BIN)/python -m tests.aws_check $(CHECK)
+
+AUDITOR := .cache/pip-audit
+
+.PHONY: audit
+audit: ## look up the locked dependencies in PyPI's list of known vulnerabilities
+	@[ -x $(AUDITOR)/bin/pip-audit ] || { $(PYTHON) -m venv $(AUDITOR) && \
+		$(AUDITOR)/bin/python -m pip install --quiet --disable-pip-version-check pip-audit==2.10.1; }
+	@failed=0; for lock in requirements.lock requirements-dev.lock packer/package/tools.lock; do echo "== $$lock"; \
+		$(AUDITOR)/bin/pip-audit --strict --disable-pip --require-hashes --requirement $$lock || failed=1; done; exit $$failed
 
 COMPILE := uv pip compile pyproject.toml --quiet --universal --python-version 3.11 --generate-hashes --upgrade \
 	--no-emit-index-url --no-emit-find-links --no-header

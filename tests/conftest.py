@@ -1,5 +1,6 @@
 """Settings, fixtures and hooks for all tests."""
 
+import gc
 import os
 import shutil
 import signal
@@ -11,6 +12,8 @@ from hypothesis import settings
 from hypothesis.database import DirectoryBasedExampleDatabase
 
 from tests.pages import Blocks, blocks_to_run
+
+pytest_plugins = ["tests.suites.plugin"]
 
 # Examples have no deadline, which a busy machine would miss. The database makes failed examples run first next time.
 settings.register_profile(
@@ -27,8 +30,17 @@ os.environ["MOTO_AMIS_PATH"] = str(Path(__file__).with_name("moto_images.json"))
 # A command that finds no agent asks IMDS. Outside a lab, that must be a closed port on this machine.
 os.environ["AWS_EC2_METADATA_SERVICE_ENDPOINT"] = "http://127.0.0.1:1"
 
+# Some tests run `make`, which would take over the variables of the `make` that runs them, such as SHARD.
+os.environ.pop("MAKEFLAGS", None)
+
 # A background job ignores SIGINT, and its child processes inherit that. Some tests send SIGINT to a child.
 signal.signal(signal.SIGINT, signal.default_int_handler)
+
+
+def pytest_collection_finish() -> None:
+    """Exempt the modules and the ten thousand tests from garbage collection, which would scan them again and again."""
+    gc.collect()
+    gc.freeze()
 
 
 @pytest.fixture(autouse=True, scope="module")

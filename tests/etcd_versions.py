@@ -72,6 +72,10 @@ def newest() -> EtcdVersion:
     return of_line(LINES[-1])
 
 
+def default_line() -> str:
+    return os.environ.get("ETCD_LINE") or PRODUCTION_LINE
+
+
 def default() -> EtcdVersion:
     """The etcd of labs, chaos runs and benchmarks."""
-    return of_line(os.environ.get("ETCD_LINE") or PRODUCTION_LINE)
+    return of_line(default_line())

@@ -23,7 +23,7 @@ from agent.lab.client import Lab
 from agent.lab.spec import OPERATOR_KEY, REGION
 
 EXAMPLE = Path(__file__).parents[1] / "terraform-example"
-MIRROR = Path(os.environ.get("TERRAFORM_MIRROR", "/opt/tf-plugins"))
+MIRROR = Path(os.environ.get("TERRAFORM_MIRROR", EXAMPLE.parent / ".cache/tools/terraform/plugins"))
 
 
 class TerraformFailed(Exception):

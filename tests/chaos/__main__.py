@@ -21,6 +21,7 @@ from pathlib import Path
 from tests.chaos import combined, report, runner
 from tests.chaos.case import Case
 from tests.chaos.cases import CASES
+from tests.suites import results
 
 ROOT = Path(__file__).resolve().parents[2]
 FOLDER = ROOT / ".cache" / "chaos"
@@ -36,10 +37,14 @@ def main() -> int:
         return 0
     failed = 0
     for case, seed in _drawn(wanted.seed, wanted.random) if wanted.random else _repeated(cases, wanted):
-        result = runner.run(case, FOLDER / f"{case.name}-{seed}", seed)
+        name = f"{case.name}-{seed}"
+        if not wanted.results.is_due(name):
+            continue
+        result = runner.run(case, FOLDER / name, seed)
         runner.tell(result)
         report.note(result)
         report.write()
+        wanted.results.note(name, passed=result.passed)
         failed += not result.passed
     return 1 if failed else 0
 
@@ -68,6 +73,7 @@ def _arguments() -> argparse.Namespace:
     parser.add_argument("--seed", type=int, default=1, help="the first run's; each further run has the next")
     parser.add_argument("--random", type=float, default=0, help="draw combinations for so many minutes instead")
     parser.add_argument("--list", action="store_true", help="only tell what there is")
+    results.add_option(parser)
     return parser.parse_args()
 
 

@@ -24,6 +24,7 @@ from tests.chaos.runner import Result
 ROOT = Path(__file__).resolve().parents[2]
 KEPT, RESULTS = Path(__file__).with_name("seen.jsonl"), Path(__file__).with_name("results.md")
 DOCUMENT, PLOT = ROOT / "docs" / "chaos.md", ROOT / "docs" / "chaos.svg"
+LONGEST_CAUSE = 200
 SHOWN = 3
 """So many of the last runs of a case, for each etcd line."""
 
@@ -46,6 +47,8 @@ class Row:
     """Whether clients watched and the outside judge checked the ledger."""
     events: int = 0
     compaction_errors: int = 0
+    cause: str = ""
+    """The first violation of a run that failed."""
 
     @property
     def line(self) -> str:
@@ -73,6 +76,7 @@ def note(result: Result) -> None:
         outside_judge=result.history is not None,
         events=result.received(Event),
         compaction_errors=result.received(Compacted),
+        cause=" ".join("".join(result.violations[:1]).split())[:LONGEST_CAUSE],
     )
     KEPT.write_text("".join(f"{json.dumps(asdict(each))}\n" for each in with_run(kept(), row)))
 
@@ -168,8 +172,9 @@ def document(rows: list[Row]) -> str:
         "|---|---|---|---|---|---|---|---|",
         *(_summary(runs) for runs in _by_setup(rows)),
     ]
-    if failed := [f"`{each.case}` on {each.etcd}" for each in rows if not each.passed and each.case != combined.NAME]:
-        lines += ["", f"These runs failed, so their RTO may omit an unfinished outage: {', '.join(failed)}."]
+    if failed := [each for each in rows if not each.passed and each.case != combined.NAME]:
+        lines += ["", "These runs failed, so their RTO may omit an unfinished outage:", ""]
+        lines += [f"- `{each.case}` on {each.etcd}, seed {each.seed}: {each.cause}" for each in failed]
     if drawn := [each for each in rows if each.case == combined.NAME]:
         lines += ["", DRAWN, *(_drawn(runs) for runs in _by_setup(drawn))]
     if missing := [case.name for case in CASES if not _of(case, rows)]:

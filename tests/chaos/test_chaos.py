@@ -17,7 +17,7 @@ from tests.chaos.history import Compacted, Outcome
 from tests.chaos.planted import PLANTED, findings
 from tests.chaos.scene import Scene
 
-pytestmark = [pytest.mark.lab, pytest.mark.timeout(400)]
+pytestmark = [pytest.mark.lab, pytest.mark.follows_line, pytest.mark.timeout(400)]
 
 NAMED = {each.name: each for each in CASES}
 

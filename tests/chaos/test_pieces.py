@@ -74,10 +74,10 @@ def test_the_relay_is_late_and_keeps_the_order() -> None:
 
 
 def test_the_document_shows_every_run_and_what_was_not_run() -> None:
-    rows = [ROW, replace(ROW, seed=2, unavailable_s=2.5, lost=3, lost_s=0.4, passed=False)]
+    rows = [ROW, replace(ROW, seed=2, unavailable_s=2.5, lost=3, lost_s=0.4, passed=False, cause="late")]
     text = report.document(rows)
     assert "| 0 | no | 2 | 2.0 | 2.5 | 3 (0.4) |" in text
-    assert "unfinished outage: `kill-leader` on 3.5.30." in text
+    assert "unfinished outage:\n\n- `kill-leader` on 3.5.30, seed 2: late\n" in text
     (line,) = (line for line in report.results(rows).splitlines() if line.startswith("| kill-leader |"))
     assert line.endswith("| 1.5, 2.5 | 0, 3 (0.4) | 500, 500 | 1 of 2 |")
     assert "Not run yet: kill-follower" in text

@@ -2,6 +2,7 @@
 
 import os
 import subprocess
+import sys
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
@@ -9,7 +10,7 @@ import pytest
 
 from agent.model import versions
 from tests.delivery.releases import Releases, fake_etcd
-from tests.etcd_versions import BUILDS, LINES, pinned
+from tests.etcd_versions import BUILDS, LINES, PRODUCTION_LINE, pinned
 
 LINE = LINES[-1]
 VERSION = pinned(LINE)
@@ -28,7 +29,7 @@ class Machine:
         (self.bin / name).chmod(0o755)
 
     def run(self, *command: str | Path) -> subprocess.CompletedProcess[str]:
-        own = {"ETCD_VERSIONS_DIR": str(self.store), "ETCD_RELEASE_URL": self.releases.url, "MAKEFLAGS": ""}
+        own = {"ETCD_VERSIONS_DIR": str(self.store), "ETCD_RELEASE_URL": self.releases.url}
         environment = os.environ | own | {"PATH": f"{self.bin}:{os.environ['PATH']}"}
         return subprocess.run(command, env=environment, capture_output=True, text=True, check=False)
 
@@ -116,12 +117,35 @@ def test_an_unknown_line_is_an_error(machine: Machine) -> None:
     assert " ".join(LINES) in done.stderr
 
 
-def test_make_demo_gets_one_version_and_runs_that_one(machine: Machine) -> None:
+def etcd_of_make_demo(machine: Machine, *variables: str) -> Path:
+    """Return the etcd that `make demo` would run. No etcd of this computer is on PATH."""
     for line in LINES:
         machine.releases.publish(pinned(line))
     machine.command("etcd-asg-agent", 'echo "$@"')
-    done = machine.run(
-        "make", "-C", BUILDS.parents[1], "-o", "setup", "demo", f"BIN={machine.bin}", f"ETCD_LINE={LINE}"
-    )
-    assert f"lab demo --etcd {machine.folder}/etcd\n" in done.stdout, done.stderr
+    machine.command("python", f'PATH={machine.bin}:{machine.bin}/later exec {sys.executable} "$@"')
+    make = ("make", "-C", BUILDS.parents[1], "-o", "setup", "demo", f"BIN={machine.bin}")
+    done = machine.run("env", "-u", "ETCD_LINE", *make, *variables)
+    assert done.returncode == 0, done.stderr
+    return Path(done.stdout.partition("lab demo --etcd ")[2].splitlines()[0])
+
+
+def test_make_demo_gets_one_version_and_runs_that_one(machine: Machine) -> None:
+    fake_etcd(machine.bin, pinned(LINES[0]))
+    assert etcd_of_make_demo(machine, f"ETCD_LINE={LINE}") == machine.folder / "etcd"
     assert list(machine.store.glob("*/etcd")) == [machine.folder / "etcd"]
+
+
+def test_make_demo_prefers_the_first_supported_etcd_on_path(machine: Machine) -> None:
+    fake_etcd(machine.bin, "3.4.23")
+    assert fake_etcd(machine.bin / "later", VERSION) / "etcd" == etcd_of_make_demo(machine)
+    assert not machine.store.exists()
+
+
+@pytest.mark.parametrize(
+    ("version", "lacks"), [("3.4.23", ()), ("3.6.2", ()), ("unknown", ()), (VERSION, ("etcdutl", "etcdctl"))]
+)
+def test_make_demo_passes_over_an_etcd_on_path_that_is_unfit(machine: Machine, version: str, lacks: tuple) -> None:
+    fake_etcd(machine.bin, version)
+    for tool in lacks:
+        (machine.bin / tool).unlink()
+    assert etcd_of_make_demo(machine) == machine.store / pinned(PRODUCTION_LINE) / "etcd"

@@ -2,8 +2,8 @@
 
 The agents of the instances that it launches, with the bucket, tags, role and user data that it made, form the cluster.
 
-Skipped where `terraform` is not installed. The provider is taken from TERRAFORM_MIRROR (a filesystem mirror), or from
-wherever Terraform finds it by itself.
+The provider is taken from TERRAFORM_MIRROR (a filesystem mirror), from what `make terraform` fetched, or from wherever
+Terraform finds it by itself.
 """
 
 from __future__ import annotations

@@ -19,6 +19,8 @@ from tests.mutants.catalogue import MUTANTS
 from tests.mutants.mutant import WALKS, Mutant
 from tests.mutants.source import StaleMutant
 from tests.mutants.trial import Verdict, run_control, run_trial
+from tests.suites import results
+from tests.suites.results import Results
 
 WIDTH = 72
 ROW = "| {} | {} | {} | {} | {} |"
@@ -32,11 +34,12 @@ def main() -> int:
     if stale := _stale(mutants):
         print(*stale, sep="\n", file=sys.stderr)
         return 1
-    survivors = _run_trials(mutants, arguments.jobs)
-    print(f"\n{len(mutants) - len(survivors)} of {len(mutants)} mutants killed", flush=True)
+    due = [each for each in mutants if arguments.results.is_due(each.name)]
+    survivors = _run_trials(due, arguments.jobs, arguments.results)
+    print(f"\n{len(due) - len(survivors)} of {len(due)} mutants killed", flush=True)
     for each in survivors:
         print(f"SURVIVED: {each.name}: {each.why}", flush=True)
-    control_passes = bool(arguments.names) or _control_passes(mutants)
+    control_passes = bool(arguments.names) or _control_passes(mutants, arguments.results)
     return 0 if control_passes and not survivors else 1
 
 
@@ -45,6 +48,7 @@ def _arguments() -> argparse.Namespace:
     parser.add_argument("names", nargs="*", metavar="NAME", help="mutants to run (default: all, and the control)")
     parser.add_argument("--jobs", type=int, default=1, help="how many trials run at once")
     parser.add_argument("--walks", action="store_true", help="run only the random walks against each mutant")
+    results.add_option(parser)
     arguments = parser.parse_args()
     unknown = set(arguments.names) - {each.name for each in MUTANTS}
     if unknown:
@@ -64,7 +68,7 @@ def _stale(mutants: Iterable[Mutant]) -> list[str]:
     return errors
 
 
-def _run_trials(mutants: Iterable[Mutant], jobs: int) -> list[Mutant]:
+def _run_trials(mutants: Iterable[Mutant], jobs: int, kept: Results) -> list[Mutant]:
     """Print a row as each trial ends, and return the mutants that survived."""
     print(ROW.format("mutant", "killed by", "message", "seeds", "s"))
     print(ROW.format(*["---"] * 5), flush=True)
@@ -74,6 +78,7 @@ def _run_trials(mutants: Iterable[Mutant], jobs: int) -> list[Mutant]:
         trials = {pool.submit(run_trial, each): each for each in mutants}
         for trial in as_completed(trials):
             print(_row(trials[trial], trial.result()), flush=True)
+            kept.note(trials[trial].name, passed=trial.result().killed)
             if not trial.result().killed:
                 survivors.append(trials[trial])
     finally:
@@ -92,7 +97,7 @@ def _shortened(text: str) -> str:
     return text if len(text) <= WIDTH else text[: WIDTH - 1] + "…"
 
 
-def _control_passes(mutants: Iterable[Mutant]) -> bool:
+def _control_passes(mutants: Iterable[Mutant], kept: Results) -> bool:
     """Run the mutants' tests on the unchanged agent, each with the most seeds that any mutant uses."""
     times: dict[str, int] = {}
     for mutant in mutants:
@@ -100,9 +105,13 @@ def _control_passes(mutants: Iterable[Mutant]) -> bool:
             times[test] = max(mutant.times, times.get(test, 1))
     passes = True
     for factor in sorted(set(times.values())):
+        case = f"the control with {factor} times the seeds"
+        if not kept.is_due(case):
+            continue
         verdict = run_control([test for test in times if times[test] == factor], factor)
         failure = f"{verdict.test} {verdict.message}".strip()
         print(f"control: {failure or 'passes'} ({verdict.seeds} seeds, {verdict.seconds:.0f} s)", flush=True)
+        kept.note(case, passed=not failure)
         passes = passes and not failure
     return passes
 

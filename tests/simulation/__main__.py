@@ -20,6 +20,8 @@ from tests.simulation.handover_walk import HANDOVERS
 from tests.simulation.kept_walk import KEPT
 from tests.simulation.seeds import ORDINARY, STEPS, Ended, Trials, play_seed
 from tests.simulation.sim import Sim
+from tests.suites import results
+from tests.suites.results import Results
 
 LAST_LINES = 60
 CALM_SEEDS = 5
@@ -32,11 +34,10 @@ def main() -> int:
     chosen = _parser().parse_args()
     seeds = range(chosen.first, chosen.first + chosen.seeds)
     trials = KEPT if chosen.kept else HANDOVERS if chosen.handover else ORDINARY
-    return (
-        _print_timelines(seeds, chosen.steps, trials)
-        if chosen.story
-        else _run(seeds, chosen.jobs, chosen.steps, trials)
-    )
+    if chosen.story:
+        return _print_timelines(seeds, chosen.steps, trials)
+    due = [each for each in seeds if chosen.results.is_due(f"seed {each}")]
+    return _run(due, chosen.jobs, chosen.steps, trials, chosen.results)
 
 
 def _parser() -> argparse.ArgumentParser:
@@ -51,10 +52,11 @@ def _parser() -> argparse.ArgumentParser:
     kind.add_argument("--kept", action="store_true", help="with kept volumes: no write may ever be lost")
     kind.add_argument("--handover", action="store_true", help="during `adopt` or `release`")
     parser.add_argument("--story", action="store_true", help="print the whole timeline of each seed, failed or not")
+    results.add_option(parser)
     return parser
 
 
-def _run(seeds: Sequence[int], jobs: int, steps: int, trials: Trials) -> int:
+def _run(seeds: Sequence[int], jobs: int, steps: int, trials: Trials, kept: Results) -> int:
     print(
         f"calm: {_calm_rate():.1f} seeds/s/core, of {CALM_MINUTES} virtual minutes of three instances each", flush=True
     )
@@ -62,6 +64,7 @@ def _run(seeds: Sequence[int], jobs: int, steps: int, trials: Trials) -> int:
     failed, done, minutes, spent, helped = list[int](), 0, 0.0, 0.0, 0
     met = Counter[str]()
     for ended, seconds in _played(seeds, jobs, steps, trials):
+        kept.note(f"seed {ended.trial.seed}", passed=ended.broke is None)
         met.update(ended.met)
         done, minutes, spent = done + 1, minutes + ended.minutes, spent + seconds
         helped += ended.by_an_operator

@@ -28,6 +28,7 @@ from tests.chaos.scene import Scene
 from tests.lab.harness import Writer, agent_status, is_whole, metrics, wait_whole
 from tests.lab.losing import TIMING_UNDER_LOAD
 from tests.lab.watching import CALM, assert_no_traceback
+from tests.suites import results
 
 FOLDER = Path(__file__).resolve().parents[3] / ".cache" / "bad-day"
 SETTINGS = {
@@ -42,6 +43,8 @@ SETTINGS = {
     "snapshots": {"interval": "20s", "drill_interval": "5m", "keep_newest": 3},
 }
 """AWS is asked often enough to meet every trouble, and a busy machine does not look like a failed leader."""
+CASE = "the day"
+"""The name of its result. A day is judged as a whole, so a stopped one begins anew."""
 SAMPLES = 10
 """Of usage, a second apart, after each trouble. Meanwhile the agents ask AWS again and log the trouble's end."""
 
@@ -49,6 +52,8 @@ SAMPLES = 10
 def main() -> int:
     """Run the troubles, print each one's figures, and judge them."""
     wanted = _arguments()
+    if not wanted.results.is_due(CASE):
+        return 0
     if sweep.read_state(FOLDER) is not None:
         with suppress(LabError):
             sys.exit(f"a bad day is already running in {FOLDER} (process {Lab.attach(FOLDER).pid})")
@@ -72,6 +77,7 @@ def main() -> int:
     for each in failures:
         _say(f"FAIL {each}")
     _say(f"{'failed' if failures else 'passed'}: {len(seen)} troubles; their log lines are in {FOLDER / 'troubles'}")
+    wanted.results.note(CASE, passed=not failures)
     if not failures:
         shutil.rmtree(FOLDER / sweep.MACHINES)
     return 1 if failures else 0
@@ -165,6 +171,7 @@ def _arguments() -> argparse.Namespace:
     parser.add_argument("--minutes", type=float, default=60, help="no trouble begins after this time")
     parser.add_argument("--seconds", type=float, default=25, help="how long each trouble lasts")
     parser.add_argument("--only", nargs="*", default=[], choices=list(TROUBLES), help="these, each at least once")
+    results.add_option(parser)
     return parser.parse_args()
 
 
