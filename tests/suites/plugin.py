@@ -60,7 +60,7 @@ class Suite:
         if report.failed or report.when == "call":
             self._passed[report.nodeid] = report.passed and self._passed.get(report.nodeid, True)
         if report.failed or (report.when == "teardown" and self._passed.get(report.nodeid)):
-            self._results.note(_case(report.nodeid), passed=self._passed[report.nodeid])
+            self._results.note(_case(report.nodeid), passed=self._passed[report.nodeid], why=report.longreprtext)
 
     def pytest_sessionfinish(self, session: pytest.Session) -> None:
         """Accept a run without tests if it is a small shard, or if all its tests have a result."""

@@ -34,6 +34,8 @@ class Row:
     at: float
     passed: bool = True
     case: str = ""
+    why: str = ""
+    """What a failed test printed. pytest itself shows that only at its end, which a killed run never reaches."""
 
 
 class Results:
@@ -57,8 +59,8 @@ class Results:
         last = self._last.get(case)
         return last is None or (not last.passed and last.commit != self._commit)
 
-    def note(self, case: str, *, passed: bool) -> None:
-        self._append(Row(Kind.CASE, self._commit, time.time(), passed, case))
+    def note(self, case: str, *, passed: bool, why: str = "") -> None:
+        self._append(Row(Kind.CASE, self._commit, time.time(), passed, case, why))
 
     def begin(self) -> None:
         self._append(Row(Kind.BEGIN, self._commit, time.time()))

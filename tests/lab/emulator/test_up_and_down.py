@@ -23,7 +23,7 @@ from agent.lab.spec import CLOUD_PORT, LabError, LabSpec
 from tests.lab.conftest import STAND_IN
 from tests.lab.harness import wait_until
 
-pytestmark = [pytest.mark.lab, pytest.mark.timeout(400)]
+pytestmark = [pytest.mark.lab, pytest.mark.long, pytest.mark.timeout(400)]
 SPEC = LabSpec(instances=2, agent_command=STAND_IN, etcd=sys.executable).with_pace(boot_s=0.1)
 
 
@@ -91,7 +91,6 @@ def test_down_leaves_nothing_behind(folder: Path) -> None:
     assert_nothing_left(lab, pids)
 
 
-@pytest.mark.long
 def test_two_labs_live_side_by_side(tmp_path: Path) -> None:
     one, other = start(tmp_path / "one"), start(tmp_path / "other")
     try:
@@ -213,9 +212,7 @@ def test_ctrl_c_during_up_is_clean(folder: Path) -> None:
 
 
 @pytest.mark.parametrize("number", [signal.SIGTERM, signal.SIGKILL])
-@pytest.mark.parametrize(
-    "after_s", [1.0, 2.0, *(pytest.param(each, marks=pytest.mark.long) for each in (0.1, 3.0, 4.0))]
-)
+@pytest.mark.parametrize("after_s", [0.1, 1.0, 2.0, 3.0, 4.0])
 def test_a_daemon_that_ends_while_it_starts_leaves_no_rule_behind(
     folder: Path, number: signal.Signals, after_s: float
 ) -> None:
@@ -264,7 +261,6 @@ def test_bad_arguments_are_refused_in_one_line(folder: Path, arguments: tuple[st
     assert not folder.exists()
 
 
-@pytest.mark.long
 def test_static_members_are_unknown_to_ec2_and_end_with_the_lab(folder: Path, etcd_binary: str) -> None:
     said = run("up", "--old-cluster", "3", "--instances", "1", "--etcd", etcd_binary, folder=folder)
     lab = Lab.attach(folder)
@@ -283,7 +279,6 @@ def test_static_members_are_unknown_to_ec2_and_end_with_the_lab(folder: Path, et
     assert_nothing_left(lab, pids)
 
 
-@pytest.mark.long
 def test_one_group_a_zone(folder: Path) -> None:
     lab = Lab.start(LabSpec(instances=4, asgs=3, agent_command=STAND_IN, etcd=sys.executable), folder)
     lab.wait_agents()
