@@ -20,6 +20,7 @@ from typing import Any
 import pytest
 from botocore import xform_name
 
+from agent.aws.permissions import PERMISSIONS, Feature
 from agent.doctor.looking.aws import ATTEMPTS
 from agent.lab.client import Instance, Lab
 from agent.lab.spec import LabSpec
@@ -27,6 +28,7 @@ from agent.model.hazards import Hazard
 from tests.lab.conftest import MakeLab
 from tests.lab.group import a_target_group
 from tests.lab.harness import AS_OPERATOR, agent_status, running_lab, wait_until, wait_whole
+from tests.lab.keeping import wait_settled
 from tests.lab.losing import environment_of, keys
 from tests.lab.test_permissions import Policy
 from tests.lab.watching import sample
@@ -182,14 +184,23 @@ def with_policy(lab: Lab, statements: list[dict[str, Any]]) -> Iterator[None]:
         policy.put(before)
 
 
+OF_VOLUMES = [each.sid for each in PERMISSIONS if each.only is Feature.KEPT_VOLUMES and each.sid in ATTEMPTS]
+ORDINARY = [sid for sid in ATTEMPTS if sid not in OF_VOLUMES]
+"""The trials that an instance without a kept volume can make."""
+
+
+def allowed(found: Mapping[str, Mapping[str, Any]]) -> set[str]:
+    return set(found["permissions"]["found"].removeprefix("allowed: ").split(", "))
+
+
 def test_the_printed_policy_allows_every_trial(lab: Lab, instance: Instance, options: tuple[str, ...]) -> None:
     with with_policy(lab, printed(instance, options)):
         found = doctor(instance, *options)
-    assert set(ATTEMPTS) <= set(found["permissions"]["found"].removeprefix("allowed: ").split(", "))
+    assert set(ORDINARY) <= allowed(found)
     expect(found)
 
 
-@pytest.mark.parametrize("sid", ATTEMPTS)
+@pytest.mark.parametrize("sid", ORDINARY)
 def test_a_missing_statement_is_named(sid: str, lab: Lab, instance: Instance, options: tuple[str, ...]) -> None:
     left = [each for each in printed(instance, options) if each["Sid"] != sid]
     of_the_image = sid == "SeeVolumes"
@@ -199,6 +210,18 @@ def test_a_missing_statement_is_named(sid: str, lab: Lab, instance: Instance, op
     assert wrong.pop(f"permission-{sid}") == ("warning" if of_the_image else "failure")
     assert f'"Sid":"{sid}"' in found[f"permission-{sid}"]["found"]
     assert set(wrong) <= {"discovery"}, "without instances or groups there is no fleet"
+
+
+def test_the_statements_for_a_kept_volume_are_tried_and_a_missing_one_is_named(make_lab: MakeLab) -> None:
+    lab = make_lab(instances=1, enforces_iam=True, kept_volumes=True)
+    wait_settled(lab, 1)
+    instance, statements = lab.instances()[0], Policy(lab).statements()
+    assert set(OF_VOLUMES) <= allowed(doctor(instance))
+    for sid in OF_VOLUMES:
+        with with_policy(lab, [each for each in statements if each["Sid"] != sid]):
+            found = doctor(instance, code=1)
+        assert found[f"permission-{sid}"]["level"] == "failure"
+        assert sid in found[f"permission-{sid}"]["found"]
 
 
 def test_a_lifecycle_rule_that_expires_records_fails(lab: Lab, instance: Instance) -> None:
