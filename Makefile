@@ -115,7 +115,7 @@ RESULTS :=
 JOBS ?= 2
 LABS ?= 3
 KEPT = $(RESULTS:%=--results=%)
-SUITE = $(BIN)/python -m pytest -q --suite $(KEPT)
+SUITE = $(BIN)/python -m pytest --suite $(KEPT) # not quiet: its first lines have the seed of the order
 LONG = $(SUITE) $(SHARD:%=--shard=%) --dist worksteal
 OTHER_LINES := $(filter-out $(PRODUCTION_LINE),$(ETCD_LINES))
 
@@ -165,11 +165,6 @@ lint: setup ## ruff and the layers; shellcheck, gofmt and actionlint where they 
 		else echo "SKIPPED shellcheck: not installed"; fi
 	@if command -v gofmt >/dev/null; then gofmt -d tests | { ! grep ''; }; else echo "SKIPPED gofmt: not installed"; fi
 	@if command -v actionlint >/dev/null; then actionlint .github/workflows/*.yml; else echo "SKIPPED actionlint: not installed"; fi
-
-.PHONY: workflows
-workflows: ## actionlint on the workflows of GitHub Actions
-	@$(TOOLS) check workflows
-	@actionlint .github/workflows/*.yml
 
 .PHONY: types
 types: setup ## mypy --strict, on the source

@@ -60,6 +60,14 @@ def no_logs_of_etcd_are_left(tmp_path_factory: pytest.TempPathFactory) -> Iterat
         shutil.rmtree(log, ignore_errors=True)
 
 
+@pytest.fixture(scope="session")
+def moto_port() -> Iterator[int]:
+    from tests.contracts.aws_stand_in import running_moto
+
+    with running_moto() as port:
+        yield port
+
+
 @pytest.fixture
 def blocks(request: pytest.FixtureRequest) -> Blocks:
     """Return the shell blocks of the pages or sections that the test names with `@runs`."""

@@ -23,7 +23,7 @@ jobs:
           - audit
           - terraform
           - delivery
-          - bad-day MINUTES=10
+          - bad-day
           - chaos
           - mutants
           - simulate

@@ -12,7 +12,7 @@ from agent.host.client import EtcdBinary
 from agent.host.etcd_restore import restore_tool
 from agent.lab.spec import LabError
 from agent.model.faults import CallError
-from agent.model.versions import advice_on
+from agent.model.versions import LINES, advice_on, minor_of
 
 PREFERRED_LINE = (3, 6)
 """The line that the image installs."""
@@ -35,14 +35,17 @@ def find_etcd(given: str | None = None) -> str:
 
 
 def supported_etcd() -> str | None:
-    """Return the first etcd on PATH that is of a supported version, and has a tool that restores snapshots."""
+    """Return the first etcd on PATH that is of a supported version, and has etcdutl to restore snapshots."""
     for folder in os.get_exec_path():
         etcd = str(Path(folder, "etcd").absolute())
         with suppress(CallError):
-            if advice_on(EtcdBinary(etcd).version()) is None:
-                restore_tool(etcd)  # raises if there is none
+            if _is_supported(EtcdBinary(etcd).version()) and restore_tool(etcd).name == "etcdutl":
                 return etcd
     return None
+
+
+def _is_supported(version: str) -> bool:
+    return advice_on(version) is None and minor_of(version) in {each.minor for each in LINES}
 
 
 def beside(etcd: str, tool: str) -> str:

@@ -20,7 +20,7 @@ from functools import partial
 from pathlib import Path
 from typing import Any
 
-from agent.lab import members
+from agent.lab import members, sweep
 from agent.lab.client import Instance, Lab
 from agent.lab.ledger import Ledger
 from agent.lab.setbacks import alert, exit_of_an_agent, last_lines
@@ -46,7 +46,7 @@ def main(args: argparse.Namespace) -> int:
     from agent.lab.binaries import find_etcd
 
     spec = LabSpec(instances=3, etcd=find_etcd(args.etcd), settings=FAST_RECOVERY, leaves_nothing=not args.keep)
-    folder = args.state_dir or Path(tempfile.mkdtemp(prefix="etcd-asg-agent-demo-"))
+    folder = _unused(args.state_dir) if args.state_dir else Path(tempfile.mkdtemp(prefix="etcd-asg-agent-demo-"))
     timeline = Timeline()
     try:
         lab = Lab.start(spec, folder, lifeline=not args.keep)
@@ -67,6 +67,14 @@ def main(args: argparse.Namespace) -> int:
     if not args.keep:
         timeline.event("the lab is down; no process and no file is left")
     return 1 if lost else 0
+
+
+def _unused(folder: Path) -> Path:
+    """Return the folder. Raise LabError if it has a file that the demo would delete at its end, and is no lab's."""
+    taken = [name for name in sweep.LAB_FILES if (folder / name).exists()]
+    if taken and sweep.read_state(folder) is None:
+        raise LabError(f"{folder} has {', '.join(taken)}, which the demo would delete: choose another --state-dir")
+    return folder
 
 
 class Timeline:

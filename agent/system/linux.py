@@ -5,6 +5,7 @@ Each function uses Python's own where there is one. All raise OSError.
 
 from __future__ import annotations
 
+import errno
 import fcntl
 import os
 import signal
@@ -56,7 +57,10 @@ def _call(function: str, *arguments: int | bytes) -> int:
     import ctypes
 
     passed = (each if isinstance(each, bytes) else ctypes.c_long(each) for each in arguments)
-    result: int = ctypes.CDLL(None, use_errno=True)[function](*passed)
+    library = ctypes.CDLL(None, use_errno=True)
+    if not hasattr(library, function):
+        raise OSError(errno.ENOSYS, f"the C library has no {function}")
+    result: int = library[function](*passed)
     if result < 0:
         raise OSError(ctypes.get_errno(), os.strerror(ctypes.get_errno()))
     return result

@@ -42,9 +42,10 @@ def main() -> int:
             continue
         result = runner.run(case, FOLDER / name, seed)
         runner.tell(result)
-        report.note(result)
-        report.write()
-        wanted.results.note(name, passed=result.passed)
+        wanted.results.note(name, passed=result.passed, why="\n".join(result.violations))
+        if not wanted.results.are_kept:  # `make everything` must not change the commit that it tests
+            report.note(result)
+            report.write()
         failed += not result.passed
     return 1 if failed else 0
 

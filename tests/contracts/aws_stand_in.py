@@ -266,29 +266,38 @@ threading.Event().wait()
 
 
 @contextlib.contextmanager
-def moto_behind_a_gateway() -> Iterator[Gateway]:
-    """Run moto, and point the SDK's environment at it and away from any real account, file or IMDS."""
+def running_moto() -> Iterator[int]:
+    """Yield the port of a moto server. It takes seconds to start, so the fixture `moto_port` shares one."""
     with pytest.MonkeyPatch.context() as patch:
         use_endpoint(patch, "")
         process = subprocess.Popen(
             [sys.executable, "-W", "ignore", "-c", MOTO], stdout=subprocess.PIPE, stderr=subprocess.DEVNULL
         )
-        assert process.stdout is not None
-        try:
-            port = process.stdout.readline()  # moto picks the port: one picked here could be taken meanwhile
-            assert port, "moto's server ended"
-            gateway = Gateway(0)
-            with serving(gateway, _handler(gateway, int(port))):
-                use_endpoint(patch, gateway.url)
-                yield gateway
-        finally:
-            process.terminate()
-            process.wait(10)
-            process.stdout.close()
+    assert process.stdout is not None
+    try:
+        port = process.stdout.readline()  # moto picks the port: one picked here could be taken meanwhile
+        assert port, "moto's server ended"
+        yield int(port)
+    finally:
+        process.terminate()
+        process.wait(10)
+        process.stdout.close()
+
+
+@contextlib.contextmanager
+def moto_behind_a_gateway(port: int) -> Iterator[Gateway]:
+    """Empty moto, and point the SDK's environment at it and away from any real account, file or IMDS."""
+    with contextlib.closing(http.client.HTTPConnection("127.0.0.1", port, timeout=60)) as connection:
+        connection.request("POST", "/moto-api/reset")
+        assert connection.getresponse().status == http.client.OK
+    gateway = Gateway(0)
+    with pytest.MonkeyPatch.context() as patch, serving(gateway, _handler(gateway, port)):
+        use_endpoint(patch, gateway.url)
+        yield gateway
 
 
 def client(service: str) -> Any:
-    """Return a boto3 client for the current endpoint, which changes whenever a module's moto is restarted."""
+    """Return a boto3 client for the current endpoint, which is another gateway in each module."""
     return _client(service, os.environ["AWS_ENDPOINT_URL"])
 
 

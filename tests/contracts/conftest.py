@@ -47,9 +47,9 @@ def etcd() -> Iterator[EtcdClient]:
 
 
 @pytest.fixture(scope="module")
-def gateway() -> Iterator[Gateway]:
+def gateway(moto_port: int) -> Iterator[Gateway]:
     """moto's S3 with a bucket, behind a gateway that can inject faults."""
-    with moto_behind_a_gateway() as gateway:
+    with moto_behind_a_gateway(moto_port) as gateway:
         s3 = client("s3")
         s3.create_bucket(Bucket=REAL, CreateBucketConfiguration={"LocationConstraint": REGION})
         yield gateway

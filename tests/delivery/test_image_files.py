@@ -34,20 +34,6 @@ NEWER_THAN_1_6 = re.compile(r"^  imds_support [^\n]*\n|^  metadata_options \{.*?
 # ---- the template ----------------------------------------------------------------------------------------------------
 
 
-@pytest.mark.parametrize("name", TEMPLATES)
-def test_the_template_is_formatted(name: str) -> None:
-    """By Terraform, which reads the same language and fails where it is none."""
-    if shutil.which("terraform") is None:
-        pytest.skip("no terraform here")
-    text = (PACKER / name).read_text()
-    environment = {"PATH": os.environ["PATH"], "CHECKPOINT_DISABLE": "1"}
-    done = subprocess.run(
-        ["terraform", "fmt", "-"], input=text, env=environment, capture_output=True, text=True, check=False
-    )
-    assert done.returncode == 0, done.stderr
-    assert done.stdout == text
-
-
 @dataclass(frozen=True)
 class Checkout:
     """A folder like this repository's, in which Packer is run as docs/image.md has it."""

@@ -12,7 +12,7 @@ import pytest
 
 from tests.delivery.booted import copied
 from tests.delivery.other_builds import NEW_DEFAULT, NEXT_VERSION
-from tests.releases import Release, each_release
+from tests.releases import RELEASES, Release, each_release
 
 CACHE = Path(__file__).parents[2] / ".cache" / "delivery"
 SETTINGS = "etc/etcd-asg-agent/config.toml"
@@ -49,9 +49,11 @@ def agent(root: Path, *words: str) -> str:
     return run("chroot", root, "etcd-asg-agent", *words)
 
 
-@pytest.mark.parametrize(
-    "builds", ["0.1.0 one next", "0.1.0 next 0.1.0", "0.1.0 0.2.0 one", "0.2.0 next 0.2.0", "one next"]
-)
+NAMES = [each.name for each in RELEASES]
+FROM_A_RELEASE = [way.format(name) for name in NAMES for way in ("{0} one next", "{0} next {0}")]
+
+
+@pytest.mark.parametrize("builds", [*FROM_A_RELEASE, " ".join((*NAMES, "one")), "one next"])
 def test_a_deb_keeps_edited_settings_without_asking(builds: str, root: Path) -> None:
     first, *later = builds.split()
     dpkg_install(root, first)

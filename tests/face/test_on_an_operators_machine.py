@@ -42,8 +42,8 @@ DATABASE = random.Random(3).randbytes(64 * 1024)
 
 
 @pytest.fixture(scope="module")
-def gateway() -> Iterator[Gateway]:
-    with moto_behind_a_gateway() as gateway, pytest.MonkeyPatch.context() as patch:
+def gateway(moto_port: int) -> Iterator[Gateway]:
+    with moto_behind_a_gateway(moto_port) as gateway, pytest.MonkeyPatch.context() as patch:
         patch.setenv("AWS_REGION", REGION)
         patch.delenv("AWS_DEFAULT_REGION", raising=False)
         client("s3").create_bucket(Bucket=BUCKET, CreateBucketConfiguration={"LocationConstraint": REGION})

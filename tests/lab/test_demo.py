@@ -274,3 +274,14 @@ def test_a_demo_without_etcd_says_so_in_one_line(tmp_path: Path) -> None:
     assert len(done.stderr.splitlines()) == 1
     assert "no-etcd" in done.stderr
     assert list(tmp_path.iterdir()) == []
+
+
+def test_a_demo_refuses_a_folder_of_which_it_would_delete_something(tmp_path: Path, etcd_binary: str) -> None:
+    (tmp_path / "volumes").mkdir()
+    done = subprocess.run(
+        [sys.executable, "-m", "agent.cli", "lab", "demo", "--etcd", etcd_binary, "--state-dir", tmp_path],
+        capture_output=True, text=True, check=False,
+    )  # fmt: skip
+    assert (done.returncode, done.stdout) == (1, "")
+    assert "has volumes, which the demo would delete" in done.stderr
+    assert list(tmp_path.iterdir()) == [tmp_path / "volumes"]

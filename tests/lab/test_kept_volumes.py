@@ -227,7 +227,7 @@ def test_a_volume_from_an_older_snapshot_does_not_stand_in_for_the_real_one(make
     assert_nothing_lost(lab, outage.load)
 
 
-# ---- an agent that knows no kept volumes -----------------------------------------------------------------------------
+# ---- a released agent without a kept volume --------------------------------------------------------------------------
 
 
 def mixed_lab(make_lab: MakeLab, versions: Versions) -> Lab:

@@ -7,6 +7,7 @@ Exit code 1 unless the suites that were asked for have passed.
 from __future__ import annotations
 
 import argparse
+import os
 import subprocess
 import sys
 from pathlib import Path
@@ -25,21 +26,25 @@ SUITES = {
 }
 """Each suite's target in the Makefile, and its variables. Those that need most tools come first."""
 
+NARROWING = ("MAKEFLAGS", "ETCD_LINE", "SEEDS", "FIRST", "STEPS", "CASE", "RANDOM_MINUTES", "ONLY", "PYTEST_ADDOPTS")
+"""Variables that no suite gets from here, because a part of it would then count as the whole."""
+
 
 def main() -> int:
     wanted = _arguments()
     files = {suite: wanted.folder.resolve() / f"{suite}.jsonl" for suite in SUITES}
-    if is_outdated(_standings(files), this_commit()):
-        for each in files.values():
+    asked = {suite: files[suite] for suite in wanted.suites or SUITES}
+    if is_outdated(_standings(asked), this_commit()):
+        for each in asked.values():
             each.unlink()
     try:
-        for suite in wanted.suites or SUITES:
-            if not _standings(files)[suite].has_passed:
+        for suite, standing in _standings(asked).items():
+            if not standing.has_passed:
                 _run(suite, files[suite])
     except KeyboardInterrupt:
         code = 130
     else:
-        code = 0 if all(_standings(files)[each].has_passed for each in wanted.suites or SUITES) else 1
+        code = 0 if all(each.has_passed for each in _standings(asked).values()) else 1
     print("\n== everything", *report(_standings(files)), sep="\n")
     return code
 
@@ -52,7 +57,8 @@ def _run(suite: str, file: Path) -> None:
     print(f"\n== make {' '.join((suite, *SUITES[suite]))}", flush=True)
     results = Results(file)
     results.begin()
-    done = subprocess.run(["make", suite, *SUITES[suite], f"RESULTS={file}"], cwd=ROOT, check=False)
+    environment = {name: value for name, value in os.environ.items() if name not in NARROWING}
+    done = subprocess.run(["make", suite, *SUITES[suite], f"RESULTS={file}"], cwd=ROOT, env=environment, check=False)
     if done.returncode < 0:  # a signal stopped it
         raise KeyboardInterrupt
     results.end(passed=done.returncode == 0)

@@ -7,6 +7,7 @@
 from __future__ import annotations
 
 import argparse
+import hashlib
 import json
 import subprocess
 import time
@@ -35,7 +36,7 @@ class Row:
     passed: bool = True
     case: str = ""
     why: str = ""
-    """What a failed test printed. pytest itself shows that only at its end, which a killed run never reaches."""
+    """The cause of a failure. pytest shows it only at its end, which a killed run never reaches."""
 
 
 class Results:
@@ -45,6 +46,10 @@ class Results:
         self._path = Path(path) if path else None
         self._commit = commit or (this_commit() if path else "")
         self._last = {each.case: each for each in self.rows() if each.kind == Kind.CASE}
+
+    @property
+    def are_kept(self) -> bool:
+        return self._path is not None
 
     def rows(self) -> list[Row]:
         if self._path is None or not self._path.exists():
@@ -79,7 +84,11 @@ def add_option(parser: argparse.ArgumentParser) -> None:
     parser.add_argument("--results", type=Results, default=Results(), metavar="FILE", help=HELP)
 
 
-def this_commit() -> str:
-    """Return the checked-out commit, with `-dirty` if a tracked file differs from it."""
-    described = ["git", "describe", "--always", "--dirty", "--abbrev=8", "--exclude=*"]
-    return subprocess.run(described, cwd=ROOT, capture_output=True, text=True, check=False).stdout.strip() or "unknown"
+def this_commit(root: Path = ROOT) -> str:
+    """Return the checked-out commit, followed by a hash of the uncommitted changes if there are any."""
+
+    def git(*words: str) -> bytes:
+        return subprocess.run(["git", *words], cwd=root, capture_output=True, check=False).stdout
+
+    commit, changes = git("rev-parse", "--short=8", "HEAD").decode().strip() or "unknown", git("diff", "HEAD")
+    return f"{commit}+{hashlib.sha256(changes).hexdigest()[:4]}" if changes else commit

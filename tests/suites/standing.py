@@ -19,6 +19,8 @@ class Standing:
     failed: tuple[str, ...]
     passed_later: tuple[str, ...]
     """The cases that failed on one commit, and passed on a later one."""
+    broke_off: int
+    """How many runs failed although none of their cases did: a crash, or a missing tool."""
     minutes: float
     end: Row | None
     """The end of the last run. None: there was no run, or it was stopped."""
@@ -40,13 +42,22 @@ def standing_of(rows: Sequence[Row]) -> Standing:
         passed=len(passed),
         failed=tuple(sorted(last.keys() - passed)),
         passed_later=tuple(sorted(passed & {each.case for each in cases if not each.passed})),
+        broke_off=_broke_off(rows),
         minutes=sum(later.at - earlier.at for earlier, later in pairwise(rows) if later.kind != Kind.BEGIN) / 60,
         end=end,
     )
 
 
+def _broke_off(rows: Sequence[Row]) -> int:
+    count, is_explained = 0, False
+    for each in rows:
+        count += each.kind == Kind.END and not each.passed and not is_explained
+        is_explained = each.kind == Kind.CASE and (is_explained or not each.passed)
+    return count
+
+
 def is_outdated(standings: Mapping[str, Standing], commit: str) -> bool:
-    """Return whether all suites have passed, and none of them on this commit. The next run then begins anew."""
+    """Return whether these suites have all passed, and none of them on this commit. They then begin anew."""
     ends = {each.end.commit for each in standings.values() if each.end}
     return all(each.has_passed for each in standings.values()) and commit not in ends
 
@@ -60,6 +71,8 @@ def report(standings: Mapping[str, Standing]) -> Iterator[str]:
             yield f"{suite}: NOT FINISHED: `make everything` goes on with it"
         elif not each.has_passed and not each.failed:
             yield f"{suite}: FAILED outside its cases, as for a missing tool: the end of its output says why"
+        elif each.broke_off:
+            yield f"{suite}: runs that failed outside its cases: {each.broke_off}"
     rows = [
         (suite, _span(each.commits), str(each.passed), str(len(each.failed)), f"{each.minutes:.0f}", _verdict(each))
         for suite, each in standings.items()

@@ -12,7 +12,7 @@ from tests.suites.results import ROOT
 def test_the_night_runs_each_suite_and_each_shard():
     workflow = yaml.safe_load((ROOT / ".github/workflows/nightly.yml").read_text())
     targets = workflow["jobs"]["suite"]["strategy"]["matrix"]["target"]
-    whole = [" ".join((suite, *variables)) for suite, variables in SUITES.items() if suite != "long"]
+    whole = [suite for suite in SUITES if suite != "long"]
     assert targets == ["audit", *whole, *(f"long SHARD={number}/16" for number in range(1, 17))]
 
 

@@ -1,6 +1,8 @@
 """Which cases run again, and what the table says."""
 
-from tests.suites.results import Kind, Results, Row
+import subprocess
+
+from tests.suites.results import Kind, Results, Row, this_commit
 from tests.suites.standing import is_outdated, report, standing_of
 
 
@@ -59,6 +61,22 @@ def test_a_suite_has_not_passed_if_it_was_stopped_lacked_a_tool_or_ran_nothing()
     for rows in ((), (begin(), case("green")), (begin(), end(False)), (begin(), end())):
         assert not standing_of(rows).has_passed
         assert said(*rows)[0].startswith(("long: NOT FINISHED", "long: FAILED outside its cases"))
+
+
+def test_a_crash_is_still_named_after_a_run_that_passed():
+    crashed = (begin(), case("green"), end(False))
+    assert said(*crashed, begin(), end())[0] == "long: runs that failed outside its cases: 1"
+
+
+def test_each_uncommitted_state_is_a_commit_of_its_own(tmp_path):
+    (tmp_path / "code").write_text("first")
+    for words in (["init"], ["add", "code"], ["-c", "user.name=t", "-c", "user.email=t@t", "commit", "-m", "first"]):
+        subprocess.run(["git", *words], cwd=tmp_path, capture_output=True, check=True)
+    names = []
+    for text in ("first", "second", "third", "first"):
+        (tmp_path / "code").write_text(text)
+        names.append(this_commit(tmp_path))
+    assert (len(set(names)), names[0]) == (3, names[-1])
 
 
 def test_only_a_whole_green_run_of_another_commit_is_outdated():

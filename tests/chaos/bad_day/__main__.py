@@ -77,7 +77,7 @@ def main() -> int:
     for each in failures:
         _say(f"FAIL {each}")
     _say(f"{'failed' if failures else 'passed'}: {len(seen)} troubles; their log lines are in {FOLDER / 'troubles'}")
-    wanted.results.note(CASE, passed=not failures)
+    wanted.results.note(CASE, passed=not failures, why="\n".join(failures))
     if not failures:
         shutil.rmtree(FOLDER / sweep.MACHINES)
     return 1 if failures else 0
