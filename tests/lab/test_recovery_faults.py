@@ -27,7 +27,7 @@ from tests.lab.cluster_bucket import ClusterBucket, fill, later, lines_about
 from tests.lab.evidence import etcd_pids, log_size
 from tests.lab.forming import MANUAL_START, start_all, wait_for_machines
 from tests.lab.harness import decision_of, print_logs, stays, wait_until, wait_whole
-from tests.lab.losing import PACE, QUICK, on_machine, rescues, terminate_together, wait_recovered
+from tests.lab.losing import PACE, QUICK, TIMING_UNDER_LOAD, on_machine, rescues, terminate_together, wait_recovered
 from tests.lab.test_permissions import Policy
 from tests.lab.watching import checked_lab, sample
 
@@ -36,7 +36,9 @@ pytestmark = [pytest.mark.lab, pytest.mark.long, pytest.mark.timeout(150)]
 
 @pytest.fixture(scope="module")
 def shared_fleet(tmp_path_factory: pytest.TempPathFactory, etcd_binary: str) -> Iterator[Lab]:
-    settings = {**QUICK, "snapshots": {**QUICK["snapshots"], "keep_newest": 3, "keep_hourly": 2, "keep_daily": 2}}
+    """`recover` takes an instance whose report is stale for one that may serve, so reports must outlast slow rounds."""
+    snapshots = {**QUICK["snapshots"], "keep_newest": 3, "keep_hourly": 2, "keep_daily": 2}
+    settings = {**QUICK, "timing": TIMING_UNDER_LOAD, "snapshots": snapshots}
     spec = LabSpec(etcd=etcd_binary, settings=settings, pace=PACE)
     with checked_lab(spec, tmp_path_factory.mktemp("recovery-faults") / "lab") as lab:
         yield lab
@@ -400,7 +402,7 @@ def test_an_etcdctl_snapshot_starts_a_first_generation_and_replaces_a_living_clu
         denied = on_machine(
             machines, machines.instance(one), "recover", "--from", f"s3://backups/old/{name}.db", "--yes"
         )
-        assert (denied.returncode, store.keys("generations/")) == (1, []), denied
+        assert (denied.returncode, store.keys("generations/")) == (1, {}), denied
         Policy(machines).add_the_one_named_in(denied.stderr)
     done = on_machine(machines, machines.instance(one), "recover", "--from", "s3://backups/old/first.db", "--yes")
     assert done.returncode == 0, done
