@@ -116,7 +116,8 @@ make chaos CASE=wipe-all TIMES=3    # on etcd 3.6, or ETCD_LINE; rewrites this p
 ## The two judges
 
 A run passes if two judges that share no code accept its ledger, and the cluster is healthy in time (60 s in most
-cases), which an overloaded machine can prevent.
+cases). An overloaded machine can prevent that: a recovery takes some twenty rounds in a row, and starts its proof again
+whenever a slow round lets a report expire, which takes only 4 s in these runs.
 
 **The checker** (`tests/chaos/checker.py`) compares the ledger with the members' final data. Acknowledged writes must be
 present and in order, registers linearizable and all HashKV equal. Only one cluster may serve at a time.

@@ -101,6 +101,7 @@ def test_a_run_displaces_only_runs_of_its_etcd_line() -> None:
 def test_the_committed_document_matches_the_kept_runs() -> None:
     assert report.DOCUMENT.read_text() == report.document(report.kept())
     assert report.RESULTS.read_text() == report.results(report.kept())
+    assert all(each.passed or each.cause for each in report.kept())
 
 
 def test_the_document_tells_of_failed_combinations() -> None:
