@@ -109,8 +109,11 @@ def test_one_is_taken_each_interval_under_writes_by_the_follower_with_the_lowest
 
 @pytest.mark.long
 def test_an_idle_steady_three_takes_no_snapshot_and_makes_few_calls(three: Lab) -> None:
-    """By the agents' own intervals, a thirtieth of the defaults: 24 s are twelve minutes."""
-    store, seconds = ClusterBucket(three), 24
+    """By the agents' own intervals, a thirtieth of the defaults: 30 s are 15 minutes, the longest of them.
+
+    The budget is that of `test_a_steady_cluster_makes_few_aws_calls` in the simulation, which lists its parts.
+    """
+    store, seconds = ClusterBucket(three), 30
     revision = max(each.revision for each in statuses(three).values())
     wait_until(lambda: store.newest().name.revision >= revision, 3 * INTERVAL_S, "a snapshot with all there is")
     time.sleep(2 * INTERVAL_S)  # each voter has looked once more, in its turn, and knows that nothing is to be done
@@ -122,7 +125,7 @@ def test_an_idle_steady_three_takes_no_snapshot_and_makes_few_calls(three: Lab) 
     assert not [call for call in calls if call["operation"].startswith(("Put", "Create", "Upload", "Delete"))], asked
     assert not [call["operation"] for call in calls if "/snapshots/" in call["resource"]], asked
     whole_periods = asked.total() - len(asked)  # one more of each may fall into the window
-    assert whole_periods * 3600 / seconds / SCALE <= 150, asked
+    assert whole_periods * 3600 / seconds / SCALE <= 66 * 3 + 12, asked
 
 
 @pytest.mark.long
