@@ -21,7 +21,6 @@ from agent.decide.recovery.recovering import STAY_DOWN
 from agent.decide.standing_in import has_unresponsive_member
 from agent.decide.upgrade.rules import changes_version
 from agent.decide.upkeep.snapshots import (
-    RESTORE_TEST_RETRY,
     archive_needs_snapshot,
     is_too_new,
     is_turn,
@@ -29,6 +28,7 @@ from agent.decide.upkeep.snapshots import (
     last_snapshot_age,
     looks_rolled_back,
     newest_snapshot,
+    restore_test_pauses,
     snapshot_turn,
 )
 from agent.model.actions import Outcome, StartEtcd
@@ -207,8 +207,8 @@ def restore_test_every(o: Observation, memory: Memory, policy: Policy) -> timede
         return policy.head_interval
     if not is_settled(o) or snapshot_turn(o.membership, o.local) != 0:
         return None
-    last, failed_at = memory.snapshots.restore_test_at, memory.snapshots.restore_test_failed_at
-    if failed_at is not None and o.now - failed_at < RESTORE_TEST_RETRY:
+    last = memory.snapshots.restore_test_at
+    if restore_test_pauses(memory, o.now, policy):
         return None
     return policy.patient_interval if last is None or o.now - last >= every else None
 

@@ -229,6 +229,12 @@ class TestRestoreTests:
             self.last_tested(None).remembering(restore_test_failed_at=NOW - RESTORE_TEST_RETRY).action, BeginTask
         )
 
+    @pytest.mark.parametrize(("minutes_ago", "is_due"), [(59, False), (60, True)])
+    def test_that_pause_is_no_longer_than_the_interval(self, minutes_ago: int, is_due: bool) -> None:
+        hourly = self.last_tested(None).with_policy(drill_interval=timedelta(hours=1))
+        failed = hourly.remembering(restore_test_failed_at=NOW - timedelta(minutes=minutes_ago))
+        assert isinstance(failed.action, BeginTask) is is_due
+
     @for_each(
         tested_today=last_tested(23.9),
         tested_here_after_the_last_record=last_tested(30).remembering(restore_test_at=NOW - timedelta(hours=1)),

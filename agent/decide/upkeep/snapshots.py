@@ -14,7 +14,7 @@ that ships a new series of the log archive.
 from __future__ import annotations
 
 from collections.abc import Collection
-from datetime import timedelta
+from datetime import datetime, timedelta
 
 from agent.decide.recovery import archiving
 from agent.decide.recovery.source import best_snapshot, history_order
@@ -241,12 +241,17 @@ def run_restore_test(s: Situation) -> Decision | None:
     return do(BeginTask(RestoreTest(name)), f"a restore was last tried {age}")
 
 
+def restore_test_pauses(memory: Memory, now: datetime, policy: Policy) -> bool:
+    """Return whether a restore test could not run a short while ago. The pause is never longer than their interval."""
+    failed_at = memory.snapshots.restore_test_failed_at
+    return failed_at is not None and now - failed_at < min(RESTORE_TEST_RETRY, policy.drill_interval)
+
+
 def _may_test_restore(s: Situation, record: GenerationRecord) -> bool:
     """Return whether this member is first in turn, is free for a task, and knows when the last restore test ran."""
     if not _is_eligible(s, record) or not s.task_is_due or isinstance(s.o.work, TaskRunning):
         return False
-    failed_at = s.memory.snapshots.restore_test_failed_at
-    if failed_at is not None and s.o.now - failed_at < RESTORE_TEST_RETRY:
+    if restore_test_pauses(s.memory, s.o.now, s.policy):
         return False
     # An invalid record counts as none: only the next restore test replaces it.
     unread = isinstance(s.o.last_drill, Unknown) and s.o.last_drill.why is not UnknownReason.MALFORMED
