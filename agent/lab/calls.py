@@ -41,6 +41,7 @@ S3_SUBRESOURCES = {
     "publicAccessBlock": "PublicAccessBlock",
 }
 S3_VERBS = {"GET": "Get", "PUT": "Put", "DELETE": "Delete"}
+ROUTE_53 = {("GET", "rrset"): "ListResourceRecordSets", ("POST", "rrset"): "ChangeResourceRecordSets"}
 
 
 @dataclass(frozen=True)
@@ -50,7 +51,7 @@ class Call:
     service: str
     operation: str
     resource: str
-    """For S3, /bucket/key. For other services, the request's parameters without secret values."""
+    """For S3, /bucket/key, and for Route 53 the path. For other services, the request's parameters without secret values."""
     caller: str
 
     @property
@@ -70,6 +71,9 @@ def read_call(environ: dict[str, Any], caller_of: Callable[[str], str]) -> Call:
     if "HTTP_X_AMZ_TARGET" in environ:  # the JSON protocol, such as SSM's
         operation = str(environ["HTTP_X_AMZ_TARGET"]).rpartition(".")[2]
         return Call(service, operation, _redacted_parameters(_peek(environ)), caller_of(key))
+    if service == "route53":  # its operations are told by method and path, as S3's are
+        method, path = str(environ["REQUEST_METHOD"]), str(environ["PATH_INFO"]).rstrip("/")
+        return Call(service, ROUTE_53.get((method, path.rpartition("/")[2]), method), path, caller_of(key))
     if service == "s3" or not _is_form(environ):
         operation, resource = _s3_operation(environ)
         return Call(service or "s3", operation, resource, caller_of(key))

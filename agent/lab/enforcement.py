@@ -127,6 +127,8 @@ class Enforcement:
     def _other_request(self, call: Call, sent: Mapping[str, str]) -> Request:
         """Return the request for a service other than S3 and SSM. An action on a group carries the group's tags."""
         action = f"{call.service}:{call.operation}"
+        if zone := re.search(r"/(hostedzone/[^/]+)", call.resource):
+            return Request(action, f"arn:aws:route53:::{zone[1]}", _common_context())
         balanced = re.search(r"TargetGroupArn=([^&]+)", call.resource)
         if balanced and not call.operation.startswith("Describe"):
             return Request(action, balanced[1], _common_context())

@@ -31,7 +31,7 @@ def protected(lab: Lab) -> set[str]:
 
 
 def test_names_and_protection_follow_the_voters(make_lab: MakeLab) -> None:
-    lab = make_lab(instances=0, settings=QUICK, pace=PACE)
+    lab = make_lab(instances=0, settings=QUICK, pace=PACE, enforces_iam=True)
     made = lab.aws("route53").create_hosted_zone(Name="example.internal", CallerReference="once")
     zone = made["HostedZone"]["Id"].rpartition("/")[2]
     wanted = {"dns": {"zone_id": zone, "name": NAME}, "autoscaling": {"protect_voters": True}}
