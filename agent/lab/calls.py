@@ -51,7 +51,7 @@ class Call:
     service: str
     operation: str
     resource: str
-    """For S3, /bucket/key, and for Route 53 the path. For other services, the request's parameters without secret values."""
+    """For S3 and Route 53, the path. For other services, the request's parameters without secret values."""
     caller: str
 
     @property
