@@ -33,6 +33,7 @@ from tests.lab.keeping import (
 from tests.lab.losing import (
     PACE,
     QUICK,
+    TIMING_UNDER_LOAD,
     acted,
     assert_no_recovery,
     generations,
@@ -230,10 +231,10 @@ def test_a_volume_from_an_older_snapshot_does_not_stand_in_for_the_real_one(make
 # ---- a released agent without a kept volume --------------------------------------------------------------------------
 
 
-def mixed_lab(make_lab: MakeLab, versions: Versions) -> Lab:
+def mixed_lab(make_lab: MakeLab, versions: Versions, timing: dict[str, str] = QUICK["timing"]) -> Lab:
     """Return three voters on kept volumes, with a snapshot. The next instances run the release, without one."""
     versions.set_default(CHECKOUT)
-    lab = kept_lab(make_lab, **versions.lab, settings=QUICK, environment=UNRELEASED)
+    lab = kept_lab(make_lab, **versions.lab, settings={**QUICK, "timing": timing}, environment=UNRELEASED)
     wait_snapshot(lab, 1)
     versions.set_default(versions.released)
     lab.change(kept_volumes=False, environment={})
@@ -277,12 +278,13 @@ def test_a_released_agent_that_is_the_last_voter_proves_no_loss(
 def test_a_released_agent_that_starts_after_the_end_of_all_instances_proves_no_loss(
     release: Release, make_lab: MakeLab, tmp_path: Path
 ) -> None:
+    """Six agents take part. On a busy machine, their reports are seldom all less than 4 s old."""
     versions = Versions(release, tmp_path)
-    lab = mixed_lab(make_lab, versions)
+    lab = mixed_lab(make_lab, versions, TIMING_UNDER_LOAD)
     with no_launches(lab):
         outage = terminate_all_under_load(lab, LIGHT_LOAD)
     wait_until(lambda: sum(each.agent_listens() for each in lab.instances()) == 3, WITHIN_S, "three released agents")
-    assert_no_recovery(lab, 2 * NO_RECOVERY_S)
+    assert_no_recovery(lab, 4 * NO_RECOVERY_S)  # the grace is longer too
     assert generations(lab) == [1]
     launch_this_checkout(lab, versions)
     lab.scale(6)
