@@ -100,9 +100,11 @@ def test_500_mb_are_defragmented_on_three_members_and_no_request_fails(make_lab:
     fill(leading.address, 500)
     term = {each.raft_term for each in statuses(lab).values()}
     assert largest_mb(lab) > 500
+    delete_and_compact(leading.address, "bulk/00")  # before the clients start: a compaction blocks all members at once
+    for address in lab.addresses():
+        assert members.put(address, "after", "the compaction", 60) is not None
+    before = largest_mb(lab)
     with clients(lab) as working:
-        delete_and_compact(leading.address, "bulk/00")
-        before = largest_mb(lab)
         order(lab, "hold", "off")
         wait_until(lambda: len(statuses(lab)) == 3 and largest_mb(lab) < 450, 150, "three smaller databases", 1.0)
         time.sleep(2)
