@@ -70,6 +70,8 @@ TIMING_UNDER_LOAD: dict[str, Any] = {
 }
 """For recoveries on a busy machine, where a round takes seconds and the emulated AWS is the bottleneck.
 
+Use it where more than three agents must prove a loss, or where `recover` must find every report fresh.
+
 A loss is proven by reports that are all fresh at one moment, and an agent files one in every second round at most.
 """
 

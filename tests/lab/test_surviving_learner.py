@@ -18,6 +18,7 @@ from tests.lab.harness import member_list, wait_until
 from tests.lab.losing import (
     PACE,
     QUICK,
+    TIMING_UNDER_LOAD,
     account,
     generations,
     head,
@@ -37,7 +38,7 @@ def test_a_surviving_learner_delays_nothing_and_its_log_counts(
     line: str, tmp_path_factory: pytest.TempPathFactory
 ) -> None:
     etcd = str(etcd_versions.of_line(line).etcd)
-    spec = LabSpec(instances=4, etcd=etcd, settings=QUICK, pace=PACE)
+    spec = LabSpec(instances=4, etcd=etcd, settings={**QUICK, "timing": TIMING_UNDER_LOAD}, pace=PACE)
     with checked_lab(spec, tmp_path_factory.mktemp("learner") / "lab") as lab:
         voters, learner = three_and_a_learner(lab)
         loses(lab, voters[:2], [voters[2], learner])
