@@ -13,7 +13,6 @@ import socket
 import subprocess
 import sys
 import threading
-import time
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from dataclasses import dataclass, field
 from datetime import timedelta
@@ -151,8 +150,8 @@ def _handler(gateway: Gateway, upstream: int) -> type[BaseHTTPRequestHandler]:
             line = f"{self.command} {self.path} {body[:SEEN_BYTES].decode(errors='replace')}"
             gateway.heard.append(line)
             fault = gateway.fault_for(line)
-            if fault is not None and fault.status == SLOW:
-                time.sleep(0.5)
+            if fault is not None and fault.status == SLOW and gateway.over.wait(0.5):
+                return None  # moto belongs to the next module by now
             if fault is None or fault.after or fault.status == SLOW:
                 status, headers, answer = self.forward(body)
                 if fault is None or fault.status in (SLOW, CUT):

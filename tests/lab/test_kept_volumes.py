@@ -284,7 +284,7 @@ def test_a_released_agent_that_starts_after_the_end_of_all_instances_proves_no_l
     with no_launches(lab):
         outage = terminate_all_under_load(lab, LIGHT_LOAD)
     wait_until(lambda: sum(each.agent_listens() for each in lab.instances()) == 3, WITHIN_S, "three released agents")
-    assert_no_recovery(lab, 4 * NO_RECOVERY_S)  # the grace is longer too
+    assert_no_recovery(lab, 6 * NO_RECOVERY_S)  # the grace is three times as long
     assert generations(lab) == [1]
     launch_this_checkout(lab, versions)
     lab.scale(6)

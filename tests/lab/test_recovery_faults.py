@@ -31,7 +31,10 @@ from tests.lab.losing import PACE, QUICK, TIMING_UNDER_LOAD, on_machine, rescues
 from tests.lab.test_permissions import Policy
 from tests.lab.watching import checked_lab, sample
 
-pytestmark = [pytest.mark.lab, pytest.mark.long, pytest.mark.timeout(150)]
+pytestmark = [pytest.mark.lab, pytest.mark.long, pytest.mark.timeout(400)]
+
+GRACE_S = 12
+"""The `leaderless_grace` of the shared fleet, in which each agent renews its report."""
 
 
 @pytest.fixture(scope="module")
@@ -154,7 +157,7 @@ def test_a_denied_snapshot_is_waited_for_and_not_marked_as_bad(fleet: Lab) -> No
         lose_everything(fleet)
         line = wait_until(lambda: lines_about(fleet, "s3:GetObject on", began), 40, "a line about the denied call")[0]
         assert f'"Resource":"arn:aws:s3:::{store.bucket}/{store.root}*"' in line["detail"]
-        stays(lambda: store.head() == generation, 4, "nothing is restored")
+        stays(lambda: store.head() == generation, GRACE_S, "nothing is restored")
         assert BAD not in store.listed()[newest.name]
     wait_recovered(fleet, generation + 1)
     assert_made_from(fleet, generation + 1, newest)
@@ -172,7 +175,7 @@ def test_a_denied_upload_of_a_log_is_waited_for_and_no_older_snapshot_is_used(fl
         terminate_together(fleet, *others)
         wait_until(lambda: rescues(survivor, since), 40, "a try to rescue the log")
         wait_until(lambda: lines_about(fleet, "s3:PutObject", began), 20, "a line about the denied call")
-        stays(lambda: store.head() == generation, 4, "no snapshot is taken for the log")
+        stays(lambda: store.head() == generation, GRACE_S, "no snapshot is taken for the log")
     record = wait_recovered(fleet, generation + 1)
     assert record["seed"]["source"] == f"survivor {survivor.id}"
     assert_everywhere(fleet, "story", "in the log")
@@ -257,7 +260,7 @@ def test_a_snapshot_of_a_newer_etcd_alerts_and_an_operator_restores_an_older_one
     wait_until(lambda: len(fleet.instances()) == 3, 30, "three replacements")
     wait_until(lambda: all(says(each, "3.99.0") for each in fleet.instances()), 60, "every agent names the version")
     assert sample(fleet, "needs_human") == 3
-    stays(lambda: store.head() == generation, 4, "nothing is restored by itself")
+    stays(lambda: store.head() == generation, GRACE_S, "nothing is restored by itself")
     done = on_machine(fleet, fleet.instances()[0], "recover", "--from", str(sound.name), "--yes")
     assert done.returncode == 0, done
     wait_recovered(fleet, generation + 1)

@@ -26,7 +26,10 @@ SUITES = {
 }
 """Each suite's target in the Makefile, and its variables. Those that need most tools come first."""
 
-NARROWING = ("MAKEFLAGS", "ETCD_LINE", "SEEDS", "FIRST", "STEPS", "CASE", "RANDOM_MINUTES", "ONLY", "PYTEST_ADDOPTS")
+NARROWING = (
+    "MAKEFLAGS", "PYTEST_ADDOPTS", "ETCD_LINE",
+    "SEEDS", "FIRST", "STEPS", "SIMULATION_SEEDS_TIMES", "CASE", "TIMES", "RANDOM_MINUTES", "ONLY",
+)  # fmt: skip
 """Variables that no suite gets from here, because a part of it would then count as the whole."""
 
 
@@ -34,9 +37,10 @@ def main() -> int:
     wanted = _arguments()
     files = {suite: wanted.folder.resolve() / f"{suite}.jsonl" for suite in SUITES}
     asked = {suite: files[suite] for suite in wanted.suites or SUITES}
-    if is_outdated(_standings(asked), this_commit()):
-        for each in asked.values():
-            each.unlink()
+    for chosen in (files, asked):  # all first: a part of them on this commit would make the others look current
+        if is_outdated(_standings(chosen), this_commit()):
+            for each in chosen.values():
+                each.unlink()
     try:
         for suite, standing in _standings(asked).items():
             if not standing.has_passed:

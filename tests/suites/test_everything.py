@@ -6,6 +6,7 @@ import sys
 
 import pytest
 
+from tests.suites.__main__ import SUITES
 from tests.suites.results import ROOT, Results
 
 pytestmark = pytest.mark.slow
@@ -13,7 +14,8 @@ pytestmark = pytest.mark.slow
 MAKE = """#!/bin/sh
 echo "ran $1 with [$MAKEFLAGS$SEEDS]"
 [ "$1" != terraform ] || exit 2
-printf '\\n{"kind": "case", "commit": "a", "at": 0, "case": "one"}' >>"${2#RESULTS=}"
+for last; do :; done
+printf '\\n{"kind": "case", "commit": "a", "at": 0, "case": "one"}' >>"${last#RESULTS=}"
 """
 
 
@@ -32,10 +34,20 @@ def test_a_failed_suite_stops_no_other_and_only_it_runs_again(tmp_path):
     assert everything(tmp_path, "long") == (0, [])
 
 
-def test_suites_that_all_passed_on_another_commit_begin_anew(tmp_path):
-    for suite in ("long", "chaos"):
-        earlier = Results(tmp_path / f"{suite}.jsonl", "earlier")
+def passed_earlier(folder, *suites):
+    for suite in suites:
+        earlier = Results(folder / f"{suite}.jsonl", "earlier")
         earlier.note("old", passed=True)
         earlier.end(passed=True)
+
+
+def test_one_suite_on_a_new_commit_does_not_keep_the_others_green(tmp_path):
+    passed_earlier(tmp_path, *SUITES)
+    everything(tmp_path, "long")
+    assert everything(tmp_path)[1] == [f"ran {each} with []" for each in SUITES if each != "long"]
+
+
+def test_suites_that_all_passed_on_another_commit_begin_anew(tmp_path):
+    passed_earlier(tmp_path, "long", "chaos")
     assert everything(tmp_path, "long") == (0, ["ran long with []"])
     assert ["old" in (tmp_path / f"{suite}.jsonl").read_text() for suite in ("long", "chaos")] == [False, True]
