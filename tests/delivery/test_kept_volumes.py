@@ -15,6 +15,7 @@ from collections.abc import Iterator, Mapping
 from contextlib import ExitStack, contextmanager
 from dataclasses import dataclass, field, replace
 from pathlib import Path
+from string import Template
 from typing import Any
 
 import pytest
@@ -111,8 +112,8 @@ class Site:
         assert list(root.glob("var/lib/etcd/*")) == [], "nothing was put on the root disk"
 
     def run_user_data(self, machine: Booted, instance: Instance, device: str = "kept", kept: bool = True) -> None:
-        script = USER_DATA.read_text().replace("${config_toml}", self.settings(instance, kept))
-        machine.run("sh", "-c", script.replace("${data_volume}", device))
+        variables = {"config_toml": self.settings(instance, kept), "boot_script": "", "data_volume": device}
+        machine.run("sh", "-c", Template(USER_DATA.read_text()).substitute(variables))
 
     @contextmanager
     def member(self, instance: Instance, root: Path | None = None) -> Iterator[Booted]:
