@@ -17,6 +17,8 @@ from pathlib import Path
 
 MARK = "LAB_INSTANCE"
 PROC = Path("/proc")
+PF_EXITING, PF_KTHREAD = 0x4, 0x20_0000
+EXEC_WITHIN_S = 5.0
 
 ETCD_IN_SCRATCH = "etcd in scratch"
 """The name given to an etcd that a task runs on a copy of the data, for a rescue or a restore test. Not a member."""
@@ -46,8 +48,7 @@ def marked(instances: Iterable[str]) -> tuple[Process, ...]:
 def _read(path: str, wanted: dict[bytes, str]) -> Process | None:
     """Return the process if it belongs to a wanted machine. Every status reads all processes, so reject others fast."""
     try:
-        with io.FileIO(f"{path}/environ") as file:
-            environment = file.readall()
+        environment = _environment(path) or _environment_after_exec(path)
     except OSError:
         return None
     if not any(instance in environment for instance in wanted):
@@ -59,6 +60,26 @@ def _read(path: str, wanted: dict[bytes, str]) -> Process | None:
         if instance is not None:
             return Process(int(folder.name), instance, _name(folder, variables))
     return None
+
+
+def _environment(path: str) -> bytes:
+    with io.FileIO(f"{path}/environ") as file:
+        return file.readall()
+
+
+def _environment_after_exec(path: str) -> bytes:
+    """Return the environment once an exec has ended. Until then it is empty, and the process would escape a kill."""
+    deadline = time.monotonic() + EXEC_WITHIN_S
+    while _is_in_exec(path) and time.monotonic() < deadline:
+        time.sleep(0.001)
+    return _environment(path)
+
+
+def _is_in_exec(path: str) -> bool:
+    """Return whether a process has no code yet, although it is no kernel thread and is not exiting. See proc(5)."""
+    fields = Path(path, "stat").read_bytes().rpartition(b")")[2].split()
+    flags, start_of_code = int(fields[6]), int(fields[23])
+    return start_of_code == 0 and not flags & (PF_EXITING | PF_KTHREAD)
 
 
 def _instance_in(variable: bytes) -> bytes:
