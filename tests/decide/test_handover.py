@@ -19,7 +19,9 @@ from agent.model.actions import (
     AddLearner,
     AlertOperator,
     Compact,
+    CompleteHook,
     CreateGeneration,
+    Decision,
     HeartbeatHook,
     NoAction,
     PromoteMember,
@@ -50,14 +52,18 @@ from tests.decide.examples import (
     D,
     E,
     Example,
+    a_broken_member,
     a_healthy_three,
     a_learner,
     a_lost_three,
+    a_new_instance,
     about_to_join,
     an_added_learner,
+    answers,
     before_the_first_generation,
     data_report,
     empty_report,
+    for_each,
     fresh,
     learner,
     membership,
@@ -72,6 +78,7 @@ from tests.decide.examples import (
     with_member_down,
 )
 from tests.decide.handover_examples import OLD, OWN, RELEASE, adopted, handover, pending, static
+from tests.decide.kept_examples import an_arrived_volume
 from tests.decide.recovery_examples import recovery_report_of
 
 STAYS_OUT = Wait(Blocker.HANDOVER)
@@ -140,6 +147,11 @@ class TestJoining:
             late = during(handover(phase, *OLD), example, *OLD, entry)
             assert late.action == RemoveMember(MEMBERS[D])
             assert late.checks_against(PromoteMember(MEMBERS[D]))
+
+    @BARRING
+    def test_a_learner_that_is_listed_at_another_address_stays_one(self, phase: Phase) -> None:
+        moved = replace(learner(D), peer_urls=(peer(E),))
+        assert during(handover(phase, *OLD), a_learner(), *OLD, moved).decided.action == NoAction()
 
     def test_an_entry_of_an_earlier_generation_does_not_apply(self) -> None:
         second = record(A, B, generation=2)
@@ -234,6 +246,41 @@ class TestRemoving:
         example = during(None, a_healthy_three(), *OWN, new).remembering(learners={new.id: Progress(0, LONG_AGO)})
         assert example.action == NoAction()
         assert example.checks_against(RemoveMember(new.id))
+
+
+def named(example: Example, phase: Phase = Phase.SHARED) -> Decision:
+    """Return what the rules decide once a handover names the member that they would remove or promote."""
+    return during(handover(phase, example.o.membership.find(example.action.member)), example).decided
+
+
+class TestAnUnmanagedMemberThatLooksLikeTheOwn:
+    def test_a_broken_one_is_restarted(self) -> None:
+        assert named(a_broken_member()).rule == "back-off"
+        assert named(a_broken_member().remembering(exited_at=LONG_AGO)).rule == "restart-in-place"
+
+    def test_a_moved_one_is_not_given_up(self) -> None:
+        late = an_arrived_volume().remembering(silent_since={MEMBERS[B]: LONG_AGO})
+        assert named(late.seeing(etcd_version="3.4.30", data_version="3.5.0")).rule == "check-upgrade"
+
+    @pytest.mark.parametrize("phase", [Phase.SHARED, Phase.HANDING_OVER])
+    def test_a_learner_stays_one(self, phase: Phase) -> None:
+        assert named(a_learner(), phase).action == NoAction()
+
+    def test_a_voter_cannot_leave(self) -> None:
+        assert named(terminating(B)).action == Wait(Blocker.TERMINATING)
+
+    def test_an_unstarted_one_delays_no_termination(self) -> None:
+        example = an_added_learner().seeing(lifecycle_target="Terminated")
+        assert named(example).action == CompleteHook(Transition.TERMINATING)
+
+    @for_each(
+        with_its_name=a_new_instance(C).seeing(membership=membership(*OWN)),
+        at_its_address=about_to_join().seeing(
+            membership=membership(*OWN, replace(unstarted(D), is_learner=False)), answers=answers(A, B, C)
+        ),
+    )
+    def test_a_new_instance_waits(self, example: Example) -> None:
+        assert (named(example).rule, named(example).action) == ("join", STAYS_OUT)
 
 
 class TestUpkeep:

@@ -69,10 +69,14 @@ def test_every_decision_is_sound_with_and_without_the_safety_checks(example: Exa
 @MANY
 @given(situations(), st.sampled_from(HandoverPhase), st.lists(member(), max_size=2))
 def test_every_decision_respects_a_handover(example: Example, phase: HandoverPhase, unmanaged: list[Member]) -> None:
-    entry = handover(phase, *([] if phase is HandoverPhase.TAKEN_OVER else unmanaged), generation=3)
-    example = replace(example, o=with_unmanaged_members(replace(example.o, handover=entry), example.memory))
-    for action in (example.decided.action, example.checked.action):
-        handover_is_respected(action, entry, example.o)
+    choices = [unmanaged]
+    if isinstance(change := example.decided.action, RemoveMember | PromoteMember):  # chance seldom names this member
+        choices.append([example.o.membership.find(change.member)])
+    for named in choices:
+        entry = handover(phase, *([] if phase is HandoverPhase.TAKEN_OVER else named), generation=3)
+        during = replace(example, o=with_unmanaged_members(replace(example.o, handover=entry), example.memory))
+        for action in (during.decided.action, during.checked.action):
+            handover_is_respected(action, entry, during.o)
 
 
 @SOME

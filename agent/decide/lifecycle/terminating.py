@@ -278,7 +278,7 @@ def snapshot_while_waiting(s: Situation, decision: Decision) -> Decision:
 def _remove_unstarted_learner(s: Situation) -> Decision | None:
     """Remove this instance's unstarted learner, which would block all other joins."""
     entries = () if isinstance(s.o.membership, Unknown) else s.o.membership.at(s.me.peer_url)
-    unused = next((each for each in entries if each.is_learner and not each.started), None)
+    unused = next((each for each in entries if each.is_learner and not (each.started or each.is_unmanaged)), None)
     return None if unused is None else do(RemoveMember(unused.id), f"terminating, and {unused} never started")
 
 
@@ -431,6 +431,8 @@ def _next_leave_step(s: Situation, entry: Member, membership: Membership) -> Dec
 
 def _remove(s: Situation, entry: Member, because: str) -> Decision:
     """Remove this member, but not on IMDS alone: the group may still report a mere root volume replacement."""
+    if entry.is_unmanaged:
+        return wait(Blocker.TERMINATING, f"cannot leave: {entry} counts as unmanaged, and no agent removes it")
     if is_unconfirmed(s) and s.time_left is None:
         return AWAIT_CONFIRMATION
     return do(RemoveMember(entry.id), because)

@@ -74,7 +74,7 @@ def remove_own_broken_member(s: Situation) -> Decision | None:
     entry = _removable_entry(s)
     if s.imds_reports_termination and broken is None:
         broken = _crash_loop(s)  # whatever the cause, etcd will not come up on this instance again
-    if broken is None or entry is None:
+    if broken is None or entry is None or entry.is_unmanaged:
         return None
     if not s.imds_reports_termination and (quarantined_recently(s) or find_start_failure(s) is not None):
         return None

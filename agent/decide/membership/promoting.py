@@ -71,6 +71,8 @@ def promote_local_learner(s: Situation) -> Decision | None:
         return None
     if has_no_room(membership):
         return do(NoAction(), f"standby learner: the cluster has {MOST_VOTERS} voters until an unmanaged one leaves")
+    if not may_promote(s, entry, membership):
+        return do(NoAction(), f"standby learner: during this handover, no agent promotes {entry}")
     recent = s.recent_listing
     fleet = recent or _cached_listing(s)
     if fleet is not None and has_enough_voters(membership, fleet):

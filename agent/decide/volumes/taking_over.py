@@ -81,7 +81,7 @@ def remove_stuck_moved_member(s: Situation) -> Decision | None:
     entry = None if membership is None else s.own_entry(membership)
     if membership is None or entry is None or not quorum_survives_without(entry, membership, s.o.answers):
         return None
-    if s.o.now - s.memory.cluster.silent_since.get(entry.id, s.o.now) < s.policy.volume_wait:
+    if entry.is_unmanaged or s.o.now - s.memory.cluster.silent_since.get(entry.id, s.o.now) < s.policy.volume_wait:
         return None
     update = s.memory.attempts.last(UpdatePeerUrl)
     if check_restart_version(s) is None and (update is None or update.outcome is not Outcome.REFUSED):

@@ -71,6 +71,13 @@ AGENTS = (
         ANY_MEMBER_HAS_AN_AGENT,
     ),
     Mutant(
+        "an-unmanaged-member-is-taken-for-the-own",
+        "An agent removes an unmanaged member that has its instance's name or address.",
+        RULES,
+        never("_remove_own", "is_unmanaged"),
+        ANY_MEMBER_HAS_AN_AGENT,
+    ),
+    Mutant(
         "old-voters-count-as-the-fleets",
         "The agents stay learners, because the cluster has enough voters without them.",
         ADOPTION,
