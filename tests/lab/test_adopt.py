@@ -162,6 +162,7 @@ def first_to_join(scene: Scene) -> Instance:
         peers = " ".join(url for each in scene.members() for url in each.peer_urls)
         return next((each for each in scene.lab.instances() if f"//{each.address}:" in peers), None)
 
+    wait_until(lambda: generations(scene.lab), WITHIN_S, "the record")  # before it, `adopt` lists a learner as a probe
     return wait_until(listed, WITHIN_S, "an agent to add its member", every_s=0.02)
 
 
