@@ -2,7 +2,7 @@
 
 - Chunks of a generation newer than the given one are never touched, and its own newest chunk always stays.
 - If the archive continues none of a generation's kept snapshots, nothing of that generation is deleted.
-- After a rollback, a snapshot keeps the chunks that may follow it on either side of the rollback.
+- A snapshot keeps its chunks in every series that has its last entry: two series meet there, or a rollback repeats it.
 """
 
 from __future__ import annotations
@@ -64,7 +64,7 @@ def _oldest_needed(
     if end is None or end.header is None:
         return 1
     ends = tuple(series_ends(store, end.header))
-    starts = (start for base in _oldest_first(names, manifest) for start in _starts_for(store, ends, base))
+    starts = filter(None, (_start_for(store, ends, base) for base in _oldest_first(names, manifest)))
 
     # A rollback repeats indexes and revisions, and only clocks tell on which side of it a snapshot was taken.
     spans_a_rollback = len({each.series.rolled_back_at for each in ends}) > 1
@@ -78,9 +78,8 @@ def _oldest_first(
         yield from sorted(valid_manifests(manifest, same), key=lambda each: each.raft_index)
 
 
-def _starts_for(store: ChunkStore, ends: Sequence[ChunkHeader], base: Manifest) -> Iterator[int]:
-    """Yield where a replay on this snapshot starts: in the newest series that continues it, then in older ones."""
+def _start_for(store: ChunkStore, ends: Sequence[ChunkHeader], base: Manifest) -> int | None:
+    """Return the first chunk that a replay on this snapshot may read, in any series. None if none continues it."""
     continuing = [each for each in ends if each.series.continues(base)]
     older = [each for each in continuing[1:] if each.end.index >= base.raft_index]
-    for end in (*continuing[:1], *older):
-        yield chunk_with(store, end, base.raft_index)
+    return min((chunk_with(store, end, base.raft_index) for end in (*continuing[:1], *older)), default=None)

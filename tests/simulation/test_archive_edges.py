@@ -287,6 +287,20 @@ def test_snapshots_of_one_revision_keep_their_chunks_whatever_the_clocks_say() -
     assert built.expired(keep=2) == [1, 2]
 
 
+def test_a_snapshot_where_two_series_meet_keeps_the_time_before_the_later_one() -> None:
+    built = one_series()
+    taken = built.snapshot(110).name.taken_at
+    built.sim.skip(600)
+    built.ship(110, 130)  # as after an upgrade, with no entry in between
+    built.sim.skip(60)
+
+    expired = built.expired(keep=1)
+    built.store.delete(ONE, expired)
+
+    assert built.to(AtTime(taken + timedelta(seconds=300))).index == 110
+    assert expired == list(range(1, 11))
+
+
 def with_a_rollback(skew: float) -> Built:
     """Return a snapshot at entry 55 and chunks 1 to 11. After a rollback to entry 30, chunks 12 to 22 reach 130."""
     built = Built()

@@ -183,6 +183,12 @@ MUTANTS = (
         never("_oldest_needed", "spans_a_rollback"),
     ),
     Mutant(
+        "only-the-newest-series-keeps-chunks",
+        "The time between a kept snapshot and the next series is lost.",
+        "test_a_snapshot_where_two_series_meet_keeps_the_time_before_the_later_one",
+        replaces("_start_for", "continuing[1:]", "continuing[:0]"),
+    ),
+    Mutant(
         "no-chunk-expires",
         "The archive grows for ever.",
         "test_chunks_expire_with_the_snapshots_that_need_them",
