@@ -282,6 +282,10 @@ class TestAnUnmanagedMemberThatLooksLikeTheOwn:
     def test_a_new_instance_waits(self, example: Example) -> None:
         assert (named(example).rule, named(example).action) == ("join", STAYS_OUT)
 
+        ending = example.seeing(lifecycle_target="Terminated")
+        advised = during(handover(Phase.SHARED, example.o.membership.find(example.action.member)), ending)
+        assert advised.decided.action == CompleteHook(Transition.TERMINATING)
+
 
 class TestUpkeep:
     def test_only_the_fleets_voters_take_turns(self) -> None:

@@ -13,6 +13,7 @@
     2 or more              bad data, and no member ID is recorded  quorum              alert
     any                    -                                       no such quorum, or  back off, restart: the data
                                                                    unknown             may be needed
+    any                    a handover names this member            -                   as above, but no removal
 
 These rules only remove the member. The fencing and joining rules do the rest, as for any member removed while
 down. A member ID must never return with an empty or older raft log, so the other members' quorum removes the old ID

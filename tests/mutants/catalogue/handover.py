@@ -75,7 +75,6 @@ AGENTS = (
         "An agent removes an unmanaged member that has its instance's name or address.",
         RULES,
         never("_remove_own", "is_unmanaged"),
-        ANY_MEMBER_HAS_AN_AGENT,
     ),
     Mutant(
         "old-voters-count-as-the-fleets",
