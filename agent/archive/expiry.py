@@ -66,7 +66,7 @@ def _oldest_needed(
     ends = tuple(series_ends(store, end.header))
     starts = filter(None, (_start_for(store, ends, base) for base in _oldest_first(names, manifest)))
 
-    # A rollback repeats indexes and revisions, and only clocks tell on which side of it a snapshot was taken.
+    # A rollback repeats revisions, so the snapshot with the lowest one need not start first.
     spans_a_rollback = len({each.series.rolled_back_at for each in ends}) > 1
     return min(starts, default=1) if spans_a_rollback else next(starts, 1)
 

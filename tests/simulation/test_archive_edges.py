@@ -44,9 +44,9 @@ class Built:
             last = self.log[-1]
             self.log.append(Entry(term, last.index + 1, {}, last.revision + write, last, write))
 
-    def roll_back(self, to: int) -> None:
+    def roll_back(self, to: int, *, writes: bool = True) -> None:
         del self.log[to + 1 :]
-        self.append((True,) * 100, term=2)
+        self.append((writes,) * 100, term=2)
 
     def snapshot(self, index: int, *, has: int | None = None, skew: float = 0, is_corrupt: bool = False) -> Manifest:
         """Store a snapshot that began at `index`. By the time it was read, its database may have had more."""
@@ -295,18 +295,18 @@ def test_a_snapshot_where_two_series_meet_keeps_the_time_before_the_later_one() 
     built.sim.skip(60)
 
     expired = built.expired(keep=1)
-    built.store.delete(ONE, expired)
-
-    assert built.to(AtTime(taken + timedelta(seconds=300))).index == 110
     assert expired == list(range(1, 11))
 
+    built.store.delete(ONE, expired)
+    assert built.to(AtTime(taken + timedelta(seconds=300))).index == 110
 
-def with_a_rollback(skew: float) -> Built:
+
+def with_a_rollback(skew: float, *, writes: bool = True) -> Built:
     """Return a snapshot at entry 55 and chunks 1 to 11. After a rollback to entry 30, chunks 12 to 22 reach 130."""
     built = Built()
     built.ship(10, 110)
     built.snapshot(55, skew=skew)
-    built.roll_back(30)
+    built.roll_back(30, writes=writes)
     built.ship(30, 130, after_rollback=True)
     return built
 
@@ -316,6 +316,13 @@ def test_a_snapshot_before_a_rollback_keeps_its_chunks_whatever_its_clock_says(s
     built = with_a_rollback(skew)
     built.sim.skip(60)
     assert built.expired(keep=1) == [1, 2, 3, 4, 5]
+
+
+def test_a_snapshot_before_a_rollback_keeps_its_chunks_beside_a_later_one_with_a_lower_revision() -> None:
+    built = with_a_rollback(0, writes=False)
+    built.snapshot(125)
+    built.sim.skip(60)
+    assert built.expired(keep=2) == [1, 2, 3, 4, 5]
 
 
 def test_chunks_before_a_rollback_expire_once_no_kept_snapshot_can_precede_them() -> None:

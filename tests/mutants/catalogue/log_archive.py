@@ -177,10 +177,16 @@ MUTANTS = (
         always("expired_chunks", "age_seconds"),
     ),
     Mutant(
+        "expiry-trusts-revisions-after-a-rollback",
+        "A snapshot from before a rollback has the higher revision, and the chunks that follow it are deleted.",
+        "test_a_snapshot_before_a_rollback_keeps_its_chunks_beside_a_later_one_with_a_lower_revision",
+        never("_oldest_needed", "spans_a_rollback"),
+    ),
+    Mutant(
         "expiry-trusts-clocks-after-a-rollback",
         "A fast clock puts a snapshot behind a rollback, and the chunks that really follow it are deleted.",
         "test_a_snapshot_before_a_rollback_keeps_its_chunks_whatever_its_clock_says",
-        never("_oldest_needed", "spans_a_rollback"),
+        replaces("_start_for", "continuing[1:]", "continuing[:0]"),
     ),
     Mutant(
         "only-the-newest-series-keeps-chunks",
