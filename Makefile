@@ -117,6 +117,7 @@ LABS ?= 3
 KEPT = $(RESULTS:%=--results=%)
 SUITE = $(BIN)/python -m pytest --suite $(KEPT) # not quiet: its first lines have the seed of the order
 LONG = $(SUITE) $(SHARD:%=--shard=%) --dist worksteal
+LONG_LAB = lab and $(if $(filter $(PRODUCTION_LINE),$(ETCD_LINE)),long,follows_line)
 OTHER_LINES := $(filter-out $(PRODUCTION_LINE),$(ETCD_LINES))
 
 .PHONY: everything
@@ -141,8 +142,9 @@ long-contracts: setup etcd ## the long contracts, and the others on the lines th
 
 .PHONY: long-lab
 long-lab: setup etcd distribution-etcd awscli promtool ## the long lab tests, LABS=3 at a time; with ETCD_LINE=3.7, all that run on that line
-	@LAB_ENFORCES_IAM=1 PATH=$$PATH:$(CURDIR)/$(AWSCLI)/bin $(LONG) -n $(LABS) tests/lab tests/chaos \
-		-m "lab and $(if $(filter $(PRODUCTION_LINE),$(ETCD_LINE)),long,follows_line)"
+	@export LAB_ENFORCES_IAM=1 PATH=$$PATH:$(CURDIR)/$(AWSCLI)/bin; code=0; \
+		$(LONG) -n $(LABS) tests/lab tests/chaos -m "$(LONG_LAB) and not alone" || code=$$?; \
+		[ $$code -le 1 ] && $(LONG) -n 1 tests/lab -m "$(LONG_LAB) and alone" && exit $$code
 
 .PHONY: quick
 quick: setup ## in under a minute: ruff, the layers, and the tests of the decision logic, settings and commands

@@ -87,6 +87,7 @@ def test_a_member_moves_with_its_volume_and_the_end_of_all_instances_loses_no_wr
 
 
 @pytest.mark.long
+@pytest.mark.alone
 @pytest.mark.timeout(3600)
 def test_twenty_terminations_of_all_instances_under_load_lose_no_write(make_lab: MakeLab) -> None:
     lab = kept_lab(make_lab)

@@ -1,7 +1,6 @@
 """Measures the promises of the log archive. `pytest -s` prints the figures.
 
-ARCHIVE_LOSSES, ARCHIVE_MINUTES and ARCHIVE_POINTS shorten the runs. The bounds in seconds need a machine that is not
-overloaded.
+ARCHIVE_LOSSES, ARCHIVE_MINUTES and ARCHIVE_POINTS shorten the runs.
 """
 
 from __future__ import annotations
@@ -52,6 +51,7 @@ def spread(values: Sequence[float], digits: int = 2) -> str:
 # ---- all disks lost --------------------------------------------------------------------------------------------------
 
 
+@pytest.mark.alone
 def test_losing_all_instances_at_once_costs_at_most_two_seconds(make_lab: MakeLab) -> None:
     """Clients write from each generation's start on. It is lost 2 to 6 s after its archive has begun."""
     lab, times = archiving_lab(make_lab), int(size_of_run("ARCHIVE_LOSSES", 20))
@@ -123,6 +123,7 @@ KILLS: dict[str, tuple[Callable[[Lab], Instance], Callable[[Lab, Instance], obje
 }
 
 
+@pytest.mark.alone
 def test_killing_the_shipper_or_the_leader_leaves_no_open_gap(make_lab: MakeLab) -> None:
     """Afterwards all disks are lost, and the archive must bring back every write."""
     lab = archiving_lab(make_lab, settings=with_snapshots(interval="5m"))
@@ -178,6 +179,7 @@ def make_etcd_purge(lab: Lab) -> None:
     wait_until(lambda: not any(map(Path.exists, segments)), 180, "etcd to purge its raft log", 0.5)
 
 
+@pytest.mark.alone
 @pytest.mark.parametrize("operation", ["PutObject", "*"], ids=["uploads refused", "all refused"])
 def test_a_snapshot_closes_a_gap_within_ten_seconds(make_lab: MakeLab, operation: str) -> None:
     """S3 refuses requests for chunks until etcd has purged the entries that the archive lacks."""
