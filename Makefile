@@ -144,7 +144,7 @@ long-contracts: setup etcd ## the long contracts, and the others on the lines th
 long-lab: setup etcd distribution-etcd awscli promtool ## the long lab tests, LABS=3 at a time; with ETCD_LINE=3.7, all that run on that line
 	@export LAB_ENFORCES_IAM=1 PATH=$$PATH:$(CURDIR)/$(AWSCLI)/bin; code=0; \
 		$(LONG) -n $(LABS) tests/lab tests/chaos -m "$(LONG_LAB) and not alone" || code=$$?; \
-		[ $$code -le 1 ] && $(LONG) -n 1 tests/lab -m "$(LONG_LAB) and alone" && exit $$code
+		[ $$code -le 1 ] && $(LONG) -n 1 tests/lab tests/chaos -m "$(LONG_LAB) and alone" && exit $$code
 
 .PHONY: quick
 quick: setup ## in under a minute: ruff, the layers, and the tests of the decision logic, settings and commands

@@ -2,7 +2,8 @@
 
 - Chunks of a generation newer than the given one are never touched, and its own newest chunk always stays.
 - If the archive continues none of a generation's kept snapshots, nothing of that generation is deleted.
-- A snapshot keeps its chunks in every series that has its last entry: two series meet there, or a rollback repeats it.
+- A snapshot keeps its chunks in every series that has its last entry. Several series have that entry if one starts
+  where another ends, or after a rollback.
 """
 
 from __future__ import annotations

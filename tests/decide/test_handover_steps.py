@@ -75,6 +75,15 @@ def test_no_command_writes_a_phase_that_may_not_follow(
         assert (phase, began) == (goal.value[0], direction), "members change only in the command's own phase"
 
 
+@pytest.mark.parametrize("direction", Direction)
+@pytest.mark.parametrize("goal", Goal)
+def test_a_repeated_command_first_drops_an_agents_member_from_the_unmanaged(goal: Goal, direction: Direction) -> None:
+    phase = goal.value[0]
+    mistaken = Scene((*OLD, *OWN), handover(phase, *OLD, OWN[1], direction=direction))
+    corrected = mistaken.change(goal)
+    assert (corrected.phase, corrected.members, corrected.removed) == (phase, tuple(map(unmanaged, OLD)), ())
+
+
 class TestBeginning:
     recorded = Scene(OLD, None)
 
