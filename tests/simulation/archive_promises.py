@@ -56,7 +56,6 @@ class ArchivePromises:
     def __init__(self, sim: Sim) -> None:
         self.sim = sim
         self.series: dict[tuple[int, Series], dict[int, Entry]] = {}  # every entry ever shipped, by index
-        self.begun_at: dict[tuple[int, Series], datetime] = {}
         self.decided_at: dict[Nonce, datetime] = {}  # when the round began that wrote this record
         self.decided_blindly: set[Nonce] = set()  # by an agent without the archive
 
@@ -78,7 +77,6 @@ class ArchivePromises:
             raise Broken(f"{header} promises revision {header.revision}, and ends at {last.revision}")
         key = header.generation, header.series
         shipped = self.series.setdefault(key, {})
-        self.begun_at.setdefault(key, self.sim.now)
         for entry in entries:
             if entry.index != header.series.first_index and shipped.get(entry.index - 1) is not entry.before:
                 raise Broken(f"{header} does not continue its series at entry {entry.index}")
@@ -132,14 +130,13 @@ class ArchivePromises:
                     yield series
 
     def _is_after_rollbacks(self, generation: int, series: Series) -> bool:
-        lineage = next(each for each in self.sim.lineages.values() if each.cluster_id == series.cluster_id)
-        has_undone = any(
-            each.undone for (at, _), shipped in self.series.items() if at == generation for each in shipped.values()
+        """Return whether only earlier series have undone entries. A rollback that undoes no chunk needs no new one."""
+        return not any(
+            each.undone
+            for (at, other), shipped in self.series.items()
+            if at == generation and other.first_chunk >= series.first_chunk
+            for each in shipped.values()
         )
-        if lineage.rolled_back_at is None or not has_undone:
-            return True
-        is_clean = not any(each.undone for each in self.series[generation, series].values())
-        return is_clean and self.begun_at[generation, series] > lineage.rolled_back_at
 
     def _reached(self, content: Entry, intact: Iterable[StoredChunk], series: Series) -> Entry:
         for each in intact:

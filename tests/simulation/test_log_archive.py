@@ -384,6 +384,25 @@ def test_after_a_rollback_a_recovery_has_the_new_history(begin: Begin, idle: boo
     assert written <= sim.kept()
 
 
+def test_a_second_rollback_that_undoes_no_chunk_needs_no_new_series(begin: Begin) -> None:
+    sim = archived(begin, 0)
+    sim.run(20)
+    rolled_back(sim)
+    sim.run_until(lambda: len(series_of(sim)) == 2, within=60)
+    sim.archive_promises.catches_up(within=40)
+    set_faults(sim, down={"s3"})
+    sim.run(20)
+    unshipped = sim.current().committed
+    sim.run(20)
+
+    assert rollbacks.together(sim, sim.random, to=unshipped)
+    set_faults(sim, down=set())
+    sim.run(30)
+
+    sim.archive_promises.catches_up(within=40)
+    assert len(series_of(sim)) == 2
+
+
 # ---- expiry
 
 
