@@ -38,7 +38,7 @@ from tests.lab.losing import PACE, QUICK, head, manifests, on_machine, report, w
 from tests.lab.test_auth import PASSWORD, turn_on
 from tests.lab.watching import Watch
 
-pytestmark = [pytest.mark.lab, pytest.mark.timeout(900)]
+pytestmark = [pytest.mark.lab, pytest.mark.names_its_etcd, pytest.mark.timeout(900)]
 
 IMAGES = {line: f"ami-{line.replace('.', ''):0>17}" for line in (*LINES, "3.6.2")}
 LAUNCH_S = 90.0

@@ -27,7 +27,8 @@ def pytest_configure(config: pytest.Config) -> None:
 def pytest_itemcollected(item: pytest.Item) -> None:
     """Mark the lab tests that run the etcd of ETCD_LINE. The others would do the same on every line."""
     parameters = item.callspec.params if hasattr(item, "callspec") else {}
-    if "etcd_binary" in item.fixturenames and not {"line", "release"} & parameters.keys():
+    has_line = "release" in parameters or any(each in etcd_versions.LINES for each in parameters.values())
+    if "etcd_binary" in item.fixturenames and not has_line and not item.get_closest_marker("names_its_etcd"):
         item.add_marker(pytest.mark.follows_line)
 
 

@@ -30,6 +30,24 @@ def test_leaks(leaks): pass
 def test_is_stopped():
     if "STOP" in os.environ: raise KeyboardInterrupt
 """
+ON_LINES = """
+import pytest
+@pytest.fixture
+def etcd_binary(): pass
+@pytest.fixture(params=["3.5"])
+def version(): pass
+def test_without_etcd(): pass
+def test_plain(etcd_binary): pass
+@pytest.mark.parametrize("size", [3])
+def test_with_a_size(etcd_binary, size): pass
+@pytest.mark.parametrize("of", ["3.7"])
+def test_with_a_line(etcd_binary, of): pass
+def test_with_a_line_from_a_fixture(etcd_binary, version): pass
+@pytest.mark.parametrize("release", ["first"])
+def test_with_a_release(etcd_binary, release): pass
+@pytest.mark.names_its_etcd
+def test_marked(etcd_binary): pass
+"""
 
 
 def run(folder, *options, **variables):
@@ -49,6 +67,12 @@ def test_the_shards_divide_the_tests_and_keep_a_shared_fixture_in_one(tmp_path):
     assert len({each for shard in shards for each in shard}) == sum(map(len, shards)) == 40
     assert sorted(sum("shared" in each for each in shard) for shard in shards) == [0, 0, 10]
     assert all(any("single" in each for each in shard) for shard in shards)
+
+
+def test_only_the_tests_that_depend_on_the_line_are_repeated_on_each(tmp_path):
+    (tmp_path / "test_lines.py").write_text(ON_LINES)
+    repeated = re.findall(r"::(\S+) PASSED", run(tmp_path, "-m", "follows_line").stdout)
+    assert repeated == ["test_plain", "test_with_a_size[3]"]
 
 
 def test_a_name_has_the_same_shard_everywhere():
