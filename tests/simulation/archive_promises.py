@@ -171,7 +171,7 @@ class ArchivePromises:
 
     def _was_rolled_back(self, generation: int) -> bool:
         lineage = self.sim.lineage_of(next(each for each in self.sim.records.values() if each.generation == generation))
-        return lineage is not None and lineage.rolled_back_at is not None
+        return lineage is not None and lineage.was_rolled_back
 
     def _kept(self, policy: Policy) -> list[Manifest]:
         """Return the newest snapshots, the last of each hour and the first of recent generations, if they are sound."""

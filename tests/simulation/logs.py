@@ -77,7 +77,7 @@ class Lineage:
     version: tuple[int, int] = (0, 0)  # the cluster version
     downgrade_to: tuple[int, int] | None = None  # while etcd's downgrade is enabled
     saved: set[Entry] = field(default_factory=set)  # by snapshot tasks that finished since the last rollback
-    rolled_back_at: datetime | None = None
+    was_rolled_back: bool = False
 
     def __post_init__(self) -> None:
         self.committed = self.first  # the last entry that any leader has committed

@@ -40,7 +40,7 @@ def together(sim: Sim, chance: Random, to: Entry | None = None) -> bool:
         for entry in takewhile(lambda each: each is not to, history(log)):
             entry.acknowledged, entry.undone = False, True
     lineage.committed, lineage.term, lineage.saved = to, to.term, set()
-    lineage.rolled_back_at = sim.now
+    lineage.was_rolled_back = True
     own = takewhile(lambda each: each is not lineage.first, history(to))
     lineage.last_acknowledged = next((each for each in own if each.acknowledged), None)
     sim.tell(f"all disks are put back to revision {to.revision}")
