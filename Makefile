@@ -113,7 +113,7 @@ logic: setup ## the tests of the decision logic, which must cover every branch
 SHARD :=
 RESULTS :=
 JOBS ?= 2
-LABS ?= 3
+LABS ?= 2
 KEPT = $(RESULTS:%=--results=%)
 SUITE = $(BIN)/python -m pytest --suite $(KEPT) # not quiet: its first lines have the seed of the order
 LONG = $(SUITE) $(SHARD:%=--shard=%) --dist worksteal
@@ -141,7 +141,7 @@ long-contracts: setup etcd ## the long contracts, and the others on the lines th
 	@$(LONG) -n $(LABS) -m "long and etcd and not lab"
 
 .PHONY: long-lab
-long-lab: setup etcd distribution-etcd awscli promtool ## the long lab tests, LABS=3 at a time; with ETCD_LINE=3.7, all that run on that line
+long-lab: setup etcd distribution-etcd awscli promtool ## the long lab tests, LABS=2 at a time; with ETCD_LINE=3.7, all that run on that line
 	@export LAB_ENFORCES_IAM=1 PATH=$$PATH:$(CURDIR)/$(AWSCLI)/bin; code=0; \
 		$(LONG) -n $(LABS) tests/lab tests/chaos -m "$(LONG_LAB) and not alone" || code=$$?; \
 		[ $$code -le 1 ] && $(LONG) -n 1 tests/lab tests/chaos -m "$(LONG_LAB) and alone" && exit $$code
