@@ -6,7 +6,6 @@ import os
 import re
 import shlex
 import subprocess
-import sys
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import ExitStack, contextmanager
 from dataclasses import dataclass, field
@@ -25,6 +24,7 @@ from agent.lab.machine import own_group
 from agent.lab.members import ClientTls, Member, Status
 from agent.lab.spec import ZONES
 from tests.contracts.tls_material import Authority
+from tests.lab import commands
 from tests.lab.harness import endpoints, in_background, wait_until
 from tests.lab.losing import PACE, QUICK, TIMING_UNDER_LOAD, Load, report, under_load
 from tests.lab.test_no_loss import Keys, addresses_in
@@ -116,10 +116,8 @@ class Scene:
             environment, group = kept | keys | {"AWS_EC2_METADATA_DISABLED": "true"}, {}
         output = self.lab.folder / f"command-{next(_COMMANDS)}.log"
         with output.open("wb") as file:
-            process = subprocess.Popen(
-                [sys.executable, "-m", "agent.cli", *words, "--config", str(instance.folder / "config.toml")],
-                env=environment, stdin=subprocess.DEVNULL, stdout=file, stderr=subprocess.STDOUT, **group,
-            )  # fmt: skip
+            command = (*words, "--config", instance.folder / "config.toml")
+            process = commands.start(*command, env=environment, stdout=file, stderr=subprocess.STDOUT, **group)
         self.stack.callback(lambda: report(f"$ {shlex.join(words)}\n{output.read_text()}"))
         self.stack.callback(Command(process, output).kill)
         return Command(process, output)

@@ -24,6 +24,7 @@ from agent.lab import members
 from agent.lab.client import Instance, Lab
 from agent.lab.processes import ETCD_IN_SCRATCH, marked
 from agent.lab.spec import Pace
+from tests.lab import commands
 from tests.lab.evidence import Document, events, identity, quarantined
 from tests.lab.harness import (
     Write,
@@ -201,14 +202,8 @@ def on_machine(
 
     `environment` adds variables, such as an operator's credentials.
     """
-    return subprocess.run(
-        [sys.executable, "-m", "agent.cli", *words, "--config", str(instance.folder / "config.toml")],
-        env={**environment_of(lab.instance(instance.id)), **(environment or {})},
-        capture_output=True,
-        text=True,
-        check=False,
-        timeout=60,
-    )
+    env = {**environment_of(lab.instance(instance.id)), **(environment or {})}
+    return commands.run(*words, "--config", instance.folder / "config.toml", env=env)
 
 
 # ---- write load -----------------------------------------------------------------------------------------------------

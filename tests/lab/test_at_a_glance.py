@@ -9,7 +9,6 @@ import os
 import re
 import shutil
 import subprocess
-import sys
 from collections.abc import Iterator
 from contextlib import contextmanager
 from dataclasses import dataclass
@@ -19,6 +18,7 @@ import pytest
 from playwright.sync_api import Browser, Page, sync_playwright
 
 from agent.lab.client import Instance, Lab
+from tests.lab import commands
 from tests.lab.conftest import MakeLab
 from tests.lab.harness import HTTP_PORT, all_ready, fetch, metrics, stop_agent, summary_of, wait_until, wait_whole
 from tests.lab.losing import (
@@ -259,8 +259,7 @@ def test_status_looks_for_itself_while_the_agent_is_down(fleet: Lab) -> None:
     stop_agent(fleet, instance)
 
     def run(*words: str) -> subprocess.CompletedProcess[str]:
-        command = [sys.executable, "-m", "agent.cli", *words, f"--config={instance.folder}/config.toml"]
-        return subprocess.run(command, env=environment, capture_output=True, text=True, check=False)
+        return commands.run(*words, f"--config={instance.folder}/config.toml", env=environment)
 
     def shown() -> str | None:
         done = run("status", "--check")

@@ -10,7 +10,6 @@ import os
 import re
 import shlex
 import subprocess
-import sys
 import time
 from collections.abc import Iterator, Sequence
 from html.parser import HTMLParser
@@ -20,6 +19,7 @@ import pytest
 
 from agent.lab.client import Instance, Lab
 from agent.lab.spec import LabSpec
+from tests.lab import commands
 from tests.lab.conftest import MakeLab
 from tests.lab.evidence import events
 from tests.lab.harness import (
@@ -43,7 +43,6 @@ from tests.pages import Blocks, runs
 pytestmark = [pytest.mark.lab, pytest.mark.timeout(400)]
 
 ROOT = Path(__file__).resolve().parents[2]
-AGENT = (sys.executable, "-m", "agent.cli")
 
 
 @pytest.fixture(scope="module")
@@ -86,10 +85,8 @@ Done = subprocess.CompletedProcess[str]
 
 
 def run(*words: str | Path, env: dict[str, str] | None = None) -> Done:
-    """Run a command. Fails if it prints a traceback."""
-    done = subprocess.run(
-        [str(word) for word in words], capture_output=True, text=True, check=False, env=env, timeout=60, cwd=ROOT
-    )
+    """Run a command of the agent. Fails if it prints a traceback."""
+    done = commands.run(*words, env=env)
     assert "Traceback" not in done.stdout + done.stderr, done.stderr
     return done
 
@@ -100,7 +97,7 @@ def the_learner(lab: Lab) -> Instance:
 
 def on(instance: Instance, *words: str) -> Done:
     """Run a command of the agent with that instance's settings and environment."""
-    return run(*AGENT, *words, "--config", instance.folder / "config.toml", env=environment_of(instance))
+    return run(*words, "--config", instance.folder / "config.toml", env=environment_of(instance))
 
 
 def one_line(done: Done, code: int = 1) -> str:
@@ -129,7 +126,7 @@ def test_plan_only_reads_from_aws(calm: Lab) -> None:
     for instance in (the_leader(calm), the_learner(calm)):
         since = calm.last_call()
         env = environment_of(instance) | AS_OPERATOR
-        assert run(*AGENT, "plan", "--config", instance.folder / "config.toml", env=env).returncode == 0
+        assert run("plan", "--config", instance.folder / "config.toml", env=env).returncode == 0
         calls = [call for call in calm.calls(since) if call["caller"] == "operator"]
         assert {"ec2", "s3"} <= {call["service"] for call in calls}
         assert [call for call in calls if not call["operation"].startswith(("Describe", "Get", "Head", "List"))] == []
@@ -154,7 +151,7 @@ def test_plan_shows_a_removal_without_doing_it(calm: Lab) -> None:
     env, config = environment_of(asker), asker.folder / "config.toml"
 
     def planned() -> str:
-        found = json.loads(run(*AGENT, "plan", "--json", "--config", config, env=env).stdout)
+        found = json.loads(run("plan", "--json", "--config", config, env=env).stdout)
         return str(found["decision"]["action"])
 
     for each in calm.instances():
@@ -258,7 +255,7 @@ def test_members_without_a_quorum_needs_neither_etcd_nor_the_bucket(make_lab: Ma
         for each in dead:
             lab.kill_etcd(each.id)
         with lab.injecting(status=403):
-            done = run(*AGENT, "members", "--json", "--config", config, env=env)
+            done = run("members", "--json", "--config", config, env=env)
         found = json.loads(done.stdout)
         assert (done.returncode, found["confirmed"], found["source"]) == (1, False, source)
         assert {row["instance"] for row in found["members"]} == {each.id for each in lab.instances()}
@@ -403,8 +400,8 @@ def test_config_show_and_config_example_work(calm: Lab, tmp_path: Path) -> None:
     found = json.loads(on(instance, "config", "show", "--json").stdout)
     assert found["cluster.name"]["value"] == "lab"
     example = tmp_path / "example.toml"
-    example.write_text(run(*AGENT, "config", "example").stdout)
-    assert run(*AGENT, "config", "check", "--config", example).returncode == 0
+    example.write_text(run("config", "example").stdout)
+    assert run("config", "check", "--config", example).returncode == 0
 
 
 @pytest.fixture(scope="module")
@@ -465,11 +462,11 @@ def typed(tmp_path: Path, etcd_binary: str) -> Iterator[Path]:
     """A folder for a lab that the test starts by command. The lab is always taken down."""
     folder = tmp_path / "typed"
     yield folder
-    run(*AGENT, "lab", "down", "--state-dir", folder)
+    run("lab", "down", "--state-dir", folder)
 
 
 def lab_command(folder: Path, verb: str, *words: str) -> Done:
-    return run(*AGENT, "lab", verb, "--state-dir", folder, *words)
+    return run("lab", verb, "--state-dir", folder, *words)
 
 
 @pytest.mark.long
@@ -524,22 +521,22 @@ def test_down_keeps_the_firewall_of_a_lab_that_reuses_the_block(fresh: Lab, tmp_
 @runs("README.md#lose-a-member")
 def test_the_readme_commands_work_as_written(blocks: Blocks, tmp_path: Path, etcd_binary: str) -> None:
     """`make lab` installs what this test already has, so only its last step runs here."""
-    first, *commands = [each for block in blocks for each in block.commands]
+    first, *lines = [each for block in blocks for each in block.commands]
     assert first == "make lab"
     assert re.search(
         r"^lab:.*\n(\t.*\n)*\t.*/etcd-asg-agent lab up --etcd ", (ROOT / "Makefile").read_text(), re.MULTILINE
     )
-    assert commands[-1].endswith("lab down")
+    assert lines[-1].endswith("lab down")
     env = os.environ | {"XDG_STATE_HOME": str(tmp_path)}
     said: dict[str, str] = {}
     try:
-        assert "The cluster's page: http://" in wait_done([*AGENT, "lab", "up", "--etcd", etcd_binary], env).stdout
-        for command in commands:
-            program, *words = shlex.split(command)
+        assert "The cluster's page: http://" in wait_done(["lab", "up", "--etcd", etcd_binary], env).stdout
+        for line in lines:
+            program, *words = shlex.split(line)
             assert program == ".venv/bin/etcd-asg-agent"
-            said[words[1]] = wait_done([*AGENT, *words], env).stdout
+            said[words[1]] = wait_done(words, env).stdout
     finally:
-        run(*AGENT, "lab", "down", env=env)
+        run("lab", "down", env=env)
     assert list(tmp_path.iterdir()) == []
     assert said["etcdctl"] == "OK\n"
     assert said["terminate"].split() == ["terminated", said["stop"].split()[1]]

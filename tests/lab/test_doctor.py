@@ -9,8 +9,6 @@ import json
 import os
 import shlex
 import socket
-import subprocess
-import sys
 from argparse import SUPPRESS, ArgumentParser
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import contextmanager
@@ -25,11 +23,12 @@ from agent.doctor.looking.aws import ATTEMPTS
 from agent.lab.client import Instance, Lab
 from agent.lab.spec import LabSpec
 from agent.model.hazards import Hazard
+from tests.lab import commands
 from tests.lab.conftest import MakeLab
 from tests.lab.group import a_target_group
 from tests.lab.harness import AS_OPERATOR, agent_status, running_lab, wait_until, wait_whole
 from tests.lab.keeping import wait_settled
-from tests.lab.losing import environment_of, keys
+from tests.lab.losing import environment_of, keys, on_machine
 from tests.lab.test_permissions import Policy
 from tests.lab.watching import sample
 
@@ -82,16 +81,8 @@ def doctor(
     instance: Instance, *words: str, code: int = 0, env: Mapping[str, str] | None = None
 ) -> dict[str, dict[str, Any]]:
     """Run `doctor` and return all findings by check."""
-    command = [sys.executable, "-m", "agent.cli", "doctor", "--json", "--config", f"{instance.folder}/config.toml"]
-    done = subprocess.run(
-        [*command, *words],
-        env=environment(instance) | dict(env or {}),
-        cwd=ROOT,
-        capture_output=True,
-        text=True,
-        check=False,
-        timeout=100,
-    )
+    config, variables = instance.folder / "config.toml", environment(instance) | dict(env or {})
+    done = commands.run("doctor", "--json", "--config", config, *words, env=variables, timeout=100)
     assert done.stdout, done.stderr
     said = json.loads(done.stdout)
     failed = {each["check"] for each in said["findings"] if each["level"] == "failure"}
@@ -165,10 +156,8 @@ def options(lab: Lab) -> tuple[str, ...]:
 
 def printed(instance: Instance, options: Sequence[str]) -> list[dict[str, Any]]:
     """Return the statements that `iam-policy` prints with these options."""
-    command = [sys.executable, "-m", "agent.cli", "iam-policy", "--config", f"{instance.folder}/config.toml"]
-    said = subprocess.run(
-        [*command, *options], env=environment(instance), cwd=ROOT, capture_output=True, check=True, timeout=60
-    )
+    said = commands.run("iam-policy", "--config", instance.folder / "config.toml", *options, env=environment(instance))
+    said.check_returncode()
     statements: list[dict[str, Any]] = json.loads(said.stdout)["Statement"]
     return statements
 
@@ -432,11 +421,9 @@ def test_the_agents_status_shows_a_hazard(lab: Lab, instance: Instance) -> None:
         group(HealthCheckType="EC2")(lab)
     found = hazards(instance)
     assert list(found) == ["load-balancer-health-check"]
-    command = [sys.executable, "-m", "agent.cli", "status", "--config", f"{instance.folder}/config.toml"]
-    said = subprocess.run(
-        command, env=environment(lab.instance(instance.id)), cwd=ROOT, capture_output=True, check=True
-    )
-    assert found["load-balancer-health-check"] in said.stdout.decode()
+    said = on_machine(lab, instance, "status")
+    said.check_returncode()
+    assert found["load-balancer-health-check"] in said.stdout
 
 
 def hazards(instance: Instance) -> dict[str, str]:

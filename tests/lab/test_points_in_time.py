@@ -7,7 +7,6 @@ import itertools
 import json
 import signal
 import subprocess
-import sys
 import time
 from collections.abc import Iterator
 from contextlib import contextmanager
@@ -21,6 +20,7 @@ import pytest
 from agent.lab import members
 from agent.lab.client import Instance, Lab
 from tests import etcd_versions
+from tests.lab import commands
 from tests.lab.conftest import MakeLab
 from tests.lab.evidence import etcd_pids
 from tests.lab.harness import in_background, leader, statuses, stays, stop_agent, the_leader, wait_until, wait_whole
@@ -85,9 +85,9 @@ def archived(lab: Lab, key: str, value: str, on: Instance | None = None) -> int:
 
 @contextmanager
 def recovering(lab: Lab, instance: Instance, *words: str) -> Iterator[subprocess.Popen[str]]:
-    command = [sys.executable, "-m", "agent.cli", "recover", *words, "--config", str(instance.folder / "config.toml")]
+    command = ("recover", *words, "--config", instance.folder / "config.toml")
     environment = environment_of(lab.instance(instance.id))
-    with subprocess.Popen(command, env=environment, stdout=subprocess.PIPE, stderr=subprocess.PIPE, text=True) as run:
+    with commands.start(*command, env=environment, stdout=subprocess.PIPE, stderr=subprocess.PIPE, text=True) as run:
         try:
             yield run
         finally:

@@ -1,0 +1,26 @@
+"""Runs the agent's commands beside a lab, each in a session of its own.
+
+Linux can divide the CPU among sessions first, and each agent and etcd of a lab has one. In pytest's session, a command
+would share one part with the writers of all running tests, and could wait longer than its time limit.
+"""
+
+import subprocess
+import sys
+
+from tests.pages import ROOT
+
+
+def start(*words, env=None, **more):
+    """Start a command. `more` is for `Popen`."""
+    command = [sys.executable, "-m", "agent.cli", *map(str, words)]
+    return subprocess.Popen(command, env=env, cwd=ROOT, stdin=subprocess.DEVNULL, start_new_session=True, **more)
+
+
+def run(*words, env=None, timeout=60):
+    """Run a command to its end, and keep its output."""
+    with start(*words, env=env, stdout=subprocess.PIPE, stderr=subprocess.PIPE, text=True) as process:
+        try:
+            out, err = process.communicate(timeout=timeout)
+        finally:
+            process.kill()
+    return subprocess.CompletedProcess(process.args, process.returncode, out, err)
