@@ -7,13 +7,14 @@ would share one part with the writers of all running tests, and could wait longe
 import subprocess
 import sys
 
+from agent.system.attached import attached
 from tests.pages import ROOT
 
 
-def start(*words, env=None, **more):
-    """Start a command. `more` is for `Popen`."""
-    command = [sys.executable, "-m", "agent.cli", *map(str, words)]
-    return subprocess.Popen(command, env=env, cwd=ROOT, stdin=subprocess.DEVNULL, start_new_session=True, **more)
+def start(*words, env=None, **options):
+    """Start a command. It ends with the calling thread, because no signal to pytest's group reaches it."""
+    command = attached([sys.executable, "-m", "agent.cli", *map(str, words)])
+    return subprocess.Popen(command, env=env, cwd=ROOT, stdin=subprocess.DEVNULL, start_new_session=True, **options)
 
 
 def run(*words, env=None, timeout=60):

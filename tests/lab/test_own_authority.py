@@ -65,7 +65,9 @@ class Client:
         etcdctl = Path(self.lab.status()["etcd"]).with_name("etcdctl")
         command = [str(etcdctl), f"--endpoints={endpoints}", f"--cacert={self.folder / 'ca.crt'}", *mine]
         limits = ["--dial-timeout=1s", "--command-timeout=3s"]
-        return subprocess.run([*command, *limits, *words], capture_output=True, text=True, check=False, timeout=30)
+        return subprocess.run(
+            [*command, *limits, *words], capture_output=True, text=True, check=False, timeout=30, start_new_session=True
+        )  # see `commands` for why it has a session
 
     def voters(self) -> list[str]:
         found = self.etcdctl("member", "list", "--write-out=json")
