@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import os
+import re
 import shutil
 import subprocess
 from collections.abc import Callable, Iterator
@@ -28,7 +29,13 @@ SMALL_BENCHMARKS = {
     "BENCH_SHIPPING_S": "3",
     "BENCH_LOG_CHUNKS": "3",
     "BENCH_LOG_MB": "1",
+    "BENCH_LOG_ROUNDS": "1",
+    "BENCH_MOVING_MB": "10",
+    "BENCH_MOVING_ROUNDS": "1",
+    "BENCH_KEYS": "20000",
+    "BENCH_KEYS_ROUNDS": "1",
 }
+NOT_SIZES = {"BENCH_KEYS_COMMANDS", "BENCH_PEER"}
 
 
 @pytest.fixture(scope="module")
@@ -89,6 +96,8 @@ def test_the_packages_are_built_where_the_pages_look_for_them(shell: Shell, bloc
 
 @runs("benchmarks.md", "chaos.md")
 def test_measurements_rewrite_their_pages(shell: Shell, blocks: Blocks) -> None:
-    for block in blocks:
-        shell(block.script)
+    options = set(re.findall(r"BENCH_[A-Z_]+", (ROOT / "tests/bench/__main__.py").read_text()))
+    assert options - NOT_SIZES == set(SMALL_BENCHMARKS), "each benchmark needs a small size here"
+    for block in blocks:  # a page's own size would take 16 GB of memory
+        shell(re.sub(r"BENCH_KEYS=\d+", f"BENCH_KEYS={SMALL_BENCHMARKS['BENCH_KEYS']}", block.script))
     assert {"docs/benchmarks.md", "tests/chaos/seen.jsonl"} <= set(shell("git diff --name-only").split())
