@@ -376,7 +376,7 @@ class SimTaskRunner(Fake):
             origin=origin,
             instance=self.agent.name,
             agent="0",
-            etcd_version=self.machine.etcd,
+            etcd_version=self.machine.runs if self.machine.running else self.machine.etcd,
             size_bytes=1,
             sha256=sha256,
             stored_bytes=1,
