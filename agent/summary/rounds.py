@@ -9,7 +9,7 @@ from datetime import datetime, timedelta
 from agent.decide.last_known_members import last_known_members
 from agent.decide.membership.promoting import voters_wanted
 from agent.decide.recovery.loss import Lost, NotProven, missing_volumes
-from agent.decide.upkeep.certificates import why_restart_would_fail
+from agent.decide.upkeep.certificates import other_minor_installed, why_restart_would_fail
 from agent.decide.upkeep.snapshots import newest_snapshot
 from agent.model.actions import AlertOperator, Decision
 from agent.model.cluster import Member, Membership, quorum_of, voter_target
@@ -160,6 +160,7 @@ def _tls(o: Observation, memory: Memory) -> TlsView | None:
         authority=authority,
         reload_due=memory.etcd.must_reload,
         reload_obstacle=why_restart_would_fail(o) if memory.etcd.must_reload else "",
+        reload_changes_to=other_minor_installed(o) if memory.etcd.must_reload else "",
     )
 
 

@@ -11,6 +11,7 @@ from agent.summary.wording import PEER_TLS_FAILS, TLS_FAILS, clock, duration
 
 RESTART_NONE = "Until then restart no etcd: it could not reconnect."
 TRUST_ALL = "Keep every authority that is in use in the bundles, and use valid certificates."
+FINISH_UPGRADE = "Finish that change of version (`etcd-asg-agent upgrade plan`), or install the version that runs."
 TOO_EARLY = (
     "etcd has not loaded the certificates' authority. Put the old certificates back until the agents have restarted "
     "every etcd. Without valid old ones, stop etcd on all members: the agents start it, after a short outage."
@@ -50,10 +51,12 @@ def _reloads(e: Evidence) -> Iterator[Problem]:
         return
     what = f"etcd must restart on {', '.join(due)} to load the changed authorities"
     todo = "Wait before you install new certificates: the agents restart one at a time, unless on hold or unhealthy."
+    but = ""
+    for names, _, version in _found(e, lambda each: each.reload_changes_to):
+        but, todo = f", but would start as another version on {names}: {version}", FINISH_UPGRADE
     for _, first, why in _found(e, lambda each: each.reload_obstacle):
-        what += f", but could not reconnect from {first}: {why}"
-        todo = f"{TRUST_ALL} {RESTART_NONE}"
-    yield Problem(what, todo, "EtcdReloadWaits", degrades=False)
+        but, todo = f", but could not reconnect from {first}: {why}", f"{TRUST_ALL} {RESTART_NONE}"
+    yield Problem(what + but, todo, "EtcdReloadWaits", degrades=False)
 
 
 def _found(e: Evidence, text: Callable[[TlsView], str]) -> Iterator[tuple[str, str, str]]:

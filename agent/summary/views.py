@@ -195,6 +195,7 @@ class TlsView:
     authority: Expiry | None = None
     reload_due: bool = False
     reload_obstacle: str = ""  # why its etcd would not return from that restart
+    reload_changes_to: str = ""  # the installed etcd, if that restart would change the minor version
 
 
 @dataclass(frozen=True, slots=True)

@@ -105,6 +105,11 @@ def test_no_restart_unless_the_member_could_reconnect(example: Example) -> None:
     assert not wants_reload(example)
 
 
+@pytest.mark.parametrize(("installed", "restarts"), [("3.5.37", True), ("3.6.18", False), ("3.4.37", False)])
+def test_no_restart_into_another_minor_version(installed: str, restarts: bool) -> None:
+    assert wants_reload(changed(B).seeing(etcd_version=installed)) == restarts
+
+
 def test_a_member_whose_etcd_rejects_the_new_certificates_restarts_once_it_is_the_last() -> None:
     def left_behind(*due: InstanceId, refusal: Refusal | None = REJECTED) -> Example:
         example = changed(B, *due, client_refusal=refusal, peer_refusal=refusal)

@@ -75,6 +75,19 @@ def test_a_changed_bundle_restarts_each_member_once_and_the_leader_last(
     assert len(reloads(sim)) == 2 * instances
 
 
+@pytest.mark.parametrize("instances", [1, 3])
+def test_a_changed_bundle_starts_no_other_version(begin: Begin, seed: int, instances: int) -> None:
+    sim = with_files(begin, seed, instances)
+    for machine in sim.machines.values():
+        machine.etcd = "3.7.0"
+    sim.tls.trust({1, 2})
+    assert_writes_go_on(sim, 200)
+    assert reloads(sim) == []
+    for machine in sim.machines.values():
+        machine.etcd = machine.runs
+    sim.run_until(lambda: all_trust(sim, 1, 2) and sim.whole(), within=300)
+
+
 def test_bundles_may_arrive_at_any_time(begin: Begin, seed: int) -> None:
     sim = with_files(begin, seed, 5)
     for name in sim.live():

@@ -70,6 +70,10 @@ def test_a_restart_that_is_due_is_shown_with_what_prevents_it(scene: Scene) -> N
     s = scene.summary()
     assert s.verdict == f"Healthy, but etcd must restart on {C} to load the changed authorities."
     assert s.todo.startswith("Wait before you install")
+    scene.quiet_round(C, tls=local_tls(bundles_changed=True), etcd_version="3.6.18")
+    s = scene.summary()
+    assert s.verdict.endswith(f"but would start as another version on {C}: 3.6.18.")
+    assert s.todo.startswith("Finish that change of version")
     scene.quiet_round(C, tls=local_tls(bundles_changed=True), peers_tls={MEMBERS[A]: PeerTls(Refusal("it expired"))})
     s = scene.summary()
     assert s.verdict.endswith(f"on the peer port of member {MEMBERS[A]}, it expired.")

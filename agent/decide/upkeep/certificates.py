@@ -17,6 +17,8 @@ authorities needs a restart. Members restart one at a time, by member ID, the le
 - Every member has answered and had a leader for `HEALTHY_FOR`.
 - A handshake with the new files succeeds on every other member's peer port. A restart ends the old connections, and the
   quorum may have no others.
+- The installed etcd is of the minor version that runs. Only an operator begins an upgrade, and its checks could keep
+  the member down.
 
 Two agents can disagree on the order only while the leadership moves. Two simultaneous restarts then cost a second
 without a quorum, and no data.
@@ -37,6 +39,7 @@ from agent.model.memory.local_etcd import trusts_outdated_authorities
 from agent.model.observation import Observation
 from agent.model.reasons import Blocker, Reason
 from agent.model.tls import LocalTls, Port
+from agent.model.versions import minor_of
 from agent.model.work import TaskRunning
 
 HEALTHY_FOR = timedelta(seconds=10)
@@ -172,7 +175,7 @@ def reload_authorities(s: Situation) -> Decision | None:
         isinstance(issued, IssuedCertificates) and s.o.authorities == issued.authorities
     ):
         return None
-    if not _could_return(s, membership):
+    if other_minor_installed(s.o) or not _could_return(s, membership):
         return None
     if isinstance(s.o.local, Unknown):
         return _reload_if_left_behind(s, membership)
@@ -211,6 +214,13 @@ def _could_return(s: Situation, membership: Membership) -> bool:
     if not isinstance(s.o.tls, LocalTls) or isinstance(s.o.peers_tls, Unknown):
         return False
     return all(each.id in s.o.peers_tls for each in _others(s, membership)) and not why_restart_would_fail(s.o)
+
+
+def other_minor_installed(o: Observation) -> str:
+    """Return the installed etcd's version if the one that answers is of another minor version, or ""."""
+    if isinstance(o.local, Unknown) or isinstance(o.etcd_version, Unknown):
+        return ""
+    return "" if minor_of(o.etcd_version) == minor_of(o.local.version) else o.etcd_version
 
 
 def why_restart_would_fail(o: Observation) -> str:
