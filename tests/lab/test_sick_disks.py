@@ -21,7 +21,7 @@ from tests.lab.harness import (
     wait_whole,
 )
 from tests.lab.keeping import kept_lab, no_launches
-from tests.lab.losing import PACE, QUICK, on_machine, report
+from tests.lab.losing import PACE, QUICK, on_machine, report, wait_snapshot
 from tests.lab.watching import wait_settled
 from tests.slow_syncs import FOR_EVER, syncs_take
 
@@ -92,6 +92,7 @@ def test_the_lead_leaves_a_hung_database(make_lab):
 @pytest.mark.parametrize(("busy", "kept"), [(True, False), (False, False), (False, True)], ids=["busy", "idle", "kept"])
 def test_no_member_leaves_beside_a_hung_one(make_lab, busy, kept):
     lab = kept_lab(make_lab, settings=SETTINGS, terminate_hook_s=120) if kept else a_lab(make_lab)
+    wait_snapshot(lab, 1)  # one that begins on a hung disk blocks Status, and then no probe is needed
     leader, sick = the_leader(lab), a_follower(lab)
     (healthy,) = (each for each in lab.instances() if each.id not in (leader.id, sick.id))
     with Writer(lab, through=(leader.address,)) if busy else nullcontext(), no_launches(lab), disk_of(lab, sick):
