@@ -15,6 +15,7 @@ from agent.model.ids import InstanceId
 from agent.model.reasons import Reason
 from tests.simulation.health import IMPAIRED_AFTER
 from tests.simulation.kept import KeptSim
+from tests.simulation.scenarios import alert_of
 from tests.simulation.sim import Sim
 
 LONG = pytest.mark.long
@@ -210,6 +211,23 @@ def test_instances_that_wake_up_lose_nothing(after_seconds: int) -> None:
     for each in hung:
         sim.wake(each)
     sim.run_until(lambda: not {*hung} & {*sim.live()} and sim.whole(), within=1800)
+    assert len(sim.records) == 1
+    assert sim.acknowledged() <= sim.kept()
+
+
+@pytest.mark.parametrize("kept", [False, True])
+def test_the_deadlock_is_named_if_only_one_of_two_wakes_up(kept: bool) -> None:
+    sim = a_cluster(kept=kept, grace=FIVE_MINUTES)
+    woken, silent = hang(sim)
+    sim.run(240)
+    sim.wake(woken)
+    sim.run_until(lambda: Reason.HUNG_INSTANCES in map(alert_of, sim.agents.values()), within=600)
+    advice = decision_of_the_replacement(sim).action.hint
+    assert silent in advice
+    assert woken not in advice
+    sim.terminate(silent)
+    sim.launch(after=45)
+    sim.run_until(lambda: woken not in sim.live() and sim.whole(), within=1800)
     assert len(sim.records) == 1
     assert sim.acknowledged() <= sim.kept()
 

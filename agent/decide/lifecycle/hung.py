@@ -128,7 +128,7 @@ def _end_silent_members(s: Situation, membership: Membership) -> Decision | None
     if formed is None or formed.cluster_id != membership.cluster_id:
         return None
     unhealthy = tuple(each.id for each in fleet.instances if _awaits_replacement(each))
-    doomed = [each for each in membership.voters if each.name in unhealthy]
+    doomed = [each for each in membership.voters if each.name in unhealthy and not s.o.answers.works(each.id)]
     if not doomed or not all(quorum_survives_without(each, membership, s.o.answers) for each in doomed):
         return None
     working = [each.name for each in membership.members if s.o.answers.works(each.id) and not each.is_unmanaged]
