@@ -61,6 +61,7 @@ from tests.decide.examples import (
     reclaimed,
     snapshot_name,
     stalled,
+    status,
     voter,
     with_restored_data,
 )
@@ -134,7 +135,10 @@ class TestWithItsDataOnAnotherVolume:
         assert of(B).answering(C, stalled(C)).action == WAIT
 
     def test_it_waits_while_it_could_not_reconnect(self) -> None:
-        assert of(B).seeing(tls=local_tls(a_certificate(Port.PEER, timedelta(days=-1)))).action == WAIT
+        expired = of(B).seeing(tls=local_tls(a_certificate(Port.PEER, timedelta(days=-1))))
+        assert expired.action == WAIT
+        locked_out = expired.answering(B, status(B, leader=None))
+        assert isinstance(locked_out.action, LetRootBeReplaced)
 
     def test_voters_reboot_in_the_order_of_their_ids_and_the_leader_last(self) -> None:
         assert of(B, **{C: WAITS}).action == ALLOW

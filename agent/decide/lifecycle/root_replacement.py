@@ -9,7 +9,7 @@ and all other volumes stay. If etcd's data is on the root volume, this is an ord
     any                no quorum                                          none: recovery and heartbeats continue
     leader             a remaining voter works                            transfer leadership
     leader             all other voters are about to go down too          wait until they are back
-    voter              its peer certificate is not valid                  wait until it is renewed
+    voter              it works, but its peer certificate is not valid    wait until it is renewed
     voter              another voter does not work                        wait until it is back
     voter              another voter's root volume is replaced first      wait until it is back
     voter              fewer voters than wanted                           wait for another voter, as before a removal
@@ -87,7 +87,7 @@ def _reason_to_wait(s: Situation, entry: Member, membership: Membership) -> str 
     since = s.memory.lifecycle.terminating_since
     if isinstance(s.o.fleet, Unknown) or since is None or s.o.now - since < FLEET_READ_TIME:
         return "root volume replacement waits: the other instances' lifecycle states are not known yet"
-    if others and (fault := s.o.tls_fault(Port.PEER)):
+    if others and s.o.answers.works(entry.id) and (fault := s.o.tls_fault(Port.PEER)):
         return f"root volume replacement waits: this member could not reconnect: {fault}"
     away = next((each for each in others if not s.o.answers.works(each.id)), None)
     if away is not None:
