@@ -972,7 +972,7 @@ def _check_start_existing(o: Observation, memory: Memory) -> tuple[str, ...]:
         no_hold_stops_this_generation=not _is_stopped_by_a_hold(o, memory),
         this_disk_is_not_a_copy=not _may_be_a_copy(o, memory),
         the_identity_file_is_not_fenced=identity.stage is not Stage.FENCED,
-        no_newer_generation_is_known=is_not_superseded(identity, o),
+        no_newer_generation_is_known=is_not_superseded(identity, o, memory),
         there_is_data_or_an_unstarted_member=o.disk.data is Data.PRESENT
         or (identity.stage is Stage.JOINING and entry is not None and entry.name == ""),
     )

@@ -54,7 +54,7 @@ def _missing_from_listing(fleet: Fleet, o: Observation, memory: Memory) -> set[I
     return lacking - _unknown_for_five_minutes(lacking, o, memory)
 
 
-def is_not_superseded(identity: Identity, o: Observation) -> bool:
+def is_not_superseded(identity: Identity, o: Observation, memory: Memory) -> bool:
     """Return whether nothing shows a successor of this generation. Without its record, the others must be asked."""
     if isinstance(o.head, Unknown):
         return True
@@ -62,7 +62,18 @@ def is_not_superseded(identity: Identity, o: Observation) -> bool:
         return o.head.generation == identity.generation
     reported = [0] if isinstance(o.reports, Unknown) else [each.report.generation or 0 for each in o.reports]
     alone = o.other_clusters == {} and max(reported, default=0) <= identity.generation
-    return alone and identity.instance == o.me.instance
+    return alone and identity.instance == o.me.instance and (o.head is None or _serves_no_other(identity, o, memory))
+
+
+def _serves_no_other(identity: Identity, o: Observation, memory: Memory) -> bool:
+    """Return whether this cluster has a quorum, or every instance has reported: the older record may be another's."""
+    if not isinstance(o.membership, Unknown):
+        return o.membership.cluster_id == identity.cluster_id
+    fleet = o.fleet if isinstance(o.fleet, Fleet) else memory.ec2.fleet
+    if fleet is None or isinstance(o.reports, Unknown):
+        return False
+    heard = {o.me.instance, *(each.report.instance for each in o.reports)}
+    return heard.issuperset(each.id for each in fleet.up_with_agent)
 
 
 def check_create_generation(record: GenerationRecord, o: Observation, memory: Memory) -> tuple[str, ...]:

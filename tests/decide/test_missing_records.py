@@ -71,14 +71,18 @@ def ahead_of_the_bucket() -> Example:
     return example.seeing(reports=(unrecorded(B, generation=2),), formed=older).remembering(formed=older)
 
 
+def without_a_quorum_beside_an_older_record(*reporting: Any) -> Example:
+    reports = tuple(unrecorded(each, generation=2) for each in (B, *reporting))
+    example = ahead_of_the_bucket().seeing(membership=TIMEOUT, fleet=rebooted().o.fleet, reports=reports)
+    return example.remembering(no_quorum_since=NOW - timedelta(days=1))
+
+
 @for_each(
     its_quorum_answers=rebooted(),
     all_have_reported=rebooted(unrecorded(A), filed(C)).seeing(membership=TIMEOUT),
-    the_others_had_time=rebooted(seconds=30).seeing(membership=TIMEOUT),
+    the_others_had_time=rebooted(seconds=330).seeing(membership=TIMEOUT),
     a_successor_had_time_to_report=unlisted(330),
-    a_replaced_disk_reports=ahead_of_the_bucket().seeing(
-        reports=(unrecorded(B, generation=2), unrecorded(D, cluster_id=OTHER_CLUSTER))
-    ),
+    all_report_beside_an_older_record=without_a_quorum_beside_an_older_record(A, C),
     an_older_cluster_reported_long_ago=rebooted(unrecorded(D, 600, cluster_id=OTHER_CLUSTER)),
     beside_an_older_record=ahead_of_the_bucket(),
 )
@@ -95,11 +99,14 @@ STAYS_DOWN = {
     .remembering(reports_without_record=(NEWER,)),
     "reports data of cluster": rebooted(unrecorded(D, cluster_id=OTHER_CLUSTER)),
     "a snapshot of generation 2": rebooted().seeing(snapshots=(a_snapshot(), a_snapshot(snapshot_name(generation=2)))),
-    f"{C} may yet report": rebooted(unrecorded(A)).seeing(membership=TIMEOUT),
+    f"{C} may yet report": rebooted(unrecorded(A), seconds=329).seeing(membership=TIMEOUT),
+    f"{D} reports data": ahead_of_the_bucket().seeing(
+        reports=(unrecorded(B, generation=2), unrecorded(D, cluster_id=OTHER_CLUSTER))
+    ),
     "have not been read": rebooted().seeing(fleet=TIMEOUT).remembering(fleet_read_at=None),
     "have not been asked": rebooted().seeing(other_clusters=NOT_ASKED),
     "its reports have not been read": unlisted(329),
-    f"{A}, {C} may yet report": ahead_of_the_bucket().seeing(membership=TIMEOUT, fleet=rebooted().o.fleet),
+    f"{A}, {C} may yet report": without_a_quorum_beside_an_older_record(),
     "in another generation": ahead_of_the_bucket().remembering(formed=formed(A, B, C)),
 }
 
@@ -125,6 +132,8 @@ def test_what_keeps_any_member_down_does_so_without_a_record(example: Example) -
     another_cluster=rebooted().seeing(other_clusters={client(D): OTHER_CLUSTER}),
     a_newer_generation=rebooted(NEWER),
     not_asked=rebooted().seeing(other_clusters=NOT_ASKED),
+    one_is_silent_beside_an_older_record=without_a_quorum_beside_an_older_record(A),
+    no_reports_beside_an_older_record=without_a_quorum_beside_an_older_record(A, C).seeing(reports=TIMEOUT),
 )
 def test_the_safety_check_rejects_a_start_that_may_be_superseded(example: Example) -> None:
     assert example.checks_against(START)

@@ -318,6 +318,10 @@ def start_is_sound(action: StartEtcd, example: Example) -> None:
         assert (o.disk.data, identity.instance, o.other_clusters) == (Data.PRESENT, o.me.instance, {})
         for each in () if isinstance(o.reports, Unknown) else o.reports:
             assert (each.report.generation or 0) <= identity.generation
+        if o.head is not None and not isinstance(o.membership, Membership):
+            reported = {o.me.instance, *(each.report.instance for each in o.reports)}
+            fleet = o.fleet if isinstance(o.fleet, Fleet) else example.memory.ec2.fleet
+            assert all(each.id in reported for each in fleet.up_with_agent), "the older record may be another cluster's"
     if action.launch.state == "new":
         _new_is_sound(action, o, o.disk, identity)
         return

@@ -102,7 +102,8 @@ def test_a_fleet_that_reboots_beside_an_emptied_bucket_serves_again(begin: Begin
     sim.run_until(lambda: all_serve(sim), NOTICED if down else 60)
 
 
-def test_a_replaced_only_voter_that_cannot_list_the_fleet_awaits_its_successors_report(begin: Begin) -> None:
+@pytest.mark.parametrize("lacks", ["the fleet's addresses", "a route"])
+def test_a_replaced_only_voter_awaits_its_successors_report(begin: Begin, lacks: str) -> None:
     sim = backed_up(begin, 0, 1)
     (old,) = sim.live()
     sim.stop(old)
@@ -113,9 +114,27 @@ def test_a_replaced_only_voter_that_cannot_list_the_fleet_awaits_its_successors_
     sim.run(30)
     sim.empty_bucket()
     sim.reboot(old)
-    sim.agents[old].faults.down.add("ec2")
+    if lacks == "a route":
+        sim.isolate(old)
+    else:
+        sim.agents[old].faults.down.add("ec2")
     sim.run(2 * NOTICED)
     assert not sim.machines[old].running
+
+
+def test_a_member_stays_down_beside_an_older_record_while_another_instance_is_silent(begin: Begin) -> None:
+    """That instance may serve a cluster that formed as generation 1 after the bucket was emptied."""
+    sim = in_generation_2(begin)
+    rebooted, *others = sim.live()
+    sim.empty_bucket("generations/000002")
+    for name in others:
+        sim.stop_agent(name)
+    sim.isolate(rebooted)
+    sim.reboot(rebooted)
+    sim.run(2 * NOTICED)
+    assert not sim.machines[rebooted].running
+    sim.heal(rebooted)
+    sim.run_until(lambda: all_serve(sim), 60)
 
 
 def test_two_members_restart_together_if_only_the_newest_record_is_deleted(begin: Begin) -> None:

@@ -3,10 +3,14 @@
 The bucket cannot say then whether the generation was replaced, so the members and the other agents are asked:
 
     what is known                                                       a stopped etcd
-    a member has another cluster ID, or a report of this generation     stays down
+    a member or a fresh report has another cluster ID                   stays down
     a report or a snapshot has a newer generation                       stays down
     a quorum of this data's cluster answers                             starts: it adds no cluster
-    no such quorum, and every instance has reported or had time to      starts, as while S3 is unreadable
+    no such quorum, and every instance has reported                     starts, as while S3 is unreadable
+    no such quorum and no record, and the others had time to report     the same
+
+An older record may be that of a cluster that formed after the bucket was emptied. Its agents have no reason to report,
+so their silence proves nothing.
 """
 
 from __future__ import annotations
@@ -47,8 +51,7 @@ def _sign_of_another_cluster(s: Situation, identity: Identity) -> str | None:
         if (report.generation or 0) > identity.generation:
             return f"{report.instance} has reported data of generation {report.generation}"
     for report in fresh_reports(filed, s.policy.report_max_age):
-        is_older = report.generation is not None and report.generation < identity.generation
-        if not is_older and report.cluster_id not in (None, identity.cluster_id):
+        if report.cluster_id not in (None, identity.cluster_id):
             return f"{report.instance} reports data of cluster {report.cluster_id}"
     for snapshot in known_or(s.o.snapshots, s.memory.snapshots.listed or ()):
         if snapshot.name.generation > identity.generation:
@@ -62,16 +65,16 @@ def _sign_of_another_cluster(s: Situation, identity: Identity) -> str | None:
 def _open_question(s: Situation, identity: Identity) -> str | None:
     """Return what the start still waits for, or None.
 
-    Without the fleet's addresses no successor can be asked. Its agents report only once they read the records again.
+    A successor may be out of reach, and its agents report only once they read the records again.
     """
     has_quorum = isinstance(s.o.membership, Membership) and s.o.membership.cluster_id == identity.cluster_id
     if isinstance(s.o.other_clusters, Unknown):
         return "the members have not been asked yet"
     if s.record is not None and has_quorum:
         return None
-    fleet, since = s.recent_fleet, s.memory.bucket.no_generation_since or s.memory.cluster.no_quorum_since
-    patience = s.policy.leaderless_grace + (timedelta(0) if fleet is not None or has_quorum else s.policy.head_interval)
-    if s.o.now - (since or s.o.now) >= patience:
+    fleet, since = s.recent_fleet, s.memory.bucket.no_generation_since
+    patience = s.policy.leaderless_grace + (timedelta(0) if has_quorum else s.policy.head_interval)
+    if s.record is None and s.o.now - (since or s.o.now) >= patience:
         return None
     if fleet is None or isinstance(s.o.reports, Unknown):
         return "the fleet or its reports have not been read yet"

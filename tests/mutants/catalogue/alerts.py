@@ -41,6 +41,19 @@ MUTANTS = (
         returns("is_not_superseded", "True"),
     ),
     Mutant(
+        "a-successor-gets-no-time-to-report",
+        "A replaced voter that cannot reach its successor starts before that has noticed the emptied bucket.",
+        "test_a_replaced_only_voter_awaits_its_successors_report",
+        replaces("_open_question", "s.policy.head_interval", "timedelta(0)"),
+    ),
+    Mutant(
+        "silence-beside-an-older-record-proves-enough",
+        "Old data starts beside a cluster that formed after the bucket was emptied.",
+        "test_a_member_stays_down_beside_an_older_record_while_another_instance_is_silent",
+        returns("_open_question", "None"),
+        returns("_serves_no_other", "True"),
+    ),
+    Mutant(
         "no-check-of-a-start-without-a-record",
         "A mistake in the rule could start a replaced generation while the bucket is empty.",
         "tests/decide/test_missing_records.py",
