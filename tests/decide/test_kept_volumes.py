@@ -17,7 +17,6 @@ from agent.model.actions import (
     FileReport,
     HandOverVolume,
     Launch,
-    MarkUnhealthy,
     MoveLeader,
     Outcome,
     PromoteMember,
@@ -283,9 +282,9 @@ class TestRetiring:
         assert f"({VOLUMES[C]} in zone-c, last used by {C})" in example.checked.because
         assert example.checks_against(RemoveMember(MEMBERS[C]))
 
-    def test_the_volume_of_a_voter_that_was_replaced_for_a_stall_is_retired_at_once(self) -> None:
-        assert "its member was stalled" in after(with_a_moving_member(), MarkUnhealthy(MEMBERS[C], C)).checked.because
-        assert after(with_a_moving_member(), MarkUnhealthy(MEMBERS[D], D)).rule == "rest"
+    def test_the_volume_of_a_voter_that_was_stalled_is_retired_at_once(self) -> None:
+        assert "its member was stalled" in with_a_moving_member().remembering(unrecovered={MEMBERS[C]}).checked.because
+        assert with_a_moving_member().remembering(unrecovered={MEMBERS[B]}).rule == "rest"
 
     def test_it_stays_while_the_ledger_is_unknown(self) -> None:
         assert with_a_moving_member().seeing(volumes=TIMEOUT).rule == "rest"
@@ -417,7 +416,7 @@ class TestHandingOver:
 
     @for_each(
         a_surplus_voter=terminating(desired=1),
-        a_stalled_voter=terminating().remembering(standstills={MEMBERS[B]: Standstill(999, A_MINUTE_AGO)}),
+        a_stalled_voter=terminating().remembering(standstills={MEMBERS[B]: Standstill(999, A_MINUTE_AGO, (peer(B),))}),
         one_of_two_voters=terminating(desired=2).seeing(membership=membership(voter(A), voter(B))),
         a_learner=terminating().seeing(membership=membership(voter(A), learner(B), voter(C))),
         on_a_spot_notice=reclaimed(a_kept_three(B), left=110, ago=10),

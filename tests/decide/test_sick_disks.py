@@ -49,6 +49,7 @@ from tests.decide.examples import (
     for_each,
     instance,
     membership,
+    peer,
     stalled,
     status,
     voter,
@@ -71,7 +72,7 @@ def with_syncs(example=None, **milliseconds):
 
 def stalled_for(seconds, name=C, seen_by=A):
     example = a_healthy_three(seen_by).answering(name, stalled(name)).with_policy(replace_unhealthy=True)
-    return example.remembering(standstills={MEMBERS[name]: Standstill(999, ago(seconds))})
+    return example.remembering(standstills={MEMBERS[name]: Standstill(999, ago(seconds), (peer(name),))})
 
 
 def after(example, action, outcome, seconds_ago):
@@ -185,12 +186,21 @@ def test_a_member_stands_still_once_it_lacks_what_was_committed_five_seconds_ago
         (metrics_of_c(replace(BLOCKED, defragments=True)), False),
         (metrics_of_c(replace(BLOCKED, has_leader=False)), False),
         ({"answers": Answers(), "local": TIMEOUT}, False),
+        (sees(SILENT, membership=membership(voter(A), voter(B), replace(voter(C), peer_urls=(peer(D),)))), False),
         (sees(HUNG, membership=replace(a_healthy_three().o.membership, cluster_id=OTHER_CLUSTER)), False),
     ],
 )
 def test_a_standstill_goes_on_only_while_nothing_speaks_against_it(last, goes_on):
     before = health_after(*[sees(HUNG)] * 3).standstills
     assert (health_after(*[sees(HUNG)] * 3, last).standstills == before) is goes_on
+
+
+def test_a_stall_is_remembered_until_the_member_works_or_is_removed():
+    stall, gone = [sees(HUNG)] * 7, metrics_of_c(TIMEOUT)
+    assert health_after(*stall[:3], gone).unrecovered == set()
+    assert health_after(*stall, gone, gone).unrecovered == {MEMBERS[C]}
+    assert health_after(*stall, gone, sees(status(C))).unrecovered == set()
+    assert health_after(*stall, sees(SILENT, membership=membership(voter(A), voter(B)))).unrecovered == set()
 
 
 def test_a_time_without_a_quorum_is_not_held_against_a_member():

@@ -217,6 +217,21 @@ def test_the_kept_volume_of_a_stalled_voter_is_retired(begin, agent_hangs):
     assert not any(sim.machines[each].hangs for each in sim.voters())
 
 
+def test_a_hung_kept_volume_is_retired_although_no_running_agent_ended_its_instance():
+    sim = at_rest(KeptSim, replace_unhealthy=False, launches_first=False)
+    sick = a_follower(sim)
+    volume = sim.volume_of(sick)
+    sim.hang_disk(sick)
+    sim.stop_agent(sick)
+    sim.run(200)
+    sim.terminate_with_hook(sick)
+    sim.kill_agent(the_leader(sim))
+    sim.launch(after=345)
+    sim.time_out(sick, 300)
+    sim.run_until(lambda: sim.is_retired(volume) and sim.whole(), within=900)
+    assert not any(sim.machines[each].hangs for each in sim.voters())
+
+
 def test_followers_have_it_replaced_if_the_leaders_agent_is_down(begin):
     sim = at_rest(begin, replace_unhealthy=True)
     sick = a_follower(sim)

@@ -18,7 +18,8 @@ from tests.decide.examples import MEMBERS, A, B, C
 def stalls(scene, name=C):
     since = scene.now - timedelta(seconds=40)
     scene.answers[name] = ex.stalled(name)
-    known = {"standstills": {MEMBERS[name]: Standstill(999, since)}, "quorum_at": scene.now, "cluster_id": ex.CLUSTER}
+    standstill = Standstill(999, since, (ex.peer(name),))
+    known = {"standstills": {MEMBERS[name]: standstill}, "quorum_at": scene.now, "cluster_id": ex.CLUSTER}
     scene.plays(ex.a_healthy_three().answering(name, ex.stalled(name)).remembering(**known))
 
 

@@ -2,7 +2,7 @@
 
 A volume without a voter is retired at once. One with a voter is retired if a quorum of the others is in sync, and:
 
-- this agent had its instance replaced because the voter was stalled, so the volume may hang; or
+- the voter was stalled, and has not worked since, so the volume may hang; or
 - a learner is there to take the voter's place; or
 - the fleet has all its instances, and none of them can take the volume (its zone is down, or no longer used); or
 - it has found no instance for `timing.volume_wait` since that termination.
@@ -17,7 +17,7 @@ from datetime import timedelta
 
 from agent.decide.membership.removing import is_responsible_for
 from agent.decide.situation import Situation, do
-from agent.model.actions import Decision, MarkUnhealthy, RetireVolume
+from agent.model.actions import Decision, RetireVolume
 from agent.model.cluster import Member, Membership, MemberStatus, quorum_of
 from agent.model.fleet import TERMINATED_LISTED_FOR, Fleet
 from agent.model.generation import GenerationRecord
@@ -58,7 +58,8 @@ def _why_to_retire(
         return f"it holds no voter, and {proof}" if s.o.local_is_leader else None
     if not is_responsible_for(s, voter, membership) or not _others_have_its_writes(s, voter, membership):
         return None
-    why = _why_not_to_wait(s, entry, ledger, membership)
+    was_stalled = voter.id in s.memory.health.unrecovered
+    why = "its member was stalled" if was_stalled else _why_not_to_wait(s, entry, ledger, membership)
     return None if why is None else f"{proof}, and {why}"
 
 
@@ -73,9 +74,6 @@ def _others_have_its_writes(s: Situation, voter: Member, membership: Membership)
 
 
 def _why_not_to_wait(s: Situation, entry: VolumeEntry, ledger: Ledger, members: Membership) -> str | None:
-    marked = s.memory.attempts.last(MarkUnhealthy)
-    if marked is not None and isinstance(marked.action, MarkUnhealthy) and marked.action.instance == entry.instance:
-        return "its member was stalled"
     if any(s.o.answers.works(each.id) for each in members.learners):
         return "a learner can take its member's place"
     if isinstance(s.o.fleet, Fleet) and _has_no_taker(s, s.o.fleet, entry, ledger, members):

@@ -3,11 +3,11 @@
 from __future__ import annotations
 
 from collections.abc import Mapping
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from datetime import datetime, timedelta
 
-from agent.model.cluster import MemberMetrics, Membership, MemberStatus
-from agent.model.ids import ClusterId, MemberId
+from agent.model.cluster import Member, MemberMetrics, Membership, MemberStatus
+from agent.model.ids import ClusterId, MemberId, PeerUrl
 from agent.model.known import NOT_ASKED, Unknown, known_or
 from agent.model.memory.cluster import LONGEST_ROUND
 from agent.model.observation import Observation
@@ -30,6 +30,7 @@ class Standstill:
 
     applied_index: int
     since: datetime
+    peer_urls: tuple[PeerUrl, ...]  # a member that moves with its kept volume begins anew
 
 
 @dataclass(frozen=True, slots=True)
@@ -57,6 +58,7 @@ class HealthMemory:
     next_due: tuple[int, datetime] | None = None  # a later commit index, and when it was seen
     standstills: Mapping[MemberId, Standstill] = field(default_factory=dict)
     syncs: Mapping[MemberId, Syncs] = field(default_factory=dict)  # kept only by the leader's agent
+    unrecovered: frozenset[MemberId] = frozenset()  # they were stalled and have not worked since, but may be silent
 
     def stalled_since(self, now: datetime) -> dict[MemberId, datetime]:
         """Return the stalled members, each with the time since which it has applied nothing."""
@@ -78,9 +80,11 @@ class HealthMemory:
         if not self._is_about(o):
             return HealthMemory(o.membership.cluster_id, o.now).after(o)
         due_index, next_due = self._due_after(o)
-        found = ((each.id, self._standstill(each.id, due_index, o)) for each in o.membership.members)
+        found = ((each.id, self._standstill(each, due_index, o)) for each in o.membership.members)
         standstills = {member: each for member, each in found if each is not None}
-        return HealthMemory(self.cluster_id, o.now, due_index, next_due, standstills, self._syncs_after(o))
+        new = HealthMemory(self.cluster_id, o.now, due_index, next_due, standstills, self._syncs_after(o))
+        before = {each.id for each in o.membership.members if not o.answers.works(each.id)} & self.unrecovered
+        return replace(new, unrecovered=frozenset(before.union(new.stalled_since(o.now))))
 
     def _is_recent(self, o: Observation) -> bool:
         return self.quorum_at is not None and o.now - self.quorum_at <= LONGEST_ROUND
@@ -100,10 +104,12 @@ class HealthMemory:
             return min(due, committed), self.next_due
         return min(max(due, self.next_due[0] if self.next_due else 0), committed), (committed, o.now)
 
-    def _standstill(self, member: MemberId, due_index: int, o: Observation) -> Standstill | None:
+    def _standstill(self, member: Member, due_index: int, o: Observation) -> Standstill | None:
         """A hung sync can block Status too, so a silent member's metrics count. Without those it is only silent."""
-        before, status = self.standstills.get(member), o.answers.of.get(member)
-        metrics = known_or(o.metrics, {}).get(member)
+        before, status = self.standstills.get(member.id), o.answers.of.get(member.id)
+        if before is not None and before.peer_urls != member.peer_urls:
+            before = None
+        metrics = known_or(o.metrics, {}).get(member.id)
         if isinstance(status, MemberStatus):
             applied = None if status.leader is None else status.applied_index
         elif isinstance(metrics, MemberMetrics):
@@ -112,7 +118,8 @@ class HealthMemory:
             return before if isinstance(status, Unknown) and metrics is None else None
         if applied is None or applied >= due_index:
             return None
-        return before if before is not None and before.applied_index == applied else Standstill(applied, o.now)
+        is_same = before is not None and before.applied_index == applied
+        return before if is_same else Standstill(applied, o.now, member.peer_urls)
 
     def _syncs_after(self, o: Observation) -> Mapping[MemberId, Syncs]:
         if not o.local_is_leader:

@@ -25,6 +25,12 @@ MUTANTS = (
         sets("_check_reload", "every_other_member_accepts_a_new_connection", "True"),
     ),
     Mutant(
+        "a-reload-changes-the-version",
+        "A member stops for a new bundle, and the installed etcd may not start on its data.",
+        "test_a_changed_bundle_starts_no_other_version",
+        returns("other_minor_installed", "''"),
+    ),
+    Mutant(
         "a-reload-ends-the-old-connections",
         "The peer certificates have expired, and a member restarts for a new bundle and cannot return.",
         "test_no_restart_while_the_quorum_lives_on_old_connections",

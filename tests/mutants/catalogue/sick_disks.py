@@ -26,6 +26,12 @@ MUTANTS = (
         returns("HealthMemory.due_in", "0"),
     ),
     Mutant(
+        "a-stall-is-forgotten-with-its-instance",
+        "The replacement takes the volume that hangs.",
+        "test_a_hung_kept_volume_is_retired_although_no_running_agent_ended_its_instance",
+        replaces("HealthMemory.after", "self.unrecovered", "set()"),
+    ),
+    Mutant(
         "the-lead-moves-among-slow-disks",
         "Every transfer fails writes, and gains nothing.",
         VALUES,
