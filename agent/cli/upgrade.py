@@ -18,6 +18,7 @@ from urllib.parse import urlsplit
 from agent.cli.config import add_settings_arguments, load_settings
 from agent.cli.read_recovery_report import RecoveryClients, read_recovery_report
 from agent.cli.snapshot import Verifier, age
+from agent.decide.upgrade.checks import Problem
 from agent.decide.upgrade.plan import (
     Downgrade,
     Running,
@@ -34,6 +35,7 @@ from agent.model.cluster import Member, Membership
 from agent.model.faults import Refused, Unavailable, try_read
 from agent.model.ids import ClientUrl
 from agent.model.known import Unknown, UnknownReason
+from agent.model.reasons import Blocker
 from agent.model.snapshot import Manifest
 from agent.model.v2_data import FilesCheck
 from agent.model.versions import (
@@ -47,6 +49,8 @@ from agent.model.versions import (
     panics_on_v2_requests,
 )
 from agent.settings.schema import Settings
+from agent.summary.document import summary_in
+from agent.summary.wording import PEER_TLS_FAILS, TLS_FAILS
 from agent.telemetry.plain import plain
 
 EXIT_FAILED = 1
@@ -91,13 +95,23 @@ def _plan(args: argparse.Namespace) -> int:
 
     settings = load_settings(args)
     clients = operator_clients(settings)
-    cluster = probed(read_cluster(clients), clients.etcd)
+    cluster = replace(probed(read_cluster(clients), clients.etcd), tls_problems=_tls_problems(settings))
     if panics_on_v2_requests(args.to):  # reading the raft log takes seconds for each segment
         requests = try_read(partial(v2_requests_in, settings.etcd.data_root / "data"))
         cluster = replace(cluster, o=replace(cluster.o, v2_requests=requests))
     if depends_on_files(cluster, args.to):
         cluster = replace(cluster, files=_check_files(settings, cluster))
     return show_plan(cluster, args.to, as_json=args.json)
+
+
+def _tls_problems(settings: Settings) -> tuple[Problem, ...]:
+    """Return the failing handshakes that the local agent knows of. If it does not answer, none is known."""
+    from agent.daemon.status_client import read_agent_status
+
+    status = try_read(partial(read_agent_status, settings))
+    summary = None if isinstance(status, Unknown) else summary_in(status)
+    failing = (each for each in (summary.problems if summary else ()) if each.entry in (TLS_FAILS, PEER_TLS_FAILS))
+    return tuple(Problem(Blocker.CERTIFICATES, each.what, each.todo) for each in failing)
 
 
 def _check_files(settings: Settings, cluster: Running) -> dict[str, FilesCheck]:
@@ -121,9 +135,12 @@ def _check_files(settings: Settings, cluster: Running) -> dict[str, FilesCheck]:
 def _back(args: argparse.Namespace) -> int:
     from agent.daemon.wiring import operator_clients
 
-    clients = operator_clients(load_settings(args))
+    settings = load_settings(args)
+    clients, tls_problems = operator_clients(settings), _tls_problems(settings)
     pause = partial(clients.clock.sleep, clients.policy.patient_interval)
-    driver = Downgrader(partial(read_cluster, clients), clients.etcd, clients.store, pause)
+    driver = Downgrader(
+        lambda: replace(read_cluster(clients), tls_problems=tls_problems), clients.etcd, clients.store, pause
+    )
     return driver.cancel() if args.cancel else driver.run(args.to, wait=not args.no_wait)
 
 

@@ -47,9 +47,9 @@ class Certificates:
         found.renew(HOUR)
         return found
 
-    def renew(self, valid: timedelta) -> None:
+    def renew(self, valid: timedelta, prefixes: tuple[str, ...] = ("", "peer-")) -> None:
         """New ones for all members and agents, in place of those that they have; nothing is restarted for that."""
-        for prefix in ("", "peer-"):
+        for prefix in prefixes:
             self._put(self.authority.issue(f"{prefix}here", self.addresses, valid), f"{prefix}here")
 
     def _put(self, pair: Pair, name: str) -> None:

@@ -7,7 +7,9 @@ from typing import Any
 
 import pytest
 
+from agent.decide.upgrade.checks import Problem
 from agent.decide.upgrade.plan import Downgrade, Running, depends_on_files, downgrade_stage, is_one_step_back, plan
+from agent.model.reasons import Blocker
 from agent.model.v2_data import FilesCheck, V2Data
 from tests.decide import examples
 from tests.decide.examples import TIMEOUT, A, B, C
@@ -132,3 +134,8 @@ def test_the_files_are_read_only_if_a_step_depends_on_them() -> None:
     assert depends_on_files(cluster(V6), "3.7.3")
     assert not depends_on_files(cluster(V6), "3.7")
     assert not depends_on_files(cluster(V6), "3.5")
+
+
+def test_a_failing_handshake_blocks_the_first_step() -> None:
+    failing = (Problem(Blocker.CERTIFICATES, "members cannot reconnect", "renew"),)
+    assert problems(replace(cluster(V5, V5, V5), tls_problems=failing), "3.7") == [["members cannot reconnect"], []]

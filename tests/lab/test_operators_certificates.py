@@ -58,8 +58,13 @@ def test_an_expiry_is_announced_fails_the_checks_and_is_no_lost_quorum(make_lab:
     for name in ("certificate", "authority"):
         assert all(0 < each - time.time() < 3600 for each in gauges(lab, f"{name}_expiry_timestamp_seconds"))
 
+    certificates.renew(timedelta(seconds=10), ("peer-",))
+    wait_for_verdict(lab, "members cannot reconnect", 3)
+    plan = on_machine(lab, lab.instances()[0], "upgrade", "plan", "--to", "3.7.99")
+    assert (plan.returncode, "in the way: members cannot reconnect" in plan.stdout) == (1, True), plan
+
     certificates.renew(timedelta(seconds=10))
-    wait_for_verdict(lab, "expired at", 3)
+    wait_for_verdict(lab, "new clients cannot connect", 3)
     wait_until(lambda: all("expired at" in str(fetch(each, "/readyz")) for each in lab.instances()), 60, "/readyz")
     assert not all_ready(lab)
 

@@ -37,6 +37,7 @@ class Running:
     o: Observation  # the snapshots, the newest manifest, and this instance's `v2_requests`
     policy: Policy
     files: Mapping[str, FilesCheck] = field(default_factory=dict)  # by member name; read only if `depends_on_files`
+    tls_problems: tuple[Problem, ...] = ()  # that keep a restarted member from reconnecting
 
     @property
     def lines(self) -> set[Minor]:
@@ -134,6 +135,7 @@ def _not_ready(cluster: Running, old: Minor, line: Minor) -> Iterator[Problem]:
     """Yield the problems in the cluster's current state that block the first step."""
     yield from checks.unhealthy_members(cluster.members)
     yield from checks.alarms(cluster.members)
+    yield from cluster.tls_problems
     if len(cluster.lines) == 1:
         yield from checks.snapshot_problems(old, cluster.members, cluster.head, cluster.o, cluster.policy)
     if cluster.downgrade_to is not None and line != cluster.downgrade_to:
