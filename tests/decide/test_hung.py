@@ -47,6 +47,7 @@ from tests.decide.examples import (
     for_each,
     formed,
     fresh,
+    learner,
     manifest,
 )
 from tests.decide.hung_examples import GRACE, SINCE, all_hang, listing, one_hangs, reporting, settings, two_hang
@@ -278,10 +279,11 @@ class TestRefusedJoin:
     """C hangs beside a quorum, a refresh forbids the completion, and etcd has refused D's learner for minutes."""
 
     add = AddLearner(one_hangs().o.me.peer_url)
-    stamp = one_hangs().seeing(aws_settings=settings(refreshes=(Refresh("r"),))).action_as(StampIdentity)
+    stamp = listing(one_hangs(), C, healthy=True).action_as(StampIdentity)
     ready = one_hangs().seeing(disk=Disk(stamp.identity, Data.EMPTY), aws_settings=settings(refreshes=(Refresh("r"),)))
     trying = after(ready, stamp, seconds=600)
     refused = after(trying, add, outcome=Outcome.REFUSED)
+    with_a_standby = replace(ready.o.membership, members=(*ready.o.membership.members, learner(E)))
 
     @for_each(
         a_refresh_runs=refused,
@@ -290,6 +292,7 @@ class TestRefusedJoin:
         a_working_voter_is_not_listed_as_healthy=listing(refused.seeing(aws_settings=settings()), B, healthy=None),
         between_two_listings=refused.after_round().seeing(fleet=NOT_ASKED, aws_settings=NOT_ASKED),
         after_a_restart=after(ready, add, outcome=Outcome.REFUSED).remembering(launching_since=SINCE),
+        a_standby_has_the_slot=trying.seeing(membership=with_a_standby),
     )
     def test_the_alert_names_the_deadlock_and_the_command(self, example: Example) -> None:
         alert = example.action_as(AlertOperator)
@@ -307,6 +310,10 @@ class TestRefusedJoin:
     )
     def test_it_tries_to_join(self, example: Example) -> None:
         assert example.action == self.add
+
+    def test_another_learner_gets_a_minute(self) -> None:
+        example = after(self.ready, self.stamp, seconds=59).seeing(membership=self.with_a_standby)
+        assert example.action == Wait(Blocker.LEARNER_SLOT)
 
     def test_the_hook_is_completed_when_the_danger_is_over(self) -> None:
         assert self.refused.seeing(aws_settings=settings()).action == LetGroupReplace((C,), None)

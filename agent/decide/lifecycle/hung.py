@@ -30,7 +30,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
-from datetime import timedelta
+from datetime import datetime, timedelta
 
 from agent.decide.holding import reason_to_pause
 from agent.decide.membership.joining import join
@@ -41,7 +41,7 @@ from agent.decide.recovery.source import best_survivor
 from agent.decide.situation import Situation, do, wait
 from agent.decide.upgrade.rules import check_join_version
 from agent.decide.volumes.making_way import make_way_for_volume
-from agent.model.actions import AddLearner, AlertOperator, Decision, LetGroupReplace, Outcome, StampIdentity
+from agent.model.actions import AddLearner, AlertOperator, Decision, LetGroupReplace, Outcome, StampIdentity, Wait
 from agent.model.cluster import Membership
 from agent.model.fleet import Fleet, Instance, InstanceState
 from agent.model.generation import GenerationRecord, InitialSlot, Report, fresh_reports
@@ -143,11 +143,9 @@ def _end_silent_members(s: Situation, membership: Membership) -> Decision | None
 
 def _alert_on_refused_join(s: Situation, silent: Sequence[str], danger: str) -> Decision | None:
     """Name the deadlock between two tries to join. Only etcd knows whether a silent voter is still connected."""
-    tried, step = s.memory.attempts.last(AddLearner), join(s)
-    if not silent or tried is None or step is None or not isinstance(step.action, AddLearner):
-        return None
-    began = s.memory.attempts.last_at(StampIdentity) or s.memory.lifecycle.launching_since or tried.at
-    if tried.outcome is not Outcome.REFUSED or tried.at - began < REFUSED_FOR or s.o.now - tried.at >= JOIN_PAUSE:
+    kept_out_at = _last_kept_out(s) if silent else None
+    began = s.memory.attempts.last_at(StampIdentity) or s.memory.lifecycle.launching_since
+    if kept_out_at is None or began is None or kept_out_at - began < REFUSED_FOR:
         return None
     names = " and ".join(silent)
     deadlock = (
@@ -155,6 +153,17 @@ def _alert_on_refused_join(s: Situation, silent: Sequence[str], danger: str) -> 
         "the group waits for this instance's launch, and the launch for its member"
     )
     return _alert_with_command(deadlock, danger, silent, "the other voters are a quorum, and have every write")
+
+
+def _last_kept_out(s: Situation) -> datetime | None:
+    """Return when etcd last refused this instance, or now if a standby has its slot. None if it is time to try."""
+    tried, step = s.memory.attempts.last(AddLearner), join(s)
+    action = None if step is None else step.action
+    if action == Wait(Blocker.LEARNER_SLOT):
+        return s.o.now
+    if tried is None or tried.outcome is not Outcome.REFUSED or not isinstance(action, AddLearner):
+        return None
+    return tried.at if s.o.now - tried.at < JOIN_PAUSE else None
 
 
 def _find_deadlock(s: Situation, o: Observation) -> _Deadlock | None:
