@@ -105,8 +105,8 @@ def test_no_restart_unless_the_member_could_reconnect(example: Example) -> None:
     assert not wants_reload(example)
 
 
-@pytest.mark.parametrize(("installed", "restarts"), [("3.5.37", True), ("3.6.18", False), ("3.4.37", False)])
-def test_no_restart_into_another_minor_version(installed: str, restarts: bool) -> None:
+@pytest.mark.parametrize(("installed", "restarts"), [("3.5.37", True), ("3.6.18", False), (TIMEOUT, False)])
+def test_no_restart_into_another_minor_version(installed: Any, restarts: bool) -> None:
     assert wants_reload(changed(B).seeing(etcd_version=installed)) == restarts
 
 
@@ -117,6 +117,7 @@ def test_a_member_whose_etcd_rejects_the_new_certificates_restarts_once_it_is_th
 
     assert left_behind().action == ReloadEtcd()
     assert not wants_reload(left_behind(A))
+    assert not wants_reload(left_behind().seeing(etcd_version="3.6.18"))
     assert not wants_reload(left_behind(refusal=None))
     assert not wants_reload(left_behind().answering(C, ex.status(C, leader=None)))
     assert not wants_reload(left_behind().seeing(work=TaskRunning(RestoreTest(ex.snapshot_name()), NOW)))

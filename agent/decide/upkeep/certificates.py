@@ -217,10 +217,13 @@ def _could_return(s: Situation, membership: Membership) -> bool:
 
 
 def other_minor_installed(o: Observation) -> str:
-    """Return the installed etcd's version if the one that answers is of another minor version, or ""."""
-    if isinstance(o.local, Unknown) or isinstance(o.etcd_version, Unknown):
-        return ""
-    return "" if minor_of(o.etcd_version) == minor_of(o.local.version) else o.etcd_version
+    """Return the installed etcd's version unless the running one has that minor version, or "".
+
+    If the local etcd does not answer, only a version that all other members run is taken for its own.
+    """
+    running = o.statuses if isinstance(o.local, Unknown) else (o.local,)
+    installed = str(o.etcd_version)
+    return "" if all(minor_of(each.version) == minor_of(installed) for each in running) else installed
 
 
 def why_restart_would_fail(o: Observation) -> str:
