@@ -134,7 +134,7 @@ def _local_facts(clients: Clients, me: Me, policy: Policy) -> Observation:
 
 
 def _with_member_check(clients: Clients, near: Observation, memory: Memory, policy: Policy) -> Observation:
-    """Add the other members' status. A follower's occasional check is kept only if it finds a member in trouble.
+    """Add the other members' status. A follower's occasional check is kept only if a member is or was in trouble.
 
     Otherwise the metrics derived from the answers would appear and disappear with each check.
     """
@@ -142,7 +142,7 @@ def _with_member_check(clients: Clients, near: Observation, memory: Memory, poli
     if not isinstance(near.membership, Membership) or not (always or polls_other_members(near, memory)):
         return near
     o = with_others(clients, near, memory, policy)
-    return o if always or has_unhealthy_member(o.answers) else near
+    return o if always or has_unhealthy_member(o.answers) or memory.health.unrecovered else near
 
 
 def _with_data_versions(clients: Clients, o: Observation) -> Observation:

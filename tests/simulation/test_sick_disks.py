@@ -217,6 +217,16 @@ def test_the_kept_volume_of_a_stalled_voter_is_retired(begin, agent_hangs):
     assert not any(sim.machines[each].hangs for each in sim.voters())
 
 
+def test_every_agent_forgets_a_stall_that_has_passed():
+    sim = at_rest(KeptSim)
+    sick = a_follower(sim)
+    sim.hang_disk(sick)
+    sim.run(40)
+    assert all(agent.memory.health.unrecovered for name, agent in sim.agents.items() if name != sick)
+    sim.mend_disk(sick)
+    sim.run_until(lambda: not any(each.memory.health.unrecovered for each in sim.agents.values()), within=60)
+
+
 def test_a_hung_kept_volume_is_retired_although_no_running_agent_ended_its_instance():
     sim = at_rest(KeptSim, replace_unhealthy=False, launches_first=False)
     sick = a_follower(sim)
