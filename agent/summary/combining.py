@@ -38,7 +38,7 @@ def summarise(e: Evidence, before: Summary | None) -> Summary:
     rows = tuple(_row(e, each, leader, before) for each in targets(e.roster, e.facts, e.instance))
     kept_volumes = volumes(e, rows, serves=has_leader)
     rows = tuple(with_volume(each, kept_volumes) for each in rows)
-    voters = [each for each in rows if each.role in (Role.LEADER, Role.VOTER)]
+    voters = [each for each in rows if each.votes]
 
     no_quorum_since = None if has_leader else _leaderless_since(before, e.now)
     quorum_health = Health.HEALTHY if no_quorum_since is None else _health_in_doubt(e, voters, no_quorum_since)
@@ -96,12 +96,8 @@ def _health_in_doubt(e: Evidence, voters: Sequence[Row], since: datetime) -> Hea
         told = e.facts.generation is not None and not any(each.quorum for each in e.views)
         return Health.NO_QUORUM if told else Health.UNKNOWN
     unasked = [each for each in voters if each.etcd is EtcdState.UNKNOWN]
-    may_serve = unasked and len(unasked) + len(_working(voters)) >= quorum_of(len(voters))
+    may_serve = unasked and len(unasked) + sum(each.works for each in voters) >= quorum_of(len(voters))
     return Health.UNKNOWN if may_serve else Health.NO_QUORUM
-
-
-def _working(voters: Sequence[Row]) -> list[Row]:
-    return [each for each in voters if each.etcd is EtcdState.ANSWERS and each.stalled_since is None]
 
 
 def _status(e: Evidence, member: KnownMember) -> MemberStatus | Unknown:
@@ -178,7 +174,7 @@ def _silent_since(member: str, e: Evidence, before: Summary | None) -> datetime:
 
 def _voters(voters: Sequence[Row], facts: Facts) -> Voters:
     """Count the voters, and work out how many of them and which zones may fail without a loss of quorum."""
-    working = _working(voters)
+    working = [each for each in voters if each.works]
     quorum = quorum_of(len(voters))
     zones = sorted({each.zone or "" for each in working})
     may_fail = [zone for zone in zones if sum(each.zone != zone for each in working) >= quorum]

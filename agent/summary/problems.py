@@ -270,9 +270,12 @@ def _moves(row: Row, volume: Volume, s: Summary, e: Evidence) -> Problem:
 
 
 def _stalled(row: Row, s: Summary, e: Evidence) -> Problem:
+    voters = [each for each in s.members if each.votes]
     todo = "Check its disk. If that does not recover, terminate the instance: the group then replaces it."
     if row.unmanaged:
         todo = "Check its disk. No agent restarts or replaces an unmanaged member."
+    elif sum(each.works for each in voters) < quorum_of(len(voters)):
+        todo = "Check its disk. Do not terminate the instance: the quorum may rest on its vote."
     elif row.terminating:
         todo = _automatic(s, "its instance is terminating")
     elif _is_held(s):

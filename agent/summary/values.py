@@ -113,6 +113,14 @@ class Row:
     moving: bool = False  # its member moves to another instance with that volume
     unmanaged: bool = False  # its member has no agent; `instance` is then the member's name
 
+    @property
+    def votes(self) -> bool:
+        return self.role in (Role.LEADER, Role.VOTER)
+
+    @property
+    def works(self) -> bool:
+        return self.etcd is EtcdState.ANSWERS and self.stalled_since is None
+
 
 @dataclass(frozen=True, slots=True)
 class Voters:

@@ -286,7 +286,7 @@ def _log_archive(archive: LogArchive | None) -> Iterator[Text]:
 def keeps_all_voters(s: Summary) -> bool:
     """Return whether every voter's data is on a kept volume."""
     kept = {each.member for each in s.volumes.listed} if s.volumes else set()
-    voters = [each for each in s.members if each.role in (Role.LEADER, Role.VOTER)]
+    voters = [each for each in s.members if each.votes]
     return bool(voters) and all(each.member in kept for each in voters)
 
 

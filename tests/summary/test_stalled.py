@@ -40,6 +40,16 @@ def test_every_agent_names_a_stalled_voter_until_it_has_caught_up(scene):
     assert stalled_series(metrics, scene.summary(B)) == []
 
 
+def test_no_termination_is_advised_while_the_quorum_may_rest_on_the_stalled_voter(scene):
+    def advice():
+        return next(each.todo for each in scene.summary(A).problems if each.entry == "EtcdVoterStalled")
+
+    stalls(scene)
+    assert "terminate the instance: the group" in advice()
+    scene.answers[B] = ex.SILENT
+    assert "Do not terminate" in advice()
+
+
 def test_the_old_view_of_an_agent_that_hangs_names_no_voter(scene):
     stalls(scene)
     scene.passes(31)
