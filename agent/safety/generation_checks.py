@@ -66,9 +66,12 @@ def is_not_superseded(identity: Identity, o: Observation, memory: Memory) -> boo
 
 
 def _serves_no_other(identity: Identity, o: Observation, memory: Memory) -> bool:
-    """Return whether this cluster has a quorum, or every instance has reported: the older record may be another's."""
-    if not isinstance(o.membership, Unknown):
-        return o.membership.cluster_id == identity.cluster_id
+    """Return whether the older record is no new cluster's: by a quorum, a snapshot, or every instance's report."""
+    if not isinstance(o.membership, Unknown) and o.membership.cluster_id == identity.cluster_id:
+        return True
+    listed = (memory.snapshots.listed or ()) if isinstance(o.snapshots, Unknown) else o.snapshots
+    if any(each.name.generation == identity.generation for each in listed):
+        return True
     fleet = o.fleet if isinstance(o.fleet, Fleet) else memory.ec2.fleet
     if fleet is None or isinstance(o.reports, Unknown):
         return False

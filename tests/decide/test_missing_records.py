@@ -50,6 +50,7 @@ from tests.decide.examples import (
 )
 
 START = a_stopped_member(B).action_as(StartEtcd)
+WITH_A_REPLACED_DISK = (unrecorded(B, generation=2), unrecorded(D, cluster_id=OTHER_CLUSTER))
 
 
 def rebooted(*others: Any, seconds: float = 1) -> Example:
@@ -82,6 +83,13 @@ def without_a_quorum_beside_an_older_record(*reporting: Any) -> Example:
     all_have_reported=rebooted(unrecorded(A), filed(C)).seeing(membership=TIMEOUT),
     the_others_had_time=rebooted(seconds=330).seeing(membership=TIMEOUT),
     a_successor_had_time_to_report=unlisted(330),
+    a_replaced_disk_reports_beside_the_quorum=ahead_of_the_bucket().seeing(reports=WITH_A_REPLACED_DISK),
+    a_replaced_disk_reports_without_any_record=rebooted(seconds=330).seeing(
+        disk=ahead_of_the_bucket().o.disk, reports=WITH_A_REPLACED_DISK, membership=TIMEOUT
+    ),
+    a_snapshot_shows_that_the_older_record_is_no_new_clusters=without_a_quorum_beside_an_older_record().seeing(
+        snapshots=(a_snapshot(snapshot_name(generation=2)),)
+    ),
     all_report_beside_an_older_record=without_a_quorum_beside_an_older_record(A, C),
     an_older_cluster_reported_long_ago=rebooted(unrecorded(D, 600, cluster_id=OTHER_CLUSTER)),
     beside_an_older_record=ahead_of_the_bucket(),
@@ -100,9 +108,7 @@ STAYS_DOWN = {
     "reports data of cluster": rebooted(unrecorded(D, cluster_id=OTHER_CLUSTER)),
     "a snapshot of generation 2": rebooted().seeing(snapshots=(a_snapshot(), a_snapshot(snapshot_name(generation=2)))),
     f"{C} may yet report": rebooted(unrecorded(A), seconds=329).seeing(membership=TIMEOUT),
-    f"{D} reports data": ahead_of_the_bucket().seeing(
-        reports=(unrecorded(B, generation=2), unrecorded(D, cluster_id=OTHER_CLUSTER))
-    ),
+    f"{D} reports data": without_a_quorum_beside_an_older_record().seeing(reports=WITH_A_REPLACED_DISK),
     "have not been read": rebooted().seeing(fleet=TIMEOUT).remembering(fleet_read_at=None),
     "have not been asked": rebooted().seeing(other_clusters=NOT_ASKED),
     "its reports have not been read": unlisted(329),

@@ -318,7 +318,9 @@ def start_is_sound(action: StartEtcd, example: Example) -> None:
         assert (o.disk.data, identity.instance, o.other_clusters) == (Data.PRESENT, o.me.instance, {})
         for each in () if isinstance(o.reports, Unknown) else o.reports:
             assert (each.report.generation or 0) <= identity.generation
-        if o.head is not None and not isinstance(o.membership, Membership):
+        listed = (example.memory.snapshots.listed or ()) if isinstance(o.snapshots, Unknown) else o.snapshots
+        is_saved = identity.generation in [each.name.generation for each in listed]
+        if o.head is not None and not isinstance(o.membership, Membership) and not is_saved:
             reported = {o.me.instance, *(each.report.instance for each in o.reports)}
             fleet = o.fleet if isinstance(o.fleet, Fleet) else example.memory.ec2.fleet
             assert all(each.id in reported for each in fleet.up_with_agent), "the older record may be another cluster's"

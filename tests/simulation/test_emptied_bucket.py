@@ -127,6 +127,7 @@ def test_a_member_stays_down_beside_an_older_record_while_another_instance_is_si
     sim = in_generation_2(begin)
     rebooted, *others = sim.live()
     sim.empty_bucket("generations/000002")
+    sim.empty_bucket("snapshots/")
     for name in others:
         sim.stop_agent(name)
     sim.isolate(rebooted)
@@ -135,6 +136,27 @@ def test_a_member_stays_down_beside_an_older_record_while_another_instance_is_si
     assert not sim.machines[rebooted].running
     sim.heal(rebooted)
     sim.run_until(lambda: all_serve(sim), 60)
+
+
+def test_a_member_restarts_beside_a_hung_one_if_only_the_newest_record_is_deleted(begin: Begin) -> None:
+    sim = in_generation_2(begin)
+    hung, rebooted, _ = sim.live()
+    sim.empty_bucket("generations/000002")
+    sim.stop_agent(hung)
+    sim.kill_etcd(hung)
+    sim.reboot(rebooted)
+    sim.run_until(lambda: sim.machines[rebooted].running and sim.leader(sim.current()) is not None, NOTICED)
+
+
+def test_a_replaced_disk_that_returns_keeps_no_member_down(begin: Begin) -> None:
+    sim, old = with_a_replaced_member(begin)
+    sim.empty_bucket()
+    sim.reboot(old)
+    sim.run(100)
+    for name in sim.voters():
+        sim.reboot(name)
+        sim.run_until(lambda: all_serve(sim), 60)
+    assert not sim.machines[old].running
 
 
 def test_two_members_restart_together_if_only_the_newest_record_is_deleted(begin: Begin) -> None:

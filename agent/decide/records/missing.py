@@ -3,14 +3,13 @@
 The bucket cannot say then whether the generation was replaced, so the members and the other agents are asked:
 
     what is known                                                       a stopped etcd
-    a member or a fresh report has another cluster ID                   stays down
+    a member has another cluster ID, or a report of this generation     stays down
     a report or a snapshot has a newer generation                       stays down
     a quorum of this data's cluster answers                             starts: it adds no cluster
-    no such quorum, and every instance has reported                     starts, as while S3 is unreadable
-    no such quorum and no record, and the others had time to report     the same
+    no such quorum, and every instance has reported or had time to      starts, as while S3 is unreadable
 
-An older record may be that of a cluster that formed after the bucket was emptied. Its agents have no reason to report,
-so their silence proves nothing.
+An older record may be that of a cluster that formed after the bucket was emptied, unless a snapshot of this generation
+is left. That cluster's agents have no reason to report. So no time is enough then, and an older report counts too.
 """
 
 from __future__ import annotations
@@ -51,11 +50,12 @@ def _sign_of_another_cluster(s: Situation, identity: Identity) -> str | None:
         if (report.generation or 0) > identity.generation:
             return f"{report.instance} has reported data of generation {report.generation}"
     for report in fresh_reports(filed, s.policy.report_max_age):
-        if report.cluster_id not in (None, identity.cluster_id):
+        is_older = report.generation is not None and report.generation < identity.generation
+        is_replaced = is_older and (_has_quorum(s, identity) or not _may_have_begun_anew(s, identity))
+        if not is_replaced and report.cluster_id not in (None, identity.cluster_id):
             return f"{report.instance} reports data of cluster {report.cluster_id}"
-    for snapshot in known_or(s.o.snapshots, s.memory.snapshots.listed or ()):
-        if snapshot.name.generation > identity.generation:
-            return f"the bucket has a snapshot of generation {snapshot.name.generation}"
+    if (newest := _newest_saved_generation(s)) > identity.generation:
+        return f"the bucket has a snapshot of generation {newest}"
     formed = s.memory.bucket.formed
     if formed is not None and formed.cluster_id == identity.cluster_id:
         return "the bucket has this cluster ID in another generation"
@@ -67,17 +67,30 @@ def _open_question(s: Situation, identity: Identity) -> str | None:
 
     A successor may be out of reach, and its agents report only once they read the records again.
     """
-    has_quorum = isinstance(s.o.membership, Membership) and s.o.membership.cluster_id == identity.cluster_id
+    has_quorum = _has_quorum(s, identity)
     if isinstance(s.o.other_clusters, Unknown):
         return "the members have not been asked yet"
     if s.record is not None and has_quorum:
         return None
-    fleet, since = s.recent_fleet, s.memory.bucket.no_generation_since
+    fleet, since = s.recent_fleet, s.memory.bucket.no_generation_since or s.memory.cluster.no_quorum_since
     patience = s.policy.leaderless_grace + (timedelta(0) if has_quorum else s.policy.head_interval)
-    if s.record is None and s.o.now - (since or s.o.now) >= patience:
+    if s.o.now - (since or s.o.now) >= patience and not _may_have_begun_anew(s, identity):
         return None
     if fleet is None or isinstance(s.o.reports, Unknown):
         return "the fleet or its reports have not been read yet"
     reported = {s.me.instance, *(each.instance for each in fresh_reports(s.o.reports, s.policy.report_max_age))}
     silent = ", ".join(each.id for each in fleet.up_with_agent if each.id not in reported)
     return f"{silent} may yet report another cluster" if silent and not has_quorum else None
+
+
+def _has_quorum(s: Situation, identity: Identity) -> bool:
+    return isinstance(s.o.membership, Membership) and s.o.membership.cluster_id == identity.cluster_id
+
+
+def _may_have_begun_anew(s: Situation, identity: Identity) -> bool:
+    """Return whether the bucket's record may be that of a new cluster. None forms while any snapshot is left."""
+    return s.record is not None and _newest_saved_generation(s) < identity.generation
+
+
+def _newest_saved_generation(s: Situation) -> int:
+    return max((each.name.generation for each in known_or(s.o.snapshots, s.memory.snapshots.listed or ())), default=0)
