@@ -8,6 +8,7 @@ from pathlib import Path
 import pytest
 
 from agent.lab import old_cluster
+from agent.lab.client import Lab
 from tests.etcd_versions import of_line
 from tests.lab.conftest import MakeLab
 from tests.lab.evidence import quarantined
@@ -35,6 +36,16 @@ def put_v2(address: str) -> None:
     wait_until(lambda: request(address, "PUT", "/v2/keys/old/key?value=v"), 60, "a v2 key")
 
 
+def turn_the_api_off(lab: Lab) -> None:
+    """Reboot each instance without the flag. Only etcd's files then show that the API was used."""
+    lab.change(settings=QUICK)
+    for each in lab.instances():
+        lab.reboot(each.id)
+        wait_until(lambda old=each: lab.instance(old.id).etcd_pids not in ((), old.etcd_pids), 60, "another etcd")
+        wait_whole(lab, 3)
+        assert not request(each.address, "GET", "/v2/keys/old/key")
+
+
 def test_every_member_is_checked_before_the_upgrade_and_keeps_its_data(make_lab: MakeLab, tmp_path: Path) -> None:
     settings = QUICK | {"etcd": QUICK["etcd"] | {"extra": {"enable-v2": "true"}}}
     lab = make_lab(etcd=str(install(tmp_path / "bin", "3.5")), settings=settings, pace=PACE)
@@ -44,6 +55,7 @@ def test_every_member_is_checked_before_the_upgrade_and_keeps_its_data(make_lab:
     put_v2(victim.address)
     wait_until(lambda: "no backup has the v2 keys" in summary_of(victim).get("verdict", ""), 60, "a warning")
 
+    turn_the_api_off(lab)
     plan = on_machine(lab, victim, "upgrade", "plan", "--to", "3.6")
     assert plan.returncode == 1
     for each in lab.instances():

@@ -56,6 +56,8 @@ def test_a_terminating_voter_stays_until_the_hung_one_works_again(begin, kind, i
     sim = at_rest(kind or begin, idle=idle)
     sick, other = followers(sim)
     healthy = the_leader(sim) if leads else other
+    sim.raft.append_alone(sim.machines[the_leader(sim)], 2000)  # so the hung voter keeps 90 % of the log: "in sync"
+    sim.run(10)
     sim.hang_disk(sick)
     sim.stop_agent(sick)
     sim.terminate_with_hook(healthy)
