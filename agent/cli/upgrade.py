@@ -105,11 +105,13 @@ def _plan(args: argparse.Namespace) -> int:
 
 
 def _tls_problems(settings: Settings) -> tuple[Problem, ...]:
-    """Return the failing handshakes that the local agent knows of. If it does not answer, none is known."""
+    """Return the failing handshakes that this cluster's local agent knows of. If it does not answer, none is known."""
     from agent.daemon.status_client import read_agent_status
 
     status = try_read(partial(read_agent_status, settings))
-    summary = None if isinstance(status, Unknown) else summary_in(status)
+    if isinstance(status, Unknown) or status.get("cluster") != settings.cluster.name:
+        return ()
+    summary = summary_in(status)
     failing = (each for each in (summary.problems if summary else ()) if each.entry in (TLS_FAILS, PEER_TLS_FAILS))
     return tuple(Problem(Blocker.CERTIFICATES, each.what, each.todo) for each in failing)
 

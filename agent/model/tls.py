@@ -71,9 +71,8 @@ class Refusal:
     """A handshake that failed."""
 
     why: str
-    by_etcd: bool = (
-        False  # etcd's certificate passed, and etcd rejected the other, as it does with outdated authorities
-    )
+    by_etcd: bool = False
+    """Whether etcd's certificate passed, and etcd rejected the other, as it does with outdated authorities."""
 
     def __str__(self) -> str:
         return self.why

@@ -26,7 +26,7 @@ from agent.model.spot import SpotAction
 from agent.model.tls import CertificateInUse, Port
 from agent.model.versions import ADVICE, advice_on
 from agent.model.work import Task, TaskRunning
-from agent.summary.values import AgentState, EtcdState, HandoverPhase, Health, Role, Summary, VolumeState
+from agent.summary.values import AgentState, EtcdState, HandoverPhase, Health, Summary, VolumeState
 
 TASKS = tuple(sorted(external_name(each) for each in get_args(Task)))
 CAUSES = ("first", "quorum-lost", "operator", "adopted", "rewritten")
@@ -82,8 +82,7 @@ def _voters_answering(s: Summary) -> Value:
 
 
 def _stalled_voters(s: Summary) -> Value:
-    voters = (row for row in s.members if row.role in (Role.LEADER, Role.VOTER))
-    return {row.instance: 1 for row in voters if row.stalled_since is not None}
+    return {row.instance: 1 for row in s.members if row.votes and row.stalled_since is not None}
 
 
 def _agents_down(s: Summary) -> Value:
