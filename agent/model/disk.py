@@ -94,13 +94,16 @@ class EtcdRunning:
 
 DAMAGE = re.compile(
     r"crc mismatch|checksum error|invalid database|wal: (file not found|max entry size|slice bounds|conflicting meta)"
-    r"|failed to (read|repair) WAL|snapshot file doesn't exist|failed to unmarshal mvccpb"
+    r"|snapshot file doesn't exist|failed to unmarshal mvccpb"
     r"|failed to get all reachable pages|self identifies as|invalid (freelist )?page|page \d+ already freed"
     r"|unexpected type/flags|failed to unmarshal (lease|'authpb)|with an unexpected smaller revision"
     r"|failed to find revision pair|state\.commit \d+ is out of range",
     re.IGNORECASE,
 )
-"""The fatal messages with which etcd and bbolt report damaged files."""
+"""The fatal messages with which etcd and bbolt report damaged files.
+
+"failed to read WAL" counts only with such a cause: a full disk gives it too, and may have room when the agent looks.
+"""
 
 V2_DATA = re.compile(r"disallowed custom content in v2store|disallowed v2 WAL|legacy v2 request")
 
