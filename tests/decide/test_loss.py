@@ -371,6 +371,16 @@ class TestWithoutData:
         why = "is an initial member with an empty raft log, so it may still be starting"
         assert blockers(starting) == dict.fromkeys((A, B, C), why)
 
+    @pytest.mark.parametrize(("member", "blocks"), [(MEMBERS[A], True), (None, True), (MEMBERS[E], False)])
+    def test_an_initial_members_instance_may_have_joined_again(self, member: Any, blocks: bool) -> None:
+        begun = replace(data_report(A, members=(), position=LogPosition(0, 0, 0)), member_id=member)
+        alone = never_formed().seeing(
+            fleet=fleet(instance(A), instance(B, TERMINATED), instance(C, TERMINATED)),
+            reports=fresh(begun, age_seconds=1),
+            formed=formed(A, B, C),
+        )
+        assert list(blockers(alone)) == [A] if blocks else proven(alone)
+
     def test_a_manifest_of_an_older_generation_is_ignored(self) -> None:
         old = manifest(snapshot_name(generation=0), members=(MemberEntry(MEMBERS[E], "i-missing", ()),))
         assert proven(all_terminated().seeing(manifest=old))

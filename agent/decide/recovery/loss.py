@@ -420,10 +420,15 @@ def _initial_member_blockers(facts: _Facts) -> Iterator[Blocked]:
 
 
 def _why_still_starting(facts: _Facts, name: InstanceId) -> str | None:
-    """Block on an initial member with an empty raft log: etcd creates it before the entries that make it a voter."""
+    """Block on an initial member with an empty raft log: etcd creates it before the entries that make it a voter.
+
+    A member that the generation did not form with has joined later on the same instance, as a learner.
+    """
     report = facts.fresh.get(name)
-    started = report is not None and report.data is ReportedData.INTACT
-    return "is an initial member with an empty raft log, so it may still be starting" if started else None
+    if report is None or report.data is not ReportedData.INTACT:
+        return None
+    has_rejoined = facts.formed is not None and report.member_id not in (None, *facts.formed.voters)
+    return None if has_rejoined else "is an initial member with an empty raft log, so it may still be starting"
 
 
 # ---- (4): no surviving member can reach a quorum ---------------------------------------------------------------------
