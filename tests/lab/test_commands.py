@@ -445,6 +445,8 @@ def test_wrong_settings_exit_with_2_and_one_line_each(fresh: Lab) -> None:
     fresh.clear_faults()
     fresh.change(settings={**SETTINGS, "etcd": {"client_port": 0}, "log": {"level": "loud"}})
     try:
+        fresh.stop_agent(instance.id)
+        wait_until(lambda: fresh.instance(instance.id).agent_pid is None, 20, "the last agent to write no more")
         size = instance.log.stat().st_size
         fresh.wipe(instance.id)
         wait_until(lambda: fresh.instance(instance.id).agent_exit == 2, 20, "the agent to refuse its settings")
