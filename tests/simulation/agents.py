@@ -155,9 +155,12 @@ class Agent:
         self._create_clients()
         self.at_crash()
 
-    def _round(self) -> None:
+    def _begin_round(self) -> None:
         self.effects, self.round_began = 0, self.sim.now
         self.working_at_start = working(self.sim)
+
+    def _round(self) -> None:
+        self._begin_round()
         self.last = run_round(self.clients, self.clients.metadata.me(), self.memory, self.policy)
         self.memory = self.last.memory
         if self.ships_at is None and self.shipper is not None and self.shipper.assignment is not None:

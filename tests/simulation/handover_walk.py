@@ -27,9 +27,11 @@ from tests.simulation.walk import FAULTS, Walk, draw
 OF_THE_FLEET = (
     *("reboot", "reboot_all", "kill_etcd", "freeze_etcd", "kill_agent", "pause_agent", "crash", "stop", "isolate"),
     *("partition", "lose", "wipe", "set_clock", "bad_weather", "odd_listings", "forget", "hold"),
+    *("slow_disks", "fail_disk", "go_idle"),
 )
 HANDOVER_FAULTS = {name: FAULTS[name] for name in OF_THE_FLEET} | {
     "kill_unmanaged": 5,
+    "hang_any_disk": 6,
     "cut_the_sides_apart": 3,
     "kill_command": 2,
     "type_a_command": 14,
@@ -64,6 +66,9 @@ class HandoverWalk(Walk):
 
     def kill_unmanaged(self) -> None:
         handovers.an_unmanaged_member_is_killed(self.sim, self.operators[0], self.operators[0])
+
+    def hang_any_disk(self) -> None:
+        handovers.a_disk_hangs(self.sim, self.operators[0], self.operators[0])
 
     def lose_unmanaged(self) -> None:
         self.sim.terminate(self.random.choice(self.sim.unmanaged).id)

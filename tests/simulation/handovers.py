@@ -110,6 +110,20 @@ def an_unmanaged_member_is_terminated(sim: MixedSim, operator: Operator, by: Age
     sim.terminate(_one_of(sim, sim.unmanaged, by).id)
 
 
+def a_disk_hangs(sim: MixedSim, operator: Operator, by: Agent) -> None:
+    """Hang a disk on either side, perhaps in an idle cluster, where only a probe shows it."""
+    machine = _one_of(sim, [each for each in sim.machines.values() if each.up], by)
+    raft_log, database = sim.random.choice(((True, False), (True, False), (True, True), (False, True)))
+    sim.raft.idle = sim.random.random() < 0.5
+    sim.hang_disk(machine.id, raft_log=raft_log, database=database)
+
+    def mend() -> None:
+        sim.mend_disk(machine.id)
+        sim.raft.idle = False
+
+    _for_a_while(sim, mend)
+
+
 def _cut(sim: MixedSim, *machines: Machine) -> None:
     sim.isolate(*(each.id for each in machines))
 
@@ -184,6 +198,7 @@ FAULTS: tuple[Fault, ...] = (
     the_process_is_suspended,
     an_instance_is_replaced_with_a_hook,
     the_operator_goes_back,
+    a_disk_hangs,
 )
 
 

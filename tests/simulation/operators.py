@@ -62,7 +62,8 @@ class Operator(Agent):
         self._process, self.wakes_at = None, self.sim.now + AGAIN
 
     def _round(self) -> None:
-        self.effects, self.round_began, plan = 0, self.sim.now, self.plan
+        self._begin_round()
+        plan = self.plan
         try:
             self._process = self._process or self._start(plan[0])
             self.wakes_at = self.sim.now + timedelta(seconds=self.sim.random.uniform(0, 0.3))

@@ -268,7 +268,8 @@ class Raft:
         if other is None or not other.sync():
             raise Unavailable(UnknownReason.FAILED, "etcdserver: request timed out, leader transfer took too long")
         self._replicate(leader, group)
-        self._wins(other, [each for each in group if not each.hangs or each.sync()])
+        if self._wins(other, [each for each in group if not each.hangs or each.sync()]):
+            leader.data.leads = False  # a hung one learns that before it can do anything else
 
     def remove_by_hand(self, lineage: Lineage, member: MemberId) -> None:
         """`etcdctl member remove`."""
