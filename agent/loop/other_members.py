@@ -11,7 +11,7 @@ from agent.decide.large_fleet import is_far_back_in_queue
 from agent.decide.polling import metrics_wanted
 from agent.decide.records.missing import lacks_own_generation
 from agent.interfaces import Clients
-from agent.model.cluster import Answers, Membership, MemberStatus
+from agent.model.cluster import Answers, Member, Membership, MemberStatus
 from agent.model.copying import replace
 from agent.model.disk import Disk
 from agent.model.faults import try_read
@@ -136,8 +136,14 @@ def _answers(local: MemberStatus | Unknown, membership: Membership | Unknown, st
     answered = [each for each in (*statuses.values(), local) if isinstance(each, MemberStatus)]
     if isinstance(membership, Unknown):
         return Answers()
-    silent = Unknown(UnknownReason.UNREACHABLE, "did not answer Status")
-    by_id: dict[MemberId, MemberStatus | Unknown] = {each.id: silent for each in membership.members}
+    by_id: dict[MemberId, MemberStatus | Unknown] = {each.id: _no_answer(each, statuses) for each in membership.members}
     cluster = membership.cluster_id
     by_id.update({each.member_id: each for each in answered if each.cluster_id == cluster and each.member_id in by_id})
     return Answers(by_id)
+
+
+def _no_answer(member: Member, statuses: Statuses) -> Unknown:
+    """Return why a member has no status. A failed handshake or login says nothing about its health."""
+    tried = (statuses.get(url) for url in member.client_urls)
+    ours = (each for each in tried if isinstance(each, Unknown) and each.why is UnknownReason.OURS)
+    return next(ours, Unknown(UnknownReason.UNREACHABLE, "did not answer Status"))

@@ -232,6 +232,9 @@ class TestACrashingLearner:
         assert failed.seeing(etcd_version="3.5.37").after_round().memory.etcd.failed_join is None
         assert failed.seeing(head=record(A, generation=2)).after_round().memory.etcd.failed_join is None
 
+    def test_exits_after_a_removal_are_no_failed_join(self) -> None:
+        assert a_crashing_learner().seeing(process=EtcdStopped(0)).after_round().memory.etcd.failed_join is None
+
     def test_a_voters_crashes_are_no_failed_join(self) -> None:
         assert a_broken_member(lives=CRASH_LOOP).after_round().memory.etcd.failed_join is None
 

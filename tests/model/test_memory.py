@@ -278,6 +278,12 @@ class TestCluster:
                 Progress(500, paused, paused), TIMEOUT, Progress(500, LATER - LONGEST_ROUND), id="agent froze"
             ),
             pytest.param(Progress(500, paused, LATER - LONGEST_ROUND), TIMEOUT, Progress(500, paused), id="slow round"),
+            pytest.param(
+                Progress(500, paused, paused + timedelta(minutes=1)),
+                Unknown(UnknownReason.OURS, "CERTIFICATE_VERIFY_FAILED"),
+                Progress(500, LATER - timedelta(minutes=1)),
+                id="the handshake fails",
+            ),
         ],
     )
     def test_a_learners_progress(self, before: Progress | None, answer: Any, expected: Progress) -> None:

@@ -8,7 +8,7 @@ from datetime import timedelta
 
 from agent.model.cluster import Alarm, Member, MemberMetrics, Membership, MemberStatus, quorum_of
 from agent.model.faults import Refused, Unavailable
-from agent.model.ids import ClientUrl, InstanceId, MemberId, PeerUrl
+from agent.model.ids import ClientUrl, MemberId, PeerUrl
 from agent.model.known import Unknown, UnknownReason
 from agent.model.members import MemberEntry
 from agent.model.versions import dotted, is_newer_minor, number_of
@@ -293,9 +293,7 @@ class SimEtcd(Fake):
             entry = members.pop(member, None)
             if entry is None:
                 raise Invalid("etcdserver: member not found")
-            there = self.sim.machines.get(InstanceId(entry.name))
-            is_refused = there is not None and self.sim.tls.refusal_of_agent(self.agent, there) is not None
-            blind = self.agent.faults.blind or is_refused
+            blind = self.agent.faults.blind
             self.sim.promises.at_removal(self.machine, lineage, entry, blind=blind, late=self.lands_late)
             lineage.gone.add(member)
 

@@ -106,14 +106,12 @@ class Tls:
 
     def connect(self, agent: Agent, server: Machine) -> None:
         """Raise unless the agent has a connection to this etcd, or can make one."""
-        if refusal := self.refusal_of_agent(agent, server):
-            raise Unavailable(UnknownReason.OURS, refusal.why)
-        agent.connections.add((server.id, server.starts))
-
-    def refusal_of_agent(self, agent: Agent, server: Machine) -> Refusal | None:
-        if not self.operators_files or (server.id, server.starts) in agent.connections:
-            return None
-        return self.refusal(agent.machine, server, Port.CLIENT, self.for_one.get(agent.name, self.for_all).bundle)
+        connection = (server.id, server.starts)
+        if self.operators_files and connection not in agent.connections:
+            files = self.for_one.get(agent.name, self.for_all)
+            if refusal := self.refusal(agent.machine, server, Port.CLIENT, files.bundle):
+                raise Unavailable(UnknownReason.OURS, refusal.why)
+            agent.connections.add(connection)
 
     def at_start(self, machine: Machine) -> None:
         if (files := self.files_of(machine)) is not None:

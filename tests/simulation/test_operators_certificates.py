@@ -9,7 +9,7 @@ from agent.model.actions import Wait
 from agent.model.reasons import Blocker
 from agent.model.tls import Port
 from tests.simulation.agents import Agent
-from tests.simulation.scenarios import Begin, a_follower, decision_of, seeds, whole
+from tests.simulation.scenarios import Begin, a_follower, decision_of, seeds, the_leader, whole
 from tests.simulation.sim import Sim
 from tests.simulation.test_certificates import all_trust, most_away, reloads
 
@@ -55,6 +55,17 @@ def test_a_member_that_restarts_with_an_expired_certificate_keeps_its_data(begin
     sim.tls.renew()
     sim.run_until(sim.whole, within=60)
     assert not sim.machines[rebooted].quarantine
+
+
+@pytest.mark.parametrize("whose", ["the leader's", "the learner's", "every"])
+def test_a_standby_that_refuses_an_agents_handshake_stays(begin: Begin, seed: int, whose: str) -> None:
+    sim = with_files(begin, seed, 4)
+    (standby,) = sim.learners()
+    names = {"the leader's": [the_leader(sim)], "the learner's": [standby], "every": []}[whose]
+    sim.tls.expire(*names, ports=[Port.CLIENT])
+    sim.kill_etcd(standby)
+    sim.run(300)
+    assert (sim.learners(), sim.current().gone) == ([standby], set())
 
 
 @pytest.mark.parametrize("instances", [1, 3, 4])

@@ -121,20 +121,20 @@ def _crashed_member(o: Observation) -> MemberId | None:
 def _progress(before: Progress | None, status: MemberStatus | Unknown | None, now: datetime) -> Progress:
     """Return a learner's progress. It makes progress while it applies entries, or has none left to apply.
 
-    Silence counts against it only if it was asked: its time does not run in an agent that never asks.
+    Silence counts against it only if it was asked: its time does not run in an agent that never asks, or cannot.
     """
     if status is None:
         return Progress(0 if before is None else before.applied_index, now, now)
     if isinstance(status, Unknown):
-        return _no_progress(before, now)
+        return _no_progress(before, now, timedelta(0) if status.why is UnknownReason.OURS else LONGEST_ROUND)
     moved = before is None or status.applied_index > before.applied_index
     in_sync = status.works and status.applied_index >= status.committed_index
     return Progress(status.applied_index, now, now) if moved or in_sync else _no_progress(before, now)
 
 
-def _no_progress(before: Progress | None, now: datetime) -> Progress:
-    """Return unchanged progress. Time in which this agent made no rounds, as on a frozen machine, does not count."""
+def _no_progress(before: Progress | None, now: datetime, at_most: timedelta = LONGEST_ROUND) -> Progress:
+    """Return unchanged progress. Of the time since the last look, `at_most` counts: this agent may have been frozen."""
     if before is None:
         return Progress(0, now, now)
-    unseen = timedelta(0) if before.looked_at is None else max(timedelta(0), now - before.looked_at - LONGEST_ROUND)
+    unseen = timedelta(0) if before.looked_at is None else max(timedelta(0), now - before.looked_at - at_most)
     return Progress(before.applied_index, before.since + unseen, now)

@@ -114,9 +114,9 @@ def trusts_outdated_authorities(o: Observation) -> bool | None:
 
 
 def _failed_join(o: Observation) -> FailedJoin | None:
-    """Return the exit if the stopped etcd has the data of a learner, or of a member that has never answered."""
+    """Return the crash if the stopped etcd has the data of a learner, or of a member that has never answered."""
     identity = o.disk.identity if isinstance(o.disk, Disk) and o.disk.data is Data.PRESENT else None
-    if identity is None or not isinstance(o.process, EtcdStopped):
+    if identity is None or not isinstance(o.process, EtcdStopped) or o.process.exit_code == 0:
         return None
     entry = o.membership.find(identity.member_id) if isinstance(o.membership, Membership) else None
     is_learner = identity.stage is Stage.JOINING or (entry is not None and entry.is_learner)

@@ -124,6 +124,12 @@ MUTANTS = (
         replaces("_no_progress", "... + unseen", "..."),
     ),
     Mutant(
+        "a-failed-handshake-is-a-silence",
+        "An agent whose certificate has expired removes a healthy standby learner again and again.",
+        "test_a_standby_that_refuses_an_agents_handshake_stays",
+        replaces("_no_answer", "each.why is UnknownReason.OURS", "False"),
+    ),
+    Mutant(
         "stalled-learners-stay",
         "etcd allows one learner at a time, so a stalled one blocks all joins for ever.",
         "test_a_learner_that_never_starts_blocks_no_longer_than_its_time",
