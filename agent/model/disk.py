@@ -94,7 +94,7 @@ class EtcdRunning:
 
 DAMAGE = re.compile(
     r"crc mismatch|checksum error|invalid database|wal: (file not found|max entry size|slice bounds|conflicting meta)"
-    r"|snapshot file doesn't exist|failed to unmarshal mvccpb"
+    r"|unexpected block type|wal: snapshot mismatch|snapshot file doesn't exist|failed to unmarshal mvccpb"
     r"|failed to get all reachable pages|self identifies as|invalid (freelist )?page|page \d+ already freed"
     r"|unexpected type/flags|failed to unmarshal (lease|'authpb)|with an unexpected smaller revision"
     r"|failed to find revision pair|state\.commit \d+ is out of range",

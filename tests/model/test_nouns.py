@@ -137,6 +137,8 @@ def test_the_default_wait_for_all_initial_members() -> None:
         ("8e9e05c52164694d state.commit 12 is out of range [3, 9]", True),
         ("failed to unmarshal Request", False),
         ("failed to read WAL, cannot be repaired: walpb: crc mismatch", True),
+        ("failed to read WAL, cannot be repaired: unexpected block type 9", True),
+        ("failed to read WAL, cannot be repaired: wal: snapshot mismatch", True),
         ("failed to read WAL, cannot be repaired: no space left on device", False),
         ("failed to repair WAL: unexpected EOF", False),
     ],
