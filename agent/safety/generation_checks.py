@@ -62,10 +62,11 @@ def is_not_superseded(identity: Identity, o: Observation, memory: Memory) -> boo
         return o.head.generation == identity.generation
     reported = [0] if isinstance(o.reports, Unknown) else [each.report.generation or 0 for each in o.reports]
     alone = o.other_clusters == {} and max(reported, default=0) <= identity.generation
-    return alone and identity.instance == o.me.instance and (o.head is None or _serves_no_other(identity, o, memory))
+    is_own = identity.instance == o.me.instance
+    return alone and is_own and (o.head is None or _serves_no_other(o.head, identity, o, memory))
 
 
-def _serves_no_other(identity: Identity, o: Observation, memory: Memory) -> bool:
+def _serves_no_other(older: GenerationRecord, identity: Identity, o: Observation, memory: Memory) -> bool:
     """Return whether the older record is no new cluster's: by a quorum, a snapshot, or every instance's report."""
     if not isinstance(o.membership, Unknown) and o.membership.cluster_id == identity.cluster_id:
         return True
@@ -75,8 +76,10 @@ def _serves_no_other(identity: Identity, o: Observation, memory: Memory) -> bool
     fleet = o.fleet if isinstance(o.fleet, Fleet) else memory.ec2.fleet
     if fleet is None or isinstance(o.reports, Unknown):
         return False
-    heard = {o.me.instance, *(each.report.instance for each in o.reports)}
-    return heard.issuperset(each.id for each in fleet.up_with_agent)
+    ours = {each.report.instance for each in o.reports if each.report.generation == identity.generation}
+    recent = {each.report.instance for each in o.reports if each.age_seconds <= RECENT_SECONDS}
+    cleared = {o.me.instance} | ours | recent.difference(older.founders)
+    return all(each.id in cleared or each.group in fleet.agentless for each in fleet.live)
 
 
 def check_create_generation(record: GenerationRecord, o: Observation, memory: Memory) -> tuple[str, ...]:

@@ -15,6 +15,7 @@ from agent.decide.recovery.report import RecoveryReport
 from agent.model.actions import AlertOperator, FileReport, StartEtcd
 from agent.model.disk import Data, Disk, Stage
 from agent.model.ebs import RETIRED_TAG, Attachment, EbsVolume, VolumeSize, VolumeState
+from agent.model.fleet import InstanceState
 from agent.model.generation import AGENTLESS, GenerationRecord, LeaderView, ReportedData
 from agent.model.handover import Direction, Handover, Phase
 from agent.model.kept import VolumeEntry
@@ -78,7 +79,27 @@ def without_a_quorum_beside_an_older_record(*reporting: Any) -> Example:
     return example.remembering(no_quorum_since=NOW - timedelta(days=1))
 
 
+def beside_a_record_of(initial_member: Any, *reports: Any, state: InstanceState = InstanceState.RUNNING) -> Example:
+    """B has generation 2 and no quorum, and D is the only other instance."""
+    example = without_a_quorum_beside_an_older_record().seeing(head=record(initial_member))
+    return example.seeing(fleet=fleet(instance(B), instance(D, state)), reports=(*example.o.reports, *reports))
+
+
+MAY_SERVE_A_NEW_CLUSTER = {
+    "an_initial_member_is_about_to_start": beside_a_record_of(D, filed(D)),
+    "an_instance_reported_before_it_joined": beside_a_record_of(A, filed(D, age_seconds=900)),
+    "an_instance_is_stopped": beside_a_record_of(A, state=InstanceState.STOPPED),
+}
+
+
+@for_each(**MAY_SERVE_A_NEW_CLUSTER)
+def test_a_member_awaits_each_instance_that_may_serve_a_new_cluster(example: Example) -> None:
+    assert f"{D} may yet report" in example.decided.because
+    assert example.checks_against(START) == ("cannot confirm that no newer generation is known",)
+
+
 @for_each(
+    an_empty_newcomer_reports_beside_an_older_record=beside_a_record_of(A, filed(D)),
     its_quorum_answers=rebooted(),
     all_have_reported=rebooted(unrecorded(A), filed(C)).seeing(membership=TIMEOUT),
     the_others_had_time=rebooted(seconds=330).seeing(membership=TIMEOUT),

@@ -321,9 +321,12 @@ def start_is_sound(action: StartEtcd, example: Example) -> None:
         listed = (example.memory.snapshots.listed or ()) if isinstance(o.snapshots, Unknown) else o.snapshots
         is_saved = identity.generation in [each.name.generation for each in listed]
         if o.head is not None and not isinstance(o.membership, Membership) and not is_saved:
-            reported = {o.me.instance, *(each.report.instance for each in o.reports)}
+            reported = {each.report.instance: each.report.generation for each in o.reports}
             fleet = o.fleet if isinstance(o.fleet, Fleet) else example.memory.ec2.fleet
-            assert all(each.id in reported for each in fleet.up_with_agent), "the older record may be another cluster's"
+            for each in fleet.live:
+                if each.id != o.me.instance and each.group not in fleet.agentless:
+                    assert each.id in reported, "the older record may be another cluster's"
+                    assert each.id not in o.head.founders or reported[each.id] == identity.generation
     if action.launch.state == "new":
         _new_is_sound(action, o, o.disk, identity)
         return

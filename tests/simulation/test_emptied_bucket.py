@@ -138,6 +138,28 @@ def test_a_member_stays_down_beside_an_older_record_while_another_instance_is_si
     sim.run_until(lambda: all_serve(sim), 60)
 
 
+@pytest.mark.parametrize("new_one", ["is about to start", "is stopped", "is out of reach"])
+def test_an_only_voter_stays_down_beside_a_cluster_that_formed_in_the_emptied_bucket(
+    begin: Begin, new_one: str
+) -> None:
+    sim = backed_up(begin, 0, 1)
+    lose(sim, *sim.live())
+    (old,) = replace_the_lost(sim)
+    recovers(sim)
+    sim.stop(old)
+    sim.empty_bucket()
+    sim.records.clear()
+    sim.promises.at_creation = lambda record: None  # nothing shows the stopped instance's data
+    new = sim.launch()
+    sim.run_until(lambda: bool(sim.records), 900)
+    if new_one != "is about to start":
+        sim.run(120)
+        sim.stop(new) if new_one == "is stopped" else sim.isolate(new)
+    sim.reboot(old)
+    sim.run(NOTICED, until=lambda: sim.machines[old].running)
+    assert not sim.machines[old].running
+
+
 def test_a_member_restarts_beside_a_hung_one_if_only_the_newest_record_is_deleted(begin: Begin) -> None:
     sim = in_generation_2(begin)
     hung, rebooted, _ = sim.live()

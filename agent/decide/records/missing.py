@@ -19,7 +19,7 @@ from datetime import timedelta
 from agent.decide.situation import Situation
 from agent.model.cluster import Membership
 from agent.model.disk import Disk, Identity
-from agent.model.generation import fresh_reports
+from agent.model.generation import Report, fresh_reports
 from agent.model.known import Unknown, known_or
 from agent.model.memory import Memory
 from agent.model.observation import Observation
@@ -78,9 +78,16 @@ def _open_question(s: Situation, identity: Identity) -> str | None:
         return None
     if fleet is None or isinstance(s.o.reports, Unknown):
         return "the fleet or its reports have not been read yet"
-    reported = {s.me.instance, *(each.instance for each in fresh_reports(s.o.reports, s.policy.report_max_age))}
-    silent = ", ".join(each.id for each in fleet.up_with_agent if each.id not in reported)
-    return f"{silent} may yet report another cluster" if silent and not has_quorum else None
+    reports = fresh_reports(s.o.reports, s.policy.report_max_age)
+    cleared = {s.me.instance, *(each.instance for each in reports if _clears(s, identity, each))}
+    awaited = ", ".join(each.id for each in fleet.live if each.id not in cleared and each.group not in fleet.agentless)
+    return f"{awaited} may yet report another cluster" if awaited and not has_quorum else None
+
+
+def _clears(s: Situation, identity: Identity, report: Report) -> bool:
+    """Return whether the report rules its instance out. An initial member with an empty disk may be about to start."""
+    is_initial = s.record is not None and report.instance in s.record.founders
+    return report.generation == identity.generation or not (is_initial and _may_have_begun_anew(s, identity))
 
 
 def _has_quorum(s: Situation, identity: Identity) -> bool:

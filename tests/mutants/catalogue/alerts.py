@@ -54,6 +54,13 @@ MUTANTS = (
         returns("_serves_no_other", "True"),
     ),
     Mutant(
+        "only-running-instances-can-serve-a-new-cluster",
+        "Old data starts beside a cluster that formed after the bucket was emptied, and is stopped.",
+        "test_an_only_voter_stays_down_beside_a_cluster_that_formed_in_the_emptied_bucket",
+        replaces("_open_question", "fleet.live", "fleet.up"),
+        returns("_serves_no_other", "True"),
+    ),
+    Mutant(
         "no-check-of-a-start-without-a-record",
         "A mistake in the rule could start a replaced generation while the bucket is empty.",
         "tests/decide/test_missing_records.py",
