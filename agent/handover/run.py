@@ -12,7 +12,7 @@ from agent.decide.handover.members import adoption
 from agent.decide.handover.steps import next_step
 from agent.decide.handover.values import Await, Done, Facts, Next, Refusal, Request, Step, StoreSnapshot
 from agent.handover.reading import HandoverClients, probed, read_facts
-from agent.model.actions import ActionTraits, AddLearner, MoveLeader, PromoteMember, RemoveMember, WriteFormed
+from agent.model.actions import AddLearner, MoveLeader, PromoteMember, RemoveMember, WriteFormed
 from agent.model.cluster import Answers, Member, Membership
 from agent.model.faults import CallError, Refused
 from agent.model.generation import FIRST_GENERATION
@@ -53,7 +53,7 @@ def run(
             chosen = (
                 _why_overtaken(facts, generation, allowed) or _has_returned(facts, removed) or next_step(facts, request)
             )
-            if isinstance(chosen, Step) and chosen.via and _relies_on_voters(chosen):
+            if isinstance(chosen, Step) and chosen.via and chosen.relies_on_voters:
                 facts = probed(clients, facts, chosen.via)
                 due = max((due, *(each.due_index for each in facts.statuses.values())))
                 chosen = next_step(facts, request)
@@ -70,10 +70,6 @@ def run(
             return
         if isinstance(chosen, Await):
             clients.clock.sleep(PAUSE)
-
-
-def _relies_on_voters(step: Step) -> bool:
-    return isinstance(step.change, ActionTraits) and step.change.relies_on_voters()
 
 
 def _with_tracks(facts: Facts, before: Tracks, now: datetime) -> Facts:

@@ -60,6 +60,13 @@ def test_the_record_says_which_cluster_it_adopts_and_where_that_answers() -> Non
     assert unmanaged_urls(adopted(*OLD), handover(Phase.SHARED, OLD[0])) == {OLD[0].client_urls[0]}
 
 
+def test_a_probe_comes_before_a_removal_and_before_the_phase_that_cannot_be_undone() -> None:
+    assert sharing(Phase.TAKING_OVER).next(TAKE_OVER).relies_on_voters
+    assert sharing().next(TAKE_OVER).relies_on_voters
+    assert not sharing().next(HAND_OVER).relies_on_voters
+    assert not Step(StoreSnapshot(OLD[0].id), "store a snapshot").relies_on_voters
+
+
 @pytest.mark.parametrize("direction", Direction)
 @pytest.mark.parametrize("goal", Goal)
 @pytest.mark.parametrize("began", Direction)

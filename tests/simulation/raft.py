@@ -269,7 +269,7 @@ class Raft:
             raise Unavailable(UnknownReason.FAILED, "etcdserver: request timed out, leader transfer took too long")
         self._replicate(leader, group)
         if self._wins(other, [each for each in group if not each.hangs or each.sync()]):
-            leader.data.leads = False  # a hung one learns that before it can do anything else
+            leader.data.leads = other is leader  # a hung one learns of its successor before it does anything else
 
     def remove_by_hand(self, lineage: Lineage, member: MemberId) -> None:
         """`etcdctl member remove`."""

@@ -136,6 +136,17 @@ def test_a_cluster_that_was_handed_back_takes_no_instance_until_it_is_adopted_ag
     check_outcome(sim)
 
 
+@pytest.mark.parametrize("command", ["adopt --finish", "release --back"])
+def test_a_hung_disk_in_an_idle_cluster_is_found_before_the_point_of_no_return(mixed: Mixed, command: str) -> None:
+    sim, operator = before(mixed, command)
+    lead_from(sim, sim.unmanaged[0])
+    sim.raft.idle = True
+    sim.run(2)
+    sim.hang_disk(an_instance(sim).id)
+    assert "2 healthy voters of the 3" in refusal(operator, command)
+    assert sim.phase is Phase.SHARED
+
+
 # ---- one fault at each step
 
 

@@ -162,11 +162,11 @@ def _begin(c: Cluster, request: Request, entry: Handover) -> Step | Refusal:
     if request.goal is Goal.TAKE_OVER:
         loses_voters = c.membership.voters != c.membership.managed_voters
         why = why_fleet_is_not_ready(c, request.one_zone) if loses_voters and not _made_room(c, request) else None
-        text = "record that the unmanaged members leave"
+        step = c.step(entry, "record that the unmanaged members leave")
     else:
         why = why_others_are_not_ready(c) or why_release_is_incomplete(c, request)
-        text = "record that the group's members leave: no agent joins now"
-    return Step(entry, text) if why is None else Refusal(why)
+        step = Step(entry, "record that the group's members leave: no agent joins now")
+    return step if why is None else Refusal(why)
 
 
 def _made_room(c: Cluster, request: Request) -> bool:

@@ -8,7 +8,7 @@ from datetime import datetime, timedelta
 from enum import Enum
 
 from agent.decide.handover.members import refreshed
-from agent.model.actions import AddLearner, MoveLeader, PromoteMember, RemoveMember, WriteFormed
+from agent.model.actions import ActionTraits, AddLearner, MoveLeader, PromoteMember, RemoveMember, WriteFormed
 from agent.model.cluster import Member, Membership, MemberStatus
 from agent.model.fleet import Fleet
 from agent.model.generation import Formed, GenerationRecord
@@ -110,11 +110,18 @@ Change = Handover | WriteFormed | StoreSnapshot | AddLearner | PromoteMember | M
 
 @dataclass(frozen=True, slots=True)
 class Step:
-    """One change, and a line that describes it. A change of the members is sent to the leader."""
+    """One change, and a line that describes it."""
 
     change: Change
     text: str
-    via: ClientUrl | None = None
+    via: ClientUrl | None = None  # the leader: it takes a change of the members, and the probe before a step
+
+    @property
+    def relies_on_voters(self) -> bool:
+        """Whether a probe comes first. A phase does if it cannot be undone."""
+        if isinstance(self.change, Handover):
+            return self.via is not None
+        return isinstance(self.change, ActionTraits) and self.change.relies_on_voters()
 
 
 @dataclass(frozen=True, slots=True)

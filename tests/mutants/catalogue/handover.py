@@ -246,6 +246,12 @@ COMMANDS = (
         STEPS,
         returns("why_release_is_incomplete", "None"),
     ),
+    Mutant(
+        "the-point-of-no-return-needs-no-probe",
+        "`adopt --finish` can no longer be undone, although a disk of the group hangs.",
+        "test_a_hung_disk_in_an_idle_cluster_is_found_before_the_point_of_no_return",
+        replaces("Step.relies_on_voters", "self.via is not None", "False"),
+    ),
 )
 
 MUTANTS = AGENTS + COMMANDS
