@@ -77,8 +77,7 @@ def _serves_no_other(older: GenerationRecord, identity: Identity, o: Observation
     if fleet is None or isinstance(o.reports, Unknown):
         return False
     ours = {each.report.instance for each in o.reports if each.report.generation == identity.generation}
-    recent = {each.report.instance for each in o.reports if each.age_seconds <= RECENT_SECONDS}
-    cleared = {o.me.instance} | ours | recent.difference(older.founders)
+    cleared = {o.me.instance} | ours | {each.report.instance for each in o.reports}.difference(older.founders)
     return all(each.id in cleared or each.group in fleet.agentless for each in fleet.live)
 
 

@@ -85,14 +85,11 @@ def beside_a_record_of(initial_member: Any, *reports: Any, state: InstanceState 
     return example.seeing(fleet=fleet(instance(B), instance(D, state)), reports=(*example.o.reports, *reports))
 
 
-MAY_SERVE_A_NEW_CLUSTER = {
-    "an_initial_member_is_about_to_start": beside_a_record_of(D, filed(D)),
-    "an_instance_reported_before_it_joined": beside_a_record_of(A, filed(D, age_seconds=900)),
-    "an_instance_is_stopped": beside_a_record_of(A, state=InstanceState.STOPPED),
-}
-
-
-@for_each(**MAY_SERVE_A_NEW_CLUSTER)
+@for_each(
+    an_initial_member_is_about_to_start=beside_a_record_of(D, filed(D)),
+    an_initial_member_reported_before_it_started=beside_a_record_of(D, filed(D, age_seconds=900)),
+    an_instance_is_stopped=beside_a_record_of(A, state=InstanceState.STOPPED),
+)
 def test_a_member_awaits_each_instance_that_may_serve_a_new_cluster(example: Example) -> None:
     assert f"{D} may yet report" in example.decided.because
     assert example.checks_against(START) == ("cannot confirm that no newer generation is known",)
@@ -102,6 +99,9 @@ def test_a_member_awaits_each_instance_that_may_serve_a_new_cluster(example: Exa
     an_empty_newcomer_reports_beside_an_older_record=beside_a_record_of(A, filed(D)),
     its_quorum_answers=rebooted(),
     all_have_reported=rebooted(unrecorded(A), filed(C)).seeing(membership=TIMEOUT),
+    all_that_run_have_reported=rebooted(unrecorded(A)).seeing(
+        membership=TIMEOUT, fleet=fleet(instance(A), instance(B), instance(C, InstanceState.STOPPED))
+    ),
     the_others_had_time=rebooted(seconds=330).seeing(membership=TIMEOUT),
     a_successor_had_time_to_report=unlisted(330),
     a_replaced_disk_reports_beside_the_quorum=ahead_of_the_bucket().seeing(reports=WITH_A_REPLACED_DISK),
@@ -134,6 +134,7 @@ STAYS_DOWN = {
     "have not been asked": rebooted().seeing(other_clusters=NOT_ASKED),
     "its reports have not been read": unlisted(329),
     f"{A}, {C} may yet report": without_a_quorum_beside_an_older_record(),
+    f"{D} may yet report": beside_a_record_of(A, filed(D, age_seconds=900)),
     "in another generation": ahead_of_the_bucket().remembering(formed=formed(A, B, C)),
 }
 

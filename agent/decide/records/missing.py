@@ -80,7 +80,8 @@ def _open_question(s: Situation, identity: Identity) -> str | None:
         return "the fleet or its reports have not been read yet"
     reports = fresh_reports(s.o.reports, s.policy.report_max_age)
     cleared = {s.me.instance, *(each.instance for each in reports if _clears(s, identity, each))}
-    awaited = ", ".join(each.id for each in fleet.live if each.id not in cleared and each.group not in fleet.agentless)
+    others = fleet.live if _may_have_begun_anew(s, identity) else fleet.up  # no wait makes a stopped instance report
+    awaited = ", ".join(each.id for each in others if each.id not in cleared and each.group not in fleet.agentless)
     return f"{awaited} may yet report another cluster" if awaited and not has_quorum else None
 
 
