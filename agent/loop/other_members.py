@@ -143,7 +143,7 @@ def _answers(local: MemberStatus | Unknown, membership: Membership | Unknown, st
 
 
 def _no_answer(member: Member, statuses: Statuses) -> Unknown:
-    """Return why a member has no status. A failed handshake or login says nothing about its health."""
+    """Return why a member has no status. After a failed handshake the fault may be this instance's."""
     tried = (statuses.get(url) for url in member.client_urls)
     ours = (each for each in tried if isinstance(each, Unknown) and each.why is UnknownReason.OURS)
     return next(ours, Unknown(UnknownReason.UNREACHABLE, "did not answer Status"))

@@ -162,6 +162,11 @@ class Observation:
         """Return why a new connection on this port of the local etcd fails, or "" if nothing shows that it does."""
         return self.tls.fault(port, self.wall) if isinstance(self.tls, LocalTls) else ""
 
+    def cannot_ask(self, member: MemberId) -> bool:
+        """Return whether this instance's own TLS fault explains why the member gave no status. It may then be sound."""
+        answer = self.answers.of.get(member)
+        return isinstance(answer, Unknown) and answer.why is UnknownReason.OURS and bool(self.tls_fault(Port.CLIENT))
+
     @property
     def has_leader_behind_tls_fault(self) -> bool:
         """Whether a leader is seen, although TLS keeps the agent from the local etcd."""

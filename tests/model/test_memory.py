@@ -10,6 +10,7 @@ import pytest
 
 from agent.model import actions
 from agent.model.actions import Action, Decision, Outcome, Result
+from agent.model.cluster import Answers
 from agent.model.disk import Data, Disk, EtcdRunning, EtcdStopped, Stage, StartFailure, StartFailureKind
 from agent.model.fleet import InstanceState, Transition
 from agent.model.generation import FIRST_GENERATION, Report, ReportedData
@@ -24,6 +25,7 @@ from agent.model.policy import Policy
 from agent.model.reasons import Blocker, Reason
 from agent.model.snapshot import Rescued, RestoreTestRecord, RestoreTestResult
 from agent.model.spot import SpotAction, SpotNotice
+from agent.model.tls import LocalTls, Refusal, TlsFileContents
 from agent.model.work import FetchSource, RescueLog, RestoreTest, TakeSnapshot, Task, TaskEnded, TaskRunning
 from tests.decide.examples import (
     A_MINUTE_AGO,
@@ -278,12 +280,6 @@ class TestCluster:
                 Progress(500, paused, paused), TIMEOUT, Progress(500, LATER - LONGEST_ROUND), id="agent froze"
             ),
             pytest.param(Progress(500, paused, LATER - LONGEST_ROUND), TIMEOUT, Progress(500, paused), id="slow round"),
-            pytest.param(
-                Progress(500, paused, paused + timedelta(minutes=1)),
-                Unknown(UnknownReason.OURS, "CERTIFICATE_VERIFY_FAILED"),
-                Progress(500, LATER - timedelta(minutes=1)),
-                id="the handshake fails",
-            ),
         ],
     )
     def test_a_learners_progress(self, before: Progress | None, answer: Any, expected: Progress) -> None:
@@ -294,6 +290,22 @@ class TestCluster:
             seen = replace(seen, of={**seen.of, MEMBERS[D]: answer})
         memory = memory_with(learners={MEMBERS[D]: before} if before else {})
         assert after(memory, now=LATER, membership=members, answers=seen).cluster.learners == {MEMBERS[D]: expected}
+
+    @pytest.mark.parametrize(
+        ("why", "own_refusal", "counts"),
+        [
+            (UnknownReason.OURS, Refusal("expired"), False),
+            (UnknownReason.OURS, None, True),
+            (UnknownReason.UNREACHABLE, Refusal("expired"), True),
+        ],
+    )
+    def test_a_learners_time_stands_still_while_this_agent_cannot_ask(self, why, own_refusal, counts) -> None:
+        seen = Answers({**answers(A, B, C).of, MEMBERS[D]: Unknown(why, "no status")})
+        members, second = membership(voter(A), voter(B), voter(C), learner(D)), timedelta(seconds=1)
+        memory = memory_with(learners={MEMBERS[D]: Progress(500, NOW, LATER - second)})
+        tls = LocalTls(TlsFileContents(), own_refusal)
+        progress = after(memory, now=LATER, membership=members, answers=seen, tls=tls).cluster.learners[MEMBERS[D]]
+        assert progress.since == (NOW if counts else NOW + second)
 
     def test_progress_is_kept_only_for_current_learners(self) -> None:
         assert after(memory_with(learners={MEMBERS[D]: self.known})).cluster.learners == {}

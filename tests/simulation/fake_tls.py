@@ -113,6 +113,11 @@ class Tls:
                 raise Unavailable(UnknownReason.OURS, refusal.why)
             agent.connections.add(connection)
 
+    def refuses_clients(self, machine: Machine) -> bool:
+        """Return whether even a client with this instance's own files fails to connect to its etcd."""
+        files = self.files_of(machine)
+        return files is not None and self.refusal(machine, machine, Port.CLIENT, files.bundle) is not None
+
     def at_start(self, machine: Machine) -> None:
         if (files := self.files_of(machine)) is not None:
             machine.trusts = files.bundle

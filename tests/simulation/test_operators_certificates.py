@@ -12,6 +12,7 @@ from tests.simulation.agents import Agent
 from tests.simulation.scenarios import Begin, a_follower, decision_of, seeds, the_leader, whole
 from tests.simulation.sim import Sim
 from tests.simulation.test_certificates import all_trust, most_away, reloads
+from tests.simulation.test_dns import NAMES, published, serving
 
 pytestmark = pytest.mark.parametrize("seed", seeds(3))
 
@@ -57,15 +58,33 @@ def test_a_member_that_restarts_with_an_expired_certificate_keeps_its_data(begin
     assert not sim.machines[rebooted].quarantine
 
 
-@pytest.mark.parametrize("whose", ["the leader's", "the learner's", "every"])
-def test_a_standby_that_refuses_an_agents_handshake_stays(begin: Begin, seed: int, whose: str) -> None:
+@pytest.mark.parametrize("everywhere", [False, True])
+def test_an_agent_with_an_expired_certificate_removes_no_standby(begin: Begin, seed: int, everywhere: bool) -> None:
     sim = with_files(begin, seed, 4)
     (standby,) = sim.learners()
-    names = {"the leader's": [the_leader(sim)], "the learner's": [standby], "every": []}[whose]
-    sim.tls.expire(*names, ports=[Port.CLIENT])
+    sim.tls.expire(*([] if everywhere else [the_leader(sim)]), ports=[Port.CLIENT])
     sim.kill_etcd(standby)
     sim.run(300)
     assert (sim.learners(), sim.current().gone) == ([standby], set())
+
+
+def test_a_standby_with_an_expired_certificate_makes_way_for_a_replacement(begin: Begin, seed: int) -> None:
+    sim = with_files(begin, seed, 4)
+    (standby,) = sim.learners()
+    sim.tls.expire(standby, ports=[Port.CLIENT])
+    sim.kill_etcd(standby)
+    sim.terminate(next(each for each in sim.voters() if each != the_leader(sim)))
+    replacement = sim.launch()
+    sim.run_until(lambda: replacement in sim.voters(), within=300)
+
+
+def test_an_agent_with_an_expired_certificate_drops_no_voter_from_dns(begin: Begin, seed: int) -> None:
+    sim = whole(begin, seed, operators_files=True, names=NAMES)
+    sim.run_until(lambda: published(sim) == serving(sim), within=60)
+    sim.tls.expire(the_leader(sim), ports=[Port.CLIENT])
+    sim.kill_etcd(a_follower(sim))
+    sim.run(90)
+    assert published(sim) == serving(sim)
 
 
 @pytest.mark.parametrize("instances", [1, 3, 4])

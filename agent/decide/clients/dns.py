@@ -102,4 +102,5 @@ def _serves(s: Situation, member: Member, is_named: bool) -> bool:
     if isinstance(said, MemberStatus):
         return said.leader is not None and member.id not in s.memory.health.stalled_since(s.o.now)
     silent_since = s.memory.cluster.silent_since.get(member.id)
-    return is_named and silent_since is not None and s.o.now - silent_since < SILENT_FOR
+    is_brief = silent_since is not None and s.o.now - silent_since < SILENT_FOR
+    return is_named and (is_brief or s.o.cannot_ask(member.id))

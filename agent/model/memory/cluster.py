@@ -94,10 +94,7 @@ class ClusterMemory:
             seen_since={each: self.seen_since.get(each, o.now) for each in ids},
             silent_since={each: self.silent_since.get(each, o.now) for each in silent},
             all_answer_since=self._all_answer_since(ids, o) if statuses else self.all_answer_since,
-            learners={
-                each.id: _progress(self.learners.get(each.id), statuses.get(each.id), o.now)
-                for each in membership.learners
-            },
+            learners={each.id: _progress(self.learners.get(each.id), each.id, o) for each in membership.learners},
             tracks=tracks_after(self.tracks, membership, o.answers, o.now, _crashed_member(o)),
         )
 
@@ -118,15 +115,16 @@ def _crashed_member(o: Observation) -> MemberId | None:
     return identity.member_id if identity and isinstance(o.process, EtcdStopped) and o.process.exit_code else None
 
 
-def _progress(before: Progress | None, status: MemberStatus | Unknown | None, now: datetime) -> Progress:
+def _progress(before: Progress | None, learner: MemberId, o: Observation) -> Progress:
     """Return a learner's progress. It makes progress while it applies entries, or has none left to apply.
 
     Silence counts against it only if it was asked: its time does not run in an agent that never asks, or cannot.
     """
+    status, now = o.answers.of.get(learner), o.now
     if status is None:
         return Progress(0 if before is None else before.applied_index, now, now)
     if isinstance(status, Unknown):
-        return _no_progress(before, now, timedelta(0) if status.why is UnknownReason.OURS else LONGEST_ROUND)
+        return _no_progress(before, now, timedelta(0) if o.cannot_ask(learner) else LONGEST_ROUND)
     moved = before is None or status.applied_index > before.applied_index
     in_sync = status.works and status.applied_index >= status.committed_index
     return Progress(status.applied_index, now, now) if moved or in_sync else _no_progress(before, now)

@@ -126,7 +126,7 @@ MUTANTS = (
     Mutant(
         "a-failed-handshake-is-a-silence",
         "An agent whose certificate has expired removes a healthy standby learner again and again.",
-        "test_a_standby_that_refuses_an_agents_handshake_stays",
+        "test_an_agent_with_an_expired_certificate_removes_no_standby",
         replaces("_no_answer", "each.why is UnknownReason.OURS", "False"),
     ),
     Mutant(
