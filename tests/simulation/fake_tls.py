@@ -113,10 +113,12 @@ class Tls:
                 raise Unavailable(UnknownReason.OURS, refusal.why)
             agent.connections.add(connection)
 
-    def refuses_clients(self, machine: Machine) -> bool:
-        """Return whether even a client with this instance's own files fails to connect to its etcd."""
-        files = self.files_of(machine)
-        return files is not None and self.refusal(machine, machine, Port.CLIENT, files.bundle) is not None
+    def shuts_out(self, server: Machine, client: Machine) -> bool:
+        """Return whether the client's agent has no connection to this etcd, and even its own files can make none."""
+        files, agent = self.files_of(server), self.sim.agents.get(client.id)
+        if files is None or (agent is not None and (server.id, server.starts) in agent.connections):
+            return False
+        return self.refusal(server, server, Port.CLIENT, files.bundle) is not None
 
     def at_start(self, machine: Machine) -> None:
         if (files := self.files_of(machine)) is not None:

@@ -311,7 +311,7 @@ class Promises:
         serving = [each for each in with_data if each.speaks and each.reaches(by) and not each.locked_out]
         if entry.is_learner:  # a learner that moved without updating its peer URL gets no entries
             serving = [each for each in serving if set(each.listens_at) & set(entry.peer_urls)]
-            serving = [each for each in serving if not self.sim.tls.refuses_clients(each)]  # nobody can promote it
+            serving = [each for each in serving if not self.sim.tls.shuts_out(each, by)]  # nobody can promote it
         if serving and not (entry.is_learner and (blind or self.sim.is_fresh(serving[0]))):
             raise Broken(f"{by.id} removes {entry}, which serves on {serving[0].id}")
         if any(each.id == entry.name for each in with_data) and not entry.is_learner:
