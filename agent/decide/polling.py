@@ -320,7 +320,12 @@ def hold_every(o: Observation, memory: Memory, policy: Policy) -> timedelta:
     if handover is None and record is not None and record.is_adopted:
         return policy.trouble_interval  # `adopt` is storing its snapshot
     is_normal = memory.bucket.hold is None and not (handover and handover.is_open)
-    return HOLD_HEAD_INTERVALS * policy.head_interval if is_normal else policy.patient_trouble_interval
+    if not is_normal:
+        return policy.patient_trouble_interval
+    is_lost = _long_without_a_leader(
+        o, memory, policy
+    )  # the quorum may have gone to members that only a handover names
+    return policy.head_interval * (1 if is_lost else HOLD_HEAD_INTERVALS)
 
 
 def waiting_interval(o: Observation, memory: Memory, policy: Policy) -> timedelta:

@@ -31,7 +31,16 @@ from tests.simulation.handovers import (
 )
 from tests.simulation.machines import Machine
 from tests.simulation.operators import GOALS, Operator
-from tests.simulation.scenarios import AN_HOUR, lose, recovers, replace_the_lost, seeds, set_faults, snapshots
+from tests.simulation.scenarios import (
+    AN_HOUR,
+    a_follower,
+    lose,
+    recovers,
+    replace_the_lost,
+    seeds,
+    set_faults,
+    snapshots,
+)
 from tests.simulation.unmanaged import MixedSim, Naming
 
 Mixed = Callable[..., MixedSim]
@@ -145,6 +154,15 @@ def test_a_hung_disk_in_an_idle_cluster_is_found_before_the_point_of_no_return(m
     sim.hang_disk(an_instance(sim).id)
     assert "2 healthy voters of the 3" in refusal(operator, command)
     assert sim.phase is Phase.SHARED
+
+
+def test_a_member_that_was_cut_off_during_a_whole_release_learns_of_its_removal(mixed: Mixed) -> None:
+    sim, operator = before(mixed, "release", 5)
+    away = a_follower(sim)
+    sim.isolate(away)
+    operator.finishes("release", "release --finish")
+    sim.heal(away)
+    check_outcome(sim, within=400)
 
 
 # ---- one fault at each step
