@@ -26,9 +26,11 @@ from agent.model.actions import (
     HeartbeatHook,
     MoveLeader,
     NoAction,
+    Outcome,
     PromoteMember,
     Quarantine,
     RemoveMember,
+    Result,
     StampIdentity,
     StartEtcd,
     StopEtcd,
@@ -41,6 +43,7 @@ from agent.model.hold import Hold
 from agent.model.ids import InstanceId
 from agent.model.known import NOT_ASKED, Unknown, UnknownReason
 from agent.model.members import DataInspection
+from agent.model.memory import remember_result
 from agent.model.reasons import Blocker
 from agent.model.snapshot import Origin, Rescued
 from agent.model.spot import LONGEST_NOTICE, SpotAction
@@ -101,6 +104,18 @@ def terminating(example: Example, seconds_ago: float = 1) -> Example:
 def one_terminating(name: InstanceId = B) -> Example:
     """One of three healthy voters is terminating."""
     return terminating(a_healthy_three(name))
+
+
+def test_a_fenced_etcd_that_cannot_be_stopped_does_not_delay_the_termination() -> None:
+    def after_a_failed_stop(example: Example) -> Example:
+        assert example.action == StopEtcd(StopReason.FENCED)
+        return replace(example, memory=remember_result(example.memory, example.decided, Result(Outcome.MAYBE), NOW))
+
+    fenced = Disk(identity(B, Stage.FENCED), Data.PRESENT)
+    stuck = after_a_failed_stop(one_terminating().seeing(disk=fenced))
+    assert stuck.action == COMPLETE_TERMINATION
+    assert stuck.seeing(lifecycle_target="Warmed:Stopped").action == StopEtcd(StopReason.FENCED)
+    assert after_a_failed_stop(a_healthy_three(B).seeing(disk=fenced)).action == StopEtcd(StopReason.FENCED)
 
 
 def with_standby(example: Example, **changes: Any) -> Example:

@@ -430,7 +430,9 @@ def completion_is_sound(action: CompleteHook, example: Example) -> None:
     if _fails_and_is_unneeded(example):
         return  # its failing disk cannot be fenced
     if o.disk.data is not Data.PRESENT or (identity is not None and identity.stage is Stage.FENCED):
-        assert isinstance(o.process, EtcdStopped)
+        last_stop = example.memory.attempts.last(StopEtcd)
+        outlasts_its_stop = identity and identity.stage is Stage.FENCED and last_stop and not last_stop.done
+        assert isinstance(o.process, EtcdStopped) or outlasts_its_stop
         return
     assert isinstance(o.membership, Unknown), "a cluster that answers may still write"
     assert isinstance(o.survey, DataInspection)

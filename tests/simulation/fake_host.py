@@ -153,6 +153,9 @@ class SimHost(Fake):
     def stop(self) -> None:
         def effect() -> None:
             self.sim.promises.at_stop(self.machine)
+            if self.machine.stuck:
+                self.machine.killed = True
+                raise Unavailable(UnknownReason.TIMEOUT, "etcd did not end, not even after SIGKILL")
             self.machine.end_etcd(-signal.SIGTERM)
             self.machine.stops += 1
 

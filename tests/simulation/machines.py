@@ -90,6 +90,7 @@ class Machine:
     frozen: bool = False  # suspended by SIGSTOP
     blocked: bool = False  # being defragmented: it sends heartbeats, and answers no client
     stuck: bool = False  # its raft loop waits for a sync; it stays connected, and answers with its last state
+    killed: bool = False  # it got SIGKILL while stuck, and ends when the sync returns
     blocked_at: int | None = None  # its applied index when a sync of its database hung, which blocks Status
     syncs: tuple[int, float] = (0, 0.0)  # their number and seconds since its start
     answers: bool = False  # its client port answers once it has seen a leader since its start
@@ -162,7 +163,7 @@ class Machine:
     def end_etcd(self, exit_code: int | None = None, last_words: str = "") -> None:
         self.running, self.frozen, self.answers, self.exit_code = False, False, False, exit_code
         self.blocked, self.followed, self.last_words = False, None, last_words
-        self.stuck, self.blocked_at, self.syncs = False, None, (0, 0.0)
+        self.stuck, self.killed, self.blocked_at, self.syncs = False, False, None, (0, 0.0)
 
     def sync(self) -> bool:
         """Sync the raft log. Return False if that does not end."""

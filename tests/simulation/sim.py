@@ -14,6 +14,7 @@ its full size. In test parameters `seed` is the random seed; in a record or a li
 from __future__ import annotations
 
 import random
+import signal
 from collections.abc import Callable, Collection, Iterator
 from dataclasses import replace
 from datetime import datetime, timedelta
@@ -431,6 +432,8 @@ class Sim:
         machine = self.machines[name]
         if machine.hangs or machine.blocked_at or machine.sync_seconds != Machine.sync_seconds:
             self.tell(f"the disk of {name} works again")
+        if machine.killed:
+            machine.end_etcd(-signal.SIGKILL)
         machine.hangs, machine.stuck, machine.blocked_at = False, False, None
         machine.sync_seconds = Machine.sync_seconds
 

@@ -13,10 +13,12 @@ from __future__ import annotations
 from dataclasses import replace
 from datetime import timedelta
 
+from agent.decide.lifecycle.terminating import hook_is_due
 from agent.decide.situation import Situation, do
-from agent.model.actions import Decision, Quarantine, StampIdentity, StopEtcd, StopReason
+from agent.model.actions import CompleteHook, Decision, Quarantine, StampIdentity, StopEtcd, StopReason
 from agent.model.cluster import Membership, MemberStatus
 from agent.model.disk import BROKEN_SUFFIX, Identity, Stage
+from agent.model.fleet import Transition
 from agent.model.generation import GenerationRecord
 from agent.model.known import Unknown
 from agent.model.memory.local_etcd import CRASH_LOOP_EXITS
@@ -71,9 +73,12 @@ def _has_unstarted_slot(identity: Identity, membership: Membership) -> bool:
 
 
 def stop_fenced_etcd(s: Situation) -> Decision | None:
-    """Stop etcd when its disk is fenced."""
+    """Stop etcd when its disk is fenced. In a hung sync it outlasts SIGKILL, and must not delay a termination."""
     if s.identity is None or s.identity.stage is not Stage.FENCED or not s.running:
         return None
+    is_ending = s.imds_reports_termination and not s.in_warm_pool
+    if is_ending and s.memory.attempts.failed_at(StopEtcd) is not None and hook_is_due(s):
+        return do(CompleteHook(Transition.TERMINATING), "this disk is fenced, and its etcd cannot be stopped")
     return do(StopEtcd(StopReason.FENCED), "this disk is fenced and its etcd still runs")
 
 

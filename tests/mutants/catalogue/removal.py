@@ -130,6 +130,12 @@ MUTANTS = (
         replaces("_no_answer", "each.why is UnknownReason.OURS", "False"),
     ),
     Mutant(
+        "a-hung-etcd-delays-its-termination",
+        "A removed member's etcd outlasts SIGKILL, and its agent keeps the terminating hook alive for days.",
+        "test_a_stalled_voter_is_replaced",
+        replaces("stop_fenced_etcd", "hook_is_due(s)", "False"),
+    ),
+    Mutant(
         "stalled-learners-stay",
         "etcd allows one learner at a time, so a stalled one blocks all joins for ever.",
         "test_a_learner_that_never_starts_blocks_no_longer_than_its_time",
