@@ -300,9 +300,9 @@ def foreign_every(o: Observation, memory: Memory, policy: Policy) -> timedelta |
 
 
 def volumes_every(o: Observation, _memory: Memory, policy: Policy) -> timedelta | None:
-    """The ledger is read before etcd starts on a kept volume. Any leader's agent reads it hourly."""
+    """The ledger is read before a kept volume starts or is retired. Any leader's agent reads it hourly."""
     if isinstance(o.disk, Disk) and o.disk.volume is not None:
-        if isinstance(o.process, EtcdStopped):
+        if isinstance(o.process, EtcdStopped) or (o.disk.identity and o.disk.identity.stage is Stage.FENCED):
             return EVERY_ROUND
         if o.disk.identity is not None and o.disk.identity.volume is None:
             return policy.patient_trouble_interval

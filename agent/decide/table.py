@@ -77,7 +77,7 @@ RULES: tuple[Rule, ...] = (
     Rule("stay-stopped", stopping.stay_stopped),
     Rule("leave-saved", terminating.fence_saved_disk),
     Rule(AWAIT_COPY_RULE, recovering.await_log_rescue),
-    Rule("leave-removed", terminating.fence_after_removal),
+    Rule("leave-removed", fencing.fence_after_removal),
     Rule(RECOVER_RULE, recovering.recover),
     Rule("replay-early", replaying.replay_early),
     Rule("stay-down", recovering.stay_down),

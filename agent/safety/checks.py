@@ -405,12 +405,13 @@ def _check_retire(entry: VolumeEntry, o: Observation, memory: Memory) -> tuple[s
     if last is None or not entry.retired or last.instance != entry.instance:
         return ("the ledger was not read in this round, or this entry does not follow its last one",)
     if last.instance == o.me.instance:
+        fenced = isinstance(o.disk, Disk) and o.disk.identity is not None and o.disk.identity.stage is Stage.FENCED
         return failing(
             this_instance_is_terminating=_is_terminating(o) or _is_reclaimed(o),
             the_volume_is_here_and_has_no_needed_data=isinstance(o.disk, Disk)
             and o.disk.volume == entry.volume
-            and (o.disk.data is not Data.PRESENT or _is_failed_and_superfluous(o, memory)),
-            etcd_has_stopped=isinstance(o.process, EtcdStopped),
+            and (o.disk.data is not Data.PRESENT or fenced or _is_failed_and_superfluous(o, memory)),
+            etcd_has_stopped=isinstance(o.process, EtcdStopped) or fenced,
         )
     membership, head = o.membership, memory.bucket.head
     if not isinstance(membership, Membership) or head is None:
@@ -840,7 +841,9 @@ def _check_fence(before: Identity | None, o: Observation, memory: Memory) -> tup
         return ("there is no identity file to fence",)
     newer = isinstance(o.head, GenerationRecord) and o.head.generation > before.generation
     terminating = _is_terminating(o) or _is_reclaimed(o)
-    left = terminating and isinstance(o.process, EtcdStopped) and before.member_id in memory.cluster.removed
+    had_time_to_exit = o.now - (memory.cluster.members_since or o.now) >= timedelta(seconds=30)
+    is_removed = before.member_id in memory.cluster.removed
+    left = terminating and is_removed and (isinstance(o.process, EtcdStopped) or had_time_to_exit)
     unneeded = _is_unneeded_by_quorum(before, o, memory)
     return failing(a_newer_generation_or_a_quorum_has_replaced_this_member=newer or left or unneeded)
 

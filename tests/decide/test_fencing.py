@@ -177,10 +177,12 @@ def test_a_remembered_removal_fences_only_a_terminating_member_of_a_fleet_scaled
     assert left.action == fence
     assert not left.checks_against(fence)
     assert left.seeing(fleet=stays).action != fence
+    still_runs = left.seeing(process=a_healthy_three(B).o.process)
+    assert still_runs.remembering(members_since=NOW - timedelta(seconds=30)).action == fence
     for other in (
         left.remembering(removed=frozenset({MEMBERS[C]})),
         left.seeing(lifecycle_target="InService"),
-        left.seeing(process=a_healthy_three(B).o.process),
+        still_runs.remembering(members_since=NOW - timedelta(seconds=29)),
     ):
         assert other.action != fence
         assert other.checks_against(fence)

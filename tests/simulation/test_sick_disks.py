@@ -207,6 +207,29 @@ def test_a_stalled_voter_is_replaced(begin, database, agent_hangs, leads):
     assert sim.kept() == sim.acknowledged()
 
 
+def test_a_hung_volume_does_not_go_to_the_instance_that_replaces_its_own(begin):
+    sim = at_rest(KeptSim)
+    sick = a_follower(sim)
+    volume = sim.volume_of(sick)
+    sim.hang_disk(sick)
+    sim.run(60)
+    sim.terminate_with_hook(sick)
+    sim.run_until(lambda: not sim.machines[sick].exists, within=200)
+    assert sim.is_retired(volume)
+    sim.launch()
+    sim.run_until(sim.whole, within=200)
+
+
+def test_a_hung_follower_does_not_keep_the_fleet_from_scaling_to_zero(begin):
+    sim = at_rest(begin)
+    sim.hang_disk(a_follower(sim))
+    sim.run(3)
+    sim.desired = 0
+    for name in sim.live():
+        sim.terminate_with_hook(name)
+    sim.run_until(lambda: not any(each.exists for each in sim.machines.values()), within=400)
+
+
 @pytest.mark.parametrize("agent_hangs", [False, True], ids=["its agent runs", "its agent hangs"])
 def test_the_kept_volume_of_a_stalled_voter_is_retired(begin, agent_hangs):
     sim = at_rest(KeptSim, replace_unhealthy=True, launches_first=True)

@@ -194,21 +194,6 @@ def _launch_hangs(s: Situation) -> bool:
     return s.memory.etcd.quick_exits > 0 or (since is not None and s.o.now - since >= LAUNCH_TIMEOUT)
 
 
-def fence_after_removal(s: Situation) -> Decision | None:
-    """Fence the disk of a removed member when the fleet scales to zero, even if no quorum answers any more.
-
-    The last voter may stop before a removed member's etcd has exited. If the fleet does not scale to zero, the data is
-    kept instead, because a recovery may need it.
-    """
-    identity = s.identity
-    if identity is None or identity.member_id not in s.memory.cluster.removed or s.running:
-        return None
-    if not s.imds_reports_termination or not scales_to_zero(s):
-        return None
-    because = f"member {identity.member_id} was removed, and the fleet scales to zero"
-    return do(StampIdentity(replace(identity, stage=Stage.FENCED)), because)
-
-
 def fence_saved_disk(s: Situation) -> Decision | None:
     """Fence the disk of a terminating instance once all its data is in a verified snapshot, to prevent further writes.
 

@@ -13,9 +13,11 @@ from __future__ import annotations
 from dataclasses import replace
 from datetime import timedelta
 
-from agent.decide.lifecycle.terminating import hook_is_due
+from agent.decide.holding import reason_to_pause
+from agent.decide.lifecycle.terminating import hook_is_due, scales_to_zero
 from agent.decide.situation import Situation, do
-from agent.model.actions import CompleteHook, Decision, Quarantine, StampIdentity, StopEtcd, StopReason
+from agent.decide.volumes.handing_over import retire_own_volume
+from agent.model.actions import CompleteHook, Decision, Quarantine, RemoveMember, StampIdentity, StopEtcd, StopReason
 from agent.model.cluster import Membership, MemberStatus
 from agent.model.disk import BROKEN_SUFFIX, Identity, Stage
 from agent.model.fleet import Transition
@@ -72,14 +74,35 @@ def _has_unstarted_slot(identity: Identity, membership: Membership) -> bool:
     return identity.member_id is None and any(waiting)
 
 
+def fence_after_removal(s: Situation) -> Decision | None:
+    """Fence the disk of a removed member when the fleet scales to zero, even if no quorum answers any more.
+
+    The last voter may stop before a removed member's etcd has exited. If the fleet does not scale to zero, the data is
+    kept instead, because a recovery may need it.
+    """
+    identity = s.identity
+    if identity is None or identity.member_id not in s.memory.cluster.removed or identity.stage is Stage.FENCED:
+        return None
+    changes = filter(None, (s.memory.cluster.members_since, s.memory.attempts.last_at(RemoveMember)))
+    if s.running and s.o.now - max(changes, default=s.o.now) < EXIT_GRACE:
+        return None
+    if not s.imds_reports_termination or not scales_to_zero(s):
+        return None
+    because = f"member {identity.member_id} was removed, and the fleet scales to zero"
+    return do(StampIdentity(replace(identity, stage=Stage.FENCED)), because)
+
+
 def stop_fenced_etcd(s: Situation) -> Decision | None:
     """Stop etcd when its disk is fenced. In a hung sync it outlasts SIGKILL, and must not delay a termination."""
     if s.identity is None or s.identity.stage is not Stage.FENCED or not s.running:
         return None
-    is_ending = s.imds_reports_termination and not s.in_warm_pool
-    if is_ending and s.memory.attempts.failed_at(StopEtcd) is not None and hook_is_due(s):
-        return do(CompleteHook(Transition.TERMINATING), "this disk is fenced, and its etcd cannot be stopped")
-    return do(StopEtcd(StopReason.FENCED), "this disk is fenced and its etcd still runs")
+    stop, last = StopEtcd(StopReason.FENCED), s.memory.attempts.last(StopEtcd | CompleteHook)
+    has_failed = last is not None and last.action == stop and not last.done
+    may_end = s.imds_reports_termination and not s.in_warm_pool and reason_to_pause(s.o, s.memory) is None
+    if has_failed and may_end and hook_is_due(s):
+        completion = do(CompleteHook(Transition.TERMINATING), "this disk is fenced, and its etcd cannot be stopped")
+        return retire_own_volume(s) or completion
+    return do(stop, "this disk is fenced and its etcd still runs")
 
 
 def quarantine_fenced_data(s: Situation) -> Decision | None:

@@ -136,6 +136,12 @@ MUTANTS = (
         replaces("stop_fenced_etcd", "hook_is_due(s)", "False"),
     ),
     Mutant(
+        "a-hung-volume-moves-on",
+        "The volume of a removed member whose etcd outlasts SIGKILL goes to the replacement, which hangs on it.",
+        "test_a_hung_volume_does_not_go_to_the_instance_that_replaces_its_own",
+        never("stop_fenced_etcd", "retire_own_volume"),
+    ),
+    Mutant(
         "stalled-learners-stay",
         "etcd allows one learner at a time, so a stalled one blocks all joins for ever.",
         "test_a_learner_that_never_starts_blocks_no_longer_than_its_time",
