@@ -215,8 +215,15 @@ def test_it_stops_after_the_given_number_of_steps_and_goes_on_later(capsys: Capt
     assert (fakes.scene.members, fakes.scene.facts.phase) == (OWN, Phase.TAKEN_OVER)
 
 
-def test_no_voter_is_removed_while_the_quorum_would_need_one_whose_disk_hangs() -> None:
+def test_a_hung_disk_keeps_an_adoption_from_its_point_of_no_return() -> None:
     fakes = Fakes(sharing().but(leader=OWN[0]), hung=(OWN[1].id,))
+    with pytest.raises(Refused, match="does not apply what the leader commits"):
+        fakes.follow(FINISH)
+    assert (fakes.scene.facts.phase, fakes.probes) == (Phase.SHARED, 1)
+
+
+def test_no_voter_is_removed_while_the_quorum_would_need_one_whose_disk_hangs() -> None:
+    fakes = Fakes(sharing(Phase.TAKING_OVER).but(leader=OWN[0]), hung=(OWN[1].id,))
     with pytest.raises(Unavailable, match="does not apply what the leader commits"):
         fakes.follow(FINISH)
     assert (len(fakes.scene.members), fakes.probes) == (6, 1)
