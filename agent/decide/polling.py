@@ -322,10 +322,9 @@ def hold_every(o: Observation, memory: Memory, policy: Policy) -> timedelta:
     is_normal = memory.bucket.hold is None and not (handover and handover.is_open)
     if not is_normal:
         return policy.patient_trouble_interval
-    is_lost = _long_without_a_leader(
-        o, memory, policy
-    )  # the quorum may have gone to members that only a handover names
-    return policy.head_interval * (1 if is_lost else HOLD_HEAD_INTERVALS)
+    if _long_without_a_leader(o, memory, policy):
+        return policy.head_interval  # the quorum may have gone to members that only a handover names
+    return HOLD_HEAD_INTERVALS * policy.head_interval
 
 
 def waiting_interval(o: Observation, memory: Memory, policy: Policy) -> timedelta:

@@ -841,9 +841,8 @@ def _check_fence(before: Identity | None, o: Observation, memory: Memory) -> tup
         return ("there is no identity file to fence",)
     newer = isinstance(o.head, GenerationRecord) and o.head.generation > before.generation
     terminating = _is_terminating(o) or _is_reclaimed(o)
-    had_time_to_exit = o.now - (memory.cluster.members_since or o.now) >= timedelta(seconds=30)
     is_removed = before.member_id in memory.cluster.removed
-    left = terminating and is_removed and (isinstance(o.process, EtcdStopped) or had_time_to_exit)
+    left = terminating and is_removed and (isinstance(o.process, EtcdStopped) or _had_time_to_exit(o, memory))
     unneeded = _is_unneeded_by_quorum(before, o, memory)
     return failing(a_newer_generation_or_a_quorum_has_replaced_this_member=newer or left or unneeded)
 
@@ -878,7 +877,12 @@ def _is_left_without_leader(o: Observation, memory: Memory) -> bool:
     """Return whether the local etcd is no voter that follows a leader's log, and the member list is 30 s old."""
     local = o.local if isinstance(o.local, MemberStatus) and not o.local.is_learner else None
     follows = local is not None and local.leader is not None and local.applied_index >= memory.health.due_index
-    return not follows and o.now - (memory.cluster.members_since or o.now) >= timedelta(seconds=30)
+    return not follows and _had_time_to_exit(o, memory)
+
+
+def _had_time_to_exit(o: Observation, memory: Memory) -> bool:
+    """Return whether the member list is 30 s old. A removed etcd that still runs then will not exit by itself."""
+    return o.now - (memory.cluster.members_since or o.now) >= timedelta(seconds=30)
 
 
 def _check_start_new(o: Observation) -> tuple[str, ...]:

@@ -84,7 +84,7 @@ MUTANTS = (
         "A removed leader is stopped before the others learn that its removal is committed.",
         "tests/decide/test_fencing.py",
         replaces("_missed_its_removal", "s.o.now - since >= EXIT_GRACE", "s.o.now >= since"),
-        replaces("_is_left_without_leader", "o.now - ... >= timedelta(seconds=30)", "o.now >= ..."),
+        replaces("_had_time_to_exit", "o.now - ... >= timedelta(seconds=30)", "o.now >= ..."),
     ),
     Mutant(
         "data-without-an-identity-counts-as-empty",
