@@ -129,6 +129,10 @@ class Bucket(Protocol):
         """Return the newest generation. With `after`, ask only for its successors: one GET in a steady state."""
         ...
 
+    def records(self, generations: Collection[GenerationNumber]) -> tuple[GenerationRecord, ...]:
+        """Return these generations' records, except those that are missing, invalid or denied. None needs no call."""
+        ...
+
     def create_generation(self, record: GenerationRecord) -> bool:
         """Write the record once. Return False if another has that number. After a lost reply, read it back."""
         ...

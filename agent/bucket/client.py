@@ -9,7 +9,7 @@ from __future__ import annotations
 
 import logging
 import re
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Collection, Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from datetime import datetime
 from functools import partial
@@ -24,7 +24,7 @@ from agent.bucket.chunk_store import LOG
 from agent.bucket.snapshot_listing import RESTORE_TESTS_PREFIX, SNAPSHOTS
 from agent.bucket.volume_ledger import VolumeLedger
 from agent.model import handover, kept
-from agent.model.faults import Unavailable
+from agent.model.faults import Refused, Unavailable
 from agent.model.generation import FIRST_GENERATION, Claim, Exclusion, FiledReport, Formed, GenerationRecord, Report
 from agent.model.handover import Handover
 from agent.model.hold import Hold, released
@@ -115,6 +115,17 @@ class S3Bucket:
     def generations(self) -> tuple[GenerationRecord | Unknown, ...]:
         """Return every record, oldest first. An invalid one is Unknown."""
         return _read_each(self._record, sorted(self._numbers()))
+
+    def records(self, generations: Collection[GenerationNumber]) -> tuple[GenerationRecord, ...]:
+        found = _read_each(self._permitted_record, sorted({*generations} & {*self._numbers()})) if generations else ()
+        return tuple(each for each in found if isinstance(each, GenerationRecord))
+
+    def _permitted_record(self, generation: GenerationNumber) -> GenerationRecord | None:
+        """An old record may be encrypted with a key that was given up long ago. That must not block a recovery."""
+        try:
+            return self._record(generation)
+        except Refused:
+            return None
 
     def _numbers(self) -> list[GenerationNumber]:
         return [number for key in self._objects.keys("generations/") if (number := _number_in(key))]

@@ -122,7 +122,8 @@ def _begin(
     clients = handover.handover_clients(settings, operator)
     urls = list(old.client_urls.values())
     if record is None:
-        write_record(clients, operator.me, old.membership, old.client_urls)
+        revision = max((each.revision for each in old.statuses.values()), default=0)
+        write_record(clients, operator.me, old.membership, old.client_urls, revision)
     first = [] if record else [f"write the record of generation 1 for cluster {old.membership.cluster_id}"]
     request = handover.request_of(args, Direction.ADOPT)
     return handover.follow(clients, request, read_facts(clients, urls), args, urls, done=first)

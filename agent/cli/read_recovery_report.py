@@ -6,7 +6,7 @@ not answer is left out, and `agent.decide.recovery.report` decides what that mea
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable, Mapping, Sequence
+from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
 from contextlib import suppress
 from typing import Protocol
 
@@ -14,6 +14,7 @@ from agent.archive.search import archive_end
 from agent.decide.handover.members import unmanaged_urls
 from agent.decide.recovery.loss import member_lists_of
 from agent.decide.recovery.report import RecoveryReport
+from agent.decide.recovery.revisions import generations_without_snapshot
 from agent.decide.recovery.source import best_snapshot
 from agent.interfaces import ChunkStore, Clock, Cloud
 from agent.model.cluster import Membership, MemberStatus
@@ -37,6 +38,8 @@ class RecoveryBucket(Protocol):
     """The bucket operations for a manual recovery."""
 
     def head(self, after: GenerationRecord | None) -> GenerationRecord | None: ...
+
+    def records(self, generations: Collection[GenerationNumber]) -> tuple[GenerationRecord, ...]: ...
 
     def formed(self, generation: GenerationNumber) -> Formed | None: ...
 
@@ -123,6 +126,7 @@ def read_recovery_report(clients: RecoveryClients) -> RecoveryReport:
         volumes=bucket.volumes() if head else (),
         handover=handover,
         snapshots=listed,
+        earlier_records=bucket.records(generations_without_snapshot(head, listed)) if head else (),
         manifest=manifest,
         log_archive=None if head is None else try_read(lambda: archive_end(clients.chunks, generation)),
         membership=_membership(clients, answers),

@@ -46,6 +46,7 @@ from agent.decide.recovery.point_plans import DELETES_GO_ON, revisions_after
 from agent.decide.recovery.points import Reached, at_option
 from agent.decide.recovery.report import Liveness, RecoveryReport, liveness_of, without_fresh_report
 from agent.decide.recovery.source_checks import Access, check_backup
+from agent.etcd.files.empty_database import empty_snapshot
 from agent.model.cluster import Membership
 from agent.model.faults import CallError, Refused, Unavailable
 from agent.model.generation import Cause, Exclusion, GenerationRecord, SourceSnapshot
@@ -106,6 +107,8 @@ class SourceStore(Protocol):
     def inspect(self, backup: Manifest | str, on_bytes: OnBytes) -> BackupInspection: ...
 
     def adopt(self, url: str, name: SnapshotName, on_bytes: OnBytes) -> Uploaded: ...
+
+    def upload(self, name: SnapshotName, blobs: Iterable[bytes], on_bytes: OnBytes) -> Uploaded: ...
 
     def commit(self, manifest: Manifest) -> None: ...
 
@@ -263,6 +266,8 @@ def recover(
 
     if replayed is not None and isinstance(source, FromPoint):
         source = replace(source, manifest=replayed.store())
+    if isinstance(source, FromNothing) and plan.bump_revision:
+        source = FromNothing(_import_empty_snapshot(clients, store, report))
     source = _verified_source(clients, store, report, source, 0 if found is None else found.revision)
     if (with_size := _with_measured_size(found, source)) is not None:
         found = with_size
@@ -418,6 +423,17 @@ def import_snapshot(
     name = SnapshotName(IMPORTED_GENERATION, revision, report.o.now.replace(microsecond=0))
     with progress("importing the file", 0, sys.stderr) as on_bytes:
         uploaded = store.adopt(url, name, on_bytes)
+    return _commit_import(clients, store, report, name, uploaded)
+
+
+def _import_empty_snapshot(clients: RecoveryTarget, store: SourceStore, report: RecoveryReport) -> Manifest:
+    name = SnapshotName(IMPORTED_GENERATION, 0, report.o.now.replace(microsecond=0))
+    return _commit_import(clients, store, report, name, store.upload(name, empty_snapshot(), lambda _: None))
+
+
+def _commit_import(
+    clients: RecoveryTarget, store: SourceStore, report: RecoveryReport, name: SnapshotName, uploaded: Uploaded
+) -> Manifest:
     manifest = Manifest(
         name=name,
         cluster=report.policy.cluster,
@@ -452,7 +468,7 @@ def _record(
     report: RecoveryReport, plan: RecoveryPlan, source: Source, request: Request, operator: Operator
 ) -> GenerationRecord:
     snapshot, replay = None, {}
-    if isinstance(source, FromSnapshot | FromPoint) and source.manifest is not None:
+    if isinstance(source, FromSnapshot | FromPoint | FromNothing) and source.manifest is not None:
         name, digest = source.manifest.name, source.manifest.sha256
         snapshot = SourceSnapshot(name.manifest_key, name.revision, digest, "operator", plan.bump_revision)
         if (made := source.manifest.replayed) is not None:

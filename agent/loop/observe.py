@@ -15,6 +15,7 @@ from agent.decide.large_fleet import REPORTS_SKIPPED, is_far_back_in_queue
 from agent.decide.lifecycle.hung import group_awaits_launch
 from agent.decide.polling import keeps_failing, may_be_last_voter, needs_every_status
 from agent.decide.records.missing import lacks_own_generation
+from agent.decide.recovery.revisions import generations_without_snapshot
 from agent.decide.recovery.source import manifest_wanted
 from agent.decide.situation import knows_kept_volumes
 from agent.decide.standing_in import has_unhealthy_member, polls_other_members
@@ -378,6 +379,8 @@ def _with_reports(
         reports=_reports(clients, record.generation, o, memory),
         exclusions=try_read(lambda: clients.bucket.exclusions(record.generation)),
     )
+    if not isinstance(o.snapshots, Unknown) and (unsaved := generations_without_snapshot(record, o.snapshots)):
+        o = replace(o, earlier_records=try_read(partial(clients.bucket.records, unsaved)))
     return _with_local_data(clients, _with_log_archive(clients, o, record.generation), policy)
 
 

@@ -22,7 +22,10 @@ from agent.model.snapshot import MANIFEST, SnapshotName
 FIRST_GENERATION = GenerationNumber(1)
 
 AGENTLESS = "groups_without_agent"
-"""The only key of a record's evidence that decisions depend on: see `agent.decide.agentless`."""
+"""A key of a record's evidence that decisions depend on: see `agent.decide.agentless`."""
+
+REVISION = "revision"
+"""The other such key: the revision of a cluster that was running before its record."""
 
 ADOPTED = "adopted"
 """The cause of a generation that was running before its record. The evidence has its `cluster_id` and `members`."""
@@ -40,6 +43,9 @@ class Cause:
 
     kind: str  # `first`, `adopted`, `quorum-lost`, `operator` or `rewritten`
     evidence: Mapping[str, Any]  # every fact that the proof used
+
+    def with_revision(self, revision: int) -> Cause:
+        return Cause(self.kind, {**self.evidence, REVISION: revision})
 
 
 @dataclass(frozen=True, slots=True)
@@ -82,6 +88,16 @@ class GenerationRecord:
             return self.created_at
 
     @property
+    def known_revision(self) -> int:
+        """The revision at which it began, or that it had when it was adopted or recorded anew. 0: unknown."""
+        if self.seed is not None:
+            return self.seed.revision + self.seed.bump_revision
+        try:
+            return Document(self.cause.evidence).integer(REVISION)
+        except ValueError:
+            return 0
+
+    @property
     def adopted_cluster(self) -> ClusterId | None:
         """The ID of the cluster that this record adopts, or None if agents formed the generation."""
         return _adoption(self.cause.evidence)[0] if self.is_adopted else None
@@ -100,7 +116,7 @@ class GenerationRecord:
         whole = self._with_evidence(self.cause.evidence)
         if len(whole) <= DOCUMENT.most:
             return whole
-        needed = {key: value for key, value in self.cause.evidence.items() if key == AGENTLESS}
+        needed = {key: value for key, value in self.cause.evidence.items() if key in (AGENTLESS, REVISION)}
         return self._with_evidence({**needed, "left_out": str(DOCUMENT.exceeded())})
 
     def _with_evidence(self, evidence: Mapping[str, Any]) -> str:

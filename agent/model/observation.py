@@ -120,6 +120,7 @@ class Observation:
     exclusions: tuple[Exclusion, ...] | Unknown = _from("s3")  # in the newest generation
     volumes: Ledger | Unknown = _from("s3", keeps_schedule=True)  # the last entry of each kept volume
     snapshots: tuple[ListedSnapshot, ...] | Unknown = _from("s3")  # oldest first
+    earlier_records: tuple[GenerationRecord, ...] | Unknown = _from("s3")  # of older generations without a snapshot
     manifest: Manifest | Unknown | None = _from("s3")  # of the newest snapshot that `head` could be restored from
     log_archive: ArchiveEnd | Unknown | None = _from("s3")  # of the newest generation; None: there is none, or off
     survey: DataInspection | Damaged | Unknown = _from("host")  # the inspection of the local data directory

@@ -60,12 +60,6 @@ def _undoes(last: ListedSnapshot, other: ListedSnapshot) -> bool:
     return min(stored_later, last.name.taken_at - other.name.taken_at) >= CLEARLY_LATER
 
 
-def revisions_undone(listed: Iterable[ListedSnapshot], source: SnapshotName) -> int:
-    """Return by how many revisions the undone history exceeded this snapshot. Clients have seen those, too."""
-    undone = (each.name.revision for each in listed if each.undone and each.name.generation == source.generation)
-    return max(0, max(undone, default=0) - source.revision)
-
-
 def seconds_since_rollback(listed: Iterable[ListedSnapshot], generation: GenerationNumber) -> float:
     """Return how long ago this generation's last rollback was marked, by S3's clock. Infinite if there was none."""
     return min((each.age_seconds for each in listed if each.undone and each.name.generation == generation), default=inf)

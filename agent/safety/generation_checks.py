@@ -30,6 +30,7 @@ from agent.model.versions import number_of
 from agent.model.work import ReplayArchive, TaskEnded
 from agent.safety.failing import failing
 from agent.safety.handover_checks import absent_unmanaged_members, no_unmanaged_member_may_serve
+from agent.safety.revision_checks import begins_above_known_revisions
 
 RECENT_SECONDS = 60.0
 
@@ -124,6 +125,7 @@ def _check_successor(record: GenerationRecord, o: Observation, memory: Memory) -
         the_log_archive_has_no_more_than_the_source=_archive_is_used(record, sound, o, memory),
         no_data_is_replaced_by_an_empty_cluster=record.seed is not None or never_had_data,
         initial_members_can_read_the_source=all(_can_read(o.manifest, each, record) for each in _current_reports(o)),
+        no_revision_is_repeated=begins_above_known_revisions(record, o),
         the_source_snapshot_was_verified=record.seed is None or record.seed.sha256 in _verified_digests(o),
     )
 

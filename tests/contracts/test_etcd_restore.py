@@ -12,6 +12,7 @@ from pathlib import Path
 import pytest
 
 from agent.etcd.client import EtcdClient, HashKv
+from agent.etcd.files.empty_database import empty_snapshot
 from agent.host.etcd_restore import can_bump_revisions, copy_data_dir, restore, restore_tool
 from agent.host.scratch_etcd import scratch_etcd
 from agent.model.faults import Refused, Unavailable
@@ -86,6 +87,21 @@ def test_after_a_bump_old_revisions_are_compacted(
         pytest.raises(Refused, match="has been compacted"),
     ):
         etcd.count_keys(endpoint, taken.revision)
+
+
+@pytest.mark.every_line
+def test_the_empty_snapshot_gives_an_etcd_without_keys_at_the_bumped_revision(
+    version: EtcdVersion, etcd: EtcdClient, tmp_path: Path
+) -> None:
+    snapshot = tmp_path / "snapshot.db"
+    snapshot.write_bytes(b"".join(empty_snapshot()))
+    for times in (1, 2):  # a snapshot of that etcd is bumped from there
+        data = restored(version, snapshot, tmp_path / f"data-{times}", bump=BUMP)
+        with scratch_etcd(version.etcd, data, "a", force_new_cluster=True) as endpoint:
+            assert (etcd.status(endpoint).revision, etcd.count_keys(endpoint, 0)) == (times * BUMP, 0)
+            snapshot.write_bytes(b"".join(etcd.snapshot(endpoint)))
+            put(endpoint, ["k"])
+            assert etcd.count_keys(endpoint, times * BUMP + 1) == 1
 
 
 @pytest.mark.every_line

@@ -163,6 +163,14 @@ def test_the_head_is_the_highest_record_or_the_last_successor(backend: Backend, 
     assert (bucket.head(None), bucket.head(record(1))) == (record(5), record(3))
 
 
+def test_earlier_records_are_read_without_the_missing_and_the_invalid(backend: Backend, bucket: Bucket) -> None:
+    for number in (1, 4, 5):
+        bucket.create_generation(record(number))
+    backend.place("generations/000002.json", "{rotten")
+    assert bucket.records([record(number).generation for number in (4, 3, 2, 1)]) == (record(1), record(4))
+    assert bucket.records([]) == ()
+
+
 def test_reports_are_overwritten_and_have_ages(bucket: Bucket) -> None:
     for each in (report(A), report(B), report(A)):
         bucket.file_report(ONE, each)

@@ -19,7 +19,6 @@ from agent.decide.recovery.manual import (
     describe_automatic_recovery,
     next_generation_number,
     plan_recovery,
-    revision_bump_for,
 )
 from agent.decide.recovery.report import RecoveryReport
 from agent.model.actions import FileReport
@@ -294,7 +293,7 @@ def test_an_empty_first_generation_fences_nothing() -> None:
 def test_the_plan_for_a_url_states_no_age() -> None:
     found = planned(recovery_report_of(all_terminated()), FromUrl("s3://b/k"), bumps=None)
     assert "generation 2 begins with what is in s3://b/k: every later write is lost" in found.consequences
-    assert found.bump_revision == 2 * BUMP, "generation 1 may have started from the same file"
+    assert found.bump_revision == 800 + BUMP, "the revision of the file is not known yet"
 
 
 @pytest.mark.parametrize(
@@ -312,9 +311,10 @@ def test_the_plan_for_a_url_states_no_age() -> None:
 )
 def test_revisions_are_raised_where_the_tool_can(version: str, tool: bool | None, bump: int) -> None:
     source = FromSnapshot(manifest(etcd_version=version))
-    assert revision_bump_for(Policy(cluster="prod"), source, tool, {}) == bump
-    found = planned(recovery_report_of(all_terminated()), source, bumps=tool)
-    assert found.bump_revision == bump
+    for versions in (("", ""), (version, "3.6.0")):
+        reports = fresh(*(empty_report(name, etcd_version=each) for name, each in zip((D, E), versions, strict=True)))
+        found = planned(recovery_report_of(all_terminated().seeing(reports=reports)), source, bumps=tool)
+        assert found.bump_revision == bump
     assert ("revisions are not raised" in text_of(found)) == (bump == 0)
 
 

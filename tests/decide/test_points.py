@@ -39,6 +39,7 @@ from tests.decide.examples import (
     manifest,
     membership,
     record,
+    seed,
     snapshot_name,
     status,
     voter,
@@ -66,7 +67,7 @@ def said(report: RecoveryReport, source: Source = AT) -> str:
 
 def test_a_living_cluster_is_stopped_first() -> None:
     plan = planned(living())
-    assert (plan.generation, plan.stops, plan.bump_revision) == (2, living().o.membership, 10**9)
+    assert (plan.generation, plan.stops, plan.bump_revision) == (2, living().o.membership, 900 - 820 + 10**9)
     assert plan.risk
     text = said(living(), FromPoint(replace(POINT, keys=(5, 7), warnings=("a gap",))))
     for part in (
@@ -144,15 +145,19 @@ def test_a_living_cluster_whose_archive_continues_no_snapshot_is_refused() -> No
     planned(with_archive(LOST, after_a_gap))
 
 
-def test_revisions_are_raised_from_the_points_own_generation() -> None:
+def test_a_point_belongs_to_its_own_generation() -> None:
     """Its snapshot is stored under generation 0."""
-    head = record(A, B, C, generation=3)
-    report = replace(living(), head=head, listed=(*living().listed, a_snapshot(OF_THE_POINT.name)))
+    head = replace(record(A, B, C, generation=3), seed=seed(manifest(), bump=2 * 10**9))
+    report = replace(
+        seeing_too(living(), head=head), head=head, listed=(*living().listed, a_snapshot(OF_THE_POINT.name))
+    )
     for source in (AT, FromPoint(POINT, OF_THE_POINT), FromSnapshot(OF_THE_POINT)):
-        assert planned(report, source).bump_revision == 3 * 10**9
+        assert planned(report, source).bump_revision == 800 - 820 + 3 * 10**9
     assert "every later write of generation 1, and all of the generations up to 3" in said(report)
     assert "a replay of the log archive, as of 2026-01-01 11:57:00 UTC" in said(report, FromSnapshot(OF_THE_POINT))
-    assert planned(report, FromPoint(replace(POINT, etcd_version="3.5.9"))).bump_revision == 0
+    assert planned(replace(report, answers={}), FromPoint(replace(POINT, etcd_version="3.5.9"))).bump_revision == 0
+    stored = replace(living(), listed=report.listed)
+    assert "not in the history" not in said(stored, FromSnapshot(OF_THE_POINT))
     assert "not in the bucket any more" in said(living(), FromPoint(POINT, OF_THE_POINT))
 
 

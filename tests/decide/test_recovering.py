@@ -262,7 +262,7 @@ class TestALogBehindTheSnapshot:
         for seen_by in (A, D):
             assert task_of(a_lost_three(seen_by).seeing(manifest=self.newer)) == FetchSource(self.newer)
         here = a_lost_three(D).seeing(manifest=self.newer, disk=fetched(self.newer))
-        assert next_of(here).seed == seed(self.newer)
+        assert next_of(here).seed == seed(self.newer, bump=100 + 10**9)
 
     @for_each(
         one_entry_longer=a_lost_three(A).seeing(manifest=replace(newer, raft_index=999)),
@@ -276,7 +276,7 @@ class TestALogBehindTheSnapshot:
         later = replace(self.newer, raft_term=8, raft_index=950)
         assert task_of(a_lost_three(A).seeing(manifest=later)) == FetchSource(later)
         here = a_lost_three(D).seeing(manifest=later, disk=fetched(later))
-        assert next_of(here).seed == seed(later)
+        assert next_of(here).seed == seed(later, bump=100 + 10**9)
 
     def test_an_uncommitted_branch_does_not_block_the_snapshot(self) -> None:
         """A knows that index 1000 of term 7 is committed. B has an entry of term 8 there."""
@@ -288,7 +288,9 @@ class TestALogBehindTheSnapshot:
             data_report(A, B, C, D, position=best), data_report(B, A, C, D, position=branch), empty_report(E)
         )
         example = a_lost_three(E).seeing(fleet=listed, reports=reported, manifest=self.newer, disk=fetched(self.newer))
-        assert next_of(example.remembering(fleet=listed, manifest=self.newer, ended_since={})).seed == seed(self.newer)
+        assert next_of(example.remembering(fleet=listed, manifest=self.newer, ended_since={})).seed == seed(
+            self.newer, bump=100 + 10**9
+        )
 
     @pytest.mark.parametrize("cluster_id", [OTHER_CLUSTER, None])
     def test_a_snapshot_of_another_cluster_is_not_compared(self, cluster_id: Any) -> None:

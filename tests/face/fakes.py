@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Collection, Iterable, Sequence
 from dataclasses import dataclass, field
 from pathlib import Path
 
@@ -36,6 +36,9 @@ class FakeBucket:
     def head(self, after: GenerationRecord | None) -> GenerationRecord | None:
         assert after is None, "a command has no cached record"
         return self.record
+
+    def records(self, generations: Collection[GenerationNumber]) -> tuple[GenerationRecord, ...]:
+        return ()
 
     def location(self, generation: GenerationNumber) -> None:
         return None
@@ -114,6 +117,10 @@ class FakeStore:
     def adopt(self, url: str, name: SnapshotName, on_bytes: OnBytes) -> Uploaded:
         self.adopted.append((url, name))
         return Uploaded(2048 + 32, "ab" * 32, 100)
+
+    def upload(self, name: SnapshotName, blobs: Iterable[bytes], on_bytes: OnBytes) -> Uploaded:
+        self.database = b"".join(blobs)
+        return Uploaded(len(self.database), "ab" * 32, 100)
 
     def commit(self, manifest: Manifest) -> None:
         self.committed.append(manifest)

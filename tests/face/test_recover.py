@@ -368,11 +368,20 @@ def test_what_was_not_proven_is_in_the_record() -> None:
     assert list(evidence["reports"]) == [A]
 
 
-def test_an_empty_generation_has_no_source_snapshot() -> None:
-    desk = Desk([NO_DATA])
+def test_an_empty_generation_has_no_source_snapshot_without_a_bump() -> None:
+    desk = Desk([NO_DATA], tool_bumps=False)
     assert desk.recover(source="empty") == 0
     assert desk.record.seed is None
-    assert desk.store.read == []
+    assert desk.store.read == desk.store.committed == []
+
+
+def test_an_empty_generation_begins_above_the_old_revisions(capsys: pytest.CaptureFixture[str]) -> None:
+    desk = Desk([NO_DATA])
+    assert desk.recover(source="empty", dry_run=True) == 0
+    assert desk.store.committed == []
+    assert "revisions go up to 1000000800" in capsys.readouterr().out
+    assert desk.recover(source="empty") == 0
+    assert desk.record.seed == seed(*desk.store.committed, source="operator", bump=800 + 10**9)
 
 
 @pytest.mark.parametrize(
@@ -452,7 +461,7 @@ def test_a_file_is_imported_before_the_record_names_it() -> None:
     (made,) = desk.store.committed
     assert (made.origin, made.etcd_version, made.sha256) == (Origin.IMPORT, "unknown", "ab" * 32)
     assert type(made).from_json(made.to_json()) == made
-    assert desk.record.seed == seed(made, source="operator", bump=2_000_000_000)
+    assert desk.record.seed == seed(made, source="operator", bump=800 + 10**9)
 
 
 def test_a_file_starts_generation_1_in_an_empty_bucket() -> None:

@@ -171,7 +171,7 @@ def test_without_any_data_the_agents_alert_until_an_operator_starts_empty(
         done = on_machine(lab, lab.instances()[0], "recover", "--from", "empty", "--yes", "--why", "the data is gone")
         assert done.returncode == 0, done.stdout + done.stderr
         record = wait_recovered(lab, 2)
-        assert record["seed"] is None
+        assert record["seed"]["bump_revision"] >= 10**9
         assert record["cause"]["kind"] == "operator"
         assert generations(lab) == [1, 2]
         assert cluster_ids(lab) != {int(document(lab, formed_key(1))["cluster_id"], 16)}

@@ -129,7 +129,7 @@ def test_every_write_that_the_old_members_acknowledged_is_in_their_archive(make_
     assert "kept its quorum" not in result["said"]
     assert result["point"]["undone_revisions"] > 30
     bump = wait_recovered(lab, 2)["seed"]["bump_revision"]
-    assert bump == 10**9
+    assert bump > 10**9 + 30
     assert read(lab, "state/") == {"state/": "wanted"}
     assert set(deleted) <= set(read(lab, "doomed/"))
     assert not document(lab, "hold.json")["held"]
@@ -138,7 +138,7 @@ def test_every_write_that_the_old_members_acknowledged_is_in_their_archive(make_
 
     archived(lab, "state/", "in generation 2")
     recover(lab, "--at", end_of_the_undone(result))
-    assert wait_recovered(lab, 3)["seed"]["bump_revision"] == 2 * 10**9
+    assert wait_recovered(lab, 3)["seed"]["bump_revision"] > 2 * 10**9 - 10**6
     ledger = read(lab, "ledger/")
     by_the_old = [each for each in load.acknowledged if (each.revision or 0) < bump]
     assert [each for each in by_the_old if ledger.get(each.key) != each.value] == []

@@ -247,7 +247,7 @@ def test_losing_all_disks_loses_only_writes_after_the_end_of_the_archive(fleet: 
         load.grows()
     newest = manifests(fleet, generation)[-1]
     assert record["seed"]["manifest"] == f"{newest['snapshot']}.json"
-    assert record["seed"]["bump_revision"] == bump
+    assert record["seed"]["bump_revision"] >= bump
 
     streamed = [each for each in manifests(fleet, generation) if not each.get("replayed")]  # a replay is dated later
     taken_at = datetime.fromisoformat(streamed[-1]["taken_at"])

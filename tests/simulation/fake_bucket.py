@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Collection, Mapping, Sequence
 from dataclasses import replace
 from datetime import datetime
 from functools import lru_cache
@@ -124,6 +124,17 @@ class SimBucket(Fake):
                 return newest
             newest = successor
         return None
+
+    def records(self, generations: Collection[GenerationNumber]) -> tuple[GenerationRecord, ...]:
+        listed = self._right_below("generations/") if generations else ()
+        found = []
+        for generation in sorted(each for each in generations if f"generations/{each:06d}.json" in listed):
+            try:
+                found.append(self._record(generation))
+            except Unavailable as error:
+                if error.unknown.why is not UnknownReason.MALFORMED:
+                    raise
+        return tuple(filter(None, found))
 
     def _newest_listed(self) -> GenerationRecord | None:
         keys = [key for key in self._right_below("generations/") if RECORD.fullmatch(key)]

@@ -106,7 +106,8 @@ class Operator(Agent):
         urls = {each.member_id: url for url, each in answers.items() if isinstance(each, MemberStatus)}
         if len(urls) < len(answers):
             raise Refused("nothing was changed: a member does not answer")
-        write_record(clients, self.clients.metadata.me(), clients.etcd.membership(next(iter(answers))), urls)
+        revision = max(each.revision for each in answers.values() if isinstance(each, MemberStatus))
+        write_record(clients, self.clients.metadata.me(), clients.etcd.membership(next(iter(answers))), urls, revision)
 
     def _start_member(self, learner: Member, facts: Facts) -> None:
         machine = self.sim.at(learner.peer_urls[0])

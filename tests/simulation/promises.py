@@ -116,6 +116,9 @@ class Promises:
         seed = self.sim.contents.get(record.seed.sha256)
         if seed is None:
             raise Broken(f"generation {record.generation} starts from an unknown snapshot")
+        served = max((each.committed.revision for each in self.sim.lineages.values()), default=0)
+        if record.seed.bump_revision and seed.revision + record.seed.bump_revision <= served:
+            raise Broken(f"generation {record.generation} repeats revisions: {served} was served")
         if seed.undone and lineage is not None:
             rollbacks.at_restoring(self.sim, lineage, seed)
         self._is_enough(record, before, acknowledged(seed))

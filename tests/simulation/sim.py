@@ -29,7 +29,15 @@ from agent.model.disk import StartFailure, StartFailureKind
 from agent.model.dns import DnsNames, RecordSet, RecordType
 from agent.model.faults import Refused
 from agent.model.fleet import Group, InstanceState
-from agent.model.generation import FIRST_GENERATION, REWRITTEN, Cause, Exclusion, GenerationRecord, Report
+from agent.model.generation import (
+    FIRST_GENERATION,
+    REWRITTEN,
+    Cause,
+    Exclusion,
+    GenerationRecord,
+    Report,
+    SourceSnapshot,
+)
 from agent.model.hold import Hold, released
 from agent.model.ids import ClusterId, GenerationNumber, InstanceId, MemberId, Nonce, PeerUrl
 from agent.model.location import Location
@@ -692,7 +700,7 @@ class Sim:
         """Return an initial member's data directory, restored from the source snapshot."""
         seed = task.seed
         how = f"{seed.sha256} bumped by {seed.bump_revision}"
-        return self._born(self._initial_member(task.token, task.initial_cluster, task.peer_url, how, seed.sha256))
+        return self._born(self._initial_member(task.token, task.initial_cluster, task.peer_url, how, seed))
 
     def _initial_member(
         self,
@@ -700,15 +708,16 @@ class Sim:
         initial_members: tuple[tuple[str, PeerUrl], ...],
         url: PeerUrl,
         seed: str | None,
-        sha256: str | None,
+        source: SourceSnapshot | None,
     ) -> DataDir:
         key = f"{token} {sorted(initial_members)}"
+        sha256, bump = (None, 0) if source is None else (source.sha256, source.bump_revision)
         if key not in self.lineages:
             ids = {name: MemberId(number(each, token)) for name, each in initial_members}
             named = sha256 is None  # a restored member has no name until it starts
             members = {ids[name]: Member(ids[name], name if named else "", (each,)) for name, each in initial_members}
             content = None if sha256 is None else self.contents[sha256]
-            first = Entry(1, len(members), members, 1 if content is None else content.revision + 10**9, content)
+            first = Entry(1, len(members), members, 1 if content is None else content.revision + bump, content)
             alarms = set() if sha256 is None else set(self.alarmed[sha256])
             self.lineages[key] = Lineage(ClusterId(number(key)), token, first, seed, alarms=alarms)
             self._supersede()

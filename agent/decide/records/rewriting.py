@@ -171,7 +171,8 @@ def _record(
         cause, initial = adoption(unmanaged, left.urls), {}
     agentless = _groups_without_an_agent(facts, membership)
     evidence = {**cause.evidence, REWRITTEN: note, **({AGENTLESS: agentless} if agentless else {})}
-    return record_of(facts.o, facts.policy, generation, initial, Cause(cause.kind, evidence), None)
+    cause = Cause(cause.kind, evidence).with_revision(max((0, *(each.revision for each in facts.answers.values()))))
+    return record_of(facts.o, facts.policy, generation, initial, cause, None)
 
 
 def _groups_without_an_agent(facts: RecoveryReport, membership: Membership) -> list[str]:

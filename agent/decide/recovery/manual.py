@@ -26,16 +26,15 @@ from agent.decide.recovery.point_plans import (
 )
 from agent.decide.recovery.points import Reached, at_option, in_utc
 from agent.decide.recovery.report import Liveness, RecoveryReport, liveness_of, silent
-from agent.decide.recovery.source import best_snapshot, best_survivor, bumps_between, holds_all_of, is_in_history
+from agent.decide.recovery.revisions import NOT_RAISED, revision_bump, unknown_revisions
+from agent.decide.recovery.source import best_snapshot, best_survivor, holds_all_of, is_in_history
 from agent.model.cluster import Membership, quorum_of
-from agent.model.generation import Exclusion
+from agent.model.generation import FIRST_GENERATION, Exclusion
 from agent.model.handover import UNMANAGED, may_have_unmanaged_members
 from agent.model.ids import GenerationNumber, InstanceId, PeerUrl
 from agent.model.known import NOT_ASKED, Unknown, known_or
 from agent.model.log_archive import ArchiveEnd, ChunkHeader
-from agent.model.policy import Policy
-from agent.model.rollback import revisions_undone
-from agent.model.snapshot import IMPORTED_GENERATION, ListedSnapshot, Manifest, SnapshotName
+from agent.model.snapshot import ListedSnapshot, Manifest, SnapshotName
 from agent.model.versions import can_bump_revisions, is_newer_minor
 
 # ---- requests and plans ----------------------------------------------------------------------------------------------
@@ -72,6 +71,8 @@ class FromUrl:
 @dataclass(frozen=True, slots=True)
 class FromNothing:
     """A request to start the next generation empty."""
+
+    manifest: Manifest | None = None  # of an empty snapshot, whose restore bumps the revision; None: none is stored
 
 
 Replacement = FromSnapshot | FromPoint | FromUrl | FromNothing
@@ -312,19 +313,23 @@ def _plan_replacement(
     if risk and len(members) - len(too_old) < quorum_of(len(members)):
         return Refusal(f"refusing to replace the cluster with one that cannot start: {'; '.join(too_old.values())}")
     number = next_generation_number(facts)
-    bump = _total_bump(facts, source, number, tool_bumps, likely)
+    is_first = isinstance(source, FromNothing) and number == FIRST_GENERATION and not facts.answers
+    step = 0 if is_first else _revision_step(facts, source, tool_bumps, versions.values())
+    revision = _place_in_history(source).revision if isinstance(source, FromSnapshot | FromPoint) else 0
+    bump = revision_bump(facts.o, number, revision, step, facts.answers.values())
     return RecoveryPlan(
         number,
         initial_members=members,
         bump_revision=bump,
         consequences=(
             *_losses(facts, source, number),
-            *_next_steps(members, bump, source),
+            *_next_steps(members, revision + bump if bump else None, is_first=is_first),
             *_end_of_old_members(facts, number, stops),
         ),
         warnings=(
             *too_old.values(),
             *(_unread_versions(facts, source, members) if risk else ()),
+            *(unknown_revisions(facts.o, newest_answers=bool(facts.answers)) if bump else ()),
             *_replacement_warnings(facts, source, members),
             *(() if point is None else point_warnings(point, state, stops)),
         ),
@@ -335,22 +340,17 @@ def _plan_replacement(
     )
 
 
-def _total_bump(
-    facts: RecoveryReport,
-    source: Replacement,
-    number: GenerationNumber,
-    tool_bumps: bool | None,
-    versions: Mapping[InstanceId, str],
+def _revision_step(
+    facts: RecoveryReport, source: Replacement, tool_bumps: bool | None, versions: Collection[str]
 ) -> int:
-    """Return what the restore adds to the source's revision, so that generation `number` repeats no revision."""
-    if isinstance(source, FromNothing):
-        return 0
-    bump = revision_bump_for(facts.policy, source, tool_bumps, versions)
-    if isinstance(source, FromUrl):
-        return bump * bumps_between(IMPORTED_GENERATION, number)
-    origin = _place_in_history(source)
-    bump *= bumps_between(origin.generation, number)
-    return bump + revisions_undone(facts.listed, origin) if bump else 0
+    """Return `snapshots.bump_revision`, or 0 if an initial member cannot bump. `versions` are those that are known.
+
+    If neither they nor the tool can be checked, the etcd that made the newest snapshot or the source stands in.
+    """
+    if tool_bumps is None and not versions:
+        made_by = source.manifest.etcd_version if isinstance(source, FromSnapshot) else ""
+        versions = (facts.last_known_version, source.reached.etcd_version if isinstance(source, FromPoint) else made_by)
+    return facts.policy.bump_revision if tool_bumps is not False and all(map(can_bump_revisions, versions)) else 0
 
 
 def _why_unmanaged_members_forbid_it(facts: RecoveryReport, exclude: frozenset[InstanceId]) -> str | None:
@@ -416,24 +416,6 @@ def _initial_members(facts: RecoveryReport, without: frozenset[InstanceId]) -> d
     return members or Refusal("two instances have the same peer URL: --exclude one of them")
 
 
-def revision_bump_for(
-    policy: Policy,
-    source: FromSnapshot | FromPoint | FromUrl,
-    tool_bumps: bool | None,
-    versions: Mapping[InstanceId, str],
-) -> int:
-    """Return the configured revision bump, or 0 if the restore tool cannot bump revisions.
-
-    If the tool cannot be checked, the etcd versions of the source and of the initial members decide. An imported file
-    counts as a current version.
-    """
-    if tool_bumps is not None:
-        return policy.bump_revision if tool_bumps else 0
-    version = source.manifest.etcd_version if isinstance(source, FromSnapshot) else ""
-    version = source.reached.etcd_version if isinstance(source, FromPoint) else version
-    return policy.bump_revision if all(map(can_bump_revisions, (version, *versions.values()))) else 0
-
-
 def _losses(facts: RecoveryReport, source: Replacement, number: GenerationNumber) -> Iterator[str]:
     """Yield the lines that tell the operator what the new generation begins with, and which writes are lost."""
     match source:
@@ -467,13 +449,13 @@ def _describe_lost_revisions(facts: RecoveryReport, revision: int, generation: G
     return f": at least {more} revisions, according to reports and snapshots" if more > 0 else ""
 
 
-def _next_steps(members: Mapping[InstanceId, PeerUrl], bump: int, source: Replacement) -> Iterator[str]:
+def _next_steps(members: Mapping[InstanceId, PeerUrl], raised_to: int | None, *, is_first: bool) -> Iterator[str]:
     needed = quorum_of(len(members))
     yield f"its initial members are {', '.join(sorted(members))}; it serves once {needed} of them have started"
-    if bump:
-        yield f"revisions go up by {bump}, so that watching clients are told to resync"
-    elif not isinstance(source, FromNothing):
-        yield "revisions are not raised: restart watching clients, or they may silently miss writes"
+    if raised_to is not None:
+        yield f"revisions go up to {raised_to} or more, above all earlier ones, so watching clients are told to resync"
+    elif not is_first:
+        yield NOT_RAISED
 
 
 def _end_of_old_members(facts: RecoveryReport, number: GenerationNumber, stops: Membership | None) -> Iterator[str]:

@@ -34,7 +34,8 @@ from agent.decide.lifecycle.terminating import hook_is_due, pending_hook
 from agent.decide.recovery import archiving
 from agent.decide.recovery.loss import Lost, NotProven, judge_loss
 from agent.decide.recovery.replaying import archive_evidence, replay_first
-from agent.decide.recovery.source import best_snapshot, best_survivor, bumps_between, holds_all_of
+from agent.decide.recovery.revisions import NOT_RAISED, generations_without_snapshot, revision_bump
+from agent.decide.recovery.source import best_snapshot, best_survivor, holds_all_of
 from agent.decide.recovery.stuck_tasks import alert_if_stuck, describe_progress
 from agent.decide.situation import Situation, do, wait
 from agent.decide.volumes.rescuing import alert_on_older_agent, alert_on_unrescued_volume
@@ -62,7 +63,6 @@ from agent.model.memory import Memory
 from agent.model.observation import BucketSound, Observation
 from agent.model.policy import Policy
 from agent.model.reasons import Blocker, Reason
-from agent.model.rollback import revisions_undone
 from agent.model.snapshot import Manifest, Origin, Rescued
 from agent.model.tls import Port
 from agent.model.versions import can_bump_revisions, is_newer_minor
@@ -292,12 +292,17 @@ def _source(s: Situation, record: GenerationRecord, manifest: Manifest, origin: 
         if can_bump.why in (UnknownReason.NOT_ASKED, UnknownReason.TIMEOUT):
             return wait(Blocker.UNKNOWN_FACT, because)
         return do(AlertOperator("install etcdutl (etcdctl for 3.4) beside etcd", Reason.RESTORE_TOOL), because)
+    if bump and _awaits_earlier_records(s.o, record):
+        return wait(Blocker.UNKNOWN_FACT, f"the revisions of earlier generations are {s.o.earlier_records}")
     key, revision = manifest.name.manifest_key, manifest.name.revision
     all_can_bump = can_bump is True and all(can_bump_revisions(each) for each in _versions_reported(s))
-    bump *= bumps_between(manifest.name.generation, record.generation + 1)
-    assert not isinstance(s.o.snapshots, Unknown)
-    bump += revisions_undone(s.o.snapshots, manifest.name) if bump else 0
+    bump = revision_bump(s.o, GenerationNumber(record.generation + 1), revision, bump, s.o.statuses)
     return SourceSnapshot(key, revision, manifest.sha256, origin, bump if all_can_bump else 0)
+
+
+def _awaits_earlier_records(o: Observation, head: GenerationRecord) -> bool:
+    assert not isinstance(o.snapshots, Unknown)
+    return isinstance(o.earlier_records, Unknown) and bool(generations_without_snapshot(head, o.snapshots))
 
 
 def _versions_reported(s: Situation) -> list[str]:
@@ -328,6 +333,8 @@ def _create(
     number = GenerationNumber(record.generation + 1)
     cause = Cause("quorum-lost", {**lost.evidence, **archive_evidence(s, source)})
     because = f"generation {record.generation} is proven lost; {why}"
+    if source is not None and s.policy.bump_revision and not source.bump_revision:
+        because += f"; an etcd is older than 3.5.10, so {NOT_RAISED}"
     return do(CreateGeneration(new_record(s, number, members, cause, source)), because)
 
 

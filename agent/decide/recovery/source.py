@@ -54,14 +54,6 @@ def holds_all_of(manifest: Manifest, survivor: Report) -> bool:
     return same_cluster and committed and manifest.end >= survivor.position.end
 
 
-def bumps_between(source: int, generation: int) -> int:
-    """Return how many revision bumps `generation` needs to start from a snapshot of the `source` generation.
-
-    Each generation in between served revisions one bump higher. A watcher notices only if the bump passes its revision.
-    """
-    return max(1, generation - source)
-
-
 def source_snapshot_of(record: GenerationRecord) -> SnapshotName | None:
     """Return the name of the generation's source snapshot, or None if it has none or its key is no snapshot name."""
     return None if record.seed is None else SnapshotName.parse(record.seed.manifest.removesuffix(MANIFEST))

@@ -235,10 +235,10 @@ def _meta_at(head: bytes, offset: int) -> Meta | None:
     magic, version, size, _, root, _, _, pages, txid, checksum = META.unpack_from(head, begin)
     if (magic, version) != (MAGIC, VERSION) or size not in PAGE_SIZES or offset not in (0, size):
         return None
-    return Meta(txid, size, root, pages) if _fnv(head[begin : begin + META.size - 8]) == checksum else None
+    return Meta(txid, size, root, pages) if fnv(head[begin : begin + META.size - 8]) == checksum else None
 
 
-def _fnv(content: bytes) -> int:
+def fnv(content: bytes) -> int:
     """Return the 64-bit FNV-1a hash."""
     digest = 0xCBF29CE484222325
     for byte in content:

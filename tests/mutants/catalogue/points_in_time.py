@@ -52,7 +52,7 @@ MUTANTS = (
     ),
     Mutant(
         "a-point-counts-as-an-import",
-        "The revision bump does not follow the generation that the point belongs to.",
+        "The plan compares a stored point with the history of generation 0, and calls it foreign.",
         PLAN,
         replaces("_place_in_history", "replayed.base.generation", "name.generation"),
     ),

@@ -1,0 +1,78 @@
+"""The revision bump of a restore, for automatic and manual recoveries alike. Pure.
+
+A watcher notices a restore only if the new generation begins above the revision at which it resumes. That may be any
+revision of any earlier generation, whichever of them the source is from. So the generation begins one step
+(`snapshots.bump_revision`) above the highest revision that is known. The step covers the writes that left no trace.
+
+    known from                          covers
+    the snapshots' names                every generation that had one: its last is never expired
+    the records                         a generation that was lost before its first snapshot
+    reports, members, the log archive   the newest generation's writes since its last snapshot
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Iterator
+
+from agent.model.cluster import MemberStatus
+from agent.model.generation import ADOPTED, FIRST_GENERATION, REWRITTEN, GenerationRecord
+from agent.model.ids import GenerationNumber
+from agent.model.known import known_or
+from agent.model.log_archive import ArchiveEnd
+from agent.model.observation import Observation
+from agent.model.snapshot import ListedSnapshot
+
+IMPLAUSIBLE = 1 << 62
+"""A revision has 63 bits. A stray object with a higher number than this must not make every restore overflow."""
+
+RESTART_WATCHERS = "restart watching clients, or they may silently miss writes"
+NOT_RAISED = f"revisions are not raised: {RESTART_WATCHERS}"
+
+
+def generations_without_snapshot(head: GenerationRecord, listed: Iterable[ListedSnapshot]) -> list[GenerationNumber]:
+    """Return the generations before `head` of whose revisions only the record can tell."""
+    saved = {each.name.generation for each in listed}
+    return [GenerationNumber(each) for each in range(FIRST_GENERATION, head.generation) if each not in saved]
+
+
+def revision_bump(
+    o: Observation, generation: GenerationNumber, source_revision: int, step: int, answers: Iterable[MemberStatus]
+) -> int:
+    """Return what the restore of this new generation adds to its source's revision. A `step` of 0 adds nothing.
+
+    If the last generations have left neither a record nor a snapshot, each may have begun one step higher.
+    """
+    if not step:
+        return 0
+    listed, records = known_or(o.snapshots, ()), _records(o)
+    chunk = o.log_archive.header if isinstance(o.log_archive, ArchiveEnd) else None
+    known = (
+        *(each.name.revision for each in listed),
+        *(each.known_revision for each in records),
+        *(each.report.revision or 0 for each in known_or(o.reports, ())),
+        *(each.revision for each in answers),
+        0 if chunk is None else chunk.revision,
+    )
+    highest = max(source_revision, *(each for each in known if each < IMPLAUSIBLE))
+    last_traced = max((0, *(each.generation for each in records), *(each.name.generation for each in listed)))
+    return highest - source_revision + step * max(1, generation - last_traced)
+
+
+def unknown_revisions(o: Observation, *, newest_answers: bool) -> Iterator[str]:
+    """Warn of generations that began with data of an unrecorded revision, and of which nothing else tells.
+
+    Older releases record none for an adopted cluster, and `recover` none for a file that it could not inspect.
+    """
+    told: set[int] = {each.name.generation for each in known_or(o.snapshots, ())}
+    told |= {each.report.generation or 0 for each in known_or(o.reports, ()) if each.report.revision}
+    for record in _records(o):
+        if record.seed is None:
+            is_unrecorded = record.cause.kind in (ADOPTED, REWRITTEN) and not record.known_revision
+        else:
+            is_unrecorded = not record.seed.revision and record.cause.evidence.get("from") != "empty"
+        if is_unrecorded and record.generation not in told and not (record == o.head and newest_answers):
+            yield f"the revisions of generation {record.generation} are unknown, and may be higher: {RESTART_WATCHERS}"
+
+
+def _records(o: Observation) -> list[GenerationRecord]:
+    return [each for each in (*known_or(o.earlier_records, ()), o.head) if isinstance(each, GenerationRecord)]

@@ -1,0 +1,21 @@
+"""The safety check that a new generation repeats no revision. It shares no code with the rule that bumps them."""
+
+from __future__ import annotations
+
+from agent.model.generation import GenerationRecord
+from agent.model.known import known_or
+from agent.model.log_archive import ArchiveEnd
+from agent.model.observation import Observation
+
+
+def begins_above_known_revisions(record: GenerationRecord, o: Observation) -> bool:
+    """Return whether a bumped generation begins above every revision in this round's facts that etcd can have had."""
+    if record.seed is None or not record.seed.bump_revision:
+        return True
+    seen = [each.name.revision for each in known_or(o.snapshots, ())]
+    seen += [each.report.revision for each in known_or(o.reports, ()) if each.report.revision is not None]
+    if isinstance(o.log_archive, ArchiveEnd) and o.log_archive.header is not None:
+        seen.append(o.log_archive.header.revision)
+    earlier = (o.head, *known_or(o.earlier_records, ()))
+    seen += [each.known_revision for each in earlier if isinstance(each, GenerationRecord)]
+    return not any(record.seed.revision + record.seed.bump_revision <= each < 2**62 for each in seen)

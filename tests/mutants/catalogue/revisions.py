@@ -1,0 +1,21 @@
+"""The revision bump of a restore."""
+
+from tests.mutants.mutant import Mutant, replaces, returns
+
+TESTS = "tests/decide/test_revisions.py"
+
+MUTANTS = (
+    Mutant(
+        "the-bump-is-one-step",
+        "A generation from an older source begins below its predecessor, and watchers get no event and no error.",
+        TESTS,
+        replaces("revision_bump", "highest - source_revision", "0"),
+        returns("begins_above_known_revisions", "True"),
+    ),
+    Mutant(
+        "unread-records-have-no-revisions",
+        "A generation that was lost before its first snapshot is overlooked, and its revisions are repeated.",
+        TESTS,
+        returns("_awaits_earlier_records", "False"),
+    ),
+)
