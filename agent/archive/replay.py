@@ -15,7 +15,7 @@ from typing import Generic, TypeVar
 from agent.archive.cursor import Cursor
 from agent.archive.search import archive_end, end_of_series_after, last_chunk, series_ends, valid_manifests
 from agent.interfaces import ChunkStore, Database
-from agent.model.faults import TRANSIENT_REASONS, Refused
+from agent.model.faults import TRANSIENT_REASONS, Refused, Unusable
 from agent.model.ids import GenerationNumber
 from agent.model.known import UnknownReason
 from agent.model.limits import clipped
@@ -131,7 +131,7 @@ class Replayer(Generic[D]):
         problems.append(f"{base.name} and the archive have different entries at index {start.index}")
         database.discard()
         if wanted.at < base.name.taken_at:  # a rollback undid the archive, so an older snapshot must not revive it
-            raise Refused(problems[-1], UnknownReason.FAILED)
+            raise Unusable(problems[-1])
         return None
 
 
@@ -217,4 +217,4 @@ def _permanent(refused: Refused) -> str:
 
 
 def _refused(problems: Iterable[str], otherwise: str) -> Refused:
-    return Refused(next(iter(problems), otherwise), UnknownReason.FAILED)
+    return Unusable(next(iter(problems), otherwise))

@@ -4,7 +4,7 @@
   restored with `--skip-hash-check`.
 - The file is named `NAME.partial` until all checks pass. The next download overwrites a leftover one.
 - The file is not synced, so it may not survive a power loss. The data restored from it is (`disk.put_in_place`).
-- A permanently invalid snapshot raises `Refused` with a hint.
+- A permanently invalid snapshot raises `Unusable` with a hint.
 """
 
 from __future__ import annotations
@@ -22,7 +22,7 @@ import zstandard
 
 from agent.aws.read_ahead import ReadAhead
 from agent.bucket.snapshot_stream import SECTOR, TRAILER_BYTES, OnBytes, SnapshotDigest, Uploaded
-from agent.model.faults import Refused
+from agent.model.faults import Refused, Unavailable, Unusable
 from agent.model.known import UnknownReason
 from agent.system import durable
 
@@ -31,9 +31,9 @@ ZSTD, GZIP = b"\x28\xb5\x2f\xfd", b"\x1f\x8b"
 HINT = "restore an older one (`etcd-asg-agent snapshot list`)"
 
 
-def refused(what: str, why: str, hint: str = HINT) -> Refused:
+def refused(what: str, why: str, hint: str = HINT) -> Unusable:
     """Return the error for an object that is permanently invalid."""
-    return Refused(f"{what}: {why}; {hint}", UnknownReason.MALFORMED)
+    return Unusable(f"{what}: {why}; {hint}")
 
 
 def unpacked(source: ReadAhead, what: str) -> Iterator[bytes]:
@@ -63,6 +63,8 @@ def _refusing_corrupt_data(what: str) -> Iterator[None]:
     try:
         yield
     except (zstandard.ZstdError, gzip.BadGzipFile, zlib.error, EOFError) as error:
+        if "not enough memory" in str(error):
+            raise Unavailable(UnknownReason.OURS, f"{what}: {error}") from error
         raise refused(what, f"it cannot be unpacked ({error})") from error
 
 

@@ -38,7 +38,7 @@ from agent.bucket import snapshot_listing, stale_uploads
 from agent.bucket.snapshot_inspection import inspect_file
 from agent.bucket.snapshot_listing import SNAPSHOTS
 from agent.bucket.snapshot_stream import CompressedSnapshot, OnBytes, SnapshotDigest, Uploaded, check
-from agent.model.faults import CallError, Refused, Unavailable
+from agent.model.faults import CallError, Refused, Unavailable, Unusable
 from agent.model.known import UnknownReason
 from agent.model.snapshot import BackupInspection, ListedSnapshot, Manifest, SnapshotName
 from agent.system import heap
@@ -226,7 +226,7 @@ class SnapshotStore:
 
     def _contents_of(self, manifest: Manifest, on_bytes: OnBytes) -> Generator[bytes, None, None]:
         if manifest.cluster != self._objects.cluster:
-            raise Refused(f"{manifest.name} belongs to cluster {manifest.cluster!r}", UnknownReason.MALFORMED)
+            raise Unusable(f"{manifest.name} belongs to cluster {manifest.cluster!r}")
         wanted = Uploaded(manifest.size_bytes, manifest.sha256, manifest.stored_bytes)
         return self._contents(manifest.name.data_key, wanted, on_bytes)
 

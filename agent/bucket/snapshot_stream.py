@@ -17,7 +17,7 @@ from hashlib import sha256
 
 import zstandard
 
-from agent.model.faults import CallError, Refused, Unavailable
+from agent.model.faults import CallError, Unavailable, Unusable
 from agent.model.known import UnknownReason
 
 SECTOR, TRAILER_BYTES = 512, 32
@@ -200,4 +200,4 @@ def check(digest: SnapshotDigest, cut_short: Callable[[int], CallError]) -> None
     if not digest.agrees:
         message = f"etcd's trailing sha256 does not match the {digest.size_bytes} bytes before it"
         hint = "the member's database or the transfer is corrupt: take the snapshot from another member"
-        raise Refused(f"{message}; {hint}", UnknownReason.MALFORMED)
+        raise Unusable(f"{message}; {hint}")

@@ -1,4 +1,4 @@
-"""Reads the reason for etcd's exit from etcd's own log.
+"""Reads the reason for an exit of etcd or its restore tool from their own output.
 
 The agent may lack access to the journal. After a failed start, it therefore makes etcd copy its log to a file in the
 data root, which etcd rotates at 1 MB. This works under both supervisors and needs no privilege. A panic of Go's
@@ -13,6 +13,9 @@ from collections.abc import Mapping
 from contextlib import suppress
 from pathlib import Path
 
+from agent.model.disk import DAMAGE
+from agent.model.faults import Refused, Unavailable, Unusable
+from agent.model.known import UnknownReason
 from agent.model.versions import minor_of
 
 LOG_COPY = "etcd-retry.log"
@@ -22,7 +25,14 @@ MESSAGE_CHARACTERS = 300
 PLAIN_PATH = re.compile(r"[\w/.+-]+", re.ASCII)
 """A path that is safe as a log output: etcd splits its outputs at commas and parses each as a URL."""
 
-FATAL = re.compile(r'^panic: |^fatal error: |"level":"(fatal|panic)"|\t(fatal|panic)\t|failed to verify flags')
+FATAL = re.compile(r'^(panic|fatal error|Error): |"level":"(fatal|panic)"|\t(fatal|panic)\t|failed to verify flags')
+
+HOST_ERRORS = (
+    *("no space left on device", "disk quota exceeded", "read-only file system", "input/output error"),
+    *("address already in use", "permission denied", "too many open files"),
+    *("out of memory", "cannot allocate memory", "newosproc"),
+)
+"""Errors with which etcd and its tools exit on sound data. The last is Go's, when it cannot create a thread."""
 
 
 def with_log_copy(environment: Mapping[str, str], root: Path, version: str) -> Mapping[str, str]:
@@ -51,19 +61,47 @@ def end_of(log: Path) -> int | None:
 
 def fatal_message(log: Path, since: int = 0) -> str:
     """Return etcd's fatal message after this offset on one line, or "" if the log has none or cannot be read."""
-    try:
-        with log.open("rb") as file:
-            file.seek(max(since, log.stat().st_size - TAIL_BYTES))
-            lines = file.read(TAIL_BYTES).decode(errors="replace").splitlines()
-    except OSError:
-        return ""
+    return _first_fatal(end_of_output(log, since))
+
+
+def end_of_output(log: Path, since: int = 0) -> bytes:
+    """Return the end of the log after this offset, or nothing if it cannot be read."""
+    with suppress(OSError), log.open("rb") as file:
+        file.seek(max(since, log.stat().st_size - TAIL_BYTES))
+        return file.read(TAIL_BYTES)
+    return b""
+
+
+def last_words(output: bytes) -> str:
+    """Return the fatal message in a program's output, or else its last line."""
+    last = output.strip().rpartition(b"\n")[2].decode(errors="replace")
+    return _first_fatal(output) or message_of(last) or "no output"
+
+
+def exit_error(what: str, exit_code: int, output: bytes) -> Unavailable | Refused:
+    """Return the error for a program that failed on a copy of some data.
+
+    It is Unusable only if the program names damage. It is Unavailable after a kill or a lack of resources, and Refused
+    if the cause is not known.
+    """
+    words = last_words(output)
+    message = f"{what} ({exit_code}): {words}"
+    if exit_code < 0 or any(each in words.lower() for each in HOST_ERRORS):
+        return Unavailable(UnknownReason.OURS, message)
+    return Unusable(message) if DAMAGE.search(words) else Refused(message, UnknownReason.FAILED)
+
+
+def _first_fatal(output: bytes) -> str:
+    """Return the first fatal message: the panic that follows it repeats the message without its cause."""
+    lines = output.decode(errors="replace").splitlines()
     return next((message_of(line) for line in lines if FATAL.search(line)), "")
 
 
 def message_of(line: str) -> str:
-    """Return a log line's message and error, without its time and stack trace."""
+    """Return a log line's message and error, without its time and stack trace. The tools put tabs between fields."""
+    before, _, fields = line.rpartition("\t")
     try:
-        record = json.loads(line)
+        record = {"msg": before.rpartition("\t")[2], **json.loads(fields)}
         text = ": ".join(str(record[key]) for key in ("msg", "error") if record.get(key))
     except (ValueError, AttributeError, TypeError, RecursionError):
         text = line

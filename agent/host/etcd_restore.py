@@ -17,7 +17,8 @@ from datetime import timedelta
 from pathlib import Path
 from typing import IO, Final
 
-from agent.host.scratch_etcd import exit_error, inherited_environment, timeout_for
+from agent.host.etcd_exit import exit_error
+from agent.host.scratch_etcd import inherited_environment, timeout_for
 from agent.model.faults import Refused, Unavailable
 from agent.model.ids import PeerUrl
 from agent.model.known import UnknownReason
@@ -82,8 +83,8 @@ def restore(
     A positive `bump_revision` raises the revision by that amount and marks all earlier revisions as compacted. A
     watching client then gets an error and resynchronizes, instead of silently missing events.
 
-    Raise Refused if the tool fails because of the snapshot. Raise Unavailable if it fails for another reason or
-    exceeds a timeout that grows with the snapshot's size. Partial output is removed.
+    Raise `exit_error` if the tool fails, and Unavailable if it exceeds a timeout that grows with the snapshot's size.
+    Partial output is removed.
     """
     if into.exists():
         raise Refused(f"restoring {snapshot}: {into} already exists", UnknownReason.OURS)
@@ -118,17 +119,11 @@ def _run(command: list[str], timeout: timedelta) -> None:
             message = f"{doing} did not end within {timeout.total_seconds():.0f} s"
             raise Unavailable(UnknownReason.TIMEOUT, message) from error
     if done.returncode != 0:
-        raise exit_error(f"{doing} failed", done.returncode, _last_line(done.stdout))
+        raise exit_error(f"{doing} failed", done.returncode, done.stdout)
 
 
 def _environment() -> dict[str, str]:
     return inherited_environment() | {"ETCDCTL_API": "3"}
-
-
-def _last_line(output: bytes) -> str:
-    lines = [line for line in output.decode(errors="replace").splitlines() if line.strip()]
-    errors = [line for line in lines if line.startswith(("Error:", "panic:", "fatal error:"))]
-    return " ".join((errors or lines or ["no output"])[-1].split())[:300]
 
 
 # ---- copy -----------------------------------------------------------------------------------------------------------

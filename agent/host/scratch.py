@@ -16,7 +16,7 @@ from contextlib import contextmanager, suppress
 from pathlib import Path
 
 from agent.etcd.files.damage import Damage
-from agent.model.faults import Refused, Unavailable
+from agent.model.faults import Refused, Unavailable, Unusable
 from agent.model.known import UnknownReason
 from agent.system import durable
 
@@ -41,11 +41,11 @@ def working_folder(scratch: Path, task: str) -> Iterator[Path]:
 
 @contextmanager
 def translate_copy_errors(what: str) -> Iterator[None]:
-    """Translate errors from a working copy: damage is permanent (Refused), an OS error may pass (Unavailable)."""
+    """Translate errors from a working copy: damage is permanent (Unusable), an OS error may pass (Unavailable)."""
     try:
         yield
     except Damage as damage:
-        raise Refused(f"{what} cannot be used: {damage}", UnknownReason.MALFORMED) from damage
+        raise Unusable(f"{what} cannot be used: {damage}") from damage
     except OSError as error:
         raise Unavailable(UnknownReason.OURS, f"working on a copy of {what}: {durable.explained(error)}") from error
 

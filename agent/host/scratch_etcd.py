@@ -19,7 +19,7 @@ from pathlib import Path
 from time import perf_counter
 
 from agent.etcd.client import Deadlines, EtcdClient
-from agent.host.etcd_exit import message_of
+from agent.host.etcd_exit import end_of_output, exit_error, last_words
 from agent.host.etcd_launch import variable
 from agent.host.supervisor_process import INHERITED
 from agent.model.addresses import url_of
@@ -36,17 +36,9 @@ QUOTA_BYTES = 8 << 30
 AFTER_SIGTERM = timedelta(seconds=30)
 AFTER_SIGKILL = timedelta(seconds=10)
 POLL_SECONDS = 0.05
-LOG_TAIL_BYTES = 64 * 1024
 PROBE_DEADLINES = Deadlines(status=timedelta(seconds=1), read=timedelta(seconds=1), change=timedelta(seconds=1))
 AUTHENTICATION_ERRORS = ("user name is empty", "permission denied")
 """Authentication errors. etcd returns them only after a linearizable read, so they prove that it serves."""
-
-HOST_ERRORS = (
-    *("no space left on device", "disk quota exceeded", "read-only file system", "input/output error"),
-    *("address already in use", "permission denied", "too many open files"),
-    *("out of memory", "cannot allocate memory", "newosproc"),
-)
-"""Errors with which etcd and its tools exit on sound data. The last is Go's, when it cannot create a thread."""
 
 
 @contextmanager
@@ -64,8 +56,8 @@ def scratch_etcd(
     `extra` holds flag names without leading dashes, and their values. The log is written beside the data directory. The
     thread that enters the block must also leave it (see `attached`).
 
-    Raise Refused if etcd exits because of the data. Raise Unavailable if it does not serve within the deadline (by
-    default `timeout_for`), or if it exits for another reason before the block ends: its files may be incomplete then.
+    Raise `exit_error` if etcd exits before it serves. Raise Unavailable if it does not serve within the deadline (by
+    default `timeout_for`), or if it exits before the block ends: its files may be incomplete then.
     """
     deadline = deadline or timeout_for(data_dir)
     with _started(binary, data_dir, name, force_new_cluster, extra) as (process, endpoint):
@@ -73,7 +65,7 @@ def scratch_etcd(
             _wait_until(lambda: _serves(client, endpoint), "serve", process, data_dir, deadline)
         yield endpoint
         if not _stop_cleanly(process):
-            last = last_log_message(_log_of(data_dir))
+            last = last_words(end_of_output(_log_of(data_dir)))
             raise Unavailable(
                 UnknownReason.OURS, f"etcd ended ({process.returncode}) without closing its files: {last}"
             )
@@ -174,21 +166,10 @@ def _wait_until(
     end = perf_counter() + seconds
     while not is_done():
         if _wait_for_exit(process, POLL_SECONDS):
-            raise exit_error("etcd ended", process.returncode, last_log_message(log))
+            raise exit_error("etcd ended", process.returncode, end_of_output(log))
         if perf_counter() > end:
-            detail = f"etcd on {data_dir.name} did not {goal} within {seconds:.0f} s: {last_log_message(log)}"
-            raise Unavailable(UnknownReason.TIMEOUT, detail)
-
-
-def exit_error(what: str, exit_code: int, last_line: str) -> Unavailable | Refused:
-    """Return the error for a failed command. It is Refused only if the data is the cause.
-
-    After a kill or a lack of resources it must be retried, or recovery would drop the best log for an older snapshot.
-    """
-    message = f"{what} ({exit_code}): {last_line}"
-    if exit_code < 0 or any(each in last_line.lower() for each in HOST_ERRORS):
-        return Unavailable(UnknownReason.OURS, message)
-    return Refused(message, UnknownReason.FAILED)
+            detail = f"etcd on {data_dir.name} did not {goal} within {seconds:.0f} s"
+            raise Unavailable(UnknownReason.TIMEOUT, f"{detail}: {last_words(end_of_output(log))}")
 
 
 def _serves(client: EtcdClient, endpoint: ClientUrl) -> bool:
@@ -221,21 +202,3 @@ def _wait_for_exit(process: subprocess.Popen[bytes], seconds: float) -> bool:
     except subprocess.TimeoutExpired:
         return False
     return True
-
-
-def last_log_message(log: Path) -> str:
-    """Return the message of the log's last fatal line, or else of its last line."""
-    try:
-        with log.open("rb") as file:
-            file.seek(max(0, log.stat().st_size - LOG_TAIL_BYTES))
-            lines = [line for line in file.read().decode(errors="replace").splitlines() if line.strip()]
-    except OSError as error:
-        return durable.explained(error)
-    fatal = [line for line in lines if _is_fatal(line)]
-    return message_of((fatal or lines or ["no output"])[-1])
-
-
-def _is_fatal(line: str) -> bool:
-    return (
-        line.startswith(("panic:", "fatal error:", "Error:")) or '"level":"fatal"' in line or '"level":"panic"' in line
-    )

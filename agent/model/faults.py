@@ -3,6 +3,7 @@
     CallError
     ├── Unavailable   no usable answer: observe again; a write may have taken effect
     └── Refused       a definite refusal: nothing happened, and the same request will be refused again for now
+        └── Unusable  the data itself shows that no instance can ever use it: only this lets a recovery pass over it
 
 The clients translate every foreign error (botocore, grpc, OSError, JSON) into one of these. Contradictory facts are
 not a client error: the rules detect them and choose `AlertOperator`.
@@ -42,6 +43,17 @@ class Refused(CallError):
     def __init__(self, detail: str, why: UnknownReason = UnknownReason.DENIED) -> None:
         super().__init__(detail)
         self.unknown = Unknown(why, detail)
+
+
+class Unusable(Refused):
+    """Proof that a snapshot, a raft log or the log archive is unusable for every instance.
+
+    The proof is in the bytes: a wrong checksum, a missing part, or a file that its reader reports as damaged. A failure
+    without such evidence may be this instance's, however often it repeats.
+    """
+
+    def __init__(self, detail: str) -> None:
+        super().__init__(detail, UnknownReason.MALFORMED)
 
 
 def try_read(read: Callable[[], T]) -> T | Unknown:

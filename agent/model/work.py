@@ -102,7 +102,7 @@ class TaskEnded:
     since: datetime  # when it started
     at: datetime  # when it ended
     trouble: Unknown | None = None  # why it failed; None: it succeeded
-    final: bool = False  # a retry would fail, too: a snapshot does not match its manifest, or the data is damaged
+    final: bool = False  # the data is proven unusable for every instance (`Unusable`); any other failure is retried
     manifest: Manifest | None = None  # of the snapshot that was taken, rescued, replayed or tested
 
 

@@ -45,7 +45,7 @@ STALE_UPLOAD_AGE = timedelta(days=1)
 
 
 class Tasks:
-    """The implementation of all tasks. They raise `Unavailable` for transient and `Refused` for permanent failures."""
+    """The implementation of all tasks. Only a failure that raises `Unusable` counts against the data."""
 
     def __init__(
         self,

@@ -16,10 +16,10 @@ from agent.host.client import EtcdBinary
 from agent.host.scratch import translate_copy_errors, working_folder
 from agent.host.scratch_database import ReplayEtcd, ScratchDatabase, require_room
 from agent.interfaces import ChunkStore, Clock
-from agent.model.faults import Refused, Unavailable
+from agent.model.faults import Refused, Unavailable, Unusable
 from agent.model.generation import GenerationRecord
 from agent.model.ids import GenerationNumber, InstanceId
-from agent.model.known import Unknown, UnknownReason
+from agent.model.known import Unknown
 from agent.model.log_archive import ChunkHeader
 from agent.model.policy import Policy
 from agent.model.snapshot import Manifest, Origin, SnapshotName
@@ -63,7 +63,7 @@ class ArchiveTasks:
             if replay is None:
                 return None
             if replay.header is None:
-                raise Refused(f"nothing can be replayed on {replay.base.name}: {replay.stopped}", UnknownReason.FAILED)
+                raise Unusable(f"nothing can be replayed on {replay.base.name}: {replay.stopped}")
             if replay.stopped:
                 log.warning("the replay ends early, at revision %d: %s", replay.database.revision, replay.stopped)
             return self.store_snapshot(replay, end.generation, Origin.RESCUE, on_bytes)
@@ -94,7 +94,7 @@ class ArchiveTasks:
                 replayed=replay.facts,
             )
             self.store.commit(manifest)
-        except Refused as refused:  # such as another agent's replay under the same name: no fault of the archive
+        except Refused as refused:  # such as a damaged result: no fault of the archive
             raise Unavailable(refused.unknown.why, str(refused)) from refused
         return manifest
 

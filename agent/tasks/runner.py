@@ -17,7 +17,7 @@ from datetime import datetime
 from functools import partial
 
 from agent.interfaces import Clock
-from agent.model.faults import TRANSIENT_REASONS, Refused, Unavailable
+from agent.model.faults import Refused, Unavailable, Unusable
 from agent.model.known import Unknown, UnknownReason
 from agent.model.names import external_name
 from agent.model.snapshot import Manifest
@@ -81,11 +81,8 @@ class ThreadTaskRunner:
     def _outcome(self, task: Task, since: datetime) -> TaskEnded:
         try:
             manifest = self._run_task(task, partial(self._record_progress, task))
-        except Unavailable as trouble:
-            return TaskEnded(task, since, self._clock.now(), trouble.unknown)
-        except Refused as trouble:
-            final = trouble.unknown.why not in TRANSIENT_REASONS
-            return TaskEnded(task, since, self._clock.now(), trouble.unknown, final)
+        except (Unavailable, Refused) as trouble:
+            return TaskEnded(task, since, self._clock.now(), trouble.unknown, final=isinstance(trouble, Unusable))
         except Exception as bug:  # record every outcome, or the agent would wait for the task for ever
             log.exception("a task failed with an unexpected error")
             return TaskEnded(

@@ -24,9 +24,8 @@ from agent.host.scratch import translate_copy_errors, working_folder
 from agent.host.scratch_etcd import scratch_etcd
 from agent.interfaces import Clock
 from agent.model import rollback
-from agent.model.faults import Refused
+from agent.model.faults import Unusable
 from agent.model.ids import ClientUrl, GenerationNumber
-from agent.model.known import UnknownReason
 from agent.model.members import Damaged
 from agent.model.snapshot import Fingerprint, Manifest, Origin, Rescued, SnapshotName
 from agent.tasks.context import TaskContext
@@ -125,9 +124,9 @@ class SnapshotTasks:
         """
         found = inspect_files(self._root.data)
         if isinstance(found, Damaged):
-            raise Refused(f"the data of {rescued.instance} cannot be rescued: {found.why}", UnknownReason.MALFORMED)
+            raise Unusable(f"the data of {rescued.instance} cannot be rescued: {found.why}")
         if not found.position.last_index:
-            raise Refused(f"{rescued.instance} was never sent any data: its log is empty", UnknownReason.MALFORMED)
+            raise Unusable(f"{rescued.instance} was never sent any data: its log is empty")
         with (
             working_folder(self._root.scratch, "rescue") as folder,
             translate_copy_errors(f"the data of {rescued.instance}"),

@@ -22,7 +22,7 @@ from agent.etcd.library import etcdrpc
 from agent.etcd.protobuf_fields import encode_ints, encode_varint
 from agent.host.etcd_restore import copy_data_dir
 from agent.host.scratch_etcd import scratch_etcd
-from agent.model.faults import Refused, Unavailable
+from agent.model.faults import Refused, Unavailable, Unusable
 from tests import etcd_versions
 from tests.contracts.etcd_calls import by_leadership, confirmed
 from tests.contracts.etcd_cluster import Server, running, wait_until
@@ -264,9 +264,9 @@ def processes_of(data: Path) -> list[int]:
 
 
 @newest_only
-def test_an_etcd_that_exits_by_itself_is_refused_with_its_last_message(version: EtcdVersion, copy: Path) -> None:
+def test_an_etcd_that_exits_for_damage_proves_the_data_unusable(version: EtcdVersion, copy: Path) -> None:
     corrupt_log(copy)
-    with pytest.raises(Refused, match=r"etcd ended \(\d+\): .*crc mismatch"), serving(version, copy):
+    with pytest.raises(Unusable, match=r"etcd ended \(\d+\): .*crc mismatch"), serving(version, copy):
         pytest.fail("it serves")
     assert processes_of(copy) == []
 
@@ -290,6 +290,28 @@ def test_an_exit_that_is_unrelated_to_the_data_is_transient(tmp_path: Path, end:
         scratch_etcd(a_tool_that("etcd", end, tmp_path), data, "x", force_new_cluster=True),
     ):
         pytest.fail("it serves")
+
+
+def test_an_etcd_that_cannot_map_its_database_is_no_fault_of_the_data(version: EtcdVersion, copy: Path) -> None:
+    """Only etcd's log has the cause. The panic that follows says "failed to open database"."""
+    small = a_tool_that("etcd", f"ulimit -v 4000000; exec {version.etcd}", copy.parent)
+    with (
+        pytest.raises(Unavailable, match="cannot allocate memory"),
+        scratch_etcd(small, copy, "x", force_new_cluster=True),
+    ):
+        pytest.fail("it serves")
+
+
+@pytest.mark.parametrize("end", ["exit 1", "echo 'panic: nil pointer'; exit 2", "echo 'SIGILL: illegal'; exit 2"])
+def test_an_unexplained_exit_is_no_proof_against_the_data(tmp_path: Path, end: str) -> None:
+    data = tmp_path / "data"
+    data.mkdir()
+    with (
+        pytest.raises(Refused, match="etcd ended") as raised,
+        scratch_etcd(a_tool_that("etcd", end, tmp_path), data, "x", force_new_cluster=True),
+    ):
+        pytest.fail("it serves")
+    assert not isinstance(raised.value, Unusable)
 
 
 @newest_only

@@ -8,7 +8,7 @@ from collections.abc import Callable
 
 import pytest
 
-from agent.model.faults import Refused, Unavailable
+from agent.model.faults import Refused, Unavailable, Unusable
 from agent.model.ids import GenerationNumber
 from agent.model.known import UnknownReason
 from agent.model.snapshot import SnapshotName
@@ -56,11 +56,13 @@ def test_a_running_task_reports_progress_and_blocks_others() -> None:
     ("error", "why", "final"),
     [
         (Unavailable(UnknownReason.TIMEOUT, "slow"), UnknownReason.TIMEOUT, False),
-        (Refused("its digest differs", UnknownReason.MALFORMED), UnknownReason.MALFORMED, True),
+        (Unusable("its digest differs"), UnknownReason.MALFORMED, True),
+        (Refused("another manifest has this name", UnknownReason.MALFORMED), UnknownReason.MALFORMED, False),
+        (Refused("etcd ended (2)", UnknownReason.FAILED), UnknownReason.FAILED, False),
         (Refused("the disk is full", UnknownReason.OURS), UnknownReason.OURS, False),
         (ZeroDivisionError("a bug"), UnknownReason.MALFORMED, False),
     ],
-    ids=["transient", "final", "local fault", "bug"],
+    ids=["transient", "proof", "a lost race", "unexplained", "local fault", "bug"],
 )
 def test_any_error_is_reported_and_the_next_task_can_begin(error: Exception, why: UnknownReason, final: bool) -> None:
     def function(_: Task, __: object) -> None:

@@ -26,7 +26,7 @@ from agent.etcd.library import etcdrpc, grpc
 from agent.host.scratch import working_folder
 from agent.model.actions import Launch
 from agent.model.disk import Identity, Stage
-from agent.model.faults import TRANSIENT_REASONS, Refused, Unavailable
+from agent.model.faults import TRANSIENT_REASONS, Refused, Unavailable, Unusable
 from agent.model.generation import SourceSnapshot
 from agent.model.ids import ClientUrl, GenerationNumber, InstanceId, Nonce, PeerUrl
 from agent.model.known import UnknownReason
@@ -312,7 +312,7 @@ def test_a_damaged_log_is_refused_for_good(stopped: Path, tmp_path: Path) -> Non
     flip(log, log.read_bytes().index(b"k5"))
     assert isinstance(inspect_files(rig.root.data), Damaged)
     before = contents(rig.root.data)
-    with pytest.raises(Refused, match=r"the data of i-0a cannot be rescued: log: .*") as raised:
+    with pytest.raises(Unusable, match=r"the data of i-0a cannot be rescued: log: .*") as raised:
         rig.run(task)
     assert raised.value.unknown.why not in TRANSIENT_REASONS
     assert contents(rig.root.data) == before

@@ -30,7 +30,7 @@ from agent.model.ids import GenerationNumber, InstanceId
 from agent.model.known import NOT_ASKED, Unknown, UnknownReason
 from agent.model.members import LogEnd, LogPosition
 from agent.model.observation import BucketUnsound
-from agent.model.reasons import Blocker
+from agent.model.reasons import Blocker, Reason
 from agent.model.snapshot import Manifest, Origin, Rescued, SnapshotName
 from agent.model.work import FetchSource, RescueLog, RestoreTest, TakeSnapshot, Task, TaskRunning
 from tests.decide.examples import (
@@ -178,10 +178,18 @@ class TestRescue:
         example = with_a_tail(running=False).seeing(work=failed)
         assert isinstance(task_of(example.remembering(failures=1)), RescueLog)
         assert_waits(example.remembering(failures=2), Blocker.RESCUE, "no space left")
-        assert_waits(
-            example.seeing(work=replace(failed, at=NOW - timedelta(seconds=59))).remembering(failures=99),
-            Blocker.RESCUE,
-        )
+
+    def test_a_rescue_that_keeps_failing_is_not_given_up_without_an_operator(self) -> None:
+        unexplained = Unknown(UnknownReason.FAILED, "etcd ended (2): panic: nil pointer")
+        failed = task_ended(RescueLog(GenerationNumber(1), OF_A), unexplained, seconds_ago=59)
+        example = with_a_tail(running=False).seeing(work=failed).remembering(failures=99)
+        alert = example.action_as(AlertOperator)
+        assert (alert.reason, f"`recover --exclude {A}`" in alert.hint) == (Reason.RECOVERY_STUCK, True)
+        assert isinstance(task_of(example.seeing(work=replace(failed, at=A_MINUTE_AGO))), RescueLog)
+
+    def test_a_corrupt_stream_leads_to_a_copy_of_the_log(self) -> None:
+        corrupt = task_ended(STREAM, Unknown(UnknownReason.MALFORMED, "the sha256 does not match"), final=True)
+        assert a_lost_three(A).seeing(work=corrupt).after_round().action == StopEtcd(StopReason.RESCUE)
 
     def test_the_rescue_becomes_the_source_of_the_next_generation(self) -> None:
         made = rescue_of(data_report(A, B, C))

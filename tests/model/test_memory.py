@@ -437,7 +437,7 @@ class TestRecovery:
         ("work", "trouble"),
         [
             (ended(RescueLog(FIRST_GENERATION, RESCUED)), "etcd panics"),
-            (ended(TakeSnapshot(FIRST_GENERATION, rescued=RESCUED)), "etcd panics"),
+            (ended(TakeSnapshot(FIRST_GENERATION, rescued=RESCUED)), ""),
             (ended(RescueLog(FIRST_GENERATION, RESCUED), final=False), ""),
             (ended(RescueLog(FIRST_GENERATION, RESCUED), trouble=None), ""),
             (ended(TakeSnapshot(FIRST_GENERATION)), ""),

@@ -15,7 +15,7 @@ from typing import TYPE_CHECKING, Literal
 
 from agent.archive.replay import Replayer
 from agent.archive.shipper import CHUNK_BYTES
-from agent.model.faults import Refused, Unavailable
+from agent.model.faults import Refused, Unavailable, Unusable
 from agent.model.ids import GenerationNumber
 from agent.model.known import UnknownReason
 from agent.model.log_archive import Chunk, ChunkHeader, CommittedEntries, ListedChunk, NotInLog
@@ -240,7 +240,7 @@ def replayer(
     def load(base: Manifest) -> SimDatabase:
         request()
         if sim.objects.get(base.name.data_key, ("",))[0] != base.sha256:
-            raise Refused(f"{base.name} does not match its manifest", UnknownReason.MALFORMED)
+            raise Unusable(f"{base.name} does not match its manifest")
         content = sim.contents[base.sha256]
         index = content.index if base.is_of_a_running_member else 1
         return SimDatabase(sim.archive, content, index, content.revision, before_stage=request)

@@ -13,7 +13,7 @@ from agent.archive.expiry import expired_chunks
 from agent.model import rollback, versions
 from agent.model.actions import Launch
 from agent.model.disk import BROKEN_SUFFIX, Disk, EtcdProcess, EtcdRunning, EtcdStopped, Identity, StartFailure
-from agent.model.faults import TRANSIENT_REASONS, CallError, Refused, Unavailable
+from agent.model.faults import CallError, Refused, Unavailable, Unusable
 from agent.model.ids import ClientUrl, GenerationNumber, MemberId, Nonce
 from agent.model.known import UnknownReason
 from agent.model.log_archive import ChunkHeader
@@ -169,10 +169,6 @@ def _entries(entry: Entry | None) -> tuple[MemberEntry, ...]:
     return () if entry is None else tuple(entry_of(each) for _, each in sorted(entry.members.items()))
 
 
-class Final(Exception):
-    """A failure that a retry of the task would repeat."""
-
-
 Steps = Generator[float, None, Manifest | None]
 """A task. It yields the seconds until its next step; anything may happen in between."""
 
@@ -211,14 +207,8 @@ class SimTaskRunner(Fake):
             self.due = self.sim.now + timedelta(seconds=next(self.steps))
         except StopIteration as done:
             self._end(TaskEnded(task, since, self._now(), manifest=done.value))
-        except Unavailable as trouble:
-            self._end(TaskEnded(task, since, self._now(), trouble.unknown))
-        except Refused as refused:
-            final = refused.unknown.why not in TRANSIENT_REASONS
-            self._end(TaskEnded(task, since, self._now(), refused.unknown, final))
-        except Final as trouble:
-            unknown = Refused(str(trouble)).unknown
-            self._end(TaskEnded(task, since, self._now(), unknown, final=True))
+        except (Unavailable, Refused) as trouble:
+            self._end(TaskEnded(task, since, self._now(), trouble.unknown, final=isinstance(trouble, Unusable)))
 
     def _end(self, ended: TaskEnded) -> None:
         self.work, self.steps = ended, None
@@ -289,7 +279,7 @@ class SimTaskRunner(Fake):
         if not machine.running or not machine.answers or data is None or data.applied is None:
             raise Unavailable(UnknownReason.TIMEOUT, "the local etcd does not answer")
         if data.member not in voters_in(data.applied):
-            raise Final("etcdserver: rpc not supported for learner")
+            raise Refused("etcdserver: rpc not supported for learner")
         listed = SimBucket(self.agent).listing() if task.rescued is None else ()
         content = (
             self.sim.raft.read_linearizably(machine)
@@ -329,7 +319,7 @@ class SimTaskRunner(Fake):
         if replay is None:
             return None
         if replay.header is None:
-            raise Final(f"nothing can be replayed on {replay.base.name}: {replay.stopped}")
+            raise Unusable(f"nothing can be replayed on {replay.base.name}: {replay.stopped}")
         self.sim.archive_promises.at_replay(replay)
         yield self._pause()
         base, content = replay.base, replay.database.content
@@ -357,7 +347,7 @@ class SimTaskRunner(Fake):
         self.machine.write_to_disk()
         if data.damaged or data.appended is None or self.machine.cannot_be_rescued:
             self.machine.cannot_be_rescued = True
-            raise Final("etcd does not run on a copy of this data")
+            raise Unusable("etcd does not run on a copy of this data")
         content = data.appended
         yield self._pause()
         return (yield from self._upload(data, content, task.generation, Origin.RESCUE, task.rescued))
@@ -407,9 +397,9 @@ class SimTaskRunner(Fake):
         found = self._get(manifest.name.data_key)
         yield self._pause()
         if found is None:
-            raise Final("its data is gone")
+            raise Unusable("its data is gone")
         if found != manifest.sha256:
-            raise Final(f"its digest is {found}")
+            raise Unusable(f"its digest is {found}")
         self.machine.write_to_disk()
         self.machine.seeds.add(found)
         return manifest

@@ -87,7 +87,7 @@ def _restore(s: Situation, record: GenerationRecord, source: SourceSnapshot) -> 
         why = f"the source snapshot of generation {record.generation} cannot be restored: {refused}"
         return do(AlertOperator(hint, Reason.BAD_SOURCE_SNAPSHOT), why)
     if not s.task_is_due:
-        return alert_if_stuck(s.o.work) or wait(
+        return alert_if_stuck(s, "if no instance can restore it, run `recover --from MANIFEST` with another") or wait(
             Blocker.RESTORE, f"restoring the source snapshot of generation {record.generation}{_describe_task(work)}"
         )
     return do(BeginTask(task), f"the source snapshot of generation {record.generation} is verified: restore it")
@@ -115,7 +115,7 @@ def _fetch(s: Situation, record: GenerationRecord, source: SourceSnapshot) -> De
         why = f"source snapshot {source.manifest} does not match the record: {refused}"
         return do(AlertOperator(OTHER_SNAPSHOT_HINT, Reason.BAD_SOURCE_SNAPSHOT), why)
     if not s.task_is_due:
-        return alert_if_stuck(s.o.work) or wait(
+        return alert_if_stuck(s) or wait(
             Blocker.RESTORE, f"fetching source snapshot {source.manifest}{_describe_task(work)}"
         )
     return do(BeginTask(FetchSource(manifest)), f"fetch and verify source snapshot {source.manifest}")

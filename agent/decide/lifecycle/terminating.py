@@ -228,9 +228,7 @@ def save_last_voter_log(s: Situation) -> Decision | None:
         return None
     if not s.task_is_due:
         trouble = s.o.work.trouble if isinstance(s.o.work, TaskEnded) else "another task is not over"
-        return alert_if_stuck(s.o.work) or wait(
-            Blocker.RESCUE, f"the last voter's log could not be saved yet: {trouble}"
-        )
+        return alert_if_stuck(s) or wait(Blocker.RESCUE, f"the last voter's log could not be saved yet: {trouble}")
     rescued = Rescued(s.me.instance, inspection.member_id, inspection.position)
     return do(BeginTask(RescueLog(identity.generation, rescued)), "the last voter is terminating")
 

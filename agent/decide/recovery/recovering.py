@@ -208,10 +208,11 @@ def _rescue(s: Situation, record: GenerationRecord, lost: Lost, survivor: Report
     if working is not None:
         return wait(Blocker.RESCUE, f"the local {log} is the most complete; {describe_progress(working)}")
     if not s.task_is_due:
-        return alert_if_stuck(s.o.work) or wait(
+        way_out = f"to lose the writes that only this disk has, run `recover --exclude {s.me.instance}`"
+        return alert_if_stuck(s, way_out) or wait(
             Blocker.RESCUE, f"the local {log} is the most complete, and could not be rescued yet: {s.task_problem}"
         )
-    if s.running and _has_applied_all(s.o.local, position) and not _was_unauthenticated(s.o.work):
+    if s.running and _has_applied_all(s.o.local, position) and not _cannot_stream(s.o.work):
         task = TakeSnapshot(record.generation, Origin.RESCUE, rescued)
         return do(BeginTask(task), f"the local {log} is the most complete, and etcd has applied all of it")
     if s.running:
@@ -224,11 +225,14 @@ def _has_applied_all(local: MemberStatus | Unknown, position: LogPosition) -> bo
     return isinstance(local, MemberStatus) and not local.is_learner and local.applied_index >= position.last_index
 
 
-def _was_unauthenticated(work: TaskState) -> bool:
-    """Return whether etcd refused the snapshot, as it cannot check a password without a leader. A copy needs none."""
+def _cannot_stream(work: TaskState) -> bool:
+    """Return whether etcd's snapshot was corrupt, or was refused because no leader checks the password.
+
+    Neither says anything about the raft log, and a copy of the data needs no password.
+    """
     if not isinstance(work, TaskEnded) or not isinstance(work.task, TakeSnapshot) or work.trouble is None:
         return False
-    return work.trouble.why is UnknownReason.UNAUTHENTICATED
+    return work.final or work.trouble.why is UnknownReason.UNAUTHENTICATED
 
 
 def _snapshot_of_log(s: Situation, rescued: Rescued) -> Manifest | None:
@@ -275,9 +279,7 @@ def fetch_snapshot(s: Situation, manifest: Manifest) -> Decision:
     if archived is not None:
         return archiving.await_s3_restore(archived)
     if not s.task_is_due:
-        return alert_if_stuck(s.o.work) or wait(
-            Blocker.RESTORE, f"{manifest.name} could not be fetched yet: {s.task_problem}"
-        )
+        return alert_if_stuck(s) or wait(Blocker.RESTORE, f"{manifest.name} could not be fetched yet: {s.task_problem}")
     return do(BeginTask(task), f"{manifest.name} is the snapshot to restore: fetch and verify it")
 
 

@@ -17,7 +17,7 @@ from typing import Any
 
 from agent.decide.recovery.loss import Lost, judge_loss
 from agent.decide.recovery.source import best_snapshot, best_survivor
-from agent.decide.recovery.stuck_tasks import alert_if_stuck, describe_progress
+from agent.decide.recovery.stuck_tasks import alert_if_stuck, describe_progress, stuck
 from agent.decide.situation import Situation, do, wait
 from agent.model.actions import AlertOperator, BeginTask, Decision
 from agent.model.faults import TRANSIENT_REASONS
@@ -33,8 +33,9 @@ TURN = timedelta(seconds=30)
 TURN_PER_GB = timedelta(minutes=1)
 """How long each agent has before the next one replays, too. A large snapshot takes longer."""
 
-FAILURES_BEFORE_ALERT = 3
-WAY_OUT = 'to recover without it and lose the writes that only it has, set snapshots.archive_interval = "0s"'
+WAY_OUT = (
+    'to recover without the log archive and lose the writes that only it has, set snapshots.archive_interval = "0s"'
+)
 
 
 def replay_early(s: Situation) -> Decision | None:
@@ -75,7 +76,7 @@ def replay_first(s: Situation, newest: Manifest | None, survivor: Report | None)
     archive = s.o.log_archive
     if isinstance(archive, Unknown):
         why = f"generation lost, and the end of its log archive is {archive}"
-        return _stuck(why) if archive.why in TRANSIENT_REASONS else wait(Blocker.UNKNOWN_FACT, why)
+        return stuck(why, WAY_OUT) if archive.why in TRANSIENT_REASONS else wait(Blocker.UNKNOWN_FACT, why)
     end = None if newest is None else _to_replay(s, newest, survivor)
     if end is None or newest is None:
         return None
@@ -95,15 +96,8 @@ def replay_first(s: Situation, newest: Manifest | None, survivor: Report | None)
             Blocker.RESCUE, f"{what}: it is the turn of {able[min(waited // turn, len(able) - 1)]} to replay it"
         )
     if not s.task_is_due:
-        why = f"{what}, and was not replayed yet: {s.task_problem}"
-        lasts = alert_if_stuck(s.o.work) is not None or s.memory.tasks.failures >= FAILURES_BEFORE_ALERT
-        return _stuck(why) if lasts else wait(Blocker.RESCUE, why)
+        return alert_if_stuck(s, WAY_OUT) or wait(Blocker.RESCUE, f"{what}, and was not replayed yet: {s.task_problem}")
     return do(BeginTask(ReplayArchive(end)), f"{what}, beyond every snapshot and surviving member: replay it")
-
-
-def _stuck(why: str) -> Decision:
-    hint = f"fix what keeps the log archive from being replayed, and the agents go on; {WAY_OUT}"
-    return do(AlertOperator(hint, Reason.RECOVERY_STUCK), why)
 
 
 def _to_replay(s: Situation, newest: Manifest, survivor: Report | None) -> ChunkHeader | None:

@@ -2,26 +2,35 @@
 
 from __future__ import annotations
 
-from agent.decide.situation import do
+from agent.decide.situation import Situation, do
 from agent.model.actions import AlertOperator, Decision
-from agent.model.known import UnknownReason
+from agent.model.faults import TRANSIENT_REASONS
 from agent.model.names import external_name
 from agent.model.reasons import Reason
-from agent.model.work import RestoreTest, TaskEnded, TaskRunning, TaskState
+from agent.model.work import RestoreTest, TaskEnded, TaskRunning
 
-HINT = "fix the cause (free space in etcd.data_root, a permission, the KMS key): the agent retries automatically"
+FAILURES_BEFORE_ALERT = 3
+HINT = (
+    "fix the cause (memory, free space in etcd.data_root, a permission, the KMS key): the agent retries automatically"
+)
 
 
 def describe_progress(work: TaskRunning) -> str:
     return f"{external_name(work.task)}, {work.bytes_done / 1e6:.0f} MB so far"
 
 
-def alert_if_stuck(work: TaskState) -> Decision | None:
-    """Alert between retries after a full disk or a denied request. Return None for an error that may be transient."""
+def alert_if_stuck(s: Situation, way_out: str = "") -> Decision | None:
+    """Alert between retries if this instance lacks something, or the task keeps failing. Otherwise return None.
+
+    `way_out` tells the operator how to do without the data.
+    """
+    work = s.o.work
     if not isinstance(work, TaskEnded) or work.trouble is None or isinstance(work.task, RestoreTest):
         return None
-    if work.trouble.why not in (UnknownReason.OURS, UnknownReason.DENIED):
+    if work.trouble.why not in TRANSIENT_REASONS and s.memory.tasks.failures < FAILURES_BEFORE_ALERT:
         return None
-    return do(
-        AlertOperator(HINT, Reason.RECOVERY_STUCK), f"the data cannot be saved or restored: {work.trouble.detail}"
-    )
+    return stuck(f"the data cannot be saved or restored: {work.trouble.detail}", way_out)
+
+
+def stuck(why: str, way_out: str) -> Decision:
+    return do(AlertOperator("; ".join(filter(None, (HINT, way_out))), Reason.RECOVERY_STUCK), why)

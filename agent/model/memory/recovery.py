@@ -15,9 +15,9 @@ from agent.model.known import Unknown
 from agent.model.memory.bucket import BucketMemory
 from agent.model.memory.ec2 import Ec2Memory
 from agent.model.observation import Observation
-from agent.model.snapshot import Manifest, Rescued
+from agent.model.snapshot import Manifest
 from agent.model.unlisted import described
-from agent.model.work import ReplayArchive, RescueLog, TakeSnapshot, TaskEnded
+from agent.model.work import ReplayArchive, RescueLog, TaskEnded
 
 RECOVER_RULE = "recover"
 """The name of the rule that applies only when the generation is proven lost."""
@@ -82,7 +82,7 @@ class RecoveryMemory:
     def _after_task(self, ended: TaskEnded | None) -> RecoveryMemory:
         """Keep a rescue's permanent failure and a replay's outcome. They must outlast the start of the next task."""
         match ended:
-            case TaskEnded(task=RescueLog() | TakeSnapshot(rescued=Rescued()), trouble=Unknown() as why, final=True):
+            case TaskEnded(task=RescueLog(), trouble=Unknown() as why, final=True):
                 return replace(self, rescue_trouble=why.detail)
             case TaskEnded(task=ReplayArchive(), trouble=None) | TaskEnded(task=ReplayArchive(), final=True):
                 return replace(self, replay=ended)
