@@ -21,8 +21,7 @@ def inspect_file(what: str, known: BackupInspection, fetch: Callable[[Path], Non
         with durable.refusing("using TMPDIR"), tempfile.TemporaryDirectory(prefix="etcd-asg-agent-") as folder:
             file = Path(folder) / "snapshot.db"
             fetch(file)
-            revision = bolt.read(file).revision
-            return replace(known, size_bytes=file.stat().st_size, revision=revision, users=bolt.users(file))
+            return bolt.backup_inspection(file)
     except Damage as damage:
         if known.size_bytes is not None:  # it matches its manifest, so leave the verdict to etcd's restore tool
             return replace(known, users=Unknown(UnknownReason.MALFORMED, str(damage)))

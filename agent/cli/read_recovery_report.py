@@ -23,6 +23,7 @@ from agent.model.faults import CallError, try_read
 from agent.model.fleet import Fleet
 from agent.model.generation import FIRST_GENERATION, Exclusion, FiledReport, Formed, GenerationRecord
 from agent.model.handover import Handover, applying_to
+from agent.model.hold import Hold
 from agent.model.ids import ClientUrl, GenerationNumber, InstanceId, PeerUrl
 from agent.model.kept import Ledger
 from agent.model.known import Unknown, UnknownReason
@@ -52,6 +53,8 @@ class RecoveryBucket(Protocol):
     def exclude(self, generation: GenerationNumber, exclusion: Exclusion) -> bool: ...
 
     def volumes(self) -> Ledger: ...
+
+    def hold(self) -> Hold | None: ...
 
     def handover(self) -> Handover | None: ...
 
@@ -144,6 +147,7 @@ def read_recovery_report(clients: RecoveryClients) -> RecoveryReport:
         exclusions=exclusions,
         peer_urls={each.id: clients.peer_url(each.private_ip) for each in fleet.up if each.private_ip},
         answers={each: status for each, (_, status) in answers.items()},
+        client_urls={each: url for each, (url, _) in answers.items()},
         listening=_listening(clients, fleet) if head is None else frozenset(),
     )
 

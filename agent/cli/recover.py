@@ -29,6 +29,7 @@ from agent.cli.stop_writes import WriteStopper
 from agent.cli.whoami import whoami
 from agent.decide.forming.first_generation import record_of
 from agent.decide.recovery import archiving
+from agent.decide.recovery.access_changes import Replaced
 from agent.decide.recovery.loss import Lost, known_log_end
 from agent.decide.recovery.manual import (
     FromNothing,
@@ -43,7 +44,7 @@ from agent.decide.recovery.manual import (
     plan_recovery,
 )
 from agent.decide.recovery.point_plans import DELETES_GO_ON, revisions_after
-from agent.decide.recovery.points import Reached, at_option
+from agent.decide.recovery.points import Reached
 from agent.decide.recovery.report import Liveness, RecoveryReport, liveness_of, without_fresh_report
 from agent.decide.recovery.source_checks import Access, check_backup
 from agent.etcd.files.empty_database import empty_snapshot
@@ -144,6 +145,7 @@ class Request:
     as_json: bool = False
     access: Access = field(default_factory=Access)  # from the settings
     at: Rewind | None = None
+    read_replaced: Callable[[RecoveryReport], Replaced | None] = lambda _: None
 
 
 @dataclass(frozen=True, slots=True)
@@ -191,7 +193,9 @@ def _recover(args: argparse.Namespace) -> int:
     """Build the clients and the request from the arguments, and run `recover`."""
     from agent.cli.read_recovery_report import read_recovery_report
     from agent.cli.recover_records import RecordClients, recover_records
+    from agent.cli.replaced_cluster import AccountReader, with_agents
     from agent.cli.replay_point import replay_with
+    from agent.daemon.status_client import ask_for_view
     from agent.daemon.wiring import operator_clients
 
     settings = load_settings(args)
@@ -208,7 +212,9 @@ def _recover(args: argparse.Namespace) -> int:
         reading = RecordClients(clients, clients.bucket, clients.ebs.listed, settings.volumes.kept)
         confirmed = None if args.dry_run else partial(_said_yes, operator)
         return recover_records(reading, operator.name, args.why, confirmed, as_json=args.json)
-    read_report = partial(read_recovery_report, clients)
+    read_report = partial(with_agents, partial(read_recovery_report, clients), partial(ask_for_view, settings))
+    database = settings.etcd.data_root / "data" / "member" / "snap" / "db"
+    request = replace(request, read_replaced=AccountReader(database, clients.etcd.snapshot, clients.store.inspect))
     with ExitStack() as scratch:
         if args.at is not None:
             parts = (clients.bucket, clients.chunks, clients.etcd, clients.clock, clients.policy)
@@ -244,16 +250,19 @@ def recover(
     bumps = can_bump_revisions() if report.fleet.find(clients.me.instance) is not None else None
     try:
         if request.at is None:
-            source, hold, replayed = _source(clients, report, request), None, None
+            source, hold, replayed = _source(clients, report, request), clients.bucket.hold(), None
         else:
             hold, replayed = request.at.stopper.operators_hold(), request.at.replay()
             source = FromPoint(_counted(replayed.reached, report, request.at))
         plan = _plan_or_raise(plan_recovery(report, source, exclude, bumps))
         found = _inspect(store, source) if replayed is None else replayed.contents
+        if found is not None:
+            request = replace(request, access=replace(request.access, replaced=request.read_replaced(report)))
         plan = _plan_or_raise(check_backup(plan, found, report.policy.quota_bytes, request.access))
     except Refused as refused:
         _print_refusal(report, request, output, refused)
         raise
+    hold = hold if plan.initial_members else None
     held = () if hold is None else (f"the next generation starts only after `hold off`: the cluster is {hold}",)
     plan = replace(plan, warnings=(*plan.warnings, *held))
     output.write(_plan_lines(plan))
@@ -326,7 +335,7 @@ def _source(clients: RecoveryTarget, report: RecoveryReport, request: Request) -
 
 def _inspect(store: SourceStore, source: Source) -> BackupInspection | None:
     if not isinstance(source, FromSnapshot | FromUrl):
-        return None
+        return BackupInspection() if isinstance(source, FromNothing) else None
     with progress("reading the backup", 0, sys.stderr) as on_bytes:
         return store.inspect(source.url if isinstance(source, FromUrl) else source.manifest, on_bytes)
 
@@ -382,8 +391,8 @@ def _write_record(
             # `--at` takes a time before `created_at` for one of the old generation, and lists times in whole seconds
             created_at = max(at.stopper.clock.wall(), stopped.last.at + timedelta(seconds=1))
             created = clients.bucket.create_generation(replace(record, created_at=created_at))
-        notes = (f"`recover {at_option(stopped.last)}` returns to the end of generation {old}",)
-        notes += (f"it kept its quorum, and such a cluster {DELETES_GO_ON}",) if stopped.has_quorum else ()
+        notes = (f"`recover {stopped.end_option}` returns to the end of generation {old}",)
+        notes += (f"it kept its quorum, and such a cluster {DELETES_GO_ON}",) if stopped.takes_deletes else ()
     if not created:
         first = f"another record of generation {record.generation} was written first: run this command again"
         raise Unavailable(UnknownReason.FAILED, first)

@@ -76,7 +76,7 @@ def replay_to(tasks: ArchiveTasks, point: Point) -> Iterator[ReplayedPoint]:
 
         reached = _describe_result(tasks, point, replayer, replay)
         with translate_copy_errors("the replayed database"):
-            contents = BackupInspection(database.path.stat().st_size, database.revision, bolt.users(database.path))
+            contents = replace(bolt.backup_inspection(database.path), revision=database.revision)
         yield ReplayedPoint(reached, contents, store)
 
 

@@ -9,8 +9,10 @@
     6. write the record                    the agents fence the old members
     7. release the hold                    only without a quorum: the old leader's agent would disarm the alarm
 
-The alarm is not CORRUPT, which would refuse deletes too, because agents fence no member that has it. A single voter
-has no follower, and older agents ignore step 4. Such a cluster takes deletes until it is fenced.
+The alarm is not CORRUPT, which would refuse deletes too, because older agents fence no member that has it. A single
+voter has no follower, and older agents ignore step 4. Such a cluster takes deletes until it is fenced.
+
+A cluster that has a CORRUPT alarm takes no deletes, and skips step 4: no agent would restart its followers.
 
 A failure or Ctrl-C before step 6 is undone here. If the command is killed, `hold off` does the same: the agents
 restart etcd and disarm the alarm, or fence their members if the record exists.
@@ -26,6 +28,7 @@ from typing import Protocol, TypeGuard
 
 from agent.archive.search import archive_end
 from agent.cli.hold import HoldStore
+from agent.decide.recovery.points import at_option
 from agent.interfaces import ChunkStore, Clock
 from agent.model.cluster import STOP_ALARM, Alarm, Membership, MemberStatus, quorum_of
 from agent.model.faults import CallError, Refused, Unavailable
@@ -56,7 +59,17 @@ class Stopped:
     """A cluster that takes no more puts."""
 
     last: ChunkHeader  # has every write that was acknowledged so far
-    has_quorum: bool  # it still takes deletes
+    has_quorum: bool
+    corrupt_at: int | None = None  # its last revision, if it has a CORRUPT alarm
+
+    @property
+    def takes_deletes(self) -> bool:
+        return self.has_quorum and self.corrupt_at is None
+
+    @property
+    def end_option(self) -> str:
+        """The option that returns to its last write. A time would bring a CORRUPT alarm back too."""
+        return at_option(self.last) if self.corrupt_at is None else f"--at {self.corrupt_at}"
 
 
 @dataclass(frozen=True, slots=True)
@@ -140,16 +153,18 @@ class _Cluster:
         on.say(f"generation {self.generation} is on hold and refuses puts; waiting for its last entry to be archived")
         self.await_archive()
         self._require(hold)
-        stopping = replace(hold, stops_generation=self.generation)
-        leader = _leader_of(self._voters())
-        on.holds.put_on_hold(stopping)
-        last = self._await_end_of_quorum(leader) if len(self.members.voters) > 1 else None
-        stopped = Stopped(last or self.await_archive(), has_quorum=last is None)
+        voters = self._voters()
+        last, corrupt_at = None, max((each.revision for each in voters if each.is_corrupt), default=None)
+        if corrupt_at is None:
+            hold = replace(hold, stops_generation=self.generation)
+            on.holds.put_on_hold(hold)
+            last = self._await_end_of_quorum(_leader_of(voters)) if len(self.members.voters) > 1 else None
+        stopped = Stopped(last or self.await_archive(), last is None, corrupt_at)
         if stopped.has_quorum and not any(each.refuses_puts_for_recovery for each in self._voters()):
             raise Unavailable(UnknownReason.FAILED, "the alarm that stops writes is gone: run this command again")
         if stopped.last.series != series:
             raise Unavailable(UnknownReason.FAILED, "the log archive has started anew: run this command again")
-        self._require(stopping)
+        self._require(hold)
         return stopped
 
     def _require(self, hold: Hold) -> None:

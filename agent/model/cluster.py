@@ -114,6 +114,11 @@ class MemberStatus:
         return self.faults != self.errors
 
     @property
+    def is_corrupt(self) -> bool:
+        """Whether it has a CORRUPT alarm, of whichever member. The cluster then refuses puts and deletes."""
+        return any("CORRUPT" in each for each in self.errors)
+
+    @property
     def faults(self) -> tuple[str, ...]:
         """Its errors without `STOP_ALARM`. etcd writes the member ID in decimal here."""
         return tuple(each for each in self.errors if str(int(STOP_ALARM.member)) not in each)

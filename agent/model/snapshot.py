@@ -13,10 +13,11 @@ generation had reached.
 from __future__ import annotations
 
 import re
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from datetime import UTC, datetime
 from enum import StrEnum
 
+from agent.model.accounts import Accounts
 from agent.model.archived import Archived
 from agent.model.documents import Document, dump
 from agent.model.ids import ClusterId, GenerationNumber, InstanceId, MemberId
@@ -274,6 +275,8 @@ class BackupInspection:
     revision: int = 0  # 0: unknown
     users: tuple[str, ...] | Unknown | None = None  # etcd's user names; None: authentication is off
     kms_key: str = ""  # the ARN of the key that the instance role needs for it; "": none
+    accounts: Accounts = field(default_factory=Accounts)  # meaningless if `users` is unknown
+    corrupt: bool = False  # it has a CORRUPT alarm
 
 
 class RestoreTestResult(StrEnum):

@@ -140,6 +140,7 @@ def view_of(round_: Round, proof: Lost | NotProven | None, policy: Policy) -> Ag
         risky_flags=tuple(risky_flags(dict(policy.etcd_extra), minor_of(memory.etcd.version))),
         outages=outages_in(o, memory),
         tls=_tls(o, memory),
+        always_fences=True,
     )
 
 

@@ -224,6 +224,7 @@ class AgentView:
     outages: tuple[Outage, ...] = ()
     tls: TlsView | None = None  # None: it uses no TLS, or its version does not tell
     risky_flags: tuple[str, ...] = ()  # the names of those in its settings that void a guarantee
+    always_fences: bool = False  # also under a CORRUPT alarm, and with an etcd that it does not start
 
 
 def has_valid_times(value: object) -> bool:

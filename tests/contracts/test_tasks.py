@@ -24,6 +24,7 @@ from agent.etcd.files.inspection import inspect_files
 from agent.etcd.fingerprints import fingerprint_at
 from agent.etcd.library import etcdrpc, grpc
 from agent.host.scratch import working_folder
+from agent.model.accounts import Accounts
 from agent.model.actions import Launch
 from agent.model.disk import Identity, Stage
 from agent.model.faults import TRANSIENT_REASONS, Refused, Unavailable, Unusable
@@ -623,15 +624,23 @@ def test_a_backup_is_inspected_for_its_size_users_key_and_archive(version: EtcdV
         rig = rig_at(tmp_path, version, endpoint)
         etcdctl(version, endpoint, "user", "add", "root:secret")
         plain = rig.take()
+        etcdctl(version, endpoint, "role", "add", "app")
+        etcdctl(version, endpoint, "role", "grant-permission", "app", "read", "k")
         etcdctl(version, endpoint, "auth", "enable")
         etcdctl(version, endpoint, "--user=root:secret", "snapshot", "save", str(file))
     where = {"Bucket": REAL, "Key": f"etcd/{plain.cluster}/{plain.name.data_key}"}
     client("s3").put_object(
         **where, Body=client("s3").get_object(**where)["Body"].read(), ServerSideEncryption="aws:kms", SSEKMSKeyId=key
     )
-    assert rig.store.inspect(plain) == BackupInspection(plain.size_bytes, 1, None, key)
+    before = rig.store.inspect(plain)
+    assert replace(before, accounts=Accounts()) == BackupInspection(plain.size_bytes, 1, None, key)
     client("s3").put_object(Bucket=REAL, Key=file.name, Body=file.read_bytes())
-    assert rig.store.inspect(url) == BackupInspection(file.stat().st_size, 1, ("root",))
+    after = rig.store.inspect(url)
+    assert replace(after, accounts=Accounts()) == BackupInspection(file.stat().st_size, 1, ("root",))
+    root = before.accounts.users["root"]
+    assert (before.accounts.enabled, root.password[:2], root.roles) == (False, b"$2", frozenset())
+    assert (after.accounts.enabled, after.accounts.users) == (True, {"root": replace(root, roles=frozenset({"root"}))})
+    assert {name: len(each) for name, each in after.accounts.roles.items()} == {"app": 1, "root": 0}
     client("s3").put_object(Bucket=REAL, Key=file.name, Body=file.read_bytes(), StorageClass="GLACIER")
     with pytest.raises(Refused, match="restore-object"):
         rig.store.inspect(url)

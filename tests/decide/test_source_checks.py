@@ -2,13 +2,18 @@
 
 from __future__ import annotations
 
+from dataclasses import replace
+
 import pytest
 
+from agent.decide.recovery.access_changes import Replaced
 from agent.decide.recovery.manual import RecoveryPlan, Refusal
 from agent.decide.recovery.source_checks import Access, check_backup
+from agent.model.accounts import Account, Accounts
 from agent.model.generation import FIRST_GENERATION
 from agent.model.known import Unknown, UnknownReason
 from agent.model.snapshot import BackupInspection
+from tests.decide.examples import SILENT, snapshot_name
 
 QUOTA, KEY = 16 << 20, "arn:aws:kms:eu-west-1:123456789012:key/abc"
 LOST, LIVING = RecoveryPlan(FIRST_GENERATION), RecoveryPlan(FIRST_GENERATION, risk="a quorum answers")
@@ -19,9 +24,15 @@ LOST, LIVING = RecoveryPlan(FIRST_GENERATION), RecoveryPlan(FIRST_GENERATION, ri
     [
         (BackupInspection(18 << 20), Access(), "18.0 MiB and the quota is 16.0 MiB", True),
         (BackupInspection(users=("root",)), Access(), "auth.password_file", True),
-        (BackupInspection(users=tuple("abcd\x1bfg")), Access(logs_in=True), r"'\x1b' and 2 more", False),
+        (
+            BackupInspection(users=tuple("abcd\x1bfg")),
+            Access(logs_in=True),
+            r"'\x1b', 'a', 'b', 'c', 'd' and 2 more",
+            False,
+        ),
         (BackupInspection(users=Unknown(UnknownReason.OURS, "no room")), Access(), "not inspected", False),
         (BackupInspection(kms_key=KEY), Access(), KEY, False),
+        (BackupInspection(revision=7, corrupt=True), Access(), "before the alarm, such as `--at 7`", True),
     ],
 )
 def test_a_problem_gives_a_warning_and_a_certain_failure_never_replaces_a_serving_cluster(
@@ -38,3 +49,46 @@ def test_a_problem_gives_a_warning_and_a_certain_failure_never_replaces_a_servin
 @pytest.mark.parametrize("found", [None, BackupInspection(QUOTA - 1, kms_key=KEY)])
 def test_a_suitable_backup_gives_no_warning(found: BackupInspection | None, key: str) -> None:
     assert check_backup(LIVING, found, QUOTA, Access(kms_key_id=key)) == LIVING
+
+
+ROOT, APP = Account(b"1", frozenset({"root"})), Account(b"2", frozenset({"app"}))
+ON = Accounts(True, {"root": ROOT, "app": APP}, {"root": frozenset(), "app": frozenset({b"read"})})
+OFF = replace(ON, enabled=False)
+
+
+def changes(replaced: Replaced, source: Accounts, plan: RecoveryPlan = LIVING) -> tuple[str, ...]:
+    checked = check_backup(plan, BackupInspection(accounts=source), QUOTA, Access(replaced=replaced))
+    assert isinstance(checked, RecoveryPlan)
+    return checked.warnings
+
+
+@pytest.mark.parametrize(
+    ("now", "source", "said"),
+    [
+        (ON, OFF, "AUTHENTICATION GOES OFF"),
+        (OFF, ON, "AUTHENTICATION GOES ON"),
+        (SILENT, OFF, "authentication is OFF in the source, and was not compared"),
+        (ON, replace(ON, users={"root": ROOT}), "users that vanish: 'app'"),
+        (ON, replace(ON, users={**ON.users, "fired": APP}), "users that return or are new: 'fired'"),
+        (ON, replace(ON, users={"root": replace(ROOT, password=b"leaked"), "app": APP}), "another password: 'root'"),
+        (ON, replace(ON, users={"root": ROOT, "app": replace(APP, roles=ROOT.roles)}), "other roles: 'app'"),
+        (ON, replace(ON, roles={"root": frozenset()}), "roles that vanish: 'app'"),
+        (ON, replace(ON, roles={**ON.roles, "old": frozenset()}), "roles that return or are new: 'old'"),
+        (ON, replace(ON, roles={**ON.roles, "app": frozenset({b"write"})}), "other permissions: 'app'"),
+    ],
+)
+def test_the_plan_says_what_changes_for_clients(now: Accounts | Unknown, source: Accounts, said: str) -> None:
+    (warning,) = changes(Replaced(now), source)
+    assert said in warning
+    assert "leaked" not in warning
+
+
+def test_nothing_is_said_if_nothing_changes_for_clients() -> None:
+    assert changes(Replaced(ON), ON) == changes(Replaced(OFF), Accounts()) == ()
+
+
+def test_a_snapshot_proves_nothing_of_a_cluster_that_may_be_alive() -> None:
+    saved = Replaced(OFF, snapshot_name())
+    assert changes(saved, OFF, LOST) == ()
+    assert "could not be read" in changes(saved, OFF)[0]
+    assert f"on in the newest snapshot, {snapshot_name()}" in changes(replace(saved, accounts=ON), OFF, LOST)[0]

@@ -12,6 +12,7 @@ from agent.cli.progress import OnBytes
 from agent.model.faults import CallError
 from agent.model.generation import Exclusion, FiledReport, Formed, GenerationRecord
 from agent.model.handover import Handover
+from agent.model.hold import Hold
 from agent.model.ids import GenerationNumber
 from agent.model.kept import Ledger
 from agent.model.snapshot import BackupInspection, ListedSnapshot, Manifest, Origin, RestoreTestRecord, SnapshotName
@@ -31,6 +32,7 @@ class FakeBucket:
     ledger: Ledger = ()
     wins: bool = True
     last_handover: Handover | None = None
+    held: Hold | None = None
     written: list[object] = field(default_factory=list)
 
     def head(self, after: GenerationRecord | None) -> GenerationRecord | None:
@@ -54,6 +56,9 @@ class FakeBucket:
 
     def volumes(self) -> Ledger:
         return self.ledger
+
+    def hold(self) -> Hold | None:
+        return self.held
 
     def handover(self) -> Handover | None:
         return self.last_handover

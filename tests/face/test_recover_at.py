@@ -46,7 +46,7 @@ class World(FakeBucket):
     meanwhile: Callable[[World], object] = lambda _: None
     record_fails: bool = False
     times_out_after_the_record: bool = False
-    held: Hold | None = None
+    corrupt: bool = False
     alarmed: bool = False
     committed: int = 1000
     archived: int = 995
@@ -80,9 +80,6 @@ class World(FakeBucket):
         self.committed += self.has_quorum
         self.meanwhile(self)
 
-    def hold(self) -> Hold | None:
-        return self.held
-
     def put_on_hold(self, hold: Hold) -> None:
         self.held = hold
         self.steps.append("stop followers" if hold.stops_generation else "hold")
@@ -95,6 +92,7 @@ class World(FakeBucket):
         if self.written and self.times_out_after_the_record:
             return dict.fromkeys(endpoints, Unknown(UnknownReason.TIMEOUT))
         errors = (f"memberID:{int(STOP_ALARM.member)} alarm:NOSPACE",) if self.alarmed else ()
+        errors += ("memberID:12 alarm:CORRUPT",) * self.corrupt
         leader = A if self.has_quorum and (self.elects or not self.stopping) else None
         found = {client(each): status(each, leader) for each in self.running}
         return {
@@ -193,6 +191,22 @@ def test_nothing_happens_without_the_clusters_name() -> None:
     with pytest.raises(Refused, match="--replace-living-cluster"):
         recover(world, operator=SURE)
     assert world.steps == []
+
+
+def test_the_followers_of_a_corrupt_cluster_keep_running(capsys: pytest.CaptureFixture[str]) -> None:
+    """If the command failed, no agent would restart them, and without a quorum the alarm cannot be disarmed."""
+    world = World(corrupt=True)
+    assert recover(world) == 0
+    assert [each for each in steps(world) if each != "all archived"] == [
+        "snapshot",
+        "hold",
+        "alarm",
+        "record",
+        "release",
+    ]
+    out = capsys.readouterr().out
+    assert "`recover --at 900` returns to the end of generation 1" in out
+    assert "kept its quorum" not in out
 
 
 def test_a_lost_cluster_needs_no_stop() -> None:

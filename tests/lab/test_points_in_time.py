@@ -10,7 +10,7 @@ import subprocess
 import time
 from collections.abc import Iterator
 from contextlib import contextmanager
-from datetime import UTC, datetime
+from datetime import UTC, datetime, timedelta
 from pathlib import Path
 from typing import Any
 from zoneinfo import ZoneInfo
@@ -272,3 +272,58 @@ def test_ctrl_c_brings_the_cluster_back_under_the_operators_own_hold(make_lab: M
     assert (run.returncode, err.splitlines()[-1]) == (130, "generation 1 takes writes again")
     assert document(lab, "hold.json")["why"] == "my own"
     assert_serves_as_before(lab)
+
+
+def corrupt(lab: Lab, action: str = "ACTIVATE") -> None:
+    """Raise or disarm a CORRUPT alarm, as etcd's own check does, and wait until every member has applied that."""
+    request = {"action": action, "memberID": 7, "alarm": "CORRUPT"}
+    wait_until(lambda: members.ask(lab.addresses()[0], "/v3/maintenance/alarm", request), 30, "etcd's answer")
+
+    def alarmed() -> set[bool]:
+        return {"CORRUPT" in str(members.ask(each, "/v3/maintenance/status", {})) for each in lab.addresses()}
+
+    wait_until(lambda: alarmed() == {action == "ACTIVATE"}, 30, "every member to apply it")
+
+
+def refusal(lab: Lab, *words: str) -> str:
+    with recovering(lab, lab.instances()[0], *words, *SURE) as run:
+        _, err = run.communicate(timeout=240)
+    assert run.returncode == 1, err
+    return err
+
+
+def test_a_cluster_goes_back_before_a_corrupt_alarm(make_lab: MakeLab) -> None:
+    lab = started(make_lab)
+    point = archived(lab, "state/", "wanted")
+    last = archived(lab, "state/", "a mistake")
+    corrupt(lab)
+    result = recover(lab, "--at", str(point))
+    record = wait_recovered(lab, 2)
+    assert read(lab, "state/") == {"state/": "wanted"}
+    archived(lab, "state/", "in generation 2")
+
+    with_the_alarm = datetime.fromisoformat(record["created_at"]) - timedelta(milliseconds=1)
+    assert f"`--at {last}`" in refusal(lab, "--at", with_the_alarm.isoformat())
+    assert (generations(lab), end_of_the_undone(result)) == ([1, 2], str(last))
+    recover(lab, "--at", str(last))
+    wait_recovered(lab, 3)
+    assert read(lab, "state/") == {"state/": "a mistake"}
+    write(lab, "state/", "it has no alarm")
+
+
+@each_release(archives=True)
+def test_released_agents_follow_once_a_corrupt_alarm_is_disarmed(
+    release: Release, make_lab: MakeLab, tmp_path: Path
+) -> None:
+    lab = make_lab(**Versions(release, tmp_path).lab, settings=SETTINGS, pace=PACE)
+    wait_whole(lab, 3)
+    wait_snapshot(lab, 1)
+    point = write(lab, "state/", "wanted")
+    archived(lab, "state/", "a mistake")
+    corrupt(lab)
+    assert "`etcdctl alarm disarm`" in refusal(lab, "--at", str(point))
+    assert generations(lab) == [1]
+    corrupt(lab, "DEACTIVATE")
+    recover(lab, "--at", str(point))
+    wait_recovered(lab, 2)
+    assert read(lab, "state/") == {"state/": "wanted"}

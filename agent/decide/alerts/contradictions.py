@@ -13,6 +13,7 @@ from agent.decide.recovery.loss import missing_volumes
 from agent.decide.situation import Situation, do
 from agent.model.actions import AlertOperator, Decision
 from agent.model.cluster import MemberStatus
+from agent.model.disk import Stage
 from agent.model.generation import GenerationRecord
 from agent.model.ids import MemberId
 from agent.model.known import Unknown, UnknownReason
@@ -111,12 +112,19 @@ def alert_on_corruption(s: Situation) -> Decision | None:
     """Alert when any member reports a CORRUPT alarm. An automatic repair could destroy the good copy."""
     statuses = [each for each in (s.o.local, *s.o.answers.of.values()) if isinstance(each, MemberStatus)]
     raised = [error for each in statuses for error in each.errors if "CORRUPT" in error]
-    if not raised:
+    if not raised or _is_being_replaced(s):
         return None
     hint = "compare HashKV of all members at one revision, keep the majority's data, replace the odd one"
     named = ", ".join(sorted({_member_named_in(each, s) for each in raised}))
     why = f"etcd raised a CORRUPT alarm: members' data differ; it names {named}"
     return do(AlertOperator(hint, Reason.CORRUPTION), why)
+
+
+def _is_being_replaced(s: Situation) -> bool:
+    """Return whether the rules of fencing apply, because a newer generation exists. They keep the data."""
+    if s.identity is None or s.record is None or s.record.generation <= s.identity.generation:
+        return False
+    return s.identity.stage is Stage.FENCED or isinstance(s.o.head, GenerationRecord)
 
 
 def _member_named_in(error: str, s: Situation) -> str:
@@ -132,7 +140,7 @@ def _member_named_in(error: str, s: Situation) -> str:
 
 def alert_on_corrupting_version(s: Situation) -> Decision | None:
     """Alert when the installed etcd version is known to lose committed writes in a crash."""
-    if isinstance(s.o.etcd_version, str) and s.o.etcd_version in CORRUPTING_VERSIONS:
+    if isinstance(s.o.etcd_version, str) and s.o.etcd_version in CORRUPTING_VERSIONS and not _is_being_replaced(s):
         hint = what_to_install(s.o.etcd_version)
         why = f"etcd {s.o.etcd_version} is known to lose committed writes in a crash"
         return do(AlertOperator(hint, Reason.CORRUPTING_VERSION), why)

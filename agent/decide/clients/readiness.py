@@ -24,7 +24,7 @@ def why_not_ready(o: Observation, memory: Memory, policy: Policy) -> str | None:
         return f"a quorum answered, but not through the local etcd: only through {o.membership.via}"
     if not any(each.id == o.local.member_id for each in o.membership.voters):
         return "this member is not a voter in the current member list"
-    if any("CORRUPT" in each for each in o.local.errors):
+    if o.local.is_corrupt:
         return "etcd raised a CORRUPT alarm: what this member serves may be wrong"
     if memory.lifecycle.terminating_since is not None:
         return "this instance is terminating: clients are drained before its member leaves"

@@ -15,6 +15,7 @@ from agent.decide.forming.first_generation import choose_by_peer_url
 from agent.decide.forming.initial_members import left_out
 from agent.decide.handover.members import current_handover
 from agent.decide.recovery import archiving
+from agent.decide.recovery.following import following_warnings, why_agents_would_not_follow
 from agent.decide.recovery.loss import NotProven, member_lists_of, missing_volumes
 from agent.decide.recovery.point_plans import (
     describe_undone,
@@ -305,6 +306,8 @@ def _plan_replacement(
     members = _initial_members(facts, exclude | facts.excluded_ids)
     if isinstance(members, Refusal):
         return members
+    if (refusal := why_agents_would_not_follow(facts, members)) is not None:
+        return Refusal(refusal)
     state, why = liveness_of(facts)
     risk = why if state in (Liveness.SERVES, Liveness.UNKNOWN) else ""
     versions = {name: version for name, version in facts.etcd_versions.items() if name in members}
@@ -328,6 +331,7 @@ def _plan_replacement(
         ),
         warnings=(
             *too_old.values(),
+            *following_warnings(facts, members),
             *(_unread_versions(facts, source, members) if risk else ()),
             *(unknown_revisions(facts.o, newest_answers=bool(facts.answers)) if bump else ()),
             *_replacement_warnings(facts, source, members),

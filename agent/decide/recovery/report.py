@@ -21,12 +21,30 @@ from agent.model.generation import (
     fresh_reports,
 )
 from agent.model.handover import UNMANAGED, may_have_unmanaged_members
-from agent.model.ids import InstanceId, PeerUrl
+from agent.model.ids import ClientUrl, InstanceId, PeerUrl
+from agent.model.known import Unknown
 from agent.model.log_archive import ArchiveEnd, ChunkHeader
 from agent.model.memory import Memory
 from agent.model.observation import Observation
 from agent.model.policy import Policy
 from agent.model.snapshot import ListedSnapshot, Manifest
+
+
+@dataclass(frozen=True, slots=True)
+class Obstacle:
+    """Why an agent would not start the next generation."""
+
+    what: str
+    fix: str
+    fences: bool = False  # it would still stop its old member
+
+
+@dataclass(frozen=True, slots=True)
+class AgentCondition:
+    """What an agent's answer shows of whether it would follow a new record."""
+
+    obstacle: Obstacle | None = None
+    always_fences: bool = False  # also under a CORRUPT alarm, and with an etcd that it does not start
 
 
 @dataclass(frozen=True, slots=True)
@@ -44,6 +62,8 @@ class RecoveryReport:
     peer_urls: Mapping[InstanceId, PeerUrl]  # of every instance that is up, built from its address
     answers: Mapping[InstanceId, MemberStatus] = field(default_factory=dict)  # the members that answered
     listening: frozenset[InstanceId] = frozenset()  # client port is open; checked only if there is no generation
+    client_urls: Mapping[InstanceId, ClientUrl] = field(default_factory=dict)  # at which the members answered
+    agents: Mapping[InstanceId, AgentCondition | Unknown] = field(default_factory=dict)  # those that were asked
 
     @property
     def fresh(self) -> tuple[Report, ...]:

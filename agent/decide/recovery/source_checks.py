@@ -9,20 +9,20 @@ from __future__ import annotations
 from collections.abc import Iterator
 from dataclasses import dataclass, replace
 
+from agent.decide.recovery.access_changes import Replaced, access_changes, some_of
 from agent.decide.recovery.manual import RecoveryPlan, Refusal
 from agent.model.known import Unknown
 from agent.model.limits import MIB
 from agent.model.snapshot import BackupInspection
 
-MAX_USERS_SHOWN = 5
-
 
 @dataclass(frozen=True, slots=True)
 class Access:
-    """The credentials and the KMS key that the settings give the agents."""
+    """The credentials and the KMS key that the settings give the agents, and the accounts that clients use now."""
 
     logs_in: bool = False  # to etcd, by a password or a client certificate
     kms_key_id: str = ""
+    replaced: Replaced | None = None  # None: there is no cluster to compare with
 
 
 def check_backup(
@@ -34,10 +34,22 @@ def check_backup(
     failures = tuple(_failures(found, quota_bytes, access))
     if failures and plan.risk:
         return Refusal(f"refusing to replace the cluster with one that cannot work: {'; '.join(failures)}")
-    return replace(plan, warnings=(*failures, *_warnings(found, access), *plan.warnings))
+    return replace(
+        plan, warnings=(*failures, *_changes(plan, found, access.replaced), *_warnings(found, access), *plan.warnings)
+    )
+
+
+def _changes(plan: RecoveryPlan, found: BackupInspection, replaced: Replaced | None) -> Iterator[str]:
+    if replaced is not None and not isinstance(found.users, Unknown):
+        yield from access_changes(replaced, found.accounts, may_be_alive=bool(plan.risk))
 
 
 def _failures(found: BackupInspection, quota_bytes: int, access: Access) -> Iterator[str]:
+    if found.corrupt:
+        yield (
+            "the backup has a CORRUPT alarm, so etcd would refuse every write until `etcdctl alarm disarm`: choose a "
+            f"source from before the alarm, such as `--at {found.revision}`, which is the last write before it"
+        )
     if found.size_bytes is not None and found.size_bytes >= quota_bytes:
         yield (
             f"the backup's database has {found.size_bytes / MIB:.1f} MiB and the quota is {quota_bytes / MIB:.1f} MiB, "
@@ -52,7 +64,7 @@ def _failures(found: BackupInspection, quota_bytes: int, access: Access) -> Iter
 
 def _warnings(found: BackupInspection, access: Access) -> Iterator[str]:
     if isinstance(found.users, Unknown):
-        yield f"the backup was not inspected for users and roles in TMPDIR: {found.users.detail}"
+        yield f"the backup was not inspected in TMPDIR, so authentication may go off or on: {found.users.detail}"
     elif found.users is not None and access.logs_in:
         yield f"{_authentication(found.users)}: its passwords and roles apply, and the agents' user needs the role root"
     if found.kms_key and access.kms_key_id not in (found.kms_key, found.kms_key.rpartition("/")[2]):
@@ -63,5 +75,4 @@ def _warnings(found: BackupInspection, access: Access) -> Iterator[str]:
 
 
 def _authentication(users: tuple[str, ...]) -> str:
-    more = f" and {len(users) - MAX_USERS_SHOWN} more" if len(users) > MAX_USERS_SHOWN else ""
-    return f"the backup has authentication on (users {', '.join(map(ascii, users[:MAX_USERS_SHOWN]))}{more})"
+    return f"the backup has authentication on (users {some_of(users)})"

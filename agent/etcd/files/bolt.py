@@ -3,22 +3,30 @@
 from __future__ import annotations
 
 import os
-from collections.abc import Iterator
-from dataclasses import dataclass
+from collections.abc import Callable, Iterator
+from dataclasses import dataclass, replace
 from hashlib import sha256
 from pathlib import Path
 from time import perf_counter
+from typing import TypeVar
 
 from agent.etcd.files.btree import Tree, errors_as_damage
 from agent.etcd.files.damage import Damage
+from agent.etcd.protobuf_fields import fields, int_fields
+from agent.model.accounts import Account, Accounts
 from agent.model.documents import load
 from agent.model.faults import Unavailable
 from agent.model.ids import MemberId, PeerUrl
 from agent.model.known import UnknownReason
 from agent.model.members import MemberEntry
+from agent.model.snapshot import BackupInspection
 
 ATTEMPTS = 50
 CHUNK_BYTES = 1 << 20
+CORRUPT = 2
+"""In etcd's AlarmType."""
+
+T = TypeVar("T")
 
 
 @dataclass(frozen=True, slots=True)
@@ -39,10 +47,27 @@ NOTHING = Contents(consistent_index=0, term=0, revision=1, members=(), removed=f
 
 def read(path: Path) -> Contents:
     """Read the database. Raise Damage, OSError, or Unavailable if etcd wrote during every attempt."""
+    return _in_one_transaction(path, contents)
+
+
+def accounts(path: Path) -> Accounts:
+    """Return the users and roles. Raise as `read` does."""
+    return _in_one_transaction(path, _accounts)
+
+
+def backup_inspection(path: Path) -> BackupInspection:
+    """Return what a cluster would have that is restored from this idle database. Raise as `read` does."""
+    found = accounts(path)
+    users = tuple(found.users) if found.enabled else None
+    inspection = BackupInspection(path.stat().st_size, read(path).revision, users, accounts=found)
+    return replace(inspection, corrupt=_in_one_transaction(path, _has_corrupt_alarm))
+
+
+def _in_one_transaction(path: Path, reader: Callable[[Tree], T]) -> T:
     for _ in range(ATTEMPTS):
         with path.open("rb", buffering=0) as file:
             tree = Tree(file.fileno())
-            found = _contents_or_damage(tree)
+            found = _or_damage(reader, tree)
             if tree.unchanged() and _is_same_file(path, file.fileno()):
                 if isinstance(found, Damage):
                     raise found
@@ -62,16 +87,6 @@ def damage_in_pages(path: Path, seconds: float) -> Damage | None:
         except Damage as damage:
             return damage
     return None
-
-
-def users(path: Path) -> tuple[str, ...] | None:
-    """Return the users in an idle database, or None if authentication is off. Raise Damage or OSError."""
-    with path.open("rb", buffering=0) as file, errors_as_damage():
-        tree = Tree(file.fileno())
-        buckets = tree.buckets()
-        if dict(tree.pairs(buckets.get(b"auth"))).get(b"authEnabled") != b"\x01":
-            return None
-        return tuple(name.decode(errors="replace") for name, _ in tree.pairs(buckets.get(b"authUsers")))
 
 
 def as_snapshot(path: Path) -> Iterator[bytes]:
@@ -109,9 +124,34 @@ def contents(tree: Tree) -> Contents:
         )
 
 
-def _contents_or_damage(tree: Tree) -> Contents | Damage:
+def _accounts(tree: Tree) -> Accounts:
+    """Parse authpb.User (2: the password, 3: a role) and authpb.Role (2: a permission)."""
+    buckets = tree.buckets()
+    users = {
+        _name(name): Account(b"".join(_repeated(user, 2)), frozenset(map(_name, _repeated(user, 3))))
+        for name, user in tree.pairs(buckets.get(b"authUsers"))
+    }
+    roles = {_name(name): frozenset(_repeated(role, 2)) for name, role in tree.pairs(buckets.get(b"authRoles"))}
+    return Accounts(dict(tree.pairs(buckets.get(b"auth"))).get(b"authEnabled") == b"\x01", users, roles)
+
+
+def _has_corrupt_alarm(tree: Tree) -> bool:
+    """Each key is an AlarmMember, whose field 2 is the type."""
+    return any(int_fields(alarm).get(2) == CORRUPT for alarm, _ in tree.pairs(tree.buckets().get(b"alarm")))
+
+
+def _repeated(message: bytes, number: int) -> list[bytes]:
+    return [value for field, value in fields(message) if field == number and isinstance(value, bytes)]
+
+
+def _name(encoded: bytes) -> str:
+    return encoded.decode(errors="replace")
+
+
+def _or_damage(reader: Callable[[Tree], T], tree: Tree) -> T | Damage:
     try:
-        return contents(tree)
+        with errors_as_damage():
+            return reader(tree)
     except Damage as damage:
         return damage  # counts only if etcd did not write meanwhile
 

@@ -1,0 +1,23 @@
+"""Who may do what in one etcd database: whether authentication is on, the users and the roles."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from dataclasses import dataclass, field
+
+
+@dataclass(frozen=True, slots=True)
+class Account:
+    """One of etcd's users."""
+
+    password: bytes = field(repr=False)  # etcd's salted hash, so it differs once the password was set again
+    roles: frozenset[str] = frozenset()
+
+
+@dataclass(frozen=True, slots=True)
+class Accounts:
+    """Users and roles exist also while authentication is off, but then have no effect."""
+
+    enabled: bool = False
+    users: Mapping[str, Account] = field(default_factory=dict)
+    roles: Mapping[str, frozenset[bytes]] = field(default_factory=dict)  # each with its encoded permissions
