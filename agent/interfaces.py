@@ -14,6 +14,7 @@ from datetime import datetime, timedelta
 from typing import Protocol, Self
 
 from agent.model.actions import Launch
+from agent.model.archived import Archived
 from agent.model.certificates import Authorities, IssuedCertificates
 from agent.model.cluster import Alarm, MemberMetrics, Membership, MemberStatus
 from agent.model.disk import Disk, EtcdProcess, EtcdRunning, Identity, StartFailure
@@ -369,11 +370,11 @@ class ChunkStore(Protocol):
         """Yield the chunks, newest first, from this number down. Each page is a request, made when it is needed."""
         ...
 
-    def header(self, generation: GenerationNumber, number: int) -> ChunkHeader | Damaged | None:
+    def header(self, generation: GenerationNumber, number: int) -> ChunkHeader | Damaged | Archived | None:
         """Return the verified header, or None if there is no such chunk."""
         ...
 
-    def chunks(self, generation: GenerationNumber, numbers: range) -> Generator[Chunk | Damaged, None, None]:
+    def chunks(self, generation: GenerationNumber, numbers: range) -> Generator[Chunk | Damaged | Archived, None, None]:
         """Yield these chunks in order, verified. A missing one is Damaged."""
         ...
 

@@ -4,8 +4,9 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
-from agent.archive.search import chunk_with
+from agent.archive.search import chunk_with, needs_restore
 from agent.interfaces import ChunkStore
+from agent.model.archived import Archived
 from agent.model.log_archive import Chunk, ChunkHeader
 from agent.model.members import Damaged
 
@@ -65,15 +66,20 @@ class Cursor:
         """Advance to the first chunk that reaches this entry, and return whether no entry is skipped on the way.
 
         A damaged chunk alone ends nothing: the shipper that found it may have written its entries again.
+        Raise Refused if the entry may be in a chunk that S3 has archived.
         """
-        damage = ""
+        damage, archived = "", None
         while not self.stopped and (self._chunk is None or self._chunk.header.end.index < index):
             found = next(self._chunks, None)
             if isinstance(found, Damaged):
                 damage = damage or found.why
+            elif isinstance(found, Archived):
+                archived = found
             elif found is not None and found.header.series != self._end.series:
                 damage = damage or f"{found.header} belongs to another series"
             elif found is None or found.header.first_index > self.index + 1:
+                if archived is not None:
+                    raise needs_restore(archived)
                 self.stopped = f"entry {self.index + 1} is not in the archive: {damage or 'its chunk is missing'}"
             else:
                 self._chunk = found

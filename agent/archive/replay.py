@@ -13,13 +13,15 @@ from dataclasses import dataclass, replace
 from typing import Generic, TypeVar
 
 from agent.archive.cursor import Cursor
-from agent.archive.search import archive_end, end_of_series_after, last_chunk, series_ends, valid_manifests
+from agent.archive.search import archive_end, end_of_series_after, last_chunk, last_intact, series_ends, valid_manifests
 from agent.interfaces import ChunkStore, Database
+from agent.model.archived import restore_commands
 from agent.model.faults import TRANSIENT_REASONS, Refused, Unusable
 from agent.model.ids import GenerationNumber
 from agent.model.known import UnknownReason
 from agent.model.limits import clipped
-from agent.model.log_archive import CLEARLY_AFTER, AtRevision, AtTime, ChunkHeader, Point
+from agent.model.log_archive import CLEARLY_AFTER, ArchiveEnd, AtRevision, AtTime, ChunkHeader, Point, UnreadEnd
+from agent.model.members import LogEnd
 from agent.model.snapshot import IMPORTED_GENERATION, ListedSnapshot, Manifest, Replayed, SnapshotName
 from agent.model.versions import is_newer_minor
 
@@ -33,9 +35,10 @@ class Replay(Generic[D]):
     database: D
     base: Manifest
     index: int  # of the last entry that the database has
-    header: ChunkHeader | None  # of the chunk with that entry; None: no entry was applied
+    header: ChunkHeader | None  # of the chunk with that entry; None: it adds nothing to the snapshots
     wanted: ChunkHeader  # the last chunk that it was allowed to read
     stopped: str = ""  # why it ended before its goal
+    failure: Refused | None = None  # of the stage that ended it
 
     @property
     def facts(self) -> Replayed:
@@ -54,31 +57,90 @@ class Replayer(Generic[D]):
     load: Callable[[Manifest], D]  # downloads and verifies a snapshot
     etcd_version: str  # the one that replays
 
-    def to_end(self, end: ChunkHeader) -> Replay[D] | None:
-        """Replay as far as the archive reaches without a gap. Return None if it adds nothing to the newest snapshot."""
+    def to_end(self, end: ChunkHeader | UnreadEnd) -> Replay[D] | None:
+        """Replay as far as the archive reaches without a gap. Return None if it adds nothing to the newest snapshot.
+
+        Only proof ends a replay early, or raises Unusable: with another error, a later try may get further.
+        """
+        last = end if isinstance(end, ChunkHeader) else last_intact(self.store, end.generation, end.number)
+        if last is None:
+            raise Unusable(f"every chunk of generation {end.generation} is damaged")
+        if last != end and self._is_undone(last):
+            return None
+        try:
+            replay = self._to_last(last, end.number)
+        except Unusable:
+            self._require_restored(last, than=None)
+            raise
+        if replay is not None and replay.stopped:
+            self._require_restored(last, than=replay.base.name)
+        return replay
+
+    def _to_last(self, last: ChunkHeader, newest_chunk: int) -> Replay[D] | None:
+        """Replay on the newest usable snapshot. A result behind a newer snapshot would look like a rollback."""
         problems: list[str] = []
-        for base in self._manifests(end.generation):
-            wanted = end_of_series_after(self.store, end, base)
-            if wanted == end and end.end.index <= base.raft_index:
+        best = LogEnd(0, 0)  # of the snapshots that no series continues
+        for base in self._manifests(last.generation):
+            wanted = end_of_series_after(self.store, last, base)
+            if wanted == last and last.end.index <= base.raft_index:
                 return None  # a snapshot in a gap is loaded first: if it is corrupt, the entries before the gap count
-            if wanted is not None and (replay := self._from(base, wanted, None, problems)):
-                gap = (
-                    "" if wanted == end else f"no sound snapshot follows the gap before entry {end.series.first_index}"
-                )
-                replay = replace(replay, wanted=end, stopped=replay.stopped or gap)
-                return replay if replay.header or replay.stopped else None
-        raise _refused(problems, f"the archive of generation {end.generation} continues none of its sound snapshots")
+            if wanted is None:
+                best = max(best, base.end)
+            elif (replay := self._whole(base, wanted, problems)) is not None:
+                stopped = replay.stopped or _unreached(wanted, last, newest_chunk)
+                if replay.header is not None and replay.header.end > best:
+                    return replace(replay, wanted=replace(last, number=newest_chunk), stopped=stopped)
+                return replace(replay, header=None, stopped=stopped) if stopped else None
+        problems.append(f"the archive of generation {last.generation} continues none of its sound snapshots")
+        raise Unusable(problems[0])
+
+    def _whole(self, base: Manifest, wanted: ChunkHeader, problems: list[str]) -> Replay[D] | None:
+        """Do as `_from`, but accept no failed stage. Entries have checksums, so any damage is in the snapshot."""
+        replay = self._from(base, wanted, None, problems)
+        if replay is None or replay.failure is None:
+            return replay
+        if not isinstance(replay.failure, Unusable):
+            raise Refused(replay.stopped, UnknownReason.FAILED)
+        problems.append(replay.stopped)
+        replay.database.discard()
+        return None
+
+    def _is_undone(self, last: ChunkHeader) -> bool:
+        """Make the test for a rollback that the rules could not make without this header."""
+        chunk = next(self.store.listed(last.generation, last.number, 1), None)
+        newest = next(self._manifests(last.generation), None)
+        if chunk is None or newest is None or last.end <= newest.end:
+            return False
+        return not ArchiveEnd(chunk, last).extends(newest, self.listed)
+
+    def _require_restored(self, last: ChunkHeader, than: SnapshotName | None) -> None:
+        """Raise Refused if a replay might get further on a newer snapshot than this one, once S3 has restored that."""
+        archived = (each for each in self.listed if each.sound and each.archived)
+        ours = (each for each in archived if each.name.generation == last.generation)
+        for each in sorted(ours, key=lambda each: each.name, reverse=True):
+            if (than is None or each.name > than) and self._may_be_continued(each, last):
+                commands = restore_commands(each.archived)
+                todo = f"to order its restore, run {commands}" if commands else "it is restoring it"
+                raise Refused(f"the replay needs {each.name}, which S3 has archived: {todo}", UnknownReason.OURS)
+
+    def _may_be_continued(self, snapshot: ListedSnapshot, last: ChunkHeader) -> bool:
+        return snapshot.manifest_archived or any(
+            end_of_series_after(self.store, last, each) for each in valid_manifests(self.manifest, [snapshot.name])
+        )
 
     def to_point(self, point: Point, only: GenerationNumber | None = None) -> Replay[D]:
         """Replay to this point in this generation, or else the newest that has it. Raise Refused if there is none."""
         generations = {only} if only else {each.name.generation for each in self.listed} - {IMPORTED_GENERATION}
-        ends = (archive_end(self.store, each) for each in sorted(generations, reverse=True))
-        for end in (each.header for each in ends if each is not None and each.header is not None):
+        for end in filter(None, map(self._readable_end, sorted(generations, reverse=True))):
             replay = self._to_time(end, point) if isinstance(point, AtTime) else self._to_revision(end, point)
             if replay is not None:
                 return replay
         which = f" of generation {only}, which was the newest then," if only else ""
         raise _refused((), f"the log archive{which} does not reach back that far: `snapshot list` shows what there is")
+
+    def _readable_end(self, generation: GenerationNumber) -> ChunkHeader | None:
+        end = archive_end(self.store, generation)
+        return end and (end.header or last_intact(self.store, generation, end.newest.number))
 
     def _to_time(self, end: ChunkHeader, point: AtTime) -> Replay[D] | None:
         wanted = last_chunk(self.store, end, lambda each: each.at <= point.time)
@@ -121,8 +183,8 @@ class Replayer(Generic[D]):
                 )
         try:
             database = self.load(base)
-        except Refused as refused:
-            problems.append(_permanent(refused))
+        except Unusable as proof:
+            problems.append(str(proof))
             return None
         start = Replay(database, base, max(database.index, base.raft_index), None, wanted)
         with closing(_Stages(self.store, start)) as stages:
@@ -160,7 +222,10 @@ class _Stages(Generic[D]):
             try:
                 stage = self._stage(count)
             except Refused as refused:
-                return replace(done, stopped=f"the entries after {done.index} cannot be applied: {_permanent(refused)}")
+                if refused.unknown.why in TRANSIENT_REASONS:
+                    raise
+                why = f"the entries after {done.index} cannot be applied: {refused}"
+                return replace(done, stopped=why, failure=refused)
             if revision is not None and stage.database.revision > revision:
                 search.too_far = stage.index
                 self._undo(stage)
@@ -209,12 +274,12 @@ class _RevisionSearch:
         self.bold_count = 4 * entries if 2 * revisions < entries else 0
 
 
-def _permanent(refused: Refused) -> str:
-    """Return the reason of a refusal that concerns the data. Raise one that concerns this instance."""
-    if refused.unknown.why in TRANSIENT_REASONS:
-        raise refused
-    return str(refused)
+def _unreached(wanted: ChunkHeader, last: ChunkHeader, newest_chunk: int) -> str:
+    """Return why a replay up to the chunk `wanted` lacks later ones, or "" if there are none."""
+    if wanted != last:
+        return f"no sound snapshot follows the gap before entry {last.series.first_index}"
+    return "" if last.number == newest_chunk else f"the chunks after {last.number} are damaged"
 
 
 def _refused(problems: Iterable[str], otherwise: str) -> Refused:
-    return Unusable(next(iter(problems), otherwise))
+    return Refused(next(iter(problems), otherwise), UnknownReason.FAILED)

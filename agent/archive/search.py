@@ -6,36 +6,61 @@ from collections.abc import Callable, Iterable, Iterator
 from itertools import chain, islice
 
 from agent.interfaces import ChunkStore
-from agent.model.faults import Unavailable
+from agent.model.archived import Archived
+from agent.model.faults import Refused, Unavailable
 from agent.model.ids import GenerationNumber
 from agent.model.known import UnknownReason
 from agent.model.log_archive import ArchiveEnd, ChunkHeader
+from agent.model.members import Damaged
 from agent.model.snapshot import Manifest, SnapshotName
 
 MAX_SKIPPED = 8
-"""The most damaged chunks in a row that a search reads. It bounds a round if the whole archive is unreadable."""
+"""The most chunks that `archive_end` reads. It bounds a round if the whole archive is unreadable."""
+
+SEARCH_PAGE = 100
+
+Search = Callable[[ChunkStore, GenerationNumber, int], ChunkHeader | None]
 
 
-def archive_end(store: ChunkStore, generation: GenerationNumber, up_to: int | None = None) -> ArchiveEnd | None:
-    """Return the end of the archive, or of its chunks up to this number. None if there is no chunk."""
-    listed = store.listed(generation, up_to, page_size=MAX_SKIPPED)
-    newest = next(listed, None)
-    if newest is None:
-        return None
-    headers = (store.header(generation, each.number) for each in islice(chain((newest,), listed), MAX_SKIPPED))
-    return ArchiveEnd(newest, next((each for each in headers if isinstance(each, ChunkHeader)), None))
+def archive_end(store: ChunkStore, generation: GenerationNumber) -> ArchiveEnd | None:
+    """Return what the newest few chunks show of the archive's end. None if there is no chunk."""
+    listed = list(islice(store.listed(generation, page_size=MAX_SKIPPED), MAX_SKIPPED))
+    has_archived = False
+    for each in listed:
+        found = store.header(generation, each.number)
+        if isinstance(found, ChunkHeader):
+            return ArchiveEnd(listed[0], found, has_archived)
+        has_archived |= isinstance(found, Archived)
+    return ArchiveEnd(listed[0], None, has_archived) if listed else None
 
 
-def _at_or_before(store: ChunkStore, generation: GenerationNumber, number: int) -> ChunkHeader | None:
-    """Return the newest readable header up to this number, however many damaged chunks precede it."""
-    found = store.header(generation, number) if number else None
-    while number and not isinstance(found, ChunkHeader):
-        end = archive_end(store, generation, number)
-        if end is None:
-            return None
-        found = end.header
-        number = max(0, end.newest.number - MAX_SKIPPED)
-    return found if isinstance(found, ChunkHeader) else None
+def last_intact(store: ChunkStore, generation: GenerationNumber, number: int) -> ChunkHeader | None:
+    """Return the last intact chunk up to this number. Raise Refused if that one needs an S3 restore."""
+    found = next((each for each in _headers(store, generation, number) if not isinstance(each, Damaged)), None)
+    if isinstance(found, Archived):
+        raise needs_restore(found)
+    return found
+
+
+def needs_restore(chunk: Archived) -> Refused:
+    """Return the error for a chunk that is needed, and that S3 has archived."""
+    todo = "it is restoring this one. For any others, run" if chunk.restoring else "to order their restore, run"
+    why = f"S3 has archived chunks of the log archive, such as {chunk.key}: {todo} {chunk.restore_folder_command}"
+    return Refused(why, UnknownReason.OURS)
+
+
+def _last_readable(store: ChunkStore, generation: GenerationNumber, number: int) -> ChunkHeader | None:
+    return next((each for each in _headers(store, generation, number) if isinstance(each, ChunkHeader)), None)
+
+
+def _headers(
+    store: ChunkStore, generation: GenerationNumber, number: int
+) -> Iterator[ChunkHeader | Damaged | Archived]:
+    """Yield what each chunk's header gives, from this number down. The first needs no listing."""
+    if number:
+        earlier = (each.number for each in store.listed(generation, number - 1, SEARCH_PAGE))
+        found = (store.header(generation, each) for each in chain((number,), earlier))
+        yield from (each for each in found if each is not None)
 
 
 def last_chunk(store: ChunkStore, end: ChunkHeader, fits: Callable[[ChunkHeader], bool]) -> ChunkHeader | None:
@@ -45,7 +70,7 @@ def last_chunk(store: ChunkStore, end: ChunkHeader, fits: Callable[[ChunkHeader]
     found, low, high = None, 1, end.number - 1
     while low <= high:
         middle = (low + high) // 2
-        header = _at_or_before(store, end.generation, middle)
+        header = _last_readable(store, end.generation, middle)
         if header is None or fits(header):
             found = header or found
             low = middle + 1
@@ -64,17 +89,17 @@ def chunk_with(store: ChunkStore, end: ChunkHeader, index: int) -> int:
     return max(oldest, series.first_chunk)
 
 
-def series_ends(store: ChunkStore, end: ChunkHeader) -> Iterator[ChunkHeader]:
+def series_ends(store: ChunkStore, end: ChunkHeader, last: Search = _last_readable) -> Iterator[ChunkHeader]:
     """Yield `end`, then the last chunk of each earlier series."""
     header: ChunkHeader | None = end
     while header is not None:
         yield header
-        header = _at_or_before(store, end.generation, header.series.first_chunk - 1)
+        header = last(store, end.generation, header.series.first_chunk - 1)
 
 
 def end_of_series_after(store: ChunkStore, end: ChunkHeader, manifest: Manifest) -> ChunkHeader | None:
     """Return the last chunk of the series that continues this snapshot. Series before a rollback do not count."""
-    for each in series_ends(store, end):
+    for each in series_ends(store, end, last_intact):
         if each.series.rolled_back_at != end.series.rolled_back_at:
             break
         if each.series.continues(manifest):

@@ -14,7 +14,8 @@ from typing import TypeVar
 
 from agent.aws.errors import AlreadyExists, InArchive, OutOfRange
 from agent.aws.objects import Objects
-from agent.bucket import chunk_format
+from agent.bucket import chunk_format, snapshot_archive
+from agent.model.archived import Archived
 from agent.model.faults import Refused
 from agent.model.ids import GenerationNumber
 from agent.model.known import UnknownReason
@@ -59,12 +60,12 @@ class S3ChunkStore:
             if match is not None and int(match[1]) < LAST_NUMBER:
                 yield ListedChunk(LAST_NUMBER - int(match[1]), each.age_seconds)
 
-    def header(self, generation: GenerationNumber, number: int) -> ChunkHeader | Damaged | None:
+    def header(self, generation: GenerationNumber, number: int) -> ChunkHeader | Damaged | Archived | None:
         return self._read(generation, number, chunk_format.decode_header, chunk_format.HEADER_BYTES)
 
-    def chunks(self, generation: GenerationNumber, numbers: range) -> Generator[Chunk | Damaged, None, None]:
+    def chunks(self, generation: GenerationNumber, numbers: range) -> Generator[Chunk | Damaged | Archived, None, None]:
         with ThreadPoolExecutor(PARALLEL_READS, "chunks") as pool:
-            pending: deque[Future[Chunk | Damaged]] = deque()
+            pending: deque[Future[Chunk | Damaged | Archived]] = deque()
             for number in numbers:
                 pending.append(pool.submit(self._chunk, generation, number))
                 if len(pending) > PARALLEL_READS:
@@ -72,22 +73,25 @@ class S3ChunkStore:
             while pending:
                 yield pending.popleft().result()
 
-    def _chunk(self, generation: GenerationNumber, number: int) -> Chunk | Damaged:
+    def _chunk(self, generation: GenerationNumber, number: int) -> Chunk | Damaged | Archived:
         found = self._read(generation, number, chunk_format.decode, None)
         return Damaged(f"{self._url(generation, number)} is missing") if found is None else found
 
     def _read(
         self, generation: GenerationNumber, number: int, decode: Callable[[bytes], T], first_bytes: int | None
-    ) -> T | Damaged | None:
-        """Return the decoded chunk or header, None if it is absent, or Damaged if it is unreadable or misplaced."""
+    ) -> T | Damaged | Archived | None:
+        """Return the decoded chunk or header, None if it is absent, or Damaged if it is invalid or misplaced."""
         url = self._url(generation, number)
         try:
             answer = self._objects.get_from_s3(chunk_key(generation, number), CHUNK, first_bytes)
             found = None if answer is None else decode(answer["Body"])
         except (ValueError, OutOfRange) as error:
             return Damaged(f"{url} is damaged: {error}")
-        except InArchive as error:
-            return Damaged(str(error))
+        except InArchive:
+            archived = snapshot_archive.state_of(self._objects, chunk_key(generation, number))
+            if archived is None:
+                raise
+            return archived
         header = found.header if isinstance(found, Chunk) else found
         if header is not None and (header.generation, header.number) != (generation, number):
             return Damaged(f"{url} says that it is {header}")

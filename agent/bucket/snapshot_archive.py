@@ -11,10 +11,9 @@ from concurrent.futures import ThreadPoolExecutor
 from datetime import timedelta
 
 from agent.aws.objects import Objects, StoredObject
-from agent.model.archived import ARCHIVE_CLASSES, Archived
+from agent.model.archived import ARCHIVE_CLASSES, TIERED, Archived
 from agent.model.faults import CallError
 
-TIERED = "INTELLIGENT_TIERING"
 TIERED_AFTER = timedelta(days=90)
 """The minimum time without a read or write before Intelligent-Tiering archives an object."""
 
@@ -29,7 +28,7 @@ def archived(objects: Objects, listed: Iterable[StoredObject]) -> Mapping[str, A
     if not candidates:
         return {}
     with ThreadPoolExecutor(min(PARALLEL_READS, len(candidates)), "archived") as pool:
-        states = pool.map(lambda each: _state(objects, each.key), candidates)
+        states = pool.map(lambda each: state_of(objects, each.key), candidates)
     return {each.key: state for each, state in zip(candidates, states, strict=True) if state is not None}
 
 
@@ -38,7 +37,8 @@ def _may_be_archived(each: StoredObject) -> bool:
     return tiered or each.storage_class in ARCHIVE_CLASSES
 
 
-def _state(objects: Objects, key: str) -> Archived | None:
+def state_of(objects: Objects, key: str) -> Archived | None:
+    """Return the object's state, or None if it counts as readable."""
     params = {"Bucket": objects.bucket, "Key": objects.root + key}
     try:
         answer = objects.aws.call(objects.request("HeadObject", key), **params)

@@ -19,7 +19,7 @@ from agent.cli.timeline import Entry
 from agent.daemon.wiring import bucket_only
 from agent.host import history_file
 from agent.host.disk import DataRoot
-from agent.model.change import GENERATION, REPLAY, Change
+from agent.model.change import GENERATION, REPLAY, UNUSED_DATA, Change
 from agent.model.documents import YEARS
 from agent.model.faults import try_read
 from agent.model.known import Unknown, UnknownReason
@@ -148,7 +148,7 @@ def _read(bucket: S3Bucket | Unknown, local_changes: tuple[Change, ...] | Unknow
 
     # The bucket has generations and replays too. The local entries stand in only if those could not be read.
     generations_read = all(name not in ("the bucket", "generations") for name, _ in history.unread)
-    duplicates = (GENERATION, REPLAY) if generations_read else ()
+    duplicates = (GENERATION, REPLAY, UNUSED_DATA) if generations_read else ()
     history.add(source, [timeline.of_change(each) for each in local_changes if each.subject not in duplicates])
     return history
 

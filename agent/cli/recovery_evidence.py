@@ -64,7 +64,7 @@ def _archive_lines(report: RecoveryReport) -> tuple[str, ...]:
         return "", f"log archive: to {reach}, at {in_utc(last.at)}"
     if isinstance(archive, Unknown):
         return () if archive == NOT_ASKED else ("", f"log archive: {archive}")
-    return "", f"log archive: {'none' if archive is None else 'its newest chunks are damaged'}"
+    return "", f"log archive: {'none' if archive is None else 'its newest chunks cannot be read'}"
 
 
 def _snapshot_lines(report: RecoveryReport) -> Iterator[str]:

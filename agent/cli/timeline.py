@@ -8,10 +8,10 @@ from datetime import datetime, timedelta
 from itertools import groupby
 from typing import Literal
 
-from agent.model.change import CAUSES, GENERATION, REPLAY, Change
+from agent.model.change import CAUSES, GENERATION, REPLAY, UNUSED_DATA, Change
 from agent.model.generation import REWRITTEN, GenerationRecord
 from agent.model.snapshot import IMPORTED_GENERATION, MANIFEST, ListedSnapshot, RestoreTestRecord, RestoreTestResult
-from agent.summary.replays import replay_in
+from agent.summary.replays import passed_over_in, replay_in
 
 SNAPSHOT, RESTORE_TEST = "snapshot", "restore test"
 
@@ -58,6 +58,8 @@ def of_generation(record: GenerationRecord) -> Entry:
 def of_replay(record: GenerationRecord) -> Iterator[Entry]:
     if (replay := replay_in(record)) is not None:
         yield Entry(record.created_at, REPLAY, replay.text)
+    if passed_over := passed_over_in(record):
+        yield Entry(record.created_at, UNUSED_DATA, passed_over)
 
 
 def of_snapshots(listed: Iterable[ListedSnapshot]) -> Iterator[Entry]:

@@ -12,6 +12,7 @@ from collections.abc import Iterable
 from dataclasses import dataclass
 
 ARCHIVE_CLASSES = frozenset({"GLACIER", "DEEP_ARCHIVE"})
+TIERED = "INTELLIGENT_TIERING"
 DEEP_TIERS = frozenset({"DEEP_ARCHIVE", "DEEP_ARCHIVE_ACCESS"})
 """The tiers without expedited retrieval."""
 
@@ -31,11 +32,21 @@ class Archived:
     @property
     def restore_command(self) -> str:
         """The AWS CLI command that requests the fastest restore available for this tier."""
+        return self._command(shlex.quote(self.key))
+
+    @property
+    def restore_folder_command(self) -> str:
+        """The same for every object in its folder that has its storage class. S3 refuses it for those it can read."""
+        kind = self.tier if self.tier in ARCHIVE_CLASSES else TIERED
+        where = f"--bucket {shlex.quote(self.bucket)} --prefix {shlex.quote(self.key.rpartition('/')[0] + '/')}"
+        keys = f"""--query "Contents[?StorageClass=='{kind}'].[Key]" --output text"""
+        return f"aws s3api list-objects-v2 {where} {keys} | xargs -P 8 -I {{}} {self._command('{}')}"
+
+    def _command(self, key: str) -> str:
         request: dict[str, object] = {"Days": COPY_FOR_DAYS} if self.tier in ARCHIVE_CLASSES else {}
         request["GlacierJobParameters"] = {"Tier": "Standard" if self.tier in DEEP_TIERS else "Expedited"}
         wanted = shlex.quote(json.dumps(request, separators=(",", ":")))
-        where = f"--bucket {shlex.quote(self.bucket)} --key {shlex.quote(self.key)}"
-        return f"aws s3api restore-object {where} --restore-request {wanted}"
+        return f"aws s3api restore-object --bucket {shlex.quote(self.bucket)} --key {key} --restore-request {wanted}"
 
 
 def restore_commands(archived: Iterable[Archived]) -> str:

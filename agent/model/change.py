@@ -9,6 +9,8 @@ GENERATION = "generation"
 """The subject of a new generation."""
 REPLAY = "log archive"
 """The subject of the replay in the recovery that created a generation."""
+UNUSED_DATA = "unused data"
+"""The subject of what that recovery passed over."""
 CAUSES = {
     "first": "as the first cluster",
     "quorum-lost": "after the quorum was lost",

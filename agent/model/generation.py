@@ -27,6 +27,9 @@ AGENTLESS = "groups_without_agent"
 REVISION = "revision"
 """The other such key: the revision of a cluster that was running before its record."""
 
+PASSED_OVER = "passed_over"
+"""The key of the evidence that names the data which a recovery could not use."""
+
 ADOPTED = "adopted"
 """The cause of a generation that was running before its record. The evidence has its `cluster_id` and `members`."""
 

@@ -129,11 +129,25 @@ class ListedChunk:
 
 
 @dataclass(frozen=True, slots=True)
+class UnreadEnd:
+    """A newest chunk whose header is not known. Only a search of the whole archive shows how far that reaches."""
+
+    generation: GenerationNumber
+    number: int
+
+
+@dataclass(frozen=True, slots=True)
 class ArchiveEnd:
     """The end of a generation's archive."""
 
     newest: ListedChunk
-    header: ChunkHeader | None  # of the newest chunk that is not damaged; None: all recent ones are
+    header: ChunkHeader | None  # of the newest chunk that can be read; None: no recent one can
+    has_archived: bool = False  # a later chunk is intact, but needs an S3 restore
+
+    @property
+    def last(self) -> ChunkHeader | None:
+        """The header of the last intact chunk, or None if it is not known."""
+        return None if self.has_archived else self.header
 
     def extends(self, manifest: Manifest, listed: Iterable[ListedSnapshot]) -> bool:
         """Return whether the archive has entries that the snapshot lacks, and that no rollback has undone.

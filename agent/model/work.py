@@ -15,7 +15,7 @@ from datetime import datetime
 from agent.model.generation import SourceSnapshot
 from agent.model.ids import ClientUrl, GenerationNumber, InstanceId, MemberId, Nonce, PeerUrl
 from agent.model.known import Unknown
-from agent.model.log_archive import ChunkHeader
+from agent.model.log_archive import ChunkHeader, UnreadEnd
 from agent.model.snapshot import Manifest, Origin, Rescued, SnapshotName
 
 
@@ -40,7 +40,8 @@ class RescueLog:
 class ReplayArchive:
     """Apply the log archive up to this chunk to the newest snapshot that it continues, and store the result as one."""
 
-    end: ChunkHeader
+    end: ChunkHeader | UnreadEnd
+    newest: SnapshotName  # the best snapshot at that time. If it turns out bad, another replay may give more
 
 
 @dataclass(frozen=True, slots=True)

@@ -27,7 +27,8 @@ from agent.model.observation import BucketSound, Observation
 from agent.model.snapshot import Manifest
 from agent.model.unlisted import Unlisted
 from agent.model.versions import number_of
-from agent.model.work import ReplayArchive, TaskEnded
+from agent.model.work import TaskEnded
+from agent.safety.best_source import check_best_source
 from agent.safety.failing import failing
 from agent.safety.handover_checks import absent_unmanaged_members, no_unmanaged_member_may_serve
 from agent.safety.revision_checks import begins_above_known_revisions
@@ -113,56 +114,20 @@ def _check_successor(record: GenerationRecord, o: Observation, memory: Memory) -
     """Replace only a generation that can never come back, and never from less data than has survived."""
     if not isinstance(o.head, GenerationRecord) or isinstance(o.reports, Unknown):
         return ("the previous generation is unknown",)
-    intact = [each for each in _current_reports(o) if each.data is ReportedData.INTACT and not each.trouble]
-    sound = [each for each in intact if each.position and each.position.last_index]
-    sources = {f"survivor {each.instance}" for each in sound}
-    enough = all(_has_all_of(o.manifest, each, record) for each in _without_uncommitted_branches(sound))
-    source = None if record.seed is None else record.seed.source
     never_had_data = o.formed is None and o.head.seed is None and bool(o.head.founders) and not _reports_with_data(o)
-    return _check_loss(o, memory) + failing(
-        the_record_is_for_the_next_generation=record.generation == o.head.generation + 1,
-        no_surviving_member_has_more_than_the_source=source in sources or enough,
-        the_log_archive_has_no_more_than_the_source=_archive_is_used(record, sound, o, memory),
-        no_data_is_replaced_by_an_empty_cluster=record.seed is not None or never_had_data,
-        initial_members_can_read_the_source=all(_can_read(o.manifest, each, record) for each in _current_reports(o)),
-        no_revision_is_repeated=begins_above_known_revisions(record, o),
-        the_source_snapshot_was_verified=record.seed is None or record.seed.sha256 in _verified_digests(o),
-    )
-
-
-def _archive_is_used(record: GenerationRecord, survivors: list[Report], o: Observation, memory: Memory) -> bool:
-    """Return whether the archive was read, and is behind the source, was replayed, or cannot be replayed."""
-    archive, manifest, tried = o.log_archive, o.manifest, memory.recovery.replay
-    if isinstance(archive, Unknown) or isinstance(o.snapshots, Unknown):
-        return False
-    if archive is None or archive.header is None or not isinstance(manifest, Manifest) or record.seed is None:
-        return True
-    last = archive.header
-    chosen = [each.position for each in survivors if record.seed.source == f"survivor {each.instance}"]
     return (
-        not archive.extends(manifest, o.snapshots)
-        or any(each is not None and each.end >= last.end for each in chosen)
-        or (manifest.replayed is not None and manifest.replayed.chunk >= last.number)
-        or (tried is not None and tried.task == ReplayArchive(last))
+        _check_loss(o, memory)
+        + check_best_source(record, _reports_with_data(o), o, memory)
+        + failing(
+            the_record_is_for_the_next_generation=record.generation == o.head.generation + 1,
+            no_data_is_replaced_by_an_empty_cluster=record.seed is not None or never_had_data,
+            initial_members_can_read_the_source=all(
+                _can_read(o.manifest, each, record) for each in _current_reports(o)
+            ),
+            no_revision_is_repeated=begins_above_known_revisions(record, o),
+            the_source_snapshot_was_verified=record.seed is None or record.seed.sha256 in _verified_digests(o),
+        )
     )
-
-
-def _without_uncommitted_branches(survivors: list[Report]) -> list[Report]:
-    """Drop each log that lacks an entry that another member knows to be committed: its tail was never committed."""
-    logs = [each.position for each in survivors if each.position is not None]
-    return [each for each in survivors if each.position and all(map(each.position.covers, logs))] or survivors
-
-
-def _has_all_of(manifest: Manifest | Unknown | None, survivor: Report, record: GenerationRecord) -> bool:
-    """Return whether the record's source snapshot is from the same cluster and reaches as far as this member's log.
-
-    The term counts first: a longer log with an older term has a tail that was never committed.
-    """
-    if not isinstance(manifest, Manifest) or survivor.position is None or record.seed is None:
-        return False
-    is_source = record.seed.manifest == manifest.name.manifest_key and manifest.cluster_id == survivor.cluster_id
-    committed = manifest.rescued is None or manifest.rescued.position.covers(survivor.position)
-    return is_source and committed and manifest.cluster_id is not None and manifest.end >= survivor.position.end
 
 
 def _can_read(manifest: Manifest | Unknown | None, report: Report, record: GenerationRecord) -> bool:

@@ -15,7 +15,7 @@ from agent.model.actions import (
     StartEtcd,
     StopEtcd,
 )
-from agent.model.change import CAUSES, GENERATION, REPLAY, Change
+from agent.model.change import CAUSES, GENERATION, REPLAY, UNUSED_DATA, Change
 from agent.model.round import Round
 from agent.summary.values import AgentState, EtcdState, Health, Role, Row, Summary
 from agent.summary.views import Generation, LastHandover
@@ -64,6 +64,8 @@ def of_generation(head: Generation | None) -> Iterator[Change]:
         yield Change(head.created_at, GENERATION, text.rstrip())
         if head.replay is not None:
             yield Change(head.created_at, REPLAY, head.replay.text)
+        if head.passed_over:
+            yield Change(head.created_at, UNUSED_DATA, head.passed_over)
 
 
 def of_handover(last: LastHandover | None) -> Iterator[Change]:

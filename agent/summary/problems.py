@@ -452,4 +452,8 @@ def _new_generation(s: Summary, e: Evidence) -> Iterator[Problem]:
             todo = "No acknowledged write was lost: the recovery had the kept volume of every voter."
         elif head.replay is not None and head.replay.ended_early:
             todo = "Check which writes were lost: the log archive was not replayed to its end, and `history` says why."
+        elif head.passed_over:
+            todo = (
+                "Check which writes were lost: a damaged raft log or snapshot was passed over, and `history` names it."
+            )
         yield Problem(what, todo, "EtcdNewGeneration", head.created_at, degrades=False)

@@ -1,4 +1,4 @@
-"""Puts into words what a generation's record says about the replay of the log archive."""
+"""Puts into words what a generation's record says about the replay of the log archive, and about unused data."""
 
 from __future__ import annotations
 
@@ -6,7 +6,7 @@ from contextlib import suppress
 from dataclasses import dataclass
 from datetime import UTC, datetime
 
-from agent.model.generation import GenerationRecord
+from agent.model.generation import PASSED_OVER, GenerationRecord
 from agent.model.limits import clipped
 
 LONGEST_REASON = 500
@@ -34,3 +34,12 @@ def replay_in(record: GenerationRecord) -> Replay | None:
         until = f"{datetime.fromisoformat(str(until)).astimezone(UTC):%F %X} UTC"
     text = f"{subject} replayed the log archive up to {until}"
     return Replay(f"{text}, and ENDED EARLY, so later writes are lost: {stopped}", True) if stopped else Replay(text)
+
+
+def passed_over_in(record: GenerationRecord) -> str:
+    """Return a sentence about the better data that the recovery could not use, or "" if there was none."""
+    lines = record.cause.evidence.get(PASSED_OVER)
+    if not isinstance(lines, list) or not lines:
+        return ""
+    named = clipped("; ".join(map(str, lines)), 2 * LONGEST_REASON)
+    return f"the recovery into generation {record.generation} PASSED OVER data that no instance could use: {named}"

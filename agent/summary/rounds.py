@@ -36,7 +36,7 @@ from agent.model.unlisted import described
 from agent.model.versions import minor_of
 from agent.summary.lossless import had_every_volume
 from agent.summary.outages import outages_in
-from agent.summary.replays import replay_in
+from agent.summary.replays import passed_over_in, replay_in
 from agent.summary.values import ActiveHold, Activity, LastRestoreTest, Snapshot, Snapshots
 from agent.summary.views import (
     AgentView,
@@ -265,7 +265,7 @@ def _generation_fact(o: Observation, memory: Memory) -> Generation | None:
     if isinstance(head, Unknown) or (isinstance(o.formed, Unknown) and not formed):
         return None
     found = Generation(o.wall, head.generation, head.created_at, head.cause.kind, formed, replay_in(head))
-    return replace(found, had_every_volume=had_every_volume(head))
+    return replace(found, had_every_volume=had_every_volume(head), passed_over=passed_over_in(head))
 
 
 def volumes_fact(ledger: Ledger, now: datetime) -> VolumeLedger:

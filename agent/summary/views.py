@@ -75,6 +75,7 @@ class Generation:
     cause: str = ""
     formed: bool = False
     replay: Replay | None = None  # None: its recovery did not need the log archive
+    passed_over: str = ""  # what its recovery could not use; "": nothing
     had_every_volume: bool = False  # its recovery had the kept volume of every voter, so it lost no write
 
 

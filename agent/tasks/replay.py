@@ -20,7 +20,7 @@ from agent.model.faults import Refused, Unavailable, Unusable
 from agent.model.generation import GenerationRecord
 from agent.model.ids import GenerationNumber, InstanceId
 from agent.model.known import Unknown
-from agent.model.log_archive import ChunkHeader
+from agent.model.log_archive import ChunkHeader, UnreadEnd
 from agent.model.policy import Policy
 from agent.model.snapshot import Manifest, Origin, SnapshotName
 from agent.tasks.runner import OnBytes
@@ -56,14 +56,14 @@ class ArchiveTasks:
 
             yield Replayer(self.chunks, listed, self.manifest, load, version)
 
-    def replay_to_end(self, end: ChunkHeader, on_bytes: OnBytes) -> Manifest | None:
+    def replay_to_end(self, end: ChunkHeader | UnreadEnd, on_bytes: OnBytes) -> Manifest | None:
         """Store the newest state that the archive reaches as a snapshot. Return None if a snapshot has it already."""
         with self.replayer(on_bytes) as replayer:
             replay = replayer.to_end(end)
             if replay is None:
                 return None
             if replay.header is None:
-                raise Unusable(f"nothing can be replayed on {replay.base.name}: {replay.stopped}")
+                raise Unusable(f"a replay on {replay.base.name} adds nothing: {replay.stopped}")
             if replay.stopped:
                 log.warning("the replay ends early, at revision %d: %s", replay.database.revision, replay.stopped)
             return self.store_snapshot(replay, end.generation, Origin.RESCUE, on_bytes)

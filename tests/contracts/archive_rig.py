@@ -14,6 +14,7 @@ from agent.etcd.files.tail import LogTail
 from agent.model.ids import InstanceId
 from agent.model.log_archive import Assignment, ChunkHeader
 from agent.model.snapshot import Manifest
+from agent.model.work import ReplayArchive
 from agent.system.clock import SystemClock
 from tests.contracts.etcd_cluster import Server, wait_until
 from tests.contracts.task_rig import GENERATION, Placement, TaskRig
@@ -65,6 +66,9 @@ class ArchiveRig(TaskRig):
 
         wait_until(has_all, "the archive stays behind")
         return self.end
+
+    def replay(self, end: ChunkHeader) -> Manifest | None:
+        return self.run(ReplayArchive(end, max(each.name for each in self.store.listed())))
 
     @property
     def end(self) -> ChunkHeader:

@@ -12,6 +12,7 @@ import zstandard
 from agent.aws.objects import Objects
 from agent.bucket import chunk_format
 from agent.bucket.chunk_store import S3ChunkStore, chunk_key
+from agent.model.archived import Archived
 from agent.model.faults import Unavailable
 from agent.model.ids import GenerationNumber
 from agent.model.log_archive import Chunk
@@ -89,6 +90,15 @@ def test_chunks_are_listed_newest_first_and_other_keys_are_left_alone(objects: O
 def test_a_chunk_under_another_key_is_damaged(objects: Objects) -> None:
     objects.put_bytes(chunk_key(FIRST, 7), STORED, "application/zstd", once=True)
     assert "says that it is chunk 40" in repr(S3ChunkStore(objects).header(FIRST, 7))
+
+
+def test_a_chunk_in_glacier_is_not_damaged(objects: Objects) -> None:
+    store, where = S3ChunkStore(objects), {"Bucket": REAL, "Key": objects.root + chunk_key(FIRST, 40)}
+    client("s3").put_object(**where, Body=STORED, StorageClass="GLACIER")
+    archived = Archived(REAL, where["Key"], "GLACIER")
+    assert [store.header(FIRST, 40), *store.chunks(FIRST, range(40, 41))] == [archived, archived]
+    client("s3").restore_object(**where, RestoreRequest={"Days": 1})
+    assert store.header(FIRST, 40) == CHUNK.header
 
 
 def test_a_failed_read_or_a_proxys_page_is_no_damage(objects: Objects, gateway: Gateway) -> None:

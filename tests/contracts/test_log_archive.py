@@ -21,7 +21,7 @@ from agent.model.faults import Refused
 from agent.model.known import UnknownReason
 from agent.model.log_archive import AtRevision, AtTime, Chunk, Point, ShippingState
 from agent.model.snapshot import Origin, RestoreTestResult
-from agent.model.work import ReplayArchive, RestoreTest
+from agent.model.work import RestoreTest
 from agent.system.clock import SystemClock
 from tests.contracts.archive_rig import ArchiveRig, data_in
 from tests.contracts.aws_stand_in import REAL, Gateway, client, s3_error
@@ -117,7 +117,7 @@ def test_the_etcd_of_a_replay_contacts_no_member(one: ArchiveRig, version: EtcdV
         with pytest.raises(BlockingIOError):  # noqa: PT012
             while True:
                 peer.accept()[0].close()  # the real member's attempts
-        manifest = one.run(ReplayArchive(end))
+        manifest = one.replay(end)
         with pytest.raises(BlockingIOError):
             peer.accept()
     assert manifest is not None
@@ -167,7 +167,7 @@ def test_a_bad_chunk_ends_the_replay_and_fails_the_restore_test(one: ArchiveRig,
     record = one.bucket.last_restore_test()
     assert record is not None
     assert (record.result, where["Key"] in record.detail) == (RestoreTestResult.FAILED, True)
-    manifest = one.run(ReplayArchive(end))
+    manifest = one.replay(end)
     assert manifest is not None
     assert manifest.replayed is not None
     assert manifest.name.revision == good
@@ -268,4 +268,4 @@ def test_a_rollback_begins_a_series_that_no_older_snapshot_continues(
     assert (end.number, end.series.first_chunk) == (undone.number + 1,) * 2
     assert end.series.rolled_back_at is not None
     with pytest.raises(Refused, match="continues none"):
-        one.run(ReplayArchive(end))
+        one.replay(end)

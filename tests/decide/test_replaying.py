@@ -9,10 +9,11 @@ import pytest
 
 from agent.decide.recovery.replaying import TURN
 from agent.model.actions import AlertOperator, BeginTask, CreateGeneration, Wait
-from agent.model.generation import LeaderView
+from agent.model.archived import Archived
+from agent.model.generation import PASSED_OVER, LeaderView
 from agent.model.ids import InstanceId
 from agent.model.known import NOT_ASKED, Unknown, UnknownReason
-from agent.model.log_archive import ArchiveEnd, ChunkHeader, ListedChunk
+from agent.model.log_archive import ArchiveEnd, ChunkHeader, ListedChunk, UnreadEnd
 from agent.model.reasons import Blocker, Reason
 from agent.model.snapshot import Manifest
 from agent.model.work import FetchSource, ReplayArchive, TakeSnapshot, TaskEnded, TaskRunning
@@ -37,6 +38,7 @@ from tests.decide.examples import (
     instance,
     manifest,
     membership,
+    next_record,
     rescue_of,
     seed,
     snapshot_name,
@@ -46,7 +48,7 @@ from tests.decide.examples import (
 from tests.decide.test_recovering import STREAM, assert_waits, fetched, next_of, task_of
 
 LAST = header()
-REPLAY = ReplayArchive(LAST)
+REPLAY = ReplayArchive(LAST, snapshot_name())
 DAMAGED = Unknown(UnknownReason.FAILED, "entry 851 is not in the archive")
 UNUSED_ARCHIVE = "cannot confirm that the log archive has no more than the source"
 
@@ -102,7 +104,9 @@ def test_an_archive_that_adds_nothing_is_not_replayed(example: Example) -> None:
 
 def test_one_clock_alone_does_not_make_the_archive_look_undone() -> None:
     slow_clock = header(at=NOW - timedelta(minutes=10))
-    assert task_of(lost().seeing(log_archive=ArchiveEnd(ListedChunk(40, 120), slow_clock))) == ReplayArchive(slow_clock)
+    assert task_of(lost().seeing(log_archive=ArchiveEnd(ListedChunk(40, 120), slow_clock))) == ReplayArchive(
+        slow_clock, snapshot_name()
+    )
     assert task_of(lost().seeing(snapshots=(a_snapshot(age_seconds=1),))) == REPLAY, "a slow upload"
 
 
@@ -128,7 +132,7 @@ class TestWithASurvivor:
     @pytest.mark.parametrize("last", [header(1001), header(900, term=8)], ids=["longer", "later term"])
     def test_the_archive_wins_by_rafts_rule(self, last: ChunkHeader) -> None:
         example = a_lost_three(A).seeing(log_archive=ending_with(last))
-        assert task_of(example) == ReplayArchive(last)
+        assert task_of(example) == ReplayArchive(last, snapshot_name())
         assert task_of(with_newest(example, replay_of(last))) == FetchSource(replay_of(last))
 
     def test_the_survivor_wins_a_tie(self) -> None:
@@ -158,7 +162,9 @@ class TestTurns:
         newer = header(series=replace(SERIES, etcd_version="3.6.1"))
         reports = fresh(empty_report(D), empty_report(E, etcd_version="3.6.1"))
         assert_waits(lost(D, newer).seeing(reports=reports), Blocker.RESCUE, f"the turn of {E}")
-        assert task_of(lost(E, newer).seeing(reports=reports, etcd_version="3.6.1")) == ReplayArchive(newer)
+        assert task_of(lost(E, newer).seeing(reports=reports, etcd_version="3.6.1")) == ReplayArchive(
+            newer, snapshot_name()
+        )
         assert lost(D, newer).action_as(AlertOperator).reason is Reason.NEWER_SNAPSHOT
 
 
@@ -188,15 +194,50 @@ class TestFailures:
         created = next_of(with_newest(lost(E), made).seeing(disk=fetched(made)))
         assert created.cause.evidence["log_archive"]["stopped"] == "chunk 30 is damaged"
 
-    @pytest.mark.parametrize(("last", "said"), [(None, "its newest chunks"), (header(850), "the chunks after 40")])
-    def test_damage_at_the_end_is_recorded(self, last: ChunkHeader | None, said: str) -> None:
-        example = lost().seeing(log_archive=ArchiveEnd(ListedChunk(42, 120), last), disk=fetched(manifest()))
-        assert next_of(example).cause.evidence["log_archive"]["stopped"] == f"{said} are damaged"
+    def test_damage_at_the_end_is_recorded(self) -> None:
+        example = lost().seeing(log_archive=ArchiveEnd(ListedChunk(42, 120), header(850)), disk=fetched(manifest()))
+        assert next_of(example).cause.evidence[PASSED_OVER] == ["the log archive: the chunks after 40 are damaged"]
+        assert "PASSED OVER the log archive" in example.checked.because
+
+    @for_each(
+        damaged=lost().seeing(log_archive=ArchiveEnd(ListedChunk(42, 120), None)),
+        archived=lost().seeing(log_archive=ArchiveEnd(ListedChunk(42, 120), header(850), has_archived=True)),
+    )
+    def test_an_end_that_cannot_be_read_is_searched_for(self, example: Example) -> None:
+        search, ready = ReplayArchive(UnreadEnd(1, 42), snapshot_name()), example.seeing(disk=fetched(manifest()))
+        assert task_of(ready) == search
+        searched = after(task_ended(search), ready)
+        assert next_of(searched).cause.evidence["log_archive"]["stopped"] == "its newest chunks are damaged"
+        assert ready.checks_against(searched.action) == (UNUSED_ARCHIVE,)
+
+    def test_a_replay_is_repeated_if_the_snapshot_that_it_relied_on_is_bad(self) -> None:
+        newer = snapshot_name(900)
+        example = lost().seeing(snapshots=(a_snapshot(), a_snapshot(newer, bad=True)))
+        assert task_of(after(task_ended(ReplayArchive(LAST, newer)), example)) == REPLAY
+
+    def test_the_record_says_that_an_archive_had_no_snapshot_to_follow(self) -> None:
+        second = replace(next_record(manifest()), founders=lost().o.head.founders)
+        example = lost(last=header(generation=2)).seeing(head=second, disk=fetched(manifest()), earlier_records=())
+        lines = next_of(example).cause.evidence[PASSED_OVER]
+        assert lines == ["the log archive: generation 2 has no sound snapshot to replay it on"]
+
+    def test_the_record_names_each_newer_snapshot_that_is_unusable(self) -> None:
+        faults = [{"bad": True}, {"stored_bytes": None}, {"committed": False}, {"bad": True, "undone": True}]
+        newer = [replace(a_snapshot(snapshot_name(900 - at)), **each) for at, each in enumerate(faults)]
+        listed = (a_snapshot(snapshot_name(700), bad=True), a_snapshot(), *newer)
+        lines = next_of(all_terminated().seeing(snapshots=listed, disk=fetched(manifest()))).cause.evidence[PASSED_OVER]
+        said = ["it is marked as bad", "its data is missing", "it has no manifest"]
+        assert lines == [f"{each.name}: {why}" for each, why in zip(newer, said, strict=False)]
+
+    def test_an_archived_snapshot_is_awaited_unless_an_older_one_can_be_replayed_on(self) -> None:
+        archived = replace(a_snapshot(), archived=(Archived("acme", snapshot_name().data_key, "GLACIER"),))
+        assert lost().seeing(snapshots=(archived,)).action_as(AlertOperator).reason is Reason.ARCHIVED_SNAPSHOT
+        assert task_of(lost().seeing(snapshots=(a_snapshot(snapshot_name(700)), archived))) == REPLAY
 
     def test_a_replay_is_repeated_for_a_late_chunk_or_if_its_snapshot_is_bad(self) -> None:
         made, late = replay_of(LAST), header(1210, number=41)
         done = task_ended(REPLAY, manifest=made)
-        assert task_of(after(done, with_newest(lost(last=late), made))) == ReplayArchive(late)
+        assert task_of(after(done, with_newest(lost(last=late), made))) == ReplayArchive(late, made.name)
         assert task_of(after(done, lost().seeing(snapshots=(a_snapshot(), a_snapshot(made.name, bad=True))))) == REPLAY
         assert task_of(after(task_ended(REPLAY), lost())) == FetchSource(manifest()), "the snapshot had all entries"
 

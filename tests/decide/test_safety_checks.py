@@ -34,7 +34,16 @@ from agent.model.actions import (
 from agent.model.cluster import Alarm, AlarmKind, Member
 from agent.model.disk import Data, Disk, EtcdRunning, Stage
 from agent.model.fleet import InstanceState
-from agent.model.generation import FIRST_GENERATION, Exclusion, InitialSlot, LeaderView, Report, ReportedData
+from agent.model.generation import (
+    FIRST_GENERATION,
+    PASSED_OVER,
+    Cause,
+    Exclusion,
+    InitialSlot,
+    LeaderView,
+    Report,
+    ReportedData,
+)
 from agent.model.ids import InstanceId, MemberId
 from agent.model.known import NOT_ASKED
 from agent.model.members import MemberEntry
@@ -381,6 +390,10 @@ class TestClaiming:
         assert is_rejected(WriteClaim(FIRST_GENERATION, claim(A)), ready_to_claim().seeing(disk=Disk(None, Data.EMPTY)))
 
 
+def naming_damage(create: CreateGeneration) -> CreateGeneration:
+    return CreateGeneration(replace(create.record, cause=Cause("quorum-lost", {PASSED_OVER: ["it is damaged"]})))
+
+
 class TestReplacingAGeneration:
     ready = all_terminated().seeing(disk=Disk(None, Data.ABSENT, seeds=frozenset({manifest().sha256})))
     create = CreateGeneration(replace(record(D, E, generation=2), seed=seed(manifest())))
@@ -416,7 +429,7 @@ class TestReplacingAGeneration:
         )
         here = fleet(*map(instance, (A, D, E)))
         assert is_rejected(empty, self.ready.seeing(formed=None, fleet=here, reports=damaged))
-        assert not is_rejected(empty, self.ready.seeing(formed=None))
+        assert not is_rejected(empty, self.ready.seeing(formed=None, snapshots=()))
 
     @pytest.mark.parametrize("field", ["fleet", "reports", "exclusions"])
     def test_never_while_a_needed_fact_is_unknown(self, field: str) -> None:
@@ -441,8 +454,9 @@ class TestReplacingAGeneration:
         gone = fleet(*(instance(each, InstanceState.TERMINATED) for each in (A, B)), instance(D), instance(E))
         known = replace(gone, unheard_of=frozenset({InstanceId(missing.name)}))
         unknown = self.ready.seeing(reports=alone, fleet=known)
-        assert is_rejected(self.create, unknown)
-        assert not is_rejected(self.create, unknown.remembering(ended_since={missing.name: NOW - timedelta(minutes=5)}))
+        create = naming_damage(self.create)
+        assert is_rejected(create, unknown)
+        assert not is_rejected(create, unknown.remembering(ended_since={missing.name: NOW - timedelta(minutes=5)}))
 
 
 class TestTheSource:
@@ -476,13 +490,31 @@ class TestTheSource:
             assert is_rejected(self.from_(covers), self.ready.seeing(manifest=other))
         assert is_rejected(CreateGeneration(record(D, E, generation=2)), self.ready.seeing(manifest=covers))
 
-    def test_data_that_cannot_be_rescued_does_not_count(self) -> None:
+    def test_data_that_cannot_be_rescued_does_not_count_if_the_record_names_it(self) -> None:
         for report in (
             data_report(A, B, C, trouble="etcd panics"),
-            data_report(A, data=ReportedData.DAMAGED, position=None, members=()),
+            data_report(A, data=ReportedData.DAMAGED, position=None, members=(), trouble="a checksum"),
         ):
             example = self.ready.seeing(reports=fresh(report, empty_report(D), empty_report(E)))
-            assert not is_rejected(self.from_(manifest()), example)
+            assert is_rejected(self.from_(manifest()), example)
+            assert not is_rejected(naming_damage(self.from_(manifest())), example)
+
+    def test_a_raft_log_is_rejected_beside_a_longer_log_or_a_later_snapshot(self) -> None:
+        made = rescue_of(data_report(A, B, C))
+        example = a_lost_three(A).seeing(work=TaskEnded(TakeSnapshot(FIRST_GENERATION), NOW, NOW, manifest=made))
+        create = self.from_(made, "survivor i-a")
+        assert not is_rejected(create, example)
+        assert is_rejected(create, example.seeing(manifest=manifest(raft_index=1001)))
+        longer = data_report(E, A, B, C, D, position=replace(POSITION, last_index=1001))
+        failed = example.seeing(reports=fresh(data_report(A, B, C), empty_report(D), longer)).checks_against(create)
+        assert "cannot confirm that no surviving member has more than the source" in failed
+
+    def test_an_older_snapshot_is_rejected_unless_the_newer_is_bad_and_named(self) -> None:
+        example, create = all_terminated().seeing(disk=self.ready.o.disk), self.from_(manifest())
+        sound, bad = ((a_snapshot(), a_snapshot(snapshot_name(900), bad=each)) for each in (False, True))
+        assert is_rejected(naming_damage(create), example.seeing(snapshots=sound))
+        assert is_rejected(create, example.seeing(snapshots=bad))
+        assert not is_rejected(naming_damage(create), example.seeing(snapshots=bad))
 
 
 class TestStoppingEtcdForARescue:

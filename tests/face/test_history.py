@@ -63,6 +63,13 @@ def test_a_replay_has_a_line_of_its_own(evidence: object, text: str | None) -> N
     assert [each.text for each in timeline.of_replay(recovered)] == expected
 
 
+@pytest.mark.parametrize(("evidence", "lines"), [(["a: damaged", "b: bad"], 1), ([], 0), ("another format", 0)])
+def test_what_a_recovery_passed_over_has_a_line_of_its_own(evidence: object, lines: int) -> None:
+    recovered = replace(next_record(manifest()), cause=Cause("quorum-lost", {"passed_over": evidence}))
+    text = "the recovery into generation 2 PASSED OVER data that no instance could use: a: damaged; b: bad"
+    assert [each.text for each in timeline.of_replay(recovered)] == [text] * lines
+
+
 def test_only_a_sound_snapshot_and_a_passed_test_are_routine() -> None:
     odd: list[dict[str, Any]] = [
         {"bad": True},

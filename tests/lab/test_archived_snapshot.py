@@ -5,11 +5,14 @@ from __future__ import annotations
 import json
 import shlex
 from collections.abc import Iterator
+from functools import partial
 from typing import Any
 
 import pytest
 
 from agent.lab.client import Lab
+from tests.lab.archiving import SETTINGS, archiving_lab, kill_at_once, write_and_archive
+from tests.lab.conftest import MakeLab
 from tests.lab.evidence import Document, events
 from tests.lab.harness import statuses, wait_until, wait_whole
 from tests.lab.losing import (
@@ -18,6 +21,7 @@ from tests.lab.losing import (
     generations,
     hash_kv,
     head,
+    keys,
     manifests,
     root,
     terminate_together,
@@ -26,6 +30,8 @@ from tests.lab.losing import (
     wait_formed,
     wait_recovered,
 )
+from tests.lab.shell import type_on
+from tests.pages import Block
 
 pytestmark = [pytest.mark.lab, pytest.mark.timeout(900)]
 AS_TAKEN: dict[str, Any] = {
@@ -63,10 +69,10 @@ def hints(lab: Lab) -> list[str]:
 
 def wait_named(lab: Lab, snapshot: Document) -> str:
     """Wait for the hint that names both objects of the snapshot, and return its commands."""
-    keys = [f"{root(lab)[1]}{snapshot['snapshot']}{suffix}" for suffix in (".db.zst", ".json")]
+    objects = [f"{root(lab)[1]}{snapshot['snapshot']}{suffix}" for suffix in (".db.zst", ".json")]
 
     def named() -> list[str]:
-        return [each for each in hints(lab) if all(f"--key {key} " in each for key in keys)]
+        return [each for each in hints(lab) if all(f"--key {key} " in each for key in objects)]
 
     wait_until(lambda: bool(named()), LONG_S, "an agent names the archived snapshot")
     return named()[-1].partition(": ")[2]
@@ -102,3 +108,27 @@ def test_recovery_waits_for_the_restore_commands_that_the_agents_print(
     record = recovered(lab, before[-1] + 1)
     assert record["seed"]["manifest"] == f"{newest['snapshot']}.json"
     holds_exactly(lab, newest)
+
+
+@pytest.mark.long
+def test_the_log_archive_outlasts_glacier_if_the_operator_runs_the_printed_commands(make_lab: MakeLab) -> None:
+    lab = archiving_lab(make_lab, instances=1, settings={**QUICK, "snapshots": SETTINGS["snapshots"]})
+    load = write_and_archive(lab, chunks=3)
+    kill_at_once(lab, *lab.instances())
+    bucket, prefix = root(lab)
+    for key in (*(each for each in keys(lab, "snapshots/") if each.endswith(".zst")), *keys(lab, "log/")):
+        where = {"Bucket": bucket, "Key": prefix + key}
+        lab.aws("s3").copy_object(**where, CopySource=where, StorageClass="GLACIER")
+
+    def printed(start: str) -> list[str]:
+        said = (
+            line.get(field, "") for each in lab.instances() for line in events(each) for field in ("hint", "because")
+        )
+        return [start + text.partition(start)[2] for text in said if start in text]
+
+    for start in ("aws s3api restore-object", "aws s3api list-objects-v2"):
+        wait_until(partial(printed, start), LONG_S, f"an alert with `{start}`")
+        assert generations(lab) == [1]
+        type_on(lab, lab.instances()[0].id, Block("the alert", printed(start)[-1]))
+    assert "passed_over" not in wait_recovered(lab, 2)["cause"]["evidence"]
+    assert load.missing() == []

@@ -31,3 +31,11 @@ def test_a_restore_in_progress_needs_no_command() -> None:
     one, other = Archived("b", "one", "GLACIER", restoring=True), Archived("b", "other", "GLACIER")
     assert restore_commands((one, other)) == other.restore_command
     assert restore_commands((one,)) == ""
+
+
+@pytest.mark.parametrize(("tier", "kind"), [("GLACIER", "GLACIER"), ("ARCHIVE_ACCESS", "INTELLIGENT_TIERING")])
+def test_a_folder_is_restored_by_its_storage_class(tier: str, kind: str) -> None:
+    archived = Archived("acme", "a prefix/log/000001/x.zst", tier)
+    listing, each = map(shlex.split, archived.restore_folder_command.split(" | "))
+    assert listing[5:9] == ["--prefix", "a prefix/log/000001/", "--query", f"Contents[?StorageClass=='{kind}'].[Key]"]
+    assert each[5:] == [word.replace(archived.key, "{}") for word in shlex.split(archived.restore_command)]

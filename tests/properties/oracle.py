@@ -61,7 +61,7 @@ from agent.model.generation import (
 from agent.model.handover import Handover, Phase
 from agent.model.ids import InstanceId, MemberId
 from agent.model.known import Unknown, UnknownReason
-from agent.model.log_archive import ArchiveEnd
+from agent.model.log_archive import ArchiveEnd, UnreadEnd
 from agent.model.members import Damaged, DataInspection
 from agent.model.memory import Memory
 from agent.model.observation import BucketSound, Observation
@@ -686,16 +686,22 @@ def _archive_is_not_passed_over(sound: Sequence[Report], example: Example) -> No
     archive, newest = o.log_archive, o.manifest
     assert not isinstance(archive, Unknown)
     assert not isinstance(o.snapshots, Unknown)
-    if archive is None or archive.header is None or not isinstance(newest, Manifest):
+    if archive is None or not isinstance(newest, Manifest):
         return
-    if o.snapshots and all(each.bad for each in o.snapshots):
+    if not any(each.sound and each.name.generation == o.head.generation for each in o.snapshots):
         return  # there is nothing to replay it on
     last = archive.header
+    if last is None:
+        is_searched = newest.replayed is not None and newest.replayed.chunk >= archive.newest.number
+        assert is_searched or (tried is not None and isinstance(tried.task.end, UnreadEnd))
+        return
     is_ours = (newest.name.generation, newest.cluster_id) == (last.generation, last.series.cluster_id)
     is_ahead = all(last.end > end for end in (newest.end, *(each.position.end for each in sound if each.position)))
     if is_ours and is_ahead and last.at >= newest.name.taken_at and not any(each.undone for each in o.snapshots):
         is_replayed = newest.replayed is not None and newest.replayed.chunk >= last.number
-        assert is_replayed or (tried is not None and tried.task == ReplayArchive(last))
+        assert is_replayed or (
+            tried is not None and tried.task.end in (last, UnreadEnd(last.generation, archive.newest.number))
+        )
 
 
 def _rescue_is_sound(seed: SourceSnapshot, sound: Sequence[Report], o: Observation) -> None:
@@ -790,10 +796,13 @@ def task_is_sound(action: BeginTask, example: Example) -> None:
             assert task.token == o.head.token
         case ReplayArchive(end=end):
             assert isinstance(o.log_archive, ArchiveEnd)
-            assert end == o.log_archive.header
             assert isinstance(o.membership, Unknown), "only without a quorum"
             assert isinstance(o.manifest, Manifest)
-            assert end.end > o.manifest.end, "only if the archive has more than the newest snapshot"
+            if isinstance(end, UnreadEnd):
+                assert o.log_archive.header is None or o.log_archive.has_archived
+            else:
+                assert end == o.log_archive.header
+                assert end.end > o.manifest.end, "only if the archive has more than the newest snapshot"
         case FetchSource():
             assert task.manifest == o.manifest
         case Defragment(member=member, endpoint=endpoint):

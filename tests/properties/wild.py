@@ -34,7 +34,7 @@ from agent.model.generation import (
 from agent.model.hold import Hold
 from agent.model.ids import GenerationNumber, InstanceId, MemberId, Nonce
 from agent.model.known import Unknown, UnknownReason
-from agent.model.log_archive import ArchiveEnd, ListedChunk, Series, Shipping, ShippingState
+from agent.model.log_archive import ArchiveEnd, ListedChunk, Series, Shipping, ShippingState, UnreadEnd
 from agent.model.members import Damaged, DataInspection, LogEnd, LogPosition, MemberEntry
 from agent.model.memory import remember
 from agent.model.memory.cluster import Progress
@@ -278,6 +278,7 @@ archive_ends = st.builds(
     ArchiveEnd,
     st.builds(ListedChunk, st.sampled_from([40, 42]), st.sampled_from([1.0, 120.0, 9000.0])),
     st.one_of(st.just(header()), headers, st.none()),
+    st.sampled_from([False, False, False, True]),
 )
 shippings = st.builds(
     Shipping,
@@ -286,7 +287,11 @@ shippings = st.builds(
     st.one_of(st.none(), times),
     st.one_of(st.none(), unknowns),
 )
-replays = st.builds(ReplayArchive, st.one_of(st.just(header()), headers))
+replays = st.builds(
+    ReplayArchive,
+    st.one_of(st.just(header()), headers, st.just(UnreadEnd(header().generation, 40))),
+    st.sampled_from([told.snapshot_name(), told.snapshot_name(700)]),
+)
 inspections = st.one_of(
     st.builds(DataInspection, clusters, member_ids, lists, positions, st.integers(0, 999), lists),
     st.just(Damaged("a checksum")),

@@ -2,10 +2,7 @@
 
 1. A chunk has only committed entries of its generation, as its header says. A series has one history and no hole.
 2. A replay gives a state that the cluster really had.
-3. A recovery has every acknowledged write that intact chunks add to a sound snapshot. This does not count:
-   - what arrived in the bucket after the deciding round began, or any chunk if that agent has no archive;
-   - a series from before a rollback, because no agent can tell which part of it was undone.
-   It also has all that it would have without the archive (`promises`).
+3. A recovery has every acknowledged write that intact chunks add to a snapshot (`best_state`).
 4. Expiry deletes no chunk that follows a kept snapshot, and leaves no old chunk before the first of those.
 5. Without faults, the archive catches up in bounded time, one agent ships, and an idle cluster costs no request.
 """
@@ -26,7 +23,7 @@ from agent.model.snapshot import Manifest, SnapshotName
 from tests.simulation.fake_archive import SimDatabase, StoredChunk
 from tests.simulation.fake_bucket import manifest_of
 from tests.simulation.logs import Entry, acknowledged, holds
-from tests.simulation.machines import START, Broken
+from tests.simulation.machines import Broken
 
 if TYPE_CHECKING:
     from tests.simulation.sim import Sim
@@ -39,9 +36,6 @@ RETRY_AFTER_DENIAL_S = 300
 
 OLD_ENOUGH = timedelta(minutes=1)
 """Younger chunks need not expire."""
-
-MOST_DAMAGED = 8
-"""With this many damaged chunks, a recovery may not find the end of the archive."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -98,16 +92,10 @@ class ArchivePromises:
         text, stored_at = self.sim.objects[name.manifest_key]
         return manifest_of(text).replayed is not None and stored_at >= self.decided_at.get(record.nonce, self.sim.now)
 
-    def at_creation(self, record: GenerationRecord, before: GenerationRecord, seed: set[Entry]) -> None:
-        if record.nonce not in self.decided_blindly:
-            lost = self.restorable(before.generation, self.decided_at.get(record.nonce, START)) - seed
-            if lost:
-                raise Broken(f"{len(lost)} writes that the log archive holds are not in {record.generation}")
-
     def restorable(self, generation: int, before: datetime) -> set[Entry]:
         """Return the acknowledged writes in the sound snapshots that the archive continues, and in what follows."""
         stored = [each for _, each in sorted(self.sim.archive.of(generation).items())]
-        if not stored or sum(each.harm == "header" for each in stored) >= MOST_DAMAGED:
+        if not stored:
             return set()
         intact = [each for each in stored if each.harm is None and each.at < before]
         last_rollback = stored[-1].chunk.header.series.rolled_back_at

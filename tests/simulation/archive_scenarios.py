@@ -47,3 +47,7 @@ def all_are_lost(sim: Sim) -> list[InstanceId]:
 def replays(sim: Sim) -> list[Manifest]:
     manifests = (manifest_of(sim.objects[name.manifest_key][0]) for name, _ in sim.sound_snapshots())
     return [each for each in manifests if each.replayed is not None]
+
+
+def rot(sim: Sim, manifest: Manifest) -> None:
+    sim.objects[manifest.name.data_key] = ("rotten", sim.objects[manifest.name.data_key][1])

@@ -15,6 +15,8 @@ from typing import TYPE_CHECKING, Literal
 
 from agent.archive.replay import Replayer
 from agent.archive.shipper import CHUNK_BYTES
+from agent.bucket.chunk_store import chunk_key
+from agent.model.archived import Archived
 from agent.model.faults import Refused, Unavailable, Unusable
 from agent.model.ids import GenerationNumber
 from agent.model.known import UnknownReason
@@ -43,6 +45,7 @@ class StoredChunk:
     chunk: Chunk
     at: datetime
     harm: Harm | None = None
+    is_archived: bool = False  # it is intact, but needs an S3 restore
 
 
 class StoredArchive:
@@ -120,18 +123,22 @@ class SimChunks:
                 return
             up_to = left[page_size - 1] - 1
 
-    def header(self, generation: GenerationNumber, number: int) -> ChunkHeader | Damaged | None:
+    def header(self, generation: GenerationNumber, number: int) -> ChunkHeader | Damaged | Archived | None:
         self._read()
         found = self._archive.of(generation).get(number)
         if found is None:
             return None
+        if found.is_archived:
+            return _archived(found)
         return Damaged(f"chunk {number} is damaged") if found.harm == "header" else found.chunk.header
 
-    def chunks(self, generation: GenerationNumber, numbers: range) -> Generator[Chunk | Damaged, None, None]:
+    def chunks(self, generation: GenerationNumber, numbers: range) -> Generator[Chunk | Damaged | Archived, None, None]:
         for number in numbers:
             self._read()
             found = self._archive.of(generation).get(number)
-            if found is None or found.harm:
+            if found is not None and found.is_archived:
+                yield _archived(found)
+            elif found is None or found.harm:
                 yield Damaged(f"chunk {number} is {'missing' if found is None else 'damaged'}")
             else:
                 yield found.chunk
@@ -158,6 +165,11 @@ class SimChunks:
             self._sim.tell(f"expired chunks of generation {generation}: {numbers[0]} to {numbers[-1]}")
 
         self._write(effect)
+
+
+def _archived(stored: StoredChunk) -> Archived:
+    header = stored.chunk.header
+    return Archived("acme", f"etcd/prod/{chunk_key(header.generation, header.number)}", "GLACIER")
 
 
 class SimRaftLog:
@@ -234,15 +246,22 @@ def replayer(
     manifest: Callable[[SnapshotName], Manifest | None],
     etcd_version: str,
     request: Callable[[], None] = lambda: None,
+    run_etcd: Callable[[], None] = lambda: None,
 ) -> Replayer[SimDatabase]:
-    """Return the real replayer. `request` is called before each download of a snapshot, and before each stage."""
+    """Return the real replayer. `request` is called before each download and stage, and `run_etcd` in a stage."""
+
+    def before_stage() -> None:
+        request()
+        run_etcd()
 
     def load(base: Manifest) -> SimDatabase:
         request()
+        if base.name.data_key in sim.archived:
+            raise Refused(f"{base.name}: InvalidObjectState", UnknownReason.OURS)
         if sim.objects.get(base.name.data_key, ("",))[0] != base.sha256:
             raise Unusable(f"{base.name} does not match its manifest")
         content = sim.contents[base.sha256]
         index = content.index if base.is_of_a_running_member else 1
-        return SimDatabase(sim.archive, content, index, content.revision, before_stage=request)
+        return SimDatabase(sim.archive, content, index, content.revision, before_stage=before_stage)
 
     return Replayer(store, listed, manifest, load, etcd_version)

@@ -10,13 +10,14 @@ from datetime import datetime, timedelta
 from typing import TYPE_CHECKING
 
 from agent.archive.expiry import expired_chunks
+from agent.host.etcd_exit import exit_error
 from agent.model import rollback, versions
 from agent.model.actions import Launch
 from agent.model.disk import BROKEN_SUFFIX, Disk, EtcdProcess, EtcdRunning, EtcdStopped, Identity, StartFailure
 from agent.model.faults import CallError, Refused, Unavailable, Unusable
 from agent.model.ids import ClientUrl, GenerationNumber, MemberId, Nonce
 from agent.model.known import UnknownReason
-from agent.model.log_archive import ChunkHeader
+from agent.model.log_archive import ChunkHeader, UnreadEnd
 from agent.model.members import Damaged, DataInspection, LogPosition, MemberEntry
 from agent.model.names import external_name
 from agent.model.snapshot import Manifest, Origin, Rescued, RestoreTestRecord, RestoreTestResult, SnapshotName
@@ -311,15 +312,16 @@ class SimTaskRunner(Fake):
             store.delete(each.generation, each.numbers)
         promises.after_expiry(before, promises.needs(policy, generation))
 
-    def _replay(self, end: ChunkHeader) -> Steps:
+    def _replay(self, end: ChunkHeader | UnreadEnd) -> Steps:
         """Do what `ArchiveTasks.replay_to_end` does."""
         bucket = SimBucket(self.agent, for_archive=True)
         store, version = SimChunks(self.sim, bucket), self.machine.etcd
-        replay = replayer(self.sim, store, bucket.snapshots(), bucket.manifest, version, bucket.read).to_end(end)
+        listed = bucket.snapshots()
+        replay = replayer(self.sim, store, listed, bucket.manifest, version, bucket.read, self._run_etcd).to_end(end)
         if replay is None:
             return None
         if replay.header is None:
-            raise Unusable(f"nothing can be replayed on {replay.base.name}: {replay.stopped}")
+            raise Unusable(f"a replay on {replay.base.name} adds nothing: {replay.stopped}")
         self.sim.archive_promises.at_replay(replay)
         yield self._pause()
         base, content = replay.base, replay.database.content
@@ -345,12 +347,19 @@ class SimTaskRunner(Fake):
         yield self._pause()
         assert self._stopped() is data
         self.machine.write_to_disk()
+        self._run_etcd()
         if data.damaged or data.appended is None or self.machine.cannot_be_rescued:
             self.machine.cannot_be_rescued = True
-            raise Unusable("etcd does not run on a copy of this data")
+            raise exit_error("etcd ended", 1, b'{"level":"fatal","msg":"cannot read WAL","error":"crc mismatch"}')
         content = data.appended
         yield self._pause()
         return (yield from self._upload(data, content, task.generation, Origin.RESCUE, task.rescued))
+
+    def _run_etcd(self) -> None:
+        """Fail as a scratch etcd does on an instance with a fault of its own."""
+        output = self.sim.scratch_failure(self.machine)
+        if output is not None:
+            raise exit_error("etcd ended", 2, output)
 
     def _stopped(self) -> DataDir:
         if self.machine.running or self.machine.data is None:

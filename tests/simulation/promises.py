@@ -3,8 +3,8 @@
 1. Never two clusters. Once a generation's record is written, no older lineage accepts a write. At most one lineage that
    is not superseded ever accepts one.
 2. No more loss than the disks force. Every elected leader has all acknowledged writes (checked in `raft`). A new
-   generation has every acknowledged write in any surviving log or sound snapshot of the previous one. It starts empty
-   only if the previous one accepted no write.
+   generation begins from the best state that was left (`best_state`). It starts empty only if the previous one
+   accepted no write.
 3. No guesses. When a record is written, the remaining disks and the initial members that may still start cannot elect a
    leader of the previous generation, under any member list that one of them has applied.
 4. One source snapshot. All initial members of a generation restore the same bytes in the same way.
@@ -38,7 +38,7 @@ from agent.model.names import external_name
 from agent.model.round import Round
 from agent.model.snapshot import MANIFEST, SnapshotName
 from tests.properties.oracle import is_forbidden_while_held
-from tests.simulation import rollbacks
+from tests.simulation import best_state, rollbacks
 from tests.simulation.logs import DataDir, Entry, Lineage, Members, acknowledged
 from tests.simulation.machines import Broken, Machine, number
 
@@ -121,25 +121,7 @@ class Promises:
             raise Broken(f"generation {record.generation} repeats revisions: {served} was served")
         if seed.undone and lineage is not None:
             rollbacks.at_restoring(self.sim, lineage, seed)
-        self._is_enough(record, before, acknowledged(seed))
-        self.sim.archive_promises.at_creation(record, before, acknowledged(seed))
-
-    def _is_enough(self, record: GenerationRecord, before: GenerationRecord, seed: set[Entry]) -> None:
-        for machine in self.disks(before):
-            assert machine.data is not None
-            if machine.data.damaged or machine.cannot_be_rescued:
-                continue
-            lost = acknowledged(machine.data.appended) - seed
-            if lost:
-                raise Broken(f"{len(lost)} writes that {machine.id} still holds are not in {record.generation}")
-        for name, content in self.sim.sound_snapshots():
-            lost = acknowledged(content) - seed
-            if (
-                name.generation == before.generation
-                and lost
-                and not self.sim.archive_promises.is_too_late(name, record)
-            ):
-                raise Broken(f"{len(lost)} writes that {name} holds are not in {record.generation}")
+        best_state.at_creation(self.sim, record, before, seed)
 
     def is_lost(self, record: GenerationRecord, doing: str) -> None:
         electable = self.could_elect(record)

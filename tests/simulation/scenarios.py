@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import os
 import re
-from collections.abc import Callable
+from collections.abc import Callable, Iterable
 from copy import deepcopy
 from dataclasses import replace
 from datetime import timedelta
@@ -21,7 +21,7 @@ from agent.model.reasons import Reason
 from agent.model.snapshot import Manifest, SnapshotName
 from tests.selection import only
 from tests.simulation.agents import Agent
-from tests.simulation.fake_archive import SimChunks, SimDatabase, replayer
+from tests.simulation.fake_archive import SimChunks, SimDatabase, StoredChunk, replayer
 from tests.simulation.fake_bucket import listing, manifest_of
 from tests.simulation.fake_services import Faults
 from tests.simulation.logs import Entry, acknowledged
@@ -77,6 +77,25 @@ def snapshots(sim: Sim, generation: int = 1) -> list[SnapshotName]:
 def archive(sim: Sim, *keys: str, restoring: bool = False) -> None:
     """Move these objects to an archive. With `restoring`, S3 is already restoring them."""
     sim.archived.update({key: Archived("acme", f"etcd/prod/{key}", "GLACIER", restoring) for key in keys})
+
+
+def archive_chunks(chunks: Iterable[StoredChunk]) -> None:
+    for each in chunks:
+        each.is_archived = True
+
+
+def restore_archived(sim: Sim) -> None:
+    """Make every archived object readable, as an operator's commands do."""
+    sim.archived.clear()
+    for each in (each for stored in sim.archive.chunks.values() for each in stored.values()):
+        each.is_archived = False
+
+
+HOST_FAULTS = (
+    b'{"level":"panic","msg":"failed to open database","error":"cannot allocate memory"}',
+    b"SIGILL: illegal instruction",
+)
+"""The output of an etcd on sound data: one names a cause that the agent knows, and one does not."""
 
 
 def keep_little(policy: Policy) -> Policy:

@@ -118,6 +118,7 @@ class Sim:
         self.now = START
         self.objects: dict[str, tuple[str, datetime]] = {}
         self.archived: dict[str, Archived] = {}  # objects that cannot be read until S3 restores them
+        self.scratch_failure: Callable[[Machine], bytes | None] = lambda _: None  # the output of an etcd on a copy
         self.contents: dict[str, Entry] = {}  # the log in each snapshot, by digest
         self.alarmed: dict[str, frozenset[Alarm]] = {}
         self.records: dict[GenerationNumber, GenerationRecord] = {}  # as written, even if deleted from the bucket
@@ -595,12 +596,15 @@ class Sim:
         return sorted(name for name in map(name_of, stems) if name is not None)
 
     def sound_snapshots(self) -> Iterator[tuple[SnapshotName, Entry]]:
-        """Yield each snapshot that can really be restored, with its log."""
+        """Yield each snapshot that can really be restored and is not marked as bad, with its log."""
+        return (each for each in self.intact_snapshots() if each[0].bad_key not in self.objects)
+
+    def intact_snapshots(self) -> Iterator[tuple[SnapshotName, Entry]]:
         for name in self.snapshot_names():
             data, manifest = self.objects.get(name.data_key), self.objects.get(name.manifest_key)
             content = None if data is None else self.contents.get(data[0])
             whole = manifest is not None and data is not None and data[0] in manifest[0]
-            if content is not None and whole and name.bad_key not in self.objects:
+            if content is not None and whole:
                 yield name, content
 
     def newest_manifest(self) -> Manifest:

@@ -13,13 +13,13 @@ import pytest
 from agent.archive.expiry import expired_chunks
 from agent.archive.replay import Replay
 from agent.archive.search import MAX_SKIPPED, archive_end, chunk_with, last_chunk
-from agent.model.faults import Refused
+from agent.model.faults import Refused, Unusable
 from agent.model.generation import FIRST_GENERATION as ONE
 from agent.model.ids import GenerationNumber, InstanceId
-from agent.model.log_archive import AtRevision, AtTime, Chunk, ChunkHeader, Series
-from agent.model.members import LogEnd
+from agent.model.log_archive import AtRevision, AtTime, Chunk, ChunkHeader, Series, UnreadEnd
+from agent.model.members import LogEnd, LogPosition
 from agent.model.policy import Policy
-from agent.model.snapshot import Manifest, SnapshotName
+from agent.model.snapshot import Manifest, Rescued, SnapshotName
 from tests.decide.examples import CLUSTER, manifest
 from tests.simulation.archive_scenarios import archived, series_of, the_shipper
 from tests.simulation.fake_archive import HARMS, Harm, SimChunks, SimDatabase, StoredChunk
@@ -212,10 +212,58 @@ def test_an_etcd_that_skips_entries_is_noticed() -> None:
     stored = built.sim.archive.of(ONE)[8]
     stored.chunk = replace(stored.chunk, header=replace(stored.chunk.header, revision=1000))
     built.sim.archive.stage_bytes = 2000
-    replay = built.to_end()
-    assert replay is not None
-    assert replay.index == 70
-    assert "etcd reached revision 81" in replay.stopped
+    with pytest.raises(Refused, match="after 70 cannot be applied: etcd reached revision 81") as raised:
+        built.to_end()
+    assert not isinstance(raised.value, Unusable), "another etcd may apply them"
+    assert built.to(AtTime(built.sim.now)).index == 70
+
+
+def test_a_snapshot_in_which_etcd_finds_damage_gives_way_to_an_older_one() -> None:
+    built = one_series()
+    damaged, replayer = built.snapshot(50), a_replayer(built.sim)
+
+    def fail() -> None:
+        raise Unusable("etcd ended (2): invalid page")
+
+    def load(base: Manifest) -> SimDatabase:
+        return replace(replayer.load(base), before_stage=fail) if base == damaged else replayer.load(base)
+
+    replay = replace(replayer, load=load).to_end(built.headers[-1])
+    assert (replay.index, replay.base.raft_index, replay.stopped) == (110, 10, "")
+
+
+def test_a_replay_that_ends_behind_a_rescue_gives_no_snapshot() -> None:
+    """Stored later with a lower revision, it would look like a rollback."""
+    built = one_series()
+    rescue = replace(built.snapshot(90), rescued=Rescued(InstanceId("i-a"), 1, LogPosition(1, 90, 90)))
+    built.sim.objects[rescue.name.manifest_key] = (rescue.to_json(), built.sim.now)
+    built.harm("entries", 5)
+    replay = a_replayer(built.sim).to_end(built.headers[-1])
+    assert (replay.header, replay.stopped) == (None, "entry 41 is not in the archive: chunk 5 is damaged")
+
+
+def test_an_archive_that_a_rollback_undid_is_not_replayed_when_its_end_is_damaged() -> None:
+    built = one_series()
+    built.harm("header", 11)
+    unread = UnreadEnd(ONE, 11)
+    assert a_replayer(built.sim).to_end(unread).index == 100
+    built.sim.skip(60)
+    built.snapshot(30)
+    assert a_replayer(built.sim).to_end(unread) is None
+
+
+def test_an_archived_end_of_an_earlier_series_is_awaited() -> None:
+    built = one_series()
+    built.ship(150, 200)
+    built.sim.archive.of(ONE)[11].is_archived = True
+    with pytest.raises(Refused, match="S3 has archived chunks"):
+        built.to_end()
+
+
+def test_a_point_in_time_is_found_before_any_number_of_damaged_chunks() -> None:
+    built = one_series()
+    built.harm("header", *range(3, 12))
+    assert built.to(AtRevision(15)).database.revision == 15
 
 
 @pytest.mark.parametrize("every", [1, 2, 7, 400])

@@ -8,13 +8,13 @@ import pytest
 
 from agent.model.ids import InstanceId
 from agent.model.log_archive import ShippingState
-from agent.model.snapshot import Manifest
 from tests.simulation import rollbacks
 from tests.simulation.archive_scenarios import (
     all_are_lost,
     archived,
     last_shipped,
     replays,
+    rot,
     series_of,
     the_shipper,
     writes_in_the_archive,
@@ -295,10 +295,6 @@ def test_an_archive_that_cannot_be_read_is_not_taken_for_none(begin: Begin) -> N
     sim.archive.is_unreadable = False
     recovers(sim)
     assert shipped <= sim.kept()
-
-
-def rot(sim: Sim, manifest: Manifest) -> None:
-    sim.objects[manifest.name.data_key] = ("rotten", sim.objects[manifest.name.data_key][1])
 
 
 def test_the_archive_makes_up_for_a_corrupt_snapshot(begin: Begin) -> None:

@@ -31,7 +31,7 @@ from tests.simulation.fake_archive import HARMS
 from tests.simulation.fake_services import SETTLED, Faults
 from tests.simulation.logs import Lineage, keeps_a_quorum
 from tests.simulation.machines import Broken, Machine
-from tests.simulation.scenarios import a_replayer
+from tests.simulation.scenarios import HOST_FAULTS, a_replayer, archive, archive_chunks, restore_archived
 from tests.simulation.second_fleet import SecondFleet
 from tests.simulation.sim import Sim
 
@@ -96,7 +96,9 @@ ARCHIVE_FAULTS = {
     "harm_chunks": 3,
     "deny_shipping": 1,
     "upgrade": 1,
-    "lose_all": 3,
+    "lose_all": 2,
+    "lose_all_in_trouble": 3,
+    "fail_scratch_etcds": 2,
     "put_back_together": 1,
     "replay_to_a_point": 2,
 }
@@ -721,11 +723,11 @@ class Walk:
             self.sim.purge_log(agent.name, self.random.choice((0, 0, 5, 50)))
 
     def harm_chunks(self) -> None:
-        """Damage or delete up to ten chunks in a row: the newest ones, or any."""
+        """Damage or delete up to twenty chunks in a row: the newest ones, or any."""
         generation, harm = max(self.sim.records, default=0), self.random.choice(HARMS)
         numbers = sorted(self.sim.archive.of(generation), reverse=True)
         first = self.random.choice((0, self.random.randint(0, len(numbers))))
-        for number in numbers[first : first + self.random.choice((1, 1, 3, 10))]:
+        for number in numbers[first : first + self.random.choice((1, 1, 3, 10, 20))]:
             self.met.add("a chunk is harmed")
             self.sim.archive.harm(generation, number, harm)
 
@@ -750,6 +752,28 @@ class Walk:
                 self.sim.terminate(machine.id)
             self.took_a_quorum = True
             self.fill()
+
+    def lose_all_in_trouble(self) -> None:
+        """Lose all instances while something keeps the log archive from being replayed whole, or for a while."""
+        self.random.choice((self.harm_chunks, self.fail_scratch_etcds, self._archive_objects))()
+        self.lose_all()
+
+    def fail_scratch_etcds(self) -> None:
+        """Let etcd fail on every copy for a while, on all instances or on every other one."""
+        output, every = self.random.choice(HOST_FAULTS), self.random.choice((1, 2))
+        self.sim.scratch_failure = lambda machine: None if int(machine.id[-1], 16) % every else output
+        self.sim.tell("scratch etcds fail")
+        self.for_a_while(lambda: setattr(self.sim, "scratch_failure", lambda _: None))
+
+    def _archive_objects(self) -> None:
+        """Move some snapshots and chunks to an archive storage class, until an operator has them restored."""
+        share = self.random.choice((0.3, 1))
+        stored = self.sim.archive.of(max(self.sim.records, default=0)).values()
+        chunks = [each for each in stored if self.random.random() < share] if self.random.random() < 0.5 else []
+        archive(self.sim, *(each.data_key for each in self.sim.snapshot_names() if self.random.random() < share))
+        archive_chunks(chunks)
+        self.sim.tell("S3 archives objects")
+        self.for_a_while(lambda: restore_archived(self.sim))
 
     def replay_to_a_point(self) -> None:
         """Replay to a recent time or revision, as an operator's command does. It changes nothing."""

@@ -225,3 +225,11 @@ def test_the_changes_and_the_verdict_say_that_a_replay_ended_early(scene: Scene)
     scene.quiet_round(A, head=head, formed=ex.formed(A, B, C))
     assert scene.history()[-1].endswith("12:00:00 UTC, and ENDED EARLY, so later writes are lost: chunk 30 is damaged")
     assert "was not replayed to its end" in scene.summary().todo
+
+
+def test_the_changes_and_the_verdict_say_that_a_source_was_passed_over(scene: Scene) -> None:
+    evidence = {"passed_over": ["the raft log of i-b: crc mismatch"]}
+    head = replace(ex.next_record(ex.manifest()), cause=Cause("quorum-lost", evidence), created_at=scene.now)
+    scene.quiet_round(A, head=head, formed=ex.formed(A, B, C))
+    assert scene.history()[-1].endswith("data that no instance could use: the raft log of i-b: crc mismatch")
+    assert "was passed over" in scene.summary().todo

@@ -26,6 +26,7 @@ from agent.decide.recovery.point_plans import (
     why_refused,
 )
 from agent.decide.recovery.points import Reached, at_option, in_utc
+from agent.decide.recovery.replaying import archive_beyond, awaited_snapshot
 from agent.decide.recovery.report import Liveness, RecoveryReport, liveness_of, silent
 from agent.decide.recovery.revisions import NOT_RAISED, revision_bump, unknown_revisions
 from agent.decide.recovery.source import best_snapshot, best_survivor, holds_all_of, is_in_history
@@ -34,7 +35,7 @@ from agent.model.generation import FIRST_GENERATION, Exclusion
 from agent.model.handover import UNMANAGED, may_have_unmanaged_members
 from agent.model.ids import GenerationNumber, InstanceId, PeerUrl
 from agent.model.known import NOT_ASKED, Unknown, known_or
-from agent.model.log_archive import ArchiveEnd, ChunkHeader
+from agent.model.log_archive import ChunkHeader, UnreadEnd
 from agent.model.snapshot import ListedSnapshot, Manifest, SnapshotName
 from agent.model.versions import can_bump_revisions, is_newer_minor
 
@@ -187,6 +188,8 @@ def describe_automatic_recovery(facts: RecoveryReport) -> str:
     survivor = best_survivor(verdict.with_data)
     newest = facts.o.manifest
     end = _to_be_replayed(facts)
+    if isinstance(end, UnreadEnd):
+        return "the agents search the log archive, whose newest chunks cannot be read, and replay what is intact"
     if end is not None:
         reach = f"to revision {end.revision} or later: what was written after {in_utc(end.at)} is lost"
         return f"the agents replay the log archive, and begin the next generation from it, {reach}"
@@ -206,22 +209,12 @@ def describe_automatic_recovery(facts: RecoveryReport) -> str:
     return f"the agents begin the next generation from {name}, {age:.0f} s old: what was written since is lost"
 
 
-def _beyond(facts: RecoveryReport, manifest: Manifest) -> ChunkHeader | None:
-    """Return the log archive's last chunk if it has entries that the snapshot lacks, unless its own replay stopped."""
-    archive = facts.o.log_archive
-    if not isinstance(archive, ArchiveEnd) or not archive.extends(manifest, facts.listed):
-        return None
-    assert archive.header is not None
-    return archive.header if manifest.replayed is None or manifest.replayed.chunk < archive.header.number else None
-
-
-def _to_be_replayed(facts: RecoveryReport) -> ChunkHeader | None:
-    """Return the log archive's last chunk if the agents replay it: it is ahead of every snapshot and survivor."""
+def _to_be_replayed(facts: RecoveryReport) -> ChunkHeader | UnreadEnd | None:
+    """Return the log archive's end if the agents replay it now."""
     newest = facts.o.manifest
-    survivor = best_survivor(facts.with_data)
-    end = _beyond(facts, newest) if facts.policy.archive_interval and isinstance(newest, Manifest) else None
-    position = None if survivor is None else survivor.position
-    return None if end is None or (position is not None and position.end >= end.end) else end
+    if not facts.policy.archive_interval or not isinstance(newest, Manifest) or awaited_snapshot(newest, facts.listed):
+        return None
+    return archive_beyond(facts.o, newest, best_survivor(facts.with_data))
 
 
 def _unread_log_archive(facts: RecoveryReport) -> Iterator[str]:
@@ -230,7 +223,7 @@ def _unread_log_archive(facts: RecoveryReport) -> Iterator[str]:
 
 
 def _awaited_archive(facts: RecoveryReport) -> ListedSnapshot | None:
-    """Return the archived snapshot that the agents need, to restore it or to compare it with a surviving log."""
+    """Return the archived snapshot that the agents need, to restore it, replay on it, or compare it with a raft log."""
     if facts.head is None or isinstance(facts.verdict, NotProven):
         return None
     archived = archiving.find(best_snapshot(facts.head, facts.listed), facts.listed)
@@ -238,7 +231,10 @@ def _awaited_archive(facts: RecoveryReport) -> ListedSnapshot | None:
     newest = facts.o.manifest
     if archived is None or survivor is None or archived.manifest_archived:
         return archived
-    return archived if isinstance(newest, Manifest) and holds_all_of(newest, survivor) else None
+    if not isinstance(newest, Manifest):
+        return None
+    is_replayed_on = facts.policy.archive_interval and archive_beyond(facts.o, newest, survivor)
+    return archived if is_replayed_on or holds_all_of(newest, survivor) else None
 
 
 def _alternative_to_waiting(facts: RecoveryReport) -> Iterator[str]:
@@ -496,7 +492,7 @@ def _replacement_warnings(
             yield "this snapshot is marked as bad; it is verified again before anything is written"
         if facts.head is not None and not is_in_history(_place_in_history(source), facts.head):
             yield f"this snapshot is not in the history of generation {facts.head.generation}: check its contents"
-        if (end := _beyond(facts, source.manifest)) is not None:
+        if isinstance(end := archive_beyond(facts.o, source.manifest, None), ChunkHeader):
             reach = f"to revision {end.revision} or later, at {in_utc(end.at)}"
             yield f"the log archive has more than this snapshot, {reach}: `recover {at_option(end)}` would keep it"
         yield from _unread_log_archive(facts)

@@ -12,6 +12,7 @@ Without a proof of loss the agents wait and name the blockers. With one, the bes
     none; the generation never formed     any          start the next generation empty
     none; the generation had formed       every        alert the operator
 
+- A better source is given up only on proof that no instance can use it, and the record names it (see `passed_over`).
 - A snapshot wins over a surviving member if it has everything in that member's log (a member stopped for days).
 - An etcd without a leader keeps running until its rescue: it answers Status and Snapshot, but not after a restart.
 - The original data is never modified. It goes to quarantine when the agent reads the new record (see `fencing`).
@@ -31,9 +32,9 @@ from agent.decide.forming.initial_members import able_to_start, why_left_out
 from agent.decide.holding import current_hold
 from agent.decide.large_fleet import min_fleet_interval
 from agent.decide.lifecycle.terminating import hook_is_due, pending_hook
-from agent.decide.recovery import archiving
+from agent.decide.recovery import archiving, passed_over
 from agent.decide.recovery.loss import Lost, NotProven, judge_loss
-from agent.decide.recovery.replaying import archive_evidence, replay_first
+from agent.decide.recovery.replaying import replay_first
 from agent.decide.recovery.revisions import NOT_RAISED, generations_without_snapshot, revision_bump
 from agent.decide.recovery.source import best_snapshot, best_survivor, holds_all_of
 from agent.decide.recovery.stuck_tasks import alert_if_stuck, describe_progress
@@ -55,7 +56,7 @@ from agent.model.actions import (
 )
 from agent.model.cluster import MemberStatus
 from agent.model.disk import Data, Identity, Stage
-from agent.model.generation import Cause, Claim, GenerationRecord, Report, SourceSnapshot, fresh_reports
+from agent.model.generation import PASSED_OVER, Cause, Claim, GenerationRecord, Report, SourceSnapshot, fresh_reports
 from agent.model.ids import GenerationNumber
 from agent.model.known import NOT_ASKED, Unknown, UnknownReason
 from agent.model.members import LogPosition
@@ -104,7 +105,7 @@ def recover(s: Situation) -> Decision | None:
     if newest is not None:
         return _restore(s, record, verdict, newest)
     if s.o.formed is None and record.seed is None and not record.is_adopted and not verdict.with_data:
-        return _create(s, record, verdict, None, "it never formed, and no instance has data of it")
+        return _create(s, record, verdict, None, None, "it never formed, and no instance has data of it")
     hint = "check quarantine/ on every instance, then run `recover --from MANIFEST`, `--from URL` or `--from empty`"
     why = f"generation {record.generation} is lost, and there is nothing to restore it from"
     return do(AlertOperator(hint, Reason.NOTHING_TO_RESTORE), why)
@@ -203,7 +204,7 @@ def _rescue(s: Situation, record: GenerationRecord, lost: Lost, survivor: Report
         source = _source(s, record, manifest, f"survivor {s.me.instance}")
         if isinstance(source, Decision):
             return source
-        return _create(s, record, lost, source, f"the local {log} is rescued", manifest.etcd_version)
+        return _create(s, record, lost, source, manifest, f"the local {log} is rescued")
     working = blocking_task(s.o.work)
     if working is not None:
         return wait(Blocker.RESCUE, f"the local {log} is the most complete; {describe_progress(working)}")
@@ -263,7 +264,7 @@ def _restore(s: Situation, record: GenerationRecord, lost: Lost, manifest: Manif
         return fetch_snapshot(s, manifest)
     source = _source(s, record, manifest, "snapshot")
     why = f"the newest snapshot, {manifest.name}, is fetched and verified"
-    return source if isinstance(source, Decision) else _create(s, record, lost, source, why, manifest.etcd_version)
+    return source if isinstance(source, Decision) else _create(s, record, lost, source, manifest, why)
 
 
 def fetch_snapshot(s: Situation, manifest: Manifest) -> Decision:
@@ -314,12 +315,17 @@ def _versions_reported(s: Situation) -> list[str]:
 
 
 def _create(
-    s: Situation, record: GenerationRecord, lost: Lost, source: SourceSnapshot | None, why: str, version: str = ""
+    s: Situation,
+    record: GenerationRecord,
+    lost: Lost,
+    source: SourceSnapshot | None,
+    manifest: Manifest | None,
+    why: str,
 ) -> Decision:
-    """Write the next record. An instance whose etcd is older than the source's `version` is left out."""
+    """Write the next record. An instance whose etcd is older than the source's is left out."""
     assert not isinstance(s.o.fleet, Unknown)
     assert not isinstance(s.o.reports, Unknown)
-    reported = reporting_instances(s, s.o.fleet, s.o.reports)
+    reported, version = reporting_instances(s, s.o.fleet, s.o.reports), manifest.etcd_version if manifest else ""
     present = {each: report for each, report in reported.items() if not is_newer_minor(version, report.etcd_version)}
     members = choose_initial_members(s.o.fleet, able_to_start(present, record))
     if members is None:
@@ -333,8 +339,9 @@ def _create(
     if not isinstance(s.o.bucket, BucketSound):
         return wait(Blocker.UNKNOWN_FACT, f"the bucket has not yet been proven to honour preconditions: {s.o.bucket}")
     number = GenerationNumber(record.generation + 1)
-    cause = Cause("quorum-lost", {**lost.evidence, **archive_evidence(s, source)})
+    cause = Cause("quorum-lost", {**lost.evidence, **passed_over.evidence(s, record, lost, manifest)})
     because = f"generation {record.generation} is proven lost; {why}"
+    because += "".join(f"; PASSED OVER {each}" for each in cause.evidence.get(PASSED_OVER, ()))
     if source is not None and s.policy.bump_revision and not source.bump_revision:
         because += f"; an etcd is older than 3.5.10, so {NOT_RAISED}"
     return do(CreateGeneration(new_record(s, number, members, cause, source)), because)

@@ -6,28 +6,30 @@ like any other, so a replay that stopped early loses against a longer log.
 - The archive has only committed entries, so a replay harms nothing even if the generation is not lost. It therefore
   begins while the proof only waits for `leaderless_grace`.
 - Agents take turns by instance ID. A later one begins without knowing why no snapshot has appeared.
-- If the archive can never be replayed, recovery goes on without it, and the record says why.
+- Recovery goes on without the archive only after a replay has proven it unusable. The record says why (`passed_over`).
 """
 
 from __future__ import annotations
 
+from collections.abc import Iterable
 from dataclasses import replace
 from datetime import timedelta
-from typing import Any
 
+from agent.decide.recovery import archiving
 from agent.decide.recovery.loss import Lost, judge_loss
 from agent.decide.recovery.source import best_snapshot, best_survivor
 from agent.decide.recovery.stuck_tasks import alert_if_stuck, describe_progress, stuck
 from agent.decide.situation import Situation, do, wait
 from agent.model.actions import AlertOperator, BeginTask, Decision
 from agent.model.faults import TRANSIENT_REASONS
-from agent.model.generation import GenerationRecord, LeaderView, Report, SourceSnapshot, fresh_reports
-from agent.model.known import Unknown
-from agent.model.log_archive import ArchiveEnd, ChunkHeader
+from agent.model.generation import GenerationRecord, LeaderView, Report, fresh_reports
+from agent.model.known import Unknown, known_or
+from agent.model.log_archive import ArchiveEnd, ChunkHeader, UnreadEnd
+from agent.model.observation import Observation
 from agent.model.reasons import Blocker, Reason
-from agent.model.snapshot import Manifest
+from agent.model.snapshot import ListedSnapshot, Manifest
 from agent.model.versions import is_newer_minor
-from agent.model.work import ReplayArchive, TaskEnded, blocking_task
+from agent.model.work import ReplayArchive, blocking_task
 
 TURN = timedelta(seconds=30)
 TURN_PER_GB = timedelta(minutes=1)
@@ -80,13 +82,18 @@ def replay_first(s: Situation, newest: Manifest | None, survivor: Report | None)
     end = None if newest is None else _to_replay(s, newest, survivor)
     if end is None or newest is None:
         return None
-    what = f"the log archive reaches term {end.end.term}, index {end.end.index}"
+    what, needed = "the newest chunks of the log archive cannot be read", newest.etcd_version
+    if isinstance(end, ChunkHeader):
+        what, needed = f"the log archive reaches term {end.end.term}, index {end.end.index}", end.series.etcd_version
     working = blocking_task(s.o.work)
     if working is not None:
         return wait(Blocker.RESCUE, f"{what}: {describe_progress(working)}")
-    able = _able_to_replay(s, end)
+    archived = awaited_snapshot(newest, known_or(s.o.snapshots, ()))
+    if archived is not None:
+        return archiving.await_s3_restore(archived)
+    able = _able_to_replay(s, needed)
     if not able:
-        hint = f"install etcd {end.series.etcd_version} or later for the log archive; {WAY_OUT}"
+        hint = f"install etcd {needed} or later for the log archive; {WAY_OUT}"
         return do(AlertOperator(hint, Reason.NEWER_SNAPSHOT), f"{what}, and no instance has an etcd that can read it")
     recovery, turn = s.memory.recovery, TURN + TURN_PER_GB * (newest.size_bytes / 1e9)
     since = recovery.proven_lost_since if recovery.proven_lost == end.generation else None
@@ -97,55 +104,43 @@ def replay_first(s: Situation, newest: Manifest | None, survivor: Report | None)
         )
     if not s.task_is_due:
         return alert_if_stuck(s, WAY_OUT) or wait(Blocker.RESCUE, f"{what}, and was not replayed yet: {s.task_problem}")
-    return do(BeginTask(ReplayArchive(end)), f"{what}, beyond every snapshot and surviving member: replay it")
+    return do(
+        BeginTask(ReplayArchive(end, newest.name)), f"{what}, so it may have more than any other source: replay it"
+    )
 
 
-def _to_replay(s: Situation, newest: Manifest, survivor: Report | None) -> ChunkHeader | None:
-    """Return the archive's last chunk if it is ahead of both other sources by raft's rule, and was not tried yet."""
-    archive, listed = s.o.log_archive, s.o.snapshots
-    assert not isinstance(listed, Unknown)
-    if not isinstance(archive, ArchiveEnd) or archive.header is None or not archive.extends(newest, listed):
+def archive_beyond(o: Observation, newest: Manifest, survivor: Report | None) -> ChunkHeader | UnreadEnd | None:
+    """Return the archive's end if it may be ahead of both other sources by raft's rule, and was not replayed yet."""
+    archive, listed = o.log_archive, known_or(o.snapshots, ())
+    if not isinstance(archive, ArchiveEnd):
         return None
-    end = archive.header
-    if survivor is not None and survivor.position is not None and survivor.position.end >= end.end:
-        return None
-    if newest.replayed is not None and newest.replayed.chunk >= end.number:
-        return None
-    own = _own_replay(s, end)
-    if own is None:
+    end = archive.last or UnreadEnd(newest.name.generation, archive.newest.number)
+    if isinstance(end, UnreadEnd):
+        is_ahead = isinstance(o.head, GenerationRecord) and o.head.generation == end.generation
+    else:
+        is_covered = survivor is not None and survivor.position is not None and survivor.position.end >= end.end
+        is_ahead = archive.extends(newest, listed) and not is_covered
+    return end if is_ahead and (newest.replayed is None or newest.replayed.chunk < end.number) else None
+
+
+def awaited_snapshot(newest: Manifest, listed: Iterable[ListedSnapshot]) -> ListedSnapshot | None:
+    """Return the newest snapshot if S3 has archived it, and all others that the log archive could be replayed on."""
+    ours = [each for each in listed if each.sound and each.name.generation == newest.name.generation]
+    return archiving.find(newest.name, ours) if all(each.archived for each in ours) else None
+
+
+def _to_replay(s: Situation, newest: Manifest, survivor: Report | None) -> ChunkHeader | UnreadEnd | None:
+    """Return the archive's end if it is to be replayed, unless this agent has done so or has proof that none can."""
+    end, own = archive_beyond(s.o, newest, survivor), s.memory.recovery.replay
+    if end is None or own is None or not isinstance(own.task, ReplayArchive) or own.task.end != end:
         return end
-    went_bad = own.manifest is not None and own.manifest.name not in {each.name for each in listed if each.sound}
+    relied_on = own.task.newest if own.manifest is None else own.manifest.name
+    went_bad = all(each.name != relied_on for each in known_or(s.o.snapshots, ()) if each.sound)
     return end if went_bad else None
 
 
-def _own_replay(s: Situation, end: ChunkHeader | None) -> TaskEnded | None:
-    """Return this agent's replay up to this chunk, if it has succeeded or failed for good."""
-    ended = s.memory.recovery.replay
-    return ended if ended is not None and end is not None and ended.task == ReplayArchive(end) else None
-
-
-def _able_to_replay(s: Situation, end: ChunkHeader) -> list[str]:
+def _able_to_replay(s: Situation, version: str) -> list[str]:
     """Return the reporting instances whose etcd can read the archive, in the order of their turns."""
     assert not isinstance(s.o.reports, Unknown)
     reports = fresh_reports(s.o.reports, s.policy.report_max_age)
-    return sorted(each.instance for each in reports if not is_newer_minor(end.series.etcd_version, each.etcd_version))
-
-
-def archive_evidence(s: Situation, source: SourceSnapshot | None) -> dict[str, Any]:
-    """Return how far the archive reached and why a replay ended early, for the next generation's record."""
-    archive, newest = s.o.log_archive, s.o.manifest
-    if not isinstance(archive, ArchiveEnd):
-        return {}
-    end = archive.header
-    own = _own_replay(s, archive.header)
-    if end is None:
-        return {"log_archive": {"chunk": archive.newest.number, "stopped": "its newest chunks are damaged"}}
-    stopped = "" if end.number == archive.newest.number else f"the chunks after {end.number} are damaged"
-    reached = {"term": end.end.term, "index": end.end.index, "at": end.at.isoformat()}
-    if isinstance(newest, Manifest) and newest.replayed is not None:
-        stopped = newest.replayed.stopped or stopped
-        if source is not None and source.manifest == newest.name.manifest_key:
-            reached["replayed_until"] = newest.replayed.at.isoformat()
-    elif own is not None and own.trouble is not None:
-        stopped = own.trouble.detail
-    return {"log_archive": {"chunk": end.number, **reached, "stopped": stopped}}
+    return sorted(each.instance for each in reports if not is_newer_minor(version, each.etcd_version))

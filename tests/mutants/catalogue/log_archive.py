@@ -4,7 +4,7 @@ from tests.mutants.mutant import Mutant, always, never, replaces, returns, sets
 
 EDGES = "tests/simulation/test_archive_edges.py"
 REPLAYING, SHIPPING = "tests/decide/test_replaying.py", "tests/decide/test_shipping.py"
-UNCHECKED = sets("_check_successor", "the_log_archive_has_no_more_than_the_source", "True")
+UNCHECKED = sets("check_best_source", "the_log_archive_has_no_more_than_the_source", "True")
 
 MUTANTS = (
     # ---- decisions
@@ -38,7 +38,7 @@ MUTANTS = (
         "a-failed-replay-is-repeated",
         "A damaged archive blocks the recovery for good.",
         "test_an_archive_that_is_all_damaged_does_not_block_the_recovery",
-        returns("_own_replay", "None"),
+        always("_to_replay", "own is None"),
     ),
     Mutant(
         "a-corrupt-replay-counts",
@@ -161,7 +161,7 @@ MUTANTS = (
         "a-lost-chunk-ends-a-search",
         "One lost chunk hides the points in time before it.",
         EDGES,
-        replaces("_at_or_before", "archive_end(...)", "None"),
+        replaces("_headers", "chain(...)", "(number,)"),
     ),
     # ---- expiring
     Mutant(

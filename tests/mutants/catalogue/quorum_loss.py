@@ -196,7 +196,7 @@ MUTANTS = (
         "a-loss-without-evidence",
         "The record of a recovery does not say why the old cluster counted as lost.",
         "test_the_record_of_a_recovery_tells_what_its_proof_used",
-        replaces("recovering._create", "evidence", "{}"),
+        replaces("recovering._create", "lost.evidence", "{}"),
     ),
     Mutant(
         "an-outage-without-a-reason",

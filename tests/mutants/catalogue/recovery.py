@@ -8,7 +8,7 @@ MUTANTS = (
         "An empty raft log counts as a source, so the next generation starts without data.",
         "tests/decide/test_recovering.py",
         always("best_survivor", "last_index"),
-        always("_check_successor", "last_index"),
+        always("check_best_source", "last_index"),
     ),
     Mutant(
         "a-rescue-counts-as-committed",
@@ -46,7 +46,7 @@ MUTANTS = (
         "Minutes of writes are lost that a disk still has.",
         WALKS,
         returns("_snapshot_supersedes", "newest is not None"),
-        sets("_check_successor", "no_surviving_member_has_more_than_the_source", "True"),
+        sets("check_best_source", "no_surviving_member_has_more_than_the_source", "True"),
         times=MANY,
     ),
     Mutant(

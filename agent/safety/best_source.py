@@ -1,0 +1,117 @@
+"""The safety check of a recovery's source: a better one is passed over only on proof, and the record names it.
+
+It shares no code with the rules. The proof against a raft log is its report's `trouble`, against a snapshot its
+listing, and against the log archive a replay that ended. An operator's exclusion removes a report before this check.
+"""
+
+from __future__ import annotations
+
+from agent.model.generation import PASSED_OVER, GenerationRecord, Report, ReportedData
+from agent.model.known import Unknown, known_or
+from agent.model.log_archive import ArchiveEnd, UnreadEnd
+from agent.model.memory import Memory
+from agent.model.observation import Observation
+from agent.model.rollback import not_undone
+from agent.model.snapshot import Manifest
+from agent.model.work import ReplayArchive
+from agent.safety.failing import failing
+
+
+def check_best_source(
+    record: GenerationRecord, with_data: list[Report], o: Observation, memory: Memory
+) -> tuple[str, ...]:
+    intact = [each for each in with_data if each.data is ReportedData.INTACT and not each.trouble]
+    usable = _without_uncommitted_branches([each for each in intact if each.position and each.position.last_index])
+    source = "" if record.seed is None else record.seed.source
+    chosen = next((each for each in usable if source == f"survivor {each.instance}"), None)
+    damaged = [each for each in with_data if each.trouble and not _is_covered(each, chosen, record, o)]
+    is_short = bool(damaged) or _lacks_a_bad_snapshot(record, o) or _lacks_chunks(record, o)
+    return failing(
+        no_surviving_member_has_more_than_the_source=all(_is_covered(each, chosen, record, o) for each in usable),
+        no_snapshot_has_more_than_the_source=_no_snapshot_is_ahead(chosen, record, o),
+        the_log_archive_has_no_more_than_the_source=_archive_is_used(chosen, record, o, memory),
+        the_record_names_what_it_passes_over=not is_short or bool(record.cause.evidence.get(PASSED_OVER)),
+    )
+
+
+def _is_covered(survivor: Report, chosen: Report | None, record: GenerationRecord, o: Observation) -> bool:
+    """Return whether the source, a raft log or else a snapshot, reaches as far as this member's log."""
+    if chosen is None or chosen.position is None:
+        return _has_all_of(o.manifest, survivor, record)
+    return survivor.position is not None and chosen.position.end >= survivor.position.end
+
+
+def _without_uncommitted_branches(survivors: list[Report]) -> list[Report]:
+    """Drop each log that lacks an entry that another member knows to be committed: its tail was never committed."""
+    logs = [each.position for each in survivors if each.position is not None]
+    return [each for each in survivors if each.position and all(map(each.position.covers, logs))] or survivors
+
+
+def _has_all_of(manifest: Manifest | Unknown | None, survivor: Report, record: GenerationRecord) -> bool:
+    """Return whether the record's source snapshot is from the same cluster and reaches as far as this member's log.
+
+    The term counts first: a longer log with an older term has a tail that was never committed.
+    """
+    if not isinstance(manifest, Manifest) or survivor.position is None or record.seed is None:
+        return False
+    is_source = record.seed.manifest == manifest.name.manifest_key and manifest.cluster_id == survivor.cluster_id
+    committed = manifest.rescued is None or manifest.rescued.position.covers(survivor.position)
+    return is_source and committed and manifest.cluster_id is not None and manifest.end >= survivor.position.end
+
+
+def _no_snapshot_is_ahead(chosen: Report | None, record: GenerationRecord, o: Observation) -> bool:
+    """Compare a raft log with the newest snapshot by raft's rule, and a snapshot with all others by revision."""
+    if isinstance(o.snapshots, Unknown):
+        return False
+    lost = record.generation - 1
+    if chosen is not None and chosen.position is not None:
+        newest = o.manifest
+        if not isinstance(newest, Manifest) or newest.rescued is not None:  # a rescue may end in an uncommitted branch
+            return True
+        return newest.cluster_id != chosen.cluster_id or newest.end <= chosen.position.end
+    revisions = [each.name.revision for each in not_undone(o.snapshots) if each.name.generation == lost]
+    return _revision_of_the_lost(record) >= max(revisions, default=0)
+
+
+def _revision_of_the_lost(record: GenerationRecord) -> int:
+    """Return the source's revision, or 0 if it is no snapshot of the lost generation."""
+    source = record.seed
+    is_its = source is not None and source.manifest.startswith(f"snapshots/{record.generation - 1:06d}/")
+    return source.revision if source is not None and is_its else 0
+
+
+def _archive_is_used(chosen: Report | None, record: GenerationRecord, o: Observation, memory: Memory) -> bool:
+    """Return whether the archive was read, and is behind the source, was replayed, or is proven unusable."""
+    archive, manifest, tried = o.log_archive, o.manifest, memory.recovery.replay
+    if isinstance(archive, Unknown) or isinstance(o.snapshots, Unknown):
+        return False
+    if archive is None or not isinstance(manifest, Manifest) or manifest.name.generation != record.generation - 1:
+        return True
+    end = archive.last or UnreadEnd(manifest.name.generation, archive.newest.number)
+    is_replayed = manifest.replayed is not None and manifest.replayed.chunk >= end.number
+    if tried is not None and isinstance(tried.task, ReplayArchive) and (tried.trouble is None or tried.final):
+        is_replayed |= tried.task.end == end
+    return is_replayed or (not isinstance(end, UnreadEnd) and not _reaches_further(archive, chosen, o))
+
+
+def _reaches_further(archive: ArchiveEnd, chosen: Report | None, o: Observation) -> bool:
+    """Return whether the archive's last readable chunk is ahead of the newest snapshot, and of the chosen raft log."""
+    if archive.header is None or not isinstance(o.manifest, Manifest):
+        return False
+    is_covered = chosen is not None and chosen.position is not None and chosen.position.end >= archive.header.end
+    return archive.extends(o.manifest, known_or(o.snapshots, ())) and not is_covered
+
+
+def _lacks_chunks(record: GenerationRecord, o: Observation) -> bool:
+    """Return whether the archive's newest chunk cannot be read, or has no snapshot of its generation to follow."""
+    archive = o.log_archive
+    if not isinstance(archive, ArchiveEnd):
+        return False
+    is_whole = archive.last is not None and archive.last.number == archive.newest.number
+    return not is_whole or not _revision_of_the_lost(record)
+
+
+def _lacks_a_bad_snapshot(record: GenerationRecord, o: Observation) -> bool:
+    lost, reached = record.generation - 1, _revision_of_the_lost(record)
+    bad = (each.name for each in known_or(o.snapshots, ()) if each.bad and not each.undone)
+    return any(each.generation == lost and each.revision > reached for each in bad)

@@ -1,0 +1,90 @@
+"""A recovery takes the best data that exists, and names what it could not use."""
+
+from tests.mutants.mutant import Mutant, always, never, replaces, returns, sets, skips
+
+EDGES = "tests/simulation/test_archive_edges.py"
+UNCHECKED = sets("check_best_source", "the_log_archive_has_no_more_than_the_source", "True")
+
+MUTANTS = (
+    Mutant(
+        "any-exit-is-damage",
+        "An etcd that exits for a fault of its instance makes the recovery give up a raft log.",
+        "test_a_raft_log_is_not_given_up_for_a_fault_of_its_instance",
+        always("exit_error", "DAMAGE"),
+    ),
+    Mutant(
+        "only-the-panic-is-read",
+        "The cause in etcd's log is not seen, so a lack of memory looks like a fault of the backup.",
+        "test_an_etcd_that_cannot_map_its_database_is_no_fault_of_the_data",
+        replaces("_first_fatal", "lines", "reversed(lines)"),
+    ),
+    Mutant(
+        "any-failed-stage-is-proof",
+        "One instance's failure to replay makes the recovery give up the log archive.",
+        "test_another_instance_replays_what_the_first_cannot",
+        always("Replayer._whole", "Unusable"),
+    ),
+    Mutant(
+        "an-archived-snapshot-is-none",
+        "The log archive is given up because the snapshot below it is in Glacier.",
+        "test_the_replay_waits_for_its_archived_snapshot",
+        returns("awaited_snapshot", "None"),
+        returns("Replayer._require_restored", "None"),
+    ),
+    Mutant(
+        "only-the-newest-snapshot-is-awaited",
+        "A replay ends early although an archived snapshot would take it further.",
+        "test_an_archived_snapshot_is_awaited_if_the_readable_one_gives_less",
+        returns("Replayer._require_restored", "None"),
+    ),
+    Mutant(
+        "an-archived-chunk-is-damaged",
+        "A replay ends at a chunk that is in Glacier.",
+        "test_archived_chunks_are_awaited",
+        never("Cursor._load", "archived is not None"),
+    ),
+    Mutant(
+        "archived-newest-chunks-are-damaged",
+        "The archive seems to end before its chunks in Glacier.",
+        "test_archived_chunks_are_awaited",
+        returns("ArchiveEnd.last", "self.header"),
+    ),
+    Mutant(
+        "damaged-newest-chunks-hide-the-rest",
+        "Eight unreadable chunks make the recovery give up all earlier ones.",
+        "test_damaged_newest_chunks_cost_only_their_own_writes",
+        never("archive_beyond", "isinstance(o.head, GenerationRecord)"),
+        UNCHECKED,
+    ),
+    Mutant(
+        "a-replay-relies-on-a-corrupt-snapshot",
+        "The archive is given up because it is behind a snapshot that then turns out corrupt.",
+        "test_the_archive_is_searched_again_if_the_snapshot_that_was_ahead_of_it_is_corrupt",
+        never("_to_replay", "went_bad"),
+    ),
+    Mutant(
+        "a-search-revives-an-undone-archive",
+        "Damaged chunks hide a rollback, and the recovery restores the undone writes.",
+        EDGES,
+        returns("Replayer._is_undone", "False"),
+    ),
+    Mutant(
+        "a-short-replay-is-stored",
+        "A replay that ends behind a rescue is stored later, and looks like a rollback of it.",
+        EDGES,
+        skips("Replayer._to_last", "max(best, base.end)"),
+    ),
+    Mutant(
+        "damage-is-not-named",
+        "A recovery passes over a damaged raft log, and neither `status` nor `history` says so.",
+        "test_a_damaged_raft_log_is_given_up_and_named",
+        returns("passed_over._logs", "iter(())"),
+        sets("check_best_source", "the_record_names_what_it_passes_over", "True"),
+    ),
+    Mutant(
+        "snapshots-are-not-compared",
+        "No safety check rejects a source that is behind a sound snapshot.",
+        "tests/decide/test_safety_checks.py",
+        returns("_no_snapshot_is_ahead", "True"),
+    ),
+)
