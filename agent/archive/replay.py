@@ -140,7 +140,7 @@ class Replayer(Generic[D]):
 
     def _readable_end(self, generation: GenerationNumber) -> ChunkHeader | None:
         end = archive_end(self.store, generation)
-        return end and (end.header or last_intact(self.store, generation, end.newest.number))
+        return None if end is None else end.header or last_intact(self.store, generation, end.newest.number)
 
     def _to_time(self, end: ChunkHeader, point: AtTime) -> Replay[D] | None:
         wanted = last_chunk(self.store, end, lambda each: each.at <= point.time)

@@ -91,15 +91,10 @@ def _archive_is_used(chosen: Report | None, record: GenerationRecord, o: Observa
     is_replayed = manifest.replayed is not None and manifest.replayed.chunk >= end.number
     if tried is not None and isinstance(tried.task, ReplayArchive) and (tried.trouble is None or tried.final):
         is_replayed |= tried.task.end == end
-    return is_replayed or (not isinstance(end, UnreadEnd) and not _reaches_further(archive, chosen, o))
-
-
-def _reaches_further(archive: ArchiveEnd, chosen: Report | None, o: Observation) -> bool:
-    """Return whether the archive's last readable chunk is ahead of the newest snapshot, and of the chosen raft log."""
-    if archive.header is None or not isinstance(o.manifest, Manifest):
-        return False
-    is_covered = chosen is not None and chosen.position is not None and chosen.position.end >= archive.header.end
-    return archive.extends(o.manifest, known_or(o.snapshots, ())) and not is_covered
+    if is_replayed or isinstance(end, UnreadEnd):
+        return is_replayed
+    is_covered = chosen is not None and chosen.position is not None and chosen.position.end >= end.end
+    return is_covered or not archive.extends(manifest, o.snapshots)
 
 
 def _lacks_chunks(record: GenerationRecord, o: Observation) -> bool:

@@ -20,6 +20,7 @@ from agent.model.known import Unknown, UnknownReason
 from agent.model.reasons import Blocker, Reason
 from agent.model.snapshot import ListedSnapshot
 from agent.model.work import FetchSource, RestoreTest, TakeSnapshot, TaskEnded, TaskRunning
+from tests.decide.archive_examples import ending_with, header
 from tests.decide.examples import (
     LONG_AGO,
     NOW,
@@ -198,6 +199,13 @@ def test_the_dry_run_names_the_command_and_the_newest_readable_snapshot() -> Non
     assert "aws s3api restore-object" in text
     assert f"`recover --from {OLDER}` does not wait" in text
     assert "1:00:00" in text
+
+
+def test_the_dry_run_says_that_a_replay_waits_for_its_snapshot_or_searches_the_archive() -> None:
+    behind = a_lost_three(A).seeing(snapshots=(archived(".db.zst"),), log_archive=ending_with(header()))
+    assert f"the agents wait: {NEWEST}" in consequences(recovery_report_of(behind))
+    unread = all_terminated().seeing(log_archive=replace(ending_with(header()), header=None))
+    assert "the agents search the log archive" in consequences(recovery_report_of(unread))
 
 
 def test_the_dry_run_names_no_command_while_s3_restores() -> None:

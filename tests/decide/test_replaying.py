@@ -215,6 +215,14 @@ class TestFailures:
         example = lost().seeing(snapshots=(a_snapshot(), a_snapshot(newer, bad=True)))
         assert task_of(after(task_ended(ReplayArchive(LAST, newer)), example)) == REPLAY
 
+    def test_the_record_has_the_reason_of_a_replay_that_another_snapshot_has_followed(self) -> None:
+        rescued = rescue_of(data_report(A, B, C))
+        short = replay_of(LAST, 950, "chunk 30 is damaged")
+        listed = tuple(a_snapshot(each.name) for each in (short, rescued))
+        example = a_lost_three(A).seeing(log_archive=ending_with(LAST), snapshots=listed, manifest=rescued)
+        created = next_of(after(task_ended(REPLAY, manifest=short), example))
+        assert created.cause.evidence[PASSED_OVER] == ["the log archive: chunk 30 is damaged"]
+
     def test_the_record_says_that_an_archive_had_no_snapshot_to_follow(self) -> None:
         second = replace(next_record(manifest()), founders=lost().o.head.founders)
         example = lost(last=header(generation=2)).seeing(head=second, disk=fetched(manifest()), earlier_records=())
@@ -269,3 +277,11 @@ def test_no_early_replay(example: Example) -> None:
 
 def test_a_quorum_that_answers_counts_more_than_the_reports() -> None:
     assert within_the_grace().seeing(membership=membership(voter(A))).rule == "join"
+
+
+@pytest.mark.parametrize(("index", "named"), [(999, ["the raft log of i-a: crc mismatch"]), (1000, None)])
+def test_a_damaged_raft_log_is_named_if_it_had_more_than_the_source(index: int, named: list[str] | None) -> None:
+    source = manifest(raft_index=index)
+    reports = fresh(data_report(A, B, C, trouble="crc mismatch"), empty_report(D), empty_report(E))
+    example = a_lost_three(D).seeing(reports=reports, manifest=source, disk=fetched(source))
+    assert next_of(example).cause.evidence.get(PASSED_OVER) == named

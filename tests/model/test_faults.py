@@ -4,13 +4,17 @@ from __future__ import annotations
 
 import pytest
 
-from agent.model.faults import Refused, Unavailable, try_read
+from agent.model.faults import Refused, Unavailable, Unusable, try_read
 from agent.model.known import Unknown, UnknownReason
 
 
 @pytest.mark.parametrize(
     ("error", "why"),
-    [(Unavailable(UnknownReason.TIMEOUT, "why"), UnknownReason.TIMEOUT), (Refused("why"), UnknownReason.DENIED)],
+    [
+        (Unavailable(UnknownReason.TIMEOUT, "why"), UnknownReason.TIMEOUT),
+        (Refused("why"), UnknownReason.DENIED),
+        (Unusable("why"), UnknownReason.MALFORMED),
+    ],
 )
 def test_a_failed_read_is_unknown(error: Exception, why: UnknownReason) -> None:
     def read() -> None:

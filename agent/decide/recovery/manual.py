@@ -229,10 +229,8 @@ def _awaited_archive(facts: RecoveryReport) -> ListedSnapshot | None:
     archived = archiving.find(best_snapshot(facts.head, facts.listed), facts.listed)
     survivor = best_survivor(facts.verdict.with_data)
     newest = facts.o.manifest
-    if archived is None or survivor is None or archived.manifest_archived:
+    if archived is None or survivor is None or not isinstance(newest, Manifest):
         return archived
-    if not isinstance(newest, Manifest):
-        return None
     is_replayed_on = facts.policy.archive_interval and archive_beyond(facts.o, newest, survivor)
     return archived if is_replayed_on or holds_all_of(newest, survivor) else None
 
