@@ -31,6 +31,7 @@ from agent.model.location import Location
 from agent.model.log_archive import Assignment, Chunk, ChunkHeader, CommittedEntries, ListedChunk, NotInLog, Shipping
 from agent.model.members import Damaged, DataInspection, LogEnd, MemberEntry
 from agent.model.observation import BucketVerdict, Me
+from agent.model.quarantine import QuarantinedCopy
 from agent.model.shared_settings import ServingMember
 from agent.model.snapshot import ListedSnapshot, Manifest, RestoreTestRecord, SnapshotName
 from agent.model.spot import SpotNotice
@@ -321,8 +322,19 @@ class Host(Protocol):
         """Replace the identity file durably; with `prepare`, create the data directory first."""
         ...
 
-    def quarantine(self, why: str) -> None:
-        """Move the data directory and the identity file to a quarantine folder that records the time and reason."""
+    def quarantine(self, why: str, may_expire: bool = False) -> None:
+        """Move the data directory and the identity file to a quarantine folder that records the time and reason.
+
+        With `may_expire`, intact data without any of the v2 API becomes one of `quarantined_copies`.
+        """
+        ...
+
+    def quarantined_copies(self) -> tuple[QuarantinedCopy, ...]:
+        """Return the copies that may expire, unless they have changed since their move."""
+        ...
+
+    def expire_copies(self, names: Sequence[str]) -> None:
+        """Delete these `quarantined_copies`, each whole or not at all. Their space is freed later."""
         ...
 
     def inspect_data(self) -> DataInspection | Damaged:

@@ -4,9 +4,7 @@ from __future__ import annotations
 
 import argparse
 import json
-import os
 import shutil
-import stat
 from collections.abc import Sequence
 from pathlib import Path
 
@@ -18,8 +16,9 @@ from agent.model.faults import Refused
 from agent.system import durable
 from agent.system.terminal import one_line
 
-DESCRIPTION = """The agent moves data that must not serve again to quarantine/ below etcd.data_root, and never deletes
-it. The name of each folder gives the time of the move, the generation and the reason."""
+DESCRIPTION = """The agent moves data that must not serve again to quarantine/ below etcd.data_root. The name of each
+folder gives the time of the move, the generation and the reason. The agent deletes only older copies on a kept volume
+that snapshots provably contain (volumes.expire_quarantine)."""
 
 WARNING = "Data of an older generation may be the only copy of writes that a recovery did not restore."
 
@@ -77,18 +76,9 @@ def _select(root: Path, names: Sequence[str]) -> list[Entry]:
     for name in wanted:
         if name not in by_name:
             raise Refused(f"{name} is not in the quarantine, so nothing was deleted: see `quarantine list`")
-        if _is_in_use(root, by_name[name].path):
+        if quarantine.is_in_use(root, by_name[name].path):
             raise Refused(f"{name} holds etcd's current data or a mounted filesystem, so nothing was deleted")
     return [by_name[name] for name in wanted]
-
-
-def _is_in_use(root: Path, path: Path) -> bool:
-    """Return whether data/ is a link or bind mount into this path, or another filesystem is mounted in it."""
-    with durable.refusing(f"reading {path}"):
-        live = [each.stat() for each in (root / "data", root / "data" / "member") if each.exists()]
-        device = path.parent.stat().st_dev
-        folders = [each for each in quarantine.walk(path) if stat.S_ISDIR(each.st_mode)]
-    return any(each.st_dev != device or any(os.path.samestat(each, one) for one in live) for each in folders)
 
 
 def _confirmed(selected: Sequence[Entry]) -> bool:

@@ -1,6 +1,6 @@
-"""Rotates etcd.log, and reports the size of quarantine/ and the free disk space as metrics.
+"""Rotates etcd.log, frees the space of expired copies, and reports the sizes of quarantine/ and the disk as metrics.
 
-It runs on its own thread, so that neither a round nor a scrape waits while the quarantine is measured.
+It runs on its own thread, so that neither a round nor a scrape waits for these files.
 """
 
 from __future__ import annotations
@@ -10,7 +10,7 @@ import threading
 from contextlib import suppress
 from pathlib import Path
 
-from agent.host import etcd_log, quarantine
+from agent.host import etcd_log, expiring_copies, quarantine
 from agent.model.faults import CallError
 from agent.telemetry.metrics import Metrics
 
@@ -29,8 +29,9 @@ def start(data_root: Path, metrics: Metrics, stop: threading.Event) -> None:
 
 
 def check(data_root: Path, metrics: Metrics) -> None:
-    """Rotate the log and update the disk metrics. A size that cannot be measured is reported as unknown."""
+    """Free space and update the disk metrics. A size that cannot be measured is reported as unknown."""
     etcd_log.rotate(data_root / etcd_log.NAME)
+    expiring_copies.free_space(data_root)
     quarantined = size = free = None
     with suppress(CallError):
         quarantined = sum(each.size_bytes for each in quarantine.entries(data_root))

@@ -32,6 +32,7 @@ from agent.decide.upkeep.snapshots import (
     restore_test_pauses,
     snapshot_turn,
 )
+from agent.decide.volumes.expiring import may_expire_copies
 from agent.model.certificates import IssuedCertificates
 from agent.model.cluster import Member, Membership, MemberStatus, quorum_of
 from agent.model.disk import Data, Disk, EtcdRunning, EtcdStopped, Stage
@@ -307,6 +308,14 @@ def volumes_every(o: Observation, _memory: Memory, policy: Policy) -> timedelta 
         if o.disk.identity is not None and o.disk.identity.volume is None:
             return policy.patient_trouble_interval
     return 12 * policy.head_interval if o.local_is_leader else None
+
+
+def copies_every(o: Observation, memory: Memory, policy: Policy) -> timedelta | None:
+    """An older copy expires soon after a generation's first snapshot. It may also stay for good, so the pauses grow."""
+    if not may_expire_copies(o, policy) or lacks_own_generation(o, memory):
+        return None
+    stable = o.now - (memory.cluster.members_since or o.now)
+    return max(policy.patient_interval, min(stable / 2, 12 * policy.head_interval))
 
 
 def hold_every(o: Observation, memory: Memory, policy: Policy) -> timedelta:

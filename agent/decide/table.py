@@ -30,7 +30,7 @@ from agent.decide.recovery import recovering, replaying, reporting, stopping
 from agent.decide.situation import Situation, wait
 from agent.decide.upgrade import rules as upgrade
 from agent.decide.upkeep import certificates, maintenance, snapshots
-from agent.decide.volumes import handing_over, making_way, retiring, taking_over
+from agent.decide.volumes import expiring, handing_over, making_way, retiring, taking_over
 from agent.model.actions import Decision
 from agent.model.known import Unknown
 from agent.model.memory import Memory
@@ -118,6 +118,7 @@ RULES: tuple[Rule, ...] = (
     Rule("stay-out", stay_out),
     Rule("arrive", terminating.complete_launch),
     Rule("reload-authorities", certificates.reload_authorities),
+    Rule("expire-copies", expiring.expire_copies),  # before the rule with which a standby learner rests
     Rule("promote-myself", promoting.promote_local_learner),
     Rule("promote-waiting-learner", promoting.promote_waiting_learner),
     Rule("miss-authority-blind", certificates.alert_on_missing_authority_without_quorum),

@@ -5,7 +5,7 @@ from __future__ import annotations
 import re
 import shutil
 import subprocess
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager, suppress
 from dataclasses import replace
 from datetime import timedelta
@@ -15,7 +15,7 @@ from agent.etcd.files import bolt
 from agent.etcd.files.damage import Damage
 from agent.etcd.files.inspection import SegmentCache, inspect_files
 from agent.etcd.files.v2_requests import v2_data_to_load, v2_requests_to_replay
-from agent.host import etcd_authorities, etcd_exit, etcd_log, version_note
+from agent.host import etcd_authorities, etcd_exit, etcd_log, expiring_copies, version_note
 from agent.host.disk import DataRoot
 from agent.host.etcd_launch import EtcdSettings, etcd_environment
 from agent.host.etcd_restore import can_bump_revisions, restore_tool
@@ -27,6 +27,7 @@ from agent.model.faults import CallError, Refused, Unavailable
 from agent.model.ids import Nonce, PeerUrl
 from agent.model.known import UnknownReason
 from agent.model.members import Damaged, DataInspection
+from agent.model.quarantine import QuarantinedCopy
 from agent.model.v2_data import FilesCheck, V2Data
 from agent.system import durable
 from agent.system.programs import run_program
@@ -68,9 +69,16 @@ class InstanceHost:
             self._require_stopped("preparing the data directory")
         self._disk.stamp(identity, prepare)
 
-    def quarantine(self, why: str) -> None:
+    def quarantine(self, why: str, may_expire: bool = False) -> None:
         self._require_stopped("moving data aside")
-        self._disk.quarantine(why)
+        note = expiring_copies.describe(self._disk.data, self.disk().identity, self._segments) if may_expire else None
+        self._disk.quarantine(why, note)
+
+    def quarantined_copies(self) -> tuple[QuarantinedCopy, ...]:
+        return expiring_copies.read(self._disk.root)
+
+    def expire_copies(self, names: Sequence[str]) -> None:
+        expiring_copies.delete(self._disk.root, names)
 
     def inspect_data(self) -> DataInspection | Damaged:
         return inspect_files(self._disk.data, self._segments)

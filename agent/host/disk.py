@@ -5,12 +5,12 @@
     DATA_ROOT/etcd-version     the etcd version that last ran (`version_note`)
     DATA_ROOT/history.json     the latest changes of the cluster (`history_file`)
     DATA_ROOT/handover-BOOT    the request to detach a kept volume (`kept_volume`)
-    DATA_ROOT/quarantine/TIME-gN-WHY/{data,identity.json}
+    DATA_ROOT/quarantine/TIME-gN-WHY/{data,identity.json}, and perhaps a note (`expiring_copies`)
     DATA_ROOT/scratch/seed-SHA256-BOOT.db       a source snapshot; it gets this name once it is verified
     DATA_ROOT/scratch/restored-NONCE-BOOT/      a restored data directory; it gets this name once it is complete
     DATA_ROOT/scratch/TASK-….work/              a task's working directory (`scratch.working_folder`)
 
-- A member's data is never deleted. `scratch/` holds no member's data, and its contents are recreated when needed.
+- A member's data is deleted only by `expiring_copies`. Nothing in `scratch/` has to last.
 - Scratch files count only during the boot that made them (BOOT is the kernel's boot ID). A source snapshot therefore
   needs no fsync, and a power cut cannot leave a corrupt file that looks verified.
 - Everything is on one filesystem, so every move is a rename.
@@ -31,13 +31,14 @@ from datetime import UTC, datetime
 from pathlib import Path
 
 from agent.etcd.files.data_directory import state_of
-from agent.host import identity_file, kept_volume, quarantine
-from agent.host.scratch import remove_unless_in_use
+from agent.host import expiring_copies, identity_file, kept_volume, quarantine
+from agent.host.scratch import SCRATCH, remove_unless_in_use
 from agent.interfaces import Clock
 from agent.model.disk import BROKEN_SUFFIX, Data, Disk, Identity
 from agent.model.faults import Refused, Unavailable
 from agent.model.ids import Nonce
 from agent.model.known import UnknownReason
+from agent.model.quarantine import QuarantinedCopy
 from agent.system import durable
 
 SOURCE_SNAPSHOT = re.compile(r"seed-([0-9a-f]{64})-([0-9a-f]+)\.db")
@@ -61,7 +62,7 @@ class DataRoot:
         self.data = root / "data"
         self._identity = root / "identity.json"
         self._quarantine = root / quarantine.NAME
-        self.scratch = root / "scratch"
+        self.scratch = root / SCRATCH
 
     def source_snapshot(self, sha256: str) -> Path:
         """Return the path of the verified source snapshot with this digest. Create it only by a rename."""
@@ -88,6 +89,7 @@ class DataRoot:
             broken_at=tuple(_broken_at(quarantined)),
             on_root=self._on_root,
             volume=None if self._id_file is None else kept_volume.attached(self._id_file),
+            noted_copies=expiring_copies.count_notes(self.root, quarantined),
         )
 
     def request_handover(self) -> None:
@@ -159,7 +161,7 @@ class DataRoot:
             if has_data or not (self._of_this_boot(SOURCE_SNAPSHOT, [name]) or self._of_this_boot(RESTORED, [name])):
                 remove_unless_in_use(self.scratch / name)
 
-    def quarantine(self, why: str) -> None:
+    def quarantine(self, why: str, note: QuarantinedCopy | None = None) -> None:
         """Move data and identity file to the quarantine. Raise Unavailable if only the data moved: call it again."""
         doing = f"moving {self.data} to {self._quarantine}"
         folder = self._new_folder(doing, why)
@@ -171,6 +173,8 @@ class DataRoot:
                 if moved:
                     raise Unavailable(UnknownReason.FAILED, f"{doing}: {durable.explained(error)}") from error
                 raise durable.refused(doing, error) from error
+        if note is not None:
+            expiring_copies.write_note(folder, note)
 
     def _new_folder(self, doing: str, why: str) -> Path:
         """Create a new directory in the quarantine. An existing one is never reused."""

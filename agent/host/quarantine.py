@@ -1,8 +1,9 @@
-"""Lists and measures the contents of quarantine/. Only an operator deletes them, with `agent.cli.quarantine`."""
+"""Lists and measures the contents of quarantine/. `agent.cli.quarantine` and `expiring_copies` delete from it."""
 
 from __future__ import annotations
 
 import os
+import stat
 from collections.abc import Iterator
 from contextlib import suppress
 from dataclasses import dataclass
@@ -28,6 +29,15 @@ def entries(data_root: Path) -> tuple[Entry, ...]:
     with durable.refusing(f"reading {folder}"):
         paths = sorted(folder.iterdir()) if folder.exists() else []
         return tuple(Entry(path, sum(each.st_blocks for each in walk(path)) * BLOCK_BYTES) for path in paths)
+
+
+def is_in_use(data_root: Path, path: Path) -> bool:
+    """Return whether data/ is a link or bind mount into this path, or another filesystem is mounted in it."""
+    with durable.refusing(f"reading {path}"):
+        live = [each.stat() for each in (data_root / "data", data_root / "data" / "member") if each.exists()]
+        device = path.parent.stat().st_dev
+        folders = [each for each in walk(path) if stat.S_ISDIR(each.st_mode)]
+    return any(each.st_dev != device or any(os.path.samestat(each, one) for one in live) for each in folders)
 
 
 def walk(top: Path) -> Iterator[os.stat_result]:

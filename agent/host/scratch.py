@@ -20,6 +20,7 @@ from agent.model.faults import Refused, Unavailable, Unusable
 from agent.model.known import UnknownReason
 from agent.system import durable
 
+SCRATCH = "scratch"
 SUFFIX = ".work"
 ATTEMPTS = 10
 

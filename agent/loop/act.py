@@ -24,6 +24,7 @@ from agent.model.actions import (
     DeregisterTarget,
     Disarm,
     EndDowngrade,
+    ExpireCopies,
     ExpireSnapshots,
     FileReport,
     HandOverVolume,
@@ -118,7 +119,9 @@ def _effect(clients: Clients, action: Action, o: Observation) -> Result | None: 
         case StopEtcd() | ReloadEtcd():  # after ReloadEtcd, the next round restarts it
             host.stop()
         case Quarantine():
-            host.quarantine(action.why)
+            host.quarantine(action.why, action.may_expire)
+        case ExpireCopies():
+            host.expire_copies(action.names)
         case PutInPlace():
             host.put_in_place(action.nonce)
 

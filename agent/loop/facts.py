@@ -48,6 +48,7 @@ class Reads(StrEnum):
     TARGETS = "targets"
     FOREIGN = "foreign_reports"
     RESTORE_TEST = "last_drill"
+    COPIES = "copies"  # in quarantine, and the generations since
 
 
 @dataclass(frozen=True, slots=True)
@@ -107,6 +108,7 @@ POLLED: Mapping[Reads, Polled] = {
     Reads.TARGETS: Polled(polling.targets_every, _with_target_groups),
     Reads.FOREIGN: Polled(polling.foreign_every, _with_foreign_reports),
     Reads.RESTORE_TEST: Polled(polling.restore_test_every, _with_restore_test),
+    Reads.COPIES: Polled(polling.copies_every),
 }
 
 
@@ -119,6 +121,8 @@ def facts_to_read(o: Observation, memory: Memory, policy: Policy) -> frozenset[R
         due.remove(Reads.LISTENING)  # in a large fleet, probes are as rare as listings
     if Reads.SNAPSHOTS in due and snapshot_turn(o.membership, o.local) == 0:
         due.add(Reads.HEAD)  # this voter expires snapshots, and must not do so by a cached generation record
+    if Reads.COPIES in due:
+        due |= {Reads.HEAD, Reads.SNAPSHOTS, Reads.HOLD, Reads.FLEET}  # a deletion relies on no remembered fact
     return frozenset(due)
 
 

@@ -21,6 +21,7 @@ from agent.decide.situation import knows_kept_volumes
 from agent.decide.standing_in import has_unhealthy_member, polls_other_members
 from agent.decide.upgrade.rules import changes_version, meets_v2_data, needs_snapshot_listing
 from agent.interfaces import Clients
+from agent.loop.ancestry import with_copies
 from agent.loop.facts import Reads, facts_to_read, with_polled_facts
 from agent.loop.new_connections import with_local_tls, with_peers_tls
 from agent.loop.other_members import with_metrics, with_others
@@ -76,7 +77,7 @@ def observe(clients: Clients, me: Me, memory: Memory, policy: Policy) -> Observa
     o = _with_snapshots(clients, o, reads, memory)
     if o.head is not None:
         o = with_polled_facts(clients, o, reads, policy)
-    o = _with_aws_settings(clients, o)
+    o = _with_aws_settings(clients, with_copies(clients, o) if Reads.COPIES in reads else o)
     o = with_hold(clients, o) if Reads.HOLD in reads or o.aws_settings != NOT_ASKED else o  # a hold stops the countdown
     o = _with_distrust(clients, _with_authorities(clients, o, reads, policy), policy)
     o = with_peers_tls(clients, o, memory)

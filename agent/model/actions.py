@@ -234,8 +234,18 @@ class Quarantine(ActionTraits):
     """Move the data directory and the identity file to quarantine. Nothing is deleted."""
 
     why: str
+    may_expire: bool = False  # also note what the data holds; without that note only an operator deletes it
 
     runs_on_hold = True
+
+
+@dataclass(frozen=True, slots=True)
+class ExpireCopies(ActionTraits):
+    """Delete these folders from the quarantine of a kept volume."""
+
+    names: tuple[str, ...]
+
+    changes_member = False
 
 
 @dataclass(frozen=True, slots=True)
@@ -523,6 +533,7 @@ Action = (
     | StartEtcd
     | StopEtcd
     | Quarantine
+    | ExpireCopies
     | AddLearner
     | PromoteMember
     | RemoveMember

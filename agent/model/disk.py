@@ -81,6 +81,7 @@ class Disk:
     """When data on which etcd kept exiting was quarantined. Oldest first, by this instance's clock."""
     on_root: bool | None = False  # whether the data is on the root volume; None: unknown
     volume: VolumeId | None = None  # the kept volume that is mounted; None: volumes are not kept
+    noted_copies: int = 0  # the folders in quarantine/ with a note that they may expire
 
 
 @dataclass(frozen=True, slots=True)

@@ -31,6 +31,7 @@ from agent.model.lifecycle import IN_WARM_POOL, phase_of
 from agent.model.location import Location
 from agent.model.log_archive import ArchiveEnd, Shipping
 from agent.model.members import Damaged, DataInspection, MemberEntry
+from agent.model.quarantine import Ancestor, QuarantinedCopy
 from agent.model.shared_settings import ServingMember
 from agent.model.snapshot import ListedSnapshot, Manifest, RestoreTestRecord
 from agent.model.spot import SpotNotice
@@ -123,6 +124,8 @@ class Observation:
     earlier_records: tuple[GenerationRecord, ...] | Unknown = _from("s3")  # of older generations without a snapshot
     manifest: Manifest | Unknown | None = _from("s3")  # of the newest snapshot that `head` could be restored from
     log_archive: ArchiveEnd | Unknown | None = _from("s3")  # of the newest generation; None: there is none, or off
+    copies: tuple[QuarantinedCopy, ...] | Unknown = _from("host", keeps_schedule=True)  # those that may expire
+    ancestry: tuple[Ancestor, ...] | Unknown = _from("s3", keeps_schedule=True)  # from `head` back to those copies
     survey: DataInspection | Damaged | Unknown = _from("host")  # the inspection of the local data directory
     obstacle: StartFailure | Unknown | None = _from("host")  # what prevents etcd from starting here; None: nothing
     serving: tuple[ServingMember, ...] | Unknown = _from("s3")  # according to other agents, while no quorum answers

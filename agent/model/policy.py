@@ -35,6 +35,7 @@ class Policy:
     join_timeout: timedelta = timedelta(minutes=2)  # a learner without progress is removed after this
     address_grace: timedelta = timedelta(seconds=10)  # the wait for a quorum to accept a new address before a restart
     volume_wait: timedelta = timedelta(minutes=10)  # for an instance to take a kept volume over; then it is retired
+    expire_quarantine: bool = True  # whether old copies in a kept volume's quarantine are deleted
     restart_backoff_max: timedelta = timedelta(seconds=30)  # between starts of an etcd that keeps exiting
     snapshot_interval: timedelta = timedelta(minutes=5)
     archive_interval: timedelta = timedelta(seconds=1)  # between chunks of the log archive; 0: no archive

@@ -25,6 +25,7 @@ from agent.model.actions import (
     DeregisterTarget,
     Disarm,
     EndDowngrade,
+    ExpireCopies,
     ExpireSnapshots,
     FileReport,
     HandOverVolume,
@@ -102,6 +103,7 @@ from agent.safety.handover_checks import (
 )
 from agent.safety.health_checks import applies_commits, check_mark_unhealthy, has_sick_disk
 from agent.safety.hung_checks import check_let_group_replace
+from agent.safety.quarantine_checks import check_expire_copies
 from agent.safety.volume_checks import (
     check_record_volume,
     check_volume_before_start,
@@ -180,6 +182,8 @@ def _check_action(action: Action, o: Observation, memory: Memory) -> tuple[str, 
             return _check_handover(o)
         case StopEtcd() | Quarantine():
             return _check_stop_or_quarantine(action, o)
+        case ExpireCopies():
+            return check_expire_copies(action.names, o)
         case ReloadEtcd():
             return _check_reload(o)
         case PutInPlace():

@@ -240,6 +240,11 @@ class Volumes:
     iops: int = setting(Integer(100, 256_000, "IOPS"), 3000, "the IOPS of a new volume; gp2 ignores this")
     throughput: int = setting(Integer(125, 2000, "MiB/s"), 125, "the throughput of a new gp3 volume")
     kms_key_id: str = setting(_KMS_KEY, "", "the KMS key that encrypts a new volume; empty: the account's key for EBS")
+    expire_quarantine: bool = setting(
+        Boolean(),
+        True,
+        "delete older copies in quarantine/ that snapshots provably contain; false: each recovery adds one for good",
+    )
     id_file: Path = setting(
         AbsolutePath(),
         Path("/run/etcd-kept-volume/volume"),

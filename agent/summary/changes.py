@@ -9,6 +9,7 @@ from agent.model.actions import (
     AbandonLaunch,
     AskToBeReplaced,
     Compact,
+    ExpireCopies,
     LetGroupReplace,
     Outcome,
     Quarantine,
@@ -51,8 +52,10 @@ def merged(changes: Iterable[Change]) -> tuple[Change, ...]:
 
 def made_by(round_: Round) -> Change | None:
     """Return the change that this round's action made. A silence between two equal ones keeps them apart."""
-    text = _ACTIONS.get(type(round_.decision.action))
-    o = round_.observation
+    action, o = round_.decision.action, round_.observation
+    text = _ACTIONS.get(type(action))
+    if isinstance(action, ExpireCopies):
+        text = f"deleted from its quarantine what snapshots contain: {', '.join(action.names)}"
     if text is None or round_.result.outcome is not Outcome.DONE:
         return None
     return Change(o.wall, f"{o.me.instance} etcd", f"{o.me.instance} {text}")

@@ -2,7 +2,7 @@
 
 - Tasks make no decisions, and never write the member's data directory or identity file.
 - Their output stays below `scratch/` until an action puts it in place.
-- Working copies are deleted once they are no longer needed. A member's data is never deleted.
+- Working copies are deleted once they are no longer needed. No task deletes a member's data.
 - An operator's command may run at the same time as the agent (see `agent.host.scratch`).
 """
 

@@ -39,7 +39,7 @@ from agent.telemetry.gauges import (
 
 REASONS = tuple(each.value for each in Reason)
 DISK = {
-    "quarantine_bytes": "Disk space that quarantine/ takes. Only an operator frees it.",
+    "quarantine_bytes": "Disk space that quarantine/ takes.",
     "disk_size_bytes": "Size of the filesystem of etcd.data_root.",
     "disk_free_bytes": "Space that is available to etcd on the filesystem of etcd.data_root.",
 }

@@ -23,6 +23,7 @@ from agent.model.actions import (
     DeregisterTarget,
     Disarm,
     EndDowngrade,
+    ExpireCopies,
     ExpireSnapshots,
     HandOverVolume,
     LetGroupReplace,
@@ -901,7 +902,7 @@ def is_forbidden_while_held(action: Action, disk: Disk | Unknown) -> bool:
             return True
         case CreateGeneration() | WriteClaim() | PutInPlace() | CompleteHook() | MarkBad() | AskToBeReplaced():
             return True
-        case AbandonLaunch() | LetGroupReplace():
+        case AbandonLaunch() | LetGroupReplace() | ExpireCopies():
             return True
         case (
             CreateAuthority() | ReloadEtcd() | LetRootBeReplaced() | EndDowngrade() | RetireVolume() | HandOverVolume()

@@ -119,7 +119,7 @@ def test_every_setting_is_documented_in_one_line() -> None:
 
 def test_defaults_equal_those_of_the_policy() -> None:
     """Otherwise the tests of the rules would run with other values than the agent."""
-    sections = ("timing", "etcd", "snapshots", "maintenance", "autoscaling")
+    sections = ("timing", "etcd", "snapshots", "maintenance", "autoscaling", "volumes")
     ours = {one.name: one.default for one in DECLARED.values() if one.section in sections}
     renamed = {
         "trouble_interval": "trouble_fleet_interval",

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import signal
-from collections.abc import Generator
+from collections.abc import Generator, Sequence
 from contextlib import suppress
 from dataclasses import replace
 from datetime import datetime, timedelta
@@ -20,6 +20,7 @@ from agent.model.known import UnknownReason
 from agent.model.log_archive import ChunkHeader, UnreadEnd
 from agent.model.members import Damaged, DataInspection, LogPosition, MemberEntry
 from agent.model.names import external_name
+from agent.model.quarantine import QuarantinedCopy
 from agent.model.snapshot import Manifest, Origin, Rescued, RestoreTestRecord, RestoreTestResult, SnapshotName
 from agent.model.v2_data import V2Data
 from agent.model.work import (
@@ -37,7 +38,7 @@ from agent.model.work import (
     TaskState,
     blocking_task,
 )
-from tests.simulation import rollbacks
+from tests.simulation import quarantine_promises, rollbacks
 from tests.simulation.fake_archive import SimChunks, replayer
 from tests.simulation.fake_bucket import SimBucket
 from tests.simulation.fake_etcd import entry_of
@@ -58,7 +59,8 @@ class SimHost(Fake):
         machine = self.machine
         data = holding(machine.data, machine.prepared)
         seeds, restored = frozenset(machine.seeds), frozenset(machine.restored)
-        return Disk(machine.identity, data, seeds, restored, tuple(machine.broken_at), machine.on_root, machine.volume)
+        broken_at, noted = tuple(machine.broken_at), len(machine.noted)
+        return Disk(machine.identity, data, seeds, restored, broken_at, machine.on_root, machine.volume, noted)
 
     def etcd_version(self) -> str:
         return self.machine.etcd
@@ -94,21 +96,51 @@ class SimHost(Fake):
 
         self.write(effect)
 
-    def quarantine(self, why: str) -> None:
+    def quarantine(self, why: str, may_expire: bool = False) -> None:
         def effect() -> None:
             self.machine.write_to_disk()
             if self.machine.running:
                 raise Broken(f"{self.agent.name} moves data away under a running etcd")
             self.sim.promises.may_be_set_aside(self.machine, "moves away")
             self.machine.quarantine.append(self.machine.data)
+            if may_expire:
+                self._note(why)
             if why.endswith(BROKEN_SUFFIX):
                 self.machine.broken_at.append(self.agent.clients.clock.wall())
             self.machine.identity, self.machine.data, self.machine.prepared = None, None, False
 
         self.write(effect)
 
+    def _note(self, why: str) -> None:
+        identity, data = self.machine.identity, self.machine.data
+        if identity is None or identity.volume is None or data is None:
+            return
+        if isinstance(found := self._inspect(), DataInspection):
+            name = f"{self.agent.clients.clock.wall():%Y%m%dT%H%M%S.%fZ}-{why}"
+            facts = (identity.volume, identity.generation, found.cluster_id, found.position, found.revision)
+            self.machine.noted[QuarantinedCopy(name, *facts)] = data
+
+    def quarantined_copies(self) -> tuple[QuarantinedCopy, ...]:
+        self.read()
+        return tuple(sorted(self.machine.noted, key=lambda each: each.name))
+
+    def expire_copies(self, names: Sequence[str]) -> None:
+        def effect() -> None:
+            self.machine.write_to_disk()
+            doomed = [each for each in self.machine.noted if each.name in names]
+            if len(doomed) < len(names):
+                raise Refused("a copy has changed, so nothing was deleted")
+            for data in map(self.machine.noted.pop, doomed):
+                quarantine_promises.at_deletion(self.sim, self.machine, data)
+                self.machine.quarantine.remove(data)
+
+        self.write(effect)
+
     def inspect_data(self) -> DataInspection | Damaged:
         self.read()
+        return self._inspect()
+
+    def _inspect(self) -> DataInspection | Damaged:
         data = self.machine.data
         if data is None and not self.machine.prepared:
             raise Unavailable(UnknownReason.FAILED, "there is no data directory")

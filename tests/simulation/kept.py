@@ -80,6 +80,7 @@ class KeptSim(Sim):
             return
         if free:
             machine.take_disk_of(self.machine_of[free[0]])
+            machine.quarantine = list(self.machine_of[free[0]].quarantine)
             self.machine_of[free[0]].volume = None
         machine.volume = free[0] if free else self._new_id()
         self.machine_of[machine.volume] = machine
@@ -143,7 +144,8 @@ class KeptSim(Sim):
         data = copy(machine.data)
         if data is not None:
             data.leads = False
-        return replace(machine, data=data, state=InstanceState.TERMINATED, running=False, seeds=set(), restored={})
+        files = {"quarantine": list(machine.quarantine), "noted": dict(machine.noted), "seeds": set(), "restored": {}}
+        return replace(machine, data=data, state=InstanceState.TERMINATED, running=False, **files)
 
     def restore(self, snapshot: Machine) -> VolumeId:
         """Create a free volume with the cluster's tags from an EBS snapshot."""

@@ -14,6 +14,7 @@ from agent.model.fleet import SHUTTING_DOWN_OR_TERMINATED, InstanceState, Transi
 from agent.model.ids import InstanceId, MemberId, Nonce, PeerUrl, VolumeId
 from agent.model.known import UnknownReason
 from agent.model.lifecycle import TERMINATING_OR_IN_WARM_POOL, LifecyclePhase, phase_of
+from agent.model.quarantine import QuarantinedCopy
 from agent.model.spot import SpotNotice
 from agent.model.work import RestoreSource
 from tests.simulation.logs import DataDir
@@ -76,6 +77,7 @@ class Machine:
     seeds: set[str] = field(default_factory=set)  # digests of the downloaded snapshots
     restored: dict[Nonce, RestoreSource] = field(default_factory=dict)
     quarantine: list[DataDir | None] = field(default_factory=list)
+    noted: dict[QuarantinedCopy, DataDir] = field(default_factory=dict)  # what may expire, of `quarantine`
     broken_at: list[datetime] = field(default_factory=list)  # when data was quarantined because etcd kept exiting
     start_failure: StartFailure | None = None  # keeps etcd from starting, whatever its data is
     issued: IssuedCertificates | None = None  # its certificates
@@ -179,12 +181,12 @@ class Machine:
     def lose_disk(self) -> None:
         self.identity, self.data, self.prepared = None, None, False
         self.seeds, self.restored = set(), {}
-        self.issued = None
+        self.issued, self.noted = None, {}
 
     def take_disk_of(self, other: Machine) -> None:
         self.identity, self.data, self.prepared = other.identity, other.data, other.prepared
         self.seeds, self.restored = other.seeds, other.restored
-        self.issued = other.issued
+        self.issued, self.noted = other.issued, other.noted
         self.hangs, self.sync_seconds = other.hangs, other.sync_seconds
         if other.disk_fails:
             self.start_failure, other.start_failure = other.start_failure, None

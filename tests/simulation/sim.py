@@ -496,7 +496,7 @@ class Sim:
 
     def proclaim(self, initial_members: dict[InstanceId, PeerUrl]) -> GenerationRecord:
         """Write the next generation's record directly. Older lineages must not accept a write afterwards."""
-        last = max((int(key[12:18]) for key in self.objects if key.startswith("generations/")), default=0)
+        last = max((int(key[12:18]) for key in self.objects if key.startswith("generations/0")), default=0)
         generation = GenerationNumber(last + 1)
         record = GenerationRecord(
             generation,

@@ -106,9 +106,11 @@ def stop_fenced_etcd(s: Situation) -> Decision | None:
 
 
 def quarantine_fenced_data(s: Situation) -> Decision | None:
-    """Move the data and identity file of a fenced disk to quarantine once etcd has stopped. Nothing is deleted."""
+    """Move the data and identity file of a fenced disk to quarantine once etcd has stopped. See also `expiring`."""
     if s.identity is None or s.identity.stage is not Stage.FENCED:
         return None
     why = f"fenced: member {s.identity.member_id or 'unknown'} of generation {s.identity.generation}"
     crashing = s.memory.etcd.quick_exits >= CRASH_LOOP_EXITS
-    return do(Quarantine(f"generation-{s.identity.generation}-{BROKEN_SUFFIX if crashing else 'fenced'}"), why)
+    is_kept = s.disk.volume is not None and s.identity.volume == s.disk.volume
+    folder = f"generation-{s.identity.generation}-{BROKEN_SUFFIX if crashing else 'fenced'}"
+    return do(Quarantine(folder, may_expire=is_kept and not crashing), why)

@@ -32,14 +32,23 @@ def v2_data_to_load(data_dir: Path, keep: wal.SegmentLoader = lambda _, make: ma
     log = wal.read(data_dir, keep)
     if log.start.index == 0:
         return V2Data(requests=len(log.v2_of_clients))
+    return V2Data(keys=any(map(_children, _folders_of_clients(data_dir, log))), requests=len(log.v2_of_clients))
+
+
+def has_any_v2_data(data_dir: Path, log: wal.Log) -> bool:
+    """Return whether the files have anything that a client wrote through the v2 API, hidden keys included."""
+    has_keys = log.start.index > 0 and any(each.get("Children") for each in _folders_of_clients(data_dir, log))
+    return has_keys or bool(log.v2_of_clients)
+
+
+def _folders_of_clients(data_dir: Path, log: wal.Log) -> list[dict[str, Any]]:
     snapshot = bytes_fields(wal.snap_path(data_dir, log.start).read_bytes())[2]  # `wal.read` has verified it
     folders = _children(json.loads(bytes_fields(snapshot)[1])["Root"])
     # Folder 0 has the members. Folder 2 keeps its empty lists of users and roles (membership: IsMetaStoreOnly).
-    used = [
+    return [
         *(each for name, each in folders.items() if name not in ("0", "2")),
         *_children(folders.get("2", {})).values(),
     ]
-    return V2Data(keys=any(map(_children, used)), requests=len(log.v2_of_clients))
 
 
 def _children(node: dict[str, Any]) -> dict[str, Any]:

@@ -1,0 +1,139 @@
+"""The copies in quarantine/ that may expire: the note that describes each, and their deletion.
+
+- A copy gets its note, `may-expire.json`, when it is moved there. Without a valid note only an operator deletes it.
+- The note is valid while the folder's name and files are unchanged. So it never speaks for what an operator has
+  renamed, added or run etcd on.
+- A deletion is one rename into scratch/, so no part of a copy is ever left in the quarantine. `free_space` then removes
+  the files, outside the rounds. After a crash it goes on, and any release empties scratch/.
+"""
+
+from __future__ import annotations
+
+import hashlib
+import os
+import stat
+from collections.abc import Sequence
+from contextlib import suppress
+from dataclasses import replace
+from pathlib import Path
+
+from agent.etcd.files import wal
+from agent.etcd.files.damage import Damage
+from agent.etcd.files.inspection import inspect_files
+from agent.etcd.files.v2_requests import has_any_v2_data
+from agent.host import quarantine
+from agent.host.scratch import SCRATCH, remove_unless_in_use
+from agent.model.disk import Identity
+from agent.model.documents import Document, dump
+from agent.model.faults import CallError, Refused
+from agent.model.ids import ClusterId, GenerationNumber, VolumeId
+from agent.model.known import UnknownReason
+from agent.model.limits import DOCUMENT
+from agent.model.members import Damaged, LogPosition
+from agent.model.quarantine import QuarantinedCopy
+from agent.system import bounded, durable
+
+NOTE = "may-expire.json"
+EXPIRED = "expired-"
+"""The prefix of a deleted copy in scratch/."""
+
+
+def describe(data: Path, identity: Identity | None, segments: wal.SegmentLoader) -> QuarantinedCopy | None:
+    """Describe a stopped member's data, without a name yet. None if it has what a snapshot lacks, or may have."""
+    if identity is None or identity.volume is None:
+        return None
+    try:
+        found, log = inspect_files(data, segments), wal.read(data, segments)
+        if isinstance(found, Damaged) or found.position.last_index != log.last_index or has_any_v2_data(data, log):
+            return None
+    except (CallError, Damage, OSError):
+        return None
+    return QuarantinedCopy("", identity.volume, identity.generation, found.cluster_id, found.position, found.revision)
+
+
+def write_note(folder: Path, copy: QuarantinedCopy) -> None:
+    """Write the note. If that fails the copy stays for good, which must not delay a recovery."""
+    with suppress(CallError, OSError, ValueError):
+        durable.write(folder / NOTE, _to_json(replace(copy, name=folder.name), _digest(folder)))
+
+
+def count_notes(data_root: Path, names: Sequence[str]) -> int:
+    """Count the folders that have a note, valid or not. One that cannot be read has none."""
+    return sum(os.path.lexists(data_root / quarantine.NAME / name / NOTE) for name in names)
+
+
+def read(data_root: Path) -> tuple[QuarantinedCopy, ...]:
+    """Return the copies with a valid note, by name."""
+    with durable.refusing(f"reading {data_root / quarantine.NAME}"):
+        notes = sorted((data_root / quarantine.NAME).glob(f"*/{NOTE}"))
+    return tuple(filter(None, (_valid_note(data_root, each.parent) for each in notes)))
+
+
+def delete(data_root: Path, names: Sequence[str]) -> None:
+    """Take these copies out of the quarantine. Raise Refused, and delete none, if one has no valid note any more."""
+    folder, scratch = data_root / quarantine.NAME, data_root / SCRATCH
+    doing = f"deleting from {folder}"
+    if changed := sorted({*names} - {each.name for each in read(data_root)}):
+        raise Refused(f"{doing}: {', '.join(changed)} has changed, so nothing was deleted", UnknownReason.OURS)
+    with durable.refusing(doing):
+        scratch.mkdir(exist_ok=True)
+        for name in names:
+            (folder / name).rename(scratch / f"{EXPIRED}{name}")
+    durable.sync_after(folder, doing)
+
+
+def free_space(data_root: Path) -> None:
+    """Remove the files of deleted copies. That may take seconds. What fails now is left for the next call."""
+    with suppress(OSError):
+        for path in sorted((data_root / SCRATCH).glob(f"{EXPIRED}*")):
+            durable.sync(data_root / quarantine.NAME)  # a power cut must not bring back a part of the copy
+            remove_unless_in_use(path)
+
+
+def _valid_note(data_root: Path, folder: Path) -> QuarantinedCopy | None:
+    try:
+        files = _digest(folder)  # first, so that the note is known to be a regular file
+        doc = Document(bounded.file(folder / NOTE, DOCUMENT).decode())
+        is_unchanged = (doc.text("name"), doc.sha256("files")) == (folder.name, files)
+        return _from_document(doc) if is_unchanged and not quarantine.is_in_use(data_root, folder) else None
+    except (CallError, OSError, ValueError):
+        return None
+
+
+def _digest(folder: Path) -> str:
+    """Return a digest of the names, sizes and times of the copy's files. Raise ValueError if it has a link."""
+    digest, left = hashlib.sha256(), [folder]
+    while left:
+        path = left.pop()
+        found = path.lstat()
+        if stat.S_ISDIR(found.st_mode):
+            left += sorted(path.iterdir())
+        elif not stat.S_ISREG(found.st_mode):
+            message = f"{path} is neither a file nor a folder"
+            raise ValueError(message)
+        elif path != folder / NOTE:
+            digest.update(os.fsencode(f"{path.relative_to(folder)}\0{found.st_size}\0{found.st_mtime_ns}\0"))
+    return digest.hexdigest()
+
+
+def _to_json(copy: QuarantinedCopy, files: str) -> str:
+    return dump(
+        name=copy.name,
+        files=files,
+        volume=copy.volume,
+        generation=copy.generation,
+        cluster_id=str(copy.cluster_id),
+        position=copy.position.to_document(),
+        revision=copy.revision,
+    )
+
+
+def _from_document(doc: Document) -> QuarantinedCopy:
+    return QuarantinedCopy(
+        name=doc.text("name"),
+        volume=VolumeId(doc.name("volume")),
+        generation=GenerationNumber(doc.integer("generation")),
+        cluster_id=ClusterId(doc.hexadecimal("cluster_id")),
+        position=LogPosition.from_document(doc.within("position")),
+        revision=doc.integer("revision"),
+    )
