@@ -53,7 +53,7 @@ from agent.model.faults import CallError, Refused, Unavailable
 from agent.model.generation import Cause, Exclusion, GenerationRecord, SourceSnapshot
 from agent.model.ids import ClientUrl, GenerationNumber, InstanceId
 from agent.model.known import UnknownReason
-from agent.model.observation import Me
+from agent.model.observation import OPERATOR, Me
 from agent.model.snapshot import IMPORTED_GENERATION, BackupInspection, Manifest, Origin, SnapshotName
 from agent.system.terminal import one_line
 from agent.telemetry.recovery import report_line, verdict
@@ -195,13 +195,14 @@ def _recover(args: argparse.Namespace) -> int:
     from agent.cli.recover_records import RecordClients, recover_records
     from agent.cli.replaced_cluster import AccountReader, with_agents
     from agent.cli.replay_point import replay_with
+    from agent.daemon.credentials import credentials_of
     from agent.daemon.status_client import ask_for_view
     from agent.daemon.wiring import operator_clients
 
     settings = load_settings(args)
     clients = operator_clients(settings)
     logs_in = settings.auth.password_file is not None or settings.tls.mode in ("ca", "files")
-    access = Access(logs_in, settings.storage.kms_key_id)
+    access = Access(logs_in, settings.storage.kms_key_id, None if clients.me is OPERATOR else credentials_of(settings))
     exclude = tuple(map(InstanceId, dict.fromkeys(args.exclude)))
     request = Request(args.source, exclude, args.why, dry_run=args.dry_run, as_json=args.json, access=access)
     asks = prompt if sys.stdin.isatty() else None

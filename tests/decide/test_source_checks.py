@@ -10,6 +10,7 @@ from agent.decide.recovery.access_changes import Replaced
 from agent.decide.recovery.manual import RecoveryPlan, Refusal
 from agent.decide.recovery.source_checks import Access, check_backup
 from agent.model.accounts import Account, Accounts
+from agent.model.credentials import Credentials
 from agent.model.generation import FIRST_GENERATION
 from agent.model.known import Unknown, UnknownReason
 from agent.model.snapshot import BackupInspection
@@ -32,7 +33,7 @@ LOST, LIVING = RecoveryPlan(FIRST_GENERATION), RecoveryPlan(FIRST_GENERATION, ri
         ),
         (BackupInspection(users=Unknown(UnknownReason.OURS, "no room")), Access(), "not inspected", False),
         (BackupInspection(kms_key=KEY), Access(), KEY, False),
-        (BackupInspection(revision=7, corrupt=True), Access(), "before the alarm, such as `--at 7`", True),
+        (BackupInspection(revision=7, corrupt=True), Access(), "`--at 7` has the same keys", True),
     ],
 )
 def test_a_problem_gives_a_warning_and_a_certain_failure_never_replaces_a_serving_cluster(
@@ -92,3 +93,19 @@ def test_a_snapshot_proves_nothing_of_a_cluster_that_may_be_alive() -> None:
     assert changes(saved, OFF, LOST) == ()
     assert "could not be read" in changes(saved, OFF)[0]
     assert f"on in the newest snapshot, {snapshot_name()}" in changes(replace(saved, accounts=ON), OFF, LOST)[0]
+
+
+@pytest.mark.parametrize(
+    ("credentials", "locked_out"),
+    [
+        (Credentials(None, "app"), True),
+        (Credentials("agent", None), True),
+        (Credentials("agent", "root"), False),
+        (Credentials("agent", None, "the password file cannot be read"), False),
+        (None, False),
+    ],
+)
+def test_a_backup_that_locks_the_agents_out_is_refused(credentials: Credentials | None, locked_out: bool) -> None:
+    found = BackupInspection(users=tuple(ON.users), accounts=ON)
+    checked = check_backup(LIVING, found, QUOTA, Access(logs_in=True, credentials=credentials))
+    assert isinstance(checked, Refusal) is locked_out

@@ -11,6 +11,8 @@ from dataclasses import dataclass, replace
 
 from agent.decide.recovery.access_changes import Replaced, access_changes, some_of
 from agent.decide.recovery.manual import RecoveryPlan, Refusal
+from agent.model.accounts import Accounts
+from agent.model.credentials import ROOT, Credentials
 from agent.model.known import Unknown
 from agent.model.limits import MIB
 from agent.model.snapshot import BackupInspection
@@ -22,6 +24,7 @@ class Access:
 
     logs_in: bool = False  # to etcd, by a password or a client certificate
     kms_key_id: str = ""
+    credentials: Credentials | None = None  # None: unknown, because this machine is not an instance
     replaced: Replaced | None = None  # None: there is no cluster to compare with
 
 
@@ -48,7 +51,7 @@ def _failures(found: BackupInspection, quota_bytes: int, access: Access) -> Iter
     if found.corrupt:
         yield (
             "the backup has a CORRUPT alarm, so etcd would refuse every write until `etcdctl alarm disarm`: choose a "
-            f"source from before the alarm, such as `--at {found.revision}`, which is the last write before it"
+            f"source from before the alarm; if it is this cluster's, `--at {found.revision}` has the same keys"
         )
     if found.size_bytes is not None and found.size_bytes >= quota_bytes:
         yield (
@@ -60,6 +63,19 @@ def _failures(found: BackupInspection, quota_bytes: int, access: Access) -> Iter
             f"{_authentication(found.users)}, and the agents have neither a password nor a certificate: "
             "set auth.user and auth.password_file on every instance first"
         )
+    elif found.accounts.enabled and (users := _locked_out(access.credentials, found.accounts)):
+        yield (
+            f"the backup has authentication on, and no role root for the agents' user {some_of(users)}: "
+            "set auth.user and auth.password_file on every instance to a user that has it there, such as root"
+        )
+
+
+def _locked_out(credentials: Credentials | None, accounts: Accounts) -> set[str]:
+    """Return the agents' users if all are known, and none is an administrator."""
+    if credentials is None or credentials.problem:
+        return set()
+    users = set(filter(None, (credentials.certificate_user, credentials.login_user)))
+    return set() if any(ROOT in accounts.users[each].roles for each in users & accounts.users.keys()) else users
 
 
 def _warnings(found: BackupInspection, access: Access) -> Iterator[str]:
