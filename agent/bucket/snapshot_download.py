@@ -15,6 +15,7 @@ import zlib
 from collections.abc import Callable, Iterator
 from concurrent.futures import Future, ThreadPoolExecutor
 from contextlib import contextmanager, suppress
+from io import BufferedReader
 from pathlib import Path
 from typing import IO, Any, cast
 
@@ -36,7 +37,7 @@ def refused(what: str, why: str, hint: str = HINT) -> Unusable:
     return Unusable(f"{what}: {why}; {hint}")
 
 
-def unpacked(source: ReadAhead, what: str) -> Iterator[bytes]:
+def unpacked(source: ReadAhead | BufferedReader, what: str) -> Iterator[bytes]:
     """Decompress a zstd stream into pieces of at most 1 MiB. Raise `Refused` if it is not valid zstd."""
     unpacker = zstandard.ZstdDecompressor()
     with (
@@ -46,7 +47,7 @@ def unpacked(source: ReadAhead, what: str) -> Iterator[bytes]:
         yield from _pieces(plain)
 
 
-def unpacked_by_magic(source: ReadAhead, what: str) -> Iterator[bytes]:
+def unpacked_by_magic(source: ReadAhead | BufferedReader, what: str) -> Iterator[bytes]:
     """Decompress a zstd, gzip or uncompressed stream. The first bytes determine the format."""
     first = source.peek(len(ZSTD))
     if first.startswith(ZSTD):

@@ -170,11 +170,11 @@ class SnapshotStore:
         Raise `Refused` if the file does not exist, or if etcd's trailing digest is missing or wrong.
         """
         cut_short = download.no_trailer(url)
-        with self._open_url(url) as pieces:
+        with self.open_url(url) as pieces:
             return self._upload(name, CompressedSnapshot(pieces, self._transfers.part_bytes, on_bytes, cut_short))
 
     @contextmanager
-    def _open_url(self, url: str) -> Iterator[Iterator[bytes]]:
+    def open_url(self, url: str) -> Iterator[Iterator[bytes]]:
         """Open any S3 object by URL, as decompressed pieces."""
         match = S3_URL.fullmatch(url)
         if match is None:
@@ -210,7 +210,7 @@ class SnapshotStore:
     def fetch_url(self, url: str, into: Path, on_bytes: OnBytes = lambda _: None) -> None:
         """Download a file that `adopt` would import: decompressed and verified by its trailer, or not at all."""
         digest = SnapshotDigest()
-        with self._open_url(url) as pieces, download.atomic_file(into) as file:
+        with self.open_url(url) as pieces, download.atomic_file(into) as file:
             download.write_all(file, download.counted(pieces, digest, on_bytes))
             check(digest, download.no_trailer(url))
 

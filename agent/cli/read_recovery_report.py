@@ -115,7 +115,8 @@ def read_recovery_report(clients: RecoveryClients) -> RecoveryReport:
     manifest = _newest_manifest(bucket, head, listed)
     fleet = clients.cloud.fleet(_named_instances(head, formed, filed, manifest), desired_capacity_too=True)
     handover = applying_to(head, bucket.handover()) if head else None
-    answers = _statuses(clients, fleet, unmanaged_urls(head, handover))
+    unmanaged = sorted(unmanaged_urls(head, handover))
+    answers = _statuses(clients, fleet, unmanaged)
     o = Observation(
         now=clients.clock.now(),
         nonce=clients.clock.nonce(),
@@ -149,6 +150,7 @@ def read_recovery_report(clients: RecoveryClients) -> RecoveryReport:
         answers={each: status for each, (_, status) in answers.items()},
         client_urls={each: url for each, (url, _) in answers.items()},
         listening=_listening(clients, fleet) if head is None else frozenset(),
+        unmanaged_up=clients.etcd.listening(unmanaged) if unmanaged else frozenset(),
     )
 
 

@@ -20,11 +20,12 @@ from functools import partial
 from typing import TYPE_CHECKING, Any, Protocol, TextIO
 
 from agent.cli.config import add_settings_arguments, load_settings
+from agent.cli.etcd_arguments import add_tls_arguments, check_tls_arguments, tls_files
 from agent.cli.operator_input import NO_TERMINAL, prompt
 from agent.cli.parse_point import HELP, METAVAR, point_argument
 from agent.cli.progress import OnBytes, progress
 from agent.cli.recovery_evidence import evidence_lines
-from agent.cli.snapshot_names import resolve_name
+from agent.cli.snapshot_names import parse_name, resolve_name
 from agent.cli.stop_writes import WriteStopper
 from agent.cli.whoami import whoami
 from agent.decide.forming.first_generation import record_of
@@ -40,6 +41,7 @@ from agent.decide.recovery.manual import (
     RecoveryPlan,
     Refusal,
     Source,
+    advice_in_handover,
     describe_outlook,
     plan_recovery,
 )
@@ -54,19 +56,26 @@ from agent.model.generation import Cause, Exclusion, GenerationRecord, SourceSna
 from agent.model.ids import ClientUrl, GenerationNumber, InstanceId
 from agent.model.known import UnknownReason
 from agent.model.observation import OPERATOR, Me
-from agent.model.snapshot import IMPORTED_GENERATION, BackupInspection, Manifest, Origin, SnapshotName
+from agent.model.snapshot import (
+    IMPORTED_GENERATION,
+    UNKNOWN_VERSION,
+    BackupInspection,
+    Imported,
+    Manifest,
+    Origin,
+    SnapshotName,
+)
 from agent.system.terminal import one_line
 from agent.telemetry.recovery import report_line, verdict
 
 if TYPE_CHECKING:
     from agent.bucket.snapshot_stream import Uploaded
     from agent.cli.read_recovery_report import RecoveryBucket
+    from agent.cli.recover_sources import OpenedSource
     from agent.cli.replay_point import ReplayedPoint
 
 
 EXIT_FAILED = 1
-UNKNOWN_VERSION = "unknown"
-"""The etcd version in the manifest of an imported file. It never counts as too new or too old."""
 
 DESCRIPTION = """\
 The agents recover a cluster automatically once they can prove that it will never have a leader again. Without that
@@ -79,7 +88,10 @@ Name a kept volume in the same way. The agents then recover from the best remain
 The other sources start the next generation. If the old one still runs, it stops when its agents read the new record.
   latest           the newest snapshot
   MANIFEST         the snapshot with this name or key (see `snapshot list`)
-  s3://BUCKET/KEY  a file from `etcdctl snapshot save`
+  PATH             a data directory or an entry of quarantine/, with its whole raft log; it is only read
+  FILE             a file from `etcdctl snapshot save`, or a copy of member/snap/db
+  s3://BUCKET/KEY  such a file in S3
+  URL              the running member at this client URL; one without an agent is saved first, and then you stop it
   empty            no data
 
 --at starts the next generation at a point in the past, which it replays from the log archive with this machine's etcd.
@@ -94,6 +106,8 @@ examples:
   etcd-asg-agent recover --exclude i-0abc123 --why "its volume is gone, ticket 4711"
   etcd-asg-agent recover --from latest --exclude i-0abc123
   etcd-asg-agent recover --from s3://backups/prod/2026-11-22.db
+  etcd-asg-agent recover --from 20261122T070000Z-g000001-generation-1-fenced --dry-run
+  etcd-asg-agent recover --from /mnt/old/etcd --exclude unmanaged
   etcd-asg-agent recover --at "2026-12-18 14:03 Europe/Berlin" --dry-run
   etcd-asg-agent recover --records
 
@@ -112,6 +126,14 @@ class SourceStore(Protocol):
     def upload(self, name: SnapshotName, blobs: Iterable[bytes], on_bytes: OnBytes) -> Uploaded: ...
 
     def commit(self, manifest: Manifest) -> None: ...
+
+
+class OtherSources(Protocol):
+    """The sources outside the bucket's snapshots. Implemented by `agent.cli.recover_sources.Sources`."""
+
+    def open(self, text: str, report: RecoveryReport) -> OpenedSource | None: ...
+
+    def still_running(self, imported: Imported) -> tuple[ClientUrl, ...]: ...
 
 
 class RecoveryTarget(Protocol):
@@ -146,6 +168,7 @@ class Request:
     access: Access = field(default_factory=Access)  # from the settings
     at: Rewind | None = None
     read_replaced: Callable[[RecoveryReport], Replaced | None] = lambda _: None
+    sources: OtherSources | None = None
 
 
 @dataclass(frozen=True, slots=True)
@@ -167,7 +190,7 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
     add_settings_arguments(parser)
     source = parser.add_mutually_exclusive_group()
     source.add_argument(
-        "--from", dest="source", metavar="SOURCE", help="survivor, latest, MANIFEST, s3://BUCKET/KEY, empty"
+        "--from", dest="source", metavar="SOURCE", help="survivor, latest, MANIFEST, a path, a URL, empty"
     )
     source.add_argument("--at", type=point_argument, metavar=METAVAR, help=HELP)
     source.add_argument("--records", action="store_true", help="write an emptied bucket's records anew; stop nothing")
@@ -186,19 +209,22 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
         "--replace-living-cluster", action="store_true", help="with --yes: proceed even if the cluster may be alive"
     )
     parser.add_argument("--json", action="store_true", help="print JSON")
-    parser.set_defaults(command=_recover)
+    add_tls_arguments(parser, "--from URL, instead of the settings'")
+    parser.set_defaults(command=partial(_recover, parser))
 
 
-def _recover(args: argparse.Namespace) -> int:
+def _recover(parser: argparse.ArgumentParser, args: argparse.Namespace) -> int:
     """Build the clients and the request from the arguments, and run `recover`."""
     from agent.cli.read_recovery_report import read_recovery_report
     from agent.cli.recover_records import RecordClients, recover_records
+    from agent.cli.recover_sources import sources_with
     from agent.cli.replaced_cluster import AccountReader, with_agents
     from agent.cli.replay_point import replay_with
     from agent.daemon.credentials import credentials_of
     from agent.daemon.status_client import ask_for_view
     from agent.daemon.wiring import operator_clients
 
+    check_tls_arguments(parser, args)
     settings = load_settings(args)
     clients = operator_clients(settings)
     logs_in = settings.auth.password_file is not None or settings.tls.mode in ("ca", "files")
@@ -222,6 +248,9 @@ def _recover(args: argparse.Namespace) -> int:
             replay = partial(scratch.enter_context, replay_with(settings, args.at))
             stopper = WriteStopper(*parts, operator.name, _say)
             request = replace(request, at=Rewind(replay, stopper, clients.etcd.count_keys))
+        elif args.source is not None:
+            sources = scratch.enter_context(sources_with(settings, clients, tls_files(args)))
+            request = replace(request, sources=sources)
         return recover(clients, clients.store, read_report, clients.can_bump_revisions, request, operator)
 
 
@@ -250,13 +279,16 @@ def recover(
     )
     bumps = can_bump_revisions() if report.fleet.find(clients.me.instance) is not None else None
     try:
+        opened = _open(report, request)
         if request.at is None:
-            source, hold, replayed = _source(clients, report, request), clients.bucket.hold(), None
+            source = _with_running(_source(clients, report, request, opened), request)
+            hold, replayed = clients.bucket.hold(), None
         else:
             hold, replayed = request.at.stopper.operators_hold(), request.at.replay()
             source = FromPoint(_counted(replayed.reached, report, request.at))
         plan = _plan_or_raise(plan_recovery(report, source, exclude, bumps))
-        found = _inspect(store, source) if replayed is None else replayed.contents
+        prepared = replayed or opened
+        found = _inspect(store, source) if prepared is None else prepared.contents
         if found is not None:
             request = replace(request, access=replace(request.access, replaced=request.read_replaced(report)))
         plan = _plan_or_raise(check_backup(plan, found, report.policy.quota_bytes, request.access))
@@ -274,18 +306,22 @@ def recover(
         _print_result(report, plan, request, wrote=(), message="nothing was done: it was not confirmed")
         return EXIT_FAILED
 
-    if replayed is not None and isinstance(source, FromPoint):
-        source = replace(source, manifest=replayed.store())
+    if prepared is not None:
+        source = _with_manifest(source, prepared.store())
     if isinstance(source, FromNothing) and plan.bump_revision:
         source = FromNothing(_import_empty_snapshot(clients, store, report))
     source = _verified_source(clients, store, report, source, 0 if found is None else found.revision)
+    if opened is not None and plan.stop_first:
+        message = f"the data is saved, but NOTHING IS RECOVERED YET: {plan.stop_first}"
+        _print_result(report, plan, request, (opened.manifest.name.manifest_key,), message)
+        return EXIT_FAILED
     if (with_size := _with_measured_size(found, source)) is not None:
         found = with_size
         sized = _plan_or_raise(check_backup(plan, found, report.policy.quota_bytes, request.access))
         output.write(f"  ! {line}" for line in sized.warnings if line not in plan.warnings)
 
     report = read_report()  # the cluster may have changed during the confirmation and the verification
-    plan = _unchanged(plan, plan_recovery(report, source, exclude, bumps))
+    plan = _unchanged(plan, plan_recovery(report, _with_running(source, request), exclude, bumps))
     plan = _plan_or_raise(check_backup(plan, found, report.policy.quota_bytes, request.access))
     if plan.idle or plan.exclusions:
         return _print_result(report, plan, request, _write_exclusions(clients, plan), "the agents take it from here")
@@ -311,19 +347,43 @@ def _counted(reached: Reached, report: RecoveryReport, at: Rewind) -> Reached:
     return reached
 
 
-def _source(clients: RecoveryTarget, report: RecoveryReport, request: Request) -> Source:
+def _open(report: RecoveryReport, request: Request) -> OpenedSource | None:
+    """Open a source outside the bucket's snapshots. Their names and the keywords come first, unless `./` begins it."""
+    text = request.source
+    if text is None or request.sources is None or text in ("survivor", "empty", "latest") or parse_name(text):
+        return None
+    return request.sources.open(text, report)
+
+
+def _with_running(source: Source, request: Request) -> Source:
+    """Add which of the members that a snapshot was imported from run now."""
+    if isinstance(source, FromSnapshot) and source.manifest.imported is not None and request.sources is not None:
+        return replace(source, still_running=request.sources.still_running(source.manifest.imported))
+    return source
+
+
+def _source(clients: RecoveryTarget, report: RecoveryReport, request: Request, opened: OpenedSource | None) -> Source:
     """Return the source that `--from` names. The default is the surviving members, if any may exist."""
     text = request.source
+    if opened is not None:
+        return FromSnapshot(opened.manifest, is_stored=False)
     if text is None:
         if report.with_data or request.exclude or liveness_of(report)[0] is Liveness.SERVES:
             return FromSurvivor()
-        raise Refused("no instance reports data: name a source, with --from latest, MANIFEST, s3://BUCKET/KEY or empty")
+        theirs = f". {advice}" if (advice := advice_in_handover(report)) else ""
+        raise Refused(
+            f"no instance reports data: name a source, with --from latest, MANIFEST, PATH, URL or empty{theirs}"
+        )
     if text == "survivor":
         return FromSurvivor()
     if text == "empty":
         return FromNothing()
     if text.startswith("s3://"):
         return FromUrl(text)
+    if text != "latest" and parse_name(text) is None:
+        kinds = "a snapshot name, a file or folder on this machine, or an entry of its quarantine/"
+        hint = "see `snapshot list` and `quarantine list`; a member's URL begins with http:// or https://"
+        raise Refused(f"{text!r} is not {kinds}: {hint}")
     name = resolve_name(text, report.head, report.listed)
     archived = archiving.find(name, report.listed)
     if archived is not None:
@@ -404,6 +464,11 @@ def _write_exclusions(clients: RecoveryTarget, plan: RecoveryPlan) -> tuple[str,
     for each in plan.exclusions:
         clients.bucket.exclude(plan.generation, each)  # False means that the exclusion already exists
     return tuple(f"generations/{plan.generation:06d}/excluded/{each.key}" for each in plan.exclusions)
+
+
+def _with_manifest(source: Source, stored: Manifest) -> Source:
+    """Return the source once the database that this command has prepared is in the bucket."""
+    return replace(source, manifest=stored) if isinstance(source, FromPoint) else FromSnapshot(stored)
 
 
 def _verified_source(
@@ -584,6 +649,7 @@ def _plan_as_json(plan: RecoveryPlan) -> dict[str, Any]:
         "warnings": list(plan.warnings),
         "grave": plan.risk,
         "stops_writes": plan.stops is not None,
+        "only_saves": bool(plan.stop_first),
     }
 
 

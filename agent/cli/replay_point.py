@@ -47,7 +47,7 @@ def replay_with(settings: Settings, point: Point) -> Iterator[ReplayedPoint]:
     from agent.daemon.wiring import operators_archive_tasks
 
     with (
-        _interrupted_by_signals(),
+        interrupted_by_signals(),
         scratch_directory(settings.etcd.data_root) as scratch,
         replay_to(operators_archive_tasks(settings, scratch), point) as replayed,
     ):
@@ -123,7 +123,7 @@ def _ensure_agent_scratch(data_root: Path) -> Path:
 
 
 @contextmanager
-def _interrupted_by_signals() -> Iterator[None]:
+def interrupted_by_signals() -> Iterator[None]:
     """Treat SIGTERM and a closed terminal like Ctrl-C, so that the command cleans up. `nohup` keeps its effect."""
     fatal = [each for each in (signal.SIGTERM, signal.SIGHUP) if signal.getsignal(each) is signal.SIG_DFL]
     for each in fatal:

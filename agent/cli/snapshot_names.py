@@ -18,6 +18,12 @@ def latest(head: GenerationRecord | None, listed: Iterable[ListedSnapshot]) -> S
     return max((each.name for each in not_undone(listed)), default=None)
 
 
+def parse_name(text: str) -> SnapshotName | None:
+    """Parse a snapshot's name or the key of one of its objects."""
+    stem = next((text.removesuffix(end) for end in SUFFIXES if text.endswith(end)), text)
+    return SnapshotName.parse(stem if stem.startswith("snapshots/") else f"snapshots/{stem}")
+
+
 def resolve_name(text: str, head: GenerationRecord | None, listed: Sequence[ListedSnapshot]) -> SnapshotName:
     """Return the snapshot for `latest`, a name or an object key. Raise Refused if there is none."""
     if text == "latest":
@@ -25,8 +31,7 @@ def resolve_name(text: str, head: GenerationRecord | None, listed: Sequence[List
         if found is None:
             raise Refused("there is no sound snapshot: see `etcd-asg-agent snapshot list`")
         return found
-    stem = next((text.removesuffix(end) for end in SUFFIXES if text.endswith(end)), text)
-    name = SnapshotName.parse(stem if stem.startswith("snapshots/") else f"snapshots/{stem}")
+    name = parse_name(text)
     if name is None:
         raise Refused(f"{text!r} is not a snapshot name: `etcd-asg-agent snapshot list` prints them")
     if name not in {each.name for each in listed}:

@@ -277,13 +277,17 @@ def chunk_store(settings: Settings, aws: Aws) -> S3ChunkStore:
     return S3ChunkStore(Objects(aws, storage.bucket, storage.prefix, settings.cluster.name, storage.kms_key_id))
 
 
+def replay_etcd(settings: Settings) -> ReplayEtcd:
+    etcd = settings.etcd
+    flags = (("heartbeat-interval", str(etcd.heartbeat_ms)), ("election-timeout", str(etcd.election_ms)))
+    return ReplayEtcd(etcd.binary, flags)
+
+
 def archive_tasks(
     settings: Settings, me: InstanceId, bucket: S3Bucket, store: SnapshotStore, chunks: S3ChunkStore, scratch: Path
 ) -> ArchiveTasks:
     """Return the work on the log archive, with its working folders below `scratch`."""
-    etcd = settings.etcd
-    flags = (("heartbeat-interval", str(etcd.heartbeat_ms)), ("election-timeout", str(etcd.election_ms)))
-    replays = ReplayEtcd(etcd.binary, flags)
+    replays = replay_etcd(settings)
     return ArchiveTasks(
         policy(settings), me, SystemClock(), store, chunks, bucket.manifest, bucket.generations, replays, scratch
     )

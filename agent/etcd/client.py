@@ -177,11 +177,16 @@ class EtcdClient:
 
     def local_member_list(self, endpoint: ClientUrl) -> tuple[MemberEntry, ...]:
         """Return the member list that this member has applied. Works without a leader."""
+        return tuple(map(_entry_from, self._applied_members(endpoint)))
+
+    def local_members(self, endpoint: ClientUrl) -> tuple[Member, ...]:
+        """Return the same list with the client URLs."""
+        return tuple(map(_member_from, self._applied_members(endpoint)))
+
+    def _applied_members(self, endpoint: ClientUrl) -> Sequence[lib.wire.Member]:
         link = self._links.to(endpoint)
         request = lib.wire.MemberListRequest(linearizable=False)
-        return tuple(
-            _entry_from(each) for each in self._call(link, link.member_list, request, self._deadlines.read).members
-        )
+        return list(self._call(link, link.member_list, request, self._deadlines.read).members)
 
     def has_leader(self, metrics_url: str) -> bool:
         """Return whether the member is a voter that sees a leader, by its metrics URL (`http://10.0.0.1:2381`)."""

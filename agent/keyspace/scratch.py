@@ -20,6 +20,10 @@ SPARE_BYTES = 256 << 20
 HINT = "set TMPDIR to a folder with more room"
 
 
+class NoRoom(Refused):
+    """The folder for temporary files is too small, or cannot be written."""
+
+
 def folder() -> str:
     """Return the folder for temporary files. SQLite chooses the same."""
     return os.environ.get("TMPDIR") or ON_DISK
@@ -31,7 +35,7 @@ def require_room(size_bytes: int) -> None:
     needed = size_bytes + SPARE_BYTES
     if free < needed:
         why = f"{free / 1e6:.0f} MB are free in {folder()}, and reading the snapshot needs {needed / 1e6:.0f} MB more"
-        raise Refused(f"{why}: {HINT}", UnknownReason.OURS)
+        raise NoRoom(f"{why}: {HINT}", UnknownReason.OURS)
 
 
 def temporary_file(size_bytes: int) -> IO[bytes]:
@@ -55,4 +59,4 @@ def refusing() -> Iterator[None]:
         yield
     except (OSError, sqlite3.OperationalError) as error:
         why = error.strerror if isinstance(error, OSError) else error
-        raise Refused(f"using temporary files in {folder()}: {why}; {HINT}", UnknownReason.OURS) from error
+        raise NoRoom(f"using temporary files in {folder()}: {why}; {HINT}", UnknownReason.OURS) from error

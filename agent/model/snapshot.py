@@ -20,7 +20,7 @@ from enum import StrEnum
 from agent.model.accounts import Accounts
 from agent.model.archived import Archived
 from agent.model.documents import Document, dump
-from agent.model.ids import ClusterId, GenerationNumber, InstanceId, MemberId
+from agent.model.ids import ClientUrl, ClusterId, GenerationNumber, InstanceId, MemberId
 from agent.model.known import Unknown
 from agent.model.limits import clipped
 from agent.model.members import LogEnd, LogPosition, MemberEntry
@@ -30,6 +30,9 @@ NAME = re.compile(r"snapshots/(\d{6,})/(\d{20})-(\d{8}T\d{6}Z)")
 
 IMPORTED_GENERATION = GenerationNumber(0)
 """The generation number of imported snapshots. One belongs only to the history of a generation that starts from it."""
+
+UNKNOWN_VERSION = "unknown"
+"""The etcd version in the manifest of an import that names none. It never counts as too new or too old."""
 
 DATA, MANIFEST, BAD, UNDONE = ".db.zst", ".json", ".bad", ".undone"
 SUFFIXES = (MANIFEST, DATA, BAD, UNDONE)
@@ -130,6 +133,49 @@ class Replayed:
         return cls(_name(doc), doc.integer("chunk"), doc.time("at"), doc.text("stopped"))
 
 
+class ImportKind(StrEnum):
+    """What an operator named as the source of a recovery."""
+
+    DATA_DIRECTORY = "data-directory"
+    DATABASE = "database"  # member/snap/db, without the raft log
+    SNAPSHOT_FILE = "snapshot-file"
+    MEMBER = "member"  # a running one, by its client URL
+
+
+@dataclass(frozen=True, slots=True)
+class Imported:
+    """Where `recover` took a snapshot from. Only its plans read this: to the agents, an import has no past."""
+
+    source: str  # the path or the URL
+    kind: ImportKind
+    end: LogEnd  # the last raft entry that it has
+    generation: GenerationNumber | None = None  # None: it is of another cluster, or that is unknown
+    cluster_id: ClusterId | None = None  # None: unknown
+    unmanaged: tuple[ClientUrl, ...] = ()  # of the members without an agent that ran when it was taken
+
+    def to_document(self) -> dict[str, object]:
+        return {
+            "source": self.source,
+            "kind": self.kind.value,
+            "term": self.end.term,
+            "index": self.end.index,
+            "generation": self.generation,
+            "cluster_id": None if self.cluster_id is None else str(self.cluster_id),
+            "unmanaged": list(self.unmanaged),
+        }
+
+    @classmethod
+    def from_document(cls, doc: Document) -> Imported:
+        return cls(
+            doc.text("source"),
+            doc.choice("kind", ImportKind),
+            LogEnd(doc.integer("term"), doc.integer("index")),
+            None if doc.is_null("generation") else GenerationNumber(doc.integer("generation")),
+            None if doc.is_null("cluster_id") else ClusterId(doc.hexadecimal("cluster_id")),
+            tuple(map(ClientUrl, doc.sequence("unmanaged", Document.text))),
+        )
+
+
 @dataclass(frozen=True, slots=True)
 class Manifest:
     """The commit point of a snapshot: written once, after its data was uploaded and verified."""
@@ -151,6 +197,7 @@ class Manifest:
     fingerprint: Fingerprint | None = None  # None: not available (a member without a leader, an imported snapshot)
     rescued: Rescued | None = None  # None: it is not a rescue
     replayed: Replayed | None = None  # None: it is not a replay
+    imported: Imported | None = None  # None: it is no import, or it was streamed from S3 unread
 
     @property
     def is_of_a_running_member(self) -> bool:
@@ -190,6 +237,7 @@ class Manifest:
             fingerprint=self.fingerprint and self.fingerprint.to_document(),
             rescued=rescued,
             **({} if self.replayed is None else {"replayed": self.replayed.to_document()}),
+            **({} if self.imported is None else {"imported": self.imported.to_document()}),
         )
 
     @classmethod
@@ -217,6 +265,7 @@ class Manifest:
             fingerprint=None if fingerprint is None else Fingerprint.from_document(fingerprint),
             rescued=None if rescued is None else _rescued(rescued),
             replayed=None if doc.lacks("replayed") else Replayed.from_document(doc.within("replayed")),
+            imported=None if doc.lacks("imported") else Imported.from_document(doc.within("imported")),
         )
 
 

@@ -6,7 +6,7 @@ from collections.abc import Iterator, Sequence
 from dataclasses import replace
 from datetime import datetime, timedelta
 
-from agent.model.cluster import MOST_VOTERS, quorum_of
+from agent.model.cluster import MOST_VOTERS, MemberStatus, quorum_of
 from agent.model.fleet import SHUTTING_DOWN_OR_TERMINATED, InstanceState
 from agent.model.generation import ADOPTED, REWRITTEN
 from agent.model.hold import HOLD_TAG
@@ -198,13 +198,24 @@ def _advice_without_quorum(s: Summary, e: Evidence) -> str:
         return "Ask another instance first: this one reaches neither them nor EC2, so it may be cut off."
     if s.handover is not None:
         return (
-            f"Bring back {' and '.join(missing) or 'the members'}. The agents recover nothing during a handover, "
-            "unless you stop all unmanaged members for good and run `etcd-asg-agent recover --exclude unmanaged`."
+            f"Bring back {' and '.join(missing) or 'the members'}. The agents recover nothing during a handover. "
+            f"To recover, keep the unmanaged members' writes: {_saving_unmanaged(e)}. "
+            "Only if their data is gone or the group has more, stop them for good and run "
+            "`etcd-asg-agent recover --exclude unmanaged`."
         )
     otherwise = "Terminate only what is beyond repair: the agents then recover, and writes may be lost."
     if keeps_all_voters(s):
         otherwise = "Or terminate what is beyond repair: its volume then moves to the next instance in its zone."
     return f"Bring back {' and '.join(missing)}. {'The agents recover nothing on hold.' if _is_held(s) else otherwise}"
+
+
+def _saving_unmanaged(e: Evidence) -> str:
+    """Return the command that takes an unmanaged member's data, with the most complete one that is known to answer."""
+    answers = ((e.statuses.get(each.client_url), each.client_url) for each in e.roster.members if each.is_unmanaged)
+    best = max(((status.revision, url) for status, url in answers if isinstance(status, MemberStatus)), default=None)
+    if best is not None:
+        return f"run `etcd-asg-agent recover --from {best[1]}` before you stop them"
+    return "run `etcd-asg-agent recover --from SOURCE` with the client URL or the data directory of one"
 
 
 def _may_be_cut_off(s: Summary, e: Evidence) -> bool:

@@ -161,6 +161,14 @@ def test_without_a_quorum_no_termination_helps() -> None:
     assert s.todo.endswith("`etcd-asg-agent recover --exclude unmanaged`.")
 
 
+def test_without_a_quorum_the_most_complete_old_member_is_saved_first() -> None:
+    scene = scene_with(entry(Phase.SHARED))
+    scene.unmanaged = {url(OLD[1]): replace(scene.unmanaged[url(OLD[1])], leader=None)}
+    assert f"run `etcd-asg-agent recover --from {url(OLD[1])}` before you stop them" in scene.summary().todo
+    scene.unmanaged.clear()
+    assert "`etcd-asg-agent recover --from SOURCE` with the client URL or the data directory" in scene.summary().todo
+
+
 def test_a_group_that_waits_for_adopt_is_not_told_to_end_its_hold() -> None:
     s = scene_with(None, (), (), head=None).summary()
     assert (s.health, s.verdict) == (Health.UNKNOWN, "Waiting: the group waits for a cluster to adopt.")

@@ -14,7 +14,7 @@ from typing import assert_never
 from agent.decide.forming.first_generation import choose_by_peer_url
 from agent.decide.forming.initial_members import left_out
 from agent.decide.handover.members import current_handover
-from agent.decide.recovery import archiving
+from agent.decide.recovery import archiving, imports
 from agent.decide.recovery.following import following_warnings, why_agents_would_not_follow
 from agent.decide.recovery.loss import NotProven, member_lists_of, missing_volumes
 from agent.decide.recovery.point_plans import (
@@ -33,10 +33,10 @@ from agent.decide.recovery.source import best_snapshot, best_survivor, holds_all
 from agent.model.cluster import Membership, quorum_of
 from agent.model.generation import FIRST_GENERATION, Exclusion
 from agent.model.handover import UNMANAGED, may_have_unmanaged_members
-from agent.model.ids import GenerationNumber, InstanceId, PeerUrl
+from agent.model.ids import ClientUrl, GenerationNumber, InstanceId, PeerUrl
 from agent.model.known import NOT_ASKED, Unknown, known_or
 from agent.model.log_archive import ChunkHeader, UnreadEnd
-from agent.model.snapshot import ListedSnapshot, Manifest, SnapshotName
+from agent.model.snapshot import Imported, ImportKind, ListedSnapshot, Manifest, SnapshotName
 from agent.model.versions import can_bump_revisions, is_newer_minor
 
 # ---- requests and plans ----------------------------------------------------------------------------------------------
@@ -49,10 +49,12 @@ class FromSurvivor:
 
 @dataclass(frozen=True, slots=True)
 class FromSnapshot:
-    """A request to restore the next generation from this snapshot in the bucket."""
+    """A request to restore the next generation from this snapshot in the bucket, or from one to import."""
 
     manifest: Manifest
     marked_bad: bool = False
+    is_stored: bool = True  # False: it is imported once the plan is confirmed
+    still_running: tuple[ClientUrl, ...] = ()  # the members without an agent that it was imported from, if they run
 
 
 @dataclass(frozen=True, slots=True)
@@ -102,11 +104,12 @@ class RecoveryPlan:
     serves: bool = False  # the cluster is known to be alive: a quorum answers, or a member sees a leader
     point: Reached | None = None  # the point in time at which the generation begins
     stops: Membership | None = None  # the cluster whose writes are stopped and archived before the record is written
+    stop_first: str = ""  # if set, the source is only stored: what the operator must do before a record is written
 
     @property
     def idle(self) -> bool:
         """Whether there is nothing to write, because the agents recover automatically."""
-        return not self.initial_members and not self.exclusions
+        return not self.initial_members and not self.exclusions and not self.stop_first
 
 
 def plan_recovery(
@@ -151,12 +154,15 @@ def _plan_exclusions(facts: RecoveryReport, exclude: tuple[Exclusion, ...]) -> R
         return RecoveryPlan(facts.head.generation, consequences=(why, *describe_outlook(facts)))
 
     new = tuple(each for each in exclude if each.instance not in facts.excluded_ids)
+    also = f". {advice}" if (advice := advice_in_handover(facts)) else ""
     if not new:
         return Refusal(
-            "the agents wait for the blockers above; use --exclude INSTANCE for one that will never come back"
+            f"the agents wait for the blockers above; use --exclude INSTANCE for one that will never come back{also}"
         )
     if UNMANAGED in (each.instance for each in new) and (answering := _answering_unmanaged(facts)):
-        return Refusal(f"members without an agent answer at {answering}: stop them for good, and then exclude them")
+        return Refusal(
+            f"members without an agent answer at {answering}: stop them for good, and then exclude them{also}"
+        )
 
     after = facts.with_exclusions(new)  # drops an exclusion that a longer raft log has outdated
     if not after.excluded_ids.issuperset(each.instance for each in new):
@@ -173,6 +179,13 @@ def _plan_exclusions(facts: RecoveryReport, exclude: tuple[Exclusion, ...]) -> R
         warnings=tuple(_exclusion_warnings(facts, new)),
         risk=_why_excluded_may_serve(facts, new),
     )
+
+
+def advice_in_handover(facts: RecoveryReport) -> str:
+    """Return how to keep the writes of the members without an agent, or "" if there are no such members."""
+    if not _has_unmanaged_members(facts):
+        return ""
+    return f"FIRST save the writes that only the members without an agent may have: {imports.how_to_save_first(facts)}"
 
 
 def describe_outlook(facts: RecoveryReport) -> tuple[str, ...]:
@@ -246,6 +259,8 @@ def _alternative_to_waiting(facts: RecoveryReport) -> Iterator[str]:
 def _exclusion_warnings(facts: RecoveryReport, exclude: tuple[Exclusion, ...]) -> Iterator[str]:
     """Warn of excluded instances that report data, and of their kept volumes that the agents still wait for."""
     for each in exclude:
+        if each.instance == UNMANAGED and _has_unmanaged_members(facts):
+            yield from imports.exclusion_warnings(facts)
         held = next((report for report in facts.with_data if report.instance == each.instance), None)
         if held is not None:
             to = "" if held.position is None else f" to index {held.position.last_index}"
@@ -289,9 +304,12 @@ def _plan_replacement(
 ) -> RecoveryPlan | Refusal:
     """Plan a new generation from the source that the operator chose: its initial members, bump and warnings."""
     stored = source.manifest if isinstance(source, FromSnapshot | FromPoint) else None
-    if stored is not None and stored.name not in {each.name for each in facts.listed}:
+    to_import = source.manifest if isinstance(source, FromSnapshot) and not source.is_stored else None
+    if stored is not None and to_import is None and stored.name not in {each.name for each in facts.listed}:
         return Refusal(f"{stored.name} is not in the bucket any more: see `etcd-asg-agent snapshot list`")
-    if (refusal := _why_unmanaged_members_forbid_it(facts, exclude)) is not None:
+    if (refusal := _why_unmanaged_members_forbid_it(facts, source, exclude)) is not None:
+        if to_import is not None and to_import.imported is not None and to_import.imported.kind is ImportKind.MEMBER:
+            return _plan_saving(facts, source, to_import.name, to_import.imported)
         return Refusal(refusal)
     point = source.reached if isinstance(source, FromPoint) else None
     stops = None if point is None else living_cluster(facts)
@@ -351,20 +369,55 @@ def _revision_step(
     return facts.policy.bump_revision if tool_bumps is not False and all(map(can_bump_revisions, versions)) else 0
 
 
-def _why_unmanaged_members_forbid_it(facts: RecoveryReport, exclude: frozenset[InstanceId]) -> str | None:
+def _plan_saving(facts: RecoveryReport, source: Replacement, name: SnapshotName, imported: Imported) -> RecoveryPlan:
+    """Plan to store a running member's snapshot. No record may be written until that member is stopped."""
+    where = _answering_unmanaged(facts, source)
+    stop = f"stop every member without an agent for good{f' (etcd runs at {where})' if where else ''}"
+    return RecoveryPlan(
+        next_generation_number(facts),
+        consequences=(
+            f"{imports.describe(imported, name.revision)} is stored in the bucket",
+            f"no generation begins yet: you then {stop}, and recover from that snapshot",
+        ),
+        warnings=(
+            *imports.import_warnings(facts, imported, name.revision),
+            "if that member has a leader, what clients write from now on is lost: stop the clients first",
+        ),
+        stop_first=f"{stop}, and run `etcd-asg-agent recover --from {name} --exclude {UNMANAGED}`",
+    )
+
+
+def _why_unmanaged_members_forbid_it(
+    facts: RecoveryReport, source: Replacement, exclude: frozenset[InstanceId]
+) -> str | None:
     """No record stops a member without an agent, so the next generation would be a second cluster beside it."""
-    if facts.head is None or not may_have_unmanaged_members(facts.head, current_handover(facts.o, facts.memory)):
+    imported = _imported(source)
+    in_handover = _has_unmanaged_members(facts)
+    if not in_handover and (imported is None or not imported.unmanaged):
         return None
-    answering = _answering_unmanaged(facts)
+    answering = _answering_unmanaged(facts, source)
     if answering or UNMANAGED not in exclude | facts.excluded_ids:
         state = f"answer at {answering}" if answering else "may still serve"
-        fix = f"finish the handover, or stop them for good and add --exclude {UNMANAGED}"
+        fix = f"{'finish the handover, or ' if in_handover else ''}stop them for good and add --exclude {UNMANAGED}"
+        if imported is None:
+            fix += f". {advice_in_handover(facts)}"
         return f"members without an agent {state}, and no record can stop them: {fix}"
     return None
 
 
-def _answering_unmanaged(facts: RecoveryReport) -> str:
-    return ", ".join(sorted(name for name in facts.answers if not facts.fleet.mentions(name)))
+def _has_unmanaged_members(facts: RecoveryReport) -> bool:
+    return facts.head is not None and may_have_unmanaged_members(facts.head, current_handover(facts.o, facts.memory))
+
+
+def _answering_unmanaged(facts: RecoveryReport, source: Source | None = None) -> str:
+    """Return where members without an agent run. One that has started without a quorum only accepts connections."""
+    urls: set[str] = {name for name in facts.answers if not facts.fleet.mentions(name)}
+    urls.update(facts.unmanaged_up, source.still_running if isinstance(source, FromSnapshot) else ())
+    return ", ".join(sorted(urls))
+
+
+def _imported(source: Source) -> Imported | None:
+    return source.manifest.imported if isinstance(source, FromSnapshot) else None
 
 
 def _too_old_for(manifest: Manifest, versions: Mapping[InstanceId, str]) -> dict[InstanceId, str]:
@@ -424,6 +477,9 @@ def _losses(facts: RecoveryReport, source: Replacement, number: GenerationNumber
         case FromPoint(reached=reached):
             yield f"generation {number} begins at {reached.asked}: that is {reached}"
             yield from describe_undone(facts, reached)
+        case FromSnapshot(manifest=Manifest(imported=Imported() as imported, name=name)):
+            yield f"generation {number} begins with {imports.describe(imported, name.revision)}"
+            yield f"what was written after revision {name.revision} is lost"
         case FromSnapshot(manifest=manifest):
             name = manifest.name
             age = whole_seconds(facts.o.now - name.taken_at)
@@ -471,8 +527,13 @@ def _replacement_warnings(
     facts: RecoveryReport, source: Replacement, members: Mapping[InstanceId, PeerUrl]
 ) -> Iterator[str]:
     """Warn of newer data that the source may lack, initial members without a report, and a doubtful snapshot."""
-    survivor = best_survivor(facts.with_data)
-    if survivor is not None and survivor.position is not None:
+    survivor, imported = best_survivor(facts.with_data), _imported(source)
+    if isinstance(source, FromSnapshot) and imported is not None:
+        yield from imports.import_warnings(facts, imported, source.manifest.name.revision)
+    elif _has_unmanaged_members(facts):
+        yield from imports.exclusion_warnings(facts)
+    is_compared = imported is not None and facts.head is not None
+    if not is_compared and survivor is not None and survivor.position is not None:
         at = survivor.position
         yield (
             f"{survivor.instance} reports data to term {at.last_term}, index {at.last_index}: "
@@ -488,7 +549,7 @@ def _replacement_warnings(
             yield "this snapshot was undone when the disks were rolled back: everything written since then is lost"
         elif source.marked_bad:
             yield "this snapshot is marked as bad; it is verified again before anything is written"
-        if facts.head is not None and not is_in_history(_place_in_history(source), facts.head):
+        if imported is None and facts.head is not None and not is_in_history(_place_in_history(source), facts.head):
             yield f"this snapshot is not in the history of generation {facts.head.generation}: check its contents"
         if isinstance(end := archive_beyond(facts.o, source.manifest, None), ChunkHeader):
             reach = f"to revision {end.revision} or later, at {in_utc(end.at)}"

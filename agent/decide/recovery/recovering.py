@@ -106,7 +106,10 @@ def recover(s: Situation) -> Decision | None:
         return _restore(s, record, verdict, newest)
     if s.o.formed is None and record.seed is None and not record.is_adopted and not verdict.with_data:
         return _create(s, record, verdict, None, None, "it never formed, and no instance has data of it")
-    hint = "check quarantine/ on every instance, then run `recover --from MANIFEST`, `--from URL` or `--from empty`"
+    hint = (
+        "run `quarantine list` on every instance, and `recover --from NAME` where it has the newest entry; "
+        "`--from` also takes any data directory, a backup file, or `empty`"
+    )
     why = f"generation {record.generation} is lost, and there is nothing to restore it from"
     return do(AlertOperator(hint, Reason.NOTHING_TO_RESTORE), why)
 

@@ -64,6 +64,7 @@ class RecoveryReport:
     listening: frozenset[InstanceId] = frozenset()  # client port is open; checked only if there is no generation
     client_urls: Mapping[InstanceId, ClientUrl] = field(default_factory=dict)  # at which the members answered
     agents: Mapping[InstanceId, AgentCondition | Unknown] = field(default_factory=dict)  # those that were asked
+    unmanaged_up: frozenset[ClientUrl] = frozenset()  # the open client ports of members without an agent
 
     @property
     def fresh(self) -> tuple[Report, ...]:

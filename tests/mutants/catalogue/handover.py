@@ -17,6 +17,18 @@ ANY_MEMBER_HAS_AN_AGENT = returns("has_an_agent", "True")
 
 AGENTS = (
     Mutant(
+        "a-saved-member-need-not-stop",
+        "`recover` starts a second cluster beside the member that it took the data from.",
+        "tests/decide/test_imports.py",
+        replaces("_answering_unmanaged", "source.still_running", "()"),
+    ),
+    Mutant(
+        "a-member-that-waits-for-its-quorum-counts-as-stopped",
+        "The old members regain their quorum beside the next generation.",
+        "tests/decide/test_imports.py",
+        replaces("_answering_unmanaged", "facts.unmanaged_up", "()"),
+    ),
+    Mutant(
         "the-adopt-tag-holds-nothing",
         "The group forms a cluster of its own beside the one that it is to adopt.",
         "test_no_agent_forms_or_joins_a_cluster_before_the_snapshot_is_stored",
