@@ -23,7 +23,6 @@ from agent.model.limits import clipped
 from agent.model.log_archive import CLEARLY_AFTER, ArchiveEnd, AtRevision, AtTime, ChunkHeader, Point, UnreadEnd
 from agent.model.members import LogEnd
 from agent.model.snapshot import IMPORTED_GENERATION, ListedSnapshot, Manifest, Replayed, SnapshotName
-from agent.model.versions import is_newer_minor
 
 D = TypeVar("D", bound=Database)
 
@@ -54,8 +53,7 @@ class Replayer(Generic[D]):
     store: ChunkStore
     listed: Sequence[ListedSnapshot]
     manifest: Callable[[SnapshotName], Manifest | None]
-    load: Callable[[Manifest], D]  # downloads and verifies a snapshot
-    etcd_version: str  # the one that replays
+    load: Callable[[Manifest], D]  # downloads and verifies a snapshot, and refuses one that needs a newer etcd
 
     def to_end(self, end: ChunkHeader | UnreadEnd) -> Replay[D] | None:
         """Replay as far as the archive reaches without a gap. Return None if it adds nothing to the newest snapshot.
@@ -176,11 +174,6 @@ class Replayer(Generic[D]):
 
     def _from(self, base: Manifest, wanted: ChunkHeader, revision: int | None, problems: list[str]) -> Replay[D] | None:
         """Replay on this snapshot. If it is unusable, add the reason to `problems` and return None."""
-        for needed in (base.etcd_version, wanted.series.etcd_version):
-            if is_newer_minor(needed, self.etcd_version):
-                raise Refused(
-                    f"the replay needs etcd {needed}, and {self.etcd_version} is installed", UnknownReason.OURS
-                )
         try:
             database = self.load(base)
         except Unusable as proof:

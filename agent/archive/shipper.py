@@ -10,7 +10,7 @@ Every chunk is read together with the entry before it, which must be the archive
     has another entry there           a rollback               a new series
     has not applied that far          it lags, or a rollback   none; a new series if it is up to date
     will never have that entry        a gap                    none; a new series if no other agent continues
-    runs another minor version        an upgrade or downgrade  a new series
+    has another cluster version       an upgrade or downgrade  a new series
 
 The rule `take-snapshot` gives a new series its snapshot.
 """
@@ -39,7 +39,7 @@ from agent.model.log_archive import (
     can_be_archived,
 )
 from agent.model.members import LogEnd
-from agent.model.versions import minor_of
+from agent.model.versions import minor_of, version_needed
 
 log = logging.getLogger("agent.archive")
 
@@ -122,6 +122,13 @@ class Shipper:
         if not can_be_archived(job.etcd_version):
             return False
         return self._progress.header is not None or can_be_archived(self._log.cluster_version() or "")
+
+    def _needed(self, running: str) -> str:
+        """Return the version that can replay the entries of this moment. An unreadable database changes nothing."""
+        try:
+            return version_needed(running, self._log.cluster_version())
+        except Unavailable:
+            return running if self._progress.header is None else self._progress.header.series.etcd_version
 
     def _after_failure(self, trouble: Unknown) -> timedelta:
         denied = trouble.why is UnknownReason.DENIED
@@ -231,7 +238,7 @@ class Shipper:
         header = self._progress.header
         if header is None:
             return False
-        unchanged = job.applied_index <= header.end.index and _same_minor(job.etcd_version, header)
+        unchanged = job.applied_index <= header.end.index and _same_minor(self._needed(job.etcd_version), header)
         return unchanged and self._log.ends_with(header.end.index, header.digest)
 
     def _put(self, chunk: Chunk, now: datetime) -> None:
@@ -261,8 +268,8 @@ class Shipper:
             return self._after_gap(job, last, status, now)
         if found is not None and found.first_digest != last.digest:
             return self._new_series(job, "the disks were rolled back", rolled_back=True)
-        if found is not None and not _same_minor(status.version, last):
-            return self._new_series(job, f"etcd {status.version} follows {last.series.etcd_version}")
+        if found is not None and not _same_minor(version := self._needed(status.version), last):
+            return self._new_series(job, f"etcd {version} follows {last.series.etcd_version}")
         if found is None or len(found.entries) == 1:
             return None
         revision = _revision(status) if found.end.index == status.applied_index else last.revision
@@ -276,17 +283,14 @@ class Shipper:
         if snapshot is None:
             return None
         is_recent = snapshot.name.taken_at >= self._supported_since.replace(microsecond=0)
-        fits = (
-            is_recent
-            and snapshot.is_of_a_running_member
-            and minor_of(snapshot.etcd_version) == minor_of(status.version)
-        )
+        version = self._needed(status.version)
+        fits = is_recent and snapshot.is_of_a_running_member and minor_of(snapshot.etcd_version) == minor_of(version)
         found = self._log.read(snapshot.raft_index, _applied(status), 0) if fits else NotInLog()
         if isinstance(found, NotInLog):
             return self._new_series(job, "it is the generation's first")
         if found is None:
             return None
-        return self._chunk(job, Series(1, found.end.index, job.cluster_id, status.version), found, 0, at)
+        return self._chunk(job, Series(1, found.end.index, job.cluster_id, version), found, 0, at)
 
     def _after_gap(self, job: Assignment, last: ChunkHeader, status: MemberStatus, now: datetime) -> Chunk | None:
         """Begin a series once every other agent could have shipped what the local raft log lacks. Until then stand by.
@@ -322,7 +326,8 @@ class Shipper:
             return None  # the next write brings one
         earlier = None if last is None else last.series.rolled_back_at
         rolled_back_at = at.replace(microsecond=0) if rolled_back else earlier
-        series = Series(self._progress.number + 1, found.end.index, job.cluster_id, status.version, rolled_back_at)
+        version = self._needed(status.version)
+        series = Series(self._progress.number + 1, found.end.index, job.cluster_id, version, rolled_back_at)
         self._progress.why_new = why
         return self._chunk(job, series, found, _revision(status), at)
 

@@ -155,10 +155,10 @@ class Sources:
     ) -> OpenedSource:
         with translate_copy_errors(source), copy.path.open("rb", buffering=0) as file:
             size_bytes = Tree(file.fileno()).meta.size_bytes + TRAILER_BYTES
-            contents = replace(bolt.backup_inspection(copy.path), size_bytes=size_bytes)
+            contents = bolt.backup_inspection(copy.path)
         members = [each.id for each in copy.original.members]
         generation = generation_of(report, copy.cluster_id, members, copy.identity)
-        minor = minor_of(copy.original.cluster_version or "")
+        minor = minor_of(bolt.format_version(copy.path) or "")
         manifest = Manifest(
             name=SnapshotName(IMPORTED_GENERATION, contents.revision, report.o.now.replace(microsecond=0)),
             cluster=report.policy.cluster,

@@ -27,7 +27,8 @@ from agent.model.snapshot import IMPORTED_GENERATION, BackupInspection, Manifest
 from agent.system import durable
 
 if TYPE_CHECKING:
-    from agent.archive.replay import D, Replay, Replayer
+    from agent.archive.replay import Replay, Replayer
+    from agent.host.scratch_database import ScratchDatabase
     from agent.settings.schema import Settings
     from agent.tasks.replay import ArchiveTasks
 
@@ -71,19 +72,25 @@ def replay_to(tasks: ArchiveTasks, point: Point) -> Iterator[ReplayedPoint]:
             raise Refused(f"{describe_point(point)} cannot be reached: {replay.stopped}; {nearest}")
 
         def store() -> Manifest:
-            with progress("storing the snapshot", database.path.stat().st_size, sys.stderr) as on_bytes:
+            with progress("storing the snapshot", size_bytes, sys.stderr) as on_bytes:
                 return tasks.store_snapshot(replay, IMPORTED_GENERATION, Origin.DEMAND, on_bytes)
 
+        tasks.release_free_pages(replay)
         reached = _describe_result(tasks, point, replayer, replay)
         with translate_copy_errors("the replayed database"):
+            size_bytes = bolt.size_bytes(database.path)
             contents = replace(bolt.backup_inspection(database.path), revision=database.revision)
         yield ReplayedPoint(reached, contents, store)
 
 
-def _describe_result(tasks: ArchiveTasks, point: Point, replayer: Replayer[D], replay: Replay[D]) -> Reached:
+def _describe_result(
+    tasks: ArchiveTasks, point: Point, replayer: Replayer[ScratchDatabase], replay: Replay[ScratchDatabase]
+) -> Reached:
     """Describe where the replay ended. For a point in time, warn if the archive may lack writes just before it."""
     revision, chunk = replay.database.revision, replay.wanted
-    reached = Reached(describe_point(point), replay.base.name, revision, replay.facts.at, replayer.etcd_version, ())
+    reached = Reached(
+        describe_point(point), replay.base.name, revision, replay.facts.at, replay.database.etcd_version, ()
+    )
     if not isinstance(point, AtTime):
         return reached
 

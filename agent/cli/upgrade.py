@@ -281,7 +281,7 @@ class Downgrader:
         assert isinstance(manifest, Manifest)
         self.store.verify(manifest, lambda _: None)
         print(f"Done: every member runs etcd {dotted(min(cluster.lines))}.")
-        print(f"Verified: {manifest.name}, by etcd {manifest.etcd_version}.")
+        print(f"Verified: {manifest.name}, for etcd {manifest.etcd_version}.")
         return 0
 
     def cancel(self) -> int:
@@ -305,7 +305,7 @@ def _progress(cluster: Running | Unknown, stage: Downgrade | None, older: Minor)
     if isinstance(cluster, Unknown):
         return f"Waiting: {cluster.detail}"
     line = dotted(older)
-    needs = f"Until this command is done, a lost quorum needs etcd {dotted(next_minor(older))}."
+    needs = f"Until this command is done, a lost quorum may need etcd {dotted(next_minor(older))}."
     if stage is Downgrade.CONVERTING:
         return f"Waiting until every member answers and has converted its data for etcd {line}."
     if stage is Downgrade.SNAPSHOT_DUE:

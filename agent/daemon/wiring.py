@@ -198,8 +198,9 @@ def wire(settings: Settings, counter: CallCounter | None = None, stop: threading
     id_file = settings.volumes.id_file if settings.volumes.kept else None
     disk = DataRoot(root, steady_clock, me.boot_id, is_on_root_volume(root), id_file)
     agent_policy = policy(settings)
+    endpoint = agent_policy.client_url(me.private_ip)
     context = TaskContext(
-        settings.cluster.name, me.instance, __version__, agent_policy.client_url(me.private_ip), settings.etcd.binary
+        settings.cluster.name, me.instance, __version__, endpoint, settings.etcd.binary, agent_policy.quota_bytes
     )
     interval = agent_policy.archive_interval
     chunks = chunk_store(settings, aws.with_on_call(count_refusals_separately(counter.aws_call), _retries()))

@@ -30,6 +30,7 @@ from contextlib import suppress
 from datetime import UTC, datetime
 from pathlib import Path
 
+from agent.etcd.files import bolt
 from agent.etcd.files.data_directory import state_of
 from agent.host import expiring_copies, identity_file, kept_volume, quarantine
 from agent.host.scratch import SCRATCH, remove_unless_in_use
@@ -81,6 +82,7 @@ class DataRoot:
             quarantined = _names(self._quarantine)
         source_snapshots = frozenset(self._of_this_boot(SOURCE_SNAPSHOT, scratch_files))
         restored = frozenset(map(Nonce, self._of_this_boot(RESTORED, scratch_files)))
+        versions = {each: bolt.format_version(self.source_snapshot(each)) for each in sorted(source_snapshots)}
         return Disk(
             identity=identity,
             data=data,
@@ -90,6 +92,7 @@ class DataRoot:
             on_root=self._on_root,
             volume=None if self._id_file is None else kept_volume.attached(self._id_file),
             noted_copies=expiring_copies.count_notes(self.root, quarantined),
+            source_versions=tuple((digest, version) for digest, version in versions.items() if version),
         )
 
     def request_handover(self) -> None:

@@ -95,15 +95,15 @@ def restore(
         *((f"--bump-revision={bump_revision}", "--mark-compacted") if bump_revision > 0 else ()),
     ]
     try:
-        _run(command, timeout_for(snapshot))
+        run_tool(command, "snapshot restore", timeout_for(snapshot))
     except (Refused, Unavailable):
         shutil.rmtree(into, ignore_errors=True)
         raise
 
 
-def _run(command: list[str], timeout: timedelta) -> None:
+def run_tool(command: list[str], subcommand: str, timeout: timedelta) -> None:
     """Run the restore tool to its end. Raise if it cannot start, times out or exits with an error."""
-    doing = f"{Path(command[0]).name} snapshot restore"
+    doing = f"{Path(command[0]).name} {subcommand}"
     with durable.refusing(doing):
         try:
             done = subprocess.run(

@@ -7,24 +7,31 @@ Each stage restores the copy as one member of a new cluster of two, whose other 
 
 from __future__ import annotations
 
+import logging
 import os
 import secrets
 import shutil
 import tempfile
 from collections.abc import Iterable
 from dataclasses import dataclass
+from datetime import timedelta
 from pathlib import Path
+from time import perf_counter
 
 from agent.etcd.files import bolt
 from agent.etcd.files.damage import Damage
 from agent.etcd.files.records import entry_header
-from agent.etcd.files.replay_log import append_committed
+from agent.etcd.files.replay_log import append_committed, require_version, version_entry
+from agent.host.client import EtcdBinary
 from agent.host.etcd_restore import HEADROOM_BYTES, restore, restore_tool
 from agent.host.scratch import translate_copy_errors
-from agent.host.scratch_etcd import run_etcd_until
-from agent.model.faults import Refused, Unavailable
+from agent.host.scratch_etcd import run_etcd_until, timeout_for
+from agent.model.faults import CallError, Refused, Unavailable
 from agent.model.ids import PeerUrl
 from agent.model.known import UnknownReason
+from agent.model.versions import is_newer_minor, version_needed
+
+log = logging.getLogger("agent.world.taking")
 
 MEMBERS = (("replay", PeerUrl("http://127.0.0.1:1")), ("absent", PeerUrl("http://127.0.0.1:2")))
 
@@ -53,12 +60,17 @@ class ScratchDatabase:
     index: int
     term: int
     revision: int
+    etcd_version: str  # the version that can read it
 
     @classmethod
-    def open(cls, etcd: ReplayEtcd, path: Path) -> ScratchDatabase:
+    def open(cls, etcd: ReplayEtcd, path: Path, labelled: str = "") -> ScratchDatabase:
+        """Raise Refused if the installed etcd is too old for it. `labelled` counts only if the file has no version."""
         with translate_copy_errors("the database to replay on"):
             contents = bolt.read(path)
-        return cls(etcd, path, contents.consistent_index, contents.term, contents.revision)
+        installed, stored = EtcdBinary(etcd.binary).version(), contents.format_version
+        require_version(stored or labelled, installed)
+        needed = labelled if stored is None else version_needed(installed, stored)
+        return cls(etcd, path, contents.consistent_index, contents.term, contents.revision, needed)
 
     def ends_with(self, entry: bytes) -> bool:
         try:
@@ -74,6 +86,7 @@ class ScratchDatabase:
         return self.etcd.stage_bytes or min(memory // MEMORY_SHARE, on_disk, MAX_STAGE_BYTES)
 
     def with_entries(self, entries: Iterable[bytes]) -> ScratchDatabase:
+        installed = EtcdBinary(self.etcd.binary).version()
         with translate_copy_errors("the archived log"), tempfile.TemporaryDirectory(dir=self.path.parent) as name:
             data = Path(name) / "data"
             result = Path(f"{name}.db")
@@ -81,13 +94,30 @@ class ScratchDatabase:
             (member, peer_url), token = MEMBERS[0], secrets.token_hex(8)
             tool = restore_tool(self.etcd.binary)
             restore(tool, self.path, data, name=member, peer_url=peer_url, token=token, initial_cluster=MEMBERS)
-            marker = append_committed(data, entries)
-            run_etcd_until(self.etcd.binary, data, member, lambda: _applied(database) >= marker, self.etcd.flags)
+            stage = _StageEnd(database, append_committed(data, entries, installed), timeout_for(data))
+            run_etcd_until(self.etcd.binary, data, member, stage.is_reached, self.etcd.flags)
             database.rename(result)
-        return ScratchDatabase.open(self.etcd, result)
+        return ScratchDatabase.open(self.etcd, result, self.etcd_version)
 
     def discard(self) -> None:
         self.path.unlink(missing_ok=True)
+
+
+def at_cluster_version(binary: str, database: Path, version: str | None) -> Path:
+    """Return a copy of a rescued database that has the cluster's version again, or the database itself.
+
+    The etcd of a rescue is the only member, so it raises the cluster's version to its own. A stage undoes that, as a
+    downgrade does. If the stage fails, the rescue still counts, and needs the newer etcd.
+    """
+    raised = bolt.format_version(database)
+    if version is None or raised is None or not is_newer_minor(raised, version):
+        return database
+    try:
+        require_room(database.parent, database.stat().st_size)
+        return ScratchDatabase.open(ReplayEtcd(binary), database, raised).with_entries([version_entry(version)]).path
+    except CallError as trouble:
+        log.warning("the rescued data needs the etcd that is installed here, as converting it failed: %s", trouble)
+        return database
 
 
 def require_room(folder: Path, size_bytes: int) -> int:
@@ -101,9 +131,25 @@ def require_room(folder: Path, size_bytes: int) -> int:
     return free - needed
 
 
-def _applied(database: Path) -> int:
-    """Return the index that the database has stored, or 0 if etcd's writes got in the way of reading it."""
-    try:
-        return bolt.read(database).consistent_index
-    except (Unavailable, Damage):
-        return 0
+@dataclass(slots=True)
+class _StageEnd:
+    """Tells when a stage's etcd may be killed: it has applied the marker, and finished what it does in the background.
+
+    That is a compaction, and the conversion for a downgrade. The next start resumes both, so the wait has a limit.
+    """
+
+    database: Path
+    marker: int
+    timeout: timedelta
+    applied_at: float | None = None
+
+    def is_reached(self) -> bool:
+        try:
+            found = bolt.read(self.database)
+        except (Unavailable, Damage):  # etcd's writes got in the way
+            return False
+        if found.consistent_index < self.marker:
+            return False
+        self.applied_at = self.applied_at or perf_counter()
+        is_busy = found.is_compacting or found.format_version not in (None, found.cluster_version)
+        return not is_busy or perf_counter() - self.applied_at > self.timeout.total_seconds()

@@ -82,6 +82,7 @@ class Disk:
     on_root: bool | None = False  # whether the data is on the root volume; None: unknown
     volume: VolumeId | None = None  # the kept volume that is mounted; None: volumes are not kept
     noted_copies: int = 0  # the folders in quarantine/ with a note that they may expire
+    source_versions: tuple[tuple[str, str], ...] = ()  # the digest of each of `seeds`, and the cluster's version in it
 
 
 @dataclass(frozen=True, slots=True)

@@ -1,7 +1,7 @@
 """The log archive: the committed raft entries of a generation, stored in the bucket as a chain of chunks.
 
 - Chunks are numbered from 1 within a generation. Each number is written once, so two agents cannot fork the chain.
-- A series is a part of the chain without a gap. A new one begins after a gap, a rollback or a change of etcd's minor
+- A series is a part of the chain without a gap. A new one begins after a gap, a rollback or a change of the cluster's
   version. Its first chunk has one entry, and only a snapshot that holds this entry can be replayed with it.
 - A replay is a snapshot plus the entries after it, applied by etcd itself.
 """
@@ -37,7 +37,7 @@ class Series:
     first_chunk: int
     first_index: int
     cluster_id: ClusterId
-    etcd_version: str  # of the member that began it; all of its chunks come from this minor version
+    etcd_version: str  # see `versions.version_needed`; up to release 0.2.0 always the shipper's
     rolled_back_at: datetime | None = None
     """When the last rollback before it was noticed. Earlier snapshots may have other entries at the same indexes."""
 

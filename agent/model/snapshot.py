@@ -185,7 +185,7 @@ class Manifest:
     origin: Origin
     instance: InstanceId  # the instance that took it
     agent: str  # the version of the agent that took it
-    etcd_version: str  # of the member that it was taken from; an older minor version cannot read it
+    etcd_version: str  # see `versions.version_needed`; up to release 0.2.0 always the writer's
     size_bytes: int  # etcd's snapshot with its trailing digest, uncompressed
     sha256: str  # in hex, of the database without the trailing digest, which must equal it
     stored_bytes: int  # the size of the compressed object
@@ -320,7 +320,7 @@ class ListedSnapshot:
 class BackupInspection:
     """What an inspection found in a backup, before a cluster is restored from it."""
 
-    size_bytes: int | None = None  # uncompressed; None: unknown
+    size_bytes: int | None = None  # without free pages, if the file was read; None: unknown
     revision: int = 0  # 0: unknown
     users: tuple[str, ...] | Unknown | None = None  # etcd's user names; None: authentication is off
     kms_key: str = ""  # the ARN of the key that the instance role needs for it; "": none
@@ -333,7 +333,7 @@ class RestoreTestResult(StrEnum):
 
     PASSED = "passed"
     FAILED = "failed"  # the snapshot does not restore, or does not match its manifest
-    SKIPPED = "skipped"  # not tried, for lack of disk space
+    SKIPPED = "skipped"  # not tried, for lack of disk space or of a new enough etcd
 
 
 @dataclass(frozen=True, slots=True)

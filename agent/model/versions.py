@@ -37,6 +37,9 @@ PROMOTIONS_ARE_KEPT: Number = (3, 5, 26)
 READS_V2_REQUESTS: Number = (3, 7, 4)
 """Earlier patches of 3.7 panic on the v2 requests that every 3.5 member writes to the raft log."""
 
+UNDETERMINED: Minor = (3, 0)
+"""etcd's `version.MinClusterVersion`: the cluster's version until the leader has heard from every member."""
+
 ADVICE = ("never-use", "end-of-life", "lost-promotions", "below-minimum", "unknown")
 """The kinds of Advice. A metric label, so the set is fixed."""
 
@@ -83,6 +86,17 @@ def next_minor(minor: Minor) -> Minor:
 def minimum_of(minor: Minor) -> Number:
     """Return the minimum patch of a release line, or its first release if it is not in `LINES`."""
     return next((each.minimum for each in LINES if each.minor == minor), (*minor, 0))
+
+
+def version_needed(writer: str, cluster_version: str | None) -> str:
+    """Return the etcd version that can read a backup. Every member writes the format of the cluster's version.
+
+    That is the writer's own version, unless the cluster's is known to be older: then the minimum patch of that line.
+    """
+    minor = minor_of(cluster_version or "")
+    if minor is None or minor == UNDETERMINED or not is_newer_minor(writer, dotted(minor)):
+        return writer
+    return dotted(minimum_of(minor))
 
 
 def is_below_minimum(version: str) -> bool:

@@ -121,22 +121,27 @@ def _check_successor(record: GenerationRecord, o: Observation, memory: Memory) -
         + failing(
             the_record_is_for_the_next_generation=record.generation == o.head.generation + 1,
             no_data_is_replaced_by_an_empty_cluster=record.seed is not None or never_had_data,
-            initial_members_can_read_the_source=all(
-                _can_read(o.manifest, each, record) for each in _current_reports(o)
-            ),
+            initial_members_can_read_the_source=all(_can_read(o, each, record) for each in _current_reports(o)),
             no_revision_is_repeated=begins_above_known_revisions(record, o),
             the_source_snapshot_was_verified=record.seed is None or record.seed.sha256 in _verified_digests(o),
         )
     )
 
 
-def _can_read(manifest: Manifest | Unknown | None, report: Report, record: GenerationRecord) -> bool:
+def _can_read(o: Observation, report: Report, record: GenerationRecord) -> bool:
     """Return False for an initial member whose etcd has an older minor version than the source snapshot."""
+    manifest = o.manifest
     if report.instance not in record.founders or not isinstance(manifest, Manifest) or record.seed is None:
         return True
-    installed, needed = number_of(report.etcd_version), number_of(manifest.etcd_version)
     is_source = record.seed.manifest == manifest.name.manifest_key
-    return not is_source or installed is None or needed is None or installed[:2] >= needed[:2]
+    return not is_source or is_new_enough(report.etcd_version, manifest, o)
+
+
+def is_new_enough(etcd_version: str, manifest: Manifest, o: Observation) -> bool:
+    """Return whether this etcd has the minor version that the manifest or the fetched file names, or a newer one."""
+    in_file = dict(o.disk.source_versions).get(manifest.sha256, "") if isinstance(o.disk, Disk) else ""
+    installed, named, stored = map(number_of, (etcd_version, manifest.etcd_version, in_file))
+    return installed is None or named is None or installed[:2] >= min(named, stored or named)[:2]
 
 
 def _verified_digests(o: Observation) -> set[str]:

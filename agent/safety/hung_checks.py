@@ -18,7 +18,7 @@ from agent.model.memory import Memory
 from agent.model.observation import Observation
 from agent.model.snapshot import Manifest
 from agent.safety.failing import failing
-from agent.safety.generation_checks import RECENT_SECONDS
+from agent.safety.generation_checks import RECENT_SECONDS, is_new_enough
 from agent.safety.health_checks import applies_commits
 
 
@@ -98,7 +98,9 @@ def _has_a_usable_log(report: Report) -> bool:
 
 
 def _has_verified_snapshot(o: Observation) -> bool:
-    return isinstance(o.manifest, Manifest) and isinstance(o.disk, Disk) and o.manifest.sha256 in o.disk.seeds
+    if not isinstance(o.manifest, Manifest) or not isinstance(o.disk, Disk):
+        return False
+    return o.manifest.sha256 in o.disk.seeds and is_new_enough(str(o.etcd_version), o.manifest, o)
 
 
 def _checks_only_the_instance(settings: AwsSettings, fleet: Fleet) -> bool:

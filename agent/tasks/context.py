@@ -5,6 +5,7 @@ from __future__ import annotations
 from dataclasses import dataclass
 
 from agent.model.ids import ClientUrl, InstanceId
+from agent.model.policy import Policy
 
 
 @dataclass(frozen=True, slots=True)
@@ -16,3 +17,4 @@ class TaskContext:
     agent: str  # the agent's version
     endpoint: ClientUrl  # the local etcd
     binary: str
+    quota_bytes: int = Policy("").quota_bytes

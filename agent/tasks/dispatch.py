@@ -16,6 +16,7 @@ from pathlib import Path
 from agent.bucket.client import S3Bucket
 from agent.bucket.snapshot_store import SnapshotStore
 from agent.etcd.client import EtcdClient
+from agent.host.defragmentation import defragment_copy
 from agent.host.disk import DataRoot
 from agent.host.etcd_restore import restore, restore_tool
 from agent.interfaces import Clock
@@ -139,4 +140,5 @@ class Tasks:
             initial_cluster=task.initial_cluster,
             bump_revision=task.seed.bump_revision,
         )
+        defragment_copy(self._context.binary, unfinished / "member" / "snap" / "db", self._context.quota_bytes)
         unfinished.rename(into)

@@ -12,7 +12,7 @@ from agent.archive.expiry import expired_chunks
 from agent.archive.replay import Replay, Replayer
 from agent.bucket.snapshot_store import SnapshotStore
 from agent.etcd.files import bolt
-from agent.host.client import EtcdBinary
+from agent.host.defragmentation import defragment_copy
 from agent.host.scratch import translate_copy_errors, working_folder
 from agent.host.scratch_database import ReplayEtcd, ScratchDatabase, require_room
 from agent.interfaces import ChunkStore, Clock
@@ -45,16 +45,15 @@ class ArchiveTasks:
     @contextmanager
     def replayer(self, on_bytes: OnBytes) -> Iterator[Replayer[ScratchDatabase]]:
         """Provide a replayer. Its databases are deleted at the end of the block."""
-        version = EtcdBinary(self.etcd.binary).version()
         listed = self.store.listed()
         with working_folder(self.scratch, "replay") as folder:
 
             def load(base: Manifest) -> ScratchDatabase:
                 require_room(folder, 2 * base.size_bytes)  # the download, and the first stage's copy
                 self.store.fetch(base, folder / "snapshot.db", on_bytes)
-                return ScratchDatabase.open(self.etcd, folder / "snapshot.db")
+                return ScratchDatabase.open(self.etcd, folder / "snapshot.db", base.etcd_version)
 
-            yield Replayer(self.chunks, listed, self.manifest, load, version)
+            yield Replayer(self.chunks, listed, self.manifest, load)
 
     def replay_to_end(self, end: ChunkHeader | UnreadEnd, on_bytes: OnBytes) -> Manifest | None:
         """Store the newest state that the archive reaches as a snapshot. Return None if a snapshot has it already."""
@@ -66,7 +65,12 @@ class ArchiveTasks:
                 raise Unusable(f"a replay on {replay.base.name} adds nothing: {replay.stopped}")
             if replay.stopped:
                 log.warning("the replay ends early, at revision %d: %s", replay.database.revision, replay.stopped)
+            self.release_free_pages(replay)
             return self.store_snapshot(replay, end.generation, Origin.RESCUE, on_bytes)
+
+    def release_free_pages(self, replay: Replay[ScratchDatabase]) -> None:
+        """Defragment a result that is to be stored. Initial members with older agents would not."""
+        defragment_copy(self.etcd.binary, replay.database.path, self.policy.quota_bytes)
 
     def store_snapshot(
         self, replay: Replay[ScratchDatabase], generation: GenerationNumber, origin: Origin, on_bytes: OnBytes
@@ -83,7 +87,7 @@ class ArchiveTasks:
                 origin=origin,
                 instance=self.instance,
                 agent=self.policy.agent_version,
-                etcd_version=EtcdBinary(self.etcd.binary).version(),
+                etcd_version=replay.database.etcd_version,
                 size_bytes=uploaded.size_bytes,
                 sha256=uploaded.sha256,
                 stored_bytes=uploaded.stored_bytes,

@@ -18,6 +18,7 @@ from agent.bucket.snapshot_store import SnapshotStore
 from agent.etcd.client import EtcdClient
 from agent.etcd.files import bolt
 from agent.etcd.fingerprints import compare_replay, describe_match, differences, fingerprint_at
+from agent.host.client import EtcdBinary
 from agent.host.disk import DataRoot
 from agent.host.etcd_restore import restore, restore_tool
 from agent.host.scratch import translate_copy_errors, working_folder
@@ -27,6 +28,7 @@ from agent.model.ids import PeerUrl
 from agent.model.known import Unknown, UnknownReason
 from agent.model.log_archive import ChunkHeader
 from agent.model.snapshot import Fingerprint, Manifest, RestoreTestRecord, RestoreTestResult, SnapshotName
+from agent.model.versions import is_newer_minor
 from agent.tasks.context import TaskContext
 from agent.tasks.replay import ArchiveTasks
 from agent.tasks.runner import OnBytes
@@ -89,6 +91,9 @@ class RestoreTests:
     ) -> tuple[RestoreTestResult, str]:
         restore_tool(self._context.binary)  # fail before the download if there is no tool
         self._store.fetch(manifest, folder / "snapshot.db", on_bytes)
+        stored, installed = bolt.format_version(folder / "snapshot.db"), EtcdBinary(self._context.binary).version()
+        if stored is not None and is_newer_minor(stored, installed):
+            return RestoreTestResult.SKIPPED, f"etcd {installed} is installed here, and the snapshot needs {stored}"
         revision, fingerprint = self._restored_fingerprint(folder / "snapshot.db", manifest.name.revision)
         found = differences(manifest, revision, fingerprint)
         if found:

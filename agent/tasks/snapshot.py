@@ -15,19 +15,23 @@ from agent.bucket.snapshot_store import SnapshotStore
 from agent.bucket.snapshot_stream import Uploaded
 from agent.etcd.client import EtcdClient
 from agent.etcd.files import bolt, rescue_copy
+from agent.etcd.files.damage import Damage
 from agent.etcd.files.inspection import inspect_files
 from agent.etcd.fingerprints import current_fingerprint, fingerprint_at
 from agent.host.client import EtcdBinary
 from agent.host.disk import DataRoot
 from agent.host.etcd_restore import copy_data_dir
 from agent.host.scratch import translate_copy_errors, working_folder
+from agent.host.scratch_database import at_cluster_version
 from agent.host.scratch_etcd import scratch_etcd
 from agent.interfaces import Clock
 from agent.model import rollback
-from agent.model.faults import Unusable
+from agent.model.cluster import MemberStatus
+from agent.model.faults import Unavailable, Unusable
 from agent.model.ids import ClientUrl, GenerationNumber
 from agent.model.members import Damaged
 from agent.model.snapshot import Fingerprint, Manifest, Origin, Rescued, SnapshotName
+from agent.model.versions import version_needed
 from agent.tasks.context import TaskContext
 from agent.tasks.runner import OnBytes
 
@@ -58,12 +62,14 @@ class SnapshotTasks:
         members = self._etcd.local_member_list(endpoint)
         status = self._etcd.status(endpoint)
         name = self._new_name(generation, status.revision)
+        before = self._needed(status)
         with self._stream(endpoint, status.revision) as (blobs, fingerprint):
+            etcd_version = before if before == self._needed(status) else status.version
             uploaded = self._store.upload(name, blobs, on_bytes)
         manifest = self._commit(
             Manifest(
                 **self._common_fields(name, origin, uploaded),
-                etcd_version=status.version,
+                etcd_version=etcd_version,
                 cluster_id=status.cluster_id,
                 member_id=status.member_id,
                 raft_term=status.raft_term,
@@ -75,6 +81,15 @@ class SnapshotTasks:
         )
         self._mark_undone(rollback.above_revision(listed, generation, status.revision), name)
         return manifest
+
+    def _needed(self, status: MemberStatus) -> str:
+        """Return the version that can read this member's data now. Without a local copy of it, the member's own."""
+        try:
+            local = bolt.read(self._root.data / "member" / "snap" / "db")
+        except (Damage, OSError, Unavailable):
+            return status.version
+        same_cluster = any(each.id == status.member_id for each in local.members)
+        return version_needed(status.version, local.format_version if same_cluster else None)
 
     def _mark_undone(self, names: list[SnapshotName], by: SnapshotName) -> None:
         for name in names:
@@ -134,16 +149,19 @@ class SnapshotTasks:
             copy = folder / "data"
             database = copy / "member" / "snap" / "db"
             copy_data_dir(self._root.data, copy)
+            cluster_version = bolt.format_version(database)
             rescue_copy.prepare(copy, self._version())
             with scratch_etcd(self._context.binary, copy, rescued.instance, force_new_cluster=True) as endpoint:
                 fingerprint = current_fingerprint(self._etcd, endpoint)
             contents = bolt.read(database)
+            database = at_cluster_version(self._context.binary, database, cluster_version)
+            etcd_version = version_needed(self._version(), bolt.format_version(database))
             name = self._new_name(generation, contents.revision)
             uploaded = self._store.upload(name, bolt.as_snapshot(database), on_bytes)
         return self._commit(
             Manifest(
                 **self._common_fields(name, Origin.RESCUE, uploaded),
-                etcd_version=self._version(),  # the version that ran on the copy
+                etcd_version=etcd_version,
                 cluster_id=found.cluster_id,  # the original's, which recovery compares
                 member_id=found.member_id,
                 raft_term=rescued.position.last_term,

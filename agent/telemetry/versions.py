@@ -31,13 +31,11 @@ def _running_notes(local: MemberStatus, round_: Round) -> Iterator[str]:
     """Yield notes on the running etcd. A learner lists no snapshots, so its remembered manifest may be stale."""
     if local.downgrade_to:
         yield f"a downgrade to {local.downgrade_to} is under way: `etcd-asg-agent upgrade back` follows or cancels it"
-    if is_newer_minor(local.version, local.storage_version):
-        yield f"a lost quorum needs etcd {local.version}: this member runs it, though the cluster's version is older"
-    elif not local.is_learner:
+    if not local.is_learner:
         yield from _snapshot_notes(local.version, round_)
 
 
 def _snapshot_notes(version: str, round_: Round) -> Iterator[str]:
     manifest = round_.memory.snapshots.manifest
     if manifest is not None and is_newer_minor(manifest.etcd_version, version):
-        yield f"a lost quorum needs etcd {manifest.etcd_version}: that version took the newest snapshot"
+        yield f"a lost quorum needs etcd {manifest.etcd_version}: the newest snapshot is in that version's format"

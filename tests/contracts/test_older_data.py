@@ -15,6 +15,7 @@ from agent.etcd.files.v2_requests import v2_requests_to_replay
 from agent.host.scratch_etcd import scratch_etcd
 from agent.model.members import LogEnd
 from agent.model.snapshot import RestoreTestResult
+from agent.model.versions import minor_of
 from tests.contracts.etcd_3_4.generate import DATA, FACTS, IN_SNAPSHOT, KEYS, SNAPSHOT
 from tests.contracts.etcd_calls import hash_by_etcdctl
 from tests.contracts.etcd_cluster import running
@@ -35,7 +36,8 @@ def rescued_keys(version: EtcdVersion, data: Path, folder: Path) -> list[str]:
     task, _ = moved_in(rig, data)
     manifest = rig.run(task)
     assert manifest is not None
-    assert (manifest.cluster_id, manifest.etcd_version) == (original.cluster_id, str(version))
+    assert manifest.cluster_id == original.cluster_id
+    assert minor_of(manifest.etcd_version) == minor_of(bolt.read(rig.root.data / "member/snap/db").cluster_version)
     with served_again(rig, version, manifest, folder) as endpoint:
         return sorted(key.decode() for key in keys(endpoint))
 

@@ -187,7 +187,7 @@ class TestGuards:
 
     @for_each(
         there_is_no_snapshot=all_hang().seeing(snapshots=(), manifest=None),
-        it_is_from_a_newer_etcd=all_hang().seeing(manifest=manifest(etcd_version="3.6.1")),
+        it_is_from_a_newer_etcd=VERIFIED.seeing(manifest=manifest(etcd_version="3.6.1")),
     )
     def test_without_a_source_no_termination_is_advised(self, example: Example) -> None:
         assert "terminate-instances" not in example.action_as(AlertOperator).hint

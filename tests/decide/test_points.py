@@ -105,10 +105,10 @@ def test_a_living_cluster_whose_last_writes_cannot_be_archived_is_refused() -> N
     planned(replace(LOST, policy=off.policy))
 
 
-def test_a_replay_by_a_newer_etcd_than_the_clusters_is_refused() -> None:
+def test_a_point_that_needs_a_newer_etcd_than_an_instances_is_refused() -> None:
     newer = FromPoint(replace(POINT, etcd_version="3.6.0"))
     for report in (living(), LOST, replace(LOST, filed=())):
-        assert "the cluster's 3.5.30 cannot read the result" in said(report, newer)
+        assert "needs etcd 3.6.0, and an instance has 3.5.30" in said(report, newer)
 
 
 def running(version: str, *instances: InstanceId) -> RecoveryReport:

@@ -435,8 +435,8 @@ class TestTheNewestSnapshot:
         """An older snapshot would lose data, and the operator only needs to install the newer etcd."""
         newer = replace(manifest(), etcd_version="3.6.4")
         older = a_snapshot(snapshot_name(700, minutes_ago=9))
-        action = all_terminated().seeing(manifest=newer, snapshots=(older, a_snapshot())).action_as(AlertOperator)
-        assert "3.6.4" in action.hint
+        example = all_terminated().seeing(manifest=newer, snapshots=(older, a_snapshot()), disk=fetched(newer))
+        assert "3.6.4" in example.action_as(AlertOperator).hint
         said = fresh(*(empty_report(each, etcd_version="3.6.0") for each in (D, E)))
         upgraded = all_terminated().seeing(manifest=newer, etcd_version="3.6.0", reports=said)
         assert task_of(upgraded) == FetchSource(newer)

@@ -165,7 +165,15 @@ class TestTurns:
         assert task_of(lost(E, newer).seeing(reports=reports, etcd_version="3.6.1")) == ReplayArchive(
             newer, snapshot_name()
         )
-        assert lost(D, newer).action_as(AlertOperator).reason is Reason.NEWER_SNAPSHOT
+
+    def test_a_series_that_seems_too_new_for_every_instance_is_tried(self) -> None:
+        """Release 0.2.0 named the shipper's version, which may be newer than the cluster's."""
+        newer = header(series=replace(SERIES, etcd_version="3.6.1"))
+        task = ReplayArchive(newer, snapshot_name())
+        assert task_of(lost(D, newer)) == task
+        refused = task_ended(task, Unknown(UnknownReason.OURS, "it needs etcd 3.6"), seconds_ago=0)
+        alert = lost(D, newer).seeing(work=refused).after_round().action_as(AlertOperator)
+        assert alert.reason is Reason.NEWER_SNAPSHOT
 
 
 class TestFailures:

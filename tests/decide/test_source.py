@@ -91,6 +91,13 @@ class TestStepByStep:
         assert lost.action == Wait(Blocker.FORMATION)
 
 
+def test_a_source_that_names_its_writers_version_is_judged_by_its_file() -> None:
+    labelled = manifest(etcd_version="3.6.1")
+    assert ready_to_restore().seeing(manifest=labelled).action == BeginTask(FetchSource(labelled))
+    disk = Disk(PREPARED, Data.EMPTY, seeds=frozenset({DIGEST}), source_versions=((DIGEST, "3.5.0"),))
+    assert ready_to_restore().seeing(manifest=labelled, disk=disk).action == BeginTask(RESTORE)
+
+
 class TestFailures:
     def test_the_wait_shows_the_progress(self) -> None:
         fetching = ready_to_restore().seeing(work=TaskRunning(FetchSource(manifest()), NOW, 7_000_000))
@@ -116,7 +123,7 @@ class TestFailures:
         deleted=ready_to_restore().seeing(manifest=None),
         restore_fails=with_the_source(work=task_ended(RESTORE, CORRUPT, final=True)),
         cannot_bump=with_the_source(can_bump_revisions=False),
-        from_a_newer_etcd=ready_to_restore().seeing(manifest=manifest(etcd_version="3.6.1")),
+        from_a_newer_etcd=with_the_source(manifest=manifest(etcd_version="3.6.1")),
     )
     def test_a_permanent_failure_raises_an_alert(self, example: Example) -> None:
         """Initial members that restored differently would form one cluster with different data."""

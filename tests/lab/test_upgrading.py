@@ -34,7 +34,7 @@ from tests.lab.harness import (
     wait_until,
     wait_whole,
 )
-from tests.lab.losing import PACE, QUICK, head, manifests, on_machine, report, wait_formed, wait_recorded, wait_snapshot
+from tests.lab.losing import PACE, QUICK, head, manifests, on_machine, wait_formed, wait_recorded, wait_snapshot
 from tests.lab.test_auth import PASSWORD, turn_on
 from tests.lab.watching import Watch
 
@@ -158,21 +158,20 @@ def step_forward(lab: Lab, roll: Roll, line: str) -> None:
     wait_until(lambda: {version_note.read(each.disk) for each in lab.instances()} == {pinned(line)}, 30, "its note")
 
 
-def step_back(lab: Lab, roll: Roll, newer: str, line: str) -> None:
+def step_back(lab: Lab, roll: Roll, line: str) -> None:
     wait_ready(lab, line)
     assert f"Roll out etcd {line} now" in upgrade(lab, "back", "--to", line, "--no-wait", *FRESH_FOR_LONG)
-    needed = f"a lost quorum needs etcd {newer}"
-    wait_until(lambda: all(needed in str(notes(each)) for each in lab.instances()), 30, "status to warn")
+    wait_until(lambda: all("a downgrade to" in str(notes(each)) for each in lab.instances()), 30, "status to say so")
     roll(line)
-    assert f"by etcd {pinned(line)}." in upgrade(lab, "back", "--to", line)
+    assert f"for etcd {line}." in upgrade(lab, "back", "--to", line)
     wait_until(lambda: all(notes(each) == [] for each in lab.instances()), 30, "the warning to end")
 
 
 def there_and_back(lab: Lab, roll: Roll) -> None:
     step_forward(lab, roll, "3.6")
     step_forward(lab, roll, "3.7")
-    step_back(lab, roll, "3.7", "3.6")
-    step_back(lab, roll, "3.6", "3.5")
+    step_back(lab, roll, "3.6")
+    step_back(lab, roll, "3.5")
     assert head(lab) == 1
 
 
@@ -280,7 +279,7 @@ def test_after_a_cancelled_downgrade_the_older_etcd_is_not_started(make_lab: Mak
 
 @pytest.mark.long
 def test_a_fleet_that_is_half_upgraded_snapshots_and_recovers(make_lab: MakeLab) -> None:
-    """All disks are lost. Only instances that can read the snapshot become initial members."""
+    """All disks are lost. The backups have the cluster's version, so every instance becomes an initial member."""
     old, new = pinned("3.6"), pinned("3.7")
     lab = upgradable(make_lab, "3.6")
     roll_out(lab, IMAGES["3.7"])
@@ -292,19 +291,10 @@ def test_a_fleet_that_is_half_upgraded_snapshots_and_recovers(make_lab: MakeLab)
         time.sleep(3)
     last = max(write.revision or 0 for write in writer.ledger)
     wait_until(lambda: manifests(lab, 1)[-1]["revision"] >= last, 60, "a snapshot of all that was written")
-    taken_by = manifests(lab, 1)[-1]["etcd_version"]
-    newer = next(each for each in lab.instances() if statuses(lab)[each.id].version == new)
+    assert manifests(lab, 1)[-1]["etcd_version"].startswith("3.6.")
     for each in lab.instances():
         lab.wipe(each.id)
-    initial_members = set(wait_formed(lab, 2, timeout_s=120)["founders"])
-    report(f"the snapshot was taken by etcd {taken_by}, and {len(initial_members)} of 3 are initial members")
-    all_ids = {each.id for each in lab.instances()}
-    assert initial_members == (all_ids if taken_by == old else {newer.id})
-    for each in lab.instances():
-        if each.id not in initial_members:
-            said = wait_until(lambda each=each: alert_of(each), 60, "an alert")  # type: ignore[misc]
-            assert "install etcd 3.7" in said
-            terminate_and_wait(lab, each, smaller=False)
+    assert set(wait_formed(lab, 2, timeout_s=120)["founders"]) == {each.id for each in lab.instances()}
     wait_whole(lab, 3, timeout_s=120)
     writer.assert_nothing_lost()
 
@@ -317,4 +307,4 @@ def test_a_step_back_with_authentication_on(make_lab: MakeLab, tmp_path: Path) -
     lab = upgradable(make_lab, "3.6", settings=settings, launch_hook_s=120, terminate_hook_s=120)
     turn_on(lab, of_line("3.6"))
     with members.as_user("root", PASSWORD), written_to(lab, quiet=False):
-        step_back(lab, partial(refresh, lab), "3.6", "3.5")
+        step_back(lab, partial(refresh, lab), "3.5")

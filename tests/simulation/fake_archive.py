@@ -16,6 +16,7 @@ from typing import TYPE_CHECKING, Literal
 from agent.archive.replay import Replayer
 from agent.archive.shipper import CHUNK_BYTES
 from agent.bucket.chunk_store import chunk_key
+from agent.etcd.files.replay_log import require_version
 from agent.model.archived import Archived
 from agent.model.faults import Refused, Unavailable, Unusable
 from agent.model.ids import GenerationNumber
@@ -260,8 +261,9 @@ def replayer(
             raise Refused(f"{base.name}: InvalidObjectState", UnknownReason.OURS)
         if sim.objects.get(base.name.data_key, ("",))[0] != base.sha256:
             raise Unusable(f"{base.name} does not match its manifest")
+        require_version(base.etcd_version, etcd_version)
         content = sim.contents[base.sha256]
         index = content.index if base.is_of_a_running_member else 1
         return SimDatabase(sim.archive, content, index, content.revision, before_stage=before_stage)
 
-    return Replayer(store, listed, manifest, load, etcd_version)
+    return Replayer(store, listed, manifest, load)

@@ -363,7 +363,6 @@ class SimTaskRunner(Fake):
             name=name,
             origin=Origin.RESCUE,
             instance=self.agent.name,
-            etcd_version=version,
             sha256=f"{number(name, self.agent.name, base.sha256, content.position):064x}",
             member_id=None,
             raft_term=replay.header.end.term,
@@ -404,13 +403,15 @@ class SimTaskRunner(Fake):
         sha256 = f"{number(name, self.agent.name, data.lineage.cluster_id, content.position):064x}"
         self.sim.contents[sha256] = content
         self.sim.alarmed[sha256] = frozenset(data.lineage.alarms)
+        writer = self.machine.runs if self.machine.running else self.machine.etcd
+        cluster_version = None if data.version == (0, 0) else versions.dotted(data.version)
         manifest = Manifest(
             name=name,
             cluster="prod",
             origin=origin,
             instance=self.agent.name,
             agent="0",
-            etcd_version=self.machine.runs if self.machine.running else self.machine.etcd,
+            etcd_version=versions.version_needed(writer, cluster_version),
             size_bytes=1,
             sha256=sha256,
             stored_bytes=1,

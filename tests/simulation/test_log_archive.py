@@ -174,7 +174,7 @@ def test_a_new_minor_version_begins_a_new_series_with_a_snapshot(begin: Begin) -
 
 @pytest.mark.parametrize("seed", SEEDS)
 def test_two_minor_versions_do_not_take_turns_at_a_long_interval(begin: Begin, seed: int) -> None:
-    """Each would list the archive's end before it writes, lose no number, and begin a series with every chunk."""
+    """Both ship the series of the cluster's version."""
     sim: Sim = begin(seed, 3, archive_interval=20, image="3.5.33")
     sim.keep_busy()
     sim.run_until(lambda: sim.whole() and len(sim.archive.of(1)) >= 2, within=240)
@@ -187,7 +187,7 @@ def test_two_minor_versions_do_not_take_turns_at_a_long_interval(begin: Begin, s
     sim.kill_agent(upgraded)  # it begins as a shipper
     sim.run(240)
     assert len(sim.archive_promises.shippers()) == 1
-    assert [each.etcd_version for each in series_of(sim)] == ["3.5.33", "3.6.18"]
+    assert [each.etcd_version for each in series_of(sim)] == ["3.5.33"]
 
 
 def test_nothing_is_shipped_while_a_member_runs_etcd_3_4(begin: Begin) -> None:

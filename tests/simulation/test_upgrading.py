@@ -120,10 +120,8 @@ def test_two_of_five_that_are_upgraded_together_do_not_wait_for_each_other(begin
 
 @pytest.mark.parametrize("taken_by", [OLD, NEW])
 @pytest.mark.parametrize("seed", SEEDS)
-def test_a_half_upgraded_fleet_recovers_with_the_instances_that_can_read_the_snapshot(
-    begin: Begin, seed: int, taken_by: str
-) -> None:
-    """Every disk is lost. An instance that is too old for the snapshot is no initial member."""
+def test_a_half_upgraded_fleet_recovers_with_every_instance(begin: Begin, seed: int, taken_by: str) -> None:
+    """Every disk is lost. The snapshot has the cluster's version, whichever member took it."""
     sim = rolled_out(begin, seed, OLD)
     sim.image = NEW
     leaves, *stay = sim.live()
@@ -131,12 +129,12 @@ def test_a_half_upgraded_fleet_recovers_with_the_instances_that_can_read_the_sna
     sim.run_until(sim.whole, within=600)
     for name in [newcomer] if taken_by == OLD else stay:
         sim.agents[name].faults.tasks_fail = 1.0
-    sim.run_until(lambda: sim.newest_manifest().etcd_version == taken_by, within=1200)
+    sim.run_until(lambda: (sim.newest_manifest().instance == newcomer) == (taken_by == NEW), within=1200)
     lose(sim, *sim.live())
     old, *new = (sim.launch() for _ in range(3))
     sim.machines[old].etcd = OLD
     sim.run_until(lambda: sim.formed(2), within=400)
-    assert set(sim.newest().founders) == ({old, *new} if taken_by == OLD else set(new))
+    assert set(sim.newest().founders) == {old, *new}
     replace_one(sim, old)
     recovers(sim, 2, within=600)
 
@@ -154,7 +152,7 @@ def test_a_downgrade_ends_with_a_snapshot_by_the_older_version(begin: Begin, see
         else:
             replace_one(sim, name)
         sim.run_until(sim.whole, within=120)
-    sim.run_until(lambda: sim.newest_manifest().etcd_version == OLD, within=30)
+    sim.run_until(lambda: sim.newest_manifest().etcd_version.startswith("3.5."), within=30)
     assert runs(sim) == {OLD}
     assert not too_old(sim)
 

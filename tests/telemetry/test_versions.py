@@ -31,9 +31,9 @@ def test_advice_and_flags_fit_the_installed_line() -> None:
     )
 
 
-def test_a_lost_quorum_needs_the_newer_version_until_the_older_has_taken_a_snapshot() -> None:
+def test_a_lost_quorum_needs_the_newer_version_until_there_is_a_snapshot_for_the_older() -> None:
     needs = "a lost quorum needs etcd 3.7.5"
-    assert needs in notes("3.7.5", "3.7.5", storage_version="3.6.0", downgrade_to="3.6.0")
+    assert needs not in notes("3.7.5", "3.6.11", storage_version="3.6.0", downgrade_to="3.6.0")
     assert needs in notes("3.6.18", "3.7.5", storage_version="3.6.0")
     assert not notes("3.6.18", "3.6.18", storage_version="3.6.0")
 

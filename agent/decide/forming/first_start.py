@@ -18,6 +18,7 @@ that has forgotten its vote and its log.
 from __future__ import annotations
 
 from agent.decide.recovery import archiving
+from agent.decide.recovery.readable import version_in_file
 from agent.decide.recovery.source import source_snapshot_of
 from agent.decide.recovery.stuck_tasks import alert_if_stuck
 from agent.decide.situation import Situation, do, wait
@@ -80,6 +81,11 @@ def _restore(s: Situation, record: GenerationRecord, source: SourceSnapshot) -> 
         return do(AlertOperator(hint, Reason.RESTORE_TOOL), why)
     if source.sha256 not in s.disk.seeds:
         return _fetch(s, record, source)
+    manifest = s.o.manifest
+    if isinstance(manifest, Manifest) and is_newer_minor(needed := version_in_file(s, manifest), str(s.o.etcd_version)):
+        hint = f"install etcd {needed} or later, as on the other initial members"
+        why = f"source snapshot {source.manifest} is from a newer etcd than {s.o.etcd_version}"
+        return do(AlertOperator(hint, Reason.NEWER_SNAPSHOT), why)
     task = RestoreSource(source, identity.nonce, s.me.instance, s.me.peer_url, record.token, _initial_cluster(record))
     refused = s.refused(task)
     if refused is not None:
@@ -106,10 +112,6 @@ def _fetch(s: Situation, record: GenerationRecord, source: SourceSnapshot) -> De
         return archiving.await_s3_restore(archived)
     if not isinstance(manifest, Manifest) or manifest.name.manifest_key != source.manifest:
         return wait(Blocker.UNKNOWN_FACT, f"the manifest of source snapshot {source.manifest} is {manifest}")
-    if isinstance(s.o.etcd_version, str) and is_newer_minor(manifest.etcd_version, s.o.etcd_version):
-        hint = f"install etcd {manifest.etcd_version} or later, as on the other initial members"
-        why = f"source snapshot {source.manifest} is from a newer etcd than {s.o.etcd_version}"
-        return do(AlertOperator(hint, Reason.NEWER_SNAPSHOT), why)
     refused = s.refused(FetchSource(manifest)) if manifest.sha256 == source.sha256 else "its digest differs"
     if refused is not None:
         why = f"source snapshot {source.manifest} does not match the record: {refused}"

@@ -36,6 +36,7 @@ from agent.decide.holding import reason_to_pause
 from agent.decide.membership.joining import join
 from agent.decide.membership.removing import quorum_survives_without
 from agent.decide.recovery.loss import Lost, judge_loss, missing_volumes
+from agent.decide.recovery.readable import version_in_file
 from agent.decide.recovery.recovering import fetch_snapshot, snapshot_to_restore, with_last_known_facts
 from agent.decide.recovery.source import best_survivor
 from agent.decide.situation import Situation, do, wait
@@ -232,10 +233,12 @@ def _secure_source(s: Situation, deadlock: _Deadlock) -> Decision | None:
         return snapshot
     if isinstance(installed, Unknown):
         return wait(Blocker.UNKNOWN_FACT, f"{deadlock}; the local etcd version is {installed}")
-    if is_newer_minor(snapshot.etcd_version, installed):
-        hint = f"bring back {' or '.join(deadlock.hung)}, or install etcd {snapshot.etcd_version} or later here"
+    if snapshot.sha256 not in s.disk.seeds:
+        return fetch_snapshot(s, snapshot)
+    if is_newer_minor(needed := version_in_file(s, snapshot), installed):
+        hint = f"bring back {' or '.join(deadlock.hung)}, or install etcd {needed} or later here"
         return do(AlertOperator(hint, Reason.HUNG_INSTANCES), f"{deadlock}; etcd {installed} cannot read the snapshot")
-    return None if snapshot.sha256 in s.disk.seeds else fetch_snapshot(s, snapshot)
+    return None
 
 
 def _alert_on_deadlock(deadlock: _Deadlock, why: str) -> Decision:

@@ -30,8 +30,8 @@ def why_refused(facts: RecoveryReport, reached: Reached, stops: Membership | Non
     older = next((each for each in versions if is_newer_minor(reached.etcd_version, each)), None)
     if older is not None:
         return (
-            f"etcd {reached.etcd_version} has replayed the log archive here, and the cluster's {older} cannot read the "
-            f"result: run this where etcd {older} is installed, or set etcd.binary"
+            f"the data of that point needs etcd {reached.etcd_version}, and an instance has {older}: "
+            "install that version on every instance, or choose a point at which the cluster's version was older"
         )
     if stops is None:
         return None

@@ -22,7 +22,7 @@ class Reached:
     base: SnapshotName  # the snapshot that the entries were applied to
     revision: int
     at: datetime  # of the chunk that was used: the cluster had reached `revision` by then
-    etcd_version: str  # of the etcd that replayed
+    etcd_version: str  # the version that can read the result
     warnings: tuple[str, ...] = ()
     keys: tuple[int, int] | None = None  # how many there were then, and are now; None: unknown
 

@@ -34,6 +34,7 @@ from agent.decide.large_fleet import min_fleet_interval
 from agent.decide.lifecycle.terminating import hook_is_due, pending_hook
 from agent.decide.recovery import archiving, passed_over
 from agent.decide.recovery.loss import Lost, NotProven, judge_loss
+from agent.decide.recovery.readable import stands_in_for, version_to_recover
 from agent.decide.recovery.replaying import replay_first
 from agent.decide.recovery.revisions import NOT_RAISED, generations_without_snapshot, revision_bump
 from agent.decide.recovery.source import best_snapshot, best_survivor, holds_all_of
@@ -100,7 +101,7 @@ def recover(s: Situation) -> Decision | None:
     stuck = alert_on_unrescued_volume(verdict.with_data, survivor, newest)
     if stuck is not None:
         return stuck
-    if survivor is not None and not _snapshot_supersedes(newest, survivor):
+    if survivor is not None and not _snapshot_supersedes(s, newest, survivor):
         return _rescue(s, record, verdict, survivor)
     if newest is not None:
         return _restore(s, record, verdict, newest)
@@ -178,9 +179,9 @@ def snapshot_to_restore(s: Situation, record: GenerationRecord) -> Manifest | De
     return wait(Blocker.UNKNOWN_FACT, f"the manifest of the newest snapshot, {name}, is {manifest}")
 
 
-def _snapshot_supersedes(newest: Manifest | None, survivor: Report) -> bool:
+def _snapshot_supersedes(s: Situation, newest: Manifest | None, survivor: Report) -> bool:
     """Return whether the snapshot has everything in this member's raft log, and was not made from that log."""
-    if newest is None or not holds_all_of(newest, survivor):
+    if newest is None or not holds_all_of(newest, survivor) or stands_in_for(s, newest, survivor):
         return False
     return newest.rescued is None or not _same_log(newest.rescued, _rescued_from(survivor))
 
@@ -259,15 +260,17 @@ def _restore(s: Situation, record: GenerationRecord, lost: Lost, manifest: Manif
     """Recover from this snapshot. Never fall back to an older one because etcd is too old: that would lose writes."""
     if isinstance(s.o.etcd_version, Unknown):
         return wait(Blocker.UNKNOWN_FACT, f"cannot restore {manifest.name} yet: the local etcd version is unknown")
-    if is_newer_minor(manifest.etcd_version, s.o.etcd_version):
-        hint = f"install etcd {manifest.etcd_version} or later; `recover --from MANIFEST` takes an older snapshot"
-        why = f"{manifest.name} is from etcd {manifest.etcd_version}, but this instance has {s.o.etcd_version}"
+    version = version_to_recover(s, manifest)
+    if version is not None and is_newer_minor(version, s.o.etcd_version):
+        hint = f"install etcd {version} or later; `recover --from MANIFEST` takes an older snapshot"
+        why = f"{manifest.name} is from etcd {version}, but this instance has {s.o.etcd_version}"
         return do(AlertOperator(hint, Reason.NEWER_SNAPSHOT), why)
-    if manifest.sha256 not in s.disk.seeds:
+    if version is None or manifest.sha256 not in s.disk.seeds:
         return fetch_snapshot(s, manifest)
     source = _source(s, record, manifest, "snapshot")
     why = f"the newest snapshot, {manifest.name}, is fetched and verified"
-    return source if isinstance(source, Decision) else _create(s, record, lost, source, manifest, why)
+    readable = replace(manifest, etcd_version=version)
+    return source if isinstance(source, Decision) else _create(s, record, lost, source, readable, why)
 
 
 def fetch_snapshot(s: Situation, manifest: Manifest) -> Decision:

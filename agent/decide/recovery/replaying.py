@@ -17,6 +17,7 @@ from datetime import timedelta
 
 from agent.decide.recovery import archiving
 from agent.decide.recovery.loss import Lost, judge_loss
+from agent.decide.recovery.readable import no_instance_reads
 from agent.decide.recovery.source import best_snapshot, best_survivor
 from agent.decide.recovery.stuck_tasks import alert_if_stuck, describe_progress, stuck
 from agent.decide.situation import Situation, do, wait
@@ -92,9 +93,9 @@ def replay_first(s: Situation, newest: Manifest | None, survivor: Report | None)
     if archived is not None:
         return archiving.await_s3_restore(archived)
     able = _able_to_replay(s, needed)
-    if not able:
+    if no_instance_reads(s, needed) and s.memory.tasks.failures and not s.task_is_due:
         hint = f"install etcd {needed} or later for the log archive; {WAY_OUT}"
-        return do(AlertOperator(hint, Reason.NEWER_SNAPSHOT), f"{what}, and no instance has an etcd that can read it")
+        return do(AlertOperator(hint, Reason.NEWER_SNAPSHOT), f"{what}, and was not replayed: {s.task_problem}")
     recovery, turn = s.memory.recovery, TURN + TURN_PER_GB * (newest.size_bytes / 1e9)
     since = recovery.proven_lost_since if recovery.proven_lost == end.generation else None
     waited = s.o.now - (since or s.o.now)
@@ -140,7 +141,11 @@ def _to_replay(s: Situation, newest: Manifest, survivor: Report | None) -> Chunk
 
 
 def _able_to_replay(s: Situation, version: str) -> list[str]:
-    """Return the reporting instances whose etcd can read the archive, in the order of their turns."""
+    """Return the reporting instances whose etcd can read the archive, in the order of their turns.
+
+    If there is none, all of them try: a series of release 0.2.0 may name a newer version than its entries need.
+    """
     assert not isinstance(s.o.reports, Unknown)
     reports = fresh_reports(s.o.reports, s.policy.report_max_age)
-    return sorted(each.instance for each in reports if not is_newer_minor(version, each.etcd_version))
+    able = [each for each in reports if not is_newer_minor(version, each.etcd_version)]
+    return sorted(each.instance for each in able or reports)

@@ -32,10 +32,7 @@ from agent.model.observation import Observation
 from agent.model.policy import Policy
 from agent.model.reasons import Blocker, Reason
 from agent.model.v2_data import REFUSED_FROM, V2Data
-from agent.model.versions import Minor, dotted, is_newer_minor, minor_of, next_minor
-
-UNDETERMINED: Minor = (3, 0)
-"""etcd's `version.MinClusterVersion`: the cluster's version until the leader has heard from every member."""
+from agent.model.versions import UNDETERMINED, Minor, dotted, is_newer_minor, minor_of, next_minor
 
 
 def check_restart_version(s: Situation) -> Decision | None:

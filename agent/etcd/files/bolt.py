@@ -10,7 +10,7 @@ from pathlib import Path
 from time import perf_counter
 from typing import TypeVar
 
-from agent.etcd.files.btree import Tree, errors_as_damage
+from agent.etcd.files.btree import META_PAGES, Tree, errors_as_damage
 from agent.etcd.files.damage import Damage
 from agent.etcd.protobuf_fields import fields, int_fields
 from agent.model.accounts import Account, Accounts
@@ -20,6 +20,7 @@ from agent.model.ids import MemberId, PeerUrl
 from agent.model.known import UnknownReason
 from agent.model.members import MemberEntry
 from agent.model.snapshot import BackupInspection
+from agent.model.versions import UNDETERMINED, is_newer_minor, minor_of
 
 ATTEMPTS = 50
 CHUNK_BYTES = 1 << 20
@@ -40,6 +41,16 @@ class Contents:
     removed: frozenset[MemberId]
     cluster_version: str | None = None  # e.g. `3.5.0`; None until the leader has determined it
     compact_revision: int = 0  # no earlier revision can be read; 0: it was never compacted
+    is_compacting: bool = False  # etcd has not yet deleted all that the compaction drops
+    storage_version: str | None = None  # follows the cluster's version after a moment; None before etcd 3.6
+
+    @property
+    def format_version(self) -> str | None:
+        """The version below which etcd refuses this database. None until the cluster's version is determined."""
+        if minor_of(self.cluster_version or "") in (None, UNDETERMINED):
+            return None
+        is_converting = is_newer_minor(self.storage_version or "", self.cluster_version or "")
+        return self.storage_version if is_converting else self.cluster_version
 
 
 NOTHING = Contents(consistent_index=0, term=0, revision=1, members=(), removed=frozenset())
@@ -59,7 +70,7 @@ def backup_inspection(path: Path) -> BackupInspection:
     """Return what a cluster would have that is restored from this idle database. Raise as `read` does."""
     found = accounts(path)
     users = tuple(found.users) if found.enabled else None
-    inspection = BackupInspection(path.stat().st_size, read(path).revision, users, accounts=found)
+    inspection = BackupInspection(used_bytes(path), read(path).revision, users, accounts=found)
     return replace(inspection, corrupt=_in_one_transaction(path, _has_corrupt_alarm))
 
 
@@ -87,6 +98,28 @@ def damage_in_pages(path: Path, seconds: float) -> Damage | None:
         except Damage as damage:
             return damage
     return None
+
+
+def format_version(path: Path) -> str | None:
+    """Return `Contents.format_version`, or None if the database cannot be read."""
+    try:
+        return read(path).format_version
+    except (Damage, OSError, Unavailable):
+        return None
+
+
+def size_bytes(path: Path) -> int:
+    """Return the size of an idle database as etcd's quota counts it. The file is longer. Raise Damage or OSError."""
+    with path.open("rb", buffering=0) as file:
+        return Tree(file.fileno()).meta.size_bytes
+
+
+def used_bytes(path: Path) -> int:
+    """Return the size of an idle database without its free pages. Raise Damage or OSError."""
+    with path.open("rb", buffering=0) as file, errors_as_damage():
+        tree = Tree(file.fileno())
+        pages = (page for bucket in (tree.root, *tree.buckets().values()) for page in tree.pages(bucket))
+        return META_PAGES * tree.meta.page_size + sum(len(page.content) for page in pages if page.offset)
 
 
 def as_snapshot(path: Path) -> Iterator[bytes]:
@@ -121,6 +154,8 @@ def contents(tree: Tree) -> Contents:
             removed=frozenset(MemberId(int(key, 16)) for key, _ in tree.pairs(buckets.get(b"members_removed"))),
             cluster_version=_text(dict(tree.pairs(buckets.get(b"cluster"))), b"clusterVersion"),
             compact_revision=compacted,
+            is_compacting=compacted > _revision(meta.get(b"finishedCompactRev", b"")),
+            storage_version=_text(meta, b"storageVersion"),
         )
 
 

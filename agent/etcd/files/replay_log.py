@@ -1,7 +1,7 @@
 """Appends archived entries to the raft log of a freshly restored directory, so that etcd applies them when it starts.
 
 The restored directory is a cluster of its own, so the entries get its term and indexes. Entries about the original
-cluster's members and version are left out: they change no key, lease, user or alarm, and name members that it lacks.
+cluster's members are left out, because it lacks those members. The cluster's version and its downgrades are replayed.
 
 Never use it on a member's own directory. Every function may raise Damage or OSError.
 """
@@ -17,26 +17,41 @@ from agent.etcd.files import wal
 from agent.etcd.files.damage import Damage
 from agent.etcd.files.records import ENTRY, STATE, encode_record, entry_header, is_v2_request
 from agent.etcd.protobuf_fields import bytes_fields, encode_bytes, encode_ints, encode_varint, varint
+from agent.model.faults import Refused
+from agent.model.known import UnknownReason
+from agent.model.versions import dotted, is_newer_minor, minimum_of, minor_of
 
 DATA = 4  # the field of raftpb.Entry
 KEY_REQUESTS = frozenset(b"\x22\x2a\x32")  # the tags of put, delete and transaction in InternalRaftRequest
 HEADER, SET_VERSION, SET_MEMBER, SET_DOWNGRADE = 100, 1300, 1301, 1302  # other fields of InternalRaftRequest
 
 
-def append_committed(restored: Path, entries: Iterable[bytes]) -> int:
-    """Append the entries and a final marker as committed, and return the marker's index.
+def require_version(cluster_version: str, installed: str) -> None:
+    """Raise Refused if the installed etcd would exit at this version of the cluster. Another instance's may not."""
+    line = minor_of(cluster_version)
+    if line is not None and is_newer_minor(cluster_version, installed):
+        needed = dotted(minimum_of(line))
+        raise Refused(f"the replay needs etcd {needed} or later, and {installed} is installed", UnknownReason.OURS)
+
+
+def version_entry(cluster_version: str) -> bytes:
+    """Return an entry that sets the cluster's version, as a leader would propose it."""
+    return encode_ints(0, 1, 1) + _data_field(SET_VERSION, encode_bytes(1, cluster_version.encode()))
+
+
+def append_committed(restored: Path, entries: Iterable[bytes], etcd_version: str) -> int:
+    """Append the entries and a final marker as committed, and return the marker's index. Raise as `require_version`.
 
     etcd stores its applied index only together with a change of the database. The marker makes one that no restore
     keeps: it renames the member. So a database with that index has all entries.
     """
     log = wal.read(restored, snap_files=False)
     index, crc, term = log.last_index, log.end.crc, log.last_term
-    renaming = encode_bytes(SET_MEMBER, encode_ints(log.member_id) + encode_bytes(2, encode_bytes(1, b"replayed")))
-    marker = encode_bytes(DATA, encode_bytes(HEADER, encode_ints(1)) + renaming)
+    marker = _data_field(SET_MEMBER, encode_ints(log.member_id) + encode_bytes(2, encode_bytes(1, b"replayed")))
     before_index = encode_ints(0, term, 0)[:-1]
     with log.end.path.open("r+b", buffering=1 << 20) as file:
         file.seek(log.end.offset)
-        for data in _data_fields(entries, marker):
+        for data in _data_fields(entries, marker, etcd_version):
             index += 1
             entry = before_index + encode_varint(index) + data
             file.write(encode_record(ENTRY, entry, crc))
@@ -45,22 +60,31 @@ def append_committed(restored: Path, entries: Iterable[bytes]) -> int:
     return index
 
 
-def _data_fields(entries: Iterable[bytes], marker: bytes) -> Iterator[bytes]:
+def _data_field(kind: int, request: bytes) -> bytes:
+    return encode_bytes(DATA, encode_bytes(HEADER, encode_ints(1)) + encode_bytes(kind, request))
+
+
+def _data_fields(entries: Iterable[bytes], marker: bytes, etcd_version: str) -> Iterator[bytes]:
     for entry in entries:
         try:
             entry_type, _, _, at = entry_header(entry)
-            if not entry_type and _changes_data(entry, at):
+            if not entry_type and _is_replayed(entry, at, etcd_version):
                 yield entry[at:]
         except (IndexError, ValueError) as error:
             raise Damage(f"an archived entry is invalid: {error}") from error
     yield marker
 
 
-def _changes_data(entry: bytes, at: int) -> bool:
-    """Return whether the Data field at this offset is a v3 request that is not about the cluster itself."""
+def _is_replayed(entry: bytes, at: int, etcd_version: str) -> bool:
+    """Return whether the Data field at this offset is a v3 request that is not about a member."""
     length, begin = (0, at) if at == len(entry) else varint(entry, at + 1)
     if not length or entry[begin] in KEY_REQUESTS:
         return length > 0
-    return not is_v2_request(entry, at) and not {SET_VERSION, SET_MEMBER, SET_DOWNGRADE} & set(
-        bytes_fields(entry[begin:])
-    )
+    if is_v2_request(entry, at):
+        return False
+    request = bytes_fields(entry[begin:])
+    if SET_VERSION in request:
+        require_version(bytes_fields(request[SET_VERSION]).get(1, b"").decode(), etcd_version)
+    if SET_DOWNGRADE in request:  # etcd 3.5 accepts a downgrade to 3.4, and then never starts again
+        return minor_of(bytes_fields(request[SET_DOWNGRADE]).get(2, b"").decode()) != (3, 4)
+    return SET_MEMBER not in request

@@ -53,7 +53,7 @@ MUTANTS = (
         "survivors-before-snapshots",
         "A member that was stopped for days returns alone, and wins over a much newer snapshot.",
         "test_a_snapshot_that_has_more_than_the_survivors_log",
-        replaces("_snapshot_supersedes", "if ... or not holds_all_of(...): ...", "return False"),
+        replaces("_snapshot_supersedes", "if ... or not holds_all_of(...) or stands_in_for(...): ...", "return False"),
     ),
     Mutant(
         "the-longer-log-wins",

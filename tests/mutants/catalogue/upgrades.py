@@ -1,6 +1,6 @@
 """Changes of etcd's version: forward, one minor version at a time, with a snapshot to go back to."""
 
-from tests.mutants.mutant import Mutant, never, replaces, returns, sets
+from tests.mutants.mutant import Mutant, always, never, replaces, returns, sets
 
 MUTANTS = (
     Mutant(
@@ -42,9 +42,21 @@ MUTANTS = (
     Mutant(
         "any-version-is-an-initial-member",
         "Initial members that cannot read the source snapshot keep the others from a quorum.",
-        "test_a_half_upgraded_fleet_recovers_with_the_instances_that_can_read_the_snapshot",
+        "test_the_manifest_decides_if_an_instance_has_its_version",
         never("recovering._create", "is_newer_minor"),
         sets("_check_successor", "initial_members_can_read_the_source", "True"),
+    ),
+    Mutant(
+        "a-shorter-log-stands-in-for-a-newer-rescue",
+        "A rescue that needs a newer etcd gives way to a log that lacks acknowledged writes.",
+        "tests/decide/test_readable.py",
+        always("stands_in_for", "manifest.end == ..."),
+    ),
+    Mutant(
+        "a-backup-has-its-writers-version",
+        "In a half upgraded cluster, the older instances refuse a backup that they can read.",
+        "test_a_half_upgraded_fleet_recovers_with_every_instance",
+        returns("version_needed", "writer"),
     ),
     Mutant(
         "the-version-check-blocks-a-termination",

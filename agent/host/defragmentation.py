@@ -1,0 +1,52 @@
+"""Defragments a restored or replayed database with etcd's own tool, before a cluster starts from it.
+
+A defragmentation is not a raft entry, so a backup may have free pages that the cluster had released. etcd counts them
+against its quota. A failure only logs a warning: the tool replaces the file last, so the data stays as it was.
+"""
+
+from __future__ import annotations
+
+import logging
+import shutil
+import tempfile
+from pathlib import Path
+
+from agent.etcd.files import bolt
+from agent.host.etcd_restore import HEADROOM_BYTES, restore_tool, run_tool
+from agent.host.scratch import translate_copy_errors
+from agent.host.scratch_etcd import timeout_for
+from agent.model.faults import CallError, Unavailable
+from agent.model.known import UnknownReason
+
+log = logging.getLogger("agent.world.errands")
+
+NEARLY_FULL = 0.8
+"""From this share of the quota, even pages that are only partly used are worth the time."""
+
+SMALL_BYTES = 1 << 20
+
+
+def defragment_copy(binary: str, database: Path, quota_bytes: int) -> None:
+    """Defragment this private copy if it is mostly free pages, or nearly fills the quota."""
+    try:
+        with translate_copy_errors("the database"):
+            size = bolt.size_bytes(database)
+            used = bolt.used_bytes(database)
+            if size >= NEARLY_FULL * quota_bytes or size >= max(2 * used, SMALL_BYTES):
+                _rewrite(binary, database, used)
+    except CallError as trouble:
+        log.warning("the restored data is whole, but not defragmented: %s", trouble)
+
+
+def _rewrite(binary: str, database: Path, used_bytes: int) -> None:
+    """Run the tool on a link in a directory of its own, which takes the tool's unfinished files with it."""
+    free = shutil.disk_usage(database.parent).free
+    if free < used_bytes + HEADROOM_BYTES:
+        why = f"{free / 1e6:.0f} MB are free, and it takes {(used_bytes + HEADROOM_BYTES) / 1e6:.0f} MB"
+        raise Unavailable(UnknownReason.OURS, why)
+    with tempfile.TemporaryDirectory(dir=database.parent) as data:
+        link = Path(data) / "member" / "snap" / "db"
+        link.parent.mkdir(parents=True)
+        link.hardlink_to(database)
+        run_tool([str(restore_tool(binary)), "defrag", f"--data-dir={data}"], "defrag", timeout_for(database))
+        link.replace(database)
