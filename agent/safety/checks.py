@@ -830,7 +830,7 @@ def _check_stamp_identity(action: StampIdentity, o: Observation, memory: Memory)
         return () if is_retired_or_unneeded_copy(o) else _check_fence(o.disk.identity, o, memory)
     before = o.disk.identity
     same_identity = before is not None and (identity.nonce, identity.generation) == (before.nonce, before.generation)
-    return check_volume_in_identity(identity, o) or failing(
+    return check_volume_in_identity(identity, o, memory) or failing(
         existing_data_keeps_its_identity=same_identity or o.disk.data is not Data.PRESENT,
         this_stage_may_follow_the_current_one=identity.stage in NEXT_STAGES[None if before is None else before.stage],
         the_generation_is_the_newest_or_unchanged=memory.bucket.head is None

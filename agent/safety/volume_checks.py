@@ -12,6 +12,7 @@ from agent.model.members import DataInspection
 from agent.model.memory import Memory
 from agent.model.observation import Observation
 from agent.safety.failing import failing
+from agent.safety.handover_checks import has_an_agent, has_open_handover
 
 
 def _last_entries(o: Observation) -> dict[str | None, VolumeEntry]:
@@ -71,7 +72,7 @@ def check_record_volume(entry: VolumeEntry, o: Observation) -> tuple[str, ...]:
     )
 
 
-def check_volume_in_identity(new: Identity, o: Observation) -> tuple[str, ...]:
+def check_volume_in_identity(new: Identity, o: Observation, memory: Memory) -> tuple[str, ...]:
     """Data keeps its volume's name. It becomes this instance's only if it cannot start a second history."""
     if not isinstance(o.disk, Disk) or o.disk.data is not Data.PRESENT or o.disk.identity is None:
         return ()
@@ -84,16 +85,18 @@ def check_volume_in_identity(new: Identity, o: Observation) -> tuple[str, ...]:
     return failing(
         the_data_was_written_on_this_volume=new.volume == before.volume == o.disk.volume,
         the_ledger_names_this_instance=is_recorded(o),
-        a_quorum_answers_or_this_is_the_only_voter=isinstance(o.membership, Membership) or _is_only_voter(o),
+        no_proof_of_loss_relies_on_its_parking=isinstance(o.membership, Membership) or _is_never_parked(o, memory),
     )
 
 
-def _is_only_voter(o: Observation) -> bool:
-    """Return whether the newest generation is known, and the member list on this disk has no other voter."""
+def _is_never_parked(o: Observation, memory: Memory) -> bool:
+    """Return whether the newest generation is known, and this is its only voter or the fleet has no majority."""
     files = o.survey
     if not isinstance(files, DataInspection) or not isinstance(o.head, GenerationRecord):
         return False
-    return all(each.is_learner or each.id == files.member_id for each in files.members)
+    lists = [[each for each in members if not each.is_learner] for members in (files.members, files.restart_members)]
+    outnumbered = all(2 * sum(has_an_agent(each, o, memory) for each in voters) <= len(voters) for voters in lists)
+    return all(each.id == files.member_id for each in lists[0]) or (outnumbered and has_open_handover(o, memory))
 
 
 def check_volume_before_start(o: Observation) -> tuple[str, ...]:

@@ -15,7 +15,7 @@ from agent.lab.client import Instance, Lab
 from agent.lab.foundation import IMAGE
 from tests import etcd_versions
 from tests.lab.cluster_bucket import fill
-from tests.lab.evidence import quarantined
+from tests.lab.evidence import identity, quarantined
 from tests.lab.handing_over import GRACE_S, SETTINGS, WITHIN_S, Scene, Scenes, Security, scenes, serving
 from tests.lab.harness import alert_of, stays, stop_agent, wait_until, wait_whole
 from tests.lab.keeping import wait_newcomer
@@ -377,6 +377,53 @@ def test_the_agents_recover_only_once_the_lost_old_members_are_excluded(scenes: 
     wait_formed(lab, 2, WITHIN_S)
     wait_whole(lab, 3, WITHIN_S)
     assert traffic.load.missing(lab.addresses()[0]) == []
+
+
+def with_all_volumes_moved(scene: Scene) -> None:
+    """Terminate the group's instances at once, and wait until their successors' agents run."""
+    lab, before = scene.lab, scene.fleet()
+    wait_until(lambda: all((identity(each) or {}).get("stage") == "member" for each in lab.instances()), 60, "the IDs")
+    terminate_together(lab, *lab.instances())
+    wait_until(
+        lambda: sum(each.id not in before and each.agent_listens() for each in lab.instances()) == 3, WITHIN_S, "agents"
+    )
+
+
+@long
+@pytest.mark.parametrize("security", [Security.PLAIN, Security.PASSWORD])
+def test_six_intact_disks_get_their_quorum_back(scenes: Scenes, security: Security) -> None:
+    scene = scenes.to_adopt(security=security, kept_volumes=True)
+    with serving(scene):
+        adopt(scene)
+        before = {each.id for each in scene.members()}
+        with_all_volumes_moved(scene)
+        wait_until(lambda: len(scene.statuses()) == 6, WITHIN_S, "six members that answer")
+        scene.wait_only(lambda: scene.fleet() | set(scene.lab.servers()), 6)
+        assert {each.id for each in scene.members()} == before
+        scene.run("adopt", "--finish", "--yes")
+    assert len(generations(scene.lab)) == 1
+
+
+@long
+def test_beside_one_old_member_status_names_a_way_that_loses_nothing(scenes: Scenes) -> None:
+    scene = scenes.to_adopt(names=lambda _: ["old"], kept_volumes=True)
+    lab = scene.lab
+    with serving(scene) as traffic:
+        adopt(scene)
+    with_all_volumes_moved(scene)
+    wait_until(lambda: all(map(alert_of, lab.instances())), WITHIN_S, "the alerts")
+    wait_until(lambda: "`recover --exclude unmanaged`: no write is lost" in status_on(scene), WITHIN_S, "the advice")
+    lab.on_server("old", "kill-etcd")
+    scene.run("recover", "--exclude", "unmanaged", "--yes", "--replace-living-cluster")
+    wait_formed(lab, 2, WITHIN_S)
+    wait_whole(lab, 3, WITHIN_S)
+    assert traffic.load.missing(lab.addresses()[0]) == []
+
+
+def status_on(scene: Scene) -> str:
+    command = scene.begin("status")
+    command.process.wait(WITHIN_S)
+    return " ".join(command.output.read_text().split())
 
 
 @long

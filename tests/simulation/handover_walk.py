@@ -1,7 +1,7 @@
 """A random walk during a handover. Two operators type commands at random.
 
 With an even seed a quorum of the disks survives, and the handover must end with every write. With an odd one it may
-not, and in the end all unmanaged members are lost: the fleet must recover once they are excluded.
+not, and in the end all unmanaged members are lost: the fleet must recover once they are excluded. Some fleets keep their volumes.
 
 Run more seeds with `python -m tests.simulation --handover`.
 """
@@ -16,6 +16,7 @@ from tests.simulation import handovers
 from tests.simulation.agents import Agent
 from tests.simulation.fake_services import Faults
 from tests.simulation.handovers import BACK, ENDS, FINISH, PROOF, check_outcome, ready_for
+from tests.simulation.kept import KeptMixedSim
 from tests.simulation.logs import Lineage
 from tests.simulation.machines import Broken, Machine
 from tests.simulation.operators import Operator
@@ -140,7 +141,8 @@ def play_handover(trial: Trial) -> Ended:
     """Run the trial to its end, or to the first failed check."""
     chance = random.Random(f"handover {trial.seed}")
     old, naming, strict = chance.choice((0, 0, 0, 1, 3, 3, 5)), chance.choice(list(Naming)), chance.random() < 0.7
-    sim = MixedSim(trial.seed, trial.instances, old=old, naming=naming, strict=strict, interleave=0.1)
+    kind = KeptMixedSim if chance.random() < 0.3 else MixedSim
+    sim = kind(trial.seed, trial.instances, old=old, naming=naming, strict=strict, interleave=0.1)
     walk, broke, helped = HandoverWalk(sim, trial, "adopt" if old else "release"), None, False
     try:
         walk.play()

@@ -25,6 +25,7 @@ from tests.simulation.logs import DataDir, Lineage
 from tests.simulation.machines import Broken, Machine
 from tests.simulation.promises import Promises
 from tests.simulation.sim import Sim
+from tests.simulation.unmanaged import MixedPromises, MixedSim
 
 VOLUME_WAIT = 600
 """Seconds: the default of `timing.volume_wait`."""
@@ -59,7 +60,7 @@ class KeptSim(Sim):
             self.agents[name].clients = replace(self.agents[name].clients, agents=SimAgents(self))
 
     def _emptiest_zone(self, new: Machine) -> str:
-        staying = [each for each in self.machines.values() if each is not new and not each.ending]
+        staying = [each for each in self.machines.values() if each is not new and each.group and not each.ending]
         taken = [each.zone for each in staying if self.counts_unhealthy or not each.unhealthy]
         preferred = self.ties.pop(0) if self.ties else None
         return min(self.zones, key=lambda zone: (taken.count(zone), zone != preferred))
@@ -230,6 +231,18 @@ class KeptPromises(Promises):
             by_another = by.volume is not None and by is not owner and not late
             if is_kept and by_another and owner.data and not entry.is_learner and not self.sim.is_retired(volume):
                 raise Broken(f"{by.id} removes voter {entry}, whose data is on {volume}")
+
+
+class KeptMixedSim(MixedSim, KeptSim):
+    """A fleet with kept volumes, beside machines without an agent."""
+
+    def __init__(self, seed: int, instances: int = 3, **choices: Any) -> None:
+        super().__init__(seed, instances, **choices)
+        self.promises = KeptMixedPromises(self)
+
+
+class KeptMixedPromises(MixedPromises, KeptPromises):
+    sim: KeptMixedSim
 
 
 def _is_copy(machine: Machine) -> bool:

@@ -12,6 +12,8 @@ An instance without `volumes.kept` does not know its volume. Data that another i
 from __future__ import annotations
 
 from agent.decide.situation import Situation
+from agent.model.cluster import quorum_of
+from agent.model.handover import is_unmanaged
 from agent.model.kept import VolumeEntry, entry_of
 from agent.model.known import Unknown, known_or
 from agent.model.members import DataInspection
@@ -46,10 +48,29 @@ def is_only_voter(inspection: DataInspection) -> bool:
     return [each.id for each in inspection.members if not each.is_learner] == [inspection.member_id]
 
 
+def why_it_needs_no_quorum(s: Situation) -> str | None:
+    """Return why a moved member with this data starts although no quorum answers, or None if it is parked.
+
+    During a handover no recovery replaces the quorum. If at least half of the voters have no agent, this member makes
+    a quorum with them: they have kept their addresses, so it finds them. Without them the fleet has no quorum, so the
+    start changes nothing for a proof of loss.
+    """
+    files, handover = s.o.survey, s.handover
+    if not isinstance(files, DataInspection):
+        return None
+    if is_only_voter(files):
+        return "it is the only voter"
+    if handover is None or not handover.is_open:
+        return None
+    for members in (files.members, files.restart_members or files.members):
+        voters = [each for each in members if not each.is_learner]
+        of_the_fleet = [each.id for each in voters if not is_unmanaged(each, handover)]
+        if files.member_id not in of_the_fleet or len(of_the_fleet) >= quorum_of(len(voters)):
+            return None
+    return "the members without an agent need its vote"
+
+
 def is_parked(s: Situation) -> bool:
     """Return whether this data is certain not to start unless a quorum answers, so that it cannot help to form one."""
-    inspection = s.o.survey
-    may_start_alone = isinstance(inspection, Unknown) or (
-        isinstance(inspection, DataInspection) and is_only_voter(inspection)
-    )
-    return not s.running and (is_copy(s) or (has_moved(s) and not may_start_alone))
+    may_start = isinstance(s.o.survey, Unknown) or why_it_needs_no_quorum(s) is not None
+    return not s.running and (is_copy(s) or (has_moved(s) and not may_start))

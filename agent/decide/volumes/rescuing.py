@@ -4,11 +4,13 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
+from agent.decide.recovery.loss import excluded_ids, member_lists_of
 from agent.decide.recovery.source import holds_all_of
 from agent.decide.situation import Situation, do
 from agent.model.actions import AlertOperator, Decision
 from agent.model.cluster import quorum_of
-from agent.model.generation import GenerationRecord, Report, ReportedData
+from agent.model.generation import GenerationRecord, Report, ReportedData, fresh_reports
+from agent.model.handover import UNMANAGED
 from agent.model.known import known_or
 from agent.model.reasons import Reason
 from agent.model.snapshot import Manifest
@@ -51,3 +53,21 @@ def alert_on_older_agent(s: Situation, record: GenerationRecord, survivor: Repor
         f"{survivor.instance} has the most complete log, and its agent knows no kept volumes, so it does not rescue it"
     )
     return do(AlertOperator(f"upgrade the agent on {survivor.instance}, in place", Reason.RECOVERY_STUCK), why)
+
+
+def alert_on_parked_handover(s: Situation) -> Decision | None:
+    """Alert when a handover forbids the recovery, and the members that are not parked can never be a quorum.
+
+    Every quorum then includes a parked member, so their volumes have every acknowledged write.
+    """
+    if s.handover is None or not s.handover.is_open or UNMANAGED in excluded_ids(known_or(s.o.exclusions, ()), s.o):
+        return None
+    reports = fresh_reports(known_or(s.o.reports, ()), s.policy.report_max_age)
+    intact = [each for each in reports if each.data is ReportedData.INTACT and each.members and not each.is_copy]
+    parked = {each.member_id for each in intact if each.parked}
+    lists = [{one.id for one in members if not one.is_learner} for each in intact for members in member_lists_of(each)]
+    if not parked or any(len(voters - parked) >= quorum_of(len(voters)) for voters in lists):
+        return None
+    hint = f"stop every member without an agent for good, then run `recover --exclude {UNMANAGED}`: no write is lost"
+    why = "too many members have moved with their volumes for a quorum to return, and the handover blocks the recovery"
+    return do(AlertOperator(hint, Reason.RECOVERY_STUCK), why)

@@ -5,6 +5,7 @@
     a moved member              the volume is retired         fence it
     a moved member              a quorum answers              append to the ledger, update the peer URL, start
     a moved member              it is the only voter          append to the ledger, start
+    a moved member              a handover needs its vote     the same; the peer URL follows once a quorum answers
     a moved member              it cannot start for too long  remove it: this instance, or another, joins anew
     a moved member, or a copy   no quorum answers             stay parked: a recovery may use its raft log
     a copy                      a quorum answers, or no data  fence it
@@ -25,14 +26,14 @@ from agent.decide.membership.restarting import announce_move
 from agent.decide.recovery.recovering import describe_outage
 from agent.decide.situation import Situation, do, wait
 from agent.decide.upgrade.rules import check_restart_version
-from agent.decide.volumes.origin import has_moved, is_copy, is_from_elsewhere, is_only_voter, own_ledger_entry
+from agent.decide.volumes.origin import has_moved, is_copy, is_from_elsewhere, own_ledger_entry, why_it_needs_no_quorum
+from agent.decide.volumes.rescuing import alert_on_parked_handover
 from agent.model.actions import Decision, Outcome, RecordVolume, RemoveMember, StampIdentity, UpdatePeerUrl
 from agent.model.cluster import Membership
 from agent.model.disk import Identity, Stage
 from agent.model.generation import GenerationRecord
 from agent.model.kept import VolumeEntry, entry_of
 from agent.model.known import Unknown
-from agent.model.members import DataInspection
 from agent.model.reasons import Blocker
 
 
@@ -99,25 +100,25 @@ def take_over_member(s: Situation) -> Decision | None:
     membership = _own_quorum(s, identity)
     if membership is None:
         # the group may launch the instance for the next volume only when this one is in service
-        return _take_over_only_voter(s, identity, moved) or let_group_replace(s) or _stay_parked(s, moved)
+        return _take_over_without_quorum(s, identity, moved) or let_group_replace(s) or _stay_parked(s, moved)
     entry = s.own_entry(membership)
     if entry is None:
         return _fence(identity, f"{moved} before it had a name in the member list")
     return announce_move(s, identity, entry, moved)
 
 
-def _take_over_only_voter(s: Situation, identity: Identity, moved: str) -> Decision | None:
-    """The newest generation must have been read: an only voter serves whether or not it has been replaced."""
-    alone = isinstance(s.o.survey, DataInspection) and is_only_voter(s.o.survey)
-    if not alone or not has_moved(s) or not isinstance(s.o.head, GenerationRecord):
+def _take_over_without_quorum(s: Situation, identity: Identity, moved: str) -> Decision | None:
+    """The newest generation must have been read: such a member may serve whether or not it has been replaced."""
+    why = why_it_needs_no_quorum(s)
+    if why is None or not has_moved(s) or not isinstance(s.o.head, GenerationRecord):
         return None
-    return do(StampIdentity(replace(identity, instance=s.me.instance)), f"{moved}, and it is the only voter")
+    return do(StampIdentity(replace(identity, instance=s.me.instance)), f"{moved}, and {why}")
 
 
 def _stay_parked(s: Situation, moved: str) -> Decision:
     state = "this data is a copy, and never starts" if is_copy(s) else f"{moved}, and starts when a quorum answers"
     alert = alert_if_it_blocks_recovery(s) or (alert_if_settings_differ(s) if s.without_a_cluster else None)
-    return alert or wait(Blocker.VOLUME, f"{state}{describe_outage(s)}")
+    return alert or alert_on_parked_handover(s) or wait(Blocker.VOLUME, f"{state}{describe_outage(s)}")
 
 
 def _own_quorum(s: Situation, identity: Identity) -> Membership | None:

@@ -26,7 +26,14 @@ MUTANTS = (
         replaces(
             "take_over_member", "_stay_parked(...)", "do(StampIdentity(replace(identity, instance=s.me.instance)), '')"
         ),
-        sets("check_volume_in_identity", "a_quorum_answers_or_this_is_the_only_voter", "True"),
+        sets("check_volume_in_identity", "no_proof_of_loss_relies_on_its_parking", "True"),
+    ),
+    Mutant(
+        "a-handover-starts-every-moved-member",
+        "Moved members that are a majority start, cannot find each other, and block the recovery as possible votes.",
+        "tests/decide/test_kept_handover.py",
+        never("why_it_needs_no_quorum", "quorum_of"),
+        sets("check_volume_in_identity", "no_proof_of_loss_relies_on_its_parking", "True"),
     ),
     Mutant(
         "a-hold-starts-a-parked-member",

@@ -1,0 +1,57 @@
+"""Instances with kept volumes end during a handover. The cluster serves again, with every write."""
+
+from __future__ import annotations
+
+import pytest
+
+from agent.model.reasons import Reason
+from tests.selection import only
+from tests.simulation.handovers import PROOF, check_outcome, ready_for
+from tests.simulation.kept import KeptMixedSim
+from tests.simulation.scenarios import alert_of, lose, recovers, replace_the_lost, seeds
+from tests.simulation.unmanaged import Naming
+
+
+def serves(sim: KeptMixedSim) -> bool:
+    return sim.leader(sim.current()) is not None
+
+
+@pytest.mark.parametrize("command", only(["adopt --finish", "adopt --back", "release --finish"], "adopt --finish"))
+@pytest.mark.parametrize("seed", seeds(3))
+def test_six_intact_disks_get_their_quorum_back(seed: int, command: str) -> None:
+    sim = KeptMixedSim(seed, old=3 * command.startswith("adopt"), naming=list(Naming)[seed % 3])
+    operator = ready_for(sim, command)
+    before = set(sim.current().members)
+    lose(sim, *sim.live())
+    replace_the_lost(sim)
+    sim.run_until(lambda: serves(sim) and set(sim.serving(sim.current())) == before, 120)
+    sim.run(30)
+    operator.finishes(command)
+    check_outcome(sim)
+
+
+def test_moved_members_that_have_started_are_recovered_once_the_old_ones_are_excluded() -> None:
+    sim = KeptMixedSim(0, old=3)
+    ready_for(sim, "adopt --finish")
+    lose(sim, *sim.live(), *(each.id for each in sim.unmanaged))
+    replace_the_lost(sim)
+    sim.run_until(lambda: all(sim.machines[each].running for each in sim.live()), 120)
+    sim.run(PROOF)
+    sim.exclude_unmanaged()
+    recovers(sim)
+    assert sim.acknowledged() <= sim.kept()
+
+
+@pytest.mark.parametrize("old", only([1, 2], 1))
+def test_beside_fewer_old_members_the_alert_names_a_way_that_loses_nothing(old: int) -> None:
+    sim = KeptMixedSim(0, old=old)
+    ready_for(sim, "adopt --finish")
+    lose(sim, *sim.live())
+    replace_the_lost(sim)
+    sim.run_until(lambda: any(alert_of(each) is Reason.RECOVERY_STUCK for each in sim.agents.values()), 120)
+    sim.run(PROOF)
+    for each in sim.unmanaged:
+        sim.kill_etcd(each.id)
+    sim.exclude_unmanaged()
+    recovers(sim)
+    assert sim.acknowledged() <= sim.kept()
