@@ -131,6 +131,10 @@ class Bucket(Protocol):
         """Return the newest generation. With `after`, ask only for its successors: one GET in a steady state."""
         ...
 
+    def newest_records(self) -> tuple[GenerationRecord | None, Mapping[GenerationNumber, Unknown]]:
+        """Return the newest valid record, and what is wrong with each later one."""
+        ...
+
     def records(self, generations: Collection[GenerationNumber]) -> tuple[GenerationRecord, ...]:
         """Return these generations' records, except those that are missing, invalid or denied. None needs no call."""
         ...

@@ -106,15 +106,37 @@ class S3Bucket:
     def head(self, after: GenerationRecord | None) -> GenerationRecord | None:
         newest = self._newest_listed() if after is None else after
         while newest is not None:
-            successor = self._record(GenerationNumber(newest.generation + 1))
+            successor = self._successor(newest)
             if successor is None:
                 return newest
             newest = successor
         return None
 
+    def _successor(self, record: GenerationRecord) -> GenerationRecord | None:
+        """Return the next record or, if that is invalid, the newest one, which may supersede it."""
+        try:
+            return self._record(record.successor)
+        except Unavailable as error:
+            if error.unknown.why is not UnknownReason.MALFORMED or max(self._numbers(), default=0) <= record.successor:
+                raise
+        return self._newest_listed()
+
+    def newest_records(self) -> tuple[GenerationRecord | None, Mapping[GenerationNumber, Unknown]]:
+        invalid: dict[GenerationNumber, Unknown] = {}
+        for number in sorted(self._numbers(), reverse=True):
+            for found in _read_each(self._record, [number]):
+                if isinstance(found, GenerationRecord):
+                    return found, invalid
+                invalid[number] = found
+        return None, invalid
+
     def generations(self) -> tuple[GenerationRecord | Unknown, ...]:
-        """Return every record, oldest first. An invalid one is Unknown."""
-        return _read_each(self._record, sorted(self._numbers()))
+        """Return each generation's record, oldest first. An invalid one is Unknown, unless a later one stands in."""
+        found = _read_by_key(self._record, sorted(self._numbers()))
+        records = [each for each in found.values() if isinstance(each, GenerationRecord)]
+        shown = {n: each for n, each in found.items() if not any(one.generation <= n <= one.number for one in records)}
+        shown |= {each.generation: each for each in reversed(records)}
+        return tuple(shown[each] for each in sorted(shown))
 
     def records(self, generations: Collection[GenerationNumber]) -> tuple[GenerationRecord, ...]:
         found = _read_each(self._permitted_record, sorted({*generations} & {*self._numbers()})) if generations else ()
@@ -143,15 +165,15 @@ class S3Bucket:
     def _record(self, generation: GenerationNumber) -> GenerationRecord | None:
         key = _record_key(generation)
         record = self._objects.read(key, GenerationRecord.from_json)
-        if record is not None and (record.generation, record.cluster) != (generation, self._objects.cluster):
-            message = f"{self._root}{key} says it is generation {record.generation} of cluster {record.cluster!r}"
+        if record is not None and (record.number, record.cluster) != (generation, self._objects.cluster):
+            message = f"{self._root}{key} says it is generation {record.number} of cluster {record.cluster!r}"
             raise Unavailable(UnknownReason.MALFORMED, message)
         return record
 
     def create_generation(self, record: GenerationRecord) -> bool:
         assert record.cluster == self._objects.cluster
         assert record.generation >= FIRST_GENERATION
-        found = self._objects.put_once(_record_key(record.generation), record.to_json(), GenerationRecord.from_json)
+        found = self._objects.put_once(_record_key(record.number), record.to_json(), GenerationRecord.from_json)
         return found is None or found.nonce == record.nonce
 
     # ---- claims and formed -------------------------------------------------------------------------------------------
@@ -294,7 +316,10 @@ class S3Bucket:
 
 def _read_each(read: Callable[[Key], T | None], keys: Sequence[Key]) -> tuple[T | Unknown, ...]:
     """Read listed objects in parallel. An invalid one hides no other; any other failure ends the reading."""
+    return tuple(_read_by_key(lambda index: read(keys[index]), range(len(keys))).values())
 
+
+def _read_by_key(read: Callable[[Key], T | None], keys: Sequence[Key]) -> dict[Key, T | Unknown]:
     def one(key: Key) -> T | Unknown | None:
         try:
             return read(key)
@@ -304,7 +329,7 @@ def _read_each(read: Callable[[Key], T | None], keys: Sequence[Key]) -> tuple[T 
             return error.unknown
 
     with ThreadPoolExecutor(PARALLEL_READS) as pool:
-        return tuple(each for each in pool.map(one, keys) if each is not None)
+        return {key: each for key, each in zip(keys, pool.map(one, keys), strict=True) if each is not None}
 
 
 def _number_in(key: str) -> GenerationNumber | None:

@@ -12,6 +12,7 @@ from typing import Protocol
 
 from agent.archive.search import archive_end
 from agent.decide.handover.members import unmanaged_urls
+from agent.decide.records.superseding import presumed_record
 from agent.decide.recovery.loss import member_lists_of
 from agent.decide.recovery.report import RecoveryReport
 from agent.decide.recovery.revisions import generations_without_snapshot
@@ -19,7 +20,7 @@ from agent.decide.recovery.source import best_snapshot
 from agent.interfaces import ChunkStore, Clock, Cloud
 from agent.model.cluster import Membership, MemberStatus
 from agent.model.expected import awaited_in
-from agent.model.faults import CallError, try_read
+from agent.model.faults import CallError, Unavailable, try_read
 from agent.model.fleet import Fleet
 from agent.model.generation import FIRST_GENERATION, Exclusion, FiledReport, Formed, GenerationRecord
 from agent.model.handover import Handover, applying_to
@@ -39,6 +40,8 @@ class RecoveryBucket(Protocol):
     """The bucket operations for a manual recovery."""
 
     def head(self, after: GenerationRecord | None) -> GenerationRecord | None: ...
+
+    def newest_records(self) -> tuple[GenerationRecord | None, Mapping[GenerationNumber, Unknown]]: ...
 
     def records(self, generations: Collection[GenerationNumber]) -> tuple[GenerationRecord, ...]: ...
 
@@ -106,7 +109,7 @@ class RecoveryClients(Protocol):
 def read_recovery_report(clients: RecoveryClients) -> RecoveryReport:
     """Return the recovery report. Errors of the bucket and of EC2 propagate."""
     bucket, policy = clients.bucket, clients.policy
-    head = bucket.head(None)
+    head, invalid = _newest_generation(clients)
     generation = FIRST_GENERATION if head is None else head.generation
     formed = bucket.formed(generation) if head else None
     filed = bucket.reports(generation)
@@ -151,7 +154,22 @@ def read_recovery_report(clients: RecoveryClients) -> RecoveryReport:
         client_urls={each: url for each, (url, _) in answers.items()},
         listening=_listening(clients, fleet) if head is None else frozenset(),
         unmanaged_up=clients.etcd.listening(unmanaged) if unmanaged else frozenset(),
+        invalid=invalid,
     )
+
+
+def _newest_generation(clients: RecoveryClients) -> tuple[GenerationRecord | None, Mapping[GenerationNumber, Unknown]]:
+    """Return the newest generation's record, and the invalid records that keep the agents from reading it."""
+    bucket = clients.bucket
+    try:
+        return bucket.head(None), {}
+    except Unavailable as error:
+        if error.unknown.why is not UnknownReason.MALFORMED:
+            raise
+    valid, invalid = bucket.newest_records()
+    formed = max((each for each in invalid if bucket.formed(each) is not None), default=None)
+    o = Observation(clients.clock.wall(), clients.clock.nonce(), clients.me)
+    return presumed_record(o, clients.policy, valid, formed), invalid
 
 
 def _newest_manifest(

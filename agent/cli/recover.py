@@ -12,7 +12,7 @@ from __future__ import annotations
 import argparse
 import json
 import sys
-from collections.abc import Callable, Iterable, Iterator
+from collections.abc import Callable, Iterable, Iterator, Mapping
 from contextlib import ExitStack, suppress
 from dataclasses import dataclass, field, replace
 from datetime import timedelta
@@ -29,6 +29,7 @@ from agent.cli.snapshot_names import parse_name, resolve_name
 from agent.cli.stop_writes import WriteStopper
 from agent.cli.whoami import whoami
 from agent.decide.forming.first_generation import record_of
+from agent.decide.records.from_disks import lacks_records
 from agent.decide.recovery import archiving
 from agent.decide.recovery.access_changes import Replaced
 from agent.decide.recovery.loss import Lost, known_log_end
@@ -53,7 +54,7 @@ from agent.etcd.files.empty_database import empty_snapshot
 from agent.model.cluster import Membership
 from agent.model.faults import CallError, Refused, Unavailable
 from agent.model.generation import Cause, Exclusion, GenerationRecord, SourceSnapshot
-from agent.model.ids import ClientUrl, GenerationNumber, InstanceId
+from agent.model.ids import ClientUrl, InstanceId
 from agent.model.known import UnknownReason
 from agent.model.observation import OPERATOR, Me
 from agent.model.snapshot import (
@@ -97,8 +98,8 @@ The other sources start the next generation. If the old one still runs, it stops
 --at starts the next generation at a point in the past, which it replays from the log archive with this machine's etcd.
 A living cluster first stops taking writes, and its last entry is archived, so another --at can reach what is undone.
 
---records replaces nothing. If the bucket was emptied while the cluster serves, it writes the records anew from the
-quorum, with the same generation and cluster ID."""
+--records replaces nothing, and is the default while the bucket's newest record is missing or invalid. It writes the
+records anew from the quorum or the disks. The cluster then goes on, or the agents recover it from its best data."""
 
 EPILOG = """\
 examples:
@@ -169,6 +170,7 @@ class Request:
     at: Rewind | None = None
     read_replaced: Callable[[RecoveryReport], Replaced | None] = lambda _: None
     sources: OtherSources | None = None
+    write_records: Callable[[Mapping[str, object] | None], int] | None = None  # as `--records` does
 
 
 @dataclass(frozen=True, slots=True)
@@ -193,7 +195,7 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
         "--from", dest="source", metavar="SOURCE", help="survivor, latest, MANIFEST, a path, a URL, empty"
     )
     source.add_argument("--at", type=point_argument, metavar=METAVAR, help=HELP)
-    source.add_argument("--records", action="store_true", help="write an emptied bucket's records anew; stop nothing")
+    source.add_argument("--records", action="store_true", help="write lost or invalid records anew; stop nothing")
     parser.add_argument(
         "--exclude",
         action="append",
@@ -233,12 +235,12 @@ def _recover(parser: argparse.ArgumentParser, args: argparse.Namespace) -> int:
     request = Request(args.source, exclude, args.why, dry_run=args.dry_run, as_json=args.json, access=access)
     asks = prompt if sys.stdin.isatty() else None
     operator = Operator(whoami(), asks, yes=args.yes, replace_living=args.replace_living_cluster)
+    reading = RecordClients(clients, clients.bucket, clients.ebs.listed, settings.volumes.kept)
+    confirmed = None if args.dry_run else partial(_said_yes, operator)
+    write_records = partial(recover_records, reading, operator.name, args.why, confirmed, exclude)
     if args.records:
-        if exclude:
-            raise Refused("--records excludes nothing: leave out --exclude", UnknownReason.OURS)
-        reading = RecordClients(clients, clients.bucket, clients.ebs.listed, settings.volumes.kept)
-        confirmed = None if args.dry_run else partial(_said_yes, operator)
-        return recover_records(reading, operator.name, args.why, confirmed, as_json=args.json)
+        return write_records({} if args.json else None)
+    request = replace(request, write_records=write_records)
     read_report = partial(with_agents, partial(read_recovery_report, clients), partial(ask_for_view, settings))
     database = settings.etcd.data_root / "data" / "member" / "snap" / "db"
     request = replace(request, read_replaced=AccountReader(database, clients.etcd.snapshot, clients.store.inspect))
@@ -271,14 +273,15 @@ def recover(
     operator: Operator,
 ) -> int:
     """Show the report and the plan, ask for confirmation, check again, and write. Return the exit code."""
-    report = read_report()
-    output = _output_for(request, operator)
+    report, output = read_report(), _output_for(request, operator)
     output.write(evidence_lines(report))
     exclude = tuple(
         Exclusion(each, request.why, operator.name, report.o.now, known_log_end(report.o)) for each in request.exclude
     )
     bumps = can_bump_revisions() if report.fleet.find(clients.me.instance) is not None else None
     try:
+        if (code := _records_first(report, request, output)) is not None:
+            return code
         opened = _open(report, request)
         if request.at is None:
             source = _with_running(_source(clients, report, request, opened), request)
@@ -326,10 +329,21 @@ def recover(
     if plan.idle or plan.exclusions:
         return _print_result(report, plan, request, _write_exclusions(clients, plan), "the agents take it from here")
     record = _record(report, plan, source, request, operator)
-    notes = _write_record(clients, record, plan, request.at)
+    notes = _write_record(clients, report.head, record, plan, request.at)
     what_next = held or ("watch it form with `members` and `status`",)
     message = "; ".join((f"generation {record.generation} is written", *notes, *what_next))
     return _print_result(report, plan, request, (f"generations/{record.generation:06d}.json",), message=message)
+
+
+def _records_first(report: RecoveryReport, request: Request, output: _Output) -> int | None:
+    """Write the records that the agents need to choose the data, and return the exit code. None: they lack none."""
+    if report.invalid and request.at is not None:
+        raise Refused(f"record {max(report.invalid)} is invalid: run `recover` without --at first, to supersede it")
+    agents_choose = request.at is None and request.source in (None, "survivor")
+    if request.write_records is None or not agents_choose or not lacks_records(report):
+        return None
+    output.write(("",))
+    return request.write_records(_as_json(report, None, (), "") if request.as_json else None)
 
 
 def _plan_or_raise(plan: RecoveryPlan | Refusal) -> RecoveryPlan:
@@ -440,14 +454,19 @@ def _confirmed_by_name(plan: RecoveryPlan, operator: Operator, cluster: str) -> 
 
 
 def _write_record(
-    clients: RecoveryTarget, record: GenerationRecord, plan: RecoveryPlan, at: Rewind | None
+    clients: RecoveryTarget,
+    before: GenerationRecord | None,
+    record: GenerationRecord,
+    plan: RecoveryPlan,
+    at: Rewind | None,
 ) -> tuple[str, ...]:
     """Write the record, after stopping the cluster if the plan says so. Return what the operator should know of it."""
     notes: tuple[str, ...] = ()
     if at is None or plan.stops is None:
         created = clients.bucket.create_generation(record)
     else:
-        old = GenerationNumber(record.generation - 1)
+        assert before is not None
+        old = before.generation
         with at.stopper.stopped(old, plan.stops) as stopped:
             # `--at` takes a time before `created_at` for one of the old generation, and lists times in whole seconds
             created_at = max(at.stopper.clock.wall(), stopped.last.at + timedelta(seconds=1))
@@ -534,7 +553,7 @@ def _unchanged(plan: RecoveryPlan, fresh: RecoveryPlan | Refusal) -> RecoveryPla
         )
     riskier = (fresh.risk and not plan.risk) or (fresh.serves and not plan.serves)
     if fresh.generation != plan.generation or riskier:
-        why = fresh.risk or f"generation {fresh.generation - 1} was written"
+        why = fresh.risk or f"record {fresh.generation - 1} was written"
         raise Refused(f"things changed meanwhile ({why}): run this command again and review the plan")
     return fresh
 
@@ -619,8 +638,12 @@ def _print_result(
 
 
 def _print_json(report: RecoveryReport, plan: RecoveryPlan | None, wrote: tuple[str, ...], message: str) -> None:
+    print(json.dumps(_as_json(report, plan, wrote, message), indent=2))
+
+
+def _as_json(report: RecoveryReport, plan: RecoveryPlan | None, wrote: tuple[str, ...], message: str) -> dict[str, Any]:
     life, why = liveness_of(report)
-    values = {
+    return {
         "cluster": report.policy.cluster,
         "head": None if report.head is None else report.head.generation,
         "life": life.value,
@@ -636,7 +659,6 @@ def _print_json(report: RecoveryReport, plan: RecoveryPlan | None, wrote: tuple[
         "wrote": list(wrote),
         "said": message,
     }
-    print(json.dumps(values, indent=2))
 
 
 def _plan_as_json(plan: RecoveryPlan) -> dict[str, Any]:

@@ -1,24 +1,31 @@
-"""`etcd-asg-agent recover --records`: writes an emptied bucket's records anew, for the cluster that still serves.
+"""`etcd-asg-agent recover --records`, and plain `recover` when the agents lack a record: writes the records anew.
 
-`agent.decide.records.rewriting` makes the plan. No member is stopped or changed, and nothing is overwritten. A run that
-was interrupted can be repeated.
+    the newest record is   a quorum       `agent.decide.records` makes the plan in
+    invalid                any            `superseding`
+    missing                answers        `rewriting`
+    missing                does not       `from_disks`
+
+No member is stopped or changed, and nothing is overwritten. A run that was interrupted can be repeated.
 """
 
 from __future__ import annotations
 
 import json
 import sys
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Collection, Iterator, Mapping
 from dataclasses import dataclass
 
 from agent.cli.read_recovery_report import RecoveryClients, read_recovery_report
+from agent.decide.records.from_disks import plan_from_disks, unrecorded_generation
 from agent.decide.records.rewriting import Records, Remains, plan_records, serving_generation
+from agent.decide.records.superseding import claims_to_spend, plan_superseding
 from agent.decide.recovery.manual import Refusal
+from agent.decide.recovery.report import RecoveryReport
 from agent.interfaces import Bucket
 from agent.model.cluster import Membership, MemberStatus
 from agent.model.ebs import EbsVolume
 from agent.model.faults import Refused
-from agent.model.ids import ClientUrl, MemberId
+from agent.model.ids import ClientUrl, GenerationNumber, MemberId
 from agent.model.known import UnknownReason
 from agent.system.terminal import one_line
 
@@ -36,42 +43,67 @@ class RecordClients:
 
 
 def recover_records(
-    clients: RecordClients, by: str, why: str, confirmed: Callable[[], bool] | None, *, as_json: bool = False
+    clients: RecordClients,
+    by: str,
+    why: str,
+    confirmed: Callable[[], bool] | None,
+    exclude: Collection[str] = (),
+    as_json: Mapping[str, object] | None = None,
 ) -> int:
-    """Show the plan, and write it if it is confirmed and still holds. Without `confirmed` it is a dry run."""
-    plan = read_plan(clients, by, why)
+    """Show the plan, and write it if it is confirmed and still holds.
+
+    Without `confirmed` it is a dry run. With `as_json` the result is printed as JSON, beside those fields.
+    """
+    plan = read_plan(clients, by, why, exclude)
     for line in _plan_lines(plan):
-        print(one_line(line), file=sys.stderr if as_json else sys.stdout)
+        print(one_line(line), file=sys.stdout if as_json is None else sys.stderr)
     if confirmed is None:
         _print_result(plan, "nothing was done", as_json)
         return 0
     if not confirmed():
         _print_result(plan, "nothing was done: it was not confirmed", as_json)
         return 1
-    fresh = read_plan(clients, by, why)
-    if list(_plan_lines(fresh)) != list(_plan_lines(plan)):
+    fresh = read_plan(clients, by, why, exclude)
+    if list(_effects(fresh)) != list(_effects(plan)):
         raise Refused("things changed meanwhile: run this command again, and review the plan", UnknownReason.OURS)
     _write(clients.bucket, fresh)
     _print_result(fresh, DONE, as_json)
     return 0
 
 
-def read_plan(clients: RecordClients, by: str, why: str) -> Records:
+def read_plan(clients: RecordClients, by: str, why: str, exclude: Collection[str] = ()) -> Records:
     """Return the documents to write. Raise Refused with the reason if there must be none."""
-    bucket = clients.bucket
-    facts = read_recovery_report(clients.reading)
-    generation = serving_generation(facts)
-    if isinstance(generation, Refusal):
-        raise Refused(generation.why, UnknownReason.OURS)
-    assert isinstance(facts.o.membership, Membership)
-    ledger = bucket.volumes()
-    may_keep = clients.keeps_volumes or bool(ledger) or any(each.report.volume for each in facts.filed)
-    urls = _answering(clients.reading, facts.o.membership)
-    left = Remains(urls, bucket.formed(generation), ledger, bucket.handover(), _volumes(clients, needed=may_keep))
-    plan = plan_records(facts, generation, left, by, why)
+    plan = _plan(clients, read_recovery_report(clients.reading), exclude, {"by": by, "why": why})
     if isinstance(plan, Refusal):
         raise Refused(plan.why, UnknownReason.OURS)
     return plan
+
+
+def _plan(
+    clients: RecordClients, facts: RecoveryReport, exclude: Collection[str], operator: Mapping[str, str]
+) -> Records | Refusal:
+    bucket = clients.bucket
+    on_disks = None if facts.invalid or isinstance(facts.o.membership, Membership) else unrecorded_generation(facts)
+    if on_disks is not None:
+        return plan_from_disks(facts, on_disks, _remains(clients, facts, on_disks), exclude, operator)
+    if exclude:
+        return Refusal("these records are written without any exclusion: leave out --exclude")
+    if facts.invalid:
+        found = ((each, bucket.claim(each.generation, each.claim.instance)) for each in claims_to_spend(facts))
+        claimed = {each.claim.instance: each.generation for each, claim in found if claim not in (None, each.claim)}
+        return plan_superseding(facts, Remains({}, None, bucket.volumes(), bucket.handover(), ()), claimed, operator)
+    generation = serving_generation(facts)
+    if isinstance(generation, Refusal):
+        return generation
+    return plan_records(facts, generation, _remains(clients, facts, generation), operator["by"], operator["why"])
+
+
+def _remains(clients: RecordClients, facts: RecoveryReport, generation: GenerationNumber) -> Remains:
+    bucket, membership = clients.bucket, facts.o.membership
+    ledger = bucket.volumes()
+    may_keep = clients.keeps_volumes or bool(ledger) or any(each.report.volume for each in facts.filed)
+    urls = _answering(clients.reading, membership) if isinstance(membership, Membership) else {}
+    return Remains(urls, bucket.formed(generation), ledger, bucket.handover(), _volumes(clients, needed=may_keep))
 
 
 def _answering(clients: RecoveryClients, membership: Membership) -> dict[MemberId, ClientUrl]:
@@ -98,11 +130,16 @@ def _volumes(clients: RecordClients, *, needed: bool) -> tuple[EbsVolume, ...]:
 def _write(bucket: Bucket, plan: Records) -> None:
     """Write the documents, the record last. Raise Refused if another cluster's came first."""
     generation = plan.record.generation
+    for each in plan.skipped:
+        _require(bucket.write_claim(each.generation, each.claim), f"claim of {each.claim.instance}")
     for claim in plan.claims:
         bucket.write_claim(generation, claim)  # an earlier claim is as good
-    bucket.write_formed(generation, plan.formed)
-    formed = bucket.formed(generation)
-    _require(formed is not None and formed.cluster_id == plan.formed.cluster_id, "formed.json")
+    if plan.formed is not None:
+        bucket.write_formed(generation, plan.formed)
+        formed = bucket.formed(generation)
+        _require(formed is not None and formed.cluster_id == plan.formed.cluster_id, "formed.json")
+    for exclusion in plan.exclusions:
+        bucket.exclude(generation, exclusion)  # an earlier one is as good
     for entry in plan.volumes:
         _require(bucket.write_volume_entry(entry), f"entry for {entry.volume}")
     if plan.handover is not None:
@@ -116,10 +153,20 @@ def _require(written: bool, what: str) -> None:
 
 
 def _plan_lines(plan: Records) -> Iterator[str]:
-    generation = plan.record.generation
-    yield f"a quorum of cluster {plan.formed.cluster_id} answers, and it is generation {generation}"
+    yield from plan.summary
     yield from ("", "what this writes, unless the bucket has it:")
-    yield f"  - the record and formed.json of generation {generation}"
+    yield from _effects(plan)
+
+
+def _effects(plan: Records) -> Iterator[str]:
+    """Yield what the operator confirms."""
+    record = plan.record
+    filed = f", as {_key(plan)}" if record.filed_as else ""
+    formed = "" if plan.formed is None else f", and formed.json with cluster {plan.formed.cluster_id}"
+    yield f"  - the record of generation {record.generation}{filed}{formed}"
+    for one in plan.skipped:
+        yield f"  - a claim that keeps {one.claim.instance} from starting generation {one.generation}"
+    yield from (f"  - the exclusion of {each.instance}" for each in plan.exclusions)
     yield from (f"  - the claim of {each.instance}" for each in plan.claims)
     for each in plan.volumes:
         yield f"  - the ledger of {each.volume}: {'retired' if each.retired else f'used by {each.instance}'}"
@@ -128,19 +175,25 @@ def _plan_lines(plan: Records) -> Iterator[str]:
     yield from (f"  ! {line}" for line in plan.warnings)
 
 
-def _print_result(plan: Records, message: str, as_json: bool) -> None:
-    if not as_json:
+def _key(plan: Records) -> str:
+    return f"generations/{plan.record.number:06d}.json"
+
+
+def _print_result(plan: Records, message: str, as_json: Mapping[str, object] | None) -> None:
+    if as_json is None:
         print(f"\n{message[0].upper()}{message[1:]}.")
         return
     values = {
+        **as_json,
         "cluster": plan.record.cluster,
         "generation": plan.record.generation,
-        "cluster_id": str(plan.formed.cluster_id),
+        "cluster_id": plan.formed and str(plan.formed.cluster_id),
         "claims": [each.instance for each in plan.claims],
         "volumes": [json.loads(each.to_json()) for each in plan.volumes],
         "handover": plan.handover and json.loads(plan.handover.to_json()),
         "warnings": list(plan.warnings),
         "written": message == DONE,
+        "wrote": [_key(plan)] if message == DONE else [],
         "said": message,
     }
     print(json.dumps(values, indent=2))

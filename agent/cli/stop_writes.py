@@ -111,7 +111,7 @@ class WriteStopper:
             self._release(hold, before)
         except BaseException:
             self.say(
-                f"THE CLUSTER IS STILL ON HOLD, AND REFUSES WRITES. `hold off` starts generation {generation + 1} if "
+                f"THE CLUSTER IS STILL ON HOLD, AND REFUSES WRITES. `hold off` starts the next generation if "
                 f"its record was written (see `history`), and else brings generation {generation} back"
             )
             raise

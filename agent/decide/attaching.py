@@ -280,7 +280,7 @@ def _without_a_volume(me: Newcomer, facts: Facts, volumes: tuple[EbsVolume, ...]
         if (claim := _claim(me, each, records, fleet)) is not None
         and (not is_warm or claim in (Claim.USED_HERE, Claim.CREATED_HERE))
     }
-    usable = sorted((each for each in ours if each.id in claims), key=lambda each: (claims[each.id], each.id))
+    usable = sorted((each for each in ours if each.id in claims), key=lambda each: _rank(each, claims[each.id]))
     for each in usable:
         if each.state is VolumeState.AVAILABLE and each.id not in progress.refused:
             return Attach(each.id, device, REASONS[claims[each.id]])
@@ -289,6 +289,11 @@ def _without_a_volume(me: Newcomer, facts: Facts, volumes: tuple[EbsVolume, ...]
         or (None if is_warm else _coming_volume(me, records, fleet, ours, usable, progress))
         or _create(me, ours, progress)
     )
+
+
+def _rank(volume: EbsVolume, claim: Claim) -> tuple[Claim, bool, VolumeId]:
+    """Return a sort key. Without a ledger, only the tag tells a retired volume from a member's."""
+    return claim, claim is Claim.UNRECORDED and volume.shown_retired, volume.id
 
 
 def _device(me: Newcomer, volumes: tuple[EbsVolume, ...], progress: Progress) -> str | Step:

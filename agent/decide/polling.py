@@ -143,7 +143,7 @@ def alarms_every(o: Observation, _memory: Memory, policy: Policy) -> timedelta |
 
 
 def head_every(o: Observation, memory: Memory, policy: Policy) -> timedelta:
-    if _long_without_a_leader(o, memory, policy) or _is_being_stopped(o, memory):
+    if long_without_a_leader(o, memory, policy) or _is_being_stopped(o, memory):
         return EVERY_ROUND  # the generation may be proven lost in any round, or be replaced already
     formed = memory.bucket.formed is not None and not lacks_own_generation(o, memory)
     if formed and (is_settled(o) or is_standby(o, memory)):  # until then, joining instances wait for formed.json
@@ -331,7 +331,7 @@ def hold_every(o: Observation, memory: Memory, policy: Policy) -> timedelta:
     is_normal = memory.bucket.hold is None and not (handover and handover.is_open)
     if not is_normal:
         return policy.patient_trouble_interval
-    if _long_without_a_leader(o, memory, policy):
+    if long_without_a_leader(o, memory, policy):
         return policy.head_interval  # the quorum may have gone to members that only a handover names
     return HOLD_HEAD_INTERVALS * policy.head_interval
 
@@ -350,7 +350,7 @@ def growing_interval(since: datetime | None, now: datetime, least: timedelta, mo
     return max(least, min(most, waited * SHARE_OF_THE_WAIT))
 
 
-def _long_without_a_leader(o: Observation, memory: Memory, policy: Policy) -> bool:
+def long_without_a_leader(o: Observation, memory: Memory, policy: Policy) -> bool:
     since = memory.recovery.leaderless_since
     long = since is not None and o.now - since >= policy.leaderless_grace
     return long and not isinstance(o.membership, Membership)

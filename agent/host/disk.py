@@ -37,7 +37,7 @@ from agent.host.scratch import SCRATCH, remove_unless_in_use
 from agent.interfaces import Clock
 from agent.model.disk import BROKEN_SUFFIX, Data, Disk, Identity
 from agent.model.faults import Refused, Unavailable
-from agent.model.ids import Nonce
+from agent.model.ids import GenerationNumber, Nonce
 from agent.model.known import UnknownReason
 from agent.model.quarantine import QuarantinedCopy
 from agent.system import durable
@@ -45,6 +45,7 @@ from agent.system import durable
 SOURCE_SNAPSHOT = re.compile(r"seed-([0-9a-f]{64})-([0-9a-f]+)\.db")
 RESTORED = re.compile(r"restored-([0-9A-Za-z]+)-([0-9a-f]+)")
 QUARANTINED_AS_BROKEN = re.compile(rf"(\d{{8}}T\d{{6}}Z)-.*-{BROKEN_SUFFIX}(\.\d+)?")
+QUARANTINED_GENERATION = re.compile(r"\d{8}T\d{6}Z-g(?!0+-)(\d{6,12})-.*")
 SLUG = re.compile(r"[^a-z0-9.]+")
 ATTEMPTS = 100
 
@@ -93,6 +94,7 @@ class DataRoot:
             volume=None if self._id_file is None else kept_volume.attached(self._id_file),
             noted_copies=expiring_copies.count_notes(self.root, quarantined),
             source_versions=tuple((digest, version) for digest, version in versions.items() if version),
+            quarantined=None if self._id_file is None else _newest_generation(quarantined),
         )
 
     def request_handover(self) -> None:
@@ -207,6 +209,11 @@ def _broken_at(quarantined: list[str]) -> Iterator[datetime]:
     for match in filter(None, map(QUARANTINED_AS_BROKEN.fullmatch, quarantined)):
         with suppress(ValueError):  # not a date, so the agent did not create it
             yield datetime.strptime(match[1], "%Y%m%dT%H%M%SZ").replace(tzinfo=UTC)
+
+
+def _newest_generation(quarantined: list[str]) -> GenerationNumber | None:
+    found = filter(None, map(QUARANTINED_GENERATION.fullmatch, quarantined))
+    return max((GenerationNumber(int(each[1])) for each in found), default=None)
 
 
 def _names(folder: Path) -> list[str]:

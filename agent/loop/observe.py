@@ -13,7 +13,7 @@ from agent.archive.search import archive_end
 from agent.decide.alerts.settings import is_about_to_join
 from agent.decide.large_fleet import REPORTS_SKIPPED, is_far_back_in_queue
 from agent.decide.lifecycle.hung import group_awaits_launch
-from agent.decide.polling import keeps_failing, may_be_last_voter, needs_every_status
+from agent.decide.polling import keeps_failing, long_without_a_leader, may_be_last_voter, needs_every_status
 from agent.decide.records.missing import lacks_own_generation
 from agent.decide.recovery.revisions import generations_without_snapshot
 from agent.decide.recovery.source import manifest_wanted
@@ -50,7 +50,7 @@ def observe(clients: Clients, me: Me, memory: Memory, policy: Policy) -> Observa
     """Return one round's facts. A step may depend on the facts of the steps above it."""
     near = _with_member_check(clients, _local_facts(clients, me, policy), memory, policy)
     reads = facts_to_read(near, memory, policy)
-    o = replace(near, bucket=_bucket(clients, reads, memory), head=_head(clients, reads, near, memory))
+    o = replace(near, bucket=_bucket(clients, reads, memory), head=_head(clients, reads, near, memory, policy))
     if Reads.LISTENING in reads and not isinstance(o.head, GenerationRecord):
         o = _with_listeners(clients, o, memory, policy)
     just_missed = lacks_own_generation(o, memory) and not lacks_own_generation(near, memory)
@@ -216,17 +216,18 @@ def _bucket(clients: Clients, reads: frozenset[Reads], memory: Memory) -> Bucket
 
 
 def _head(
-    clients: Clients, reads: frozenset[Reads], near: Observation, memory: Memory
+    clients: Clients, reads: frozenset[Reads], near: Observation, memory: Memory, policy: Policy
 ) -> GenerationRecord | Unknown | None:
     """Read the newest generation. Normally this only asks for successors of the known one.
 
     The leader's agent, and a voter's agent without a quorum, read from the start. They then notice an emptied bucket
-    before other agents mistake it for a first start.
+    before other agents mistake it for a first start. So does any agent that may prove a loss: after lost or invalid
+    records, the newest number need not be the next one.
     """
     if Reads.HEAD not in reads:
         return NOT_ASKED
     voter = isinstance(near.local, MemberStatus) and not near.local.is_learner
-    lost = voter and isinstance(near.membership, Unknown)
+    lost = (voter and isinstance(near.membership, Unknown)) or long_without_a_leader(near, memory, policy)
     afresh = lost or near.local_is_leader or lacks_own_generation(near, memory)
     return try_read(lambda: clients.bucket.head(None if afresh else memory.bucket.head))
 
@@ -364,11 +365,10 @@ def _with_reports(
     clients: Clients, o: Observation, reads: frozenset[Reads], memory: Memory, policy: Policy
 ) -> Observation:
     """Add the reports and the other facts for forming or recovering a cluster, if no quorum answers."""
-    if o.head is None:
-        return replace(o, reports=_reports(clients, FIRST_GENERATION, o, memory))
     record = memory.bucket.head if isinstance(o.head, Unknown) else o.head
-    if record is not None and lacks_own_generation(o, memory):
-        return replace(o, reports=_reports(clients, record.generation, o, memory))
+    if o.head is None or (record is not None and lacks_own_generation(o, memory)):
+        o = replace(o, reports=_reports(clients, FIRST_GENERATION if record is None else record.generation, o, memory))
+        return o if isinstance(o.membership, Membership) else _with_files(clients, o)
     if record is None or isinstance(o.membership, Membership):
         return o
     if record.seed is not None or Reads.REPORTS in reads:
@@ -433,10 +433,14 @@ def _reports(
 
 def _with_local_data(clients: Clients, o: Observation, policy: Policy) -> Observation:
     """Add what the local data shows without a quorum: the inspection of its files, and its etcd's member list."""
-    if not isinstance(o.disk, Disk) or o.disk.data is not Data.PRESENT:
-        return o
-    if o.survey == NOT_ASKED:  # it may have been read earlier in this round, to find out why etcd keeps exiting
-        o = replace(o, survey=try_read(clients.host.inspect_data))
-    if not isinstance(o.local, MemberStatus) or o.local.is_learner:
+    o = _with_files(clients, o)
+    if o.survey == NOT_ASKED or not isinstance(o.local, MemberStatus) or o.local.is_learner:
         return o  # a learner refuses to list the members
     return replace(o, own_list=try_read(partial(clients.etcd.local_member_list, policy.client_url(o.me.private_ip))))
+
+
+def _with_files(clients: Clients, o: Observation) -> Observation:
+    """Add the inspection of etcd's files. It may have been read earlier, to find out why etcd keeps exiting."""
+    if not isinstance(o.disk, Disk) or o.disk.data is not Data.PRESENT or o.survey != NOT_ASKED:
+        return o
+    return replace(o, survey=try_read(clients.host.inspect_data))

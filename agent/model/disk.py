@@ -83,6 +83,7 @@ class Disk:
     volume: VolumeId | None = None  # the kept volume that is mounted; None: volumes are not kept
     noted_copies: int = 0  # the folders in quarantine/ with a note that they may expire
     source_versions: tuple[tuple[str, str], ...] = ()  # the digest of each of `seeds`, and the cluster's version in it
+    quarantined: GenerationNumber | None = None  # the newest generation with data in a kept volume's quarantine
 
 
 @dataclass(frozen=True, slots=True)

@@ -36,6 +36,9 @@ ADOPTED = "adopted"
 REWRITTEN = "rewritten"
 """The cause in a record that `recover --records` wrote anew, and the key of its note in any such record's evidence."""
 
+SUPERSEDES = "supersedes"
+"""The key of the note in the evidence of a record that is filed after invalid ones."""
+
 FOREIGN = GenerationNumber(0)
 """Agents of another account or region report under this number, which no proof reads."""
 
@@ -73,10 +76,22 @@ class GenerationRecord:
     created_at: datetime
     agent: str  # the version of the agent that wrote it
     nonce: Nonce  # lets the writer recognise its own record after a lost reply
-    founders: Mapping[InstanceId, PeerUrl]  # the initial members; none if the generation is adopted
+    founders: Mapping[InstanceId, PeerUrl]  # the initial members; none if adopted, or lost with an invalid record
     cause: Cause
     seed: SourceSnapshot | None = None  # None: the generation starts empty
     location: Location | None = None  # None: written by an older agent, or on an operator's machine
+    filed_as: GenerationNumber | None = None
+    """The number in its key, if that is a later one: the record supersedes invalid ones, and creates no generation."""
+
+    @property
+    def number(self) -> GenerationNumber:
+        """The number in its key."""
+        return self.filed_as or self.generation
+
+    @property
+    def successor(self) -> GenerationNumber:
+        """The number of the generation that replaces this one."""
+        return GenerationNumber(self.number + 1)
 
     @property
     def is_adopted(self) -> bool:
@@ -133,6 +148,7 @@ class GenerationRecord:
         }
         return dump(
             generation=self.generation,
+            **({"filed_as": self.filed_as} if self.filed_as else {}),
             cluster=self.cluster,
             token=self.token,
             created_by=self.created_by,
@@ -153,15 +169,19 @@ class GenerationRecord:
         is_adopted = cause.name("kind") == ADOPTED
         if is_adopted:
             _adoption(cause.mapping("evidence"))
+        generation = GenerationNumber(doc.integer("generation", FIRST_GENERATION))
+        filed_as = None if doc.lacks("filed_as") else GenerationNumber(doc.integer("filed_as", generation + 1))
+        has_no_members = is_adopted or (filed_as is not None and not doc.mapping("founders"))
         return cls(
-            generation=GenerationNumber(doc.integer("generation", FIRST_GENERATION)),
+            generation=generation,
+            filed_as=filed_as,
             cluster=doc.name("cluster"),
             token=doc.name("token"),
             created_by=InstanceId(doc.text("created_by")),
             created_at=doc.time("created_at"),
             agent=doc.text("agent"),
             nonce=Nonce(doc.name("nonce")),
-            founders={} if is_adopted else _initial_members(doc),
+            founders={} if has_no_members else _initial_members(doc),
             seed=None if doc.is_null("seed") else _source_snapshot(doc.within("seed")),
             cause=Cause(cause.name("kind"), cause.mapping("evidence") if cause.has("evidence") else {}),
             location=Location.within(doc),

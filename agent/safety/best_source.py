@@ -29,7 +29,7 @@ def check_best_source(
     return failing(
         no_surviving_member_has_more_than_the_source=all(_is_covered(each, chosen, record, o) for each in usable),
         no_snapshot_has_more_than_the_source=_no_snapshot_is_ahead(chosen, record, o),
-        the_log_archive_has_no_more_than_the_source=_archive_is_used(chosen, record, o, memory),
+        the_log_archive_has_no_more_than_the_source=_archive_is_used(chosen, o, memory),
         the_record_names_what_it_passes_over=not is_short or bool(record.cause.evidence.get(PASSED_OVER)),
     )
 
@@ -63,29 +63,35 @@ def _no_snapshot_is_ahead(chosen: Report | None, record: GenerationRecord, o: Ob
     """Compare a raft log with the newest snapshot by raft's rule, and a snapshot with all others by revision."""
     if isinstance(o.snapshots, Unknown):
         return False
-    lost = record.generation - 1
+    lost = _lost(o)
     if chosen is not None and chosen.position is not None:
         newest = o.manifest
         if not isinstance(newest, Manifest) or newest.rescued is not None:  # a rescue may end in an uncommitted branch
             return True
         return newest.cluster_id != chosen.cluster_id or newest.end <= chosen.position.end
     revisions = [each.name.revision for each in not_undone(o.snapshots) if each.name.generation == lost]
-    return _revision_of_the_lost(record) >= max(revisions, default=0)
+    return _revision_of_the_lost(record, o) >= max(revisions, default=0)
 
 
-def _revision_of_the_lost(record: GenerationRecord) -> int:
+def _lost(o: Observation) -> int:
+    """Return the replaced generation. Its successor's number may be more than one higher."""
+    assert isinstance(o.head, GenerationRecord)
+    return o.head.generation
+
+
+def _revision_of_the_lost(record: GenerationRecord, o: Observation) -> int:
     """Return the source's revision, or 0 if it is no snapshot of the lost generation."""
     source = record.seed
-    is_its = source is not None and source.manifest.startswith(f"snapshots/{record.generation - 1:06d}/")
+    is_its = source is not None and source.manifest.startswith(f"snapshots/{_lost(o):06d}/")
     return source.revision if source is not None and is_its else 0
 
 
-def _archive_is_used(chosen: Report | None, record: GenerationRecord, o: Observation, memory: Memory) -> bool:
+def _archive_is_used(chosen: Report | None, o: Observation, memory: Memory) -> bool:
     """Return whether the archive was read, and is behind the source, was replayed, or is proven unusable."""
     archive, manifest, tried = o.log_archive, o.manifest, memory.recovery.replay
     if isinstance(archive, Unknown) or isinstance(o.snapshots, Unknown):
         return False
-    if archive is None or not isinstance(manifest, Manifest) or manifest.name.generation != record.generation - 1:
+    if archive is None or not isinstance(manifest, Manifest) or manifest.name.generation != _lost(o):
         return True
     end = archive.last or UnreadEnd(manifest.name.generation, archive.newest.number)
     is_replayed = manifest.replayed is not None and manifest.replayed.chunk >= end.number
@@ -103,10 +109,10 @@ def _lacks_chunks(record: GenerationRecord, o: Observation) -> bool:
     if not isinstance(archive, ArchiveEnd):
         return False
     is_whole = archive.last is not None and archive.last.number == archive.newest.number
-    return not is_whole or not _revision_of_the_lost(record)
+    return not is_whole or not _revision_of_the_lost(record, o)
 
 
 def _lacks_a_bad_snapshot(record: GenerationRecord, o: Observation) -> bool:
-    lost, reached = record.generation - 1, _revision_of_the_lost(record)
+    lost, reached = _lost(o), _revision_of_the_lost(record, o)
     bad = (each.name for each in known_or(o.snapshots, ()) if each.bad and not each.undone)
     return any(each.generation == lost and each.revision > reached for each in bad)

@@ -119,7 +119,7 @@ def _check_successor(record: GenerationRecord, o: Observation, memory: Memory) -
         _check_loss(o, memory)
         + check_best_source(record, _reports_with_data(o), o, memory)
         + failing(
-            the_record_is_for_the_next_generation=record.generation == o.head.generation + 1,
+            the_record_is_for_the_next_generation=record.generation == (o.head.filed_as or o.head.generation) + 1,
             no_data_is_replaced_by_an_empty_cluster=record.seed is not None or never_had_data,
             initial_members_can_read_the_source=all(_can_read(o, each, record) for each in _current_reports(o)),
             no_revision_is_repeated=begins_above_known_revisions(record, o),

@@ -28,7 +28,7 @@ def _entry(o: Observation, memory: Memory) -> Handover | None:
 
 def _awaits_first_entry(o: Observation, memory: Memory) -> bool:
     record = _record(o, memory)
-    return record is not None and not record.founders and _entry(o, memory) is None
+    return record is not None and record.cause.kind == "adopted" and _entry(o, memory) is None
 
 
 def tag_holds(hold: Hold | None, o: Observation, memory: Memory) -> bool:

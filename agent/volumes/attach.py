@@ -71,8 +71,8 @@ class Attaching:
 
     def correct_tags(self) -> None:
         """Make the `retired` tags in this zone agree with the ledger, if the run has read it. Failures are ignored."""
-        if self._facts is None or isinstance(self._facts.records, Unknown):
-            return
+        if self._facts is None or isinstance(self._facts.records, Unknown) or self._facts.records.newest is None:
+            return  # if the bucket was emptied, only the tags still tell which volumes were retired
         for volume in filter(self._me.owner.owns, known_or(self._facts.volumes, ())):
             entry = entry_of(self._facts.records.ledger, volume.id)
             retired = entry is not None and bool(entry.retired)

@@ -600,6 +600,18 @@ def test_only_quarantines_of_broken_data_are_dated(host: Host, root: Path) -> No
     assert [f"{each:%H}" for each in host.disk().broken_at] == ["12", "13"]
 
 
+def test_a_kept_volume_names_the_newest_generation_in_its_quarantine(root: Path, tmp_path: Path) -> None:
+    (tmp_path / "id").write_text("vol-0123456789abcdef0")
+    disk = DataRoot(root, SystemClock(), "b1", id_file=tmp_path / "id")
+    for name in ("by-hand", "20260101T120000Z-g000000-x", "20260101T120000Z-unknown-x"):
+        (root / "quarantine" / name).mkdir(parents=True)
+    assert disk.read().quarantined is None
+    with_data(root)
+    disk.stamp(FENCED, prepare=False)
+    disk.quarantine("fenced")
+    assert disk.read().quarantined == FENCED.generation
+
+
 def test_the_broken_suffix_of_the_rules_is_recognized(host: Host, root: Path) -> None:
     with_data(root)
     host.stamp(FENCED, prepare=False)

@@ -171,6 +171,24 @@ def test_earlier_records_are_read_without_the_missing_and_the_invalid(backend: B
     assert bucket.records([]) == ()
 
 
+def test_a_later_record_supersedes_invalid_ones(backend: Backend, bucket: Bucket) -> None:
+    bucket.create_generation(record(1))
+    backend.place("generations/000002.json", "{rotten")
+    backend.place("generations/000003.json", record(7).to_json())
+    valid, invalid = bucket.newest_records()
+    assert (valid, sorted(invalid)) == (record(1), [2, 3])
+    with unavailable(UnknownReason.MALFORMED):
+        bucket.head(record(1))
+    standing_in = replace(record(2), filed_as=4, founders={})
+    assert bucket.create_generation(standing_in)
+    assert bucket.head(record(1)) == bucket.head(None) == bucket.head(standing_in) == standing_in
+    assert bucket.newest_records() == (standing_in, {})
+    bucket.create_generation(record(5))
+    assert bucket.head(standing_in) == record(5)
+    if isinstance(bucket, S3Bucket):
+        assert bucket.generations() == (record(1), standing_in, record(5))
+
+
 def test_reports_are_overwritten_and_have_ages(bucket: Bucket) -> None:
     for each in (report(A), report(B), report(A)):
         bucket.file_report(ONE, each)

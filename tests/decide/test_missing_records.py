@@ -147,7 +147,9 @@ def test_the_alert_says_why_a_member_stays_down(why: str) -> None:
 
 @for_each(
     removed=rebooted().seeing(membership=membership(voter(A), voter(C))),
-    fenced=rebooted().seeing(disk=Disk(identity(B, Stage.FENCED), Data.PRESENT)),
+    fenced=rebooted().seeing(
+        disk=Disk(identity(B, Stage.FENCED), Data.PRESENT), reports=(unrecorded(B, trouble="its data is fenced"),)
+    ),
     written_elsewhere=rebooted().seeing(disk=Disk(replace(identity(B), instance=D), Data.PRESENT)),
     backing_off=rebooted().remembering(quick_exits=3, exited_at=NOW),
     too_old=rebooted().seeing(data_version="3.6.0"),

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import json
 import statistics
 import time
 from dataclasses import replace
@@ -11,6 +12,7 @@ import pytest
 
 from agent.lab.client import Instance, Lab
 from agent.lab.volume_units import LOG
+from tests.lab.cluster_bucket import ClusterBucket
 from tests.lab.conftest import MakeLab
 from tests.lab.evidence import actions, member_id, quarantined
 from tests.lab.group import terminate_in_group, wait_gone
@@ -37,6 +39,7 @@ from tests.lab.losing import (
     acted,
     assert_no_recovery,
     generations,
+    head,
     on_machine,
     report,
     terminate_together,
@@ -45,6 +48,8 @@ from tests.lab.losing import (
     wait_snapshot,
 )
 from tests.lab.mixed_fleet import Versions, runs_this_checkout
+from tests.lab.shell import type_on
+from tests.pages import Block
 from tests.releases import CHECKOUT, Release, each_release
 
 pytestmark = [pytest.mark.lab, pytest.mark.timeout(900)]
@@ -332,6 +337,50 @@ def test_a_fleet_that_scales_to_zero_comes_back_with_all_its_data(make_lab: Make
     wait_settled(lab)
     assert_nothing_lost(lab, load)
     assert set(members_by_volume(lab)) == {each.volume for each in before}
+
+
+@pytest.mark.long
+def test_recover_restores_the_volumes_after_the_bucket_has_lost_everything(make_lab: MakeLab) -> None:
+    lab = kept_lab(make_lab, **HOOKS)
+    with under_load(lab, lab.addresses()) as load:
+        load.grows()
+        lab.scale(0)
+        wait_until(lambda: not lab.instances(), WITHIN_S, "no instances")
+    bucket, s3 = ClusterBucket(lab), lab.aws("s3")
+    for each in s3.list_objects_v2(Bucket=bucket.bucket)["Contents"]:
+        s3.delete_object(Bucket=bucket.bucket, Key=each["Key"])
+    lab.scale(3)
+    wait_until(lambda: sum(bool(alert_of(each)) for each in lab.instances()) == 3, WITHIN_S, "three alerts")
+    said = recover_on(lab, "--json")
+    assert (said["head"], said["generation"], said["wrote"]) == (None, 1, ["generations/000001.json"])
+    wait_settled(lab)
+    assert head(lab) == 2
+    assert_nothing_lost(lab, load)
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("number", [1, 2], ids=["the cluster's own", "the next"])
+def test_recover_supersedes_an_invalid_record_and_loses_nothing(make_lab: MakeLab, number: int) -> None:
+    lab = kept_lab(make_lab)
+    with under_load(lab, lab.addresses()) as load:
+        load.grows()
+    bucket, key = ClusterBucket(lab), f"generations/{number:06d}.json"
+    lab.aws("s3").put_object(Bucket=bucket.bucket, Key=bucket.root + key, Body=b"\xff{rotten")
+    for each in lab.instances():
+        lab.reboot(each.id)
+    wait_until(lambda: all("`recover`" in str(alert_of(each)) for each in lab.instances()), WITHIN_S, "three alerts")
+    assert recover_on(lab, "--json")["wrote"] == [f"generations/{number + 1:06d}.json"]
+    wait_settled(lab)
+    terminate_together(lab, *lab.instances())
+    wait_formed(lab, number + 2, WITHIN_S)
+    wait_settled(lab)
+    assert_nothing_lost(lab, load)
+    assert bucket.body(key) == b"\xff{rotten"
+
+
+def recover_on(lab: Lab, *words: str) -> dict[str, object]:
+    command = f"etcd-asg-agent recover --yes {' '.join(words)} 2>/dev/null"
+    return json.loads(type_on(lab, "any", Block("", command)))
 
 
 def refresh(lab: Lab, *, launches_first: bool) -> None:

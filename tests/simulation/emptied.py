@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Callable, Collection
 from types import SimpleNamespace
 
 from agent.cli.recover_records import RecordClients, recover_records
@@ -42,8 +42,15 @@ class Rewriter(Agent):
         )
         return RecordClients(reading, bucket, self._volumes, keeps_volumes=False)
 
-    def runs(self, confirmed: Callable[[], bool] | None = lambda: True, *, as_json: bool = False) -> int:
-        return recover_records(self.record_clients(), "an operator", "a test", confirmed, as_json=as_json)
+    def runs(
+        self,
+        confirmed: Callable[[], bool] | None = lambda: True,
+        *,
+        as_json: bool = False,
+        without: Collection[str] = (),
+    ) -> int:
+        clients = self.record_clients()
+        return recover_records(clients, "an operator", "a test", confirmed, without, as_json={} if as_json else None)
 
     def _volumes(self) -> tuple[EbsVolume, ...]:
         self.cloud.read()

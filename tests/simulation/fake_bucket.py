@@ -17,7 +17,7 @@ from agent.model.handover import Handover
 from agent.model.hold import Hold
 from agent.model.ids import GenerationNumber, InstanceId
 from agent.model.kept import Ledger, VolumeEntry
-from agent.model.known import UnknownReason
+from agent.model.known import Unknown, UnknownReason
 from agent.model.location import Location
 from agent.model.observation import BucketSound, BucketUnsound, BucketVerdict
 from agent.model.snapshot import BAD, DATA, MANIFEST, ListedSnapshot, Manifest, RestoreTestRecord, SnapshotName
@@ -119,11 +119,33 @@ class SimBucket(Fake):
     def head(self, after: GenerationRecord | None) -> GenerationRecord | None:
         newest = self._newest_listed() if after is None else after
         while newest is not None:
-            successor = self._record(GenerationNumber(newest.generation + 1))
+            successor = self._successor(newest)
             if successor is None:
                 return newest
             newest = successor
         return None
+
+    def _successor(self, record: GenerationRecord) -> GenerationRecord | None:
+        try:
+            return self._record(record.successor)
+        except Unavailable as error:
+            if error.unknown.why is not UnknownReason.MALFORMED or max(self._numbers(), default=0) <= record.successor:
+                raise
+        return self._newest_listed()
+
+    def _numbers(self) -> list[GenerationNumber]:
+        return [GenerationNumber(int(key[12:18])) for key in self._right_below("generations/") if RECORD.fullmatch(key)]
+
+    def newest_records(self) -> tuple[GenerationRecord | None, Mapping[GenerationNumber, Unknown]]:
+        invalid = {}
+        for number in reversed(self._numbers()):
+            try:
+                return self._record(number), invalid
+            except Unavailable as error:
+                if error.unknown.why is not UnknownReason.MALFORMED:
+                    raise
+                invalid[number] = error.unknown
+        return None, invalid
 
     def records(self, generations: Collection[GenerationNumber]) -> tuple[GenerationRecord, ...]:
         listed = self._right_below("generations/") if generations else ()
@@ -137,12 +159,12 @@ class SimBucket(Fake):
         return tuple(filter(None, found))
 
     def _newest_listed(self) -> GenerationRecord | None:
-        keys = [key for key in self._right_below("generations/") if RECORD.fullmatch(key)]
-        return self._record(GenerationNumber(int(max(keys)[12:18]))) if keys else None
+        numbers = self._numbers()
+        return self._record(max(numbers)) if numbers else None
 
     def _record(self, generation: GenerationNumber) -> GenerationRecord | None:
         record = self._read(key := f"generations/{generation:06d}.json", GenerationRecord.from_json)
-        if record is not None and (record.generation, record.cluster) != (generation, CLUSTER):
+        if record is not None and (record.number, record.cluster) != (generation, CLUSTER):
             raise Unavailable(UnknownReason.MALFORMED, f"{key} says it is {record.generation} of {record.cluster}")
         return record
 
@@ -151,7 +173,7 @@ class SimBucket(Fake):
         if self.agent.shipper is None:
             self.sim.archive_promises.decided_blindly.add(record.nonce)
         return self._once(
-            f"generations/{record.generation:06d}.json",
+            f"generations/{record.number:06d}.json",
             record.to_json(),
             GenerationRecord.from_json,
             lambda found: found.nonce == record.nonce,

@@ -1,7 +1,8 @@
 """A random walk during a handover. Two operators type commands at random.
 
 With an even seed a quorum of the disks survives, and the handover must end with every write. With an odd one it may
-not, and in the end all unmanaged members are lost: the fleet must recover once they are excluded. Some fleets keep their volumes.
+not, and in the end all unmanaged members are lost: the fleet must recover once they are excluded.
+Some fleets keep their volumes.
 
 Run more seeds with `python -m tests.simulation --handover`.
 """

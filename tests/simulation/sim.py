@@ -564,7 +564,7 @@ class Sim:
 
     def generation_begins(self, record: GenerationRecord) -> None:
         """Check and register a record that an agent has just written."""
-        if REWRITTEN in record.cause.evidence and record.generation == max(self.records):
+        if (record.filed_as or REWRITTEN in record.cause.evidence) and record.generation == max(self.records):
             self.records[record.generation] = replace(record, token=self.newest().token)  # the lineage is the same
             self.tell(f"the record of generation {record.generation} is written anew")
             return

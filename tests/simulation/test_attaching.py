@@ -311,6 +311,18 @@ def test_the_retired_tags_follow_the_ledger() -> None:
     assert [each.id for each in story.volumes.values() if each.shown_retired] == [retired]
 
 
+def test_beside_an_emptied_bucket_the_retired_tag_stays_and_another_volume_goes_first() -> None:
+    story = Story()
+    retired, needed = story.lost_member(), story.lost_member()
+    story.put(replace(story.volumes[retired], tags={**story.volumes[retired].tags, RETIRED_TAG: "true"}))
+    story.ledger.clear()
+    story.with_data.clear()  # without a ledger, only its filesystem keeps a volume from being formatted
+    story.generation = None
+    instance = story.launch()
+    story.time.run(30)
+    assert (story.mounted[instance], story.volumes[retired].shown_retired) == (needed, True)
+
+
 # ---- detaching -------------------------------------------------------------------------------------------------------
 
 

@@ -29,7 +29,6 @@ from tests.simulation.scenarios import (
     replace_the_lost,
     seeds,
     snapshots,
-    the_leader,
 )
 from tests.simulation.sim import Sim
 from tests.simulation.unmanaged import MixedSim, Naming
@@ -125,6 +124,7 @@ def test_a_replaced_only_voter_awaits_its_successors_report(begin: Begin, lacks:
 def test_a_member_stays_down_beside_an_older_record_while_another_instance_is_silent(begin: Begin) -> None:
     """That instance may serve a cluster that formed as generation 1 after the bucket was emptied."""
     sim = in_generation_2(begin)
+    sim.run(60)  # the reports of the recovery grow stale
     rebooted, *others = sim.live()
     sim.empty_bucket("generations/000002")
     sim.empty_bucket("snapshots/")
@@ -352,15 +352,6 @@ def test_a_bucket_that_lacks_nothing_stays_as_it_is() -> None:
     before = {key for key in sim.objects if key.startswith("generations/")}
     assert Rewriter(sim).runs() == 0
     assert {key for key in sim.objects if key.startswith("generations/")} == before
-
-
-def test_nothing_is_written_without_a_quorum(begin: Begin) -> None:
-    sim = emptied(backed_up(begin, 0))
-    leader = the_leader(sim)
-    lose(sim, *(each for each in sim.live() if each != leader))
-    sim.run(30)
-    with pytest.raises(Refused, match="no quorum answers"):
-        Rewriter(sim).runs()
 
 
 @pytest.mark.parametrize("keeps", [True, False])

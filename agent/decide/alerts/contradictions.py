@@ -21,6 +21,9 @@ from agent.model.observation import BucketUnsound
 from agent.model.reasons import Reason
 from agent.model.versions import CORRUPTING_VERSIONS, what_to_install
 
+INVALID_OBJECT_HINT = "look at the object; restore its first version, or upgrade the agent"
+INVALID_RECORD_HINT = f"{INVALID_OBJECT_HINT}; or run `recover`, which supersedes an invalid record"
+
 
 def alert_on_unsafe_bucket(s: Situation) -> Decision | None:
     """Alert when the bucket ignores conditional writes or expires generation records, so that it cannot arbitrate."""
@@ -31,7 +34,7 @@ def alert_on_unsafe_bucket(s: Situation) -> Decision | None:
 
 def alert_on_invalid_record(s: Situation) -> Decision | None:
     """Alert when a record in the bucket cannot be parsed. A newer agent or another program may have written it."""
-    return alert_if_invalid(s.o.head, s.o.formed, s.o.claim)
+    return alert_if_invalid(s.o.head, hint=INVALID_RECORD_HINT) or alert_if_invalid(s.o.formed, s.o.claim)
 
 
 def alert_if_it_blocks_recovery(s: Situation) -> Decision | None:
@@ -53,10 +56,9 @@ def _alert_on_missing_volumes(s: Situation) -> Decision | None:
     return do(AlertOperator(hint, Reason.VOLUME_MISSING), f"no quorum answers, and no instance reports {names}")
 
 
-def alert_if_invalid(*documents: object) -> Decision | None:
+def alert_if_invalid(*documents: object, hint: str = INVALID_OBJECT_HINT) -> Decision | None:
     for what in documents:
         if isinstance(what, Unknown) and what.why is UnknownReason.MALFORMED:
-            hint = "look at the object; restore its first version, or upgrade the agent"
             return do(AlertOperator(hint, Reason.MALFORMED_RECORD), what.detail)
     return None
 

@@ -1,1 +1,1 @@
-"""A bucket that has lost its records: restarts without them, and the plan that writes them anew."""
+"""A bucket whose records are lost or invalid: restarts without them, and the plans that write them anew."""

@@ -21,9 +21,9 @@ from agent.decide.recovery.manual import Refusal
 from agent.decide.recovery.report import RecoveryReport
 from agent.model.cluster import Member, Membership
 from agent.model.ebs import EbsVolume
-from agent.model.generation import AGENTLESS, REWRITTEN, Cause, Claim, Formed, GenerationRecord
+from agent.model.generation import AGENTLESS, REWRITTEN, Cause, Claim, Exclusion, Formed, GenerationRecord
 from agent.model.handover import Direction, Handover, Phase, marked
-from agent.model.ids import ClientUrl, GenerationNumber, InstanceId, MemberId
+from agent.model.ids import ClientUrl, GenerationNumber, InstanceId, MemberId, PeerUrl
 from agent.model.kept import Ledger, VolumeEntry, entry_of
 from agent.model.members import UnmanagedMember
 
@@ -42,22 +42,36 @@ class Remains:
 
 
 @dataclass(frozen=True, slots=True)
+class Skipped:
+    """A claim that keeps an instance from starting a generation whose record is invalid."""
+
+    generation: GenerationNumber
+    claim: Claim
+
+
+@dataclass(frozen=True, slots=True)
 class Records:
     """The documents of one generation. Writing one that exists changes nothing."""
 
     record: GenerationRecord
     claims: tuple[Claim, ...]
-    formed: Formed
+    formed: Formed | None  # None: it is not written
     volumes: tuple[VolumeEntry, ...]
     handover: Handover | None
     warnings: tuple[str, ...]
+    summary: tuple[str, ...]  # what was found, and what follows
+    skipped: tuple[Skipped, ...] = ()
+    exclusions: tuple[Exclusion, ...] = ()
 
 
 def serving_generation(facts: RecoveryReport) -> GenerationNumber | Refusal:
     """Return the generation of the cluster whose quorum answers, unless anything shows a rival or a successor."""
     membership = facts.o.membership
     if not isinstance(membership, Membership):
-        return Refusal("no quorum answers: start the members' instances, or replace the cluster with `recover --from`")
+        return Refusal(
+            "no quorum answers, and no instance reports data of a generation that the bucket lacks: start the members' "
+            "instances, or run `recover` without --records"
+        )
     others = sorted(name for name, each in facts.answers.items() if each.cluster_id != membership.cluster_id)
     if others:
         return Refusal(
@@ -85,18 +99,25 @@ def serving_generation(facts: RecoveryReport) -> GenerationNumber | Refusal:
 
 def _successor(facts: RecoveryReport, generation: GenerationNumber) -> Refusal | None:
     """Return a refusal if the bucket shows a generation that has replaced this one."""
+    newer = newer_trace(facts, generation)
+    if newer is None:
+        return None
+    return Refusal(
+        f"the cluster that answers is generation {generation}, but {newer}, which has replaced it: bring that one "
+        "back, or choose the data with `recover --from`"
+    )
+
+
+def newer_trace(facts: RecoveryReport, generation: int, ledger: Ledger = ()) -> str | None:
+    """Return what in the bucket shows a later generation, or None."""
     seen = [
         *((each.report.generation or 0, f"a report of {each.report.instance}") for each in facts.filed),
         *((each.name.generation, f"snapshot {each.name}") for each in facts.listed),
+        *((each.generation, f"the ledger of {each.volume}") for each in ledger),
         (0 if facts.head is None else facts.head.generation, "the newest record"),
     ]
     newest, where = max(seen)
-    if newest <= generation:
-        return None
-    return Refusal(
-        f"the cluster that answers is generation {generation}, but {where} is of generation {newest}, which has "
-        "replaced it: bring that one back, or choose the data with `recover --from`"
-    )
+    return None if newest <= generation else f"{where} is of generation {newest}"
 
 
 def plan_records(
@@ -124,7 +145,8 @@ def plan_records(
     formed = Formed(membership.cluster_id, {each.id: InstanceId(each.name) for each in membership.voters})
     volumes = tuple(filter(None, (_entry(facts, membership, generation, left, each) for each in left.volumes)))
     warnings = tuple(_warnings(membership, left, volumes, handover))
-    return Records(record, claims, left.formed or formed, volumes, handover, warnings)
+    summary = f"a quorum of cluster {membership.cluster_id} answers, and it is generation {generation}"
+    return Records(record, claims, left.formed or formed, volumes, handover, warnings, (summary,))
 
 
 def _handover(
@@ -163,19 +185,35 @@ def _record(
     operator: Mapping[str, str],
 ) -> GenerationRecord:
     """Return a new record. During a handover it is that of an adoption, which release 0.1.0 cannot read."""
-    taken = (each.name.taken_at for each in facts.listed if each.name.generation == generation)
-    note = {**operator, "serving_since": min((facts.o.wall, *taken)).isoformat()}
     cause, initial = Cause(REWRITTEN, {}), {InstanceId(each.name): each.peer_urls[0] for each in started}
     if handover is not None and handover.is_open:
         unmanaged = replace(membership, members=tuple(each for each in membership.members if each.is_unmanaged))
         cause, initial = adoption(unmanaged, left.urls), {}
-    agentless = _groups_without_an_agent(facts, membership)
+    cause = rewritten_cause(facts, generation, cause, operator, groups_without_an_agent(facts, membership))
+    return new_record(facts, generation, initial, cause)
+
+
+def rewritten_cause(
+    facts: RecoveryReport, generation: GenerationNumber, cause: Cause, operator: Mapping[str, str], agentless: list[str]
+) -> Cause:
+    """Return the cause with what a lost record told: since when it serves, its revision, the groups without agents."""
+    taken = (each.name.taken_at for each in facts.listed if each.name.generation == generation)
+    note = {**operator, "serving_since": min((facts.o.wall, *taken)).isoformat()}
     evidence = {**cause.evidence, REWRITTEN: note, **({AGENTLESS: agentless} if agentless else {})}
-    cause = Cause(cause.kind, evidence).with_revision(max((0, *(each.revision for each in facts.answers.values()))))
-    return record_of(facts.o, facts.policy, generation, initial, cause, None)
+    revisions = (*(each.revision for each in facts.answers.values()), *(each.revision or 0 for each in facts.fresh))
+    return Cause(cause.kind, evidence).with_revision(max((0, *revisions)))
 
 
-def _groups_without_an_agent(facts: RecoveryReport, membership: Membership) -> list[str]:
+def new_record(
+    facts: RecoveryReport, generation: GenerationNumber, initial: Mapping[InstanceId, PeerUrl], cause: Cause
+) -> GenerationRecord:
+    """Return the record of a generation that has run. If its number is taken, it is filed after the newest."""
+    record = record_of(facts.o, facts.policy, generation, initial, cause, None)
+    head = facts.head
+    return record if head is None or head.number < generation else replace(record, filed_as=head.successor)
+
+
+def groups_without_an_agent(facts: RecoveryReport, membership: Membership) -> list[str]:
     """Return the groups with instances of which none is a member or has reported (`agent.decide.agentless`)."""
     agents = {*(each.name for each in membership.members), *(each.report.instance for each in facts.filed)}
     with_agent = {each.group for each in facts.fleet.instances if each.id in agents}

@@ -288,11 +288,10 @@ def _why_excluded_may_serve(facts: RecoveryReport, exclude: tuple[Exclusion, ...
 
 
 def next_generation_number(facts: RecoveryReport) -> GenerationNumber:
-    """Return the next generation's number. If the records are lost, continue after those in snapshots and reports."""
+    """Return the next generation's number: above every record, even an invalid one, and every snapshot and disk."""
     known = [each.name.generation for each in facts.listed]
     known += [each.report.generation for each in facts.filed if each.report.generation is not None]
-    if facts.head is not None:
-        return GenerationNumber(facts.head.generation + 1)
+    known += [*facts.invalid, *(() if facts.head is None else (facts.head.number,))]
     return GenerationNumber(max(known, default=0) + 1)
 
 
@@ -514,7 +513,7 @@ def _next_steps(members: Mapping[InstanceId, PeerUrl], raised_to: int | None, *,
 
 def _end_of_old_members(facts: RecoveryReport, number: GenerationNumber, stops: Membership | None) -> Iterator[str]:
     if stops is not None:
-        yield f"first, generation {number - 1} is put on hold and stops taking writes, and its last entry is archived"
+        yield "first, the cluster is put on hold and stops taking writes, and its last entry is archived"
         yield "if this command is killed meanwhile, `hold off` brings the cluster back"
     elif number > 1:
         serving = whole_seconds(facts.policy.head_interval)
@@ -541,6 +540,9 @@ def _replacement_warnings(
         )
     for each in missing_volumes(facts.o, facts.head, facts.policy):
         yield f"{each.volume} in {each.zone} may have later writes: the agents would wait for an instance to take it"
+    if facts.invalid:
+        yield "without --from, `recover` supersedes the invalid record and keeps the cluster's data, if it can"
+        yield "restart agents of release 0.2.0 or older afterwards: a running one may not read past the invalid record"
     unreported = sorted(set(members) - {each.instance for each in facts.fresh})
     if unreported and facts.fresh:
         yield f"no recent report from {', '.join(unreported)}: check that their agents are running"

@@ -58,7 +58,6 @@ from agent.model.actions import (
 from agent.model.cluster import MemberStatus
 from agent.model.disk import Data, Identity, Stage
 from agent.model.generation import PASSED_OVER, Cause, Claim, GenerationRecord, Report, SourceSnapshot, fresh_reports
-from agent.model.ids import GenerationNumber
 from agent.model.known import NOT_ASKED, Unknown, UnknownReason
 from agent.model.members import LogPosition
 from agent.model.memory import Memory
@@ -305,7 +304,7 @@ def _source(s: Situation, record: GenerationRecord, manifest: Manifest, origin: 
         return wait(Blocker.UNKNOWN_FACT, f"the revisions of earlier generations are {s.o.earlier_records}")
     key, revision = manifest.name.manifest_key, manifest.name.revision
     all_can_bump = can_bump is True and all(can_bump_revisions(each) for each in _versions_reported(s))
-    bump = revision_bump(s.o, GenerationNumber(record.generation + 1), revision, bump, s.o.statuses)
+    bump = revision_bump(s.o, record.successor, revision, bump, s.o.statuses)
     return SourceSnapshot(key, revision, manifest.sha256, origin, bump if all_can_bump else 0)
 
 
@@ -344,7 +343,7 @@ def _create(
         return wait(Blocker.REPORTS, "no instance can form the next generation: all that are up are terminating")
     if not isinstance(s.o.bucket, BucketSound):
         return wait(Blocker.UNKNOWN_FACT, f"the bucket has not yet been proven to honour preconditions: {s.o.bucket}")
-    number = GenerationNumber(record.generation + 1)
+    number = record.successor
     cause = Cause("quorum-lost", {**lost.evidence, **passed_over.evidence(s, record, lost, manifest)})
     because = f"generation {record.generation} is proven lost; {why}"
     because += "".join(f"; PASSED OVER {each}" for each in cause.evidence.get(PASSED_OVER, ()))

@@ -21,7 +21,7 @@ from agent.model.generation import (
     fresh_reports,
 )
 from agent.model.handover import UNMANAGED, may_have_unmanaged_members
-from agent.model.ids import ClientUrl, InstanceId, PeerUrl
+from agent.model.ids import ClientUrl, GenerationNumber, InstanceId, PeerUrl
 from agent.model.known import Unknown
 from agent.model.log_archive import ArchiveEnd, ChunkHeader
 from agent.model.memory import Memory
@@ -65,6 +65,8 @@ class RecoveryReport:
     client_urls: Mapping[InstanceId, ClientUrl] = field(default_factory=dict)  # at which the members answered
     agents: Mapping[InstanceId, AgentCondition | Unknown] = field(default_factory=dict)  # those that were asked
     unmanaged_up: frozenset[ClientUrl] = frozenset()  # the open client ports of members without an agent
+    invalid: Mapping[GenerationNumber, Unknown] = field(default_factory=dict)
+    """The newest records, if they are invalid. `head` is then presumed (`agent.decide.records.superseding`)."""
 
     @property
     def fresh(self) -> tuple[Report, ...]:
@@ -136,6 +138,8 @@ def liveness_of(facts: RecoveryReport) -> tuple[Liveness, str]:
     with_leader |= {each.instance for each in facts.fresh if each.sight is LeaderView.LEADER}
     if with_leader:
         return Liveness.SERVES, f"a leader is seen by {', '.join(sorted(with_leader))}"
+    if facts.invalid:
+        return Liveness.UNKNOWN, f"record {max(facts.invalid)} is invalid, so the agents report nothing"
     if facts.head is None:
         return _state_without_record(facts)
     if facts.o.is_foreign:

@@ -97,17 +97,27 @@ def _is_equivalent(earlier: Report, report: Report) -> bool:
 def _report_without_generation(s: Situation) -> Report:
     """Return a report that attests nothing about the generation with whose reports it is stored, and blocks its proof.
 
-    It names the disk's generation, cluster and member: if the records were lost, only the disks know them.
+    It names the disk's generation, cluster and member: if the records were lost, only the disks know them. Without a
+    quorum it describes the files too. The generation of a cluster with another name would mislead.
     """
     data = ReportedData.INTACT if s.holds_data else ReportedData.NONE
     report, identity = replace(_base_report(s, data), sight=LeaderView.UNKNOWN), s.identity
-    if identity is None:
+    if identity is None and not s.holds_data and s.disk.quarantined is not None:
+        # A last member fences its volume once the bucket has its log. Now that may be the only copy.
+        where = "its data is only in quarantine/"
+        return replace(report, data=ReportedData.DAMAGED, generation=s.disk.quarantined, trouble=where)
+    if identity is None or identity.cluster != s.policy.cluster:
         return report
+    files = s.o.survey if isinstance(s.o.survey, DataInspection) else None
     return replace(
         report,
         generation=identity.generation,
-        cluster_id=identity.cluster_id,
-        member_id=identity.member_id,
+        cluster_id=identity.cluster_id or (None if files is None else files.cluster_id),
+        member_id=identity.member_id or (None if files is None else files.member_id),
+        position=_position(None, files),
+        revision=_revision(None, files),
+        members=_members(s, None, files),
+        trouble="its data is fenced" if identity.stage is Stage.FENCED else _rescue_problem(s),
         volume=s.disk.volume,
         parked=is_from_elsewhere(s),
         moved_from=identity.peer_url if has_moved(s) else None,

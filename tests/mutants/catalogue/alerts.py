@@ -7,7 +7,7 @@ MUTANTS = (
         "a-claim-that-makes-no-sense-is-waited-for",
         "An initial member never starts because its claim is malformed, and there is no alert.",
         "tests/decide/test_contradictions.py",
-        replaces("alert_on_invalid_record", "alert_if_invalid(...)", "alert_if_invalid(s.o.head)"),
+        replaces("alert_on_invalid_record", "alert_if_invalid(s.o.formed, s.o.claim)", "None"),
     ),
     Mutant(
         "a-garbled-record-is-forgotten",
@@ -70,7 +70,7 @@ MUTANTS = (
         "records-are-written-without-claims",
         "A voter that loses its disk after `recover --records` starts as an initial member of a second cluster.",
         "test_a_voter_of_the_new_record_that_loses_its_disk_joins_as_a_new_member",
-        skips("recover_records._write", "write_claim"),
+        skips("recover_records._write", "write_claim", "plan.claims"),
     ),
     Mutant(
         "our-own-word-for-our-cluster",

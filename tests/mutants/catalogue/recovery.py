@@ -4,6 +4,24 @@ from tests.mutants.mutant import MANY, WALKS, Mutant, always, never, replaces, r
 
 MUTANTS = (
     Mutant(
+        "a-skipped-generation-can-still-start",
+        "An agent that can read the invalid record starts its generation beside the one that goes on.",
+        "tests/decide/test_invalid_records.py",
+        returns("claims_to_spend", "()"),
+    ),
+    Mutant(
+        "an-invalid-record-is-skipped-although-it-ran",
+        "The replaced generation goes on, and its successor's writes are lost.",
+        "tests/decide/test_invalid_records.py",
+        returns("_doubts", "iter(())"),
+    ),
+    Mutant(
+        "an-unseen-volume-does-not-count",
+        "An older generation is recorded while the newest one's volume is attached nowhere.",
+        "tests/decide/test_records_from_disks.py",
+        returns("_unseen", "None"),
+    ),
+    Mutant(
         "an-empty-log-is-a-survivor",
         "An empty raft log counts as a source, so the next generation starts without data.",
         "tests/decide/test_recovering.py",

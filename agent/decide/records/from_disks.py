@@ -1,0 +1,218 @@
+"""Plans the records of a generation that only disks still show, when no quorum answers. Pure.
+
+The command chooses the generation, and the agents then choose the data. With the records back they restart the members,
+or prove the loss and begin the next generation from the best raft log, snapshot or log archive. Either way it does not
+matter on which instance the command runs.
+
+The generation is the newest that a disk reports. So every disk must be known, or the operator must exclude it: an
+instance that has not reported, and a kept volume that no instance has, may hold a newer one.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Iterator, Mapping, Sequence
+from dataclasses import replace
+from urllib.parse import urlsplit
+
+from agent.decide.records.rewriting import WAS_RETIRED, Records, Remains, new_record, newer_trace, rewritten_cause
+from agent.decide.recovery.manual import Refusal
+from agent.decide.recovery.report import RecoveryReport, without_fresh_report
+from agent.decide.recovery.source import best_survivor
+from agent.model.cluster import quorum_of
+from agent.model.ebs import EbsVolume, VolumeState
+from agent.model.generation import REWRITTEN, Cause, Claim, Exclusion, Formed, Report
+from agent.model.handover import Direction, Handover, Phase, is_unmanaged
+from agent.model.ids import GenerationNumber, InstanceId
+from agent.model.kept import VolumeEntry, entry_of
+from agent.model.members import LogEnd, UnmanagedMember
+
+WAS_EXCLUDED = "an operator excluded it when the records were written anew"
+
+BY_HAND = "or choose the data with `recover --from`"
+
+
+def unrecorded_generation(facts: RecoveryReport) -> GenerationNumber | None:
+    """Return the newest generation that a disk reports, if the bucket has no record of it or of a later one."""
+    newest = max((each.generation for each in facts.with_data if each.generation), default=None)
+    return None if newest is None or (facts.head is not None and facts.head.generation >= newest) else newest
+
+
+def lacks_records(facts: RecoveryReport) -> bool:
+    """Return whether the agents can do nothing until a record is written, whatever data they have."""
+    return bool(facts.invalid) or unrecorded_generation(facts) is not None
+
+
+def plan_from_disks(
+    facts: RecoveryReport,
+    generation: GenerationNumber,
+    left: Remains,
+    exclude: Collection[str],
+    operator: Mapping[str, str],
+) -> Records | Refusal:
+    """Return the documents of this generation, which is from `unrecorded_generation`."""
+    own = [each for each in facts.with_data if each.generation == generation]
+    disks = [each for each in own if not {each.instance, each.volume} & {*exclude}]
+    voters = {each.member_id: each.instance for each in disks if each.member_id is not None}
+    cluster = next((each.cluster_id for each in disks if each.cluster_id), None)
+    refusal = _unknown_name(facts, left, exclude) or _unseen(facts, left, exclude) or _rival(facts, own, left)
+    if refusal is not None:
+        return refusal
+    if cluster is None or not voters:
+        names = ", ".join(each.instance for each in own)
+        return Refusal(
+            f"no member's data of generation {generation} is left in place: run `recover --from` with the newest "
+            f"data directory or entry of quarantine/ on {names}"
+        )
+    initial = {each.instance: each.peer_url for each in disks}
+    cause = rewritten_cause(facts, generation, Cause(REWRITTEN, {}), operator, [])
+    known_to = max((each.position.end for each in own if each.position), default=LogEnd(0, 0))
+    excluded = {*exclude, *(each.instance for each in own if each not in disks)}
+    handover = _handover(facts, generation, disks, left, operator["by"])
+    return Records(
+        record=new_record(facts, generation, initial, cause),
+        claims=tuple(Claim(name, facts.o.nonce) for name in initial),
+        formed=left.formed or Formed(cluster, voters),
+        volumes=tuple(filter(None, (_entry(facts, generation, left, exclude, each) for each in left.volumes))),
+        handover=handover,
+        warnings=tuple(_warnings(facts, disks, exclude, handover)),
+        summary=tuple(_summary(generation, disks)),
+        exclusions=tuple(
+            Exclusion(InstanceId(name), operator["why"], operator["by"], facts.o.now, known_to)
+            for name in sorted(excluded)
+        ),
+    )
+
+
+def _unknown_name(facts: RecoveryReport, left: Remains, exclude: Collection[str]) -> Refusal | None:
+    known = {*(each.id for each in left.volumes), *(each.report.instance for each in facts.filed), *facts.unlisted}
+    unknown = ", ".join(name for name in exclude if name not in known and not facts.fleet.mentions(name))
+    return Refusal(f"cannot exclude {unknown}: it is no instance or kept volume of the fleet") if unknown else None
+
+
+def _unseen(facts: RecoveryReport, left: Remains, exclude: Collection[str]) -> Refusal | None:
+    """Return a refusal that names the disks of unknown content. A ledger that is left tells a volume's generation."""
+    silent = [each for each in without_fresh_report(facts) if each not in exclude and not _is_pooled(facts, each)]
+    if silent:
+        return Refusal(
+            f"{', '.join(silent)} may have newer data, and has not reported: start the instance and its agent, and run "
+            "this again; if its data is not needed, add --exclude INSTANCE"
+        )
+    away = [
+        f"{each.id} in {each.zone}"
+        for each in left.volumes
+        if each.state in (VolumeState.AVAILABLE, VolumeState.IN_USE) and not each.shown_retired
+        if each.id not in exclude and entry_of(left.ledger, each.id) is None and _report_on(facts, each) is None
+    ]
+    if away:
+        return Refusal(
+            f"{', '.join(away)} may have newer data, and no instance reports it: launch an instance in that zone, and "
+            "run this again; if its data is not needed, add --exclude VOLUME"
+        )
+    return None
+
+
+def _is_pooled(facts: RecoveryReport, name: InstanceId) -> bool:
+    instance = facts.fleet.find(name)
+    return instance is not None and not facts.fleet.may_hold_data(instance)
+
+
+def _report_on(facts: RecoveryReport, volume: EbsVolume) -> Report | None:
+    """Return the fresh report of the volume's instance. One without an identity file names no volume."""
+    here = (each for each in facts.fresh if each.volume is None and volume.attachment_to(each.instance))
+    return next((each for each in facts.fresh if each.volume == volume.id), None) or next(here, None)
+
+
+def _rival(facts: RecoveryReport, own: Sequence[Report], left: Remains) -> Refusal | None:
+    """Return a refusal for a later generation, a second cluster with this number, or a best log that is fenced."""
+    generation = own[0].generation or 0
+    newer = newer_trace(facts, generation, left.ledger)
+    if newer is not None:
+        return Refusal(f"the disks have generation {generation}, but {newer}: bring that one's disks back, {BY_HAND}")
+    clusters = {each.cluster_id: each.instance for each in own if each.cluster_id}
+    if len({*clusters, *([left.formed.cluster_id] if left.formed else [])}) > 1:
+        found = ", ".join(f"{cluster} on {name}" for cluster, name in sorted(clusters.items()))
+        return Refusal(
+            f"more than one cluster has had the number {generation} ({found}): stop the instances whose data is not "
+            f"wanted and exclude them, {BY_HAND}"
+        )
+    usable = best_survivor(own)
+    end = usable.position.end if usable and usable.position else LogEnd(0, 0)
+    for each in own:
+        if each.trouble and each.position is not None and each.position.end > end:
+            return Refusal(
+                f"{each.instance} has the longest raft log, but {each.trouble}, so the agents would not use it: "
+                "run `recover --from` with the data directory on that instance"
+            )
+    return None
+
+
+def _entry(
+    facts: RecoveryReport, generation: GenerationNumber, left: Remains, exclude: Collection[str], volume: EbsVolume
+) -> VolumeEntry | None:
+    """Return the entry that the volume's ledger lacks. Without one, no instance would attach the volume again."""
+    last, report = entry_of(left.ledger, volume.id), _report_on(facts, volume)
+    if last is not None:
+        return None  # it is true as far as it goes, and an agent appends to it before it starts etcd
+    owner = volume.created_for or InstanceId("unknown")
+    entry = VolumeEntry(volume.id, 1, volume.zone, generation, owner, None, facts.o.wall)
+    if report is None:
+        why = WAS_EXCLUDED if volume.id in exclude else WAS_RETIRED if volume.shown_retired else None
+        return None if why is None else replace(entry, retired=why)
+    if report.generation is None or report.is_copy:
+        return None
+    return replace(entry, generation=report.generation, instance=report.instance, member_id=report.member_id)
+
+
+def _handover(
+    facts: RecoveryReport, generation: GenerationNumber, disks: Sequence[Report], left: Remains, by: str
+) -> Handover | None:
+    """Return an open adoption if a disk lists members without an agent. They may serve, and must block the proof."""
+    if left.handover is not None and left.handover.generation == generation:
+        return None
+    listed = {one.id: one for each in disks for one in each.members}
+    if not any(is_unmanaged(each, None) for each in listed.values()):
+        return None
+    reported = {each.member_id for each in disks}
+    members = tuple(
+        UnmanagedMember(each.name, each.peer_urls, each.id, facts.policy.client_url(host) if host else None)
+        for each in listed.values()
+        if each.name and each.id not in reported and not facts.fleet.mentions(each.name)
+        for host in [urlsplit("".join(each.peer_urls[:1])).hostname]
+    )
+    number = 1 if left.handover is None else left.handover.number + 1
+    return Handover(number, generation, Direction.ADOPT, Phase.SHARED, members, by, facts.o.wall)
+
+
+def _summary(generation: GenerationNumber, disks: Sequence[Report]) -> Iterator[str]:
+    names = ", ".join(each.instance + (f" ({each.volume})" if each.volume else "") for each in disks)
+    yield f"no quorum answers, and the bucket lacks generation {generation}, the newest on any disk: {names}"
+    best = best_survivor(disks)
+    log = "the best raft log"
+    if best is not None and best.position is not None:
+        log += f" (now {best.instance}'s, to term {best.position.last_term}, index {best.position.last_index})"
+    yield (
+        f"the agents restart its members if those can be a quorum; otherwise they begin the next generation from "
+        f"{log}, or from a backup that has more"
+    )
+
+
+def _warnings(
+    facts: RecoveryReport, disks: Sequence[Report], exclude: Collection[str], handover: Handover | None
+) -> Iterator[str]:
+    best = best_survivor(disks)
+    voters = {each.id for each in best.members if not each.is_learner} if best else set()
+    absent = voters - {each.member_id for each in disks if not each.is_copy and not each.trouble}
+    if voters and len(absent) >= quorum_of(len(voters)):
+        yield f"{len(absent)} of {len(voters)} voters have no usable disk here: writes that only they had may be lost"
+    if exclude:
+        yield f"excluded: {', '.join(sorted(exclude))}; data that only those disks hold is lost"
+    for each in facts.with_data:
+        if each.generation is None:
+            yield f"{each.instance} has data of another cluster or without an identity file, which is not used"
+        elif each.generation != disks[0].generation:
+            yield f"{each.instance} has data of the older generation {each.generation}, which is kept in quarantine"
+        elif each.trouble:
+            yield f"{each.instance} is no source, and may have more: {each.trouble}"
+    if handover is not None:
+        names = ", ".join(map(str, handover.members))
+        yield f"members have no agent ({names}), so an open adoption is recorded, and the agents recover nothing"

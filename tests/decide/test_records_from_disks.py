@@ -1,0 +1,179 @@
+"""What `recover` writes when the bucket has lost its records and no quorum answers."""
+
+from __future__ import annotations
+
+from dataclasses import replace
+from typing import Any
+
+import pytest
+
+from agent.decide.records.from_disks import lacks_records, plan_from_disks, unrecorded_generation
+from agent.decide.records.rewriting import Records, Remains
+from agent.decide.recovery.manual import Refusal, next_generation_number
+from agent.decide.recovery.report import RecoveryReport
+from agent.model.actions import AlertOperator, FileReport
+from agent.model.disk import Data, Disk, Stage
+from agent.model.ebs import RETIRED_TAG, Attachment, EbsVolume, VolumeSize, VolumeState
+from agent.model.fleet import InstanceState
+from agent.model.generation import GenerationRecord, Report
+from agent.model.handover import Phase
+from agent.model.known import NOT_ASKED
+from agent.model.members import MemberEntry
+from tests.decide.examples import (
+    CLUSTER,
+    MEMBERS,
+    NOW,
+    OTHER_CLUSTER,
+    POSITION,
+    TIMEOUT,
+    A,
+    B,
+    C,
+    D,
+    a_snapshot,
+    a_stopped_member,
+    data_report,
+    empty_report,
+    fleet,
+    formed,
+    fresh,
+    instance,
+    record,
+    snapshot_name,
+)
+from tests.decide.handover_examples import OLD, handover
+from tests.decide.kept_examples import VOLUMES, disk_of, files_of, first_use
+from tests.decide.recovery_examples import seeing
+
+LONGER = replace(POSITION, last_index=POSITION.last_index + 5)
+
+
+def disk(name: str, **changes: Any) -> Report:
+    return data_report(name, *({A, B, C} - {name}), **{"generation": 3, "volume": VOLUMES[name], **changes})
+
+
+def volume(name: str, *, attached: bool = True, retired: bool = False) -> EbsVolume:
+    on = (Attachment(name, "/dev/sdf"),) if attached else ()
+    tags = {RETIRED_TAG: "true"} if retired else {}
+    return EbsVolume(VOLUMES[name], "zone-a", VolumeState.IN_USE, VolumeSize("gp3", 20), NOW, tags, on)
+
+
+def emptied(*reports: Report, also: tuple[Any, ...] = (), **changes: Any) -> RecoveryReport:
+    """The fleet is these reports' instances, and those in `also`."""
+    reports = reports or tuple(map(disk, (A, B, C)))
+    within = fleet(*(instance(each.instance) for each in reports), *also)
+    return seeing(*reports, within=within, **{"head": None, "listed": (), **changes})
+
+
+def planned(facts: RecoveryReport | None = None, *exclude: str, **left: Any) -> Records | Refusal:
+    facts = facts or emptied()
+    remains = replace(Remains({}, None, (), None, tuple(map(volume, (A, B, C)))), **left)
+    return plan_from_disks(facts, unrecorded_generation(facts), remains, exclude, {"by": "ops", "why": "a test"})
+
+
+def test_the_newest_generation_on_any_disk_is_recorded_with_spent_claims_and_every_volume() -> None:
+    older = disk(C, generation=2, cluster_id=OTHER_CLUSTER, position=replace(LONGER, last_term=99))
+    plan = planned(emptied(disk(A), disk(B, position=LONGER), older))
+    assert GenerationRecord.from_json(plan.record.to_json()).number == 3
+    assert {*plan.record.founders} == {each.instance for each in plan.claims} == {A, B}
+    assert (plan.formed.cluster_id, {*plan.formed.voters}) == (CLUSTER, {MEMBERS[A], MEMBERS[B]})
+    assert [(each.instance, each.generation) for each in plan.volumes] == [(A, 3), (B, 3), (C, 2)]
+    assert f"now {B}'s" in plan.summary[1]
+    assert plan.warnings == (f"{C} has data of the older generation 2, which is kept in quarantine",)
+
+
+def test_only_a_generation_that_the_bucket_lacks_needs_records() -> None:
+    assert lacks_records(emptied())
+    assert lacks_records(emptied(head=record(A)))
+    assert not lacks_records(emptied(head=replace(record(A), generation=3)))
+    assert not lacks_records(emptied(empty_report(A)))
+
+
+def test_a_source_that_the_operator_names_begins_above_every_disk_too() -> None:
+    assert next_generation_number(emptied(head=record(A))) == 4
+
+
+def test_a_number_that_is_taken_is_not_used_again() -> None:
+    plan = planned(emptied(head=replace(record(A), filed_as=4)))
+    assert (plan.record.generation, plan.record.number) == (3, 5)
+
+
+def test_the_reports_of_released_agents_are_enough() -> None:
+    plan = planned(emptied(*(disk(each, position=None, members=()) for each in (A, B, C))))
+    assert (plan.record.generation, plan.warnings) == (3, ())
+
+
+REFUSED = {
+    f"{D} may have newer data": planned(emptied(also=(instance(D, InstanceState.STOPPED),))),
+    f"{VOLUMES[C]} in zone-a may have newer data": planned(emptied(disk(A), disk(B))),
+    "is of generation 4": planned(emptied(listed=(a_snapshot(snapshot_name(generation=4)),))),
+    "the ledger of": planned(ledger=(first_use(D, generation=4),)),
+    f"{OTHER_CLUSTER} on {C}": planned(emptied(disk(A), disk(B), disk(C, cluster_id=OTHER_CLUSTER)), C),
+    "more than one cluster": planned(formed=replace(formed(A), cluster_id=OTHER_CLUSTER)),
+    f"{C} has the longest raft log": planned(emptied(disk(A), disk(B), disk(C, position=LONGER, trouble="fenced"))),
+    "cannot exclude i-typo": planned(None, "i-typo"),
+    "entry of quarantine/ on": planned(None, A, B, C),
+}
+
+
+@pytest.mark.parametrize("why", REFUSED)
+def test_nothing_is_written_in_doubt(why: str) -> None:
+    assert why in REFUSED[why].why
+
+
+def test_what_the_operator_excludes_is_not_awaited_and_the_loss_is_named() -> None:
+    facts = emptied(disk(A), disk(B, position=LONGER), also=(instance(D, InstanceState.STOPPED),))
+    plan = planned(facts, D, VOLUMES[B], VOLUMES[C])
+    assert {each.instance: each.known_to for each in plan.exclusions} == dict.fromkeys(
+        (B, D, VOLUMES[B], VOLUMES[C]), LONGER.end
+    )
+    assert [bool(each.retired) for each in plan.volumes] == [False, False, True]
+    assert "2 of 3 voters have no usable disk" in plan.warnings[0]
+
+
+def test_a_retired_volume_and_one_with_a_ledger_need_no_instance() -> None:
+    volumes = volume(A), volume(B, attached=False), volume(C, attached=False, retired=True)
+    plan = planned(emptied(disk(A)), volumes=volumes, ledger=(first_use(B, generation=3),))
+    assert [(each.volume, bool(each.retired)) for each in plan.volumes] == [(VOLUMES[A], False), (VOLUMES[C], True)]
+
+
+def test_a_copy_and_data_of_unknown_origin_get_no_ledger() -> None:
+    plan = planned(emptied(disk(A), disk(B, parked=True), disk(C, generation=None, volume=None)))
+    assert [each.volume for each in plan.volumes] == [VOLUMES[A]]
+    assert f"{C} has data of another cluster" in plan.warnings[-1]
+
+
+def test_members_without_an_agent_open_a_handover() -> None:
+    members = (*disk(A).members, *(MemberEntry(each.id, each.name, each.peer_urls) for each in OLD))
+    facts = emptied(*(disk(each, members=members) for each in (A, B, C)))
+    entry = planned(facts).handover
+    assert (entry.is_open, entry.members) == (True, handover(Phase.SHARED, *OLD).members)
+    assert planned(facts, handover=handover(Phase.SHARED, *OLD, generation=3)).handover is None
+
+
+def reported(**identity: Any) -> Report:
+    facts = {"head": None, "formed": NOT_ASKED, "membership": TIMEOUT, "reports": (), "survey": files_of(B, A, C)}
+    return a_stopped_member(B).seeing(**facts, disk=disk_of(B, **identity)).action_as(FileReport).report
+
+
+def test_a_disk_without_a_record_reports_its_log_and_its_members() -> None:
+    report = reported(member_id=None, cluster_id=None)
+    assert (report.position, len(report.members), report.trouble) == (POSITION, 3, "")
+    assert (report.cluster_id, report.member_id) == (CLUSTER, MEMBERS[B])
+    assert reported(stage=Stage.FENCED).trouble
+
+
+def test_the_disk_of_a_cluster_with_another_name_reports_no_generation() -> None:
+    assert reported(cluster="staging", generation=7).generation is None
+
+
+def test_no_empty_cluster_forms_beside_a_kept_volume_whose_data_is_in_quarantine() -> None:
+    fenced = Disk(None, Data.ABSENT, volume=VOLUMES[B], quarantined=4)
+    facts = {"head": None, "formed": NOT_ASKED, "membership": TIMEOUT, "snapshots": (), "fleet": fleet(instance(B))}
+    example = a_stopped_member(B).seeing(**facts, disk=fenced, reports=())
+    report = example.action_as(FileReport).report
+    assert f"{B} holds data" in example.seeing(reports=fresh(report)).checked.because
+    assert isinstance(example.seeing(reports=fresh(report)).action, AlertOperator)
+    assert f"quarantine/ on {B}" in planned(emptied(disk(A), report, disk(C))).why
+    beside = planned(emptied(disk(A), replace(report, generation=3), disk(C)))
+    assert beside.warnings == (f"{B} is no source, and may have more: its data is only in quarantine/",)

@@ -1,0 +1,166 @@
+"""`recover` gets a cluster its data back when the newest record is invalid, or is lost together with the quorum."""
+
+from __future__ import annotations
+
+from dataclasses import replace
+
+import pytest
+
+from agent.model.faults import Refused
+from agent.model.generation import Claim
+from agent.model.reasons import Reason
+from tests.selection import only
+from tests.simulation.emptied import Rewriter
+from tests.simulation.handovers import PROOF, check_outcome, ready_for
+from tests.simulation.kept import KeptMixedSim, KeptSim
+from tests.simulation.scenarios import Begin, alert_of, backed_up, lose, recovers, replace_the_lost, seeds
+from tests.simulation.sim import Sim
+from tests.simulation.test_emptied_bucket import NOTICED, in_generation_2
+
+
+def all_alert(sim: Sim, *reasons: Reason) -> None:
+    def do() -> bool:
+        return all(each in sim.agents and alert_of(sim.agents[each]) in reasons for each in sim.live())
+
+    sim.run_until(do, NOTICED)
+
+
+def with_all_volumes_moved(sim: KeptSim, prefix: str = "", instances: int | None = None) -> None:
+    lose(sim, *sim.live())
+    sim.empty_bucket(prefix)
+    sim.provided.update(sim.machine_of)  # without a generation, an instance takes any free volume
+    for _ in range(instances or sim.desired):
+        sim.launch(after=sim.random.uniform(0, 30))
+    all_alert(sim, Reason.BUCKET_BEHIND_DISK)
+    sim.run(PROOF)
+
+
+# ---- lost records
+
+
+@pytest.mark.parametrize("prefix", only(["", "generations/"], ""))
+@pytest.mark.parametrize("seed", seeds(4))
+def test_intact_volumes_are_restored_by_the_command_and_never_without_it(seed: int, prefix: str) -> None:
+    sim = in_generation_2(KeptSim, seed)
+    with_all_volumes_moved(sim, prefix)
+    assert not any(key.startswith("generations/") for key in sim.objects)
+    assert Rewriter(sim).runs() == 0
+    recovers(sim, 3)
+    assert sim.acknowledged() <= sim.kept()
+
+
+def test_a_volume_that_no_instance_has_is_awaited_until_it_is_excluded() -> None:
+    sim = backed_up(KeptSim, 0)
+    sim.desired = 2
+    with_all_volumes_moved(sim)
+    (away,) = (volume for volume, owner in sim.machine_of.items() if not owner.exists)
+    with pytest.raises(Refused, match=f"{away} in z2 may have newer data"):
+        Rewriter(sim).runs()
+    Rewriter(sim).runs(without=[away])
+    recovers(sim)
+    assert sim.acknowledged() <= sim.kept()
+
+
+def test_an_only_voter_goes_on_with_its_volume() -> None:
+    sim = backed_up(KeptSim, 0, 1)
+    with_all_volumes_moved(sim)
+    Rewriter(sim).runs()
+    sim.run_until(sim.whole, 120)
+    assert len(sim.lineages) == 1
+
+
+@pytest.mark.parametrize("prefix", only(["", "generations/000002"], "generations/000002"))
+def test_a_plain_disk_without_a_quorum_is_the_source(begin: Begin, prefix: str) -> None:
+    sim = in_generation_2(begin)
+    sim.empty_bucket(prefix)
+    lose(sim, *sim.live()[1:])
+    replace_the_lost(sim)
+    sim.run(200)
+    Rewriter(sim).runs()
+    recovers(sim, 3)  # `promises` compares it with the surviving log
+
+
+def test_an_open_adoption_stays_open_and_gets_its_quorum_back() -> None:
+    sim = KeptMixedSim(0, old=3)
+    operator = ready_for(sim, "adopt --finish")
+    with_all_volumes_moved(sim)
+    Rewriter(sim).runs()
+    operator.finishes("adopt --finish")
+    check_outcome(sim)
+
+
+# ---- invalid records
+
+
+def garble(sim: Sim, number: int, text: str = "{rotten") -> str:
+    key = f"generations/{number:06d}.json"
+    sim.objects[key] = (text, sim.now)
+    sim.promises.written_once[key] = text  # so it must stay as it is
+    return key
+
+
+def invalid_texts(sim: Sim) -> dict[str, str]:
+    newest = sim.newest()
+    return {
+        "empty": "",
+        "truncated": newest.to_json()[:80],
+        "another number": replace(newest, generation=40).to_json(),
+        "another cluster": replace(newest, cluster="staging").to_json(),
+    }
+
+
+@pytest.mark.parametrize("kind", only(["empty", "truncated", "another number", "another cluster"], "truncated"))
+@pytest.mark.parametrize("number", [1, 2, 9], ids=["its own", "the next", "a later one"])
+def test_members_that_cannot_start_go_on_and_a_later_loss_is_recovered(begin: Begin, number: int, kind: str) -> None:
+    sim = backed_up(begin, 0)
+    garble(sim, number, invalid_texts(sim)[kind])
+    for name in sim.live():
+        sim.reboot(name)
+    all_alert(sim, Reason.MALFORMED_RECORD)
+    assert Rewriter(sim).runs() == 0
+    sim.run_until(sim.whole, 60)
+    assert len(sim.lineages) == 1
+    lose(sim, *sim.live()[1:])
+    replace_the_lost(sim)
+    recovers(sim, number + 2)
+
+
+def test_a_serving_cluster_is_not_interrupted_and_repairs_itself_again(begin: Begin) -> None:
+    sim = in_generation_2(begin)
+    garble(sim, 3)
+    lost, *staying = sim.live()
+    starts = [sim.machines[each].starts for each in staying]
+    lose(sim, lost)
+    (new,) = replace_the_lost(sim)
+    sim.run_until(lambda: alert_of(sim.agents[new]) is Reason.MALFORMED_RECORD, 120)
+    Rewriter(sim).runs()
+    sim.run_until(sim.whole, 120)
+    sim.run(NOTICED)
+    assert [alert_of(each) for each in sim.agents.values()] == [None] * 3
+    assert [sim.machines[each].starts for each in staying] == starts
+
+
+def test_a_generation_that_ran_is_not_skipped_for_the_one_before(begin: Begin) -> None:
+    sim = in_generation_2(begin)
+    lineage = sim.current()
+    garble(sim, 2)
+    for name in sim.live():
+        sim.reboot(name)
+    all_alert(sim, Reason.MALFORMED_RECORD)
+    Rewriter(sim).runs()
+    sim.run_until(sim.whole, 60)
+    assert sim.current() is lineage
+
+
+def test_an_initial_member_that_claims_meanwhile_stops_the_command(begin: Begin) -> None:
+    sim = backed_up(begin, 0)
+    garble(sim, 2)
+    name = sim.live()[-1]
+
+    def claims() -> bool:
+        sim.objects[f"generations/000002/claims/{name}.json"] = (Claim(name, "newer").to_json(), sim.now)
+        return True
+
+    with pytest.raises(Refused, match="generation 2 may have started"):
+        Rewriter(sim).runs(claims)
+    assert "generations/000003.json" not in sim.objects
