@@ -121,7 +121,9 @@ class Chunks:
 
     world: World
 
-    def listed(self, generation: GenerationNumber, up_to: int | None, page_size: int) -> Iterator[ListedChunk]:
+    def listed(
+        self, generation: GenerationNumber, up_to: int | None = None, page_size: int = 1
+    ) -> Iterator[ListedChunk]:
         yield ListedChunk(LAST.number, 0)
 
     def header(self, generation: GenerationNumber, number: int) -> ChunkHeader:
