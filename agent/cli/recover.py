@@ -385,8 +385,9 @@ def _source(clients: RecoveryTarget, report: RecoveryReport, request: Request, o
         if report.with_data or request.exclude or liveness_of(report)[0] is Liveness.SERVES:
             return FromSurvivor()
         theirs = f". {advice}" if (advice := advice_in_handover(report)) else ""
+        lost = "" if report.unrecorded_snapshot is None else "run `recover --records` to keep the log archive too, or "
         raise Refused(
-            f"no instance reports data: name a source, with --from latest, MANIFEST, PATH, URL or empty{theirs}"
+            f"no instance reports data: {lost}name a source, with --from latest, MANIFEST, PATH, URL or empty{theirs}"
         )
     if text == "survivor":
         return FromSurvivor()

@@ -16,7 +16,7 @@ from collections.abc import Callable, Collection, Iterator, Mapping
 from dataclasses import dataclass
 
 from agent.cli.read_recovery_report import RecoveryClients, read_recovery_report
-from agent.decide.records.from_disks import plan_from_disks, unrecorded_generation
+from agent.decide.records.from_disks import plan_from_disks, plan_from_snapshot, unrecorded_generation
 from agent.decide.records.rewriting import Records, Remains, plan_records, serving_generation
 from agent.decide.records.superseding import claims_to_spend, plan_superseding
 from agent.decide.recovery.manual import Refusal
@@ -83,9 +83,11 @@ def _plan(
     clients: RecordClients, facts: RecoveryReport, exclude: Collection[str], operator: Mapping[str, str]
 ) -> Records | Refusal:
     bucket = clients.bucket
-    on_disks = None if facts.invalid or isinstance(facts.o.membership, Membership) else unrecorded_generation(facts)
-    if on_disks is not None:
-        return plan_from_disks(facts, on_disks, _remains(clients, facts, on_disks), exclude, operator)
+    if not facts.invalid and not isinstance(facts.o.membership, Membership):
+        if (on_disks := unrecorded_generation(facts)) is not None:
+            return plan_from_disks(facts, on_disks, _remains(clients, facts, on_disks), exclude, operator)
+        if (name := facts.unrecorded_snapshot) is not None and (manifest := bucket.manifest(name)) is not None:
+            return plan_from_snapshot(facts, manifest, _remains(clients, facts, name.generation), exclude, operator)
     if exclude:
         return Refusal("these records are written without any exclusion: leave out --exclude")
     if facts.invalid:

@@ -7,9 +7,9 @@ from typing import Any
 
 import pytest
 
-from agent.decide.records.from_disks import lacks_records, plan_from_disks, unrecorded_generation
+from agent.decide.records.from_disks import lacks_records, plan_from_disks, plan_from_snapshot, unrecorded_generation
 from agent.decide.records.rewriting import Records, Remains
-from agent.decide.recovery.manual import Refusal, next_generation_number
+from agent.decide.recovery.manual import FromNothing, Refusal, next_generation_number, plan_recovery
 from agent.decide.recovery.report import RecoveryReport
 from agent.model.actions import AlertOperator, FileReport
 from agent.model.disk import Data, Disk, Stage
@@ -38,6 +38,7 @@ from tests.decide.examples import (
     formed,
     fresh,
     instance,
+    manifest,
     record,
     snapshot_name,
 )
@@ -149,6 +150,24 @@ def test_members_without_an_agent_open_a_handover() -> None:
     entry = planned(facts).handover
     assert (entry.is_open, entry.members) == (True, handover(Phase.SHARED, *OLD).members)
     assert planned(facts, handover=handover(Phase.SHARED, *OLD, generation=3)).handover is None
+
+
+def without_disks(newest: Any, *also: Any, **left: Any) -> Records | Refusal:
+    facts = emptied(empty_report(D), also=also, listed=(a_snapshot(newest.name),))
+    assert facts.unrecorded_snapshot == newest.name
+    assert any("--records" in each for each in plan_recovery(facts, FromNothing(), (), None).warnings)
+    remains = replace(Remains({}, None, (), None, ()), **left)
+    return plan_from_snapshot(facts, newest, remains, (), {"by": "ops", "why": "a test"})
+
+
+def test_without_a_disk_the_newest_snapshot_names_the_generation() -> None:
+    newest = manifest(snapshot_name(generation=3), cluster_id=CLUSTER, members=disk(A).members)
+    plan = without_disks(newest)
+    assert (plan.record.generation, {*plan.record.founders}, plan.formed.cluster_id) == (3, {A, B, C}, CLUSTER)
+    assert "has not reported" in without_disks(newest, instance(A)).why
+    assert "generation 4" in without_disks(newest, ledger=(first_use(A, generation=4),)).why
+    old = MemberEntry(OLD[0].id, OLD[0].name, OLD[0].peer_urls)
+    assert "without an agent" in without_disks(replace(newest, members=(*newest.members, old))).why
 
 
 def reported(**identity: Any) -> Report:

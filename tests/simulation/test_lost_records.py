@@ -80,6 +80,20 @@ def test_a_plain_disk_without_a_quorum_is_the_source(begin: Begin, prefix: str) 
     recovers(sim, 3)  # `promises` compares it with the surviving log
 
 
+def test_without_any_disk_the_log_archive_is_replayed(begin: Begin) -> None:
+    sim = backed_up(begin, 0, archive_interval=1.0)
+    sim.run(30)
+    saved = sim.kept()
+    sim.run(10)
+    lose(sim, *sim.live())
+    sim.empty_bucket("generations/")
+    replace_the_lost(sim)
+    all_alert(sim, Reason.RECORDS_MISSING)
+    Rewriter(sim).runs()
+    recovers(sim)
+    assert saved <= sim.kept()
+
+
 def test_an_open_adoption_stays_open_and_gets_its_quorum_back() -> None:
     sim = KeptMixedSim(0, old=3)
     operator = ready_for(sim, "adopt --finish")

@@ -34,7 +34,7 @@ from agent.model.policy import Policy
 from agent.model.reasons import Blocker, Reason
 
 SETUP_HINT = (
-    "check storage.bucket, storage.prefix and cluster.name; if an instance has the data, run `recover --records`; "
+    "check storage.bucket, storage.prefix and cluster.name; if the records were deleted, run `recover --records`; "
     "to start over on purpose use `recover --from`"
 )
 

@@ -1,11 +1,11 @@
-"""Plans the records of a generation that only disks still show, when no quorum answers. Pure.
+"""Plans the records of a generation that only disks or snapshots still show, when no quorum answers. Pure.
 
 The command chooses the generation, and the agents then choose the data. With the records back they restart the members,
 or prove the loss and begin the next generation from the best raft log, snapshot or log archive. Either way it does not
 matter on which instance the command runs.
 
-The generation is the newest that a disk reports. So every disk must be known, or the operator must exclude it: an
-instance that has not reported, and a kept volume that no instance has, may hold a newer one.
+The generation is the newest that a disk reports or, without any, that has a snapshot. So every disk must be known or
+excluded: an instance that has not reported, and a kept volume that no instance has, may hold a newer one.
 """
 
 from __future__ import annotations
@@ -25,10 +25,11 @@ from agent.model.handover import Direction, Handover, Phase, is_unmanaged
 from agent.model.ids import GenerationNumber, InstanceId
 from agent.model.kept import VolumeEntry, entry_of
 from agent.model.members import LogEnd, UnmanagedMember
+from agent.model.snapshot import Manifest
 
 WAS_EXCLUDED = "an operator excluded it when the records were written anew"
 
-BY_HAND = "or choose the data with `recover --from`"
+_ANEW = Cause(REWRITTEN, {})
 
 
 def unrecorded_generation(facts: RecoveryReport) -> GenerationNumber | None:
@@ -64,7 +65,7 @@ def plan_from_disks(
             f"data directory or entry of quarantine/ on {names}"
         )
     initial = {each.instance: each.peer_url for each in disks}
-    cause = rewritten_cause(facts, generation, Cause(REWRITTEN, {}), operator, [])
+    cause = rewritten_cause(facts, generation, _ANEW, operator, [])
     known_to = max((each.position.end for each in own if each.position), default=LogEnd(0, 0))
     excluded = {*exclude, *(each.instance for each in own if each not in disks)}
     handover = _handover(facts, generation, disks, left, operator["by"])
@@ -72,15 +73,49 @@ def plan_from_disks(
         record=new_record(facts, generation, initial, cause),
         claims=tuple(Claim(name, facts.o.nonce) for name in initial),
         formed=left.formed or Formed(cluster, voters),
-        volumes=tuple(filter(None, (_entry(facts, generation, left, exclude, each) for each in left.volumes))),
+        volumes=_entries(facts, generation, left, exclude),
         handover=handover,
         warnings=tuple(_warnings(facts, disks, exclude, handover)),
         summary=tuple(_summary(generation, disks)),
-        exclusions=tuple(
-            Exclusion(InstanceId(name), operator["why"], operator["by"], facts.o.now, known_to)
-            for name in sorted(excluded)
-        ),
+        exclusions=_exclusions(facts, excluded, known_to, operator),
     )
+
+
+def plan_from_snapshot(
+    facts: RecoveryReport, manifest: Manifest, left: Remains, exclude: Collection[str], operator: Mapping[str, str]
+) -> Records | Refusal:
+    """Return the documents of the newest snapshot's generation, so that the agents replay its log archive too."""
+    generation = manifest.name.generation
+    refusal = _unknown_name(facts, left, exclude) or _unseen(facts, left, exclude)
+    voters = [each for each in manifest.members if each.name and each.peer_urls and not each.is_learner]
+    newer = newer_trace(facts, generation, left.ledger)
+    if refusal is not None:
+        return refusal
+    if newer is not None:
+        return Refusal(f"the newest sound snapshot is of generation {generation}, but {newer}: use `recover --from`")
+    if manifest.cluster_id is None or not voters or any(is_unmanaged(each, None) for each in manifest.members):
+        return Refusal(f"{manifest.name} lists no members, or some without an agent: use `recover --from`")
+    initial = {InstanceId(each.name): each.peer_urls[0] for each in voters}
+    return Records(
+        record=new_record(facts, generation, initial, rewritten_cause(facts, generation, _ANEW, operator, [])),
+        claims=tuple(Claim(name, facts.o.nonce) for name in initial),
+        formed=left.formed or Formed(manifest.cluster_id, {each.id: InstanceId(each.name) for each in voters}),
+        volumes=_entries(facts, generation, left, exclude),
+        handover=None,
+        warnings=("no disk has data of that generation: writes that reached no backup are lost",),
+        summary=(
+            f"no quorum answers, and the bucket lacks generation {generation}, that of {manifest.name}",
+            "once its loss is proven, the agents begin the next generation from that snapshot and the log archive",
+        ),
+        exclusions=_exclusions(facts, exclude, manifest.end, operator),
+    )
+
+
+def _exclusions(
+    facts: RecoveryReport, names: Collection[str], known_to: LogEnd, operator: Mapping[str, str]
+) -> tuple[Exclusion, ...]:
+    why, by = operator["why"], operator["by"]
+    return tuple(Exclusion(InstanceId(name), why, by, facts.o.now, known_to) for name in sorted(names))
 
 
 def _unknown_name(facts: RecoveryReport, left: Remains, exclude: Collection[str]) -> Refusal | None:
@@ -127,13 +162,15 @@ def _rival(facts: RecoveryReport, own: Sequence[Report], left: Remains) -> Refus
     generation = own[0].generation or 0
     newer = newer_trace(facts, generation, left.ledger)
     if newer is not None:
-        return Refusal(f"the disks have generation {generation}, but {newer}: bring that one's disks back, {BY_HAND}")
+        return Refusal(
+            f"the disks have generation {generation}, but {newer}: bring that one's disks back, or use `recover --from`"
+        )
     clusters = {each.cluster_id: each.instance for each in own if each.cluster_id}
     if len({*clusters, *([left.formed.cluster_id] if left.formed else [])}) > 1:
         found = ", ".join(f"{cluster} on {name}" for cluster, name in sorted(clusters.items()))
         return Refusal(
             f"more than one cluster has had the number {generation} ({found}): stop the instances whose data is not "
-            f"wanted and exclude them, {BY_HAND}"
+            f"wanted and exclude them, or use `recover --from`"
         )
     usable = best_survivor(own)
     end = usable.position.end if usable and usable.position else LogEnd(0, 0)
@@ -144,6 +181,12 @@ def _rival(facts: RecoveryReport, own: Sequence[Report], left: Remains) -> Refus
                 "run `recover --from` with the data directory on that instance"
             )
     return None
+
+
+def _entries(
+    facts: RecoveryReport, generation: GenerationNumber, left: Remains, exclude: Collection[str]
+) -> tuple[VolumeEntry, ...]:
+    return tuple(filter(None, (_entry(facts, generation, left, exclude, each) for each in left.volumes)))
 
 
 def _entry(

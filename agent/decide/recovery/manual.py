@@ -540,9 +540,7 @@ def _replacement_warnings(
         )
     for each in missing_volumes(facts.o, facts.head, facts.policy):
         yield f"{each.volume} in {each.zone} may have later writes: the agents would wait for an instance to take it"
-    if facts.invalid:
-        yield "without --from, `recover` supersedes the invalid record and keeps the cluster's data, if it can"
-        yield "restart agents of release 0.2.0 or older afterwards: a running one may not read past the invalid record"
+    yield from _record_warnings(facts)
     unreported = sorted(set(members) - {each.instance for each in facts.fresh})
     if unreported and facts.fresh:
         yield f"no recent report from {', '.join(unreported)}: check that their agents are running"
@@ -557,3 +555,12 @@ def _replacement_warnings(
             reach = f"to revision {end.revision} or later, at {in_utc(end.at)}"
             yield f"the log archive has more than this snapshot, {reach}: `recover {at_option(end)}` would keep it"
         yield from _unread_log_archive(facts)
+
+
+def _record_warnings(facts: RecoveryReport) -> Iterator[str]:
+    """Name the way that loses less while the records are lost or invalid."""
+    if facts.unrecorded_snapshot is not None:
+        yield "the records are lost: after `recover --records` the agents would use the log archive and the disks too"
+    if facts.invalid:
+        yield "without --from, `recover` supersedes the invalid record and keeps the cluster's data, if it can"
+        yield "restart agents of release 0.2.0 or older afterwards: a running one may not read past the invalid record"

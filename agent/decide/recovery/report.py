@@ -27,7 +27,7 @@ from agent.model.log_archive import ArchiveEnd, ChunkHeader
 from agent.model.memory import Memory
 from agent.model.observation import Observation
 from agent.model.policy import Policy
-from agent.model.snapshot import ListedSnapshot, Manifest
+from agent.model.snapshot import IMPORTED_GENERATION, ListedSnapshot, Manifest, SnapshotName
 
 
 @dataclass(frozen=True, slots=True)
@@ -75,6 +75,12 @@ class RecoveryReport:
     @property
     def with_data(self) -> tuple[Report, ...]:
         return tuple(each for each in self.fresh if each.data is not ReportedData.NONE)
+
+    @property
+    def unrecorded_snapshot(self) -> SnapshotName | None:
+        """The newest sound snapshot that a cluster took, if the bucket has no record at all."""
+        taken = (each.name for each in self.listed if each.sound and each.name.generation != IMPORTED_GENERATION)
+        return None if self.head is not None or self.invalid else max(taken, default=None)
 
     @property
     def last_chunk(self) -> ChunkHeader | None:
