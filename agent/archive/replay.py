@@ -16,6 +16,7 @@ from agent.archive.cursor import Cursor
 from agent.archive.search import archive_end, end_of_series_after, last_chunk, last_intact, series_ends, valid_manifests
 from agent.interfaces import ChunkStore, Database
 from agent.model.archived import restore_commands
+from agent.model.disk import DAMAGE
 from agent.model.faults import TRANSIENT_REASONS, Refused, Unusable
 from agent.model.ids import GenerationNumber
 from agent.model.known import UnknownReason
@@ -37,7 +38,7 @@ class Replay(Generic[D]):
     header: ChunkHeader | None  # of the chunk with that entry; None: it adds nothing to the snapshots
     wanted: ChunkHeader  # the last chunk that it was allowed to read
     stopped: str = ""  # why it ended before its goal
-    failure: Refused | None = None  # of the stage that ended it
+    has_failed: bool = False  # a stage failed, which proves nothing about the archive
 
     @property
     def facts(self) -> Replayed:
@@ -65,26 +66,33 @@ class Replayer(Generic[D]):
             raise Unusable(f"every chunk of generation {end.generation} is damaged")
         if last != end and self._is_undone(last):
             return None
+        obstacles: list[Refused] = []
         try:
-            replay = self._to_last(last, end.number)
+            replay = self._to_last(last, end.number, obstacles)
         except Unusable:
-            self._require_restored(last, than=None)
-            raise
-        if replay is not None and replay.stopped:
-            self._require_restored(last, than=replay.base.name)
+            if not obstacles:
+                raise
+            raise obstacles[0] from None
+        if replay is not None and replay.stopped and obstacles:
+            raise obstacles[0]
         return replay
 
-    def _to_last(self, last: ChunkHeader, newest_chunk: int) -> Replay[D] | None:
-        """Replay on the newest usable snapshot. A result behind a newer snapshot would look like a rollback."""
+    def _to_last(self, last: ChunkHeader, newest_chunk: int, obstacles: list[Refused]) -> Replay[D] | None:
+        """Replay on the newest usable snapshot. Note in `obstacles` why a newer one was skipped without proof.
+
+        A result that is behind another snapshot is none: stored later, it would look like a rollback.
+        """
         problems: list[str] = []
         best = LogEnd(0, 0)  # of the snapshots that no series continues
-        for base in self._manifests(last.generation):
-            wanted = end_of_series_after(self.store, last, base)
-            if wanted == last and last.end.index <= base.raft_index:
-                return None  # a snapshot in a gap is loaded first: if it is corrupt, the entries before the gap count
-            if wanted is None:
+        for snapshot, base in self._snapshots(last.generation):
+            wanted = None if base is None else end_of_series_after(self.store, last, base)
+            if base is not None and wanted is None:
                 best = max(best, base.end)
-            elif (replay := self._whole(base, wanted, problems)) is not None:
+            elif base is not None and wanted == last and last.end.index <= base.raft_index:
+                return None  # a snapshot in a gap is loaded first: if it is corrupt, the entries before the gap count
+            elif base is None or wanted is None or snapshot.archived:
+                obstacles.append(_needs_restore(snapshot))
+            elif (replay := self._whole(base, wanted, problems, obstacles)) is not None:
                 stopped = replay.stopped or _unreached(wanted, last, newest_chunk)
                 if replay.header is not None and replay.header.end > best:
                     return replace(replay, wanted=replace(last, number=newest_chunk), stopped=stopped)
@@ -92,39 +100,26 @@ class Replayer(Generic[D]):
         problems.append(f"the archive of generation {last.generation} continues none of its sound snapshots")
         raise Unusable(problems[0])
 
-    def _whole(self, base: Manifest, wanted: ChunkHeader, problems: list[str]) -> Replay[D] | None:
-        """Do as `_from`, but accept no failed stage. Entries have checksums, so any damage is in the snapshot."""
+    def _whole(
+        self, base: Manifest, wanted: ChunkHeader, problems: list[str], obstacles: list[Refused]
+    ) -> Replay[D] | None:
+        """Do as `_from`, but accept no failed stage. If etcd names damage, an older snapshot may still work."""
         replay = self._from(base, wanted, None, problems)
-        if replay is None or replay.failure is None:
+        if replay is None or not replay.has_failed:
             return replay
-        if not isinstance(replay.failure, Unusable):
-            raise Refused(replay.stopped, UnknownReason.FAILED)
-        problems.append(replay.stopped)
+        obstacles.append(Refused(replay.stopped, UnknownReason.FAILED))
+        if not DAMAGE.search(replay.stopped):
+            raise obstacles[-1]
         replay.database.discard()
         return None
 
     def _is_undone(self, last: ChunkHeader) -> bool:
         """Make the test for a rollback that the rules could not make without this header."""
         chunk = next(self.store.listed(last.generation, last.number, 1), None)
-        newest = next(self._manifests(last.generation), None)
+        newest = next((base for _, base in self._snapshots(last.generation) if base is not None), None)
         if chunk is None or newest is None or last.end <= newest.end:
             return False
         return not ArchiveEnd(chunk, last).extends(newest, self.listed)
-
-    def _require_restored(self, last: ChunkHeader, than: SnapshotName | None) -> None:
-        """Raise Refused if a replay might get further on a newer snapshot than this one, once S3 has restored that."""
-        archived = (each for each in self.listed if each.sound and each.archived)
-        ours = (each for each in archived if each.name.generation == last.generation)
-        for each in sorted(ours, key=lambda each: each.name, reverse=True):
-            if (than is None or each.name > than) and self._may_be_continued(each, last):
-                commands = restore_commands(each.archived)
-                todo = f"to order its restore, run {commands}" if commands else "it is restoring it"
-                raise Refused(f"the replay needs {each.name}, which S3 has archived: {todo}", UnknownReason.OURS)
-
-    def _may_be_continued(self, snapshot: ListedSnapshot, last: ChunkHeader) -> bool:
-        return snapshot.manifest_archived or any(
-            end_of_series_after(self.store, last, each) for each in valid_manifests(self.manifest, [snapshot.name])
-        )
 
     def to_point(self, point: Point, only: GenerationNumber | None = None) -> Replay[D]:
         """Replay to this point in this generation, or else the newest that has it. Raise Refused if there is none."""
@@ -168,9 +163,16 @@ class Replayer(Generic[D]):
         self, generation: GenerationNumber, fits: Callable[[SnapshotName], bool] = lambda _: True
     ) -> Iterator[Manifest]:
         """Return the manifests of the generation's readable sound snapshots, newest first."""
-        names = (each.name for each in self.listed if each.sound and not each.archived)
-        wanted = sorted((each for each in names if each.generation == generation and fits(each)), reverse=True)
-        return valid_manifests(self.manifest, wanted)
+        return (base for each, base in self._snapshots(generation, fits) if base is not None and not each.archived)
+
+    def _snapshots(
+        self, generation: GenerationNumber, fits: Callable[[SnapshotName], bool] = lambda _: True
+    ) -> Iterator[tuple[ListedSnapshot, Manifest | None]]:
+        """Yield the generation's sound snapshots, newest first, with their manifests unless S3 has archived those."""
+        sound = (each for each in self.listed if each.sound and each.name.generation == generation and fits(each.name))
+        for each in sorted(sound, key=lambda each: each.name, reverse=True):
+            found = (None,) if each.manifest_archived else valid_manifests(self.manifest, [each.name])
+            yield from ((each, base) for base in found)
 
     def _from(self, base: Manifest, wanted: ChunkHeader, revision: int | None, problems: list[str]) -> Replay[D] | None:
         """Replay on this snapshot. If it is unusable, add the reason to `problems` and return None."""
@@ -218,7 +220,7 @@ class _Stages(Generic[D]):
                 if refused.unknown.why in TRANSIENT_REASONS:
                     raise
                 why = f"the entries after {done.index} cannot be applied: {refused}"
-                return replace(done, stopped=why, failure=refused)
+                return replace(done, stopped=why, has_failed=True)
             if revision is not None and stage.database.revision > revision:
                 search.too_far = stage.index
                 self._undo(stage)
@@ -265,6 +267,12 @@ class _RevisionSearch:
 
     def note(self, entries: int, revisions: int) -> None:
         self.bold_count = 4 * entries if 2 * revisions < entries else 0
+
+
+def _needs_restore(snapshot: ListedSnapshot) -> Refused:
+    commands = restore_commands(snapshot.archived)
+    todo = f"to order its restore, run {commands}" if commands else "it is restoring it"
+    return Refused(f"the replay needs {snapshot.name}, which S3 has archived: {todo}", UnknownReason.OURS)
 
 
 def _unreached(wanted: ChunkHeader, last: ChunkHeader, newest_chunk: int) -> str:

@@ -13,8 +13,7 @@ from collections.abc import Mapping
 from contextlib import suppress
 from pathlib import Path
 
-from agent.model.disk import DAMAGE
-from agent.model.faults import Refused, Unavailable, Unusable
+from agent.model.faults import Refused, Unavailable
 from agent.model.known import UnknownReason
 from agent.model.versions import minor_of
 
@@ -81,14 +80,13 @@ def last_words(output: bytes) -> str:
 def exit_error(what: str, exit_code: int, output: bytes) -> Unavailable | Refused:
     """Return the error for a program that failed on a copy of some data.
 
-    It is Unusable only if the program names damage. It is Unavailable after a kill or a lack of resources, and Refused
-    if the cause is not known.
+    It is Unavailable after a kill or a lack of resources, and otherwise Refused. Neither is proof against the original.
     """
     words = last_words(output)
     message = f"{what} ({exit_code}): {words}"
     if exit_code < 0 or any(each in words.lower() for each in HOST_ERRORS):
         return Unavailable(UnknownReason.OURS, message)
-    return Unusable(message) if DAMAGE.search(words) else Refused(message, UnknownReason.FAILED)
+    return Refused(message, UnknownReason.FAILED)
 
 
 def _first_fatal(output: bytes) -> str:

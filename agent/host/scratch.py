@@ -15,14 +15,16 @@ from collections.abc import Iterator
 from contextlib import contextmanager, suppress
 from pathlib import Path
 
+from agent.etcd.files import bolt
 from agent.etcd.files.damage import Damage
-from agent.model.faults import Refused, Unavailable, Unusable
+from agent.model.faults import CallError, Refused, Unavailable, Unusable
 from agent.model.known import UnknownReason
 from agent.system import durable
 
 SCRATCH = "scratch"
 SUFFIX = ".work"
 ATTEMPTS = 10
+PAGES_SECONDS = 600.0
 
 
 @contextmanager
@@ -42,13 +44,25 @@ def working_folder(scratch: Path, task: str) -> Iterator[Path]:
 
 @contextmanager
 def translate_copy_errors(what: str) -> Iterator[None]:
-    """Translate errors from a working copy: damage is permanent (Unusable), an OS error may pass (Unavailable)."""
+    """Translate errors from a working copy: damage is Refused, and an OS error is Unavailable."""
     try:
         yield
     except Damage as damage:
-        raise Unusable(f"{what} cannot be used: {damage}") from damage
+        raise Refused(f"{what} cannot be used: {damage}", UnknownReason.MALFORMED) from damage
     except OSError as error:
         raise Unavailable(UnknownReason.OURS, f"working on a copy of {what}: {durable.explained(error)}") from error
+
+
+@contextmanager
+def checking_the_original(data_dir: Path) -> Iterator[None]:
+    """If etcd fails on a copy in the block, raise Unusable instead if the original's database is damaged too."""
+    try:
+        yield
+    except CallError as failure:
+        damage = bolt.damage_in_pages(data_dir / "member" / "snap" / "db", PAGES_SECONDS)
+        if damage is None:
+            raise
+        raise Unusable(str(damage)) from failure
 
 
 def remove_unless_in_use(path: Path) -> None:

@@ -48,8 +48,8 @@ class Refused(CallError):
 class Unusable(Refused):
     """Proof that a snapshot, a raft log or the log archive is unusable for every instance.
 
-    The proof is in the bytes: a wrong checksum, a missing part, or a file that its reader reports as damaged. A failure
-    without such evidence may be this instance's, however often it repeats.
+    The proof is in the original bytes: a wrong checksum, a missing part, or an invalid page. A failure on a copy
+    may be this instance's, whatever etcd says and however often it repeats.
     """
 
     def __init__(self, detail: str) -> None:

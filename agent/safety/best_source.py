@@ -26,12 +26,22 @@ def check_best_source(
     chosen = next((each for each in usable if source == f"survivor {each.instance}"), None)
     damaged = [each for each in with_data if each.trouble and not _is_covered(each, chosen, record, o)]
     is_short = bool(damaged) or _lacks_a_bad_snapshot(record, o) or _lacks_chunks(record, o)
+    is_whole = _are_a_majority(intact, usable)
     return failing(
         no_surviving_member_has_more_than_the_source=all(_is_covered(each, chosen, record, o) for each in usable),
         no_snapshot_has_more_than_the_source=_no_snapshot_is_ahead(chosen, record, o),
-        the_log_archive_has_no_more_than_the_source=_archive_is_used(chosen, o, memory),
-        the_record_names_what_it_passes_over=not is_short or bool(record.cause.evidence.get(PASSED_OVER)),
+        the_log_archive_has_no_more_than_the_source=_archive_is_used(chosen, o, memory, is_whole),
+        the_record_names_what_it_passes_over=is_whole or not is_short or bool(record.cause.evidence.get(PASSED_OVER)),
     )
+
+
+def _are_a_majority(intact: list[Report], usable: list[Report]) -> bool:
+    """Return whether the intact originals are a majority of the voters that a longest log lists."""
+    members = {each.member_id for each in intact if each.position and (each.moved_from or not each.parked)}
+    ends = [each.position.end for each in usable if each.position]
+    lists = (each.members for each in usable if each.position and each.position.end == max(ends))
+    voters = ([one.id for one in each if not one.is_learner] for each in lists)
+    return any(2 * len(members.intersection(each)) > len(each) for each in voters)
 
 
 def _is_covered(survivor: Report, chosen: Report | None, record: GenerationRecord, o: Observation) -> bool:
@@ -86,7 +96,7 @@ def _revision_of_the_lost(record: GenerationRecord, o: Observation) -> int:
     return source.revision if source is not None and is_its else 0
 
 
-def _archive_is_used(chosen: Report | None, o: Observation, memory: Memory) -> bool:
+def _archive_is_used(chosen: Report | None, o: Observation, memory: Memory, is_whole: bool) -> bool:
     """Return whether the archive was read, and is behind the source, was replayed, or is proven unusable."""
     archive, manifest, tried = o.log_archive, o.manifest, memory.recovery.replay
     if isinstance(archive, Unknown) or isinstance(o.snapshots, Unknown):
@@ -98,7 +108,7 @@ def _archive_is_used(chosen: Report | None, o: Observation, memory: Memory) -> b
     if tried is not None and isinstance(tried.task, ReplayArchive) and (tried.trouble is None or tried.final):
         is_replayed |= tried.task.end == end
     if is_replayed or isinstance(end, UnreadEnd):
-        return is_replayed
+        return is_replayed or is_whole
     is_covered = chosen is not None and chosen.position is not None and chosen.position.end >= end.end
     return is_covered or not archive.extends(manifest, o.snapshots)
 

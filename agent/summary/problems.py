@@ -464,7 +464,5 @@ def _new_generation(s: Summary, e: Evidence) -> Iterator[Problem]:
         elif head.replay is not None and head.replay.ended_early:
             todo = "Check which writes were lost: the log archive was not replayed to its end, and `history` says why."
         elif head.passed_over:
-            todo = (
-                "Check which writes were lost: a damaged raft log or snapshot was passed over, and `history` names it."
-            )
+            todo = "Check which writes were lost: some data was passed over, and `history` says which and why."
         yield Problem(what, todo, "EtcdNewGeneration", head.created_at, degrades=False)

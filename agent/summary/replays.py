@@ -26,6 +26,8 @@ def replay_in(record: GenerationRecord) -> Replay | None:
     if not isinstance(evidence, dict):
         return None
     subject = f"the recovery into generation {record.generation}"
+    if evidence.get("off"):
+        return Replay(f"{subject} did not read the log archive, which was off")
     until = evidence.get("replayed_until")
     stopped = clipped(str(evidence.get("stopped") or ""), LONGEST_REASON)
     if until is None:
@@ -37,9 +39,9 @@ def replay_in(record: GenerationRecord) -> Replay | None:
 
 
 def passed_over_in(record: GenerationRecord) -> str:
-    """Return a sentence about the better data that the recovery could not use, or "" if there was none."""
+    """Return a sentence about the data that the recovery did not use, or "" if there was none."""
     lines = record.cause.evidence.get(PASSED_OVER)
     if not isinstance(lines, list) or not lines:
         return ""
     named = clipped("; ".join(map(str, lines)), 2 * LONGEST_REASON)
-    return f"the recovery into generation {record.generation} PASSED OVER data that no instance could use: {named}"
+    return f"the recovery into generation {record.generation} PASSED OVER what may have had later writes: {named}"

@@ -21,7 +21,7 @@ from agent.etcd.fingerprints import current_fingerprint, fingerprint_at
 from agent.host.client import EtcdBinary
 from agent.host.disk import DataRoot
 from agent.host.etcd_restore import copy_data_dir
-from agent.host.scratch import translate_copy_errors, working_folder
+from agent.host.scratch import checking_the_original, translate_copy_errors, working_folder
 from agent.host.scratch_database import at_cluster_version
 from agent.host.scratch_etcd import scratch_etcd
 from agent.interfaces import Clock
@@ -151,7 +151,10 @@ class SnapshotTasks:
             copy_data_dir(self._root.data, copy)
             cluster_version = bolt.format_version(database)
             rescue_copy.prepare(copy, self._version())
-            with scratch_etcd(self._context.binary, copy, rescued.instance, force_new_cluster=True) as endpoint:
+            with (
+                checking_the_original(self._root.data),
+                scratch_etcd(self._context.binary, copy, rescued.instance, force_new_cluster=True) as endpoint,
+            ):
                 fingerprint = current_fingerprint(self._etcd, endpoint)
             contents = bolt.read(database)
             database = at_cluster_version(self._context.binary, database, cluster_version)

@@ -15,7 +15,7 @@ from agent.etcd.client import EtcdClient, HashKv
 from agent.etcd.files.empty_database import empty_snapshot
 from agent.host.etcd_restore import can_bump_revisions, copy_data_dir, restore, restore_tool
 from agent.host.scratch_etcd import scratch_etcd
-from agent.model.faults import Refused, Unavailable, Unusable
+from agent.model.faults import Refused, Unavailable
 from agent.model.ids import PeerUrl
 from agent.model.known import UnknownReason
 from tests.contracts.etcd_cluster import running
@@ -121,7 +121,7 @@ def test_a_file_that_is_no_snapshot_is_refused_with_the_tools_message(version: E
     (tmp_path / "garbage.db").write_bytes(os.urandom(100_000))
     with pytest.raises(Refused, match=r"snapshot restore failed \(\d+\): .*failed to open database") as raised:
         restored(version, tmp_path / "garbage.db", tmp_path / "data")
-    assert isinstance(raised.value, Unusable) == (not str(version).startswith("3.5")), "3.5's tool names no cause"
+    assert raised.value.unknown.why is UnknownReason.FAILED
     assert not (tmp_path / "data").exists()
 
 

@@ -264,9 +264,9 @@ def processes_of(data: Path) -> list[int]:
 
 
 @newest_only
-def test_an_etcd_that_exits_for_damage_proves_the_data_unusable(version: EtcdVersion, copy: Path) -> None:
+def test_an_etcd_that_exits_by_itself_is_refused_with_its_last_message(version: EtcdVersion, copy: Path) -> None:
     corrupt_log(copy)
-    with pytest.raises(Unusable, match=r"etcd ended \(\d+\): .*crc mismatch"), serving(version, copy):
+    with pytest.raises(Refused, match=r"etcd ended \(\d+\): .*crc mismatch"), serving(version, copy):
         pytest.fail("it serves")
     assert processes_of(copy) == []
 
@@ -302,8 +302,8 @@ def test_an_etcd_that_cannot_map_its_database_is_no_fault_of_the_data(version: E
         pytest.fail("it serves")
 
 
-@pytest.mark.parametrize("end", ["exit 1", "echo 'panic: nil pointer'; exit 2", "echo 'SIGILL: illegal'; exit 2"])
-def test_an_unexplained_exit_is_no_proof_against_the_data(tmp_path: Path, end: str) -> None:
+@pytest.mark.parametrize("end", ["exit 1", "echo 'panic: nil pointer'; exit 2", "echo 'panic: crc mismatch'; exit 2"])
+def test_an_exit_on_a_copy_is_no_proof_against_the_original(tmp_path: Path, end: str) -> None:
     data = tmp_path / "data"
     data.mkdir()
     with (

@@ -40,6 +40,7 @@ from tests.contracts.etcd_calls import PASSWORD, by_leadership, confirmed, enabl
 from tests.contracts.etcd_cluster import Cluster, _free_block, running, wait_until
 from tests.contracts.etcd_files import (
     a_host,
+    a_tool_that,
     client_of,
     end,
     flip,
@@ -53,6 +54,7 @@ from tests.contracts.etcd_files import (
     under_load,
 )
 from tests.contracts.task_rig import GENERATION, ME, NO_ETCD, DoomedTask, Placement, TaskRig, a_child_runs, etcd_serves
+from tests.contracts.test_last_words import spoil_first_leaf_of_the_keys
 from tests.contracts.test_scratch_etcd import follower_with_an_unmarked_commit
 from tests.etcd_versions import EtcdVersion
 
@@ -319,6 +321,23 @@ def test_a_damaged_log_is_refused_for_good(stopped: Path, tmp_path: Path) -> Non
     assert contents(rig.root.data) == before
     assert rig.bucket.snapshots() == ()
     assert rig.left_in_scratch == []
+
+
+def test_a_failed_rescue_counts_against_the_data_only_if_the_original_is_damaged(tmp_path: Path) -> None:
+    version = etcd_versions.newest()
+    script = f"""[ "$1" = --version ] && exec {version.etcd} --version; echo 'panic: invalid page'; exit 2"""
+    rig = rig_at(tmp_path / "root", replace(version, folder=a_tool_that("etcd", script, tmp_path).parent))
+    with running(version.etcd, tmp_path, 1) as cluster:
+        (server,) = cluster.servers
+        put(server.client_url, [f"key-{number}" for number in range(30)], b"v" * 1000)
+        end(server)
+    task = a_survivor(rig, server.data)
+    with pytest.raises(Refused, match="invalid page") as raised:
+        rig.run(task)
+    assert not isinstance(raised.value, Unusable)
+    spoil_first_leaf_of_the_keys(rig.root.data / "member" / "snap" / "db")
+    with pytest.raises(Unusable):
+        rig.run(task)
 
 
 # ---- from a source snapshot to a cluster ----------------------------------------------------------------------------

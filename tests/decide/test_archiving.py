@@ -206,6 +206,8 @@ def test_the_dry_run_says_that_a_replay_waits_for_its_snapshot_or_searches_the_a
     assert f"the agents wait: {NEWEST}" in consequences(recovery_report_of(behind))
     unread = all_terminated().seeing(log_archive=replace(ending_with(header()), header=None))
     assert "the agents search the log archive" in consequences(recovery_report_of(unread))
+    in_glacier = all_terminated().seeing(log_archive=replace(ending_with(header()), has_archived=True))
+    assert "its newest chunks need an S3 restore" in consequences(recovery_report_of(in_glacier))
 
 
 def test_the_dry_run_names_no_command_while_s3_restores() -> None:

@@ -16,10 +16,11 @@ from agent.model.known import NOT_ASKED, Unknown, UnknownReason
 from agent.model.log_archive import ArchiveEnd, ChunkHeader, ListedChunk, UnreadEnd
 from agent.model.reasons import Blocker, Reason
 from agent.model.snapshot import Manifest
-from agent.model.work import FetchSource, ReplayArchive, TakeSnapshot, TaskEnded, TaskRunning
+from agent.model.work import FetchSource, ReplayArchive, RescueLog, TakeSnapshot, TaskEnded, TaskRunning
 from tests.decide.archive_examples import SERIES, ending_with, header, replay_of
 from tests.decide.examples import (
     NOW,
+    POSITION,
     THROTTLED,
     A,
     B,
@@ -45,6 +46,7 @@ from tests.decide.examples import (
     task_ended,
     voter,
 )
+from tests.decide.kept_examples import VOLUMES, files_of, parked_report, with_two_parked
 from tests.decide.test_recovering import STREAM, assert_waits, fetched, next_of, task_of
 
 LAST = header()
@@ -293,3 +295,17 @@ def test_a_damaged_raft_log_is_named_if_it_had_more_than_the_source(index: int, 
     reports = fresh(data_report(A, B, C, trouble="crc mismatch"), empty_report(D), empty_report(E))
     example = a_lost_three(D).seeing(reports=reports, manifest=source, disk=fetched(source))
     assert next_of(example).cause.evidence.get(PASSED_OVER) == named
+
+
+def test_unreadable_chunks_matter_only_without_a_majority_of_the_raft_logs() -> None:
+    unread = ArchiveEnd(ListedChunk(42, 120), None, has_archived=True)
+    assert isinstance(task_of(a_lost_three(A).seeing(log_archive=unread)), ReplayArchive)
+    longest = parked_report(B, D, position=replace(POSITION, last_index=1001))
+    reports = data_report(A, B, C, volume=VOLUMES[A]), longest, parked_report(C, E)
+    example = with_two_parked(*reports).seeing(
+        log_archive=unread, survey=replace(files_of(B, A, C), position=longest.position)
+    )
+    rescue = task_of(example)
+    assert isinstance(rescue, RescueLog)
+    made = rescue_of(longest)
+    assert PASSED_OVER not in next_of(example.seeing(work=task_ended(rescue, manifest=made))).cause.evidence

@@ -121,7 +121,7 @@ class TestFailures:
         corrupt=ready_to_restore().seeing(work=task_ended(FetchSource(manifest()), CORRUPT, final=True)),
         another_digest=ready_to_restore().seeing(manifest=manifest(sha256="f" * 64)),
         deleted=ready_to_restore().seeing(manifest=None),
-        restore_fails=with_the_source(work=task_ended(RESTORE, CORRUPT, final=True)),
+        restore_keeps_failing=with_the_source(work=task_ended(RESTORE, CORRUPT, seconds_ago=0)).remembering(failures=3),
         cannot_bump=with_the_source(can_bump_revisions=False),
         from_a_newer_etcd=with_the_source(manifest=manifest(etcd_version="3.6.1")),
     )

@@ -112,7 +112,7 @@ def test_recovery_waits_for_the_restore_commands_that_the_agents_print(
 
 @pytest.mark.long
 def test_the_log_archive_outlasts_glacier_if_the_operator_runs_the_printed_commands(make_lab: MakeLab) -> None:
-    lab = archiving_lab(make_lab, instances=1, settings={**QUICK, "snapshots": SETTINGS["snapshots"]})
+    lab = archiving_lab(make_lab, settings={**QUICK, "snapshots": SETTINGS["snapshots"]})
     load = write_and_archive(lab, chunks=3)
     kill_at_once(lab, *lab.instances())
     bucket, prefix = root(lab)

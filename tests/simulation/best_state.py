@@ -37,7 +37,7 @@ def at_creation(sim: Sim, record: GenerationRecord, lost: GenerationRecord, sour
         missing = len(each.writes - kept)
         if missing and each.is_intact:
             raise Broken(f"{missing} writes that {each.name} holds are not in {record.generation}")
-        if missing and not record.cause.evidence.get("passed_over"):
+        if missing and each.name not in str(record.cause.evidence.get("passed_over")):
             raise Broken(f"the record of {record.generation} does not say that {each.name} is damaged and had more")
 
 
@@ -69,4 +69,4 @@ def _archive(sim: Sim, record: GenerationRecord, lost: GenerationRecord) -> Iter
         yield Source("the log archive", promises.restorable(lost.generation, began))
         stored = [each.chunk for _, each in sorted(sim.archive.of(lost.generation).items()) if each.at < began]
         for newest in stored[-1:]:
-            yield Source("the newest chunk", acknowledged(sim.archive.decode(newest.entries[-1])), is_intact=False)
+            yield Source("the log archive", acknowledged(sim.archive.decode(newest.entries[-1])), is_intact=False)

@@ -381,7 +381,7 @@ class SimTaskRunner(Fake):
         self._run_etcd()
         if data.damaged or data.appended is None or self.machine.cannot_be_rescued:
             self.machine.cannot_be_rescued = True
-            raise exit_error("etcd ended", 1, b'{"level":"fatal","msg":"cannot read WAL","error":"crc mismatch"}')
+            raise Unusable("database: a page is not of the tree")
         content = data.appended
         yield self._pause()
         return (yield from self._upload(data, content, task.generation, Origin.RESCUE, task.rescued))

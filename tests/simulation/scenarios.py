@@ -94,8 +94,9 @@ def restore_archived(sim: Sim) -> None:
 HOST_FAULTS = (
     b'{"level":"panic","msg":"failed to open database","error":"cannot allocate memory"}',
     b"SIGILL: illegal instruction",
+    b'{"level":"fatal","msg":"failed to read WAL","error":"walpb: crc mismatch"}',
 )
-"""The output of an etcd on sound data: one names a cause that the agent knows, and one does not."""
+"""The output of an etcd on a copy of sound data: a known cause, an unknown one, and a disk that damages the copy."""
 
 
 def keep_little(policy: Policy) -> Policy:

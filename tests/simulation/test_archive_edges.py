@@ -16,6 +16,7 @@ from agent.archive.search import MAX_SKIPPED, archive_end, chunk_with, last_chun
 from agent.model.faults import Refused, Unusable
 from agent.model.generation import FIRST_GENERATION as ONE
 from agent.model.ids import GenerationNumber, InstanceId
+from agent.model.known import UnknownReason
 from agent.model.log_archive import AtRevision, AtTime, Chunk, ChunkHeader, Series, UnreadEnd
 from agent.model.members import LogEnd, LogPosition
 from agent.model.policy import Policy
@@ -25,7 +26,7 @@ from tests.simulation.archive_scenarios import archived, series_of, the_shipper
 from tests.simulation.fake_archive import HARMS, Harm, SimChunks, SimDatabase, StoredChunk
 from tests.simulation.fake_bucket import listing
 from tests.simulation.logs import Entry
-from tests.simulation.scenarios import Begin, a_replayer
+from tests.simulation.scenarios import Begin, a_replayer, archive
 from tests.simulation.sim import Sim
 
 
@@ -64,11 +65,11 @@ class Built:
         ends = [*range(first, last, size), last]
         for after, end in zip([first - 1, *ends], ends, strict=False):
             self.sim.skip(1)
-            entry, archive, number = self.log[end], self.sim.archive, len(self.headers) + 1
-            facts = LogEnd(*entry.position), archive.digest(entry), entry.revision, self.sim.now, InstanceId("i-a")
+            entry, stored, number = self.log[end], self.sim.archive, len(self.headers) + 1
+            facts = LogEnd(*entry.position), stored.digest(entry), entry.revision, self.sim.now, InstanceId("i-a")
             self.headers.append(ChunkHeader(ONE, number, series, after + 1, *facts))
-            chunk = Chunk(self.headers[-1], [archive.encode(each) for each in self.log[after + 1 : end + 1]])
-            archive.of(ONE)[number] = StoredChunk(chunk, self.sim.now)
+            chunk = Chunk(self.headers[-1], [stored.encode(each) for each in self.log[after + 1 : end + 1]])
+            stored.of(ONE)[number] = StoredChunk(chunk, self.sim.now)
 
     def harm(self, harm: Harm, *numbers: int) -> None:
         for number in numbers:
@@ -223,7 +224,7 @@ def test_a_snapshot_in_which_etcd_finds_damage_gives_way_to_an_older_one() -> No
     damaged, replayer = built.snapshot(50), a_replayer(built.sim)
 
     def fail() -> None:
-        raise Unusable("etcd ended (2): invalid page")
+        raise Refused("etcd ended (2): invalid page", UnknownReason.FAILED)
 
     def load(base: Manifest) -> SimDatabase:
         return replace(replayer.load(base), before_stage=fail) if base == damaged else replayer.load(base)
@@ -231,12 +232,19 @@ def test_a_snapshot_in_which_etcd_finds_damage_gives_way_to_an_older_one() -> No
     replay = replace(replayer, load=load).to_end(built.headers[-1])
     assert (replay.index, replay.base.raft_index, replay.stopped) == (110, 10, "")
 
+    built.harm("entries", 3)
+    with pytest.raises(Refused, match="invalid page") as raised:
+        replace(replayer, load=load).to_end(built.headers[-1])
+    assert not isinstance(raised.value, Unusable), "another instance may get further on the newer one"
 
-def test_a_replay_that_ends_behind_a_rescue_gives_no_snapshot() -> None:
+
+@pytest.mark.parametrize("is_archived", [False, True])
+def test_a_replay_that_ends_behind_a_rescue_gives_no_snapshot(is_archived: bool) -> None:
     """Stored later with a lower revision, it would look like a rollback."""
     built = one_series()
     rescue = replace(built.snapshot(90), rescued=Rescued(InstanceId("i-a"), 1, LogPosition(1, 90, 90)))
     built.sim.objects[rescue.name.manifest_key] = (rescue.to_json(), built.sim.now)
+    archive(built.sim, *[rescue.name.data_key] * is_archived)
     built.harm("entries", 5)
     replay = a_replayer(built.sim).to_end(built.headers[-1])
     assert (replay.header, replay.stopped) == (None, "entry 41 is not in the archive: chunk 5 is damaged")

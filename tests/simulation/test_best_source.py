@@ -30,7 +30,7 @@ from tests.simulation.scenarios import (
 )
 from tests.simulation.sim import Sim
 
-each_host_fault = pytest.mark.parametrize("output", HOST_FAULTS, ids=["no memory", "unexplained"])
+each_host_fault = pytest.mark.parametrize("output", HOST_FAULTS, ids=["no memory", "unexplained", "a damaged copy"])
 
 
 def passed_over(sim: Sim) -> str:
@@ -106,7 +106,17 @@ def test_a_damaged_raft_log_is_given_up_and_named(begin: Begin) -> None:
     sim.machines[survivor].cannot_be_rescued = True
     recovers(sim)
     assert source(sim) == "snapshot"
-    assert passed_over(sim) == f"the raft log of {survivor}: etcd ended (1): cannot read WAL: crc mismatch"
+    assert passed_over(sim) == f"the raft log of {survivor}: database: a page is not of the tree"
+
+
+def test_an_operator_gives_up_a_raft_log_with_the_command_of_the_alert(begin: Begin) -> None:
+    sim = backed_up(begin, 0)
+    survivor = a_stopped_survivor(sim)
+    sim.scratch_failure = lambda _: HOST_FAULTS[1]
+    waits_with(sim, Reason.RECOVERY_STUCK)
+    sim.exclude(survivor)
+    recovers(sim)
+    assert passed_over(sim) == f"any data of {survivor}: an operator excluded it"
 
 
 # ---- archive storage classes

@@ -216,6 +216,8 @@ class Walk:
         """End all faults, start every stopped instance, and fill the group."""
         self.sim.weather, self.sim.agenda, self.sim.raft.idle = Faults, [], False
         self.loses_an_initial_member_of, self.sim.archive.is_read_only = 0, False
+        self.sim.scratch_failure = lambda _: None
+        restore_archived(self.sim)
         self.sim.release()
         self.sim.repair_disks()
         if self.sim.tls.operators_files:

@@ -87,11 +87,6 @@ def _restore(s: Situation, record: GenerationRecord, source: SourceSnapshot) -> 
         why = f"source snapshot {source.manifest} is from a newer etcd than {s.o.etcd_version}"
         return do(AlertOperator(hint, Reason.NEWER_SNAPSHOT), why)
     task = RestoreSource(source, identity.nonce, s.me.instance, s.me.peer_url, record.token, _initial_cluster(record))
-    refused = s.refused(task)
-    if refused is not None:
-        hint = "check the agent's log; run `recover --from MANIFEST` to start again from another snapshot"
-        why = f"the source snapshot of generation {record.generation} cannot be restored: {refused}"
-        return do(AlertOperator(hint, Reason.BAD_SOURCE_SNAPSHOT), why)
     if not s.task_is_due:
         return alert_if_stuck(s, "if no instance can restore it, run `recover --from MANIFEST` with another") or wait(
             Blocker.RESTORE, f"restoring the source snapshot of generation {record.generation}{_describe_task(work)}"

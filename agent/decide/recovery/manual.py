@@ -35,7 +35,7 @@ from agent.model.generation import FIRST_GENERATION, Exclusion
 from agent.model.handover import UNMANAGED, may_have_unmanaged_members
 from agent.model.ids import ClientUrl, GenerationNumber, InstanceId, PeerUrl
 from agent.model.known import NOT_ASKED, Unknown, known_or
-from agent.model.log_archive import ChunkHeader, UnreadEnd
+from agent.model.log_archive import ArchiveEnd, ChunkHeader, UnreadEnd
 from agent.model.snapshot import Imported, ImportKind, ListedSnapshot, Manifest, SnapshotName
 from agent.model.versions import can_bump_revisions, is_newer_minor
 
@@ -202,7 +202,7 @@ def describe_automatic_recovery(facts: RecoveryReport) -> str:
     newest = facts.o.manifest
     end = _to_be_replayed(facts)
     if isinstance(end, UnreadEnd):
-        return "the agents search the log archive, whose newest chunks cannot be read, and replay what is intact"
+        return "the agents search the log archive, whose newest chunks cannot be read, and replay all that is intact"
     if end is not None:
         reach = f"to revision {end.revision} or later: what was written after {in_utc(end.at)} is lost"
         return f"the agents replay the log archive, and begin the next generation from it, {reach}"
@@ -227,12 +227,15 @@ def _to_be_replayed(facts: RecoveryReport) -> ChunkHeader | UnreadEnd | None:
     newest = facts.o.manifest
     if not facts.policy.archive_interval or not isinstance(newest, Manifest) or awaited_snapshot(newest, facts.listed):
         return None
-    return archive_beyond(facts.o, newest, best_survivor(facts.with_data))
+    return archive_beyond(facts.o, newest, facts.with_data)
 
 
 def _unread_log_archive(facts: RecoveryReport) -> Iterator[str]:
     if isinstance(facts.o.log_archive, Unknown) and facts.o.log_archive != NOT_ASKED:
         yield f"the log archive may have later writes: its end is {facts.o.log_archive}"
+    elif isinstance(facts.o.log_archive, ArchiveEnd) and facts.o.log_archive.last is None:
+        state = "need an S3 restore, as the agents' alert says" if facts.o.log_archive.has_archived else "are damaged"
+        yield f"the log archive may have later writes: its newest chunks {state}"
 
 
 def _awaited_archive(facts: RecoveryReport) -> ListedSnapshot | None:
@@ -244,7 +247,7 @@ def _awaited_archive(facts: RecoveryReport) -> ListedSnapshot | None:
     newest = facts.o.manifest
     if archived is None or survivor is None or not isinstance(newest, Manifest):
         return archived
-    is_replayed_on = facts.policy.archive_interval and archive_beyond(facts.o, newest, survivor)
+    is_replayed_on = facts.policy.archive_interval and archive_beyond(facts.o, newest, facts.with_data)
     return archived if is_replayed_on or holds_all_of(newest, survivor) else None
 
 
@@ -551,7 +554,7 @@ def _replacement_warnings(
             yield "this snapshot is marked as bad; it is verified again before anything is written"
         if imported is None and facts.head is not None and not is_in_history(_place_in_history(source), facts.head):
             yield f"this snapshot is not in the history of generation {facts.head.generation}: check its contents"
-        if isinstance(end := archive_beyond(facts.o, source.manifest, None), ChunkHeader):
+        if isinstance(end := archive_beyond(facts.o, source.manifest, ()), ChunkHeader):
             reach = f"to revision {end.revision} or later, at {in_utc(end.at)}"
             yield f"the log archive has more than this snapshot, {reach}: `recover {at_option(end)}` would keep it"
         yield from _unread_log_archive(facts)

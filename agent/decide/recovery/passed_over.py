@@ -5,11 +5,12 @@ A source that is better than the chosen one is passed over only on proof that no
     source                    proof                                              kept in
     the log archive           a replay met a damaged or missing chunk            the replay's manifest, or memory
                               no sound snapshot is left to replay it on          the listing
-    a surviving raft log      its files are damaged, by their reader or by etcd  its instance's report
+    a surviving raft log      its files are damaged                              its instance's report
     a snapshot                it does not match its manifest                     its `.bad` marker
                               its data or its manifest is missing                the listing
 
 Every other failure is retried, and alerts. An operator can then give the source up with `recover`.
+Nothing is named if a majority of the voters' logs is usable: the best of those has every write.
 """
 
 from __future__ import annotations
@@ -18,7 +19,7 @@ from collections.abc import Iterator
 from typing import Any
 
 from agent.decide.recovery.loss import Lost
-from agent.decide.recovery.source import holds_all_of, is_in_history
+from agent.decide.recovery.source import has_every_write, holds_all_of, is_in_history
 from agent.decide.situation import Situation
 from agent.model.generation import PASSED_OVER, GenerationRecord
 from agent.model.known import known_or
@@ -31,9 +32,11 @@ MOST_NAMED = 12
 
 def evidence(s: Situation, record: GenerationRecord, lost: Lost, source: Manifest | None) -> dict[str, Any]:
     """Return what the next record says about its sources: what was passed over, and how far the archive reached."""
-    archive, found, lines = s.o.log_archive, {}, [*_logs(lost, source), *_snapshots(s, record, source)]
+    archive, is_whole = s.o.log_archive, has_every_write(lost.with_data)
+    lines = [] if is_whole else [*_logs(lost, source), *_snapshots(s, record, source)]
+    found: dict[str, Any] = {} if s.policy.archive_interval else {"log_archive": {"off": True}}
     if isinstance(archive, ArchiveEnd):
-        stopped = _why_the_replay_stopped(s, archive, record, source)
+        stopped = "" if is_whole else _why_the_replay_stopped(s, archive, record, source)
         found = {"log_archive": {**_reach(archive, record, source), "stopped": stopped}}
         lines = [f"the log archive: {stopped}", *lines] if stopped else lines
     return {**found, PASSED_OVER: lines[:MOST_NAMED]} if lines else found
@@ -76,6 +79,7 @@ def _logs(lost: Lost, source: Manifest | None) -> Iterator[str]:
     for each in lost.with_data:
         if each.trouble and not (source and each.position and holds_all_of(source, each)):
             yield f"the raft log of {each.instance}: {each.trouble}"
+    yield from (f"any data of {each}: an operator excluded it" for each in lost.evidence["excluded"])
 
 
 def _snapshots(s: Situation, record: GenerationRecord, source: Manifest | None) -> Iterator[str]:

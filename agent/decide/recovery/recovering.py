@@ -94,7 +94,7 @@ def recover(s: Situation) -> Decision | None:
     if isinstance(newest, Decision):
         return newest
     survivor = best_survivor(verdict.with_data)
-    replaying = replay_first(s, newest, survivor)
+    replaying = replay_first(s, newest, verdict.with_data)
     if replaying is not None:
         return replaying
     stuck = alert_on_unrescued_volume(verdict.with_data, survivor, newest)

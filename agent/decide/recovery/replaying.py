@@ -11,14 +11,14 @@ like any other, so a replay that stopped early loses against a longer log.
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+from collections.abc import Iterable, Sequence
 from dataclasses import replace
 from datetime import timedelta
 
 from agent.decide.recovery import archiving
 from agent.decide.recovery.loss import Lost, judge_loss
 from agent.decide.recovery.readable import no_instance_reads
-from agent.decide.recovery.source import best_snapshot, best_survivor
+from agent.decide.recovery.source import best_snapshot, best_survivor, has_every_write
 from agent.decide.recovery.stuck_tasks import alert_if_stuck, describe_progress, stuck
 from agent.decide.situation import Situation, do, wait
 from agent.model.actions import AlertOperator, BeginTask, Decision
@@ -50,12 +50,12 @@ def replay_early(s: Situation) -> Decision | None:
         return None
     if not isinstance(s.o.membership, Unknown) or s.terminating or s.in_warm_pool:
         return None
-    if _to_replay(s, newest, None) is None:
+    if _to_replay(s, newest, ()) is None:
         return None
     verdict = _verdict_after_grace(s, record)
     if verdict is None:
         return None
-    decision = replay_first(s, newest, best_survivor(verdict.with_data))
+    decision = replay_first(s, newest, verdict.with_data)
     return decision if decision is not None and isinstance(decision.action, BeginTask) else None
 
 
@@ -74,13 +74,13 @@ def _verdict_after_grace(s: Situation, record: GenerationRecord) -> Lost | None:
     return verdict if isinstance(verdict, Lost) and not verdict.with_data else None
 
 
-def replay_first(s: Situation, newest: Manifest | None, survivor: Report | None) -> Decision | None:
+def replay_first(s: Situation, newest: Manifest | None, with_data: Sequence[Report]) -> Decision | None:
     """Return the next step of the replay, or None if the recovery can go on without one."""
     archive = s.o.log_archive
     if isinstance(archive, Unknown):
         why = f"generation lost, and the end of its log archive is {archive}"
         return stuck(why, WAY_OUT) if archive.why in TRANSIENT_REASONS else wait(Blocker.UNKNOWN_FACT, why)
-    end = None if newest is None else _to_replay(s, newest, survivor)
+    end = None if newest is None else _to_replay(s, newest, with_data)
     if end is None or newest is None:
         return None
     what, needed = "the newest chunks of the log archive cannot be read", newest.etcd_version
@@ -110,7 +110,7 @@ def replay_first(s: Situation, newest: Manifest | None, survivor: Report | None)
     )
 
 
-def archive_beyond(o: Observation, newest: Manifest, survivor: Report | None) -> ChunkHeader | UnreadEnd | None:
+def archive_beyond(o: Observation, newest: Manifest, with_data: Sequence[Report]) -> ChunkHeader | UnreadEnd | None:
     """Return the archive's end if it may be ahead of both other sources by raft's rule, and was not replayed yet."""
     archive, listed = o.log_archive, known_or(o.snapshots, ())
     if not isinstance(archive, ArchiveEnd):
@@ -118,7 +118,9 @@ def archive_beyond(o: Observation, newest: Manifest, survivor: Report | None) ->
     end = archive.last or UnreadEnd(newest.name.generation, archive.newest.number)
     if isinstance(end, UnreadEnd):
         is_ahead = isinstance(o.head, GenerationRecord) and o.head.generation == end.generation
+        is_ahead = is_ahead and not has_every_write(with_data)
     else:
+        survivor = best_survivor(with_data)
         is_covered = survivor is not None and survivor.position is not None and survivor.position.end >= end.end
         is_ahead = archive.extends(newest, listed) and not is_covered
     return end if is_ahead and (newest.replayed is None or newest.replayed.chunk < end.number) else None
@@ -130,9 +132,9 @@ def awaited_snapshot(newest: Manifest, listed: Iterable[ListedSnapshot]) -> List
     return archiving.find(newest.name, ours) if all(each.archived for each in ours) else None
 
 
-def _to_replay(s: Situation, newest: Manifest, survivor: Report | None) -> ChunkHeader | UnreadEnd | None:
+def _to_replay(s: Situation, newest: Manifest, with_data: Sequence[Report]) -> ChunkHeader | UnreadEnd | None:
     """Return the archive's end if it is to be replayed, unless this agent has done so or has proof that none can."""
-    end, own = archive_beyond(s.o, newest, survivor), s.memory.recovery.replay
+    end, own = archive_beyond(s.o, newest, with_data), s.memory.recovery.replay
     if end is None or own is None or not isinstance(own.task, ReplayArchive) or own.task.end != end:
         return end
     relied_on = own.task.newest if own.manifest is None else own.manifest.name

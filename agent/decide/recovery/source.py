@@ -11,7 +11,7 @@ What a fenced generation wrote after its successor started never qualifies, what
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+from collections.abc import Iterable, Sequence
 
 from agent.model.disk import Data, Disk
 from agent.model.generation import Claim, GenerationRecord, Report, ReportedData
@@ -38,6 +38,14 @@ def best_survivor(reports: Iterable[Report]) -> Report | None:
 def _completeness(report: Report) -> tuple[LogEnd, str]:
     assert report.position is not None
     return report.position.end, report.instance
+
+
+def has_every_write(with_data: Sequence[Report]) -> bool:
+    """Return whether the best raft log has every committed entry, because a majority of its voters' logs is usable."""
+    best = best_survivor(with_data)
+    usable = {each.member_id for each in with_data if each.position and not each.trouble and not each.is_copy}
+    voters = set() if best is None else {each.id for each in best.members if not each.is_learner}
+    return 2 * len(usable & voters) > len(voters)
 
 
 def holds_all_of(manifest: Manifest, survivor: Report) -> bool:

@@ -9,8 +9,20 @@ MUTANTS = (
     Mutant(
         "any-exit-is-damage",
         "An etcd that exits for a fault of its instance makes the recovery give up a raft log.",
-        "test_a_raft_log_is_not_given_up_for_a_fault_of_its_instance",
-        always("exit_error", "DAMAGE"),
+        "test_a_failed_rescue_counts_against_the_data_only_if_the_original_is_damaged",
+        never("checking_the_original", "damage is None"),
+    ),
+    Mutant(
+        "any-refusal-is-proof",
+        "A task that fails without evidence makes the recovery give up its source.",
+        "tests/contracts/test_task_runner.py",
+        replaces("ThreadTaskRunner._outcome", "Unusable", "Refused"),
+    ),
+    Mutant(
+        "a-minority-has-every-write",
+        "Chunks that cannot be read are not searched, because a member survives.",
+        "tests/decide/test_replaying.py",
+        returns("has_every_write", "best_survivor(with_data) is not None"),
     ),
     Mutant(
         "only-the-panic-is-read",
@@ -22,20 +34,20 @@ MUTANTS = (
         "any-failed-stage-is-proof",
         "One instance's failure to replay makes the recovery give up the log archive.",
         "test_another_instance_replays_what_the_first_cannot",
-        always("Replayer._whole", "Unusable"),
+        always("Replayer._whole", "replay is None"),
     ),
     Mutant(
         "an-archived-snapshot-is-none",
         "The log archive is given up because the snapshot below it is in Glacier.",
         "test_the_replay_waits_for_its_archived_snapshot",
         returns("awaited_snapshot", "None"),
-        returns("Replayer._require_restored", "None"),
+        skips("Replayer._to_last", "_needs_restore"),
     ),
     Mutant(
         "only-the-newest-snapshot-is-awaited",
         "A replay ends early although an archived snapshot would take it further.",
         "test_an_archived_snapshot_is_awaited_if_the_readable_one_gives_less",
-        returns("Replayer._require_restored", "None"),
+        never("Replayer.to_end", "replay.stopped"),
     ),
     Mutant(
         "an-archived-chunk-is-damaged",
