@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import os
 from collections.abc import Iterator
-from contextlib import contextmanager
+from contextlib import ExitStack, contextmanager
 from dataclasses import replace
 from datetime import timedelta
 from itertools import pairwise
@@ -13,6 +13,7 @@ from pathlib import Path
 import pytest
 
 from agent.archive.shipper import Shipper
+from agent.cli.recover_sources import Sources
 from agent.cli.replay_point import replay_to
 from agent.etcd.files import bolt
 from agent.etcd.files.tail import LogTail
@@ -29,11 +30,14 @@ from agent.model.versions import dotted, minor_of
 from agent.model.work import FetchSource, ReplayArchive, RestoreSource
 from agent.system.clock import SystemClock
 from tests.contracts.archive_rig import ArchiveRig, data_in
+from tests.contracts.aws_stand_in import REAL
 from tests.contracts.etcd_calls import etcdctl
 from tests.contracts.etcd_cluster import Cluster, raise_alarm, running, wait_until
 from tests.contracts.etcd_files import a_tool_that, await_cluster_version, end, keys, put, restart_on
 from tests.contracts.task_rig import ME, TaskRig
 from tests.contracts.test_tasks import rescue_of, run_restore_test, served_again
+from tests.decide.examples import all_terminated
+from tests.decide.recovery_examples import recovery_report_of
 from tests.etcd_versions import LINES, EtcdVersion, of_line
 from tests.selection import only
 
@@ -209,6 +213,12 @@ def test_a_backup_that_names_its_writers_version_is_judged_by_its_file(older: st
     assert served(old, older, replayed(old, last))[0] == {b"b"}
     old.run(FetchSource(snapshot))
     assert old.root.read().source_versions == ((snapshot.sha256, f"{older}.0"),)
+    with ExitStack() as files:
+        sources = Sources(old.where.root, old.archive.etcd, old.etcd, old.store, ME, files)
+        url = f"s3://{REAL}/etcd/{old.where.cluster}/{snapshot.name.data_key}"
+        opened = sources.open(url, recovery_report_of(all_terminated()))
+        assert opened is not None
+        assert opened.manifest.etcd_version == older
 
 
 @pytest.mark.long

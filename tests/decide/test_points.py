@@ -126,6 +126,7 @@ def test_a_snapshot_that_no_quorum_can_read_replaces_no_living_cluster(stored: M
     for report in (living(), running("3.6.0", A), replace(living(), answers={})):
         assert saying(report).startswith("refusing to replace the cluster")
         assert warning in saying(report)
+        assert f"the s3:// URL of {stored.name.data_key}" in saying(report)
     assert warning in saying(running("3.6.0", A, B)).splitlines()
     assert "to read this snapshot" not in saying(running("3.6.0", A, B, C))
     assert saying(LOST).startswith("generation 2 begins")

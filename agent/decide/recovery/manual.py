@@ -328,7 +328,8 @@ def _plan_replacement(
     likely = versions or dict.fromkeys(members, facts.last_known_version)
     too_old = _too_old_for(source.manifest, likely) if isinstance(source, FromSnapshot) else {}
     if risk and len(members) - len(too_old) < quorum_of(len(members)):
-        return Refusal(f"refusing to replace the cluster with one that cannot start: {'; '.join(too_old.values())}")
+        why = "; ".join((*too_old.values(), *(() if stored is None or stored.imported else (_by_its_file(stored),))))
+        return Refusal(f"refusing to replace the cluster with one that cannot start: {why}")
     number = next_generation_number(facts)
     is_first = isinstance(source, FromNothing) and number == FIRST_GENERATION and not facts.answers
     step = 0 if is_first else _revision_step(facts, source, tool_bumps, versions.values())
@@ -429,6 +430,14 @@ def _too_old_for(manifest: Manifest, versions: Mapping[InstanceId, str]) -> dict
         for name, version in sorted(versions.items())
         if is_newer_minor(manifest.etcd_version, version)
     }
+
+
+def _by_its_file(manifest: Manifest) -> str:
+    """Return the way past a manifest that names too new a version. An import has a manifest of its own."""
+    return (
+        "if release 0.2.0 took it in a half upgraded cluster, "
+        f"`--from` with the s3:// URL of {manifest.name.data_key} goes by the version in the data"
+    )
 
 
 def _unread_versions(facts: RecoveryReport, source: Replacement, members: Collection[InstanceId]) -> Iterator[str]:
