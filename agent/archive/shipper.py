@@ -12,7 +12,8 @@ Every chunk is read together with the entry before it, which must be the archive
     will never have that entry        a gap                    none; a new series if no other agent continues
     has another cluster version       an upgrade or downgrade  a new series
 
-The rule `take-snapshot` gives a new series its snapshot.
+The rule `take-snapshot` gives a new series its snapshot. A generation's first series begins together with its first
+snapshot, on the agent that takes it. So the archive is up to date at the moment when that snapshot is stored.
 """
 
 from __future__ import annotations
@@ -76,6 +77,8 @@ class _Progress:
     why_new: str = ""  # the reason for the series that is about to begin
     stalled_since: datetime | None = None  # since when this agent has tried to continue the newest chunk
     is_lacking: bool = False  # an earlier step found that the local raft log lacks the archive's last entry
+    doubts_end: bool = False  # the last listing showed fewer chunks than expected
+    is_past_3_4: bool = False  # by the cluster's version
 
 
 class Shipper:
@@ -118,10 +121,18 @@ class Shipper:
         return max(timedelta(0), pause - (self._clock.now() - began))
 
     def _is_supported(self, job: Assignment) -> bool:
-        """Return whether no member runs etcd 3.4. A cluster with an archive has none, and cannot return to it."""
+        """Return whether no member is known to run etcd 3.4. A cluster that has left it cannot return to it.
+
+        A new cluster has no version until all its members have answered, and its archive may begin before that.
+        """
+        progress = self._progress
         if not can_be_archived(job.etcd_version):
             return False
-        return self._progress.header is not None or can_be_archived(self._log.cluster_version() or "")
+        if progress.is_past_3_4:
+            return True
+        version = self._log.cluster_version() or ""
+        progress.is_past_3_4 = (minor_of(version) or (0, 0)) > (3, 4)
+        return can_be_archived(version)
 
     def _needed(self, running: str) -> str:
         """Return the version that can replay the entries of this moment. An unreadable database changes nothing."""
@@ -207,8 +218,9 @@ class Shipper:
             return self._interval
         progress.is_behind = True
         progress.stalled_since = progress.stalled_since or now
-        if progress.confirmed_at is None or now - progress.confirmed_at > TRUST_END_FOR:
-            self._read_end(job, now)
+        is_trusted = progress.confirmed_at is not None and now - progress.confirmed_at <= TRUST_END_FOR
+        if not is_trusted and not self._read_end(job, now):
+            return self._standby_wait(turn=0)
         status = self._status(job)
         chunk = self._next_chunk(job, status, now) if progress.ships else None
         if chunk is not None:
@@ -223,15 +235,24 @@ class Shipper:
             return self._interval
         return min(self._interval, FIRST_RETRY) if chunk is None else timedelta(0)
 
-    def _read_end(self, job: Assignment, now: datetime) -> None:
-        """Note the archive's end. Stand by if another agent has taken over, as after losing a number to it."""
+    def _read_end(self, job: Assignment, now: datetime) -> bool:
+        """Note the archive's end. Stand by if another agent has taken over, as after losing a number to it.
+
+        If the newest chunks may have been deleted, return False once. Another agent may be about to write the number
+        after them, and two agents that write different numbers would never notice each other.
+        """
         progress = self._progress
         end = archive_end(self._store, job.generation)
+        expected = progress.number or int(job.snapshot is not None and job.begun is None)
+        progress.doubts_end = not progress.doubts_end and (0 if end is None else end.newest.number) < expected
+        if progress.doubts_end:
+            return False
         wrote_last = progress.header is not None and progress.header.instance == self._me
         self._note(*((0, None) if end is None else (end.newest.number, end.header)))
         progress.confirmed_at = now
         if wrote_last and progress.header is not None and progress.header.instance != self._me:
             progress.ships = False
+        return True
 
     def _has_nothing_to_ship(self, job: Assignment) -> bool:
         """Return whether the raft log ends where the archive does. It costs one small read of a file."""
@@ -279,13 +300,13 @@ class Shipper:
         """Begin the archive at a recent snapshot if possible, so that it needs no snapshot of its own."""
         if self._progress.number:
             return self._new_series(job, "its newest chunks are damaged", rolled_back=True)  # they may hide one
-        snapshot = job.snapshot
-        if snapshot is None:
+        if job.snapshot is None and job.begun is None:
             return None
-        is_recent = snapshot.name.taken_at >= self._supported_since.replace(microsecond=0)
-        version = self._needed(status.version)
-        fits = is_recent and snapshot.is_of_a_running_member and minor_of(snapshot.etcd_version) == minor_of(version)
-        found = self._log.read(snapshot.raft_index, _applied(status), 0) if fits else NotInLog()
+        start, version = job.start, self._needed(status.version)
+        if start is None or start.at < self._supported_since.replace(microsecond=0):
+            return self._new_series(job, "it is the generation's first")
+        fits = start == job.begun or minor_of(start.etcd_version) == minor_of(version)
+        found = self._log.read(start.index, _applied(status), 0) if fits else NotInLog()
         if isinstance(found, NotInLog):
             return self._new_series(job, "it is the generation's first")
         if found is None:

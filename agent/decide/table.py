@@ -116,6 +116,7 @@ RULES: tuple[Rule, ...] = (
     Rule("give-up-seat", recovering.give_up_initial_slot),
     Rule("check-settings", settings.alert_on_wrong_settings),
     Rule("stay-out", stay_out),
+    Rule("take-first-snapshot", snapshots.take_first_snapshot),
     Rule("arrive", terminating.complete_launch),
     Rule("reload-authorities", certificates.reload_authorities),
     Rule("expire-copies", expiring.expire_copies),  # before the rule with which a standby learner rests

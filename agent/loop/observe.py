@@ -9,8 +9,10 @@ from __future__ import annotations
 from datetime import timedelta
 from functools import partial
 
+from agent.archive.continuation import continuation
 from agent.archive.search import archive_end
 from agent.decide.alerts.settings import is_about_to_join
+from agent.decide.forming.never_served import may_begin_empty
 from agent.decide.large_fleet import REPORTS_SKIPPED, is_far_back_in_queue
 from agent.decide.lifecycle.hung import group_awaits_launch
 from agent.decide.polling import keeps_failing, long_without_a_leader, may_be_last_voter, needs_every_status
@@ -32,7 +34,7 @@ from agent.model.expected import ids_to_look_up
 from agent.model.faults import try_read
 from agent.model.fleet import Fleet
 from agent.model.generation import FIRST_GENERATION, FiledReport, GenerationRecord
-from agent.model.ids import ClientUrl, GenerationNumber, MemberId
+from agent.model.ids import ClientUrl, GenerationNumber, InstanceId, MemberId
 from agent.model.kept import entry_of
 from agent.model.known import NOT_ASKED, Unknown, known_or
 from agent.model.log_archive import Shipping
@@ -42,6 +44,7 @@ from agent.model.memory import Memory, groups_are_due
 from agent.model.observation import BucketVerdict, Me, Observation
 from agent.model.policy import Policy
 from agent.model.shared_settings import is_tls
+from agent.model.snapshot import Manifest
 from agent.model.unlisted import described
 from agent.model.versions import panics_on_v2_requests
 
@@ -75,6 +78,7 @@ def observe(clients: Clients, me: Me, memory: Memory, policy: Policy) -> Observa
     o = _with_start_checks(clients, o, reads, memory)
     o = _with_agent_ports(clients, o)
     o = _with_snapshots(clients, o, reads, memory)
+    o = _with_continuation(clients, o, memory) if Reads.CONTINUATION in reads else o
     if o.head is not None:
         o = with_polled_facts(clients, o, reads, policy)
     o = _with_aws_settings(clients, with_copies(clients, o) if Reads.COPIES in reads else o)
@@ -311,6 +315,15 @@ def _with_snapshots(clients: Clients, o: Observation, reads: frozenset[Reads], m
     return replace(o, manifest=try_read(lambda: clients.bucket.manifest(name)))
 
 
+def _with_continuation(clients: Clients, o: Observation, memory: Memory) -> Observation:
+    """Add whether the bucket has all that this agent has shipped since the snapshot that was just listed as newest."""
+    end, base = o.shipping.newest, o.manifest
+    if clients.archive is None or end is None or not isinstance(base, Manifest):
+        return replace(o, continuation=None)
+    check = partial(continuation, clients.archive.chunks, base, end, memory.snapshots.continuation)
+    return replace(o, continuation=try_read(check))
+
+
 def _with_aws_settings(clients: Clients, o: Observation) -> Observation:
     """Add the groups' settings while the group waits for this instance to replace an unhealthy one."""
     if clients.hazards is None or not isinstance(o.fleet, Fleet) or not group_awaits_launch(o.fleet, o.me.instance):
@@ -382,7 +395,13 @@ def _with_reports(
     )
     if not isinstance(o.snapshots, Unknown) and (unsaved := generations_without_snapshot(record, o.snapshots)):
         o = replace(o, earlier_records=try_read(partial(clients.bucket.records, unsaved)))
+    if may_begin_empty(o, record) and isinstance(o.fleet, Fleet):  # the claims must be newer than the listing
+        o = replace(o, claimed=try_read(partial(_claimed, clients, record)))
     return _with_local_data(clients, _with_log_archive(clients, o, record.generation), policy)
+
+
+def _claimed(clients: Clients, record: GenerationRecord) -> frozenset[InstanceId]:
+    return frozenset(each for each in record.founders if clients.bucket.claim(record.generation, each) is not None)
 
 
 def _with_volumes(clients: Clients, o: Observation, reads: frozenset[Reads], memory: Memory) -> Observation:

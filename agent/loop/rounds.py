@@ -17,7 +17,7 @@ from agent.decide.handover.members import with_unmanaged_members
 from agent.decide.lifecycle.state import end_is_outdated, must_read_own_group, with_lifecycle_from_group
 from agent.decide.polling import growing_interval, waiting_interval
 from agent.decide.recovery.recovering import proof_needs_fresh_listing
-from agent.decide.upkeep.shipping import assignment
+from agent.decide.upkeep.shipping import assignment, with_begun_snapshot
 from agent.interfaces import Clients
 from agent.loop.act import act
 from agent.loop.contained import for_reading
@@ -127,7 +127,8 @@ def _carry_out(clients: Clients, planned: Round, policy: Policy) -> Round:
     o, decision = planned.observation, planned.decision
     if clients.archive is not None:
         shipper = clients.archive.shipper
-        shipper.assignment = assignment(o, planned.memory, policy, shipper.assignment)
+        job = assignment(o, planned.memory, policy, shipper.assignment)
+        shipper.assignment = with_begun_snapshot(job, decision.action, o)
     result = act(clients, decision.action, o)
     now = clients.clock.now()
     memory = remember_result(planned.memory, decision, result, now)

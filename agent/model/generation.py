@@ -307,6 +307,7 @@ class Report:
     volume: VolumeId | None = None  # the kept volume that this instance has mounted
     parked: bool = False  # its data has moved here or is a copy, and does not start unless a quorum answers
     moved_from: PeerUrl | None = None  # the address of the instance that had its kept volume before
+    never_started: bool = False  # it has given up its claim as an initial member, and etcd never ran on that claim
 
     def __post_init__(self) -> None:
         object.__setattr__(self, "trouble", clipped(self.trouble))  # so that it equals what is read back
@@ -346,6 +347,7 @@ class Report:
             **({"volume": self.volume} if self.volume else {}),
             **({"parked": True} if self.parked else {}),
             **({"moved_from": self.moved_from} if self.moved_from else {}),
+            **({"never_started": True} if self.never_started else {}),
         )
 
     @classmethod
@@ -381,6 +383,7 @@ class Report:
             volume=None if doc.lacks("volume") else VolumeId(doc.name("volume")),
             parked=doc.has("parked") and doc.flag("parked"),
             moved_from=None if doc.lacks("moved_from") else doc.peer_url("moved_from"),
+            never_started=doc.has("never_started") and doc.flag("never_started"),
         )
 
 

@@ -18,7 +18,7 @@ from agent.model.ids import ClientUrl, ClusterId, GenerationNumber, InstanceId
 from agent.model.known import Unknown
 from agent.model.members import LogEnd
 from agent.model.rollback import seconds_since_rollback
-from agent.model.snapshot import ListedSnapshot, Manifest
+from agent.model.snapshot import ListedSnapshot, Manifest, SnapshotName
 from agent.model.versions import minor_of
 
 CLEARLY_AFTER = timedelta(seconds=30)
@@ -168,6 +168,15 @@ class ArchiveEnd:
         return manifest.cluster_id == header.series.cluster_id and not undone
 
 
+@dataclass(frozen=True, slots=True)
+class Continuation:
+    """The result of a check that the bucket still has the chunks that were shipped after a snapshot."""
+
+    snapshot: SnapshotName
+    first_chunk: int  # with the entry after the snapshot's last
+    is_whole: bool
+
+
 # ---- shipping -------------------------------------------------------------------------------------------------------
 
 
@@ -187,6 +196,15 @@ class NotInLog:
 
 
 @dataclass(frozen=True, slots=True)
+class SnapshotStart:
+    """The state of a running member when a snapshot of it began. The snapshot holds at least this entry."""
+
+    index: int
+    at: datetime  # wall time
+    etcd_version: str
+
+
+@dataclass(frozen=True, slots=True)
 class Assignment:
     """The member whose raft log this agent may ship, as the last round saw it."""
 
@@ -198,6 +216,15 @@ class Assignment:
     turn: int  # its position in the snapshot order, which staggers takeovers
     voters: int
     snapshot: Manifest | None  # a recent snapshot of this generation; None: it has none yet
+    begun: SnapshotStart | None = None  # the last snapshot of this generation that this agent began, stored or not
+
+    @property
+    def start(self) -> SnapshotStart | None:
+        """Where the archive can begin without a snapshot of its own. None: no snapshot is known that it continues."""
+        stored = self.snapshot
+        if stored is None or not stored.is_of_a_running_member:
+            return self.begun
+        return SnapshotStart(stored.raft_index, stored.name.taken_at, stored.etcd_version)
 
 
 class ShippingState(StrEnum):
@@ -206,7 +233,7 @@ class ShippingState(StrEnum):
     OFF = "off"  # `snapshots.archive_interval` is 0
     UNSUPPORTED = "unsupported"  # a member runs etcd 3.4
     DENIED = "denied"  # the instance role may not write chunks
-    WAITING = "waiting"  # it has no working voter, or the generation has no snapshot yet
+    WAITING = "waiting"  # it has no working voter, or the generation's first snapshot has not begun
     STANDBY = "standby"  # another agent ships
     SHIPPING = "shipping"
     FAILING = "failing"  # the bucket, the local etcd or its raft log does not answer

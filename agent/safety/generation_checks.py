@@ -114,7 +114,7 @@ def _check_successor(record: GenerationRecord, o: Observation, memory: Memory) -
     """Replace only a generation that can never come back, and never from less data than has survived."""
     if not isinstance(o.head, GenerationRecord) or isinstance(o.reports, Unknown):
         return ("the previous generation is unknown",)
-    never_had_data = o.formed is None and o.head.seed is None and bool(o.head.founders) and not _reports_with_data(o)
+    never_had_data = o.formed is None and o.head.seed is None and _no_quorum_started(o.head, o) and not _reports_with_data(o)
     return (
         _check_loss(o, memory)
         + check_best_source(record, _reports_with_data(o), o, memory)
@@ -126,6 +126,15 @@ def _check_successor(record: GenerationRecord, o: Observation, memory: Memory) -
             the_source_snapshot_was_verified=record.seed is None or record.seed.sha256 in _verified_digests(o),
         )
     )
+
+
+def _no_quorum_started(lost: GenerationRecord, o: Observation) -> bool:
+    """Return whether at least half of the initial members have no claim, or report that etcd never ran on theirs."""
+    if isinstance(o.claimed, Unknown) or isinstance(o.reports, Unknown):
+        return False
+    gave_up = [each.report.instance for each in o.reports if each.report.never_started]
+    absent = [name for name in lost.founders if name not in o.claimed or name in gave_up]
+    return 2 * len(absent) >= len(lost.founders) > 0
 
 
 def _can_read(o: Observation, report: Report, record: GenerationRecord) -> bool:

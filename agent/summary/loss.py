@@ -25,11 +25,15 @@ PRECEDENCE = (State.SHIPPING, State.DENIED, State.UNSUPPORTED, State.FAILING, St
 UNUSED = (State.OFF, State.UNSUPPORTED, State.DENIED)
 """The states in which the archive is not expected to work. They are no problem."""
 
+NO_SNAPSHOT = "it continues no snapshot yet"
+LACKS_CHUNKS = "chunks are missing from the bucket, so it needs a new snapshot"
+
 
 @dataclass(frozen=True, slots=True)
 class Loss:
     seconds: int | None  # None: unknown
     archive: LogArchive | None  # None: no voter's agent reports on it
+    is_protected: bool | None = None  # see `Backups.protected`
 
 
 def overdue_after(policy: Policy) -> timedelta:
@@ -51,22 +55,29 @@ def loss(
     if not statuses or snapshots is None:
         return Loss(None, archive)
     since_snapshot = _since_snapshot(e, statuses, snapshots)
-    if archive is None or archive.state in UNUSED or snapshots.newest is None:
-        return Loss(_seconds(since_snapshot), archive)
+    if snapshots.newest is None:
+        if archive is not None and archive.state is State.SHIPPING:
+            archive = replace(archive, state=State.WAITING, why=NO_SNAPSHOT)
+        return Loss(_seconds(since_snapshot), archive, is_protected=False)
+    if archive is None or archive.state in UNUSED:
+        return Loss(_seconds(since_snapshot), archive, is_protected=None if archive is None else True)
     assert since_snapshot is not None, "there is a snapshot"
     lost = since_snapshot
     applied = max(each.applied_index for each in statuses)
-    series = known[0][1].series
-    if any(each.shipper and each.shipper.continues_snapshot and each.shipper.series == series for each in views):
+    shippers = [each.shipper for each in views if each.shipper and each.shipper.series == known[0][1].series]
+    lacks_chunks = any(each.lacks_chunks for each in shippers)
+    continues = not lacks_chunks and any(each.continues_snapshot for each in shippers)
+    if continues:
         if known[0][1].last_index >= applied:
-            return Loss(0, archive)
+            return Loss(0, archive, is_protected=True)
         archive = replace(archive, unsaved_since=_unsaved_since(known, e.now, before))
         lost = min(lost, _since_chunk(known, archive, e))
     elif archive.state is State.SHIPPING:
-        archive = replace(archive, state=State.WAITING, why="it continues no snapshot yet")
+        archive = replace(archive, state=State.WAITING, why=LACKS_CHUNKS if lacks_chunks else NO_SNAPSHOT)
     if lost > (overdue_after(e.policy) if archive.state is State.SHIPPING else timedelta(0)):
         archive = replace(archive, behind_since=(before and before.behind_since) or e.now)
-    return Loss(_seconds(lost), archive)
+    keeps_up = continues and archive.state is State.SHIPPING and archive.behind_since is None
+    return Loss(_seconds(lost), archive, is_protected=keeps_up)
 
 
 def _best_informed(views: Sequence[AgentView], e: Evidence) -> list[tuple[AgentView, Shipper]]:

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from contextlib import suppress
 
+from agent.decide.recovery.source import source_snapshot_of
 from agent.model.generation import GenerationRecord, ReportedData
 
 
@@ -21,3 +22,9 @@ def had_every_volume(record: GenerationRecord) -> bool:
         usable = {each["member_id"] for each in intact if not each.get("trouble")}
         return record.cause.kind == "quorum-lost" and bool(voters) and voters <= usable
     return False
+
+
+def lacks_predecessor(record: GenerationRecord) -> bool:
+    """Return whether the agents recovered from a snapshot that is older than the whole lost generation."""
+    source = source_snapshot_of(record)
+    return record.cause.kind == "quorum-lost" and source is not None and source.generation < record.generation - 1

@@ -459,7 +459,12 @@ def _new_generation(s: Summary, e: Evidence) -> Iterator[Problem]:
         return  # it served before its record was written
     if head.number > 1 and head.formed and head.created_at and s.at - head.created_at < NEW_FOR:
         what, todo = f"running on restored data (generation {head.number})", "Check whether the last writes were lost."
-        if head.had_every_volume:
+        if head.began_empty:
+            what = f"generation {head.number} began empty"
+            todo = "Nothing was restored. If clients had stored data, write it again, or run `etcd-asg-agent recover`."
+        elif head.lacks_predecessor:
+            todo = f"Every write to generation {head.number - 1} is lost: it left no usable snapshot or disk."
+        elif head.had_every_volume:
             todo = "No acknowledged write was lost: the recovery had the kept volume of every voter."
         elif head.replay is not None and head.replay.ended_early:
             todo = "Check which writes were lost: the log archive was not replayed to its end, and `history` says why."

@@ -34,7 +34,7 @@ from agent.model.snapshot import ListedSnapshot, RestoreTestRecord
 from agent.model.tls import Port
 from agent.model.unlisted import described
 from agent.model.versions import minor_of
-from agent.summary.lossless import had_every_volume
+from agent.summary.lossless import had_every_volume, lacks_predecessor
 from agent.summary.outages import outages_in
 from agent.summary.replays import passed_over_in, replay_in
 from agent.summary.values import ActiveHold, Activity, LastRestoreTest, Snapshot, Snapshots
@@ -173,13 +173,16 @@ def _shipper(o: Observation, memory: Memory) -> Shipper:
     if header is None:
         return found
     sound = {each.name for each in memory.snapshots.listed or () if each.sound}
+    continues = manifest is not None and manifest.name in sound and header.series.continues(manifest)
+    lacks_chunks = memory.snapshots.lacks_chunks_after(manifest)
     return replace(
         found,
         generation=header.generation,
         chunk=header.number,
         series=header.series.first_chunk,
         last_index=header.end.index,
-        continues_snapshot=manifest is not None and manifest.name in sound and header.series.continues(manifest),
+        continues_snapshot=continues and not lacks_chunks,
+        lacks_chunks=lacks_chunks,
     )
 
 
@@ -265,7 +268,13 @@ def _generation_fact(o: Observation, memory: Memory) -> Generation | None:
     if isinstance(head, Unknown) or (isinstance(o.formed, Unknown) and not formed):
         return None
     found = Generation(o.wall, head.generation, head.created_at, head.cause.kind, formed, replay_in(head))
-    return replace(found, had_every_volume=had_every_volume(head), passed_over=passed_over_in(head))
+    return replace(
+        found,
+        had_every_volume=had_every_volume(head),
+        passed_over=passed_over_in(head),
+        began_empty=head.seed is None and not head.is_adopted,
+        lacks_predecessor=lacks_predecessor(head),
+    )
 
 
 def volumes_fact(ledger: Ledger, now: datetime) -> VolumeLedger:

@@ -179,6 +179,8 @@ class Backups:
     restore_test: LastRestoreTest | None
     unsaved_seconds: Count | None = None  # of writes that would be lost with all disks; 0 only if none would
     log_archive: LogArchive | None = None
+    protected: bool | None = None
+    """Whether new writes are backed up: the generation has a snapshot, and a log archive that is on continues it."""
 
 
 @dataclass(frozen=True, slots=True)

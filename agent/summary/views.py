@@ -77,6 +77,8 @@ class Generation:
     replay: Replay | None = None  # None: its recovery did not need the log archive
     passed_over: str = ""  # what its recovery could not use; "": nothing
     had_every_volume: bool = False  # its recovery had the kept volume of every voter, so it lost no write
+    began_empty: bool = False
+    lacks_predecessor: bool = False  # the agents found no data of the generation before, and restored an older one's
 
 
 @dataclass(frozen=True, slots=True)
@@ -155,6 +157,7 @@ class Shipper:
     series: Count = 0  # the number of its first chunk
     last_index: Count = 0
     continues_snapshot: bool = False  # the series can be replayed on a sound snapshot
+    lacks_chunks: bool = False  # it cannot, because the bucket has lost some; only the agent that ships checks this
 
 
 @dataclass(frozen=True, slots=True)

@@ -256,6 +256,8 @@ def _backups(s: Summary) -> Iterator[tuple[str, Text]]:
         yield "snapshots", Text(f"{newest}; {snapshots.kept} kept{_age(snapshots.read_at, s.at)}")
     yield from (("log archive", line) for line in _log_archive(s.backups.log_archive))
     yield "at risk", _at_risk(s.backups.unsaved_seconds, are_kept=keeps_all_voters(s))
+    if s.backups.protected is False:
+        yield "at risk", Text("new writes are not protected: see `snapshots` and `log archive`", Tone.WARNING)
     if test is None or test.at is None:
         yield "restore test", Text("unknown" if test is None else f"none yet{_age(test.read_at, s.at)}")
     else:

@@ -599,7 +599,7 @@ def with_a_bad_snapshot(seen_by: InstanceId = D) -> Example:
 
 
 def never_formed(seen_by: InstanceId = A) -> Example:
-    """One initial member lost its disk after its claim, and the other two are terminated."""
+    """One initial member lost its disk after its claim, and the other two were terminated before theirs."""
     ended = InstanceState.TERMINATED
     listed = fleet(instance(A), instance(B, ended), instance(C, ended))
     spent = empty_report(A, seat=InitialSlot.SPENT)
@@ -609,6 +609,7 @@ def never_formed(seen_by: InstanceId = A) -> Example:
             me=me(seen_by),
             disk=Disk(None, Data.ABSENT),
             claim=claim(A),
+            claimed=frozenset({A}),
             formed=None,
             fleet=listed,
             reports=fresh(spent),

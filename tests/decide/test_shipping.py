@@ -5,13 +5,18 @@ from __future__ import annotations
 from dataclasses import replace
 from datetime import timedelta
 
-from agent.decide.upkeep.shipping import assignment
+import pytest
+
+from agent.decide.polling import continuation_every
+from agent.decide.upkeep.shipping import assignment, with_begun_snapshot
 from agent.loop.facts import Reads, facts_to_read
 from agent.model.actions import NoAction
 from agent.model.disk import Data, Disk, Stage
+from agent.model.ids import GenerationNumber
 from agent.model.known import NOT_ASKED
 from agent.model.location import Location
-from agent.model.log_archive import Assignment, Series, Shipping, ShippingState
+from agent.model.log_archive import Assignment, Continuation, Series, Shipping, ShippingState, SnapshotStart
+from agent.model.memory import remember
 from tests.decide.archive_examples import SERIES, header, replay_of
 from tests.decide.examples import (
     CLUSTER,
@@ -46,6 +51,17 @@ def test_a_working_voter_is_assigned() -> None:
     assert assignment(*HEALTHY.values, None) == OF_C
     older = HEALTHY.remembering(manifest=manifest(snapshot_name(generation=0)))
     assert assignment(*older.values, None) == replace(OF_C, snapshot=None)
+
+
+def test_the_archive_may_begin_with_a_snapshot_that_is_not_stored_yet() -> None:
+    job = replace(OF_C, snapshot=None)
+    assert [with_begun_snapshot(job, NoAction(), HEALTHY.o), with_begun_snapshot(None, TAKE, HEALTHY.o)] == [job, None]
+    begun = with_begun_snapshot(job, TAKE, HEALTHY.o)
+    assert begun is not None
+    assert (job.start, begun.start) == (None, SnapshotStart(1000, NOW, "3.5.30"))
+    assert assignment(*HEALTHY.remembering(manifest=None).values, begun) == begun
+    assert assignment(*HEALTHY.values, replace(begun, generation=GenerationNumber(0))) == OF_C
+    assert OF_C.start == SnapshotStart(850, manifest().name.taken_at, "3.5.30")
 
 
 def test_a_voter_goes_on_without_a_quorum_and_does_not_begin_without_one() -> None:
@@ -100,3 +116,44 @@ def test_a_new_series_gets_a_snapshot_at_once(example: Example) -> None:
 )
 def test_no_snapshot_out_of_turn(example: Example) -> None:
     assert example.action == NoAction()
+
+
+# ---- chunks that have left the bucket
+
+SHIPS = shipping(SERIES).seeing(shipping=Shipping(ShippingState.SHIPPING, header(at=NOW)))
+NEWEST = snapshot_name(minutes_ago=1)
+
+
+@pytest.mark.parametrize(
+    ("found", "action"),
+    [
+        (Continuation(NEWEST, 3, is_whole=False), TAKE),
+        (Continuation(NEWEST, 3, is_whole=True), NoAction()),
+        (Continuation(snapshot_name(minutes_ago=9), 3, is_whole=False), NoAction()),
+    ],
+    ids=["missing", "whole", "missing before the newest snapshot"],
+)
+def test_missing_chunks_bring_a_snapshot_at_once(found: Continuation, action: object) -> None:
+    memory = remember(SHIPS.memory, replace(SHIPS.o, continuation=found), SHIPS.policy)
+    example = SHIPS.remembering(continuation=memory.snapshots.continuation)
+    assert (example.action, "missing from the bucket" in example.checked.because) == (action, action == TAKE)
+
+
+def test_the_agent_that_ships_checks_its_chunks_and_their_snapshot() -> None:
+    assert facts_to_read(*SHIPS.values) >= {Reads.CONTINUATION, Reads.SNAPSHOTS}
+    assert continuation_every(*SHIPS.values) == timedelta(seconds=20)
+    assert continuation_every(*SHIPS.with_policy(archive_interval=timedelta(seconds=10)).values) == timedelta(
+        seconds=200
+    )
+    idle = SHIPS.seeing(shipping=Shipping(ShippingState.SHIPPING, header(at=NOW - timedelta(minutes=4))))
+    assert continuation_every(*idle.values) == timedelta(minutes=1)
+
+
+@for_each(
+    a_standby=shipping(SERIES, ShippingState.STANDBY),
+    the_snapshot_has_all=SHIPS.seeing(shipping=Shipping(ShippingState.SHIPPING, header(850))),
+    it_continues_no_snapshot=shipping(AFTER_A_GAP),
+    without_a_quorum=SHIPS.seeing(membership=SILENT),
+)
+def test_no_other_check_costs_a_request(example: Example) -> None:
+    assert continuation_every(*example.values) is None

@@ -9,7 +9,7 @@ from typing import Any
 import pytest
 
 from agent.decide.upkeep.snapshots import RESTORE_TEST_RETRY, snapshot_turn
-from agent.model.actions import BeginTask, ExpireSnapshots, NoAction
+from agent.model.actions import BeginTask, CompleteHook, ExpireSnapshots, NoAction
 from agent.model.disk import Data, Disk, Stage
 from agent.model.ids import GenerationNumber, InstanceId
 from agent.model.known import NOT_ASKED, Unknown, UnknownReason
@@ -30,8 +30,10 @@ from tests.decide.examples import (
     a_healthy_three,
     a_learner,
     a_snapshot,
+    fleet,
     for_each,
     identity,
+    instance,
     learner,
     manifest,
     membership,
@@ -114,6 +116,17 @@ class TestTurns:
         assert listing(seen_by=C).remembering(serving_since=NOW - timedelta(minutes=2.5)).action == TAKE
         assert listing().remembering(serving_since=None).action == NoAction()
 
+    @pytest.mark.parametrize(
+        ("seen_by", "gigabytes", "seconds"), [(A, 9, 0), (B, 0, 10), (C, 0, 20), (B, 1, 70), (B, 9, 150)]
+    )
+    def test_the_first_is_the_leaders_and_the_others_wait_about_as_long_as_it_takes(
+        self, seen_by: InstanceId, gigabytes: int, seconds: int
+    ) -> None:
+        example = listing(seen_by=seen_by, local=replace(status(seen_by), db_size_bytes=gigabytes * 10**9))
+        assert example.remembering(serving_since=NOW - timedelta(seconds=seconds)).action == TAKE
+        if seconds:
+            assert example.remembering(serving_since=NOW - timedelta(seconds=seconds - 1)).action == NoAction()
+
     def test_a_snapshot_of_another_generation_does_not_count(self) -> None:
         head = replace(record(A, B, C, generation=2), seed=seed(manifest()))
         mine = Disk(identity(B, generation=2), Data.PRESENT)
@@ -125,6 +138,13 @@ class TestTurns:
     )
     def test_an_unsound_snapshot_does_not_count(self, unsound: Any) -> None:
         assert listing(a_snapshot(**unsound)).action == TAKE
+
+
+def test_the_first_snapshot_does_not_wait_for_the_launching_hook() -> None:
+    listed = fleet(instance(A, lifecycle="Pending:Wait"), instance(B), instance(C))
+    launching = listing(seen_by=A, fleet=listed).remembering(fleet=listed, launching_since=NOW, heartbeat_at=NOW)
+    assert launching.action == TAKE
+    assert isinstance(launching.seeing(work=TaskRunning(TAKE.task, NOW)).action, CompleteHook)
 
 
 class TestConditions:

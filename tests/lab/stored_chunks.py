@@ -81,7 +81,10 @@ def newest_chunk(lab: Lab, generation: int) -> StoredChunk | None:
 
 
 def wait_in_archive(lab: Lab, generation: int, revision: int = 0) -> StoredChunk:
-    """Return the newest chunk, once it reaches this revision."""
+    """Return the newest chunk, once it reaches this revision and the generation has a snapshot to replay it on."""
+    wait_until(
+        lambda: any(each.endswith(".json") for each in keys(lab, f"snapshots/{generation:06d}/")), 90, "a snapshot"
+    )
 
     def reaching() -> StoredChunk | None:
         newest = newest_chunk(lab, generation)

@@ -662,6 +662,12 @@ def next_is_sound(record: GenerationRecord, example: Example) -> None:
         assert not past
         assert not held
         assert not mine
+        assert not isinstance(o.claimed, Unknown)
+        assert not isinstance(o.reports, Unknown)
+        started = o.claimed.intersection(o.head.founders) - {
+            r.report.instance for r in o.reports if r.report.never_started
+        }
+        assert 2 * len(started) <= len(o.head.founders), "a quorum may have acknowledged a write"
         return
     _archive_is_not_passed_over(sound, example)
     by_log = record.seed.source.startswith("survivor ")

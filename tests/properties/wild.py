@@ -383,6 +383,7 @@ FIELDS: dict[str, st.SearchStrategy[Any]] = {
     "head": perhaps(st.one_of(st.none(), records, records)),
     "formed": perhaps(st.one_of(st.none(), formeds)),
     "claim": perhaps(st.one_of(st.none(), claims)),
+    "claimed": perhaps(st.frozensets(instances)),
     "reports": perhaps(all_reports),
     "exclusions": perhaps(exclusions),
     "snapshots": perhaps(listings),

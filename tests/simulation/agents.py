@@ -35,6 +35,7 @@ HEALTHY_RULES = frozenset(
         "issue-certificates",
         "rest",
         "promote-myself",
+        "take-first-snapshot",
         "take-snapshot",
         "expire-snapshots",
         "drill",

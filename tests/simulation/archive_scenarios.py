@@ -7,7 +7,7 @@ from agent.model.log_archive import Series
 from agent.model.snapshot import Manifest
 from tests.simulation.fake_bucket import manifest_of
 from tests.simulation.logs import Entry, acknowledged
-from tests.simulation.scenarios import Begin, lose, replace_the_lost
+from tests.simulation.scenarios import Begin, lose, replace_the_lost, snapshots
 from tests.simulation.sim import Sim
 
 
@@ -15,7 +15,9 @@ def archived(begin: Begin, seed: int, instances: int = 3, **choices: object) -> 
     """Return a cluster whose log archive has writes that its snapshot lacks."""
     sim = begin(seed, instances, archive_interval=1, **choices)
     sim.keep_busy()
-    sim.run_until(lambda: sim.whole() and len(sim.archive.of(1)) >= 6, within=240)
+    sim.run_until(lambda: sim.whole() and bool(snapshots(sim)), within=240)
+    before = len(sim.archive.of(1))
+    sim.run_until(lambda: len(sim.archive.of(1)) >= before + 6, within=240)
     sim.run_until(lambda: len(sim.archive_promises.shippers()) == 1, within=20)
     return sim
 

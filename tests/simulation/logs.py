@@ -70,6 +70,7 @@ class Lineage:
     first: Entry
     seed: str | None = None  # its source snapshot: digest and revision bump
     writes: int = 0  # accepted client writes
+    started: set[MemberId] = field(default_factory=set)  # the initial members that got their data
     gone: set[MemberId] = field(default_factory=set)
     superseded_at: int | None = None  # how many writes it had when a newer generation was written
     alarms: set[Alarm] = field(default_factory=set)

@@ -110,6 +110,10 @@ class Promises:
         if record.seed is None:
             if lineage is not None and lineage.writes:
                 raise Broken(f"generation {record.generation} starts empty after {lineage.writes} writes")
+            if lineage is not None and 2 * len(lineage.started) > len(before.founders):
+                raise Broken(
+                    f"generation {record.generation} starts empty, and a quorum of {before.generation} has run"
+                )
             if before.seed is not None:
                 raise Broken(f"generation {record.generation} starts empty, and {before.generation} was restored")
             return

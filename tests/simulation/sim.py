@@ -730,6 +730,7 @@ class Sim:
         member = MemberId(number(url, token))
         if member in lineage.gone:
             raise Broken(f"initial member {member} starts after its removal")
+        lineage.started.add(member)
         return DataDir(lineage, member, lineage.first, lineage.first, lineage.first)
 
     def _join(self, machine: Machine, launch: Launch) -> DataDir | None:

@@ -10,6 +10,7 @@ from itertools import combinations
 
 import pytest
 
+from agent.archive.continuation import MOST_LISTED, continuation
 from agent.archive.expiry import expired_chunks
 from agent.archive.replay import Replay
 from agent.archive.search import MAX_SKIPPED, archive_end, chunk_with, last_chunk
@@ -305,6 +306,37 @@ def test_no_other_generation_stands_in_for_the_one_of_a_time() -> None:
     built = one_series()
     with pytest.raises(Refused, match="does not reach back"):
         a_replayer(built.sim).to_point(AtTime(built.sim.now), GenerationNumber(2))
+
+
+# ---- checking
+
+
+@pytest.mark.parametrize(("index", "first_needed"), [(10, 2), (49, 5), (50, 6), (109, 11)])
+@pytest.mark.parametrize("checked_before", [False, True])
+def test_a_check_misses_exactly_the_chunks_after_the_snapshot(
+    index: int, first_needed: int, checked_before: bool
+) -> None:
+    for number in range(1, 12):
+        built = one_series()
+        check = partial(continuation, built.store, built.snapshot(index), built.headers[-1])
+        last = check(None) if checked_before else None
+        built.harm("missing", number)
+        found = check(last)
+        assert found is not None
+        assert found.is_whole is (number < first_needed)
+
+
+def test_a_check_of_a_long_archive_is_bounded_and_still_misses_its_oldest_chunks() -> None:
+    built = Built((False,) * 3 * MOST_LISTED)
+    base = built.snapshot(1)
+    built.ship(1, 3 * MOST_LISTED, size=1)
+    whole = continuation(built.store, base, built.headers[-1], None)
+    built.sim.archive.requests.clear()
+    assert continuation(built.store, base, built.headers[-1], whole) == whole
+    assert built.sim.archive.requests["other"] == 5
+    built.harm("missing", 1, 2)
+    found = continuation(built.store, base, built.headers[-1], whole)
+    assert (whole and whole.is_whole, found and found.is_whole) == (True, False)
 
 
 # ---- expiring

@@ -52,7 +52,7 @@ def ships(sim: Sim, agent: Agent) -> Callable[[], bool]:
 def test_an_agent_dies_at_any_step_of_the_first_chunk(begin: Begin, death: Death) -> None:
     def activity() -> Activity:
         sim = begin(0, 1, archive_interval=1)
-        sim.run_until(lambda: bool(snapshots(sim)), within=120)
+        sim.run_until(sim.formed, within=120)
         (agent,) = sim.agents.values()
         return sim, agent, ships(sim, agent)
 

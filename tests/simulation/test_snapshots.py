@@ -46,7 +46,7 @@ def test_one_member_takes_them_and_never_the_leader(begin: Begin, seed: int) -> 
     sim = whole(begin, seed)
     first = turns(sim)[0]
     sim.run(6 * INTERVAL + 60)
-    assert set(takers(sim)) == {first}
+    assert set(takers(sim)[1:]) == {first}, "only a generation's first is the leader's"
     assert 6 <= len(takers(sim)) <= 8
     assert all(each.stops == 0 and each.starts == 1 for each in sim.machines.values())
 

@@ -124,6 +124,7 @@ MOMENTS = (
     "quarantine-fenced",
     "recover",
     "give-up-seat",
+    "take-first-snapshot",
     "take-snapshot",
 )
 """The rules after which a fault is most dangerous."""

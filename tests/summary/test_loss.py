@@ -14,7 +14,7 @@ from agent.model.cluster import STOP_ALARM
 from agent.model.generation import Cause
 from agent.model.ids import GenerationNumber, InstanceId
 from agent.model.known import Unknown, UnknownReason
-from agent.model.log_archive import ChunkHeader, Shipping
+from agent.model.log_archive import ChunkHeader, Continuation, Shipping
 from agent.model.log_archive import ShippingState as State
 from agent.summary import wording
 from agent.summary.values import AgentState, Health
@@ -102,6 +102,40 @@ def test_a_snapshot_has_everything_only_if_no_entry_follows(scene: Scene, index:
     for each in (A, B, C):
         scene.reports(each, revision=800, applied_index=index)
     assert found(scene) == (lost, State.OFF)
+
+
+@pytest.mark.parametrize("newest", [BEHIND, COMPLETE], ids=["busy", "idle"])
+def test_deleted_chunks_save_nothing_whatever_the_standbys_believe(scene: Scene, newest: ChunkHeader) -> None:
+    all_report(scene, State.STANDBY, newest)
+    reports(scene, C, State.SHIPPING, newest, continuation=Continuation(ex.manifest().name, 3, is_whole=False))
+    assert [scene.summary(each).backups.unsaved_seconds for each in (A, B, C)] == [SNAPSHOT_AGE] * 3
+    assert line(scene, "log archive").startswith("waiting: chunks are missing from the bucket")
+    assert scene.summary().backups.protected is False
+
+
+@pytest.mark.parametrize(
+    ("state", "newest", "protected"),
+    [
+        (State.SHIPPING, BEHIND, True),
+        (State.STANDBY, COMPLETE, True),
+        (State.OFF, None, True),
+        (State.WAITING, None, False),
+        (State.FAILING, BEHIND, False),
+    ],
+)
+def test_writes_are_protected_once_each_backup_that_is_on_works(
+    scene: Scene, state: State, newest: ChunkHeader | None, protected: bool
+) -> None:
+    all_report(scene, state, newest, 1)
+    assert scene.summary().backups.protected is protected
+    assert ("not protected" in line(scene, "at risk")) is not protected
+
+
+def test_chunks_protect_nothing_before_the_first_snapshot(scene: Scene) -> None:
+    scene.passes(1)
+    all_report(scene, State.SHIPPING, COMPLETE, snapshots=(), manifest=None)
+    assert scene.summary().backups.protected is False
+    assert line(scene, "log archive") == "waiting: it continues no snapshot yet"
 
 
 def test_a_later_snapshot_limits_the_loss(scene: Scene) -> None:

@@ -236,9 +236,27 @@ def test_a_silent_member_whose_agent_is_down_needs_the_agent(scene: Scene) -> No
     assert "systemctl start etcd-asg-agent" in scene.summary().todo
 
 
+def test_an_empty_generation_is_not_called_restored(scene: Scene) -> None:
+    scene.quiet_round(B, head=replace(ex.record(A, B, C, generation=2), created_at=NOW))
+    assert scene.summary().verdict.startswith("Healthy, but generation 2 began empty")
+
+
+@pytest.mark.parametrize(
+    ("source", "kind", "said"), [(1, "quorum-lost", True), (2, "quorum-lost", False), (1, "operator", False)]
+)
+def test_a_recovery_that_lacks_a_whole_generation_says_so(scene: Scene, source: int, kind: str, said: bool) -> None:
+    head = replace(ex.record(A, B, C, generation=3), created_at=NOW)
+    seed = ex.seed(ex.manifest(ex.snapshot_name(generation=source)))
+    scene.quiet_round(B, head=replace(head, seed=seed, cause=replace(head.cause, kind=kind)))
+    summary = scene.summary()
+    assert summary.todo.startswith("Every write to generation 2 is lost") is said
+    assert any("EVERY WRITE TO IT IS LOST" in each.text for each in summary.changes) is said
+
+
 @pytest.mark.parametrize(("minutes", "verdict"), [(58, "Healthy, but running on restored data"), (60, "Healthy: ")])
 def test_a_recovery_is_stated_for_an_hour(scene: Scene, minutes: int, verdict: str) -> None:
     head = replace(ex.record(A, B, C, generation=2), created_at=NOW - timedelta(minutes=minutes))
+    head = replace(head, seed=ex.seed(ex.manifest()))
     scene.listed = (ex.a_snapshot(ex.snapshot_name(generation=2)),)
     scene.quiet_round(B, head=head)
     assert scene.summary().verdict.startswith(verdict)

@@ -9,8 +9,8 @@ Without a proof of loss the agents wait and name the blockers. With one, the bes
     the newest sound snapshot             every        fetch and verify it; the first to finish writes the record
     a snapshot from a newer etcd          every        alert the operator: an older snapshot would lose writes
     a snapshot that S3 has archived       every        alert the operator until its restore is requested, then wait
-    none; the generation never formed     any          start the next generation empty
-    none; the generation had formed       every        alert the operator
+    none; no quorum ever started          any          start the next generation empty
+    none; a quorum may have served        every        alert the operator
 
 - A better source is given up only on proof that no instance can use it, and the record names it (see `passed_over`).
 - A snapshot wins over a surviving member if it has everything in that member's log (a member stopped for days).
@@ -29,6 +29,7 @@ from agent.decide.alerts.contradictions import alert_if_it_blocks_recovery
 from agent.decide.alerts.settings import etcd_refuses_flags
 from agent.decide.forming.first_generation import choose_initial_members, new_record, reporting_instances
 from agent.decide.forming.initial_members import able_to_start, why_left_out
+from agent.decide.forming.never_served import never_served
 from agent.decide.holding import current_hold
 from agent.decide.large_fleet import min_fleet_interval
 from agent.decide.lifecycle.terminating import hook_is_due, pending_hook
@@ -104,8 +105,11 @@ def recover(s: Situation) -> Decision | None:
         return _rescue(s, record, verdict, survivor)
     if newest is not None:
         return _restore(s, record, verdict, newest)
-    if s.o.formed is None and record.seed is None and not record.is_adopted and not verdict.with_data:
-        return _create(s, record, verdict, None, None, "it never formed, and no instance has data of it")
+    had_no_data = False if verdict.with_data else never_served(s.o, record)
+    if isinstance(had_no_data, Unknown):
+        return wait(Blocker.UNKNOWN_FACT, f"generation lost, and which of its members have started is {had_no_data}")
+    if had_no_data:
+        return _create(s, record, verdict, None, None, "no quorum of its initial members ever started, so it had no data")
     hint = (
         "run `quarantine list` on every instance, and `recover --from NAME` where it has the newest entry; "
         "`--from` also takes any data directory, a backup file, or `empty`"

@@ -11,6 +11,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 from dataclasses import replace
 
+from agent.decide.forming.never_served import has_withdrawn
 from agent.decide.large_fleet import REPORTS_SKIPPED
 from agent.decide.records.missing import lacks_own_generation
 from agent.decide.situation import Situation, do
@@ -167,6 +168,7 @@ def _report_on_generation(s: Situation, record: GenerationRecord) -> Report:
         awaited=_awaited(s),
         volume=s.disk.volume,
         moved_from=identity.peer_url if identity is not None and has_moved(s) else None,
+        never_started=has_withdrawn(s, record),
     )
     if data is ReportedData.NONE or identity is None:
         return without_data

@@ -5,13 +5,15 @@ from __future__ import annotations
 from dataclasses import replace
 
 from agent.decide.upkeep.snapshots import snapshot_turn
+from agent.model.actions import Action, BeginTask
 from agent.model.cluster import Membership, MemberStatus
 from agent.model.disk import Disk, EtcdStopped, Stage
 from agent.model.known import Unknown
-from agent.model.log_archive import Assignment
+from agent.model.log_archive import Assignment, SnapshotStart
 from agent.model.memory import Memory
 from agent.model.observation import Observation, is_settled
 from agent.model.policy import Policy
+from agent.model.work import TakeSnapshot
 
 
 def assignment(o: Observation, memory: Memory, policy: Policy, before: Assignment | None) -> Assignment | None:
@@ -43,7 +45,15 @@ def assignment(o: Observation, memory: Memory, policy: Policy, before: Assignmen
         turn=turn,
         voters=len(o.membership.managed_voters),
         snapshot=newest if newest is not None and newest.name.generation == head.generation else None,
+        begun=before.begun if before is not None and before.generation == head.generation else None,
     )
+
+
+def with_begun_snapshot(job: Assignment | None, action: Action, o: Observation) -> Assignment | None:
+    """Return the assignment with the snapshot that this action begins, so that the archive need not wait for it."""
+    if job is None or not isinstance(action, BeginTask) or action.task != TakeSnapshot(job.generation):
+        return job
+    return replace(job, begun=SnapshotStart(job.applied_index, o.wall, job.etcd_version))
 
 
 def _member_identity(disk: Disk) -> tuple[int, int | None] | None:

@@ -7,8 +7,11 @@ off, disk full), the next does within an interval, without knowing why.
 No snapshot is taken while raft's applied index has not moved. After such an idle period the same delays count from the
 first new write. Otherwise all voters would stream the same database at once.
 
+A generation without a snapshot has no backup of its writes. So the leader, the one voter that is sure to run, takes the
+first at once, and the others wait only about as long as that takes.
+
 A voter that is behind the newest snapshot takes one out of turn: see `agent.model.rollback`. So does the agent
-that ships a new series of the log archive.
+that ships a new series of the log archive, or finds that its chunks have left the bucket.
 """
 
 from __future__ import annotations
@@ -41,11 +44,23 @@ MAX_EXPIRED_PER_ROUND = 5
 TRIES_OUT_OF_TURN = 3
 """Marking undone snapshots uploads the database. After this many failures in a row, a voter waits for its turn."""
 
+FIRST_TURN = timedelta(seconds=10)
+FIRST_TURN_PER_GB = timedelta(minutes=1)
+"""How long each voter has for a generation's first snapshot before the next one takes one, too."""
+
 AWAIT_LEARNER = timedelta(seconds=30)
 """How long a snapshot waits for a new learner's first start."""
 
 RESTORE_TEST_RETRY = timedelta(hours=6)
 """The delay after a restore test that could not run. Each attempt downloads the whole database to etcd's disk."""
+
+
+def take_first_snapshot(s: Situation) -> Decision | None:
+    """Take a snapshot if this generation has none: on the leader at once, and on the other voters in turn."""
+    record, listed = s.record, s.o.snapshots
+    if record is None or isinstance(listed, Unknown) or newest_snapshot(record, listed) is not None:
+        return None
+    return take_snapshot(s)
 
 
 def take_snapshot(s: Situation) -> Decision | None:
@@ -57,15 +72,17 @@ def take_snapshot(s: Situation) -> Decision | None:
     if turn is None or not _is_due(s, record, listed, turn):
         return None
     age = last_snapshot_age(record, listed)
-    if age is not None and _awaits_a_learner(s) and not archive_needs_snapshot(s.o, s.o.manifest):
+    if age is not None and _awaits_a_learner(s) and not archive_needs_snapshot(s.o, s.memory, s.o.manifest):
         return None
     why = (
         f"generation {record.generation} has no snapshot yet"
         if age is None
         else f"the last snapshot is {age.total_seconds():.0f} s old"
     )
-    if archive_needs_snapshot(s.o, s.o.manifest):
+    if age is not None and archive_needs_snapshot(s.o, s.memory, s.o.manifest):
         why = "the log archive has started anew, and continues no snapshot yet"
+    if s.memory.snapshots.lacks_chunks_after(s.o.manifest):
+        why = "chunks of the log archive that follow the newest snapshot are missing from the bucket"
     if looks_rolled_back(s.o, s.memory, s.o.manifest, record, listed):
         why = "etcd is behind the newest snapshot: the disks may have been rolled back to an older copy"
     return do(BeginTask(TakeSnapshot(record.generation, Origin.SCHEDULE)), why)
@@ -111,13 +128,21 @@ def _is_due(s: Situation, record: GenerationRecord, listed: tuple[ListedSnapshot
     newest = newest_snapshot(record, listed)
     age = last_snapshot_age(record, listed)
     if newest is None or age is None:
-        since = s.memory.etcd.serving_since
-        return since is not None and s.o.now - since >= turn_delay(turn, s.policy)
+        return _is_turn_for_first(s, turn)
     if is_too_new(s.o.manifest, s.o.answers.of.values()) and s.o.local_is_leader:
         return True  # a downgrade has ended, and no member could restore the newest
-    if looks_rolled_back(s.o, s.memory, s.o.manifest, record, listed) or archive_needs_snapshot(s.o, s.o.manifest):
+    if looks_rolled_back(s.o, s.memory, s.o.manifest, record, listed):
+        return True
+    if archive_needs_snapshot(s.o, s.memory, s.o.manifest):
         return True
     return is_turn(s.o, s.memory, s.policy, age, turn) and not is_up_to_date(s.o.local, s.o.manifest, newest, listed)
+
+
+def _is_turn_for_first(s: Situation, turn: int) -> bool:
+    """Return whether this voter leads, or the leader and the earlier voters have had their time for the first one."""
+    assert isinstance(s.o.local, MemberStatus), "only a member with a turn asks"
+    each = min(FIRST_TURN + FIRST_TURN_PER_GB * (s.o.local.db_size_bytes / 1e9), turn_delay(1, s.policy))
+    return s.o.local.leads or s.o.now - (s.memory.etcd.serving_since or s.o.now) >= each * (turn + 1)
 
 
 def _awaits_a_learner(s: Situation) -> bool:
@@ -153,11 +178,13 @@ def looks_rolled_back(
     return lacks_revisions and turn is not None and served >= STAND_IN_AFTER * (turn + 1)
 
 
-def archive_needs_snapshot(o: Observation, newest: Manifest | Unknown | None) -> bool:
-    """Return whether this agent ships a series that cannot be replayed on the newest snapshot.
+def archive_needs_snapshot(o: Observation, memory: Memory, newest: Manifest | Unknown | None) -> bool:
+    """Return whether this agent ships a series that cannot be replayed on the newest snapshot, or misses chunks.
 
     While this instance's clock is behind the time of the last rollback, a snapshot from here would not count.
     """
+    if memory.snapshots.lacks_chunks_after(newest):
+        return True
     header = o.shipping.newest
     if header is None or o.shipping.state is not ShippingState.SHIPPING or not isinstance(newest, Manifest):
         return False

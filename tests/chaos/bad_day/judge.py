@@ -54,7 +54,7 @@ def _is_routine(line: str) -> bool:
         return "hazard" in event
     if event["message"] == "task ended":
         return event["task"] in ("TakeSnapshot", "Drill")
-    return event.get("rule") in ("take-snapshot", "expire-snapshots", "drill")
+    return event.get("rule") in ("take-first-snapshot", "take-snapshot", "expire-snapshots", "drill")
 
 
 def floods(figures: Figures) -> Iterator[str]:

@@ -150,8 +150,9 @@ AGENTS = (
         "an-adopted-cluster-starts-empty",
         "An adopted generation without a snapshot is replaced by an empty one.",
         RULES,
-        never("recovering.recover", "is_adopted"),
-        always("_check_successor", "bool(o.head.founders)"),
+        never("may_begin_empty", "is_adopted"),
+        returns("never_served.never_served", "may_begin_empty(o, record)"),
+        returns("_no_quorum_started", "True"),
     ),
     Mutant(
         "agents-defragment-unmanaged-members",

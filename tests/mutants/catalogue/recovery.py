@@ -146,9 +146,15 @@ MUTANTS = (
         "empty-where-there-was-something",
         "Nothing is left to restore from, and an empty cluster forms instead of an alert.",
         "test_a_lost_cluster_without_snapshots_only_alerts",
-        always("recovering.recover", "s.o.formed is None"),
-        always("recovering.recover", "record.seed is None"),
+        returns("never_served.never_served", "True"),
         sets("_check_successor", "no_data_is_replaced_by_an_empty_cluster", "True"),
+    ),
+    Mutant(
+        "empty-although-a-quorum-has-started",
+        "All disks are lost before formed.json is written, and an empty cluster hides that writes were acknowledged.",
+        "test_a_quorum_that_is_lost_before_formed_json_is_not_replaced_by_an_empty_cluster",
+        returns("never_served.never_served", "may_begin_empty(o, record)"),
+        returns("_no_quorum_started", "True"),
     ),
     Mutant(
         "an-initial-member-cannot-start",

@@ -1,6 +1,6 @@
 """Taking, keeping and testing snapshots, including those that S3 has archived."""
 
-from tests.mutants.mutant import Mutant, always, never, replaces, sets
+from tests.mutants.mutant import Mutant, always, never, replaces, returns, sets
 
 MUTANTS = (
     Mutant(
@@ -8,6 +8,24 @@ MUTANTS = (
         "Every member uploads the whole database at every interval.",
         "test_one_member_takes_them_and_never_the_leader",
         replaces("snapshot_turn", "index(...)", "0"),
+    ),
+    Mutant(
+        "the-first-snapshot-waits-for-the-hook",
+        "A lifecycle hook that cannot be completed leaves a new generation without any backup.",
+        "test_the_first_snapshot_does_not_wait_for_the_launching_hook",
+        returns("take_first_snapshot", "None"),
+    ),
+    Mutant(
+        "the-archive-waits-for-the-first-snapshot",
+        "The writes during a generation's first snapshot are in no backup when that snapshot is stored.",
+        "tests/simulation/test_first_seconds.py",
+        returns("with_begun_snapshot", "job"),
+    ),
+    Mutant(
+        "deleted-chunks-go-unnoticed",
+        "The agents ship chunks that no recovery can use, and status says that a second is at risk.",
+        "tests/simulation/test_deleted_backups.py",
+        returns("_are_listed", "True"),
     ),
     Mutant(
         "all-take-one-after-an-idle-period",

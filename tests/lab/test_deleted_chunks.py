@@ -1,0 +1,33 @@
+"""An operator deletes the log archive behind the agents' back."""
+
+from __future__ import annotations
+
+import pytest
+
+from tests.lab.archiving import SteadyLoad, archiving_lab, kill_at_once, write_and_archive
+from tests.lab.conftest import MakeLab
+from tests.lab.harness import wait_until
+from tests.lab.losing import manifests, root, wait_recovered
+from tests.lab.stored_chunks import chunk_keys, wait_in_archive
+
+pytestmark = [pytest.mark.lab, pytest.mark.long, pytest.mark.timeout(600)]
+
+
+def test_the_writes_before_and_after_an_emptied_archive_outlive_all_disks(make_lab: MakeLab) -> None:
+    lab = archiving_lab(make_lab)
+    bucket, prefix = root(lab)
+    with SteadyLoad(lab, 50) as load:
+        load.grows(100)
+        wait_in_archive(lab, 1, load.revision)
+        deleted = chunk_keys(lab, 1)
+        lab.aws("s3").delete_objects(Bucket=bucket, Delete={"Objects": [{"Key": prefix + each} for each in deleted]})
+        wait_until(
+            lambda: len(manifests(lab, 1)) > 1 or deleted[0] in chunk_keys(lab, 1),
+            60,
+            "a snapshot, or the archive to be written anew",
+            every_s=1,
+        )
+    late = write_and_archive(lab)
+    kill_at_once(lab, *lab.instances())
+    wait_recovered(lab, 2)
+    assert load.missing() == late.missing() == []
