@@ -213,6 +213,7 @@ def _run_loop(startup: _Startup, reporter: Reporter, watch: SummaryWatch) -> int
             Memory(bucket=BucketMemory(verdict)),
             on_exception=log_exception,
             hold_changed=watch.summariser.hold_changed,
+            snapshot_is_gone=watch.summariser.snapshot_is_gone,
         )
     startup.notifier.stopping()
     log.info("agent stopped; etcd is left as it is")

@@ -76,7 +76,7 @@ class Summariser:
         self._roster, self._facts = Roster(), Facts()
         self._made: list[Change] = []  # by actions since the last refresh
         self._reads: dict[str, tuple[datetime, Future[Facts]]] = {}
-        self._hold_changed = False
+        self._hold_changed = self._snapshot_is_gone = False
         self.history = tuple(history)
         self.summary: Summary | None = None
 
@@ -138,6 +138,12 @@ class Summariser:
         with self._lock:
             changed, self._hold_changed = self._hold_changed, False
         return changed
+
+    def snapshot_is_gone(self) -> bool:
+        """Return True once after a listing has lacked the newest snapshot. The loop of an idle cluster rarely lists."""
+        with self._lock:
+            is_gone, self._snapshot_is_gone = self._snapshot_is_gone, False
+        return is_gone
 
     def refresh(self, ask: Witnesses, *, watched: bool) -> Summary | None:
         """Return a new summary, or None before the first round. `watched` means that an operator waits for it."""
@@ -203,6 +209,8 @@ class Summariser:
             before = self._facts
             for each in news:
                 self._facts = self._facts.updated(each, now)
+            was, newest = (each.snapshots and each.snapshots.newest for each in (before, self._facts))
+            self._snapshot_is_gone |= was is not None and (newest is None or newest.name < was.name)
             hold, last = self._facts.hold, self._facts.handover
             self._hold_changed |= before.hold is not None and hold is not None and before.hold.hold != hold.hold
             self._hold_changed |= (

@@ -186,17 +186,21 @@ def run(
     *,
     on_exception: OnException = reraise,
     hold_changed: Callable[[], bool] = lambda: False,
+    snapshot_is_gone: Callable[[], bool] = lambda: False,
 ) -> None:
     """Run rounds until `stopping` returns True. Raise TooManyFailedRounds.
 
     `on_round` receives each round, or the exception that aborted it, for logs, metrics and status. It affects no
     decision. If `hold_changed` returns True, the next round reads the hold although it is not due.
+    `snapshot_is_gone` does the same for the snapshots.
     """
     memory = memory or Memory()
     failures = 0
     while not stopping():
         if hold_changed():
             memory = replace(memory, polling=memory.polling.with_due(Reads.HOLD))
+        if snapshot_is_gone():
+            memory = replace(memory, polling=memory.polling.with_due(Reads.SNAPSHOTS))
         played = attempt(Where.ROUND, partial(run_round, clients, me, memory, policy, on_exception), on_exception)
         attempt(Where.TELEMETRY, partial(on_round, played), on_exception)
         if isinstance(played, Round):

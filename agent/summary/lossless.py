@@ -1,4 +1,4 @@
-"""Reads from a generation's record whether its recovery can have lost an acknowledged write."""
+"""Reads from a generation's record which acknowledged writes its recovery can have lost."""
 
 from __future__ import annotations
 
@@ -6,6 +6,9 @@ from contextlib import suppress
 
 from agent.decide.recovery.source import source_snapshot_of
 from agent.model.generation import GenerationRecord, ReportedData
+
+EMPTY_DIGEST = "f6fc8ab6357abf85003a56c5c62683fc0d7b8be6a3ac371f05e11f43bb853268"
+"""Of the snapshot that `agent.etcd.files.empty_database` makes."""
 
 
 def had_every_volume(record: GenerationRecord) -> bool:
@@ -28,3 +31,8 @@ def lacks_predecessor(record: GenerationRecord) -> bool:
     """Return whether the agents recovered from a snapshot that is older than the whole lost generation."""
     source = source_snapshot_of(record)
     return record.cause.kind == "quorum-lost" and source is not None and source.generation < record.generation - 1
+
+
+def began_empty(record: GenerationRecord) -> bool:
+    """Return whether the generation began without keys. `recover --from empty` may restore an empty snapshot."""
+    return not record.is_adopted if record.seed is None else record.seed.sha256 == EMPTY_DIGEST

@@ -1,4 +1,4 @@
-"""An operator deletes the log archive behind the agents' back."""
+"""An operator deletes the log archive or the snapshots behind the agents' back."""
 
 from __future__ import annotations
 
@@ -6,8 +6,8 @@ import pytest
 
 from tests.lab.archiving import SteadyLoad, archiving_lab, kill_at_once, write_and_archive
 from tests.lab.conftest import MakeLab
-from tests.lab.harness import wait_until
-from tests.lab.losing import manifests, root, wait_recovered
+from tests.lab.harness import summary_of, wait_until
+from tests.lab.losing import keys, manifests, root, wait_recovered
 from tests.lab.stored_chunks import chunk_keys, wait_in_archive
 
 pytestmark = [pytest.mark.lab, pytest.mark.long, pytest.mark.timeout(600)]
@@ -31,3 +31,16 @@ def test_the_writes_before_and_after_an_emptied_archive_outlive_all_disks(make_l
     kill_at_once(lab, *lab.instances())
     wait_recovered(lab, 2)
     assert load.missing() == late.missing() == []
+
+
+def test_an_idle_cluster_replaces_a_snapshot_that_status_misses(make_lab: MakeLab) -> None:
+    lab = archiving_lab(make_lab)
+    bucket, prefix = root(lab)
+
+    def is_protected() -> bool:
+        return all(summary_of(each).get("backups", {}).get("protected") for each in lab.instances())
+
+    wait_until(is_protected, 60, "every agent to know the snapshot")
+    deleted = [{"Key": prefix + each} for each in keys(lab, "snapshots/")]
+    lab.aws("s3").delete_objects(Bucket=bucket, Delete={"Objects": deleted})
+    wait_until(lambda: is_protected() and manifests(lab, 1), 120, "a new snapshot", every_s=1)

@@ -96,6 +96,17 @@ def test_a_release_reaches_the_loop_of_an_agent_whose_status_is_asked(scene: Sce
     assert [scene.agents[B].hold_changed() for _ in range(2)] == [True, False]
 
 
+def test_a_deleted_snapshot_reaches_the_other_agents_and_their_loops_once(scene: Scene) -> None:
+    scene.passes(15)
+    scene.summary(B)
+    assert not scene.agents[B].snapshot_is_gone()
+    scene.listed = ()
+    scene.passes(15)
+    scene.summary(B)
+    assert scene.summary(C, watched=False).backups.protected is False
+    assert [scene.agents[C].snapshot_is_gone() for _ in range(2)] == [True, False]
+
+
 def test_only_news_asks_for_a_refresh(scene: Scene) -> None:
     scene.passes(3)
     assert not scene.quiet_round(B)

@@ -10,9 +10,10 @@ from typing import Any
 
 import pytest
 
+from agent.etcd.files.empty_database import empty_snapshot
 from agent.model.actions import AlertOperator, Decision, FileReport, HeartbeatHook
 from agent.model.fleet import InstanceState
-from agent.model.generation import FIRST_GENERATION
+from agent.model.generation import FIRST_GENERATION, SourceSnapshot
 from agent.model.hold import Hold
 from agent.model.known import Unknown, UnknownReason
 from agent.model.reasons import Reason
@@ -236,8 +237,11 @@ def test_a_silent_member_whose_agent_is_down_needs_the_agent(scene: Scene) -> No
     assert "systemctl start etcd-asg-agent" in scene.summary().todo
 
 
-def test_an_empty_generation_is_not_called_restored(scene: Scene) -> None:
-    scene.quiet_round(B, head=replace(ex.record(A, B, C, generation=2), created_at=NOW))
+@pytest.mark.parametrize(
+    "seed", [None, ex.seed(ex.manifest(sha256=empty_snapshot()[1].hex()))], ids=["plain", "bumped"]
+)
+def test_an_empty_generation_is_not_called_restored(scene: Scene, seed: SourceSnapshot | None) -> None:
+    scene.quiet_round(B, head=replace(ex.record(A, B, C, generation=2), created_at=NOW, seed=seed))
     assert scene.summary().verdict.startswith("Healthy, but generation 2 began empty")
 
 
