@@ -209,7 +209,7 @@ class Summariser:
             before = self._facts
             for each in news:
                 self._facts = self._facts.updated(each, now)
-            was, newest = (each.snapshots and each.snapshots.newest for each in (before, self._facts))
+            was, newest = (each.snapshots.newest if each.snapshots else None for each in (before, self._facts))
             self._snapshot_is_gone |= was is not None and (newest is None or newest.name < was.name)
             hold, last = self._facts.hold, self._facts.handover
             self._hold_changed |= before.hold is not None and hold is not None and before.hold.hold != hold.hold

@@ -114,7 +114,9 @@ def _check_successor(record: GenerationRecord, o: Observation, memory: Memory) -
     """Replace only a generation that can never come back, and never from less data than has survived."""
     if not isinstance(o.head, GenerationRecord) or isinstance(o.reports, Unknown):
         return ("the previous generation is unknown",)
-    never_had_data = o.formed is None and o.head.seed is None and _no_quorum_started(o.head, o) and not _reports_with_data(o)
+    never_had_data = (
+        o.formed is None and o.head.seed is None and _no_quorum_started(o.head, o) and not _reports_with_data(o)
+    )
     return (
         _check_loss(o, memory)
         + check_best_source(record, _reports_with_data(o), o, memory)

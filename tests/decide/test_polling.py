@@ -229,11 +229,11 @@ class TestSnapshots:
         assert asked(rested.remembering(behind_since=NOW - timedelta(minutes=minutes - 0.1)), 5) == frozenset()
 
     @pytest.mark.parametrize("seen_by", [A, B, C])
-    def test_in_an_idle_cluster_one_voter_lists_them_once_a_day(self, seen_by: InstanceId) -> None:
+    def test_in_an_idle_cluster_one_voter_lists_them_once_an_hour(self, seen_by: InstanceId) -> None:
         """Nothing was written since: the index stands still."""
         idle = self.listed(60 * 23, seen_by, read=60 * 20, index=1000)
-        assert Reads.SNAPSHOTS not in asked(idle, 86_399)
-        assert (Reads.SNAPSHOTS in asked(idle, 86_400)) == (seen_by == B)
+        assert Reads.SNAPSHOTS not in asked(idle, 3599)
+        assert (Reads.SNAPSHOTS in asked(idle, 3600)) == (seen_by == B)
 
     @pytest.mark.parametrize("seen_by", [A, B, C])
     def test_all_voters_list_them_until_one_exists(self, seen_by: InstanceId) -> None:

@@ -44,11 +44,12 @@ def test_a_snapshot_makes_up_for_it_within_a_minute(
     sim.run(5)
     DELETIONS[what](sim)
     sim.run(NOTICED_AND_SAVED_WITHIN)
+    taken = snapshots(sim)
     sim.raft.idle = False
-    sim.run(10)
+    sim.run(40)
     written = sim.kept()
     sim.run(2)
-    assert len(snapshots(sim)) <= 2 + (what == "the snapshots")
+    assert snapshots(sim) == taken, "the agents keep missing chunks"
     all_are_lost(sim)
     recovers(sim)
     assert written <= sim.kept()
