@@ -39,9 +39,5 @@ def has_withdrawn(s: Situation, record: GenerationRecord) -> bool:
     identity = s.identity
     if identity is None or not may_begin_empty(s.o, record) or not isinstance(s.o.claim, Claim):
         return False
-    gave_up = (identity.generation, identity.instance, identity.stage) == (
-        record.generation,
-        s.me.instance,
-        Stage.ADDING,
-    )
-    return gave_up and s.disk.data is Data.EMPTY
+    is_own = (identity.generation, identity.instance) == (record.generation, s.me.instance)
+    return is_own and identity.stage is Stage.ADDING and s.disk.data is Data.EMPTY

@@ -109,9 +109,7 @@ def recover(s: Situation) -> Decision | None:
     if isinstance(had_no_data, Unknown):
         return wait(Blocker.UNKNOWN_FACT, f"generation lost, and which of its members have started is {had_no_data}")
     if had_no_data:
-        return _create(
-            s, record, verdict, None, None, "no quorum of its initial members ever started, so it had no data"
-        )
+        return _create(s, record, verdict, None, None, "no quorum of its members ever started, so it had no data")
     hint = (
         "run `quarantine list` on every instance, and `recover --from NAME` where it has the newest entry; "
         "`--from` also takes any data directory, a backup file, or `empty`"
