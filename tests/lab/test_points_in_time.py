@@ -42,7 +42,7 @@ from tests.lab.losing import (
 )
 from tests.lab.mixed_fleet import Versions
 from tests.lab.shell import type_on
-from tests.lab.test_auth import PASSWORD, guarded
+from tests.lab.test_auth import PASSWORD, guarded, turn_on
 from tests.pages import Blocks, runs
 from tests.releases import CHECKOUT, Release, each_release
 
@@ -327,3 +327,19 @@ def test_released_agents_follow_once_a_corrupt_alarm_is_disarmed(
     recover(lab, "--at", str(point))
     wait_recovered(lab, 2)
     assert read(lab, "state/") == {"state/": "wanted"}
+
+
+def test_the_plan_says_that_authentication_goes_off(make_lab: MakeLab, tmp_path: Path) -> None:
+    password_file = tmp_path / "password"
+    password_file.write_text(PASSWORD)
+    password_file.chmod(0o600)
+    lab = make_lab(settings={**SETTINGS, "auth": {"user": "root", "password_file": str(password_file)}}, pace=PACE)
+    wait_whole(lab, 3)
+    wait_snapshot(lab, 1)
+    before = archived(lab, "state/", "open")
+    turn_on(lab, etcd_versions.default())
+    with members.as_user("root", PASSWORD):
+        after = archived(lab, "state/", "guarded")
+    for point, goes_off in ((before, True), (after, False)):
+        warnings = recover(lab, "--at", str(point), "--dry-run")["plan"]["warnings"]
+        assert any("AUTHENTICATION GOES OFF: it is on in the living cluster" in each for each in warnings) is goes_off
