@@ -49,6 +49,7 @@ from agent.decide.recovery.manual import (
 from agent.decide.recovery.point_plans import DELETES_GO_ON, revisions_after
 from agent.decide.recovery.points import Reached
 from agent.decide.recovery.report import Liveness, RecoveryReport, liveness_of, without_fresh_report
+from agent.decide.recovery.revisions import NOT_RAISED
 from agent.decide.recovery.source_checks import Access, check_backup
 from agent.etcd.files.empty_database import empty_snapshot
 from agent.model.cluster import Membership
@@ -77,6 +78,7 @@ if TYPE_CHECKING:
 
 
 EXIT_FAILED = 1
+STARTS_LATER = "the next generation starts only after `hold off`"
 
 DESCRIPTION = """\
 The agents recover a cluster automatically once they can prove that it will never have a leader again. Without that
@@ -298,8 +300,7 @@ def recover(
     except Refused as refused:
         _print_refusal(report, request, output, refused)
         raise
-    hold = hold if plan.initial_members else None
-    held = () if hold is None else (f"the next generation starts only after `hold off`: the cluster is {hold}",)
+    held = (f"{STARTS_LATER}: the cluster is {hold}",) if hold is not None and plan.initial_members else ()
     plan = replace(plan, warnings=(*plan.warnings, *held))
     output.write(_plan_lines(plan))
 
@@ -312,7 +313,8 @@ def recover(
     if prepared is not None:
         source = _with_manifest(source, prepared.store())
     if isinstance(source, FromNothing) and plan.bump_revision:
-        source = FromNothing(_import_empty_snapshot(clients, store, report))
+        source = FromNothing(_import_empty_snapshot(clients, store, report, plan))
+        bumps = False if source.manifest is None else bumps
     source = _verified_source(clients, store, report, source, 0 if found is None else found.revision)
     if opened is not None and plan.stop_first:
         message = f"the data is saved, but NOTHING IS RECOVERED YET: {plan.stop_first}"
@@ -521,9 +523,18 @@ def import_snapshot(
     return _commit_import(clients, store, report, name, uploaded)
 
 
-def _import_empty_snapshot(clients: RecoveryTarget, store: SourceStore, report: RecoveryReport) -> Manifest:
+def _import_empty_snapshot(
+    clients: RecoveryTarget, store: SourceStore, report: RecoveryReport, plan: RecoveryPlan
+) -> Manifest | None:
+    """Return None if S3 refuses it and no cluster may be alive: this last resort must work without snapshots."""
     name = SnapshotName(IMPORTED_GENERATION, 0, report.o.now.replace(microsecond=0))
-    return _commit_import(clients, store, report, name, store.upload(name, empty_snapshot(), lambda _: None))
+    try:
+        return _commit_import(clients, store, report, name, store.upload(name, empty_snapshot(), lambda _: None))
+    except Refused as refused:
+        if plan.risk:
+            raise
+        _say(f"  ! {NOT_RAISED}. That needs an empty snapshot, and {refused}")
+        return None
 
 
 def _commit_import(

@@ -375,6 +375,22 @@ def test_an_empty_generation_has_no_source_snapshot_without_a_bump() -> None:
     assert desk.store.read == desk.store.committed == []
 
 
+def test_an_empty_generation_replaces_a_lost_one_although_no_snapshot_can_be_stored(
+    capsys: pytest.CaptureFixture[str],
+) -> None:
+    class Denied(FakeStore):
+        def upload(self, *_: Any) -> Any:
+            raise Refused("s3:PutObject was denied")
+
+    with pytest.raises(Refused, match="was denied"):
+        Desk([ALIVE], store=Denied()).recover(CERTAIN, source="empty")
+    desk = Desk([NO_DATA], store=Denied())
+    assert desk.recover(source="empty", as_json=True) == 0
+    out, err = capsys.readouterr()
+    assert (desk.record.seed, "revisions are not raised" in err) == (None, True)
+    assert '"bump_revision": 0' in out
+
+
 def test_an_empty_generation_begins_above_the_old_revisions(capsys: pytest.CaptureFixture[str]) -> None:
     desk = Desk([NO_DATA])
     assert desk.recover(source="empty", dry_run=True) == 0

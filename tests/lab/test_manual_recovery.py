@@ -171,12 +171,20 @@ def test_without_any_data_the_agents_alert_until_an_operator_starts_empty(
         done = on_machine(lab, lab.instances()[0], "recover", "--from", "empty", "--yes", "--why", "the data is gone")
         assert done.returncode == 0, done.stdout + done.stderr
         record = wait_recovered(lab, 2)
-        assert record["seed"]["bump_revision"] >= 10**9
+        assert (record["seed"], "revisions are not raised" in done.stderr) == (None, True)
         assert record["cause"]["kind"] == "operator"
         assert generations(lab) == [1, 2]
         assert cluster_ids(lab) != {int(document(lab, formed_key(1))["cluster_id"], 16)}
         wait_until(lambda: not any(alerts(each) for each in lab.instances()), 20, "the alerts to end")
         assert [members.get_prefix(address, "ledger/") for address in lab.addresses()] == [{}, {}, {}]
+
+        lab.clear_faults()
+        before = wait_until(lambda: members.put(lab.addresses()[0], "ledger/", "v"), 60, "a write")
+        again = on_machine(lab, lab.instances()[0], "recover", "--from", "empty", "--yes", "--replace-living-cluster")
+        assert again.returncode == 0, again.stdout + again.stderr
+        wait_recovered(lab, 3)
+        assert [members.get_prefix(address, "ledger/") for address in lab.addresses()] == [{}, {}, {}]
+        assert wait_until(lambda: members.put(lab.addresses()[0], "k", "v"), 60, "a write") > before + 10**9
 
 
 def all_alert(lab: Lab) -> bool:
