@@ -296,10 +296,11 @@ def test_an_etcd_that_cannot_map_its_database_is_no_fault_of_the_data(version: E
     """Only etcd's log has the cause. The panic that follows says "failed to open database"."""
     small = a_tool_that("etcd", f"ulimit -v 4000000; exec {version.etcd}", copy.parent)
     with (
-        pytest.raises(Unavailable, match="cannot allocate memory"),
+        pytest.raises((Unavailable, Refused), match="cannot allocate memory") as raised,
         scratch_etcd(small, copy, "x", force_new_cluster=True),
     ):
         pytest.fail("it serves")
+    assert isinstance(raised.value, Unavailable)
 
 
 @pytest.mark.parametrize("end", ["exit 1", "echo 'panic: nil pointer'; exit 2", "echo 'panic: crc mismatch'; exit 2"])
