@@ -2,6 +2,7 @@
 
 - Chunks of a generation newer than the given one are never touched, and its own newest chunk always stays.
 - If the archive continues none of a generation's kept snapshots, nothing of that generation is deleted.
+- Nor is anything if no readable series continues a kept snapshot, and one that S3 has archived may.
 - A snapshot keeps its chunks in every series that has its last entry. Several series have that entry if one starts
   where another ends, or after a rollback.
 """
@@ -15,6 +16,7 @@ from itertools import groupby
 
 from agent.archive.search import archive_end, chunk_with, series_ends, valid_manifests
 from agent.interfaces import ChunkStore
+from agent.model.archived import Archived
 from agent.model.ids import GenerationNumber
 from agent.model.log_archive import ChunkHeader
 from agent.model.policy import Policy
@@ -65,11 +67,19 @@ def _oldest_needed(
     if end is None or end.header is None:
         return 1
     ends = tuple(series_ends(store, end.header))
-    starts = filter(None, (_start_for(store, ends, base) for base in _oldest_first(names, manifest)))
+    earlier = ends[-1].series.first_chunk - 1
+    is_hidden = earlier > 0 and _has_archived(store, generation, earlier)
+    found = (_start_for(store, ends, base) or int(is_hidden) for base in _oldest_first(names, manifest))
+    starts = filter(None, found)
 
     # A rollback repeats revisions, so the snapshot with the lowest one need not start first.
     spans_a_rollback = len({each.series.rolled_back_at for each in ends}) > 1
     return min(starts, default=1) if spans_a_rollback else next(starts, 1)
+
+
+def _has_archived(store: ChunkStore, generation: GenerationNumber, up_to: int) -> bool:
+    """Return whether S3 has archived one of these chunks. None is readable, so their series is unknown."""
+    return any(isinstance(store.header(generation, each.number), Archived) for each in store.listed(generation, up_to))
 
 
 def _oldest_first(

@@ -359,6 +359,16 @@ def test_chunks_expire_up_to_the_oldest_kept_snapshot_once_they_are_a_minute_old
     assert [built.expired(keep) for keep in (3, 2, 1)] == [[], [1, 2, 3, 4], list(range(1, 11))]
 
 
+def test_a_series_that_s3_has_archived_stays_while_a_kept_snapshot_may_need_it() -> None:
+    built = one_series()
+    for each in built.sim.archive.of(ONE).values():
+        each.is_archived = True
+    built.ship(150, 200)
+    built.snapshot(150)
+    built.sim.skip(60)
+    assert [built.expired(keep) for keep in (2, 1)] == [[], list(range(1, 12))]
+
+
 def test_nothing_expires_for_a_generation_without_a_snapshot() -> None:
     built = one_series()
     built.snapshot(45)
