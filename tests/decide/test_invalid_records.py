@@ -97,6 +97,7 @@ REFUSED = {
 
 @pytest.mark.parametrize("why", REFUSED)
 def test_in_doubt_the_operator_must_name_a_source(why: str) -> None:
+    assert isinstance(REFUSED[why], Refusal)
     assert why in REFUSED[why].why
     assert "--from" in REFUSED[why].why
 

@@ -100,8 +100,10 @@ def test_a_number_that_is_taken_is_not_used_again() -> None:
 
 
 def test_the_reports_of_released_agents_are_enough() -> None:
-    plan = planned(emptied(*(disk(each, position=None, members=()) for each in (A, B, C))))
-    assert (plan.record.generation, plan.warnings) == (3, ())
+    """They name only the generation."""
+    unsaid = {"position": None, "members": (), "cluster_id": None, "member_id": None, "volume": None}
+    plan = planned(emptied(*(disk(each, **unsaid) for each in (A, B, C))))
+    assert (plan.record.generation, plan.formed, len(plan.volumes), len(plan.warnings)) == (3, None, 3, 3)
 
 
 REFUSED = {
@@ -119,6 +121,7 @@ REFUSED = {
 
 @pytest.mark.parametrize("why", REFUSED)
 def test_nothing_is_written_in_doubt(why: str) -> None:
+    assert isinstance(REFUSED[why], Refusal)
     assert why in REFUSED[why].why
 
 

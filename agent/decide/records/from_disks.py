@@ -58,10 +58,10 @@ def plan_from_disks(
     refusal = _unknown_name(facts, left, exclude) or _unseen(facts, left, exclude) or _rival(facts, own, left)
     if refusal is not None:
         return refusal
-    if cluster is None or not voters:
+    if all(each.trouble for each in disks):
         names = ", ".join(each.instance for each in own)
         return Refusal(
-            f"no member's data of generation {generation} is left in place: run `recover --from` with the newest "
+            f"no usable data of generation {generation} is left in place: run `recover --from` with the newest "
             f"data directory or entry of quarantine/ on {names}"
         )
     initial = {each.instance: each.peer_url for each in disks}
@@ -72,7 +72,7 @@ def plan_from_disks(
     return Records(
         record=new_record(facts, generation, initial, cause),
         claims=tuple(Claim(name, facts.o.nonce) for name in initial),
-        formed=left.formed or Formed(cluster, voters),
+        formed=left.formed or (Formed(cluster, voters) if cluster and voters else None),
         volumes=_entries(facts, generation, left, exclude),
         handover=handover,
         warnings=tuple(_warnings(facts, disks, exclude, handover)),
@@ -256,6 +256,8 @@ def _warnings(
             yield f"{each.instance} has data of the older generation {each.generation}, which is kept in quarantine"
         elif each.trouble:
             yield f"{each.instance} is no source, and may have more: {each.trouble}"
+        elif each.cluster_id is None:
+            yield f"the agent on {each.instance} names no cluster: make sure that its data is this cluster's"
     if handover is not None:
         names = ", ".join(map(str, handover.members))
         yield f"members have no agent ({names}), so an open adoption is recorded, and the agents recover nothing"
