@@ -101,7 +101,7 @@ def counted(pieces: Iterator[bytes], digest: SnapshotDigest, on_bytes: OnBytes) 
 
 def no_trailer(what: str) -> Callable[[int], Refused]:
     """Return a function that builds the error for an imported file without etcd's trailer."""
-    hint = "import what `etcdctl snapshot save` wrote; a copy of member/snap/db has no digest to check it by"
+    hint = "a copy of member/snap/db has no digest, so checking it needs room for two copies in TMPDIR"
     return lambda size: refused(
         what, f"its {size} bytes do not end in etcd's digest (size % {SECTOR} must be {TRAILER_BYTES})", hint
     )

@@ -26,7 +26,6 @@ from agent.daemon.wiring import OperatorClients, login, replay_etcd
 from agent.decide.recovery.imports import generation_of
 from agent.etcd.client import EtcdClient
 from agent.etcd.files import bolt
-from agent.etcd.files.btree import Tree
 from agent.host import operators_data
 from agent.host.etcd_restore import HEADROOM_BYTES
 from agent.host.scratch import translate_copy_errors
@@ -153,8 +152,8 @@ class Sources:
     def _opened(
         self, source: str, copy: Copy, report: RecoveryReport, unmanaged: tuple[ClientUrl, ...] = ()
     ) -> OpenedSource:
-        with translate_copy_errors(source), copy.path.open("rb", buffering=0) as file:
-            size_bytes = Tree(file.fileno()).meta.size_bytes + TRAILER_BYTES
+        with translate_copy_errors(source):
+            size_bytes = bolt.size_bytes(copy.path) + TRAILER_BYTES
             contents = bolt.backup_inspection(copy.path)
         members = [each.id for each in copy.original.members]
         generation = generation_of(report, copy.cluster_id, members, copy.identity)

@@ -26,7 +26,7 @@ from agent.etcd.files.inspection import RECEIVED_NAME, read_files
 from agent.etcd.files.tail import LogTail
 from agent.host import identity_file, quarantine
 from agent.host.client import EtcdBinary
-from agent.host.scratch_database import ReplayEtcd, ScratchDatabase
+from agent.host.scratch_database import ReplayEtcd, ScratchDatabase, require_room
 from agent.host.scratch_etcd import scratch_etcd
 from agent.model.disk import Identity
 from agent.model.faults import Refused, Unavailable
@@ -140,6 +140,7 @@ def copy_file(what: str, pieces: Iterable[bytes], folder: Path, etcd: ReplayEtcd
         if not has_digest:
             _require_version(what, contents, etcd)
             with _applying(what):
+                require_room(folder, path.stat().st_size)
                 ScratchDatabase.open(etcd, path).with_entries(()).discard()
     kind = ImportKind.SNAPSHOT_FILE if has_digest else ImportKind.DATABASE
     return Copy(path, kind, contents, LogEnd(contents.term, contents.consistent_index))

@@ -58,6 +58,11 @@ def planned(report: RecoveryReport, found: Manifest, *exclude) -> RecoveryPlan |
     return plan_recovery(report, FromSnapshot(found, is_stored=False), exclude, True)
 
 
+def why(result: RecoveryPlan | Refusal) -> str:
+    assert isinstance(result, Refusal)
+    return result.why
+
+
 def test_a_manifest_keeps_the_origin_of_an_import() -> None:
     for each in (OF_A_MEMBER, an_import(generation=None, cluster_id=None)):
         assert Manifest.from_json(each.to_json()) == each
@@ -137,7 +142,7 @@ def test_without_a_known_source_there_is_no_comparison() -> None:
 
 
 def test_a_living_cluster_is_not_replaced_from_data_of_a_newer_etcd() -> None:
-    assert "cannot start" in planned(living(), replace(an_import(), etcd_version="3.6")).why
+    assert "cannot start" in why(planned(living(), replace(an_import(), etcd_version="3.6")))
 
 
 # ---- members without an agent ----------------------------------------------------------------------------------------
@@ -154,20 +159,20 @@ def test_a_member_that_runs_is_only_saved(exclude: tuple) -> None:
 @pytest.mark.parametrize("report", [NO_DATA, IN_HANDOVER], ids=["another cluster's", "in a handover"])
 def test_the_record_waits_until_the_saved_member_is_stopped_and_excluded(report: RecoveryReport) -> None:
     report, source = replace(report, listed=(a_snapshot(OF_A_MEMBER.name),)), FromSnapshot(OF_A_MEMBER)
-    assert f"answer at {URL}" in plan_recovery(report, replace(source, still_running=(URL,)), (EXCLUDED,), True).why
-    assert "add --exclude unmanaged" in plan_recovery(report, source, (), True).why
+    assert f"answer at {URL}" in why(plan_recovery(report, replace(source, still_running=(URL,)), (EXCLUDED,), True))
+    assert "add --exclude unmanaged" in why(plan_recovery(report, source, (), True))
     assert plan_recovery(report, source, (EXCLUDED,), True).initial_members
 
 
 def test_a_member_that_only_accepts_connections_is_not_stopped() -> None:
     restarted = replace(IN_HANDOVER, unmanaged_up=frozenset({ClientUrl(URL)}))
-    assert f"answer at {URL}" in planned(restarted, an_import(), EXCLUDED).why
-    assert f"answer at {URL}" in plan_recovery(restarted, FromSurvivor(), (EXCLUDED,), True).why
+    assert f"answer at {URL}" in why(planned(restarted, an_import(), EXCLUDED))
+    assert f"answer at {URL}" in why(plan_recovery(restarted, FromSurvivor(), (EXCLUDED,), True))
 
 
 def test_no_refusal_advises_to_stop_them_without_saving_the_best() -> None:
     for source, exclude in ((FromSurvivor(), ()), (FromSurvivor(), (EXCLUDED,)), (FromSnapshot(manifest()), ())):
-        assert f"`recover --from {OTHER_URL}` saves them" in plan_recovery(ANSWERING, source, exclude, True).why
+        assert f"`recover --from {OTHER_URL}` saves them" in why(plan_recovery(ANSWERING, source, exclude, True))
 
 
 @pytest.mark.parametrize("source", [FromSurvivor(), FromSnapshot(manifest())])

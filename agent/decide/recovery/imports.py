@@ -111,7 +111,7 @@ def _with_more(known: list[KnownSource], end: LogEnd, revision: int) -> Iterator
 def _replaces_all(newest: GenerationNumber, imported: Imported, known: list[KnownSource]) -> str:
     whose = f"of generation {imported.generation}"
     if imported.generation is None:
-        whose = "of another cluster, or of an earlier generation"
+        whose = f"not known to be of generation {newest}, and may be another cluster's"
     best = f", which {known[0].what} has to revision {known[0].revision} or later" if known else ""
     return f"this data is {whose}: it replaces ALL of generation {newest}{best}"
 
