@@ -889,6 +889,21 @@ def reboot_is_sound(o: Observation, memory: Memory) -> None:
 # ---- the hold
 
 
+def deletion_is_sound(action: ExpireCopies, example: Example) -> None:
+    o = example.o
+    assert example.policy.expire_quarantine
+    assert o.hold is None
+    assert o.disk.identity.generation == o.head.generation
+    assert o.disk.identity.cluster_id == o.membership.cluster_id
+    assert [each for each in o.snapshots if each.sound and each.name.generation == o.head.generation]
+    assert max(each.name for each in o.copies) not in action.names, "the newest copy stays"
+    sound = {each.name for each in o.snapshots if each.sound}
+    sources = [each.manifest for each in o.ancestry if each.manifest is not None and each.manifest.name in sound]
+    for copy in (each for each in o.copies if each.name in action.names):
+        assert copy.volume == o.disk.volume
+        assert [each for each in sources if each.cluster_id == copy.cluster_id and each.end >= copy.position.end]
+
+
 def hold_is_respected(action: Action, example: Example) -> None:
     """An action that a hold forbids needs the bucket's last answer to be no hold, and no hold tag."""
     o, memory = example.o, example.memory
@@ -970,6 +985,8 @@ def is_sound(action: Action, example: Example) -> None:
             formed_is_sound(action, example)
         case PutInPlace():
             placing_is_sound(action, example)
+        case ExpireCopies():
+            deletion_is_sound(action, example)
         case ExpireSnapshots():
             expiry_is_sound(action, example)
         case BeginTask():

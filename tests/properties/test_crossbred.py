@@ -21,6 +21,7 @@ from agent.model.actions import (
     BeginTask,
     CreateGeneration,
     Disarm,
+    ExpireCopies,
     ExpireSnapshots,
     FileReport,
     LetGroupReplace,
@@ -44,6 +45,7 @@ from tests.decide import examples as told
 from tests.decide.archive_examples import SERIES, ending_with, header
 from tests.decide.examples import LONG_AGO, NONCE, NOW, SILENT, A, B, C, D, E, Example
 from tests.decide.hung_examples import one_hangs, reporting, two_hang
+from tests.decide.test_expiring_copies import after_two_nights
 from tests.decide.test_replaying import within_the_grace
 from tests.memories import FIELDS
 from tests.properties.oracle import is_sound
@@ -330,6 +332,12 @@ def test_no_safety_check_rejects_a_sound_decision() -> None:
     for example in with_one_thing_changed():
         remembered = replace(example, memory=remember(example.memory, example.o, example.policy))
         assert remembered.checked.action == remembered.decided.action, remembered.checked.because
+
+
+def test_variations_of_an_expiring_copy_are_decided_soundly_and_pass_the_safety_checks() -> None:
+    examples = (after_two_nights().seeing(**{name: value}) for name, values in SEEN.items() for value in values)
+    deleting = [each for each in examples if isinstance(each.decided.action, ExpireCopies)]
+    assert {must_be_sound(each) for each in deleting} == {ExpireCopies}
 
 
 def test_variations_of_hung_instances_are_decided_soundly_and_pass_the_safety_checks() -> None:
