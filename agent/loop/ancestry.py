@@ -11,7 +11,7 @@ from agent.interfaces import Bucket, Clients
 from agent.model.faults import try_read
 from agent.model.generation import GenerationRecord
 from agent.model.ids import GenerationNumber
-from agent.model.known import Unknown
+from agent.model.known import Unknown, known_or
 from agent.model.observation import Observation
 from agent.model.quarantine import Ancestor
 
@@ -38,6 +38,7 @@ def _ancestry(bucket: Bucket, newest: GenerationNumber, wanted: Collection[Gener
         source = source_name(ancestor)
         if source is None or source.generation >= number:
             break
-        found.append(replace(ancestor, manifest=bucket.manifest(source)) if source.generation in wanted else ancestor)
+        manifest = try_read(partial(bucket.manifest, source)) if source.generation in wanted else None
+        found.append(replace(ancestor, manifest=known_or(manifest, None)))  # an unreadable one keeps only its own copy
         number = source.generation
     return tuple(found)

@@ -243,6 +243,13 @@ class TestChoosingTheLog:
             b = data_report(B, A, C, D, E, running=running)
             assert_waits(self.five(a, b), Blocker.RESCUE, "i-b has")
 
+    def test_only_an_equal_log_gets_a_turn(self) -> None:
+        a, b = data_report(A, B, C, D, E), data_report(B, A, C, D, E)
+        late = {"proven_lost": 1, "proven_lost_since": A_MINUTE_AGO}
+        assert task_of(self.five(a, b).remembering(**late)) == STREAM
+        longer = replace(b, position=replace(POSITION, last_index=1001))
+        assert_waits(self.five(a, longer).remembering(**late), Blocker.RESCUE, "i-b has")
+
     def test_the_next_best_log_is_used_if_a_rescue_is_impossible(self) -> None:
         b = data_report(B, A, C, D, E, position=LogPosition(7, 1010, 1010), trouble="etcd panics on it")
         assert isinstance(task_of(self.five(data_report(A, B, C, D, E), b)), TakeSnapshot)

@@ -7,7 +7,7 @@ from datetime import timedelta
 
 import pytest
 
-from agent.decide.recovery.replaying import TURN
+from agent.decide.recovery.turns import TURN
 from agent.model.actions import AlertOperator, BeginTask, CreateGeneration, Wait
 from agent.model.archived import Archived
 from agent.model.generation import PASSED_OVER, LeaderView

@@ -100,6 +100,24 @@ def test_a_raft_log_is_not_given_up_for_a_fault_of_its_instance(begin: Begin, ou
     assert held <= sim.kept()
 
 
+def test_an_equal_raft_log_stands_in_for_one_that_cannot_be_rescued(begin: Begin) -> None:
+    sim = backed_up(begin, 0, 5)
+    sim.run(10)
+    sim.raft.idle = True
+    sim.run(5)
+    *others, second, first = sorted(sim.live())
+    for each in (first, second):
+        sim.stop(each)
+    lose(sim, *others)
+    sim.raft.idle, sim.scratch_failure = False, lambda machine: HOST_FAULTS[1] if machine.id == first else None
+    for each in (first, second):
+        sim.reboot(each)
+    replace_the_lost(sim, within=5)
+    recovers(sim)
+    assert any(f"{first}'s RescueLog fails" in line for line in sim.story)
+    assert (sim.acknowledged() <= sim.kept(), passed_over(sim)) == (True, "")
+
+
 def test_a_damaged_raft_log_is_given_up_and_named(begin: Begin) -> None:
     sim = backed_up(begin, 0)
     survivor = a_stopped_survivor(sim)

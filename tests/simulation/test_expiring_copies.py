@@ -16,7 +16,7 @@ from tests.simulation.kept import KeptSim
 from tests.simulation.kept_walk import KEPT_FAULTS, kept_trial_of, play_kept
 from tests.simulation.logs import acknowledged
 from tests.simulation.machines import Broken
-from tests.simulation.scenarios import a_follower, lose, recovers, replace_the_lost, seeds, set_faults
+from tests.simulation.scenarios import a_follower, archive, lose, recovers, replace_the_lost, seeds, set_faults
 from tests.simulation.test_kept_volumes import Kept, kept, nothing_is_lost  # noqa: F401 - a fixture
 from tests.simulation.walk import draw
 
@@ -70,6 +70,14 @@ def test_a_group_that_sleeps_at_night_keeps_one_copy_on_each_volume(kept: Kept, 
         nights(sim, 1)
         assert generations_kept(sim) == [[night]] * instances
     assert nothing_is_lost(sim)
+
+
+def test_a_manifest_that_cannot_be_read_keeps_only_its_own_copy(kept: Kept) -> None:
+    sim = kept(0, 3)
+    nights(sim, 1)
+    archive(sim, sim.newest().seed.manifest)
+    nights(sim, 3)
+    assert generations_kept(sim) == [[1, 4]] * 3
 
 
 @pytest.mark.parametrize("seed", seeds(4))

@@ -33,12 +33,12 @@ from agent.decide.forming.never_served import never_served
 from agent.decide.holding import current_hold
 from agent.decide.large_fleet import min_fleet_interval
 from agent.decide.lifecycle.terminating import hook_is_due, pending_hook
-from agent.decide.recovery import archiving, passed_over
+from agent.decide.recovery import archiving, passed_over, turns
 from agent.decide.recovery.loss import Lost, NotProven, judge_loss
 from agent.decide.recovery.readable import stands_in_for, version_to_recover
 from agent.decide.recovery.replaying import replay_first
 from agent.decide.recovery.revisions import NOT_RAISED, generations_without_snapshot, revision_bump
-from agent.decide.recovery.source import best_snapshot, best_survivor, holds_all_of
+from agent.decide.recovery.source import best_snapshot, best_survivors, holds_all_of
 from agent.decide.recovery.stuck_tasks import alert_if_stuck, describe_progress
 from agent.decide.situation import Situation, do, wait
 from agent.decide.volumes.rescuing import alert_on_older_agent, alert_on_unrescued_volume
@@ -94,7 +94,7 @@ def recover(s: Situation) -> Decision | None:
     newest = snapshot_to_restore(s, record)
     if isinstance(newest, Decision):
         return newest
-    survivor = best_survivor(verdict.with_data)
+    survivor = _survivor_to_rescue(s, record, verdict, newest)
     replaying = replay_first(s, newest, verdict.with_data)
     if replaying is not None:
         return replaying
@@ -192,6 +192,13 @@ def _snapshot_supersedes(s: Situation, newest: Manifest | None, survivor: Report
 # ---- from a surviving member's raft log ------------------------------------------------------------------------------
 
 
+def _survivor_to_rescue(s: Situation, record: GenerationRecord, lost: Lost, newest: Manifest | None) -> Report | None:
+    """Return the best raft log: the local one once its turn has come. Taking an equal log needs no proof."""
+    equal = {each.instance: each for each in best_survivors(lost.with_data)}
+    begun = turns.begun(s, record.generation, list(equal), newest)
+    return equal[s.me.instance if s.me.instance in begun else begun[0]] if begun else None
+
+
 def _rescued_from(survivor: Report) -> Rescued:
     assert survivor.position is not None
     assert survivor.member_id is not None, "a report with a log position has a member ID"
@@ -216,7 +223,9 @@ def _rescue(s: Situation, record: GenerationRecord, lost: Lost, survivor: Report
     if working is not None:
         return wait(Blocker.RESCUE, f"the local {log} is the most complete; {describe_progress(working)}")
     if not s.task_is_due:
-        way_out = f"to lose the writes that only this disk has, run `recover --exclude {s.me.instance}`"
+        way_out = (
+            f"to do without this disk, and lose any writes that only it has, run `recover --exclude {s.me.instance}`"
+        )
         return alert_if_stuck(s, way_out) or wait(
             Blocker.RESCUE, f"the local {log} is the most complete, and could not be rescued yet: {s.task_problem}"
         )

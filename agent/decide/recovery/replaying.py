@@ -5,7 +5,7 @@ like any other, so a replay that stopped early loses against a longer log.
 
 - The archive has only committed entries, so a replay harms nothing even if the generation is not lost. It therefore
   begins while the proof only waits for `leaderless_grace`.
-- Agents take turns by instance ID. A later one begins without knowing why no snapshot has appeared.
+- Agents take turns by instance ID (`turns`).
 - Recovery goes on without the archive only after a replay has proven it unusable. The record says why (`passed_over`).
 """
 
@@ -13,9 +13,8 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Sequence
 from dataclasses import replace
-from datetime import timedelta
 
-from agent.decide.recovery import archiving
+from agent.decide.recovery import archiving, turns
 from agent.decide.recovery.loss import Lost, judge_loss
 from agent.decide.recovery.readable import no_instance_reads
 from agent.decide.recovery.source import best_snapshot, best_survivor, has_every_write
@@ -24,6 +23,7 @@ from agent.decide.situation import Situation, do, wait
 from agent.model.actions import AlertOperator, BeginTask, Decision
 from agent.model.faults import TRANSIENT_REASONS
 from agent.model.generation import GenerationRecord, LeaderView, Report, fresh_reports
+from agent.model.ids import InstanceId
 from agent.model.known import Unknown, known_or
 from agent.model.log_archive import ArchiveEnd, ChunkHeader, UnreadEnd
 from agent.model.observation import Observation
@@ -31,10 +31,6 @@ from agent.model.reasons import Blocker, Reason
 from agent.model.snapshot import ListedSnapshot, Manifest
 from agent.model.versions import is_newer_minor
 from agent.model.work import ReplayArchive, blocking_task
-
-TURN = timedelta(seconds=30)
-TURN_PER_GB = timedelta(minutes=1)
-"""How long each agent has before the next one replays, too. A large snapshot takes longer."""
 
 WAY_OUT = (
     'to recover without the log archive and lose the writes that only it has, set snapshots.archive_interval = "0s"'
@@ -96,13 +92,9 @@ def replay_first(s: Situation, newest: Manifest | None, with_data: Sequence[Repo
     if no_instance_reads(s, needed) and s.memory.tasks.failures and not s.task_is_due:
         hint = f"install etcd {needed} or later for the log archive; {WAY_OUT}"
         return do(AlertOperator(hint, Reason.NEWER_SNAPSHOT), f"{what}, and was not replayed: {s.task_problem}")
-    recovery, turn = s.memory.recovery, TURN + TURN_PER_GB * (newest.size_bytes / 1e9)
-    since = recovery.proven_lost_since if recovery.proven_lost == end.generation else None
-    waited = s.o.now - (since or s.o.now)
-    if s.me.instance not in able or waited < able.index(s.me.instance) * turn:
-        return wait(
-            Blocker.RESCUE, f"{what}: it is the turn of {able[min(waited // turn, len(able) - 1)]} to replay it"
-        )
+    begun = turns.begun(s, end.generation, able, newest)
+    if s.me.instance not in begun:
+        return wait(Blocker.RESCUE, f"{what}: it is the turn of {' and '.join(begun)} to replay it")
     if not s.task_is_due:
         return alert_if_stuck(s, WAY_OUT) or wait(Blocker.RESCUE, f"{what}, and was not replayed yet: {s.task_problem}")
     return do(
@@ -142,7 +134,7 @@ def _to_replay(s: Situation, newest: Manifest, with_data: Sequence[Report]) -> C
     return end if went_bad else None
 
 
-def _able_to_replay(s: Situation, version: str) -> list[str]:
+def _able_to_replay(s: Situation, version: str) -> list[InstanceId]:
     """Return the reporting instances whose etcd can read the archive, in the order of their turns.
 
     If there is none, all of them try: a series of release 0.2.0 may name a newer version than its entries need.

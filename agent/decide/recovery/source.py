@@ -24,15 +24,21 @@ from agent.model.snapshot import IMPORTED_GENERATION, MANIFEST, ListedSnapshot, 
 
 
 def best_survivor(reports: Iterable[Report]) -> Report | None:
-    """Return the report with the most complete usable raft log, or None if no log is usable.
+    """Return the report with the most complete usable raft log, or None if no log is usable."""
+    return next(iter(best_survivors(reports)), None)
+
+
+def best_survivors(reports: Iterable[Report]) -> list[Report]:
+    """Return the reports whose usable raft logs are equal and the most complete, in the order of their turns.
 
     A learner that never received data is skipped: etcd would serve an empty database. The ranking must not depend on
-    anything that a rescue changes, or two equal members would take turns.
+    anything that a rescue changes, or two equal members would wait for each other.
     """
     usable = [each for each in reports if each.data is ReportedData.INTACT and not each.trouble]
     logs = {each.instance: each.position for each in usable if each.position and each.position.last_index}
     whole = [each for each in usable if each.instance in logs and all(map(logs[each.instance].covers, logs.values()))]
-    return max(whole, key=_completeness, default=None)
+    ranked = sorted(whole, key=_completeness, reverse=True)
+    return [each for each in ranked if logs[each.instance].end == logs[ranked[0].instance].end]
 
 
 def _completeness(report: Report) -> tuple[LogEnd, str]:

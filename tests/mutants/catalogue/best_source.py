@@ -37,6 +37,18 @@ MUTANTS = (
         always("Replayer._whole", "replay is None"),
     ),
     Mutant(
+        "only-one-equal-log-is-rescued",
+        "A rescue that keeps failing blocks the recovery, although another member has the same log.",
+        "test_an_equal_raft_log_stands_in_for_one_that_cannot_be_rescued",
+        never("_survivor_to_rescue", "s.me.instance in begun"),
+    ),
+    Mutant(
+        "a-shorter-log-takes-a-turn",
+        "A rescue that takes long makes the recovery use a shorter log.",
+        "tests/decide/test_recovering.py",
+        replaces("best_survivors", "logs[each.instance].end == ...", "True"),
+    ),
+    Mutant(
         "an-archived-snapshot-is-none",
         "The log archive is given up because the snapshot below it is in Glacier.",
         "test_the_replay_waits_for_its_archived_snapshot",

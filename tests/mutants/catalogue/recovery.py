@@ -25,7 +25,7 @@ MUTANTS = (
         "an-empty-log-is-a-survivor",
         "An empty raft log counts as a source, so the next generation starts without data.",
         "tests/decide/test_recovering.py",
-        always("best_survivor", "last_index"),
+        always("best_survivors", "last_index"),
         always("check_best_source", "last_index"),
     ),
     Mutant(
@@ -38,8 +38,8 @@ MUTANTS = (
         "the-worst-survivor",
         "Acknowledged writes are lost that another surviving member's raft log has.",
         "test_three_of_five_lost_and_the_more_complete_survivor_is_the_source",
-        always("best_survivor", "covers"),
-        replaces("best_survivor", "max", "min"),
+        always("best_survivors", "covers"),
+        sets("best_survivors", "reverse", "False"),
     ),
     Mutant(
         "the-committed-index-decides",
