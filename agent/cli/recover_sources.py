@@ -103,7 +103,23 @@ class Sources:
         up = sorted(self.etcd.listening(imported.unmanaged))
         statuses, cluster = self.etcd.statuses(up).items(), imported.cluster_id
         others = {url for url, each in statuses if isinstance(each, MemberStatus) and each.cluster_id != cluster}
-        return tuple(url for url in up if url not in others)
+        return tuple(url for url in up if cluster is None or url not in others)
+
+    def _unmanaged_of(self, copy: Copy, report: RecoveryReport, *, is_ours: bool) -> tuple[ClientUrl, ...]:
+        """Return the client URLs of the members outside the fleet that a data directory or a bare database lists.
+
+        Another etcd may have such an address by now. The agents' own data lists instances that are long gone, so there
+        only a member that answers counts.
+        """
+        ids, addresses = {each.id for each in copy.members}, {each.private_ip for each in report.fleet.up}
+        outside = (each for each in copy.members if not report.fleet.mentions(each.name))
+        urls = sorted({url for url in _own_urls(outside) if urlsplit(url).hostname not in addresses})
+        is_of_it = {
+            url: each.member_id in ids or each.cluster_id == copy.cluster_id
+            for url, each in self.etcd.statuses(urls).items()
+            if isinstance(each, MemberStatus)
+        }
+        return tuple(url for url in urls if is_of_it.get(url, not is_ours))
 
     def _copy_path(self, path: Path) -> Copy:
         with operators_data.refusing(f"reading {path}"):
@@ -157,6 +173,7 @@ class Sources:
             contents = bolt.backup_inspection(copy.path)
         members = [each.id for each in copy.original.members]
         generation = generation_of(report, copy.cluster_id, members, copy.identity)
+        unmanaged = unmanaged or self._unmanaged_of(copy, report, is_ours=generation is not None)
         minor = minor_of(bolt.format_version(copy.path) or "")
         manifest = Manifest(
             name=SnapshotName(IMPORTED_GENERATION, contents.revision, report.o.now.replace(microsecond=0)),
@@ -204,10 +221,12 @@ def _while_there_is_room(pieces: Iterable[bytes], on_bytes: Callable[[int], None
 
 
 def _own_urls(members: Iterable[Member]) -> Iterator[ClientUrl]:
-    """Yield the client URLs at the members' own hosts. A member may also advertise a load balancer or localhost."""
+    """Yield the client URLs at the members' own hosts. A member may advertise a load balancer or localhost instead."""
     for member in members:
-        hosts = {urlsplit(each).hostname for each in member.peer_urls}
-        yield from (each for each in member.client_urls if is_client_url(each) and urlsplit(each).hostname in hosts)
+        hosts = {urlsplit(each).netloc.rpartition(":")[0] for each in member.peer_urls if is_client_url(each)}
+        advertised = [urlsplit(each) for each in member.client_urls if is_client_url(each)]
+        at_hosts = {ClientUrl(f"{each.scheme}://{host}:{each.port}") for each in advertised for host in hosts}
+        yield from at_hosts.intersection(member.client_urls) or at_hosts
 
 
 def _printable(source: str) -> str:

@@ -28,6 +28,7 @@ from agent.host import identity_file, quarantine
 from agent.host.client import EtcdBinary
 from agent.host.scratch_database import ReplayEtcd, ScratchDatabase, require_room
 from agent.host.scratch_etcd import scratch_etcd
+from agent.model.cluster import Member
 from agent.model.disk import Identity
 from agent.model.faults import Refused, Unavailable
 from agent.model.ids import ClusterId
@@ -54,6 +55,7 @@ class Copy:
     end: LogEnd  # the last raft entry that it has
     cluster_id: ClusterId | None = None  # None: a database does not name it
     identity: Identity | None = None  # from the agent's file beside a data directory
+    members: tuple[Member, ...] = ()  # of the cluster that it was taken out of; none for a snapshot, which is a backup
 
 
 # ---- finding it -----------------------------------------------------------------------------------------------------
@@ -137,13 +139,14 @@ def copy_file(what: str, pieces: Iterable[bytes], folder: Path, etcd: ReplayEtcd
         _write(pieces, path)
         contents = _checked(path)
         has_digest = _has_digest(path)
+        members = () if has_digest else bolt.members(path)
         if not has_digest:
             _require_version(what, contents, etcd)
             with _applying(what):
                 require_room(folder, path.stat().st_size)
                 ScratchDatabase.open(etcd, path).with_entries(()).discard()
     kind = ImportKind.SNAPSHOT_FILE if has_digest else ImportKind.DATABASE
-    return Copy(path, kind, contents, LogEnd(contents.term, contents.consistent_index))
+    return Copy(path, kind, contents, LogEnd(contents.term, contents.consistent_index), members=members)
 
 
 def _write(pieces: Iterable[bytes], path: Path) -> None:
@@ -197,10 +200,11 @@ def copy_member(member: Path, folder: Path, etcd: ReplayEtcd) -> Copy:
             _copy_database(received if received.exists() else own, path)
         else:
             _make_empty_database(etcd, path)
+        members = bolt.members(path) if contents.consistent_index else ()
         with _applying(str(member)):
             database = _with_rest_of(log, LogTail(view), contents.consistent_index, ScratchDatabase.open(etcd, path))
-    end = LogEnd(log.last_term, log.last_index)
-    return Copy(database.path, ImportKind.DATA_DIRECTORY, contents, end, log.cluster_id, _identity_beside(member, log))
+    end, identity = LogEnd(log.last_term, log.last_index), _identity_beside(member, log)
+    return Copy(database.path, ImportKind.DATA_DIRECTORY, contents, end, log.cluster_id, identity, members)
 
 
 def _copy_database(original: Path, path: Path) -> None:

@@ -151,7 +151,7 @@ class Imported:
     end: LogEnd  # the last raft entry that it has
     generation: GenerationNumber | None = None  # None: it is of another cluster, or that is unknown
     cluster_id: ClusterId | None = None  # None: unknown
-    unmanaged: tuple[ClientUrl, ...] = ()  # of the members without an agent that ran when it was taken
+    unmanaged: tuple[ClientUrl, ...] = ()  # of its members without an agent; none for a snapshot file
 
     def to_document(self) -> dict[str, object]:
         return {

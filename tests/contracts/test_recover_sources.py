@@ -37,6 +37,7 @@ from tests.contracts.etcd_files import (
     inspected,
     keys,
     put,
+    restart_on,
     restore_alone,
     serving,
 )
@@ -182,11 +183,18 @@ def test_what_does_not_exist_is_no_source(text: str, desk: Desk, data: Path) -> 
     assert desk.open(text) is None
 
 
-def test_an_entry_of_quarantine_knows_its_generation(desk: Desk, data: Path) -> None:
+def as_seventh_generation(desk: Desk, data: Path) -> None:
     seventh, found = GenerationNumber(7), inspected(data)
     identity = Identity(desk.rig.where.cluster, ME, seventh, Stage.FENCED, Nonce("n"), PeerUrl("http://a:1"))
     (data.parent / "identity.json").write_text(identity_file.to_json(replace(identity, cluster_id=found.cluster_id)))
-    imported = desk.open(ENTRY).manifest.imported
+
+
+def test_an_entry_of_quarantine_knows_its_generation_and_its_gone_members_need_no_exclusion(
+    desk: Desk, data: Path
+) -> None:
+    as_seventh_generation(desk, data)
+    imported, found = desk.open(ENTRY).manifest.imported, inspected(data)
+    assert imported.unmanaged == ()
     assert (imported.generation, imported.cluster_id, imported.end) == (7, found.cluster_id, found.position.end)
 
 
@@ -332,6 +340,34 @@ def test_a_member_without_a_quorum_is_a_source_and_is_watched_until_it_stops(des
             desk.open(leader.client_url)
         with pytest.raises(Refused, match="with one member, its port"):
             desk.open(f"{leader.client_url},{others[0].client_url}")
+
+
+def test_the_files_of_one_member_name_the_others_that_still_run(desk: Desk, tmp_path: Path) -> None:
+    with running(desk.version.etcd, tmp_path, 3) as cluster:
+        leader, other, stopped = by_leadership(cluster)
+        put(stopped.client_url, KEYS)
+        (saved := tmp_path / "saved.db").write_bytes(b"".join(desk.rig.etcd.snapshot(leader.client_url)))
+        end(stopped)
+        up = tuple(sorted((leader.client_url, other.client_url)))
+        imports = [desk.open(path).manifest.imported for path in (stopped.data, stopped.data / DB)]
+        for each in imports:
+            assert (set(each.unmanaged), desk.sources.still_running(each)) == ({*up, stopped.client_url}, up)
+        assert desk.open(saved).manifest.imported.unmanaged == ()  # a backup of a cluster that may go on
+
+        as_seventh_generation(desk, stopped.data)  # as after a release
+        assert desk.open(stopped.data).manifest.imported.unmanaged == up
+    assert [desk.sources.still_running(each) for each in imports] == [(), ()]
+
+
+def test_another_cluster_at_a_listed_address_is_no_member(desk: Desk, tmp_path: Path) -> None:
+    with running(desk.version.etcd, tmp_path, 1) as cluster:
+        (server,) = cluster.servers
+        put(server.client_url, KEYS)
+        end(server)
+        data, server.folder = server.data, tmp_path / "another token"
+        server.folder.mkdir()
+        restart_on(desk.version, server)
+        assert [desk.open(path).manifest.imported.unmanaged for path in (data, data / DB)] == [(), ()]
 
 
 def test_a_member_with_tls_and_authentication_takes_a_certificate_of_root(desk: Desk, tmp_path: Path) -> None:

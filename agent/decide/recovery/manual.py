@@ -404,6 +404,8 @@ def _why_unmanaged_members_forbid_it(
         fix = f"{'finish the handover, or ' if in_handover else ''}stop them for good and add --exclude {UNMANAGED}"
         if imported is None:
             fix += f". {advice_in_handover(facts)}"
+        elif not in_handover:
+            fix += ". To copy a cluster that is to go on, name a file from `etcdctl snapshot save`"
         return f"members without an agent {state}, and no record can stop them: {fix}"
     return None
 

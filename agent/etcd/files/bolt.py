@@ -14,9 +14,10 @@ from agent.etcd.files.btree import META_PAGES, Tree, errors_as_damage
 from agent.etcd.files.damage import Damage
 from agent.etcd.protobuf_fields import fields, int_fields
 from agent.model.accounts import Account, Accounts
+from agent.model.cluster import Member
 from agent.model.documents import load
 from agent.model.faults import Unavailable
-from agent.model.ids import MemberId, PeerUrl
+from agent.model.ids import ClientUrl, MemberId, PeerUrl
 from agent.model.known import UnknownReason
 from agent.model.members import MemberEntry
 from agent.model.snapshot import BackupInspection
@@ -64,6 +65,11 @@ def read(path: Path) -> Contents:
 def accounts(path: Path) -> Accounts:
     """Return the users and roles. Raise as `read` does."""
     return _in_one_transaction(path, _accounts)
+
+
+def members(path: Path) -> tuple[Member, ...]:
+    """Return the members with the client URLs that they advertised. Raise as `read` does."""
+    return _in_one_transaction(path, lambda tree: tuple(_advertised(tree)))
 
 
 def backup_inspection(path: Path) -> BackupInspection:
@@ -168,6 +174,12 @@ def _accounts(tree: Tree) -> Accounts:
     }
     roles = {_name(name): frozenset(_repeated(role, 2)) for name, role in tree.pairs(buckets.get(b"authRoles"))}
     return Accounts(dict(tree.pairs(buckets.get(b"auth"))).get(b"authEnabled") == b"\x01", users, roles)
+
+
+def _advertised(tree: Tree) -> Iterator[Member]:
+    for key, value in tree.pairs(tree.buckets().get(b"members")):
+        entry, urls = _member(key, value), load(value).get("clientURLs") or ()
+        yield Member(entry.id, entry.name, entry.peer_urls, tuple(ClientUrl(str(url)) for url in urls))
 
 
 def _has_corrupt_alarm(tree: Tree) -> bool:
