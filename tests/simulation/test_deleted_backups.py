@@ -7,7 +7,7 @@ from collections.abc import Callable
 import pytest
 
 from tests.selection import only
-from tests.simulation.archive_scenarios import all_are_lost, archived, the_shipper
+from tests.simulation.archive_scenarios import all_are_lost, archived, the_shipper, writes_in_the_archive
 from tests.simulation.scenarios import Begin, recovers, seeds, snapshots
 from tests.simulation.sim import Sim
 
@@ -48,7 +48,7 @@ def test_a_snapshot_makes_up_for_it_within_a_minute(
     sim.raft.idle = False
     sim.run(40)
     written = sim.kept()
-    sim.run(2)
+    sim.run_until(lambda: written <= writes_in_the_archive(sim), within=10)
     assert snapshots(sim) == taken, "the agents keep missing chunks"
     all_are_lost(sim)
     recovers(sim)

@@ -41,7 +41,9 @@ def test_a_recovered_generation(begin: Begin, seed: int) -> None:
 @pytest.mark.parametrize("seed", seeds(4))
 def test_a_quorum_that_is_lost_before_formed_json_is_not_replaced_by_an_empty_cluster(begin: Begin, seed: int) -> None:
     sim: Sim = begin(seed, 3)
-    sim.run_until(lambda: sum(each.data is not None for each in sim.machines.values()) >= 2, within=60)
+    for _ in range(2):  # each agent stops right after its etcd has started
+        sim.run_until(lambda: any(sim.machines[each].data for each in sim.agents), within=60)
+        sim.stop_agent(next(each for each in sim.agents if sim.machines[each].data))
     assert not sim.formed()
     new = all_are_lost(sim)
     sim.run_until(lambda: any(alert_of(sim.agents[each]) is Reason.NOTHING_TO_RESTORE for each in new), within=300)
