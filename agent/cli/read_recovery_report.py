@@ -16,7 +16,7 @@ from agent.decide.records.superseding import presumed_record
 from agent.decide.recovery.loss import member_lists_of
 from agent.decide.recovery.report import RecoveryReport
 from agent.decide.recovery.revisions import generations_without_snapshot
-from agent.decide.recovery.source import best_snapshot
+from agent.decide.recovery.source import best_snapshot, newest_unrecorded
 from agent.interfaces import ChunkStore, Clock, Cloud
 from agent.model.cluster import Membership, MemberStatus
 from agent.model.expected import awaited_in
@@ -116,7 +116,9 @@ def read_recovery_report(clients: RecoveryClients) -> RecoveryReport:
     exclusions = bucket.exclusions(generation) if head else ()
     listed = bucket.snapshots()
     manifest = _newest_manifest(bucket, head, listed)
-    fleet = clients.cloud.fleet(_named_instances(head, formed, filed, manifest), desired_capacity_too=True)
+    unrecorded = newest_unrecorded(head, listed)
+    later = None if unrecorded is None else try_read(lambda: bucket.manifest(unrecorded))
+    fleet = clients.cloud.fleet(_named_instances(head, formed, filed, manifest, later), desired_capacity_too=True)
     handover = applying_to(head, bucket.handover()) if head else None
     unmanaged = sorted(unmanaged_urls(head, handover))
     answers = _statuses(clients, fleet, unmanaged)
@@ -184,9 +186,9 @@ def _named_instances(
     head: GenerationRecord | None,
     formed: Formed | None,
     filed: Sequence[FiledReport],
-    manifest: Manifest | Unknown | None,
+    *manifests: Manifest | Unknown | None,
 ) -> frozenset[InstanceId]:
-    """Return every instance that the records, the reports or the manifest name, to look up its state in EC2."""
+    """Return every instance that the records, the reports or the manifests name, to look up its state in EC2."""
     found = set(head.founders) if head is not None else set()
     if formed is not None:
         found.update(formed.voters.values())
@@ -195,7 +197,7 @@ def _named_instances(
         found.add(each.report.instance)
         entries = (entry for members in member_lists_of(each.report) for entry in members)
         found.update(InstanceId(entry.name) for entry in entries if entry.name)
-    if isinstance(manifest, Manifest):
+    for manifest in (each for each in manifests if isinstance(each, Manifest)):
         found.update(InstanceId(entry.name) for entry in manifest.members if entry.name)
     return frozenset(found)
 

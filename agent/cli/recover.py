@@ -75,6 +75,7 @@ if TYPE_CHECKING:
     from agent.cli.read_recovery_report import RecoveryBucket
     from agent.cli.recover_sources import OpenedSource
     from agent.cli.replay_point import ReplayedPoint
+    from agent.decide.records.rewriting import Records
 
 
 EXIT_FAILED = 1
@@ -238,7 +239,7 @@ def _recover(parser: argparse.ArgumentParser, args: argparse.Namespace) -> int:
     asks = prompt if sys.stdin.isatty() else None
     operator = Operator(whoami(), asks, yes=args.yes, replace_living=args.replace_living_cluster)
     reading = RecordClients(clients, clients.bucket, clients.ebs.listed, settings.volumes.kept)
-    confirmed = None if args.dry_run else partial(_said_yes, operator)
+    confirmed = None if args.dry_run else partial(_confirmed, operator=operator, cluster=clients.policy.cluster)
     write_records = partial(recover_records, reading, operator.name, args.why, confirmed, exclude)
     if args.records:
         return write_records({} if args.json else None)
@@ -428,7 +429,7 @@ def _older_hint(report: RecoveryReport, name: SnapshotName) -> str:
 # ---- confirming -----------------------------------------------------------------------------------------------------
 
 
-def _confirmed(plan: RecoveryPlan, operator: Operator, cluster: str) -> bool:
+def _confirmed(plan: RecoveryPlan | Records, operator: Operator, cluster: str) -> bool:
     """Return whether the operator confirms. Raise Refused if there is neither a terminal nor the needed flag."""
     if plan.risk and not (operator.yes and operator.replace_living):
         return _confirmed_by_name(plan, operator, cluster)
@@ -443,7 +444,7 @@ def _said_yes(operator: Operator) -> bool:
     return operator.prompt("Type yes to go on: ") == "yes"
 
 
-def _confirmed_by_name(plan: RecoveryPlan, operator: Operator, cluster: str) -> bool:
+def _confirmed_by_name(plan: RecoveryPlan | Records, operator: Operator, cluster: str) -> bool:
     if operator.yes or operator.prompt is None:
         message = "pass --yes and --replace-living-cluster to do it anyway"
         raise Refused(f"this may replace a live cluster ({plan.risk}): {message}")

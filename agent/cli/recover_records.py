@@ -12,11 +12,12 @@ from __future__ import annotations
 
 import json
 import sys
-from collections.abc import Callable, Collection, Iterator, Mapping
+from collections.abc import Callable, Collection, Iterable, Iterator, Mapping
 from dataclasses import dataclass
 
 from agent.cli.read_recovery_report import RecoveryClients, read_recovery_report
-from agent.decide.records.from_disks import plan_from_disks, plan_from_snapshot, unrecorded_generation
+from agent.decide.records.from_disks import members_on_disks, plan_from_disks, plan_from_snapshot, unrecorded_generation
+from agent.decide.records.outsiders import outside_members
 from agent.decide.records.rewriting import Records, Remains, plan_records, serving_generation
 from agent.decide.records.superseding import claims_to_spend, plan_superseding
 from agent.decide.recovery.manual import Refusal
@@ -27,6 +28,7 @@ from agent.model.ebs import EbsVolume
 from agent.model.faults import Refused
 from agent.model.ids import ClientUrl, GenerationNumber, MemberId
 from agent.model.known import UnknownReason
+from agent.model.members import MemberEntry
 from agent.system.terminal import one_line
 
 DONE = "the records are written; the agents resume within seconds, or after `hold off`"
@@ -46,7 +48,7 @@ def recover_records(
     clients: RecordClients,
     by: str,
     why: str,
-    confirmed: Callable[[], bool] | None,
+    confirmed: Callable[[Records], bool] | None,
     exclude: Collection[str] = (),
     as_json: Mapping[str, object] | None = None,
 ) -> int:
@@ -60,7 +62,7 @@ def recover_records(
     if confirmed is None:
         _print_result(plan, "nothing was done", as_json)
         return 0
-    if not confirmed():
+    if not confirmed(plan):
         _print_result(plan, "nothing was done: it was not confirmed", as_json)
         return 1
     fresh = read_plan(clients, by, why, exclude)
@@ -84,10 +86,13 @@ def _plan(
 ) -> Records | Refusal:
     bucket = clients.bucket
     if not facts.invalid and not isinstance(facts.o.membership, Membership):
-        if (on_disks := unrecorded_generation(facts)) is not None:
-            return plan_from_disks(facts, on_disks, _remains(clients, facts, on_disks), exclude, operator)
-        if (name := facts.unrecorded_snapshot) is not None and (manifest := bucket.manifest(name)) is not None:
-            return plan_from_snapshot(facts, manifest, _remains(clients, facts, name.generation), exclude, operator)
+        on_disks, name = unrecorded_generation(facts), facts.unrecorded_snapshot
+        if name is not None and name.generation > (on_disks or 0) and (manifest := bucket.manifest(name)) is not None:
+            left = _remains(clients, facts, name.generation, manifest.members)
+            return plan_from_snapshot(facts, manifest, left, exclude, operator)
+        if on_disks is not None:
+            left = _remains(clients, facts, on_disks, members_on_disks(facts, on_disks))
+            return plan_from_disks(facts, on_disks, left, exclude, operator)
     if exclude:
         return Refusal("these records are written without any exclusion: leave out --exclude")
     if facts.invalid:
@@ -100,23 +105,28 @@ def _plan(
     return plan_records(facts, generation, _remains(clients, facts, generation), operator["by"], operator["why"])
 
 
-def _remains(clients: RecordClients, facts: RecoveryReport, generation: GenerationNumber) -> Remains:
+def _remains(
+    clients: RecordClients, facts: RecoveryReport, generation: GenerationNumber, listed: Iterable[MemberEntry] = ()
+) -> Remains:
+    """`listed`: the members that the disks or the snapshot name, if no quorum lists them."""
     bucket, membership = clients.bucket, facts.o.membership
     ledger = bucket.volumes()
     may_keep = clients.keeps_volumes or bool(ledger) or any(each.report.volume for each in facts.filed)
-    urls = _answering(clients.reading, membership) if isinstance(membership, Membership) else {}
+    if isinstance(membership, Membership):
+        asked = map(facts.policy.client_url_of, membership.members)
+        urls = _answering(clients.reading, asked, lambda each: each.cluster_id == membership.cluster_id)
+    else:
+        outside = {each.id: each.client_url for each in outside_members(facts, listed, ledger)}
+        urls = _answering(clients.reading, outside.values(), lambda each: each.member_id in outside)
     return Remains(urls, bucket.formed(generation), ledger, bucket.handover(), _volumes(clients, needed=may_keep))
 
 
-def _answering(clients: RecoveryClients, membership: Membership) -> dict[MemberId, ClientUrl]:
+def _answering(
+    clients: RecoveryClients, urls: Iterable[ClientUrl | None], is_ours: Callable[[MemberStatus], bool]
+) -> dict[MemberId, ClientUrl]:
     """Return where each member answers. EC2 does not list those without an agent."""
-    urls = {url for each in membership.members if (url := clients.policy.client_url_of(each))}
-    answers = clients.etcd.statuses(sorted(urls)).items()
-    return {
-        each.member_id: url
-        for url, each in answers
-        if isinstance(each, MemberStatus) and each.cluster_id == membership.cluster_id
-    }
+    answers = clients.etcd.statuses(sorted({each for each in urls if each})).items()
+    return {each.member_id: url for url, each in answers if isinstance(each, MemberStatus) and is_ours(each)}
 
 
 def _volumes(clients: RecordClients, *, needed: bool) -> tuple[EbsVolume, ...]:
@@ -175,6 +185,8 @@ def _effects(plan: Records) -> Iterator[str]:
     if plan.handover is not None:
         yield f"  - the state of the handover: {plan.handover.phase}"
     yield from (f"  ! {line}" for line in plan.warnings)
+    if plan.risk:
+        yield f"  ! the cluster may be alive: {plan.risk}"
 
 
 def _key(plan: Records) -> str:
@@ -194,6 +206,7 @@ def _print_result(plan: Records, message: str, as_json: Mapping[str, object] | N
         "volumes": [json.loads(each.to_json()) for each in plan.volumes],
         "handover": plan.handover and json.loads(plan.handover.to_json()),
         "warnings": list(plan.warnings),
+        "grave": plan.risk,
         "written": message == DONE,
         "wrote": [_key(plan)] if message == DONE else [],
         "said": message,

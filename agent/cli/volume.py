@@ -23,7 +23,7 @@ DESCRIPTION = """\
 Asks EC2 when the volume and this instance were created, and changes nothing. Exit code 0: the volume cannot hold data,
 because it was created for this launch without a snapshot and this is the first boot. Exit code 1: it may hold data, or
 the check failed. A kept volume cannot hold data if `volumes attach` created it and its ledger has no entry; only that
-check reads the settings."""
+check reads the settings, and it is wrong if the bucket has lost the ledger."""
 
 
 def add_arguments(parser: argparse.ArgumentParser) -> None:

@@ -18,7 +18,7 @@ from agent.decide.lifecycle.hung import group_awaits_launch
 from agent.decide.polling import keeps_failing, long_without_a_leader, may_be_last_voter, needs_every_status
 from agent.decide.records.missing import lacks_own_generation
 from agent.decide.recovery.revisions import generations_without_snapshot
-from agent.decide.recovery.source import manifest_wanted
+from agent.decide.recovery.source import manifest_wanted, unrecorded
 from agent.decide.situation import knows_kept_volumes
 from agent.decide.standing_in import has_unhealthy_member, polls_other_members
 from agent.decide.upgrade.rules import changes_version, meets_v2_data, needs_snapshot_listing
@@ -36,7 +36,7 @@ from agent.model.fleet import Fleet
 from agent.model.generation import FIRST_GENERATION, FiledReport, GenerationRecord
 from agent.model.ids import ClientUrl, GenerationNumber, InstanceId, MemberId
 from agent.model.kept import entry_of
-from agent.model.known import NOT_ASKED, Unknown, known_or
+from agent.model.known import NOT_ASKED, Unknown, UnknownReason, known_or
 from agent.model.log_archive import Shipping
 from agent.model.member_instance import instance_of
 from agent.model.members import Damaged, DataInspection
@@ -305,7 +305,7 @@ def _with_agent_ports(clients: Clients, o: Observation) -> Observation:
 def _with_snapshots(clients: Clients, o: Observation, reads: frozenset[Reads], memory: Memory) -> Observation:
     """Add the list of snapshots and the relevant manifest. A manifest never changes, so it is read only once."""
     if o.head is None or Reads.SNAPSHOTS in reads or needs_snapshot_listing(o):
-        o = replace(o, snapshots=try_read(clients.bucket.snapshots))
+        o = _unless_record_is_outdated(clients, replace(o, snapshots=try_read(clients.bucket.snapshots)))
     record = memory.bucket.head if isinstance(o.head, Unknown) else o.head
     name = None if record is None else manifest_wanted(record, o)
     if name is None:
@@ -313,6 +313,15 @@ def _with_snapshots(clients: Clients, o: Observation, reads: frozenset[Reads], m
     if memory.snapshots.manifest is not None and memory.snapshots.manifest.name == name:
         return replace(o, manifest=memory.snapshots.manifest)
     return replace(o, manifest=try_read(lambda: clients.bucket.manifest(name)))
+
+
+def _unless_record_is_outdated(clients: Clients, o: Observation) -> Observation:
+    """Keep a snapshot of a later generation only if its record is still missing: it may just have been written."""
+    if not isinstance(o.head, GenerationRecord) or not unrecorded(o.head, known_or(o.snapshots, ())):
+        return o
+    if try_read(partial(clients.bucket.head, None)) == o.head:
+        return o
+    return replace(o, snapshots=Unknown(UnknownReason.NOT_ASKED, "a later generation may just have begun"))
 
 
 def _with_continuation(clients: Clients, o: Observation, memory: Memory) -> Observation:

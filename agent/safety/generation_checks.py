@@ -114,6 +114,7 @@ def _check_successor(record: GenerationRecord, o: Observation, memory: Memory) -
     """Replace only a generation that can never come back, and never from less data than has survived."""
     if not isinstance(o.head, GenerationRecord) or isinstance(o.reports, Unknown):
         return ("the previous generation is unknown",)
+    listed = () if isinstance(o.snapshots, Unknown) else o.snapshots  # `check_best_source` rejects an unknown listing
     never_had_data = (
         o.formed is None and o.head.seed is None and _no_quorum_started(o.head, o) and not _reports_with_data(o)
     )
@@ -122,6 +123,7 @@ def _check_successor(record: GenerationRecord, o: Observation, memory: Memory) -
         + check_best_source(record, _reports_with_data(o), o, memory)
         + failing(
             the_record_is_for_the_next_generation=record.generation == (o.head.filed_as or o.head.generation) + 1,
+            no_later_generation_has_run=all(each.name.generation <= o.head.generation for each in listed),
             no_data_is_replaced_by_an_empty_cluster=record.seed is not None or never_had_data,
             initial_members_can_read_the_source=all(_can_read(o, each, record) for each in _current_reports(o)),
             no_revision_is_repeated=begins_above_known_revisions(record, o),

@@ -7,18 +7,20 @@ from typing import Any
 
 import pytest
 
+from agent.cli.snapshot_names import latest
 from agent.decide.records.from_disks import lacks_records, plan_from_disks, plan_from_snapshot, unrecorded_generation
 from agent.decide.records.rewriting import Records, Remains
-from agent.decide.recovery.manual import FromNothing, Refusal, next_generation_number, plan_recovery
+from agent.decide.recovery.manual import FromNothing, Refusal, describe_outlook, next_generation_number, plan_recovery
 from agent.decide.recovery.report import RecoveryReport
 from agent.model.actions import AlertOperator, FileReport
 from agent.model.disk import Data, Disk, Stage
 from agent.model.ebs import RETIRED_TAG, Attachment, EbsVolume, VolumeSize, VolumeState
 from agent.model.fleet import InstanceState
-from agent.model.generation import GenerationRecord, Report
+from agent.model.generation import GenerationRecord, Report, ReportedData
 from agent.model.handover import Phase
 from agent.model.known import NOT_ASKED
 from agent.model.members import MemberEntry
+from agent.model.reasons import Reason
 from tests.decide.examples import (
     CLUSTER,
     MEMBERS,
@@ -30,8 +32,11 @@ from tests.decide.examples import (
     B,
     C,
     D,
+    a_lost_three,
     a_snapshot,
     a_stopped_member,
+    all_terminated,
+    client,
     data_report,
     empty_report,
     fleet,
@@ -41,10 +46,11 @@ from tests.decide.examples import (
     manifest,
     record,
     snapshot_name,
+    status,
 )
 from tests.decide.handover_examples import OLD, handover
 from tests.decide.kept_examples import VOLUMES, disk_of, files_of, first_use
-from tests.decide.recovery_examples import seeing
+from tests.decide.recovery_examples import recovery_report_of, seeing
 
 LONGER = replace(POSITION, last_index=POSITION.last_index + 5)
 
@@ -59,10 +65,14 @@ def volume(name: str, *, attached: bool = True, retired: bool = False) -> EbsVol
     return EbsVolume(VOLUMES[name], "zone-a", VolumeState.IN_USE, VolumeSize("gp3", 20), NOW, tags, on)
 
 
-def emptied(*reports: Report, also: tuple[Any, ...] = (), **changes: Any) -> RecoveryReport:
-    """The fleet is these reports' instances, and those in `also`."""
+def emptied(
+    *reports: Report, also: tuple[Any, ...] = (), unknown: tuple[str, ...] = (), **changes: Any
+) -> RecoveryReport:
+    """The fleet is these reports' instances, and those in `also`. Other members are terminated, or `unknown`."""
     reports = reports or tuple(map(disk, (A, B, C)))
-    within = fleet(*(instance(each.instance) for each in reports), *also)
+    listed = {each: instance(each, InstanceState.TERMINATED) for each in (A, B, C) if each not in unknown}
+    listed |= {each.id: each for each in (*(instance(each.instance) for each in reports), *also)}
+    within = fleet(*listed.values())
     return seeing(*reports, within=within, **{"head": None, "listed": (), **changes})
 
 
@@ -155,6 +165,73 @@ def test_members_without_an_agent_open_a_handover() -> None:
     assert planned(facts, handover=handover(Phase.SHARED, *OLD, generation=3)).handover is None
 
 
+def test_an_instance_id_as_a_name_does_not_show_that_a_member_has_an_agent() -> None:
+    facts, volumes = emptied(disk(A), disk(B), unknown=(C,)), (volume(A), volume(B))
+    (found,) = planned(facts, volumes=volumes, urls={MEMBERS[C]: client(C)}).handover.members
+    assert (found.name, found.client_url) == (C, client(C))
+    assert f"{C} may be a member without an agent" in planned(facts, volumes=volumes).why
+    excluded = planned(facts, C, volumes=volumes)
+    assert (excluded.handover, C in excluded.risk) == (None, True)
+    ended = replace(facts, fleet=replace(facts.fleet, ended_by_group=frozenset({C})))
+    assert planned(ended, volumes=volumes).handover is None
+
+
+def test_a_member_on_an_instance_without_the_tags_is_outside_the_fleet() -> None:
+    facts = emptied(disk(A), disk(B), also=(replace(instance(C), outsider=True),))
+    plan = planned(facts, volumes=(volume(A), volume(B)), urls={MEMBERS[C]: client(C)})
+    assert [each.name for each in plan.handover.members] == [C]
+
+
+def test_the_exclusion_of_an_instance_that_may_serve_is_a_risk() -> None:
+    assert C in planned(None, C).risk
+    assert C in planned(None, VOLUMES[C]).risk
+    assert C in planned(emptied(answers={C: status(C)}), C).risk
+    assert not planned(emptied(answers={C: replace(status(C), leader=None)}), C).risk
+    assert not planned(emptied(also=(instance(D, InstanceState.STOPPED),)), D).risk
+
+
+def test_stale_logs_are_not_preferred_to_data_that_is_only_in_quarantine() -> None:
+    fenced = replace(empty_report(C), data=ReportedData.DAMAGED, generation=3, trouble="it is only in quarantine/")
+    facts = emptied(disk(A), disk(B), fenced)
+    volumes = volume(A, retired=True), volume(B, retired=True), volume(C)
+    assert f"{C} may have the newest data" in planned(facts, volumes=volumes).why
+    assert f"{C} may have the newest data" in planned(facts, B).why
+    assert isinstance(planned(facts, C, volumes=volumes), Records)
+
+
+LATER = a_snapshot(snapshot_name(generation=2))
+
+
+@pytest.mark.parametrize(("later", "advice"), [(LATER, "--records"), (replace(LATER, bad=True), "--from")])
+@pytest.mark.parametrize("lost", [all_terminated(), a_lost_three(A)], ids=["no disk", "an old disk"])
+def test_a_snapshot_of_a_later_generation_stops_the_recovery(lost: Any, later: Any, advice: str) -> None:
+    example = lost.seeing(snapshots=(a_snapshot(), later))
+    alert, facts = example.action_as(AlertOperator), recovery_report_of(example)
+    assert (alert.reason, advice in alert.hint) == (Reason.RECORDS_MISSING, True)
+    assert advice in describe_outlook(facts)[0]
+    assert facts.unrecorded_snapshot == (later.name if later.sound else None)
+    assert latest(facts.head, facts.listed) == (later.name if later.sound else snapshot_name())
+
+
+def test_the_safety_check_rejects_a_record_beside_a_snapshot_of_a_later_generation() -> None:
+    ready = all_terminated().seeing(disk=Disk(None, Data.ABSENT, seeds=frozenset({manifest().sha256})))
+    (failed,) = ready.seeing(snapshots=(a_snapshot(), LATER)).checks_against(ready.checked.action)
+    assert "later" in failed
+
+
+def test_a_plan_from_a_snapshot_names_other_data_and_doubts_unknown_members() -> None:
+    newest = manifest(snapshot_name(generation=3))
+    facts = emptied(disk(A, generation=None, member_id=None), unknown=(B, C), listed=(a_snapshot(newest.name),))
+
+    def plan(*exclude: str, answers: bool = False) -> Records | Refusal:
+        left = Remains({MEMBERS[C]: client(C)} if answers else {}, None, (), None, ())
+        return plan_from_snapshot(facts, newest, left, exclude, {"by": "ops", "why": "a test"})
+
+    assert plan().why.startswith(f"{C} may be a member without an agent")
+    assert "members without an agent" in plan(C, answers=True).why
+    assert f"{A} has data of another cluster" in plan(C).warnings[-1]
+
+
 def without_disks(newest: Any, *also: Any, **left: Any) -> Records | Refusal:
     facts = emptied(empty_report(D), also=also, listed=(a_snapshot(newest.name),))
     assert facts.unrecorded_snapshot == newest.name
@@ -169,6 +246,7 @@ def test_without_a_disk_the_newest_snapshot_names_the_generation() -> None:
     assert (plan.record.generation, {*plan.record.founders}, plan.formed.cluster_id) == (3, {A, B, C}, CLUSTER)
     assert "has not reported" in without_disks(newest, instance(A)).why
     assert "generation 4" in without_disks(newest, ledger=(first_use(A, generation=4),)).why
+    assert "lists no members" in without_disks(replace(newest, members=())).why
     old = MemberEntry(OLD[0].id, OLD[0].name, OLD[0].peer_urls)
     assert "without an agent" in without_disks(replace(newest, members=(*newest.members, old))).why
 

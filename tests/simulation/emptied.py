@@ -50,7 +50,8 @@ class Rewriter(Agent):
         without: Collection[str] = (),
     ) -> int:
         clients = self.record_clients()
-        return recover_records(clients, "an operator", "a test", confirmed, without, as_json={} if as_json else None)
+        asks = confirmed and (lambda _plan: confirmed())
+        return recover_records(clients, "an operator", "a test", asks, without, as_json={} if as_json else None)
 
     def _volumes(self) -> tuple[EbsVolume, ...]:
         self.cloud.read()

@@ -3,19 +3,26 @@
 from __future__ import annotations
 
 from dataclasses import replace
+from functools import partial
 
 import pytest
 
+from agent.cli.recover import Operator, _confirmed
+from agent.cli.recover_records import recover_records
+from agent.loop.observe import _unless_record_is_outdated
 from agent.model.faults import Refused
-from agent.model.generation import Claim
+from agent.model.generation import Claim, GenerationRecord
+from agent.model.known import Unknown
+from agent.model.observation import OPERATOR, Observation
 from agent.model.reasons import Reason
 from tests.selection import only
 from tests.simulation.emptied import Rewriter
 from tests.simulation.handovers import PROOF, check_outcome, ready_for
 from tests.simulation.kept import KeptMixedSim, KeptSim
-from tests.simulation.scenarios import Begin, alert_of, backed_up, lose, recovers, replace_the_lost, seeds
+from tests.simulation.scenarios import Begin, alert_of, backed_up, lose, recovers, replace_the_lost, seeds, snapshots
 from tests.simulation.sim import Sim
 from tests.simulation.test_emptied_bucket import NOTICED, in_generation_2
+from tests.simulation.unmanaged import Naming
 
 
 def all_alert(sim: Sim, *reasons: Reason) -> None:
@@ -101,6 +108,81 @@ def test_an_open_adoption_stays_open_and_gets_its_quorum_back() -> None:
     Rewriter(sim).runs()
     operator.finishes("adopt --finish")
     check_outcome(sim)
+
+
+@pytest.mark.parametrize("naming", only([Naming.FOREIGN, Naming.INSTANCES], Naming.FOREIGN))
+def test_no_generation_begins_beside_old_members_that_are_named_like_instances(naming: Naming) -> None:
+    sim = KeptMixedSim(0, old=5, naming=naming)
+    ready_for(sim, "adopt --finish")
+    with_all_volumes_moved(sim)
+    Rewriter(sim).runs()
+    assert Rewriter(sim).record_clients().bucket.handover().is_open
+    for _ in range(8):  # until EC2 has not known them for an hour
+        sim.skip(600)
+        sim.run(60)
+    assert len(sim.lineages) == 1
+
+
+def test_yes_alone_does_not_exclude_members_that_serve_out_of_reach() -> None:
+    sim = backed_up(Sim, 0)
+    hidden = sim.live()[:2]
+    for name in hidden:
+        sim.stop_agent(name)
+    sim.isolate(*hidden)
+    sim.empty_bucket()
+    sim.run(NOTICED)
+    confirmed = partial(_confirmed, operator=Operator("ops", None, yes=True), cluster="prod")
+    with pytest.raises(Refused, match="--replace-living-cluster"):
+        recover_records(Rewriter(sim).record_clients(), "ops", "a test", confirmed, hidden)
+    assert not any(key.startswith("generations/") for key in sim.objects)
+
+
+def test_a_generation_that_has_lost_its_record_and_its_disks_is_not_begun_again() -> None:
+    sim = in_generation_2(lambda *args, **more: Sim(*args, archive_interval=1.0, **more))
+    sim.run(30)
+    saved = sim.kept()
+    sim.run(10)
+    lose(sim, *sim.live())
+    sim.empty_bucket("generations/000002")
+    replace_the_lost(sim)
+    all_alert(sim, Reason.RECORDS_MISSING)
+    Rewriter(sim).runs()
+    recovers(sim, 3)
+    assert saved <= sim.kept()
+
+
+def test_a_disk_of_an_older_generation_does_not_hide_the_backups_of_the_newest() -> None:
+    sim = backed_up(Sim, 0, archive_interval=1.0)
+    old, lost, _ = sim.live()
+    sim.stop(old)
+    lose(sim, lost)
+    sim.launch()
+    sim.launch()
+    sim.run(100)
+    sim.exclude(old)
+    sim.run_until(lambda: sim.formed(2) and bool(snapshots(sim, 2)), 400)
+    sim.run(30)
+    saved = sim.kept()
+    sim.run(10)
+    lose(sim, *(each for each in sim.live() if each != old))
+    sim.empty_bucket("generations/")
+    sim.reboot(old)
+    replace_the_lost(sim)
+    sim.run(200)
+    Rewriter(sim).runs()
+    recovers(sim, 3)
+    assert saved <= sim.kept()
+
+
+def test_a_record_that_is_written_between_two_reads_of_a_round_is_not_called_lost() -> None:
+    sim = in_generation_2(Sim)
+    sim.run_until(lambda: bool(snapshots(sim, 2)), 60)
+    clients = Rewriter(sim).clients
+    first = GenerationRecord.from_json(sim.objects["generations/000001.json"][0])
+    o = Observation(sim.now, "cafe", OPERATOR, head=first, snapshots=clients.bucket.snapshots())
+    assert isinstance(_unless_record_is_outdated(clients, o).snapshots, Unknown)
+    sim.empty_bucket("generations/000002")
+    assert _unless_record_is_outdated(clients, o) == o
 
 
 # ---- invalid records

@@ -4,7 +4,7 @@ The command chooses the generation, and the agents then choose the data. With th
 or prove the loss and begin the next generation from the best raft log, snapshot or log archive. Either way it does not
 matter on which instance the command runs.
 
-The generation is the newest that a disk reports or, without any, that has a snapshot. So every disk must be known or
+The generation is the newest that a disk reports or that has a sound snapshot. So every disk must be known or
 excluded: an instance that has not reported, and a kept volume that no instance has, may hold a newer one.
 """
 
@@ -12,19 +12,19 @@ from __future__ import annotations
 
 from collections.abc import Collection, Iterator, Mapping, Sequence
 from dataclasses import replace
-from urllib.parse import urlsplit
 
+from agent.decide.records.outsiders import any_is_unmanaged, outside_members
 from agent.decide.records.rewriting import WAS_RETIRED, Records, Remains, new_record, newer_trace, rewritten_cause
 from agent.decide.recovery.manual import Refusal
 from agent.decide.recovery.report import RecoveryReport, without_fresh_report
-from agent.decide.recovery.source import best_survivor
+from agent.decide.recovery.source import best_survivor, has_every_write
 from agent.model.cluster import quorum_of
 from agent.model.ebs import EbsVolume, VolumeState
 from agent.model.generation import REWRITTEN, Cause, Claim, Exclusion, Formed, Report
-from agent.model.handover import Direction, Handover, Phase, is_unmanaged
+from agent.model.handover import Direction, Handover, Phase
 from agent.model.ids import GenerationNumber, InstanceId
 from agent.model.kept import VolumeEntry, entry_of
-from agent.model.members import LogEnd, UnmanagedMember
+from agent.model.members import LogEnd, MemberEntry, UnmanagedMember
 from agent.model.snapshot import Manifest
 
 WAS_EXCLUDED = "an operator excluded it when the records were written anew"
@@ -43,6 +43,12 @@ def lacks_records(facts: RecoveryReport) -> bool:
     return bool(facts.invalid) or unrecorded_generation(facts) is not None
 
 
+def members_on_disks(facts: RecoveryReport, generation: GenerationNumber) -> tuple[MemberEntry, ...]:
+    """Return the entries of every member list that a disk of this generation has."""
+    own = (each for each in facts.with_data if each.generation == generation)
+    return tuple(entry for each in own for entry in (*each.restart_members, *each.members))
+
+
 def plan_from_disks(
     facts: RecoveryReport,
     generation: GenerationNumber,
@@ -55,7 +61,12 @@ def plan_from_disks(
     disks = [each for each in own if not {each.instance, each.volume} & {*exclude}]
     voters = {each.member_id: each.instance for each in disks if each.member_id is not None}
     cluster = next((each.cluster_id for each in disks if each.cluster_id), None)
-    refusal = _unknown_name(facts, left, exclude) or _unseen(facts, left, exclude) or _rival(facts, own, left)
+    outside = outside_members(facts, members_on_disks(facts, generation), left.ledger)
+    handover = _handover(facts, generation, outside, left, operator["by"])
+    last = handover or (left.handover if _has_handover(left, generation) else None)
+    recorded = () if last is None else (*(each.id for each in last.members), *last.removed)
+    doubtful = [each for each in outside if each.id not in recorded]
+    refusal = _unaccounted(facts, left, exclude, outside, doubtful) or _rival(facts, own, left)
     if refusal is not None:
         return refusal
     if all(each.trouble for each in disks):
@@ -64,20 +75,29 @@ def plan_from_disks(
             f"no usable data of generation {generation} is left in place: run `recover --from` with the newest "
             f"data directory or entry of quarantine/ on {names}"
         )
+    retired = {each.id for each in left.volumes if each.shown_retired}
+    retired.update(each.volume for each in left.ledger if each.retired)
+    current = [each for each in disks if each.volume not in retired]  # a retired disk's member list is outdated
+    unread = next((each for each in disks if each.trouble and each.position is None), None)
+    if unread is not None and not has_every_write(current):
+        return Refusal(
+            f"{unread.instance} may have the newest data, but {unread.trouble}: run `recover --from` with the newest "
+            f"data directory or entry of quarantine/ there; if it is not needed, add --exclude {unread.instance}"
+        )
     initial = {each.instance: each.peer_url for each in disks}
     cause = rewritten_cause(facts, generation, _ANEW, operator, [])
     known_to = max((each.position.end for each in own if each.position), default=LogEnd(0, 0))
     excluded = {*exclude, *(each.instance for each in own if each not in disks)}
-    handover = _handover(facts, generation, disks, left, operator["by"])
     return Records(
         record=new_record(facts, generation, initial, cause),
         claims=tuple(Claim(name, facts.o.nonce) for name in initial),
         formed=left.formed or (Formed(cluster, voters) if cluster and voters else None),
         volumes=_entries(facts, generation, left, exclude),
         handover=handover,
-        warnings=tuple(_warnings(facts, disks, exclude, handover)),
+        warnings=tuple(_warnings(facts, generation, disks, exclude, handover)),
         summary=tuple(_summary(generation, disks)),
         exclusions=_exclusions(facts, excluded, known_to, operator),
+        risk=_risk(facts, excluded, doubtful),
     )
 
 
@@ -86,15 +106,21 @@ def plan_from_snapshot(
 ) -> Records | Refusal:
     """Return the documents of the newest snapshot's generation, so that the agents replay its log archive too."""
     generation = manifest.name.generation
-    refusal = _unknown_name(facts, left, exclude) or _unseen(facts, left, exclude)
+    outside = outside_members(facts, (each for each in manifest.members if each.name != manifest.instance), left.ledger)
+    if any_is_unmanaged(outside, left.urls):
+        return Refusal(
+            f"{manifest.name} lists members without an agent ({', '.join(map(str, outside))}), which may serve and "
+            "have later writes: use `recover --from` with the client URL or the data directory of one"
+        )
+    refusal = _unaccounted(facts, left, exclude, outside, outside)
     voters = [each for each in manifest.members if each.name and each.peer_urls and not each.is_learner]
     newer = newer_trace(facts, generation, left.ledger)
     if refusal is not None:
         return refusal
     if newer is not None:
         return Refusal(f"the newest sound snapshot is of generation {generation}, but {newer}: use `recover --from`")
-    if manifest.cluster_id is None or not voters or any(is_unmanaged(each, None) for each in manifest.members):
-        return Refusal(f"{manifest.name} lists no members, or some without an agent: use `recover --from`")
+    if manifest.cluster_id is None or not voters:
+        return Refusal(f"{manifest.name} lists no members: use `recover --from`")
     initial = {InstanceId(each.name): each.peer_urls[0] for each in voters}
     return Records(
         record=new_record(facts, generation, initial, rewritten_cause(facts, generation, _ANEW, operator, [])),
@@ -102,12 +128,16 @@ def plan_from_snapshot(
         formed=left.formed or Formed(manifest.cluster_id, {each.id: InstanceId(each.name) for each in voters}),
         volumes=_entries(facts, generation, left, exclude),
         handover=None,
-        warnings=("no disk has data of that generation: writes that reached no backup are lost",),
+        warnings=(
+            "no disk reports data of that generation: writes that reached no backup are lost",
+            *_unused(facts, generation, exclude),
+        ),
         summary=(
             f"no quorum answers, and the bucket lacks generation {generation}, that of {manifest.name}",
             "once its loss is proven, the agents begin the next generation from that snapshot and the log archive",
         ),
         exclusions=_exclusions(facts, exclude, manifest.end, operator),
+        risk=_risk(facts, exclude, outside),
     )
 
 
@@ -116,6 +146,33 @@ def _exclusions(
 ) -> tuple[Exclusion, ...]:
     why, by = operator["why"], operator["by"]
     return tuple(Exclusion(InstanceId(name), why, by, facts.o.now, known_to) for name in sorted(names))
+
+
+def _risk(facts: RecoveryReport, excluded: Collection[str], doubtful: Sequence[UnmanagedMember]) -> str:
+    """Return why the excluded instances may be serving. Only an etcd that answers here shows that it has no leader."""
+    may_run = {*(each.id for each in facts.fleet.up), *facts.unlisted, *(each.name for each in doubtful)}
+    leaderless = {name for name, status in facts.answers.items() if not status.sees_a_leader}
+    names = ", ".join(sorted(may_run.intersection(excluded) - leaderless))
+    return names and f"excluded, and possibly running: {names}; if they are serving, their writes are lost"
+
+
+def _unaccounted(
+    facts: RecoveryReport,
+    left: Remains,
+    exclude: Collection[str],
+    outside: Sequence[UnmanagedMember],
+    doubtful: Sequence[UnmanagedMember],
+) -> Refusal | None:
+    """Return a refusal unless every disk and member is known or excluded. `doubtful`: those in no handover."""
+    names = {each.name for each in outside}
+    refusal = _unknown_name(facts, left, [each for each in exclude if each not in names])
+    silent = ", ".join(each.name for each in doubtful if each.name not in exclude)
+    if refusal is None and silent:
+        return Refusal(
+            f"{silent} may be a member without an agent: it is outside the fleet, does not answer, and is not proven "
+            "terminated. Start it, and run this again where it can be reached; if it is gone, add --exclude INSTANCE"
+        )
+    return refusal or _unseen(facts, left, {*exclude, *names})
 
 
 def _unknown_name(facts: RecoveryReport, left: Remains, exclude: Collection[str]) -> Refusal | None:
@@ -206,24 +263,18 @@ def _entry(
     return replace(entry, generation=report.generation, instance=report.instance, member_id=report.member_id)
 
 
+def _has_handover(left: Remains, generation: GenerationNumber) -> bool:
+    return left.handover is not None and left.handover.generation == generation
+
+
 def _handover(
-    facts: RecoveryReport, generation: GenerationNumber, disks: Sequence[Report], left: Remains, by: str
+    facts: RecoveryReport, generation: GenerationNumber, outside: tuple[UnmanagedMember, ...], left: Remains, by: str
 ) -> Handover | None:
     """Return an open adoption if a disk lists members without an agent. They may serve, and must block the proof."""
-    if left.handover is not None and left.handover.generation == generation:
+    if _has_handover(left, generation) or not any_is_unmanaged(outside, left.urls):
         return None
-    listed = {one.id: one for each in disks for one in each.members}
-    if not any(is_unmanaged(each, None) for each in listed.values()):
-        return None
-    reported = {each.member_id for each in disks}
-    members = tuple(
-        UnmanagedMember(each.name, each.peer_urls, each.id, facts.policy.client_url(host) if host else None)
-        for each in listed.values()
-        if each.name and each.id not in reported and not facts.fleet.mentions(each.name)
-        for host in [urlsplit("".join(each.peer_urls[:1])).hostname]
-    )
     number = 1 if left.handover is None else left.handover.number + 1
-    return Handover(number, generation, Direction.ADOPT, Phase.SHARED, members, by, facts.o.wall)
+    return Handover(number, generation, Direction.ADOPT, Phase.SHARED, outside, by, facts.o.wall)
 
 
 def _summary(generation: GenerationNumber, disks: Sequence[Report]) -> Iterator[str]:
@@ -240,24 +291,33 @@ def _summary(generation: GenerationNumber, disks: Sequence[Report]) -> Iterator[
 
 
 def _warnings(
-    facts: RecoveryReport, disks: Sequence[Report], exclude: Collection[str], handover: Handover | None
+    facts: RecoveryReport,
+    generation: GenerationNumber,
+    disks: Sequence[Report],
+    exclude: Collection[str],
+    handover: Handover | None,
 ) -> Iterator[str]:
     best = best_survivor(disks)
     voters = {each.id for each in best.members if not each.is_learner} if best else set()
     absent = voters - {each.member_id for each in disks if not each.is_copy and not each.trouble}
     if voters and len(absent) >= quorum_of(len(voters)):
         yield f"{len(absent)} of {len(voters)} voters have no usable disk here: writes that only they had may be lost"
+    yield from _unused(facts, generation, exclude)
+    if handover is not None:
+        names = ", ".join(map(str, handover.members))
+        yield f"members have no agent ({names}), so an open adoption is recorded, and the agents recover nothing"
+
+
+def _unused(facts: RecoveryReport, generation: GenerationNumber, exclude: Collection[str]) -> Iterator[str]:
+    """Name the disks whose data the agents do not use, or may mistake."""
     if exclude:
         yield f"excluded: {', '.join(sorted(exclude))}; data that only those disks hold is lost"
     for each in facts.with_data:
         if each.generation is None:
             yield f"{each.instance} has data of another cluster or without an identity file, which is not used"
-        elif each.generation != disks[0].generation:
+        elif each.generation != generation:
             yield f"{each.instance} has data of the older generation {each.generation}, which is kept in quarantine"
         elif each.trouble:
             yield f"{each.instance} is no source, and may have more: {each.trouble}"
         elif each.cluster_id is None:
             yield f"the agent on {each.instance} names no cluster: make sure that its data is this cluster's"
-    if handover is not None:
-        names = ", ".join(map(str, handover.members))
-        yield f"members have no agent ({names}), so an open adoption is recorded, and the agents recover nothing"

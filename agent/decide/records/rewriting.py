@@ -62,6 +62,7 @@ class Records:
     summary: tuple[str, ...]  # what was found, and what follows
     skipped: tuple[Skipped, ...] = ()
     exclusions: tuple[Exclusion, ...] = ()
+    risk: str = ""  # why the exclusions may replace a living cluster; "" if they cannot
 
 
 def serving_generation(facts: RecoveryReport) -> GenerationNumber | Refusal:
@@ -164,13 +165,13 @@ def _handover(
     last = left.handover
     if last is not None and last.generation == generation:
         return last
-    members, _ = refreshed((), (), membership, facts.fleet, left.urls)
+    members, _ = refreshed((), (), membership, facts.own_fleet, left.urls)
     if not members or (existing is not None and existing.is_adopted):  # `adopt` writes its own first entry
         return None
     # Beside such members, a silent one that EC2 does not list may be another, so no agent must remove it.
-    silent = (each for each in membership.members if each.started and not facts.fleet.mentions(each.name))
+    silent = (each for each in membership.members if each.started and not facts.own_fleet.mentions(each.name))
     unlisted = [UnmanagedMember(each.name, each.peer_urls, each.id) for each in silent]
-    members, _ = refreshed(members, unlisted, membership, facts.fleet, left.urls)
+    members, _ = refreshed(members, unlisted, membership, facts.own_fleet, left.urls)
     number = 1 if last is None else last.number + 1
     return Handover(number, generation, Direction.ADOPT, Phase.SHARED, members, by, facts.o.wall)
 

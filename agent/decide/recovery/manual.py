@@ -29,7 +29,14 @@ from agent.decide.recovery.points import Reached, at_option, in_utc
 from agent.decide.recovery.replaying import archive_beyond, awaited_snapshot
 from agent.decide.recovery.report import Liveness, RecoveryReport, liveness_of, silent
 from agent.decide.recovery.revisions import NOT_RAISED, revision_bump, unknown_revisions
-from agent.decide.recovery.source import best_snapshot, best_survivor, holds_all_of, is_in_history
+from agent.decide.recovery.source import (
+    best_snapshot,
+    best_survivor,
+    holds_all_of,
+    is_in_history,
+    unrecorded,
+    what_to_do_about,
+)
 from agent.model.cluster import Membership, quorum_of
 from agent.model.generation import FIRST_GENERATION, Exclusion
 from agent.model.handover import UNMANAGED, may_have_unmanaged_members
@@ -198,6 +205,8 @@ def describe_automatic_recovery(facts: RecoveryReport) -> str:
     verdict = facts.verdict
     if isinstance(verdict, NotProven):
         return f"the agents still wait for {verdict}"
+    if later := unrecorded(facts.head, facts.listed):
+        return f"the agents recover nothing, because {what_to_do_about(later)}"
     survivor = best_survivor(verdict.with_data)
     newest = facts.o.manifest
     end = _to_be_replayed(facts)

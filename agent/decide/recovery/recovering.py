@@ -9,6 +9,7 @@ Without a proof of loss the agents wait and name the blockers. With one, the bes
     the newest sound snapshot             every        fetch and verify it; the first to finish writes the record
     a snapshot from a newer etcd          every        alert the operator: an older snapshot would lose writes
     a snapshot that S3 has archived       every        alert the operator until its restore is requested, then wait
+    a snapshot of a later generation      every        alert the operator: that generation's record is lost
     none; no quorum ever started          any          start the next generation empty
     none; a quorum may have served        every        alert the operator
 
@@ -38,7 +39,7 @@ from agent.decide.recovery.loss import Lost, NotProven, judge_loss
 from agent.decide.recovery.readable import stands_in_for, version_to_recover
 from agent.decide.recovery.replaying import replay_first
 from agent.decide.recovery.revisions import NOT_RAISED, generations_without_snapshot, revision_bump
-from agent.decide.recovery.source import best_snapshot, best_survivors, holds_all_of
+from agent.decide.recovery.source import best_snapshot, best_survivors, holds_all_of, unrecorded, what_to_do_about
 from agent.decide.recovery.stuck_tasks import alert_if_stuck, describe_progress
 from agent.decide.situation import Situation, do, wait
 from agent.decide.volumes.rescuing import alert_on_older_agent, alert_on_unrescued_volume
@@ -162,6 +163,9 @@ def snapshot_to_restore(s: Situation, record: GenerationRecord) -> Manifest | De
     """
     if isinstance(s.o.snapshots, Unknown):
         return wait(Blocker.UNKNOWN_FACT, f"generation lost, and the snapshot listing is {s.o.snapshots}")
+    if later := unrecorded(record, s.o.snapshots):
+        why = f"the newest record is of generation {record.generation}, but the bucket has {later[-1].name}"
+        return do(AlertOperator(what_to_do_about(later), Reason.RECORDS_MISSING), why)
     name = best_snapshot(record, s.o.snapshots)
     if name is None:
         return None

@@ -8,6 +8,7 @@ from enum import StrEnum
 
 from agent.decide.handover.members import current_handover
 from agent.decide.recovery.loss import Lost, NotProven, excluded_ids, judge_loss
+from agent.decide.recovery.source import newest_unrecorded
 from agent.model.cluster import Membership, MemberStatus
 from agent.model.expected import Expected, after_a_listing, after_reports, unlisted
 from agent.model.fleet import Fleet
@@ -27,7 +28,7 @@ from agent.model.log_archive import ArchiveEnd, ChunkHeader
 from agent.model.memory import Memory
 from agent.model.observation import Observation
 from agent.model.policy import Policy
-from agent.model.snapshot import IMPORTED_GENERATION, ListedSnapshot, Manifest, SnapshotName
+from agent.model.snapshot import ListedSnapshot, Manifest, SnapshotName
 
 
 @dataclass(frozen=True, slots=True)
@@ -78,9 +79,15 @@ class RecoveryReport:
 
     @property
     def unrecorded_snapshot(self) -> SnapshotName | None:
-        """The newest sound snapshot that a cluster took, if the bucket has no record at all."""
-        taken = (each.name for each in self.listed if each.sound and each.name.generation != IMPORTED_GENERATION)
-        return None if self.head is not None or self.invalid else max(taken, default=None)
+        """The newest sound snapshot of a generation whose record is lost."""
+        return None if self.invalid else newest_unrecorded(self.head, self.listed)
+
+    @property
+    def own_fleet(self) -> Fleet:
+        """The fleet without the live instances that were only found by a member's name, and have never reported."""
+        reported = {each.report.instance for each in self.filed}
+        own = (each for each in self.fleet.instances if not (each.outsider and each.live) or each.id in reported)
+        return replace(self.fleet, instances=tuple(own))
 
     @property
     def last_chunk(self) -> ChunkHeader | None:

@@ -87,6 +87,22 @@ def best_snapshot(record: GenerationRecord, listed: Iterable[ListedSnapshot]) ->
     return None if newest is None else newest.name
 
 
+def unrecorded(head: GenerationRecord | None, listed: Iterable[ListedSnapshot]) -> tuple[ListedSnapshot, ...]:
+    """Return the snapshots of later generations than the newest record's. Even a bad one shows that its cluster ran."""
+    newest = IMPORTED_GENERATION if head is None else head.generation
+    return tuple(each for each in listed if each.name.generation > newest)
+
+
+def newest_unrecorded(head: GenerationRecord | None, listed: Iterable[ListedSnapshot]) -> SnapshotName | None:
+    return max((each.name for each in unrecorded(head, listed) if each.sound), default=None)
+
+
+def what_to_do_about(later: Iterable[ListedSnapshot]) -> str:
+    """Return the advice for snapshots that are `unrecorded`."""
+    way = "run `recover --records`" if any(each.sound for each in later) else "name a source with `recover --from`"
+    return f"a later generation's record is lost: restore it from the bucket's versions, or {way}"
+
+
 def history_order(listed: ListedSnapshot) -> tuple[GenerationNumber, int, float, SnapshotName]:
     """Return a sort key: by generation, then by revision, then by the time of storage in the bucket.
 

@@ -22,6 +22,18 @@ MUTANTS = (
         returns("_unseen", "None"),
     ),
     Mutant(
+        "a-member-named-like-an-instance-has-an-agent",
+        "No handover is recorded, and the agents recover beside an old quorum in another account.",
+        "tests/decide/test_records_from_disks.py",
+        returns("outside_members", "()"),
+    ),
+    Mutant(
+        "a-later-generations-snapshot-is-overlooked",
+        "A generation whose record is lost begins again from older data.",
+        "tests/decide/test_records_from_disks.py",
+        sets("_check_successor", "no_later_generation_has_run", "True"),
+    ),
+    Mutant(
         "an-empty-log-is-a-survivor",
         "An empty raft log counts as a source, so the next generation starts without data.",
         "tests/decide/test_recovering.py",
