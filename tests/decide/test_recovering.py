@@ -423,7 +423,7 @@ class TestTheNewestSnapshot:
         example = all_terminated().seeing(work=TaskRunning(TakeSnapshot(GenerationNumber(1)), NOW))
         assert_waits(example, Blocker.RESTORE, "fetching")
 
-    @pytest.mark.parametrize("name", [snapshot_name(9_000, generation=1), snapshot_name(9_000, generation=3)])
+    @pytest.mark.parametrize("name", [snapshot_name(9_000, generation=1), snapshot_name(9_000, generation=0)])
     def test_a_higher_revision_of_another_generation_never_wins(self, name: SnapshotName) -> None:
         """Writes to a fenced generation are not part of its successor's history."""
         origin = snapshot_name(800, generation=1)
