@@ -206,14 +206,20 @@ class S3Bucket:
     # ---- reports -----------------------------------------------------------------------------------------------------
 
     def reports(self, generation: GenerationNumber) -> tuple[FiledReport, ...]:
-        prefix = f"assembly/{numbered(generation)}/"
-        keys = [key for key in self._objects.keys(prefix) if key.endswith(".json")]
+        keys = self._report_keys(generation)
         if len(keys) < 2:
             found = [self._report(key) for key in keys]
         else:
             with ThreadPoolExecutor(min(PARALLEL_READS, len(keys)), "reports") as pool:
                 found = list(pool.map(self._report, keys))
         return tuple(each for each in found if each is not None)
+
+    def each_report(self, generation: GenerationNumber) -> tuple[FiledReport | Unknown, ...]:
+        """Return the reports. An invalid one is Unknown, and hides no other."""
+        return _read_each(self._report, self._report_keys(generation))
+
+    def _report_keys(self, generation: GenerationNumber) -> list[str]:
+        return [key for key in self._objects.keys(f"assembly/{numbered(generation)}/") if key.endswith(".json")]
 
     def _report(self, key: str) -> FiledReport | None:
         """Return the report, or None if it was deleted after the listing."""

@@ -2,13 +2,15 @@
 
 It only reads. If the bucket or EC2 fails, the read fails: a cluster must not be replaced on a guess. An etcd that does
 not answer is left out, and `agent.decide.recovery.report` decides what that means. The log archive may be unknown.
+An invalid document of the newest generation is named instead, because a later generation is the way past it.
 """
 
 from __future__ import annotations
 
 from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
 from contextlib import suppress
-from typing import Protocol
+from functools import partial
+from typing import Protocol, TypeVar
 
 from agent.archive.search import archive_end
 from agent.decide.handover.members import unmanaged_urls
@@ -27,13 +29,15 @@ from agent.model.handover import Handover, applying_to
 from agent.model.hold import Hold
 from agent.model.ids import ClientUrl, GenerationNumber, InstanceId, PeerUrl
 from agent.model.kept import Ledger
-from agent.model.known import Unknown, UnknownReason
+from agent.model.known import Unknown, UnknownReason, known_or
 from agent.model.location import Location
 from agent.model.memory import Memory
 from agent.model.memory.bucket import BucketMemory
 from agent.model.observation import Me, Observation
 from agent.model.policy import Policy
 from agent.model.snapshot import ListedSnapshot, Manifest, SnapshotName
+
+T = TypeVar("T")
 
 
 class RecoveryBucket(Protocol):
@@ -49,7 +53,7 @@ class RecoveryBucket(Protocol):
 
     def location(self, generation: GenerationNumber) -> Location | None: ...
 
-    def reports(self, generation: GenerationNumber) -> tuple[FiledReport, ...]: ...
+    def each_report(self, generation: GenerationNumber) -> tuple[FiledReport | Unknown, ...]: ...
 
     def exclusions(self, generation: GenerationNumber) -> tuple[Exclusion, ...]: ...
 
@@ -111,14 +115,17 @@ def read_recovery_report(clients: RecoveryClients) -> RecoveryReport:
     bucket, policy = clients.bucket, clients.policy
     head, invalid = _newest_generation(clients)
     generation = FIRST_GENERATION if head is None else head.generation
-    formed = bucket.formed(generation) if head else None
-    filed = bucket.reports(generation)
-    exclusions = bucket.exclusions(generation) if head else ()
+    formed = _unless_invalid(partial(bucket.formed, generation)) if head else None
+    reports = bucket.each_report(generation)
+    filed = tuple(each for each in reports if isinstance(each, FiledReport))
+    exclusions = _unless_invalid(partial(bucket.exclusions, generation)) if head else ()
     listed = bucket.snapshots()
     manifest = _newest_manifest(bucket, head, listed)
     unrecorded = newest_unrecorded(head, listed)
     later = None if unrecorded is None else try_read(lambda: bucket.manifest(unrecorded))
-    fleet = clients.cloud.fleet(_named_instances(head, formed, filed, manifest, later), desired_capacity_too=True)
+    fleet = clients.cloud.fleet(
+        _named_instances(head, known_or(formed, None), filed, manifest, later), desired_capacity_too=True
+    )
     handover = applying_to(head, bucket.handover()) if head else None
     unmanaged = sorted(unmanaged_urls(head, handover))
     answers = _statuses(clients, fleet, unmanaged)
@@ -143,33 +150,42 @@ def read_recovery_report(clients: RecoveryClients) -> RecoveryReport:
     return RecoveryReport(
         o=o,
         memory=Memory(
-            bucket=BucketMemory(head=head, formed=formed)
+            bucket=BucketMemory(head=head, formed=known_or(formed, None))
         ),  # one read of EC2 cannot prove that an unlisted instance is gone
         policy=policy,
         head=head,
         fleet=fleet,
         filed=filed,
         listed=listed,
-        exclusions=exclusions,
+        exclusions=known_or(exclusions, ()),
         peer_urls={each.id: clients.peer_url(each.private_ip) for each in fleet.up if each.private_ip},
         answers={each: status for each, (_, status) in answers.items()},
         client_urls={each: url for each, (url, _) in answers.items()},
         listening=_listening(clients, fleet) if head is None else frozenset(),
         unmanaged_up=clients.etcd.listening(unmanaged) if unmanaged else frozenset(),
         invalid=invalid,
+        invalid_documents=tuple(each for each in (formed, exclusions, *reports) if isinstance(each, Unknown)),
     )
+
+
+def _unless_invalid(read: Callable[[], T]) -> T | Unknown:
+    """Return the result of a read, or Unknown if a document is invalid. Any other failure propagates."""
+    try:
+        return read()
+    except Unavailable as error:
+        if error.unknown.why is not UnknownReason.MALFORMED:
+            raise
+        return error.unknown
 
 
 def _newest_generation(clients: RecoveryClients) -> tuple[GenerationRecord | None, Mapping[GenerationNumber, Unknown]]:
     """Return the newest generation's record, and the invalid records that keep the agents from reading it."""
     bucket = clients.bucket
-    try:
-        return bucket.head(None), {}
-    except Unavailable as error:
-        if error.unknown.why is not UnknownReason.MALFORMED:
-            raise
+    head = _unless_invalid(partial(bucket.head, None))
+    if not isinstance(head, Unknown):
+        return head, {}
     valid, invalid = bucket.newest_records()
-    formed = max((each for each in invalid if bucket.formed(each) is not None), default=None)
+    formed = max((each for each in invalid if _unless_invalid(partial(bucket.formed, each)) is not None), default=None)
     o = Observation(clients.clock.wall(), clients.clock.nonce(), clients.me)
     return presumed_record(o, clients.policy, valid, formed), invalid
 

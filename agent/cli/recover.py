@@ -385,7 +385,7 @@ def _source(clients: RecoveryTarget, report: RecoveryReport, request: Request, o
     if opened is not None:
         return FromSnapshot(opened.manifest, is_stored=False)
     if text is None:
-        if report.with_data or request.exclude or liveness_of(report)[0] is Liveness.SERVES:
+        if report.with_data or report.invalid_documents or request.exclude or liveness_of(report)[0] is Liveness.SERVES:
             return FromSurvivor()
         theirs = f". {advice}" if (advice := advice_in_handover(report)) else ""
         lost = "" if report.unrecorded_snapshot is None else "run `recover --records` to keep the log archive too, or "

@@ -20,7 +20,7 @@ from agent.decide.records.from_disks import members_on_disks, plan_from_disks, p
 from agent.decide.records.outsiders import outside_members
 from agent.decide.records.rewriting import Records, Remains, plan_records, serving_generation
 from agent.decide.records.superseding import claims_to_spend, plan_superseding
-from agent.decide.recovery.manual import Refusal
+from agent.decide.recovery.manual import Refusal, why_agents_cannot_go_on
 from agent.decide.recovery.report import RecoveryReport
 from agent.interfaces import Bucket
 from agent.model.cluster import Membership, MemberStatus
@@ -75,7 +75,8 @@ def recover_records(
 
 def read_plan(clients: RecordClients, by: str, why: str, exclude: Collection[str] = ()) -> Records:
     """Return the documents to write. Raise Refused with the reason if there must be none."""
-    plan = _plan(clients, read_recovery_report(clients.reading), exclude, {"by": by, "why": why})
+    facts = read_recovery_report(clients.reading)
+    plan = why_agents_cannot_go_on(facts) or _plan(clients, facts, exclude, {"by": by, "why": why})
     if isinstance(plan, Refusal):
         raise Refused(plan.why, UnknownReason.OURS)
     return plan

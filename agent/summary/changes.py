@@ -65,9 +65,9 @@ def of_generation(head: Generation | None) -> Iterator[Change]:
     if head is not None and head.created_at is not None:
         text = f"generation {head.number} was created {CAUSES.get(head.cause, '')}"
         yield Change(head.created_at, GENERATION, text.rstrip())
-        if head.lacks_predecessor:
-            lost = f"generation {head.number - 1} left no usable snapshot or disk, so EVERY WRITE TO IT IS LOST"
-            yield Change(head.created_at, f"generation {head.number - 1}", lost)
+        if head.wholly_lost:
+            lost = f"generation {head.wholly_lost} left no usable snapshot or disk, so EVERY WRITE TO IT IS LOST"
+            yield Change(head.created_at, f"generation {head.wholly_lost}", lost)
         if head.replay is not None:
             yield Change(head.created_at, REPLAY, head.replay.text)
         if head.passed_over:

@@ -27,10 +27,14 @@ def had_every_volume(record: GenerationRecord) -> bool:
     return False
 
 
-def lacks_predecessor(record: GenerationRecord) -> bool:
-    """Return whether the agents recovered from a snapshot that is older than the whole lost generation."""
-    source = source_snapshot_of(record)
-    return record.cause.kind == "quorum-lost" and source is not None and source.generation < record.generation - 1
+def wholly_lost(record: GenerationRecord) -> int:
+    """Return the lost generation if the agents recovered from a snapshot that is older than all of it, and else 0.
+
+    Numbers are skipped after an invalid record. Released agents skip none, and do not name the lost generation.
+    """
+    source, named = source_snapshot_of(record), record.cause.evidence.get("generation")
+    lost = named if type(named) is int and named < record.generation else record.generation - 1
+    return lost if record.cause.kind == "quorum-lost" and source is not None and source.generation < lost else 0
 
 
 def began_empty(record: GenerationRecord) -> bool:

@@ -34,7 +34,7 @@ from agent.model.snapshot import ListedSnapshot, RestoreTestRecord
 from agent.model.tls import Port
 from agent.model.unlisted import described
 from agent.model.versions import minor_of
-from agent.summary.lossless import began_empty, had_every_volume, lacks_predecessor
+from agent.summary.lossless import began_empty, had_every_volume, wholly_lost
 from agent.summary.outages import outages_in
 from agent.summary.replays import passed_over_in, replay_in
 from agent.summary.values import ActiveHold, Activity, LastRestoreTest, Snapshot, Snapshots
@@ -273,7 +273,7 @@ def _generation_fact(o: Observation, memory: Memory) -> Generation | None:
         had_every_volume=had_every_volume(head),
         passed_over=passed_over_in(head),
         began_empty=began_empty(head),
-        lacks_predecessor=lacks_predecessor(head),
+        wholly_lost=wholly_lost(head),
     )
 
 

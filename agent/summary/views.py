@@ -78,7 +78,7 @@ class Generation:
     passed_over: str = ""  # what its recovery could not use; "": nothing
     had_every_volume: bool = False  # its recovery had the kept volume of every voter, so it lost no write
     began_empty: bool = False
-    lacks_predecessor: bool = False  # the agents found no data of the generation before, and restored an older one's
+    wholly_lost: Count = 0  # the generation before, if the agents found no data of it and restored an older one's
 
 
 @dataclass(frozen=True, slots=True)

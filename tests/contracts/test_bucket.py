@@ -250,6 +250,14 @@ def test_a_listed_report_is_left_out_only_if_it_was_deleted(bucket: Bucket, gate
         bucket.reports(ONE)
 
 
+def test_an_invalid_report_hides_no_other_from_an_operator(bucket: Bucket, gateway: Gateway) -> None:
+    bucket.file_report(ONE, report(A))
+    bucket.file_report(ONE, report(B))
+    gateway.spoil("^GET .*i-0b.json", 200, b"{rotten")
+    valid, invalid = bucket.each_report(ONE)
+    assert (valid.report, invalid.why) == (report(A), UnknownReason.MALFORMED)
+
+
 # ---- failed reads
 
 READS: dict[str, Callable[[Bucket], object]] = {

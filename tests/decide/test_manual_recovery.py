@@ -26,7 +26,7 @@ from agent.model.disk import Data, Disk
 from agent.model.fleet import InstanceState
 from agent.model.generation import Exclusion, FiledReport, Report
 from agent.model.ids import GenerationNumber, InstanceId, MemberId
-from agent.model.known import NOT_ASKED
+from agent.model.known import NOT_ASKED, Unknown, UnknownReason
 from agent.model.members import LogPosition, MemberEntry
 from agent.model.policy import Policy
 from agent.model.snapshot import IMPORTED_GENERATION
@@ -377,3 +377,12 @@ def test_a_missing_volume_can_be_excluded_and_is_named_before_a_replacement() ->
 def test_an_unread_etcd_version_is_named_if_the_cluster_may_be_alive() -> None:
     case = seeing(within=fleet(instance(A), instance(B), instance(C)))
     assert f"the etcd version of {A}, {B}, {C} is unknown: it must be 3.5.30 or later" in text_of(planned(case, LATEST))
+
+
+def test_only_a_named_source_gets_past_an_invalid_document() -> None:
+    invalid = Unknown(UnknownReason.MALFORMED, "formed.json is not JSON")
+    facts = recovery_report_of(a_lost_three(A), invalid_documents=(invalid,))
+    assert "--from SOURCE" in plan_recovery(facts, FromSurvivor(), (), None).why
+    plan = plan_recovery(facts, FromNothing(), (), None)
+    assert invalid.detail in plan.risk
+    assert any(invalid.detail in each for each in plan.warnings)

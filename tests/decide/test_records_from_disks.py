@@ -7,7 +7,6 @@ from typing import Any
 
 import pytest
 
-from agent.cli.snapshot_names import latest
 from agent.decide.records.from_disks import lacks_records, plan_from_disks, plan_from_snapshot, unrecorded_generation
 from agent.decide.records.rewriting import Records, Remains
 from agent.decide.recovery.manual import FromNothing, Refusal, describe_outlook, next_generation_number, plan_recovery
@@ -210,7 +209,9 @@ def test_a_snapshot_of_a_later_generation_stops_the_recovery(lost: Any, later: A
     assert (alert.reason, advice in alert.hint) == (Reason.RECORDS_MISSING, True)
     assert advice in describe_outlook(facts)[0]
     assert facts.unrecorded_snapshot == (later.name if later.sound else None)
-    assert latest(facts.head, facts.listed) == (later.name if later.sound else snapshot_name())
+    assert not later.sound or any(
+        "--records" in each for each in plan_recovery(facts, FromNothing(), (), None).warnings
+    )
 
 
 def test_the_safety_check_rejects_a_record_beside_a_snapshot_of_a_later_generation() -> None:

@@ -51,6 +51,9 @@ class FakeBucket:
     def reports(self, generation: GenerationNumber) -> tuple[FiledReport, ...]:
         return self.filed
 
+    def each_report(self, generation: GenerationNumber) -> tuple[FiledReport, ...]:
+        return self.filed
+
     def exclusions(self, generation: GenerationNumber) -> tuple[Exclusion, ...]:
         return self.off
 

@@ -232,6 +232,16 @@ class SimBucket(Fake):
         found = self._below(f"assembly/{generation:06d}/", report_of)
         return tuple(FiledReport(_signed(key, each, each.instance), age) for key, each, age in found)
 
+    def each_report(self, generation: GenerationNumber) -> tuple[FiledReport | Unknown, ...]:
+        found: list[FiledReport | Unknown] = []
+        for key, text, age in self._below(f"assembly/{generation:06d}/", str):
+            try:
+                report = _parsed(key, text, report_of)
+                found.append(FiledReport(_signed(key, report, report.instance), age))
+            except Unavailable as error:
+                found.append(error.unknown)
+        return tuple(found)
+
     def file_report(self, generation: GenerationNumber, report: Report) -> None:
         key = f"assembly/{generation:06d}/{report.instance}.json"
         self.write(lambda: self.agent.objects.update({key: (report.to_json(), self.sim.now)}))

@@ -7,14 +7,17 @@ from functools import partial
 
 import pytest
 
+from agent.cli.read_recovery_report import read_recovery_report
 from agent.cli.recover import Operator, _confirmed
 from agent.cli.recover_records import recover_records
+from agent.decide.recovery.manual import FromSnapshot, plan_recovery
 from agent.loop.observe import _unless_record_is_outdated
 from agent.model.faults import Refused
 from agent.model.generation import Claim, GenerationRecord
 from agent.model.known import Unknown
 from agent.model.observation import OPERATOR, Observation
 from agent.model.reasons import Reason
+from agent.summary.lossless import wholly_lost
 from tests.selection import only
 from tests.simulation.emptied import Rewriter
 from tests.simulation.handovers import PROOF, check_outcome, ready_for
@@ -219,6 +222,7 @@ def test_members_that_cannot_start_go_on_and_a_later_loss_is_recovered(begin: Be
     lose(sim, *sim.live()[1:])
     replace_the_lost(sim)
     recovers(sim, number + 2)
+    assert not wholly_lost(sim.newest())
 
 
 def test_a_serving_cluster_is_not_interrupted_and_repairs_itself_again(begin: Begin) -> None:
@@ -260,3 +264,28 @@ def test_an_initial_member_that_claims_meanwhile_stops_the_command(begin: Begin)
     with pytest.raises(Refused, match="generation 2 may have started"):
         Rewriter(sim).runs(claims)
     assert "generations/000003.json" not in sim.objects
+
+
+INVALID = {
+    "formed": ["generations/000001/formed.json"],
+    "formed and its record": ["generations/000001/formed.json", "generations/000001.json"],
+    "an exclusion": ["generations/000001/excluded/i-0999.json"],
+    "a report": ["assembly/000001/i-0999.json"],
+}
+
+
+@pytest.mark.parametrize("kind", INVALID)
+def test_a_named_source_supersedes_a_generation_with_an_invalid_document(kind: str) -> None:
+    sim = backed_up(Sim, 0)
+    for key in INVALID[kind]:
+        sim.objects[key] = ("{rotten", sim.now)
+        sim.promises.written_once[key] = "{rotten"
+    operator = Rewriter(sim)
+    clients = operator.record_clients()
+    facts = read_recovery_report(clients.reading)
+    with pytest.raises(Refused, match=f"{INVALID[kind][0]}.*--from"):
+        operator.runs()
+    source = FromSnapshot(clients.bucket.manifest(facts.listed[-1].name))
+    plan = plan_recovery(facts, source, (), None)
+    assert (plan.generation, len(plan.initial_members), bool(plan.risk)) == (2, 3, True)
+    assert any(INVALID[kind][0] in each for each in plan.warnings)

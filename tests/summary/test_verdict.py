@@ -257,6 +257,15 @@ def test_a_recovery_that_lacks_a_whole_generation_says_so(scene: Scene, source: 
     assert any("EVERY WRITE TO IT IS LOST" in each.text for each in summary.changes) is said
 
 
+@pytest.mark.parametrize(("lost", "said"), [(1, False), (2, True)])
+def test_a_skipped_number_is_no_lost_generation(scene: Scene, lost: int, said: bool) -> None:
+    head = replace(ex.record(A, B, C, generation=5), created_at=NOW, seed=ex.seed(ex.manifest()))
+    scene.quiet_round(
+        B, head=replace(head, cause=replace(head.cause, kind="quorum-lost", evidence={"generation": lost}))
+    )
+    assert scene.summary().todo.startswith("Every write to generation 2" if said else "Check whether")
+
+
 @pytest.mark.parametrize(("minutes", "verdict"), [(58, "Healthy, but running on restored data"), (60, "Healthy: ")])
 def test_a_recovery_is_stated_for_an_hour(scene: Scene, minutes: int, verdict: str) -> None:
     head = replace(ex.record(A, B, C, generation=2), created_at=NOW - timedelta(minutes=minutes))

@@ -517,6 +517,7 @@ def _evidence(facts: _Facts) -> dict[str, Any]:
     ended = {name: facts.termination(InstanceId(name)) for name in names}
     volumes = [each.volume for each in known_or(facts.o.volumes, ()) if each.is_in_use(facts.record.generation)]
     return {
+        "generation": facts.record.generation,
         "judged_by": facts.o.me.instance,
         "judged_at": facts.o.wall.isoformat(),
         "reports": {name: _summarize_report(report) for name, report in sorted(facts.fresh.items())},

@@ -130,7 +130,7 @@ def plan_recovery(
     if unknown:
         return Refusal(f"unknown instance {', '.join(unknown)}: it is not in the fleet, a report or the record")
     if isinstance(source, FromSurvivor):
-        return _plan_exclusions(facts, exclude)
+        return why_agents_cannot_go_on(facts) or _plan_exclusions(facts, exclude)
     return _plan_replacement(facts, source, frozenset(each.instance for each in exclude), tool_bumps)
 
 
@@ -147,6 +147,16 @@ def _is_known(facts: RecoveryReport, name: InstanceId) -> bool:
 
 
 # ---- excluding instances ---------------------------------------------------------------------------------------------
+
+
+def why_agents_cannot_go_on(facts: RecoveryReport) -> Refusal | None:
+    """Return a refusal if the newest generation has an invalid document, which no exclusion or record mends."""
+    if not facts.invalid_documents:
+        return None
+    return Refusal(
+        f"the agents cannot read a document ({facts.invalid_documents[0].detail}): restore its first version, or "
+        "delete it if it is a report; or begin the next generation with --from SOURCE, such as a data directory"
+    )
 
 
 def _plan_exclusions(facts: RecoveryReport, exclude: tuple[Exclusion, ...]) -> RecoveryPlan | Refusal:
@@ -584,6 +594,9 @@ def _record_warnings(facts: RecoveryReport) -> Iterator[str]:
     """Name the way that loses less while the records are lost or invalid."""
     if facts.unrecorded_snapshot is not None:
         yield "the records are lost: after `recover --records` the agents would use the log archive and the disks too"
-    if facts.invalid:
+    for each in facts.invalid_documents:
+        yield f"this plan lacks what an invalid document says: {each.detail}"
+    if facts.invalid and not facts.invalid_documents:
         yield "without --from, `recover` supersedes the invalid record and keeps the cluster's data, if it can"
+    if facts.invalid:
         yield "restart agents of release 0.2.0 or older afterwards: a running one may not read past the invalid record"

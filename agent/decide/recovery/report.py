@@ -68,6 +68,7 @@ class RecoveryReport:
     unmanaged_up: frozenset[ClientUrl] = frozenset()  # the open client ports of members without an agent
     invalid: Mapping[GenerationNumber, Unknown] = field(default_factory=dict)
     """The newest records, if they are invalid. `head` is then presumed (`agent.decide.records.superseding`)."""
+    invalid_documents: tuple[Unknown, ...] = ()  # of `head`: formed.json, exclusions and reports
 
     @property
     def fresh(self) -> tuple[Report, ...]:
@@ -153,6 +154,8 @@ def liveness_of(facts: RecoveryReport) -> tuple[Liveness, str]:
         return Liveness.SERVES, f"a leader is seen by {', '.join(sorted(with_leader))}"
     if facts.invalid:
         return Liveness.UNKNOWN, f"record {max(facts.invalid)} is invalid, so the agents report nothing"
+    if facts.invalid_documents:
+        return Liveness.UNKNOWN, f"a document is invalid: {facts.invalid_documents[0].detail}"
     if facts.head is None:
         return _state_without_record(facts)
     if facts.o.is_foreign:
