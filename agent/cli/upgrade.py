@@ -149,6 +149,8 @@ def _back(args: argparse.Namespace) -> int:
 def read_cluster(clients: RecoveryClients) -> Running:
     """Return the members of the newest generation with their statuses. Raise Unavailable without a quorum."""
     found = read_recovery_report(clients)
+    if found.invalid_documents:
+        raise Unavailable(UnknownReason.MALFORMED, found.invalid_documents[0].detail)
     membership, formed = found.o.membership, found.memory.bucket.formed
     if found.head and formed and isinstance(membership, Membership) and membership.cluster_id == formed.cluster_id:
         statuses = {each.member_id: each for each in found.answers.values() if each.cluster_id == formed.cluster_id}

@@ -305,7 +305,8 @@ def _with_agent_ports(clients: Clients, o: Observation) -> Observation:
 def _with_snapshots(clients: Clients, o: Observation, reads: frozenset[Reads], memory: Memory) -> Observation:
     """Add the list of snapshots and the relevant manifest. A manifest never changes, so it is read only once."""
     if o.head is None or Reads.SNAPSHOTS in reads or needs_snapshot_listing(o):
-        o = _unless_record_is_outdated(clients, replace(o, snapshots=try_read(clients.bucket.snapshots)))
+        o = replace(o, snapshots=try_read(clients.bucket.snapshots))
+        o = _unless_record_is_outdated(clients, o)
     record = memory.bucket.head if isinstance(o.head, Unknown) else o.head
     name = None if record is None else manifest_wanted(record, o)
     if name is None:
