@@ -148,13 +148,24 @@ class Replayer(Generic[D]):
         raise _refused(problems, f"no snapshot from before {wanted.at:%FT%XZ} is continued by the log archive")
 
     def _to_revision(self, end: ChunkHeader, point: AtRevision) -> Replay[D] | None:
+        """Prefer a result without a CORRUPT alarm: a snapshot may have both the revision and the alarm after it."""
         problems: list[str] = []
+        alarmed: Replay[D] | None = None
         ends = tuple(series_ends(self.store, end))
         for base in self._manifests(end.generation, lambda name: name.revision <= point.revision):
             wanted = next((each for each in ends if each.series.continues(base)), None)
             replay = None if wanted is None else self._from(base, wanted, point.revision, problems)
-            if replay is not None and replay.database.revision <= point.revision:
+            if replay is None or replay.database.revision > point.revision:
+                continue
+            is_best = alarmed is None if replay.stopped else not replay.database.has_corrupt_alarm()
+            if is_best:
                 return replay
+            replay.database.discard()
+            if replay.stopped:
+                break
+            alarmed = alarmed or replay
+        if alarmed is not None:
+            return self._from(alarmed.base, alarmed.wanted, point.revision, problems)
         if problems:
             raise _refused(problems, "")
         return None
@@ -207,7 +218,7 @@ class _Stages(Generic[D]):
         return entry is None or database.index != self._done.index or database.ends_with(entry)
 
     def run(self, revision: int | None) -> Replay[D]:
-        """Apply the entries up to the end, or up to exactly this revision."""
+        """Apply the entries up to the end, or up to the one that gives this revision, and none after it."""
         search = _RevisionSearch()
         while (revision is None or self._done.database.revision < revision) and self._cursor.has_more():
             done = self._done
@@ -221,7 +232,8 @@ class _Stages(Generic[D]):
                     raise
                 why = f"the entries after {done.index} cannot be applied: {refused}"
                 return replace(done, stopped=why, has_failed=True)
-            if revision is not None and stage.database.revision > revision:
+            may_be_past = revision is not None and stage.index - done.index > revision - done.database.revision
+            if revision is not None and may_be_past and stage.database.revision >= revision:
                 search.too_far = stage.index
                 self._undo(stage)
             else:
@@ -259,7 +271,7 @@ class _RevisionSearch:
     entries raise none, that would take many stages. The count then grows, and is bisected after going too far.
     """
 
-    too_far: int | None = None  # the lowest index known to be past the revision
+    too_far: int | None = None  # the lowest index known to have the revision, or a later one
     bold_count: int = 0
 
     def next_count(self, index: int, missing_revisions: int) -> int:

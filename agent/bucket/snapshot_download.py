@@ -30,6 +30,7 @@ from agent.system import durable
 PIECE_BYTES = 1 << 20
 ZSTD, GZIP = b"\x28\xb5\x2f\xfd", b"\x1f\x8b"
 HINT = "restore an older one (`etcd-asg-agent snapshot list`)"
+FILE_HINT = "copy the file again, or use another one"
 
 
 def refused(what: str, why: str, hint: str = HINT) -> Unusable:
@@ -37,11 +38,11 @@ def refused(what: str, why: str, hint: str = HINT) -> Unusable:
     return Unusable(f"{what}: {why}; {hint}")
 
 
-def unpacked(source: ReadAhead | BufferedReader, what: str) -> Iterator[bytes]:
+def unpacked(source: ReadAhead | BufferedReader, what: str, hint: str = HINT) -> Iterator[bytes]:
     """Decompress a zstd stream into pieces of at most 1 MiB. Raise `Refused` if it is not valid zstd."""
     unpacker = zstandard.ZstdDecompressor()
     with (
-        _refusing_corrupt_data(what),
+        _refusing_corrupt_data(what, hint),
         unpacker.stream_reader(cast(IO[bytes], source), read_across_frames=True) as plain,
     ):
         yield from _pieces(plain)
@@ -51,22 +52,25 @@ def unpacked_by_magic(source: ReadAhead | BufferedReader, what: str) -> Iterator
     """Decompress a zstd, gzip or uncompressed stream. The first bytes determine the format."""
     first = source.peek(len(ZSTD))
     if first.startswith(ZSTD):
-        yield from unpacked(source, what)
+        yield from unpacked(source, what, FILE_HINT)
     elif first.startswith(GZIP):
-        with _refusing_corrupt_data(what), gzip.GzipFile(fileobj=cast(IO[bytes], source), mode="rb") as plain:
+        with (
+            _refusing_corrupt_data(what, FILE_HINT),
+            gzip.GzipFile(fileobj=cast(IO[bytes], source), mode="rb") as plain,
+        ):
             yield from _pieces(plain)
     else:
         yield from _pieces(source)
 
 
 @contextmanager
-def _refusing_corrupt_data(what: str) -> Iterator[None]:
+def _refusing_corrupt_data(what: str, hint: str) -> Iterator[None]:
     try:
         yield
     except (zstandard.ZstdError, gzip.BadGzipFile, zlib.error, EOFError) as error:
         if "not enough memory" in str(error):
             raise Unavailable(UnknownReason.OURS, f"{what}: {error}") from error
-        raise refused(what, f"it cannot be unpacked ({error})") from error
+        raise refused(what, f"it cannot be unpacked ({error})", hint) from error
 
 
 def _pieces(plain: Any) -> Iterator[bytes]:

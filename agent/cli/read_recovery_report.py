@@ -25,7 +25,7 @@ from agent.model.expected import awaited_in
 from agent.model.faults import CallError, Unavailable, try_read
 from agent.model.fleet import Fleet
 from agent.model.generation import FIRST_GENERATION, Exclusion, FiledReport, Formed, GenerationRecord
-from agent.model.handover import Handover, applying_to
+from agent.model.handover import Handover, applying_to, may_have_unmanaged_members
 from agent.model.hold import Hold
 from agent.model.ids import ClientUrl, GenerationNumber, InstanceId, PeerUrl
 from agent.model.kept import Ledger
@@ -35,7 +35,7 @@ from agent.model.memory import Memory
 from agent.model.memory.bucket import BucketMemory
 from agent.model.observation import Me, Observation
 from agent.model.policy import Policy
-from agent.model.snapshot import ListedSnapshot, Manifest, SnapshotName
+from agent.model.snapshot import IMPORTED_GENERATION, ListedSnapshot, Manifest, SnapshotName
 
 T = TypeVar("T")
 
@@ -163,6 +163,7 @@ def read_recovery_report(clients: RecoveryClients) -> RecoveryReport:
         client_urls={each: url for each, (url, _) in answers.items()},
         listening=_listening(clients, fleet) if head is None else frozenset(),
         unmanaged_up=clients.etcd.listening(unmanaged) if unmanaged else frozenset(),
+        imports=_imports_since(bucket, head, listed) if head and may_have_unmanaged_members(head, handover) else (),
         invalid=invalid,
         invalid_documents=tuple(each for each in (formed, exclusions, *reports) if isinstance(each, Unknown)),
     )
@@ -196,6 +197,14 @@ def _newest_manifest(
     """Return the manifest of the best snapshot, for its member list. An invalid one is Unknown, as for the agents."""
     name = None if head is None else best_snapshot(head, listed)
     return None if name is None else try_read(lambda: bucket.manifest(name))
+
+
+def _imports_since(
+    bucket: RecoveryBucket, head: GenerationRecord, listed: Sequence[ListedSnapshot]
+) -> tuple[Manifest, ...]:
+    names = sorted(each.name for each in listed if each.sound and each.name.generation == IMPORTED_GENERATION)
+    found = (try_read(partial(bucket.manifest, name)) for name in names if name.taken_at > head.created_at)
+    return tuple(each for each in found if isinstance(each, Manifest))
 
 
 def _named_instances(

@@ -26,7 +26,7 @@ from agent.daemon.wiring import OperatorClients, login, replay_etcd
 from agent.decide.recovery.imports import generation_of
 from agent.etcd.client import EtcdClient
 from agent.etcd.files import bolt
-from agent.host import operators_data
+from agent.host import operators_data, quarantine
 from agent.host.etcd_restore import HEADROOM_BYTES
 from agent.host.scratch import translate_copy_errors
 from agent.keyspace import scratch
@@ -173,7 +173,8 @@ class Sources:
             contents = bolt.backup_inspection(copy.path)
         members = [each.id for each in copy.original.members]
         generation = generation_of(report, copy.cluster_id, members, copy.identity)
-        unmanaged = unmanaged or self._unmanaged_of(copy, report, is_ours=generation is not None)
+        is_ours = generation is not None or Path(source).is_relative_to(self.data_root / quarantine.NAME)
+        unmanaged = unmanaged or self._unmanaged_of(copy, report, is_ours=is_ours)
         minor = minor_of(bolt.format_version(copy.path) or "")
         manifest = Manifest(
             name=SnapshotName(IMPORTED_GENERATION, contents.revision, report.o.now.replace(microsecond=0)),
@@ -185,7 +186,9 @@ class Sources:
             size_bytes=size_bytes,
             sha256="",
             stored_bytes=0,
-            imported=Imported(_printable(source), copy.kind, copy.end, generation, copy.cluster_id, unmanaged),
+            imported=Imported(
+                _printable(source), copy.kind, copy.end, generation, copy.cluster_id, unmanaged, copy.has_v2_data
+            ),
         )
         return OpenedSource(manifest, contents, lambda: self._store(manifest, copy.path))
 

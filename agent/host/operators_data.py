@@ -24,6 +24,7 @@ from agent.etcd.files.btree import Tree
 from agent.etcd.files.damage import Damage
 from agent.etcd.files.inspection import RECEIVED_NAME, read_files
 from agent.etcd.files.tail import LogTail
+from agent.etcd.files.v2_requests import has_any_v2_data
 from agent.host import identity_file, quarantine
 from agent.host.client import EtcdBinary
 from agent.host.scratch_database import ReplayEtcd, ScratchDatabase, require_room
@@ -43,6 +44,7 @@ PIECE_BYTES = 1 << 20
 SECTOR, DIGEST_BYTES = 512, 32
 MEMBER_PARTS = ("snap", "wal")
 MAX_NAMED = 3
+LAST_WITH_V2_STORE = "3.6"
 
 
 @dataclass(frozen=True, slots=True)
@@ -56,6 +58,7 @@ class Copy:
     cluster_id: ClusterId | None = None  # None: a database does not name it
     identity: Identity | None = None  # from the agent's file beside a data directory
     members: tuple[Member, ...] = ()  # of the cluster that it was taken out of; none for a snapshot, which is a backup
+    has_v2_data: bool = False  # the original, and not the copy
 
 
 # ---- finding it -----------------------------------------------------------------------------------------------------
@@ -187,14 +190,15 @@ def _has_digest(path: Path) -> bool:
 def copy_member(member: Path, folder: Path, etcd: ReplayEtcd) -> Copy:
     """Copy the database of a stopped member, and apply the rest of its raft log. Raise Refused if that fails."""
     own, view, path = member / "snap" / "db", folder / "original", folder / "copy.db"
-    hint = f"use another member's data. If only the log is at fault, `--from {shlex.quote(str(own))}` does without it"
-    with not_in_use(own), _reading(str(member), hint):
+    without_log = f". `--from {shlex.quote(str(own))}` does without the log"
+    with not_in_use(own), _reading(str(member), "use another member's data", without_log):
         view.mkdir()
         (view / "member").symlink_to(member)  # the folder may have been renamed
         log, contents = read_files(view, lambda _, make: make())
         if not log.last_index:
             raise Refused(f"{member} was never sent any data: use another member's", UnknownReason.MALFORMED)
         _require_version(str(member), contents, etcd)
+        has_v2 = not is_newer_minor(contents.cluster_version or "", LAST_WITH_V2_STORE) and has_any_v2_data(view, log)
         if contents.consistent_index:
             received = own.with_name(RECEIVED_NAME.format(contents.consistent_index))
             _copy_database(received if received.exists() else own, path)
@@ -204,7 +208,7 @@ def copy_member(member: Path, folder: Path, etcd: ReplayEtcd) -> Copy:
         with _applying(str(member)):
             database = _with_rest_of(log, LogTail(view), contents.consistent_index, ScratchDatabase.open(etcd, path))
     end, identity = LogEnd(log.last_term, log.last_index), _identity_beside(member, log)
-    return Copy(database.path, ImportKind.DATA_DIRECTORY, contents, end, log.cluster_id, identity, members)
+    return Copy(database.path, ImportKind.DATA_DIRECTORY, contents, end, log.cluster_id, identity, members, has_v2)
 
 
 def _copy_database(original: Path, path: Path) -> None:
@@ -268,11 +272,12 @@ def refusing(doing: str) -> Iterator[None]:
 
 
 @contextmanager
-def _reading(what: str, hint: str) -> Iterator[None]:
+def _reading(what: str, hint: str, if_in_the_log: str = "") -> Iterator[None]:
     try:
         with refusing(f"copying {what}"):
             yield
     except Damage as damage:
+        hint += if_in_the_log if str(damage).startswith("log:") else ""
         raise Refused(f"{what} cannot be used ({damage}): {hint}", UnknownReason.MALFORMED) from damage
 
 

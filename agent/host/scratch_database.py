@@ -78,6 +78,10 @@ class ScratchDatabase:
         except (IndexError, ValueError):
             return False
 
+    def has_corrupt_alarm(self) -> bool:
+        with translate_copy_errors("the replayed database"):
+            return bolt.has_corrupt_alarm(self.path)
+
     def stage_bytes(self) -> int:
         with translate_copy_errors("the database to replay on"):
             free_bytes = require_room(self.path.parent, self.path.stat().st_size)

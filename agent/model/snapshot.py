@@ -152,6 +152,7 @@ class Imported:
     generation: GenerationNumber | None = None  # None: it is of another cluster, or that is unknown
     cluster_id: ClusterId | None = None  # None: unknown
     unmanaged: tuple[ClientUrl, ...] = ()  # of its members without an agent; none for a snapshot file
+    drops_v2_data: bool = False  # the original has data of the v2 API, which no snapshot contains
 
     def to_document(self) -> dict[str, object]:
         return {
@@ -162,6 +163,7 @@ class Imported:
             "generation": self.generation,
             "cluster_id": None if self.cluster_id is None else str(self.cluster_id),
             "unmanaged": list(self.unmanaged),
+            "drops_v2_data": self.drops_v2_data,
         }
 
     @classmethod
@@ -173,6 +175,7 @@ class Imported:
             None if doc.is_null("generation") else GenerationNumber(doc.integer("generation")),
             None if doc.is_null("cluster_id") else ClusterId(doc.hexadecimal("cluster_id")),
             tuple(map(ClientUrl, doc.sequence("unmanaged", Document.text))),
+            doc.flag("drops_v2_data"),
         )
 
 

@@ -88,6 +88,27 @@ def line_of(version: str) -> str:
     return dotted(minor_of(version) or (0, 0))
 
 
+def test_a_revision_comes_without_the_corrupt_alarm_that_followed_it(version: EtcdVersion, tmp_path: Path) -> None:
+    """The newest snapshot has both. It is used only if there is no earlier one."""
+    with running(version.etcd, tmp_path, 1) as cluster:
+        rig = agent_of(cluster, tmp_path / "root")
+        url, first = rig.server.client_url, rig.begin()
+        put(url, ["last"])
+        raise_alarm(url, rig.etcd.status(url).member_id, "CORRUPT")
+        alarmed = rig.take()
+        rig.ship()
+    last = AtRevision(alarmed.name.revision)
+    with replay_to(rig.archive, last) as point:
+        assert (point.reached.base, point.reached.revision, point.contents.corrupt) == (
+            first.name,
+            last.revision,
+            False,
+        )
+    with rig.archive.replayer(lambda _: None) as replayer:
+        replay = replace(replayer, listed=replayer.listed[1:]).to_point(last)
+        assert (replay.base.name, replay.database.has_corrupt_alarm()) == (alarmed.name, True)
+
+
 # ---- free pages
 
 

@@ -11,6 +11,7 @@ from contextlib import ExitStack, closing
 from dataclasses import dataclass, replace
 from itertools import count
 from pathlib import Path
+from urllib.request import Request, urlopen
 
 import pytest
 import zstandard
@@ -18,7 +19,7 @@ import zstandard
 from agent.cli.recover_sources import OpenedSource, Sources
 from agent.etcd.channels import TlsFiles
 from agent.etcd.client import EtcdClient
-from agent.etcd.files import bolt
+from agent.etcd.files import bolt, wal
 from agent.etcd.files.btree import Tree
 from agent.host import identity_file
 from agent.host.scratch_database import ReplayEtcd
@@ -155,6 +156,21 @@ def test_the_data_of_a_removed_learner_is_a_source(desk: Desk, tmp_path: Path) -
     assert desk.keys_after_recovery(learner.data) == WRITTEN
 
 
+@pytest.mark.parametrize("in_a_snapshot", [False, True])
+def test_v2_data_is_noticed(desk: Desk, tmp_path: Path, in_a_snapshot: bool) -> None:
+    old = etcd_versions.of_line("3.5")
+    desk.sources = replace(desk.sources, replays=ReplayEtcd(str(old.etcd)))
+    with running(old.etcd, tmp_path, 1, ETCD_ENABLE_V2="true") as cluster:
+        (server,) = cluster.servers
+        await_cluster_version(server, old)
+        urlopen(Request(f"{server.client_url}/v2/keys/old", b"value=1", method="PUT"), timeout=30).close()
+        if in_a_snapshot:
+            restart_on(old, server, ETCD_SNAPSHOT_COUNT="1")
+            wait_until(lambda: not wal.read(server.data).v2_of_clients, "no disk snapshot")
+        end(server)
+    assert desk.open(server.data).manifest.imported.drops_v2_data
+
+
 def _renamed(data: Path) -> Path:
     return (data / "member").rename(data.parent / "mémber (old) \udcff")
 
@@ -194,7 +210,8 @@ def test_an_entry_of_quarantine_knows_its_generation_and_its_gone_members_need_n
 ) -> None:
     as_seventh_generation(desk, data)
     imported, found = desk.open(ENTRY).manifest.imported, inspected(data)
-    assert imported.unmanaged == ()
+    assert (imported.unmanaged, imported.drops_v2_data) == ((), False)
+    assert desk.open(data / DB).manifest.imported.unmanaged == ()
     assert (imported.generation, imported.cluster_id, imported.end) == (7, found.cluster_id, found.position.end)
 
 
@@ -230,6 +247,7 @@ UNUSABLE: dict[str, tuple[Callable[[Path], Path], str]] = {
     "quarantine itself": (lambda data: data.parent.parent, f"name one of the 1 in it, such as .*{ENTRY}"),
     "no log": (_without_log, "log: there is none.*--from .*member/snap/db"),
     "a corrupt log": (lambda data: corrupt_log(data) or data, "cannot be used.*--from .*member/snap/db"),
+    "a corrupt database": (lambda data: os.truncate(data / DB, 9000) or data, "database: .*another member's data$"),
     "no room": (_too_large, "MB are free in .* set TMPDIR"),
     "a pipe": (_piped, "is a device or a pipe"),
 }
@@ -287,7 +305,8 @@ BAD_FILES: dict[str, tuple[Callable[[bytes], bytes], str]] = {
     "cut at a page": (lambda saved: saved[: -32 - 4096], "are in use"),
     "cut in the digest": (lambda saved: saved[:-5], "does not match the digest"),
     "a changed value": (lambda saved: saved.replace(b"k7", b"k!"), "does not match the digest"),
-    "a cut gzip": (lambda saved: gzip.compress(saved)[:-99], "cannot be unpacked"),
+    "a cut gzip": (lambda saved: gzip.compress(saved)[:-99], "cannot be unpacked.*copy the file again"),
+    "bad zstd": (lambda saved: zstandard.compress(saved)[:4] + b"\xff" * 99, "cannot be unpacked.*copy the file again"),
     "another program's": (lambda saved: saved[:-32].replace(b"meta", b"metb"), "another program"),
 }
 

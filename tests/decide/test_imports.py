@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from dataclasses import replace
-from datetime import timedelta
 
 import pytest
 
@@ -64,7 +63,7 @@ def why(result: RecoveryPlan | Refusal) -> str:
 
 
 def test_a_manifest_keeps_the_origin_of_an_import() -> None:
-    for each in (OF_A_MEMBER, an_import(generation=None, cluster_id=None)):
+    for each in (OF_A_MEMBER, an_import(generation=None, cluster_id=None, drops_v2_data=True)):
         assert Manifest.from_json(each.to_json()) == each
 
 
@@ -114,6 +113,11 @@ def test_a_longer_log_counts_although_its_writes_are_not_applied() -> None:
 
 def test_a_running_member_counts() -> None:
     assert f"the running member {A} has at least 5 later" in " ".join(planned(living(), an_import(895)).warnings)
+
+
+def test_v2_data_is_not_dropped_in_silence() -> None:
+    (warning,) = planned(SURVIVOR, an_import(drops_v2_data=True)).warnings
+    assert "v2 API IS LEFT OUT" in warning
 
 
 def test_a_bare_database_lacks_the_end_of_the_log() -> None:
@@ -177,8 +181,8 @@ def test_no_refusal_advises_to_stop_them_without_saving_the_best() -> None:
 
 @pytest.mark.parametrize("source", [FromSurvivor(), FromSnapshot(manifest())])
 def test_their_exclusion_says_what_it_may_lose_and_what_was_saved(source) -> None:
-    older = replace(OF_A_MEMBER.name, taken_at=IN_HANDOVER.head.created_at - timedelta(days=1))
-    report = replace(IN_HANDOVER, listed=(*IN_HANDOVER.listed, a_snapshot(OF_A_MEMBER.name), a_snapshot(older)))
+    empty, foreign = replace(an_import(0), imported=None), an_import(5000, generation=None)
+    report = replace(IN_HANDOVER, imports=(empty, OF_A_MEMBER, foreign))
     lost, saved = plan_recovery(report, source, (EXCLUDED,), True).warnings
     assert f"({OLD[0].name}, " in lost
     assert "ACKNOWLEDGED WRITES" in lost

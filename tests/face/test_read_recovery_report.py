@@ -16,10 +16,10 @@ from tests.decide.examples import NOW, A, B, C, a_healthy_three, client, fleet, 
 from tests.face.fakes import FakeBucket
 
 
-def read(head: GenerationRecord | None, listing: Fleet) -> RecoveryReport:
+def read(head: GenerationRecord | None, listing: Fleet, **stored: Any) -> RecoveryReport:
     """Return the recovery report where no etcd answers, but B's client port is open."""
     clients: Any = SimpleNamespace(
-        bucket=FakeBucket(head),
+        bucket=FakeBucket(head, **stored),
         chunks=SimpleNamespace(listed=lambda *_, **__: iter(())),
         cloud=SimpleNamespace(fleet=lambda also, desired_capacity_too: listing),
         etcd=SimpleNamespace(statuses=lambda urls: {}, listening=lambda urls: {client(B)}),

@@ -222,6 +222,9 @@ class SimDatabase:
     def ends_with(self, entry: bytes) -> bool:
         return self.archive.decode(entry).term == self.content.term
 
+    def has_corrupt_alarm(self) -> bool:
+        return False
+
     def stage_bytes(self) -> int:
         return self.archive.stage_bytes
 

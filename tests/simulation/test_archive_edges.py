@@ -286,6 +286,7 @@ def test_each_revision_is_reached_exactly_and_in_few_stages(every: int) -> None:
         built.sim.archive.requests.clear()
         replay = built.to(AtRevision(revision))
         assert (replay.database.revision, replay.stopped) == (revision, "")
+        assert replay.index == next(each.index for each in built.log[1:] if each.revision == revision)
         assert built.sim.archive.requests["stage"] <= 25
 
 

@@ -19,7 +19,7 @@ from agent.model.handover import UNMANAGED, named_members
 from agent.model.ids import ClusterId, GenerationNumber, MemberId
 from agent.model.known import known_or
 from agent.model.members import LogEnd
-from agent.model.snapshot import IMPORTED_GENERATION, Imported, ImportKind, Manifest
+from agent.model.snapshot import Imported, ImportKind, Manifest
 
 KINDS = {
     ImportKind.DATA_DIRECTORY: "the data directory {}, with its whole raft log",
@@ -93,6 +93,8 @@ def import_warnings(facts: RecoveryReport, imported: Imported, revision: int) ->
             yield from _with_more(known, imported.end, revision)
         else:
             yield _replaces_all(facts.head.generation, imported, known)
+    if imported.drops_v2_data:
+        yield "its DATA OF THE v2 API IS LEFT OUT: keep the original, or move it to v3 first (docs/upgrade.md#v2-data)"
     if imported.kind in LACKS:
         yield LACKS[imported.kind]
 
@@ -154,6 +156,7 @@ def exclusion_warnings(facts: RecoveryReport) -> Iterator[str]:
         f"the agents cannot read the members without an agent ({names}), which may have ACKNOWLEDGED WRITES that no "
         f"disk or backup of the group has: {FROM_THEIR_FILES}"
     )
-    imports = (each.name for each in facts.listed if each.sound and each.name.generation == IMPORTED_GENERATION)
-    for name in sorted(each for each in imports if facts.head is not None and each.taken_at > facts.head.created_at):
-        yield f"the agents do not use the imported {name}: `recover --from {name} --exclude {UNMANAGED}` does"
+    for each in facts.imports:
+        if facts.head is not None and each.imported is not None and each.imported.generation == facts.head.generation:
+            name = each.name
+            yield f"the agents do not use the imported {name}: `recover --from {name} --exclude {UNMANAGED}` does"

@@ -66,6 +66,7 @@ class RecoveryReport:
     client_urls: Mapping[InstanceId, ClientUrl] = field(default_factory=dict)  # at which the members answered
     agents: Mapping[InstanceId, AgentCondition | Unknown] = field(default_factory=dict)  # those that were asked
     unmanaged_up: frozenset[ClientUrl] = frozenset()  # the open client ports of members without an agent
+    imports: tuple[Manifest, ...] = ()  # those since the newest generation began; read only in a handover
     invalid: Mapping[GenerationNumber, Unknown] = field(default_factory=dict)
     """The newest records, if they are invalid. `head` is then presumed (`agent.decide.records.superseding`)."""
     invalid_documents: tuple[Unknown, ...] = ()  # of `head`: formed.json, exclusions and reports

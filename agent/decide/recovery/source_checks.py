@@ -51,7 +51,8 @@ def _failures(found: BackupInspection, quota_bytes: int, access: Access) -> Iter
     if found.corrupt:
         yield (
             "the backup has a CORRUPT alarm, so etcd would refuse every write until `etcdctl alarm disarm`: choose a "
-            f"source from before the alarm; if it is this cluster's, `--at {found.revision}` has the same keys"
+            f"source from before the alarm; if it is this cluster's, `--at {found.revision}` has the same keys, "
+            "as long as the log archive continues a snapshot from before the alarm"
         )
     if found.size_bytes is not None and found.size_bytes >= quota_bytes:
         yield (
@@ -78,11 +79,30 @@ def _locked_out(credentials: Credentials | None, accounts: Accounts) -> set[str]
     return set() if any(ROOT in accounts.users[each].roles for each in users & accounts.users.keys()) else users
 
 
+def _with_other_password(access: Access, then: Accounts) -> str | None:
+    """Return the agents' user if they depend on its password, and its hash differs.
+
+    That is no certain failure: hashes are salted, and the file may have the old password already.
+    """
+    credentials, now = access.credentials, access.replaced and access.replaced.accounts
+    if credentials is None or not then.enabled or not isinstance(now, Accounts):
+        return None
+    user, by_certificate = credentials.login_user or "", then.users.get(credentials.certificate_user or "")
+    if user not in now.users or user not in then.users or (by_certificate and ROOT in by_certificate.roles):
+        return None
+    return user if now.users[user].password != then.users[user].password else None
+
+
 def _warnings(found: BackupInspection, access: Access) -> Iterator[str]:
     if isinstance(found.users, Unknown):
         yield f"the backup was not inspected in TMPDIR, so authentication may go off or on: {found.users.detail}"
     elif found.users is not None and access.logs_in:
         yield f"{_authentication(found.users)}: its passwords and roles apply, and the agents' user needs the role root"
+    if user := _with_other_password(access, found.accounts):
+        yield (
+            f"THE AGENTS WILL BE LOCKED OUT unless auth.password_file has the old password of {some_of([user])} on "
+            "every instance: the backup has another hash for that user than the cluster has now"
+        )
     if found.kms_key and access.kms_key_id not in (found.kms_key, found.kms_key.rpartition("/")[2]):
         yield (
             f"the backup is encrypted with {found.kms_key}, which storage.kms_key_id does not name by ID: no member "

@@ -77,7 +77,12 @@ def backup_inspection(path: Path) -> BackupInspection:
     found = accounts(path)
     users = tuple(found.users) if found.enabled else None
     inspection = BackupInspection(used_bytes(path), read(path).revision, users, accounts=found)
-    return replace(inspection, corrupt=_in_one_transaction(path, _has_corrupt_alarm))
+    return replace(inspection, corrupt=has_corrupt_alarm(path))
+
+
+def has_corrupt_alarm(path: Path) -> bool:
+    """Raise as `read` does."""
+    return _in_one_transaction(path, _has_corrupt_alarm)
 
 
 def _in_one_transaction(path: Path, reader: Callable[[Tree], T]) -> T:

@@ -154,7 +154,7 @@ MUTANTS = (
         "a-replay-passes-its-revision",
         "A point in time has writes from after it.",
         "test_each_revision_is_reached_exactly_and_in_few_stages",
-        never("_Stages.run", "stage.database.revision > revision"),
+        never("_Stages.run", "stage.database.revision >= revision"),
         always("Replayer._to_revision", "database"),
     ),
     Mutant(
