@@ -12,7 +12,10 @@ from agent.decide.recovery.loss import NotProven
 from agent.decide.recovery.report import Liveness, RecoveryReport, liveness_of
 from agent.model.fleet import Fleet
 from agent.model.generation import GenerationRecord
-from tests.decide.examples import NOW, A, B, C, a_healthy_three, client, fleet, instance, me, record
+from agent.model.handover import Phase
+from tests.decide.examples import NOW, A, B, C, a_healthy_three, a_snapshot, client, fleet, instance, me, record
+from tests.decide.test_handover import OLD, handover
+from tests.decide.test_imports import an_import
 from tests.face.fakes import FakeBucket
 
 
@@ -45,3 +48,12 @@ def test_one_listing_without_an_instance_does_not_prove_its_termination() -> Non
     assert isinstance(verdict, NotProven)
     reasons = {each.who: each.why for each in verdict.blockers}
     assert reasons[C] == "has no fresh report, and EC2 does not prove termination"
+
+
+def test_in_a_handover_the_imports_since_the_record_are_read() -> None:
+    head, later = replace(record(A, B, C), created_at=NOW - timedelta(days=1)), an_import()
+    earlier = replace(later, name=replace(later.name, taken_at=NOW - timedelta(days=2)))
+    manifests = {each.name: each for each in (earlier, later)}
+    stored = {"listed": tuple(map(a_snapshot, manifests)), "manifests": manifests}
+    assert read(head, fleet(), last_handover=handover(Phase.SHARED, *OLD), **stored).imports == (later,)
+    assert read(head, fleet(), **stored).imports == ()

@@ -23,6 +23,12 @@ AGENTS = (
         replaces("_answering_unmanaged", "source.still_running", "()"),
     ),
     Mutant(
+        "a-data-directory-names-no-members",
+        "`recover` starts a second cluster from one member's files while the others take writes.",
+        "test_the_files_of_one_member_name_the_others_that_still_run",
+        returns("Sources._unmanaged_of", "()"),
+    ),
+    Mutant(
         "a-member-that-waits-for-its-quorum-counts-as-stopped",
         "The old members regain their quorum beside the next generation.",
         "tests/decide/test_imports.py",

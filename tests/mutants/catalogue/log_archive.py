@@ -155,7 +155,7 @@ MUTANTS = (
         "A point in time has writes from after it.",
         "test_each_revision_is_reached_exactly_and_in_few_stages",
         never("_Stages.run", "stage.database.revision >= revision"),
-        always("Replayer._to_revision", "database"),
+        never("Replayer._to_revision", "replay.database.revision > point.revision"),
     ),
     Mutant(
         "a-lost-chunk-ends-a-search",
