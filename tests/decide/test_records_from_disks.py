@@ -160,14 +160,16 @@ def test_members_without_an_agent_open_a_handover() -> None:
     members = (*disk(A).members, *(MemberEntry(each.id, each.name, each.peer_urls) for each in OLD))
     facts = emptied(*(disk(each, members=members) for each in (A, B, C)))
     entry = planned(facts).handover
+    assert entry is not None
     assert (entry.is_open, entry.members) == (True, handover(Phase.SHARED, *OLD).members)
     assert planned(facts, handover=handover(Phase.SHARED, *OLD, generation=3)).handover is None
 
 
 def test_an_instance_id_as_a_name_does_not_show_that_a_member_has_an_agent() -> None:
     facts, volumes = emptied(disk(A), disk(B), unknown=(C,)), (volume(A), volume(B))
-    (found,) = planned(facts, volumes=volumes, urls={MEMBERS[C]: client(C)}).handover.members
-    assert (found.name, found.client_url) == (C, client(C))
+    entry = planned(facts, volumes=volumes, urls={MEMBERS[C]: client(C)}).handover
+    assert entry is not None
+    assert [(each.name, each.client_url) for each in entry.members] == [(C, client(C))]
     assert f"{C} may be a member without an agent" in planned(facts, volumes=volumes).why
     excluded = planned(facts, C, volumes=volumes)
     assert (excluded.handover, C in excluded.risk) == (None, True)
@@ -216,8 +218,8 @@ def test_a_snapshot_of_a_later_generation_stops_the_recovery(lost: Any, later: A
 
 def test_the_safety_check_rejects_a_record_beside_a_snapshot_of_a_later_generation() -> None:
     ready = all_terminated().seeing(disk=Disk(None, Data.ABSENT, seeds=frozenset({manifest().sha256})))
-    (failed,) = ready.seeing(snapshots=(a_snapshot(), LATER)).checks_against(ready.checked.action)
-    assert "later" in failed
+    failed = ready.seeing(snapshots=(a_snapshot(), LATER)).checks_against(ready.checked.action)
+    assert ["later" in each for each in failed] == [True]
 
 
 def test_a_plan_from_a_snapshot_names_other_data_and_doubts_unknown_members() -> None:
