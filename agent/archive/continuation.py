@@ -14,7 +14,7 @@ from agent.model.snapshot import Manifest
 
 PAGE = 1000
 MOST_LISTED = 4 * PAGE
-"""A check blocks the round. So of more chunks than an hour brings, it finds only the first and the newest ones."""
+"""A check delays the next chunk. So of more chunks than an hour brings, it finds only the first and the newest ones."""
 
 
 def continuation(store: ChunkStore, base: Manifest, end: ChunkHeader, last: Continuation | None) -> Continuation | None:

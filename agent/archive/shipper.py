@@ -21,23 +21,27 @@ from __future__ import annotations
 import logging
 from dataclasses import dataclass, replace
 from datetime import datetime, timedelta
+from functools import partial
 
+from agent.archive.continuation import continuation
 from agent.archive.search import archive_end
 from agent.interfaces import ChunkStore, Clock, Etcd, RaftLog
 from agent.model.cluster import MemberStatus
-from agent.model.faults import Refused, Unavailable
+from agent.model.faults import Refused, Unavailable, try_read
 from agent.model.ids import InstanceId
-from agent.model.known import Unknown, UnknownReason
+from agent.model.known import Unknown, UnknownReason, known_or
 from agent.model.log_archive import (
     Assignment,
     Chunk,
     ChunkHeader,
     CommittedEntries,
+    Continuation,
     NotInLog,
     Series,
     Shipping,
     ShippingState,
     can_be_archived,
+    check_every,
 )
 from agent.model.members import LogEnd
 from agent.model.versions import minor_of, version_needed
@@ -79,6 +83,8 @@ class _Progress:
     is_lacking: bool = False  # an earlier step found that the local raft log lacks the archive's last entry
     doubts_end: bool = False  # the last listing showed fewer chunks than expected
     is_past_3_4: bool = False  # by the cluster's version
+    continuation: Continuation | None = None
+    checked_at: datetime | None = None  # when that check was last tried
 
 
 class Shipper:
@@ -117,8 +123,21 @@ class Shipper:
             return self._after_failure(trouble.unknown)
         self._retry = FIRST_RETRY
         role = ShippingState.SHIPPING if self._progress.ships else ShippingState.STANDBY
+        if self._progress.ships:
+            self._check_chunks(job, began)
         self._publish(role if self._progress.header else ShippingState.WAITING)
         return max(timedelta(0), pause - (self._clock.now() - began))
+
+    def _check_chunks(self, job: Assignment, now: datetime) -> None:
+        """Check that the bucket still has what was shipped after the newest snapshot, if that is due."""
+        progress, base, end = self._progress, job.snapshot, self._progress.header
+        every = check_every(base, end, self._interval, self._clock.wall())
+        progress.checked_at = progress.checked_at or now
+        if base is None or end is None or every is None or now - progress.checked_at < every:
+            return
+        progress.checked_at = now
+        found = try_read(partial(continuation, self._store, base, end, progress.continuation))
+        progress.continuation = known_or(found, progress.continuation)
 
     def _is_supported(self, job: Assignment) -> bool:
         """Return whether no member is known to run etcd 3.4. A cluster that has left it cannot return to it.
@@ -154,7 +173,8 @@ class Shipper:
         saved_at = progress.saved_at
         if saved_at is None and progress.header is not None:  # it has not caught up since the agent's start
             saved_at = self._clock.now() - (self._clock.wall() - progress.header.at)
-        self._state = Shipping(state, progress.header, saved_at if progress.is_behind else None, trouble)
+        unsaved_since = saved_at if progress.is_behind else None
+        self._state = Shipping(state, progress.header, unsaved_since, trouble, progress.continuation)
 
     def _status(self, job: Assignment) -> MemberStatus:
         """Return the local etcd's status. If etcd refuses it, that must not pass for a denial by the bucket."""

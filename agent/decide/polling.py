@@ -38,7 +38,7 @@ from agent.model.cluster import Member, Membership, MemberStatus, quorum_of
 from agent.model.disk import Data, Disk, EtcdRunning, EtcdStopped, Stage
 from agent.model.handover import applying_to
 from agent.model.known import Unknown
-from agent.model.log_archive import ShippingState
+from agent.model.log_archive import ShippingState, check_every
 from agent.model.memory import Memory
 from agent.model.memory.ec2 import LONGEST_EC2_GAP
 from agent.model.memory.local_etcd import CRASH_LOOP_EXITS
@@ -50,9 +50,6 @@ EVERY_ROUND = timedelta(0)
 
 IDLE_CHECK_EVERY = timedelta(hours=1)
 """An idle cluster takes no snapshots. This often the agent checks that the last one still exists."""
-
-CHUNKS_PER_CHECK = 20
-"""The agent that ships checks the bucket after this many intervals of the log archive. A check takes two listings."""
 
 HOLD_HEAD_INTERVALS = 3
 """Head intervals between reads of the hold for display. It is also read before each action that a hold suspends."""
@@ -184,6 +181,7 @@ def snapshots_every(o: Observation, memory: Memory, policy: Policy) -> timedelta
     """Return the interval for listing snapshots.
 
     - A settled voter lists them when the last listing suggests that it is its turn to take one.
+    - The agent that ships lists them as often as it checks its chunks, which are of no use without their snapshot.
     - An agent without a cluster, or on a terminating instance that may hold the last voter, lists them in every round.
     - An initial member that must restore a snapshot lists them periodically, because S3 may have archived it.
     """
@@ -205,7 +203,7 @@ def snapshots_every(o: Observation, memory: Memory, policy: Policy) -> timedelta
         return policy.patient_interval  # compaction may go up to the newest snapshot
     if isinstance(o.work, TaskEnded) and memory.snapshots.read_at < o.work.at <= o.now:
         return EVERY_ROUND  # to see the task's snapshot, and the older ones that can now expire
-    if archive_needs_snapshot(o, memory, memory.snapshots.manifest):
+    if archive_needs_snapshot(o, memory.snapshots.manifest):
         return policy.trouble_interval
     if looks_rolled_back(o, memory, memory.snapshots.manifest, head, listed):
         return policy.patient_interval
@@ -213,26 +211,15 @@ def snapshots_every(o: Observation, memory: Memory, policy: Policy) -> timedelta
         return policy.patient_trouble_interval  # `status` warns of it until an older version has taken one
     age += o.now - memory.snapshots.read_at
     if not is_turn(o, memory, policy, age, turn) or is_up_to_date(o.local, memory.snapshots.manifest, newest, listed):
-        return IDLE_CHECK_EVERY if turn == 0 else None
+        shipped = o.shipping.newest if o.shipping.state is ShippingState.SHIPPING else None
+        checks = check_every(memory.snapshots.manifest, shipped, policy.archive_interval, o.wall)
+        return checks or (IDLE_CHECK_EVERY if turn == 0 else None)
     return policy.patient_interval
 
 
 def _interval_without_snapshot(o: Observation, memory: Memory, policy: Policy) -> timedelta:
     """A round may spend its action on another rule, and the first snapshot must not wait for the next listing then."""
     return growing_interval(memory.etcd.serving_since, o.now, EVERY_ROUND, policy.patient_interval)
-
-
-def continuation_every(o: Observation, memory: Memory, policy: Policy) -> timedelta | None:
-    """The agent that ships checks that the bucket still has its chunks, for as long as a recovery would need them.
-
-    The checks add about a tenth to the cost of shipping. Without writes they thin out, and end with the next snapshot.
-    """
-    end, base = o.shipping.newest, memory.snapshots.manifest
-    if end is None or base is None or o.shipping.state is not ShippingState.SHIPPING or not is_settled(o):
-        return None
-    if not end.series.continues(base) or end.end.index <= base.raft_index:
-        return None
-    return max(CHUNKS_PER_CHECK * max(policy.archive_interval, timedelta(seconds=1)), (o.wall - end.at) / 4)
 
 
 def _restores_a_snapshot(o: Observation, memory: Memory) -> bool:

@@ -39,7 +39,6 @@ class Reads(StrEnum):
     METRICS = "metrics"  # of some members
     REPORTS = "reports"  # the other agents' reports, and everything that the proof of a loss needs
     SNAPSHOTS = "snapshots"
-    CONTINUATION = "continuation"  # also the snapshots
     HOLD = "hold"
     AUTHORITIES = "authorities"
     TRUSTING = "trusting"  # a handshake with every member
@@ -100,7 +99,6 @@ POLLED: Mapping[Reads, Polled] = {
     Reads.METRICS: Polled(polling.metrics_every),
     Reads.REPORTS: Polled(polling.reports_every),
     Reads.SNAPSHOTS: Polled(polling.snapshots_every),
-    Reads.CONTINUATION: Polled(polling.continuation_every),
     Reads.HOLD: Polled(polling.hold_every),
     Reads.AUTHORITIES: Polled(polling.authorities_every),
     Reads.TRUSTING: Polled(polling.trusting_every),
@@ -121,8 +119,6 @@ def facts_to_read(o: Observation, memory: Memory, policy: Policy) -> frozenset[R
         due.add(Reads.FLEET)
     if Reads.LISTENING in due and Reads.FLEET not in due and is_far_back_in_queue(o, memory):
         due.remove(Reads.LISTENING)  # in a large fleet, probes are as rare as listings
-    if Reads.CONTINUATION in due:
-        due.add(Reads.SNAPSHOTS)  # the chunks are of no use without their snapshot
     if Reads.SNAPSHOTS in due and snapshot_turn(o.membership, o.local) == 0:
         due.add(Reads.HEAD)  # this voter expires snapshots, and must not do so by a cached generation record
     if Reads.COPIES in due:

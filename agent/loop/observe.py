@@ -9,7 +9,6 @@ from __future__ import annotations
 from datetime import timedelta
 from functools import partial
 
-from agent.archive.continuation import continuation
 from agent.archive.search import archive_end
 from agent.decide.alerts.settings import is_about_to_join
 from agent.decide.forming.never_served import may_begin_empty
@@ -44,7 +43,6 @@ from agent.model.memory import Memory, groups_are_due
 from agent.model.observation import BucketVerdict, Me, Observation
 from agent.model.policy import Policy
 from agent.model.shared_settings import is_tls
-from agent.model.snapshot import Manifest
 from agent.model.unlisted import described
 from agent.model.versions import panics_on_v2_requests
 
@@ -78,7 +76,6 @@ def observe(clients: Clients, me: Me, memory: Memory, policy: Policy) -> Observa
     o = _with_start_checks(clients, o, reads, memory)
     o = _with_agent_ports(clients, o)
     o = _with_snapshots(clients, o, reads, memory)
-    o = _with_continuation(clients, o, memory) if Reads.CONTINUATION in reads else o
     if o.head is not None:
         o = with_polled_facts(clients, o, reads, policy)
     o = _with_aws_settings(clients, with_copies(clients, o) if Reads.COPIES in reads else o)
@@ -323,15 +320,6 @@ def _unless_record_is_outdated(clients: Clients, o: Observation) -> Observation:
     if try_read(partial(clients.bucket.head, None)) == o.head:
         return o
     return replace(o, snapshots=Unknown(UnknownReason.NOT_ASKED, "a later generation may just have begun"))
-
-
-def _with_continuation(clients: Clients, o: Observation, memory: Memory) -> Observation:
-    """Add whether the bucket has all that this agent has shipped since the snapshot that was just listed as newest."""
-    end, base = o.shipping.newest, o.manifest
-    if clients.archive is None or end is None or not isinstance(base, Manifest):
-        return replace(o, continuation=None)
-    check = partial(continuation, clients.archive.chunks, base, end, memory.snapshots.continuation)
-    return replace(o, continuation=try_read(check))
 
 
 def _with_aws_settings(clients: Clients, o: Observation) -> Observation:

@@ -24,6 +24,8 @@ from agent.model.versions import minor_of
 CLEARLY_AFTER = timedelta(seconds=30)
 """Longer than a member that serves lags behind the others."""
 
+CHUNKS_PER_CHECK = 20
+
 
 def can_be_archived(etcd_version: str) -> bool:
     """Return whether this etcd's raft log may be stored. The log of 3.4 has passwords in plain text."""
@@ -177,6 +179,16 @@ class Continuation:
     is_whole: bool
 
 
+def check_every(base: Manifest | None, end: ChunkHeader | None, interval: timedelta, now: datetime) -> timedelta | None:
+    """Return how often the agent that ships checks this snapshot and the chunks after it. None: there are none.
+
+    The checks add about a tenth to the cost of shipping. Without writes they thin out, and end with the next snapshot.
+    """
+    if end is None or base is None or not end.series.continues(base) or end.end.index <= base.raft_index:
+        return None
+    return max(CHUNKS_PER_CHECK * max(interval, timedelta(seconds=1)), (now - end.at) / 4)
+
+
 # ---- shipping -------------------------------------------------------------------------------------------------------
 
 
@@ -248,6 +260,14 @@ class Shipping:
     unsaved_since: datetime | None = None
     """Writes after this monotonic time may be missing from the archive. None: no write is known to be missing."""
     trouble: Unknown | None = None  # why it is denied or failing
+    continuation: Continuation | None = None  # its last check of the chunks after the newest snapshot
+
+    def lacks_chunks_after(self, snapshot: Manifest | Unknown | None) -> bool:
+        """Return whether the last check found that the bucket has lost chunks that a replay on this snapshot needs."""
+        last = self.continuation
+        return (
+            isinstance(snapshot, Manifest) and last is not None and last.snapshot == snapshot.name and not last.is_whole
+        )
 
 
 # ---- points in time -------------------------------------------------------------------------------------------------

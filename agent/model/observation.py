@@ -29,7 +29,7 @@ from agent.model.kept import Ledger
 from agent.model.known import NOT_ASKED, Unknown, UnknownReason
 from agent.model.lifecycle import IN_WARM_POOL, phase_of
 from agent.model.location import Location
-from agent.model.log_archive import ArchiveEnd, Continuation, Shipping
+from agent.model.log_archive import ArchiveEnd, Shipping
 from agent.model.members import Damaged, DataInspection, MemberEntry
 from agent.model.quarantine import Ancestor, QuarantinedCopy
 from agent.model.shared_settings import ServingMember
@@ -126,8 +126,6 @@ class Observation:
     earlier_records: tuple[GenerationRecord, ...] | Unknown = _from("s3")  # of older generations without a snapshot
     manifest: Manifest | Unknown | None = _from("s3")  # of the newest snapshot that `head` could be restored from
     log_archive: ArchiveEnd | Unknown | None = _from("s3")  # of the newest generation; None: there is none, or off
-    continuation: Continuation | Unknown | None = _from("s3", keeps_schedule=True)
-    """Of the newest snapshot, on the agent that ships. None: it has shipped nothing that follows this snapshot."""
     copies: tuple[QuarantinedCopy, ...] | Unknown = _from("host", keeps_schedule=True)  # those that may expire
     ancestry: tuple[Ancestor, ...] | Unknown = _from("s3", keeps_schedule=True)  # from `head` back to those copies
     survey: DataInspection | Damaged | Unknown = _from("host")  # the inspection of the local data directory

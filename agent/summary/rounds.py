@@ -174,7 +174,7 @@ def _shipper(o: Observation, memory: Memory) -> Shipper:
         return found
     sound = {each.name for each in memory.snapshots.listed or () if each.sound}
     continues = manifest is not None and manifest.name in sound and header.series.continues(manifest)
-    lacks_chunks = memory.snapshots.lacks_chunks_after(manifest)
+    lacks_chunks = shipping.lacks_chunks_after(manifest)
     return replace(
         found,
         generation=header.generation,

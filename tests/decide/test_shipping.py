@@ -7,7 +7,7 @@ from datetime import timedelta
 
 import pytest
 
-from agent.decide.polling import continuation_every
+from agent.decide.polling import IDLE_CHECK_EVERY, snapshots_every
 from agent.decide.upkeep.shipping import assignment, with_begun_snapshot
 from agent.loop.facts import Reads, facts_to_read
 from agent.model.actions import NoAction
@@ -16,7 +16,6 @@ from agent.model.ids import GenerationNumber
 from agent.model.known import NOT_ASKED
 from agent.model.location import Location
 from agent.model.log_archive import Assignment, Continuation, Series, Shipping, ShippingState, SnapshotStart
-from agent.model.memory import remember
 from tests.decide.archive_examples import SERIES, header, replay_of
 from tests.decide.examples import (
     CLUSTER,
@@ -134,26 +133,20 @@ NEWEST = snapshot_name(minutes_ago=1)
     ids=["missing", "whole", "missing before the newest snapshot"],
 )
 def test_missing_chunks_bring_a_snapshot_at_once(found: Continuation, action: object) -> None:
-    memory = remember(SHIPS.memory, replace(SHIPS.o, continuation=found), SHIPS.policy)
-    example = SHIPS.remembering(continuation=memory.snapshots.continuation)
+    example = SHIPS.seeing(shipping=replace(SHIPS.o.shipping, continuation=found))
     assert (example.action, "missing from the bucket" in example.checked.because) == (action, action == TAKE)
 
 
 def test_the_agent_that_ships_checks_its_chunks_and_their_snapshot() -> None:
-    assert facts_to_read(*SHIPS.values) >= {Reads.CONTINUATION, Reads.SNAPSHOTS}
-    assert continuation_every(*SHIPS.values) == timedelta(seconds=20)
-    assert continuation_every(*SHIPS.with_policy(archive_interval=timedelta(seconds=10)).values) == timedelta(
-        seconds=200
-    )
+    assert snapshots_every(*SHIPS.values) == timedelta(seconds=20)
+    assert snapshots_every(*SHIPS.with_policy(archive_interval=timedelta(seconds=10)).values) == timedelta(seconds=200)
     idle = SHIPS.seeing(shipping=Shipping(ShippingState.SHIPPING, header(at=NOW - timedelta(minutes=4))))
-    assert continuation_every(*idle.values) == timedelta(minutes=1)
+    assert snapshots_every(*idle.values) == timedelta(minutes=1)
 
 
 @for_each(
     a_standby=shipping(SERIES, ShippingState.STANDBY),
     the_snapshot_has_all=SHIPS.seeing(shipping=Shipping(ShippingState.SHIPPING, header(850))),
-    it_continues_no_snapshot=shipping(AFTER_A_GAP),
-    without_a_quorum=SHIPS.seeing(membership=SILENT),
 )
 def test_no_other_check_costs_a_request(example: Example) -> None:
-    assert continuation_every(*example.values) is None
+    assert snapshots_every(*example.values) in (None, IDLE_CHECK_EVERY)

@@ -10,6 +10,7 @@ import io
 import json
 import os
 import random
+import re
 from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager
@@ -164,6 +165,14 @@ class ClusterBucket:
         self.put(name.data_key, stored)
         self.put(name.manifest_key, forged.to_json().encode())
         return forged
+
+    def forge_newer(self, of: Manifest, name: SnapshotName, version: str) -> Manifest:
+        """Store a copy of a snapshot whose database and manifest both have this version."""
+        database, count = re.subn(rb"(?<=clusterVersion)3\.\d\.0", version.encode(), self.database(of))
+        assert count
+        digest = sha256(database)
+        stored = zstandard.compress(database + digest.digest())
+        return self.forge(of, name, stored, etcd_version=version, sha256=digest.hexdigest(), stored_bytes=len(stored))
 
     def remove(self, *names: SnapshotName) -> None:
         keys = [{"Key": f"{self.root}{name}{suffix}"} for name in names for suffix in SUFFIXES]

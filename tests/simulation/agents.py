@@ -135,7 +135,13 @@ class Agent:
 
     def _ship(self) -> None:
         assert self.shipper is not None
+        requests = self.sim.archive.requests
+        before, last = requests["shipper"], self.shipper.state().continuation
         pause = self.shipper.step() + self.s3.take_pauses()
+        found = self.shipper.state().continuation
+        if found is not last and found is not None:  # checks for deleted chunks are counted apart
+            requests["check"] += requests["shipper"] - before
+            requests["shipper"] = before
         self.ships_at = None if self.shipper.assignment is None else self.sim.now + pause
 
     def _unless_it_dies(self, live: Callable[[], None], *, check: bool = True) -> None:

@@ -79,9 +79,9 @@ def test_chunks_before_the_newest_snapshot_are_not_missed(begin: Begin) -> None:
 def test_the_checks_cost_little_and_end_with_the_snapshot_after_the_last_write(begin: Begin) -> None:
     sim = archived(begin, 0)
     sim.run(30)
-    before = sim.archive.requests["other"]
+    before = sim.archive.requests["check"]
     sim.run(200)
-    assert 0 < sim.archive.requests["other"] - before <= 20
+    assert 0 < sim.archive.requests["check"] - before <= 30, "ten checks, each with two reads and that step's upload"
     sim.raft.idle = True
     sim.run(400)
     before = sim.archive.requests.total()

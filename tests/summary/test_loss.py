@@ -44,8 +44,9 @@ def reports(
     """Play a round in which the agent has read the newest snapshot's manifest, and its shipper has this state."""
     since = None if unsaved_for is None else scene.now - timedelta(seconds=unsaved_for)
     trouble = seen.pop("trouble", {State.DENIED: NO_STATEMENT, State.FAILING: SLOW_DOWN}.get(state))
+    checked = seen.pop("continuation", None)
     read = {"manifest": ex.manifest(), **seen}
-    scene.quiet_round(name, shipping=Shipping(state, newest, since, trouble), **read)
+    scene.quiet_round(name, shipping=Shipping(state, newest, since, trouble, checked), **read)
 
 
 def all_report(scene: Scene, *what: Any, **more: Any) -> None:

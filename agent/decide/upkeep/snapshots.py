@@ -72,16 +72,16 @@ def take_snapshot(s: Situation) -> Decision | None:
     if turn is None or not _is_due(s, record, listed, turn):
         return None
     age = last_snapshot_age(record, listed)
-    if age is not None and _awaits_a_learner(s) and not archive_needs_snapshot(s.o, s.memory, s.o.manifest):
+    if age is not None and _awaits_a_learner(s) and not archive_needs_snapshot(s.o, s.o.manifest):
         return None
     why = (
         f"generation {record.generation} has no snapshot yet"
         if age is None
         else f"the last snapshot is {age.total_seconds():.0f} s old"
     )
-    if age is not None and archive_needs_snapshot(s.o, s.memory, s.o.manifest):
+    if age is not None and archive_needs_snapshot(s.o, s.o.manifest):
         why = "the log archive has started anew, and continues no snapshot yet"
-    if s.memory.snapshots.lacks_chunks_after(s.o.manifest):
+    if s.o.shipping.lacks_chunks_after(s.o.manifest):
         why = "chunks of the log archive that follow the newest snapshot are missing from the bucket"
     if looks_rolled_back(s.o, s.memory, s.o.manifest, record, listed):
         why = "etcd is behind the newest snapshot: the disks may have been rolled back to an older copy"
@@ -133,7 +133,7 @@ def _is_due(s: Situation, record: GenerationRecord, listed: tuple[ListedSnapshot
         return True  # a downgrade has ended, and no member could restore the newest
     if looks_rolled_back(s.o, s.memory, s.o.manifest, record, listed):
         return True
-    if archive_needs_snapshot(s.o, s.memory, s.o.manifest):
+    if archive_needs_snapshot(s.o, s.o.manifest):
         return True
     return is_turn(s.o, s.memory, s.policy, age, turn) and not is_up_to_date(s.o.local, s.o.manifest, newest, listed)
 
@@ -178,12 +178,12 @@ def looks_rolled_back(
     return lacks_revisions and turn is not None and served >= STAND_IN_AFTER * (turn + 1)
 
 
-def archive_needs_snapshot(o: Observation, memory: Memory, newest: Manifest | Unknown | None) -> bool:
+def archive_needs_snapshot(o: Observation, newest: Manifest | Unknown | None) -> bool:
     """Return whether this agent ships a series that cannot be replayed on the newest snapshot, or misses chunks.
 
     While this instance's clock is behind the time of the last rollback, a snapshot from here would not count.
     """
-    if memory.snapshots.lacks_chunks_after(newest):
+    if o.shipping.lacks_chunks_after(newest):
         return True
     header = o.shipping.newest
     if header is None or o.shipping.state is not ShippingState.SHIPPING or not isinstance(newest, Manifest):

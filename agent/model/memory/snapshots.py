@@ -9,7 +9,6 @@ from agent.model.cluster import MemberStatus
 from agent.model.copying import replace
 from agent.model.generation import GenerationRecord
 from agent.model.known import Unknown
-from agent.model.log_archive import Continuation
 from agent.model.observation import Observation
 from agent.model.rollback import above_revision, is_current
 from agent.model.snapshot import ListedSnapshot, Manifest, RestoreTestRecord, RestoreTestResult
@@ -25,7 +24,6 @@ class SnapshotMemory:
     manifest: Manifest | None = None  # the last one read
     behind_since: datetime | None = None
     """Since when the local etcd has applied more than the snapshot of `manifest` holds, or undone ones are unmarked."""
-    continuation: Continuation | None = None  # the last check of the chunks after the newest snapshot
     restore_test_at: datetime | None = None  # the last restore test, or local attempt that failed permanently
     restore_test_failed_at: datetime | None = None  # when this agent last failed to run one
     restore_test_in_doubt: bool = False  # the last record of one that was read says failed or skipped
@@ -37,8 +35,6 @@ class SnapshotMemory:
             updated = replace(updated, listed=o.snapshots, read_at=o.now)
         if isinstance(o.manifest, Manifest):
             updated = replace(updated, manifest=o.manifest)
-        if isinstance(o.continuation, Continuation):
-            updated = replace(updated, continuation=o.continuation)
         if isinstance(o.local, MemberStatus):
             behind = _is_behind(updated, head, o.local)
             updated = replace(updated, behind_since=(self.behind_since or o.now) if behind else None)
@@ -52,13 +48,6 @@ class SnapshotMemory:
             tested_at = ended.at if ended.final else updated.restore_test_at
             updated = replace(updated, restore_test_failed_at=ended.at, restore_test_at=tested_at)
         return updated
-
-    def lacks_chunks_after(self, snapshot: Manifest | Unknown | None) -> bool:
-        """Return whether the last check found that the bucket has lost chunks that a replay on this snapshot needs."""
-        last = self.continuation
-        return (
-            isinstance(snapshot, Manifest) and last is not None and last.snapshot == snapshot.name and not last.is_whole
-        )
 
 
 def _is_behind(snapshots: SnapshotMemory, head: GenerationRecord | None, local: MemberStatus) -> bool:
