@@ -117,9 +117,10 @@ def test_an_idle_steady_three_takes_no_snapshot_and_makes_few_calls(three: Lab) 
     revision = max(each.revision for each in statuses(three).values())
     wait_until(lambda: store.newest().name.revision >= revision, 3 * INTERVAL_S, "a snapshot with all there is")
     time.sleep(2 * INTERVAL_S)  # each voter has looked once more, in its turn, and knows that nothing is to be done
-    before, since = store.sound(), three.last_call()
+    before, began, since = store.sound(), time.monotonic(), three.last_call()
     time.sleep(seconds)
     calls = [call for call in three.calls(since) if call["caller"] != "operator"]
+    seconds = time.monotonic() - began
     asked = Counter(f"{call['service']} {call['operation']}" for call in calls)
     assert store.sound() == before
     assert not [call for call in calls if call["operation"].startswith(("Put", "Create", "Upload", "Delete"))], asked
