@@ -56,6 +56,7 @@ from tests.decide.examples import (
     peer,
     seed,
     snapshot_name,
+    status,
     voter,
 )
 from tests.decide.kept_examples import VOLUMES, parked_report, with_two_parked
@@ -386,3 +387,10 @@ def test_only_a_named_source_gets_past_an_invalid_document() -> None:
     plan = plan_recovery(facts, FromNothing(), (), None)
     assert invalid.detail in plan.risk
     assert any(invalid.detail in each for each in plan.warnings)
+
+
+@pytest.mark.parametrize(("index", "is_refused"), [(1000, False), (1001, True)])
+def test_no_exclusion_is_written_that_a_survivors_first_report_would_end(index: int, is_refused: bool) -> None:
+    facts = replace(two_of_three_unknown(), answers={B: replace(status(B, leader=None), committed_index=index)})
+    found = plan_recovery(facts, FromSurvivor(), (excluded(C),), tool_bumps=True)
+    assert isinstance(found, Refusal) == is_refused

@@ -57,7 +57,10 @@ def exclude_a_majority(lab: Lab) -> tuple[Instance, tuple[Instance, ...], int]:
     excluding = [word for each in stopped for word in ("--exclude", each.id)]
 
     def excluded_ids() -> bool:
-        """Return the command is refused until the agents have seen that there is no leader."""
+        """Exclude them once the survivor has reported its log. A longer one that is reported later would end that."""
+        lines = on_machine(lab, survivor, "recover", "--dry-run").stdout.splitlines()
+        if not any("intact data" in each and "no leader" in each and "too old" not in each for each in lines):
+            return False
         return on_machine(lab, survivor, "recover", *excluding, "--why", "a test", "--yes").returncode == 0
 
     wait_until(excluded_ids, 40, "the exclusion to be accepted", every_s=0.5)

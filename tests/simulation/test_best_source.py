@@ -219,7 +219,7 @@ def test_the_archive_is_searched_again_if_the_snapshot_that_was_ahead_of_it_is_c
     all_are_lost(sim)
     newest = sim.newest_manifest()
     rot(sim, newest)
-    for number in sorted(sim.archive.of(1))[29:]:
+    for number in range(30, max(sim.archive.of(1)) + 1):
         sim.archive.harm(1, number, "header")
     recovers(sim)
     assert sim.current().first.before is sim.archive.decode(sim.archive.of(1)[29].chunk.entries[-1])

@@ -105,6 +105,10 @@ def test_an_agent_dies_at_any_step_of_beginning_a_new_series(begin: Begin, death
         assert len(series_of(sim)) == 2
 
 
+OF_THE_FIRST = 5
+"""A chunk that only the first snapshot needs."""
+
+
 @pytest.mark.parametrize("then", ["goes on", pytest.param("is lost", marks=LONG)])
 def test_an_agent_dies_at_any_step_of_an_expiry(begin: Begin, then: str) -> None:
     def activity() -> Activity:
@@ -114,9 +118,10 @@ def test_an_agent_dies_at_any_step_of_an_expiry(begin: Begin, then: str) -> None
         sim.run(5)
         sim.skip(60)
         sim.run_until(lambda: len(snapshots(sim)) == 3, within=60)
+        assert OF_THE_FIRST in sim.archive.of(1)
         (agent,) = sim.agents.values()
         agent.ships_at = agent.task_runner.due + agent.policy.snapshot_interval  # so that only the expiry makes calls
-        return sim, agent, lambda: 1 not in sim.archive.of(1)
+        return sim, agent, lambda: OF_THE_FIRST not in sim.archive.of(1)
 
     def check(sim: Sim) -> None:
         shipped = writes_in_the_archive(sim)
@@ -126,7 +131,7 @@ def test_an_agent_dies_at_any_step_of_an_expiry(begin: Begin, then: str) -> None
             assert shipped <= sim.kept()
         else:
             sim.skip(60)
-            sim.run_until(lambda: 1 not in sim.archive.of(1), within=60)
+            sim.run_until(lambda: OF_THE_FIRST not in sim.archive.of(1), within=60)
 
     for sim in deaths_in(activity, the_agent_alone, at_least=8):
         check(sim)

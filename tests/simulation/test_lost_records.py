@@ -22,7 +22,18 @@ from tests.selection import only
 from tests.simulation.emptied import Rewriter
 from tests.simulation.handovers import PROOF, check_outcome, ready_for
 from tests.simulation.kept import KeptMixedSim, KeptSim
-from tests.simulation.scenarios import Begin, alert_of, backed_up, lose, recovers, replace_the_lost, seeds, snapshots
+from tests.simulation.scenarios import (
+    RECOVERY,
+    Begin,
+    alert_of,
+    backed_up,
+    becomes_whole,
+    lose,
+    recovers,
+    replace_the_lost,
+    seeds,
+    snapshots,
+)
 from tests.simulation.sim import Sim
 from tests.simulation.test_emptied_bucket import NOTICED, in_generation_2
 from tests.simulation.unmanaged import Naming
@@ -150,8 +161,8 @@ def test_a_generation_that_has_lost_its_record_and_its_disks_is_not_begun_again(
     replace_the_lost(sim)
     all_alert(sim, Reason.RECORDS_MISSING)
     Rewriter(sim).runs()
-    recovers(sim, 3)
-    assert saved <= sim.kept()
+    becomes_whole(sim, RECOVERY)  # the first snapshot may list a member without its name
+    assert (sim.newest().generation, saved <= sim.kept()) == (3, True)
 
 
 def test_a_disk_of_an_older_generation_does_not_hide_the_backups_of_the_newest() -> None:
@@ -173,8 +184,8 @@ def test_a_disk_of_an_older_generation_does_not_hide_the_backups_of_the_newest()
     replace_the_lost(sim)
     sim.run(200)
     Rewriter(sim).runs()
-    recovers(sim, 3)
-    assert saved <= sim.kept()
+    becomes_whole(sim, RECOVERY)  # the first snapshot may list a member without its name
+    assert (sim.newest().generation, saved <= sim.kept()) == (3, True)
 
 
 def test_a_record_that_is_written_between_two_reads_of_a_round_is_not_called_lost() -> None:

@@ -184,6 +184,11 @@ def _plan_exclusions(facts: RecoveryReport, exclude: tuple[Exclusion, ...]) -> R
     after = facts.with_exclusions(new)  # drops an exclusion that a longer raft log has outdated
     if not after.excluded_ids.issuperset(each.instance for each in new):
         return Refusal("a longer raft log has been reported since: run this command again and check its output")
+    known_index = min(each.known_to.index for each in new)
+    ahead = [name for name, each in facts.answers.items() if each.committed_index > known_index]
+    if unreported := sorted({*ahead} - after.excluded_ids - {each.instance for each in facts.fresh}):
+        why = f"{', '.join(unreported)} has a longer raft log than is reported, and its report would end the exclusion"
+        return Refusal(f"{why}: run this command again in a few seconds, and check that its agent runs")
     names = ", ".join(each.instance for each in new)
     return RecoveryPlan(
         facts.head.generation,
