@@ -219,7 +219,8 @@ def test_a_chunk_that_may_not_be_deleted_names_the_statement(one: ArchiveRig, ga
 def test_a_role_without_the_statement_is_told_which(one: ArchiveRig, gateway: Gateway) -> None:
     one.assign(one.take())
     gateway.spoil("PUT .*/log/", 403, s3_error("AccessDenied"))
-    one.shipper.step()
+    for _ in range(2):  # an archive that is empty beside a snapshot is listed twice
+        one.shipper.step()
     state = one.shipper.state()
     assert state.state is ShippingState.DENIED
     assert state.trouble is not None

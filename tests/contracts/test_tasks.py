@@ -19,7 +19,7 @@ from typing import Any
 
 import pytest
 
-from agent.etcd.files import wal
+from agent.etcd.files import bolt, wal
 from agent.etcd.files.inspection import inspect_files
 from agent.etcd.fingerprints import fingerprint_at
 from agent.etcd.library import etcdrpc, grpc
@@ -652,10 +652,11 @@ def test_a_backup_is_inspected_for_its_size_users_key_and_archive(version: EtcdV
         **where, Body=client("s3").get_object(**where)["Body"].read(), ServerSideEncryption="aws:kms", SSEKMSKeyId=key
     )
     before = rig.store.inspect(plain)
-    assert replace(before, accounts=Accounts()) == BackupInspection(plain.size_bytes, 1, None, key)
+    assert replace(before, accounts=Accounts(), size_bytes=None) == BackupInspection(None, 1, None, key)
+    assert 0 < before.size_bytes < plain.size_bytes, "only the pages in use count"
     client("s3").put_object(Bucket=REAL, Key=file.name, Body=file.read_bytes())
     after = rig.store.inspect(url)
-    assert replace(after, accounts=Accounts()) == BackupInspection(file.stat().st_size, 1, ("root",))
+    assert replace(after, accounts=Accounts()) == BackupInspection(bolt.used_bytes(file), 1, ("root",))
     root = before.accounts.users["root"]
     assert (before.accounts.enabled, root.password[:2], root.roles) == (False, b"$2", frozenset())
     assert (after.accounts.enabled, after.accounts.users) == (True, {"root": replace(root, roles=frozenset({"root"}))})

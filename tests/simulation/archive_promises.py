@@ -4,6 +4,7 @@
 2. A replay gives a state that the cluster really had.
 3. A recovery has every acknowledged write that intact chunks add to a snapshot (`best_state`).
 4. Expiry deletes no chunk that follows a kept snapshot, and leaves no old chunk before the first of those.
+   If a series loses its first chunk and goes on, one that another agent begins under that number is not needed.
 5. Without faults, the archive catches up in bounded time, one agent ships, and an idle cluster costs no request.
 """
 
@@ -142,6 +143,8 @@ class ArchivePromises:
             own = [each for each in kept if each.name.generation == older]
             starts = [(series, each.raft_index) for each in own for series in self._continuing(each)]
             headers = [each.chunk.header for each in stored.values() if each.harm is None]
+            begun_at = {each.series.first_chunk: each.series for each in sorted(headers, key=lambda each: each.number)}
+            headers = [each for each in headers if each.series == begun_at[each.series.first_chunk]]  # see (4)
             useful = [
                 each.number
                 for each in headers
