@@ -180,10 +180,10 @@ class KeptPromises(Promises):
         )
 
     def _is_parked(self, machine: Machine) -> bool:
-        assert machine.identity is not None
-        assert machine.data is not None
         if machine.volume is None or machine.running:
             return False
+        assert machine.identity is not None
+        assert machine.data is not None
         has_moved = machine.identity.instance != machine.id or not machine.exists or machine.id in self.sim.handed_over
         voters = {each.id for each in machine.data.members.values() if not each.is_learner}
         return _is_copy(machine) or (has_moved and voters != {machine.data.member})
