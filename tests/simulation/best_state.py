@@ -5,6 +5,7 @@ generation must have every acknowledged write of each intact source, and must sa
 
 These do not count:
 - a disk that an operator has excluded, or the log archive if the deciding agent is set up without one;
+- a removed member whose data no agent can use, as after a handover;
 - what arrived in the bucket after the deciding round began;
 - a series from before a rollback, because no agent can tell which part of it was undone.
 """
@@ -44,7 +45,9 @@ def at_creation(sim: Sim, record: GenerationRecord, lost: GenerationRecord, sour
 def _disks(sim: Sim, lost: GenerationRecord) -> Iterator[Source]:
     for each in sim.promises.disks(lost):
         assert each.data is not None
-        yield Source(each.id, acknowledged(each.data.appended), not (each.data.damaged or each.cannot_be_rescued))
+        is_intact = not (each.data.damaged or each.cannot_be_rescued)
+        if is_intact or each.data.member in each.data.lineage.members:
+            yield Source(each.id, acknowledged(each.data.appended), is_intact)
 
 
 def _snapshots(sim: Sim, record: GenerationRecord, lost: GenerationRecord) -> Iterator[Source]:

@@ -18,6 +18,7 @@ from tests.simulation.agents import Agent
 from tests.simulation.fake_services import Faults
 from tests.simulation.handovers import BACK, ENDS, FINISH, PROOF, check_outcome, ready_for
 from tests.simulation.kept import KeptMixedSim
+from tests.simulation.kept_walk import alerts_on_missing_volume, launch_for_missing_volumes
 from tests.simulation.logs import Lineage
 from tests.simulation.machines import Broken, Machine
 from tests.simulation.operators import Operator
@@ -119,8 +120,9 @@ class HandoverWalk(Walk):
         if Phase.SHARED not in sim.phases:
             return False  # there may be no snapshot
         lose(sim, *(each.id for each in sim.unmanaged))
+        is_helped = _supplies_volumes(sim)
         if sim.phase is Phase.TAKEN_OVER:
-            return becomes_whole(sim, WITHIN)
+            return becomes_whole(sim, WITHIN) or is_helped
         sim.run(PROOF / 2)  # an exclusion covers only the logs that were reported before it
         lineage = sim.lineage_of(sim.newest())
         if lineage is not None and sim.leader(lineage) is not None:
@@ -129,6 +131,17 @@ class HandoverWalk(Walk):
         sim.exclude_unmanaged()
         becomes_whole(sim, WITHIN)
         return True
+
+
+def _supplies_volumes(sim: MixedSim) -> bool:
+    """Launch an instance for each kept volume if an alert asks for that. Return whether one did."""
+    if not isinstance(sim, KeptMixedSim):
+        return False
+    sim.run(WITHIN, until=lambda: sim.whole() or alerts_on_missing_volume(sim))
+    is_asked = alerts_on_missing_volume(sim)
+    if is_asked:
+        launch_for_missing_volumes(sim)
+    return is_asked
 
 
 def handover_trial_of(seed: int, steps: int = STEPS) -> Trial:

@@ -120,12 +120,16 @@ def _becomes_whole(sim: KeptSim) -> bool:
     sim.run_until(lambda: sim.whole() or alerts_on_missing_volume(sim), within=VOLUME_WAIT + WITHIN)
     if sim.whole():
         return False
+    launch_for_missing_volumes(sim)
+    sim.run_until(sim.whole, within=WITHIN)
+    return True
+
+
+def launch_for_missing_volumes(sim: KeptSim) -> None:
     for volume, owner in sorted(sim.machine_of.items()):
         if not owner.exists and sim.entry(volume) is not None and not sim.is_retired(volume):
             sim.zones = [owner.zone]
             sim.launch()
-    sim.run_until(sim.whole, within=WITHIN)
-    return True
 
 
 def alerts_on_missing_volume(sim: KeptSim) -> bool:
