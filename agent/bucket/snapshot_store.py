@@ -67,7 +67,7 @@ class Transfers:
 class SnapshotStore:
     """One cluster's snapshots. Thread-safe, but sized for one upload and one download at a time.
 
-    Methods raise `Unavailable` for a failure that may be temporary, and `Refused` with a hint for a permanent one.
+    Methods raise `Unavailable` or `Refused` with a hint. Only `Unusable`, a kind of `Refused`, is proof of bad data.
     """
 
     def __init__(

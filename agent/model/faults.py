@@ -22,7 +22,7 @@ ROLE_CANNOT_HELP = "no Allow in the instance role helps"
 """Part of the message for a call that an explicit Deny, or a policy other than the role's, has denied."""
 
 TRANSIENT_REASONS = frozenset({UnknownReason.OURS, UnknownReason.DENIED})
-"""Reasons for a refusal that concern this instance or its permissions, not a task's snapshot or data."""
+"""Reasons that name a fault of this instance or its permissions. No other reason is proof against the data."""
 
 
 class CallError(Exception):
