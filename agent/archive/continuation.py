@@ -17,10 +17,8 @@ MOST_LISTED = 4 * PAGE
 """A check delays the next chunk. So of more chunks than an hour brings, it finds only the first and the newest ones."""
 
 
-def continuation(store: ChunkStore, base: Manifest, end: ChunkHeader, last: Continuation | None) -> Continuation | None:
-    """Check the chunks between the snapshot and `end`. Return None if there are none. `last` may save a search."""
-    if not end.series.continues(base) or end.end.index <= base.raft_index:
-        return None
+def continuation(store: ChunkStore, base: Manifest, end: ChunkHeader, last: Continuation | None) -> Continuation:
+    """Check the chunks between the snapshot and `end`, which continues it and is later. `last` may save a search."""
     following = base.raft_index + 1
     is_known = last is not None and last.is_whole and last.snapshot == base.name and last.first_chunk <= end.number
     first = last.first_chunk if last is not None and is_known else chunk_with(store, end, following)

@@ -22,7 +22,8 @@ from typing import IO, Any, cast
 import zstandard
 
 from agent.aws.read_ahead import ReadAhead
-from agent.bucket.snapshot_stream import SECTOR, TRAILER_BYTES, OnBytes, SnapshotDigest, Uploaded
+from agent.bucket.snapshot_stream import OnBytes, Uploaded
+from agent.etcd.files.snapshot_digest import SECTOR, TRAILER_BYTES, SnapshotDigest
 from agent.model.faults import Refused, Unavailable, Unusable
 from agent.model.known import UnknownReason
 from agent.system import durable

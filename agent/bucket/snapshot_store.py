@@ -37,7 +37,8 @@ from agent.bucket import snapshot_download as download
 from agent.bucket import snapshot_listing, stale_uploads
 from agent.bucket.snapshot_inspection import inspect_file
 from agent.bucket.snapshot_listing import SNAPSHOTS
-from agent.bucket.snapshot_stream import CompressedSnapshot, OnBytes, SnapshotDigest, Uploaded, check
+from agent.bucket.snapshot_stream import CompressedSnapshot, OnBytes, Uploaded, check
+from agent.etcd.files.snapshot_digest import SnapshotDigest
 from agent.model.faults import CallError, Refused, Unavailable, Unusable
 from agent.model.known import UnknownReason
 from agent.model.snapshot import BackupInspection, ListedSnapshot, Manifest, SnapshotName

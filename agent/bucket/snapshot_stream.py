@@ -1,9 +1,6 @@
 """Hashes and compresses an etcd snapshot as a stream, without holding it in memory. Makes no network calls.
 
-A snapshot is the bolt file, a whole number of pages, followed by a trailer: the file's sha256 in 32 bytes. etcd's
-`snapshot save` writes this format, and its `restore` recognises it by `size % 512 == 32`.
-
-A read that reaches the end proves that the trailer matched. Otherwise `read` raises before it returns the last bytes.
+A read that reaches the end proves that etcd's digest matched. Otherwise `read` raises before it returns the last bytes.
 """
 
 from __future__ import annotations
@@ -13,14 +10,13 @@ import zlib
 from collections import deque
 from collections.abc import Callable, Iterable
 from dataclasses import dataclass
-from hashlib import sha256
 
 import zstandard
 
+from agent.etcd.files.snapshot_digest import SnapshotDigest
 from agent.model.faults import CallError, Unavailable, Unusable
 from agent.model.known import UnknownReason
 
-SECTOR, TRAILER_BYTES = 512, 32
 LEVEL = 1
 """The zstd level. Per GB, 1 takes 0.6 s for random values and 1.8 s for JSON; 3 takes 50% longer and saves a few %."""
 
@@ -37,40 +33,6 @@ class Uploaded:
     size_bytes: int  # with etcd's trailer, uncompressed
     sha256: str  # of the database without it, in hex
     stored_bytes: int  # compressed
-
-
-class SnapshotDigest:
-    """The running size and sha256 of a database stream whose last 32 bytes should be that sha256."""
-
-    def __init__(self) -> None:
-        self._digest = sha256()
-        self._tail = b""
-        self.size_bytes = 0  # trailer included
-
-    def update(self, blob: bytes) -> None:
-        self.size_bytes += len(blob)
-        if len(blob) < TRAILER_BYTES:
-            self._tail += blob
-            self._digest.update(self._tail[:-TRAILER_BYTES])
-            self._tail = self._tail[-TRAILER_BYTES:]
-        else:
-            self._digest.update(self._tail)
-            self._digest.update(memoryview(blob)[:-TRAILER_BYTES])
-            self._tail = bytes(blob[-TRAILER_BYTES:])
-
-    @property
-    def has_trailer(self) -> bool:
-        """Whether the size implies a trailer. A truncated stream very rarely has such a size."""
-        return self.size_bytes % SECTOR == TRAILER_BYTES
-
-    @property
-    def agrees(self) -> bool:
-        return self._digest.digest() == self._tail
-
-    @property
-    def sha256(self) -> str:
-        """The sha256 of the database without the trailer, in hex."""
-        return self._digest.hexdigest()
 
 
 class MultipartChecksum:

@@ -18,7 +18,6 @@ from typing import TYPE_CHECKING
 from urllib.parse import urlsplit
 
 from agent.bucket.snapshot_download import unpacked_by_magic
-from agent.bucket.snapshot_stream import TRAILER_BYTES
 from agent.cli.etcd_arguments import is_client_url
 from agent.cli.progress import progress
 from agent.cli.replay_point import interrupted_by_signals
@@ -26,6 +25,7 @@ from agent.daemon.wiring import OperatorClients, login, replay_etcd
 from agent.decide.recovery.imports import generation_of
 from agent.etcd.client import EtcdClient
 from agent.etcd.files import bolt
+from agent.etcd.files.snapshot_digest import TRAILER_BYTES
 from agent.host import operators_data, quarantine
 from agent.host.etcd_restore import HEADROOM_BYTES
 from agent.host.scratch import translate_copy_errors

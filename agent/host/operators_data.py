@@ -16,13 +16,13 @@ from collections.abc import Iterable, Iterator
 from contextlib import ExitStack, contextmanager, suppress
 from dataclasses import dataclass
 from functools import partial
-from hashlib import sha256
 from pathlib import Path
 
 from agent.etcd.files import bolt, wal
 from agent.etcd.files.btree import Tree
 from agent.etcd.files.damage import Damage
 from agent.etcd.files.inspection import RECEIVED_NAME, read_files
+from agent.etcd.files.snapshot_digest import SECTOR, SnapshotDigest
 from agent.etcd.files.tail import LogTail
 from agent.etcd.files.v2_requests import has_any_v2_data
 from agent.host import identity_file, quarantine
@@ -41,7 +41,6 @@ from agent.model.versions import is_newer_minor
 from agent.system import durable
 
 PIECE_BYTES = 1 << 20
-SECTOR, DIGEST_BYTES = 512, 32
 MEMBER_PARTS = ("snap", "wal")
 MAX_NAMED = 3
 LAST_WITH_V2_STORE = "3.6"
@@ -152,6 +151,11 @@ def copy_file(what: str, pieces: Iterable[bytes], folder: Path, etcd: ReplayEtcd
     return Copy(path, kind, contents, LogEnd(contents.term, contents.consistent_index), members=members)
 
 
+def _pieces_of(path: Path) -> Iterator[bytes]:
+    with path.open("rb") as file:
+        yield from iter(partial(file.read, PIECE_BYTES), b"")
+
+
 def _write(pieces: Iterable[bytes], path: Path) -> None:
     with path.open("xb") as file:
         file.writelines(pieces)
@@ -172,15 +176,13 @@ def _checked(path: Path) -> bolt.Contents:
 
 def _has_digest(path: Path) -> bool:
     """Return whether the file ends in etcd's digest. Raise Damage if that is wrong, or the size fits no database."""
-    size = path.stat().st_size
-    if size % SECTOR == 0:
+    if path.stat().st_size % SECTOR == 0:
         return False
-    digest = sha256()
-    with path.open("rb") as file:
-        for done in range(0, size - DIGEST_BYTES, PIECE_BYTES):
-            digest.update(file.read(min(PIECE_BYTES, size - DIGEST_BYTES - done)))
-        if file.read() != digest.digest():
-            raise Damage("it does not match the digest at its end, so it was changed or cut short")
+    digest = SnapshotDigest()
+    for piece in _pieces_of(path):
+        digest.update(piece)
+    if not digest.agrees:
+        raise Damage("it does not match the digest at its end, so it was changed or cut short")
     return True
 
 
@@ -212,8 +214,7 @@ def copy_member(member: Path, folder: Path, etcd: ReplayEtcd) -> Copy:
 
 
 def _copy_database(original: Path, path: Path) -> None:
-    with original.open("rb") as file:
-        _write(iter(partial(file.read, PIECE_BYTES), b""), path)
+    _write(_pieces_of(original), path)
     _checked(path)
 
 

@@ -66,7 +66,7 @@ def of_generation(head: Generation | None) -> Iterator[Change]:
         text = f"generation {head.number} was created {CAUSES.get(head.cause, '')}"
         yield Change(head.created_at, GENERATION, text.rstrip())
         if head.wholly_lost:
-            lost = f"generation {head.wholly_lost} left no usable snapshot or disk, so EVERY WRITE TO IT IS LOST"
+            lost = f"generation {head.wholly_lost} left no usable snapshot or disk, so ANY WRITE TO IT IS LOST"
             yield Change(head.created_at, f"generation {head.wholly_lost}", lost)
         if head.replay is not None:
             yield Change(head.created_at, REPLAY, head.replay.text)

@@ -463,7 +463,7 @@ def _new_generation(s: Summary, e: Evidence) -> Iterator[Problem]:
             what = f"generation {head.number} began empty"
             todo = "Nothing was restored. If clients had stored data, write it again, or run `etcd-asg-agent recover`."
         elif head.wholly_lost:
-            todo = f"Every write to generation {head.wholly_lost} is lost: it left no usable snapshot or disk."
+            todo = f"If generation {head.wholly_lost} took writes, all are lost: it left no usable snapshot or disk."
         elif head.had_every_volume:
             todo = "No acknowledged write was lost: the recovery had the kept volume of every voter."
         elif head.replay is not None and head.replay.ended_early:

@@ -22,7 +22,8 @@ from boto3.s3.transfer import TransferConfig
 from agent.aws.errors import AlreadyExists
 from agent.aws.session import Aws
 from agent.bucket.snapshot_store import SnapshotStore, Transfers
-from agent.bucket.snapshot_stream import MultipartChecksum, SnapshotDigest, Uploaded
+from agent.bucket.snapshot_stream import MultipartChecksum, Uploaded
+from agent.etcd.files.snapshot_digest import SnapshotDigest
 from agent.model.faults import CallError, Refused, Unavailable
 from agent.model.known import UnknownReason
 from agent.model.snapshot import Manifest

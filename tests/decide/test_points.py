@@ -149,9 +149,8 @@ def test_a_living_cluster_whose_archive_continues_no_snapshot_is_refused() -> No
 def test_a_point_belongs_to_its_own_generation() -> None:
     """Its snapshot is stored under generation 0."""
     head = replace(record(A, B, C, generation=3), seed=seed(manifest(), bump=2 * 10**9))
-    report = replace(
-        seeing_too(living(), head=head), head=head, listed=(*living().listed, a_snapshot(OF_THE_POINT.name))
-    )
+    report = seeing_too(living(), head=head, earlier_records=(record(A, B, C, generation=2),))
+    report = replace(report, head=head, listed=(*living().listed, a_snapshot(OF_THE_POINT.name)))
     for source in (AT, FromPoint(POINT, OF_THE_POINT), FromSnapshot(OF_THE_POINT)):
         assert planned(report, source).bump_revision == 800 - 820 + 3 * 10**9
     assert "every later write of generation 1, and all of the generations up to 3" in said(report)

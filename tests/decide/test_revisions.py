@@ -146,6 +146,13 @@ def test_a_generation_without_a_snapshot_counts_by_its_record() -> None:
     assert chosen_by_agents(AFTER_A_FALL).bump_revision == 18 * STEP
 
 
+def test_a_generation_whose_record_cannot_be_read_either_counts_as_one_step() -> None:
+    """An older release began generation 2 one step above the snapshot, and generation 3 at the snapshot."""
+    records = [record(A, B, C), restored(2, snapshot_name(), STEP), restored(3, snapshot_name(), 0)]
+    denied = lost(records, [snapshot_name()]).seeing(earlier_records=())
+    assert chosen_by_agents(denied).bump_revision == 2 * STEP
+
+
 def test_the_agents_wait_for_those_records_unless_they_bump_nothing() -> None:
     unread = AFTER_A_FALL.seeing(earlier_records=TIMEOUT)
     assert isinstance(unread.action, Wait)

@@ -253,8 +253,8 @@ def test_a_recovery_that_lacks_a_whole_generation_says_so(scene: Scene, source: 
     seed = ex.seed(ex.manifest(ex.snapshot_name(generation=source)))
     scene.quiet_round(B, head=replace(head, seed=seed, cause=replace(head.cause, kind=kind)))
     summary = scene.summary()
-    assert summary.todo.startswith("Every write to generation 2 is lost") is said
-    assert any("EVERY WRITE TO IT IS LOST" in each.text for each in summary.changes) is said
+    assert summary.todo.startswith("If generation 2 took writes, all are lost") is said
+    assert any("ANY WRITE TO IT IS LOST" in each.text for each in summary.changes) is said
 
 
 @pytest.mark.parametrize(("lost", "said"), [(1, False), (2, True)])
@@ -263,7 +263,7 @@ def test_a_skipped_number_is_no_lost_generation(scene: Scene, lost: int, said: b
     scene.quiet_round(
         B, head=replace(head, cause=replace(head.cause, kind="quorum-lost", evidence={"generation": lost}))
     )
-    assert scene.summary().todo.startswith("Every write to generation 2" if said else "Check whether")
+    assert scene.summary().todo.startswith("If generation 2 took writes" if said else "Check whether")
 
 
 @pytest.mark.parametrize(("minutes", "verdict"), [(58, "Healthy, but running on restored data"), (60, "Healthy: ")])

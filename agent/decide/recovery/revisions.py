@@ -40,7 +40,7 @@ def revision_bump(
 ) -> int:
     """Return what the restore of this new generation adds to its source's revision. A `step` of 0 adds nothing.
 
-    If the last generations have left neither a record nor a snapshot, each may have begun one step higher.
+    Each earlier generation without a snapshot and without a readable record may have begun one step higher.
     """
     if not step:
         return 0
@@ -54,8 +54,9 @@ def revision_bump(
         0 if chunk is None else chunk.revision,
     )
     highest = max(source_revision, *(each for each in known if each < IMPLAUSIBLE))
-    last_traced = max((0, *(each.generation for each in records), *(each.name.generation for each in listed)))
-    return highest - source_revision + step * max(1, generation - last_traced)
+    traced = {each.generation for each in records} | {each.name.generation for each in listed}
+    untraced = sum(each not in traced for each in range(FIRST_GENERATION, generation))
+    return highest - source_revision + step * (1 + untraced)
 
 
 def unknown_revisions(o: Observation, *, newest_answers: bool) -> Iterator[str]:

@@ -18,4 +18,10 @@ MUTANTS = (
         TESTS,
         returns("_awaits_earlier_records", "False"),
     ),
+    Mutant(
+        "a-generation-without-a-trace-had-no-bump",
+        "A generation whose record is denied, and that has no snapshot, may have served the new one's revisions.",
+        TESTS,
+        replaces("revision_bump", "1 + untraced", "1"),
+    ),
 )
