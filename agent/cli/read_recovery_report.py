@@ -139,7 +139,7 @@ def read_recovery_report(clients: RecoveryClients) -> RecoveryReport:
         fleet=fleet,
         reports=filed,
         exclusions=exclusions,
-        volumes=bucket.volumes() if head else (),
+        volumes=bucket.volumes() if head else _unless_invalid(bucket.volumes),
         handover=handover,
         snapshots=listed,
         earlier_records=bucket.records(generations_without_snapshot(head, listed)) if head else (),

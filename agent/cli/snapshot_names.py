@@ -2,18 +2,18 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Sequence
+from collections.abc import Sequence
 
-from agent.decide.recovery.source import best_snapshot
+from agent.decide.recovery.source import best_snapshot, newest_unrecorded
 from agent.model.faults import Refused
 from agent.model.generation import GenerationRecord
 from agent.model.rollback import not_undone
 from agent.model.snapshot import SUFFIXES, ListedSnapshot, SnapshotName
 
 
-def latest(head: GenerationRecord | None, listed: Iterable[ListedSnapshot]) -> SnapshotName | None:
-    """Return the snapshot that a recovery would use now. Without a generation record, return the newest sound one."""
-    if head is not None:
+def latest(head: GenerationRecord | None, listed: Sequence[ListedSnapshot]) -> SnapshotName | None:
+    """Return the snapshot that a recovery would use now. If its record is lost, return the newest sound one."""
+    if head is not None and newest_unrecorded(head, listed) is None:
         return best_snapshot(head, listed)
     return max((each.name for each in not_undone(listed)), default=None)
 

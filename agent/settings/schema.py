@@ -205,7 +205,7 @@ class Snapshots:
     archive_interval: timedelta = setting(
         _duration("0s", "5m"),
         timedelta(seconds=1),
-        'the time between uploads of the raft log while clients write; "1s" costs about $14 a month; "0s": no archive',
+        'the time between uploads of the raft log while clients write; "1s" costs about $16 a month; "0s": no archive',
     )
     keep_newest: int = setting(
         Integer(1, 10_000, "snapshots"), 24, "keep this many of the newest snapshots, whatever their age"

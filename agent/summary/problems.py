@@ -395,7 +395,7 @@ def _agents(s: Summary) -> Iterator[Problem]:
 
 
 def _backups(s: Summary, e: Evidence) -> Iterator[Problem]:
-    """Yield a failed restore test and, while there is a quorum, a snapshot that is missing or overdue."""
+    """Yield a failed restore test and, while there is a quorum, a snapshot that is stray, missing or overdue."""
     snapshots, test, head = s.backups.snapshots, s.backups.restore_test, e.facts.generation
     take = "Run `etcd-asg-agent snapshot take` to see why."
     if test is not None and test.result == RestoreTestResult.FAILED:
@@ -403,6 +403,12 @@ def _backups(s: Summary, e: Evidence) -> Iterator[Problem]:
         yield Problem("the last restore test failed", todo, "EtcdDrillFailed")
     if snapshots is None or s.no_quorum_since is not None:
         return
+    if snapshots.later is not None:
+        what = f"{snapshots.later} is of a later generation, so the agents would not recover this one"
+        todo = (
+            "If it is another cluster's, move it out of snapshots/. Otherwise run `etcd-asg-agent recover --dry-run`."
+        )
+        yield Problem(what, todo, "records-missing")
     if snapshots.newest is None:
         if head is not None and head.created_at is not None and snapshots.read_at - head.created_at > NO_SNAPSHOT_FOR:
             yield Problem(f"generation {head.number} has had no snapshot", take, "EtcdNoSnapshot", head.created_at)

@@ -9,6 +9,7 @@ from datetime import datetime, timedelta
 from agent.decide.last_known_members import last_known_members
 from agent.decide.membership.promoting import voters_wanted
 from agent.decide.recovery.loss import Lost, NotProven, missing_volumes
+from agent.decide.recovery.source import unrecorded
 from agent.decide.upkeep.certificates import other_minor_installed, why_restart_would_fail
 from agent.decide.upkeep.snapshots import newest_snapshot
 from agent.model.actions import AlertOperator, Decision
@@ -301,7 +302,8 @@ def snapshots_fact(listed: tuple[ListedSnapshot, ...], head: GenerationRecord | 
     if found is not None:
         stored_at = now - timedelta(seconds=found.age_seconds)
         newest = Snapshot(str(found.name), stored_at, found.stored_bytes or 0, found.name.revision, found.name.taken_at)
-    return Snapshots(now, 0 if head is None else head.generation, sum(each.sound for each in listed), newest)
+    later = None if head is None else max((str(each.name) for each in unrecorded(head, listed)), default=None)
+    return Snapshots(now, 0 if head is None else head.generation, sum(each.sound for each in listed), newest, later)
 
 
 def restore_test_fact(record: RestoreTestRecord | None, now: datetime) -> LastRestoreTest:

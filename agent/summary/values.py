@@ -150,6 +150,7 @@ class Snapshots:
     generation: Count  # the newest one at that time
     kept: Count
     newest: Snapshot | None  # of that generation; None: it has none
+    later: str | None = None  # the name of a snapshot of a later generation, sound or not. It stops every recovery
 
 
 @dataclass(frozen=True, slots=True)

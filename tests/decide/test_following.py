@@ -10,18 +10,21 @@ from agent.decide.recovery.manual import FromNothing, FromPoint, FromSnapshot, R
 from agent.decide.recovery.report import AgentCondition, Obstacle, RecoveryReport
 from agent.model.disk import Data, Disk, EtcdStopped, Stage
 from agent.model.hold import Hold
-from agent.model.known import NOT_ASKED, Unknown
+from agent.model.known import NOT_ASKED, Unknown, UnknownReason
 from tests.decide.examples import (
+    OTHER_CLUSTER,
     SILENT,
     A,
     B,
     C,
     Example,
     a_healthy_three,
+    a_snapshot,
     for_each,
     identity,
     manifest,
     record,
+    snapshot_name,
     status,
 )
 from tests.decide.point_examples import POINT, living, seeing_too
@@ -70,6 +73,18 @@ def test_agents_that_do_not_run_are_named() -> None:
     assert f"on {A}, {B}, the agent does not run (start it)" in refusal(with_agents(DOWN, DOWN, NEW))
     assert f"on {A}, the agent does not run (start it)" in warnings(with_agents(DOWN, OLD, NEW))
     assert "does not run" in refusal(seeing_too(with_agents(DOWN, DOWN, NEW), membership=SILENT), FromNothing())
+
+
+@pytest.mark.parametrize("formed", [None, Unknown(UnknownReason.MALFORMED)])
+def test_the_agents_count_also_if_the_cluster_id_is_not_recorded(formed: Unknown | None) -> None:
+    assert "does not run" in refusal(seeing_too(with_agents(DOWN, DOWN, NEW), formed=formed), FromNothing())
+
+
+def test_another_cluster_id_counts_only_if_a_later_generation_has_lost_its_record() -> None:
+    report = with_agents(DOWN, DOWN, NEW, cluster_id=OTHER_CLUSTER)
+    assert not isinstance(plan_recovery(report, FromNothing(), (), None), Refusal)
+    later = replace(report, listed=(a_snapshot(snapshot_name(generation=2)),))
+    assert "does not run" in refusal(later, FromNothing())
 
 
 def test_a_generation_that_could_not_start_is_refused() -> None:

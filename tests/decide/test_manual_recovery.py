@@ -394,3 +394,15 @@ def test_no_exclusion_is_written_that_a_survivors_first_report_would_end(index: 
     facts = replace(two_of_three_unknown(), answers={B: replace(status(B, leader=None), committed_index=index)})
     found = plan_recovery(facts, FromSurvivor(), (excluded(C),), tool_bumps=True)
     assert isinstance(found, Refusal) == is_refused
+
+
+def test_the_plan_names_the_unreported_log_of_an_excluded_member() -> None:
+    facts = replace(two_of_three_unknown(), answers={B: replace(status(B, leader=None), committed_index=1001)})
+    plan = plan_recovery(facts, FromSurvivor(), (excluded(B), excluded(C)), tool_bumps=True)
+    assert any(each.startswith(f"{B} has more than is reported, to index 1001") for each in plan.warnings)
+
+
+def test_no_report_is_awaited_from_a_member_without_an_agent() -> None:
+    answers = {"http://10.9.0.1:2379": replace(status(B, leader=None), committed_index=1001)}
+    facts = replace(two_of_three_unknown(), answers=answers)
+    assert not isinstance(plan_recovery(facts, FromSurvivor(), (excluded(C),), tool_bumps=True), Refusal)

@@ -9,7 +9,14 @@ import pytest
 
 from agent.decide.records.from_disks import lacks_records, plan_from_disks, plan_from_snapshot, unrecorded_generation
 from agent.decide.records.rewriting import Records, Remains
-from agent.decide.recovery.manual import FromNothing, Refusal, describe_outlook, next_generation_number, plan_recovery
+from agent.decide.recovery.manual import (
+    FromNothing,
+    FromSnapshot,
+    Refusal,
+    describe_outlook,
+    next_generation_number,
+    plan_recovery,
+)
 from agent.decide.recovery.report import RecoveryReport
 from agent.model.actions import AlertOperator, FileReport
 from agent.model.disk import Data, Disk, Stage
@@ -20,6 +27,7 @@ from agent.model.handover import Phase
 from agent.model.known import NOT_ASKED
 from agent.model.members import MemberEntry
 from agent.model.reasons import Reason
+from agent.model.snapshot import Imported, ImportKind
 from tests.decide.examples import (
     CLUSTER,
     MEMBERS,
@@ -101,6 +109,21 @@ def test_only_a_generation_that_the_bucket_lacks_needs_records() -> None:
 
 def test_a_source_that_the_operator_names_begins_above_every_disk_too() -> None:
     assert next_generation_number(emptied(head=record(A))) == 4
+
+
+def test_it_begins_above_a_volume_that_only_the_ledger_names_and_warns_of_it() -> None:
+    facts = emptied(empty_report(D))
+    facts = replace(facts, o=replace(facts.o, volumes=(replace(first_use(A), generation=2),)))
+    plan = plan_recovery(facts, FromNothing(), (), None)
+    assert plan.generation == 3
+    assert any("a kept volume that no instance has attached" in each for each in plan.warnings)
+
+
+@pytest.mark.parametrize(("head", "number"), [(None, 6), (record(A), 2)])
+def test_imported_data_has_a_later_number_only_than_an_empty_bucket(head: GenerationRecord | None, number: int) -> None:
+    imported = Imported("/mnt/old", ImportKind.DATA_DIRECTORY, POSITION.end, 5, CLUSTER)
+    source = FromSnapshot(manifest(snapshot_name(generation=0), imported=imported), is_stored=False)
+    assert plan_recovery(emptied(empty_report(D), head=head), source, (), None).generation == number
 
 
 def test_a_number_that_is_taken_is_not_used_again() -> None:

@@ -19,7 +19,7 @@ from agent.model.known import UnknownReason
 from agent.model.log_archive import ListedChunk
 from agent.model.policy import Policy
 from agent.model.snapshot import ListedSnapshot, Manifest, Origin, RestoreTestRecord, RestoreTestResult, SnapshotName
-from tests.decide.examples import A, B, a_snapshot, manifest, next_record, record, snapshot_name
+from tests.decide.examples import A, B, a_snapshot, manifest, next_record, record, seed, snapshot_name
 from tests.face.fakes import FakeBucket, FakeSnapshotTask, FakeStore
 
 OLD, NEW = snapshot_name(700, minutes_ago=9), snapshot_name(800, minutes_ago=4)
@@ -118,7 +118,8 @@ def test_a_bad_mark_without_a_reason(capsys: pytest.CaptureFixture[str]) -> None
 
 def test_what_latest_means() -> None:
     listed = a_bucket(a_snapshot(OTHER)).listed
-    assert latest(record(A), listed) == NEW, "generation 2 is not the past of generation 1"
+    assert latest(replace(record(A, generation=3), seed=seed(manifest(NEW))), listed) == NEW, "generation 2 was undone"
+    assert latest(record(A), listed) == OTHER, "the record of generation 2 is lost"
     assert latest(None, listed) == OTHER
     assert latest(record(A), ()) is None
 

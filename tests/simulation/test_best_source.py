@@ -33,6 +33,10 @@ from tests.simulation.sim import Sim
 each_host_fault = pytest.mark.parametrize("output", HOST_FAULTS, ids=["no memory", "unexplained", "a damaged copy"])
 
 
+class HighIds(Sim):
+    first_serial = 100
+
+
 def passed_over(sim: Sim) -> str:
     return "; ".join(sim.newest().cause.evidence.get(PASSED_OVER, ()))
 
@@ -51,6 +55,23 @@ def with_two_snapshots(begin: Begin) -> Sim:
     sim.run_until(lambda: len(snapshots(sim)) == 2, within=90)
     sim.run(20)
     return sim
+
+
+def test_the_survivor_replays_first_so_that_no_replay_is_repeated() -> None:
+    """EC2's IDs are random, so a survivor need not sort before the replacements."""
+    sim = archived(HighIds, 0, 3)
+    *others, survivor = sim.live()
+    sim.run(20)
+    sim.stop(survivor)
+    sim.run(4)
+    lose(sim, *others)
+    for chunk in sorted(sim.archive.of(1))[:-1]:
+        sim.archive.harm(1, chunk, "missing")
+    sim.reboot(survivor)
+    sim.first_serial = 1
+    replace_the_lost(sim, within=5)
+    sim.run_until(lambda: 2 in sim.records, within=300)
+    assert {line.split()[1].removesuffix("'s") for line in sim.story if "ReplayArchive" in line} == {survivor}
 
 
 # ---- a fault of an instance

@@ -353,6 +353,12 @@ def test_a_generation_without_a_snapshot(scene: Scene) -> None:
     assert scene.summary().verdict == "Degraded: generation 1 has had no snapshot since 09:00:00 UTC (3 h)."
 
 
+def test_a_stray_snapshot_is_named_before_it_stops_a_recovery(scene: Scene) -> None:
+    stray = ex.a_snapshot(ex.snapshot_name(generation=7), committed=False)
+    scene.listed = (ex.a_snapshot(), stray)
+    assert scene.summary().verdict.startswith(f"Degraded: {stray.name} is of a later generation")
+
+
 @pytest.mark.parametrize(("minutes", "health"), [(1, Health.HEALTHY), (90, Health.DEGRADED)])
 def test_an_old_snapshot_matters_only_with_old_unsaved_writes(scene: Scene, minutes: int, health: Health) -> None:
     scene.listed = (ex.a_snapshot(ex.snapshot_name(minutes_ago=120)),)

@@ -20,10 +20,12 @@ DISARM = "cut the clients off, and run `etcdctl alarm disarm`"
 
 
 def has_a_leader(facts: RecoveryReport) -> bool:
-    """Return whether a member of the newest generation answers here, and sees a leader."""
+    """Return whether a member of the newest generation sees a leader. If its cluster ID is unknown, any one counts."""
     formed = facts.o.formed
     leading = {each.cluster_id for each in facts.answers.values() if each.sees_a_leader}
-    return isinstance(formed, Formed) and formed.cluster_id in leading
+    if isinstance(formed, Formed) and not facts.has_unrecorded_generation:
+        return formed.cluster_id in leading
+    return bool(leading)
 
 
 def why_agents_would_not_follow(facts: RecoveryReport, members: Collection[InstanceId]) -> str | None:

@@ -185,8 +185,7 @@ def _plan_exclusions(facts: RecoveryReport, exclude: tuple[Exclusion, ...]) -> R
     if not after.excluded_ids.issuperset(each.instance for each in new):
         return Refusal("a longer raft log has been reported since: run this command again and check its output")
     known_index = min(each.known_to.index for each in new)
-    ahead = [name for name, each in facts.answers.items() if each.committed_index > known_index]
-    if unreported := sorted({*ahead} - after.excluded_ids - {each.instance for each in facts.fresh}):
+    if unreported := sorted(_unreported_beyond(facts, known_index) - after.excluded_ids):
         why = f"{', '.join(unreported)} has a longer raft log than is reported, and its report would end the exclusion"
         return Refusal(f"{why}: run this command again in a few seconds, and check that its agent runs")
     names = ", ".join(each.instance for each in new)
@@ -201,6 +200,12 @@ def _plan_exclusions(facts: RecoveryReport, exclude: tuple[Exclusion, ...]) -> R
         warnings=tuple(_exclusion_warnings(facts, new)),
         risk=_why_excluded_may_serve(facts, new),
     )
+
+
+def _unreported_beyond(facts: RecoveryReport, index: int) -> set[InstanceId]:
+    """Return the fleet's instances without a fresh report whose member answers with a longer raft log."""
+    ahead = {name for name, each in facts.answers.items() if each.committed_index > index}
+    return set(filter(facts.fleet.mentions, ahead)) - {each.instance for each in facts.fresh}
 
 
 def advice_in_handover(facts: RecoveryReport) -> str:
@@ -292,6 +297,9 @@ def _exclusion_warnings(facts: RecoveryReport, exclude: tuple[Exclusion, ...]) -
         if held is not None:
             to = "" if held.position is None else f" to index {held.position.last_index}"
             yield f"{each.instance} is up and reports {held.data.value} data{to}: it will be left out"
+        elif each.instance in _unreported_beyond(facts, each.known_to.index):
+            more = f"{each.instance} has more than is reported, to index {facts.answers[each.instance].committed_index}"
+            yield f"{more}: that is LOST, unless its agent reports it in time, which ends the exclusions"
     names: set[str] = {*(each.instance for each in exclude), *facts.excluded_ids}
     for entry in known_or(facts.o.volumes, ()):
         if (
@@ -314,12 +322,10 @@ def _why_excluded_may_serve(facts: RecoveryReport, exclude: tuple[Exclusion, ...
 # ---- replacing the generation ----------------------------------------------------------------------------------------
 
 
-def next_generation_number(facts: RecoveryReport) -> GenerationNumber:
-    """Return the next generation's number: above every record, even an invalid one, and every snapshot and disk."""
-    known = [each.name.generation for each in facts.listed]
-    known += [each.report.generation for each in facts.filed if each.report.generation is not None]
-    known += [*facts.invalid, *(() if facts.head is None else (facts.head.number,))]
-    return GenerationNumber(max(known, default=0) + 1)
+def next_generation_number(facts: RecoveryReport, imported: Imported | None = None) -> GenerationNumber:
+    """Return a number above every known one. Without any record, that includes the number of the imported data."""
+    own = imported.generation if imported is not None and facts.head is None else None
+    return GenerationNumber(max(facts.highest_generation, own or 0) + 1)
 
 
 def _plan_replacement(
@@ -354,7 +360,7 @@ def _plan_replacement(
     if risk and len(members) - len(too_old) < quorum_of(len(members)):
         why = "; ".join((*too_old.values(), *(() if stored is None or stored.imported else (_by_its_file(stored),))))
         return Refusal(f"refusing to replace the cluster with one that cannot start: {why}")
-    number = next_generation_number(facts)
+    number = next_generation_number(facts, _imported(source))
     is_first = isinstance(source, FromNothing) and number == FIRST_GENERATION and not facts.answers
     step = 0 if is_first else _revision_step(facts, source, tool_bumps, versions.values())
     revision = _place_in_history(source).revision if isinstance(source, FromSnapshot | FromPoint) else 0
@@ -401,7 +407,7 @@ def _plan_saving(facts: RecoveryReport, source: Replacement, name: SnapshotName,
     where = _answering_unmanaged(facts, source)
     stop = f"stop every member without an agent for good{f' (etcd runs at {where})' if where else ''}"
     return RecoveryPlan(
-        next_generation_number(facts),
+        next_generation_number(facts, imported),
         consequences=(
             f"{imports.describe(imported, name.revision)} is stored in the bucket",
             f"no generation begins yet: you then {stop}, and recover from that snapshot",
@@ -597,8 +603,11 @@ def _replacement_warnings(
 
 def _record_warnings(facts: RecoveryReport) -> Iterator[str]:
     """Name the way that loses less while the records are lost or invalid."""
-    if facts.unrecorded_snapshot is not None:
-        yield "the records are lost: after `recover --records` the agents would use the log archive and the disks too"
+    if facts.has_unrecorded_generation and not facts.invalid:
+        lost = f"generation {facts.highest_generation} has run, and its record is lost"
+        yield f"{lost}: a kept volume that no instance has attached may have later writes"
+    if (later := facts.unrecorded_snapshot) is not None:
+        yield f"after `recover --records` the agents would use {later}, its log archive and the disks"
     for each in facts.invalid_documents:
         yield f"this plan lacks what an invalid document says: {each.detail}"
     if facts.invalid and not facts.invalid_documents:

@@ -5,7 +5,8 @@ like any other, so a replay that stopped early loses against a longer log.
 
 - The archive has only committed entries, so a replay harms nothing even if the generation is not lost. It therefore
   begins while the proof only waits for `leaderless_grace`.
-- Agents take turns by instance ID (`turns`).
+- Agents take turns (`turns`). Those with the best raft log come first: they write the record if the replay gives less,
+  and only the agent that replayed knows that.
 - Recovery goes on without the archive only after a replay has proven it unusable. The record says why (`passed_over`).
 """
 
@@ -17,7 +18,7 @@ from dataclasses import replace
 from agent.decide.recovery import archiving, turns
 from agent.decide.recovery.loss import Lost, judge_loss
 from agent.decide.recovery.readable import no_instance_reads
-from agent.decide.recovery.source import best_snapshot, best_survivor, has_every_write
+from agent.decide.recovery.source import best_snapshot, best_survivor, best_survivors, has_every_write
 from agent.decide.recovery.stuck_tasks import alert_if_stuck, describe_progress, stuck
 from agent.decide.situation import Situation, do, wait
 from agent.model.actions import AlertOperator, BeginTask, Decision
@@ -33,7 +34,7 @@ from agent.model.versions import is_newer_minor
 from agent.model.work import ReplayArchive, blocking_task
 
 WAY_OUT = (
-    'to recover without the log archive and lose the writes that only it has, set snapshots.archive_interval = "0s"'
+    'to recover without the log archive and lose any writes that only it has, set snapshots.archive_interval = "0s"'
 )
 
 
@@ -88,7 +89,7 @@ def replay_first(s: Situation, newest: Manifest | None, with_data: Sequence[Repo
     archived = awaited_snapshot(newest, known_or(s.o.snapshots, ()))
     if archived is not None:
         return archiving.await_s3_restore(archived)
-    able = _able_to_replay(s, needed)
+    able = _able_to_replay(s, needed, with_data)
     if no_instance_reads(s, needed) and s.memory.tasks.failures and not s.task_is_due:
         hint = f"install etcd {needed} or later for the log archive; {WAY_OUT}"
         return do(AlertOperator(hint, Reason.NEWER_SNAPSHOT), f"{what}, and was not replayed: {s.task_problem}")
@@ -134,7 +135,7 @@ def _to_replay(s: Situation, newest: Manifest, with_data: Sequence[Report]) -> C
     return end if went_bad else None
 
 
-def _able_to_replay(s: Situation, version: str) -> list[InstanceId]:
+def _able_to_replay(s: Situation, version: str, with_data: Sequence[Report]) -> list[InstanceId]:
     """Return the reporting instances whose etcd can read the archive, in the order of their turns.
 
     If there is none, all of them try: a series of release 0.2.0 may name a newer version than its entries need.
@@ -142,4 +143,6 @@ def _able_to_replay(s: Situation, version: str) -> list[InstanceId]:
     assert not isinstance(s.o.reports, Unknown)
     reports = fresh_reports(s.o.reports, s.policy.report_max_age)
     able = [each for each in reports if not is_newer_minor(version, each.etcd_version)]
-    return sorted(each.instance for each in able or reports)
+    best = [each.instance for each in best_survivors(with_data)]
+    names = {each.instance for each in able or reports}
+    return [*(each for each in best if each in names), *sorted(names.difference(best))]

@@ -23,7 +23,7 @@ from agent.model.generation import (
 )
 from agent.model.handover import UNMANAGED, may_have_unmanaged_members
 from agent.model.ids import ClientUrl, GenerationNumber, InstanceId, PeerUrl
-from agent.model.known import Unknown
+from agent.model.known import Unknown, known_or
 from agent.model.log_archive import ArchiveEnd, ChunkHeader
 from agent.model.memory import Memory
 from agent.model.observation import Observation
@@ -83,6 +83,19 @@ class RecoveryReport:
     def unrecorded_snapshot(self) -> SnapshotName | None:
         """The newest sound snapshot of a generation whose record is lost."""
         return None if self.invalid else newest_unrecorded(self.head, self.listed)
+
+    @property
+    def highest_generation(self) -> int:
+        """The highest number in any record, even an invalid one, and in any snapshot, report or ledger. 0: none."""
+        known = [each.name.generation for each in self.listed]
+        known += [each.report.generation for each in self.filed if each.report.generation is not None]
+        known += [each.generation for each in known_or(self.o.volumes, ())]
+        return max((*known, *self.invalid, 0 if self.head is None else self.head.number))
+
+    @property
+    def has_unrecorded_generation(self) -> bool:
+        """Whether a generation after `head` has left a trace."""
+        return self.highest_generation > (0 if self.head is None else self.head.number)
 
     @property
     def own_fleet(self) -> Fleet:

@@ -55,7 +55,7 @@ def revision_bump(
     )
     highest = max(source_revision, *(each for each in known if each < IMPLAUSIBLE))
     traced = {each.generation for each in records} | {each.name.generation for each in listed}
-    untraced = sum(each not in traced for each in range(FIRST_GENERATION, generation))
+    untraced = generation - FIRST_GENERATION - sum(FIRST_GENERATION <= each < generation for each in traced)
     return highest - source_revision + step * (1 + untraced)
 
 

@@ -100,7 +100,8 @@ def newest_unrecorded(head: GenerationRecord | None, listed: Iterable[ListedSnap
 def what_to_do_about(later: Iterable[ListedSnapshot]) -> str:
     """Return the advice for snapshots that are `unrecorded`."""
     way = "run `recover --records`" if any(each.sound for each in later) else "name a source with `recover --from`"
-    return f"a later generation's record is lost: restore it from the bucket's versions, or {way}"
+    lost = f"a later generation's record is lost: restore it from the bucket's versions, or {way}"
+    return f"{lost}; if the snapshot is another cluster's, move it out of snapshots/"
 
 
 def history_order(listed: ListedSnapshot) -> tuple[GenerationNumber, int, float, SnapshotName]:

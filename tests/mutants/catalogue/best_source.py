@@ -99,6 +99,12 @@ MUTANTS = (
         skips("Replayer._to_last", "max(best, base.end)"),
     ),
     Mutant(
+        "replays-go-by-instance-id",
+        "Each replacement repeats a replay that cannot succeed, a turn apart, before the survivor may go on.",
+        "test_the_survivor_replays_first_so_that_no_replay_is_repeated",
+        replaces("_able_to_replay", "best_survivors(with_data)", "()"),
+    ),
+    Mutant(
         "damage-is-not-named",
         "A recovery passes over a damaged raft log, and neither `status` nor `history` says so.",
         "test_a_damaged_raft_log_is_given_up_and_named",
