@@ -12,9 +12,12 @@ from agent.model.snapshot import SUFFIXES, ListedSnapshot, SnapshotName
 
 
 def latest(head: GenerationRecord | None, listed: Sequence[ListedSnapshot]) -> SnapshotName | None:
-    """Return the snapshot that a recovery would use now. If its record is lost, return the newest sound one."""
-    if head is not None and newest_unrecorded(head, listed) is None:
-        return best_snapshot(head, listed)
+    """Return the snapshot that a recovery would use now. Without a generation record, return the newest sound one.
+
+    Beside a later generation's snapshot there is none: that may be the newest data, or another cluster's.
+    """
+    if head is not None:
+        return None if newest_unrecorded(head, listed) else best_snapshot(head, listed)
     return max((each.name for each in not_undone(listed)), default=None)
 
 
@@ -27,6 +30,11 @@ def parse_name(text: str) -> SnapshotName | None:
 def resolve_name(text: str, head: GenerationRecord | None, listed: Sequence[ListedSnapshot]) -> SnapshotName:
     """Return the snapshot for `latest`, a name or an object key. Raise Refused if there is none."""
     if text == "latest":
+        if head is not None and (later := newest_unrecorded(head, listed)) is not None:
+            raise Refused(
+                f"`latest` is unclear: the newest record is of generation {head.generation}, but the bucket has "
+                f"{later}. Name that snapshot, or {best_snapshot(head, listed) or 'another'} if it is another cluster's"
+            )
         found = latest(head, listed)
         if found is None:
             raise Refused("there is no sound snapshot: see `etcd-asg-agent snapshot list`")

@@ -405,9 +405,7 @@ def _backups(s: Summary, e: Evidence) -> Iterator[Problem]:
         return
     if snapshots.later is not None:
         what = f"{snapshots.later} is of a later generation, so the agents would not recover this one"
-        todo = (
-            "If it is another cluster's, move it out of snapshots/. Otherwise run `etcd-asg-agent recover --dry-run`."
-        )
+        todo = "If it is another cluster's, move it out of snapshots/. Otherwise its generation has replaced this one."
         yield Problem(what, todo, "records-missing")
     if snapshots.newest is None:
         if head is not None and head.created_at is not None and snapshots.read_at - head.created_at > NO_SNAPSHOT_FOR:

@@ -119,7 +119,9 @@ def test_a_bad_mark_without_a_reason(capsys: pytest.CaptureFixture[str]) -> None
 def test_what_latest_means() -> None:
     listed = a_bucket(a_snapshot(OTHER)).listed
     assert latest(replace(record(A, generation=3), seed=seed(manifest(NEW))), listed) == NEW, "generation 2 was undone"
-    assert latest(record(A), listed) == OTHER, "the record of generation 2 is lost"
+    assert latest(record(A), listed) is None, "generation 2 has lost its record, or is another cluster's"
+    with pytest.raises(Refused, match=f"{OTHER}. Name that snapshot, or {NEW}"):
+        resolve_name("latest", record(A), listed)
     assert latest(None, listed) == OTHER
     assert latest(record(A), ()) is None
 

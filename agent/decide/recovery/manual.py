@@ -604,7 +604,7 @@ def _replacement_warnings(
 def _record_warnings(facts: RecoveryReport) -> Iterator[str]:
     """Name the way that loses less while the records are lost or invalid."""
     if facts.has_unrecorded_generation and not facts.invalid:
-        lost = f"generation {facts.highest_generation} has run, and its record is lost"
+        lost = f"generation {facts.highest_generation} may have run, and has no record"
         yield f"{lost}: a kept volume that no instance has attached may have later writes"
     if (later := facts.unrecorded_snapshot) is not None:
         yield f"after `recover --records` the agents would use {later}, its log archive and the disks"
