@@ -225,15 +225,13 @@ def _recover(parser: argparse.ArgumentParser, args: argparse.Namespace) -> int:
     from agent.cli.recover_sources import sources_with
     from agent.cli.replaced_cluster import AccountReader, with_agents
     from agent.cli.replay_point import replay_with
-    from agent.daemon.credentials import credentials_of
     from agent.daemon.status_client import ask_for_view
     from agent.daemon.wiring import operator_clients
 
     check_tls_arguments(parser, args)
     settings = load_settings(args)
     clients = operator_clients(settings)
-    logs_in = settings.auth.password_file is not None or settings.tls.mode in ("ca", "files")
-    access = Access(logs_in, settings.storage.kms_key_id, None if clients.me is OPERATOR else credentials_of(settings))
+    access = access_of_the_agents(args, on_an_instance=clients.me is not OPERATOR)
     exclude = tuple(map(InstanceId, dict.fromkeys(args.exclude)))
     request = Request(args.source, exclude, args.why, dry_run=args.dry_run, as_json=args.json, access=access)
     asks = prompt if sys.stdin.isatty() else None
@@ -257,6 +255,16 @@ def _recover(parser: argparse.ArgumentParser, args: argparse.Namespace) -> int:
             sources = scratch.enter_context(sources_with(settings, clients, tls_files(args)))
             request = replace(request, sources=sources)
         return recover(clients, clients.store, read_report, clients.can_bump_revisions, request, operator)
+
+
+def access_of_the_agents(args: argparse.Namespace, *, on_an_instance: bool) -> Access:
+    """On an instance the agents' login is in its settings. One from `--set` is only this command's, as for a source."""
+    from agent.daemon.credentials import credentials_of
+
+    shared = [each for each in args.settings if not (on_an_instance and each.startswith("auth."))]
+    settings = load_settings(argparse.Namespace(config=args.config, settings=shared))
+    logs_in = settings.auth.password_file is not None or settings.tls.mode in ("ca", "files")
+    return Access(logs_in, settings.storage.kms_key_id, credentials_of(settings) if on_an_instance else None)
 
 
 def _say(line: str) -> None:

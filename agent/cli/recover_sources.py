@@ -242,5 +242,6 @@ def _asking(url: ClientUrl) -> Iterator[None]:
     try:
         yield
     except CallError as trouble:
-        why = f"{url} gives no snapshot ({trouble}). Check the URL, `[tls]` and `[auth]`; or {WITHOUT_THE_API}"
+        check = "Check the URL, and give a login with --cacert, --cert and --key, or with `[tls]` and `[auth]`"
+        why = f"{url} gives no snapshot ({trouble}). {check}; or {WITHOUT_THE_API}"
         raise Refused(why, UnknownReason.FAILED) from trouble

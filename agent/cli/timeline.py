@@ -8,6 +8,7 @@ from datetime import datetime, timedelta
 from itertools import groupby
 from typing import Literal
 
+from agent.cli.snapshot_names import parse_name
 from agent.model.change import CAUSES, GENERATION, REPLAY, UNUSED_DATA, Change
 from agent.model.generation import REWRITTEN, GenerationRecord
 from agent.model.snapshot import IMPORTED_GENERATION, MANIFEST, ListedSnapshot, RestoreTestRecord, RestoreTestResult
@@ -49,10 +50,19 @@ def of_generation(record: GenerationRecord) -> Entry:
     if snapshot is not None:
         name = snapshot.manifest.removesuffix(MANIFEST)
         origin = f"the raft log of {snapshot.source}" if snapshot.source.startswith("survivor") else name
+        if (given := _imported_from(record)) is not None:
+            origin = f"{given}, imported as {name},"
         data = f"from {origin} at revision {snapshot.revision}"
     members = ", ".join(sorted(record.founders))
     text = f"generation {record.generation} was created {cause}, {data}; initial members {members}"
     return Entry(record.created_at, GENERATION, text)
+
+
+def _imported_from(record: GenerationRecord) -> str | None:
+    """Return the path, URL or entry of quarantine/ that an operator gave to `recover --from`, or None."""
+    given = record.cause.evidence.get("from")
+    is_keyword = given in ("survivor", "latest", "empty", "log archive")
+    return given if isinstance(given, str) and not is_keyword and parse_name(given) is None else None
 
 
 def of_replay(record: GenerationRecord) -> Iterator[Entry]:

@@ -118,13 +118,13 @@ def test_a_backup_that_locks_the_agents_out_is_refused(credentials: Credentials 
         (Credentials("app", "root"), replace(ON, users={"root": replace(ROOT, password=b"new")}), True),
         (Credentials("root", "root"), replace(ON, users={"root": replace(ROOT, password=b"new")}), False),
         (Credentials(None, "root"), replace(ON, users={"root": ROOT, "app": replace(APP, password=b"new")}), False),
-        (Credentials(None, "root"), Accounts(), False),
-        (Credentials(None, "root"), SILENT, False),
+        (Credentials(None, "root"), Accounts(), True),
+        (Credentials(None, "root"), SILENT, True),
     ],
 )
-def test_the_plan_says_that_the_agents_need_their_old_password(
+def test_the_plan_says_that_the_agents_need_the_backups_password(
     credentials: Credentials, now: Accounts | Unknown, warned: bool
 ) -> None:
     found = BackupInspection(users=tuple(ON.users), accounts=ON)
     plan = check_backup(LIVING, found, QUOTA, Access(logs_in=True, credentials=credentials, replaced=Replaced(now)))
-    assert any("LOCKED OUT unless auth.password_file has the old password" in each for each in plan.warnings) is warned
+    assert any("LOCKED OUT unless auth.password_file has" in each for each in plan.warnings) is warned

@@ -41,6 +41,9 @@ def test_a_generation_shows_its_cause_and_source() -> None:
     )
     by_hand = replace(next_record(manifest(), "operator"), cause=Cause("operator", {"by": "anna", "why": "bad deploy"}))
     assert f"by `recover` (anna: bad deploy), from {snapshot_name()} at" in timeline.of_generation(by_hand).text
+    imported = replace(by_hand, cause=Cause("operator", {"from": "/mnt/old"}))
+    assert f"from /mnt/old, imported as {snapshot_name()}, at" in timeline.of_generation(imported).text
+    assert "imported" not in timeline.of_generation(replace(by_hand, cause=Cause("operator", {"from": "latest"}))).text
     assert "with cause new-kind" in timeline.of_generation(replace(record(A), cause=Cause("new-kind", {}))).text
 
 

@@ -2,11 +2,14 @@
 
 from __future__ import annotations
 
+import argparse
 import json
 from dataclasses import dataclass, field, replace
+from pathlib import Path
 
 import pytest
 
+from agent.cli.recover import access_of_the_agents
 from agent.cli.recover_sources import OpenedSource
 from agent.model.faults import Refused
 from agent.model.handover import UNMANAGED
@@ -60,6 +63,15 @@ def test_it_is_checked_like_any_backup() -> None:
     with pytest.raises(Refused, match="has authentication on"):
         desk.recover(CERTAIN, source="/mnt/old", sources=sources)
     assert (desk.store.committed, desk.bucket.written) == ([], [])
+
+
+@pytest.mark.parametrize("on_an_instance", [True, False])
+def test_a_login_for_the_command_is_not_taken_for_the_agents(tmp_path: Path, on_an_instance: bool) -> None:
+    config, password = tmp_path / "agent.toml", tmp_path / "password"
+    config.write_text('[cluster]\nname = "prod"\n[storage]\nbucket = "backups"\n')
+    password.write_text("secret")
+    args = argparse.Namespace(config=config, settings=["auth.user=root", f"auth.password_file={password}"])
+    assert access_of_the_agents(args, on_an_instance=on_an_instance).logs_in is not on_an_instance
 
 
 def test_a_running_member_is_saved_and_the_printed_command_recovers(capsys: pytest.CaptureFixture[str]) -> None:

@@ -79,18 +79,19 @@ def _locked_out(credentials: Credentials | None, accounts: Accounts) -> set[str]
     return set() if any(ROOT in accounts.users[each].roles for each in users & accounts.users.keys()) else users
 
 
-def _with_other_password(access: Access, then: Accounts) -> str | None:
-    """Return the agents' user if they depend on its password, and its hash differs.
+def _with_unconfirmed_password(access: Access, then: Accounts) -> str | None:
+    """Return the agents' user if they depend on its password, and the cluster is not known to have the same hash.
 
-    That is no certain failure: hashes are salted, and the file may have the old password already.
+    That is no certain failure: hashes are salted, and the file may have that password already.
     """
     credentials, now = access.credentials, access.replaced and access.replaced.accounts
-    if credentials is None or not then.enabled or not isinstance(now, Accounts):
+    if credentials is None or not then.enabled:
         return None
     user, by_certificate = credentials.login_user or "", then.users.get(credentials.certificate_user or "")
-    if user not in now.users or user not in then.users or (by_certificate and ROOT in by_certificate.roles):
+    if user not in then.users or (by_certificate and ROOT in by_certificate.roles):
         return None
-    return user if now.users[user].password != then.users[user].password else None
+    current = now.users.get(user) if isinstance(now, Accounts) else None
+    return None if current is not None and current.password == then.users[user].password else user
 
 
 def _warnings(found: BackupInspection, access: Access) -> Iterator[str]:
@@ -98,10 +99,10 @@ def _warnings(found: BackupInspection, access: Access) -> Iterator[str]:
         yield f"the backup was not inspected in TMPDIR, so authentication may go off or on: {found.users.detail}"
     elif found.users is not None and access.logs_in:
         yield f"{_authentication(found.users)}: its passwords and roles apply, and the agents' user needs the role root"
-    if user := _with_other_password(access, found.accounts):
+    if user := _with_unconfirmed_password(access, found.accounts):
         yield (
-            f"THE AGENTS WILL BE LOCKED OUT unless auth.password_file has the old password of {some_of([user])} on "
-            "every instance: the backup has another hash for that user than the cluster has now"
+            f"THE AGENTS WILL BE LOCKED OUT unless auth.password_file has the backup's password of {some_of([user])} "
+            "on every instance: it is not known to be the one that they use now"
         )
     if found.kms_key and access.kms_key_id not in (found.kms_key, found.kms_key.rpartition("/")[2]):
         yield (
