@@ -50,7 +50,7 @@ from tests.decide.examples import all_terminated
 from tests.decide.recovery_examples import recovery_report_of
 from tests.etcd_versions import EtcdVersion
 
-pytestmark = pytest.mark.usefixtures("gateway")
+pytestmark = [pytest.mark.etcd, pytest.mark.usefixtures("gateway")]
 
 KEYS = [f"k{number}" for number in range(10)]
 WRITTEN = {each.encode() for each in KEYS}
