@@ -379,7 +379,8 @@ def _with_reports(
     record = memory.bucket.head if isinstance(o.head, Unknown) else o.head
     if o.head is None or (record is not None and lacks_own_generation(o, memory)):
         o = replace(o, reports=_reports(clients, FIRST_GENERATION if record is None else record.generation, o, memory))
-        return o if isinstance(o.membership, Membership) else _with_files(clients, o)
+        serves = isinstance(o.membership, Membership) and isinstance(o.local, MemberStatus)
+        return o if serves else _with_files(clients, o)  # a quorum of members without an agent may hide from `recover`
     if record is None or isinstance(o.membership, Membership):
         return o
     if record.seed is not None or Reads.REPORTS in reads:

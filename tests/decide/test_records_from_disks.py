@@ -135,7 +135,8 @@ def test_the_reports_of_released_agents_are_enough() -> None:
     """They name only the generation."""
     unsaid = {"position": None, "members": (), "cluster_id": None, "member_id": None, "volume": None}
     plan = planned(emptied(*(disk(each, **unsaid) for each in (A, B, C))))
-    assert (plan.record.generation, plan.formed, len(plan.volumes), len(plan.warnings)) == (3, None, 3, 3)
+    assert (plan.record.generation, plan.formed, len(plan.volumes), len(plan.warnings)) == (3, None, 3, 4)
+    assert plan.warnings[0].startswith("no report lists the members")
 
 
 REFUSED = {

@@ -124,7 +124,7 @@ def test_an_open_adoption_stays_open_and_gets_its_quorum_back() -> None:
     check_outcome(sim)
 
 
-@pytest.mark.parametrize("naming", only([Naming.FOREIGN, Naming.INSTANCES], Naming.FOREIGN))
+@pytest.mark.parametrize("naming", [Naming.FOREIGN, Naming.INSTANCES])
 def test_no_generation_begins_beside_old_members_that_are_named_like_instances(naming: Naming) -> None:
     sim = KeptMixedSim(0, old=5, naming=naming)
     ready_for(sim, "adopt --finish")

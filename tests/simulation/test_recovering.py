@@ -316,7 +316,7 @@ def test_the_record_of_a_recovery_tells_what_its_proof_used(begin: Begin, seed: 
     replace_the_lost(sim)
     recovers(sim)
     evidence = sim.newest().cause.evidence
-    assert evidence, "a record without evidence"
+    assert {"ended", "reports", "members"} <= evidence.keys(), "a record without its proof"
     assert set(evidence["ended"]) == set(lost)
     assert evidence["reports"][survivor]["data"] == "intact"
     assert {each["name"] for each in evidence["members"]} >= {survivor, *lost}

@@ -279,7 +279,7 @@ def _handover(
 
 def _summary(generation: GenerationNumber, disks: Sequence[Report]) -> Iterator[str]:
     names = ", ".join(each.instance + (f" ({each.volume})" if each.volume else "") for each in disks)
-    yield f"no quorum answers, and the bucket lacks generation {generation}, the newest on any disk: {names}"
+    yield f"the fleet has no quorum, and the bucket lacks generation {generation}, the newest on any disk: {names}"
     best = best_survivor(disks)
     log = "the best raft log"
     if best is not None and best.position is not None:
@@ -302,6 +302,8 @@ def _warnings(
     absent = voters - {each.member_id for each in disks if not each.is_copy and not each.trouble}
     if voters and len(absent) >= quorum_of(len(voters)):
         yield f"{len(absent)} of {len(voters)} voters have no usable disk here: writes that only they had may be lost"
+    if not members_on_disks(facts, generation):
+        yield "no report lists the members: if an adoption or a release was open, stop those without an agent first"
     yield from _unused(facts, generation, exclude)
     if handover is not None:
         names = ", ".join(map(str, handover.members))

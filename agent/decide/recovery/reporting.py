@@ -98,8 +98,8 @@ def _is_equivalent(earlier: Report, report: Report) -> bool:
 def _report_without_generation(s: Situation) -> Report:
     """Return a report that attests nothing about the generation with whose reports it is stored, and blocks its proof.
 
-    It names the disk's generation, cluster and member: if the records were lost, only the disks know them. Without a
-    quorum it describes the files too. The generation of a cluster with another name would mislead.
+    It names the disk's generation, cluster and member: if the records were lost, only the disks know them. Unless the
+    member serves, it describes the files too. The generation of a cluster with another name would mislead.
     """
     data = ReportedData.INTACT if s.holds_data else ReportedData.NONE
     report, identity = replace(_base_report(s, data), sight=LeaderView.UNKNOWN), s.identity

@@ -123,7 +123,7 @@ MUTANTS = (
         "the-end-is-trusted-for-ever",
         "A shipper that was suspended writes chunks again that have expired.",
         "test_a_shipper_that_was_suspended_does_not_write_where_chunks_have_expired",
-        never("Shipper._ship", "TRUST_END_FOR"),
+        replaces("Shipper._ship", "now - progress.confirmed_at <= TRUST_END_FOR", "True"),
     ),
     # ---- replaying
     Mutant(
