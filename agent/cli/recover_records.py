@@ -3,7 +3,7 @@
     the newest record is   a quorum       `agent.decide.records` makes the plan in
     invalid                any            `superseding`
     missing                answers        `rewriting`
-    missing                does not       `from_disks`; also if only members without an agent answer
+    missing                does not       `from_disks`; also if only voters without an agent answer
 
 No member is stopped or changed, and nothing is overwritten. A run that was interrupted can be repeated.
 """
@@ -86,7 +86,8 @@ def _plan(
     clients: RecordClients, facts: RecoveryReport, exclude: Collection[str], operator: Mapping[str, str]
 ) -> Records | Refusal:
     bucket = clients.bucket
-    serves = isinstance(facts.o.membership, Membership) and any(map(facts.own_fleet.mentions, facts.answers))
+    voters = (name for name, each in facts.answers.items() if not each.is_learner)
+    serves = isinstance(facts.o.membership, Membership) and any(map(facts.own_fleet.mentions, voters))
     if not facts.invalid and not serves:
         on_disks, name = unrecorded_generation(facts), facts.unrecorded_snapshot
         if name is not None and name.generation > (on_disks or 0) and (manifest := bucket.manifest(name)) is not None:

@@ -12,6 +12,7 @@ from functools import partial
 from agent.archive.search import archive_end
 from agent.decide.alerts.settings import is_about_to_join
 from agent.decide.forming.never_served import may_begin_empty
+from agent.decide.handover.members import current_handover
 from agent.decide.large_fleet import REPORTS_SKIPPED, is_far_back_in_queue
 from agent.decide.lifecycle.hung import group_awaits_launch
 from agent.decide.polling import keeps_failing, long_without_a_leader, may_be_last_voter, needs_every_status
@@ -33,6 +34,7 @@ from agent.model.expected import ids_to_look_up
 from agent.model.faults import try_read
 from agent.model.fleet import Fleet
 from agent.model.generation import FIRST_GENERATION, FiledReport, GenerationRecord
+from agent.model.handover import may_have_unmanaged_members
 from agent.model.ids import ClientUrl, GenerationNumber, InstanceId, MemberId
 from agent.model.kept import entry_of
 from agent.model.known import NOT_ASKED, Unknown, UnknownReason, known_or
@@ -223,14 +225,20 @@ def _head(
 
     The leader's agent, and a voter's agent without a quorum, read from the start. They then notice an emptied bucket
     before other agents mistake it for a first start. So does any agent that may prove a loss: after lost or invalid
-    records, the newest number need not be the next one.
+    records, the newest number need not be the next one. In a handover each member's does: the leader may have no agent.
     """
     if Reads.HEAD not in reads:
         return NOT_ASKED
-    voter = isinstance(near.local, MemberStatus) and not near.local.is_learner
-    lost = (voter and isinstance(near.membership, Unknown)) or long_without_a_leader(near, memory, policy)
-    afresh = lost or near.local_is_leader or lacks_own_generation(near, memory)
-    return try_read(lambda: clients.bucket.head(None if afresh else memory.bucket.head))
+    known = memory.bucket.head
+    lost = (_runs_a_voter(near) and isinstance(near.membership, Unknown)) or long_without_a_leader(near, memory, policy)
+    in_handover = known is not None and may_have_unmanaged_members(known, current_handover(near, memory))
+    watches = isinstance(near.local, MemberStatus) and (near.local_is_leader or in_handover)
+    afresh = lost or watches or lacks_own_generation(near, memory)
+    return try_read(lambda: clients.bucket.head(None if afresh else known))
+
+
+def _runs_a_voter(o: Observation) -> bool:
+    return isinstance(o.local, MemberStatus) and not o.local.is_learner
 
 
 def _fleet(clients: Clients, near: Observation, memory: Memory, groups_too: bool) -> Fleet | Unknown:
@@ -379,7 +387,7 @@ def _with_reports(
     record = memory.bucket.head if isinstance(o.head, Unknown) else o.head
     if o.head is None or (record is not None and lacks_own_generation(o, memory)):
         o = replace(o, reports=_reports(clients, FIRST_GENERATION if record is None else record.generation, o, memory))
-        serves = isinstance(o.membership, Membership) and isinstance(o.local, MemberStatus)
+        serves = isinstance(o.membership, Membership) and _runs_a_voter(o)
         return o if serves else _with_files(clients, o)  # a quorum of members without an agent may hide from `recover`
     if record is None or isinstance(o.membership, Membership):
         return o

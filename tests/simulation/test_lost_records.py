@@ -19,6 +19,7 @@ from agent.model.observation import OPERATOR, Observation
 from agent.model.reasons import Reason
 from agent.summary.lossless import wholly_lost
 from tests.selection import only
+from tests.simulation import operators
 from tests.simulation.emptied import Rewriter
 from tests.simulation.handovers import PROOF, check_outcome, ready_for
 from tests.simulation.kept import KeptMixedSim, KeptSim
@@ -36,7 +37,7 @@ from tests.simulation.scenarios import (
 )
 from tests.simulation.sim import Sim
 from tests.simulation.test_emptied_bucket import NOTICED, in_generation_2
-from tests.simulation.unmanaged import Naming
+from tests.simulation.unmanaged import MixedSim, Naming
 
 
 def all_alert(sim: Sim, *reasons: Reason) -> None:
@@ -135,6 +136,29 @@ def test_no_generation_begins_beside_old_members_that_are_named_like_instances(n
         sim.skip(600)
         sim.run(60)
     assert len(sim.lineages) == 1
+
+
+def test_an_emptied_bucket_is_noticed_while_the_leader_has_no_agent() -> None:
+    sim = MixedSim(0, old=3)
+    operator = ready_for(sim, "adopt --finish")
+    sim.empty_bucket()
+    all_alert(sim, Reason.BUCKET_BEHIND_DISK)
+    Rewriter(sim).runs()
+    operator.finishes("adopt --finish")
+    check_outcome(sim)
+
+
+@pytest.mark.parametrize("naming", only(list(Naming), Naming.INSTANCES))
+def test_an_adoption_stays_open_if_the_fleet_has_only_a_learner(naming: Naming) -> None:
+    sim = KeptMixedSim(0, old=5, naming=naming)
+    sim.run(6)
+    operators.Operator(sim).begin("adopt")
+    sim.run_until(lambda: any(sim.machines[each].running for each in sim.live()), 60)
+    assert sim.learners()
+    sim.empty_bucket()
+    sim.run(NOTICED)
+    Rewriter(sim).runs()
+    assert Rewriter(sim).record_clients().bucket.handover().is_open
 
 
 def test_yes_alone_does_not_exclude_members_that_serve_out_of_reach() -> None:

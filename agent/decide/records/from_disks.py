@@ -29,6 +29,11 @@ from agent.model.snapshot import Manifest
 
 WAS_EXCLUDED = "an operator excluded it when the records were written anew"
 
+IF_IN_HANDOVER = (
+    "if an adoption or a release was open, DO NOT GO ON, or a second cluster may begin beside the members without an "
+    "agent. Use `recover --from` with the client URL of one"
+)
+
 _ANEW = Cause(REWRITTEN, {})
 
 
@@ -130,6 +135,7 @@ def plan_from_snapshot(
         handover=None,
         warnings=(
             "no disk reports data of that generation: writes that reached no backup are lost",
+            f"the snapshot lists no member that joined later: {IF_IN_HANDOVER}",
             *_unused(facts, generation, exclude),
         ),
         summary=(
@@ -303,7 +309,7 @@ def _warnings(
     if voters and len(absent) >= quorum_of(len(voters)):
         yield f"{len(absent)} of {len(voters)} voters have no usable disk here: writes that only they had may be lost"
     if not members_on_disks(facts, generation):
-        yield "no report lists the members: if an adoption or a release was open, stop those without an agent first"
+        yield f"no report lists the members: {IF_IN_HANDOVER}"
     yield from _unused(facts, generation, exclude)
     if handover is not None:
         names = ", ".join(map(str, handover.members))
