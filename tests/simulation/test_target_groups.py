@@ -140,7 +140,7 @@ def test_a_target_that_an_operator_removed_registers_again(begin: Begin, seed: i
 @pytest.mark.parametrize("seed", seeds(8))
 def test_after_a_random_walk_all_voters_are_targets(begin: Begin, seed: int) -> None:
     trial = trial_of(seed)
-    sim = begin(seed, trial.instances, interleave=0.1, target_groups=GROUPS)
+    sim = begin(seed, trial.instances, interleave=0.1, target_groups=GROUPS, operators_files=trial.operators_files)
     Walk(sim, trial.steps, trial.fatal).play()
     becomes_whole(sim, WITHIN)
     sim.run_until(lambda: set(sim.voters()) <= registered(sim), within=90)
