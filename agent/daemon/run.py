@@ -212,8 +212,7 @@ def _run_loop(startup: _Startup, reporter: Reporter, watch: SummaryWatch) -> int
             startup.stop.is_set,
             Memory(bucket=BucketMemory(verdict)),
             on_exception=log_exception,
-            hold_changed=watch.summariser.hold_changed,
-            snapshot_is_gone=watch.summariser.snapshot_is_gone,
+            read_soon=watch.summariser.outdated,
         )
     startup.notifier.stopping()
     log.info("agent stopped; etcd is left as it is")

@@ -15,12 +15,13 @@ from dataclasses import dataclass, replace
 from datetime import datetime, timedelta
 from functools import partial
 from time import perf_counter
-from typing import Any, TypeVar
+from typing import Any, Protocol, TypeVar
 
 from agent.decide.recovery.loss import Lost, NotProven
 from agent.decide.situation import knows_kept_volumes
 from agent.host import history_file
 from agent.interfaces import Bucket, Cloud, Etcd
+from agent.loop.facts import Reads
 from agent.loop.other_members import Statuses
 from agent.model.actions import FileReport, HeartbeatHook
 from agent.model.change import Change
@@ -50,6 +51,24 @@ GROUPS_EVERY = timedelta(minutes=1)
 """While voters seem to be missing, the leader's agent checks this often whether the desired capacity has fallen."""
 
 
+class Starter(Protocol):
+    def __call__(self, call: Callable[[], T], /) -> Future[T]: ...
+
+
+def _on_a_thread(call: Callable[[], T]) -> Future[T]:
+    """Run the call on a daemon thread. An executor's threads would delay the agent's exit until AWS has answered."""
+    future: Future[T] = Future()
+
+    def run() -> None:
+        try:
+            future.set_result(call())
+        except Exception as error:  # noqa: BLE001 - `result` raises it
+            future.set_exception(error)
+
+    threading.Thread(target=run, name="summary-read", daemon=True).start()
+    return future
+
+
 @dataclass(frozen=True, slots=True)
 class Witnesses:
     """The clients that a refresh asks."""
@@ -63,6 +82,7 @@ class Witnesses:
     timeout_seconds: float = 2.5  # for AWS and the agents; a later answer of AWS counts in the next refresh
     archive_statements: tuple[str, ...] = ()  # to show if the role may not write the log archive
     largest_prefix: Callable[[], tuple[bytes, float] | None] = lambda: None  # in the local database, with its share
+    start: Starter = _on_a_thread  # each call to AWS or to an agent
 
 
 class Summariser:
@@ -76,7 +96,7 @@ class Summariser:
         self._roster, self._facts = Roster(), Facts()
         self._made: list[Change] = []  # by actions since the last refresh
         self._reads: dict[str, tuple[datetime, Future[Facts]]] = {}
-        self._hold_changed = self._snapshot_is_gone = False
+        self._outdated = frozenset[Reads]()
         self.history = tuple(history)
         self.summary: Summary | None = None
 
@@ -133,17 +153,11 @@ class Summariser:
         listed = targets(self._roster, self._facts)
         return view is None or not listed or any(each.instance == view.instance for each in listed)
 
-    def hold_changed(self) -> bool:
-        """Return True once after the summary has learned of another hold or handover than the loop last read."""
+    def outdated(self) -> frozenset[Reads]:
+        """Return, once, the facts of which the summary has seen a change. The loop of an idle cluster rarely reads."""
         with self._lock:
-            changed, self._hold_changed = self._hold_changed, False
-        return changed
-
-    def snapshot_is_gone(self) -> bool:
-        """Return True once after a listing has lacked the newest snapshot. The loop of an idle cluster rarely lists."""
-        with self._lock:
-            is_gone, self._snapshot_is_gone = self._snapshot_is_gone, False
-        return is_gone
+            found, self._outdated = self._outdated, frozenset()
+        return found
 
     def refresh(self, ask: Witnesses, *, watched: bool) -> Summary | None:
         """Return a new summary, or None before the first round. `watched` means that an operator waits for it."""
@@ -154,7 +168,7 @@ class Summariser:
         me = last.observation.me.instance
         reads = list(self._start_reads(ask, last, watched=watched))
         asked = {
-            t.instance: _started(partial(self._ask, ask, t)) for t in targets(roster, self._facts) if t.instance != me
+            t.instance: ask.start(partial(self._ask, ask, t)) for t in targets(roster, self._facts) if t.instance != me
         }
         deadline = perf_counter() + ask.timeout_seconds
         roster, statuses = self._ask_members(ask, roster, last)
@@ -209,13 +223,7 @@ class Summariser:
             before = self._facts
             for each in news:
                 self._facts = self._facts.updated(each, now)
-            was, newest = (each.snapshots.newest if each.snapshots else None for each in (before, self._facts))
-            self._snapshot_is_gone |= was is not None and (newest is None or newest.name < was.name)
-            hold, last = self._facts.hold, self._facts.handover
-            self._hold_changed |= before.hold is not None and hold is not None and before.hold.hold != hold.hold
-            self._hold_changed |= (
-                before.handover is not None and last is not None and before.handover.entry != last.entry
-            )
+            self._outdated |= {*_changed(before, self._facts)}
 
     def _record(self, summary: Summary, heard: Sequence[Change]) -> None:
         with self._lock:
@@ -269,7 +277,7 @@ class Summariser:
             known = getattr(facts, name)
             is_fresh = known is not None and abs(now - known.read_at) < every
             if not is_fresh and self._may_read_again(name, every, now):
-                self._reads[name] = now, _started(partial(_or_no_facts, read, ask.on_exception))
+                self._reads[name] = now, ask.start(partial(_or_no_facts, read, ask.on_exception))
                 yield self._reads[name][1]
 
     def _may_read_again(self, name: str, every: timedelta, now: datetime) -> bool:
@@ -282,6 +290,17 @@ class Summariser:
     def _is_nearly_full(self, last: Round) -> bool:
         local = last.observation.local
         return isinstance(local, MemberStatus) and is_nearly_full(local.db_size_bytes, self._policy.quota_bytes)
+
+
+def _changed(before: Facts, after: Facts) -> Iterator[Reads]:
+    """Yield the facts that the loop should read again: a lost snapshot, and another hold or handover."""
+    was, newest = (each.snapshots.newest if each.snapshots else None for each in (before, after))
+    if was is not None and (newest is None or newest.name < was.name):
+        yield Reads.SNAPSHOTS
+    if before.hold and after.hold and before.hold.hold != after.hold.hold:
+        yield Reads.HOLD
+    if before.handover and after.handover and before.handover.entry != after.handover.entry:
+        yield Reads.HOLD
 
 
 def _largest_prefix(ask: Witnesses, now: datetime) -> Facts:
@@ -298,17 +317,3 @@ def _or_no_facts(read: Callable[[], Facts], on_exception: OnException) -> Facts:
     """A failed read leaves the older facts, which are shown with their age."""
     found = attempt(Where.READ, partial(try_read, read), on_exception)  # or the future would raise in every refresh
     return found if isinstance(found, Facts) else Facts()
-
-
-def _started(call: Callable[[], T]) -> Future[T]:
-    """Run the call on a daemon thread. An executor's threads would delay the agent's exit until AWS has answered."""
-    future: Future[T] = Future()
-
-    def run() -> None:
-        try:
-            future.set_result(call())
-        except Exception as error:  # noqa: BLE001 - `result` raises it
-            future.set_exception(error)
-
-    threading.Thread(target=run, name="summary-read", daemon=True).start()
-    return future

@@ -6,7 +6,7 @@ Stopping the agent never stops etcd or changes the membership. An unexpected exc
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Callable, Collection
 from dataclasses import replace
 from datetime import timedelta
 from functools import partial
@@ -176,6 +176,12 @@ def _idle_pause(o: Observation, memory: Memory, policy: Policy) -> timedelta:
     )
 
 
+def with_due(memory: Memory, facts: Collection[Reads]) -> Memory:
+    for each in facts:
+        memory = replace(memory, polling=memory.polling.with_due(each))
+    return memory
+
+
 def run(
     clients: Clients,
     policy: Policy,
@@ -185,22 +191,17 @@ def run(
     memory: Memory | None = None,
     *,
     on_exception: OnException = reraise,
-    hold_changed: Callable[[], bool] = lambda: False,
-    snapshot_is_gone: Callable[[], bool] = lambda: False,
+    read_soon: Callable[[], Collection[Reads]] = tuple,
 ) -> None:
     """Run rounds until `stopping` returns True. Raise TooManyFailedRounds.
 
     `on_round` receives each round, or the exception that aborted it, for logs, metrics and status. It affects no
-    decision. If `hold_changed` returns True, the next round reads the hold although it is not due.
-    `snapshot_is_gone` does the same for the snapshots.
+    decision. The next round reads the facts that `read_soon` returns, although they are not due.
     """
     memory = memory or Memory()
     failures = 0
     while not stopping():
-        if hold_changed():
-            memory = replace(memory, polling=memory.polling.with_due(Reads.HOLD))
-        if snapshot_is_gone():
-            memory = replace(memory, polling=memory.polling.with_due(Reads.SNAPSHOTS))
+        memory = with_due(memory, read_soon())
         played = attempt(Where.ROUND, partial(run_round, clients, me, memory, policy, on_exception), on_exception)
         attempt(Where.TELEMETRY, partial(on_round, played), on_exception)
         if isinstance(played, Round):

@@ -7,6 +7,7 @@ from datetime import timedelta
 from enum import StrEnum
 from typing import ClassVar
 
+from agent.model.advice import Advice, Step, in_words
 from agent.model.certificates import Authorities
 from agent.model.cluster import Alarm
 from agent.model.disk import Data, Disk, Identity, Stage
@@ -89,9 +90,14 @@ class AlertOperator(ActionTraits):
 
     hint: str  # what the operator should do
     reason: Reason
+    advice: Advice = ()  # the hint as values; none: the hint is a repair on this instance
 
     runs_on_hold = True
     changes_member = False
+
+    @classmethod
+    def advising(cls, reason: Reason, *steps: Step) -> AlertOperator:
+        return cls(in_words(steps), reason, steps)
 
 
 @dataclass(frozen=True, slots=True)

@@ -10,12 +10,13 @@ from typing import TYPE_CHECKING
 
 from agent.archive.shipper import Shipper
 from agent.interfaces import Clients, LogArchive
-from agent.loop.rounds import run_round
+from agent.loop.rounds import run_round, with_due
 from agent.model.ids import InstanceId
 from agent.model.memory import Memory
 from agent.model.names import external_name
 from agent.model.policy import Policy
 from agent.model.round import Round
+from agent.summary.values import Summary
 from tests.simulation.fake_archive import SimChunks, SimRaftLog
 from tests.simulation.fake_bucket import SimBucket
 from tests.simulation.fake_certificates import SimCertificates
@@ -25,6 +26,7 @@ from tests.simulation.fake_services import SimClock, SimCloud, SimDns, SimMetada
 from tests.simulation.fake_tls import SimAgents, SimTlsProbe
 from tests.simulation.machines import Crash, Machine
 from tests.simulation.s3_requests import S3Requests
+from tests.simulation.status import Status
 from tests.simulation.working_quorum import working
 
 if TYPE_CHECKING:
@@ -77,6 +79,7 @@ class Agent:
 
     def _create_clients(self) -> None:
         self.s3 = S3Requests(self)
+        self.status = Status(self) if self.sim.has_status and not self.is_older else None
         self.task_runner = SimTaskRunner(self)
         here = SimMetadata(self), self.cloud, SimBucket(self), SimEtcd(self), SimHost(self), self.task_runner
         certificates = SimCertificates(self) if self.sim.certified else None
@@ -111,6 +114,18 @@ class Agent:
     @property
     def machine(self) -> Machine:
         return self.sim.machines[self.name]
+
+    @property
+    def is_older(self) -> bool:
+        """Whether it is of release 0.1.0, which has no log archive and no summary."""
+        return self.name in self.sim.without_archive
+
+    def summary(self) -> Summary | None:
+        """Return what `status` shows here now. None: the agent has no summary, or dies while it makes one."""
+        found = []
+        if self.status is not None and self not in self.sim.in_turn:
+            self._unless_it_dies(lambda: found.append(self.status.refresh()), check=False)
+        return found[0] if found else None
 
     @property
     def rule(self) -> str:
@@ -168,8 +183,12 @@ class Agent:
 
     def _round(self) -> None:
         self._begin_round()
+        if self.status is not None:
+            self.memory = with_due(self.memory, self.status.summariser.outdated())
         self.last = run_round(self.clients, self.clients.metadata.me(), self.memory, self.policy)
         self.memory = self.last.memory
+        if self.status is not None:
+            self.status.note(self.last)
         if self.ships_at is None and self.shipper is not None and self.shipper.assignment is not None:
             self.ships_at = self.sim.now
         self.wakes_at = self.sim.now + self.last.pause * (1 + self.sim.random.random() / 4) + self.s3.take_pauses()

@@ -96,12 +96,14 @@ class Sim:
         target_groups: tuple[str, ...] = (),
         on_root: bool = False,
         launches_first: bool = False,
+        has_status: bool = False,
         archive_interval: float = 0.0,
         without_archive: Collection[str] = (),
         tune: Callable[[Policy], Policy] = lambda policy: policy,
     ) -> None:
         self.random = random.Random(seed)
         self.interleave = interleave
+        self.has_status = has_status  # agents keep a summary; see `Agent.summary`
         self.good_clocks = good_clocks
         self.replace_unhealthy = replace_unhealthy
         self.protect_voters = protect_voters

@@ -5,6 +5,7 @@ from __future__ import annotations
 from dataclasses import replace
 from datetime import timedelta
 
+from agent.loop.facts import Reads
 from agent.model.actions import Decision, Quarantine
 from agent.model.change import Change
 from agent.model.cluster import Member
@@ -80,12 +81,12 @@ def test_the_leader_checks_a_capacity_that_may_have_fallen(scene: Scene) -> None
 
 def test_a_hold_reaches_the_other_agents_and_their_loops_once(scene: Scene) -> None:
     scene.summary(B)
-    assert not scene.agents[B].hold_changed()
+    assert not scene.agents[B].outdated()
     scene.held = Hold("anna", "moving", NOW)
     scene.passes(1)
     scene.summary(B)
     assert scene.summary(C, watched=False).holds
-    assert [scene.agents[C].hold_changed() for _ in range(2)] == [True, False]
+    assert [scene.agents[C].outdated() for _ in range(2)] == [{Reads.HOLD}, set()]
 
 
 def test_a_release_reaches_the_loop_of_an_agent_whose_status_is_asked(scene: Scene) -> None:
@@ -93,18 +94,18 @@ def test_a_release_reaches_the_loop_of_an_agent_whose_status_is_asked(scene: Sce
     scene.entry = handover(Phase.SHARED, direction=RELEASE)
     scene.passes(15)
     scene.summary(B)
-    assert [scene.agents[B].hold_changed() for _ in range(2)] == [True, False]
+    assert [scene.agents[B].outdated() for _ in range(2)] == [{Reads.HOLD}, set()]
 
 
 def test_a_deleted_snapshot_reaches_the_other_agents_and_their_loops_once(scene: Scene) -> None:
     scene.passes(15)
     scene.summary(B)
-    assert not scene.agents[B].snapshot_is_gone()
+    assert not scene.agents[B].outdated()
     scene.listed = ()
     scene.passes(15)
     scene.summary(B)
     assert scene.summary(C, watched=False).backups.protected is False
-    assert [scene.agents[C].snapshot_is_gone() for _ in range(2)] == [True, False]
+    assert [scene.agents[C].outdated() for _ in range(2)] == [{Reads.SNAPSHOTS}, set()]
 
 
 def test_only_news_asks_for_a_refresh(scene: Scene) -> None:

@@ -1,0 +1,86 @@
+"""What an operator should do, as values. Every sentence of advice is made from them.
+
+They appear in `/status` and `/view`, so their field names must not change.
+"""
+
+from __future__ import annotations
+
+import shlex
+from dataclasses import dataclass
+from datetime import UTC, datetime, timedelta
+from enum import StrEnum
+
+
+class Do(StrEnum):
+    """The kinds of step. Scripts and other agents read them, so the set is fixed."""
+
+    WAIT = "wait"
+    START = "start"  # stopped instances
+    TERMINATE = "terminate"
+    LAUNCH = "launch"  # one instance of the fleet, in a zone
+    RUN = "run"
+    REPAIR = "repair"  # outside the product; the problem's runbook entry names the subject
+
+
+@dataclass(frozen=True, slots=True)
+class Step:
+    do: Do
+    what: str = ""  # is awaited, or is to be repaired; for the other kinds, the step's effect
+    instances: tuple[str, ...] = ()  # that it concerns; a command runs on each, or without one on any
+    zone: str | None = None
+    command: tuple[str, ...] = ()
+    who: str = ""  # does what is awaited
+    seconds: int | None = None  # the longest wait, from its beginning
+    until: datetime | None = None  # its end; None: it has not begun
+    only_if: str = ""  # a condition that only the operator can judge
+    may_lose_writes: bool = False
+
+    def __str__(self) -> str:
+        text = f"if {self.only_if}, {self._order}" if self.only_if else self._order
+        return f"{text[:1].upper()}{text[1:]}.{' Writes may be lost.' if self.may_lose_writes else ''}"
+
+    @property
+    def _order(self) -> str:
+        names, effect = " and ".join(self.instances), f": {self.what}" if self.what else ""
+        by = "" if self.until is None else f", by {self.until.astimezone(UTC):%X} UTC"
+        return {
+            Do.WAIT: f"wait: {self.who} will {self.what}{by}",
+            Do.START: f"start {names}{effect}",
+            Do.TERMINATE: f"terminate {names}{effect}",
+            Do.LAUNCH: f"launch an instance in {self.zone}{effect}",
+            Do.RUN: f"run `{shlex.join(self.command)}`{f' on {names}' if names else ''}{effect}",
+            Do.REPAIR: self.what,
+        }[self.do]
+
+
+Advice = tuple[Step, ...]
+"""Take the steps without a condition, in order. A step with a condition replaces them if that holds."""
+
+
+def in_words(advice: Advice) -> str:
+    return " ".join(map(str, advice))
+
+
+def wait(who: str, what: str, at_most: timedelta) -> Step:
+    return Step(Do.WAIT, what, who=who, seconds=int(at_most.total_seconds()))
+
+
+def start(*instances: str) -> Step:
+    return Step(Do.START, instances=instances)
+
+
+def terminate(*instances: str, effect: str = "", only_if: str = "", may_lose_writes: bool = False) -> Step:
+    return Step(Do.TERMINATE, effect, instances, only_if=only_if, may_lose_writes=may_lose_writes)
+
+
+def launch(zone: str, effect: str = "") -> Step:
+    return Step(Do.LAUNCH, effect, zone=zone)
+
+
+def run(command: str, *on: str, effect: str = "", only_if: str = "", may_lose_writes: bool = False) -> Step:
+    """Return the step that runs a command. Its words are separated by spaces, and are not quoted."""
+    return Step(Do.RUN, effect, on, command=tuple(command.split()), only_if=only_if, may_lose_writes=may_lose_writes)
+
+
+def repair(what: str, *instances: str, only_if: str = "") -> Step:
+    return Step(Do.REPAIR, what.rstrip("."), instances, only_if=only_if)

@@ -1,0 +1,51 @@
+"""The real summary of one simulated agent. It is refreshed only when an operator looks, and without threads."""
+
+from __future__ import annotations
+
+from concurrent.futures import Future
+from typing import TYPE_CHECKING
+
+from agent.daemon.summariser import Summariser, Witnesses
+from agent.model.round import Round
+from agent.summary.values import AgentState, Summary
+from agent.summary.views import AgentAnswer
+from agent.telemetry.recovery import judge
+from tests.simulation.fake_services import SimCloud
+
+if TYPE_CHECKING:
+    from tests.simulation.agents import Agent
+
+
+class Status:
+    def __init__(self, agent: Agent) -> None:
+        self.agent = agent
+        self.summariser = Summariser(agent.policy, lambda: AgentState.RUNNING)
+
+    def note(self, round_: Round) -> None:
+        self.summariser.note(round_, judge(round_, self.agent.policy))
+
+    def refresh(self) -> Summary | None:
+        clients = self.agent.clients
+        ask = Witnesses(
+            clients.etcd, clients.bucket, SimCloud(self.agent), self._ask, clients.clock.wall, start=_at_once
+        )
+        return self.summariser.refresh(ask, watched=True)
+
+    def _ask(self, address: str) -> AgentAnswer:
+        sim = self.agent.sim
+        machine = sim.at(f"http://{address}:9379")
+        if machine is None or machine.hung_since is not None or not machine.reaches(self.agent.machine):
+            return AgentAnswer(AgentState.UNKNOWN)
+        other = sim.agents.get(machine.id)
+        if other is None:
+            return AgentAnswer(AgentState.DOWN)
+        if other.status is None:
+            return AgentAnswer(AgentState.OLDER)
+        view = other.status.summariser.view()
+        return AgentAnswer(AgentState.STARTING if view is None else AgentState.RUNNING, view)
+
+
+def _at_once(call):
+    future = Future()
+    future.set_result(call())
+    return future
