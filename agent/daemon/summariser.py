@@ -35,11 +35,14 @@ from agent.model.round import Round
 from agent.summary import changes, rounds
 from agent.summary.combining import summarise
 from agent.summary.evidence import Evidence, Target, targets
+from agent.summary.failures import Failures
 from agent.summary.handover import open_handover
-from agent.summary.problems import SAMPLE_EVERY, is_nearly_full, lacks_voters
+from agent.summary.members import lacks_voters
+from agent.summary.problems import SAMPLE_EVERY, is_nearly_full
 from agent.summary.rounds import Roster
 from agent.summary.values import AgentState, HandoverPhase, Summary
 from agent.summary.views import CLOCK_SKEW, AgentAnswer, AgentView, Facts, LargestPrefix
+from agent.summary.waits import LONGEST_GAP
 from agent.system.quoting import quoted
 
 T = TypeVar("T")
@@ -93,7 +96,7 @@ class Summariser:
         self._lock = threading.Lock()
         self._round: Round | None = None
         self._view: AgentView | None = None
-        self._roster, self._facts = Roster(), Facts()
+        self._roster, self._facts, self._failures = Roster(), Facts(), Failures()
         self._made: list[Change] = []  # by actions since the last refresh
         self._reads: dict[str, tuple[datetime, Future[Facts]]] = {}
         self._outdated = frozenset[Reads]()
@@ -102,7 +105,8 @@ class Summariser:
 
     def note(self, round_: Round, proof: Lost | NotProven | None, *, carried_out: bool = True) -> bool:
         """Take in a round. Return whether it shows something that the summary should show without delay."""
-        view = rounds.view_of(round_, proof, self._policy)
+        self._failures = self._failures.after(round_)
+        view = replace(rounds.view_of(round_, proof, self._policy), failure=self._failures.lasting)
         before = self._view
         if before is not None and isinstance(round_.decision.action, FileReport | HeartbeatHook):
             view = replace(view, activity=before.activity)  # these interrupt a wait or an alert every few seconds
@@ -125,6 +129,7 @@ class Summariser:
             *state,
             view.stalled_since,
             view.tls,
+            view.failure is None,
             leader,
             open_handover(facts),
             self._roster.members,
@@ -139,8 +144,10 @@ class Summariser:
             return None
         silent = tuple((row.member, row.silent_since) for row in rows if row.member and row.silent_since)
         trusted = self.summary is not None and self.summary.no_quorum_since is None  # else it may be cut off
+        is_recent = self.summary is not None and abs(view.at - self.summary.at) <= LONGEST_GAP
         return replace(
             view,
+            awaited=self.summary.awaited if self.summary is not None and is_recent else (),
             stuck=self._local_state() is AgentState.STUCK,
             silent_since=view.silent_since + (silent if trusted else ()),
             facts=self._facts,

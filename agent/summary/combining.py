@@ -63,7 +63,7 @@ def summarise(e: Evidence, before: Summary | None) -> Summary:
         volumes=kept_volumes,
         handover=open_handover(e.facts),
     )
-    return with_verdict(summary, e)
+    return with_verdict(summary, e, before)
 
 
 def _leaderless_since(before: Summary | None, now: datetime) -> datetime:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from agent.model.advice import Advice, repair, run
 from agent.model.generation import ADOPTED
 from agent.model.handover import Direction, Phase
 from agent.summary.values import HandoverPhase, OpenHandover, Problem
@@ -10,46 +11,42 @@ from agent.summary.views import Facts
 ENTRY = "waiting-handover"
 
 _ADOPT, _RELEASE = "etcd-asg-agent adopt", "etcd-asg-agent release"
-_DELETE = "The group can be deleted: its agents take no more backups."
+_DELETE = repair("delete the group when you like: its agents take no more backups")
 
-_TEXTS = {
+
+def _go_on(command: str) -> Advice:
+    return (run(command, only_if="that command no longer runs"),)
+
+
+_STEPS: dict[tuple[Direction, HandoverPhase], tuple[str, Advice]] = {
     (Direction.ADOPT, HandoverPhase.AWAITED): (
         "the group waits for a cluster to adopt",
-        f"Run `{_ADOPT} URL --dry-run` here, with the client URLs of its members.",
+        (run(f"{_ADOPT} URL --dry-run", only_if="you have the client URLs of its members"),),
     ),
     (Direction.ADOPT, HandoverPhase.RECORDED): (
         "`adopt` has recorded the cluster, but has not let the agents join",
-        f"Unless it still runs, go on with `{_ADOPT}`.",
+        _go_on(_ADOPT),
     ),
     (Direction.ADOPT, HandoverPhase.SHARED): (
         "the adoption has been open",
-        f"Move the clients that `{_ADOPT} status` lists, then run `{_ADOPT} --finish`.",
+        (run(f"{_ADOPT} --finish", only_if=f"you have moved the clients that `{_ADOPT} status` lists"),),
     ),
-    (Direction.ADOPT, HandoverPhase.TAKING_OVER): (
-        "the old members have been leaving",
-        f"Unless it still runs, go on with `{_ADOPT} --finish`.",
-    ),
-    (Direction.ADOPT, HandoverPhase.HANDING_OVER): (
-        "the adoption has been going back",
-        f"Unless it still runs, go on with `{_ADOPT} --back`.",
-    ),
+    (Direction.ADOPT, HandoverPhase.TAKING_OVER): ("the old members have been leaving", _go_on(f"{_ADOPT} --finish")),
+    (Direction.ADOPT, HandoverPhase.HANDING_OVER): ("the adoption has been going back", _go_on(f"{_ADOPT} --back")),
     (Direction.ADOPT, HandoverPhase.HANDED_OVER): (
         "the old members have had the cluster to themselves again",
-        f"{_DELETE} Or begin again with `{_ADOPT} URL`.",
+        (_DELETE, run(f"{_ADOPT} URL", only_if="you want to begin again")),
     ),
     (Direction.RELEASE, HandoverPhase.SHARED): (
         "the release has been open",
-        f"Add the new members, move the clients to them, then run `{_RELEASE} --finish`.",
+        (run(f"{_RELEASE} --finish", only_if="you have added the new members and moved the clients to them"),),
     ),
-    (Direction.RELEASE, HandoverPhase.TAKING_OVER): (
-        "the release has been going back",
-        f"Unless it still runs, go on with `{_RELEASE} --back`.",
-    ),
+    (Direction.RELEASE, HandoverPhase.TAKING_OVER): ("the release has been going back", _go_on(f"{_RELEASE} --back")),
     (Direction.RELEASE, HandoverPhase.HANDING_OVER): (
         "the group's members have been leaving",
-        f"Unless it still runs, go on with `{_RELEASE} --finish`.",
+        _go_on(f"{_RELEASE} --finish"),
     ),
-    (Direction.RELEASE, HandoverPhase.HANDED_OVER): ("the new members have had the cluster to themselves", _DELETE),
+    (Direction.RELEASE, HandoverPhase.HANDED_OVER): ("the new members have had the cluster to themselves", (_DELETE,)),
 }
 
 
@@ -69,5 +66,5 @@ def open_handover(facts: Facts) -> OpenHandover | None:
 
 def next_step(handover: OpenHandover) -> Problem:
     """Return the phase in words, with the next command. A handover is no fault."""
-    what, todo = _TEXTS[handover.direction, handover.phase]
-    return Problem(what, todo, ENTRY, handover.since, degrades=False)
+    what, advice = _STEPS[handover.direction, handover.phase]
+    return Problem(what, entry=ENTRY, since=handover.since, degrades=False).advising(*advice)

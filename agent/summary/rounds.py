@@ -142,6 +142,7 @@ def view_of(round_: Round, proof: Lost | NotProven | None, policy: Policy) -> Ag
         outages=outages_in(o, memory),
         tls=_tls(o, memory),
         always_fences=True,
+        etcd_is_up=o.now - (memory.etcd.running_since or o.now) > policy.leaderless_grace,
     )
 
 
@@ -189,8 +190,8 @@ def _shipper(o: Observation, memory: Memory) -> Shipper:
 
 def _activity(decision: Decision) -> Activity:
     action = decision.action
-    hint = action.hint if isinstance(action, AlertOperator) else None
-    return Activity(external_name(action), decision.because, runbook_entry(action), hint)
+    found = Activity(external_name(action), decision.because, runbook_entry(action))
+    return replace(found, hint=action.hint, advice=action.advice) if isinstance(action, AlertOperator) else found
 
 
 def _recovery(proof: Lost | NotProven, round_: Round, policy: Policy) -> Recovery:

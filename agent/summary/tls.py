@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterator
 
+from agent.model.advice import Step, repair, run
 from agent.summary.evidence import Evidence
 from agent.summary.values import Problem, Summary
 from agent.summary.views import TlsView
@@ -20,29 +21,33 @@ TOO_EARLY = (
 
 def failing_connections(e: Evidence) -> Iterator[Problem]:
     """Yield the instances on which a handshake fails. Connections that exist may hide that."""
-    for names, first, why in _found(e, lambda each: each.client_fault):
-        yield Problem(f"new clients cannot connect to {names}: {why}", _repair(e, first), TLS_FAILS)
-    for names, first, why in _found(e, lambda each: each.peer_fault):
-        yield Problem(f"members cannot reconnect to {names}: {why}", _repair(e, first), PEER_TLS_FAILS)
+    for names, why in _found(e, lambda each: each.client_fault):
+        what = f"new clients cannot connect to {', '.join(names)}: {why}"
+        yield Problem(what, entry=TLS_FAILS).advising(_repair(e, names))
+    for names, why in _found(e, lambda each: each.peer_fault):
+        what = f"members cannot reconnect to {', '.join(names)}: {why}"
+        yield Problem(what, entry=PEER_TLS_FAILS).advising(_repair(e, names))
 
 
 def tls_warnings(s: Summary, e: Evidence) -> Iterator[Problem]:
     """Yield what will break connections unless an operator acts, and the restarts that are still to come."""
-    for names, _, why in _found(e, lambda each: each.unusable):
-        yield Problem(f"on {names}, {why}", "Repair the file before etcd restarts.", "EtcdReloadWaits", degrades=False)
+    for names, why in _found(e, lambda each: each.unusable):
+        unusable = Problem(f"on {', '.join(names)}, {why}", entry="EtcdReloadWaits", degrades=False)
+        yield unusable.advising(repair("repair the file before etcd restarts", *names))
     yield from _reloads(e)
-    rotate = "Rotate it: `etcd-asg-agent tls rotate`." if e.policy.tls_mode == "ca" else "Replace it in the bundle."
+    rotate = run("etcd-asg-agent tls rotate") if e.policy.tls_mode == "ca" else repair("replace it in the bundle")
     kinds = (
-        ({name: each.certificate for name, each in e.tls.items()}, _renew(e), "EtcdCertificateExpiresSoon"),
+        ({name: each.certificate for name, each in e.tls.items()}, None, "EtcdCertificateExpiresSoon"),
         ({name: each.authority for name, each in e.tls.items()}, rotate, "EtcdAuthorityExpires"),
     )
     failing = {name for name, each in e.tls.items() if each.client_fault or each.peer_fault}
-    for found, todo, entry in kinds:
+    for found, step, entry in kinds:
         due = [(each.at, name, each.name) for name, each in found.items() if each is not None and name not in failing]
         if due:
             at, name, what = min(due)
             when = f"expires in {duration(at - s.at)}, at" if at > s.at else "expired at"
-            yield Problem(f"on {name}, {what} {when} {clock(at, s.at)}", todo, entry, degrades=False)
+            expires = Problem(f"on {name}, {what} {when} {clock(at, s.at)}", entry=entry, degrades=False)
+            yield expires.advising(step or repair(_renew(e), name))
 
 
 def _reloads(e: Evidence) -> Iterator[Problem]:
@@ -50,21 +55,21 @@ def _reloads(e: Evidence) -> Iterator[Problem]:
     if not due:
         return
     what = f"etcd must restart on {', '.join(due)} to load the changed authorities"
-    todo = "Wait before you install new certificates: the agents restart one at a time, unless on hold or unhealthy."
+    todo = "Install no new certificates yet: the agents restart one etcd at a time, unless on hold or unhealthy."
     but = ""
-    for names, _, version in _found(e, lambda each: each.reload_changes_to):
-        but, todo = f", but would start as another version on {names}: {version}", FINISH_UPGRADE
-    for _, first, why in _found(e, lambda each: each.reload_obstacle):
-        but, todo = f", but could not reconnect from {first}: {why}", f"{TRUST_ALL} {RESTART_NONE}"
-    yield Problem(what + but, todo, "EtcdReloadWaits", degrades=False)
+    for names, version in _found(e, lambda each: each.reload_changes_to):
+        but, todo = f", but would start as another version on {', '.join(names)}: {version}", FINISH_UPGRADE
+    for names, why in _found(e, lambda each: each.reload_obstacle):
+        but, todo = f", but could not reconnect from {names[0]}: {why}", f"{TRUST_ALL} {RESTART_NONE}"
+    yield Problem(what + but, entry="EtcdReloadWaits", degrades=False).advising(repair(todo, *due))
 
 
-def _found(e: Evidence, text: Callable[[TlsView], str]) -> Iterator[tuple[str, str, str]]:
-    """Yield, at most once: all instances that have this text, the first of them, and its text."""
+def _found(e: Evidence, text: Callable[[TlsView], str]) -> Iterator[tuple[list[str], str]]:
+    """Yield, at most once: all instances that have this text, and the text of the first."""
     found = {name: text(each) for name, each in e.tls.items() if text(each)}
     if found:
         first = min(found)
-        yield ", ".join(found), first, found[first] + ("" if len({*found.values()}) == 1 else f" (on {first})")
+        yield list(found), found[first] + ("" if len({*found.values()}) == 1 else f" (on {first})")
 
 
 def _renew(e: Evidence) -> str:
@@ -73,6 +78,7 @@ def _renew(e: Evidence) -> str:
     return "Install valid certificates; they need no restart."
 
 
-def _repair(e: Evidence, instance: str) -> str:
-    view = e.tls[instance]
-    return TOO_EARLY if view.rejects_valid else f"{TRUST_ALL if view.reload_due else _renew(e)} {RESTART_NONE}"
+def _repair(e: Evidence, instances: list[str]) -> Step:
+    view = e.tls[instances[0]]
+    todo = TOO_EARLY if view.rejects_valid else f"{TRUST_ALL if view.reload_due else _renew(e)} {RESTART_NONE}"
+    return repair(todo, *instances)

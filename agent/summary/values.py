@@ -5,14 +5,16 @@ None means unknown, unless a comment says otherwise. All times are wall times.
 
 from __future__ import annotations
 
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from datetime import datetime
 from enum import StrEnum
 from typing import Annotated
 
 from msgspec import Meta
 
+from agent.model.advice import Advice, Step, in_words
 from agent.model.change import Change
+from agent.model.fleet import SHUTTING_DOWN_OR_TERMINATED
 from agent.model.handover import Direction
 from agent.model.log_archive import ShippingState
 
@@ -84,6 +86,7 @@ class Activity:
     because: str
     entry: str | None = None  # in the runbook; None: it neither waits nor alerts
     hint: str | None = None  # what the operator must do; None: it does not alert
+    advice: Advice = ()  # the hint as values; none: it is a repair on the agent's instance
 
 
 @dataclass(frozen=True, slots=True)
@@ -116,6 +119,10 @@ class Row:
     @property
     def votes(self) -> bool:
         return self.role in (Role.LEADER, Role.VOTER)
+
+    @property
+    def is_gone(self) -> bool:
+        return self.ec2 in SHUTTING_DOWN_OR_TERMINATED
 
     @property
     def works(self) -> bool:
@@ -224,10 +231,22 @@ class Problem:
     """Something that the operator should know, and what to do about it."""
 
     what: str
-    todo: str
+    todo: str = ""  # the advice in words
     entry: str | None = None  # in the runbook
     since: Time | None = None
     degrades: bool = True  # False: the cluster is healthy in spite of it
+    advice: Advice = ()
+
+    def advising(self, *steps: Step) -> Problem:
+        return replace(self, todo=in_words(steps), advice=steps)
+
+
+@dataclass(frozen=True, slots=True)
+class Awaited:
+    """The subject of a wait, and for how long it has lasted."""
+
+    subject: str
+    seconds: Annotated[float, Meta(ge=0, le=10**9)]  # not a time, because clocks differ
 
 
 @dataclass(frozen=True, slots=True)
@@ -252,6 +271,12 @@ class Summary:
     changes: tuple[Change, ...] = ()  # the last twenty, oldest first
     volumes: Volumes | None = None  # None: the cluster keeps none, or their ledger was never read
     handover: OpenHandover | None = None  # None: none is known to be open
+    advice: Advice = ()  # of the first problem
+    awaited: tuple[Awaited, ...] = ()  # since the waiting began, including what has happened by now
+
+    @property
+    def moving(self) -> list[Volume]:
+        return [each for each in self.volumes.listed if each.state is VolumeState.MOVING] if self.volumes else []
 
     @property
     def phase(self) -> HandoverPhase | None:

@@ -13,7 +13,7 @@ from agent.model.change import Change
 from agent.model.documents import YEARS
 from agent.model.handover import Direction, Phase
 from agent.summary.replays import Replay
-from agent.summary.values import ActiveHold, Activity, AgentState, Count, LastRestoreTest, Snapshots, Time
+from agent.summary.values import ActiveHold, Activity, AgentState, Awaited, Count, LastRestoreTest, Snapshots, Time
 
 CLOCK_SKEW = timedelta(seconds=5)
 """What is dated further in the future is ignored. It would otherwise stay the newest until that time."""
@@ -179,6 +179,14 @@ class Outage:
 
 
 @dataclass(frozen=True, slots=True)
+class Failure:
+    """A step of a repair at which an agent keeps failing."""
+
+    error: str
+    because: str  # why it takes that step
+
+
+@dataclass(frozen=True, slots=True)
 class Expiry:
     """A certificate that expires soon."""
 
@@ -229,6 +237,9 @@ class AgentView:
     tls: TlsView | None = None  # None: it uses no TLS, or its version does not tell
     risky_flags: tuple[str, ...] = ()  # the names of those in its settings that void a guarantee
     always_fences: bool = False  # also under a CORRUPT alarm, and with an etcd that it does not start
+    etcd_is_up: bool = False  # its etcd has run for longer than a start takes, so the agent leaves it alone
+    failure: Failure | None = None
+    awaited: tuple[Awaited, ...] = ()
 
 
 def has_valid_times(value: object) -> bool:

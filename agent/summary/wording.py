@@ -100,6 +100,13 @@ def size(count: int) -> str:
     return f"{count >> 10} KiB" if count >= 1 << 10 else counted(count, "byte")
 
 
+def answering(s: Summary) -> str:
+    if s.voters is None:
+        return "no member list is known"
+    verb = "answers" if s.voters.answering == 1 else "answer"
+    return f"{s.voters.answering} of {counted(s.voters.present, 'voter')} {verb}"
+
+
 def impact(s: Summary) -> str:
     """Return what the verdict means for clients."""
     if s.stands_aside:

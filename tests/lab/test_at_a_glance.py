@@ -195,7 +195,9 @@ def test_a_member_is_lost(fleet: Lab, browser: Browser) -> None:
         finally:
             fleet.start_again(cast.other.id)
     assert told.verdict == f"Degraded: {cast.other.id} is stopped, silent since TIME."
-    assert told.todo == "Start it, or terminate it: the group then replaces it."
+    assert re.fullmatch(
+        r"Start (i-\w+)\. If it is beyond repair, terminate \1: the group then replaces it\.", told.todo
+    )
 
 
 def test_no_quorum(fleet: Lab, browser: Browser) -> None:
@@ -204,12 +206,13 @@ def test_no_quorum(fleet: Lab, browser: Browser) -> None:
     for each in stopped:
         fleet.stop(each)
     try:
-        wait_until(lambda: summary_of(cast.one).get("todo", "").startswith("Bring back"), PATIENCE_S, "EC2's answer")
+        starts = f"Start {stopped[0]} and {stopped[1]}."
+        wait_until(lambda: summary_of(cast.one).get("todo", "").startswith(starts), PATIENCE_S, "EC2's answer")
         told = all_agree(fleet, browser, cast.one, "no-quorum", "No quorum: 1 of 3 voters answers", "no-quorum")
     finally:
         for each in stopped:
             fleet.start_again(each)
-    assert told.todo.startswith(f"Bring back {stopped[0]} and {stopped[1]}.")
+    assert told.todo.startswith(starts)
 
 
 @pytest.mark.long

@@ -35,8 +35,8 @@ def hang_the_followers(lab: Lab) -> tuple[Instance, list[str]]:
 
 def advice_with(words: str, survivor: Instance) -> str:
     def advice() -> str | None:
-        todo = summary_of(survivor).get("todo", "")
-        return todo if words in todo else None
+        said = " ".join(summary_of(survivor).get(each, "") for each in ("verdict", "todo"))
+        return said if words in said else None
 
     return wait_until(advice, WITHIN_S, f"status to say {words!r}", every_s=0.5)
 

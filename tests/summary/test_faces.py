@@ -45,7 +45,7 @@ ROUND = {"instance": B, "decision": {"action": "Rest", "rule": "rest", "because"
 
 SCREEN = """\
 Degraded: i-c is stopped, silent since 12:01:00 UTC (4 min).
-Start it, or terminate it: the group then replaces it.
+Start i-c. If it is beyond repair, terminate i-c: the group then replaces it.
 Clients are served, but one more failed voter costs the quorum.
 More: etcd-asg-agent runbook EtcdMemberMissing
 

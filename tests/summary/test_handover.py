@@ -90,7 +90,7 @@ def gauges(s: Summary, *names: str) -> list[Value]:
 def test_unmanaged_members_are_shown_and_are_no_fault() -> None:
     s = scene_with(entry(Phase.SHARED)).summary()
     assert s.verdict == f"Healthy, but the adoption has been open {SINCE}."
-    assert s.todo.endswith("then run `etcd-asg-agent adopt --finish`.")
+    assert s.todo.endswith(", run `etcd-asg-agent adopt --finish`.")
     assert [each.instance for each in s.members if each.unmanaged] == ["i-0old", "old-1", "old-2"]
     assert {
         "old-1 ? - voter 0 976 KiB 3.5.30 unmanaged",
@@ -107,7 +107,7 @@ def test_no_agent_replaces_a_silent_unmanaged_member() -> None:
     scene.unmanaged[url(OLD[0])] = ex.SILENT
     s = scene.summary()
     assert s.verdict == f"Degraded: old-1 is unmanaged, and silent {SINCE}."
-    assert s.todo == "Bring its etcd back yourself: no agent restarts or replaces it."
+    assert s.todo == "Bring back etcd on old-1: no agent restarts or replaces it."
 
 
 def test_an_unmanaged_member_has_no_doctor() -> None:
@@ -123,12 +123,12 @@ def test_a_learner_that_release_has_added_has_its_name_before_it_starts() -> Non
     scene.unmanaged.clear()
     s = scene.summary()
     assert s.verdict.startswith("Degraded: new is unmanaged, and has not started")
-    assert s.todo == "Start its etcd, with the flags that `release` prints."
+    assert s.todo == "Start etcd on new, with the flags that `release` prints."
 
 
 def test_only_the_fleets_voters_count_towards_the_wanted_ones() -> None:
     s = scene_with(entry(Phase.SHARED), joined=(A, B)).summary()
-    assert (s.verdict, s.todo) == ("Degraded: the group has 2 of 3 wanted voters.", "Wait: i-c is joining.")
+    assert s.verdict == "Degraded: the group has 2 of 3 wanted voters, and i-c is joining."
 
 
 def test_no_voter_is_missed_while_there_are_seven_or_the_fleet_leaves() -> None:
@@ -157,16 +157,16 @@ def test_without_a_quorum_no_termination_helps() -> None:
     scene.unmanaged.clear()
     s = scene.summary()
     assert s.health is Health.NO_QUORUM
-    assert s.todo.startswith("Bring back i-0old and old-1 and old-2. The agents recover nothing during a handover")
-    assert s.todo.endswith("`etcd-asg-agent recover --exclude unmanaged`.")
+    assert s.todo.startswith("Bring back etcd on i-0old and old-1 and old-2: no agent restarts or replaces it.")
+    assert s.todo.endswith("`etcd-asg-agent recover --exclude unmanaged`. Writes may be lost.")
 
 
 def test_without_a_quorum_the_most_complete_old_member_is_saved_first() -> None:
     scene = scene_with(entry(Phase.SHARED))
     scene.unmanaged = {url(OLD[1]): replace(scene.unmanaged[url(OLD[1])], leader=None)}
-    assert f"run `etcd-asg-agent recover --from {url(OLD[1])}` before you stop them" in scene.summary().todo
+    assert f"run `etcd-asg-agent recover --from {url(OLD[1])}`: it saves that member's writes" in scene.summary().todo
     scene.unmanaged.clear()
-    assert "`etcd-asg-agent recover --from SOURCE` with the client URL or the data directory" in scene.summary().todo
+    assert "`etcd-asg-agent recover --from SOURCE`: SOURCE is the client URL" in scene.summary().todo
 
 
 def test_a_group_that_waits_for_adopt_is_not_told_to_end_its_hold() -> None:
@@ -180,7 +180,7 @@ def test_a_group_that_waits_for_adopt_is_not_told_to_end_its_hold() -> None:
 def test_an_adopted_record_without_an_entry_needs_adopt_again() -> None:
     scene = scene_with(None, (), (), formed=None)
     s = scene.summary()
-    assert (s.health, s.todo) == (Health.UNKNOWN, "Unless it still runs, go on with `etcd-asg-agent adopt`.")
+    assert (s.health, s.todo) == (Health.UNKNOWN, "If that command no longer runs, run `etcd-asg-agent adopt`.")
     assert s.holds == ()
     scene.held = Hold("anna", "wait", NOW)
     scene.passes(2)
@@ -198,7 +198,7 @@ def test_a_cluster_that_is_handed_over_is_no_outage() -> None:
     assert (s.health, s.no_quorum_since, len(s.problems)) == (Health.HEALTHY, None, 1)
     assert lines(s)[:3] == [
         "Handed over: the new members have had the cluster to themselves since 14:00:00 UTC (0 s).",
-        "The group can be deleted: its agents take no more backups.",
+        "Delete the group when you like: its agents take no more backups.",
         "This group has no member, and serves no clients.",
     ]
     assert [each.member for each in s.members] == [None] * 3
@@ -222,7 +222,7 @@ def test_a_group_that_can_be_deleted_has_no_recovery_and_no_hazard(phase: Phase,
 def test_an_agents_alert_is_stated_after_the_handover_too() -> None:
     alert = Decision(AlertOperator("free some space", Reason.DISK_FULL), "the disk is full", "heal")
     s = scene_with(entry(Phase.HANDED_OVER), decision=alert).summary()
-    assert s.problems[1].what == "i-a needs an operator: the disk is full"
+    assert s.problems[1].what == "i-a and i-b and i-c need an operator: the disk is full"
 
 
 @pytest.mark.parametrize(

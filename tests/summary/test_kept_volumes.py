@@ -19,7 +19,7 @@ from agent.model.hold import Hold
 from agent.model.ids import InstanceId
 from agent.model.memory import remember
 from agent.model.round import Round
-from agent.summary import problems, wording
+from agent.summary import wording
 from agent.summary.document import summary_in
 from agent.summary.lossless import had_every_volume
 from agent.summary.values import Summary, VolumeState
@@ -93,7 +93,7 @@ def test_the_member_of_a_terminated_instance_is_moving(three: Scene) -> None:
     assert s.verdict == (
         "Degraded: the member of i-c is moving with vol-0000000c in zone-c, silent since 12:01:00 UTC (0 s)."
     )
-    assert s.todo.startswith("Wait: the next instance in zone-c takes it over. If none does within 10 min of the")
+    assert s.todo.startswith("Wait: the agents will attach vol-0000000c to the next instance in zone-c, or replace")
     assert (s.problems[0].entry, lines(s)) == ("waiting-volume", [ON_A, ON_B, WAITS])
     status = json.loads(json.dumps({"summary": plain(s)}))
     assert summary_in(status) == s
@@ -105,7 +105,7 @@ def test_the_member_of_a_terminated_instance_is_moving(three: Scene) -> None:
 def test_on_hold_nothing_is_promised(three: Scene) -> None:
     three.loses(C, ENDED)
     three.held = Hold("anna", "", NOW)
-    assert three.summary().todo == problems.RELEASE
+    assert three.summary().todo == "Run `etcd-asg-agent hold off`: the agents repair nothing on hold."
 
 
 @pytest.mark.parametrize(
@@ -147,7 +147,7 @@ def test_a_retired_volume_leaves_its_member_to_be_removed(three: Scene) -> None:
     three.passes(20)
     three.ledger = kept.ledger(kept.first_use(C).retirement("no instance took it", NOW))
     s = three.summary()
-    assert s.todo.startswith("Wait: the agents remove its member")
+    assert s.todo.startswith("Wait: the agents will replace the member of i-c")
     assert lines(s) == [ON_A, ON_B, RETIRED]
     assert "vol-0000000c is retired" in three.history()
 
@@ -200,8 +200,8 @@ def without_quorum(*others: Example, c_state: Any = ENDED, **seen: Any) -> Summa
 def test_a_lost_quorum_names_the_volume_that_it_waits_for() -> None:
     s = without_quorum()
     assert [each.what for each in s.problems] == ["the recovery waits for vol-0000000c in zone-c; no leader"]
-    assert s.todo.startswith("Wait: the agents recover once the group has launched an instance for each volume.")
-    assert "`etcd-asg-agent recover --exclude vol-0000000c`: writes may be lost" in s.todo
+    assert s.todo.startswith("Wait: the Auto Scaling group will launch an instance for each volume")
+    assert "`etcd-asg-agent recover --exclude vol-0000000c`. Writes may be lost" in s.todo
     assert lines(s) == [ON_A, ARRIVED.replace("c in zone-c", "b in zone-b").replace("i-c", "i-b"), WAITS]
 
 
@@ -217,7 +217,7 @@ def test_an_excluded_volume_is_not_awaited() -> None:
 
 def test_terminating_an_instance_with_a_kept_volume_is_not_said_to_lose_writes() -> None:
     s = without_quorum(c_state=ex.instance(C).state)
-    assert s.todo.startswith("Bring back i-c. Or terminate what is beyond repair: its volume then moves")
+    assert [(each.do, each.may_lose_writes) for each in s.advice] == [("run", False), ("terminate", False)]
 
 
 def recovered(*reports: Report) -> GenerationRecord:

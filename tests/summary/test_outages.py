@@ -32,7 +32,7 @@ def test_a_replacement_that_cannot_read_the_bucket_is_not_said_to_be_joining() -
     summary = scene.summary(B)
     assert summary.verdict.startswith(f"Degraded: {D} cannot read the bucket (no answer), which it needs to join")
     assert summary.problems[0].since == NOW - timedelta(hours=2)
-    assert summary.problems[1].todo == f"{D} joins once its agent can read the bucket."
+    assert summary.problems[1].todo == summary.todo, "no wait is promised"
 
 
 def test_a_member_with_a_wrong_clock_is_named_and_does_not_degrade_a_whole_cluster() -> None:

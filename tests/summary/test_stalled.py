@@ -45,7 +45,7 @@ def test_no_termination_is_advised_while_the_quorum_may_rest_on_the_stalled_vote
         return next(each.todo for each in scene.summary(A).problems if each.entry == "EtcdVoterStalled")
 
     stalls(scene)
-    assert "terminate the instance: the group" in advice()
+    assert "terminate i-c: the group" in advice()
     scene.answers[B] = ex.SILENT
     assert "Do not terminate" in advice()
 

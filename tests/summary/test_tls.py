@@ -69,7 +69,7 @@ def test_a_restart_that_is_due_is_shown_with_what_prevents_it(scene: Scene) -> N
     scene.quiet_round(C, tls=local_tls(bundles_changed=True))
     s = scene.summary()
     assert s.verdict == f"Healthy, but etcd must restart on {C} to load the changed authorities."
-    assert s.todo.startswith("Wait before you install")
+    assert s.todo.startswith("Install no new certificates yet")
     scene.quiet_round(C, tls=local_tls(bundles_changed=True), etcd_version="3.6.18")
     s = scene.summary()
     assert s.verdict.endswith(f"but would start as another version on {C}: 3.6.18.")

@@ -18,7 +18,7 @@ from agent.model.hold import Hold
 from agent.model.known import Unknown, UnknownReason
 from agent.model.reasons import Reason
 from agent.model.snapshot import RestoreTestRecord, RestoreTestResult
-from agent.summary import problems
+from agent.summary import members, problems, quorum, tls
 from agent.summary.values import AgentState, EtcdState, Health, Role
 from agent.telemetry.runbook import served_page
 from tests.decide import examples as ex
@@ -42,9 +42,9 @@ def test_healthy(scene: Scene) -> None:
 @pytest.mark.parametrize(
     ("state", "what", "todo"),
     [
-        (InstanceState.STOPPED, "is stopped, silent", "Start it, or terminate it"),
-        (InstanceState.TERMINATED, "is terminated, silent", "Wait: the agents remove its member"),
-        (InstanceState.RUNNING, "is silent", "Check the instance"),
+        (InstanceState.STOPPED, "is stopped, silent", "Start i-c. If it is beyond repair, terminate i-c"),
+        (InstanceState.TERMINATED, "is terminated, silent", "Wait: the agents will replace the member of i-c"),
+        (InstanceState.RUNNING, "is silent", "Bring back i-c: check for a hang"),
     ],
 )
 def test_a_silent_member_is_named_with_its_time(scene: Scene, state: InstanceState, what: str, todo: str) -> None:
@@ -118,9 +118,9 @@ def test_a_hold_is_stated_and_changes_the_advice_but_does_not_degrade(scene: Sce
 def test_on_hold_the_advice_is_not_to_terminate(scene: Scene) -> None:
     scene.held = Hold("anna", "moving", NOW)
     scene.loses(C)
-    assert scene.summary().todo == "Start it. The agents replace no member on hold."
+    assert scene.summary().todo == "Start i-c."
     scene.loses(A)
-    assert scene.summary().todo == "Bring back i-a and i-c. The agents recover nothing on hold."
+    assert scene.summary().todo == "Start i-c. Bring back i-a: check for a hang, the disk and the network."
 
 
 def test_a_hold_of_one_instance_does_not_hold_the_others(scene: Scene) -> None:
@@ -128,7 +128,7 @@ def test_a_hold_of_one_instance_does_not_hold_the_others(scene: Scene) -> None:
     assert scene.summary().verdict == "Healthy, but the agent on i-b is on hold."
     scene.loses(C, InstanceState.TERMINATED)
     scene.passes(20)
-    assert scene.summary().todo.startswith("Wait: the agents remove its member")
+    assert scene.summary().todo.startswith("Wait: the agents will replace the member of i-c")
 
 
 def test_a_silent_leader_that_the_others_follow_is_no_lost_quorum(scene: Scene) -> None:
@@ -168,15 +168,15 @@ def test_missing_voters(scene: Scene) -> None:
     s = scene.summary()
     assert (s.verdict, s.todo[:28]) == (
         "Degraded: the cluster has 3 of 5 wanted voters.",
-        "No instance is there to join",
+        "Wait: the Auto Scaling group",
     )
     scene.listing = ex.fleet(*map(ex.instance, (A, B, C, D)), desired=5)
     scene.passes(20)
     scene.summary()  # it finds the instance, and the next one asks its agent
     s = scene.summary()
-    assert (s.todo[:21], s.members[-1].role) == ("No agent runs on i-d.", Role.NONE)
+    assert (s.advice[0].what, s.members[-1].role) == ("start the agent on i-d", Role.NONE)
     scene.states[D] = AgentState.STARTING
-    assert scene.summary().todo == "Wait: i-d is joining."
+    assert scene.summary().todo == "Wait: the agents will add the missing voters, by 12:11:20 UTC."
     scene.quiet_round(B, membership=ex.membership(*map(ex.voter, (A, B, C)), ex.unstarted(D)))
     assert scene.summary().verdict.startswith("Degraded: i-d is joining since")
 
@@ -194,7 +194,7 @@ def test_no_quorum_names_what_can_come_back(scene: Scene) -> None:
     scene.reports(B, leader=None)
     s = scene.summary()
     assert s.verdict == f"No quorum: 1 of 3 voters answers; no leader {JUST_NOW}."
-    assert s.todo.startswith("Bring back i-c. ")
+    assert s.todo.startswith("Start i-c. ")
 
 
 def test_no_quorum_names_each_instance_that_blocks_the_recovery_once() -> None:
@@ -203,7 +203,7 @@ def test_no_quorum_names_each_instance_that_blocks_the_recovery_once() -> None:
     listing = ex.fleet(ended, ex.instance(C, InstanceState.STOPPED), *map(ex.instance, (A, D, ex.E)))
     reports = ex.fresh(ex.data_report(A, B, C), ex.empty_report(D))
     scene.plays(ex.a_lost_three(A).seeing(fleet=listing, reports=reports))
-    assert scene.summary(A, watched=False).todo.startswith("Bring back i-c and i-e. ")
+    assert scene.summary(A, watched=False).todo.startswith("Start i-c. Run `systemctl start etcd-asg-agent` on i-e")
 
 
 def test_no_quorum_counts_down_to_the_end_of_hung_instances() -> None:
@@ -211,9 +211,9 @@ def test_no_quorum_counts_down_to_the_end_of_hung_instances() -> None:
     scene.answers = {A: ex.status(A, leader=None)}
     scene.plays(waiting, waiting.checked)
     scene.plays(waiting, Decision(HeartbeatHook(), "it interrupts the wait"))
-    todo = scene.summary(D, watched=False).todo
-    assert todo.startswith("Wait: in 300 s i-d lets its group terminate i-b and i-c")
-    assert todo.endswith("nor the bucket has are lost. To stop that, run `etcd-asg-agent hold on`.")
+    s = scene.summary(D, watched=False)
+    assert "in 300 s i-d lets its group terminate i-b and i-c" in s.verdict
+    assert s.todo.endswith("Writes may be lost. If you can bring them back, run `etcd-asg-agent hold on`.")
 
 
 def test_members_removed_since_the_last_round_do_not_cost_the_quorum(scene: Scene) -> None:
@@ -229,7 +229,7 @@ def test_an_instance_that_reaches_nothing_does_not_advise_terminating_the_others
     assert scene.summary().todo.startswith("Ask another instance first")
     scene.aws_error = None
     scene.passes(20)
-    assert scene.summary().todo.startswith("Bring back i-a and i-c.")
+    assert scene.summary().todo.startswith("Bring back i-a and i-c:")
 
 
 def test_a_silent_member_whose_agent_is_down_needs_the_agent(scene: Scene) -> None:
@@ -367,7 +367,7 @@ def test_an_old_snapshot_matters_only_with_old_unsaved_writes(scene: Scene, minu
 
 
 def test_every_entry_that_a_problem_names_is_in_the_runbook() -> None:
-    source = Path(problems.__file__).read_text(encoding="utf-8")
+    source = "".join(Path(each.__file__).read_text(encoding="utf-8") for each in (problems, members, quorum, tls))
     entries = set(re.findall(r'"(Etcd[A-Z]\w+|[a-z]+(?:-[a-z]+)+|corruption)"', source))
     assert len(entries) > 12
     assert [each for each in entries if f'id="{each.lower()}"' not in (served_page("/runbook") or "")] == []

@@ -1,0 +1,150 @@
+"""Finds the problems of single members and their agents, and a lack of voters."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+
+from agent.model.advice import Advice, repair, run, terminate
+from agent.model.cluster import MOST_VOTERS, quorum_of
+from agent.model.fleet import InstanceState
+from agent.summary import steps
+from agent.summary.evidence import Evidence
+from agent.summary.steps import AGENTS, BEYOND_REPAIR, GROUP, doctor, if_late, wait
+from agent.summary.values import AgentState, EtcdState, HandoverPhase, Problem, Role, Row, Summary, Volume
+from agent.summary.wording import duration
+
+TOO_FAR_BEHIND = 5000
+"""Raft entries. etcd refuses writes on a member that has this many left to apply."""
+
+_MISSING = "EtcdMemberMissing"
+
+
+def of_members(s: Summary, e: Evidence) -> Iterator[Problem]:
+    """Voters come first. Without a quorum, its problem covers the members."""
+    for row in sorted(s.members, key=lambda each: each.role is Role.LEARNER) if s.no_quorum_since is None else ():
+        name = row.instance
+        if volume := next((each for each in s.moving if row.moving and each.volume == row.volume), None):
+            yield _moves(row, volume, e)
+        elif row.stalled_since is not None and row.role is not Role.LEARNER and not row.is_gone:
+            what = f"{name} is stalled: its etcd runs, but applies no write"
+            yield Problem(what, entry="EtcdVoterStalled", since=row.stalled_since).advising(*_if_stalled(row, s, e))
+        elif row.etcd is EtcdState.SILENT:
+            state, advice = _silent(row, s, e)
+            yield Problem(f"{name} {state}", entry=_MISSING, since=row.silent_since).advising(*advice)
+        elif row.etcd is EtcdState.LEADERLESS and row.role is Role.VOTER:
+            yield Problem(f"{name} sees no leader", entry=_MISSING).advising(*_look_at(row, "check its peer port"))
+        elif row.role is Role.VOTER and (row.behind or 0) >= TOO_FAR_BEHIND:
+            catches_up = wait("the leader", f"bring {name} up to date", e.policy, name)
+            yield Problem(f"{name} is far behind the leader", entry=_MISSING).advising(catches_up)
+        elif row.etcd is EtcdState.UNKNOWN and row.member is not None:
+            what = f"{s.instance} cannot ask the etcd on {name}"
+            yield Problem(what, entry="unknown-ours").advising(*_look_at(row, "compare its TLS settings"))
+
+
+def _look_at(row: Row, and_then: str) -> Advice:
+    if row.unmanaged:
+        return (repair(f"read etcd's log on {row.instance}, and {and_then}", row.instance),)
+    return (doctor(row.instance, and_then),)
+
+
+def _moves(row: Row, volume: Volume, e: Evidence) -> Problem:
+    what = f"the member of {row.instance} is moving with {volume.volume}"
+    if volume.instance is not None:
+        what = f"{what} to {volume.instance}, silent"
+        step = wait(f"the agent on {volume.instance}", "start the member at its new address", e.policy, volume.instance)
+    else:
+        what = f"{what} in {volume.zone}, silent"
+        either = (
+            f"attach {volume.volume} to the next instance in {volume.zone}, or replace the member if none comes "
+            f"within {duration(e.policy.volume_wait)} or the group fills up without one"
+        )
+        step = wait(AGENTS, either, e.policy, plus=e.policy.volume_wait)
+    return Problem(what, entry="waiting-volume", since=row.silent_since).advising(step)
+
+
+def _if_stalled(row: Row, s: Summary, e: Evidence) -> Advice:
+    name, voters = row.instance, [each for each in s.members if each.votes]
+    check = f"check the disk of {name}"
+    if row.unmanaged:
+        return (repair(f"{check}: no agent restarts or replaces an unmanaged member", name),)
+    if sum(each.works for each in voters) < quorum_of(len(voters)):
+        return (repair(f"{check}. Do not terminate the instance: the quorum may rest on its vote", name),)
+    if row.terminating:
+        return (wait(AGENTS, f"replace the member of {name}", e.policy, name),)
+    if steps.cluster_holds(s):
+        return (repair(f"{check}: the agents replace no member on hold", name),)
+    if e.policy.replace_unhealthy and s.handover is None:
+        after = duration(e.policy.join_timeout)
+        return (repair(f"{check}. After {after} the agents have it replaced, if no instance is launching", name),)
+    return repair(check, name), *_or_terminate(row, s)
+
+
+def _or_terminate(row: Row, s: Summary) -> Advice:
+    if row.unmanaged or steps.cluster_holds(s):
+        return ()
+    return (terminate(row.instance, effect="the group then replaces it", only_if=BEYOND_REPAIR),)
+
+
+def _silent(row: Row, s: Summary, e: Evidence) -> tuple[str, Advice]:
+    """Return the state of a member whose etcd does not answer, and advice that fits its instance's state."""
+    name, back = row.instance, (*steps.bring_back([row]), *_or_terminate(row, s))
+    if row.unmanaged and not row.started:
+        start = repair(f"start etcd on {name}, with the flags that `release` prints", name)
+        return "is unmanaged, and has not started", (start,)
+    if row.unmanaged:
+        return "is unmanaged, and silent", back
+    if row.is_gone or row.terminating:
+        state = "is terminated, silent" if row.is_gone else "is terminating, silent"
+        return state, (wait(AGENTS, f"replace the member of {name}", e.policy, name),)
+    if row.ec2 in (InstanceState.STOPPING, InstanceState.STOPPED):
+        return f"is {row.ec2}, silent", back
+    if not row.started:
+        return "is joining", (wait(AGENTS, f"start or remove the learner on {name}", e.policy, name),)
+    if row.agent is AgentState.DOWN and row.ec2 == InstanceState.RUNNING:
+        return "has no agent running, and is silent", back
+    if row.agent not in (AgentState.STARTING, AgentState.RUNNING):
+        return "is silent", back
+    restarts = wait(f"the agent on {name}", "bring its etcd back", e.policy, name)
+    return "runs, but its etcd is silent", back if _runs_etcd(name, e) else (restarts,)
+
+
+def _runs_etcd(instance: str, e: Evidence) -> bool:
+    return any(each.instance == instance and each.etcd_is_up for each in e.views)
+
+
+def of_size(s: Summary, e: Evidence) -> Iterator[Problem]:
+    """Yield a problem if the cluster has a quorum but fewer voters than it wants."""
+    if s.no_quorum_since is not None or s.voters is None or not lacks_voters(s):
+        return
+    staying = [each for each in s.members if not each.terminating and not each.unmanaged]
+    non_voters = [each for each in staying if each.role in (Role.LEARNER, Role.NONE)]
+    history = repair("find in the Auto Scaling group's activity history why it launches no instance")
+    advice: Advice = wait(GROUP, "launch an instance, which then joins", e.policy), if_late(history)
+    if joining := [each.instance for each in non_voters if each.agent is not AgentState.DOWN]:
+        advice = (wait(AGENTS, "add the missing voters", e.policy),)
+    elif non_voters:
+        first = non_voters[0].instance
+        advice = wait("systemd", f"start the agent on {first}", e.policy, first), if_late(steps.start_agent(first))
+    whose = "group" if s.voters.unmanaged else "cluster"
+    what = f"the {whose} has {s.voters.present - s.voters.unmanaged} of {s.voters.wanted} wanted voters"
+    what += f", and {joining[0]} is joining" if joining else ""
+    yield Problem(what, entry="EtcdInstanceCannotJoin").advising(*advice)
+
+
+def lacks_voters(s: Summary) -> bool:
+    """Return whether the fleet has fewer voters than it wants, although more may join."""
+    v = s.voters
+    if v is None or s.phase is HandoverPhase.HANDING_OVER:
+        return False
+    return v.present - v.unmanaged < (v.wanted or 0) and v.present < MOST_VOTERS
+
+
+def of_agents(s: Summary) -> Iterator[Problem]:
+    """Only members count: the agent of a new instance may not have started yet."""
+    for row in s.members:
+        name = row.instance
+        if row.agent is AgentState.STUCK:
+            restart = run("systemctl restart etcd-asg-agent", name, effect="etcd keeps running")
+            yield Problem(f"the agent on {name} is stuck", entry="EtcdAgentStuck").advising(restart)
+        elif row.agent is AgentState.DOWN and row.member is not None and row.etcd is not EtcdState.SILENT:
+            yield Problem(f"the agent on {name} is down", entry="EtcdAgentDown").advising(steps.start_agent(name))

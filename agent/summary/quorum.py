@@ -1,0 +1,162 @@
+"""Finds why this instance sees no quorum, and what brings it back."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Sequence
+from dataclasses import replace
+from datetime import datetime
+
+from agent.decide.lifecycle.hung import GRACE_WITH_KEPT_VOLUMES
+from agent.model.advice import Advice, repair, run, terminate
+from agent.model.cluster import MemberStatus, quorum_of
+from agent.model.fleet import InstanceState
+from agent.summary import steps
+from agent.summary.evidence import Evidence
+from agent.summary.steps import AGENTS, GROUP, wait
+from agent.summary.values import AgentState, EtcdState, Health, Problem, Role, Row, Summary, Volume
+from agent.summary.wording import answering, keeps_all_voters
+
+_HUNG = "waiting-hung-instances"
+
+
+def of_quorum(s: Summary, e: Evidence) -> Iterator[Problem]:
+    """Yield the problems while this instance sees no quorum. The health says whether the members still have one."""
+    if s.no_quorum_since is None:
+        return
+    if s.health is Health.DEGRADED:
+        what = f"{s.instance} cannot reach the members, but they have a quorum"
+        yield Problem(what, entry="unknown-unreachable", since=s.no_quorum_since).advising(steps.doctor(s.instance))
+    elif s.health is Health.UNKNOWN:
+        what = f"{s.instance} cannot tell whether the members have a quorum"
+        ask = repair(f"ask another instance, and run `etcd-asg-agent doctor` on {s.instance}", s.instance)
+        yield Problem(what, entry="waiting-ignorance").advising(ask)
+    else:
+        noticed = (each.no_quorum_since for each in e.views if each.no_quorum_since is not None)
+        yield from _without_quorum(s, e, min([s.no_quorum_since, *noticed]))
+
+
+def _without_quorum(s: Summary, e: Evidence, lost_at: datetime) -> Iterator[Problem]:
+    countdown = next((each.activity for each in e.views if each.activity.entry == _HUNG), None)
+    if countdown is not None:
+        grace = e.policy.hung_grace or GRACE_WITH_KEPT_VOLUMES
+        ends = wait(AGENTS, "have the hung instances terminated, and recover", e.policy, plus=grace)
+        stop = run("etcd-asg-agent hold on", only_if="you can bring them back")
+        what = f"{answering(s)}; {countdown.because}; no leader"
+        yield Problem(what, entry=_HUNG, since=lost_at).advising(
+            replace(ends, may_lose_writes=not keeps_all_voters(s)), stop
+        )
+        return
+    awaited = _awaited_volumes(s, e)
+    if awaited:
+        named = " and ".join(f"{each.volume} in {each.zone}" for each in awaited)
+        what = f"the recovery waits for {named}; no leader"
+        yield Problem(what, entry="waiting-volume", since=lost_at).advising(*_advice_on_volumes(s, e, awaited))
+    if not awaited or _missing(s, e):
+        yield _why_no_leader(s, e, lost_at)
+
+
+def _why_no_leader(s: Summary, e: Evidence, lost_at: datetime) -> Problem:
+    """Return why there is no leader: the cluster has not formed yet, it is recovering, or it has no quorum."""
+    head = e.facts.generation
+    if any(each.recovery.proven_lost for each in e.views if each.recovery is not None):
+        restores = wait(AGENTS, f"restore the newest data of generation {s.generation} into the next", e.policy)
+        what = "recovering from the loss of the majority; no leader"
+        return Problem(what, entry="EtcdGenerationLost", since=lost_at).advising(restores)
+    if head is None or head.formed:
+        found = Problem(f"{answering(s)}; no leader", entry="EtcdNoQuorum", since=lost_at)
+        return found.advising(*_advice_without_quorum(s, e))
+    if head.number <= 1:
+        forms = wait(AGENTS, "form it once the group's instances are up", e.policy, plus=e.policy.founding_grace)
+        entry = "waiting-formation" if head.number else "waiting-assembly"
+        return Problem("the cluster has not formed yet", entry=entry).advising(*_stopped(s, e) or (forms,))
+    serves = wait(AGENTS, f"restore the data on most members of generation {head.number}", e.policy)
+    what = f"recovering into generation {head.number}; no leader"
+    return Problem(what, entry="waiting-formation", since=lost_at).advising(*_stopped(s, e) or (serves,))
+
+
+def _stopped(s: Summary, e: Evidence) -> Advice:
+    """Return the steps that start the awaited instances that are stopped. The others may be booting."""
+    stopped = (InstanceState.STOPPING, InstanceState.STOPPED)
+    return steps.bring_back(each for each in _missing(s, e) if each.ec2 in stopped)
+
+
+def _awaited_volumes(s: Summary, e: Evidence) -> list[Volume]:
+    """Return the volumes without an instance. Once an agent judges the loss, its proof also knows the exclusions."""
+    proofs = [each.recovery for each in e.views if each.recovery is not None]
+    away = [each for each in s.moving if each.instance is None]
+    return [each for each in away if not proofs or any(each.volume in proof.volumes for proof in proofs)]
+
+
+def _advice_on_volumes(s: Summary, e: Evidence, awaited: Sequence[Volume]) -> Advice:
+    """An instance takes a volume only at its boot, so one that has another is in the way, unless a third one boots."""
+    in_ledger = {each.volume for each in s.volumes.listed} if s.volumes else set()
+    non_members = [each for each in s.members if not each.member and not each.terminating]
+    zones = {each.zone for each in awaited} - {each.zone for each in non_members if each.volume is None}
+    in_the_way = next((each for each in non_members if each.zone in zones and each.volume not in in_ledger), None)
+    first = wait(GROUP, "launch an instance for each volume, and the agents then recover", e.policy)
+    if in_the_way is not None:
+        first = terminate(in_the_way.instance, effect="it has another volume, and its replacement takes the right one")
+    gone = awaited[0].volume if len(awaited) == 1 else "VOLUME"
+    exclude = f"etcd-asg-agent recover --exclude {gone}"
+    return first, run(exclude, only_if="one is gone for good", may_lose_writes=True)
+
+
+def _missing(s: Summary, e: Evidence) -> list[Row]:
+    """Return the instances that are silent or block the recovery, and that only an operator can bring back."""
+    machines = e.facts.machines.listed if e.facts.machines else ()
+    rows = {each.instance: Row(each.instance, Role.NONE, ec2=each.state) for each in machines}
+    rows |= {each.instance: each for each in s.members}
+    silent = {each.instance for each in s.members if each.etcd is EtcdState.SILENT or _lacks_its_agent(each)}
+    awaited = silent.union(*(each.recovery.waits_for for each in e.views if each.recovery))
+    found = (rows.get(name, Row(name, Role.NONE)) for name in sorted(awaited - {each.instance for each in e.views}))
+    return [each for each in found if not each.is_gone and not each.moving]
+
+
+def _lacks_its_agent(row: Row) -> bool:
+    return row.member is not None and row.agent is AgentState.DOWN
+
+
+def _advice_without_quorum(s: Summary, e: Evidence) -> Advice:
+    """Return what an operator should do about a lost quorum while no agent has proven the loss."""
+    missing = _missing(s, e)
+    stuck = [each.instance for each in s.members if each.etcd is EtcdState.ANSWERS and each.role is Role.VOTER]
+    enough_answer = s.voters is not None and s.voters.answering >= quorum_of(s.voters.present)
+    if stuck and enough_answer and any(each.reads_fail for each in e.views):
+        check = f"check the disks of {' and '.join(stuck)}: etcd names a leader there, but no read succeeds"
+        return (repair(check, *stuck),)
+    if not missing and s.handover is None:
+        return (wait(AGENTS, "restart etcd, or recover once the loss is proven", e.policy),)
+    if _may_be_cut_off(s, e):
+        ask = "ask another instance first: this one reaches neither them nor EC2, so it may be cut off"
+        return (repair(ask, s.instance),)
+    back = steps.bring_back(missing)
+    if s.handover is not None:
+        return *(back or [repair("bring back the members")]), *_recovery_in_handover(e)
+    if steps.cluster_holds(s):
+        return back
+    names = [each.instance for each in missing]
+    broken = f"{'it is' if len(names) == 1 else 'they are'} beyond repair"
+    if keeps_all_voters(s):
+        return *back, terminate(*names, effect="a volume then moves to the next instance in its zone", only_if=broken)
+    return *back, terminate(*names, effect="the agents then recover", only_if=broken, may_lose_writes=True)
+
+
+def _recovery_in_handover(e: Evidence) -> Advice:
+    """The agents recover nothing during a handover. The most complete unmanaged member that answers is the source."""
+    answers = ((e.statuses.get(each.client_url), each.client_url) for each in e.roster.members if each.is_unmanaged)
+    best = max(((status.revision, url) for status, url in answers if isinstance(status, MemberStatus)), default=None)
+    source, effect = "SOURCE", "SOURCE is the client URL or the data directory of an unmanaged member"
+    if best is not None:
+        source, effect = best[1], "it saves that member's writes before you stop it"
+    stopped = "the unmanaged members are stopped for good, and their data is gone or the group has more"
+    return (
+        run(f"etcd-asg-agent recover --from {source}", effect=effect, only_if="no quorum can return"),
+        run("etcd-asg-agent recover --exclude unmanaged", only_if=stopped, may_lose_writes=True),
+    )
+
+
+def _may_be_cut_off(s: Summary, e: Evidence) -> bool:
+    """Return whether no other agent answers, and EC2 has neither explained the silence nor answered since it began."""
+    alone = all(each.instance == s.instance for each in e.views)
+    unexplained = all(each.ec2 in (None, InstanceState.RUNNING) for each in s.members if each.member)
+    return alone and unexplained and (s.ec2_read_at is None or s.ec2_read_at < (s.no_quorum_since or s.at))

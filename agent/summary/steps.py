@@ -1,0 +1,82 @@
+"""The steps that several problems advise."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Iterator
+from dataclasses import replace
+from datetime import timedelta
+
+from agent.model import advice
+from agent.model.advice import Advice, Step
+from agent.model.fleet import InstanceState
+from agent.model.hold import HOLD_TAG
+from agent.model.policy import Policy
+from agent.summary.values import ActiveHold, AgentState, Row, Summary
+
+AGENTS, GROUP = "the agents", "the Auto Scaling group"
+
+LATE = "that does not happen"
+"""The condition of a step that replaces a wait once its time has passed."""
+
+BEYOND_REPAIR = "it is beyond repair"
+
+
+def wait(who: str, what: str, policy: Policy, *instances: str, plus: timedelta = timedelta(0)) -> Step:
+    """Return a wait that lasts until the cluster is whole: that may take a launch, a recovery and several joins."""
+    return replace(advice.wait(who, what, 5 * policy.join_timeout + plus), instances=instances)
+
+
+def if_late(step: Step) -> Step:
+    return replace(step, only_if=LATE)
+
+
+def cluster_holds(s: Summary) -> list[ActiveHold]:
+    return [each for each in s.holds or () if each.instance is None]
+
+
+def release(hold: ActiveHold, only_if: str = "") -> Step:
+    effect = "the agents repair nothing on hold"
+    if hold.since is not None:
+        return advice.run("etcd-asg-agent hold off", effect=effect, only_if=only_if)
+    if hold.instance is None:
+        return advice.repair(f"remove the group's tag {HOLD_TAG}: {effect}", only_if=only_if)
+    return advice.repair(f"remove the tag {HOLD_TAG} from {hold.instance}", hold.instance, only_if=only_if)
+
+
+def doctor(instance: str, and_then: str = "repair what it finds") -> Step:
+    return advice.repair(f"run `etcd-asg-agent doctor` on {instance}, and {and_then}", instance)
+
+
+def start_agent(*instances: str) -> Step:
+    effect = "`journalctl -u etcd-asg-agent` there says why it ended"
+    return advice.run("systemctl start etcd-asg-agent", *instances, effect=effect)
+
+
+def bring_back(rows: Iterable[Row]) -> Advice:
+    """Return the steps that bring silent instances back, by what EC2 and their ports show."""
+    by_step: dict[object, list[str]] = {}
+    for row in rows:
+        by_step.setdefault(_way_back(row), []).append(row.instance)
+    return tuple(_in_order(by_step))
+
+
+def _in_order(by_step: dict[object, list[str]]) -> Iterator[Step]:
+    return (each(*by_step[each]) for each in (advice.start, start_agent, _reach, _start_etcd) if each in by_step)
+
+
+def _way_back(row: Row) -> object:
+    if row.unmanaged:
+        return _start_etcd
+    if row.ec2 in (InstanceState.STOPPING, InstanceState.STOPPED):
+        return advice.start
+    return start_agent if row.agent is AgentState.DOWN and row.ec2 == InstanceState.RUNNING else _reach
+
+
+def _reach(*instances: str) -> Step:
+    return advice.repair(
+        f"bring back {' and '.join(instances)}: check for a hang, the disk and the network", *instances
+    )
+
+
+def _start_etcd(*members: str) -> Step:
+    return advice.repair(f"bring back etcd on {' and '.join(members)}: no agent restarts or replaces it", *members)

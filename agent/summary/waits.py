@@ -1,0 +1,93 @@
+"""Keeps "Wait" true. A wait gets its end, and gives way to other advice when it cannot be relied on:
+
+- The cluster is on hold, or needs an operator for something else.
+- An agent keeps failing at a step of the repair.
+- Its time has passed. The agents tell each other how long they have waited, so a restart gains no time.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Mapping, Sequence
+from dataclasses import replace
+from datetime import timedelta
+
+from agent.model.advice import Advice, Do, Step
+from agent.summary import steps
+from agent.summary.evidence import Evidence
+from agent.summary.values import Awaited, Problem, Summary
+from agent.summary.wording import duration
+
+LONGEST_GAP = timedelta(seconds=90)
+"""Between two summaries. After a longer one, or a step of the clock, the earlier one no longer counts."""
+
+MOST_AWAITED = 24
+
+
+def with_ends(
+    problems: Sequence[Problem], s: Summary, e: Evidence, before: Summary | None
+) -> tuple[tuple[Problem, ...], tuple[Awaited, ...]]:
+    """Return the problems of the cluster's repair, those for an operator first, and what has been awaited so far."""
+    waits = {each: step for each in problems if (step := _wait_in(each)) is not None}
+    if not waits:
+        return tuple(problems), ()
+    others = [each for each in problems if each not in waits]
+    if instead := _instead_of_waiting(others, waits, s):
+        blocked = (each.advising(*instead) for each in waits)
+        return tuple(sorted((*others, *blocked), key=lambda each: not each.degrades)), ()
+    waited = {_subject(each): timedelta(0) for each in waits.values()} | _waited(e, before)
+    judged = [_with_end(each, step, waited[_subject(step)], e) for each, step in waits.items()]
+    found = sorted((*_failures(e, next(iter(waits))), *judged), key=lambda each: _wait_in(each) is not None)
+    awaited = tuple(Awaited(subject, length.total_seconds()) for subject, length in waited.items())
+    return (*found, *others), awaited[:MOST_AWAITED]
+
+
+def _wait_in(problem: Problem) -> Step | None:
+    return next((each for each in problem.advice if each.do is Do.WAIT), None) if problem.degrades else None
+
+
+def _subject(wait: Step) -> str:
+    return " ".join((wait.what, *wait.instances))
+
+
+def _instead_of_waiting(others: Sequence[Problem], waits: Mapping[Problem, Step], s: Summary) -> Advice:
+    """Return what the operator has to do before any wait can end."""
+    concerned = {None, *(name for each in waits.values() for name in each.instances)}
+    holds = tuple(steps.release(each) for each in s.holds or () if each.instance in concerned)
+    return next((each.advice for each in others if each.degrades), holds)
+
+
+def _waited(e: Evidence, before: Summary | None) -> dict[str, timedelta]:
+    """Return for how long each subject has been awaited, here or by another agent, without a break in the waiting."""
+    found: dict[str, timedelta] = {}
+    if before is not None and timedelta(0) <= e.now - before.at <= LONGEST_GAP:
+        found = {each.subject: timedelta(seconds=each.seconds) + (e.now - before.at) for each in before.awaited}
+    for each in (each for view in e.views if view.instance != e.instance for each in view.awaited):
+        found[each.subject] = max(timedelta(seconds=each.seconds), found.get(each.subject, timedelta(0)))
+    return found
+
+
+def _with_end(problem: Problem, wait: Step, waited: timedelta, e: Evidence) -> Problem:
+    limit = timedelta(seconds=wait.seconds or 0)
+    if waited <= limit:
+        ending = replace(wait, until=e.now - waited + limit)
+        return problem.advising(*(ending if each is wait else each for each in problem.advice))
+    instance, state = _slowest(wait, e)
+    late = [replace(each, only_if="") for each in problem.advice if each.only_if == steps.LATE]
+    others = [each for each in problem.advice if each is not wait and each.only_if != steps.LATE]
+    what = f"{wait.who} did not {wait.what} within {duration(limit)}{state}; {problem.what}"
+    return replace(problem, what=what).advising(*late or [steps.doctor(instance)], *others)
+
+
+def _slowest(wait: Step, e: Evidence) -> tuple[str, str]:
+    """Return the instance to look at, and what its agent is doing."""
+    views = sorted(e.views, key=lambda each: (each.instance not in wait.instances, each.activity.entry is None))
+    if not views or (wait.instances and views[0].instance not in wait.instances and views[0].activity.entry is None):
+        return (*wait.instances, e.instance)[0], ""
+    return views[0].instance, f" (on {views[0].instance}: {views[0].activity.because})"
+
+
+def _failures(e: Evidence, awaited: Problem) -> Iterator[Problem]:
+    for view in e.views:
+        if (failure := view.failure) is not None:
+            what = f"the agent on {view.instance} keeps failing: {failure.error} ({failure.because})"
+            yield Problem(what, entry=awaited.entry).advising(steps.doctor(view.instance, "repair the cause"))
