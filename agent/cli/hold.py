@@ -8,14 +8,18 @@ from __future__ import annotations
 import argparse
 import json
 import sys
+from collections.abc import Callable
 from datetime import datetime, timedelta
-from typing import Protocol
+from typing import TYPE_CHECKING, Protocol
 
 from agent.cli.config import add_settings_arguments, load_settings
 from agent.cli.whoami import whoami
 from agent.model.hold import HOLD_TAG, Hold
 from agent.system.terminal import one_line
 from agent.telemetry.plain import plain
+
+if TYPE_CHECKING:
+    from agent.interfaces import Clock
 
 EXIT_USAGE = 2
 
@@ -58,12 +62,15 @@ def _hold(args: argparse.Namespace) -> int:
     from agent.daemon.wiring import bucket_only
     from agent.system.clock import SystemClock
 
+    return hold_with(args, lambda: bucket_only(load_settings(args)).bucket, args.who or whoami(), SystemClock())
+
+
+def hold_with(args: argparse.Namespace, connect: Callable[[], HoldStore], who: str, clock: Clock) -> int:
+    """Check the arguments, and run `hold`."""
     if args.state == "on" and not args.why.strip():
         print("etcd-asg-agent: hold on needs --why, so that other operators see the reason", file=sys.stderr)
         return EXIT_USAGE
-    store = bucket_only(load_settings(args)).bucket
-    who = args.who or whoami()
-    return hold(store, args.state, who, args.why, SystemClock().wall().replace(microsecond=0), as_json=args.json)
+    return hold(connect(), args.state, who, args.why, clock.wall().replace(microsecond=0), as_json=args.json)
 
 
 def hold(store: HoldStore, state: str | None, who: str, why: str, now: datetime, *, as_json: bool) -> int:

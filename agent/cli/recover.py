@@ -13,7 +13,7 @@ import argparse
 import json
 import sys
 from collections.abc import Callable, Iterable, Iterator, Mapping
-from contextlib import ExitStack, suppress
+from contextlib import AbstractContextManager, ExitStack, suppress
 from dataclasses import dataclass, field, replace
 from datetime import timedelta
 from functools import partial
@@ -75,7 +75,10 @@ if TYPE_CHECKING:
     from agent.cli.read_recovery_report import RecoveryBucket
     from agent.cli.recover_sources import OpenedSource
     from agent.cli.replay_point import ReplayedPoint
+    from agent.daemon.wiring import OperatorClients
     from agent.decide.records.rewriting import Records
+    from agent.model.log_archive import Point
+    from agent.summary.views import AgentAnswer
 
 
 EXIT_FAILED = 1
@@ -185,6 +188,18 @@ class Rewind:
     count_keys: Callable[[ClientUrl, int], int]
 
 
+@dataclass(frozen=True, slots=True)
+class ThisMachine:
+    """What the command takes from the settings, the disk and the programs of the machine that it runs on."""
+
+    access: Access
+    keeps_volumes: bool
+    ask_agent: Callable[[str], AgentAnswer]  # at this address
+    read_replaced: Callable[[RecoveryReport], Replaced | None]
+    replay: Callable[[Point], AbstractContextManager[ReplayedPoint]]
+    sources: Callable[[], AbstractContextManager[OtherSources]]
+
+
 # ---- the command line -----------------------------------------------------------------------------------------------
 
 
@@ -219,11 +234,8 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
 
 
 def _recover(parser: argparse.ArgumentParser, args: argparse.Namespace) -> int:
-    """Build the clients and the request from the arguments, and run `recover`."""
-    from agent.cli.read_recovery_report import read_recovery_report
-    from agent.cli.recover_records import RecordClients, recover_records
     from agent.cli.recover_sources import sources_with
-    from agent.cli.replaced_cluster import AccountReader, with_agents
+    from agent.cli.replaced_cluster import AccountReader
     from agent.cli.replay_point import replay_with
     from agent.daemon.status_client import ask_for_view
     from agent.daemon.wiring import operator_clients
@@ -231,29 +243,44 @@ def _recover(parser: argparse.ArgumentParser, args: argparse.Namespace) -> int:
     check_tls_arguments(parser, args)
     settings = load_settings(args)
     clients = operator_clients(settings)
-    access = access_of_the_agents(args, on_an_instance=clients.me is not OPERATOR)
+    database = settings.etcd.data_root / "data" / "member" / "snap" / "db"
+    here = ThisMachine(
+        access=access_of_the_agents(args, on_an_instance=clients.me is not OPERATOR),
+        keeps_volumes=settings.volumes.kept,
+        ask_agent=partial(ask_for_view, settings),
+        read_replaced=AccountReader(database, clients.etcd.snapshot, clients.store.inspect),
+        replay=partial(replay_with, settings),
+        sources=lambda: sources_with(settings, clients, tls_files(args)),
+    )
+    return recover_with(args, clients, here, whoami(), prompt if sys.stdin.isatty() else None)
+
+
+def recover_with(
+    args: argparse.Namespace, clients: OperatorClients, here: ThisMachine, who: str, asks: Callable[[str], str] | None
+) -> int:
+    """Build the request from the arguments, and run `recover`."""
+    from agent.cli.read_recovery_report import read_recovery_report
+    from agent.cli.recover_records import RecordClients, recover_records
+    from agent.cli.replaced_cluster import with_agents
+
     exclude = tuple(map(InstanceId, dict.fromkeys(args.exclude)))
-    request = Request(args.source, exclude, args.why, dry_run=args.dry_run, as_json=args.json, access=access)
-    asks = prompt if sys.stdin.isatty() else None
-    operator = Operator(whoami(), asks, yes=args.yes, replace_living=args.replace_living_cluster)
-    reading = RecordClients(clients, clients.bucket, clients.ebs.listed, settings.volumes.kept)
+    request = Request(args.source, exclude, args.why, dry_run=args.dry_run, as_json=args.json, access=here.access)
+    operator = Operator(who, asks, yes=args.yes, replace_living=args.replace_living_cluster)
+    reading = RecordClients(clients, clients.bucket, clients.ebs.listed, here.keeps_volumes)
     confirmed = None if args.dry_run else partial(_confirmed, operator=operator, cluster=clients.policy.cluster)
     write_records = partial(recover_records, reading, operator.name, args.why, confirmed, exclude)
     if args.records:
         return write_records({} if args.json else None)
-    request = replace(request, write_records=write_records)
-    read_report = partial(with_agents, partial(read_recovery_report, clients), partial(ask_for_view, settings))
-    database = settings.etcd.data_root / "data" / "member" / "snap" / "db"
-    request = replace(request, read_replaced=AccountReader(database, clients.etcd.snapshot, clients.store.inspect))
+    request = replace(request, write_records=write_records, read_replaced=here.read_replaced)
+    read_report = partial(with_agents, partial(read_recovery_report, clients), here.ask_agent)
     with ExitStack() as scratch:
         if args.at is not None:
             parts = (clients.bucket, clients.chunks, clients.etcd, clients.clock, clients.policy)
-            replay = partial(scratch.enter_context, replay_with(settings, args.at))
+            replay = partial(scratch.enter_context, here.replay(args.at))
             stopper = WriteStopper(*parts, operator.name, _say)
             request = replace(request, at=Rewind(replay, stopper, clients.etcd.count_keys))
         elif args.source is not None:
-            sources = scratch.enter_context(sources_with(settings, clients, tls_files(args)))
-            request = replace(request, sources=sources)
+            request = replace(request, sources=scratch.enter_context(here.sources()))
         return recover(clients, clients.store, read_report, clients.can_bump_revisions, request, operator)
 
 

@@ -169,13 +169,12 @@ class Sources:
         self, source: str, copy: Copy, report: RecoveryReport, unmanaged: tuple[ClientUrl, ...] = ()
     ) -> OpenedSource:
         with translate_copy_errors(source):
-            size_bytes = bolt.size_bytes(copy.path) + TRAILER_BYTES
-            contents = bolt.backup_inspection(copy.path)
+            size_bytes, contents, version = self._measure(copy.path)
         members = [each.id for each in copy.original.members]
         generation = generation_of(report, copy.cluster_id, members, copy.identity)
         is_ours = generation is not None or Path(source).is_relative_to(self.data_root / quarantine.NAME)
         unmanaged = unmanaged or self._unmanaged_of(copy, report, is_ours=is_ours)
-        minor = minor_of(bolt.format_version(copy.path) or "")
+        minor = minor_of(version or "")
         manifest = Manifest(
             name=SnapshotName(IMPORTED_GENERATION, contents.revision, report.o.now.replace(microsecond=0)),
             cluster=report.policy.cluster,
@@ -192,12 +191,23 @@ class Sources:
         )
         return OpenedSource(manifest, contents, lambda: self._store(manifest, copy.path))
 
+    def _measure(self, database: Path) -> tuple[int, BackupInspection, str | None]:
+        """Return its size as a snapshot, its contents, and the version of its format."""
+        return (
+            bolt.size_bytes(database) + TRAILER_BYTES,
+            bolt.backup_inspection(database),
+            bolt.format_version(database),
+        )
+
+    def _as_snapshot(self, database: Path) -> Iterator[bytes]:
+        return bolt.as_snapshot(database)
+
     def _store(self, manifest: Manifest, database: Path) -> Manifest:
         with (
             progress("storing the snapshot", manifest.size_bytes, sys.stderr) as on_bytes,
             translate_copy_errors("the database to import"),
         ):
-            uploaded = self.store.upload(manifest.name, bolt.as_snapshot(database), on_bytes)
+            uploaded = self.store.upload(manifest.name, self._as_snapshot(database), on_bytes)
         stored = replace(manifest, sha256=uploaded.sha256, stored_bytes=uploaded.stored_bytes)
         self.store.commit(stored)
         return stored

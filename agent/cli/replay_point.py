@@ -19,8 +19,6 @@ from typing import TYPE_CHECKING
 from agent.cli.parse_point import describe_point, reject_future_time
 from agent.cli.progress import progress
 from agent.decide.recovery.points import Reached, gap_warnings, generation_at
-from agent.etcd.files import bolt
-from agent.host.scratch import translate_copy_errors
 from agent.model.faults import Refused
 from agent.model.log_archive import AtTime, ChunkHeader, Point
 from agent.model.snapshot import IMPORTED_GENERATION, BackupInspection, Manifest, Origin
@@ -77,9 +75,7 @@ def replay_to(tasks: ArchiveTasks, point: Point) -> Iterator[ReplayedPoint]:
 
         tasks.release_free_pages(replay)
         reached = _describe_result(tasks, point, replayer, replay)
-        with translate_copy_errors("the replayed database"):
-            size_bytes = bolt.size_bytes(database.path)
-            contents = replace(bolt.backup_inspection(database.path), revision=database.revision)
+        size_bytes, contents = tasks.measure(replay)
         yield ReplayedPoint(reached, contents, store)
 
 

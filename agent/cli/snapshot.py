@@ -188,7 +188,7 @@ def _take(args: argparse.Namespace) -> int:
         with replay_with(settings, args.at) as replayed:
             return take_at(replayed, as_json=args.json)
     wired = wire(settings)
-    generation, status = _local_voter(wired)
+    generation, status = local_voter(wired)
     refuse_if_agent_is_busy(settings)
     return take(wired.tasks, generation, status.db_size_bytes, as_json=args.json)
 
@@ -440,7 +440,7 @@ def _prune_chunks(
 RESCUE_HINT = "the agents save the data of surviving members; `etcd-asg-agent plan` shows what they wait for"
 
 
-def _local_voter(wired: Wired) -> tuple[GenerationNumber, MemberStatus]:
+def local_voter(wired: Wired) -> tuple[GenerationNumber, MemberStatus]:
     """Return the generation and status of the local etcd. Raise Refused unless it is a voter of a working cluster.
 
     Data with another cluster ID was restored manually. It belongs to no generation, so no agent restores it on its own.

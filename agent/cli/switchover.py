@@ -64,15 +64,22 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
 
 
 def _switchover(args: argparse.Namespace) -> int:
-    """Transfer the leadership and print the result. A hold is reported, but does not prevent the transfer."""
     settings = load_settings(args)
     clients = operator_clients(settings)
+    return switchover_with(args, clients, partial(_with_spot_notice, settings, clients.me.instance))
+
+
+def switchover_with(
+    args: argparse.Namespace,
+    clients: OperatorClients,
+    with_spot_notice: Callable[[Sequence[Member]], frozenset[MemberId]],
+) -> int:
+    """Transfer the leadership and print the result. A hold is reported, but does not prevent the transfer."""
     switchover = Switchover(clients.etcd, partial(clients.clock.sleep, CHECK_PAUSE), clients.policy.preferred)
 
     fleet = _read_fleet(clients)
     membership = switchover.find_members(_client_urls(clients, fleet))
-    spot_interrupted = _with_spot_notice(settings, clients.me.instance, membership.voters)
-    transfer = switchover.run(membership, fleet, spot_interrupted, args.to)
+    transfer = switchover.run(membership, fleet, with_spot_notice(membership.voters), args.to)
 
     # The hold is read last, so that an S3 outage delays neither the transfer nor its message.
     if args.json:

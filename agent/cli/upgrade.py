@@ -12,7 +12,7 @@ from collections.abc import Callable, Iterator, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass, replace
 from functools import partial
-from typing import Protocol
+from typing import TYPE_CHECKING, Protocol
 from urllib.parse import urlsplit
 
 from agent.cli.config import add_settings_arguments, load_settings
@@ -52,6 +52,9 @@ from agent.settings.schema import Settings
 from agent.summary.document import summary_in
 from agent.summary.wording import PEER_TLS_FAILS, TLS_FAILS
 from agent.telemetry.plain import plain
+
+if TYPE_CHECKING:
+    from agent.daemon.wiring import OperatorClients
 
 EXIT_FAILED = 1
 
@@ -138,7 +141,11 @@ def _back(args: argparse.Namespace) -> int:
     from agent.daemon.wiring import operator_clients
 
     settings = load_settings(args)
-    clients, tls_problems = operator_clients(settings), _tls_problems(settings)
+    return back_with(args, operator_clients(settings), _tls_problems(settings))
+
+
+def back_with(args: argparse.Namespace, clients: OperatorClients, tls_problems: tuple[Problem, ...]) -> int:
+    """Begin, follow or cancel a downgrade."""
     pause = partial(clients.clock.sleep, clients.policy.patient_interval)
     driver = Downgrader(
         lambda: replace(read_cluster(clients), tls_problems=tls_problems), clients.etcd, clients.store, pause

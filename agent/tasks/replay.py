@@ -5,7 +5,7 @@ from __future__ import annotations
 import logging
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from pathlib import Path
 
 from agent.archive.expiry import expired_chunks
@@ -22,7 +22,7 @@ from agent.model.ids import GenerationNumber, InstanceId
 from agent.model.known import Unknown
 from agent.model.log_archive import ChunkHeader, UnreadEnd
 from agent.model.policy import Policy
-from agent.model.snapshot import Manifest, Origin, SnapshotName
+from agent.model.snapshot import BackupInspection, Manifest, Origin, SnapshotName
 from agent.tasks.runner import OnBytes
 
 log = logging.getLogger("agent.archive")
@@ -71,6 +71,12 @@ class ArchiveTasks:
     def release_free_pages(self, replay: Replay[ScratchDatabase]) -> None:
         """Defragment a result that is to be stored. Initial members with older agents would not."""
         defragment_copy(self.etcd.binary, replay.database.path, self.policy.quota_bytes)
+
+    def measure(self, replay: Replay[ScratchDatabase]) -> tuple[int, BackupInspection]:
+        """Return the bytes that storing the result uploads, and what a cluster would have that is restored from it."""
+        path, revision = replay.database.path, replay.database.revision
+        with translate_copy_errors("the replayed database"):
+            return bolt.size_bytes(path), replace(bolt.backup_inspection(path), revision=revision)
 
     def store_snapshot(
         self, replay: Replay[ScratchDatabase], generation: GenerationNumber, origin: Origin, on_bytes: OnBytes

@@ -95,7 +95,7 @@ class SimEtcd(Fake):
             downgrade_to=f"{dotted(downgrade)}.0" if tells_more and downgrade else "",
             errors=tuple(
                 ["etcdserver: no leader"] * (leader is None)
-                + [f"memberID:{each.member} alarm:{each.kind}" for each in sorted_alarms(data.lineage)]
+                + [f"memberID:{int(each.member)} alarm:{each.kind}" for each in sorted_alarms(data.lineage)]
             ),
         )
 

@@ -1,7 +1,7 @@
 """The guarantees, checked against the true state of every disk and log. Each violation raises `Broken`.
 
 1. Never two clusters. Once a generation's record is written, no older lineage accepts a write. At most one lineage that
-   is not superseded ever accepts one.
+   is not superseded ever accepts one. `command_promises` says where an operator may order otherwise.
 2. No more loss than the disks force. Every elected leader has all acknowledged writes (checked in `raft`). A new
    generation begins from the best state that was left (`best_state`). It starts empty only if the previous one
    accepted no write.
@@ -57,6 +57,8 @@ class Promises:
     # ---- (1) and (5): after every round
 
     def at_write(self, lineage: Lineage) -> None:
+        if lineage in self.sim.command_promises.replaced_alive:
+            return
         if lineage.superseded_at is not None:
             raise Broken(f"lineage {lineage.cluster_id} writes although a newer generation exists")
         others = [each for each in self.sim.lineages.values() if each.writes and each.superseded_at is None]
@@ -225,6 +227,8 @@ class Promises:
             self.may_be_set_aside(machine, "stops")
             return
         if machine.terminating and {each.id for each in machine.data.lineage.voters} == {machine.data.member}:
+            return
+        if self.sim.command_promises.may_stop(self.sim.agents[machine.id]):
             return
         if self.sim.tls.is_reload(machine):
             return  # a restart in place; `they_believe_each_other` and the tests check the rest

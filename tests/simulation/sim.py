@@ -49,6 +49,7 @@ from agent.model.versions import minor_of
 from agent.model.work import RestoreSource, TaskRunning
 from tests.simulation.agents import Agent
 from tests.simulation.archive_promises import ArchivePromises
+from tests.simulation.command_promises import CommandPromises
 from tests.simulation.fake_archive import StoredArchive
 from tests.simulation.fake_services import Faults
 from tests.simulation.fake_tls import Tls
@@ -126,6 +127,7 @@ class Sim:
         self.records: dict[GenerationNumber, GenerationRecord] = {}  # as written, even if deleted from the bucket
         self.raft, self.promises = Raft(self), Promises(self)
         self.archive, self.archive_promises = StoredArchive(self), ArchivePromises(self)
+        self.command_promises = CommandPromises(self)
         self.health = Health(self, launches_first)
         self.lineages: dict[str, Lineage] = {}
         self.born: set[MemberId] = set()
@@ -540,9 +542,9 @@ class Sim:
         ends += [LogEnd(each.raft_term, each.raft_index) for each in snapshots]
         return max(ends, default=LogEnd(0, 0))
 
-    def hold(self) -> None:
+    def hold(self, hold: Hold | None = None) -> None:
         self.held_since = self.held_since or self.now
-        self.objects["hold.json"] = (Hold("an operator", "a test", self.now).to_json(), self.now)
+        self.objects["hold.json"] = ((hold or Hold("an operator", "a test", self.now)).to_json(), self.now)
         self.tell("the cluster is held")
 
     def release(self) -> None:
@@ -572,7 +574,7 @@ class Sim:
             return
         if record.generation in self.records:
             raise Broken(f"generation {record.generation} is written a second time")
-        self.promises.at_creation(record)
+        (self.command_promises if record.nonce in self.command_promises.orders else self.promises).at_creation(record)
         self.records[record.generation] = record
         self._supersede()
         self.tell(f"generation {record.generation} begins, from {record.seed.source if record.seed else 'nothing'}")
@@ -788,8 +790,9 @@ class Sim:
         return acknowledged(self.current().committed)
 
     def acknowledged(self) -> set[Entry]:
-        """Return all writes that were ever acknowledged."""
-        return {each for lineage in self.lineages.values() for each in acknowledged(lineage.committed)}
+        """Return all writes that were ever acknowledged, except those that an operator's recovery gave up."""
+        ever = {each for lineage in self.lineages.values() for each in acknowledged(lineage.committed)}
+        return ever - self.command_promises.given_up()
 
     def writes(self) -> int:
         return sum(each.writes for each in self.lineages.values())

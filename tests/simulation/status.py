@@ -27,11 +27,11 @@ class Status:
     def refresh(self) -> Summary | None:
         clients = self.agent.clients
         ask = Witnesses(
-            clients.etcd, clients.bucket, SimCloud(self.agent), self._ask, clients.clock.wall, start=_at_once
+            clients.etcd, clients.bucket, SimCloud(self.agent), self.ask, clients.clock.wall, start=_at_once
         )
         return self.summariser.refresh(ask, watched=True)
 
-    def _ask(self, address: str) -> AgentAnswer:
+    def ask(self, address: str) -> AgentAnswer:
         sim = self.agent.sim
         machine = sim.at(f"http://{address}:9379")
         if machine is None or machine.hung_since is not None or not machine.reaches(self.agent.machine):

@@ -37,7 +37,7 @@ def kept_by(agent):
     alive = [each for each in sim.lineages.values() if each.superseded_at is None and _has_quorum(each, before)]
     yield
     after = working(sim)
-    if not agent.working_at_start <= before or not sim.desired or agent.memory.bucket.stopped:
+    if not agent.working_at_start <= before or not sim.desired or sim.command_promises.may_stop(agent):
         return
     for lineage in alive:
         had_to_stop = voters[id(lineage)] == len(lineage.voters) <= 2

@@ -1,0 +1,132 @@
+"""What an operator's commands may do beyond `promises`, and what they guarantee. It shares no code with them.
+
+An operator may give up writes, by naming the source of the next generation. With `--replace-living-cluster`, the
+replaced cluster may also take writes until its agents fence it, unless `--at` has said that it stopped them.
+
+1. Without that flag, no record is written while the cluster has a leader, and no old member takes a write afterwards.
+2. The next generation has exactly the named source. `--at REVISION` gives the state that the cluster had then.
+3. If `--at` stops a cluster, the archive has its last write, so that another `--at` can return to it.
+4. No revision is served twice, and no record is written beside a running member without an agent.
+5. A dry run changes nothing, and neither does a command that says so. A `recover` that fails either leaves the hold as
+   it was, or tells the operator to run `hold off`.
+"""
+
+from __future__ import annotations
+
+from argparse import Namespace
+from dataclasses import dataclass
+from typing import TYPE_CHECKING
+
+from agent.model.cluster import STOP_ALARM
+from agent.model.generation import REWRITTEN, GenerationRecord
+from agent.model.ids import GenerationNumber, InstanceId, Nonce
+from agent.model.log_archive import AtRevision
+from tests.simulation.logs import Entry, Lineage, acknowledged
+from tests.simulation.machines import START, Broken
+
+if TYPE_CHECKING:
+    from tests.simulation.agents import Agent
+    from tests.simulation.shell import Shell
+    from tests.simulation.sim import Sim
+
+UNMANAGED = InstanceId("unmanaged")
+STOPS = "`recover --at` stops the cluster"
+STILL_HELD = ("THE CLUSTER IS STILL ON HOLD", "THE CLUSTER MAY STILL REFUSE WRITES")
+
+
+@dataclass(frozen=True, slots=True)
+class Order:
+    """The request behind a record that `recover` writes."""
+
+    args: Namespace
+    stopped: Lineage | None  # the cluster whose writes it has stopped
+
+
+class CommandPromises:
+    def __init__(self, sim: Sim) -> None:
+        self.sim = sim
+        self.orders: dict[Nonce, Order] = {}  # by the record's nonce
+        self.replaced_alive: list[Lineage] = []
+        self.stopping: set[GenerationNumber | None] = set()  # that a hold of `recover --at` has named
+        self._replaced: list[Lineage] = []  # all that began before the last ordered generation
+        self._source: Entry | None = None  # of that generation
+
+    def given_up(self) -> set[Entry]:
+        """Return the acknowledged writes that the last source which an operator named does not have."""
+        return {each for one in self._replaced for each in acknowledged(one.committed)} - acknowledged(self._source)
+
+    def may_stop(self, agent: Agent) -> bool:
+        """Return whether `recover --at` has stopped this agent's generation, and the agent has not read the end."""
+        identity = agent.machine.identity
+        if identity is None or identity.generation not in self.stopping:
+            return False
+        hold, written_at = self.sim.objects.get("hold.json", ("", START))
+        return STOPS in hold or written_at >= agent.round_began or agent.memory.bucket.stopped is not None
+
+    def at_exclusion(self, generation: GenerationNumber, name: InstanceId) -> None:
+        """Take the operator's word that this instance, volume or member will never return."""
+        sim = self.sim
+        holders = [each.id for each in sim.machines.values() if each.data is not None and str(each.data.member) == name]
+        holders += [each.id for each in getattr(sim, "unmanaged", ())] if name == UNMANAGED else []
+        sim.promises.excluded_ids.update((generation, each) for each in (name, *holders))
+        sim.tell(f"{name} is excluded")
+
+    def at_order(self, shell: Shell, record: GenerationRecord) -> None:
+        """Note a record that a command is about to write. One that is only written anew has no exception."""
+        if record.cause.kind == "operator" and not record.filed_as and REWRITTEN not in record.cause.evidence:
+            self.orders[record.nonce] = Order(shell.args, shell.stopped)
+
+    def at_creation(self, record: GenerationRecord) -> None:
+        sim, order = self.sim, self.orders[record.nonce]
+        source = None if record.seed is None else sim.contents[record.seed.sha256]
+        alive = [each for each in sim.lineages.values() if each.superseded_at is None]
+        if order.stopped is not None:
+            self._can_return(order.stopped)
+        elif order.args.replace_living_cluster:
+            self.replaced_alive += alive
+        elif any(map(sim.leader, alive)):
+            raise Broken(f"generation {record.generation} replaces a living cluster without a warning")
+        self._has_the_named_source(order.args, record, source)
+        self._stands_alone(record, alive)
+        served = max((each.committed.revision for each in sim.lineages.values()), default=0)
+        if source is not None and record.seed.bump_revision and source.revision + record.seed.bump_revision <= served:
+            raise Broken(f"generation {record.generation} repeats revisions: {served} was served")
+        self._replaced, self._source = list(sim.lineages.values()), source
+
+    def _can_return(self, lineage: Lineage) -> None:
+        sim = self.sim
+        generation = sim.record_of(lineage).generation
+        if STOP_ALARM not in lineage.alarms:
+            raise Broken(f"`recover --at` replaces generation {generation}, which takes writes again")
+        saved = sim.archive_promises.restorable(generation, sim.now)
+        saved |= {each for _, content in sim.sound_snapshots() for each in acknowledged(content)}
+        if (missing := acknowledged(lineage.committed) - saved) and generation not in sim.archive.harmed:
+            raise Broken(f"`recover --at` undoes {len(missing)} writes of generation {generation} beyond return")
+
+    def _has_the_named_source(self, args: Namespace, record: GenerationRecord, source: Entry | None) -> None:
+        if args.source == "empty":
+            is_right = source is None or source.before is None
+        elif isinstance(args.at, AtRevision):
+            is_right = source is not None and source.revision == args.at.revision and not source.undone
+        elif (args.source or "").startswith("snapshots/"):
+            is_right = record.seed is not None and record.seed.manifest.startswith(args.source)
+        else:
+            is_right = source is not None
+        if not is_right:
+            raise Broken(f"generation {record.generation} does not begin with {args.source or args.at}")
+
+    def _stands_alone(self, record: GenerationRecord, alive: list[Lineage]) -> None:
+        for each in getattr(self.sim, "unmanaged", ()):
+            data = each.data
+            is_member = data is not None and data.lineage in alive and data.member in data.lineage.members
+            if is_member and each.running and not each.side:
+                raise Broken(f"generation {record.generation} is written beside the unmanaged {each.id}")
+
+    def at_exit(self, shell: Shell, command: str, args: Namespace, code: int, text: str) -> None:
+        says_so = any(each in text.lower() for each in ("nothing was changed", "nothing was done", "nothing to do"))
+        if shell.changes and (says_so or getattr(args, "dry_run", False)):
+            raise Broken(f"`{command}` has changed something, and says that it has not")
+        hold = self.sim.objects.get("hold.json", ("",))[0]
+        is_stopping = hold in shell.holds and STOPS in hold
+        if is_stopping and shell.alive and not any(each in text for each in STILL_HELD):
+            raise Broken("`recover --at` leaves the cluster on hold, and does not say so")

@@ -1,0 +1,158 @@
+"""The commands that an operator types: the real parser and the real logic, on the fakes of `shell`.
+
+A command runs to its end, and the time that it needs passes. It is confirmed as by `--yes`. What it prints goes into
+the story. `command_promises` checks what it has done.
+"""
+
+from __future__ import annotations
+
+import io
+import sys
+from argparse import Namespace
+from collections.abc import Callable, Sequence
+from contextlib import nullcontext, redirect_stderr, redirect_stdout
+from dataclasses import dataclass
+from functools import lru_cache, partial
+from types import SimpleNamespace
+from typing import TYPE_CHECKING
+
+from agent.cli import hold, recover, snapshot, switchover, upgrade
+from agent.cli.main import EXIT_FAILED, EXIT_INTERRUPTED, parser_for
+from agent.cli.replay_point import replay_to
+from agent.decide.recovery.source_checks import Access
+from agent.model.faults import CallError
+from agent.model.ids import InstanceId
+from tests.simulation.machines import Broken, Crash
+from tests.simulation.shell import ArchiveTasks, CommandFaults, Shell, SnapshotTasks
+from tests.simulation.status import Status
+
+if TYPE_CHECKING:
+    from tests.simulation.sim import Sim
+
+PROGRAM, WHO = "etcd-asg-agent", "an operator"
+EXIT_NO_LOGIN = 255
+"""That of ssh, for an instance that does not run or hangs."""
+
+_parser = lru_cache(lambda command: parser_for([command]))
+
+
+@dataclass(frozen=True, slots=True)
+class Ended:
+    code: int
+    text: str  # all that it printed
+
+
+def type_command(sim: Sim, words: Sequence[str], on: InstanceId | None = None) -> int:
+    """Run the command on this instance, or else on the operator's own machine. Return its exit code."""
+    return run_command(sim, words, on).code
+
+
+def run_command(
+    sim: Sim, words: Sequence[str], on: InstanceId | None = None, faults: CommandFaults | None = None
+) -> Ended:
+    words = tuple(words[words[0] == "sudo" :])
+    sim.tell(f"the operator types `{' '.join(words)}`{f' on {on}' if on else ''}")
+    if on is not None and (not sim.machines[on].up or sim.machines[on].hung_since is not None):
+        return Ended(EXIT_NO_LOGIN, "")
+    if words[0] == "systemctl":
+        return _systemctl(sim, words, on)
+    run = next((each for name, each in COMMANDS.items() if words[: 1 + len(name)] == (PROGRAM, *name)), None)
+    if run is None:
+        raise Broken(f"`{' '.join(words)}` is not simulated")
+    args, shell, screen = _parsed(words), Shell(sim, on, faults), _Screen(sim)
+    shell.args = args
+    sim.in_turn.append(shell)
+    try:
+        with redirect_stdout(screen), redirect_stderr(screen):
+            code = _exit_code(partial(run, shell, args))
+    finally:
+        sim.in_turn.remove(shell)
+    sim.tell(f"`{words[1]}` exits with {code}")
+    sim.command_promises.at_exit(shell, words[1], args, code, screen.getvalue())
+    sim.check()
+    return Ended(code, screen.getvalue())
+
+
+def _parsed(words: Sequence[str]) -> Namespace:
+    try:
+        with redirect_stderr(io.StringIO()) as complaint:
+            return _parser(words[1]).parse_args(words[1:], Namespace())
+    except SystemExit:
+        raise Broken(f"`{' '.join(words)}` cannot be typed: {complaint.getvalue()}") from None
+
+
+def _exit_code(run: Callable[[], int]) -> int:
+    try:
+        return run()
+    except CallError as trouble:
+        sys.stderr.write(f"{PROGRAM}: {trouble}\n")
+        return EXIT_FAILED
+    except Crash:
+        return EXIT_INTERRUPTED
+
+
+class _Screen(io.StringIO):
+    def __init__(self, sim: Sim) -> None:
+        super().__init__()
+        self.sim = sim
+
+    def write(self, text: str) -> int:
+        for line in filter(None, text.splitlines()):
+            self.sim.tell(f"  | {line}")
+        return super().write(text)
+
+
+def _systemctl(sim: Sim, words: Sequence[str], on: InstanceId | None) -> Ended:
+    if on is None or words[1:] not in ((verb, PROGRAM) for verb in ("start", "restart")):
+        raise Broken(f"`{' '.join(words)}` is not simulated{'' if on else ' without an instance'}")
+    if words[1] == "restart" or on not in sim.agents:
+        sim.kill_agent(on)
+    return Ended(0, "")
+
+
+def _hold(shell: Shell, args: Namespace) -> int:
+    return hold.hold_with(args, lambda: shell.tools.bucket, WHO, shell.tools.clock)
+
+
+def _recover(shell: Shell, args: Namespace) -> int:
+    args.yes = True
+    here = recover.ThisMachine(
+        access=Access(),
+        keeps_volumes=getattr(shell.sim, "keeps", False),
+        ask_agent=Status(shell).ask,
+        read_replaced=lambda _: None,
+        replay=partial(replay_to, ArchiveTasks(shell)),
+        sources=lambda: nullcontext(shell.sources()),
+    )
+    return recover.recover_with(args, shell.tools, here, WHO, asks=None)
+
+
+def _switchover(shell: Shell, args: Namespace) -> int:
+    def with_spot_notice(voters):
+        noticed = {name for name, each in shell.sim.agents.items() if each.machine.notice is not None}
+        return frozenset(each.id for each in voters if each.name in noticed)
+
+    return switchover.switchover_with(args, shell.tools, with_spot_notice)
+
+
+def _upgrade_back(shell: Shell, args: Namespace) -> int:
+    return upgrade.back_with(args, shell.tools, tls_problems=())
+
+
+def _snapshot_take(shell: Shell, args: Namespace) -> int:
+    if args.at is not None:
+        with replay_to(ArchiveTasks(shell), args.at) as replayed:
+            return snapshot.take_at(replayed, as_json=args.json)
+    if shell.on is None:
+        raise Broken("`snapshot take` needs an instance")
+    generation, _ = snapshot.local_voter(SimpleNamespace(clients=shell.clients, policy=shell.policy, me=shell.tools.me))
+    return snapshot.take(SnapshotTasks(shell), generation, 1, as_json=args.json)
+
+
+COMMANDS: dict[tuple[str, ...], Callable[[Shell, Namespace], int]] = {
+    ("hold",): _hold,
+    ("recover",): _recover,
+    ("switchover",): _switchover,
+    ("upgrade", "back"): _upgrade_back,
+    ("snapshot", "take"): _snapshot_take,
+}

@@ -1,0 +1,370 @@
+"""The process of one command that an operator has typed, with fakes for the clients that only commands have.
+
+It runs on an instance, or on the operator's own machine. While it sleeps or waits for a slow request, all else goes on.
+A database file is the digest under which `Sim.contents` has its log.
+"""
+
+from __future__ import annotations
+
+from argparse import Namespace
+from collections.abc import Callable, Iterable, Iterator
+from contextlib import contextmanager
+from dataclasses import dataclass, replace
+from datetime import timedelta
+from pathlib import Path
+from types import SimpleNamespace
+from typing import TYPE_CHECKING
+
+from agent.archive.replay import Replay, Replayer
+from agent.bucket.snapshot_stream import Uploaded
+from agent.cli.recover_sources import OpenedSource, Sources
+from agent.decide.recovery.report import RecoveryReport
+from agent.etcd.files import bolt
+from agent.etcd.files.empty_database import empty_snapshot
+from agent.host.operators_data import Copy
+from agent.model.cluster import Alarm, Member
+from agent.model.ebs import CREATED_FOR_TAG, RETIRED_TAG, Attachment, EbsVolume, VolumeSize, VolumeState
+from agent.model.faults import Refused, Unavailable, Unusable, try_read
+from agent.model.generation import Exclusion, GenerationRecord
+from agent.model.hold import Hold
+from agent.model.ids import ClientUrl, GenerationNumber, InstanceId, PeerUrl, VolumeId
+from agent.model.known import Unknown, UnknownReason
+from agent.model.members import LogEnd
+from agent.model.observation import OPERATOR
+from agent.model.snapshot import BackupInspection, ImportKind, Manifest, Origin, Rescued, SnapshotName
+from agent.model.versions import Minor, can_bump_revisions, dotted
+from agent.model.work import TakeSnapshot
+from tests.simulation.agents import Agent
+from tests.simulation.fake_archive import SimChunks, SimDatabase, replayer
+from tests.simulation.fake_bucket import SimBucket
+from tests.simulation.fake_etcd import SimEtcd, entry_of
+from tests.simulation.fake_host import SimTaskRunner
+from tests.simulation.fake_services import Fake, Faults, SimClock, SimCloud, SimMetadata
+from tests.simulation.logs import DataDir, Entry, Lineage
+from tests.simulation.machines import START, Broken, Crash, Machine, number
+
+if TYPE_CHECKING:
+    from tests.simulation.sim import Sim
+
+LONGEST = timedelta(hours=1)
+"""A command that still waits after this time hangs."""
+
+COPIES = "/mnt/"
+"""`/mnt/NAME` is a copy of the data directory of the machine or the volume with that name."""
+
+
+@dataclass
+class CommandFaults(Faults):
+    """`die_in_archive` counts the moments until Ctrl-C: before each request to S3 or etcd, and after each write."""
+
+    is_killed: bool = False  # it gets SIGKILL then, and cleans nothing up
+    patience: timedelta | None = None  # the operator interrupts a command that has run this long
+
+
+class Shell(Agent):
+    """`tools` stands for `OperatorClients`. On an instance, a service that fails for its agent fails here too."""
+
+    def __init__(self, sim: Sim, on: InstanceId | None = None, faults: CommandFaults | None = None) -> None:
+        self.on, self.began = on, sim.now
+        self.changes = 0  # writes that took effect, except those of snapshots
+        self.args = Namespace()
+        self.holds: list[str] = []  # those that it has written
+        self.stopped: Lineage | None = None  # the cluster in which it has raised an alarm
+        self.retired: frozenset[VolumeId] = frozenset()  # the volumes with that tag
+        self._machine = sim.machines[on] if on else Machine(OPERATOR.instance, "10.0.100.1", "z0", None, START)
+        if on is None:
+            self._machine.etcd = max((each.etcd for each in sim.machines.values()), default=sim.image)
+        super().__init__(sim, self._machine.id)
+        self.faults = faults or CommandFaults()
+        if on in sim.agents:
+            there = sim.agents[on].faults
+            self.faults = replace(self.faults, refuse=there.refuse, down=there.down, garbled=there.garbled)
+        self._begin_round()
+
+    @property
+    def machine(self) -> Machine:
+        return self._machine
+
+    def _create_clients(self) -> None:
+        super()._create_clients()
+        bucket = _Bucket(self, for_archive=True)  # unlike a round, a command has several effects
+        self.tools = SimpleNamespace(
+            bucket=bucket,
+            store=_Store(self, bucket),
+            chunks=SimChunks(self.sim, bucket),
+            policy=self.policy,
+            clock=_Clock(self),
+            me=OPERATOR if self.on is None else SimMetadata(self).me(),
+            cloud=self.cloud,
+            etcd=_Etcd(self, for_archive=True),
+            peer_url=lambda ip: PeerUrl(f"http://{ip}:2380"),
+            ebs=_Ebs(self),
+            can_bump_revisions=lambda: can_bump_revisions(self.machine.etcd),
+        )
+
+    def sources(self) -> Sources:
+        return _Sources(Path("/nowhere"), self, self.tools.etcd, self.tools.store, self.tools.me.instance, None)
+
+
+class _Command(Fake):
+    """Counts the changes, and ends the process with its instance or at a kill."""
+
+    agent: Shell
+
+    def begin_request(self) -> float:
+        self.agent.alive &= self.machine.up and self.machine.hung_since is None
+        with self._dying():
+            return super().begin_request()
+
+    def write(self, effect: Callable[[], None]) -> None:
+        def counted() -> None:
+            effect()
+            self.agent.changes += 1
+
+        with self._dying():
+            super().write(counted)
+
+    @contextmanager
+    def _dying(self) -> Iterator[None]:
+        try:
+            yield
+        except Crash:
+            self.agent.alive &= not self.agent.faults.is_killed
+            raise
+
+
+class _Clock(SimClock):
+    def sleep(self, duration: timedelta) -> None:
+        shell = self.agent
+        self.sim.run(duration.total_seconds())
+        if self.sim.now - shell.began > (shell.faults.patience or LONGEST):
+            if shell.faults.patience is None:
+                raise Broken("the command does not end")
+            shell.faults.patience = None
+            raise Crash
+
+
+class _Bucket(_Command, SimBucket):
+    def put_on_hold(self, hold: Hold) -> None:
+        self.agent.holds.append(hold.to_json())
+        self.sim.command_promises.stopping.add(hold.stops_generation)
+        self.write(lambda: self.sim.hold(hold))
+
+    def release(self, who: str, why: str, when: object) -> None:
+        self.write(self.sim.release)
+
+    def exclude(self, generation: GenerationNumber, exclusion: Exclusion) -> bool:
+        return self._once(
+            f"generations/{generation:06d}/excluded/{exclusion.key}",
+            exclusion.to_json(),
+            Exclusion.from_json,
+            exclusion.__eq__,
+            lambda: self.sim.command_promises.at_exclusion(generation, exclusion.instance),
+        )
+
+    def create_generation(self, record: GenerationRecord) -> bool:
+        self.sim.command_promises.at_order(self.agent, record)
+        return super().create_generation(record)
+
+    def generations(self) -> tuple[GenerationRecord | Unknown, ...]:
+        found = {each: try_read(lambda each=each: self._record(each)) for each in self._numbers()}
+        valid = [each for each in found.values() if isinstance(each, GenerationRecord)]
+        shown = {n: each for n, each in found.items() if not any(one.generation <= n <= one.number for one in valid)}
+        shown |= {each.generation: each for each in reversed(valid)}
+        return tuple(each for _, each in sorted(shown.items()) if each is not None)
+
+
+class _Etcd(_Command, SimEtcd):
+    def raise_alarm(self, endpoint: ClientUrl, alarm: Alarm) -> None:
+        def effect() -> None:
+            self.agent.stopped = self._leader(endpoint)[1].lineage
+            self.agent.stopped.alarms.add(alarm)
+
+        self.write(effect)
+
+    def count_keys(self, endpoint: ClientUrl, revision: int) -> int:
+        self.read()
+        self._leader(endpoint)
+        return 0
+
+    def local_members(self, endpoint: ClientUrl) -> tuple[Member, ...]:
+        self.read()
+        return tuple(each for _, each in sorted(self._voter(endpoint)[1].members.items()))
+
+    def snapshot(self, endpoint: ClientUrl) -> Iterator[bytes]:
+        self.read()
+        machine, applied = self._voter(endpoint)
+        yield _file_of(self.sim, machine.data, applied).name.encode()
+
+    def enable_downgrade(self, endpoint: ClientUrl, to: Minor) -> None:
+        def effect() -> None:
+            lineage = self._leader(endpoint)[1].lineage
+            if lineage.downgrade_to is not None:
+                raise Refused("etcdserver: cluster has a downgrade job in progress")
+            if lineage.version != (to[0], to[1] + 1):
+                raise Refused("etcdserver: invalid downgrade target version")
+            lineage.downgrade_to = to
+
+        self.write(effect)
+
+
+class _Ebs(SimCloud):
+    def listed(self) -> tuple[EbsVolume, ...]:
+        self.read()
+        return tuple(
+            EbsVolume(
+                volume,
+                owner.zone,
+                VolumeState.IN_USE if owner.exists else VolumeState.AVAILABLE,
+                VolumeSize("gp3", 20),
+                START,
+                {CREATED_FOR_TAG: owner.id, **({RETIRED_TAG: "true"} if volume in self.agent.retired else {})},
+                (Attachment(owner.id, "/dev/sdf"),) if owner.exists else (),
+            )
+            for volume, owner in sorted(getattr(self.sim, "machine_of", {}).items())
+        )
+
+
+class _Store:
+    """`SnapshotStore`."""
+
+    def __init__(self, shell: Shell, bucket: _Bucket) -> None:
+        self.sim, self.bucket, self.uploads = shell.sim, bucket, _Uploads(shell, for_archive=True)
+
+    def verify(self, manifest: Manifest, on_bytes: object = None) -> None:
+        if self.bucket._get(manifest.name.data_key) != manifest.sha256:
+            raise Unusable(f"{manifest.name} does not match its manifest")
+
+    def inspect(self, backup: Manifest | str, on_bytes: object = None) -> BackupInspection:
+        if isinstance(backup, str):
+            raise Broken("files in other buckets are not simulated")
+        self.verify(backup)
+        return BackupInspection(backup.size_bytes, backup.name.revision)
+
+    def upload(self, name: SnapshotName, blobs: Iterable[bytes], on_bytes: object = None) -> Uploaded:
+        file = b"".join(blobs)
+        digest = f"{number(name, file):064x}"
+        if file == b"".join(empty_snapshot()):
+            self.sim.contents[digest], self.sim.alarmed[digest] = Entry(1, 1, {}, 1, None), frozenset()
+        else:
+            digest = file.decode().partition("-")[0]
+        self._put(name.data_key, digest)
+        return Uploaded(1, digest, 1)
+
+    def commit(self, manifest: Manifest) -> None:
+        self._put(manifest.name.manifest_key, manifest.to_json())
+
+    def _put(self, key: str, text: str) -> None:
+        if not self.uploads._once(key, text, str, text.__eq__):
+            raise Unavailable(UnknownReason.FAILED, f"{key} exists")
+
+
+class _Uploads(_Command, SimBucket):
+    def write(self, effect: Callable[[], None]) -> None:
+        with self._dying():
+            SimBucket.write(self, effect)
+
+
+def _file_of(sim: Sim, data: DataDir, content: Entry) -> Path:
+    """Return a database with this content. Its name is its digest, and the version of its format."""
+    digest = f"{number('copy', len(sim.contents)):064x}"
+    sim.contents[digest], sim.alarmed[digest] = content, frozenset(data.lineage.alarms)
+    return Path(f"{digest}-{dotted(data.version) if data.version != (0, 0) else ''}")
+
+
+class _Sources(Sources):
+    """The real sources, without their files. `replays` is the shell."""
+
+    def open(self, text: str, report: RecoveryReport) -> OpenedSource | None:
+        if text.startswith(COPIES):
+            return self._opened(text, self._copy_path(Path(text)), report)
+        return super().open(text, report) if text.startswith("http") else None
+
+    def _copy_path(self, path: Path) -> Copy:
+        sim = self.replays.sim
+        machine = sim.machines.get(path.name) or getattr(sim, "machine_of", {}).get(path.name)
+        data = machine and machine.data
+        if data is None or data.appended is None or data.damaged or data.bad_page or machine.running:
+            raise Refused(f"{path} is no sound data directory of a stopped etcd", UnknownReason.OURS)
+        copy = self._copy_of(_file_of(sim, data, data.appended), ImportKind.DATA_DIRECTORY)
+        members = tuple(each for _, each in sorted(data.appended.members.items()))
+        return replace(copy, cluster_id=data.lineage.cluster_id, identity=machine.identity, members=members)
+
+    def _copy_file(self, what: str, pieces: Iterable[bytes]) -> Copy:
+        return self._copy_of(Path(b"".join(pieces).decode()), ImportKind.SNAPSHOT_FILE)
+
+    def _copy_of(self, file: Path, kind: ImportKind) -> Copy:
+        last = self._content(file)
+        members = tuple(entry_of(each) for _, each in sorted(last.members.items()))
+        original = bolt.Contents(last.index, last.term, last.revision, members, frozenset())
+        return Copy(file, kind, original, LogEnd(*last.position))
+
+    def _content(self, file: Path) -> Entry:
+        return self.replays.sim.contents[file.name.partition("-")[0]]
+
+    def _measure(self, database: Path) -> tuple[int, BackupInspection, str | None]:
+        return 1, BackupInspection(1, self._content(database).revision), database.name.partition("-")[2] or None
+
+    def _as_snapshot(self, database: Path) -> Iterator[bytes]:
+        yield database.name.encode()
+
+
+@dataclass(slots=True)
+class _Replayed(SimDatabase):
+    etcd_version: str = ""
+
+
+class ArchiveTasks:
+    """`agent.tasks.replay.ArchiveTasks`, around the real replayer."""
+
+    def __init__(self, shell: Shell) -> None:
+        self.shell, self.sim, self.bucket = shell, shell.sim, shell.tools.bucket
+        self.clock, self.chunks, self.records = shell.tools.clock, shell.tools.chunks, self.bucket.generations
+
+    @contextmanager
+    def replayer(self, on_bytes: object) -> Iterator[Replayer[SimDatabase]]:
+        bucket = self.bucket
+        real = replayer(
+            self.sim, self.chunks, bucket.snapshots(), bucket.manifest, self.shell.machine.etcd, bucket.read
+        )
+
+        def load(base: Manifest) -> SimDatabase:
+            found = real.load(base)
+            parts = (found.archive, found.content, found.index, found.revision)
+            return _Replayed(*parts, before_stage=found.before_stage, etcd_version=base.etcd_version)
+
+        yield replace(real, load=load)
+
+    def release_free_pages(self, replay: Replay[SimDatabase]) -> None:
+        self.sim.archive_promises.at_replay(replay)
+
+    def measure(self, replay: Replay[SimDatabase]) -> tuple[int, BackupInspection]:
+        return 1, BackupInspection(1, replay.database.revision)
+
+    def store_snapshot(
+        self, replay: Replay[SimDatabase], generation: GenerationNumber, origin: Origin, on_bytes: object
+    ) -> Manifest:
+        base, store = replay.base, self.shell.tools.store
+        name = SnapshotName(generation, replay.database.revision, self.clock.wall().replace(microsecond=0))
+        digest = f"{number('replay', len(self.sim.contents)):064x}"
+        self.sim.contents[digest], self.sim.alarmed[digest] = replay.database.content, self.sim.alarmed[base.sha256]
+        store.upload(name, [digest.encode()])
+        term = base.raft_term if replay.header is None else replay.header.end.term
+        place = {"raft_term": term, "raft_index": replay.index, "member_id": None, "replayed": replay.facts}
+        manifest = replace(base, name=name, origin=origin, instance=self.shell.name, sha256=digest, **place)
+        store.commit(manifest)
+        return manifest
+
+
+class SnapshotTasks(SimTaskRunner):
+    """`agent.tasks.snapshots.SnapshotTasks`: the steps of an agent's task, run by the command."""
+
+    def take(self, generation: GenerationNumber, origin: Origin, rescued: Rescued | None, on_bytes: object) -> Manifest:
+        steps = self._take(TakeSnapshot(generation=generation, origin=origin, rescued=rescued))
+        while True:
+            self.agent.tools.bucket.begin_request()
+            try:
+                seconds = next(steps)
+            except StopIteration as done:
+                return done.value
+            self.agent.tools.clock.sleep(timedelta(seconds=seconds))

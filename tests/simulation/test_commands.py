@@ -1,0 +1,138 @@
+"""The operators' commands, typed into the simulation."""
+
+from __future__ import annotations
+
+import re
+
+import pytest
+
+from tests.simulation.commands import Ended, run_command, type_command
+from tests.simulation.kept import KeptSim
+from tests.simulation.logs import acknowledged, holds
+from tests.simulation.machines import Broken
+from tests.simulation.shell import CommandFaults
+from tests.simulation.sim import Sim
+
+ALIVE = "--replace-living-cluster"
+
+
+def typed(sim: Sim, line: str, on: str | None = None, **faults) -> Ended:
+    return run_command(sim, ("etcd-asg-agent", *line.split()), on, CommandFaults(**faults))
+
+
+def serving(kind: type[Sim] = Sim, seed: int = 1, **choices) -> Sim:
+    sim = kind(seed, has_status=True, **choices)
+    sim.run_until(sim.whole, within=300)
+    sim.run(20)
+    return sim
+
+
+def becomes(sim: Sim, generation: int) -> None:
+    sim.run_until(lambda: max(sim.records) == generation and sim.whole(), within=300)
+
+
+def test_what_cannot_be_typed_is_a_fault_of_the_advice() -> None:
+    sim = Sim(1)
+    for words in ("etcd-asg-agent recover --exclude", "etcd-asg-agent lab demo", "reboot"):
+        with pytest.raises(Broken):
+            type_command(sim, words.split())
+
+
+def test_hold_needs_a_reason_and_ends_with_off() -> None:
+    sim = serving()
+    assert (typed(sim, "hold on").code, sim.held_since) == (2, None)
+    assert (typed(sim, "hold on --why test").code, sim.held_since) == (0, sim.now)
+    assert (typed(sim, "hold off").code, sim.held_since) == (0, None)
+
+
+def test_systemctl_starts_a_stopped_agent_and_leaves_a_running_one() -> None:
+    sim = serving()
+    stopped, running, _ = sim.live()
+    sim.stop_agent(stopped)
+    before = sim.agents[running]
+    for each in (stopped, running):
+        assert type_command(sim, ("systemctl", "start", "etcd-asg-agent"), each) == 0
+    assert stopped in sim.agents
+    assert sim.agents[running] is before
+
+
+@pytest.mark.parametrize("kind", [Sim, KeptSim])
+def test_exclusions_are_refused_while_the_cluster_serves_and_end_the_wait_for_stopped_voters(kind: type[Sim]) -> None:
+    sim = serving(kind)
+    one, two, _ = sim.live()
+    names = [one, two, *(sim.machines[each].volume for each in (one, two) if kind is KeptSim)]
+    line = "recover" + "".join(f" --exclude {each}" for each in names)
+    assert typed(sim, line).code == 1
+    for each in (one, two):
+        sim.stop(each)
+        sim.launch()
+    sim.run(60)
+    assert typed(sim, line).code == 0
+    becomes(sim, 2)
+
+
+@pytest.mark.parametrize("source", ["latest", "empty"])
+def test_a_living_cluster_is_replaced_only_with_the_flag(source: str) -> None:
+    sim = serving()
+    saved = sim.contents[sim.newest_manifest().sha256]
+    assert ALIVE in typed(sim, f"recover --from {source}").text
+    assert max(sim.records) == 1
+    assert typed(sim, f"recover --from {source} {ALIVE}").code == 0
+    becomes(sim, 2)
+    assert holds(sim.current().committed, saved) == (source == "latest")
+    assert sim.kept() == sim.acknowledged()
+
+
+def test_at_goes_to_the_point_and_the_printed_command_returns() -> None:
+    sim = serving(archive_interval=1.0)
+    old, point = sim.current(), sim.current().last_acknowledged
+    sim.run(10)
+    ended = typed(sim, f"recover --at {point.revision} {ALIVE}", sim.live()[0])
+    assert ended.code == 0
+    becomes(sim, 2)
+    assert acknowledged(sim.current().first) == acknowledged(point) < acknowledged(old.committed)
+
+    sim.run(20)
+    assert typed(sim, f"{re.search('`(recover --at [^`]+)` returns', ended.text)[1]} {ALIVE}").code == 0
+    becomes(sim, 3)
+    assert acknowledged(sim.current().first) == acknowledged(old.committed)
+
+
+def test_a_stopped_members_directory_keeps_what_no_snapshot_has() -> None:
+    sim = serving()
+    written, leader = sim.kept(), sim.leader_agent().name
+    for each in sim.live():
+        sim.stop(each)
+    for _ in range(3):
+        sim.launch()
+    sim.run(30)
+    assert typed(sim, f"recover --from /mnt/{leader} {ALIVE}").code == 0
+    becomes(sim, 2)
+    assert written <= sim.kept()
+
+
+def test_switchover_moves_the_leadership() -> None:
+    sim = serving()
+    other = next(each for each in sim.live() if each != sim.leader_agent().name)
+    assert typed(sim, f"switchover --to {other}").code == 0
+    assert sim.leader_agent().name == other
+
+
+def test_snapshot_take_stores_the_present_or_a_point() -> None:
+    sim = serving(archive_interval=1.0)
+    point = sim.current().last_acknowledged
+    assert typed(sim, "snapshot take", sim.leader_agent().name).code == 0
+    assert holds(sim.contents[sim.newest_manifest().sha256], point)
+    assert typed(sim, f"snapshot take --at {point.revision}").code == 0
+    assert [each.revision for name, each in sim.sound_snapshots() if not name.generation] == [point.revision]
+
+
+def test_upgrade_back_ends_once_the_older_etcd_is_rolled_out_and_has_a_snapshot() -> None:
+    sim = serving(image="3.6.18")
+    assert typed(sim, "upgrade back --to 3.5 --no-wait").code == 0
+    for each in sim.live():
+        sim.machines[each].etcd = "3.5.30"
+        sim.reboot(each)
+        sim.run(30)
+    assert "Done: every member runs etcd 3.5" in typed(sim, "upgrade back --to 3.5").text
+    assert sim.kept() == sim.acknowledged()
