@@ -10,30 +10,46 @@ import hashlib
 import random
 import re
 import time
-from collections.abc import Callable, Iterator, Mapping
+from collections.abc import Callable, Collection, Iterator, Mapping
 from dataclasses import dataclass, replace
 from datetime import timedelta
+from typing import Any
 
 from agent.model.cluster import voter_target
 from agent.model.policy import Policy
+from tests.simulation.archive_faults import ArchiveFaults
+from tests.simulation.ending import comes_to_an_end
+from tests.simulation.features import HANDOVERS, Feature, features_of
+from tests.simulation.handover_faults import HandoverFaults
+from tests.simulation.kept import KeptMixedSim, KeptSim
 from tests.simulation.machines import Broken
-from tests.simulation.scenarios import becomes_whole, keep_little
+from tests.simulation.scenarios import keep_little
 from tests.simulation.sim import Sim
-from tests.simulation.walk import ARCHIVE_FAULTS, FAULTS, HUNG_FAULTS, TLS_FAULTS, Step, Walk, draw
+from tests.simulation.tls_faults import FilesFaults
+from tests.simulation.unmanaged import MixedSim, Naming
+from tests.simulation.version_faults import UPGRADABLE, VersionFaults
+from tests.simulation.volume_faults import VolumeFaults
+from tests.simulation.walk import FAULTS, WITHIN, HungFaults, Step, Walk, draw
 
-WITHIN = 900
-"""Seconds to become whole after a walk: two join timeouts, etcd's back-off, a recovery and the agents' waits."""
+PARTS: Mapping[Feature, type[Walk]] = {
+    Feature.VERSIONS: VersionFaults,
+    Feature.ADOPT: HandoverFaults,
+    Feature.RELEASE: HandoverFaults,
+    Feature.KEPT: VolumeFaults,
+    Feature.ARCHIVE: ArchiveFaults,
+    Feature.FILES: FilesFaults,
+    Feature.LAUNCHES_FIRST: HungFaults,
+}
+"""What each feature adds to a walk. An earlier part overrides a later one, and begins after it."""
 
 STEPS = 20
-"""The length of a walk. Shorter walks meet each fault in a healthier cluster, and cost less."""
+"""The faults of a walk, before its features add theirs. Shorter walks meet each fault in a healthier cluster."""
 
-ARCHIVE_INTERVALS = (0, 1, 3, 10, 10)
+ARCHIVE_INTERVALS = (1, 3, 10, 10)
 """Seconds. Longer intervals than the default cost less time, and leave more entries unshipped."""
 
 CATCHES_UP_WITHIN = 420
 """Seconds for the log archive after a walk: the longest pause after a denial, a takeover and a snapshot."""
-
-NEAR_THE_ARCHIVE = ("bad_weather", "isolate", "kill_agent", "lose", "pause_agent", "reboot", "rot", "set_clock")
 
 SETTINGS = ("replace_unhealthy", "protect_voters", "target_groups")
 """Agent settings that are off by default."""
@@ -51,86 +67,98 @@ class Trial:
     """The fleet and walk of one seed. Only a `fatal` walk may destroy a quorum of the disks."""
 
     seed: int
-    instances: int
-    groups: int
-    settings: frozenset[str]  # of `SETTINGS`, those that are on
-    fatal: float
-    settles: bool  # the cluster is whole before the walk begins
-    steps: tuple[Step, ...]
+    features: frozenset[Feature] = frozenset()
+    steps: tuple[Step, ...] = ()
+    instances: int = 3
+    groups: int = 1
+    settings: frozenset[str] = frozenset()  # of `SETTINGS`, those that are on
+    fatal: float = 0.0
+    settles: bool = True  # the cluster is whole before the walk begins
+    on_root: bool = False  # etcd's data is on the root volume
     archive_interval: float = 0.0  # seconds; 0: no log archive
-    without_archive: frozenset[str] = frozenset()  # instances with an older agent
+    older: frozenset[str] = frozenset()  # instances with an older agent
     keeps_little: bool = False  # snapshots are frequent, and few are kept
     is_busy: bool = False  # see `Sim.keep_busy`
-    launches_first: bool = False  # see `Health`
     hung_grace: timedelta | None = None
-    operators_files: bool = False  # the TLS mode `files`
 
     def tune(self, policy: Policy) -> Policy:
         return replace(keep_little(policy) if self.keeps_little else policy, hung_grace=self.hung_grace)
 
 
-def trial_of(seed: int, steps: int = STEPS) -> Trial:
-    chance = random.Random(f"trial {seed}")
-    instances, settles = chance.choice((1, 2, 3, 3, 3, 4, 5, 6, 7)), chance.random() < 0.75
-    groups, settings = chance.choice((1, 1, 3)), frozenset(each for each in SETTINGS if chance.random() < 0.2)
-    trial = Trial(seed, instances, groups, settings, 0.5 if seed % 2 else 0.0, settles, draw(chance, steps))
-    return _with_certificates(with_hangs(_with_archive(trial, random.Random(f"archive {seed}"))))
-
-
-def _with_more(trial: Trial, chance: random.Random, count: int, faults: Mapping[str, int]) -> Trial:
-    steps = list(trial.steps)
-    for step in draw(chance, count, faults):
-        steps.insert(chance.randint(0, len(steps)), step)
-    return replace(trial, steps=tuple(steps))
-
-
-def _with_certificates(trial: Trial) -> Trial:
-    """Give a fifth of the trials certificates that expire, and authorities that change."""
-    chance = random.Random(f"certificates {trial.seed}")
-    if chance.random() >= 0.2:
-        return trial
-    return replace(_with_more(trial, chance, 3, TLS_FAULTS), operators_files=True)
-
-
-def with_hangs(trial: Trial) -> Trial:
-    """Let instances hang in a fifth of the trials. Most of these have groups that launch first."""
-    chance = random.Random(f"hangs {trial.seed}")
-    if chance.random() >= 0.2:
-        return trial
-    trial = _with_more(trial, chance, chance.randint(1, 2), HUNG_FAULTS)
-    grace = chance.choice((None, timedelta(minutes=1), timedelta(minutes=1)))
-    return replace(trial, launches_first=chance.random() < 0.8, hung_grace=grace)
-
-
-def _with_archive(trial: Trial, chance: random.Random) -> Trial:
-    """Turn the log archive on in most trials, and add its faults to the walk."""
-    interval, steps = chance.choice(ARCHIVE_INTERVALS), list(trial.steps)
-    if not interval:
-        return trial
-    for step in draw(chance, len(steps) // 4, ARCHIVE_FAULTS):
-        steps.insert(chance.randint(0, len(steps)), replace(step, pause=step.pause % 40))
+def trial_of(seed: int, steps: int = STEPS, also: Collection[Feature] = ()) -> Trial:
+    """Return the trial of a seed. It has the features that the seed draws, and `also` these."""
+    chance, features = random.Random(f"trial {seed}"), features_of(seed, also)
+    is_plain, archives = not features & {Feature.KEPT, *HANDOVERS}, Feature.ARCHIVE in features
     older = frozenset(f"i-{serial:04d}" for serial in range(1, 50) if chance.random() < 0.4)
-    return replace(
-        trial,
-        steps=tuple(steps),
-        archive_interval=interval,
-        without_archive=older if chance.random() < 0.25 else frozenset(),
-        keeps_little=chance.random() < 0.5,
-    )
-
-
-def archive_trial_of(seed: int) -> Trial:
-    """Return a short, fatal walk through only the faults that concern the log archive. It ends with a total loss."""
-    chance = random.Random(f"archive trial {seed}")
-    faults = (
-        ARCHIVE_FAULTS | {name: FAULTS[name] for name in NEAR_THE_ARCHIVE} | {"lose_all": 1, "put_back_together": 4}
-    )
-    steps = (Step("forget", 0, 15), *draw(chance, 8, faults), *draw(chance, 1, {"lose_all": 1}))
-    short = tuple(replace(step, pause=step.pause % 40, moment="") for step in steps)
-    older = frozenset({f"i-{chance.randint(1, 12):04d}"})
     return Trial(
-        seed, chance.choice((1, 3, 3)), 1, frozenset(), 1.0, True, short, chance.choice((1, 3)), older, True, True
+        seed,
+        features,
+        _steps_of(chance, steps, features, is_fatal=bool(seed % 2)),
+        instances=chance.choice((1, 3, 3, 3, 4, 5) if features & HANDOVERS else (1, 2, 3, 3, 3, 3, 4, 5, 6, 7)),
+        groups=chance.choice((1, 1, 3)) if is_plain else 1,
+        settings=frozenset(each for each in SETTINGS if chance.random() < 0.2),
+        fatal=0.5 * (seed % 2),
+        settles=chance.random() < 0.75 and not features & HANDOVERS,
+        on_root=chance.random() < 0.3 and Feature.KEPT not in features,
+        archive_interval=chance.choice(ARCHIVE_INTERVALS) * archives,
+        older=older | {f"i-{chance.randint(1, 3):04d}"} if Feature.OLDER in features else frozenset(),
+        keeps_little=chance.random() < 0.5 and archives,
+        hung_grace=chance.choice((None, timedelta(minutes=1), timedelta(minutes=1))),
     )
+
+
+def _parts_of(features: Collection[Feature]) -> list[type[Walk]]:
+    return [part for feature, part in PARTS.items() if feature in features]
+
+
+def _steps_of(chance: random.Random, count: int, features: Collection[Feature], *, is_fatal: bool) -> tuple[Step, ...]:
+    """Draw `count` faults of any fleet, and insert a quarter as many of each feature."""
+    parts = _parts_of(features)
+    left_out = {name for each in parts for name in (*each.leaves_out, *each.leaves_out_unless_fatal * (not is_fatal))}
+
+    def some(number: int, weights: Mapping[str, int]) -> tuple[Step, ...]:
+        return draw(chance, number, {name: weight for name, weight in weights.items() if name not in left_out})
+
+    steps = list(some(count, FAULTS))
+    for part in parts:
+        for step in some(max(1, count // 4), {**part.adds, **(part.adds_if_fatal if is_fatal else {})}):
+            steps.insert(chance.randint(0, len(steps)), replace(step, pause=step.pause % 40))
+    is_hurried = HandoverFaults in parts  # its commands take a minute
+    return tuple(replace(each, pause=each.pause % 40) if is_hurried else each for each in steps)
+
+
+def walk_of(trial: Trial) -> Walk:
+    """Return the trial's walk, with a new simulator."""
+    sim = _sim_of(trial)
+    if trial.is_busy:
+        sim.keep_busy()
+    return type("CombinedWalk", (*_parts_of(trial.features), Walk), {})(sim, trial.steps, trial.fatal)
+
+
+def _sim_of(trial: Trial) -> Sim:
+    has = trial.features
+    choices: dict[str, Any] = {
+        "groups": trial.groups,
+        "interleave": 0.1,
+        "good_clocks": False,
+        "has_status": True,
+        "replace_unhealthy": "replace_unhealthy" in trial.settings,
+        "protect_voters": "protect_voters" in trial.settings,
+        "target_groups": ("tg",) if "target_groups" in trial.settings else (),
+        "image": UPGRADABLE if Feature.VERSIONS in has else "3.5.30",
+        "on_root": trial.on_root,
+        "archive_interval": trial.archive_interval,
+        "without_archive": trial.older,
+        "launches_first": Feature.LAUNCHES_FIRST in has,
+        "operators_files": Feature.FILES in has,
+        "tune": trial.tune,
+    }
+    if not has & HANDOVERS:
+        return (KeptSim if Feature.KEPT in has else Sim)(trial.seed, trial.instances, **choices)
+    chance = random.Random(f"handover {trial.seed}")
+    old = chance.choice((1, 3, 3, 5)) if Feature.ADOPT in has else 0
+    choices |= {"old": old, "naming": chance.choice(list(Naming)), "strict": chance.random() < 0.7}
+    return (KeptMixedSim if Feature.KEPT in has else MixedSim)(trial.seed, trial.instances, **choices)
 
 
 @dataclass(slots=True)
@@ -159,35 +187,18 @@ class Ended:
 
 def play(trial: Trial) -> Ended:
     """Run the trial to its end, or to the first failed check."""
-    sim = Sim(
-        trial.seed,
-        trial.instances,
-        groups=trial.groups,
-        interleave=0.1,
-        good_clocks=False,
-        replace_unhealthy="replace_unhealthy" in trial.settings,
-        protect_voters="protect_voters" in trial.settings,
-        target_groups=("tg",) if "target_groups" in trial.settings else (),
-        image="3.5.37" if any(each.fault == "upgrade" for each in trial.steps) else "3.5.30",  # a patch that allows it
-        on_root=random.Random(f"root volume {trial.seed}").random() < 0.3,
-        archive_interval=trial.archive_interval,
-        without_archive=trial.without_archive,
-        launches_first=trial.launches_first,
-        operators_files=trial.operators_files,
-        tune=trial.tune,
-    )
-    if trial.is_busy:
-        sim.keep_busy()
-    walk = Walk(sim, trial.steps, trial.fatal)
+    walk = walk_of(trial)
+    sim = walk.sim
     broke: str | None = None
     by_an_operator = False
     try:
         if trial.settles:
             sim.run_until(sim.whole, within=120)
         walk.play()
-        by_an_operator = becomes_whole(sim, WITHIN * (1 + 2 * sim.on_root))  # one member after the other joins anew
-        _check_final_state(sim, walk)
-        _check_archive(sim)
+        by_an_operator = comes_to_an_end(walk)
+        if not isinstance(sim, MixedSim) or sim.whole():  # a cluster that is handed over is not the agents' any more
+            _check_final_state(sim, walk)
+            _check_archive(sim)
     except Broken as broken:
         broke = str(broken)
         sim.tell(f"BROKEN: {broke}")
@@ -201,11 +212,9 @@ def play(trial: Trial) -> Ended:
 def _check_final_state(sim: Sim, walk: Walk) -> None:
     if len(sim.voters()) < voter_target(sim.desired):
         raise Broken(f"{len(sim.voters())} voters for a desired capacity of {sim.desired}")
-    # An exclusion gives up a disk, too.
-    lost_for_good = walk.took_a_quorum or bool(sim.promises.excluded_ids)
-    if not lost_for_good and not walk.to_zero and len([each for each in sim.lineages.values() if each.writes]) != 1:
+    if not walk.may_have_recovered() and len([each for each in sim.lineages.values() if each.writes]) != 1:
         raise Broken("a majority of the disks survived, and still there was a recovery")
-    lost = set() if lost_for_good else sim.acknowledged() - sim.kept()
+    lost = set() if walk.may_have_lost_writes() else sim.acknowledged() - sim.kept()
     if lost:
         raise Broken(f"a majority of the disks survived, and {len(lost)} acknowledged writes did not")
 
@@ -256,19 +265,7 @@ def _without_a_chunk(trial: Trial, chunk: int) -> Iterator[Trial]:
         yield replace(trial, steps=trial.steps[:start] + trial.steps[start + chunk :])
 
 
-@dataclass(frozen=True, slots=True)
-class Trials:
-    """A kind of trial: how to draw one from a seed and a number of steps, how to run it, and the option for it."""
-
-    draw: Callable[[int, int], Trial]
-    play: Callable[[Trial], Ended]
-    option: str = ""
-
-
-ORDINARY = Trials(trial_of, play)
-
-
-def play_seed(seed: int, steps: int = STEPS, trials: Trials = ORDINARY) -> tuple[Ended, float]:
+def play_seed(seed: int, steps: int = STEPS, also: Collection[Feature] = ()) -> tuple[Ended, float]:
     """Run one seed for `make simulate`. Return its result, shrunk if it failed, and its CPU seconds.
 
     The garbage collector is off meanwhile: a simulator is full of reference cycles, and none can be freed before the
@@ -277,9 +274,9 @@ def play_seed(seed: int, steps: int = STEPS, trials: Trials = ORDINARY) -> tuple
     gc.disable()
     began = time.process_time()
     try:
-        ended = trials.play(trials.draw(seed, steps))
+        ended = play(trial_of(seed, steps, also))
     finally:
         gc.enable()
     gc.collect()
     took = time.process_time() - began
-    return (replace(ended, story=[]) if ended.broke is None else shrink(ended, trials.play)), took
+    return (replace(ended, story=[]) if ended.broke is None else shrink(ended)), took

@@ -12,13 +12,15 @@ from agent.model.generation import Cause, SourceSnapshot
 from agent.model.snapshot import Manifest
 from tests.selection import only
 from tests.simulation import quarantine_promises
+from tests.simulation.features import Feature
 from tests.simulation.kept import KeptSim
-from tests.simulation.kept_walk import KEPT_FAULTS, kept_trial_of, play_kept
 from tests.simulation.logs import acknowledged
 from tests.simulation.machines import Broken
 from tests.simulation.scenarios import a_follower, archive, lose, recovers, replace_the_lost, seeds, set_faults
+from tests.simulation.seeds import Trial, play
 from tests.simulation.test_kept_volumes import Kept, kept, nothing_is_lost  # noqa: F401 - a fixture
-from tests.simulation.walk import draw
+from tests.simulation.volume_faults import VOLUME_FAULTS, VolumeFaults
+from tests.simulation.walk import FAULTS, draw
 
 # ruff: noqa: F811
 
@@ -90,11 +92,12 @@ def test_other_repeated_recoveries_add_no_copies(kept: Kept, end: Callable[[Kept
 
 @pytest.mark.parametrize("seed", seeds(8))
 def test_a_walk_with_many_recoveries_deletes_nothing_that_the_cluster_lacks(seed: int) -> None:
-    often = KEPT_FAULTS | {"lose_some": sum(KEPT_FAULTS.values()), "leave_all": 20, "isolate": 20}
+    usual = {name: weight for name, weight in FAULTS.items() if name not in VolumeFaults.leaves_out} | VOLUME_FAULTS
+    often = usual | {"lose_some": sum(usual.values()), "leave_all": 20, "isolate": 20}
     steps = tuple(
         replace(each, pause=each.pause + 60 * (each.chance % 3)) for each in draw(random.Random(seed), 10, often)
     )
-    ended = play_kept(replace(kept_trial_of(seed), steps=steps))
+    ended = play(Trial(seed, frozenset({Feature.KEPT}), steps, instances=(3, 1, 5, 2)[seed % 4]))
     assert ended.broke is None, "\n".join(ended.story[-60:])
 
 

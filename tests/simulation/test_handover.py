@@ -15,7 +15,7 @@ from agent.model.ids import InstanceId
 from tests.selection import only
 from tests.simulation.conftest import LAST_LINES
 from tests.simulation.fake_services import LATEST
-from tests.simulation.handover_walk import handover_trial_of, play_handover
+from tests.simulation.features import Feature
 from tests.simulation.handovers import (
     BACK,
     ENDS,
@@ -41,6 +41,7 @@ from tests.simulation.scenarios import (
     set_faults,
     snapshots,
 )
+from tests.simulation.seeds import play, trial_of
 from tests.simulation.unmanaged import MixedSim, Naming
 
 Mixed = Callable[..., MixedSim]
@@ -196,7 +197,7 @@ def test_a_command_survives_this_fault_at_every_step(mixed: Mixed, command: str,
 
 @pytest.mark.parametrize("seed", seeds(4))
 def test_after_a_random_walk_the_handover_ends(seed: int) -> None:
-    ended = play_handover(handover_trial_of(seed, 6))
+    ended = play(trial_of(seed, 6, {Feature.RELEASE if seed // 2 % 2 else Feature.ADOPT}))
     assert ended.broke is None, "\n".join((ended.broke, "the end of the timeline:", *ended.story[-LAST_LINES:]))
 
 

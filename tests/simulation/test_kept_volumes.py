@@ -9,9 +9,11 @@ import pytest
 from agent.model.ids import InstanceId
 from tests.selection import only
 from tests.simulation.conftest import LAST_LINES
+from tests.simulation.ending import alerts_on_missing_volume
+from tests.simulation.features import Feature
 from tests.simulation.kept import VOLUME_WAIT, KeptSim
-from tests.simulation.kept_walk import KEPT, alerts_on_missing_volume
 from tests.simulation.scenarios import lose, recovers, replace_the_lost, seeds
+from tests.simulation.seeds import play, trial_of
 
 Kept = Callable[..., KeptSim]
 
@@ -279,5 +281,5 @@ def test_an_instance_ends_between_any_two_steps_of_a_move(kept: Kept, who: str, 
 
 @pytest.mark.parametrize("seed", seeds(8, short=2))
 def test_no_random_walk_loses_a_write(seed: int) -> None:
-    ended = KEPT.play(KEPT.draw(seed, 8))
+    ended = play(trial_of(2 * seed, 8, {Feature.KEPT}))
     assert ended.broke is None, "\n".join((ended.broke, *ended.story[-LAST_LINES:]))

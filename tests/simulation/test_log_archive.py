@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import random
 from dataclasses import replace
 
 import pytest
@@ -9,6 +10,7 @@ import pytest
 from agent.model.ids import InstanceId
 from agent.model.log_archive import ShippingState
 from tests.simulation import rollbacks
+from tests.simulation.archive_faults import ARCHIVE_FAULTS
 from tests.simulation.archive_scenarios import (
     all_are_lost,
     archived,
@@ -21,6 +23,7 @@ from tests.simulation.archive_scenarios import (
 )
 from tests.simulation.fake_archive import HARMS, Harm
 from tests.simulation.fake_services import Faults
+from tests.simulation.features import Feature
 from tests.simulation.logs import acknowledged, history
 from tests.simulation.scenarios import (
     Begin,
@@ -34,15 +37,25 @@ from tests.simulation.scenarios import (
     source,
     writes_on,
 )
-from tests.simulation.seeds import archive_trial_of, play
+from tests.simulation.seeds import Trial, play
 from tests.simulation.sim import Sim
+from tests.simulation.walk import FAULTS, Step, draw
 
 SEEDS = seeds(2)
+
+NEAR_THE_ARCHIVE = ("bad_weather", "isolate", "kill_agent", "lose", "pause_agent", "reboot", "rot", "set_clock")
 
 
 @pytest.mark.parametrize("seed", seeds(4))
 def test_a_walk_through_the_archives_faults_keeps_all_promises(seed: int) -> None:
-    ended = play(archive_trial_of(seed))
+    """The clients are busy, the faults follow each other closely, and the last one is a total loss."""
+    chance, near = random.Random(f"archive trial {seed}"), {name: FAULTS[name] for name in NEAR_THE_ARCHIVE}
+    drawn = draw(chance, 8, ARCHIVE_FAULTS | near | {"lose_all": 1, "put_back_together": 4})
+    steps = (Step("forget", 0, 15), *drawn, *draw(chance, 1, {"lose_all": 1}))
+    short = tuple(replace(step, pause=step.pause % 40, moment="") for step in steps)
+    trial = Trial(seed, frozenset({Feature.ARCHIVE}), short, fatal=1.0, keeps_little=True, is_busy=True)
+    older, instances = frozenset({f"i-{chance.randint(1, 12):04d}"}), chance.choice((1, 3, 3))
+    ended = play(replace(trial, older=older, instances=instances, archive_interval=chance.choice((1, 3))))
     assert ended.broke is None, "\n".join((ended.broke, "the end of the timeline:", *ended.story[-60:]))
 
 

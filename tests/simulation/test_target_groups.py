@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import random
+
 import pytest
 
 from agent.model.ids import InstanceId
@@ -16,9 +18,8 @@ from tests.simulation.scenarios import (
     set_faults,
     whole,
 )
-from tests.simulation.seeds import WITHIN, trial_of
 from tests.simulation.sim import Sim
-from tests.simulation.walk import Walk
+from tests.simulation.walk import WITHIN, Walk, draw
 
 SEEDS = seeds(2)
 GROUPS = ("clients", "operators")
@@ -139,9 +140,8 @@ def test_a_target_that_an_operator_removed_registers_again(begin: Begin, seed: i
 @pytest.mark.long
 @pytest.mark.parametrize("seed", seeds(8))
 def test_after_a_random_walk_all_voters_are_targets(begin: Begin, seed: int) -> None:
-    trial = trial_of(seed)
-    sim = begin(seed, trial.instances, interleave=0.1, target_groups=GROUPS, operators_files=trial.operators_files)
-    Walk(sim, trial.steps, trial.fatal).play()
+    sim = begin(seed, (3, 1, 5, 2)[seed // 2 % 4], interleave=0.1, target_groups=GROUPS)
+    Walk(sim, draw(random.Random(seed), 20), 0.5 * (seed % 2)).play()
     becomes_whole(sim, WITHIN)
     sim.run_until(lambda: set(sim.voters()) <= registered(sim), within=90)
     sim.run_until(lambda: registered(sim) <= {*sim.voters(), *sim.learners(), *_terminating(sim)}, within=600)

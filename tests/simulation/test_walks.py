@@ -5,14 +5,16 @@ from __future__ import annotations
 import os
 import subprocess
 import sys
+from itertools import combinations
 from pathlib import Path
 
 import pytest
 
+from tests.simulation.features import Feature, features_of, may_be_combined, table_of_pairs
 from tests.simulation.machines import Broken
 from tests.simulation.scenarios import Begin, seeds, whole
-from tests.simulation.seeds import Ended, Trial, play, shrink, trial_of
-from tests.simulation.walk import ARCHIVE_FAULTS, FAULTS, HUNG_FAULTS, TLS_FAULTS, Step, Walk
+from tests.simulation.seeds import PARTS, Ended, Trial, play, shrink, trial_of
+from tests.simulation.walk import FAULTS, Step, Walk
 
 LAST_LINES = 60
 ROOT = Path(__file__).resolve().parents[2]
@@ -26,7 +28,21 @@ def test_after_a_random_walk_the_cluster_is_whole(seed: int) -> None:
 
 
 def test_every_fault_has_a_method() -> None:
-    assert all(callable(getattr(Walk, fault)) for fault in FAULTS | ARCHIVE_FAULTS | HUNG_FAULTS | TLS_FAULTS)
+    assert all(callable(getattr(Walk, fault)) for fault in FAULTS)
+    assert all(callable(getattr(part, fault)) for part in PARTS.values() for fault in (*part.adds, *part.adds_if_fatal))
+
+
+def test_every_pair_of_features_occurs_often() -> None:
+    fleets = [features_of(seed) for seed in range(3000)]
+    for pair in map(set, combinations(Feature, 2)):
+        times = sum(pair <= each for each in fleets)
+        assert times >= 40 if may_be_combined(pair) else times == 0, pair
+
+
+def test_the_table_counts_each_pair() -> None:
+    table = table_of_pairs([{Feature.ARCHIVE, Feature.KEPT}, {Feature.KEPT}]).splitlines()
+    assert [each.split() for each in table[1:3]] == [["archive", "1"], ["kept", "1", "2"]]
+    assert table[-1].endswith(": 0 seeds")
 
 
 def test_a_seed_gives_the_same_timeline_with_any_hash_seed() -> None:
@@ -78,6 +94,6 @@ def test_shrinking_keeps_only_the_needed_steps() -> None:
         broke = "7 writes are lost" if needed <= {*trial.steps} else "another" if steps[5] in trial.steps else None
         return Ended(trial, [], 0.0, broke, len(trial.steps))
 
-    shortest = shrink(played(Trial(0, 3, 1, frozenset(), 0.0, True, steps)), played)
+    shortest = shrink(played(Trial(0, steps=steps)), played)
     assert shortest.broke == "7 writes are lost"
     assert {*shortest.trial.steps} == needed

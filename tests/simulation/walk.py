@@ -13,25 +13,20 @@ from __future__ import annotations
 import random
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass
-from datetime import timedelta
 from functools import partial
+from typing import ClassVar
 
 from agent.model.cluster import Alarm, AlarmKind
 from agent.model.disk import StartFailure, StartFailureKind
-from agent.model.faults import Refused
 from agent.model.fleet import InstanceState
 from agent.model.ids import InstanceId
 from agent.model.lifecycle import LifecyclePhase, phase_of
-from agent.model.log_archive import AtRevision, AtTime, Point
-from agent.model.tls import Port
 from tests.memories import memory_with
 from tests.simulation import rollbacks
 from tests.simulation.agents import Agent
-from tests.simulation.fake_archive import HARMS
 from tests.simulation.fake_services import SETTLED, Faults
 from tests.simulation.logs import Lineage, keeps_a_quorum
-from tests.simulation.machines import Broken, Machine
-from tests.simulation.scenarios import HOST_FAULTS, a_replayer, archive, archive_chunks, restore_archived
+from tests.simulation.machines import Machine
 from tests.simulation.second_fleet import SecondFleet
 from tests.simulation.sim import Sim
 
@@ -87,30 +82,11 @@ FAULTS = {
     "lose_an_initial_member": 4,
     "miss_a_member_twice": 1,
     "copy_the_settings": 1,
+    "hang": 1,
 }
 """Every fault is a method of `Walk`; the number is its weight."""
 
-ARCHIVE_FAULTS = {
-    "crash_in_archive": 4,
-    "purge_logs": 3,
-    "harm_chunks": 3,
-    "deny_shipping": 1,
-    "upgrade": 1,
-    "lose_all": 2,
-    "lose_all_in_trouble": 3,
-    "fail_scratch_etcds": 2,
-    "put_back_together": 1,
-    "replay_to_a_point": 2,
-}
-"""The further faults of a walk with the log archive."""
-
-HUNG_FAULTS = {"hang": 1}
-"""The further faults of a walk in which the groups check health."""
-
-TLS_FAULTS = {"expire_certificates": 2, "add_an_authority": 1}
-"""The further faults of a walk with the operator's own certificates."""
-
-UPGRADED = "3.6.18"
+HUNG_FAULTS = {"hang": 3, "hang_disk": 1, "fail_disk": 1}
 
 MOMENTS = (
     "start-as-founder",
@@ -128,6 +104,9 @@ MOMENTS = (
     "take-snapshot",
 )
 """The rules after which a fault is most dangerous."""
+
+WITHIN = 900
+"""Seconds to become whole after a walk: two join timeouts, etcd's back-off, a recovery and the agents' waits."""
 
 PAUSES = {0.2: 100, 2: 100, 20: 100, 200: 100, 5000: 1}
 WHILES = (3, 30, 120, 600)
@@ -162,6 +141,13 @@ def draw(chance: random.Random, length: int, weights: Mapping[str, int] = FAULTS
 
 
 class Walk:
+    """The faults of every fleet. A feature is a subclass with further faults; `seeds` combines those of a trial."""
+
+    adds: ClassVar[Mapping[str, int]] = {}  # the further faults, with their weights
+    adds_if_fatal: ClassVar[Mapping[str, int]] = {}
+    leaves_out: ClassVar[tuple[str, ...]] = ()  # faults that cannot happen with the feature
+    leaves_out_unless_fatal: ClassVar[tuple[str, ...]] = ()
+
     def __init__(self, sim: Sim, steps: tuple[Step, ...], fatal: float = 0.0) -> None:
         self.sim = sim
         self.steps = steps
@@ -169,15 +155,19 @@ class Walk:
         self.taken = 0
         self.to_zero = False  # the fleet was empty at some time, so a restore is expected
         self.took_a_quorum = False  # a quorum of the disks is gone, so writes may be lost
-        self.random = random.Random(0)
+        self.random = random.Random(sim.random.getrandbits(32))
         self.met: set[str] = set()  # the rare faults that took place; a step may find no target
         self.lasts_until = 0.0  # seconds: the walk waits for the second part of a step
         self.loses_an_initial_member_of = 0  # a generation
         sim.promises.no_other_faults = False
         sim.health.end = self._ends
 
+    def begin(self) -> None:
+        """Bring the fleet to where its feature is in use."""
+
     def play(self) -> None:
         """Take one step after another, and then end all faults."""
+        self.begin()
         self.sim.after_round = self._notice
         self._plan()
         while self.taken < len(self.steps):
@@ -216,13 +206,9 @@ class Walk:
     def end(self) -> None:
         """End all faults, start every stopped instance, and fill the group."""
         self.sim.weather, self.sim.agenda, self.sim.raft.idle = Faults, [], False
-        self.loses_an_initial_member_of, self.sim.archive.is_read_only = 0, False
-        self.sim.scratch_failure = lambda _: None
-        restore_archived(self.sim)
+        self.loses_an_initial_member_of = 0
         self.sim.release()
         self.sim.repair_disks()
-        if self.sim.tls.operators_files:
-            self.sim.tls.renew()
         for name in sorted(self.sim.machines):
             self._come_back(self.sim.machines[name])
         for agent in self.sim.agents.values():
@@ -234,6 +220,12 @@ class Walk:
         self.sim.desired = self.sim.desired or 3
         self.fill()
         self.sim.tell("all faults have ended")
+
+    def may_have_lost_writes(self) -> bool:
+        return self.took_a_quorum or bool(self.sim.promises.excluded_ids)  # an exclusion gives up a disk, too
+
+    def may_have_recovered(self) -> bool:
+        return self.may_have_lost_writes() or self.to_zero
 
     def _come_back(self, machine: Machine) -> None:
         machine.blocked, machine.start_failure = False, None
@@ -269,6 +261,9 @@ class Walk:
 
     def for_a_while(self, end: Callable[[], None]) -> None:
         self.sim.after(self.random.choice(WHILES) * self.random.random(), end)
+
+    def may_terminate(self, machine: Machine) -> bool:
+        return self.may_lose(machine)
 
     def may_lose(self, machine: Machine) -> bool:
         """Return whether its disk may be lost: a quorum of the voters' disks remains, or a fatal walk allows it.
@@ -368,16 +363,6 @@ class Walk:
             if machine.id in self.sim.agents:
                 self.sim.kill_agent(machine.id)
 
-    def expire_certificates(self) -> None:
-        """Let the certificates of one instance or of all expire, and renew them later."""
-        names = self.random.choice(((), (self.any_machine().id,)))
-        self.met.add("certificates expire")
-        self.sim.tls.expire(*names, ports=self.random.sample(tuple(Port), self.random.randint(1, 2)))
-        self.for_a_while(lambda: self.sim.tls.renew(*names))
-
-    def add_an_authority(self) -> None:
-        self.sim.tls.trust({*self.sim.tls.for_all.bundle, 1 + max(self.sim.tls.for_all.bundle)})
-
     def go_idle(self) -> None:
         """Let the clients write nothing for a while, once they have written at all."""
         self.sim.raft.idle = self.sim.writes() > 0
@@ -388,7 +373,7 @@ class Walk:
         there = [each for each in self.counted() if each.up and each.lifecycle == "InService"]
         seconds = self.random.choice((300, 600, 1500))
         for machine in self.random.sample(there, min(len(there), self.random.choice((1, 2, 2, 3)))):
-            lasts = self.random.uniform(0.5, 1) * (seconds if self.may_lose(machine) else 100)
+            lasts = self.random.uniform(0.5, 1) * (seconds if self.may_terminate(machine) else 100)
             self.sim.hang(machine.id)
             self.sim.after(lasts, partial(self.sim.wake, machine.id))
             self._last_for(lasts)
@@ -501,7 +486,7 @@ class Walk:
 
     def _replace(self, machine: Machine, *, promptly: bool) -> None:
         """Terminate the instance, abruptly or slowly. If `promptly`, launch its replacement now."""
-        if not self.may_lose(machine):
+        if not self.may_terminate(machine):
             return
         if self.random.random() < 0.5:
             self.sim.terminate(machine.id)
@@ -547,16 +532,25 @@ class Walk:
                 self.sim.terminate(machine.id)
         self.sim.after(self.random.uniform(0, 60), self.fill)
 
-    def lose_an_initial_member(self) -> None:
-        """All instances end. So does an initial member of the restored cluster, before its first start."""
+    def lose_all(self) -> bool:
+        """Lose all instances with their disks, if the walk is fatal and the generation has a snapshot."""
         generation = max(self.sim.records, default=0)
         if not self.fatal or not any(name.generation == generation for name, _ in self.sim.sound_snapshots()):
-            return
+            return False
+        self._lose_every_disk()
+        self.fill()
+        return True
+
+    def _lose_every_disk(self) -> None:
+        self.took_a_quorum = True
         for machine in self.machines():
             self.sim.terminate(machine.id)
-        self.took_a_quorum, self.loses_an_initial_member_of = True, generation + 1
-        self._last_for(60)
-        self.fill()
+
+    def lose_an_initial_member(self) -> None:
+        """All instances end. So does an initial member of the restored cluster, before its first start."""
+        if self.lose_all():
+            self.loses_an_initial_member_of = max(self.sim.records) + 1
+            self._last_for(60)
 
     def _end_an_initial_member(self) -> None:
         unstarted = [each for each in self.machines() if each.id in self.sim.newest().founders and each.data is None]
@@ -713,96 +707,16 @@ class Walk:
         self.sim.hold()
         self.for_a_while(self.sim.release)
 
-    # ---- the log archive
-
-    def crash_in_archive(self) -> None:
-        """Crash one agent or all, at one of the next calls of a shipper, a replay or an expiry."""
-        for agent in self._one_or_all():
-            self._crash(agent, "die_in_archive", self.random.randrange(20))
-
-    def purge_logs(self) -> None:
-        """Purge one raft log or all. An entry that no agent has shipped yet may be lost to the archive."""
-        for agent in self._one_or_all():
-            self.sim.purge_log(agent.name, self.random.choice((0, 0, 5, 50)))
-
-    def harm_chunks(self) -> None:
-        """Damage or delete up to twenty chunks in a row: the newest ones, or any."""
-        generation, harm = max(self.sim.records, default=0), self.random.choice(HARMS)
-        numbers = sorted(self.sim.archive.of(generation), reverse=True)
-        first = self.random.choice((0, self.random.randint(0, len(numbers))))
-        for number in numbers[first : first + self.random.choice((1, 1, 3, 10, 20))]:
-            self.met.add("a chunk is harmed")
-            self.sim.archive.harm(generation, number, harm)
-
-    def deny_shipping(self) -> None:
-        self.sim.archive.is_read_only = True
-        self.sim.tell("writes to the log archive are denied")
-        self.for_a_while(lambda: setattr(self.sim.archive, "is_read_only", False))
-
-    def upgrade(self) -> None:
-        """Install the next minor version of etcd everywhere. Each member runs it from its next start on."""
-        self.sim.image = UPGRADED
-        for machine in self.sim.machines.values():
-            machine.etcd = UPGRADED
-        for machine in self.machines():
-            self.for_a_while(partial(self.sim.kill_etcd, machine.id))
-
-    def lose_all(self) -> None:
-        """Terminate all instances at once, if the walk is fatal and the generation has a snapshot."""
-        generation = max(self.sim.records, default=0)
-        if self.fatal and any(name.generation == generation for name, _ in self.sim.sound_snapshots()):
-            for machine in self.machines():
-                self.sim.terminate(machine.id)
-            self.took_a_quorum = True
-            self.fill()
-
-    def lose_all_in_trouble(self) -> None:
-        """Lose all instances while something keeps the log archive from being replayed whole, or for a while."""
-        self.random.choice((self.harm_chunks, self.fail_scratch_etcds, self._archive_objects))()
-        self.lose_all()
-
-    def fail_scratch_etcds(self) -> None:
-        """Let etcd fail on every copy for a while, on all instances or on every other one."""
-        output, every = self.random.choice(HOST_FAULTS), self.random.choice((1, 2))
-        self.sim.scratch_failure = lambda machine: None if int(machine.id[-1], 16) % every else output
-        self.sim.tell("scratch etcds fail")
-        self.for_a_while(lambda: setattr(self.sim, "scratch_failure", lambda _: None))
-
-    def _archive_objects(self) -> None:
-        """Move some snapshots and chunks to an archive storage class, until an operator has them restored."""
-        share = self.random.choice((0.3, 1))
-        stored = self.sim.archive.of(max(self.sim.records, default=0)).values()
-        chunks = [each for each in stored if self.random.random() < share] if self.random.random() < 0.5 else []
-        archive(self.sim, *(each.data_key for each in self.sim.snapshot_names() if self.random.random() < share))
-        archive_chunks(chunks)
-        self.sim.tell("S3 archives objects")
-        self.for_a_while(lambda: restore_archived(self.sim))
-
-    def replay_to_a_point(self) -> None:
-        """Replay to a recent time or revision, as an operator's command does. It changes nothing."""
-        revision = max((each.committed.revision for each in self.sim.lineages.values()), default=0)
-        time = self.sim.now - timedelta(seconds=self.random.uniform(0, 200))
-        points: list[Point] = [AtTime(time), AtRevision(revision - self.random.randrange(100))]
-        point = self.random.choice(points)
-        try:
-            replay = a_replayer(self.sim).to_point(point)
-        except Refused:
-            return
-        self.met.add("a replay to a point in time")
-        self.sim.archive_promises.at_replay(replay)
-        if isinstance(point, AtRevision) and not replay.stopped and replay.database.revision != point.revision:
-            raise Broken(f"a replay to revision {point.revision} reaches {replay.database.revision}")
-
     # ---- the group
 
     def scale(self) -> None:
-        """Change the desired capacity, even to zero. Scale-in terminates only what `may_lose` allows."""
+        """Change the desired capacity, even to zero. Scale-in terminates only what `may_terminate` allows."""
         self.sim.desired = self.random.choice((0, 1, 2, 3, 3, 4, 5, 5, 7))
         self.sim.tell(f"{self.sim.desired} instances are wanted")
         self.fill()
         while len(self.counted()) > self.sim.desired:
             there = self.random.sample(self.counted(), len(self.counted()))
-            unneeded = next((each for each in there if not each.protected and self.may_lose(each)), None)
+            unneeded = next((each for each in there if not each.protected and self.may_terminate(each)), None)
             if unneeded is None:
                 self.sim.desired = len(there)
                 return
@@ -857,7 +771,7 @@ class Walk:
     def interrupt(self) -> None:
         """Let AWS reclaim a spot instance, with or without enough notice to leave the cluster."""
         machine = self.any_machine()
-        if self.may_lose(machine):
+        if self.may_terminate(machine):
             seconds = self.random.choice((1, 5, 30, 120))
             self.sim.after(seconds, lambda: self._unless_ended(machine.id, self._ends))  # others may have left by then
             self.sim.interrupt(machine.id, seconds)
@@ -892,6 +806,12 @@ class Walk:
         free = sorted({each.ip for each in self.sim.machines.values()} - taken)
         if free and len(self.counted()) < self.sim.desired:
             self.sim.launch(ip=self.random.choice(free))
+
+
+class HungFaults(Walk):
+    """A group that launches a replacement before it terminates an unhealthy instance."""
+
+    adds = HUNG_FAULTS
 
 
 def _votes(machine: Machine) -> bool:

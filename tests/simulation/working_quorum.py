@@ -13,7 +13,7 @@ def working(sim):
     """Return each member that can write to its raft log and is not about to go down, with its partition."""
     able = (each for each in sim.machines.values() if each.speaks and each.data is not None)
     able = (each for each in able if not (each.hangs or each.locked_out or each.never_serves))
-    staying = (each for each in able if not each.may_go and each.lifecycle != "ReplacingRootVolume:Proceed")
+    staying = (each for each in able if each.up and not each.may_go and each.lifecycle != "ReplacingRootVolume:Proceed")
     return {(each.data.member, each.side) for each in staying}
 
 
