@@ -4,10 +4,11 @@ from __future__ import annotations
 
 import pytest
 
+from agent.model.handover import Phase
 from agent.model.reasons import Reason
 from tests.selection import only
 from tests.simulation.handovers import PROOF, check_outcome, ready_for
-from tests.simulation.kept import KeptMixedSim
+from tests.simulation.kept import VOLUME_WAIT, KeptMixedSim
 from tests.simulation.scenarios import alert_of, lose, recovers, replace_the_lost, seeds
 from tests.simulation.unmanaged import Naming
 
@@ -55,3 +56,16 @@ def test_beside_fewer_old_members_the_alert_names_a_way_that_loses_nothing(old: 
     sim.exclude_unmanaged()
     recovers(sim)
     assert sim.acknowledged() <= sim.kept()
+
+
+def test_an_instance_that_may_not_join_names_the_volume_that_a_recovery_lacks() -> None:
+    sim = KeptMixedSim(0, 1)
+    operator = ready_for(sim, "release --finish")
+    operator.begin("release --finish")
+    sim.run_until(lambda: sim.phase is Phase.HANDING_OVER, 60)
+    operator.begin()
+    sim.zones.remove(sim.machines[sim.live()[0]].zone)
+    lose(sim, *sim.live(), *(each.id for each in sim.unmanaged))
+    new = sim.launch()
+    sim.run(VOLUME_WAIT + PROOF)
+    assert alert_of(sim.agents[new]) is Reason.VOLUME_MISSING

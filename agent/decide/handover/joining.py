@@ -9,6 +9,7 @@ any other                              joins as usual
 
 from __future__ import annotations
 
+from agent.decide.alerts.contradictions import alert_if_it_blocks_recovery
 from agent.decide.membership.promoting import has_enough_voters
 from agent.decide.situation import Situation, do, wait
 from agent.model.actions import Decision, RemoveMember
@@ -25,7 +26,10 @@ def stay_out(s: Situation) -> Decision | None:
     if learner is not None and handover is not None and handover.bars_agents:
         return do(RemoveMember(learner.id), f"the cluster is being handed over, and {learner} is only a learner")
     why = why_not_join(s)
-    return None if why is None else wait(Blocker.HANDOVER, f"not joining: {why}")
+    if why is None:
+        return None
+    may_recover = handover is not None and handover.phase is not Phase.HANDED_OVER
+    return (alert_if_it_blocks_recovery(s) if may_recover else None) or wait(Blocker.HANDOVER, f"not joining: {why}")
 
 
 def why_not_join(s: Situation) -> str | None:
