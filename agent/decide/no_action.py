@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from agent.decide.alerts.contradictions import INVALID_RECORD_HINT, alert_if_invalid
+from agent.decide.alerts.contradictions import INVALID_RECORD_ADVICE, alert_if_invalid
 from agent.decide.situation import Situation, do
 from agent.model.actions import Decision, NoAction, Wait
 from agent.model.cluster import Member, Membership, quorum_of
@@ -14,7 +14,7 @@ from agent.model.reasons import Blocker
 
 def keep_invalid_record_alert(s: Situation) -> Decision | None:
     """Keep alerting on an invalid generation record between two reads of it. Repairs and snapshots come first."""
-    return alert_if_invalid(s.memory.bucket.head_unread, hint=INVALID_RECORD_HINT)
+    return alert_if_invalid(s.memory.bucket.head_unread, advice=INVALID_RECORD_ADVICE)
 
 
 def do_nothing(s: Situation) -> Decision:

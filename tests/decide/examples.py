@@ -12,7 +12,7 @@ from typing import Any, TypeVar
 import pytest
 
 from agent.decide import decide
-from agent.model.actions import Action, Decision
+from agent.model.actions import Action, AlertOperator, Decision
 from agent.model.cluster import Answers, Member, Membership, MemberStatus
 from agent.model.disk import Data, Disk, EtcdRunning, EtcdStopped, Identity, Stage
 from agent.model.fleet import Fleet, Group, Instance, InstanceState
@@ -40,6 +40,7 @@ from agent.model.spot import SpotAction, SpotNotice
 from agent.model.tls import CertificateInUse, LocalTls, Port, TlsFileContents, warning_begins
 from agent.model.work import FetchSource, Task, TaskEnded
 from agent.safety.checks import failed_checks, rejected
+from tests.decide.advice import check_advice
 from tests.memories import memory_with
 
 NOW = datetime(2026, 1, 1, 12, tzinfo=UTC)
@@ -104,6 +105,8 @@ class Example:
     def checked(self) -> Decision:
         """The decision after the safety checks. A rejected action becomes a wait."""
         decided = self.decided
+        if isinstance(decided.action, AlertOperator):
+            check_advice(decided.action)
         rejections = failed_checks(decided, self.o, self.memory)
         return rejected(decided, rejections) if rejections else decided
 

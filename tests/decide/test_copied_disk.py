@@ -8,6 +8,7 @@ import pytest
 
 from agent.host import identity_file
 from agent.model.actions import AlertOperator, StampIdentity, UpdatePeerUrl, Wait
+from agent.model.advice import Do
 from agent.model.disk import Data, Disk, Stage
 from agent.model.fleet import InstanceState
 from agent.model.reasons import Blocker, Reason
@@ -59,6 +60,10 @@ def test_a_copy_of_a_member_that_answers_is_fenced_whatever_ec2_says() -> None:
 def test_while_the_original_can_come_back_the_data_is_neither_started_nor_fenced(state: InstanceState) -> None:
     clone = with_a_silent_original(state)
     assert clone.action_as(AlertOperator).reason is Reason.COPIED_DISK
+    assert [each.do for each in clone.action_as(AlertOperator).advice] == [
+        Do.START if state is InstanceState.STOPPED else Do.REPAIR,
+        Do.TERMINATE,
+    ]
     for action in (MOVE, a_stopped_member(B).action, StampIdentity(identity(B, Stage.FENCED))):
         assert clone.checks_against(action)
 

@@ -21,6 +21,7 @@ from agent.model.hold import Hold
 from agent.model.kept import VolumeEntry
 from agent.model.memory.attempts import Attempt
 from agent.model.reasons import Reason
+from tests.decide.advice import orders
 from tests.decide.examples import (
     MEMBERS,
     NOW,
@@ -90,6 +91,12 @@ def test_an_instance_whose_disk_the_cluster_can_do_without_asks_to_be_replaced(e
 )
 def test_any_other_instance_alerts(example: Example) -> None:
     assert example.action_as(AlertOperator).reason is Reason.DISK_FAILS
+
+
+def test_only_an_instance_whose_disk_is_not_needed_is_to_be_terminated() -> None:
+    example = refused(a_member()).with_policy(replace_unhealthy=False)
+    assert orders(example) == [f"terminate {B}"]
+    assert orders(example.seeing(answers=answers(A, silent=(B, C)))) == []
 
 
 def test_a_full_disk_only_alerts() -> None:

@@ -28,6 +28,7 @@ from agent.model.memory.hung import HungMemory
 from agent.model.reasons import Blocker, Reason
 from agent.model.shared_settings import ServingMember, SharedSettings
 from agent.model.work import FetchSource
+from tests.decide.advice import orders
 from tests.decide.archive_examples import ending_with, header, replay_of
 from tests.decide.examples import (
     NOW,
@@ -182,6 +183,8 @@ class TestGuards:
         alert = example.action_as(AlertOperator)
         assert alert.reason is Reason.HUNG_INSTANCES
         assert f"`aws ec2 terminate-instances --instance-ids {B} {C}`" in alert.hint
+        with_loss = [f"repair {B} {C}", f"or terminate {B} {C}, with loss"]
+        assert orders(example) == ([f"terminate {B} {C}"] if example.o.volumes == KEPT.o.volumes else with_loss)
         assert example.checked.because.startswith("deadlock: ")
         assert is_prevented(example)
 

@@ -109,7 +109,7 @@ def test_a_source_that_the_operator_names_begins_after_the_invalid_records_and_m
 
 
 def test_the_alert_names_the_command() -> None:
-    assert "`recover`" in a_stopped_member(B).seeing(head=GARBAGE).action_as(AlertOperator).hint
+    assert "`etcd-asg-agent recover`" in a_stopped_member(B).seeing(head=GARBAGE).action_as(AlertOperator).hint
 
 
 def test_the_safety_check_keeps_the_next_generation_from_a_number_that_is_skipped() -> None:

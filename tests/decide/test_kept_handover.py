@@ -73,7 +73,7 @@ def test_a_learner_stays_parked() -> None:
 def test_it_names_the_way_out_if_no_quorum_can_return() -> None:
     alert = beside(OLD[0]).action
     assert isinstance(alert, AlertOperator)
-    assert (alert.reason, "`recover --exclude unmanaged`" in alert.hint) == (Reason.RECOVERY_STUCK, True)
+    assert (alert.reason, "`etcd-asg-agent recover --exclude unmanaged`" in alert.hint) == (Reason.RECOVERY_STUCK, True)
 
 
 @pytest.mark.parametrize(

@@ -40,6 +40,7 @@ from agent.model.known import NOT_ASKED, Unknown, UnknownReason
 from agent.model.members import Damaged, MemberEntry
 from agent.model.memory.health import Standstill
 from agent.model.reasons import Blocker, Reason
+from tests.decide.advice import orders
 from tests.decide.examples import (
     A_MINUTE_AGO,
     EVERY_MINUTE,
@@ -491,7 +492,7 @@ class TestLostQuorum:
         old = data_report(A, B, C, tls_mode="", position=replace(POSITION, last_index=2000))
         example = with_two_parked(old, parked_report(B, D), parked_report(C, E))
         example = example.seeing(volumes=(taken_over(B, D), taken_over(C, E)))
-        assert having_reported(example).action_as(AlertOperator).hint == f"upgrade the agent on {A}, in place"
+        assert orders(having_reported(example)) == [f"repair {A}"]
 
     @pytest.mark.parametrize(("failing", "alerts"), [((E,), False), ((D, E), True), ((A, D, E), True)])
     def test_a_failed_rescue_gives_up_no_acknowledged_write(self, failing: tuple[str, ...], alerts: bool) -> None:

@@ -19,6 +19,7 @@ from agent.model.memory import Memory, remember, remember_result
 from agent.model.reasons import Blocker
 from agent.model.work import Defragment, NoTask, RestoreTest, TaskEnded, TaskRunning
 from tests.decide import examples
+from tests.decide.advice import orders
 from tests.decide.examples import (
     LONG_AGO,
     MEMBERS,
@@ -231,7 +232,7 @@ class TestAFullDatabase:
         roomy = full(size=101, compacted=800, defragmented=done)
         assert with_standby(roomy, 101, 100).action == Disarm(NOSPACE)
         still_full = with_standby(roomy, 2100, 100)
-        assert "terminate" in still_full.action_as(AlertOperator).hint
+        assert orders(still_full) == [f"terminate {D}"]
         assert D in still_full.checked.because
 
     def test_safety_checks_for_compacting_and_disarming(self) -> None:

@@ -184,7 +184,7 @@ class TestRescue:
         failed = task_ended(RescueLog(GenerationNumber(1), OF_A), unexplained, seconds_ago=59)
         example = with_a_tail(running=False).seeing(work=failed).remembering(failures=99)
         alert = example.action_as(AlertOperator)
-        assert (alert.reason, f"`recover --exclude {A}`" in alert.hint) == (Reason.RECOVERY_STUCK, True)
+        assert (alert.reason, f"`etcd-asg-agent recover --exclude {A}`" in alert.hint) == (Reason.RECOVERY_STUCK, True)
         assert isinstance(task_of(example.seeing(work=replace(failed, at=A_MINUTE_AGO))), RescueLog)
 
     def test_a_corrupt_stream_leads_to_a_copy_of_the_log(self) -> None:

@@ -16,6 +16,7 @@ from agent.model.ids import GenerationNumber
 from agent.model.known import NOT_ASKED, Unknown, UnknownReason
 from agent.model.reasons import Blocker
 from agent.model.work import FetchSource, RestoreSource, TaskRunning
+from tests.decide.advice import orders
 from tests.decide.examples import (
     NONCE,
     NOW,
@@ -29,6 +30,7 @@ from tests.decide.examples import (
     D,
     E,
     Example,
+    a_new_instance,
     a_snapshot,
     claim,
     data_report,
@@ -128,6 +130,13 @@ class TestFailures:
     def test_a_permanent_failure_raises_an_alert(self, example: Example) -> None:
         """Initial members that restored differently would form one cluster with different data."""
         assert isinstance(example.action, AlertOperator)
+
+    def test_no_other_source_is_advised_once_the_others_serve(self) -> None:
+        deleted = ready_to_restore().seeing(manifest=None)
+        assert orders(deleted) == ["repair", "or run recover --from MANIFEST, with loss"]
+        assert orders(deleted.seeing(membership=a_new_instance().o.membership)) == [
+            f"terminate {deleted.o.me.instance}"
+        ]
 
     def test_a_tool_that_cannot_bump_is_enough_without_a_bump(self) -> None:
         head = replace(next_record(), seed=seed(manifest(), bump=0))

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import re
 import shlex
 from collections.abc import Iterator
 from functools import partial
@@ -75,7 +76,7 @@ def wait_named(lab: Lab, snapshot: Document) -> str:
         return [each for each in hints(lab) if all(f"--key {key} " in each for key in objects)]
 
     wait_until(lambda: bool(named()), LONG_S, "an agent names the archived snapshot")
-    return named()[-1].partition(": ")[2]
+    return " && ".join(re.findall("`([^`]+)`", named()[-1]))
 
 
 def recovered(lab: Lab, generation: int) -> Document:
@@ -124,7 +125,7 @@ def test_the_log_archive_outlasts_glacier_if_the_operator_runs_the_printed_comma
         said = (
             line.get(field, "") for each in lab.instances() for line in events(each) for field in ("hint", "because")
         )
-        return [start + text.partition(start)[2] for text in said if start in text]
+        return [start + text.partition(start)[2].partition("`")[0] for text in said if start in text]
 
     for start in ("aws s3api restore-object", "aws s3api list-objects-v2"):
         wait_until(partial(printed, start), LONG_S, f"an alert with `{start}`")

@@ -379,7 +379,9 @@ def test_recover_supersedes_an_invalid_record_and_loses_nothing(make_lab: MakeLa
     lab.aws("s3").put_object(Bucket=bucket.bucket, Key=bucket.root + key, Body=b"\xff{rotten")
     for each in lab.instances():
         lab.reboot(each.id)
-    wait_until(lambda: all("`recover`" in str(alert_of(each)) for each in lab.instances()), WITHIN_S, "three alerts")
+    wait_until(
+        lambda: all("agent recover`" in str(alert_of(each)) for each in lab.instances()), WITHIN_S, "three alerts"
+    )
     assert recover_on(lab, "--json")["wrote"] == [f"generations/{number + 1:06d}.json"]
     wait_settled(lab)
     terminate_together(lab, *lab.instances())

@@ -258,7 +258,7 @@ def test_a_snapshot_of_a_newer_etcd_alerts_and_an_operator_restores_an_older_one
     with before_everything_is_lost(fleet):
         future = store.forge_newer(sound, later(sound.name, 1), "3.9.0")
     wait_until(lambda: len(fleet.instances()) == 3, 30, "three replacements")
-    wait_until(lambda: all(says(each, "install etcd 3.9") for each in fleet.instances()), 60, "every agent's advice")
+    wait_until(lambda: all(says(each, "Install etcd 3.9") for each in fleet.instances()), 60, "every agent's advice")
     wait_until(lambda: sample(fleet, "needs_human") == 3, 30, "every agent's alert")
     stays(lambda: store.head() == generation, GRACE_S, "nothing is restored by itself")
     done = on_machine(fleet, fleet.instances()[0], "recover", "--from", str(sound.name), "--yes")

@@ -8,10 +8,11 @@ from __future__ import annotations
 
 import re
 
-from agent.decide.records.missing import lacks_own_generation, why_not_to_start
+from agent.decide.records.missing import MISSING_RECORDS_ADVICE, lacks_own_generation, why_not_to_start
 from agent.decide.recovery.loss import missing_volumes
 from agent.decide.situation import Situation, do
 from agent.model.actions import AlertOperator, Decision
+from agent.model.advice import Advice, launch, repair, run
 from agent.model.cluster import MemberStatus
 from agent.model.disk import Stage
 from agent.model.generation import GenerationRecord
@@ -21,8 +22,11 @@ from agent.model.observation import BucketUnsound
 from agent.model.reasons import Reason
 from agent.model.versions import CORRUPTING_VERSIONS, what_to_install
 
-INVALID_OBJECT_HINT = "look at the object; restore its first version, or upgrade the agent"
-INVALID_RECORD_HINT = f"{INVALID_OBJECT_HINT}; or run `recover`, which supersedes an invalid record"
+INVALID_OBJECT_ADVICE = (repair("restore the object's first version, or upgrade the agent if a newer one wrote it"),)
+INVALID_RECORD_ADVICE = (
+    *INVALID_OBJECT_ADVICE,
+    run("etcd-asg-agent recover", effect="it supersedes an invalid record", only_if="neither is possible"),
+)
 
 
 def alert_on_unsafe_bucket(s: Situation) -> Decision | None:
@@ -34,7 +38,7 @@ def alert_on_unsafe_bucket(s: Situation) -> Decision | None:
 
 def alert_on_invalid_record(s: Situation) -> Decision | None:
     """Alert when a record in the bucket cannot be parsed. A newer agent or another program may have written it."""
-    return alert_if_invalid(s.o.head, hint=INVALID_RECORD_HINT) or alert_if_invalid(s.o.formed, s.o.claim)
+    return alert_if_invalid(s.o.head, advice=INVALID_RECORD_ADVICE) or alert_if_invalid(s.o.formed, s.o.claim)
 
 
 def alert_if_it_blocks_recovery(s: Situation) -> Decision | None:
@@ -52,14 +56,16 @@ def _alert_on_missing_volumes(s: Situation) -> Decision | None:
     if not missing or waited < s.policy.volume_wait:
         return None
     names = ", ".join(f"{each.volume} in {each.zone}" for each in missing)
-    hint = "launch an instance in that zone; if the volume is gone for good, run `recover --exclude VOLUME`"
-    return do(AlertOperator(hint, Reason.VOLUME_MISSING), f"no quorum answers, and no instance reports {names}")
+    command = f"etcd-asg-agent recover {' '.join(f'--exclude {each.volume}' for each in missing)}"
+    give_up = run(command, only_if="the volumes are gone for good", may_lose_writes=True)
+    alert = AlertOperator.advising(Reason.VOLUME_MISSING, *(launch(each.zone) for each in missing), give_up)
+    return do(alert, f"no quorum answers, and no instance reports {names}")
 
 
-def alert_if_invalid(*documents: object, hint: str = INVALID_OBJECT_HINT) -> Decision | None:
+def alert_if_invalid(*documents: object, advice: Advice = INVALID_OBJECT_ADVICE) -> Decision | None:
     for what in documents:
         if isinstance(what, Unknown) and what.why is UnknownReason.MALFORMED:
-            return do(AlertOperator(hint, Reason.MALFORMED_RECORD), what.detail)
+            return do(AlertOperator.advising(Reason.MALFORMED_RECORD, *advice), what.detail)
     return None
 
 
@@ -89,8 +95,7 @@ def alert_on_bucket_behind_disk(s: Situation) -> Decision | None:
     why = f"this disk belongs to generation {s.identity.generation}, the bucket's newest is {newest}"
     if s.holds_data and not s.running and (reason := why_not_to_start(s, s.identity)):
         why += f"; etcd stays down: {reason}"
-    hint = "check storage.bucket and storage.prefix; restore deleted records from versions, or `recover --records`"
-    return do(AlertOperator(hint, Reason.BUCKET_BEHIND_DISK), why)
+    return do(AlertOperator.advising(Reason.BUCKET_BEHIND_DISK, *MISSING_RECORDS_ADVICE), why)
 
 
 def alert_on_wrong_cluster_id(s: Situation) -> Decision | None:
@@ -103,11 +108,18 @@ def alert_on_wrong_cluster_id(s: Situation) -> Decision | None:
     if local.cluster_id == formed.cluster_id:
         return None
     why = f"the local etcd has cluster ID {local.cluster_id}, generation {identity.generation} has {formed.cluster_id}"
-    hint = (
-        "to adopt data restored by hand: stop the writers, `snapshot take` here, then `recover --from` the name "
-        "that it prints; if this data is not wanted, stop this etcd and keep its data directory"
+    here = s.me.instance
+    steps = (
+        repair(f"stop the writers, and save this data with `etcd-asg-agent snapshot take` on {here}", here),
+        run(
+            "etcd-asg-agent recover --from NAME",
+            effect="NAME is that snapshot",
+            only_if="you have restored this data by hand and want it",
+            may_lose_writes=True,
+        ),
+        repair("stop this etcd and keep its data directory", here, only_if="this data is not wanted"),
     )
-    return do(AlertOperator(hint, Reason.WRONG_CLUSTER_ID), why)
+    return do(AlertOperator.advising(Reason.WRONG_CLUSTER_ID, *steps), why)
 
 
 def alert_on_corruption(s: Situation) -> Decision | None:

@@ -23,9 +23,10 @@ from agent.decide.recovery.loss import sign_of_life
 from agent.decide.situation import Situation, do, wait
 from agent.decide.volumes.origin import is_from_elsewhere
 from agent.model.actions import AlertOperator, Decision, StampIdentity
+from agent.model.advice import repair, start, terminate
 from agent.model.cluster import Member
 from agent.model.disk import Identity, Stage
-from agent.model.fleet import UNKNOWN_FOR, Fleet, InstanceState
+from agent.model.fleet import UNKNOWN_FOR, UP, Fleet, InstanceState
 from agent.model.generation import Report, ReportedData, fresh_reports
 from agent.model.ids import GenerationNumber, InstanceId
 from agent.model.known import Unknown
@@ -82,9 +83,15 @@ def _wait_for_termination(owner: InstanceId, s: Situation) -> Decision | None:
         return wait(
             Blocker.UNKNOWN_FACT, f"this disk was written on {owner}, whose termination EC2 has not confirmed yet"
         )
-    hint = "if it is a copy, terminate this instance; the runbook has the steps for a volume that was moved"
+    first = repair(f"bring back {owner} and its agent", owner)
+    if instance is None or not instance.live:
+        first = repair("find out whether this disk is a copy: the runbook has the steps for a volume that was moved")
+    elif instance.state not in UP:
+        first = start(owner)
+    only_if = "this disk is a copy, and its original does not return"
+    otherwise = terminate(s.me.instance, only_if=only_if, may_lose_writes=isinstance(s.o.membership, Unknown))
     why = f"this disk may be a copy: {owner} has or had the same member, and does not answer"
-    return do(AlertOperator(hint, Reason.COPIED_DISK), why)
+    return do(AlertOperator.advising(Reason.COPIED_DISK, first, otherwise), why)
 
 
 def _is_terminated(owner: InstanceId, s: Situation) -> bool:

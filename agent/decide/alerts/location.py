@@ -8,8 +8,10 @@ from __future__ import annotations
 
 from datetime import timedelta
 
+from agent.decide.recovery.source import from_snapshot
 from agent.decide.situation import Situation, do
 from agent.model.actions import AlertOperator, Decision, FileReport, Outcome, WriteLocation
+from agent.model.advice import repair
 from agent.model.cluster import Membership
 from agent.model.fleet import FleetDescription
 from agent.model.generation import FOREIGN, Report, ReportedData
@@ -30,8 +32,9 @@ def alert_on_foreign_bucket(s: Situation) -> Decision | None:
     if not s.memory.attempts.just_failed(FileReport) and (last is None or s.o.now - last >= REPORT_EVERY):
         report = Report(s.me.instance, s.me.peer_url, s.me.boot_id, ReportedData.NONE, location=s.me.location)
         return do(FileReport(FOREIGN, report), why)
-    hint = "give this group its own storage.prefix; if that cluster is gone, `recover --from MANIFEST` moves it here"
-    return do(AlertOperator(hint, Reason.FOREIGN_BUCKET), why)
+    separate = repair("give this group its own storage.prefix")
+    move = from_snapshot(only_if="that cluster is gone, and should move here")
+    return do(AlertOperator.advising(Reason.FOREIGN_BUCKET, separate, move), why)
 
 
 def ec2_knows_a_member(fleet: FleetDescription | None, membership: Membership) -> bool:

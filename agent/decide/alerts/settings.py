@@ -12,6 +12,7 @@ from __future__ import annotations
 
 from agent.decide.situation import Situation, do, wait
 from agent.model.actions import AlertOperator, Decision
+from agent.model.advice import repair, terminate
 from agent.model.cluster import Member
 from agent.model.disk import Data, EtcdStopped, StartFailure, StartFailureKind
 from agent.model.fleet import SHUTTING_DOWN_OR_TERMINATED
@@ -27,11 +28,9 @@ REFUSED_FLAG = AlertOperator(
     Reason.UNFIT_FLAG,
 )
 
-SKIPPED_STEP = AlertOperator(
-    "the TLS mode changes through tls.also, and each step must reach every member before the next (docs/tls.md): "
-    "cancel the instance refresh, put a step that fits into the launch template, and terminate this instance; if no "
-    "step was skipped, repair that member's certificates or terminate its instance",
-    Reason.SETTINGS_DIFFER,
+CORRECT_TLS_STEP = repair(
+    "cancel the instance refresh, and put a step that fits into the launch template: the TLS mode changes through "
+    "tls.also, and each step must reach every member before the next (docs/tls.md)"
 )
 
 
@@ -47,10 +46,13 @@ def alert_on_skipped_tls_step(s: Situation) -> Decision | None:
     others = [each for each in membership.members if each.started and each != own and _stays(s, each)]
     changes_authority = s.policy.tls_also in ("files", "ca") or s.o.trusts_both is True
     distrust = known_or(s.o.distrust, {}) if changes_authority or s.policy.tls_also else {}
-    found = [f"{each} {why}" for each in others if (why := _conflict_of_urls(s, each) or distrust.get(each.id))]
+    found = {each: why for each in others if (why := _conflict_of_urls(s, each) or distrust.get(each.id))}
     if found:
-        here = SharedSettings.of(s.policy).tls
-        return do(SKIPPED_STEP, f"this instance cannot join: tls.mode is {here} here, and {'; '.join(found)}")
+        here, names = SharedSettings.of(s.policy).tls, [each.name for each in found]
+        mend = repair(f"repair the certificates on {' and '.join(names)}", *names, only_if="no step was skipped")
+        alert = AlertOperator.advising(Reason.SETTINGS_DIFFER, CORRECT_TLS_STEP, terminate(s.me.instance), mend)
+        conflicts = "; ".join(f"{each} {why}" for each, why in found.items())
+        return do(alert, f"this instance cannot join: tls.mode is {here} here, and {conflicts}")
     return _wait_for_unknown_tls_step(s, others, changes_authority)
 
 

@@ -11,8 +11,10 @@ from collections.abc import Mapping, Sequence
 
 from agent.decide.agentless import agentless_groups_in
 from agent.decide.forming.initial_members import able_to_start, why_left_out
+from agent.decide.records.missing import MISSING_RECORDS_ADVICE
 from agent.decide.situation import Situation, do, wait
 from agent.model.actions import AlertOperator, CreateGeneration, Decision
+from agent.model.advice import repair, run
 from agent.model.cluster import quorum_of, voter_target
 from agent.model.expected import missing
 from agent.model.fleet import Fleet, Instance
@@ -33,12 +35,11 @@ from agent.model.observation import BucketSound, Observation
 from agent.model.policy import Policy
 from agent.model.reasons import Blocker, Reason
 
-SETUP_HINT = (
-    "check storage.bucket, storage.prefix and cluster.name; if the records were deleted, run `recover --records`; "
-    "to start over on purpose use `recover --from`"
+RECORDS_MISSING = AlertOperator.advising(
+    Reason.RECORDS_MISSING,
+    *MISSING_RECORDS_ADVICE,
+    run("etcd-asg-agent recover --from SOURCE", only_if="you want to start over", may_lose_writes=True),
 )
-
-ELSEWHERE_HINT = "correct storage.bucket, storage.prefix and cluster.name here; or stop that etcd if it is not needed"
 
 UNCOUNTED_HINT = "let the group count instances: DesiredCapacityType `units`, and no WeightedCapacity but 1"
 
@@ -51,7 +52,7 @@ def form_first_generation(s: Situation) -> Decision | None:
         return wait(Blocker.UNKNOWN_FACT, "there is no generation yet, and the reports or snapshots are unknown")
     if s.o.snapshots:
         why = "there are snapshots in the bucket, but no generation that made them"
-        return do(AlertOperator(SETUP_HINT, Reason.RECORDS_MISSING), why)
+        return do(RECORDS_MISSING, why)
     fleet = s.recent_fleet
     if fleet is None:
         return wait(Blocker.UNKNOWN_FACT, "there is no generation yet, and there is no recent EC2 listing")
@@ -62,11 +63,13 @@ def form_first_generation(s: Situation) -> Decision | None:
     ]
     if with_data:
         why = f"there is no generation, but {', '.join(with_data)} holds data"
-        return do(AlertOperator(SETUP_HINT, Reason.RECORDS_MISSING), why)
+        return do(RECORDS_MISSING, why)
     listening = _recently_listening(s)
     if listening:
         why = f"there is no generation in the bucket, but an etcd runs on {', '.join(listening)}"
-        return do(AlertOperator(ELSEWHERE_HINT, Reason.CLUSTER_ELSEWHERE), why)
+        correct = repair("correct storage.bucket, storage.prefix and cluster.name here", s.me.instance)
+        stop = repair("stop it", *listening, only_if="that etcd is not needed")
+        return do(AlertOperator.advising(Reason.CLUSTER_ELSEWHERE, correct, stop), why)
     if fleet.uncounted is not None:
         why = f"there is no generation yet, and the number of instances wanted is not known: {fleet.uncounted}"
         return do(AlertOperator(UNCOUNTED_HINT, Reason.UNCOUNTED_CAPACITY), why)

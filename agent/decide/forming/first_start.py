@@ -19,7 +19,7 @@ from __future__ import annotations
 
 from agent.decide.recovery import archiving
 from agent.decide.recovery.readable import version_in_file
-from agent.decide.recovery.source import source_snapshot_of
+from agent.decide.recovery.source import from_snapshot, source_snapshot_of
 from agent.decide.recovery.stuck_tasks import alert_if_stuck
 from agent.decide.situation import Situation, do, wait
 from agent.model.actions import (
@@ -32,6 +32,7 @@ from agent.model.actions import (
     StartEtcd,
     WriteClaim,
 )
+from agent.model.advice import Advice, repair, terminate
 from agent.model.cluster import Membership
 from agent.model.disk import Data, Identity, Stage
 from agent.model.generation import Claim, GenerationRecord, SourceSnapshot
@@ -41,8 +42,6 @@ from agent.model.reasons import Blocker, Reason
 from agent.model.snapshot import Manifest
 from agent.model.versions import is_newer_minor
 from agent.model.work import FetchSource, RestoreSource, TaskEnded, TaskRunning, TaskState
-
-OTHER_SNAPSHOT_HINT = "run `recover --from MANIFEST` to start again from another snapshot"
 
 
 def start_initial_member(s: Situation) -> Decision | None:
@@ -88,20 +87,28 @@ def _restore(s: Situation, record: GenerationRecord, source: SourceSnapshot) -> 
         return do(AlertOperator(hint, Reason.NEWER_SNAPSHOT), why)
     task = RestoreSource(source, identity.nonce, s.me.instance, s.me.peer_url, record.token, _initial_cluster(record))
     if not s.task_is_due:
-        return alert_if_stuck(s, "if no instance can restore it, run `recover --from MANIFEST` with another") or wait(
+        return alert_if_stuck(s, from_snapshot(only_if="no instance can restore this snapshot")) or wait(
             Blocker.RESTORE, f"restoring the source snapshot of generation {record.generation}{_describe_task(work)}"
         )
     return do(BeginTask(task), f"the source snapshot of generation {record.generation} is verified: restore it")
+
+
+def _alert_on_bad_source(s: Situation, why: str) -> Decision:
+    """Once the other initial members serve, another source would drop their writes, and a new instance needs none."""
+    steps: Advice = (
+        repair("restore the snapshot from the bucket's versions, and restart the agent here"),
+        from_snapshot(only_if="it is gone for good, and the other initial members cannot start either"),
+    )
+    if isinstance(s.o.membership, Membership):
+        steps = (terminate(s.me.instance, effect="the others serve, and its replacement joins them"),)
+    return do(AlertOperator.advising(Reason.BAD_SOURCE_SNAPSHOT, *steps), why)
 
 
 def _fetch(s: Situation, record: GenerationRecord, source: SourceSnapshot) -> Decision:
     """Fetch the source snapshot. A late member may find it archived again, because a restored copy expires."""
     manifest, work = s.o.manifest, s.o.work
     if manifest is None:
-        return do(
-            AlertOperator(OTHER_SNAPSHOT_HINT, Reason.BAD_SOURCE_SNAPSHOT),
-            f"source snapshot {source.manifest} is not in the bucket any more",
-        )
+        return _alert_on_bad_source(s, f"source snapshot {source.manifest} is not in the bucket any more")
     archived = archiving.find(source_snapshot_of(record), s.memory.snapshots.listed or ())
     if archived is not None and not isinstance(work, TaskRunning):
         return archiving.await_s3_restore(archived)
@@ -110,7 +117,7 @@ def _fetch(s: Situation, record: GenerationRecord, source: SourceSnapshot) -> De
     refused = s.refused(FetchSource(manifest)) if manifest.sha256 == source.sha256 else "its digest differs"
     if refused is not None:
         why = f"source snapshot {source.manifest} does not match the record: {refused}"
-        return do(AlertOperator(OTHER_SNAPSHOT_HINT, Reason.BAD_SOURCE_SNAPSHOT), why)
+        return _alert_on_bad_source(s, why)
     if not s.task_is_due:
         return alert_if_stuck(s) or wait(
             Blocker.RESTORE, f"fetching source snapshot {source.manifest}{_describe_task(work)}"

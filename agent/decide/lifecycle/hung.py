@@ -29,7 +29,7 @@ the group may take more, it tries to join, and alerts with the command once etcd
 from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from datetime import datetime, timedelta
 
 from agent.decide.holding import reason_to_pause
@@ -43,6 +43,7 @@ from agent.decide.situation import Situation, do, wait
 from agent.decide.upgrade.rules import check_join_version
 from agent.decide.volumes.making_way import make_way_for_volume
 from agent.model.actions import AddLearner, AlertOperator, Decision, LetGroupReplace, Outcome, StampIdentity, Wait
+from agent.model.advice import Step, repair, terminate
 from agent.model.cluster import Membership
 from agent.model.fleet import Fleet, Instance, InstanceState
 from agent.model.generation import GenerationRecord, InitialSlot, Report, fresh_reports
@@ -153,7 +154,9 @@ def _alert_on_refused_join(s: Situation, silent: Sequence[str], danger: str) -> 
         f"deadlock: etcd adds no member before the end of {names} (silent, and listed as unhealthy), "
         "the group waits for this instance's launch, and the launch for its member"
     )
-    return _alert_with_command(deadlock, danger, silent, "the other voters are a quorum, and have every write")
+    return _alert_with_steps(
+        deadlock, danger, _termination(silent, "the other voters are a quorum, and have every write")
+    )
 
 
 def _last_kept_out(s: Situation) -> datetime | None:
@@ -227,8 +230,9 @@ def _secure_source(s: Situation, deadlock: _Deadlock) -> Decision | None:
         return None
     snapshot, installed = snapshot_to_restore(s, deadlock.record), s.o.etcd_version
     if snapshot is None:
-        hint = f"bring back {' or '.join(deadlock.hung)}, or save its disk: terminating it ends the only data"
-        return do(AlertOperator(hint, Reason.HUNG_INSTANCES), f"{deadlock}; there is nothing else to recover from")
+        save = f"bring back {' or '.join(deadlock.hung)}, or save its disk: terminating it ends the only data"
+        alert = AlertOperator.advising(Reason.HUNG_INSTANCES, repair(save, *deadlock.hung))
+        return do(alert, f"{deadlock}; there is nothing else to recover from")
     if isinstance(snapshot, Decision):
         return snapshot
     if isinstance(installed, Unknown):
@@ -236,19 +240,31 @@ def _secure_source(s: Situation, deadlock: _Deadlock) -> Decision | None:
     if snapshot.sha256 not in s.disk.seeds:
         return fetch_snapshot(s, snapshot)
     if is_newer_minor(needed := version_in_file(s, snapshot), installed):
-        hint = f"bring back {' or '.join(deadlock.hung)}, or install etcd {needed} or later here"
-        return do(AlertOperator(hint, Reason.HUNG_INSTANCES), f"{deadlock}; etcd {installed} cannot read the snapshot")
+        install = repair(f"install etcd {needed} or later here", s.me.instance, only_if="that is impossible")
+        alert = AlertOperator.advising(Reason.HUNG_INSTANCES, _bring_back(deadlock.hung), install)
+        return do(alert, f"{deadlock}; etcd {installed} cannot read the snapshot")
     return None
 
 
 def _alert_on_deadlock(deadlock: _Deadlock, why: str) -> Decision:
-    return _alert_with_command(str(deadlock), why, deadlock.hung, deadlock.possible_loss)
+    end = _termination(deadlock.hung, deadlock.possible_loss)
+    if deadlock.keeps_volumes:
+        return _alert_with_steps(str(deadlock), why, end)
+    last_resort = replace(end, only_if="that is impossible", may_lose_writes=True)
+    return _alert_with_steps(str(deadlock), why, _bring_back(deadlock.hung), last_resort)
 
 
-def _alert_with_command(deadlock: str, why: str, hung: Sequence[str], effect: str) -> Decision:
-    command = f"aws ec2 terminate-instances --instance-ids {' '.join(hung)}"
-    hint = f"bring back {' and '.join(hung)}, or run `{command}`: {effect}"
-    return do(AlertOperator(hint, Reason.HUNG_INSTANCES), f"{deadlock}; no agent ends it, because {why}")
+def _bring_back(hung: Sequence[str]) -> Step:
+    return repair(f"bring back {' and '.join(hung)}", *hung)
+
+
+def _termination(hung: Sequence[str], effect: str) -> Step:
+    """Name EC2's command: a termination through the group would wait for a hook that a hung instance cannot end."""
+    return terminate(*hung, effect=f"use `aws ec2 terminate-instances --instance-ids {' '.join(hung)}`; {effect}")
+
+
+def _alert_with_steps(deadlock: str, why: str, *steps: Step) -> Decision:
+    return do(AlertOperator.advising(Reason.HUNG_INSTANCES, *steps), f"{deadlock}; no agent ends it, because {why}")
 
 
 def _why_group_may_take_more(s: Situation, fleet: Fleet, holders: Sequence[str]) -> str | Unknown | None:

@@ -39,6 +39,7 @@ from agent.decide.membership.removing import quorum_survives_without
 from agent.decide.membership.restarting import describe_exits, etcd_start_due_in
 from agent.decide.situation import Situation, do
 from agent.model.actions import AlertOperator, Decision, RemoveMember
+from agent.model.advice import terminate
 from agent.model.cluster import Member, Membership, MemberStatus
 from agent.model.disk import EtcdStopped, Stage, StartFailure, StartFailureKind
 from agent.model.generation import GenerationRecord
@@ -86,8 +87,12 @@ def request_replacement(s: Situation) -> Decision | None:
         return None
     if s.policy.replace_unhealthy:
         return have_instance_replaced(s, why)
-    hint = "replace this instance (terminate it: its group launches another)"
-    return _alert_during_backoff(s, AlertOperator(hint, Reason.UNFIT_INSTANCE), why)
+    return _alert_during_backoff(s, alert_to_replace(s, Reason.UNFIT_INSTANCE), why)
+
+
+def alert_to_replace(s: Situation, reason: Reason) -> AlertOperator:
+    """Return the alert for an instance that cannot run a member, and that the quorum does not need."""
+    return AlertOperator.advising(reason, terminate(s.me.instance, effect="its group launches another"))
 
 
 def alert_on_start_failure(s: Situation) -> Decision | None:
@@ -121,7 +126,8 @@ NO_MEMBER_ID_ALERT = AlertOperator(
 ALERTS = {
     StartFailureKind.FLAGS: REFUSED_FLAG,
     StartFailureKind.DISK: AlertOperator(
-        "look at the kernel's log, and replace the instance or its volume", Reason.DISK_FAILS
+        "look at the kernel's log, and repair the disk or move its volume: the quorum may need its data",
+        Reason.DISK_FAILS,
     ),
     StartFailureKind.FULL: AlertOperator(
         "make room on the disk of etcd.data_root (quarantine/ may hold old data), or enlarge it", Reason.DISK_FULL

@@ -16,7 +16,7 @@ from datetime import timedelta
 from agent.decide.holding import reason_to_pause
 from agent.decide.lifecycle.replacement import have_instance_replaced
 from agent.decide.lifecycle.terminating import hook_is_due, pending_hook
-from agent.decide.membership.crash_loop import ALERTS, removable_entry
+from agent.decide.membership.crash_loop import ALERTS, alert_to_replace, removable_entry
 from agent.decide.situation import Situation, do
 from agent.decide.volumes.handing_over import retire_own_volume
 from agent.decide.volumes.origin import has_moved, is_copy, own_ledger_entry
@@ -24,6 +24,7 @@ from agent.model.actions import CompleteHook, Decision, RemoveMember
 from agent.model.cluster import Member
 from agent.model.disk import StartFailure, StartFailureKind
 from agent.model.known import Unknown
+from agent.model.reasons import Reason
 
 RETRY_AFTER = timedelta(minutes=1)
 """After a failed write, the alert lasts this long unless the disk works again. Then the other rules get a round."""
@@ -50,7 +51,8 @@ def give_up_on_refused_writes(s: Situation) -> Decision | None:
         return None
     is_replaceable = failure.kind is StartFailureKind.DISK and (_is_unneeded(s) or _dispensable_member(s) is not None)
     asks = is_replaceable and s.policy.replace_unhealthy and _is_free_to_act(s)
-    return (have_instance_replaced(s, str(failure)) if asks else None) or do(ALERTS[failure.kind], str(failure))
+    alert = alert_to_replace(s, Reason.DISK_FAILS) if is_replaceable else ALERTS[failure.kind]
+    return (have_instance_replaced(s, str(failure)) if asks else None) or do(alert, str(failure))
 
 
 def _failure(s: Situation, *kinds: StartFailureKind) -> StartFailure | None:

@@ -17,12 +17,18 @@ from __future__ import annotations
 from datetime import timedelta
 
 from agent.decide.situation import Situation
+from agent.model.advice import repair, run
 from agent.model.cluster import Membership
 from agent.model.disk import Disk, Identity
 from agent.model.generation import Report, fresh_reports
 from agent.model.known import Unknown, known_or
 from agent.model.memory import Memory
 from agent.model.observation import Observation
+
+MISSING_RECORDS_ADVICE = (
+    repair("check storage.bucket, storage.prefix and cluster.name, and restore deleted records from their versions"),
+    run("etcd-asg-agent recover --records", only_if="the records are gone for good"),
+)
 
 
 def lacks_own_generation(o: Observation, memory: Memory) -> bool:

@@ -7,12 +7,15 @@ the lost writes (`recover --from MANIFEST`).
 
 from __future__ import annotations
 
+import shlex
 from collections.abc import Iterable
+from dataclasses import replace
 from datetime import timedelta
 
 from agent.decide.recovery.source import history_order, is_in_history
 from agent.decide.situation import do, wait
 from agent.model.actions import AlertOperator, Decision
+from agent.model.advice import Do, Step
 from agent.model.archived import restore_commands
 from agent.model.generation import GenerationRecord
 from agent.model.reasons import Blocker, Reason
@@ -27,12 +30,13 @@ def find(name: SnapshotName | None, listed: Iterable[ListedSnapshot]) -> ListedS
 
 def await_s3_restore(archived: ListedSnapshot) -> Decision:
     """Alert the operator until a restore is requested for all of the snapshot's objects, then wait for S3."""
-    commands = restore_commands(archived.archived)
+    commands = [tuple(shlex.split(each.restore_command)) for each in archived.archived if not each.restoring]
     if not commands:
         why = f"{archived.name} is in an archive, and S3 is restoring it: recovery then continues automatically"
         return wait(Blocker.RESTORE, why)
-    hint = f"order its restore, and recovery continues automatically: {commands}"
-    return do(AlertOperator(hint, Reason.ARCHIVED_SNAPSHOT), because(archived))
+    steps = [Step(Do.RUN, command=each) for each in commands]
+    steps[-1] = replace(steps[-1], what="the recovery continues once S3 has restored the snapshot")
+    return do(AlertOperator.advising(Reason.ARCHIVED_SNAPSHOT, *steps), because(archived))
 
 
 def because(archived: ListedSnapshot) -> str:

@@ -37,6 +37,7 @@ from agent.decide.recovery.source import (
     unrecorded,
     what_to_do_about,
 )
+from agent.model.advice import in_words
 from agent.model.cluster import Membership, quorum_of
 from agent.model.generation import FIRST_GENERATION, Exclusion
 from agent.model.handover import UNMANAGED, may_have_unmanaged_members
@@ -226,7 +227,7 @@ def describe_automatic_recovery(facts: RecoveryReport) -> str:
     if isinstance(verdict, NotProven):
         return f"the agents still wait for {verdict}"
     if later := unrecorded(facts.head, facts.listed):
-        return f"the agents recover nothing, because {what_to_do_about(later)}"
+        return f"the agents recover nothing: a later record is lost. {in_words(what_to_do_about(later)).rstrip('.')}"
     survivor = best_survivor(verdict.with_data)
     newest = facts.o.manifest
     end = _to_be_replayed(facts)

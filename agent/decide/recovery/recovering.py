@@ -39,7 +39,14 @@ from agent.decide.recovery.loss import Lost, NotProven, judge_loss
 from agent.decide.recovery.readable import stands_in_for, version_to_recover
 from agent.decide.recovery.replaying import replay_first
 from agent.decide.recovery.revisions import NOT_RAISED, generations_without_snapshot, revision_bump
-from agent.decide.recovery.source import best_snapshot, best_survivors, holds_all_of, unrecorded, what_to_do_about
+from agent.decide.recovery.source import (
+    best_snapshot,
+    best_survivors,
+    from_snapshot,
+    holds_all_of,
+    unrecorded,
+    what_to_do_about,
+)
 from agent.decide.recovery.stuck_tasks import alert_if_stuck, describe_progress
 from agent.decide.situation import Situation, do, wait
 from agent.decide.volumes.rescuing import alert_on_older_agent, alert_on_unrescued_volume
@@ -57,6 +64,7 @@ from agent.model.actions import (
     StopReason,
     WriteClaim,
 )
+from agent.model.advice import repair, run
 from agent.model.cluster import MemberStatus
 from agent.model.disk import Data, Identity, Stage
 from agent.model.generation import PASSED_OVER, Cause, Claim, GenerationRecord, Report, SourceSnapshot, fresh_reports
@@ -73,6 +81,13 @@ from agent.model.work import FetchSource, RescueLog, TakeSnapshot, TaskEnded, Ta
 
 STAY_DOWN = timedelta(minutes=2)
 """How long etcd stays stopped after a proof of loss that cannot be repeated."""
+
+NOTHING_TO_RESTORE = AlertOperator.advising(
+    Reason.NOTHING_TO_RESTORE,
+    repair("look for data directories, for backup files, and with `etcd-asg-agent quarantine list` on every instance"),
+    run("etcd-asg-agent recover --from SOURCE", effect="name the newest", only_if="you find any", may_lose_writes=True),
+    run("etcd-asg-agent recover --from empty", only_if="no data is left", may_lose_writes=True),
+)
 
 
 def await_log_rescue(s: Situation) -> Decision | None:
@@ -111,12 +126,8 @@ def recover(s: Situation) -> Decision | None:
         return wait(Blocker.UNKNOWN_FACT, f"generation lost, and which of its members have started is {had_no_data}")
     if had_no_data:
         return _create(s, record, verdict, None, None, "no quorum of its members ever started, so it had no data")
-    hint = (
-        "run `quarantine list` on every instance, and `recover --from NAME` where it has the newest entry; "
-        "`--from` also takes any data directory, a backup file, or `empty`"
-    )
     why = f"generation {record.generation} is lost, and there is nothing to restore it from"
-    return do(AlertOperator(hint, Reason.NOTHING_TO_RESTORE), why)
+    return do(NOTHING_TO_RESTORE, why)
 
 
 def proof_needs_fresh_listing(o: Observation, memory: Memory, policy: Policy) -> bool:
@@ -165,7 +176,7 @@ def snapshot_to_restore(s: Situation, record: GenerationRecord) -> Manifest | De
         return wait(Blocker.UNKNOWN_FACT, f"generation lost, and the snapshot listing is {s.o.snapshots}")
     if later := unrecorded(record, s.o.snapshots):
         why = f"the newest record is of generation {record.generation}, but the bucket has {later[-1].name}"
-        return do(AlertOperator(what_to_do_about(later), Reason.RECORDS_MISSING), why)
+        return do(AlertOperator.advising(Reason.RECORDS_MISSING, *what_to_do_about(later)), why)
     name = best_snapshot(record, s.o.snapshots)
     if name is None:
         return None
@@ -227,9 +238,8 @@ def _rescue(s: Situation, record: GenerationRecord, lost: Lost, survivor: Report
     if working is not None:
         return wait(Blocker.RESCUE, f"the local {log} is the most complete; {describe_progress(working)}")
     if not s.task_is_due:
-        way_out = (
-            f"to do without this disk, and lose any writes that only it has, run `recover --exclude {s.me.instance}`"
-        )
+        given_up = " ".join(f"--exclude {each}" for each in (s.me.instance, s.disk.volume) if each)
+        way_out = run(f"etcd-asg-agent recover {given_up}", only_if="this disk cannot be rescued", may_lose_writes=True)
         return alert_if_stuck(s, way_out) or wait(
             Blocker.RESCUE, f"the local {log} is the most complete, and could not be rescued yet: {s.task_problem}"
         )
@@ -278,9 +288,9 @@ def _restore(s: Situation, record: GenerationRecord, lost: Lost, manifest: Manif
         return wait(Blocker.UNKNOWN_FACT, f"cannot restore {manifest.name} yet: the local etcd version is unknown")
     version = version_to_recover(s, manifest)
     if version is not None and is_newer_minor(version, s.o.etcd_version):
-        hint = f"install etcd {version} or later; `recover --from MANIFEST` takes an older snapshot"
+        steps = repair(f"install etcd {version} or later"), from_snapshot(only_if="an older snapshot is enough")
         why = f"{manifest.name} is from etcd {version}, but this instance has {s.o.etcd_version}"
-        return do(AlertOperator(hint, Reason.NEWER_SNAPSHOT), why)
+        return do(AlertOperator.advising(Reason.NEWER_SNAPSHOT, *steps), why)
     if version is None or manifest.sha256 not in s.disk.seeds:
         return fetch_snapshot(s, manifest)
     source = _source(s, record, manifest, "snapshot")

@@ -22,6 +22,7 @@ from agent.decide.recovery.source import best_snapshot, best_survivor, best_surv
 from agent.decide.recovery.stuck_tasks import alert_if_stuck, describe_progress, stuck
 from agent.decide.situation import Situation, do, wait
 from agent.model.actions import AlertOperator, BeginTask, Decision
+from agent.model.advice import Do, Step, repair
 from agent.model.faults import TRANSIENT_REASONS
 from agent.model.generation import GenerationRecord, LeaderView, Report, fresh_reports
 from agent.model.ids import InstanceId
@@ -33,8 +34,11 @@ from agent.model.snapshot import ListedSnapshot, Manifest
 from agent.model.versions import is_newer_minor
 from agent.model.work import ReplayArchive, blocking_task
 
-WAY_OUT = (
-    'to recover without the log archive and lose any writes that only it has, set snapshots.archive_interval = "0s"'
+WAY_OUT = Step(
+    Do.REPAIR,
+    'set snapshots.archive_interval = "0s", and restart the agents',
+    only_if="the recovery must do without the log archive",
+    may_lose_writes=True,
 )
 
 
@@ -91,8 +95,9 @@ def replay_first(s: Situation, newest: Manifest | None, with_data: Sequence[Repo
         return archiving.await_s3_restore(archived)
     able = _able_to_replay(s, needed, with_data)
     if no_instance_reads(s, needed) and s.memory.tasks.failures and not s.task_is_due:
-        hint = f"install etcd {needed} or later for the log archive; {WAY_OUT}"
-        return do(AlertOperator(hint, Reason.NEWER_SNAPSHOT), f"{what}, and was not replayed: {s.task_problem}")
+        install = repair(f"install etcd {needed} or later for the log archive")
+        alert = AlertOperator.advising(Reason.NEWER_SNAPSHOT, install, WAY_OUT)
+        return do(alert, f"{what}, and was not replayed: {s.task_problem}")
     begun = turns.begun(s, end.generation, able, newest)
     if s.me.instance not in begun:
         return wait(Blocker.RESCUE, f"{what}: it is the turn of {' and '.join(begun)} to replay it")

@@ -13,6 +13,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Sequence
 
+from agent.model.advice import Advice, Step, repair, run
 from agent.model.disk import Data, Disk
 from agent.model.generation import Claim, GenerationRecord, Report, ReportedData
 from agent.model.ids import GenerationNumber
@@ -97,11 +98,20 @@ def newest_unrecorded(head: GenerationRecord | None, listed: Iterable[ListedSnap
     return max((each.name for each in unrecorded(head, listed) if each.sound), default=None)
 
 
-def what_to_do_about(later: Iterable[ListedSnapshot]) -> str:
+def what_to_do_about(later: Iterable[ListedSnapshot]) -> Advice:
     """Return the advice for snapshots that are `unrecorded`."""
-    way = "run `recover --records`" if any(each.sound for each in later) else "name a source with `recover --from`"
-    lost = f"a later generation's record is lost: restore it from the bucket's versions, or {way}"
-    return f"{lost}; if the snapshot is another cluster's, move it out of snapshots/"
+    is_sound = any(each.sound for each in later)
+    command = f"etcd-asg-agent recover {'--records' if is_sound else '--from SOURCE'}"
+    return (
+        repair("restore the later generation's record from the bucket's versions"),
+        run(command, only_if="the record is gone for good", may_lose_writes=not is_sound),
+        repair("move it out of snapshots/", only_if="the snapshot is another cluster's"),
+    )
+
+
+def from_snapshot(only_if: str) -> Step:
+    """Return the step that recovers from a snapshot of the operator's choice, without any later write."""
+    return run("etcd-asg-agent recover --from MANIFEST", only_if=only_if, may_lose_writes=True)
 
 
 def history_order(listed: ListedSnapshot) -> tuple[GenerationNumber, int, float, SnapshotName]:

@@ -4,13 +4,14 @@ from __future__ import annotations
 
 from agent.decide.situation import Situation, do
 from agent.model.actions import AlertOperator, Decision
+from agent.model.advice import Step, repair
 from agent.model.faults import TRANSIENT_REASONS
 from agent.model.names import external_name
 from agent.model.reasons import Reason
 from agent.model.work import RestoreTest, TaskEnded, TaskRunning
 
 FAILURES_BEFORE_ALERT = 3
-HINT = (
+FIX_CAUSE = repair(
     "fix the cause (memory, free space in etcd.data_root, a permission, the KMS key): the agent retries automatically"
 )
 
@@ -19,7 +20,7 @@ def describe_progress(work: TaskRunning) -> str:
     return f"{external_name(work.task)}, {work.bytes_done / 1e6:.0f} MB so far"
 
 
-def alert_if_stuck(s: Situation, way_out: str = "") -> Decision | None:
+def alert_if_stuck(s: Situation, *way_out: Step) -> Decision | None:
     """Alert between retries if this instance lacks something, or the task keeps failing. Otherwise return None.
 
     `way_out` tells the operator how to do without the data.
@@ -29,8 +30,8 @@ def alert_if_stuck(s: Situation, way_out: str = "") -> Decision | None:
         return None
     if work.trouble.why not in TRANSIENT_REASONS and s.memory.tasks.failures < FAILURES_BEFORE_ALERT:
         return None
-    return stuck(f"the data cannot be saved or restored: {work.trouble.detail}", way_out)
+    return stuck(f"the data cannot be saved or restored: {work.trouble.detail}", *way_out)
 
 
-def stuck(why: str, way_out: str) -> Decision:
-    return do(AlertOperator("; ".join(filter(None, (HINT, way_out))), Reason.RECOVERY_STUCK), why)
+def stuck(why: str, *way_out: Step) -> Decision:
+    return do(AlertOperator.advising(Reason.RECOVERY_STUCK, FIX_CAUSE, *way_out), why)

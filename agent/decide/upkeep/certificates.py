@@ -32,6 +32,7 @@ from agent.decide.alerts.settings import alert_if_settings_differ
 from agent.decide.recovery.reporting import file_report
 from agent.decide.situation import Situation, do, wait
 from agent.model.actions import AlertOperator, CreateAuthority, Decision, IssueCertificates, ReloadEtcd
+from agent.model.advice import repair, run
 from agent.model.certificates import ISSUE_RETRY_INTERVAL, Authorities, IssuedCertificates
 from agent.model.cluster import Member, Membership, MemberStatus
 from agent.model.known import NOT_ASKED, Unknown, known_or
@@ -45,14 +46,20 @@ from agent.model.work import TaskRunning
 HEALTHY_FOR = timedelta(seconds=10)
 """For membership changes, etcd itself treats a peer that connected less than 5 s ago as unavailable."""
 
-HINT = (
-    "the certificate authority is not in Parameter Store (tls.parameters), but the cluster exists: restore it, or "
-    "create a new one, on an instance that has certificates from the old one, with an operator's credentials: "
-    "etcd-asg-agent tls init"
+RESTORE_AUTHORITY = repair("restore the certificate authority in Parameter Store (tls.parameters)")
+NO_AUTHORITY = AlertOperator.advising(
+    Reason.NO_AUTHORITY,
+    RESTORE_AUTHORITY,
+    run(
+        "etcd-asg-agent tls init",
+        effect="it needs an operator's credentials, and an instance that has certificates from the old authority",
+        only_if="it is gone for good",
+    ),
 )
-HINT_IN_A_CHANGE = (
-    "if the cluster has never had an authority, create the first: etcd-asg-agent tls init --number 1; otherwise "
-    "restore it in Parameter Store (tls.parameters)"
+NO_AUTHORITY_IN_A_CHANGE = AlertOperator.advising(
+    Reason.NO_AUTHORITY,
+    RESTORE_AUTHORITY,
+    run("etcd-asg-agent tls init --number 1", only_if="the cluster has never had one"),
 )
 
 
@@ -83,8 +90,8 @@ def _without_an_authority(s: Situation, issued: IssuedCertificates | None) -> De
         if None in _trust_of_members(s) or _failed_recently(s, issued):
             return None
         return do(CreateAuthority(), "the TLS mode changes, and no member trusts an authority of the cluster yet")
-    hint = HINT_IN_A_CHANGE if s.policy.tls_also else HINT
-    gone = do(AlertOperator(hint, Reason.NO_AUTHORITY), "there is no certificate authority in Parameter Store")
+    alert = NO_AUTHORITY_IN_A_CHANGE if s.policy.tls_also else NO_AUTHORITY
+    gone = do(alert, "there is no certificate authority in Parameter Store")
     return alert_if_settings_differ(s) or gone
 
 
@@ -110,7 +117,7 @@ def alert_on_missing_authority(s: Situation) -> Decision | None:
     if not issued.is_nearly_expired(s.o.wall):
         return None
     why = f"this instance's certificates expire at {issued.expires_at:%FT%XZ}, and Parameter Store has no authority"
-    return do(AlertOperator(HINT, Reason.NO_AUTHORITY), why)
+    return do(NO_AUTHORITY, why)
 
 
 def alert_on_missing_authority_without_quorum(s: Situation) -> Decision | None:
@@ -162,7 +169,7 @@ def _await_own_certificates(s: Situation, issued: IssuedCertificates) -> Decisio
         return None
     why = f"the certificates on this disk are those of {issued.instance}"
     if s.o.authorities is None:
-        return do(AlertOperator(HINT, Reason.NO_AUTHORITY), f"{why}, and Parameter Store has no authority")
+        return do(NO_AUTHORITY, f"{why}, and Parameter Store has no authority")
     return wait(Blocker.CERTIFICATES, why)
 
 

@@ -27,6 +27,7 @@ from agent.decide.membership.promoting import has_enough_voters
 from agent.decide.situation import Situation, do, wait
 from agent.decide.upkeep.snapshots import newest_snapshot
 from agent.model.actions import AlertOperator, BeginTask, Compact, Decision, Disarm
+from agent.model.advice import terminate
 from agent.model.cluster import Alarm, AlarmKind, Member, Membership, MemberStatus
 from agent.model.fleet import Fleet
 from agent.model.known import Unknown
@@ -47,8 +48,6 @@ HINT = (
     "delete keys, or raise etcd.quota_backend_bytes on every instance; then `etcdctl compact`, `etcdctl defrag` member "
     "by member, `etcdctl alarm disarm`. maintenance.nospace = true lets the agent do the latter three"
 )
-
-HINT_STANDBY = "terminate the standby learner's instance: its replacement gets a database as small as the voters'"
 
 
 def handle_full_database(s: Situation) -> Decision | None:
@@ -85,7 +84,8 @@ def _make_room(s: Situation, membership: Membership, full: list[Alarm], why: str
     if not too_big:
         return do(Disarm(full[0]), f"{why}; there is room again")
     if all(each.is_learner for each in too_big):
-        alert = AlertOperator(HINT_STANDBY, Reason.DATABASE_FULL)
+        effect = "its replacement gets a database as small as those of the voters"
+        alert = AlertOperator.advising(Reason.DATABASE_FULL, terminate(too_big[0].name, effect=effect))
         return do(alert, f"{why}; the voters have room, and the standby learner {too_big[0]} has none")
     return do(
         AlertOperator(HINT, Reason.DATABASE_FULL),

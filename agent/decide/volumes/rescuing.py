@@ -8,6 +8,7 @@ from agent.decide.recovery.loss import excluded_ids, member_lists_of
 from agent.decide.recovery.source import holds_all_of
 from agent.decide.situation import Situation, do
 from agent.model.actions import AlertOperator, Decision
+from agent.model.advice import repair, run
 from agent.model.cluster import quorum_of
 from agent.model.generation import GenerationRecord, Report, ReportedData, fresh_reports
 from agent.model.handover import UNMANAGED
@@ -36,11 +37,13 @@ def alert_on_unrescued_volume(
         if not (
             is_covered or (newest and holds_all_of(newest, each)) or len(usable & voters) >= quorum_of(len(voters))
         ):
-            hint = f"fix the cause and restart its agent, or exclude {each.instance} and {each.volume} with `recover`"
+            fix = repair(f"fix the cause on {each.instance}, and restart its agent", each.instance)
+            command = f"etcd-asg-agent recover --exclude {each.instance} --exclude {each.volume}"
+            give_up = run(command, only_if="that is impossible", may_lose_writes=True)
             why = (
                 f"{each.volume} on {each.instance} may have acknowledged writes, and cannot be rescued: {each.trouble}"
             )
-            return do(AlertOperator(hint, Reason.RECOVERY_STUCK), why)
+            return do(AlertOperator.advising(Reason.RECOVERY_STUCK, fix, give_up), why)
     return None
 
 
@@ -52,7 +55,8 @@ def alert_on_older_agent(s: Situation, record: GenerationRecord, survivor: Repor
     why = (
         f"{survivor.instance} has the most complete log, and its agent knows no kept volumes, so it does not rescue it"
     )
-    return do(AlertOperator(f"upgrade the agent on {survivor.instance}, in place", Reason.RECOVERY_STUCK), why)
+    upgrade = repair(f"upgrade the agent on {survivor.instance}, in place", survivor.instance)
+    return do(AlertOperator.advising(Reason.RECOVERY_STUCK, upgrade), why)
 
 
 def alert_on_parked_handover(s: Situation) -> Decision | None:
@@ -68,6 +72,7 @@ def alert_on_parked_handover(s: Situation) -> Decision | None:
     lists = [{one.id for one in members if not one.is_learner} for each in intact for members in member_lists_of(each)]
     if not parked or any(len(voters - parked) >= quorum_of(len(voters)) for voters in lists):
         return None
-    hint = f"stop every member without an agent for good, then run `recover --exclude {UNMANAGED}`: no write is lost"
+    stop = repair("stop every member without an agent for good")
+    exclude = run(f"etcd-asg-agent recover --exclude {UNMANAGED}", effect="no write is lost")
     why = "too many members have moved with their volumes for a quorum to return, and the handover blocks the recovery"
-    return do(AlertOperator(hint, Reason.RECOVERY_STUCK), why)
+    return do(AlertOperator.advising(Reason.RECOVERY_STUCK, stop, exclude), why)
