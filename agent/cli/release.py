@@ -22,6 +22,7 @@ from agent.handover.reading import read_facts
 from agent.host.etcd_launch import etcd_environment
 from agent.model.actions import Launch
 from agent.model.cluster import Member, Membership
+from agent.model.combinations import Feature, clash, of_tls
 from agent.model.documents import Document
 from agent.model.faults import Refused
 from agent.model.fleet import Fleet
@@ -44,11 +45,6 @@ Moves the cluster to members without an agent, while its clients are served. See
 Every command can be stopped, and run again on any machine that reaches the bucket and the members' client ports."""
 
 ANY_ADDRESS = "0.0.0.0"  # noqa: S104 - for a member that is known only by a host name
-
-OWN_AUTHORITY = (
-    'nothing was changed: with tls.mode = "ca" only agents get and renew members\' certificates; '
-    'first change the cluster to "files" (docs/tls.md)'
-)
 
 
 def add_arguments(parser: argparse.ArgumentParser) -> None:
@@ -86,8 +82,8 @@ def _release(parser: argparse.ArgumentParser, args: argparse.Namespace) -> int:
     if args.targets == [handover.STATUS]:
         tls = client_tls_files(settings)
         return handover_status.show(read_facts(clients), Direction.RELEASE, tls, args.via, as_json=args.json)
-    if request.goal is Goal.SHARE and settings.tls.uses("ca"):
-        raise Refused(OWN_AUTHORITY)
+    if request.goal is Goal.SHARE and (pair := clash({Feature.RELEASE}, of_tls(settings.tls.mode, settings.tls.also))):
+        raise Refused(f"nothing was changed: {pair}")
     if request.goal is not Goal.TAKE_OVER:
         _refuse_older_agents(settings, operator.cloud.fleet(frozenset(), desired_capacity_too=False))
     return handover.go_on(settings, clients, request, args, how_to_start=partial(_how_to_start, settings))
@@ -98,9 +94,8 @@ def _refuse_older_agents(settings: Settings, fleet: Fleet) -> None:
     older, unknown = (
         ", ".join(name for name in states if states[name] is state) for state in (AgentState.OLDER, AgentState.UNKNOWN)
     )
-    if older:
-        why = f"the agent on {older} knows no handover, and would join again after its removal"
-        raise Refused(f"nothing was changed: {why}; upgrade it first")
+    if older and (pair := clash({Feature.HANDOVER}, {Feature.OLDER_AGENT})):
+        raise Refused(f"nothing was changed: an older agent runs on {older}, and {pair}")
     if unknown:
         print(f"Warning: the agent on {unknown} did not answer. It must be newer than release 0.1.0.", file=sys.stderr)
 

@@ -10,9 +10,10 @@ import argparse
 import json
 import re
 import sys
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Collection, Mapping, Sequence
 from dataclasses import dataclass
 from datetime import datetime, timedelta
+from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 from urllib.parse import urlsplit
@@ -21,7 +22,9 @@ from agent.cli.config import add_settings_arguments, load_settings
 from agent.cli.whoami import whoami
 from agent.model.certificates import Authorities, IssuedCertificates
 from agent.model.cluster import Member, Membership
-from agent.model.faults import CallError, Refused, Unavailable
+from agent.model.combinations import Feature, clash, of_handover, of_tls, those
+from agent.model.faults import CallError, Refused, Unavailable, try_read
+from agent.model.handover import applying_to
 from agent.model.known import Unknown, UnknownReason
 from agent.model.memory.polling import PollingMemory
 from agent.model.shared_settings import is_tls
@@ -197,6 +200,14 @@ def change_step(mode: str, also: str, members: Sequence[Handshakes | Unchecked])
     return CHANGE_TEXT[also], tuple(waits)
 
 
+def refused_steps(mode: str, also: str, in_use: Collection[Feature] | Unknown) -> tuple[str, ...]:
+    """Return each end of this change of mode that cannot work with the features in use, and why."""
+    if isinstance(in_use, Unknown):
+        return (f"not checked, because authentication or a release could not be read ({in_use.detail})",)
+    pairs = {end: clash(of_tls(end, ""), in_use) for end in (mode, also)}
+    return tuple(f'tls.mode = "{end}", because {pair}' for end, pair in pairs.items() if pair is not None)
+
+
 def _settings_shown(member: Handshakes) -> tuple[str, str]:
     """Return the `tls.mode` and `tls.also` that explain a member's handshakes."""
     mode = "files" if 0 in member.shows else "ca"
@@ -225,13 +236,15 @@ def _status(args: argparse.Namespace) -> int:
     settings = _settings(args, needs_authority=False)
     tls = settings.tls
     authorities, keys = _read(_store(settings)) if tls.uses("ca") else (None, {})
-    members = _check_members(_membership(settings), settings.etcd.peer_port, keys)
+    membership = _membership(settings)
+    members = _check_members(membership, settings.etcd.peer_port, keys)
     change = change_step(tls.mode, tls.also, members)
+    refused = refused_steps(tls.mode, tls.also, try_read(partial(_in_use, settings, membership))) if tls.also else ()
     if args.json:
         found = {
             **({} if authorities is None else _authorities_as_json(authorities, keys, members)),
             "members": [*map(_member_as_json, members)],
-            "change": change and {"step": change[0], "waits": list(change[1])},
+            "change": change and {"step": change[0], "waits": list(change[1]), "refused": list(refused)},
         }
         print(json.dumps(found, indent=2))
         return 0
@@ -242,6 +255,8 @@ def _status(args: argparse.Namespace) -> int:
         print(_line(member, numbered=authorities is not None))
     if change is not None:
         _print_step(f"next step of the change of mode: {change[0]}", change[1])
+        for text in refused:
+            print(f"  refused: {text}")
     elif authorities is not None:
         number, step, waits = next_step(authorities, members)
         _print_step(f"next step of a rotation: {STEP_TEXT[step].format(number)}", waits)
@@ -332,8 +347,8 @@ def issue_client(issuer: Keys, bundle: str, name: str, out: Path, now: datetime,
 def _rotate(args: argparse.Namespace) -> int:
     """Take the next step of a rotation, if handshakes show that every member has completed the previous one."""
     settings = _settings(args)
-    if settings.tls.also:
-        raise Refused("nothing was changed: tls.also is set, so finish the change of mode first", UnknownReason.OURS)
+    if pair := clash({Feature.ROTATION_STEP}, of_tls(settings.tls.mode, settings.tls.also)):
+        raise Refused(f"nothing was changed: {pair}", UnknownReason.OURS)
     store = _store(settings)
     authorities, keys = _read(store)
     members = _check_members(_membership(settings), settings.etcd.peer_port, keys)
@@ -424,6 +439,17 @@ def _membership(settings: Settings) -> Membership:
     if isinstance(found, Unknown):
         raise Unavailable(found.why, f"no quorum answers, so the member list is unknown: {found}")
     return found
+
+
+def _in_use(settings: Settings, membership: Membership) -> frozenset[Feature]:
+    """Return the features that limit the choice of `tls.mode`. Raise a CallError if they cannot be read."""
+    from agent.daemon.wiring import operator_clients
+
+    clients = operator_clients(settings)
+    record = clients.bucket.head(None)
+    needs_certificate = not settings.auth.user and clients.etcd.authenticates(membership.via)
+    own = those({Feature.AUTH_WITHOUT_PASSWORD: needs_certificate, Feature.HTTPS: settings.http.tls})
+    return own | of_handover(record, applying_to(record, clients.bucket.handover()))
 
 
 def _expiry(keys: Keys) -> datetime:

@@ -10,6 +10,7 @@ from collections.abc import Iterator, Mapping
 from dataclasses import dataclass
 
 from agent.model.cluster import Membership, MemberStatus
+from agent.model.combinations import Feature, clash, those
 from agent.model.credentials import ROOT, AgentAuth, Credentials, Users
 from agent.model.ids import MemberId
 from agent.model.known import Unknown
@@ -61,8 +62,8 @@ def auth_blockers(facts: AuthFacts) -> Iterator[str]:
         said = facts.agents.get(member.name)
         if isinstance(status, Unknown):
             yield f"member {member} does not answer ({status.detail}): wait until `status` shows a healthy cluster"
-        elif said is None:
-            yield f"member {member} has no agent in the fleet: finish the handover first"
+        elif said is None and (pair := clash({Feature.AUTH_STEP}, {Feature.HANDOVER})):
+            yield f"member {member} has no agent in the fleet, and {pair}"
         elif isinstance(said, AgentAuth) and said.quorum_at is None:
             yield f"{member.name}: its agent reaches no quorum: see `status` there"
     for name, said in facts.agents.items():
@@ -79,9 +80,8 @@ def _why_locked_out(credentials: Credentials, facts: AuthFacts) -> str | None:
     certificate, login = credentials.certificate_user, credentials.login_user
     if facts.certificate_suffices(credentials):
         return None
-    if facts.is_administrator(certificate):  # over TLS it would hide a wrong password, which plain text needs
-        plain = ", ".join(facts.plain_members)
-        return f"it logs in by its certificate, but plain text is still served by {plain}: finish the change to TLS"
+    if facts.is_administrator(certificate):
+        return _why_not_beside_plain_text(credentials, facts)
     if login == ROOT and ROOT not in facts.users and not facts.root_gets_password:
         return "it needs root's password, which this command lacks: run the command there"
     if login is not None:
@@ -91,6 +91,14 @@ def _why_locked_out(credentials: Credentials, facts: AuthFacts) -> str | None:
     if certificate is None:
         return f"it has neither a certificate nor a password: {GIVE_LOGIN}"
     return f"{_grant(certificate, facts.users)}; or {GIVE_LOGIN}"
+
+
+def _why_not_beside_plain_text(credentials: Credentials, facts: AuthFacts) -> str:
+    """A member that serves plain text may be replaced by one without TLS: nothing shows the change's direction."""
+    found = f"it logs in by its certificate, but plain text is still served by {', '.join(facts.plain_members)}"
+    pair = clash(those({Feature.AUTH_WITHOUT_PASSWORD: credentials.login_user is None}), {Feature.NO_TLS})
+    why = "the certificate would hide a wrong password, which plain text needs" if pair is None else pair.why
+    return f"{found}: finish the change to TLS ({why})"
 
 
 def _grant(user: str, users: Users) -> str:

@@ -6,7 +6,7 @@ from collections.abc import Callable
 from dataclasses import dataclass, replace
 
 from agent.decide import no_action
-from agent.decide.alerts import contradictions, copied_disk, location, settings
+from agent.decide.alerts import combinations, contradictions, copied_disk, location, settings
 from agent.decide.clients import dns, target_groups
 from agent.decide.forming import first_generation, first_start
 from agent.decide.handover.joining import stay_out
@@ -96,6 +96,7 @@ RULES: tuple[Rule, ...] = (
     Rule("check-upgrade", upgrade.check_restart_version),
     Rule("await-certificates", certificates.await_certificates),
     Rule("check-tls-step", settings.alert_on_skipped_tls_step),
+    Rule("check-combination", combinations.alert_on_refused_pair),
     Rule("take-over-volume", taking_over.take_over_member),
     Rule("tell-of-move", restarting.update_moved_peer_url),
     Rule("restart-in-place", restarting.restart_in_place),
@@ -124,6 +125,7 @@ RULES: tuple[Rule, ...] = (
     Rule("promote-waiting-learner", promoting.promote_waiting_learner),
     Rule("miss-authority-blind", certificates.alert_on_missing_authority_without_quorum),
     Rule("let-group-replace", hung.let_group_replace),
+    Rule("locked-out", combinations.alert_on_lockout),
     Rule("wait-for-quorum", recovering.wait_for_quorum),
     Rule("check-first-version", upgrade.check_initial_version),
     Rule("found", first_generation.form_first_generation),

@@ -30,6 +30,7 @@ from agent.model.faults import Unavailable
 from agent.model.ids import ClientUrl
 from agent.model.known import UnknownReason
 from agent.model.limits import PASSWORD
+from agent.model.lockout import LoginRefused
 from agent.system.durable import explained
 from agent.system.encoding import encoding_of
 
@@ -64,11 +65,11 @@ class Login:
             size_bytes = len(line.encode())  # fails if this line has invalid bytes; later lines do not matter
         except (OSError, ValueError) as error:
             problem = explained(error) if isinstance(error, OSError) else "it is not text"
-            raise Unavailable(UnknownReason.OURS, f"auth.password_file {path}: {problem}") from error
+            raise LoginRefused(f"auth.password_file {path}: {problem}") from error
         if mode & GROUP_AND_OTHER_BITS:
-            raise Unavailable(UnknownReason.OURS, f"auth.password_file {path}: others may read it: chmod 0600")
+            raise LoginRefused(f"auth.password_file {path}: others may read it: chmod 0600")
         if not line or size_bytes > PASSWORD.most:
-            raise Unavailable(UnknownReason.OURS, f"auth.password_file {path}: its first line is empty or too long")
+            raise LoginRefused(f"auth.password_file {path}: its first line is empty or too long")
         return line
 
 
@@ -113,7 +114,7 @@ class Tokens:
         with self._lock:
             refused = self._refused.get(link.endpoint)
             if refused is not None and perf_counter() - refused[0] < RETRY_PAUSE.total_seconds():
-                raise Unavailable(refused[1].unknown.why, refused[1].unknown.detail)
+                raise LoginRefused(refused[1].unknown.detail)
             used = self._by_endpoint.pop(link.endpoint, "")
             return self._authenticate(link, self._login, min(timeout, LOGIN_TIMEOUT), used)
 
@@ -129,7 +130,7 @@ class Tokens:
                 return True
             rejected = details.startswith(AUTHENTICATION)
             message = f"Authenticate as {login.user!r} at {link.endpoint}: {details or error.code().name}"
-            fault = Unavailable(UnknownReason.OURS if rejected else UnknownReason.FAILED, message)
+            fault = LoginRefused(message) if rejected else Unavailable(UnknownReason.FAILED, message)
             if rejected:
                 self._refused[link.endpoint] = (perf_counter(), fault)
             raise fault from None

@@ -18,6 +18,7 @@ from typing import Any
 from agent.etcd import lazily as lib
 from agent.model.faults import Refused, Unavailable
 from agent.model.known import UnknownReason
+from agent.model.lockout import LoginRefused
 
 NO_LEASE = "etcdserver: requested lease not found"
 TOO_LARGE = ("etcdserver: request is too large", "grpc: received message larger than max")
@@ -58,6 +59,9 @@ AUTHENTICATION = (
     "auth: ",  # HashKV and similar calls return etcd's internal error texts
 )
 """Messages of an etcd whose authentication rejects the agent, e.g. because its certificate names no root user."""
+
+NO_LOGIN = ("user name is empty", "name not found", "user not found", "permission denied", "authentication failed")
+"""Parts of those messages that last until the operator acts, as opposed to those about an outdated token."""
 
 UNAUTHENTICATED = (
     "user name is empty",
@@ -160,4 +164,6 @@ def translate_error(doing: str, code: lib.grpc.StatusCode, details: str) -> Unav
     classified = classify(code, details)
     cause = details.rpartition("last error: ")[2] or code.name
     text = f"{doing}: {cause}"
+    if details.startswith(AUTHENTICATION) and any(each in details for each in NO_LOGIN):
+        return LoginRefused(text)
     return Refused(text, classified.why) if classified.refused else Unavailable(classified.why, text)

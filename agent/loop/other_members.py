@@ -19,6 +19,7 @@ from agent.model.fleet import Fleet
 from agent.model.generation import Formed, GenerationRecord
 from agent.model.ids import ClientUrl, ClusterId, MemberId
 from agent.model.known import NOT_ASKED, Unknown, UnknownReason
+from agent.model.lockout import LockedOut
 from agent.model.memory import Memory
 from agent.model.observation import Observation
 from agent.model.policy import Policy
@@ -103,6 +104,8 @@ def _membership_through(
     """Read the member list through the first voter of this cluster that reaches a quorum. The leader is tried first."""
     cluster_id = _cluster_id(o, memory)
     answered = {url: each for url, each in statuses.items() if isinstance(each, MemberStatus)}
+    if not answered and (refusal := _lockout(o.local, statuses, policy)) is not None:
+        return refusal
     if not answered and isinstance(o.membership, Unknown) and o.membership.why is UnknownReason.TIMEOUT:
         return Unknown(o.membership.why, "no other member answers, and a read through the local one timed out")
     if not answered:
@@ -120,6 +123,16 @@ def _membership_through(
             return found
         last = found
     return last
+
+
+def _lockout(local: MemberStatus | Unknown, statuses: Statuses, policy: Policy) -> LockedOut | None:
+    """Return etcd's refusal of this agent's login, if any.
+
+    Another etcd's refusal says nothing if the local one accepts the agent, or if plain text hid the certificate.
+    """
+    asked = (local, *(each for url, each in statuses.items() if not policy.has_other_scheme(url)))
+    refusals = (each for each in asked if isinstance(each, LockedOut))
+    return None if isinstance(local, MemberStatus) else next(refusals, None)
 
 
 def _cluster_id(o: Observation, memory: Memory) -> ClusterId | None:

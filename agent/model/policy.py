@@ -58,6 +58,7 @@ class Policy:
     protect_voters: bool = False  # from scale-in, while one more loss would cost the quorum
     issues_certificates: bool = False  # tls.mode or tls.also is "ca": each agent issues its own certificates
     tls_also: str = ""  # during a change of tls.mode, the other mode
+    login_user: str = ""  # auth.user; "": the agent has no password
     certificate_names: tuple[str, ...] = ()  # the DNS names in those certificates, for clients
     replace_unhealthy: bool = False  # have Auto Scaling replace an instance on which every member fails
     hung_grace: timedelta | None = None  # before hung instances may end; 0: never; None: only with kept volumes

@@ -63,6 +63,7 @@ class Reason(StrEnum):
     WRONG_ETCD = "wrong-etcd"  # etcd is not installed, or is too old for the data
     NO_AUTHORITY = "no-authority"  # tls.mode = "ca" and the cluster exists, but Parameter Store has no authority
     SETTINGS_DIFFER = "settings-differ"  # the cluster has another name, TLS mode or client port than this instance
+    LOCKED_OUT = "locked-out"  # etcd's authentication accepts no login of this agent
     UNNAMED_DATA = "unnamed-data"  # the data was damaged before etcd reported its member ID
     UNFIT_INSTANCE = "unfit-instance"  # every member on this instance soon fails
     ETCD_CRASHES = "etcd-crashes"  # etcd keeps exiting, and nothing shows that its data or its host is at fault

@@ -30,6 +30,7 @@ def policy(settings: Settings) -> Policy:
         dns=_dns_names(settings),
         issues_certificates=settings.tls.uses("ca"),
         tls_also=settings.tls.also,
+        login_user=settings.auth.user,
         certificate_names=_certificate_names(settings),
         **_with_same_name(settings),
     )

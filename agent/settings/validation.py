@@ -7,6 +7,7 @@ from collections.abc import Iterator
 from datetime import timedelta
 from typing import TYPE_CHECKING
 
+from agent.model.combinations import Feature, clash, of_tls
 from agent.settings.problems import Problem
 
 if TYPE_CHECKING:
@@ -86,8 +87,8 @@ def _timings(s: Settings) -> Iterator[tuple[str, str, str]]:
 
 def _tls_files(s: Settings) -> Iterator[tuple[str, str, str]]:
     """Yield the key, its value and what is expected for each TLS setting that does not fit the TLS modes."""
-    if s.http.tls and s.tls.mode == "off":
-        yield "http.tls", "true", 'false, or tls.mode = "files" or "ca": with "off" there is no certificate'
+    if s.http.tls and (pair := clash({Feature.HTTPS}, of_tls(s.tls.mode, s.tls.also))):
+        yield "http.tls", "true", f"{pair.fix}: {pair.why}"
     if s.tls.also and s.tls.mode == "off":
         yield "tls.also", f'"{s.tls.also}"', 'nothing: to answer both, set tls.mode = "files" or "ca", and also = "off"'
     elif s.tls.also == s.tls.mode:

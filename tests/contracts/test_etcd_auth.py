@@ -21,6 +21,7 @@ from agent.model.cluster import Alarm, AlarmKind, MemberStatus
 from agent.model.faults import Refused, Unavailable
 from agent.model.ids import ClientUrl, MemberId, PeerUrl
 from agent.model.known import Unknown, UnknownReason
+from agent.model.lockout import LockedOut
 from tests.contracts.etcd_calls import PASSWORD, add_when_settled, enable_auth, unavailable
 from tests.contracts.etcd_cluster import Cluster, Server, ServerTls, running, wait_until
 from tests.contracts.etcd_files import put
@@ -205,6 +206,7 @@ def test_a_wrong_or_exposed_password_is_a_local_fault(guarded: Cluster, tmp_path
         with pytest.raises(Unavailable) as caught:
             etcd.membership(endpoint)
         assert caught.value.unknown.why is UnknownReason.OURS
+        assert isinstance(caught.value.unknown, LockedOut)
         assert PASSWORD not in str(caught.value)
         assert "another" not in str(caught.value)
     with unavailable(UnknownReason.OURS):

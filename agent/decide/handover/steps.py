@@ -46,6 +46,7 @@ from agent.decide.membership.serving import why_not_serving
 from agent.decide.standing_in import FAR_BEHIND
 from agent.model.actions import AddLearner, MoveLeader, PromoteMember, RemoveMember, WriteFormed
 from agent.model.cluster import MOST_VOTERS, Answers, Member, MemberStatus
+from agent.model.combinations import Feature, clash, of_members
 from agent.model.generation import Formed
 from agent.model.handover import NEXT_PHASES, Direction, Handover, Phase, named_members
 from agent.model.ids import InstanceId, MemberId
@@ -153,6 +154,8 @@ def _wanted_entry(c: Cluster, request: Request) -> Handover:
 def _begin(c: Cluster, request: Request, entry: Handover) -> Step | Refusal:
     """Write the goal's first phase, unless the goal is out of reach."""
     if request.goal is Goal.SHARE:
+        if pair := clash({Feature.HANDOVER}, of_members(c.facts.statuses.values())):
+            return Refusal(f"{pair} (`upgrade back --cancel`)")
         age = c.facts.snapshot_age
         if age is None or age > RECENT_SNAPSHOT:
             source = min(c.fit(c.membership.voters) or [c.leader], key=lambda each: (each == c.leader, each.id))

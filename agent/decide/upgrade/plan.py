@@ -8,7 +8,9 @@ from enum import Enum, auto
 
 from agent.decide.upgrade import checks
 from agent.decide.upgrade.checks import Problem, Statuses
+from agent.model.combinations import Feature, clash, of_handover
 from agent.model.generation import GenerationRecord
+from agent.model.known import known_or
 from agent.model.observation import Observation
 from agent.model.policy import Policy
 from agent.model.reasons import Blocker
@@ -138,6 +140,9 @@ def _not_ready(cluster: Running, old: Minor, line: Minor) -> Iterator[Problem]:
     yield from cluster.tls_problems
     if len(cluster.lines) == 1:
         yield from checks.snapshot_problems(old, cluster.members, cluster.head, cluster.o, cluster.policy)
+    handover = of_handover(cluster.head, known_or(cluster.o.handover, None))
+    if line < min(cluster.lines) and (pair := clash({Feature.DOWNGRADE}, handover)):
+        yield Problem(Blocker.HANDOVER, f"a handover is open: {pair.why}", pair.fix)
     if cluster.downgrade_to is not None and line != cluster.downgrade_to:
         fact = f"a downgrade to {dotted(cluster.downgrade_to)} is under way"
         yield Problem(Blocker.UPGRADE, fact, "finish it, or end it with `etcd-asg-agent upgrade back --cancel`")

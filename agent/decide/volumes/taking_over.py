@@ -18,6 +18,7 @@ from __future__ import annotations
 
 from dataclasses import replace
 
+from agent.decide.alerts.combinations import alert_on_lockout
 from agent.decide.alerts.contradictions import alert_if_invalid, alert_if_it_blocks_recovery
 from agent.decide.alerts.settings import alert_if_settings_differ
 from agent.decide.lifecycle.hung import let_group_replace
@@ -118,7 +119,8 @@ def _take_over_without_quorum(s: Situation, identity: Identity, moved: str) -> D
 def _stay_parked(s: Situation, moved: str) -> Decision:
     state = "this data is a copy, and never starts" if is_copy(s) else f"{moved}, and starts when a quorum answers"
     alert = alert_if_it_blocks_recovery(s) or (alert_if_settings_differ(s) if s.without_a_cluster else None)
-    return alert or alert_on_parked_handover(s) or wait(Blocker.VOLUME, f"{state}{describe_outage(s)}")
+    alert = alert or alert_on_lockout(s) or alert_on_parked_handover(s)
+    return alert or wait(Blocker.VOLUME, f"{state}{describe_outage(s)}")
 
 
 def _own_quorum(s: Situation, identity: Identity) -> Membership | None:

@@ -7,6 +7,7 @@ from dataclasses import dataclass, field
 
 from agent.doctor.finding import Finding, failure, ok, unknown, warning
 from agent.doctor.judging.adoption.facts import OldMember, listed
+from agent.model.combinations import Feature, clash
 from agent.model.fleet import Fleet
 from agent.model.hold import HOLD_TAG, UNTIL_ADOPTED, Hold
 from agent.model.ids import InstanceId
@@ -77,9 +78,8 @@ def _agents(agents: Mapping[InstanceId, AgentState]) -> Iterator[Finding]:
     def having(*states: AgentState) -> list[InstanceId]:
         return [name for name, state in agents.items() if state in states]
 
-    if older := having(AgentState.OLDER):
-        impact = "it takes members without an agent for lost instances"
-        yield failure(check, f"an older agent runs on {listed(older)}", impact, "install this version on all instances")
+    if (older := having(AgentState.OLDER)) and (pair := clash({Feature.HANDOVER}, {Feature.OLDER_AGENT})):
+        yield failure(check, f"an older agent runs on {listed(older)}", pair.why, pair.fix)
     if down := having(AgentState.DOWN, AgentState.STUCK):
         finding = failure if len(down) == len(agents) else warning
         yield finding(check, f"no agent works on {listed(down)}", "no member joins there", see)

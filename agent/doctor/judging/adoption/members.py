@@ -11,6 +11,7 @@ from agent.doctor.judging.adoption.facts import ClusterFacts, listed, probe_entr
 from agent.doctor.judging.disk import size_text
 from agent.host.start_failures import MIN_FREE_BYTES
 from agent.model.cluster import MOST_VOTERS, Membership, MemberStatus
+from agent.model.combinations import Feature, clash, of_members
 from agent.model.ids import PeerUrl
 from agent.model.known import Unknown, UnknownReason
 
@@ -91,9 +92,9 @@ def _faults(facts: ClusterFacts) -> Iterator[Finding]:
     for alarm in sorted({error.strip() for each in statuses for error in each.errors if "alarm" in error}):
         fix = "remove its cause, then `etcdctl alarm disarm`"
         yield failure(check, f"etcd reports {alarm}", "the cluster refuses writes, and its data may differ", fix)
-    for target in sorted({each.downgrade_to for each in statuses} - {""}):
-        fix = "finish it, or `etcdctl downgrade cancel`"
-        yield failure(check, f"a downgrade to {target} is enabled", "etcd lets no member join meanwhile", fix)
+    if pair := clash({Feature.HANDOVER}, of_members(statuses)):
+        found = f"a downgrade to {max(each.downgrade_to for each in statuses)} is enabled"
+        yield failure(check, found, pair.why, "finish it, or `etcdctl downgrade cancel`")
 
 
 def judge_database(facts: ClusterFacts, quota_bytes: int, free_bytes: int | Unknown) -> Iterator[Finding]:

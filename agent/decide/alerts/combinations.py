@@ -1,0 +1,34 @@
+"""Alerts the operator when this instance's settings cannot work with what the cluster uses (`model.combinations`).
+
+Such an instance adds no member and does not complete its launching hook, so an instance refresh stops at it.
+"""
+
+from __future__ import annotations
+
+from agent.decide.alerts.settings import is_about_to_join
+from agent.decide.situation import Situation, do
+from agent.model.actions import AlertOperator, Decision
+from agent.model.combinations import clash, of_handover, of_tls
+from agent.model.known import Unknown
+from agent.model.lockout import LockedOut, remedy_for_lockout
+from agent.model.reasons import Reason
+
+
+def alert_on_refused_pair(s: Situation) -> Decision | None:
+    """Alert instead of joining, or of moving a member here. Without a quorum, every member may be needed."""
+    if isinstance(s.o.membership, Unknown) or not is_about_to_join(s.o) or s.terminating or s.in_warm_pool:
+        return None
+    pair = clash(of_tls(s.policy.tls_mode, s.policy.tls_also), of_handover(s.record, s.handover))
+    if pair is None:
+        return None
+    hint = f"cancel the instance refresh, and {pair.fix}"
+    return do(AlertOperator(hint, Reason.SETTINGS_DIFFER), f"this instance cannot join: {pair.why}")
+
+
+def alert_on_lockout(s: Situation) -> Decision | None:
+    """Alert when etcd's authentication keeps this agent from the member list."""
+    refusal = s.o.membership
+    if not isinstance(refusal, LockedOut) or s.in_warm_pool:
+        return None
+    alert = AlertOperator(remedy_for_lockout(s.policy), Reason.LOCKED_OUT)
+    return do(alert, f"etcd's authentication locks this agent out ({refusal.detail})")
