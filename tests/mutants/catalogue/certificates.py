@@ -120,4 +120,16 @@ MUTANTS = (
         "tests/decide/test_certificates.py",
         never("issue_certificates", "_failed_recently"),
     ),
+    Mutant(
+        "an-own-authority-comes-into-a-release",
+        "The members change to an authority from which those without an agent can get no certificate.",
+        "tests/decide/test_combinations.py",
+        always("alert_on_refused_pair", "pair is None"),
+    ),
+    Mutant(
+        "a-lockout-looks-like-a-lost-quorum",
+        "An instance without TLS waits for a quorum that serves, and nothing names authentication.",
+        "tests/decide/test_combinations.py",
+        always("alert_on_lockout", "s.in_warm_pool"),
+    ),
 )
