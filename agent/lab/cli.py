@@ -209,6 +209,8 @@ def _add_inspection_verbs(verbs: Verbs) -> None:
     status.add_argument("--json", action="store_true", help="for scripts")
     etcdctl = _verb(verbs, "etcdctl", "run etcdctl against every member", _etcdctl)
     etcdctl.add_argument("arguments", nargs=argparse.REMAINDER, metavar="...")
+    etcdctl.prefix_chars = "\0"  # argparse would reject a flag of etcdctl that comes before its command
+    etcdctl.set_defaults(print_help=etcdctl.print_help)
     logs = _verb(verbs, "logs", "show the log of an instance's agent", _logs)
     logs.add_argument("id", metavar="ID")
     logs.add_argument("--etcd", action="store_true", help="show etcd's log instead")
@@ -472,6 +474,9 @@ def _refuse(args: argparse.Namespace) -> int:
 
 def _etcdctl(args: argparse.Namespace) -> int:
     words = _passed_on(args)
+    if words in (["-h"], ["--help"]):
+        args.print_help()
+        return 0
     return _attach(args).etcdctl(*words, capture=False, timeout_s=3600).returncode
 
 

@@ -119,6 +119,13 @@ def test_a_command_runs_with_the_instances_settings_and_keeps_its_exit_code(lab:
     assert "from stdin" in wait_until(lambda: on(lab, "follower", "etcdctl", "get", "key").stdout, 60, "a get")
 
 
+def test_etcdctl_takes_its_flags_before_its_command_too(lab: Lab) -> None:
+    words = ("--write-out", "json", "--command-timeout=20s", "member", "list")
+    done = run(*LAB, "etcdctl", "--state-dir", str(lab.folder), *words)
+    assert done.returncode == 0, done.stderr
+    assert json.loads(done.stdout)["members"]
+
+
 @runs("lab.md")
 def test_the_page_on_the_lab_runs_as_it_is_written(blocks: Blocks, tmp_path: Path, etcd_binary: str) -> None:
     """Each block has to leave three voters."""
