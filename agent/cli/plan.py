@@ -90,7 +90,7 @@ def plan_lines(planned: Round, policy: Policy, *, verbose: bool) -> Iterator[str
         return
     yield ""
     for name, value in describe.evidence(o).items():
-        yield from labelled(name, _evidence_lines(o, name, value))
+        yield from labelled(name, _evidence_lines(o, name, value, policy))
 
 
 def kept_volumes(planned: Round, policy: Policy) -> Volumes | None:
@@ -112,10 +112,10 @@ def _what_to_do(action: Action) -> Iterator[str]:
     yield from labelled("runbook", [] if entry is None else [entry])
 
 
-def _evidence_lines(o: Observation, name: str, value: Any) -> list[str]:
+def _evidence_lines(o: Observation, name: str, value: Any, policy: Policy) -> list[str]:
     """Return the lines for one observed fact. Reports get one line each, and snapshots are summarized."""
     if name == "reports" and not isinstance(o.reports, Unknown) and o.reports:
-        return [report_line(each) for each in o.reports]
+        return [report_line(each, policy) for each in o.reports]
     if name == "snapshots" and not isinstance(o.snapshots, Unknown) and o.snapshots:
         sound = [each for each in o.snapshots if each.sound]
         newest = f"; the newest is {sound[-1].name}, {sound[-1].age_seconds:.0f} s old" if sound else ""

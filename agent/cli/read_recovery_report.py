@@ -119,6 +119,7 @@ def read_recovery_report(clients: RecoveryClients) -> RecoveryReport:
     reports = bucket.each_report(generation)
     filed = tuple(each for each in reports if isinstance(each, FiledReport))
     exclusions = _unless_invalid(partial(bucket.exclusions, generation)) if head else ()
+    ledger = _unless_invalid(bucket.volumes)
     listed = bucket.snapshots()
     manifest = _newest_manifest(bucket, head, listed)
     unrecorded = newest_unrecorded(head, listed)
@@ -139,7 +140,7 @@ def read_recovery_report(clients: RecoveryClients) -> RecoveryReport:
         fleet=fleet,
         reports=filed,
         exclusions=exclusions,
-        volumes=bucket.volumes() if head else _unless_invalid(bucket.volumes),
+        volumes=ledger,
         handover=handover,
         snapshots=listed,
         earlier_records=bucket.records(generations_without_snapshot(head, listed)) if head else (),
@@ -165,7 +166,7 @@ def read_recovery_report(clients: RecoveryClients) -> RecoveryReport:
         unmanaged_up=clients.etcd.listening(unmanaged) if unmanaged else frozenset(),
         imports=_imports_since(bucket, head, listed) if head and may_have_unmanaged_members(head, handover) else (),
         invalid=invalid,
-        invalid_documents=tuple(each for each in (formed, exclusions, *reports) if isinstance(each, Unknown)),
+        invalid_documents=tuple(each for each in (ledger, formed, exclusions, *reports) if isinstance(each, Unknown)),
     )
 
 

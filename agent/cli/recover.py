@@ -25,12 +25,12 @@ from agent.cli.operator_input import NO_TERMINAL, prompt
 from agent.cli.parse_point import HELP, METAVAR, point_argument
 from agent.cli.progress import OnBytes, progress
 from agent.cli.recovery_evidence import evidence_lines
-from agent.cli.snapshot_names import parse_name, resolve_name
+from agent.cli.snapshot_names import is_outside_the_bucket, resolve_name
 from agent.cli.stop_writes import WriteStopper
 from agent.cli.whoami import whoami
 from agent.decide.forming.first_generation import record_of
 from agent.decide.records.from_disks import lacks_records
-from agent.decide.recovery import archiving
+from agent.decide.recovery import archiving, ways_on
 from agent.decide.recovery.access_changes import Replaced
 from agent.decide.recovery.loss import Lost, known_log_end
 from agent.decide.recovery.manual import (
@@ -42,9 +42,9 @@ from agent.decide.recovery.manual import (
     RecoveryPlan,
     Refusal,
     Source,
-    advice_in_handover,
     describe_outlook,
     plan_recovery,
+    why_a_source_is_needed,
 )
 from agent.decide.recovery.point_plans import DELETES_GO_ON, revisions_after
 from agent.decide.recovery.points import Reached
@@ -54,7 +54,8 @@ from agent.decide.recovery.source_checks import Access, check_backup
 from agent.etcd.files.empty_database import empty_snapshot
 from agent.model.cluster import Membership
 from agent.model.faults import CallError, Refused, Unavailable
-from agent.model.generation import Cause, Exclusion, GenerationRecord, SourceSnapshot
+from agent.model.generation import Cause, Exclusion, FiledReport, GenerationRecord, SourceSnapshot
+from agent.model.hold import Hold
 from agent.model.ids import ClientUrl, InstanceId
 from agent.model.known import UnknownReason
 from agent.model.observation import OPERATOR, Me
@@ -68,7 +69,7 @@ from agent.model.snapshot import (
     SnapshotName,
 )
 from agent.system.terminal import one_line
-from agent.telemetry.recovery import report_line, verdict
+from agent.telemetry.recovery import is_outdated, report_line, verdict
 
 if TYPE_CHECKING:
     from agent.bucket.snapshot_stream import Uploaded
@@ -78,6 +79,7 @@ if TYPE_CHECKING:
     from agent.daemon.wiring import OperatorClients
     from agent.decide.records.rewriting import Records
     from agent.model.log_archive import Point
+    from agent.settings.schema import Settings
     from agent.summary.views import AgentAnswer
 
 
@@ -90,10 +92,10 @@ proof they wait, and `status` shows for which instances. Use this command to dec
 known, what it would do and what would be lost, and asks for confirmation.
 
 --from survivor (the default if an instance reports data): name each instance that will never return with --exclude.
-Name a kept volume in the same way. The agents then recover from the best remaining disk, or from the newest snapshot.
+Name a kept volume in the same way. The agents then recover from the best disk, snapshot or log archive.
 
 The other sources start the next generation. If the old one still runs, it stops when its agents read the new record.
-  latest           the newest snapshot
+  latest           the newest snapshot, without the later writes that the log archive or a disk has
   MANIFEST         the snapshot with this name or key (see `snapshot list`)
   PATH             a data directory or an entry of quarantine/, with its whole raft log; it is only read
   FILE             a file from `etcdctl snapshot save`, or a copy of member/snap/db
@@ -111,7 +113,6 @@ EPILOG = """\
 examples:
   etcd-asg-agent recover --dry-run
   etcd-asg-agent recover --exclude i-0abc123 --why "its volume is gone, ticket 4711"
-  etcd-asg-agent recover --from latest --exclude i-0abc123
   etcd-asg-agent recover --from s3://backups/prod/2026-11-22.db
   etcd-asg-agent recover --from 20261122T070000Z-g000001-generation-1-fenced --dry-run
   etcd-asg-agent recover --from /mnt/old/etcd --exclude unmanaged
@@ -245,7 +246,7 @@ def _recover(parser: argparse.ArgumentParser, args: argparse.Namespace) -> int:
     clients = operator_clients(settings)
     database = settings.etcd.data_root / "data" / "member" / "snap" / "db"
     here = ThisMachine(
-        access=access_of_the_agents(args, on_an_instance=clients.me is not OPERATOR),
+        access=access_of_the_agents(args, settings, on_an_instance=clients.me is not OPERATOR),
         keeps_volumes=settings.volumes.kept,
         ask_agent=partial(ask_for_view, settings),
         read_replaced=AccountReader(database, clients.etcd.snapshot, clients.store.inspect),
@@ -284,12 +285,13 @@ def recover_with(
         return recover(clients, clients.store, read_report, clients.can_bump_revisions, request, operator)
 
 
-def access_of_the_agents(args: argparse.Namespace, *, on_an_instance: bool) -> Access:
+def access_of_the_agents(args: argparse.Namespace, settings: Settings, *, on_an_instance: bool) -> Access:
     """On an instance the agents' login is in its settings. One from `--set` is only this command's, as for a source."""
     from agent.daemon.credentials import credentials_of
 
     shared = [each for each in args.settings if not (on_an_instance and each.startswith("auth."))]
-    settings = load_settings(argparse.Namespace(config=args.config, settings=shared))
+    if shared != args.settings:  # only a second load shows the values that those flags replaced
+        settings = load_settings(argparse.Namespace(config=args.config, settings=shared))
     logs_in = settings.auth.password_file is not None or settings.tls.mode in ("ca", "files")
     return Access(logs_in, settings.storage.kms_key_id, credentials_of(settings) if on_an_instance else None)
 
@@ -334,9 +336,9 @@ def recover(
             request = replace(request, access=replace(request.access, replaced=request.read_replaced(report)))
         plan = _plan_or_raise(check_backup(plan, found, report.policy.quota_bytes, request.access))
     except Refused as refused:
-        _print_refusal(report, request, output, refused)
+        _print_refusal(clients, report, request, output, refused)
         raise
-    held = (f"{STARTS_LATER}: the cluster is {hold}",) if hold is not None and plan.initial_members else ()
+    held = () if plan.stop_first else _holds(report, hold, tags_too=not plan.initial_members)
     plan = replace(plan, warnings=(*plan.warnings, *held))
     output.write(_plan_lines(plan))
 
@@ -365,12 +367,30 @@ def recover(
     plan = _unchanged(plan, plan_recovery(report, _with_running(source, request), exclude, bumps))
     plan = _plan_or_raise(check_backup(plan, found, report.policy.quota_bytes, request.access))
     if plan.idle or plan.exclusions:
-        return _print_result(report, plan, request, _write_exclusions(clients, plan), "the agents take it from here")
+        return _print_result(report, plan, request, _write_exclusions(clients, plan), _after_exclusions(plan, held))
     record = _record(report, plan, source, request, operator)
     notes = _write_record(clients, report.head, record, plan, request.at)
     what_next = held or ("watch it form with `members` and `status`",)
     message = "; ".join((f"generation {record.generation} is written", *notes, *what_next))
     return _print_result(report, plan, request, (f"generations/{record.generation:06d}.json",), message=message)
+
+
+def _holds(report: RecoveryReport, hold: Hold | None, *, tags_too: bool) -> tuple[str, ...]:
+    """Return what keeps the agents from going on. A plan with initial members names the tags itself."""
+    tags = [each.hold for each in report.fleet.groups if tags_too and each.hold]
+    return (
+        *(() if hold is None else (f"{STARTS_LATER}: the cluster is {hold}",)),
+        *(
+            f"the agents recover only once this tag is removed: {tag}"
+            for tag in tags
+            if not tag.has_lapsed(report.head)
+        ),
+    )
+
+
+def _after_exclusions(plan: RecoveryPlan, held: tuple[str, ...]) -> str:
+    waits = ("the agents still wait: `recover --dry-run` says for what",) if plan.awaits_more else ()
+    return "; ".join((*waits, *held)) or "the agents take it from here"
 
 
 def _records_first(report: RecoveryReport, request: Request, output: _Output) -> int | None:
@@ -402,7 +422,7 @@ def _counted(reached: Reached, report: RecoveryReport, at: Rewind) -> Reached:
 def _open(report: RecoveryReport, request: Request) -> OpenedSource | None:
     """Open a source outside the bucket's snapshots. Their names and the keywords come first, unless `./` begins it."""
     text = request.source
-    if text is None or request.sources is None or text in ("survivor", "empty", "latest") or parse_name(text):
+    if text is None or request.sources is None or not is_outside_the_bucket(text):
         return None
     return request.sources.open(text, report)
 
@@ -422,18 +442,14 @@ def _source(clients: RecoveryTarget, report: RecoveryReport, request: Request, o
     if text is None:
         if report.with_data or report.invalid_documents or request.exclude or liveness_of(report)[0] is Liveness.SERVES:
             return FromSurvivor()
-        theirs = f". {advice}" if (advice := advice_in_handover(report)) else ""
-        lost = "" if report.unrecorded_snapshot is None else "run `recover --records` to keep the log archive too, or "
-        raise Refused(
-            f"no instance reports data: {lost}name a source, with --from latest, MANIFEST, PATH, URL or empty{theirs}"
-        )
+        raise Refused(why_a_source_is_needed(report))
     if text == "survivor":
         return FromSurvivor()
     if text == "empty":
         return FromNothing()
     if text.startswith("s3://"):
         return FromUrl(text)
-    if text != "latest" and parse_name(text) is None:
+    if is_outside_the_bucket(text):
         kinds = "a snapshot name, a file or folder on this machine, or an entry of its quarantine/"
         hint = "see `snapshot list` and `quarantine list`; a member's URL begins with http:// or https://"
         raise Refused(f"{text!r} is not {kinds}: {hint}")
@@ -458,7 +474,9 @@ def _older_hint(report: RecoveryReport, name: SnapshotName) -> str:
     older = None if report.head is None else archiving.newest_readable(report.head, report.listed)
     if older is None or older.name > name:
         return ""
-    return f"; or use an older one, --from {older.name}: {archiving.lost_by(older.name, name)}"
+    return (
+        f"; or use an older one, --from {older.name}: {archiving.lost_by(older.name, name)}{ways_on.also_lost(report)}"
+    )
 
 
 # ---- confirming -----------------------------------------------------------------------------------------------------
@@ -599,6 +617,8 @@ def _unchanged(plan: RecoveryPlan, fresh: RecoveryPlan | Refusal) -> RecoveryPla
         raise Refused(
             "things changed meanwhile (no quorum answers, so writes cannot be stopped): run this command again"
         )
+    if returned := ", ".join(sorted(fresh.left_out - plan.left_out)):
+        raise Refused(f"things changed meanwhile ({returned} reports data): run this command again and review the plan")
     riskier = (fresh.risk and not plan.risk) or (fresh.serves and not plan.serves)
     if fresh.generation != plan.generation or riskier:
         why = fresh.risk or f"record {fresh.generation - 1} was written"
@@ -631,7 +651,7 @@ def _evidence(report: RecoveryReport, request: Request, operator: Operator) -> d
         "excluded": sorted(request.exclude),
         "life": life.value,
         "because": why,
-        "reports": {each.report.instance: report_line(each) for each in report.filed},
+        "reports": {each.report.instance: report_line(each, report.policy) for each in report.filed},
         **({"proof": judged.evidence} if isinstance(judged, Lost) else verdict(judged)),
     }
 
@@ -663,13 +683,20 @@ def _plan_lines(plan: RecoveryPlan) -> Iterator[str]:
     yield from (f"  ! {line}" for line in plan.warnings)
 
 
-def _print_refusal(report: RecoveryReport, request: Request, output: _Output, refused: Refused) -> None:
+def _print_refusal(
+    clients: RecoveryTarget, report: RecoveryReport, request: Request, output: _Output, refused: Refused
+) -> None:
     """Print the outlook of a lost cluster if no source was named, and the JSON. `main` prints the error itself."""
     names_no_source = request.source is None and request.at is None
-    if names_no_source and liveness_of(report)[0] is Liveness.LOST:
+    liveness = liveness_of(report)[0]
+    held: tuple[str, ...] = ()
+    if names_no_source and liveness is Liveness.LOST:
         output.write(("", "without this command:", *(f"  - {line}" for line in describe_outlook(report))))
+    if names_no_source and liveness in (Liveness.LOST, Liveness.LEADERLESS):
+        held = _holds(report, clients.bucket.hold(), tags_too=True)
+        output.write(f"  ! {line}" for line in held)
     if request.as_json:
-        _print_json(report, None, (), str(refused))
+        _print_json(report, None, (), "; ".join((str(refused), *held)))
 
 
 def _print_result(
@@ -697,7 +724,7 @@ def _as_json(report: RecoveryReport, plan: RecoveryPlan | None, wrote: tuple[str
         "life": life.value,
         "because": why,
         "verdict": verdict(report.verdict),
-        "reports": [{"age_seconds": each.age_seconds, **json.loads(each.report.to_json())} for each in report.filed],
+        "reports": [_report_as_json(each, report) for each in report.filed],
         "unheard": list(without_fresh_report(report)),
         "excluded": sorted(report.excluded_ids),
         "snapshots": [str(each.name) for each in report.listed if each.sound],
@@ -707,6 +734,11 @@ def _as_json(report: RecoveryReport, plan: RecoveryPlan | None, wrote: tuple[str
         "wrote": list(wrote),
         "said": message,
     }
+
+
+def _report_as_json(filed: FiledReport, report: RecoveryReport) -> dict[str, Any]:
+    outdated = is_outdated(filed, report.policy)
+    return {"age_seconds": filed.age_seconds, "outdated": outdated, **json.loads(filed.report.to_json())}
 
 
 def _plan_as_json(plan: RecoveryPlan) -> dict[str, Any]:

@@ -27,6 +27,11 @@ def parse_name(text: str) -> SnapshotName | None:
     return SnapshotName.parse(stem if stem.startswith("snapshots/") else f"snapshots/{stem}")
 
 
+def is_outside_the_bucket(source: str) -> bool:
+    """Return whether `recover --from` names a path, a URL or an entry of quarantine/: no keyword and no snapshot."""
+    return source not in ("survivor", "latest", "empty") and parse_name(source) is None
+
+
 def resolve_name(text: str, head: GenerationRecord | None, listed: Sequence[ListedSnapshot]) -> SnapshotName:
     """Return the snapshot for `latest`, a name or an object key. Raise Refused if there is none."""
     if text == "latest":

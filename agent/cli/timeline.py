@@ -8,7 +8,7 @@ from datetime import datetime, timedelta
 from itertools import groupby
 from typing import Literal
 
-from agent.cli.snapshot_names import parse_name
+from agent.cli.snapshot_names import is_outside_the_bucket
 from agent.model.change import CAUSES, GENERATION, REPLAY, UNUSED_DATA, Change
 from agent.model.generation import REWRITTEN, GenerationRecord
 from agent.model.snapshot import IMPORTED_GENERATION, MANIFEST, ListedSnapshot, RestoreTestRecord, RestoreTestResult
@@ -61,8 +61,8 @@ def of_generation(record: GenerationRecord) -> Entry:
 def _imported_from(record: GenerationRecord) -> str | None:
     """Return the path, URL or entry of quarantine/ that an operator gave to `recover --from`, or None."""
     given = record.cause.evidence.get("from")
-    is_keyword = given in ("survivor", "latest", "empty", "log archive")
-    return given if isinstance(given, str) and not is_keyword and parse_name(given) is None else None
+    is_a_point = "point" in record.cause.evidence
+    return given if isinstance(given, str) and not is_a_point and is_outside_the_bucket(given) else None
 
 
 def of_replay(record: GenerationRecord) -> Iterator[Entry]:

@@ -5,14 +5,14 @@ from __future__ import annotations
 from typing import Any
 
 from agent.decide.recovery.loss import Lost, NotProven, judge_loss
-from agent.model.generation import FiledReport, LeaderView, Report, ReportedData
+from agent.model.generation import FiledReport, LeaderView, Report, ReportedData, fresh_reports
 from agent.model.known import NOT_ASKED, Unknown
 from agent.model.policy import Policy
 from agent.model.round import Round
 
 LEADER_VIEWS = {
     LeaderView.LEADER: "SEES A LEADER",
-    LeaderView.LEADERLESS: "no leader, for less than the grace period",
+    LeaderView.LEADERLESS: "no leader",
     LeaderView.LONG_LEADERLESS: "no leader",
     LeaderView.UNKNOWN: "leader unknown",
 }
@@ -36,12 +36,27 @@ def verdict(proof: Lost | NotProven) -> dict[str, Any]:
     return {"proven_lost": False, "holders": [], "blockers": blockers}
 
 
-def report_line(filed: FiledReport) -> str:
-    """Return a report as one line, with its age by the bucket's clock."""
+def is_outdated(filed: FiledReport, policy: Policy) -> bool:
+    """Return whether the report is too old to describe the present."""
+    return not fresh_reports((filed,), policy.report_max_age)
+
+
+def report_line(filed: FiledReport, policy: Policy) -> str:
+    """Return a report as one line, with its age by the bucket's clock.
+
+    No agent reports while its cluster works, so a disk that was empty at the last report may have the newest data.
+    """
     report = filed.report
-    parts = [f"{report.instance}, {filed.age_seconds:.0f} s ago", _data(report), _leader_view(report)]
+    when = f"{report.instance}, {filed.age_seconds:.0f} s ago"
+    if is_outdated(filed, policy):
+        then = "" if report.data is ReportedData.NONE else f" (then: {_data(report)})"
+        return f"{when}; too old to say what its disk has now{then}"
+    if report.data is ReportedData.NONE and report.sight is LeaderView.UNKNOWN:
+        parts = [when, "had not started as a member yet"]
+    else:
+        parts = [when, _data(report), _leader_view(report)]
     if report.volume:
-        parts.append(f"on {report.volume}{', parked' if report.parked else ''}")
+        parts.append(f"on {report.volume}{', and starts only once a quorum answers' if report.parked else ''}")
     if report.trouble:
         parts.append(report.trouble)
     return "; ".join(parts)
@@ -60,4 +75,5 @@ def _data(report: Report) -> str:
 def _leader_view(report: Report) -> str:
     since = report.leaderless_since
     at = f" since {since:%FT%XZ}" if since is not None and report.sight is not LeaderView.LEADER else ""
-    return f"{LEADER_VIEWS[report.sight]}{at}"
+    briefly = ", which is less than the grace period" if report.sight is LeaderView.LEADERLESS else ""
+    return f"{LEADER_VIEWS[report.sight]}{at}{briefly}"

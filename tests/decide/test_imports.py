@@ -104,7 +104,8 @@ def test_each_source_that_has_more_is_named_with_its_command() -> None:
         survivor == f"{A} has at least 110 later revisions, which are LOST: `recover --from survivor` would keep them"
     )
     assert "the log archive has at least 100 later revisions, which are LOST: `recover --at" in archive
-    assert "has at least 10 later revisions, which are LOST: `recover --from latest`" in snapshot
+    assert f"has at least 10 later revisions, which are LOST: `recover --from {manifest().name}`" in snapshot
+    assert snapshot.endswith(f"would keep them, but lose later ones that {A} has")
 
 
 def test_a_longer_log_counts_although_its_writes_are_not_applied() -> None:

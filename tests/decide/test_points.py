@@ -196,7 +196,7 @@ def replays(report: RecoveryReport) -> bool:
 
 
 def test_the_outlook_names_the_archive_only_if_the_agents_would_replay_it() -> None:
-    assert "revision 890 or later: what was written after 2026-01-01 11:59:40 UTC is lost" in describe_outlook(LOST)[0]
+    assert "replay the log archive to 2026-01-01 11:59:40 UTC (at least revision 890)" in describe_outlook(LOST)[0]
     survivor = recovery_report_of(a_lost_three(A))
     assert replays(with_archive(survivor, replace(LAST, end=LogEnd(7, 1001))))
     assert not replays(with_archive(survivor))

@@ -127,4 +127,7 @@ def test_the_plan_says_that_the_agents_need_the_backups_password(
 ) -> None:
     found = BackupInspection(users=tuple(ON.users), accounts=ON)
     plan = check_backup(LIVING, found, QUOTA, Access(logs_in=True, credentials=credentials, replaced=Replaced(now)))
-    assert any("LOCKED OUT unless auth.password_file has" in each for each in plan.warnings) is warned
+    assert (
+        any("LOCKED OUT unless auth.password_file has the backup's password" in each for each in plan.warnings)
+        is warned
+    )

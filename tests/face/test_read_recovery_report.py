@@ -7,22 +7,30 @@ from datetime import timedelta
 from types import SimpleNamespace
 from typing import Any
 
+import pytest
+
 from agent.cli.read_recovery_report import read_recovery_report
 from agent.decide.recovery.loss import NotProven
+from agent.decide.recovery.manual import FromNothing, FromSurvivor, Refusal, plan_recovery, why_agents_cannot_go_on
 from agent.decide.recovery.report import Liveness, RecoveryReport, liveness_of
+from agent.model.faults import Unavailable
 from agent.model.fleet import Fleet
 from agent.model.generation import GenerationRecord
 from agent.model.handover import Phase
+from agent.model.kept import Ledger
+from agent.model.known import UnknownReason
 from tests.decide.examples import NOW, A, B, C, a_healthy_three, a_snapshot, client, fleet, instance, me, record
 from tests.decide.test_handover import OLD, handover
 from tests.decide.test_imports import an_import
 from tests.face.fakes import FakeBucket
 
 
-def read(head: GenerationRecord | None, listing: Fleet, **stored: Any) -> RecoveryReport:
+def read(
+    head: GenerationRecord | None, listing: Fleet, bucket: type[FakeBucket] = FakeBucket, **stored: Any
+) -> RecoveryReport:
     """Return the recovery report where no etcd answers, but B's client port is open."""
     clients: Any = SimpleNamespace(
-        bucket=FakeBucket(head, **stored),
+        bucket=bucket(head, **stored),
         chunks=SimpleNamespace(listed=lambda *_, **__: iter(())),
         cloud=SimpleNamespace(fleet=lambda also, desired_capacity_too: listing),
         etcd=SimpleNamespace(statuses=lambda urls: {}, listening=lambda urls: {client(B)}),
@@ -57,3 +65,19 @@ def test_in_a_handover_the_imports_since_the_record_are_read() -> None:
     stored = {"listed": tuple(map(a_snapshot, manifests)), "manifests": manifests}
     assert read(head, fleet(), last_handover=handover(Phase.SHARED, *OLD), **stored).imports == (later,)
     assert read(head, fleet(), **stored).imports == ()
+
+
+class WithInvalidLedger(FakeBucket):
+    def volumes(self) -> Ledger:
+        raise Unavailable(UnknownReason.MALFORMED, "vol-1/000002.json is not JSON")
+
+
+@pytest.mark.parametrize("head", [None, record(A, B, C)], ids=["no record", "a record"])
+def test_an_invalid_ledger_is_not_taken_for_an_empty_one(head: GenerationRecord | None) -> None:
+    """It may be the only trace of a generation, whose number the next one must not get."""
+    report = read(head, fleet(instance(A)), WithInvalidLedger)
+    plans = [plan_recovery(report, source, (), None) for source in (FromNothing(), FromSurvivor())]
+    for found in (*plans, why_agents_cannot_go_on(report)):
+        assert isinstance(found, Refusal)
+        assert "vol-1/000002.json is not JSON" in found.why
+        assert "--from" not in found.why

@@ -16,6 +16,7 @@ from agent.decide.recovery.report import RecoveryReport
 from agent.model.archived import Archived
 from agent.model.faults import Refused, Unavailable
 from agent.model.generation import Exclusion, GenerationRecord
+from agent.model.hold import Hold
 from agent.model.ids import InstanceId
 from agent.model.known import UnknownReason
 from agent.model.observation import Me
@@ -30,7 +31,9 @@ from tests.decide.examples import (
     a_lost_three,
     a_snapshot,
     all_terminated,
+    data_report,
     empty_report,
+    fresh,
     manifest,
     me,
     membership,
@@ -157,15 +160,38 @@ def test_an_archived_snapshot_is_refused_and_an_older_one_must_be_named(capsys: 
     assert desk.record.seed.manifest == OLDER.manifest_key
 
 
+def test_a_hold_is_named_beside_what_the_agents_would_do(capsys: pytest.CaptureFixture[str]) -> None:
+    held = FakeBucket(held=Hold("bob", "maintenance", NO_DATA.o.now))
+    assert Desk([SURVIVOR], held).recover() == 0
+    assert "only after `hold off`" in capsys.readouterr().out
+    with pytest.raises(Refused):
+        Desk([NO_DATA], held).recover(as_json=True)
+    assert "only after `hold off`" in json.loads(capsys.readouterr().out)["said"]
+
+
+def test_an_exclusion_that_is_not_enough_says_so(capsys: pytest.CaptureFixture[str]) -> None:
+    assert Desk([UNPROVEN]).recover(exclude=(C,)) == 0
+    assert capsys.readouterr().out.splitlines()[-1].startswith("The agents still wait")
+
+
+def test_an_instance_that_returns_with_data_meanwhile_is_not_excluded() -> None:
+    desk = Desk(
+        [recovery_report_of(a_lost_three(A).seeing(reports=fresh(data_report(A, B, C), age_seconds=99))), SURVIVOR]
+    )
+    with pytest.raises(Refused, match=f"{A} reports data"):
+        desk.recover(CERTAIN, exclude=(A,))
+    assert desk.bucket.written == []
+
+
 def test_the_blockers_are_one_a_line(capsys: pytest.CaptureFixture[str]) -> None:
     case = UNPROVEN.with_exclusions((excluded(C),))
     with pytest.raises(Refused, match="--exclude"):
         Desk([case]).recover(source="survivor")
     out = capsys.readouterr().out.splitlines()
     assert f"  {B}: EC2 says running, and it has not reported" in out
-    assert f"  {B}, running: no recent report" in out
+    assert f"  {B} has not reported; EC2 says running" in out
     assert f"  {C}: excluded by alice: gone" in out
-    assert out[0].startswith("cluster prod: UNTOLD")
+    assert out[0].startswith("cluster prod: MAY BE ALIVE")
 
 
 ELSEWHERE = replace(UNPROVEN, o=replace(UNPROVEN.o, me=replace(me(A), instance=InstanceId("operator"))))
@@ -177,7 +203,7 @@ SEVEN = tuple(a_snapshot(snapshot_name(revision)) for revision in range(100, 107
     [
         (ELSEWHERE, "latest", ["this machine is not in the cluster"], True),
         (ALIVE, "latest", ["a quorum answers"], False),
-        (EMPTY_BUCKET, "empty", ["reports: none", "sound snapshots: none"], False),
+        (EMPTY_BUCKET, "empty", ["NOT FORMED", "sound snapshots: none"], False),
     ],
     ids=["outside the fleet", "alive", "empty bucket"],
 )
@@ -264,7 +290,7 @@ def test_without_survivors_it_refuses_and_shows_what_the_agents_will_do(
 
 
 REFUSED: dict[str, tuple[RecoveryReport, dict[str, Any], str]] = {
-    "no source": (EMPTY_BUCKET, {}, "--from latest"),
+    "no source": (EMPTY_BUCKET, {}, "--from MANIFEST"),
     "no snapshot": (recovery_report_of(all_terminated(), listed=()), {"source": "latest"}, "no sound snapshot"),
     "no name": (NO_DATA, {"source": "yesterday"}, "is not a snapshot name"),
     "not there": (NO_DATA, {"source": str(snapshot_name(1))}, "there is no snapshots/"),

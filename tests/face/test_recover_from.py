@@ -9,6 +9,7 @@ from pathlib import Path
 
 import pytest
 
+from agent.cli.config import load_settings
 from agent.cli.recover import access_of_the_agents
 from agent.cli.recover_sources import OpenedSource
 from agent.model.faults import Refused
@@ -71,7 +72,7 @@ def test_a_login_for_the_command_is_not_taken_for_the_agents(tmp_path: Path, on_
     config.write_text('[cluster]\nname = "prod"\n[storage]\nbucket = "backups"\n')
     password.write_text("secret")
     args = argparse.Namespace(config=config, settings=["auth.user=root", f"auth.password_file={password}"])
-    assert access_of_the_agents(args, on_an_instance=on_an_instance).logs_in is not on_an_instance
+    assert access_of_the_agents(args, load_settings(args), on_an_instance=on_an_instance).logs_in is not on_an_instance
 
 
 def test_a_running_member_is_saved_and_the_printed_command_recovers(capsys: pytest.CaptureFixture[str]) -> None:

@@ -268,7 +268,7 @@ def test_plan_shows_the_volume_of_each_report() -> None:
     example = kept.with_two_parked()
     shown = "\n".join(plan_lines(round_of(example), example.policy, verbose=True))
     assert "; on vol-0000000a\n" in shown
-    assert "; on vol-0000000b, parked\n" in shown
+    assert "; on vol-0000000b, and starts only once a quorum answers\n" in shown
 
 
 def test_plan_has_no_volumes_without_a_ledger() -> None:

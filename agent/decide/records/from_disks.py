@@ -14,7 +14,7 @@ from collections.abc import Collection, Iterator, Mapping, Sequence
 from dataclasses import replace
 
 from agent.decide.records.outsiders import any_is_unmanaged, outside_members
-from agent.decide.records.rewriting import WAS_RETIRED, Records, Remains, new_record, newer_trace, rewritten_cause
+from agent.decide.records.rewriting import WAS_RETIRED, Records, Remains, new_record, rewritten_cause
 from agent.decide.recovery.manual import Refusal
 from agent.decide.recovery.report import RecoveryReport, without_fresh_report
 from agent.decide.recovery.source import best_survivor, has_every_write
@@ -119,7 +119,7 @@ def plan_from_snapshot(
         )
     refusal = _unaccounted(facts, left, exclude, outside, outside)
     voters = [each for each in manifest.members if each.name and each.peer_urls and not each.is_learner]
-    newer = newer_trace(facts, generation, left.ledger)
+    newer = facts.newer_trace(generation, left.ledger)
     if refusal is not None:
         return refusal
     if newer is not None:
@@ -223,7 +223,7 @@ def _report_on(facts: RecoveryReport, volume: EbsVolume) -> Report | None:
 def _rival(facts: RecoveryReport, own: Sequence[Report], left: Remains) -> Refusal | None:
     """Return a refusal for a later generation, a second cluster with this number, or a best log that is fenced."""
     generation = own[0].generation or 0
-    newer = newer_trace(facts, generation, left.ledger)
+    newer = facts.newer_trace(generation, left.ledger)
     if newer is not None:
         return Refusal(
             f"the disks have generation {generation}, but {newer}: bring that one's disks back, or use `recover --from`"

@@ -100,25 +100,13 @@ def serving_generation(facts: RecoveryReport) -> GenerationNumber | Refusal:
 
 def _successor(facts: RecoveryReport, generation: GenerationNumber) -> Refusal | None:
     """Return a refusal if the bucket shows a generation that has replaced this one."""
-    newer = newer_trace(facts, generation)
+    newer = facts.newer_trace(generation)
     if newer is None:
         return None
     return Refusal(
         f"the cluster that answers is generation {generation}, but {newer}, which has replaced it: bring that one "
         "back, or choose the data with `recover --from`"
     )
-
-
-def newer_trace(facts: RecoveryReport, generation: int, ledger: Ledger = ()) -> str | None:
-    """Return what in the bucket shows a later generation, or None."""
-    seen = [
-        *((each.report.generation or 0, f"a report of {each.report.instance}") for each in facts.filed),
-        *((each.name.generation, f"snapshot {each.name}") for each in facts.listed),
-        *((each.generation, f"the ledger of {each.volume}") for each in ledger),
-        (0 if facts.head is None else facts.head.generation, "the newest record"),
-    ]
-    newest, where = max(seen)
-    return None if newest <= generation else f"{where} is of generation {newest}"
 
 
 def plan_records(

@@ -9,10 +9,10 @@ from __future__ import annotations
 from collections.abc import Collection, Iterator
 from dataclasses import dataclass
 
+from agent.decide.recovery import archiving
 from agent.decide.recovery.loss import member_lists_of
-from agent.decide.recovery.points import at_option
 from agent.decide.recovery.report import RecoveryReport
-from agent.decide.recovery.source import best_survivor
+from agent.decide.recovery.ways_on import how_to_keep, option_to_reach, replacing, usable_survivor
 from agent.model.disk import Identity
 from agent.model.generation import Formed
 from agent.model.handover import UNMANAGED, named_members
@@ -50,9 +50,16 @@ class KnownSource:
     """Data of the newest generation that a recovery could use instead."""
 
     what: str
-    command: str
+    option: str | None  # of `recover`; None: none is accepted now
     revision: int
     end: LogEnd | None = None  # None: its revision says all
+    condition: str = ""  # a suffix with what the option needs first
+    takes_the_best: bool = False  # the agents choose among all sources
+
+    def is_behind(self, other: KnownSource) -> bool:
+        if self.end is not None and other.end is not None:
+            return self.end < other.end
+        return self.revision < other.revision
 
 
 def generation_of(
@@ -107,7 +114,10 @@ def _with_more(known: list[KnownSource], end: LogEnd, revision: int) -> Iterator
             more = f"later raft entries, to term {each.end.term}, index {each.end.index}, whose writes are LOST"
         else:
             continue
-        yield f"{each.what} has {more}: `recover {each.command}` would keep them"
+        better = [] if each.takes_the_best else [other.what for other in known if each.is_behind(other)]
+        but = f", but lose later ones that {better[0]} has" if better else ""
+        way = "" if each.option is None else f": `recover {each.option}` would keep them{each.condition}{but}"
+        yield f"{each.what} has {more}{way}"
 
 
 def _replaces_all(newest: GenerationNumber, imported: Imported, known: list[KnownSource]) -> str:
@@ -119,9 +129,11 @@ def _replaces_all(newest: GenerationNumber, imported: Imported, known: list[Know
 
 
 def _known_sources(facts: RecoveryReport, generation: GenerationNumber) -> Iterator[KnownSource]:
-    survivor = best_survivor(facts.with_data)
+    survivor = usable_survivor(facts)
     if survivor is not None and survivor.position is not None:
-        yield KnownSource(survivor.instance, "--from survivor", survivor.revision or 0, survivor.position.end)
+        option, condition = how_to_keep(facts, survivor)
+        revision, end = survivor.revision or 0, survivor.position.end
+        yield KnownSource(survivor.instance, option, revision, end, condition, not facts.invalid_documents)
     formed = facts.o.formed
     own = {
         name: status.revision
@@ -132,10 +144,12 @@ def _known_sources(facts: RecoveryReport, generation: GenerationNumber) -> Itera
         name = max(sorted(own), key=own.__getitem__)
         yield KnownSource(f"the running member {name}", f"--from {facts.client_urls.get(name, name)}", own[name])
     if (last := facts.last_chunk) is not None:
-        yield KnownSource("the log archive", at_option(last), last.revision, last.end)
+        yield KnownSource("the log archive", option_to_reach(facts, last), last.revision, last.end)
     newest = facts.o.manifest
     if isinstance(newest, Manifest) and newest.name.generation == generation:
-        yield KnownSource(str(newest.name), "--from latest", newest.name.revision, newest.end)
+        option = replacing(facts, f"--from {newest.name}")
+        condition = ", after an S3 restore" if archiving.find(newest.name, facts.listed) else ""
+        yield KnownSource(str(newest.name), option, newest.name.revision, newest.end, condition)
 
 
 # ---- members without an agent ----------------------------------------------------------------------------------------

@@ -90,6 +90,7 @@ from agent.model.snapshot import Manifest, Origin
 OLD_ENOUGH_BY_OTHER_CLOCKS = timedelta(hours=2)
 """`TERMINATED_LISTED_FOR` for an age that depends on another machine's clock, which may be an hour off."""
 
+NO_FRESH_REPORT = "has no fresh report"
 MAY_RUN_ELSEWHERE = "so the cluster may run in another account or region"
 
 
@@ -408,7 +409,7 @@ def _why_instance_unaccounted(facts: _Facts, name: InstanceId) -> str | None:
         instance = facts.fleet.find(name)
         if name in facts.fleet.unheard_of and facts.activity_elsewhere:
             return f"is unknown to EC2, but {facts.activity_elsewhere}"
-        return f"has no fresh report, and EC2 {f'says {instance.state}' if instance else 'does not prove termination'}"
+        return f"{NO_FRESH_REPORT}, and EC2 {f'says {instance.state}' if instance else 'does not prove termination'}"
     return "has no data, and may still start as an initial member" if report.seat is InitialSlot.OPEN else None
 
 

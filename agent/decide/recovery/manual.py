@@ -13,19 +13,18 @@ from typing import assert_never
 
 from agent.decide.forming.first_generation import choose_by_peer_url
 from agent.decide.forming.initial_members import left_out
-from agent.decide.handover.members import current_handover
-from agent.decide.recovery import archiving, imports
+from agent.decide.recovery import archiving, imports, ways_on
 from agent.decide.recovery.following import following_warnings, why_agents_would_not_follow
-from agent.decide.recovery.loss import NotProven, member_lists_of, missing_volumes
+from agent.decide.recovery.loss import Lost, NotProven, member_lists_of
 from agent.decide.recovery.point_plans import (
     describe_undone,
-    last_saved_revision,
+    last_known_revision,
     living_cluster,
     point_warnings,
     whole_seconds,
     why_refused,
 )
-from agent.decide.recovery.points import Reached, at_option, in_utc
+from agent.decide.recovery.points import Reached, in_utc, reach_of
 from agent.decide.recovery.replaying import archive_beyond, awaited_snapshot
 from agent.decide.recovery.report import Liveness, RecoveryReport, liveness_of, silent
 from agent.decide.recovery.revisions import NOT_RAISED, revision_bump, unknown_revisions
@@ -37,14 +36,16 @@ from agent.decide.recovery.source import (
     unrecorded,
     what_to_do_about,
 )
+from agent.decide.volumes.rescuing import alert_on_unrescued_volume
+from agent.model.actions import AlertOperator
 from agent.model.advice import in_words
 from agent.model.cluster import Membership, quorum_of
 from agent.model.generation import FIRST_GENERATION, Exclusion
-from agent.model.handover import UNMANAGED, may_have_unmanaged_members
+from agent.model.handover import UNMANAGED
 from agent.model.ids import ClientUrl, GenerationNumber, InstanceId, PeerUrl
 from agent.model.known import NOT_ASKED, Unknown, known_or
 from agent.model.log_archive import ArchiveEnd, ChunkHeader, UnreadEnd
-from agent.model.snapshot import Imported, ImportKind, ListedSnapshot, Manifest, SnapshotName
+from agent.model.snapshot import IMPORTED_GENERATION, Imported, ImportKind, ListedSnapshot, Manifest, SnapshotName
 from agent.model.versions import can_bump_revisions, is_newer_minor
 
 # ---- requests and plans ----------------------------------------------------------------------------------------------
@@ -112,6 +113,8 @@ class RecoveryPlan:
     serves: bool = False  # the cluster is known to be alive: a quorum answers, or a member sees a leader
     point: Reached | None = None  # the point in time at which the generation begins
     stops: Membership | None = None  # the cluster whose writes are stopped and archived before the record is written
+    left_out: frozenset[InstanceId] = frozenset()  # the instances to exclude that report data
+    awaits_more: bool = False  # after the exclusions, the loss is still not proven
     stop_first: str = ""  # if set, the source is only stored: what the operator must do before a record is written
 
     @property
@@ -127,12 +130,40 @@ def plan_recovery(
 
     `tool_bumps` is whether the initial members' restore tool can bump revisions; None if that cannot be checked here.
     """
+    if facts.invalid_ledger is not None:
+        return _ledger_refusal(facts.invalid_ledger)
     unknown = [each.instance for each in exclude if not _is_known(facts, each.instance)]
     if unknown:
         return Refusal(f"unknown instance {', '.join(unknown)}: it is not in the fleet, a report or the record")
     if isinstance(source, FromSurvivor):
         return why_agents_cannot_go_on(facts) or _plan_exclusions(facts, exclude)
     return _plan_replacement(facts, source, frozenset(each.instance for each in exclude), tool_bumps)
+
+
+def _ledger_refusal(invalid: Unknown) -> Refusal:
+    """A number that is used again fences no disk of the generation that had it."""
+    return Refusal(
+        f"the ledger of kept volumes cannot be read ({invalid.detail}), so it is unknown which generations have run, "
+        "and which volumes have their data: restore that object's first version. If it has none, delete the object, "
+        "launch an instance in that volume's zone, and run this again once it has reported the volume"
+    )
+
+
+def why_a_source_is_needed(facts: RecoveryReport) -> str:
+    """Return what to do if no instance reports data. A source comes last: the agents' own choice may keep more."""
+    theirs = f". {advice}" if (advice := advice_in_handover(facts)) else ""
+    sources = "name a source, with --from MANIFEST, PATH, URL or empty"
+    if facts.unrecorded_snapshot is not None:
+        way = f"run `recover --records` to keep the log archive too, or {sources}"
+    elif facts.head is None:
+        way = "; ".join((*ways_on.unseen_data_warnings(facts), sources))
+    elif isinstance(facts.verdict, NotProven):
+        way = f"{ways_on.how_to_end_the_wait(facts)}. To do without that, and lose what it would keep, {sources}"
+    elif best_snapshot(facts.head, facts.listed) is None or unrecorded(facts.head, facts.listed):
+        way = sources
+    else:
+        way = f"the agents recover from the bucket without this command. Only to use other data, {sources}"
+    return f"no instance reports data: {way}{theirs}"
 
 
 def _is_known(facts: RecoveryReport, name: InstanceId) -> bool:
@@ -152,6 +183,8 @@ def _is_known(facts: RecoveryReport, name: InstanceId) -> bool:
 
 def why_agents_cannot_go_on(facts: RecoveryReport) -> Refusal | None:
     """Return a refusal if the newest generation has an invalid document, which no exclusion or record mends."""
+    if facts.invalid_ledger is not None:
+        return _ledger_refusal(facts.invalid_ledger)
     if not facts.invalid_documents:
         return None
     return Refusal(
@@ -168,15 +201,14 @@ def _plan_exclusions(facts: RecoveryReport, exclude: tuple[Exclusion, ...]) -> R
         return Refusal(f"there is no generation to recover: name a source with --from{serves}")
     if state is Liveness.SERVES:
         return Refusal(f"generation {facts.head.generation} is serving ({why}): there is nothing to recover")
-    if state is Liveness.LOST:  # the loss is proven already, so nothing needs to be excluded
+    new = tuple(each for each in exclude if each.instance not in facts.excluded_ids)
+    left_out = frozenset(each.instance for each in facts.with_data) & {each.instance for each in new}
+    if state is Liveness.LOST and not left_out:  # only an exclusion of data would change what the agents do
         return RecoveryPlan(facts.head.generation, consequences=(why, *describe_outlook(facts)))
 
-    new = tuple(each for each in exclude if each.instance not in facts.excluded_ids)
     also = f". {advice}" if (advice := advice_in_handover(facts)) else ""
     if not new:
-        return Refusal(
-            f"the agents wait for the blockers above; use --exclude INSTANCE for one that will never come back{also}"
-        )
+        return Refusal(f"{ways_on.how_to_end_the_wait(facts)}{also}")
     if UNMANAGED in (each.instance for each in new) and (answering := _answering_unmanaged(facts)):
         return Refusal(
             f"members without an agent answer at {answering}: stop them for good, and then exclude them{also}"
@@ -190,16 +222,19 @@ def _plan_exclusions(facts: RecoveryReport, exclude: tuple[Exclusion, ...]) -> R
         why = f"{', '.join(unreported)} has a longer raft log than is reported, and its report would end the exclusion"
         return Refusal(f"{why}: run this command again in a few seconds, and check that its agent runs")
     names = ", ".join(each.instance for each in new)
+    awaits_more = isinstance(after.verdict, NotProven)
     return RecoveryPlan(
         facts.head.generation,
         exclusions=new,
         consequences=(
             f"excluded from generation {facts.head.generation}: {names}; data that only their disks hold is lost",
             *describe_outlook(after),
-            "the agents continue automatically within a few rounds; nothing is deleted",
+            "nothing is deleted",
         ),
         warnings=tuple(_exclusion_warnings(facts, new)),
         risk=_why_excluded_may_serve(facts, new),
+        left_out=left_out,
+        awaits_more=awaits_more,
     )
 
 
@@ -211,34 +246,42 @@ def _unreported_beyond(facts: RecoveryReport, index: int) -> set[InstanceId]:
 
 def advice_in_handover(facts: RecoveryReport) -> str:
     """Return how to keep the writes of the members without an agent, or "" if there are no such members."""
-    if not _has_unmanaged_members(facts):
+    if not facts.has_unmanaged_members:
         return ""
     return f"FIRST save the writes that only the members without an agent may have: {imports.how_to_save_first(facts)}"
 
 
 def describe_outlook(facts: RecoveryReport) -> tuple[str, ...]:
     """Describe what the agents do next, and the operator's alternative if they wait for an archived snapshot."""
-    return describe_automatic_recovery(facts), *_alternative_to_waiting(facts), *_unread_log_archive(facts)
+    doubts = (*_newer_snapshot(facts), *_alternative_to_waiting(facts), *_unread_log_archive(facts))
+    return describe_automatic_recovery(facts), *doubts
 
 
 def describe_automatic_recovery(facts: RecoveryReport) -> str:
     """Describe what the agents do with the current reports and exclusions."""
     verdict = facts.verdict
     if isinstance(verdict, NotProven):
-        return f"the agents still wait for {verdict}"
+        return f"the agents still wait for {'; '.join(map(str, ways_on.one_for_each(verdict)))}"
     if later := unrecorded(facts.head, facts.listed):
         return f"the agents recover nothing: a later record is lost. {in_words(what_to_do_about(later)).rstrip('.')}"
+    return _describe_recovery(facts, verdict)
+
+
+def _describe_recovery(facts: RecoveryReport, verdict: Lost) -> str:
     survivor = best_survivor(verdict.with_data)
     newest = facts.o.manifest
     end = _to_be_replayed(facts)
     if isinstance(end, UnreadEnd):
         return "the agents search the log archive, whose newest chunks cannot be read, and replay all that is intact"
     if end is not None:
-        reach = f"to revision {end.revision} or later: what was written after {in_utc(end.at)} is lost"
-        return f"the agents replay the log archive, and begin the next generation from it, {reach}"
+        replay = f"the agents replay the log archive {reach_of(end)}, and begin the next generation from it"
+        return f"{replay}: what was written later is lost"
     archived = _awaited_archive(facts)
     if archived is not None:
         return f"the agents wait: {archiving.because(archived)}; {archiving.what_to_do(archived)}"
+    stuck = alert_on_unrescued_volume(verdict.with_data, survivor, known_or(newest, None))
+    if stuck is not None and isinstance(stuck.action, AlertOperator):
+        return f"the agents wait: {stuck.because}; {stuck.action.hint}"
     if survivor is not None and isinstance(newest, Manifest) and holds_all_of(newest, survivor):
         return f"the agents begin the next generation from {newest.name}, which has all that {survivor.instance} has"
     if survivor is not None and survivor.position is not None:
@@ -257,7 +300,8 @@ def _to_be_replayed(facts: RecoveryReport) -> ChunkHeader | UnreadEnd | None:
     newest = facts.o.manifest
     if not facts.policy.archive_interval or not isinstance(newest, Manifest) or awaited_snapshot(newest, facts.listed):
         return None
-    return archive_beyond(facts.o, newest, facts.with_data)
+    verdict = facts.verdict
+    return archive_beyond(facts.o, newest, verdict.with_data) if isinstance(verdict, Lost) else None
 
 
 def _unread_log_archive(facts: RecoveryReport) -> Iterator[str]:
@@ -277,7 +321,7 @@ def _awaited_archive(facts: RecoveryReport) -> ListedSnapshot | None:
     newest = facts.o.manifest
     if archived is None or survivor is None or not isinstance(newest, Manifest):
         return archived
-    is_replayed_on = facts.policy.archive_interval and archive_beyond(facts.o, newest, facts.with_data)
+    is_replayed_on = facts.policy.archive_interval and archive_beyond(facts.o, newest, facts.verdict.with_data)
     return archived if is_replayed_on or holds_all_of(newest, survivor) else None
 
 
@@ -286,13 +330,22 @@ def _alternative_to_waiting(facts: RecoveryReport) -> Iterator[str]:
     archived = None if _to_be_replayed(facts) else _awaited_archive(facts)
     older = None if archived is None or facts.head is None else archiving.newest_readable(facts.head, facts.listed)
     if archived is not None and older is not None:
-        yield f"`recover --from {older.name}` does not wait: {archiving.lost_by(older.name, archived.name)}"
+        lost = f"{archiving.lost_by(older.name, archived.name)}{ways_on.also_lost(facts)}"
+        yield f"`recover --from {older.name}` does not wait: {lost}"
+
+
+def _newer_snapshot(facts: RecoveryReport) -> Iterator[str]:
+    """Warn if the agents need a snapshot that no instance is known to be able to read."""
+    newest, versions, verdict = facts.o.manifest, facts.etcd_versions, facts.verdict
+    is_needed = isinstance(verdict, Lost) and not verdict.with_data
+    if is_needed and isinstance(newest, Manifest) and 0 < len(_too_old_for(newest, versions)) == len(versions):
+        yield f"that may need etcd {newest.etcd_version} or later, which no instance has: the agents then alert"
 
 
 def _exclusion_warnings(facts: RecoveryReport, exclude: tuple[Exclusion, ...]) -> Iterator[str]:
     """Warn of excluded instances that report data, and of their kept volumes that the agents still wait for."""
     for each in exclude:
-        if each.instance == UNMANAGED and _has_unmanaged_members(facts):
+        if each.instance == UNMANAGED and facts.has_unmanaged_members:
             yield from imports.exclusion_warnings(facts)
         held = next((report for report in facts.with_data if report.instance == each.instance), None)
         if held is not None:
@@ -301,6 +354,8 @@ def _exclusion_warnings(facts: RecoveryReport, exclude: tuple[Exclusion, ...]) -
         elif each.instance in _unreported_beyond(facts, each.known_to.index):
             more = f"{each.instance} has more than is reported, to index {facts.answers[each.instance].committed_index}"
             yield f"{more}: that is LOST, unless its agent reports it in time, which ends the exclusions"
+        elif each.instance in ways_on.stopped_instances(facts):
+            yield f"{each.instance} is only stopped: to keep what its disk has, start it instead"
     names: set[str] = {*(each.instance for each in exclude), *facts.excluded_ids}
     for entry in known_or(facts.o.volumes, ()):
         if (
@@ -426,7 +481,7 @@ def _why_unmanaged_members_forbid_it(
 ) -> str | None:
     """No record stops a member without an agent, so the next generation would be a second cluster beside it."""
     imported = _imported(source)
-    in_handover = _has_unmanaged_members(facts)
+    in_handover = facts.has_unmanaged_members
     if not in_handover and (imported is None or not imported.unmanaged):
         return None
     answering = _answering_unmanaged(facts, source)
@@ -439,10 +494,6 @@ def _why_unmanaged_members_forbid_it(
             fix += ". To copy a cluster that is to go on, name a file from `etcdctl snapshot save`"
         return f"members without an agent {state}, and no record can stop them: {fix}"
     return None
-
-
-def _has_unmanaged_members(facts: RecoveryReport) -> bool:
-    return facts.head is not None and may_have_unmanaged_members(facts.head, current_handover(facts.o, facts.memory))
 
 
 def _answering_unmanaged(facts: RecoveryReport, source: Source | None = None) -> str:
@@ -530,8 +581,11 @@ def _losses(facts: RecoveryReport, source: Replacement, number: GenerationNumber
             yield f"generation {number} begins with {name}, taken {age} ago by {manifest.instance}"
             if manifest.replayed is not None:
                 yield f"it is a replay of the log archive, as of {in_utc(manifest.replayed.at)}"
-            more = _describe_lost_revisions(facts, name.revision, _place_in_history(source).generation)
+            generation = _place_in_history(source).generation
+            more = _describe_lost_revisions(facts, name.revision, generation)
             yield f"what was written after revision {name.revision} is lost{more}"
+            if facts.head is not None and IMPORTED_GENERATION < generation < facts.head.generation:
+                yield f"so is all that was written in later generations, up to generation {facts.head.generation}"
             newest = (
                 None if facts.head is None else archiving.find(best_snapshot(facts.head, facts.listed), facts.listed)
             )
@@ -543,8 +597,8 @@ def _losses(facts: RecoveryReport, source: Replacement, number: GenerationNumber
 
 def _describe_lost_revisions(facts: RecoveryReport, revision: int, generation: GenerationNumber) -> str:
     """Return a message suffix with the number of revisions known to be lost, or ""."""
-    more = last_saved_revision(facts, generation) - revision
-    return f": at least {more} revisions, according to reports and snapshots" if more > 0 else ""
+    more = last_known_revision(facts, generation) - revision
+    return f": at least {more} revisions" if more > 0 else ""
 
 
 def _next_steps(members: Mapping[InstanceId, PeerUrl], raised_to: int | None, *, is_first: bool) -> Iterator[str]:
@@ -571,23 +625,17 @@ def _replacement_warnings(
     facts: RecoveryReport, source: Replacement, members: Mapping[InstanceId, PeerUrl]
 ) -> Iterator[str]:
     """Warn of newer data that the source may lack, initial members without a report, and a doubtful snapshot."""
-    survivor, imported = best_survivor(facts.with_data), _imported(source)
+    imported = _imported(source)
     if isinstance(source, FromSnapshot) and imported is not None:
         yield from imports.import_warnings(facts, imported, source.manifest.name.revision)
-    elif _has_unmanaged_members(facts):
+    elif facts.has_unmanaged_members:
         yield from imports.exclusion_warnings(facts)
-    is_compared = imported is not None and facts.head is not None
-    if not is_compared and survivor is not None and survivor.position is not None:
-        at = survivor.position
-        yield (
-            f"{survivor.instance} reports data to term {at.last_term}, index {at.last_index}: "
-            "--from survivor would keep it"
-        )
-    for each in missing_volumes(facts.o, facts.head, facts.policy):
-        yield f"{each.volume} in {each.zone} may have later writes: the agents would wait for an instance to take it"
+    if imported is None or facts.head is None:
+        yield from _survivor_warning(facts, source)
+    yield from ways_on.unseen_data_warnings(facts)
     yield from _record_warnings(facts)
     unreported = sorted(set(members) - {each.instance for each in facts.fresh})
-    if unreported and facts.fresh:
+    if unreported and facts.fresh and liveness_of(facts)[0] is not Liveness.SERVES:
         yield f"no recent report from {', '.join(unreported)}: check that their agents are running"
     if isinstance(source, FromSnapshot):
         if any(each.undone and each.name == source.manifest.name for each in facts.listed):
@@ -596,10 +644,29 @@ def _replacement_warnings(
             yield "this snapshot is marked as bad; it is verified again before anything is written"
         if imported is None and facts.head is not None and not is_in_history(_place_in_history(source), facts.head):
             yield f"this snapshot is not in the history of generation {facts.head.generation}: check its contents"
-        if isinstance(end := archive_beyond(facts.o, source.manifest, ()), ChunkHeader):
-            reach = f"to revision {end.revision} or later, at {in_utc(end.at)}"
-            yield f"the log archive has more than this snapshot, {reach}: `recover {at_option(end)}` would keep it"
+        yield from _archive_warning(facts, source.manifest) if imported is None else ()
         yield from _unread_log_archive(facts)
+
+
+def _survivor_warning(facts: RecoveryReport, source: Replacement) -> Iterator[str]:
+    survivor = ways_on.usable_survivor(facts)
+    if survivor is None or survivor.position is None:
+        return
+    if not (isinstance(source, FromSnapshot) and holds_all_of(source.manifest, survivor)):
+        at, (option, condition) = survivor.position, ways_on.how_to_keep(facts, survivor)
+        data = f"{survivor.instance} reports data to term {at.last_term}, index {at.last_index}"
+        yield f"{data}: {option} would keep it{condition}"
+
+
+def _archive_warning(facts: RecoveryReport, source: Manifest) -> Iterator[str]:
+    """Warn if the log archive has more. It continues only a snapshot of its own generation."""
+    newest = facts.o.manifest
+    base = newest if isinstance(newest, Manifest) and source.name.generation < newest.name.generation else source
+    end = archive_beyond(facts.o, base, ())
+    if isinstance(end, ChunkHeader):
+        option = ways_on.option_to_reach(facts, end)
+        way = "" if option is None else f": `recover {option}` would keep it"
+        yield f"the log archive has more than this snapshot, {reach_of(end)}{way}"
 
 
 def _record_warnings(facts: RecoveryReport) -> Iterator[str]:

@@ -33,12 +33,15 @@ def why_refused(facts: RecoveryReport, reached: Reached, stops: Membership | Non
             f"the data of that point needs etcd {reached.etcd_version}, and an instance has {older}: "
             "install that version on every instance, or choose a point at which the cluster's version was older"
         )
-    if stops is None:
-        return None
+    return None if stops is None else why_the_end_is_not_kept(facts, reached.revision)
+
+
+def why_the_end_is_not_kept(facts: RecoveryReport, revision: int) -> str | None:
+    """Return why no `--at` could undo a living cluster's return to this revision, or None."""
     if facts.last_chunk is None or not facts.policy.archive_interval:
         return (
             "the log archive is off or unreadable now, so the writes to undo would be lost for good. To go on anyway: "
-            f"`snapshot take`, `snapshot take --at {reached.revision}`, then `recover --from` with the latter"
+            f"`snapshot take`, `snapshot take --at {revision}`, then `recover --from` with the latter"
         )
     if not isinstance(facts.o.manifest, Manifest) or not facts.last_chunk.series.continues(facts.o.manifest):
         return (
@@ -48,19 +51,19 @@ def why_refused(facts: RecoveryReport, reached: Reached, stops: Membership | Non
     return None
 
 
-def last_saved_revision(facts: RecoveryReport, generation: GenerationNumber) -> int:
+def last_known_revision(facts: RecoveryReport, generation: GenerationNumber) -> int:
+    """Return the highest revision that this generation is known to have reached."""
     known = [each.report.revision or 0 for each in facts.filed if each.report.generation == generation]
     known += [each.name.revision for each in facts.listed if each.sound and each.name.generation == generation]
+    if facts.head is not None and facts.head.generation == generation:
+        known += [] if facts.last_chunk is None else [facts.last_chunk.revision]
+        known += [each.revision for each in facts.answers.values()] if living_cluster(facts) else []
     return max(known, default=0)
 
 
 def revisions_after(facts: RecoveryReport, reached: Reached) -> int:
     """Return how many later revisions the point's generation is known to have."""
-    known = [reached.revision, last_saved_revision(facts, reached.generation)]
-    if facts.head is not None and facts.head.generation == reached.generation:
-        known += [] if facts.last_chunk is None else [facts.last_chunk.revision]
-        known += [each.revision for each in facts.answers.values()] if living_cluster(facts) else []
-    return max(known) - reached.revision
+    return max(0, last_known_revision(facts, reached.generation) - reached.revision)
 
 
 def describe_undone(facts: RecoveryReport, reached: Reached) -> Iterator[str]:

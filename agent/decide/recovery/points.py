@@ -51,6 +51,11 @@ def in_utc(time: datetime) -> str:
     return f"{time.astimezone(UTC):%F %X} UTC"
 
 
+def reach_of(chunk: ChunkHeader) -> str:
+    """Return how far the log archive reaches. A chunk's revision is a lower bound, and 0 if its agent knew none."""
+    return f"to {in_utc(chunk.at)}{f' (at least revision {chunk.revision})' if chunk.revision else ''}"
+
+
 def at_option(chunk: ChunkHeader) -> str:
     """Return the option that reaches exactly the end of this chunk. Its revision is only a lower bound."""
     return f"--at {chunk.at.astimezone(UTC):%FT%X.%fZ}"

@@ -23,7 +23,8 @@ from agent.model.generation import (
 )
 from agent.model.handover import UNMANAGED, may_have_unmanaged_members
 from agent.model.ids import ClientUrl, GenerationNumber, InstanceId, PeerUrl
-from agent.model.known import Unknown, known_or
+from agent.model.kept import Ledger
+from agent.model.known import Unknown, UnknownReason, known_or
 from agent.model.log_archive import ArchiveEnd, ChunkHeader
 from agent.model.memory import Memory
 from agent.model.observation import Observation
@@ -69,7 +70,7 @@ class RecoveryReport:
     imports: tuple[Manifest, ...] = ()  # those since the newest generation began; read only in a handover
     invalid: Mapping[GenerationNumber, Unknown] = field(default_factory=dict)
     """The newest records, if they are invalid. `head` is then presumed (`agent.decide.records.superseding`)."""
-    invalid_documents: tuple[Unknown, ...] = ()  # of `head`: formed.json, exclusions and reports
+    invalid_documents: tuple[Unknown, ...] = ()  # the ledger, and `head`'s formed.json, exclusions and reports
 
     @property
     def fresh(self) -> tuple[Report, ...]:
@@ -85,12 +86,36 @@ class RecoveryReport:
         return None if self.invalid else newest_unrecorded(self.head, self.listed)
 
     @property
+    def invalid_ledger(self) -> Unknown | None:
+        """Why the ledger of kept volumes cannot be read. It may be the only trace of a generation."""
+        ledger = self.o.volumes
+        return ledger if isinstance(ledger, Unknown) and ledger.why is UnknownReason.MALFORMED else None
+
+    def _newest_trace(self, read_later: Ledger = ()) -> tuple[int, str]:
+        """Return the newest generation that a report, snapshot, ledger or valid record shows, and which one."""
+        ledger = (*known_or(self.o.volumes, ()), *read_later)
+        traces = (
+            *((each.report.generation or 0, f"a report of {each.report.instance}") for each in self.filed),
+            *((each.name.generation, f"snapshot {each.name}") for each in self.listed),
+            *((each.generation, f"the ledger of {each.volume}") for each in ledger),
+            (0 if self.head is None else self.head.generation, "the newest record"),
+        )
+        return max(traces)
+
+    def newer_trace(self, generation: int, read_later: Ledger = ()) -> str | None:
+        """Return what in the bucket shows a later generation than this one, or None."""
+        newest, where = self._newest_trace(read_later)
+        return None if newest <= generation else f"{where} is of generation {newest}"
+
+    @property
     def highest_generation(self) -> int:
-        """The highest number in any record, even an invalid one, and in any snapshot, report or ledger. 0: none."""
-        known = [each.name.generation for each in self.listed]
-        known += [each.report.generation for each in self.filed if each.report.generation is not None]
-        known += [each.generation for each in known_or(self.o.volumes, ())]
-        return max((*known, *self.invalid, 0 if self.head is None else self.head.number))
+        """The highest number that a generation or any record has had, even an invalid one. 0: none."""
+        return max(self._newest_trace()[0], *self.invalid, 0 if self.head is None else self.head.number)
+
+    @property
+    def has_unmanaged_members(self) -> bool:
+        """Whether the newest generation may have members without an agent."""
+        return self.head is not None and may_have_unmanaged_members(self.head, current_handover(self.o, self.memory))
 
     @property
     def has_unrecorded_generation(self) -> bool:
@@ -178,8 +203,7 @@ def liveness_of(facts: RecoveryReport) -> tuple[Liveness, str]:
         return Liveness.LOST, "it is proven that it can never have a leader again"
     if "location" in facts.o.failed_reads():
         return Liveness.UNKNOWN, f"its account and region are {facts.o.location}: it may be serving in a different one"
-    shared = may_have_unmanaged_members(facts.head, current_handover(facts.o, facts.memory))
-    missing = (silent(facts) | ({UNMANAGED} if shared else set())) - facts.excluded_ids
+    missing = (silent(facts) | ({UNMANAGED} if facts.has_unmanaged_members else set())) - facts.excluded_ids
     if missing:
         names = ", ".join(sorted(missing))
         return Liveness.UNKNOWN, f"silent, and possibly running: {names}; they may be serving but unreachable from here"

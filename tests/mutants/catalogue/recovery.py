@@ -4,6 +4,18 @@ from tests.mutants.mutant import MANY, WALKS, Mutant, always, never, replaces, r
 
 MUTANTS = (
     Mutant(
+        "an-invalid-ledger-counts-as-empty",
+        "A generation's number is used again, and the disks of the one that had it are not fenced.",
+        "test_an_invalid_ledger_is_not_taken_for_an_empty_one",
+        returns("RecoveryReport.invalid_ledger", "None"),
+    ),
+    Mutant(
+        "a-returned-disk-is-excluded-unseen",
+        "An instance comes back with the best raft log while the operator confirms, and its data is left out.",
+        "test_an_instance_that_returns_with_data_meanwhile_is_not_excluded",
+        replaces("recover._unchanged", "fresh.left_out", "plan.left_out"),
+    ),
+    Mutant(
         "a-skipped-generation-can-still-start",
         "An agent that can read the invalid record starts its generation beside the one that goes on.",
         "tests/decide/test_invalid_records.py",
