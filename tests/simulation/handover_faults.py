@@ -92,6 +92,11 @@ class HandoverFaults(Walk):
         elif machine.data is not None:
             self.sim.start_unmanaged(machine)
 
+    def mend(self, machine: Machine) -> None:
+        super().mend(machine)
+        if machine in self.sim.unmanaged:
+            self._start_agent(machine)
+
     def end(self) -> None:
         super().end()
         for each in self.operators:

@@ -209,7 +209,7 @@ class Sim:
             machine.lifecycle = "Terminating"
             self.after(early, lambda: setattr(machine, "lifecycle", "Terminating:Wait"))
 
-    def time_out(self, name: InstanceId, seconds: float) -> None:
+    def time_out(self, name: InstanceId, seconds: float, end: Callable[[InstanceId], None] | None = None) -> None:
         """Terminate the instance once its hook has had no heartbeat for `seconds`."""
         machine = self.machines[name]
         machine.beaten_at = self.now
@@ -218,7 +218,7 @@ class Sim:
             if machine.lifecycle != "Terminating:Wait" or not machine.exists:
                 return
             left = seconds - (self.now - machine.beaten_at).total_seconds()
-            self.after(left, look) if left > 0 else self.terminate(name)
+            self.after(left, look) if left > 0 else (end or self.terminate)(name)
 
         self.after(seconds, look)
 

@@ -5,7 +5,7 @@
 - Steps also happen while agents are in the middle of a round.
 - A permanent loss (a terminated instance, a wiped disk) leaves a quorum of the voters' disks. In a `fatal` walk it may
   leave only one surviving member or a snapshot.
-- When the walk ends, all faults end, and the cluster must become whole by itself.
+- When the walk ends, the faults of requests end. An operator who follows `status` must then make the cluster whole.
 """
 
 from __future__ import annotations
@@ -108,6 +108,9 @@ MOMENTS = (
 WITHIN = 900
 """Seconds to become whole after a walk: two join timeouts, etcd's back-off, a recovery and the agents' waits."""
 
+HOOK_TIMEOUT = 600
+"""Seconds without a heartbeat, as in the Terraform module."""
+
 PAUSES = {0.2: 100, 2: 100, 20: 100, 200: 100, 5000: 1}
 WHILES = (3, 30, 120, 600)
 """Upper limits in seconds: between two steps (`PAUSES`, with weights), and until a fault ends (`WHILES`)."""
@@ -204,22 +207,40 @@ class Walk:
         self._plan()
 
     def end(self) -> None:
-        """End all faults, start every stopped instance, and fill the group."""
+        """End the faults of requests, and fill the group. The others last until an operator ends them."""
         self.sim.weather, self.sim.agenda, self.sim.raft.idle = Faults, [], False
         self.loses_an_initial_member_of = 0
-        self.sim.release()
-        self.sim.repair_disks()
-        for name in sorted(self.sim.machines):
-            self._come_back(self.sim.machines[name])
+        for _, machine in sorted(self.sim.machines.items()):
+            self._go_on(machine)
         for agent in self.sim.agents.values():
             agent.faults, agent.at_crash = Faults(), lambda: None
             agent.cloud.see_clearly()
-        for lineage in self.sim.lineages.values():
-            lineage.alarms.clear()
         self.sim.ended_by_group.update(self._ended())
         self.sim.desired = self.sim.desired or 3
         self.fill()
-        self.sim.tell("all faults have ended")
+        self.sim.tell("the passing faults have ended")
+
+    def mend(self, machine: Machine) -> None:
+        """End the faults of the machine itself: of its disk, its network and its processes."""
+        if machine.start_failure is not None:
+            machine.start_failure = None
+            self.sim.tell(f"etcd can run on {machine.id} again")
+        if machine.side:
+            self.sim.heal(machine.id)
+        self.sim.thaw_etcd(machine.id)
+        self.sim.mend_disk(machine.id)
+        self.sim.wake(machine.id)
+        self._cure(machine)
+
+    def mend_all(self) -> None:
+        """End all lasting faults."""
+        self.sim.release()
+        for lineage in self.sim.lineages.values():
+            lineage.alarms.clear()
+        for name, machine in sorted(self.sim.machines.items()):
+            self.mend(machine)
+            self._boot(name)
+            self._start_agent(machine)
 
     def may_have_lost_writes(self) -> bool:
         return self.took_a_quorum or bool(self.sim.promises.excluded_ids)  # an exclusion gives up a disk, too
@@ -227,19 +248,13 @@ class Walk:
     def may_have_recovered(self) -> bool:
         return self.may_have_lost_writes() or self.to_zero
 
-    def _come_back(self, machine: Machine) -> None:
-        machine.blocked, machine.start_failure = False, None
-        if machine.side:
-            self.sim.heal(machine.id)
-        self.sim.thaw_etcd(machine.id)
-        self.sim.mend_disk(machine.id)
-        self.sim.wake(machine.id)
-        self._cure(machine)
+    def _go_on(self, machine: Machine) -> None:
+        """Finish what AWS or etcd has begun."""
+        machine.blocked = False
         if machine.ending and machine.exists and (machine.may_go or not machine.awaited):
             self._ends(machine.id)
-        if machine.state is InstanceState.STOPPED:
-            self.sim.reboot(machine.id)
-        self._start_agent(machine)
+        elif machine.exists and machine.ending:
+            self.sim.time_out(machine.id, HOOK_TIMEOUT, self._ends)
         self.sim.go_on_replacing(machine.id)
 
     # ---- choosing a target

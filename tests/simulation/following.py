@@ -1,0 +1,183 @@
+"""An operator who knows only `status`, and the checks of its advice. They share no code with the summary.
+
+- "Wait": with no further fault and no operator, the cluster is whole within the time named.
+- "Do this": the operator does exactly that. The cluster heals, or the next advice leads on. No step loses a write that
+  it could have kept, unless it says so.
+
+The operator sees the world only to repair what a step names, and to judge a step's condition (`repairs`).
+A wait is not held against status in two cases, which are counted: its facts are older than the last fault or step, or
+a machine has a fault that shows only when it is used.
+"""
+
+from __future__ import annotations
+
+import random
+from collections import Counter
+from collections.abc import Callable
+from dataclasses import dataclass
+from datetime import datetime, timedelta
+
+from agent.model.advice import Do, Step
+from agent.model.fleet import InstanceState
+from agent.summary.values import Health, Summary
+from tests.simulation.commands import type_command
+from tests.simulation.logs import acknowledged
+from tests.simulation.machines import Broken
+from tests.simulation.repairs import Repairs
+from tests.simulation.sim import Sim
+
+LOOKS_EVERY = 10
+"""Seconds."""
+
+AGE_OF_FACTS = timedelta(seconds=45)
+"""Status reads EC2 every 15 s, and the agents judge a lost quorum after 30 s."""
+
+TAKES_EFFECT = timedelta(minutes=6)
+"""After a step, or when status says Healthy. An idle agent reads the bucket and its group every five minutes."""
+
+LONGEST = timedelta(minutes=90)
+
+
+@dataclass(frozen=True, slots=True)
+class Promise:
+    text: str
+    until: datetime
+
+
+class Follower:
+    def __init__(self, sim: Sim, repairs: Repairs, met: set[str]) -> None:
+        self.sim, self.repairs, self.met = sim, repairs, met
+        self.random = random.Random(sim.elapsed)
+        self.was_warned = False  # a step that was taken has said that writes may be lost
+        self.has_helped = False
+        self._calm_since = sim.now
+        self._promise: Promise | None = None
+        self._since: dict[object, datetime] = {}  # when each advice was first followed
+        self._times = Counter[object]()
+
+    def follows(self, is_whole: Callable[[], bool]) -> None:
+        """Follow status until it says Healthy. Raise Broken unless the cluster is whole then, or hides a fault."""
+        sim = self.sim
+        self._calm_since, self._promise, ends = sim.now, None, sim.now + LONGEST
+        self._since.clear()
+        while sim.now < ends:
+            sim.run(LOOKS_EVERY)
+            if is_whole():
+                self._promise = None
+            summary, skew = self._look()
+            if summary is None:
+                if self._without_status(is_whole):
+                    return
+            elif summary.health is not Health.HEALTHY and not summary.stands_aside:
+                self._obey(summary, skew)
+            elif is_whole() or summary.stands_aside or self.repairs.hidden():
+                return
+            elif self._is_fruitless("Healthy", 3 * TAKES_EFFECT):
+                raise Broken(f"status says `{summary.verdict}`, and the cluster does not become whole")
+        raise Broken("the advice leads in a circle")
+
+    def _look(self) -> tuple[Summary | None, timedelta]:
+        """Return the status of any instance that has one, and the error of its clock."""
+        agents = [each for _, each in sorted(self.sim.agents.items()) if each.status and each.last]
+        agents = [each for each in agents if not each.machine.ending] or agents
+        if not agents:
+            return None, timedelta(0)
+        agent = self.random.choice(agents)
+        return agent.summary(), agent.machine.skew
+
+    def _without_status(self, is_whole: Callable[[], bool]) -> bool:
+        """Do what needs no status: start the instances and agents, or upgrade them. Return whether all is well."""
+        if is_whole() and not self.repairs.lasting():
+            return True
+        if self._is_fruitless("no status", AGE_OF_FACTS * 2):
+            self.met.add("no instance has a status")
+            self.repairs.provide_status()
+            self._since.clear()
+            self._calm_since = self.sim.now
+        return False
+
+    def _is_fruitless(self, advice: object, after: timedelta = TAKES_EFFECT) -> bool:
+        return self.sim.now - self._since.setdefault(advice, self.sim.now) > after
+
+    def _obey(self, summary: Summary, skew: timedelta) -> None:
+        said = f"{summary.verdict} {summary.todo}"
+        self.sim.tell(f"status on {summary.instance}: {said}")
+        if not summary.advice:
+            raise Broken(f"status gives no advice: {said}")
+        if self._promise is not None and self.sim.now > self._promise.until:
+            raise Broken(f"status said `{self._promise.text}`, and the cluster is not whole")
+        steps = [each for each in summary.advice if each.only_if and self.repairs.holds(each)][:1]
+        steps = steps or [each for each in summary.advice if not each.only_if]
+        if steps and all(each.do is Do.WAIT for each in steps):
+            self._wait(summary, steps[0], skew)
+        elif self._promise is None:
+            self._take(steps, summary)
+
+    def _wait(self, summary: Summary, wait: Step, skew: timedelta) -> None:
+        if wait.until is None or not wait.seconds or not wait.who or not wait.what:
+            raise Broken(f"a wait lacks who, what or when: {summary.todo}")
+        self.was_warned |= wait.may_lose_writes
+        if self._promise is not None:
+            return
+        if self.sim.now - self._calm_since < AGE_OF_FACTS:
+            self.met.add("a wait rests on facts from before the last fault or step")
+        elif self.repairs.hidden() or (len(summary.advice) > 1 and self.repairs.lasting()):
+            self.met.add("a wait meets a fault that no read has shown")
+        else:
+            self.met.add("advice: wait")
+            earliest = self._calm_since + timedelta(seconds=wait.seconds)  # faults have used up some of its time
+            self._promise = Promise(f"{summary.verdict} {summary.todo}", max(wait.until - skew, earliest))
+
+    def _take(self, steps: list[Step], summary: Summary) -> None:
+        entry, advice = summary.problems[0].entry, tuple((s.do, s.instances, s.zone, s.command) for s in steps)
+        is_new = (entry, advice) not in self._since
+        if self._is_fruitless((entry, advice)):
+            raise Broken(f"the advice does not help: {summary.verdict} {summary.todo}")
+        for step in steps:
+            if (is_new or step.do is not Do.LAUNCH) and self._do(step, entry):
+                self.met.add(f"advice: {step.do}")
+                self.was_warned |= step.may_lose_writes
+                self.has_helped, self._calm_since = True, self.sim.now
+
+    def _do(self, step: Step, entry: str | None) -> bool:
+        """Take the step, and return whether it has changed anything."""
+        sim = self.sim
+        machines = [sim.machines[each] for each in step.instances if each in sim.machines]
+        before = self._writes_within_reach()
+        match step.do:
+            case Do.START:
+                changed = [each for each in machines if each.state is InstanceState.STOPPED]
+                for each in changed:
+                    sim.reboot(each.id, after=self.random.uniform(0, 30))
+            case Do.TERMINATE:
+                changed = [each for each in machines if each.exists]
+                for each in changed:
+                    self.repairs.terminate(each)
+            case Do.LAUNCH:
+                changed = self.repairs.launch(step.zone)
+            case Do.RUN:
+                changed = 0 in [self._run(step, on) for on in step.instances or (None,)]
+            case Do.REPAIR:
+                changed = self.repairs.repair(entry, machines)
+            case Do.WAIT:
+                changed = False
+        lost = before - self._writes_within_reach() if changed and not step.may_lose_writes else ()
+        if lost:
+            raise Broken(f"`{step}` loses {len(lost)} acknowledged writes, and does not say so")
+        return bool(changed)
+
+    def _run(self, step: Step, on: str | None) -> int:
+        if step.command[0] == "aws":
+            return int(not self.repairs.repair("archived-snapshot", []))
+        return type_command(self.sim, step.command, on)
+
+    def _writes_within_reach(self) -> set[object]:
+        """Return the newest generation's acknowledged writes that an intact disk or the bucket has."""
+        sim = self.sim
+        if not sim.records:
+            return set()
+        record = sim.newest()
+        logs = [each.data.appended for each in sim.promises.disks(record) if not each.data.unfit]
+        logs += [log for name, log in sim.sound_snapshots() if name.generation == record.generation]
+        logs += [sim.contents.get(record.seed.sha256)] if record.seed else []
+        return set(sim.archive_promises.restorable(record.generation, sim.now)).union(*map(acknowledged, set(logs)))

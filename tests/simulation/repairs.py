@@ -1,0 +1,106 @@
+"""What the operator of `following` can do to the world outside the product, and what it knows of that world."""
+
+from __future__ import annotations
+
+import random
+from collections.abc import Sequence
+
+from agent.model.advice import Step
+from agent.model.fleet import InstanceState
+from tests.simulation.kept import KeptSim
+from tests.simulation.machines import Machine
+from tests.simulation.scenarios import restore_archived
+from tests.simulation.unmanaged import MixedSim
+from tests.simulation.walk import Walk
+
+BEYOND_REPAIR = 0.3
+"""The probability that an operator gives an instance up, where the advice allows that."""
+
+
+class Repairs:
+    def __init__(self, walk: Walk) -> None:
+        self.walk, self.sim = walk, walk.sim
+
+    def hidden(self) -> bool:
+        """Return whether a fault lasts that neither EC2, the bucket nor an agent's port shows."""
+        has_alarm = any(each.alarms for each in self.sim.lineages.values() if each.superseded_at is None)
+        return has_alarm or any(_is_faulty(each) or _is_unfit(each) for each in self._machines())
+
+    def lasting(self) -> bool:
+        """Return whether any fault lasts that an operator has to end."""
+        has_alarm = any(each.alarms for each in self.sim.lineages.values())
+        down = (each.state is InstanceState.STOPPED or self._lacks_its_process(each) for each in self._machines())
+        return has_alarm or self.sim.held_since is not None or any(down) or any(map(_is_faulty, self._machines()))
+
+    def _machines(self) -> list[Machine]:
+        return [each for each in self.sim.machines.values() if each.exists]
+
+    def _lacks_its_process(self, machine: Machine) -> bool:
+        if isinstance(self.sim, MixedSim) and machine in self.sim.unmanaged:
+            return machine.data is not None and not machine.running and machine.exit_code != 0
+        is_attaching = isinstance(self.sim, KeptSim) and machine.id in self.sim.attaching | self.sim.handed_over
+        return machine.up and machine.id not in self.sim.agents and not is_attaching
+
+    def holds(self, step: Step) -> bool:
+        """Return whether the step's condition is true. One that is not listed here never is."""
+        sim, condition = self.sim, step.only_if
+        if condition.endswith(("beyond repair", "that is impossible")):
+            return bool(step.instances) and all(map(self._is_given_up, step.instances))
+        if condition.startswith("the unmanaged members are stopped for good"):
+            return isinstance(sim, MixedSim) and not any(each.exists for each in sim.unmanaged)
+        return condition == "that command no longer runs"
+
+    def _is_given_up(self, name: str) -> bool:
+        """Only an instance with a fault is, and only if a backup exists."""
+        machine, newest = self.sim.machines.get(name), max(self.sim.records, default=0)
+        if machine is None or not (_is_faulty(machine) or machine.state is InstanceState.STOPPED):
+            return False
+        is_backed_up = any(each.generation == newest for each, _ in self.sim.sound_snapshots())
+        return is_backed_up and random.Random(f"{name} {machine.launched_at}").random() < BEYOND_REPAIR
+
+    def terminate(self, machine: Machine) -> None:
+        self.sim.terminate(machine.id)
+        self.sim.ended_by_group.add(machine.id)
+        self.walk.fill()
+
+    def launch(self, zone: str | None) -> bool:
+        assert isinstance(self.sim, KeptSim)
+        zones, self.sim.zones = self.sim.zones, [zone]
+        self.sim.launch(after=30)
+        self.sim.zones = zones
+        return True
+
+    def repair(self, entry: str | None, machines: Sequence[Machine]) -> bool:
+        """Repair the subject of the runbook's entry, on these instances only. Return whether anything was broken."""
+        sim, before = self.sim, len(self.sim.story)
+        if entry == "database-full":
+            for lineage in (each for each in sim.lineages.values() if each.alarms):
+                lineage.alarms.clear()
+                sim.tell("the operator makes room in the database")
+        elif entry == "archived-snapshot":
+            restore_archived(sim)
+            sim.tell("S3 restores the archived objects")
+        elif entry == "unnamed-data":
+            for each in machines:
+                sim.reboot(each.id, wipe=True)  # its data is moved away
+        else:
+            for each in (each for each in machines if each.exists):
+                self.walk.mend(each)
+        return len(sim.story) > before
+
+    def provide_status(self) -> None:
+        """End all faults, and upgrade the older agents if that has not been enough."""
+        if not self.lasting():
+            older, self.sim.without_archive = self.sim.without_archive, set()
+            for name in sorted(older & self.sim.agents.keys()):
+                self.sim.kill_agent(name)
+        self.walk.mend_all()
+
+
+def _is_faulty(machine: Machine) -> bool:
+    of_disk = machine.hangs or machine.blocked_at is not None or machine.start_failure is not None
+    return of_disk or bool(machine.side or machine.frozen or machine.hung_since or machine.crashing)
+
+
+def _is_unfit(machine: Machine) -> bool:
+    return machine.data is not None and machine.data.unfit
