@@ -63,7 +63,8 @@ def targets(roster: Roster, facts: Facts, also: str | None = None) -> list[Targe
             continue
         machine = machines.get(member.instance) if member.instance else by_address.get(member.address)
         name = machine.instance if machine else member.instance or member.address
-        found.append(Target(name, member.address, member, machine))
+        address = machine.address if machine and machine.expected else None  # the member list may have an old one
+        found.append(Target(name, address or member.address, member, machine))
     found.sort(key=lambda each: each.instance)
     taken = {each.instance for each in found}
     others = (machines[name] for name in sorted(machines.keys() - taken))

@@ -44,7 +44,7 @@ def of_members(s: Summary, e: Evidence) -> Iterator[Problem]:
 def _look_at(row: Row, and_then: str) -> Advice:
     if row.unmanaged:
         return (repair(f"read etcd's log on {row.instance}, and {and_then}", row.instance),)
-    return (doctor(row.instance, and_then),)
+    return (doctor(row.instance, and_then=and_then),)
 
 
 def _moves(row: Row, volume: Volume, e: Evidence) -> Problem:
@@ -76,21 +76,23 @@ def _if_stalled(row: Row, s: Summary, e: Evidence) -> Advice:
     if e.policy.replace_unhealthy and s.handover is None:
         after = duration(e.policy.join_timeout)
         return (repair(f"{check}. After {after} the agents have it replaced, if no instance is launching", name),)
-    return repair(check, name), *_or_terminate(row, s)
+    return repair(check, name), *_or_give_up(row, s)
 
 
-def _or_terminate(row: Row, s: Summary) -> Advice:
-    if row.unmanaged or steps.cluster_holds(s):
+def _or_give_up(row: Row, s: Summary) -> Advice:
+    if row.unmanaged:
+        return (repair(f"remove it with `etcdctl member remove {row.member}`", row.instance, only_if=BEYOND_REPAIR),)
+    if steps.cluster_holds(s):
         return ()
     return (terminate(row.instance, effect="the group then replaces it", only_if=BEYOND_REPAIR),)
 
 
 def _silent(row: Row, s: Summary, e: Evidence) -> tuple[str, Advice]:
     """Return the state of a member whose etcd does not answer, and advice that fits its instance's state."""
-    name, back = row.instance, (*steps.bring_back([row]), *_or_terminate(row, s))
+    name, back = row.instance, (*steps.bring_back([row]), *_or_give_up(row, s))
     if row.unmanaged and not row.started:
         start = repair(f"start etcd on {name}, with the flags that `release` prints", name)
-        return "is unmanaged, and has not started", (start,)
+        return "is unmanaged, and has not started", (start, *_or_give_up(row, s))
     if row.unmanaged:
         return "is unmanaged, and silent", back
     if row.is_gone or row.terminating:
@@ -121,7 +123,7 @@ def of_size(s: Summary, e: Evidence) -> Iterator[Problem]:
     history = repair("find in the Auto Scaling group's activity history why it launches no instance")
     advice: Advice = wait(GROUP, "launch an instance, which then joins", e.policy), if_late(history)
     if joining := [each.instance for each in non_voters if each.agent is not AgentState.DOWN]:
-        advice = (wait(AGENTS, "add the missing voters", e.policy),)
+        advice = wait(AGENTS, "add the missing voters", e.policy), if_late(doctor(*joining))
     elif non_voters:
         first = non_voters[0].instance
         advice = wait("systemd", f"start the agent on {first}", e.policy, first), if_late(steps.start_agent(first))

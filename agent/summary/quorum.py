@@ -8,7 +8,7 @@ from datetime import datetime
 
 from agent.decide.lifecycle.hung import GRACE_WITH_KEPT_VOLUMES
 from agent.model.advice import Advice, repair, run, terminate
-from agent.model.cluster import MemberStatus, quorum_of
+from agent.model.cluster import MemberStatus
 from agent.model.fleet import InstanceState
 from agent.summary import steps
 from agent.summary.evidence import Evidence
@@ -109,7 +109,13 @@ def _missing(s: Summary, e: Evidence) -> list[Row]:
     silent = {each.instance for each in s.members if each.etcd is EtcdState.SILENT or _lacks_its_agent(each)}
     awaited = silent.union(*(each.recovery.waits_for for each in e.views if each.recovery))
     found = (rows.get(name, Row(name, Role.NONE)) for name in sorted(awaited - {each.instance for each in e.views}))
-    return [each for each in found if not each.is_gone and not each.moving]
+    helped = (each for each in found if each.agent not in (AgentState.OLDER, AgentState.STARTING))
+    return [each for each in helped if not (each.is_gone or each.moving or (each.unmanaged and not _in_handover(s, e)))]
+
+
+def _in_handover(s: Summary, e: Evidence) -> bool:
+    """Return whether a handover keeps the agents from recovering."""
+    return s.handover is not None and all(each.recovery.awaits_unmanaged for each in e.views if each.recovery)
 
 
 def _lacks_its_agent(row: Row) -> bool:
@@ -120,18 +126,19 @@ def _advice_without_quorum(s: Summary, e: Evidence) -> Advice:
     """Return what an operator should do about a lost quorum while no agent has proven the loss."""
     missing = _missing(s, e)
     stuck = [each.instance for each in s.members if each.etcd is EtcdState.ANSWERS and each.role is Role.VOTER]
-    enough_answer = s.voters is not None and s.voters.answering >= quorum_of(s.voters.present)
-    if stuck and enough_answer and any(each.reads_fail for each in e.views):
+    if stuck and any(each.reads_fail for each in e.views):
         check = f"check the disks of {' and '.join(stuck)}: etcd names a leader there, but no read succeeds"
-        return (repair(check, *stuck),)
-    if not missing and s.handover is None:
-        return (wait(AGENTS, "restart etcd, or recover once the loss is proven", e.policy),)
+        return repair(check, *stuck), *steps.bring_back(missing)
+    if not missing and not _in_handover(s, e):
+        return _way_out(e) or (wait(AGENTS, "restart etcd, or recover once the loss is proven", e.policy),)
     if _may_be_cut_off(s, e):
         ask = "ask another instance first: this one reaches neither them nor EC2, so it may be cut off"
         return (repair(ask, s.instance),)
     back = steps.bring_back(missing)
-    if s.handover is not None:
-        return *(back or [repair("bring back the members")]), *_recovery_in_handover(e)
+    if _in_handover(s, e):
+        members = [each.instance for each in s.members if each.member and not each.is_gone]
+        check = repair("check that the members' etcds run, and reach each other", *members)
+        return *(back or [check]), *_recovery_in_handover(e)
     if steps.cluster_holds(s):
         return back
     names = [each.instance for each in missing]
@@ -139,6 +146,13 @@ def _advice_without_quorum(s: Summary, e: Evidence) -> Advice:
     if keeps_all_voters(s):
         return *back, terminate(*names, effect="a volume then moves to the next instance in its zone", only_if=broken)
     return *back, terminate(*names, effect="the agents then recover", only_if=broken, may_lose_writes=True)
+
+
+def _way_out(e: Evidence) -> Advice:
+    """Return an agent's steps for a blocked proof, unless an etcd that they concern is about to start."""
+    starting = {each.instance for each in e.views if not each.etcd_is_up}
+    found = (each.recovery.way_out for each in e.views if each.recovery and each.recovery.way_out)
+    return next((each for each in found if starting.isdisjoint(each[0].instances)), ())
 
 
 def _recovery_in_handover(e: Evidence) -> Advice:

@@ -8,8 +8,9 @@ from datetime import datetime, timedelta
 
 from agent.decide.last_known_members import last_known_members
 from agent.decide.membership.promoting import voters_wanted
-from agent.decide.recovery.loss import Lost, NotProven, missing_volumes
+from agent.decide.recovery.loss import Lost, NotProven, excluded_ids, missing_volumes
 from agent.decide.recovery.source import unrecorded
+from agent.decide.recovery.way_out import way_out
 from agent.decide.upkeep.certificates import other_minor_installed, why_restart_would_fail
 from agent.decide.upkeep.snapshots import newest_snapshot
 from agent.model.actions import AlertOperator, Decision
@@ -18,11 +19,11 @@ from agent.model.disk import Disk
 from agent.model.dns import endpoint_of
 from agent.model.fleet import FleetDescription
 from agent.model.generation import GenerationRecord
-from agent.model.handover import Handover, applying_to, is_unmanaged
+from agent.model.handover import UNMANAGED, Handover, applying_to, is_unmanaged
 from agent.model.hold import Hold
 from agent.model.ids import ClientUrl, ClusterId, MemberId
 from agent.model.kept import Ledger
-from agent.model.known import Unknown
+from agent.model.known import Unknown, known_or
 from agent.model.member_instance import instance_of
 from agent.model.members import MemberEntry
 from agent.model.memory import Memory
@@ -199,7 +200,13 @@ def _recovery(proof: Lost | NotProven, round_: Round, policy: Policy) -> Recover
         return Recovery(proven_lost=True)
     names = {each.who.split()[0] for each in proof.blockers if each.who.startswith("i-")}  # a member adds its ID
     volumes = [each.volume for each in missing_volumes(round_.observation, round_.memory.bucket.head, policy)]
-    return Recovery(False, waits_for=tuple(sorted(names)[:MAX_INSTANCES]), volumes=tuple(volumes[:MAX_INSTANCES]))
+    return Recovery(
+        False,
+        way_out=way_out(proof, round_.observation, policy),
+        awaits_unmanaged=UNMANAGED not in excluded_ids(known_or(round_.observation.exclusions, ()), round_.observation),
+        waits_for=tuple(sorted(names)[:MAX_INSTANCES]),
+        volumes=tuple(volumes[:MAX_INSTANCES]),
+    )
 
 
 def facts_of(round_: Round, roster: Roster) -> Facts:

@@ -43,8 +43,8 @@ def release(hold: ActiveHold, only_if: str = "") -> Step:
     return advice.repair(f"remove the tag {HOLD_TAG} from {hold.instance}", hold.instance, only_if=only_if)
 
 
-def doctor(instance: str, and_then: str = "repair what it finds") -> Step:
-    return advice.repair(f"run `etcd-asg-agent doctor` on {instance}, and {and_then}", instance)
+def doctor(*instances: str, and_then: str = "repair what it finds") -> Step:
+    return advice.repair(f"run `etcd-asg-agent doctor` on {' and '.join(instances)}, and {and_then}", *instances)
 
 
 def start_agent(*instances: str) -> Step:

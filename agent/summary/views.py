@@ -9,6 +9,7 @@ from __future__ import annotations
 from dataclasses import dataclass, fields, is_dataclass
 from datetime import datetime, timedelta
 
+from agent.model.advice import Advice
 from agent.model.change import Change
 from agent.model.documents import YEARS
 from agent.model.handover import Direction, Phase
@@ -141,6 +142,8 @@ class Recovery:
     """The state of the proof that the quorum is lost for good."""
 
     proven_lost: bool
+    way_out: Advice = ()  # if only an operator can end what blocks it
+    awaits_unmanaged: bool = True  # False: any members without an agent are excluded
     waits_for: tuple[str, ...] = ()  # the instances that block the proof
     volumes: tuple[str, ...] = ()  # the kept volumes that block it
 

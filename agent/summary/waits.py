@@ -71,23 +71,24 @@ def _with_end(problem: Problem, wait: Step, waited: timedelta, e: Evidence) -> P
     if waited <= limit:
         ending = replace(wait, until=e.now - waited + limit)
         return problem.advising(*(ending if each is wait else each for each in problem.advice))
-    instance, state = _slowest(wait, e)
     late = [replace(each, only_if="") for each in problem.advice if each.only_if == steps.LATE]
+    instance, state = _slowest([name for each in (wait, *late) for name in each.instances], e)
     others = [each for each in problem.advice if each is not wait and each.only_if != steps.LATE]
     what = f"{wait.who} did not {wait.what} within {duration(limit)}{state}; {problem.what}"
     return replace(problem, what=what).advising(*late or [steps.doctor(instance)], *others)
 
 
-def _slowest(wait: Step, e: Evidence) -> tuple[str, str]:
-    """Return the instance to look at, and what its agent is doing."""
-    views = sorted(e.views, key=lambda each: (each.instance not in wait.instances, each.activity.entry is None))
-    if not views or (wait.instances and views[0].instance not in wait.instances and views[0].activity.entry is None):
-        return (*wait.instances, e.instance)[0], ""
-    return views[0].instance, f" (on {views[0].instance}: {views[0].activity.because})"
+def _slowest(concerned: Sequence[str], e: Evidence) -> tuple[str, str]:
+    """Return the instance to look at, and what its agent waits for."""
+    waiting = [each for each in e.views if each.activity.entry is not None]
+    view = min(waiting, key=lambda each: each.instance not in concerned, default=None)
+    if view is None:
+        return (*concerned, e.instance)[0], ""
+    return view.instance, f" (on {view.instance}: {view.activity.because})"
 
 
 def _failures(e: Evidence, awaited: Problem) -> Iterator[Problem]:
     for view in e.views:
         if (failure := view.failure) is not None:
             what = f"the agent on {view.instance} keeps failing: {failure.error} ({failure.because})"
-            yield Problem(what, entry=awaited.entry).advising(steps.doctor(view.instance, "repair the cause"))
+            yield Problem(what, entry=awaited.entry).advising(steps.doctor(view.instance, and_then="repair the cause"))

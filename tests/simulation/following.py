@@ -12,7 +12,6 @@ a machine has a fault that shows only when it is used.
 from __future__ import annotations
 
 import random
-from collections import Counter
 from collections.abc import Callable
 from dataclasses import dataclass
 from datetime import datetime, timedelta
@@ -53,7 +52,6 @@ class Follower:
         self._calm_since = sim.now
         self._promise: Promise | None = None
         self._since: dict[object, datetime] = {}  # when each advice was first followed
-        self._times = Counter[object]()
 
     def follows(self, is_whole: Callable[[], bool]) -> None:
         """Follow status until it says Healthy. Raise Broken unless the cluster is whole then, or hides a fault."""
@@ -106,8 +104,9 @@ class Follower:
             raise Broken(f"status gives no advice: {said}")
         if self._promise is not None and self.sim.now > self._promise.until:
             raise Broken(f"status said `{self._promise.text}`, and the cluster is not whole")
-        steps = [each for each in summary.advice if each.only_if and self.repairs.holds(each)][:1]
-        steps = steps or [each for each in summary.advice if not each.only_if]
+        first = [each for each in summary.advice if not each.only_if]
+        has_tried = self.sim.now - self._since.get(_key(summary, first), self.sim.now) > AGE_OF_FACTS
+        steps = [each for each in summary.advice if each.only_if and self.repairs.holds(each, has_tried)][:1] or first
         if steps and all(each.do is Do.WAIT for each in steps):
             self._wait(summary, steps[0], skew)
         elif self._promise is None:
@@ -129,9 +128,8 @@ class Follower:
             self._promise = Promise(f"{summary.verdict} {summary.todo}", max(wait.until - skew, earliest))
 
     def _take(self, steps: list[Step], summary: Summary) -> None:
-        entry, advice = summary.problems[0].entry, tuple((s.do, s.instances, s.zone, s.command) for s in steps)
-        is_new = (entry, advice) not in self._since
-        if self._is_fruitless((entry, advice)):
+        entry, is_new = summary.problems[0].entry, _key(summary, steps) not in self._since
+        if self._is_fruitless(_key(summary, steps)):
             raise Broken(f"the advice does not help: {summary.verdict} {summary.todo}")
         for step in steps:
             if (is_new or step.do is not Do.LAUNCH) and self._do(step, entry):
@@ -158,7 +156,7 @@ class Follower:
             case Do.RUN:
                 changed = 0 in [self._run(step, on) for on in step.instances or (None,)]
             case Do.REPAIR:
-                changed = self.repairs.repair(entry, machines)
+                changed = self.repairs.repair(entry, machines, step.what)
             case Do.WAIT:
                 changed = False
         lost = before - self._writes_within_reach() if changed and not step.may_lose_writes else ()
@@ -169,7 +167,8 @@ class Follower:
     def _run(self, step: Step, on: str | None) -> int:
         if step.command[0] == "aws":
             return int(not self.repairs.repair("archived-snapshot", []))
-        return type_command(self.sim, step.command, on)
+        confirms = ("--replace-living-cluster",) if step.only_if and step.command[1] == "recover" else ()
+        return type_command(self.sim, (*step.command, *confirms), on)
 
     def _writes_within_reach(self) -> set[object]:
         """Return the newest generation's acknowledged writes that an intact disk or the bucket has."""
@@ -181,3 +180,7 @@ class Follower:
         logs += [log for name, log in sim.sound_snapshots() if name.generation == record.generation]
         logs += [sim.contents.get(record.seed.sha256)] if record.seed else []
         return set(sim.archive_promises.restorable(record.generation, sim.now)).union(*map(acknowledged, set(logs)))
+
+
+def _key(summary: Summary, steps: list[Step]) -> object:
+    return summary.problems[0].entry, tuple((each.do, each.instances, each.zone, each.command) for each in steps)

@@ -7,6 +7,7 @@ from collections.abc import Sequence
 
 from agent.model.advice import Step
 from agent.model.fleet import InstanceState
+from agent.model.ids import MemberId
 from tests.simulation.kept import KeptSim
 from tests.simulation.machines import Machine
 from tests.simulation.scenarios import restore_archived
@@ -41,18 +42,22 @@ class Repairs:
         is_attaching = isinstance(self.sim, KeptSim) and machine.id in self.sim.attaching | self.sim.handed_over
         return machine.up and machine.id not in self.sim.agents and not is_attaching
 
-    def holds(self, step: Step) -> bool:
+    def holds(self, step: Step, has_tried_the_others: bool) -> bool:
         """Return whether the step's condition is true. One that is not listed here never is."""
         sim, condition = self.sim, step.only_if
         if condition.endswith(("beyond repair", "that is impossible")):
             return bool(step.instances) and all(map(self._is_given_up, step.instances))
         if condition.startswith("the unmanaged members are stopped for good"):
             return isinstance(sim, MixedSim) and not any(each.exists for each in sim.unmanaged)
+        if condition == "that brings no leader":
+            return has_tried_the_others
         return condition == "that command no longer runs"
 
     def _is_given_up(self, name: str) -> bool:
         """Only an instance with a fault is, and only if a backup exists."""
         machine, newest = self.sim.machines.get(name), max(self.sim.records, default=0)
+        if isinstance(self.sim, MixedSim) and machine in self.sim.unmanaged:
+            return not machine.exists
         if machine is None or not (_is_faulty(machine) or machine.state is InstanceState.STOPPED):
             return False
         is_backed_up = any(each.generation == newest for each, _ in self.sim.sound_snapshots())
@@ -70,7 +75,7 @@ class Repairs:
         self.sim.zones = zones
         return True
 
-    def repair(self, entry: str | None, machines: Sequence[Machine]) -> bool:
+    def repair(self, entry: str | None, machines: Sequence[Machine], what: str = "") -> bool:
         """Repair the subject of the runbook's entry, on these instances only. Return whether anything was broken."""
         sim, before = self.sim, len(self.sim.story)
         if entry == "database-full":
@@ -83,10 +88,18 @@ class Repairs:
         elif entry == "unnamed-data":
             for each in machines:
                 sim.reboot(each.id, wipe=True)  # its data is moved away
+        elif "etcdctl member remove" in what:
+            self._remove(MemberId(int(what.rstrip("`").split()[-1], 16)))
         else:
             for each in (each for each in machines if each.exists):
                 self.walk.mend(each)
         return len(sim.story) > before
+
+    def _remove(self, member: MemberId) -> None:
+        lineage = self.sim.current()
+        if member in lineage.members and self.sim.leader(lineage) is not None:
+            self.sim.raft.remove_by_hand(lineage, member)
+            self.sim.tell(f"the operator removes member {member}")
 
     def provide_status(self) -> None:
         """End all faults, and upgrade the older agents if that has not been enough."""

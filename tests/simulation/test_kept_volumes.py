@@ -7,15 +7,19 @@ from collections.abc import Callable, Iterator
 import pytest
 
 from agent.model.ids import InstanceId
+from agent.model.reasons import Reason
 from tests.selection import only
 from tests.simulation.conftest import LAST_LINES
-from tests.simulation.ending import alerts_on_missing_volume
 from tests.simulation.features import Feature
 from tests.simulation.kept import VOLUME_WAIT, KeptSim
-from tests.simulation.scenarios import lose, recovers, replace_the_lost, seeds
+from tests.simulation.scenarios import alert_of, lose, recovers, replace_the_lost, seeds
 from tests.simulation.seeds import play, trial_of
 
 Kept = Callable[..., KeptSim]
+
+
+def alerts_on_missing_volume(sim) -> bool:
+    return Reason.VOLUME_MISSING in map(alert_of, sim.agents.values())
 
 
 @pytest.fixture

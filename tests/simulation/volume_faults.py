@@ -86,3 +86,5 @@ class VolumeFaults(Walk):
         for name in self.sim.handed_over:
             self.sim.terminate(name)
         super().end()
+        for name in sorted(self.sim.attaching):  # the next attempt was on the agenda
+            self._start_agent(self.sim.machines[name])

@@ -54,7 +54,7 @@ Limits:
 from __future__ import annotations
 
 from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
-from dataclasses import dataclass, replace
+from dataclasses import dataclass, field, replace
 from datetime import timedelta
 from functools import cached_property
 from math import inf
@@ -100,6 +100,7 @@ class Blocked:
 
     who: str
     why: str
+    excludable: str = field(default="", compare=False)  # the name for `--exclude`, if no report can end this blocker
 
     def __str__(self) -> str:
         return f"{self.who}: {self.why}"
@@ -358,7 +359,8 @@ def _member_blockers(facts: _Facts) -> Iterator[Blocked]:
     for entry in _known_members(facts):
         why = _why_unaccounted(facts, entry)
         if why is not None:
-            yield Blocked(str(entry), why)
+            is_unnamed = not instance_of(entry, facts.record, facts.formed) and not _is_unmanaged(facts, entry)
+            yield Blocked(str(entry), why, str(entry.id) if is_unnamed else "")
     if not facts.has_member_list:
         yield from _initial_member_blockers(facts)
 
@@ -441,7 +443,7 @@ def _quorum_blockers(facts: _Facts) -> Iterator[Blocked]:
     for report in facts.with_data:
         why = _why_electable(report, possible_voters)
         if why is not None:
-            yield Blocked(report.instance, why)
+            yield Blocked(report.instance, why, report.instance)
 
 
 def _why_electable(report: Report, possible_voters: set[MemberId | None]) -> str | None:

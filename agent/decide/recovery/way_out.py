@@ -1,0 +1,43 @@
+"""Finds the operator's steps when every instance has reported, and the proof of loss is still blocked."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+
+from agent.decide.recovery.loss import NotProven
+from agent.model.advice import Advice, Step, repair, run
+from agent.model.generation import Report, ReportedData, fresh_reports
+from agent.model.known import known_or
+from agent.model.members import LogEnd
+from agent.model.observation import Observation
+from agent.model.policy import Policy
+
+
+def way_out(proof: NotProven, o: Observation, policy: Policy) -> Advice:
+    """Return no steps while any blocker may still end by itself.
+
+    Members that could elect a leader and do not are damaged, cut off from each other, or have outdated addresses or
+    member lists. The most complete log is excluded last.
+    """
+    if not all(each.excludable for each in proof.blockers):
+        return ()
+    fresh = fresh_reports(known_or(o.reports, ()), policy.report_max_age)
+    with_data = [each for each in fresh if each.data is not ReportedData.NONE]
+    names = sorted({each.instance for each in with_data})
+    if unnamed := [each.excludable for each in proof.blockers if each.excludable not in names]:
+        return (_exclusion(unnamed, "every instance has reported, and none has that member's data"),)
+    if damaged := [each for each in with_data if each.data is ReportedData.DAMAGED]:
+        return (_exclusion(_with_volumes(damaged), "damaged data cannot vote, and the agents then recover"),)
+    shortest = min(with_data, key=lambda each: (each.position.end if each.position else LogEnd(0, 0), each.instance))
+    network = f"check that etcd runs on {' and '.join(names)}, and that they reach each other's peer port"
+    effect = "its log is the shortest, and the agents recover once too few voters are left"
+    return repair(network, *names), _exclusion(_with_volumes([shortest]), effect, only_if="that brings no leader")
+
+
+def _with_volumes(reports: Iterable[Report]) -> list[str]:
+    return [name for each in reports for name in (each.instance, each.volume) if name]
+
+
+def _exclusion(names: Iterable[str], effect: str, only_if: str = "") -> Step:
+    options = " ".join(f"--exclude {each}" for each in names)
+    return run(f"etcd-asg-agent recover {options}", effect=effect, only_if=only_if, may_lose_writes=True)
