@@ -23,7 +23,7 @@ from tests.simulation.fake_certificates import SimCertificates
 from tests.simulation.fake_etcd import SimEtcd
 from tests.simulation.fake_host import SimHost, SimTaskRunner
 from tests.simulation.fake_services import SimClock, SimCloud, SimDns, SimMetadata, SimTargets
-from tests.simulation.fake_tls import SimAgents, SimTlsProbe
+from tests.simulation.fake_tls import SimAgents, SimHandshakes, SimTlsProbe
 from tests.simulation.machines import Crash, Machine
 from tests.simulation.s3_requests import S3Requests
 from tests.simulation.status import Status
@@ -63,13 +63,19 @@ class Agent:
         self.calls: Counter[str] = Counter()  # requests by service
         self.objects = sim.objects  # the objects below its configured prefix
         self.at_crash: Callable[[], None] = lambda: None
+        if name not in sim.machines:  # an operator's machine
+            self.machine.tls = sim.tls.template
+        tls = self.machine.tls
         self.policy = Policy(
             cluster="prod",
             groups_interval=timedelta(seconds=30),
             replace_unhealthy=sim.replace_unhealthy,
             protect_voters=sim.protect_voters,
             dns=sim.names,
-            issues_certificates=sim.certified,
+            client_scheme="http" if tls.mode == "off" else "https",
+            issues_certificates=tls.uses("ca"),
+            tls_also=tls.also,
+            login_user="root" if sim.auth.by_password else "",
             target_groups=tuple(sim.targets),
             archive_interval=timedelta(seconds=0 if name in sim.without_archive else sim.archive_interval),
         )
@@ -82,7 +88,7 @@ class Agent:
         self.status = Status(self) if self.sim.has_status and not self.is_older else None
         self.task_runner = SimTaskRunner(self)
         here = SimMetadata(self), self.cloud, SimBucket(self), SimEtcd(self), SimHost(self), self.task_runner
-        certificates = SimCertificates(self) if self.sim.certified else None
+        certificates = SimCertificates(self) if self.policy.issues_certificates else None
         self.clients = Clients(
             SimClock(self),
             *here,
@@ -92,10 +98,10 @@ class Agent:
             hazards=self.cloud,
         )
         self.connections: set[tuple[InstanceId, int]] = set()  # to each etcd, by the number of its start
-        if self.sim.certified or self.sim.tls.operators_files:
-            self.clients = replace(self.clients, tls=SimTlsProbe(self))
-        if self.sim.tls.operators_files:
-            self.clients = replace(self.clients, agents=SimAgents(self.sim))
+        self.tokens: dict[tuple[InstanceId, int], datetime] = {}  # for each of these, with their last use
+        if self.machine.tls.mode != "off":
+            tls = {"tls": SimTlsProbe(self), "handshakes": SimHandshakes(self), "agents": SimAgents(self.sim)}
+            self.clients = replace(self.clients, **tls)
         self.shipper: Shipper | None = None
         self.ships_at: datetime | None = None  # the time of the shipper's next step; None: it has no assignment
         if self.policy.archive_interval:

@@ -9,9 +9,12 @@ from agent.model.certificates import UNKNOWN_AUTHORITY, Authorities, IssuedCerti
 from agent.model.faults import Refused
 from agent.model.ids import ClientUrl
 from agent.model.known import Unknown, UnknownReason
+from agent.model.shared_settings import is_tls
 from tests.simulation.fake_services import Fake
+from tests.simulation.fake_tls import OPERATORS
 
 LIFE = timedelta(minutes=16)
+USUAL_LIFE = timedelta(days=7)
 AUTHORITY_LIFE = timedelta(days=3650)
 
 
@@ -32,7 +35,7 @@ class SimCertificates(Fake):
 
         def effect() -> None:
             if self.sim.authorities is None:
-                self.sim.promises.at_authority()
+                self.sim.promises.at_authority(self.machine)
                 self.sim.authorities = Authorities((1,), 1)
 
         self.write(effect)
@@ -42,9 +45,9 @@ class SimCertificates(Fake):
         def effect() -> None:
             now, machine = self.agent.clients.clock.wall(), self.machine
             machine.write_to_disk()
-            until = now + AUTHORITY_LIFE
+            until, life = now + AUTHORITY_LIFE, LIFE if self.sim.certified else USUAL_LIFE
             machine.issued = IssuedCertificates(
-                authorities, machine.id, machine.ip, now, now + LIFE, until, self.agent.policy.certificate_names
+                authorities, machine.id, machine.ip, now, now + life, until, self.agent.policy.certificate_names
             )
 
         self.write(effect)
@@ -56,7 +59,9 @@ class SimCertificates(Fake):
         return {each: self._trusted_at(each, known) for each in endpoints}
 
     def _trusted_at(self, url: ClientUrl, known: Collection[int]) -> frozenset[int] | Unknown:
+        if not is_tls(url):
+            return frozenset()
         other = self.sim.at(url)
         if other is None or not other.speaks or not other.reaches(self.machine):
             return Unknown(UnknownReason.UNREACHABLE, "no answer")
-        return frozenset(each if each in known else UNKNOWN_AUTHORITY for each in other.trusts)
+        return frozenset(each if each in known else UNKNOWN_AUTHORITY for each in other.trusts if each < OPERATORS)

@@ -48,7 +48,9 @@ class SimEtcd(Fake):
             raise Unavailable(UnknownReason.TIMEOUT, f"{endpoint} accepts, and answers nothing")
         if machine.data.member in machine.data.lineage.gone and not machine.stuck:
             raise Unavailable(UnknownReason.UNREACHABLE, f"{endpoint} is on its way out")
-        self.sim.tls.connect(self.agent, machine)
+        self.sim.tls.connect(self.agent, machine, endpoint)
+        if not from_memory:
+            self.sim.auth.log_in(self.agent, machine, endpoint)
         return machine, machine.data, machine.data.applied
 
     def _voter(self, endpoint: ClientUrl) -> tuple[Machine, Entry]:

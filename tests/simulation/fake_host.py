@@ -313,6 +313,9 @@ class SimTaskRunner(Fake):
             raise Unavailable(UnknownReason.TIMEOUT, "the local etcd does not answer")
         if data.member not in voters_in(data.applied):
             raise Refused("etcdserver: rpc not supported for learner")
+        self.sim.auth.log_in(
+            self.agent, machine, self.agent.policy.client_url(machine.ip), UnknownReason.UNAUTHENTICATED
+        )
         listed = SimBucket(self.agent).listing() if task.rescued is None else ()
         content = (
             self.sim.raft.read_linearizably(machine)

@@ -16,7 +16,7 @@ from agent.model.dns import RecordSet, RecordType
 from agent.model.faults import Refused, Unavailable
 from agent.model.fleet import Fleet, FleetDescription, Group, Instance, InstanceState, Transition
 from agent.model.hazards import AwsSettings
-from agent.model.ids import InstanceId, Nonce, PeerUrl
+from agent.model.ids import InstanceId, Nonce
 from agent.model.known import UnknownReason
 from agent.model.observation import Me
 from agent.model.spot import SpotNotice
@@ -199,8 +199,7 @@ class SimMetadata(Fake):
 
     def me(self) -> Me:
         machine = self.machine
-        url = PeerUrl(f"http://{machine.ip}:{machine.peer_port}")
-        return Me(machine.id, machine.ip, url, str(machine.boot), machine.zone, self.sim.location)
+        return Me(machine.id, machine.ip, machine.peer_url, str(machine.boot), machine.zone, self.sim.location)
 
     def target_lifecycle_state(self) -> str | None:
         self.read()

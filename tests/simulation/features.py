@@ -8,12 +8,18 @@ from collections.abc import Collection, Iterable, Mapping
 from enum import StrEnum
 from itertools import combinations
 
+from agent.model import combinations as agents
+
 
 class Feature(StrEnum):
     ARCHIVE = "archive"
     KEPT = "kept"  # volumes
+    HOOKS = "hooks"
     LAUNCHES_FIRST = "policy"  # the group's maintenance policy; see `Health`
-    FILES = "files"  # the TLS mode
+    FILES = "files"  # the TLS mode at the start; without this and the next it is "off"
+    CA = "ca"
+    TLS_CHANGE = "change"
+    AUTH = "auth"
     VERSIONS = "versions"  # two minor versions of etcd
     OLDER = "older"  # some agents are of an older release
     ADOPT = "adopt"
@@ -23,8 +29,11 @@ class Feature(StrEnum):
 CHOICES: tuple[Mapping[Feature, float], ...] = (
     {Feature.ARCHIVE: 0.65},
     {Feature.KEPT: 0.35},
+    {Feature.HOOKS: 0.65},
     {Feature.LAUNCHES_FIRST: 0.25},
-    {Feature.FILES: 0.25},
+    {Feature.FILES: 0.25, Feature.CA: 0.25},
+    {Feature.TLS_CHANGE: 0.25},
+    {Feature.AUTH: 0.3},
     {Feature.VERSIONS: 0.25},
     {Feature.OLDER: 0.25},
     {Feature.ADOPT: 0.12, Feature.RELEASE: 0.12},
@@ -33,18 +42,33 @@ CHOICES: tuple[Mapping[Feature, float], ...] = (
 
 HANDOVERS = frozenset({Feature.ADOPT, Feature.RELEASE})
 
+KNOWN_AS = {
+    Feature.CA: {agents.Feature.OWN_AUTHORITY},
+    Feature.TLS_CHANGE: {agents.Feature.TLS_CHANGE},
+    Feature.OLDER: {agents.Feature.OLDER_AGENT},
+    Feature.ADOPT: {agents.Feature.HANDOVER},
+    Feature.RELEASE: {agents.Feature.HANDOVER, agents.Feature.RELEASE},
+}
+"""Their names in the agent's table of refused pairs."""
+
 
 def features_of(seed: int, also: Collection[Feature] = ()) -> frozenset[Feature]:
-    """Return the features that the seed draws, and `also` these."""
-    drawn = set(also)
-    for choice in (each for each in CHOICES if not each.keys() & also):
-        chance = random.Random(f"{min(choice)} {seed}")
-        drawn.update(chance.choices([*choice, None], [*choice.values(), 1 - sum(choice.values())]))
-    return frozenset(drawn - {None})
+    """Return the features that the seed draws, and `also` these. Of a refused pair, the one drawn first stays."""
+    chance, drawn = random.Random(f"features {seed}"), set(also)
+    for choice in chance.sample(CHOICES, len(CHOICES)):
+        (feature,) = chance.choices([*choice, None], [*choice.values(), 1 - sum(choice.values())])
+        if feature is not None and may_be_combined({*drawn, feature}):
+            drawn.add(feature)
+    return frozenset(drawn)
+
+
+def known_as(features: Collection[Feature]) -> set[agents.Feature]:
+    return {name for each in features for name in KNOWN_AS.get(each, ())}
 
 
 def may_be_combined(features: Collection[Feature]) -> bool:
-    return all(len(choice.keys() & features) < 2 for choice in CHOICES)
+    is_refused = agents.clash(known_as(features), known_as(features)) is not None
+    return not is_refused and all(len(choice.keys() & features) < 2 for choice in CHOICES)
 
 
 def table_of_pairs(fleets: Iterable[Collection[Feature]]) -> str:

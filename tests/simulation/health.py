@@ -5,6 +5,7 @@
 - A group terminates it and launches another at once, unless it `launches_first`. That is the Terraform module's
   maintenance policy: the old instance is terminated when its replacement has completed the launching hook.
 - The hooks of these instances time out as the module's do. An abandoned launch is repeated.
+- Without `hooks`, a new instance is in service at once, and an old one ends after a few seconds.
 """
 
 from __future__ import annotations
@@ -27,9 +28,10 @@ BOOT_SECONDS = 45
 
 
 class Health:
-    def __init__(self, sim: Sim, launches_first: bool) -> None:
+    def __init__(self, sim: Sim, launches_first: bool, *, hooks: bool) -> None:
         self.sim = sim
         self.launches_first = launches_first
+        self.hooks = hooks
         self.at_once = 1  # replacements for each group, if it launches first
         self.health_checks = frozenset({"EC2"})  # only listed
         self.refreshes: tuple[Refresh, ...] = ()  # only listed
@@ -62,7 +64,7 @@ class Health:
         if machine.lifecycle != "Pending:Wait" or not machine.exists:
             return
         self.sim.tell(f"the launch of {machine.id} is abandoned")
-        self._terminate(machine)
+        self.terminate(machine)
         again = self._launch(machine)
         self.replacement_of = {old: again if new == machine.id else new for old, new in self.replacement_of.items()}
 
@@ -94,9 +96,9 @@ class Health:
             del self.replacement_of[old.id]
         elif new is not None and new.lifecycle == "InService":
             del self.replacement_of[old.id]
-            self._terminate(old)
+            self.terminate(old)
         elif new is None and not (self.launches_first and old.up):
-            self._terminate(old)
+            self.terminate(old)
             self._launch(old)
         elif (
             new is None
@@ -106,13 +108,23 @@ class Health:
 
     def _launch(self, old: Machine) -> InstanceId:
         new = self.sim.machines[self.sim.launch(after=BOOT_SECONDS)]
-        new.group, new.lifecycle = old.group, "Pending:Wait"
-        self._await_hook(new)
+        new.group = old.group
+        self.await_launch(new)
         return new.id
 
-    def _terminate(self, machine: Machine) -> None:
-        self.sim.terminate_with_hook(machine.id)
-        self._await_hook(machine)
+    def await_launch(self, machine: Machine) -> None:
+        if self.hooks:
+            machine.lifecycle = "Pending:Wait"
+            self._await_hook(machine)
+
+    def terminate(self, machine: Machine) -> None:
+        if self.hooks:
+            self.sim.terminate_with_hook(machine.id)
+            self._await_hook(machine)
+        else:
+            self.sim.begin_to_terminate(machine.id)
+            machine.lifecycle = "Terminating"
+            self.sim.after(self.sim.random.uniform(1, 10), lambda: self.end(machine.id) if machine.exists else None)
 
     def _await_hook(self, machine: Machine) -> None:
         machine.beaten_at = self.sim.now

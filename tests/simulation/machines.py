@@ -11,7 +11,7 @@ from agent.model.certificates import IssuedCertificates
 from agent.model.disk import Identity, StartFailure, StartFailureKind
 from agent.model.faults import Refused
 from agent.model.fleet import SHUTTING_DOWN_OR_TERMINATED, InstanceState, Transition
-from agent.model.ids import InstanceId, MemberId, Nonce, PeerUrl, VolumeId
+from agent.model.ids import ClientUrl, InstanceId, MemberId, Nonce, PeerUrl, VolumeId
 from agent.model.known import UnknownReason
 from agent.model.lifecycle import TERMINATING_OR_IN_WARM_POOL, LifecyclePhase, phase_of
 from agent.model.quarantine import QuarantinedCopy
@@ -46,6 +46,20 @@ class Crashing:
     members: set[MemberId]  # those that it hits: the one that ran there, and each that has joined since
 
 
+@dataclass(frozen=True)
+class TlsSetting:
+    """`tls.mode` and `tls.also`."""
+
+    mode: str = "off"
+    also: str = ""
+
+    def __str__(self) -> str:
+        return f"{self.mode}, also {self.also}" if self.also else self.mode
+
+    def uses(self, mode: str) -> bool:
+        return mode in (self.mode, self.also)
+
+
 @dataclass
 class Machine:
     """An instance with a disk, an address, and perhaps an etcd process and an agent."""
@@ -69,6 +83,7 @@ class Machine:
     told_at: datetime | None = None  # when its group or EC2 announced the termination
     target: Callable[[], str | None] | None = None  # overrides the target state in IMDS
     on_root: bool = False  # etcd's data is on the root volume
+    tls: TlsSetting = field(default_factory=TlsSetting)  # of its agent and its etcd
     # ---- the disk
     volume: VolumeId | None = None  # None: the disk ends with the instance
     identity: Identity | None = None
@@ -117,6 +132,15 @@ class Machine:
     @property
     def up(self) -> bool:
         return self.state is InstanceState.RUNNING
+
+    @property
+    def peer_url(self) -> PeerUrl:
+        return PeerUrl(f"{'http' if self.tls.uses('off') else 'https'}://{self.ip}:{self.peer_port}")
+
+    @property
+    def client_urls(self) -> tuple[ClientUrl, ...]:
+        schemes = ("http",) * self.tls.uses("off") + ("https",) * (self.tls.mode != "off")
+        return tuple(ClientUrl(f"{each}://{self.ip}:2379") for each in schemes)
 
     @property
     def speaks(self) -> bool:

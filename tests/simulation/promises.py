@@ -215,7 +215,7 @@ class Promises:
     def at_start(self, machine: Machine) -> None:
         """Check that the member runs on one instance only, and has certificates if the cluster requires them."""
         assert machine.data is not None
-        if self.sim.certified and machine.issued is None:
+        if machine.tls.uses("ca") and machine.issued is None:
             raise Broken(f"{machine.id} starts etcd without certificates")
         for other in self.sim.raft.running(machine.data.lineage):
             if other is not machine and other.data is not None and other.data.member == machine.data.member:
@@ -237,9 +237,9 @@ class Promises:
             raise Broken(f"{machine.id} stops an etcd of no generation")
         self.is_lost(record, f"{machine.id} stops its etcd")
 
-    def at_authority(self) -> None:
-        """Check that no cluster exists when a certificate authority is created."""
-        if self.sim.records:
+    def at_authority(self, by: Machine) -> None:
+        """Check that a certificate authority is created only for a new cluster, or as the first of a change of mode."""
+        if (self.sim.records and not by.tls.also) or any(each.issued for each in self.sim.machines.values()):
             raise Broken("a certificate authority is made beside a cluster that has had one")
 
     def they_believe_each_other(self) -> None:

@@ -21,7 +21,7 @@ from typing import TYPE_CHECKING
 
 from agent.model.cluster import Member, quorum_of
 from agent.model.faults import Refused, Unavailable
-from agent.model.ids import ClientUrl, MemberId
+from agent.model.ids import MemberId
 from agent.model.known import UnknownReason
 from tests.simulation.logs import Entry, Lineage, Members, holds
 from tests.simulation.machines import Broken, Machine
@@ -310,7 +310,7 @@ class Raft:
         assert leader.data is not None
         members = dict(leader.data.members)
         for each in (each for each in group if not each.never_serves):
-            entry, urls = members.get(_member(each)), (ClientUrl(f"http://{each.ip}:2379"),)
+            entry, urls = members.get(_member(each)), each.client_urls
             if entry is not None and (entry.name, entry.client_urls) != (each.launched_as, urls):
                 members[entry.id] = replace(entry, name=each.launched_as, client_urls=urls)
         if members != leader.data.members:

@@ -18,26 +18,33 @@ from typing import Any
 from agent.model.cluster import voter_target
 from agent.model.policy import Policy
 from tests.simulation.archive_faults import ArchiveFaults
+from tests.simulation.auth_faults import AuthFaults
 from tests.simulation.ending import comes_to_an_end
 from tests.simulation.features import HANDOVERS, Feature, features_of
+from tests.simulation.group_faults import HookFaults, HungFaults, WithoutHooks
 from tests.simulation.handover_faults import HandoverFaults
 from tests.simulation.kept import KeptMixedSim, KeptSim
-from tests.simulation.machines import Broken
+from tests.simulation.machines import Broken, TlsSetting
 from tests.simulation.scenarios import keep_little
 from tests.simulation.sim import Sim
-from tests.simulation.tls_faults import FilesFaults
+from tests.simulation.tls_faults import AuthorityFaults, ChangeFaults, FilesFaults
+from tests.simulation.tls_settings import draw_tls_and_login
 from tests.simulation.unmanaged import MixedSim, Naming
 from tests.simulation.version_faults import UPGRADABLE, VersionFaults
 from tests.simulation.volume_faults import VolumeFaults
-from tests.simulation.walk import FAULTS, WITHIN, HungFaults, Step, Walk, draw
+from tests.simulation.walk import FAULTS, WITHIN, Step, Walk, draw
 
 PARTS: Mapping[Feature, type[Walk]] = {
     Feature.VERSIONS: VersionFaults,
+    Feature.TLS_CHANGE: ChangeFaults,
     Feature.ADOPT: HandoverFaults,
     Feature.RELEASE: HandoverFaults,
     Feature.KEPT: VolumeFaults,
     Feature.ARCHIVE: ArchiveFaults,
     Feature.FILES: FilesFaults,
+    Feature.CA: AuthorityFaults,
+    Feature.AUTH: AuthFaults,
+    Feature.HOOKS: HookFaults,
     Feature.LAUNCHES_FIRST: HungFaults,
 }
 """What each feature adds to a walk. An earlier part overrides a later one, and begins after it."""
@@ -80,6 +87,8 @@ class Trial:
     keeps_little: bool = False  # snapshots are frequent, and few are kept
     is_busy: bool = False  # see `Sim.keep_busy`
     hung_grace: timedelta | None = None
+    tls: tuple[TlsSetting, ...] = (TlsSetting(),)  # at the start, and after each step of a change
+    by_password: bool = False  # the agents' login
 
     def tune(self, policy: Policy) -> Policy:
         return replace(keep_little(policy) if self.keeps_little else policy, hung_grace=self.hung_grace)
@@ -90,6 +99,7 @@ def trial_of(seed: int, steps: int = STEPS, also: Collection[Feature] = ()) -> T
     chance, features = random.Random(f"trial {seed}"), features_of(seed, also)
     is_plain, archives = not features & {Feature.KEPT, *HANDOVERS}, Feature.ARCHIVE in features
     older = frozenset(f"i-{serial:04d}" for serial in range(1, 50) if chance.random() < 0.4)
+    tls, by_password = draw_tls_and_login(chance, features)
     return Trial(
         seed,
         features,
@@ -104,11 +114,14 @@ def trial_of(seed: int, steps: int = STEPS, also: Collection[Feature] = ()) -> T
         older=older | {f"i-{chance.randint(1, 3):04d}"} if Feature.OLDER in features else frozenset(),
         keeps_little=chance.random() < 0.5 and archives,
         hung_grace=chance.choice((None, timedelta(minutes=1), timedelta(minutes=1))),
+        tls=tls,
+        by_password=by_password,
     )
 
 
 def _parts_of(features: Collection[Feature]) -> list[type[Walk]]:
-    return [part for feature, part in PARTS.items() if feature in features]
+    parts = [part for feature, part in PARTS.items() if feature in features]
+    return parts if Feature.HOOKS in features else [*parts, WithoutHooks]
 
 
 def _steps_of(chance: random.Random, count: int, features: Collection[Feature], *, is_fatal: bool) -> tuple[Step, ...]:
@@ -117,7 +130,8 @@ def _steps_of(chance: random.Random, count: int, features: Collection[Feature], 
     left_out = {name for each in parts for name in (*each.leaves_out, *each.leaves_out_unless_fatal * (not is_fatal))}
 
     def some(number: int, weights: Mapping[str, int]) -> tuple[Step, ...]:
-        return draw(chance, number, {name: weight for name, weight in weights.items() if name not in left_out})
+        possible = {name: weight for name, weight in weights.items() if name not in left_out}
+        return draw(chance, number, possible) if possible else ()
 
     steps = list(some(count, FAULTS))
     for part in parts:
@@ -130,6 +144,7 @@ def _steps_of(chance: random.Random, count: int, features: Collection[Feature], 
 def walk_of(trial: Trial) -> Walk:
     """Return the trial's walk, with a new simulator."""
     sim = _sim_of(trial)
+    sim.tls.steps = trial.tls
     if trial.is_busy:
         sim.keep_busy()
     return type("CombinedWalk", (*_parts_of(trial.features), Walk), {})(sim, trial.steps, trial.fatal)
@@ -150,7 +165,9 @@ def _sim_of(trial: Trial) -> Sim:
         "archive_interval": trial.archive_interval,
         "without_archive": trial.older,
         "launches_first": Feature.LAUNCHES_FIRST in has,
-        "operators_files": Feature.FILES in has,
+        "hooks": Feature.HOOKS in has,
+        "tls": trial.tls[0],
+        "by_password": trial.by_password,
         "tune": trial.tune,
     }
     if not has & HANDOVERS:

@@ -51,11 +51,12 @@ from tests.simulation.agents import Agent
 from tests.simulation.archive_promises import ArchivePromises
 from tests.simulation.command_promises import CommandPromises
 from tests.simulation.fake_archive import StoredArchive
+from tests.simulation.fake_auth import Auth
 from tests.simulation.fake_services import Faults
-from tests.simulation.fake_tls import Tls
+from tests.simulation.fake_tls import OPERATORS, Tls
 from tests.simulation.health import Health
 from tests.simulation.logs import DataDir, Entry, Lineage, acknowledged
-from tests.simulation.machines import START, Broken, Crashing, Machine, number
+from tests.simulation.machines import START, Broken, Crashing, Machine, TlsSetting, number
 from tests.simulation.promises import Promises
 from tests.simulation.raft import Raft
 
@@ -93,6 +94,9 @@ class Sim:
         image: str = "3.5.30",
         certified: bool = False,
         operators_files: bool = False,
+        tls: TlsSetting | None = None,
+        by_password: bool = False,
+        hooks: bool = True,
         good_clocks: bool = True,
         target_groups: tuple[str, ...] = (),
         on_root: bool = False,
@@ -114,8 +118,10 @@ class Sim:
         self.tune = tune  # changes the policy of each new agent
         self.image = image  # the etcd version of new instances
         self.names, self.zone = names, dict[tuple[str, RecordType], RecordSet]()
-        self.certified = certified
-        self.tls = Tls(self, operators_files=operators_files)
+        self.certified = certified  # the mode `ca` with short-lived certificates, of which none may ever be refused
+        template = tls or TlsSetting("ca" if certified else "files" if operators_files else "off")
+        self.tls = Tls(self, template, 1 if operators_files else OPERATORS)
+        self.auth = Auth(self, by_password=by_password)
         self.authorities: Authorities | None = None  # as stored in Parameter Store
         self.targets: dict[str, set[InstanceId]] = {each: set() for each in target_groups}
         self.now = START
@@ -128,7 +134,7 @@ class Sim:
         self.raft, self.promises = Raft(self), Promises(self)
         self.archive, self.archive_promises = StoredArchive(self), ArchivePromises(self)
         self.command_promises = CommandPromises(self)
-        self.health = Health(self, launches_first)
+        self.health = Health(self, launches_first, hooks=hooks)
         self.lineages: dict[str, Lineage] = {}
         self.born: set[MemberId] = set()
         self.machines: dict[InstanceId, Machine] = {}
@@ -165,7 +171,7 @@ class Sim:
         name = InstanceId(f"i-{serial:04d}")
         zone, group = f"z{(serial - 1) % 3}", f"g{(serial - 1) % self.group_count}"
         self.machines[name] = Machine(name, ip or f"10.0.0.{serial}", zone, group, self.now, etcd=self.image)
-        self.machines[name].on_root = self.on_root
+        self.machines[name].on_root, self.machines[name].tls = self.on_root, self.tls.template
         self._new_agent(name, after)
         self.tell(f"{name} is launched at {self.machines[name].ip}")
         if not self.good_clocks:
@@ -249,7 +255,7 @@ class Sim:
             return
         self.promises.at_replacement(machine)
         machine.unhealthy = True
-        if self.health.launches_first:
+        if self.health.launches_first or not self.health.hooks:
             self.health.watch()
         else:
             self.terminate_with_hook(name)

@@ -97,7 +97,7 @@ def test_a_walk_with_many_recoveries_deletes_nothing_that_the_cluster_lacks(seed
     steps = tuple(
         replace(each, pause=each.pause + 60 * (each.chance % 3)) for each in draw(random.Random(seed), 10, often)
     )
-    ended = play(Trial(seed, frozenset({Feature.KEPT}), steps, instances=(3, 1, 5, 2)[seed % 4]))
+    ended = play(Trial(seed, frozenset({Feature.KEPT, Feature.HOOKS}), steps, instances=(3, 1, 5, 2)[seed % 4]))
     assert ended.broke is None, "\n".join(ended.story[-60:])
 
 

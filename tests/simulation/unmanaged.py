@@ -26,7 +26,7 @@ from agent.model.hold import from_tag
 from agent.model.ids import InstanceId, MemberId, PeerUrl
 from tests.simulation.fake_services import LATEST
 from tests.simulation.logs import Lineage, Members
-from tests.simulation.machines import START, Broken, Crash, Machine
+from tests.simulation.machines import START, Broken, Crash, Machine, TlsSetting
 from tests.simulation.promises import Promises
 from tests.simulation.sim import Sim
 
@@ -47,7 +47,7 @@ class Naming(StrEnum):
 
 
 def peer_url_of(machine: Machine) -> PeerUrl:
-    return PeerUrl(f"http://{machine.ip}:{machine.peer_port}")
+    return machine.peer_url
 
 
 class MixedSim(Sim):
@@ -80,6 +80,7 @@ class MixedSim(Sim):
         name = InstanceId(f"{self.naming}{serial}")
         machine = Machine(name, f"10.0.200.{serial}", f"z{serial % 3}", None, START - timedelta(days=1), lifecycle=None)
         machine.etcd, machine.prepared = self.image, True
+        machine.tls = TlsSetting() if self.tls.template.uses("ca") else self.tls.template  # only agents issue
         machine.checks_changes, machine.cannot_be_rescued = self.strict, True
         self.machines[name] = machine
         self.unmanaged.append(machine)

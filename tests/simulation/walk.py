@@ -14,7 +14,7 @@ import random
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass
 from functools import partial
-from typing import ClassVar
+from typing import Any, ClassVar
 
 from agent.model.cluster import Alarm, AlarmKind
 from agent.model.disk import StartFailure, StartFailureKind
@@ -85,8 +85,6 @@ FAULTS = {
     "hang": 1,
 }
 """Every fault is a method of `Walk`; the number is its weight."""
-
-HUNG_FAULTS = {"hang": 3, "hang_disk": 1, "fail_disk": 1}
 
 MOMENTS = (
     "start-as-founder",
@@ -203,7 +201,7 @@ class Walk:
         if self.machines() or step.fault == "scale":
             getattr(self, step.fault)()
         elif self.sim.desired:
-            self.sim.launch()  # the group replaces its instances
+            self._launch()  # the group replaces its instances
         self._plan()
 
     def end(self) -> None:
@@ -588,7 +586,7 @@ class Walk:
     def move_volume(self) -> None:
         """Terminate an instance, and attach its disk to a new one."""
         machine = self.any_machine()
-        self.sim.move_volume(machine.id, self.sim.launch(after=self.random.uniform(1, 10)))
+        self.sim.move_volume(machine.id, self._launch(after=self.random.uniform(1, 10)))
 
     def set_clock(self) -> None:
         """Step a clock by up to an hour, or correct it, sometimes with a reboot."""
@@ -608,6 +606,9 @@ class Walk:
             self.random.choice((*SERVICES_FAIL, *REQUESTS_FAIL, "slow", "impaired")),
             self.random.choice(SERVICES),
         )
+        self._bad_weather(kind, service)
+
+    def _bad_weather(self, kind: str, service: str) -> None:
         service = self.any_machine().zone if kind == "impaired" else service
         rate = self.random.uniform(1, 10) if kind == "slow" else self.random.choice((0.1, 0.5, 0.9))
         for_all = self.random.random() < 0.3
@@ -748,7 +749,7 @@ class Walk:
             machine = self.sim.machines[old[number]]
             if machine in self.machines():
                 if launches_first:
-                    self.sim.launch(after=self.random.uniform(0, 10))
+                    self._launch(after=self.random.uniform(0, 10))
                 self._replace(machine, promptly=True)
             if number + 1 < len(old):
                 self.sim.after(warm_up, lambda: replace(number + 1))
@@ -813,20 +814,17 @@ class Walk:
 
     def launch(self) -> None:
         if self._lacks_instances():
-            self.sim.launch(after=self.random.uniform(0, 10))
+            self._launch(after=self.random.uniform(0, 10))
+
+    def _launch(self, **choices: Any) -> InstanceId:
+        return self.sim.launch(**choices)
 
     def take_an_old_address(self) -> None:
         """Launch an instance with the address of a terminated one."""
         taken = {each.ip for each in self.sim.machines.values() if each.exists}
         free = sorted({each.ip for each in self.sim.machines.values()} - taken)
         if free and len(self.counted()) < self.sim.desired:
-            self.sim.launch(ip=self.random.choice(free))
-
-
-class HungFaults(Walk):
-    """A group that launches a replacement before it terminates an unhealthy instance."""
-
-    adds = HUNG_FAULTS
+            self._launch(ip=self.random.choice(free))
 
 
 def _votes(machine: Machine) -> bool:
