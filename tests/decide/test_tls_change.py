@@ -168,6 +168,11 @@ class TestASilentMember:
     def test_is_waited_for_while_authorities_may_change(self, example: Example) -> None:
         assert (example.rule, example.action) == ("check-tls-step", Wait(Blocker.UNKNOWN_FACT))
 
+    def test_is_not_waited_for_by_a_member_that_has_lost_its_data(self) -> None:
+        members = (member_at(CA_FILES, each) for each in (A, B, D))
+        example = at(CA_FILES, about_to_join(), *members).answering(B, SILENT).answering(D, SILENT)
+        assert example.rule == "join"
+
     def test_bars_nothing_outside_a_change_even_with_a_bad_certificate(self) -> None:
         example = with_a_silent_member(FILES).seeing(distrust={MEMBERS[B]: "does not accept it"})
         assert isinstance(example.seeing(trusts_both=False).action, AddLearner)
