@@ -170,7 +170,12 @@ def _recovery_in_handover(e: Evidence) -> Advice:
 
 
 def _may_be_cut_off(s: Summary, e: Evidence) -> bool:
-    """Return whether no other agent answers, and EC2 has neither explained the silence nor answered since it began."""
-    alone = all(each.instance == s.instance for each in e.views)
+    """Return whether no other instance answers, and EC2 has neither explained the silence nor answered since it began.
+
+    A closed port is an answer. Without any agent's view, the facts of EC2 are those that this command has just read.
+    """
+    others = [each for each in s.members if each.instance != s.instance]
+    alone = all(each.instance == s.instance for each in e.views) and all(o.agent is not AgentState.DOWN for o in others)
     unexplained = all(each.ec2 in (None, InstanceState.RUNNING) for each in s.members if each.member)
-    return alone and unexplained and (s.ec2_read_at is None or s.ec2_read_at < (s.no_quorum_since or s.at))
+    unread = s.ec2_read_at is None or (bool(e.views) and s.ec2_read_at < (s.no_quorum_since or s.at))
+    return alone and unexplained and unread

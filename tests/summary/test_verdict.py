@@ -232,6 +232,24 @@ def test_an_instance_that_reaches_nothing_does_not_advise_terminating_the_others
     assert scene.summary().todo.startswith("Bring back i-a and i-c:")
 
 
+@pytest.mark.parametrize(
+    ("here", "there", "todo"),
+    [
+        (AgentState.RUNNING, AgentState.DOWN, "Run `systemctl start etcd-asg-agent` on i-a and i-c:"),
+        (AgentState.DOWN, AgentState.DOWN, "Run `systemctl start etcd-asg-agent` on i-a and i-b and i-c:"),
+        (AgentState.DOWN, AgentState.UNKNOWN, "Run `systemctl start etcd-asg-agent` on i-b:"),
+    ],
+)
+def test_an_instance_that_reaches_a_closed_port_or_has_just_read_ec2_is_not_cut_off(
+    scene: Scene, here: AgentState, there: AgentState, todo: str
+) -> None:
+    for each in (A, C):
+        scene.loses(each, InstanceState.RUNNING)
+    scene.states = {A: there, B: here, C: there}
+    scene.passes(1)
+    assert scene.summary(watched=False).todo.startswith(todo)
+
+
 def test_a_silent_member_whose_agent_is_down_needs_the_agent(scene: Scene) -> None:
     scene.answers[C], scene.states[C] = ex.SILENT, AgentState.DOWN
     assert "systemctl start etcd-asg-agent" in scene.summary().todo
