@@ -7,7 +7,18 @@ import pytest
 from agent.model.actions import Wait
 from agent.model.ids import InstanceId
 from agent.model.reasons import Blocker
-from tests.simulation.scenarios import Begin, alert_of, decision_of, lose, recovers, seeds, set_faults, snapshots, whole
+from tests.simulation.scenarios import (
+    Begin,
+    alert_of,
+    backed_up,
+    decision_of,
+    lose,
+    recovers,
+    seeds,
+    set_faults,
+    snapshots,
+    whole,
+)
 from tests.simulation.sim import Sim
 
 SEEDS = seeds(2)
@@ -195,3 +206,11 @@ def test_an_etcd_that_is_known_to_lose_writes_is_not_started(begin: Begin, seed:
     assert not machine.running
     machine.etcd = sim.image
     sim.run_until(sim.whole, within=60)
+
+
+def test_two_members_that_lost_their_data_do_not_wait_for_each_other_to_upgrade(begin: Begin) -> None:
+    sim = backed_up(begin, 0, 5, image="3.5.37")
+    for name in sim.live()[:2]:
+        sim.machines[name].etcd = "3.6.18"
+        sim.reboot(name, wipe=True)
+    sim.run_until(sim.whole, within=400)

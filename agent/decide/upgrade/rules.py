@@ -44,8 +44,15 @@ def check_restart_version(s: Situation) -> Decision | None:
 
 
 def check_join_version(s: Situation) -> Decision | None:
-    """Check the installed etcd before adding a member: one that cannot start would stay in the member list."""
-    return None if s.running or s.holds_data or isinstance(s.o.membership, Unknown) else _first(_join_problems(s))
+    """Check the installed etcd before adding a member: one that cannot start would stay in the member list.
+
+    The entry of this instance's lost data is removed first. It is silent, so two of these would wait for each other.
+    """
+    membership = s.o.membership
+    if s.running or s.holds_data or isinstance(membership, Unknown):
+        return None
+    has_stale_entry = s.identity is None and bool(membership.named(s.me.instance))
+    return None if has_stale_entry else _first(_join_problems(s))
 
 
 def check_initial_version(s: Situation) -> Decision | None:
