@@ -30,9 +30,8 @@ class HandoverFaults(Walk):
     sim: MixedSim
     adds, adds_if_fatal = HANDOVER_FAULTS, FATAL_FAULTS
     leaves_out = (
-        *("move", "hang_disk", "crash_a_learner", "damage", "obstruct", "fill_up", "move_volume", "put_back_together"),
-        *("put_back_alone", "scale", "replace_roots", "interrupt", "detach", "launch", "take_an_old_address", "rot"),
-        *("trouble_one_agent", "lose_an_initial_member", "miss_a_member_twice", "copy_the_settings", "hang"),
+        *("move", "move_volume", "put_back_together", "put_back_alone", "scale", "replace_roots", "detach", "hang"),
+        *("hang_disk", "trouble_one_agent", "lose_an_initial_member", "copy_the_settings"),
     )
     leaves_out_unless_fatal = ("disaster", "leave", "leave_all", "refresh")
 
@@ -50,9 +49,6 @@ class HandoverFaults(Walk):
     def may_terminate(self, machine: Machine) -> bool:
         """A kept volume does not help: its member needs a quorum to move, and no recovery replaces that."""
         return self.may_lose(machine)
-
-    def may_lose(self, machine: Machine) -> bool:
-        return Walk.may_lose(self, machine)
 
     def _with_data(self, lineage: Lineage) -> list[Machine]:
         return super()._with_data(lineage) + self.sim.unmanaged

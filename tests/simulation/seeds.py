@@ -52,6 +52,9 @@ PARTS: Mapping[Feature, type[Walk]] = {
 STEPS = 20
 """The faults of a walk, before its features add theirs. Shorter walks meet each fault in a healthier cluster."""
 
+SIZES = (1, 1, 2, 2, *(3,) * 10, 4, 4, 5, 5, 6, 7)
+"""The numbers of instances. The cost of a seed grows with their square."""
+
 ARCHIVE_INTERVALS = (1, 3, 10, 10)
 """Seconds. Longer intervals than the default cost less time, and leave more entries unshipped."""
 
@@ -104,7 +107,7 @@ def trial_of(seed: int, steps: int = STEPS, also: Collection[Feature] = ()) -> T
         seed,
         features,
         _steps_of(chance, steps, features, is_fatal=bool(seed % 2)),
-        instances=chance.choice((1, 3, 3, 3, 4, 5) if features & HANDOVERS else (1, 2, 3, 3, 3, 3, 4, 5, 6, 7)),
+        instances=chance.choice((1, 3, 3, 3, 4, 5) if features & HANDOVERS else SIZES),
         groups=chance.choice((1, 1, 3)) if is_plain else 1,
         settings=frozenset(each for each in SETTINGS if chance.random() < 0.2),
         fatal=0.5 * (seed % 2),

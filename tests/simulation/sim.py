@@ -61,6 +61,7 @@ from tests.simulation.promises import Promises
 from tests.simulation.raft import Raft
 
 name_of = lru_cache(512)(SnapshotName.parse)
+line_of = lru_cache(16)(minor_of)
 
 UNWRITTEN = 0.3
 """The probability that a killed etcd has not written its last commit index to disk."""
@@ -689,6 +690,8 @@ class Sim:
     def _determine_versions(self) -> None:
         """Set the cluster version as etcd's leader does: the lowest of the members, once all of them run."""
         for lineage in self.lineages.values():
+            if self._has_one_version(lineage):
+                continue
             serving = self.serving(lineage)
             if set(serving) != set(lineage.members) or self.leader(lineage) is None:
                 continue
@@ -700,6 +703,13 @@ class Sim:
             for each in serving.values():
                 if each.data is not None:
                     each.data.version = lineage.version
+
+    def _has_one_version(self, lineage: Lineage) -> bool:
+        """Return whether the cluster, and each of its running members, has the version that they would agree on."""
+        running = (each for each in self.machines.values() if each.running and each.data.lineage is lineage)
+        return lineage.downgrade_to is None and all(
+            line_of(each.runs) == each.data.version == lineage.version for each in running
+        )
 
     def _born(self, data: DataDir) -> DataDir:
         if data.member in self.born:

@@ -1,4 +1,4 @@
-"""The part of a walk with kept volumes. Any instance may be terminated at any time, and that loses no write."""
+"""The part of a walk with kept volumes. Any instance may be terminated at any time, and that alone loses no write."""
 
 from __future__ import annotations
 
@@ -14,16 +14,10 @@ VOLUME_FAULTS = {"lose_some": 6, "stick": 2, "close_a_zone": 2, "offer_a_copy": 
 class VolumeFaults(Walk):
     sim: KeptSim
     adds = VOLUME_FAULTS
-    leaves_out = (
-        *("move", "damage", "fill_up", "wipe", "disaster", "move_volume", "put_back_together", "put_back_alone"),
-        *("detach", "rot", "lose_an_initial_member", "miss_a_member_twice", "copy_the_settings"),
-    )
+    leaves_out = ("move_volume", "put_back_together", "put_back_alone", "copy_the_settings")
 
     def may_terminate(self, machine: Machine) -> bool:
         return True
-
-    def may_lose(self, machine: Machine) -> bool:
-        return False
 
     def _is_needed(self, machine: Machine) -> bool:
         return False
