@@ -72,7 +72,7 @@ class ChangeFaults(Walk):
         super().begin()
         if self.random.random() < 0.5:
             self._create_the_authority()
-        self._go_on()
+        self._change_on()
 
     def end(self) -> None:
         if self.sim.tls.template.uses("ca"):
@@ -84,11 +84,11 @@ class ChangeFaults(Walk):
         if any(each.uses("ca") for each in self.sim.tls.steps):
             self.sim.authorities = self.sim.authorities or Authorities((1,), 1)
 
-    def _go_on(self) -> None:
+    def _change_on(self) -> None:
         lineage = self.sim.lineage_of(self.sim.newest()) if self.sim.records else None
         if lineage is not None and self.sim.leader(lineage) and set(self.sim.serving(lineage)) == set(lineage.members):
             self.hurry_the_change()
-        self.sim.after(self.random.uniform(20, 60), self._go_on)
+        self.sim.after(self.random.uniform(20, 60), self._change_on)
 
     def hurry_the_change(self) -> None:
         """Give the step to the next instance, whatever the cluster's health. If all have it, take the next step."""
