@@ -8,7 +8,7 @@ from datetime import datetime
 
 from agent.decide.lifecycle.hung import GRACE_WITH_KEPT_VOLUMES
 from agent.model.advice import Advice, repair, run, terminate
-from agent.model.cluster import MemberStatus
+from agent.model.cluster import MemberStatus, quorum_of
 from agent.model.fleet import InstanceState
 from agent.summary import steps
 from agent.summary.evidence import Evidence
@@ -131,10 +131,13 @@ def _advice_without_quorum(s: Summary, e: Evidence) -> Advice:
         return repair(check, *stuck), *steps.bring_back(missing)
     if not missing and not _in_handover(s, e):
         return _way_out(e) or (wait(AGENTS, "restart etcd, or recover once the loss is proven", e.policy),)
-    if _may_be_cut_off(s, e):
-        ask = "ask another instance first: this one reaches neither them nor EC2, so it may be cut off"
-        return (repair(ask, s.instance),)
     back = steps.bring_back(missing)
+    if _may_be_cut_off(s):
+        # Without any agent's view, the facts of EC2 are those that this command has just read.
+        if s.ec2_read_at is None or (e.views and s.ec2_read_at < (s.no_quorum_since or s.at)):
+            ask = "ask another instance first: this one reaches neither them nor EC2, so it may be cut off"
+            return (repair(ask, s.instance),)
+        back = (*back, repair(f"check the network of {s.instance} too: it may be cut off from a quorum", s.instance))
     if _in_handover(s, e):
         members = [each.instance for each in s.members if each.member and not each.is_gone]
         check = repair("check that the members' etcds run, and reach each other", *members)
@@ -169,13 +172,8 @@ def _recovery_in_handover(e: Evidence) -> Advice:
     )
 
 
-def _may_be_cut_off(s: Summary, e: Evidence) -> bool:
-    """Return whether no other instance answers, and EC2 has neither explained the silence nor answered since it began.
-
-    A closed port is an answer. Without any agent's view, the facts of EC2 are those that this command has just read.
-    """
-    others = [each for each in s.members if each.instance != s.instance]
-    alone = all(each.instance == s.instance for each in e.views) and all(o.agent is not AgentState.DOWN for o in others)
-    unexplained = all(each.ec2 in (None, InstanceState.RUNNING) for each in s.members if each.member)
-    unread = s.ec2_read_at is None or (bool(e.views) and s.ec2_read_at < (s.no_quorum_since or s.at))
-    return alone and unexplained and unread
+def _may_be_cut_off(s: Summary) -> bool:
+    """Return whether the voters that are silent without a known cause could be a quorum."""
+    voters = [each for each in s.members if each.votes]
+    silent = [each for each in voters if each.etcd is EtcdState.SILENT and each.agent is AgentState.UNKNOWN]
+    return sum(each.ec2 in (None, InstanceState.RUNNING) for each in silent) >= quorum_of(len(voters))

@@ -35,8 +35,11 @@ def with_ends(
         blocked = (each.advising(*instead) for each in waits)
         return tuple(sorted((*others, *blocked), key=lambda each: not each.degrades)), ()
     waited = {_subject(each): timedelta(0) for each in waits.values()} | _waited(e, before)
-    judged = [_with_end(each, step, waited[_subject(step)], e) for each, step in waits.items()]
-    found = sorted((*_failures(e, next(iter(waits))), *judged), key=lambda each: _wait_in(each) is not None)
+    if failures := list(_failures(e, next(iter(waits)))):
+        found = [*failures, *(each.advising(*failures[0].advice) for each in waits)]
+    else:
+        judged = (_with_end(each, step, waited[_subject(step)], e) for each, step in waits.items())
+        found = sorted(judged, key=lambda each: _wait_in(each) is not None)
     awaited = tuple(Awaited(subject, length.total_seconds()) for subject, length in waited.items())
     return (*found, *others), awaited[:MOST_AWAITED]
 

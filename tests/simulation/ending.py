@@ -34,6 +34,13 @@ def comes_to_an_end(walk: Walk) -> bool:
     return operator.has_helped
 
 
+def follows_status(sim: Sim) -> set[str]:
+    """Let an operator end a scenario's outage. Return what it has met."""
+    walk = Walk(sim, ())
+    Follower(sim, Repairs(walk), walk.met).follows(sim.whole)
+    return walk.met
+
+
 def _is_whole(sim: Sim) -> bool:
     """Beside members without an agent, it is enough that every member serves."""
     lineage = sim.lineage_of(sim.newest()) if sim.records else None

@@ -154,7 +154,7 @@ class Follower:
             case Do.LAUNCH:
                 changed = self.repairs.launch(step.zone)
             case Do.RUN:
-                changed = 0 in [self._run(step, on) for on in step.instances or (None,)]
+                changed = 0 in [self._run(step, entry, on) for on in step.instances or (None,)]
             case Do.REPAIR:
                 changed = self.repairs.repair(entry, machines, step.what)
             case Do.WAIT:
@@ -164,9 +164,11 @@ class Follower:
             raise Broken(f"`{step}` loses {len(lost)} acknowledged writes, and does not say so")
         return bool(changed)
 
-    def _run(self, step: Step, on: str | None) -> int:
+    def _run(self, step: Step, entry: str | None, on: str | None) -> int:
         if step.command[0] == "aws":
             return int(not self.repairs.repair("archived-snapshot", []))
+        if step.command[1:3] == ("recover", "--exclude") and entry == "EtcdNoQuorum" and step.command[3] != "unmanaged":
+            self.sim.promises.waits_rightly(step.command[3])
         confirms = ("--replace-living-cluster",) if step.only_if and step.command[1] == "recover" else ()
         return type_command(self.sim, (*step.command, *confirms), on)
 

@@ -147,15 +147,15 @@ class Promises:
     def waits_rightly(self, awaited: str) -> None:
         """Check that an agent is right to wait for an operator's decision about this instance or member.
 
-        The wait is right for an instance whose member list still has a quorum of disks, even damaged or outdated ones.
+        The wait is right for an instance if a member list still has a quorum of disks, even damaged or outdated ones.
         It is right for a member that was never seen to start if no existing instance has its data.
         """
         record = self.sim.newest()
         disks = self.disks(record)
         if InstanceId(awaited) in self.sim.machines:
             electable = self.sim.raft.could_elect(disks, {}, lambda each: False, whatever_is_longer=True)
-            if self.sim.machines[InstanceId(awaited)] not in electable:
-                raise Broken(f"agents wait for {awaited}, whose member list has no quorum left")
+            if not electable:
+                raise Broken(f"agents wait for {awaited}, and each member list has no quorum left")
         elif any(each.data and str(each.data.member) == awaited for each in disks):
             raise Broken(f"agents wait for {awaited}, whose data is here")
 

@@ -50,7 +50,7 @@ class Repairs:
         if condition.startswith("the unmanaged members are stopped for good"):
             return isinstance(sim, MixedSim) and not any(each.exists for each in sim.unmanaged)
         if condition == "that brings no leader":
-            return has_tried_the_others
+            return has_tried_the_others and not sim.promises.could_elect(sim.newest(), where_they_are=True)
         return condition == "that command no longer runs"
 
     def _is_given_up(self, name: str) -> bool:

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import os
-import re
 from collections.abc import Callable, Iterable
 from copy import deepcopy
 from dataclasses import replace
@@ -25,7 +24,6 @@ from tests.simulation.fake_archive import SimChunks, SimDatabase, StoredChunk, r
 from tests.simulation.fake_bucket import listing, manifest_of
 from tests.simulation.fake_services import Faults
 from tests.simulation.logs import Entry, acknowledged
-from tests.simulation.machines import Broken
 from tests.simulation.sim import Sim
 
 Begin = Callable[..., Sim]
@@ -145,73 +143,6 @@ def untouched(sim: Sim) -> list[object]:
         for _, each in sorted(sim.machines.items())
         if each.exists
     ]
-
-
-WANTS_AN_OPERATOR = (re.compile(r"`--exclude (\w+)` excludes it"), re.compile(r"(i-\d+): may still be elected"))
-"""The reasons of an agent that waits for an operator, because a real loss cannot be proven.
-
-The causes are a member without a name, a long outdated member list, or a change of all addresses at once.
-"""
-
-UNNAMED = "it exited before it reported its member ID"
-"""The reason of an agent whose data was damaged at its first start: it cannot tell which member to remove."""
-
-
-def becomes_whole(sim: Sim, within: float) -> bool:
-    """Run until the cluster is whole, acting as the operator if needed. Return whether an operator was needed.
-
-    The agents must be right to wait. The operator then tries, in this order:
-
-    1. Wipe the disks whose member is unknown.
-    2. Reboot the instances that may still be elected: a log may hold another member list than the running etcd.
-    3. Exclude the damaged disks. They go first, because the instance that waits for them may have the only good log.
-    4. Exclude the awaited instances, one at a time.
-    """
-    if _comes_back(sim, within):
-        return False
-    unnamed = [agent.name for agent in sim.agents.values() if _said(agent).endswith(UNNAMED)]
-    for each in unnamed:
-        sim.reboot(each, wipe=True)  # its data is moved away, as the agent's hint says
-    if unnamed and _comes_back(sim, within):
-        return True
-    waiting = sorted({found for agent in sim.agents.values() for found in _waits_for(agent)})
-    if not waiting:
-        raise Broken(f"it took longer than {within} s, and no agent waits for an operator")
-    for name in waiting:
-        sim.promises.waits_rightly(name)
-    for name in waiting:
-        if InstanceId(name) in sim.machines:
-            sim.reboot(InstanceId(name))
-    if _comes_back(sim, within):
-        return True
-    disks = sim.promises.disks(sim.newest())
-    unfit = [each.id for each in disks if each.data is not None and each.data.unfit]
-    for name in unfit:
-        sim.exclude(name)
-    if sim.promises.could_elect(sim.newest(), where_they_are=True):
-        raise Broken(f"it took longer than {within} s, and the remaining members could elect a leader")
-    if unfit and _comes_back(sim, within):
-        return True
-    for name in waiting[:-1]:
-        sim.exclude(InstanceId(name))
-        if _comes_back(sim, within):
-            return True
-    sim.exclude(InstanceId(waiting[-1]))
-    sim.run_until(sim.whole, within)
-    return True
-
-
-def _comes_back(sim: Sim, within: float) -> bool:
-    sim.run(within, until=sim.whole)
-    return sim.whole()
-
-
-def _said(agent: Agent) -> str:
-    return "" if agent.last is None else agent.last.decision.because
-
-
-def _waits_for(agent: Agent) -> list[str]:
-    return [name for pattern in WANTS_AN_OPERATOR for name in pattern.findall(_said(agent))]
 
 
 # ---- crashes of an agent, and what dies with it

@@ -21,14 +21,13 @@ from agent.summary.lossless import wholly_lost
 from tests.selection import only
 from tests.simulation import operators
 from tests.simulation.emptied import Rewriter
+from tests.simulation.ending import follows_status
 from tests.simulation.handovers import PROOF, check_outcome, ready_for
 from tests.simulation.kept import KeptMixedSim, KeptSim
 from tests.simulation.scenarios import (
-    RECOVERY,
     Begin,
     alert_of,
     backed_up,
-    becomes_whole,
     lose,
     recovers,
     replace_the_lost,
@@ -176,7 +175,7 @@ def test_yes_alone_does_not_exclude_members_that_serve_out_of_reach() -> None:
 
 
 def test_a_generation_that_has_lost_its_record_and_its_disks_is_not_begun_again() -> None:
-    sim = in_generation_2(lambda *args, **more: Sim(*args, archive_interval=1.0, **more))
+    sim = in_generation_2(lambda *args, **more: Sim(*args, archive_interval=1.0, has_status=True, **more))
     sim.run(30)
     saved = sim.kept()
     sim.run(10)
@@ -185,12 +184,12 @@ def test_a_generation_that_has_lost_its_record_and_its_disks_is_not_begun_again(
     replace_the_lost(sim)
     all_alert(sim, Reason.RECORDS_MISSING)
     Rewriter(sim).runs()
-    becomes_whole(sim, RECOVERY)  # the first snapshot may list a member without its name
+    follows_status(sim)  # the first snapshot may list a member without its name
     assert (sim.newest().generation, saved <= sim.kept()) == (3, True)
 
 
 def test_a_disk_of_an_older_generation_does_not_hide_the_backups_of_the_newest() -> None:
-    sim = backed_up(Sim, 0, archive_interval=1.0)
+    sim = backed_up(Sim, 0, archive_interval=1.0, has_status=True)
     old, lost, _ = sim.live()
     sim.stop(old)
     lose(sim, lost)
@@ -208,7 +207,7 @@ def test_a_disk_of_an_older_generation_does_not_hide_the_backups_of_the_newest()
     replace_the_lost(sim)
     sim.run(200)
     Rewriter(sim).runs()
-    becomes_whole(sim, RECOVERY)  # the first snapshot may list a member without its name
+    follows_status(sim)  # the first snapshot may list a member without its name
     assert (sim.newest().generation, saved <= sim.kept()) == (3, True)
 
 

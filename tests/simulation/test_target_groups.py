@@ -7,9 +7,9 @@ import random
 import pytest
 
 from agent.model.ids import InstanceId
+from tests.simulation.ending import comes_to_an_end
 from tests.simulation.scenarios import (
     Begin,
-    becomes_whole,
     calls_during,
     lose,
     recovers,
@@ -19,7 +19,7 @@ from tests.simulation.scenarios import (
     whole,
 )
 from tests.simulation.sim import Sim
-from tests.simulation.walk import WITHIN, Walk, draw
+from tests.simulation.walk import Walk, draw
 
 SEEDS = seeds(2)
 GROUPS = ("clients", "operators")
@@ -140,9 +140,10 @@ def test_a_target_that_an_operator_removed_registers_again(begin: Begin, seed: i
 @pytest.mark.long
 @pytest.mark.parametrize("seed", seeds(8))
 def test_after_a_random_walk_all_voters_are_targets(begin: Begin, seed: int) -> None:
-    sim = begin(seed, (3, 1, 5, 2)[seed // 2 % 4], interleave=0.1, target_groups=GROUPS)
-    Walk(sim, draw(random.Random(seed), 20), 0.5 * (seed % 2)).play()
-    becomes_whole(sim, WITHIN)
+    sim = begin(seed, (3, 1, 5, 2)[seed // 2 % 4], interleave=0.1, target_groups=GROUPS, has_status=True)
+    walk = Walk(sim, draw(random.Random(seed), 20), 0.5 * (seed % 2))
+    walk.play()
+    comes_to_an_end(walk)
     sim.run_until(lambda: set(sim.voters()) <= registered(sim), within=90)
     sim.run_until(lambda: registered(sim) <= {*sim.voters(), *sim.learners(), *_terminating(sim)}, within=600)
 

@@ -36,6 +36,7 @@ T = TypeVar("T")
 NO_ANSWER = Unavailable(UnknownReason.TIMEOUT, "no answer")
 STATEMENTS = statements_for(Feature.LOG_ARCHIVE, Scope("acme", "etcd/prod/"))
 IDLE = Decision(NoAction(), "all is well", "rest")
+DONE = Result(Outcome.DONE)
 
 
 class Scene:
@@ -61,11 +62,11 @@ class Scene:
         for each in (A, B, C) if first_rounds else ():
             self.plays(ex.a_healthy_three(each).seeing(hold=None, snapshots=self.listed))
 
-    def plays(self, example: Example, decision: Decision = IDLE) -> bool:
+    def plays(self, example: Example, decision: Decision = IDLE, result: Result = DONE) -> bool:
         """Give the example's agent a round at the present time. Return whether it shows news."""
         o, name = replace(example.o, now=self.now), example.o.me.instance
         memory = remember(example.memory, o, example.policy)
-        played = Round(o, decision, (), decision, Result(Outcome.DONE), memory, timedelta(0), timedelta(0))
+        played = Round(o, decision, (), decision, result, memory, timedelta(0), timedelta(0))
         if name not in self.agents:
             self.agents[name] = Summariser(example.policy, lambda: self.states.get(name, AgentState.RUNNING))
         return self.agents[name].note(played, judge(played, example.policy))

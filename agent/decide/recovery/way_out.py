@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable
 
-from agent.decide.recovery.loss import NotProven
+from agent.decide.recovery.loss import NotProven, excluded_ids
 from agent.model.advice import Advice, Step, repair, run
 from agent.model.generation import Report, ReportedData, fresh_reports
 from agent.model.known import known_or
@@ -22,7 +22,8 @@ def way_out(proof: NotProven, o: Observation, policy: Policy) -> Advice:
     if not all(each.excludable for each in proof.blockers):
         return ()
     fresh = fresh_reports(known_or(o.reports, ()), policy.report_max_age)
-    with_data = [each for each in fresh if each.data is not ReportedData.NONE]
+    excluded = excluded_ids(known_or(o.exclusions, ()), o)
+    with_data = [each for each in fresh if each.data is not ReportedData.NONE and each.instance not in excluded]
     names = sorted({each.instance for each in with_data})
     if unnamed := [each.excludable for each in proof.blockers if each.excludable not in names]:
         return (_exclusion(unnamed, "every instance has reported, and none has that member's data"),)

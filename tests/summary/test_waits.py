@@ -1,0 +1,146 @@
+"""A wait has an end, and gives way when it cannot be relied on."""
+
+from __future__ import annotations
+
+import json
+from dataclasses import replace
+from datetime import timedelta
+
+import pytest
+
+from agent.model.actions import AddLearner, CreateGeneration, Decision, Outcome, RemoveMember, Result
+from agent.model.fleet import InstanceState
+from agent.model.hold import Hold
+from agent.model.known import Unknown, UnknownReason
+from agent.model.work import FetchSource, TakeSnapshot
+from agent.summary.document import summary_in
+from agent.summary.values import AgentState, Summary
+from agent.telemetry.plain import plain
+from tests.decide import examples as ex
+from tests.decide.examples import NOW, A, B, C, D
+from tests.summary.scene import Scene
+
+LIMIT = timedelta(minutes=10)
+REMOVES = Decision(RemoveMember(ex.client(A), ex.voter(C).id), "EC2 says that i-c is terminated")
+DENIED = Result(Outcome.REFUSED, "etcdserver: permission denied")
+
+
+@pytest.fixture
+def waiting(scene: Scene) -> Scene:
+    scene.passes(20)
+    scene.loses(C, InstanceState.TERMINATED)
+    return scene
+
+
+def goes_on(scene: Scene, seconds: int, *lookers: str) -> Summary:
+    for _ in range(seconds // 30):
+        scene.passes(30)
+        for each in (A, B):
+            scene.quiet_round(each)
+        found = [scene.summary(each) for each in lookers or (B,)]
+    return found[-1]
+
+
+def test_a_wait_names_who_does_what_and_by_when(waiting: Scene) -> None:
+    s, until = waiting.summary(), waiting.now + LIMIT
+    (step,) = json.loads(json.dumps(plain(s)))["advice"]
+    assert {name: step[name] for name in ("do", "who", "what", "seconds", "until")} == {
+        "do": "wait",
+        "who": "the agents",
+        "what": "replace the member of i-c",
+        "seconds": 600,
+        "until": until.isoformat(),
+    }
+    assert summary_in({"summary": plain(s)}) == s
+    assert goes_on(waiting, 600).advice[0].until == until
+
+
+def test_past_its_end_every_instance_says_so(waiting: Scene) -> None:
+    waiting.summary()
+    goes_on(waiting, 630)
+    for each in (B, A):  # A has made no summary so far, as after a restart
+        s = waiting.summary(each)
+        assert s.verdict.startswith("Degraded: the agents did not replace the member of i-c within 10 min; i-c is")
+        assert [step.do for step in s.advice] == ["repair"]
+
+
+def test_a_late_wait_gives_way_to_the_step_that_it_has_announced(scene: Scene) -> None:
+    scene.listing = ex.fleet(*map(ex.instance, (A, B, C, D)), desired=5)
+    goes_on(scene, 30)
+    assert "If that does not happen, run `systemctl start etcd-asg-agent` on i-d" in goes_on(scene, 30).todo
+    assert goes_on(scene, 630).todo.startswith("Run `systemctl start etcd-asg-agent` on i-d")
+
+
+def test_the_time_on_hold_does_not_count(waiting: Scene) -> None:
+    waiting.summary()
+    waiting.held = Hold("an operator", "", NOW)
+    assert goes_on(waiting, 900).advice[0].command == ("etcd-asg-agent", "hold", "off")
+    waiting.held = None
+    assert goes_on(waiting, 30).advice[0].until == waiting.now + LIMIT
+
+
+def test_a_step_of_the_clock_ends_no_wait(waiting: Scene) -> None:
+    waiting.summary()
+    waiting.passes(3600)
+    assert waiting.summary().advice[0].until == waiting.now + LIMIT
+
+
+def test_what_needs_an_operator_comes_before_a_wait(scene: Scene) -> None:
+    five = ex.membership(*map(ex.voter, (A, B, C, D, ex.E)))
+    scene.answers |= {each: ex.status(each) for each in (D, ex.E)}
+    scene.listing = ex.fleet(*map(ex.instance, (A, B, C, D, ex.E)), desired=5)
+    scene.quiet_round(B, membership=five)
+    scene.loses(C, InstanceState.TERMINATED)
+    scene.loses(D)
+    scene.passes(20)
+    s = scene.summary()
+    assert s.verdict.startswith("Degraded: i-d is stopped")
+    assert [each.advice[0].do for each in s.problems[:2]] == ["start", "start"]
+
+
+def fails(scene: Scene, decision: Decision, *results: Result, **seen: object) -> None:
+    for each in results:
+        scene.passes(15)
+        scene.plays(ex.a_healthy_three(A).seeing(fleet=scene.listing, **seen), decision, each)
+
+
+def test_a_step_that_keeps_failing_shows_its_error_on_every_instance(waiting: Scene) -> None:
+    fails(waiting, REMOVES, DENIED, DENIED)
+    assert waiting.summary().advice[0].do == "wait", "the agent tries again"
+    fails(waiting, REMOVES, DENIED)
+    for each in (A, B):
+        s = waiting.summary(each)
+        assert s.verdict.startswith("Degraded: the agent on i-a keeps failing: etcdserver: permission denied (EC2 says")
+        assert [(step.do, step.instances) for step in s.advice] == [("repair", (A,))]
+        assert "Wait" not in "".join(problem.todo for problem in s.problems)
+    fails(waiting, REMOVES, Result(Outcome.DONE))
+    assert waiting.summary().advice[0].do == "wait"
+
+
+def test_a_step_that_is_no_longer_tried_no_longer_fails(waiting: Scene) -> None:
+    fails(waiting, replace(REMOVES, action=CreateGeneration(ex.next_record())), DENIED, DENIED, DENIED)
+    assert waiting.summary().advice[0].do == "repair"
+    assert goes_on(waiting, 120).advice[0].do == "wait"
+
+
+def test_etcd_may_refuse_a_learner_while_a_member_is_silent(waiting: Scene) -> None:
+    adds = Decision(AddLearner(ex.client(A)), "it is no member")
+    fails(waiting, adds, DENIED, DENIED, DENIED, answers=ex.answers(A, B, silent=(C,)))
+    assert waiting.summary().advice[0].do == "wait"
+
+
+@pytest.mark.parametrize(("task", "do"), [(FetchSource(ex.manifest()), "repair"), (TakeSnapshot(1), "wait")])
+def test_a_failed_task_counts_if_a_repair_needs_it(waiting: Scene, task: object, do: str) -> None:
+    for _ in range(3):
+        ended = replace(ex.task_ended(task, Unknown(UnknownReason.DENIED, "kms:Decrypt")), at=waiting.now)
+        fails(waiting, REMOVES, Result(Outcome.DONE), work=ended)
+    assert waiting.summary().advice[0].do == do
+
+
+def test_an_agent_restarts_a_stopped_etcd_and_leaves_a_running_one_alone(scene: Scene) -> None:
+    scene.answers[C] = ex.SILENT
+    scene.plays(ex.a_stopped_member(C))
+    assert scene.summary().todo.startswith("Wait: the agent on i-c will bring its etcd back")
+    scene.states[C] = AgentState.RUNNING
+    scene.plays(ex.a_healthy_three(C))
+    assert scene.summary().todo.startswith("Bring back i-c")
