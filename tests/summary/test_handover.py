@@ -107,7 +107,8 @@ def test_no_agent_replaces_a_silent_unmanaged_member() -> None:
     scene.unmanaged[url(OLD[0])] = ex.SILENT
     s = scene.summary()
     assert s.verdict == f"Degraded: old-1 is unmanaged, and silent {SINCE}."
-    assert s.todo == "Bring back etcd on old-1: no agent restarts or replaces it."
+    assert s.todo.startswith("Bring back etcd on old-1: no agent restarts or replaces it. If it is beyond repair")
+    assert s.todo.endswith("`etcdctl member remove 101`.")
 
 
 def test_an_unmanaged_member_has_no_doctor() -> None:
@@ -123,7 +124,7 @@ def test_a_learner_that_release_has_added_has_its_name_before_it_starts() -> Non
     scene.unmanaged.clear()
     s = scene.summary()
     assert s.verdict.startswith("Degraded: new is unmanaged, and has not started")
-    assert s.todo == "Start etcd on new, with the flags that `release` prints."
+    assert s.todo.startswith("Start etcd on new, with the flags that `release` prints.")
 
 
 def test_only_the_fleets_voters_count_towards_the_wanted_ones() -> None:
