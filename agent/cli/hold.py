@@ -88,6 +88,8 @@ def hold(store: HoldStore, state: str | None, who: str, why: str, now: datetime,
             if found is None
             else one_line(f"The cluster is {found}{_age_suffix(found, now)}")
         )
+        if found is None:
+            print(f"This command reads only the bucket: `status` shows a hold by the tag {HOLD_TAG}.", file=sys.stderr)
     return 0
 
 

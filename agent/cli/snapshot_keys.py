@@ -21,8 +21,9 @@ from agent.etcd.key_value import KeyValue, lease_text
 from agent.keyspace.diff import Difference, Kind, differences
 from agent.keyspace.index import Entry, KeyIndex
 from agent.model.faults import Refused
-from agent.summary.wording import counted
+from agent.summary.wording import counted, duration
 from agent.system import durable
+from agent.system.clock import SystemClock
 from agent.system.layout import labelled
 from agent.system.quoting import abridged, as_json, quoted
 
@@ -100,7 +101,7 @@ def _facts(pair: KeyValue, index: KeyIndex) -> dict[str, str]:
     ttl = index.lease_ttl(pair.lease)
     granted = "which has ended" if ttl is None else f"granted for {ttl} s"
     return {
-        "snapshot": str(index),
+        "snapshot": f"{index}, {duration(SystemClock().wall() - index.as_of)} old",
         "key": quoted(pair.key),
         "created": f"at revision {pair.create_revision}",
         "written": f"at revision {pair.mod_revision}, as version {pair.version}",

@@ -5,14 +5,18 @@ from __future__ import annotations
 import argparse
 import json
 import os
+import re
+from collections import Counter
 from collections.abc import Iterator
 from contextlib import ExitStack
+from dataclasses import asdict
 from datetime import datetime
 from typing import Any
 
 from agent.cli.config import add_settings_arguments, load_settings
 from agent.cli.open_snapshot import Snapshots, Source, add_base64_argument, key_bytes, starting_with
 from agent.cli.operator_input import number_up_to
+from agent.cli.present_size import Present, compared, read_present
 from agent.keyspace import pace
 from agent.keyspace.report import Measured, SpaceReport, space_report
 from agent.keyspace.usage import Node, Shape, Usage
@@ -25,7 +29,8 @@ from agent.system.quoting import abridged, as_json
 
 DESCRIPTION = """Shows which prefixes fill the database and how they have grown, what compaction and defragmentation
 would free, and when the quota is reached at the current pace. It reads snapshots from the bucket, so it puts no load on
-the cluster. For the state of this minute, run `snapshot take` first."""
+the cluster. On an instance it says whether the database has changed since. For the state of this minute, run
+`snapshot take` first."""
 
 NONE = "none"
 MOST_LEVELS, MOST_ROWS = 100, 1_000_000
@@ -79,7 +84,11 @@ def _space(args: argparse.Namespace) -> int:
         shape = Shape(args.depth, args.top, args.separator)
         quota = settings.etcd.quota_backend_bytes
         report = space_report(now, then, prefix, shape, quota)
-    print(json.dumps(_document(report), indent=2) if args.json else "\n".join(lines(report, SystemClock().wall())))
+    present = read_present(settings)
+    if args.json:
+        print(json.dumps(_document(report, present), indent=2))
+    else:
+        print(*lines(report, SystemClock().wall(), present), *separator_hint(report.tree, shape.separator), sep="\n")
     return 0
 
 
@@ -92,8 +101,8 @@ def _earlier(snapshots: Snapshots, name: SnapshotName, since: str | None) -> Sna
 # ---- text -----------------------------------------------------------------------------------------------------------
 
 
-def lines(report: SpaceReport, now: datetime) -> Iterator[str]:
-    for label, facts in _facts(report, now):
+def lines(report: SpaceReport, now: datetime, present: Present | None = None) -> Iterator[str]:
+    for label, facts in _facts(report, now, present):
         yield from labelled(label, facts)
     with_growth = report.earlier is not None
     heading = ("stored", "history", "keys", "versions", "per key", *(("growth", "new keys") if with_growth else ()))
@@ -106,10 +115,21 @@ def lines(report: SpaceReport, now: datetime) -> Iterator[str]:
         yield from table([("versions", "stored", "the keys with the most versions"), *rows])
 
 
-def _facts(r: SpaceReport, now: datetime) -> Iterator[tuple[str, list[str]]]:
+def separator_hint(tree: Node, separator: bytes) -> Iterator[str]:
+    """Yield another separator if the rows show less than half, and their keys have it in place of this one."""
+    keys = [each.path.removeprefix(tree.path) for each in tree.children if each.is_key]
+    marks = (re.search(rb"[:/.|_-]", each[1:]) for each in keys)
+    common = Counter(each[0] for each in marks if each and each[0] != separator).most_common(1)
+    if common and 2 * tree.others_usage.stored_bytes > tree.usage.stored_bytes:
+        yield ""
+        yield f"Most of it is in keys that are not shown. To group them, add --separator '{common[0][0].decode()}'."
+
+
+def _facts(r: SpaceReport, now: datetime, present: Present | None) -> Iterator[tuple[str, list[str]]]:
     database, compacted = r.now.size, r.now.compact_revision
     history = f"compacted up to {compacted}" if compacted else "never compacted"
     yield "snapshot", [f"{r.now.name}, {duration(now - database.at)} old", f"revision {r.now.revision}, {history}"]
+    yield "now", compared(present, database, r.quota_bytes)
     share = f"{database.size_bytes / r.quota_bytes:.0%} of etcd.quota_backend_bytes ({size(r.quota_bytes)})"
     yield "database", [f"{size(database.size_bytes)}, {share}; {size(database.in_use_bytes)} in use"]
     yield "compaction", [f"would free about {size(r.compaction_frees_bytes)} for new writes; the file does not shrink"]
@@ -119,12 +139,15 @@ def _facts(r: SpaceReport, now: datetime) -> Iterator[tuple[str, list[str]]]:
         grown = database.in_use_bytes - r.earlier.size.in_use_bytes
         period = duration(database.at - r.earlier.size.at)
         yield "growth", [f"{_signed(grown)} in use within {period}, since {r.earlier.name}"]
-    yield "quota", [_forecast(r, now)]
+    yield "quota", [_forecast(r, now, present)]
 
 
-def _forecast(r: SpaceReport, now: datetime) -> str:
-    if r.now.size.is_full(r.quota_bytes):
+def _forecast(r: SpaceReport, now: datetime, present: Present | None) -> str:
+    was_full = r.now.size.is_full(r.quota_bytes)
+    if was_full if present is None else present.is_full:
         return "reached: see `etcd-asg-agent runbook database-full`"
+    if present is not None and present.differs_from(r.now.size, r.quota_bytes):
+        return "not reached now; a forecast needs a new snapshot"
     if r.earlier is None or r.bytes_per_day is None:
         return "the pace is unknown without an earlier snapshot"
     speed = f"at {_signed(r.bytes_per_day)} a day"
@@ -160,9 +183,10 @@ def _signed(count: int) -> str:
 # ---- JSON -----------------------------------------------------------------------------------------------------------
 
 
-def _document(r: SpaceReport) -> dict[str, Any]:
+def _document(r: SpaceReport, present: Present | None) -> dict[str, Any]:
     return {
         **_snapshot_as_json(r.now),
+        "now": present and {**asdict(present), "differs": present.differs_from(r.now.size, r.quota_bytes)},
         "earlier": r.earlier and _snapshot_as_json(r.earlier),
         "compaction_frees_bytes": r.compaction_frees_bytes,
         "defragmentation_frees_bytes": r.defragmentation_frees_bytes,

@@ -20,7 +20,7 @@ from agent.decide.switchover import Candidates, NoTransfer, Transfer, choose
 from agent.model.cluster import Member, Membership, MemberStatus
 from agent.model.faults import Refused, Unavailable, try_read
 from agent.model.fleet import FleetDescription
-from agent.model.hold import Hold
+from agent.model.hold import Hold, in_force
 from agent.model.ids import ClientUrl, MemberId
 from agent.model.known import Unknown, UnknownReason
 from agent.model.unlisted import described
@@ -193,7 +193,7 @@ def _with_spot_notice(settings: Settings, me: str, voters: Sequence[Member]) -> 
 
 def _read_hold(clients: OperatorClients, fleet: FleetDescription | None) -> Hold | Unknown | None:
     """Return the hold in a group's tag, or else the one in the bucket."""
-    tagged = [each.hold for each in (fleet.groups if fleet else ()) if each.hold is not None]
+    tagged = in_force(*(each.hold for each in (fleet.groups if fleet else ())), has_generation=True)
     return tagged[0] if tagged else try_read(clients.bucket.hold)
 
 

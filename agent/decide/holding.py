@@ -29,7 +29,7 @@ from agent.model.actions import (
 from agent.model.disk import Disk
 from agent.model.fleet import FleetDescription
 from agent.model.generation import GenerationRecord
-from agent.model.hold import Hold
+from agent.model.hold import Hold, in_force
 from agent.model.known import Unknown, UnknownReason, known_or
 from agent.model.memory import Memory
 from agent.model.names import external_name
@@ -80,9 +80,7 @@ def _hold_from_tags(fleet: FleetDescription, o: Observation, record: GenerationR
     here = fleet.find(o.me.instance)
     holds = [each.hold for each in fleet.groups] + ([] if here is None else [here.hold])
     unread = here is None and fleet.mentions(o.me.instance)
-    return next(
-        (each for each in holds if each is not None and not each.has_lapsed(record)), TAGS_UNREAD if unread else None
-    )
+    return next(iter(in_force(*holds, has_generation=record is not None)), TAGS_UNREAD if unread else None)
 
 
 def first_allowed(hold: Hold | Unknown, decisions: Iterator[Decision], disk: Disk, exempt: str | None) -> Decision:

@@ -14,9 +14,8 @@ from agent.interfaces import Bucket, Clock, Cloud, Etcd
 from agent.model.cluster import MOST_VOTERS, Membership, MemberStatus
 from agent.model.faults import Refused, try_read
 from agent.model.fleet import Fleet, Instance
-from agent.model.generation import GenerationRecord
 from agent.model.handover import Direction, Phase, applying_to
-from agent.model.hold import Hold
+from agent.model.hold import Hold, in_force
 from agent.model.ids import ClientUrl, ClusterId, GenerationNumber, Nonce
 from agent.model.known import Unknown, UnknownReason
 from agent.model.memory import Memory
@@ -58,7 +57,7 @@ def read_facts(
     entry = applying_to(record, last)
     age = last_snapshot_age(record, bucket.snapshots())
     fleet = try_read(lambda: clients.cloud.fleet(frozenset(), True))
-    hold = _hold(bucket.hold(), fleet, record)
+    hold = _hold(bucket.hold(), fleet)
     addresses = () if isinstance(fleet, Unknown) else (each.private_ip for each in fleet.up if each.private_ip)
     known = {*endpoints, *unmanaged_urls(record, entry), *map(clients.policy.client_url, addresses)} - {*ending}
     cluster_id = record.adopted_cluster if formed is None else formed.cluster_id
@@ -94,9 +93,9 @@ def probed(clients: HandoverClients, facts: Facts, via: ClientUrl) -> Facts:
     return replace(facts, statuses={id_: s for id_, s in answers if isinstance(s, MemberStatus) and s.member_id == id_})
 
 
-def _hold(in_bucket: Hold | None, fleet: Fleet | Unknown, record: GenerationRecord) -> Hold | None:
+def _hold(in_bucket: Hold | None, fleet: Fleet | Unknown) -> Hold | None:
     tagged = () if isinstance(fleet, Unknown) else (each.hold for each in fleet.groups)
-    return in_bucket or next((each for each in tagged if each is not None and not each.has_lapsed(record)), None)
+    return next(iter(in_force(in_bucket, *tagged, has_generation=True)), None)
 
 
 def _statuses(etcd: Etcd, urls: Iterable[ClientUrl]) -> Statuses:

@@ -6,7 +6,6 @@ from dataclasses import dataclass
 from datetime import datetime
 
 from agent.model.documents import Document, dump
-from agent.model.generation import GenerationRecord
 from agent.model.ids import GenerationNumber
 from agent.model.known import Unknown
 from agent.model.limits import clipped
@@ -37,10 +36,6 @@ class Hold:
         """Whether this is the tag that holds only while there is no generation."""
         return self.since is None and self.why.strip().lower() == UNTIL_ADOPTED
 
-    def has_lapsed(self, record: GenerationRecord | None) -> bool:
-        """Return whether this is the tag that awaits an adoption, and a generation exists."""
-        return record is not None and self.awaits_adoption
-
     def to_json(self) -> str:
         return _document(True, self)
 
@@ -58,6 +53,11 @@ class Hold:
     def __str__(self) -> str:
         since = "" if self.since is None else f" since {self.since:%FT%XZ}"
         return f"held by {self.who}{since}: {self.why or 'no reason given'}"
+
+
+def in_force(*found: Hold | Unknown | None, has_generation: bool) -> list[Hold]:
+    """Return those that hold, in order. Every reader of tags asks this: `adopt` lapses with the first generation."""
+    return [each for each in found if isinstance(each, Hold) and not (has_generation and each.awaits_adoption)]
 
 
 def stopped_by(hold: Hold | Unknown | None) -> GenerationNumber | None:

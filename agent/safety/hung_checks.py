@@ -19,6 +19,7 @@ from agent.model.observation import Observation
 from agent.model.snapshot import Manifest
 from agent.safety.failing import failing
 from agent.safety.generation_checks import RECENT_SECONDS, is_new_enough
+from agent.safety.handover_checks import tag_holds
 from agent.safety.health_checks import applies_commits
 
 
@@ -38,7 +39,7 @@ def check_let_group_replace(action: LetGroupReplace, o: Observation, memory: Mem
     calm = {each.name for each in settings.groups if each.refreshes == ()}
     return failures + failing(
         the_launching_hook_waits=fleet.lifecycle_of(o.me.instance) == "Pending:Wait",
-        no_hold_is_set_now=o.hold is None and not any(each.hold for each in fleet.live),
+        no_hold_is_set_now=o.hold is None and not any(tag_holds(each.hold, o, memory) for each in fleet.live),
         the_hung_instances_are_listed_as_unhealthy={each.id for each in fleet.live if each.healthy is False}.issuperset(
             action.hung
         ),

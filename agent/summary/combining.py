@@ -8,6 +8,7 @@ from dataclasses import replace
 from datetime import datetime, timedelta
 
 from agent.model.cluster import MemberStatus, quorum_of
+from agent.model.hold import Hold, in_force
 from agent.model.known import NOT_ASKED, Unknown, UnknownReason
 from agent.summary.evidence import Evidence, Target, targets
 from agent.summary.handover import open_handover
@@ -209,8 +210,10 @@ def _holds(facts: Facts) -> tuple[ActiveHold, ...] | None:
     """Return the holds in the bucket and in tags. If none is known and one source was never read, return None."""
     in_bucket = facts.hold.hold if facts.hold else None
     on_instances = [each.hold for each in facts.machines.listed if each.expected] if facts.machines else []
-    on_groups = facts.groups.holds if facts.groups else ()
-    if facts.groups and not (facts.generation and facts.generation.number):
-        on_groups += facts.groups.for_adoption
-    found = tuple(filter(None, (in_bucket, *on_groups, *on_instances)))
+    on_groups = (*facts.groups.holds, *facts.groups.for_adoption) if facts.groups else ()
+    has_generation = bool(facts.generation and facts.generation.number)
+    read = filter(None, (in_bucket, *on_groups, *on_instances))
+    found = tuple(
+        each for each in read if in_force(Hold(each.who, each.why, each.since), has_generation=has_generation)
+    )
     return found if found or None not in (facts.hold, facts.groups, facts.machines) else None

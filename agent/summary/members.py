@@ -7,6 +7,8 @@ from collections.abc import Iterator
 from agent.model.advice import Advice, repair, run, terminate
 from agent.model.cluster import MOST_VOTERS, quorum_of
 from agent.model.fleet import InstanceState
+from agent.model.lockout import LockedOut, remedy_for_lockout
+from agent.model.reasons import Reason
 from agent.summary import steps
 from agent.summary.evidence import Evidence
 from agent.summary.steps import AGENTS, BEYOND_REPAIR, GROUP, doctor, if_late, wait
@@ -36,9 +38,23 @@ def of_members(s: Summary, e: Evidence) -> Iterator[Problem]:
         elif row.role is Role.VOTER and (row.behind or 0) >= TOO_FAR_BEHIND:
             catches_up = wait("the leader", f"bring {name} up to date", e.policy, name)
             yield Problem(f"{name} is far behind the leader", entry=_MISSING).advising(catches_up)
-        elif row.etcd is EtcdState.UNKNOWN and row.member is not None:
+        elif row.etcd is EtcdState.UNKNOWN and row.member is not None and not lockouts(e):
             what = f"{s.instance} cannot ask the etcd on {name}"
             yield Problem(what, entry="unknown-ours").advising(*_look_at(row, "compare its TLS settings"))
+
+
+def lockouts(e: Evidence) -> list[LockedOut]:
+    """Return the members' refusals of this agent's login. Plain text beside TLS hides its certificate."""
+    asked = (each for url, each in e.statuses.items() if not e.policy.has_other_scheme(url))
+    return [each for each in asked if isinstance(each, LockedOut)]
+
+
+def of_lockout(s: Summary, e: Evidence) -> Iterator[Problem]:
+    """Yield a refused login, unless this instance's agent alerts it already. It does once all members refuse."""
+    own = (each.activity for each in s.members if each.instance == s.instance)
+    if (refusals := lockouts(e)) and not any(each and each.entry == Reason.LOCKED_OUT for each in own):
+        what = f"etcd's authentication locks the agent on {s.instance} out ({refusals[0].detail})"
+        yield Problem(what, entry=Reason.LOCKED_OUT.value).advising(repair(remedy_for_lockout(e.policy), s.instance))
 
 
 def _look_at(row: Row, and_then: str) -> Advice:

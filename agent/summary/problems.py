@@ -7,6 +7,7 @@ from dataclasses import replace
 from datetime import timedelta
 
 from agent.model.advice import Step, repair, run
+from agent.model.combinations import Feature, clash
 from agent.model.generation import ADOPTED, REWRITTEN
 from agent.model.known import UnknownReason
 from agent.model.risky_flags import RISKS
@@ -15,12 +16,13 @@ from agent.summary import steps
 from agent.summary.evidence import Evidence
 from agent.summary.handover import next_step
 from agent.summary.loss import overdue_after
-from agent.summary.members import lacks_voters, of_agents, of_members, of_size
+from agent.summary.members import lacks_voters, of_agents, of_lockout, of_members, of_size
 from agent.summary.outages import NEEDED_TO
 from agent.summary.quorum import of_quorum
 from agent.summary.tls import failing_connections, tls_warnings
 from agent.summary.values import (
     Activity,
+    AgentState,
     HandoverPhase,
     Health,
     Problem,
@@ -28,7 +30,7 @@ from agent.summary.values import (
 )
 from agent.summary.views import Generation
 from agent.summary.waits import with_ends
-from agent.summary.wording import LABELS, answering, counted, label, since
+from agent.summary.wording import LABELS, answering, counted, duration, label, since
 
 NEARLY_FULL = 0.9
 """The share of its quota above which a database is a problem."""
@@ -48,7 +50,7 @@ def with_verdict(s: Summary, e: Evidence, before: Summary | None) -> Summary:
     """Return the summary with its problems and its verdict. Its health is, so far, only that of the quorum."""
     if s.handover is not None and s.stands_aside:
         return _standing_aside(s, next_step(s.handover))
-    urgent = (*_alerts(s), *failing_connections(e), *of_quorum(s, e), *_outages(s, e))
+    urgent = (*_alerts(s), *of_lockout(s, e), *failing_connections(e), *of_quorum(s, e), *_outages(s, e))
     of_repair, awaited = with_ends((*urgent, *of_members(s, e), *of_size(s, e)), s, e, before)
     others = (*_databases(s, e), *of_agents(s), *_backups(s, e), *tls_warnings(s, e), *_log_archive(s, e), *_aws(s, e))
     notes = (*_holds(s), *_handover(s), *_new_generation(s, e), *_flags(e))
@@ -115,7 +117,8 @@ def _databases(s: Summary, e: Evidence) -> Iterator[Problem]:
         )
         yield Problem("`recover --at` has stopped writes", entry="waiting-hold").advising(ends)
     free = repair(
-        "delete keys and compact, or raise etcd.quota_backend_bytes. `etcd-asg-agent space` shows what fills it"
+        "delete keys and compact, or raise etcd.quota_backend_bytes. "
+        "`etcd-asg-agent snapshot take`, then `etcd-asg-agent space`, shows what fills it"
     )
     full = [r.instance for r in s.members if r.quota_bytes and is_nearly_full(r.db_bytes or 0, r.quota_bytes)]
     largest = _largest_prefix(s, e)
@@ -134,7 +137,9 @@ def _largest_prefix(s: Summary, e: Evidence) -> str:
     found = e.facts.largest_prefix
     if found is None or found.prefix is None or s.at - found.read_at > 2 * SAMPLE_EVERY:
         return ""
-    return f" (largest prefix: {found.prefix} with about {found.percent}% of it)"
+    age = s.at - found.read_at
+    when = f", {duration(age)} ago" if age >= timedelta(minutes=1) else ""
+    return f" (largest prefix: {found.prefix} with about {found.percent}% of it{when})"
 
 
 def _backups(s: Summary, e: Evidence) -> Iterator[Problem]:
@@ -199,6 +204,10 @@ def _flags(e: Evidence) -> Iterator[Problem]:
 
 def _handover(s: Summary) -> Iterator[Problem]:
     if s.handover is not None:
+        older = [each.instance for each in s.members if each.agent is AgentState.OLDER]
+        if older and (pair := clash({Feature.HANDOVER}, {Feature.OLDER_AGENT})):
+            what = f"an older agent runs on {' and '.join(older)}, and {pair.why}"
+            yield Problem(what, entry="waiting-handover", degrades=False).advising(repair(pair.fix, *older))
         yield next_step(s.handover)
 
 

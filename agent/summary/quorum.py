@@ -12,6 +12,7 @@ from agent.model.cluster import MemberStatus, quorum_of
 from agent.model.fleet import InstanceState
 from agent.summary import steps
 from agent.summary.evidence import Evidence
+from agent.summary.members import lockouts
 from agent.summary.steps import AGENTS, GROUP, wait
 from agent.summary.values import AgentState, EtcdState, Health, Problem, Role, Row, Summary, Volume
 from agent.summary.wording import answering, keeps_all_voters
@@ -21,8 +22,8 @@ _HUNG = "waiting-hung-instances"
 
 def of_quorum(s: Summary, e: Evidence) -> Iterator[Problem]:
     """Yield the problems while this instance sees no quorum. The health says whether the members still have one."""
-    if s.no_quorum_since is None:
-        return
+    if s.no_quorum_since is None or (s.health is not Health.NO_QUORUM and lockouts(e)):
+        return  # a lockout is a problem of its own
     if s.health is Health.DEGRADED:
         what = f"{s.instance} cannot reach the members, but they have a quorum"
         yield Problem(what, entry="unknown-unreachable", since=s.no_quorum_since).advising(steps.doctor(s.instance))

@@ -40,6 +40,7 @@ from tests.decide.examples import (
     a_broken_member,
     a_fenced_member,
     a_healthy_three,
+    a_learner,
     a_new_instance,
     a_stopped_member,
     answers,
@@ -231,6 +232,12 @@ class TestACrashingLearner:
         assert failed.after_round().memory.etcd.failed_join is not None
         assert failed.seeing(etcd_version="3.5.37").after_round().memory.etcd.failed_join is None
         assert failed.seeing(head=record(A, generation=2)).after_round().memory.etcd.failed_join is None
+
+    def test_the_failure_outlasts_the_quarantine_until_etcd_runs(self) -> None:
+        crash = after_its_removal(10).memory.etcd.failed_join
+        failed = after_its_removal(10).after_round().remembering(failed_join=crash)
+        assert failed.after_round().action_as(AlertOperator).reason is Reason.JOIN_FAILS
+        assert failed.seeing(process=a_learner().o.process).after_round().memory.etcd.failed_join is None
 
     def test_exits_after_a_removal_are_no_failed_join(self) -> None:
         assert a_crashing_learner().seeing(process=EtcdStopped(0)).after_round().memory.etcd.failed_join is None

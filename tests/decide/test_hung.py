@@ -163,6 +163,9 @@ class TestCountdown:
 
 
 class TestGuards:
+    def test_the_lapsed_tag_of_an_adoption_is_no_hold(self) -> None:
+        assert listing(TWO, B, hold=Hold("a tag", "adopt")).action == BOTH
+
     @for_each(
         by_default=TWO.with_policy(hung_grace=None),
         switched_off_with_kept_volumes=KEPT.with_policy(hung_grace=timedelta(0)),

@@ -174,8 +174,13 @@ class TestTurns:
         task = ReplayArchive(newer, snapshot_name())
         assert task_of(lost(D, newer)) == task
         refused = task_ended(task, Unknown(UnknownReason.OURS, "it needs etcd 3.6"), seconds_ago=0)
-        alert = lost(D, newer).seeing(work=refused).after_round().action_as(AlertOperator)
+        alert = failing_twice(lost(D, newer), refused).action_as(AlertOperator)
         assert alert.reason is Reason.NEWER_SNAPSHOT
+
+
+def failing_twice(example: Example, ended: TaskEnded) -> Example:
+    earlier = replace(ended, at=ended.at - timedelta(seconds=5))
+    return example.seeing(work=earlier).after_round().seeing(work=ended).after_round()
 
 
 class TestFailures:
@@ -184,7 +189,13 @@ class TestFailures:
         assert_waits(lost().seeing(work=failed).after_round(), Blocker.RESCUE, "slow down")
         assert task_of(lost().seeing(work=task_ended(REPLAY, THROTTLED)).after_round()) == REPLAY
         full = replace(failed, trouble=Unknown(UnknownReason.OURS, "no space"))
-        assert lost().seeing(work=full).after_round().action_as(AlertOperator).reason is Reason.RECOVERY_STUCK
+        assert failing_twice(lost(), full).action_as(AlertOperator).reason is Reason.RECOVERY_STUCK
+
+    @pytest.mark.parametrize("earlier_failures", [0, 9])
+    def test_a_killed_etcd_gets_a_retry_whatever_other_tasks_failed_before(self, earlier_failures: int) -> None:
+        killed = task_ended(REPLAY, Unknown(UnknownReason.OURS, "etcd ended (-9)"), seconds_ago=0)
+        before = lost().remembering(failures=earlier_failures, failed_kinds=frozenset({"TakeSnapshot"}))
+        assert_waits(before.seeing(work=killed).after_round(), Blocker.RESCUE, "etcd ended (-9)")
 
     @for_each(
         again_and_again=lost().seeing(work=task_ended(REPLAY, THROTTLED, seconds_ago=0)).remembering(failures=3),

@@ -121,6 +121,8 @@ def test_the_leaders_agent_promotes_a_learner_that_is_left_waiting() -> None:
     assert waiting.seeing(hold=TIMEOUT).action == NoAction()
     assert waiting.remembering(members_since=NOW).action == NoAction()
     assert waiting.seeing(answers=answers(A, B, silent=(C,))).action == NoAction()
+    lapsed = replace(instance(C), hold=Hold("a tag", "adopt"))
+    assert waiting.seeing(fleet=fleet(instance(A), instance(B), lapsed)).action == PromoteMember(MEMBERS[C])
     held = replace(instance(C), hold=Hold("a tag", "a test", NOW))
     for unfit in (held, instance(C, lifecycle="Terminating:Wait")):
         assert waiting.seeing(fleet=fleet(instance(A), instance(B), unfit)).action == NoAction()

@@ -26,6 +26,8 @@ from tests.contracts.etcd_calls import PASSWORD, enable_auth
 from tests.contracts.etcd_cluster import ServerTls, running
 from tests.contracts.tls_material import Authority
 from tests.decide.examples import MEMBERS, OTHER_CLUSTER, TIMEOUT, A, B, C, client, membership, stalled, status, voter
+from tests.simulation.commands import run_command
+from tests.simulation.unmanaged import MixedSim
 
 THREE = membership(voter(A), voter(B), voter(C))
 URLS = [client(each) for each in (A, B, C)]
@@ -149,3 +151,12 @@ def test_real_members_with_tls_and_a_password(tmp_path: Path) -> None:
         assert switch.run(members, None, frozenset(), there.new_leader.name) == Transfer(
             there.new_leader, there.new_leader
         )
+
+
+@pytest.mark.parametrize(("value", "holds"), [("adopt", False), ("maintenance", True)])
+def test_the_lapsed_tag_of_an_adoption_is_no_hold(value: str, holds: bool) -> None:
+    sim = MixedSim(1, old=0)
+    sim.run_until(sim.whole, within=300)
+    sim.hold_tag = value
+    ended = run_command(sim, ("etcd-asg-agent", "switchover"))
+    assert (ended.code, "The hold stays on" in ended.text) == (0, holds)

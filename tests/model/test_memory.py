@@ -9,7 +9,7 @@ from typing import Any
 import pytest
 
 from agent.model import actions
-from agent.model.actions import Action, Decision, Outcome, Result
+from agent.model.actions import Action, Decision, Outcome, Quarantine, Result, StampIdentity
 from agent.model.cluster import Answers
 from agent.model.disk import Data, Disk, EtcdRunning, EtcdStopped, Stage, StartFailure, StartFailureKind
 from agent.model.fleet import InstanceState, Transition
@@ -320,6 +320,12 @@ class TestLocalEtcd:
         assert (etcd.quick_exits, etcd.exited_at, etcd.running_since) == (3, LATER, None)
         assert after(self.running, now=NOW + timedelta(seconds=29)).etcd.quick_exits == 2
         assert after(self.running, now=NOW + timedelta(seconds=30)).etcd.quick_exits == 0
+
+    @pytest.mark.parametrize("action", [Quarantine("broken"), StampIdentity(identity(D), prepare=True)])
+    def test_the_exits_of_one_member_do_not_count_against_the_next(self, action: Action) -> None:
+        etcd = acted(self.crashing.memory, action).etcd
+        assert (etcd.quick_exits, etcd.unexplained_exits) == (0, 0)
+        assert acted(self.crashing.memory, StampIdentity(identity(D))).etcd.quick_exits == 3
 
     def test_an_etcd_that_never_ran_has_not_exited(self) -> None:
         etcd = after(EMPTY, process=EtcdStopped()).etcd

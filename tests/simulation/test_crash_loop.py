@@ -7,7 +7,7 @@ from dataclasses import replace
 
 import pytest
 
-from agent.model.actions import AlertOperator
+from agent.model.actions import AlertOperator, EndDowngrade
 from agent.model.cluster import Alarm, AlarmKind
 from agent.model.disk import Identity, StartFailure, StartFailureKind
 from agent.model.ids import GenerationNumber
@@ -30,6 +30,7 @@ def test_damaged_data_is_replaced_by_a_new_member_and_nothing_is_lost(begin: Beg
     assert sim.kept() >= written
     (kept,) = sim.machines[name].quarantine
     assert kept is not None, "moved, and not deleted"
+    assert sim.agents[name].memory.attempts.last(EndDowngrade) is None, "the old member's exits are no failed join"
 
 
 @pytest.mark.parametrize("seed", SEEDS)

@@ -21,7 +21,7 @@ from agent.model.members import UnmanagedMember
 from agent.model.reasons import Reason
 from agent.summary.document import agent_facts
 from agent.summary.handover import ENTRY
-from agent.summary.values import Health, Summary
+from agent.summary.values import AgentState, Health, Summary
 from agent.telemetry.gauges import SUMMARY_GAUGES, Value
 from agent.telemetry.plain import plain
 from agent.telemetry.runbook import served_page
@@ -237,3 +237,18 @@ def test_a_finished_handover_and_one_of_an_earlier_generation_are_not_stated(pha
 
 def test_an_adopted_generation_is_neither_empty_nor_has_it_initial_members() -> None:
     assert timeline.of_generation(RECORD).text == "generation 1 was created by `adopt`, for a running cluster"
+
+
+def test_the_lapsed_tag_of_an_adoption_holds_no_instance() -> None:
+    scene = Scene(first_rounds=False)
+    scene.listing = replace(scene.listing, instances=tuple(replace(each, hold=TAG) for each in scene.listing.instances))
+    scene.plays(ex.a_healthy_three(B).seeing(fleet=scene.listing, hold=None))
+    assert scene.summary().holds == ()
+
+
+def test_an_older_agent_that_starts_during_a_handover_is_named() -> None:
+    scene = scene_with(entry(Phase.SHARED))
+    scene.states[C] = AgentState.OLDER
+    s = scene.summary()
+    assert f"an older agent runs on {C}" in s.verdict
+    assert s.todo == "Install this version on all instances."

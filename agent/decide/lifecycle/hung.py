@@ -48,6 +48,7 @@ from agent.model.cluster import Membership
 from agent.model.fleet import Fleet, Instance, InstanceState
 from agent.model.generation import GenerationRecord, InitialSlot, Report, fresh_reports
 from agent.model.hazards import AwsSettings, Hazard, found
+from agent.model.hold import in_force
 from agent.model.ids import InstanceId
 from agent.model.known import NOT_ASKED, Unknown, UnknownReason, known_or
 from agent.model.lifecycle import LifecyclePhase, phase_of
@@ -284,7 +285,7 @@ def _dangers_in_listing(fleet: Fleet, holders: Sequence[str], me: InstanceId) ->
         instance = fleet.find(name)
         if instance is None or (instance.group is not None and instance.healthy is not True):
             yield f"{name} has data, and its group does not list it as healthy"
-    yield from (f"{each.id} has a hold tag" for each in fleet.live if each.hold is not None)
+    yield from (f"{each.id} has a hold tag" for each in fleet.live if in_force(each.hold, has_generation=True))
     group = next(each.group for each in fleet.instances if each.id == me)
     staying = [each for each in fleet.live if each.group == group and not each.terminating_or_in_warm_pool]
     wanted = sum(each.desired_capacity for each in fleet.groups if each.name == group and not each.uncounted)

@@ -13,6 +13,7 @@ from agent.model.actions import Decision, NoAction, PromoteMember
 from agent.model.cluster import MOST_VOTERS, Member, Membership, voter_target
 from agent.model.disk import Stage
 from agent.model.fleet import Fleet, FleetDescription
+from agent.model.hold import in_force
 from agent.model.known import Unknown
 from agent.model.lifecycle import TERMINATING_OR_IN_WARM_POOL, phase_of
 from agent.model.memory.local_etcd import STABLE_AFTER
@@ -101,7 +102,8 @@ def promote_waiting_learner(s: Situation) -> Decision | None:
         return None
     if has_enough_voters(membership, fleet) or not may_stand_in(s.memory.cluster.members_since, s.o):
         return None
-    eligible = {str(each.id) for each in fleet.up if each.lifecycle == "InService" and each.hold is None}
+    in_service = (each for each in fleet.up if each.lifecycle == "InService")
+    eligible = {str(each.id) for each in in_service if not in_force(each.hold, has_generation=True)}
     for learner in membership.learners:
         if learner.name in eligible and _has_served_for_long(s, learner) and may_promote(s, learner, membership):
             return do(PromoteMember(learner.id), f"a voter is missing, and the agent of {learner} has not promoted it")

@@ -12,6 +12,7 @@ from collections.abc import Collection, Iterator, Mapping
 from agent.decide.recovery.report import Obstacle, RecoveryReport
 from agent.model.cluster import quorum_of
 from agent.model.generation import Formed
+from agent.model.hold import in_force
 from agent.model.ids import InstanceId
 from agent.model.known import Unknown
 from agent.model.versions import CORRUPTING_VERSIONS, what_to_install
@@ -52,9 +53,8 @@ def following_warnings(facts: RecoveryReport, members: Collection[InstanceId]) -
     if unasked:
         yield f"the agents of {unasked} cannot be asked from here: check in `status` that they run and do not alert"
     tags = [each.hold for each in facts.fleet.groups] + [each.hold for each in facts.fleet.up if each.id in members]
-    for hold in filter(None, tags):
-        if not hold.awaits_adoption:
-            yield f"initial members start only once this tag is removed: {hold}"
+    for hold in in_force(*tags, has_generation=True):
+        yield f"initial members start only once this tag is removed: {hold}"
     if _is_corrupt(facts):
         yield "a CORRUPT alarm can come late: choose a source from before the members' data diverged"
 

@@ -94,7 +94,8 @@ def replay_first(s: Situation, newest: Manifest | None, with_data: Sequence[Repo
     if archived is not None:
         return archiving.await_s3_restore(archived)
     able = _able_to_replay(s, needed, with_data)
-    if no_instance_reads(s, needed) and s.memory.tasks.failures and not s.task_is_due:
+    failed_again = s.memory.tasks.failures and not s.memory.tasks.awaits_retry
+    if no_instance_reads(s, needed) and failed_again and not s.task_is_due:
         install = repair(f"install etcd {needed} or later for the log archive")
         alert = AlertOperator.advising(Reason.NEWER_SNAPSHOT, install, WAY_OUT)
         return do(alert, f"{what}, and was not replayed: {s.task_problem}")

@@ -23,12 +23,14 @@ def describe_progress(work: TaskRunning) -> str:
 def alert_if_stuck(s: Situation, *way_out: Step) -> Decision | None:
     """Alert between retries if this instance lacks something, or the task keeps failing. Otherwise return None.
 
-    `way_out` tells the operator how to do without the data.
+    Every task gets one retry first: a killed etcd looks like a lack of memory. `way_out` tells the operator how to
+    do without the data.
     """
     work = s.o.work
     if not isinstance(work, TaskEnded) or work.trouble is None or isinstance(work.task, RestoreTest):
         return None
-    if work.trouble.why not in TRANSIENT_REASONS and s.memory.tasks.failures < FAILURES_BEFORE_ALERT:
+    tasks = s.memory.tasks
+    if tasks.awaits_retry or (work.trouble.why not in TRANSIENT_REASONS and tasks.failures < FAILURES_BEFORE_ALERT):
         return None
     return stuck(f"the data cannot be saved or restored: {work.trouble.detail}", *way_out)
 

@@ -8,7 +8,7 @@ from datetime import datetime
 
 from agent.model.fleet import Fleet
 from agent.model.hazards import AwsSettings
-from agent.model.hold import Hold
+from agent.model.hold import in_force
 from agent.model.ids import InstanceId
 from agent.model.known import NOT_ASKED, Unknown
 from agent.model.observation import Observation
@@ -35,7 +35,6 @@ class HungMemory:
 
 
 def _is_held(o: Observation) -> bool:
-    """The tag that awaits an adoption has lapsed once there is a cluster."""
     fleet = o.fleet if isinstance(o.fleet, Fleet) else Fleet((), ())
     holds = [o.hold, *(each.hold for each in fleet.groups), *(each.hold for each in fleet.live)]
-    return any(isinstance(each, Hold) and not each.awaits_adoption for each in holds)
+    return bool(in_force(*holds, has_generation=True))

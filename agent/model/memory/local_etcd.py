@@ -5,7 +5,7 @@ from __future__ import annotations
 from dataclasses import dataclass
 from datetime import datetime, timedelta
 
-from agent.model.actions import ReloadEtcd, StartEtcd, StopEtcd
+from agent.model.actions import Action, Quarantine, ReloadEtcd, StampIdentity, StartEtcd, StopEtcd
 from agent.model.certificates import IssuedCertificates
 from agent.model.cluster import Membership, MemberStatus
 from agent.model.copying import replace
@@ -43,7 +43,7 @@ class LocalEtcdMemory:
     version: str = ""  # of the installed binary
     running_since: datetime | None = None
     exited_at: datetime | None = None  # when it was last found to have exited by itself
-    quick_exits: int = 0  # how many times in a row it exited soon after its start
+    quick_exits: int = 0  # how many times in a row it exited soon after its start, on this data
     unexplained_exits: int = 0
     """How many of those exits came after the last start failure or change of version, so that a fix gets a new try."""
     failed_join: FailedJoin | None = None  # until etcd stays up, or another version is installed
@@ -59,11 +59,13 @@ class LocalEtcdMemory:
         new_exits = updated.quick_exits - self.quick_exits
         unexplained = max(0, min(updated.quick_exits, self.unexplained_exits + new_exits))
         explained = isinstance(o.obstacle, StartFailure) or version != self.version
+        stays_up = isinstance(o.process, EtcdRunning) and not updated.quick_exits
+        crash = _failed_join(o) if unexplained >= LEARNER_EXITS else None
         return replace(
             updated,
             version=version,
             unexplained_exits=0 if explained else unexplained,
-            failed_join=None if explained or unexplained < LEARNER_EXITS else _failed_join(o) or self.failed_join,
+            failed_join=None if explained or stays_up else crash or self.failed_join,
             must_reload=self._must_reload(o),
             serving_since=(self.serving_since or o.now) if settled else None,
             unsettled_since=None if settled else self.unsettled_since or o.now,
@@ -77,6 +79,8 @@ class LocalEtcdMemory:
             return replace(updated, running_since=attempt.at)  # it may exit before the next round sees it running
         if isinstance(attempt.action, StopEtcd | ReloadEtcd):
             return replace(updated, running_since=None)  # a deliberate stop does not count as a crash
+        if attempt.done and _begins_anew(attempt.action):
+            return replace(updated, quick_exits=0, unexplained_exits=0)  # they say nothing about the next member
         return updated
 
     def _after_process(self, o: Observation) -> LocalEtcdMemory:
@@ -96,6 +100,11 @@ class LocalEtcdMemory:
         """A reload stays due until the restarted etcd answers, because the next member's agent waits for that."""
         outdated = trusts_outdated_authorities(o)
         return self.must_reload if outdated is None else outdated
+
+
+def _begins_anew(action: Action) -> bool:
+    """Return whether the action sets the data aside, or prepares an empty disk for a new member."""
+    return isinstance(action, Quarantine) or (isinstance(action, StampIdentity) and action.prepare)
 
 
 def trusts_outdated_authorities(o: Observation) -> bool | None:

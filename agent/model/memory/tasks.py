@@ -10,6 +10,7 @@ from agent.model.actions import Compact
 from agent.model.copying import replace
 from agent.model.ids import MemberId
 from agent.model.memory.attempts import Attempt
+from agent.model.names import external_name
 from agent.model.observation import Observation
 from agent.model.work import Defragment, TaskEnded
 
@@ -19,6 +20,8 @@ class TaskMemory:
     """The outcomes of this agent's tasks."""
 
     failures: int = 0  # consecutive failed tasks
+    failed_kinds: frozenset[str] = frozenset()  # of those tasks
+    awaits_retry: bool = False  # the last of them was the first of its kind, so nothing shows that its cause lasts
     ended_at: datetime | None = None  # when the last task ended
     defragmented: Mapping[MemberId, datetime] = field(default_factory=dict)
     """When this agent last tried to defragment each member. Cleared when it compacts."""
@@ -31,8 +34,11 @@ class TaskMemory:
         if ended is None:
             return self
         defragmented = {ended.task.member: ended.at} if isinstance(ended.task, Defragment) else {}
-        failures = 0 if ended.trouble is None else self.failures + 1
-        return TaskMemory(failures, ended.at, {**self.defragmented, **defragmented})
+        updated = TaskMemory(ended_at=ended.at, defragmented={**self.defragmented, **defragmented})
+        if ended.trouble is None:
+            return updated
+        kind, kinds = external_name(ended.task), self.failed_kinds
+        return replace(updated, failures=self.failures + 1, failed_kinds=kinds | {kind}, awaits_retry=kind not in kinds)
 
     def after_attempt(self, attempt: Attempt) -> TaskMemory:
         return replace(self, defragmented={}) if isinstance(attempt.action, Compact) and attempt.done else self

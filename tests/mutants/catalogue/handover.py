@@ -38,7 +38,7 @@ AGENTS = (
         "the-adopt-tag-holds-nothing",
         "The group forms a cluster of its own beside the one that it is to adopt.",
         "test_no_agent_forms_or_joins_a_cluster_before_the_snapshot_is_stored",
-        always("Hold.has_lapsed", "record"),
+        always("in_force", "has_generation"),
         returns("tag_holds", "False"),
     ),
     Mutant(

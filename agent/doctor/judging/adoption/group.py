@@ -9,7 +9,7 @@ from agent.doctor.finding import Finding, failure, ok, unknown, warning
 from agent.doctor.judging.adoption.facts import OldMember, listed
 from agent.model.combinations import Feature, clash
 from agent.model.fleet import Fleet
-from agent.model.hold import HOLD_TAG, UNTIL_ADOPTED, Hold
+from agent.model.hold import HOLD_TAG, UNTIL_ADOPTED, Hold, in_force
 from agent.model.ids import InstanceId
 from agent.model.known import Unknown
 from agent.model.observation import BucketUnsound, BucketVerdict
@@ -54,12 +54,8 @@ def judge(facts: GroupFacts) -> Iterator[Finding]:
 def _hold(facts: GroupFacts) -> Iterator[Finding]:
     """A group with a generation forms no other, so it needs no hold: that is the case after `adopt --back`."""
     check, fleet = "hold", facts.fleet
-    of_cluster = [each for each in (facts.hold, *(group.hold for group in fleet.groups)) if isinstance(each, Hold)]
-    of_instances = [each.hold for each in fleet.up if each.hold is not None]
-    lasting = [
-        *(each for each in of_cluster if each == facts.hold or each.why.strip().lower() != UNTIL_ADOPTED),
-        *of_instances,
-    ]
+    of_cluster = in_force(facts.hold, *(each.hold for each in fleet.groups), has_generation=facts.has_generation)
+    lasting = in_force(*of_cluster, *(each.hold for each in fleet.up), has_generation=True)
     for each in lasting:
         impact = "`adopt` does not release this hold, and waits for the agents that it pauses"
         yield warning(check, str(each), impact, "release it once `adopt` waits for the agents, and not before")
