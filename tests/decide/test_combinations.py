@@ -33,6 +33,7 @@ from tests.decide.examples import (
 )
 from tests.decide.examples import A as LOCAL
 from tests.decide.handover_examples import OWN, Scene, handover
+from tests.decide.kept_examples import an_arrived_volume
 from tests.decide.test_upgrade_plan import V6, V7, cluster
 
 LOCKED_OUT = LoginRefused("Status at http://10.0.0.1:2379: etcdserver: user name is empty").unknown
@@ -143,3 +144,7 @@ def test_a_refusal_that_proves_nothing_is_no_lockout() -> None:
     assert membership_seen(a_healthy_three().seeing(local=status(LOCAL)), http=LOCKED_OUT) != LOCKED_OUT
     changing = a_new_instance().with_policy(client_scheme="https", tls_also="off")
     assert membership_seen(changing, https=SILENT, http=LOCKED_OUT) != LOCKED_OUT
+
+
+def test_a_member_that_has_moved_with_its_volume_names_the_lockout_too() -> None:
+    assert an_arrived_volume().seeing(membership=LOCKED_OUT).action_as(AlertOperator).reason is Reason.LOCKED_OUT

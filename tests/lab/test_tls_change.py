@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import subprocess
 import time
 from concurrent.futures import Future, ThreadPoolExecutor
 from dataclasses import dataclass
@@ -21,7 +22,7 @@ from tests.chaos.certificates import Certificates, issued
 from tests.lab.conftest import MakeLab
 from tests.lab.group import terminate_in_group, wait_gone
 from tests.lab.handing_over import OLD_TIMING, PASSWORD, SETTINGS, Scenes, Security, scenes
-from tests.lab.harness import Write, Writer, alert_of, ready, wait_until
+from tests.lab.harness import Write, Writer, alert_of, ready, summary_of, wait_until
 from tests.lab.losing import PACE, TIMING_UNDER_LOAD, acted, generations, on_machine, terminate_together, wait_formed
 from tests.lab.mixed_fleet import Versions
 from tests.releases import CHECKOUT, Release, each_release
@@ -312,3 +313,22 @@ def test_a_cluster_with_tls_for_clients_and_plain_peers_is_adopted(scenes: Scene
             scene.wait_fleet_alone()
             secure.wait_served_by_all()
         assert_all_kept(lab, lab.tls, secure)
+
+
+@pytest.mark.long
+def test_the_way_back_is_refused_while_the_agents_log_in_by_certificate(make_lab: MakeLab) -> None:
+    version = etcd_versions.of_line("3.6")
+    lab = started(make_lab, CA | {"also": "off"}, size=1, etcd=str(version.etcd))
+    (old,) = lab.instances()
+    assert "refused" not in tls_status(lab)
+    for words in ("user add root --no-password", "user grant-role root root", "auth enable"):
+        command = [str(version.etcdctl), f"--endpoints=http://{old.address}:2379", "--command-timeout=60s"]
+        subprocess.run([*command, *words.split()], check=True, capture_output=True)
+    assert 'refused: tls.mode = "off"' in tls_status(lab)
+
+    new = launch(lab, OFF)
+    wait_until(lambda: "auth disable" in alert_of(new), WITHIN_S, "the alert that names the remedy", every_s=0.3)
+    wait_until(lambda: "authentication" in summary_of(old).get("verdict", ""), WITHIN_S, "the verdict of the member")
+    done = on_machine(lab, old, "auth", "disable", "--yes")
+    assert done.returncode == 0, done.stderr
+    wait_serving(lab, 2)

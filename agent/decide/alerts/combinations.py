@@ -21,7 +21,7 @@ def alert_on_refused_pair(s: Situation) -> Decision | None:
     pair = clash(of_tls(s.policy.tls_mode, s.policy.tls_also), of_handover(s.record, s.handover))
     if pair is None:
         return None
-    hint = f"cancel the instance refresh, and {pair.fix}"
+    hint = f"cancel the instance refresh, and {pair.fix}; new settings need a restart of the agent here"
     return do(AlertOperator(hint, Reason.SETTINGS_DIFFER), f"this instance cannot join: {pair.why}")
 
 

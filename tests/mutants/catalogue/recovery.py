@@ -198,4 +198,10 @@ MUTANTS = (
         "tests/decide/test_stuck_tasks.py",
         returns("alert_if_stuck", "None"),
     ),
+    Mutant(
+        "a-first-failure-alerts",
+        "The operator is paged for a killed etcd, although the retry succeeds seconds later.",
+        "tests/decide/test_replaying.py",
+        replaces("alert_if_stuck", "tasks.awaits_retry", "False"),
+    ),
 )
