@@ -55,7 +55,7 @@ from agent.etcd.files.empty_database import empty_snapshot
 from agent.model.cluster import Membership
 from agent.model.faults import CallError, Refused, Unavailable
 from agent.model.generation import Cause, Exclusion, FiledReport, GenerationRecord, SourceSnapshot
-from agent.model.hold import Hold
+from agent.model.hold import Hold, in_force
 from agent.model.ids import ClientUrl, InstanceId
 from agent.model.known import UnknownReason
 from agent.model.observation import OPERATOR, Me
@@ -377,14 +377,10 @@ def recover(
 
 def _holds(report: RecoveryReport, hold: Hold | None, *, tags_too: bool) -> tuple[str, ...]:
     """Return what keeps the agents from going on. A plan with initial members names the tags itself."""
-    tags = [each.hold for each in report.fleet.groups if tags_too and each.hold]
+    tags = in_force(*(each.hold for each in report.fleet.groups if tags_too), has_generation=report.head is not None)
     return (
         *(() if hold is None else (f"{STARTS_LATER}: the cluster is {hold}",)),
-        *(
-            f"the agents recover only once this tag is removed: {tag}"
-            for tag in tags
-            if not tag.has_lapsed(report.head)
-        ),
+        *(f"the agents recover only once this tag is removed: {tag}" for tag in tags),
     )
 
 
