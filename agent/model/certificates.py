@@ -10,6 +10,9 @@ from __future__ import annotations
 from dataclasses import dataclass
 from datetime import datetime, timedelta
 
+BACKDATE = timedelta(minutes=5)
+"""How far the start of validity is backdated, to allow for clock skew."""
+
 UNKNOWN_AUTHORITY = 0
 """The number for an authority that this instance does not know, or no longer knows."""
 
@@ -46,8 +49,14 @@ class IssuedCertificates:
     names: tuple[str, ...] | None = ()  # the DNS names for clients; None: an older agent did not record them
 
     def is_due_for_renewal(self, now: datetime) -> bool:
-        """Return whether two thirds of the lifetime have passed. The last third allows for outages during renewal."""
-        return now - self.issued_at >= (self.expires_at - self.issued_at) * 2 / 3
+        """Return whether two thirds of the lifetime have passed. The last third allows for outages during renewal.
+
+        Certificates that are not valid yet are due too: the clock was ahead when they were issued.
+        """
+        return self.is_not_valid_yet(now) or now - self.issued_at >= (self.expires_at - self.issued_at) * 2 / 3
+
+    def is_not_valid_yet(self, now: datetime) -> bool:
+        return now < self.issued_at - BACKDATE
 
     def is_nearly_expired(self, now: datetime) -> bool:
         """Return whether at most a tenth of the lifetime is left."""

@@ -14,6 +14,7 @@ from pathlib import Path
 from agent.etcd.channels import TlsFiles, host_and_port
 from agent.host.etcd_authorities import digest_of
 from agent.host.etcd_launch import ServerTls
+from agent.model.certificates import BACKDATE
 from agent.model.disk import EtcdRunning
 from agent.model.faults import Unavailable
 from agent.model.ids import ClientUrl
@@ -22,7 +23,6 @@ from agent.model.shared_settings import is_tls
 from agent.model.tls import Port, Refusal, TlsFileContents
 from agent.tls.files import certificates_in, read_files
 from agent.tls.handshake import read_handshake
-from agent.tls.signing import BACKDATE
 
 
 class HandshakeProbe:

@@ -25,9 +25,9 @@ from cryptography.hazmat.primitives import hashes, serialization
 from cryptography.hazmat.primitives.asymmetric import ec
 from cryptography.x509.oid import ExtendedKeyUsageOID, NameOID
 
+from agent.model.certificates import BACKDATE
+
 AUTHORITY_LIFE = timedelta(days=3650)
-BACKDATE = timedelta(minutes=5)
-"""How far the start of validity is backdated, to allow for clock skew."""
 
 
 @dataclass(frozen=True, slots=True)

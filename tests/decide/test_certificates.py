@@ -208,6 +208,15 @@ def test_the_alert_continues_after_the_certificates_expire(name: InstanceId) -> 
     assert action.reason is Reason.NO_AUTHORITY
 
 
+def test_certificates_from_a_clock_that_was_ahead_are_issued_anew() -> None:
+    def issued_in(minutes: int) -> Example:
+        ahead = timedelta(minutes=minutes)
+        return certified(a_healthy_three(B), issued=issued(B, age=-ahead, left=7 * DAY + ahead))
+
+    assert issued_in(6).rule == "issue-certificates"
+    assert issued_in(4).rule != "issue-certificates"
+
+
 def test_a_missing_authority_does_not_prevent_a_restart() -> None:
     """All certificates of a fleet expire at about the same time."""
     nearly = issued(B, age=6.5 * DAY, left=0.5 * DAY)

@@ -135,6 +135,8 @@ def _why_issue(s: Situation, authorities: Authorities, issued: IssuedCertificate
         return f"its certificates must carry these names: {', '.join(s.policy.certificate_names) or 'none'}"
     if issued.authorities != authorities and not late:
         return f"the authorities have changed: now {authorities}"
+    if issued.is_not_valid_yet(s.o.wall):
+        return f"its certificates are not valid yet: the clock said {issued.issued_at:%FT%XZ} when they were issued"
     if issued.is_due_for_renewal(s.o.wall):
         return f"its certificates expire at {issued.expires_at:%Y-%m-%dT%H:%M:%SZ}"
     return None
