@@ -2,6 +2,9 @@
 
 from __future__ import annotations
 
+from functools import partial
+
+from tests.simulation.machines import Machine
 from tests.simulation.walk import Walk
 
 AUTH_FAULTS = {"spoil_passwords": 2, "lose_tokens_with_the_quorum": 3}
@@ -15,16 +18,21 @@ class AuthFaults(Walk):
         self.sim.auth.is_on = True
         self.met.add(f"agents log in by {'password' if self.sim.auth.by_password else 'certificate'}")
 
-    def end(self) -> None:
-        self.sim.auth.wrong_password.clear()
-        super().end()
+    def mend(self, machine: Machine) -> None:
+        super().mend(machine)
+        self._correct_password(machine)
+
+    def _correct_password(self, machine: Machine) -> None:
+        if machine.wrong_password:
+            machine.wrong_password = False
+            self.sim.tell(f"the password on {machine.id} is corrected")
 
     def spoil_passwords(self) -> None:
         """Put a wrong password on one instance or on all. It shows at the next login, so one process restarts."""
-        names = {each.id for each in self.random.choice(([self.any_machine()], self.machines()))}
-        self.sim.auth.wrong_password |= names
-        self.sim.tell(f"the password is wrong on {', '.join(sorted(names))}")
-        self.for_a_while(lambda: self.sim.auth.wrong_password.difference_update(names))
+        for machine in self.random.choice(([self.any_machine()], self.machines())) if self.sim.auth.by_password else ():
+            machine.wrong_password = True
+            self.sim.tell(f"the password on {machine.id} is wrong")
+            self.for_a_while(partial(self._correct_password, machine))
         self.random.choice((self.kill_agent, self.kill_etcd))()
 
     def lose_tokens_with_the_quorum(self) -> None:

@@ -14,7 +14,6 @@ from datetime import timedelta
 from typing import TYPE_CHECKING
 
 from agent.model.faults import Unavailable
-from agent.model.ids import InstanceId
 from agent.model.known import UnknownReason
 from agent.model.lockout import LoginRefused
 from agent.model.shared_settings import is_tls
@@ -33,7 +32,6 @@ class Auth:
         self.sim = sim
         self.by_password = by_password  # the agents have `auth.user`; otherwise only their certificates
         self.is_on = False
-        self.wrong_password: set[InstanceId] = set()  # in these instances' files
 
     def log_in(self, agent: Agent, server: Machine, url: str, leaderless: UnknownReason = UnknownReason.FAILED) -> None:
         """Raise unless this etcd, which answers, accepts a call of the agent."""
@@ -53,5 +51,5 @@ class Auth:
             raise Unavailable(UnknownReason.FAILED, f"{call}: etcdserver: rpc not supported for learner")
         if server.stuck or self.sim.raft.leader_of(server) is None:
             raise Unavailable(leaderless, f"{call}: etcdserver: request timed out")
-        if is_voter and agent.name in self.wrong_password:
+        if is_voter and agent.machine.wrong_password:
             raise LoginRefused(f"{call}: etcdserver: authentication failed, invalid user ID or password")

@@ -96,7 +96,7 @@ class Tls:
         if not machine.tls.uses("ca"):
             return operators
         if (issued := machine.issued) is None:
-            return None
+            return operators if machine.tls.mode == "files" else None
         until = issued.expires_at
         own = Files(frozenset(issued.authorities.trusted), issued.authorities.issuer, until, until)
         if operators is None:

@@ -84,6 +84,7 @@ class Machine:
     target: Callable[[], str | None] | None = None  # overrides the target state in IMDS
     on_root: bool = False  # etcd's data is on the root volume
     tls: TlsSetting = field(default_factory=TlsSetting)  # of its agent and its etcd
+    wrong_password: bool = False  # in `auth.password_file`
     # ---- the disk
     volume: VolumeId | None = None  # None: the disk ends with the instance
     identity: Identity | None = None

@@ -112,7 +112,9 @@ class Repairs:
 
 def _is_faulty(machine: Machine) -> bool:
     of_disk = machine.hangs or machine.blocked_at is not None or machine.start_failure is not None
-    return of_disk or bool(machine.side or machine.frozen or machine.hung_since or machine.crashing)
+    return of_disk or bool(
+        machine.side or machine.frozen or machine.hung_since or machine.crashing or machine.wrong_password
+    )
 
 
 def _is_unfit(machine: Machine) -> bool:
