@@ -19,6 +19,7 @@ from agent.model.certificates import Authorities, IssuedCertificates
 from agent.model.cluster import Alarm, MemberMetrics, Membership, MemberStatus
 from agent.model.disk import Disk, EtcdProcess, EtcdRunning, Identity, StartFailure
 from agent.model.dns import RecordSet, RecordType
+from agent.model.ebs import EbsVolume
 from agent.model.fleet import Fleet, Group, Instance, Transition
 from agent.model.generation import Claim, Exclusion, FiledReport, Formed, GenerationRecord, Report
 from agent.model.handover import Handover
@@ -217,7 +218,11 @@ class Bucket(Protocol):
 
 
 class VolumeTags(Protocol):
-    """The tags of the cluster's kept volumes. They only show what the ledger says."""
+    """The cluster's kept volumes in EC2. Their tags only show what the ledger says."""
+
+    def known(self, volumes: Sequence[VolumeId]) -> tuple[EbsVolume, ...]:
+        """Return those of the volumes that EC2 lists, whatever their tags."""
+        ...
 
     def show_retired(self, volume: VolumeId, retired: bool) -> None: ...
 

@@ -15,13 +15,15 @@ from agent.decide.forming.never_served import may_begin_empty
 from agent.decide.handover.members import current_handover
 from agent.decide.large_fleet import REPORTS_SKIPPED, is_far_back_in_queue
 from agent.decide.lifecycle.hung import group_awaits_launch
-from agent.decide.polling import keeps_failing, long_without_a_leader, may_be_last_voter, needs_every_status
+from agent.decide.polling import is_due, keeps_failing, long_without_a_leader, may_be_last_voter, needs_every_status
 from agent.decide.records.missing import lacks_own_generation
+from agent.decide.recovery.loss import missing_volumes
 from agent.decide.recovery.revisions import generations_without_snapshot
 from agent.decide.recovery.source import manifest_wanted, unrecorded
 from agent.decide.situation import knows_kept_volumes
 from agent.decide.standing_in import has_unhealthy_member, polls_other_members
 from agent.decide.upgrade.rules import changes_version, meets_v2_data, needs_snapshot_listing
+from agent.decide.volumes.awaited import DESCRIBE_EVERY
 from agent.interfaces import Clients
 from agent.loop.ancestry import with_copies
 from agent.loop.facts import Reads, facts_to_read, with_polled_facts
@@ -84,7 +86,8 @@ def observe(clients: Clients, me: Me, memory: Memory, policy: Policy) -> Observa
     o = with_hold(clients, o) if Reads.HOLD in reads or o.aws_settings != NOT_ASKED else o  # a hold stops the countdown
     o = _with_distrust(clients, _with_authorities(clients, o, reads, policy), policy)
     o = with_peers_tls(clients, o, memory)
-    return _with_volumes(clients, _with_reports(clients, o, reads, memory, policy), reads, memory)
+    o = _with_volumes(clients, _with_reports(clients, o, reads, memory, policy), reads, memory)
+    return _with_awaited_volumes(clients, o, memory, policy)
 
 
 def with_hold(clients: Clients, o: Observation) -> Observation:
@@ -425,6 +428,17 @@ def _with_volumes(clients: Clients, o: Observation, reads: frozenset[Reads], mem
         if head != known_or(o.head, memory.bucket.head):
             return replace(o, head=head)
     return _with_newcomers(clients, replace(o, volumes=ledger))
+
+
+def _with_awaited_volumes(clients: Clients, o: Observation, memory: Memory, policy: Policy) -> Observation:
+    """Add where EC2 has the kept volumes that a recovery waits for. Only the advice depends on it."""
+    awaited = [each.volume for each in missing_volumes(o, memory.bucket.head, policy)]
+    if not awaited or clients.volume_tags is None or not is_due("ebs", DESCRIBE_EVERY, o, memory):
+        return o
+    found = try_read(partial(clients.volume_tags.known, awaited))
+    if isinstance(found, Unknown):
+        return replace(o, ebs=found)
+    return replace(o, ebs={**dict.fromkeys(awaited), **{each.id: each for each in found}})
 
 
 def _with_newcomers(clients: Clients, o: Observation) -> Observation:

@@ -19,12 +19,13 @@ from agent.model.certificates import Authorities, IssuedCertificates
 from agent.model.cluster import Alarm, Answers, MemberMetrics, Membership, MemberStatus
 from agent.model.disk import Data, Disk, EtcdProcess, EtcdRunning, Stage, StartFailure
 from agent.model.dns import RecordSet
+from agent.model.ebs import EbsVolume
 from agent.model.fleet import Fleet
 from agent.model.generation import Claim, Exclusion, FiledReport, Formed, GenerationRecord
 from agent.model.handover import Handover
 from agent.model.hazards import AwsSettings
 from agent.model.hold import Hold
-from agent.model.ids import ClientUrl, ClusterId, InstanceId, MemberId, Nonce, PeerUrl
+from agent.model.ids import ClientUrl, ClusterId, InstanceId, MemberId, Nonce, PeerUrl, VolumeId
 from agent.model.kept import Ledger
 from agent.model.known import NOT_ASKED, Unknown, UnknownReason
 from agent.model.lifecycle import IN_WARM_POOL, phase_of
@@ -122,6 +123,8 @@ class Observation:
     """The initial members that have a claim. Read for a proof of loss, until a generation that began empty forms."""
     exclusions: tuple[Exclusion, ...] | Unknown = _from("s3")  # in the newest generation
     volumes: Ledger | Unknown = _from("s3", keeps_schedule=True)  # the last entry of each kept volume
+    ebs: Mapping[VolumeId, EbsVolume | None] | Unknown = _from("ec2", keeps_schedule=True)
+    """The kept volumes that a recovery waits for, as EC2 describes them. None: it has no such volume."""
     snapshots: tuple[ListedSnapshot, ...] | Unknown = _from("s3")  # oldest first
     earlier_records: tuple[GenerationRecord, ...] | Unknown = _from("s3")  # of older generations without a snapshot
     manifest: Manifest | Unknown | None = _from("s3")  # of the newest snapshot that `head` could be restored from

@@ -82,7 +82,7 @@ def _alerts(s: Summary) -> Iterator[Problem]:
     for row in s.members:
         if row.activity is not None and row.activity.hint is not None:
             alerting.setdefault(row.activity, []).append(row.instance)
-    for alert, names in alerting.items():
+    for alert, names in sorted(alerting.items(), key=lambda each: not each[0].advice):  # an older agent has no steps
         what = f"{' and '.join(names)} {'needs' if len(names) == 1 else 'need'} an operator: {alert.because}"
         yield Problem(what, entry=alert.entry).advising(*alert.advice or [repair(alert.hint or "", *names)])
 

@@ -7,9 +7,11 @@ from dataclasses import replace
 from datetime import datetime
 
 from agent.decide.lifecycle.hung import GRACE_WITH_KEPT_VOLUMES
+from agent.decide.volumes.awaited import exclusion_if_gone
 from agent.model.advice import Advice, repair, run, terminate
 from agent.model.cluster import MemberStatus, quorum_of
 from agent.model.fleet import InstanceState
+from agent.model.reasons import Reason
 from agent.summary import steps
 from agent.summary.evidence import Evidence
 from agent.summary.members import lockouts
@@ -48,10 +50,9 @@ def _without_quorum(s: Summary, e: Evidence, lost_at: datetime) -> Iterator[Prob
         )
         return
     awaited = _awaited_volumes(s, e)
-    if awaited:
-        named = " and ".join(f"{each.volume} in {each.zone}" for each in awaited)
-        what = f"the recovery waits for {named}; no leader"
-        yield Problem(what, entry="waiting-volume", since=lost_at).advising(*_advice_on_volumes(s, e, awaited))
+    is_alerted = any(each.activity.entry == Reason.VOLUME_MISSING and each.activity.advice for each in e.views)
+    if awaited and not is_alerted:
+        yield _of_volumes(e, awaited, lost_at)
     if not awaited or _missing(s, e):
         yield _why_no_leader(s, e, lost_at)
 
@@ -88,18 +89,16 @@ def _awaited_volumes(s: Summary, e: Evidence) -> list[Volume]:
     return [each for each in away if not proofs or any(each.volume in proof.volumes for proof in proofs)]
 
 
-def _advice_on_volumes(s: Summary, e: Evidence, awaited: Sequence[Volume]) -> Advice:
-    """An instance takes a volume only at its boot, so one that has another is in the way, unless a third one boots."""
-    in_ledger = {each.volume for each in s.volumes.listed} if s.volumes else set()
-    non_members = [each for each in s.members if not each.member and not each.terminating]
-    zones = {each.zone for each in awaited} - {each.zone for each in non_members if each.volume is None}
-    in_the_way = next((each for each in non_members if each.zone in zones and each.volume not in in_ledger), None)
-    first = wait(GROUP, "launch an instance for each volume, and the agents then recover", e.policy)
-    if in_the_way is not None:
-        first = terminate(in_the_way.instance, effect="it has another volume, and its replacement takes the right one")
-    gone = awaited[0].volume if len(awaited) == 1 else "VOLUME"
-    exclude = f"etcd-asg-agent recover --exclude {gone}"
-    return first, run(exclude, only_if="one is gone for good", may_lose_writes=True)
+def _of_volumes(e: Evidence, awaited: Sequence[Volume], lost_at: datetime) -> Problem:
+    """Return the steps that an agent has found for the volumes, this one first, or else a wait for the group."""
+    proofs = (each.recovery for each in sorted(e.views, key=lambda each: each.instance != e.instance))
+    found = next((each for each in proofs if each is not None and each.advice), None)
+    places = [f"{each.volume} in {each.zone}" for each in awaited] if found is None else found.places
+    problem = Problem(f"the recovery waits for {', '.join(places)}; no leader", entry="waiting-volume", since=lost_at)
+    if found is not None:
+        return problem.advising(*found.advice)
+    launches = wait(GROUP, "launch an instance for each volume, and the agents then recover", e.policy)
+    return problem.advising(launches, exclusion_if_gone([each.volume for each in awaited]))
 
 
 def _missing(s: Summary, e: Evidence) -> list[Row]:

@@ -13,6 +13,7 @@ from agent.decide.recovery.source import unrecorded
 from agent.decide.recovery.way_out import way_out
 from agent.decide.upkeep.certificates import other_minor_installed, why_restart_would_fail
 from agent.decide.upkeep.snapshots import newest_snapshot
+from agent.decide.volumes.awaited import awaited_volumes
 from agent.model.actions import AlertOperator, Decision
 from agent.model.cluster import Member, Membership, quorum_of, voter_target
 from agent.model.disk import Disk
@@ -200,12 +201,15 @@ def _recovery(proof: Lost | NotProven, round_: Round, policy: Policy) -> Recover
         return Recovery(proven_lost=True)
     names = {each.who.split()[0] for each in proof.blockers if each.who.startswith("i-")}  # a member adds its ID
     volumes = [each.volume for each in missing_volumes(round_.observation, round_.memory.bucket.head, policy)]
+    awaited = awaited_volumes(round_.observation, round_.memory, policy)
     return Recovery(
         False,
         way_out=way_out(proof, round_.observation, policy),
         awaits_unmanaged=UNMANAGED not in excluded_ids(known_or(round_.observation.exclusions, ()), round_.observation),
         waits_for=tuple(sorted(names)[:MAX_INSTANCES]),
         volumes=tuple(volumes[:MAX_INSTANCES]),
+        places=awaited.places[:MAX_INSTANCES],
+        advice=awaited.advice,
     )
 
 

@@ -146,6 +146,8 @@ class Recovery:
     awaits_unmanaged: bool = True  # False: any members without an agent are excluded
     waits_for: tuple[str, ...] = ()  # the instances that block the proof
     volumes: tuple[str, ...] = ()  # the kept volumes that block it
+    places: tuple[str, ...] = ()  # where they are, in words
+    advice: Advice = ()  # what brings them back; none: the group is expected to
 
 
 @dataclass(frozen=True, slots=True)

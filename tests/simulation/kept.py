@@ -9,20 +9,23 @@ and the disks of terminated instances count as surviving. In addition:
 
 from __future__ import annotations
 
+from collections.abc import Sequence
 from copy import copy
 from dataclasses import replace
 from typing import Any
 
 from agent.decide.attaching import UNHEALTHY_HOOK_WAIT
 from agent.model.cluster import Member
+from agent.model.ebs import Attachment, EbsVolume, Owner, VolumeSize, VolumeState
 from agent.model.fleet import InstanceState
 from agent.model.generation import GenerationRecord
 from agent.model.ids import InstanceId, MemberId, VolumeId
 from agent.model.kept import VolumeEntry, entry_of
 from tests.simulation.fake_bucket import ledger
+from tests.simulation.fake_services import Fake
 from tests.simulation.fake_tls import SimAgents
 from tests.simulation.logs import DataDir, Lineage
-from tests.simulation.machines import Broken, Machine
+from tests.simulation.machines import START, Broken, Machine
 from tests.simulation.promises import Promises
 from tests.simulation.sim import Sim
 from tests.simulation.unmanaged import MixedPromises, MixedSim
@@ -58,6 +61,8 @@ class KeptSim(Sim):
         elif name not in self.handed_over:
             super()._new_agent(name, after)
             self.agents[name].clients = replace(self.agents[name].clients, agents=SimAgents(self))
+            volumes = SimVolumes(self.agents[name])
+            self.agents[name].clients = replace(self.agents[name].clients, volume_tags=volumes)
 
     def _emptiest_zone(self, new: Machine) -> str:
         staying = [each for each in self.machines.values() if each is not new and each.group and not each.ending]
@@ -72,7 +77,7 @@ class KeptSim(Sim):
             self.complete_hook(machine.id)
             return
         wanted = [each for each in sorted(self.machine_of) if self._is_wanted(each, machine.zone)]
-        free = [each for each in wanted if self._is_free(each)]
+        free = [each for each in wanted if self.is_free(each)]
         soon = [each for each in wanted if self._is_about_to_be_free(each)]
         owners = [self.machine_of[each] for each in soon]
         patience = VOLUME_WAIT + UNHEALTHY_HOOK_WAIT.total_seconds() * any(o.exists and o.unhealthy for o in owners)
@@ -99,7 +104,7 @@ class KeptSim(Sim):
             volume in self.provided if entry is None else not entry.retired
         )
 
-    def _is_free(self, volume: VolumeId) -> bool:
+    def is_free(self, volume: VolumeId) -> bool:
         owner = self.machine_of[volume]
         return volume not in self.stuck and (not owner.exists or owner.id in self.handed_over)
 
@@ -154,6 +159,26 @@ class KeptSim(Sim):
         self.machine_of[snapshot.volume] = snapshot
         self.provided.add(snapshot.volume)
         return snapshot.volume
+
+
+class SimVolumes(Fake):
+    """One agent's view of the kept volumes in EC2."""
+
+    name = "ec2"
+    sim: KeptSim
+
+    def known(self, volumes: Sequence[VolumeId]) -> tuple[EbsVolume, ...]:
+        self.read()
+        return tuple(self._described(each) for each in volumes if each in self.sim.machine_of)
+
+    def _described(self, volume: VolumeId) -> EbsVolume:
+        owner = self.sim.machine_of[volume]
+        attached = () if self.sim.is_free(volume) else (Attachment(owner.id, "/dev/sdf"),)
+        state = VolumeState.IN_USE if attached else VolumeState.AVAILABLE
+        return EbsVolume(volume, owner.zone, state, VolumeSize("gp3", 20), START, Owner("prod", "acme").tags, attached)
+
+    def show_retired(self, volume: VolumeId, retired: bool) -> None:
+        """No tags are modelled."""
 
 
 class KeptPromises(Promises):

@@ -6,6 +6,9 @@ from concurrent.futures import Future
 from typing import TYPE_CHECKING
 
 from agent.daemon.summariser import Summariser, Witnesses
+from agent.decide.recovery.loss import Lost, NotProven
+from agent.model.cluster import Membership
+from agent.model.generation import GenerationRecord
 from agent.model.round import Round
 from agent.summary.values import AgentState, Summary
 from agent.summary.views import AgentAnswer
@@ -20,9 +23,15 @@ class Status:
     def __init__(self, agent: Agent) -> None:
         self.agent = agent
         self.summariser = Summariser(agent.policy, lambda: AgentState.RUNNING)
+        self.proof: Lost | NotProven | None = None
+        self.head: GenerationRecord | None = None
 
     def note(self, round_: Round) -> None:
-        self.summariser.note(round_, judge(round_, self.agent.policy))
+        """The last proof stands until there is a new one or a quorum answers, as in the daemon's reporter."""
+        proof, head = judge(round_, self.agent.policy), round_.memory.bucket.head
+        if proof is not None or head != self.head or isinstance(round_.observation.membership, Membership):
+            self.proof, self.head = proof, head
+        self.summariser.note(round_, self.proof)
 
     def refresh(self) -> Summary | None:
         clients = self.agent.clients

@@ -206,8 +206,10 @@ def test_a_lost_quorum_names_the_volume_that_it_waits_for() -> None:
 
 
 def test_an_instance_with_another_volume_is_in_the_way() -> None:
-    s = without_quorum(ex.a_lost_three(E).seeing(disk=Disk(None, Data.ABSENT, volume=VOLUMES[E])))
-    assert s.todo.startswith("Terminate i-e: it has another volume, and its replacement takes the right one.")
+    empty = Report(E, ex.me(E).peer_url, "boot", ReportedData.NONE, volume=VOLUMES[E])
+    in_the_way = ex.a_lost_three(E).seeing(disk=Disk(None, Data.ABSENT, volume=VOLUMES[E]))
+    s = without_quorum(in_the_way, reports=ex.fresh(SURVIVOR, kept.parked_report(B, D), empty))
+    assert s.todo.startswith("Terminate i-e: it has no data, and its replacement takes vol-0000000c.")
 
 
 def test_an_excluded_volume_is_not_awaited() -> None:

@@ -9,10 +9,10 @@ from __future__ import annotations
 import re
 
 from agent.decide.records.missing import MISSING_RECORDS_ADVICE, lacks_own_generation, why_not_to_start
-from agent.decide.recovery.loss import missing_volumes
 from agent.decide.situation import Situation, do
+from agent.decide.volumes.awaited import awaited_volumes, is_overdue
 from agent.model.actions import AlertOperator, Decision
-from agent.model.advice import Advice, launch, repair, run
+from agent.model.advice import Advice, repair, run
 from agent.model.cluster import MemberStatus
 from agent.model.disk import Stage
 from agent.model.generation import GenerationRecord
@@ -49,17 +49,13 @@ def alert_if_it_blocks_recovery(s: Situation) -> Decision | None:
 
 
 def _alert_on_missing_volumes(s: Situation) -> Decision | None:
-    waited = s.o.now - (s.memory.cluster.no_quorum_since or s.o.now)
-    fleet = s.memory.ec2.known_fleet
-    running = {each.id for each in fleet.up} if fleet else set()  # a member with a quorum writes no report
-    missing = [each for each in missing_volumes(s.o, s.record, s.policy) if each.instance not in running]
-    if not missing or waited < s.policy.volume_wait:
+    found = awaited_volumes(s.o, s.memory, s.policy)
+    if not found.advice or not is_overdue(s.o, s.memory, s.policy):
         return None
-    names = ", ".join(f"{each.volume} in {each.zone}" for each in missing)
-    command = f"etcd-asg-agent recover {' '.join(f'--exclude {each.volume}' for each in missing)}"
-    give_up = run(command, only_if="the volumes are gone for good", may_lose_writes=True)
-    alert = AlertOperator.advising(Reason.VOLUME_MISSING, *(launch(each.zone) for each in missing), give_up)
-    return do(alert, f"no quorum answers, and no instance reports {names}")
+    silent = [repair(f"bring back {each} and its agent", each) for each in found.silent]
+    steps = sorted((*found.advice, *silent), key=lambda each: bool(each.only_if))
+    why = f"no quorum answers, and the recovery waits for {', '.join(found.places)}"
+    return do(AlertOperator.advising(Reason.VOLUME_MISSING, *steps), why)
 
 
 def alert_if_invalid(*documents: object, advice: Advice = INVALID_OBJECT_ADVICE) -> Decision | None:

@@ -7,11 +7,12 @@ from dataclasses import dataclass, field
 from datetime import datetime
 
 from agent.model.copying import replace
+from agent.model.ebs import EbsVolume
 from agent.model.expected import Expected, after_a_listing, after_reports
 from agent.model.fleet import TERMINATED_LISTED_FOR
 from agent.model.generation import GenerationRecord
-from agent.model.ids import GenerationNumber, InstanceId
-from agent.model.known import Unknown
+from agent.model.ids import GenerationNumber, InstanceId, VolumeId
+from agent.model.known import NOT_ASKED, Unknown, known_or
 from agent.model.memory.bucket import BucketMemory
 from agent.model.memory.ec2 import Ec2Memory
 from agent.model.observation import Observation
@@ -40,11 +41,14 @@ class RecoveryMemory:
     replay: TaskEnded | None = None  # this agent's last replay of the log archive that succeeded or failed for good
     rescue_trouble: str = ""
     """Why this disk's raft log can never be rescued. It is included in reports until the next generation."""
+    ebs: Mapping[VolumeId, EbsVolume | None] = field(default_factory=dict)  # EC2's last answer, unless a read failed
 
     def after(
         self, o: Observation, bucket: BucketMemory, manifest: Manifest | None, ended: TaskEnded | None
     ) -> RecoveryMemory:
         updated = self._after_task(ended)
+        if o.ebs != NOT_ASKED:
+            updated = replace(updated, ebs=known_or(o.ebs, {}))
         if not isinstance(o.membership, Unknown) or o.leader_seen is True:
             return replace(updated, leaderless_since=None, named_since={}, proven_lost=None, proven_lost_at=None)
         is_unknown = isinstance(o.leader_seen, Unknown) or isinstance(o.process, Unknown)
