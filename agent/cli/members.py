@@ -29,6 +29,9 @@ DESCRIPTION = """Reads the member list through a quorum and asks each member for
 answer is shown as silent, which does not mean that it is dead. Without a quorum, it shows the last known list with its
 source, and exits with code 1."""
 
+TITLES = {"db_mb": "database (MB)"}
+"""The columns whose title is not their name in JSON."""
+
 
 def add_arguments(parser: argparse.ArgumentParser) -> None:
     parser.description = DESCRIPTION
@@ -50,11 +53,11 @@ def show_members(args: argparse.Namespace) -> int:
         return 0
     last = last_known_members(_with_local_lists(wired, o))
     if last is None:
-        raise Unavailable(found.why, f"no quorum answers, so the member list is unknown: {found}")
+        raise Unavailable(found.why, f"no quorum answers, so the member list is unknown: {found.cause}")
     hosts = {each.id: urlsplit(url).hostname for each in last.members for url in each.peer_urls[:1]}
     urls = {id_: wired.policy.client_url(host) for id_, host in hosts.items() if host}
     _print(last.cluster_id, last.source, _rows(wired, last.members, urls, handover), confirmed=False, as_json=args.json)
-    raise Unavailable(found.why, f"no quorum answers, so this list may be outdated ({found.detail}); see `status`")
+    raise Unavailable(found.why, f"no quorum answers, so this list may be outdated ({found.cause}); see `status`")
 
 
 def _with_local_lists(wired: Wired, o: Observation) -> Observation:
@@ -112,5 +115,6 @@ def _print(
     how = "read through" if confirmed else "NO QUORUM: last known list, from"
     heading = one_line(f"cluster {cluster or 'unknown'}, {how} {source}")
     columns = [each for each in rows[0] if each != "unmanaged"]
+    titles = [TITLES.get(each, each) for each in columns]
     shown = (row | {"state": f"{row['state']}, unmanaged"} if row["unmanaged"] else row for row in rows)
-    print(heading, *table([columns, *([row[each] for each in columns] for row in shown)]), sep="\n", flush=True)
+    print(heading, *table([titles, *([row[each] for each in columns] for row in shown)]), sep="\n", flush=True)

@@ -15,6 +15,7 @@ from agent.decide import decide
 from agent.decide.holding import current_hold
 from agent.loop.facts import Reads
 from agent.loop.rounds import plan
+from agent.model import plain_names
 from agent.model.actions import Action, AlertOperator
 from agent.model.generation import GenerationRecord
 from agent.model.hold import Hold
@@ -27,7 +28,7 @@ from agent.model.policy import Policy
 from agent.model.round import Round
 from agent.safety.checks import failed_checks, rejected
 from agent.summary.combining import summarise
-from agent.summary.document import reasons
+from agent.summary.document import reasons, unknown_facts
 from agent.summary.evidence import Evidence
 from agent.summary.rounds import Roster, facts_of, view_of
 from agent.summary.values import AgentState, Volumes
@@ -35,7 +36,7 @@ from agent.summary.views import AgentAnswer
 from agent.summary.wording import volume_lines
 from agent.system.layout import labelled
 from agent.telemetry import describe
-from agent.telemetry.plain import plain, without_secrets
+from agent.telemetry.plain import plain
 from agent.telemetry.recovery import judge, report_line, verdict
 
 A_DAY = timedelta(days=1)
@@ -48,7 +49,7 @@ safety checks, and the facts that could not be read. It changes nothing, so it i
 def add_arguments(parser: argparse.ArgumentParser) -> None:
     parser.description = DESCRIPTION
     parser.add_argument(
-        "-v", "--verbose", action="store_true", help="also print the evidence: every fact that was read"
+        "-v", "--verbose", action="store_true", help="also print the evidence: the rule, and every fact that was read"
     )
     add_settings_arguments(parser)
     parser.add_argument("--json", action="store_true", help="print JSON")
@@ -71,7 +72,7 @@ def show_plan(args: argparse.Namespace) -> int:
 def plan_lines(planned: Round, policy: Policy, *, verbose: bool) -> Iterator[str]:
     """Yield the decision and its reason, then the failed reads, and with `verbose` the whole observation."""
     o = planned.observation
-    yield from labelled("decision", [f"{external_name(planned.decided.action)} (rule {planned.decided.rule})"])
+    yield from labelled("decision", [plain_names.activity(external_name(planned.decided.action))])
     judged = judge(planned, policy)
     recovery = None if judged is None else verdict(judged)
     for label, lines in reasons(planned.decided.because, recovery):
@@ -83,13 +84,14 @@ def plan_lines(planned: Round, policy: Policy, *, verbose: bool) -> Iterator[str
     yield from labelled("HELD", [str(hold)] if isinstance(hold, Hold) else [])
     volumes = kept_volumes(planned, policy)
     yield from labelled("volumes", [] if volumes is None else [each.text for each in volume_lines(volumes, o.wall)])
-    failed = o.failed_reads().items()
-    yield from labelled("unknown", [without_secrets(f"{name}: {each.why} {each.detail}") for name, each in failed])
+    evidence = describe.evidence(o)
+    yield from labelled("unknown", unknown_facts(evidence, recovery))
     if not verbose:
         yield from labelled("evidence", ["add -v to see every fact that was read"])
         return
     yield ""
-    for name, value in describe.evidence(o).items():
+    yield from labelled("rule", [planned.decided.rule])
+    for name, value in evidence.items():
         yield from labelled(name, _evidence_lines(o, name, value, policy))
 
 

@@ -21,6 +21,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
+from agent.model import plain_names
 from agent.model.actions import (
     Decision,
     NoAction,
@@ -94,6 +95,8 @@ def first_allowed(hold: Hold | Unknown, decisions: Iterator[Decision], disk: Dis
     allowed = next(each for each in decisions if not each.action.is_held_back(disk))
     if not isinstance(allowed.action, NoAction | Wait):
         return allowed
-    reason = f"the cluster may be on hold: that could not be read yet ({hold})" if isinstance(hold, Unknown) else hold
-    suspended = f"{external_name(first.action)} (rule {first.rule}: {first.because})"
+    reason = (
+        f"the cluster may be on hold: that could not be read yet ({hold.cause})" if isinstance(hold, Unknown) else hold
+    )
+    suspended = f"{plain_names.activity(external_name(first.action))}, because {first.because}"
     return Decision(Wait(Blocker.HOLD), f"{reason}; held back: {suspended}", rule=HOLD)

@@ -39,7 +39,32 @@ class Unknown:
         raise TypeError(message)
 
     def __str__(self) -> str:
-        return f"unknown ({self.why}{': ' + self.detail if self.detail else ''})"
+        return f"unknown ({self.cause})"
+
+    @property
+    def cause(self) -> str:
+        return cause_in_words(self.why, self.detail)
+
+
+_CAUSES: dict[str, str] = {
+    UnknownReason.NOT_ASKED: "not read in this round",
+    UnknownReason.TIMEOUT: "timed out",
+    UnknownReason.UNREACHABLE: "no connection",
+    UnknownReason.THROTTLED: "throttled",
+    UnknownReason.FAILED: "the request failed",
+    UnknownReason.DENIED: "access denied",
+    UnknownReason.OURS: "a fault on this instance",
+    UnknownReason.UNAUTHENTICATED: "etcd checks no password without a leader",
+    UnknownReason.MALFORMED: "an invalid answer",
+}
+
+
+def cause_in_words(why: str, detail: str) -> str:
+    """Return why a read failed, for an operator. Some details only name the call, so their reason precedes them."""
+    words = _CAUSES.get(why, why)
+    if detail and why in (UnknownReason.TIMEOUT, UnknownReason.THROTTLED, UnknownReason.DENIED):
+        return f"{words}: {detail}"
+    return detail or words
 
 
 NOT_ASKED = Unknown(UnknownReason.NOT_ASKED)

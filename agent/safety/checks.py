@@ -287,7 +287,7 @@ def _preserves_state(action: Action, o: Observation) -> bool:
 
 def rejected(decision: Decision, failures: tuple[str, ...]) -> Decision:
     """Return the wait that replaces a decision with failed checks."""
-    because = f"rejected by a safety check ({decision.rule}: {decision.because}): {'; '.join(failures)}"
+    because = f"rejected by a safety check ({decision.because}): {'; '.join(failures)}"
     return replace(decision, action=Wait(Blocker.SAFETY_CHECK), because=because)
 
 

@@ -77,7 +77,9 @@ def of_generation(head: Generation | None) -> Iterator[Change]:
 def of_handover(last: LastHandover | None) -> Iterator[Change]:
     if last is not None and (entry := last.entry) is not None:
         yield Change(
-            entry.at, "handover", f"`{entry.direction.value}` by {entry.by} reached the phase {entry.phase.value}"
+            entry.at,
+            "handover",
+            f"`{entry.direction.value}` by {entry.by} reached the phase {entry.phase.replace('-', ' ')}",
         )
 
 
@@ -162,7 +164,8 @@ def _of_agent(was: Row, row: Row) -> Iterator[tuple[str, str]]:
         yield "agent", f"the agent on {name} runs again"
     alert = _alert(row)
     if was.activity is not None and row.activity is not None and alert != _alert(was):
-        yield "alert", f"{name} needs an operator: {alert}" if alert else f"{name} no longer needs an operator"
+        needs = f"needs an operator: see `etcd-asg-agent runbook {alert}`" if alert else "no longer needs an operator"
+        yield "alert", f"{name} {needs}"
 
 
 def _alert(row: Row) -> str | None:

@@ -10,7 +10,8 @@ from typing import Any
 
 import msgspec
 
-from agent.model.known import UnknownReason
+from agent.model import plain_names
+from agent.model.known import UnknownReason, cause_in_words
 from agent.summary.values import HandoverPhase, Summary
 
 
@@ -46,35 +47,43 @@ def _agent_facts(status: Mapping[str, Any]) -> Iterator[tuple[str, list[str]]]:
     yield "instance", [status.get("instance", "unknown")]
     if "who" in hold and not status.get("summary"):
         yield "HELD", [f"by {hold['who']}: {hold['why'] or 'no reason given'}"]
-    yield from _decision(status, recovery)
+    yield from _decision(status, recovery, summary)
     if recovery and recovery.get("since") and not status.get("summary"):
         yield "no quorum since", [recovery["since"]]
     yield "work", _running_task(observation)
     yield "etcd version", list(status.get("version_notes") or ())
     if summary is None or summary.phase is not HandoverPhase.HANDED_OVER:
         yield from _hazards(status.get("hazards") or {})
-    yield "unknown", _unknown_facts(observation)
+    yield "unknown", unknown_facts(observation, recovery)
 
 
-def _decision(status: Mapping[str, Any], recovery: Mapping[str, Any] | None) -> Iterator[tuple[str, list[str]]]:
-    """Yield the last decision, its reasons, and any advice for an operator."""
+def _decision(
+    status: Mapping[str, Any], recovery: Mapping[str, Any] | None, summary: Summary | None
+) -> Iterator[tuple[str, list[str]]]:
+    """Yield the last decision, its reasons, and any advice for an operator that the problems do not give already."""
     decision = status.get("decision") or {}
-    yield "decision", [f"{decision.get('action', 'none yet')} (rule {decision.get('rule', '-')})"]
+    yield "decision", [plain_names.activity(decision.get("action", "none yet"))]
     waiting = f"waiting {status['waiting']}" if "waiting" in status else "-"
-    yield from reasons(decision.get("because", waiting), recovery)
-    hint = (decision.get("details") or {}).get("hint")
-    yield "what to do", [hint] if hint else []
+    because, hint = decision.get("because", waiting), (decision.get("details") or {}).get("hint")
+    is_said = bool(hint and summary and any(each.what.endswith(because) for each in summary.problems))
+    yield from (each for each in reasons(because, recovery) if not is_said or each[0] != "because")
+    yield "what to do", [hint] if hint and not is_said else []
     yield "runbook", [decision["runbook"]] if decision.get("runbook") else []
 
 
 def _running_task(observation: Mapping[str, Any]) -> list[str]:
     work = observation.get("work") or {}
-    return [f"{work['task']}, {work['bytes_done'] / 1e6:.0f} MB so far"] if work.get("state") == "working" else []
+    if work.get("state") != "working":
+        return []
+    return [f"{plain_names.activity(work['task'])}, {work['bytes_done'] / 1e6:.0f} MB so far"]
 
 
-def _unknown_facts(observation: Mapping[str, Any]) -> list[str]:
+def unknown_facts(observation: Mapping[str, Any], recovery: Mapping[str, Any] | None) -> list[str]:
+    """Return a line for each failed read, unless it has one among the blockers of the recovery."""
+    blockers = {each["who"] for each in recovery["blockers"]} if recovery else set()
     unknown = {name: v["unknown"] for name, v in observation.items() if isinstance(v, dict) and "unknown" in v}
-    return [f"{name}: {each['why']}, {each['detail']}".rstrip(", ") for name, each in unknown.items()]
+    causes = {plain_names.fact(name): cause_in_words(each["why"], each["detail"]) for name, each in unknown.items()}
+    return [f"{fact}: {cause}" for fact, cause in causes.items() if fact not in blockers]
 
 
 def reasons(because: str, recovery: Mapping[str, Any] | None) -> Iterator[tuple[str, list[str]]]:
@@ -92,5 +101,5 @@ def _hazards(hazards: Mapping[str, Any]) -> Iterator[tuple[str, list[str]]]:
     unread = dict[str, list[str]]()
     for what, why in (hazards.get("unknown") or {}).items():
         if why["why"] != UnknownReason.NOT_ASKED:
-            unread.setdefault(why["detail"] or why["why"], []).append(what)
+            unread.setdefault(why["detail"] or cause_in_words(why["why"], ""), []).append(what)
     yield "hazards unknown", [f"{', '.join(what)}: {why}" for why, what in unread.items()]

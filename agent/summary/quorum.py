@@ -140,8 +140,8 @@ def _advice_without_quorum(s: Summary, e: Evidence) -> Advice:
         back = (*back, repair(f"check the network of {s.instance} too: it may be cut off from a quorum", s.instance))
     if _in_handover(s, e):
         members = [each.instance for each in s.members if each.member and not each.is_gone]
-        check = repair("check that the members' etcds run, and reach each other", *members)
-        return *(back or [check]), *_recovery_in_handover(e)
+        look = repair("check that the members' etcds run, and reach each other", *members)
+        return *(back or [look]), *_recovery_in_handover(e)
     if steps.cluster_holds(s):
         return back
     names = [each.instance for each in missing]

@@ -172,7 +172,7 @@ def _tls(o: Observation, memory: Memory) -> TlsView | None:
 def _shipper(o: Observation, memory: Memory) -> Shipper:
     """Return the state of this agent's log shipping, with the newest chunk if it knows one."""
     shipping, header, manifest = o.shipping, o.shipping.newest, memory.snapshots.manifest
-    trouble = "" if shipping.trouble is None else shipping.trouble.detail or shipping.trouble.why.value
+    trouble = "" if shipping.trouble is None else shipping.trouble.detail or shipping.trouble.cause
     found = Shipper(shipping.state.value, trouble, o.dated(shipping.unsaved_since))
     if header is None:
         return found

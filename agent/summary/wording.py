@@ -196,7 +196,7 @@ def facts(s: Summary) -> Iterator[tuple[str, Text]]:
     """Yield the lines on a handover, voters, kept volumes, backups and the hold, each with its label."""
     if s.handover is not None:
         by = f", by {s.handover.by}" if s.handover.by else ""
-        yield "handover", Text(f"{s.handover.direction.value}: {s.handover.phase.value}{by}")
+        yield "handover", Text(f"{s.handover.direction.value}: {s.handover.phase.replace('-', ' ')}{by}")
     if s.voters is not None:
         yield "voters", _voters(s.voters, s.generation)
         if s.no_quorum_since is None:
@@ -222,10 +222,8 @@ def _zones(v: Voters) -> Text:
         return Text("unknown")
     if not v.zones_that_must_not_fail:
         return Text("any one zone may fail")
-    if not v.zones_that_may_fail:
-        return Text("no zone with a working voter may fail", Tone.WARNING)
-    fatal = " or ".join(v.zones_that_must_not_fail)
-    return Text(f"{' or '.join(v.zones_that_may_fail)} may fail; losing {fatal} costs the quorum", Tone.WARNING)
+    spare = f"{' or '.join(v.zones_that_may_fail)} may fail; " if v.zones_that_may_fail else ""
+    return Text(f"{spare}losing {' or '.join(v.zones_that_must_not_fail)} costs the quorum", Tone.WARNING)
 
 
 def volume_lines(volumes: Volumes, now: datetime) -> Iterator[Text]:

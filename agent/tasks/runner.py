@@ -17,6 +17,7 @@ from datetime import datetime
 from functools import partial
 
 from agent.interfaces import Clock
+from agent.model import plain_names
 from agent.model.faults import Refused, Unavailable, Unusable
 from agent.model.known import Unknown, UnknownReason
 from agent.model.names import external_name
@@ -53,7 +54,8 @@ class ThreadTaskRunner:
         with self._lock:
             working = self._state if isinstance(task, RestoreTest) else blocking_task(self._state)
             if isinstance(working, TaskRunning):
-                raise Refused(f"{external_name(working.task)} is under way", UnknownReason.FAILED)
+                doing = plain_names.activity(external_name(working.task))
+                raise Refused(f"the agent is still {doing}", UnknownReason.FAILED)
             if isinstance(task, RestoreTest) and self._restore_test is not None:
                 self._state = self._restore_test  # the previous test still runs: show it instead
                 return

@@ -7,6 +7,7 @@ from typing import Any
 
 from agent.decide.holding import current_hold
 from agent.decide.recovery.loss import Lost, NotProven
+from agent.model import plain_names
 from agent.model.actions import Action, Decision
 from agent.model.hazards import AwsSettings, found, unread
 from agent.model.known import Unknown, UnknownReason
@@ -73,7 +74,7 @@ def runbook(action: Action) -> str | None:
 def status_line(round_: Round) -> str:
     """Return the round's decision as systemd's status line."""
     decided = round_.decision
-    return without_secrets(f"{external_name(decided.action)}, by {decided.rule}: {decided.because}")
+    return without_secrets(f"{plain_names.activity(external_name(decided.action))}: {decided.because}")
 
 
 def hold(round_: Round) -> Any:

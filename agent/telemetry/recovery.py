@@ -5,6 +5,7 @@ from __future__ import annotations
 from typing import Any
 
 from agent.decide.recovery.loss import Lost, NotProven, judge_loss
+from agent.decide.recovery.ways_on import one_for_each
 from agent.model.generation import FiledReport, LeaderView, Report, ReportedData, fresh_reports
 from agent.model.known import NOT_ASKED, Unknown
 from agent.model.policy import Policy
@@ -32,7 +33,7 @@ def verdict(proof: Lost | NotProven) -> dict[str, Any]:
     """Return whether the generation is proven lost, with its surviving members or the blockers of the proof."""
     if isinstance(proof, Lost):
         return {"proven_lost": True, "holders": [each.instance for each in proof.with_data], "blockers": []}
-    blockers = [{"who": each.who, "why": each.why} for each in proof.blockers]
+    blockers = [{"who": each.who, "why": each.why} for each in one_for_each(proof)]
     return {"proven_lost": False, "holders": [], "blockers": blockers}
 
 

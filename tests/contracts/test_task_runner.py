@@ -44,7 +44,7 @@ def test_a_running_task_reports_progress_and_blocks_others() -> None:
     runner.begin(TASK)
     wait_until(lambda: getattr(runner.state(), "bytes_done", 0) == 4096, "no progress reported")
     assert isinstance(runner.state(), TaskRunning)
-    with pytest.raises(Refused, match="TakeSnapshot is under way"):
+    with pytest.raises(Refused, match="still taking a snapshot"):
         runner.begin(RESTORE_TEST)
     go_on.set()
     assert (ended(runner).task, ended(runner).trouble) == (TASK, None)
@@ -89,7 +89,7 @@ def test_a_restore_test_blocks_no_other_task() -> None:
 
     runner = task_runner(function)
     runner.begin(RESTORE_TEST)
-    with pytest.raises(Refused, match="Drill is under way"):
+    with pytest.raises(Refused, match="still testing a restore"):
         runner.begin(RESTORE_TEST)
     runner.begin(TASK)
     assert ended(runner).task == TASK

@@ -41,6 +41,7 @@ from agent.model.tls import CertificateInUse, LocalTls, Port, TlsFileContents, w
 from agent.model.work import FetchSource, Task, TaskEnded
 from agent.safety.checks import failed_checks, rejected
 from tests.decide.advice import check_advice
+from tests.face.internals import internals_in
 from tests.memories import memory_with
 
 NOW = datetime(2026, 1, 1, 12, tzinfo=UTC)
@@ -105,6 +106,7 @@ class Example:
     def checked(self) -> Decision:
         """The decision after the safety checks. A rejected action becomes a wait."""
         decided = self.decided
+        assert not internals_in(decided.because), decided
         if isinstance(decided.action, AlertOperator):
             check_advice(decided.action)
         rejections = failed_checks(decided, self.o, self.memory)

@@ -111,7 +111,7 @@ def test_the_action_is_taken_only_without_a_hold(name: str) -> None:
     left = held(example).checked
     assert left.action == Wait(Blocker.HOLD), left
     assert left.rule == "hold"
-    assert free.rule in left.because
+    assert left.because.endswith(f", because {free.because}")
     assert "anna" in left.because
     assert held(example).checks_against(free.action) != ()
     assert held(example).seeing(hold=None).checked == free, "released, and resumed"

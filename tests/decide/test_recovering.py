@@ -153,7 +153,7 @@ class TestRescue:
     def test_etcd_stays_stopped_during_the_rescue_whatever_is_unknown(self) -> None:
         working = TaskRunning(RescueLog(GenerationNumber(1), OF_A), A_MINUTE_AGO, 3_000_000)
         example = with_a_tail(running=False).seeing(work=working)
-        assert_waits(example, Blocker.RESCUE, "RescueLog, 3 MB so far")
+        assert_waits(example, Blocker.RESCUE, "saving the raft log as a snapshot, 3 MB so far")
         unknown = example.seeing(fleet=THROTTLED, reports=THROTTLED, head=THROTTLED)
         assert_waits(unknown.remembering(proven_lost_at=None, report_failed=True), Blocker.RESCUE)
 
@@ -171,7 +171,7 @@ class TestRescue:
 
     def test_a_running_stream_is_awaited(self) -> None:
         example = a_lost_three(A).seeing(work=TaskRunning(STREAM, NOW))
-        assert_waits(example, Blocker.RESCUE, "TakeSnapshot")
+        assert_waits(example, Blocker.RESCUE, "taking a snapshot")
 
     def test_a_temporary_failure_is_retried_with_backoff(self) -> None:
         failed = task_ended(RescueLog(GenerationNumber(1), OF_A), FULL_DISK, seconds_ago=3)
@@ -414,7 +414,7 @@ class TestTheNewestSnapshot:
         assert all_terminated().seeing(manifest=invalid).action == MarkBad(snapshot_name(), "field 'sha256'")
 
     @pytest.mark.parametrize(
-        ("found", "said"), [(None, "missing"), (TIMEOUT, "timeout"), (manifest(snapshot_name(1)), "0000001-")]
+        ("found", "said"), [(None, "missing"), (TIMEOUT, "timed out"), (manifest(snapshot_name(1)), "0000001-")]
     )
     def test_a_missing_manifest_is_read_again(self, found: Any, said: str) -> None:
         assert_waits(all_terminated().seeing(manifest=found), Blocker.UNKNOWN_FACT, said)
@@ -529,7 +529,7 @@ class TestTheRecord:
         assert isinstance(a_lost_three(A).seeing(work=done, can_bump_revisions=missing).action, AlertOperator)
 
     def test_a_tool_that_timed_out_is_tried_again(self) -> None:
-        assert_waits(self.ready.seeing(can_bump_revisions=TIMEOUT), Blocker.UNKNOWN_FACT, "timeout")
+        assert_waits(self.ready.seeing(can_bump_revisions=TIMEOUT), Blocker.UNKNOWN_FACT, "timed out")
 
     def test_no_record_is_written_to_an_unverified_bucket(self) -> None:
         assert_waits(self.ready.seeing(bucket=TIMEOUT), Blocker.UNKNOWN_FACT, "preconditions")

@@ -71,7 +71,9 @@ def after(ended: TaskEnded, example: Example) -> Example:
 
 def test_the_archive_is_replayed_before_a_snapshot_is_fetched() -> None:
     assert task_of(lost()) == REPLAY
-    assert_waits(lost().seeing(work=TaskRunning(REPLAY, NOW)), Blocker.RESCUE, "index 1200", "ReplayArchive")
+    assert_waits(
+        lost().seeing(work=TaskRunning(REPLAY, NOW)), Blocker.RESCUE, "index 1200", "replaying the log archive"
+    )
 
 
 def test_the_replayed_snapshot_becomes_the_source() -> None:

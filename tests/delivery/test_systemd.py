@@ -120,7 +120,7 @@ def outside(machine: Booted, inside: int) -> int:
 
 
 def serves(machine: Booted) -> bool:
-    return pid(machine, ETCD) > 0 and "Rest, by" in machine.show(AGENT, "StatusText")
+    return pid(machine, ETCD) > 0 and "no action is needed" in machine.show(AGENT, "StatusText")
 
 
 def restarts(machine: Booted) -> int:

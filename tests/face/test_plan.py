@@ -65,9 +65,9 @@ def test_the_decision_comes_first_and_the_evidence_only_on_request() -> None:
     played = seen(a_healthy_three().seeing(fleet=Unknown(UnknownReason.TIMEOUT, "EC2 is slow")))
     brief = lines(played, verbose=False)
     assert brief == [
-        "          decision  Rest (rule rest)",
+        "          decision  no action is needed",
         "           because  a quorum answers (2 of 3 voters needed)",
-        "           unknown  fleet: timeout EC2 is slow",
+        "           unknown  EC2's instance listing: timed out: EC2 is slow",
         "          evidence  add -v to see every fact that was read",
     ]
     assert lines(played)[:3] == brief[:3]
@@ -107,7 +107,7 @@ def test_a_proven_loss_is_shown_with_its_rule() -> None:
     found = lines(planned(OURS, empty_report(D), empty_report(E)))
     assert "              loss  proven: the cluster can never have a leader again" in found
     assert not any("recovery waits" in each for each in found)
-    assert any("(rule recover)" in each for each in found)
+    assert any("decision  begin a task" in each for each in found)
 
 
 def test_with_a_quorum_recovery_is_not_mentioned() -> None:
@@ -143,14 +143,14 @@ def test_status_shows_the_hint_the_work_and_what_is_unknown() -> None:
     status["decision"]["details"] = {"hint": "look"}
     found = list(status_lines(status))
     assert "        what to do  look" in found
-    assert "              work  Drill, 5 MB so far" in found
-    assert any(each.startswith("           unknown  fleet: ") for each in found)
+    assert "              work  testing a restore, 5 MB so far" in found
+    assert "           unknown  EC2's instance listing: timed out" in found
 
 
 def test_status_before_the_first_round() -> None:
     assert list(status_lines({"cluster": "prod", "decision": None, "waiting": "for the first round to end"})) == [
         "          instance  unknown",
-        "          decision  none yet (rule -)",
+        "          decision  none yet",
         "           because  waiting for the first round to end",
     ]
 

@@ -116,7 +116,7 @@ def test_plan_shows_evidence_rule_and_reason(calm: Lab) -> None:
     for instance in (the_leader(calm), the_learner(calm)):
         done = on(instance, "plan", "-v")
         assert done.returncode == 0, done.stderr
-        assert re.search(r"^ +decision  Rest \(rule (rest|promote-myself)\)$", done.stdout, re.MULTILINE), done.stdout
+        assert re.search(r"^ +decision  no action is needed$", done.stdout, re.MULTILINE), done.stdout
         assert re.search(r"^ +because  \S", done.stdout, re.MULTILINE)
         assert re.search(r"^ +disk  ", done.stdout, re.MULTILINE)
 
@@ -175,7 +175,7 @@ def test_status_asks_the_agent_on_this_instance(calm: Lab) -> None:
     done = on(instance, "status")
     assert done.returncode == 0
     assert instance.id in done.stdout
-    assert re.search(r"^ +decision  Rest", done.stdout, re.MULTILINE), done.stdout
+    assert re.search(r"^ +decision  no action is needed", done.stdout, re.MULTILINE), done.stdout
     found = json.loads(on(instance, "status", "--json").stdout)
     assert found["instance"] == instance.id
     assert found["cluster"] == "lab"

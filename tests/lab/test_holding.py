@@ -47,7 +47,8 @@ pytestmark = [pytest.mark.lab, pytest.mark.long, pytest.mark.timeout(420)]
 WAITS_S = 5.0
 """Without the hold, each action would begin within a tenth of this."""
 
-HELD_BACK = re.compile(r"held back: (\w+) \(rule ([\w-]+)")
+HELD_BACK = re.compile(r"held back: ([^,]+), because (.*)")
+LEAVES, RECOVERS = "terminating", "most complete|snapshot to restore|log archive reaches|create a generation"
 SETTINGS = {**QUICK, "maintenance": {"after": "2s", "defragment_size": "8MiB"}}
 GOES_ON = frozenset({"FileReport", "HeartbeatHook", "WriteFormed", "ExpireSnapshots"})
 
@@ -60,13 +61,13 @@ class Held:
     since: datetime | None = None
 
     @contextmanager
-    def held(self, what: str, rule: str) -> Iterator[None]:
-        """Hold the cluster during the block. Assert that `rule` is held back and nothing is done, then release."""
+    def held(self, what: str, action: str) -> Iterator[None]:
+        """Hold the cluster during the block. Assert that `action` is held back and nothing is done, then release."""
         self._order("on", "--why", what)
         self.since = datetime.now(UTC)
         began = time.monotonic()
         yield
-        shown = wait_until(lambda: _with(rule, self.waiting()), 60, f"{rule} to be held back")
+        shown = wait_until(lambda: _with(action, self.waiting()), 60, f"`{action}` to be held back")
         stays(lambda: not self.done(), WAITS_S, f"nothing to be done about {what}")
         took, records = time.monotonic() - began, generations(self.lab)
         self._order("off")
@@ -79,8 +80,8 @@ class Held:
         assert said.returncode == 0, said.stderr
 
     def waiting(self) -> dict[str, str]:
-        """Return the actions that are held back, by rule."""
-        return {found[2]: found[1] for each in self.lab.instances() if (found := HELD_BACK.search(_because(each)))}
+        """Return the actions that are held back, with their reasons."""
+        return {found[1]: found[2] for each in self.lab.instances() if (found := HELD_BACK.search(_because(each)))}
 
     def done(self) -> list[str]:
         """Return the actions since the hold began, except those that a hold allows."""
@@ -93,8 +94,8 @@ class Held:
         ]
 
 
-def _with(rule: str, waiting: dict[str, str]) -> dict[str, str]:
-    return waiting if rule in waiting else {}
+def _with(action: str, waiting: dict[str, str]) -> dict[str, str]:
+    return waiting if any(re.search(action, f"{what}: {why}") for what, why in waiting.items()) else {}
 
 
 def _because(instance: Instance) -> str:
@@ -135,18 +136,18 @@ def test_every_change_waits_for_the_release(make_lab: MakeLab) -> None:
     fleet = Held(lab)
     with Writer(lab) as writer:
         terminating = a_follower(lab)
-        with fleet.held("leaving", "leave"):
+        with fleet.held("leaving", LEAVES):
             terminate_in_group(lab, terminating)
         until(lambda: is_gone(lab, terminating), "the instance is terminated")
         wait_in_service(lab, 3)
 
-        with fleet.held("joining", "join"):
+        with fleet.held("joining", "join as a learner|identity file"):
             lab.scale(4)
         until(lambda: len(learners(lab)) == 1, "the fourth is a standby learner")
         until(lambda: all(each.lifecycle == "InService" for each in lab.instances()), "all are in service")
 
         lost, (learner,) = a_follower(lab), learners(lab)
-        with fleet.held("removing", "remove-departed"):
+        with fleet.held("removing", "remove a member: .* EC2 says"):
             terminate_together(lab, lost)
             wait_until(lambda: len(lab.instances()) == 4, 30, "another instance in its place")
         until(
@@ -158,14 +159,14 @@ def test_every_change_waits_for_the_release(make_lab: MakeLab) -> None:
 
         leading = the_leader(lab)
         fill(leading.address, 24)
-        with fleet.held("defragmenting", "defragment"):
+        with fleet.held("defragmenting", "fragmented"):
             delete_and_compact(leading.address, "bulk/")
             stays(lambda: min(sizes_mb(lab)) > 24, 1, "every database to be as large as it was")
         until(lambda: max(sizes_mb(lab)) < 12, "the voters' databases are small")
 
         wait_snapshot(lab, 1)
         leading = the_leader(lab)
-        with fleet.held("recovering", "recover"):
+        with fleet.held("recovering", RECOVERS):
             terminate_together(lab, *(each for each in lab.instances() if each != leading))
             wait_until(lambda: len(lab.instances()) == 4, 30, "others in their places")
         assert generations(lab) == [1]
@@ -200,10 +201,10 @@ def test_three_terminating_instances_outlive_their_hook_timeout_on_hold(short: H
     """One of their agents is killed meanwhile."""
     lab, first = short.lab, short.lab.instances()
     with Writer(lab) as writer:
-        with short.held("three that leave", "leave"):
+        with short.held("three that leave", LEAVES):
             for each in first:
                 terminate_in_group(lab, each)
-            wait_until(lambda: "leave" in short.waiting(), 20, "the agents to hold back")
+            wait_until(lambda: _with(LEAVES, short.waiting()), 20, "the agents to hold back")
             lab.kill_agent(first[0].id)
             outlive_their_hooks(lab, *first)
             assert voters(lab) == {each.id for each in first}
@@ -220,7 +221,7 @@ def test_a_terminating_survivor_is_kept_on_hold_and_rescued_after_the_release(sh
     with Writer(lab) as writer:
         time.sleep(2)
     time.sleep(0.5)
-    with short.held("a survivor that leaves", "recover"):
+    with short.held("a survivor that leaves", RECOVERS):
         terminate_together(lab, found.leader, found.other)
         terminate_in_group(lab, found.one)
         outlive_their_hooks(lab, found.one)

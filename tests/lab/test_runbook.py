@@ -93,7 +93,7 @@ def wait_value(lab: Lab, key: str) -> str:
 
 PRINTS = {
     "status.md#status": r'^Healthy.*"summary".*\nHealthy',
-    "operate.md#first-look": r"decision +Rest",
+    "operate.md#first-look": r"decision +no action is needed",
     "operate.md#etcdagentsabsent": r"(is healthy.*){3}",
     "operate.md#corruption": r"HASH.*IS LEADER",
     "operate.md#disk-full": r"Mounted on.*/disk/data\n",

@@ -106,7 +106,7 @@ class TestUnknown:
 
     def test_it_says_why(self) -> None:
         assert str(THROTTLED) == "unknown (throttled: slow down)"
-        assert str(NOT_ASKED) == "unknown (not-asked)"
+        assert str(NOT_ASKED) == "unknown (not read in this round)"
 
     def test_an_observation_lists_its_failed_reads(self) -> None:
         example = a_healthy_three().seeing(fleet=THROTTLED, head=NOT_ASKED)

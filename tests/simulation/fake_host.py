@@ -224,7 +224,7 @@ class SimTaskRunner(Fake):
         def effect() -> None:
             working = self.work if isinstance(task, RestoreTest) else blocking_task(self.work)
             if isinstance(working, TaskRunning):
-                raise Refused(f"{external_name(working.task)} is under way")
+                raise Refused("another task is under way")
             self.work, self.steps = TaskRunning(task, self._now()), self._steps(task)
             self.due = self.sim.now + timedelta(seconds=self._pause())
 

@@ -293,7 +293,7 @@ def test_a_probe_that_fails_is_named_and_nothing_changes(begin):
     for each in followers(sim):
         sim.hang_disk(each)
     sim.terminate_with_hook(leader.name)
-    sim.run_until(lambda: "but which members work is unknown (timeout" in decision_of(leader).because, within=30)
+    sim.run_until(lambda: "but which members work is unknown (timed out" in decision_of(leader).because, within=30)
     assert leader.name in sim.voters()
 
 

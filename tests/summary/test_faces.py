@@ -56,14 +56,14 @@ i-c       zone-c  stopped  voter   ?       ?                 silent 4 min  ?
 Last known members, confirmed 4 min ago. EC2 was read 4 min ago.
 
             voters  3 wanted, 3 present, 2 answering, 2 needed (generation 1)
-             zones  no zone with a working voter may fail
+             zones  losing zone-a or zone-b costs the quorum
          snapshots  newest 8 min ago, 9 KiB; 1 kept (read 4 min ago)
        log archive  off: snapshots.archive_interval is 0
            at risk  the writes of the last 9 min would be lost if all disks were lost now
       restore test  none yet (read 4 min ago)
               hold  none (read 4 min ago)
           instance  i-b
-          decision  Rest (rule rest)
+          decision  no action is needed
            because  all is well
       last changes  09:00:00 UTC  generation 1 was created as the first cluster
 """

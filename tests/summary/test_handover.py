@@ -205,7 +205,7 @@ def test_a_cluster_that_is_handed_over_is_no_outage() -> None:
     assert [each.member for each in s.members] == [None] * 3
     assert gauges(s, "handover_phase", "unmanaged_members") == [{"handed-over": 1}, None]
     assert scene.history() == [
-        f"`release` by anna reached the phase {each}" for each in ("handing-over", "handed-over")
+        f"`release` by anna reached the phase {each}" for each in ("handing over", "handed over")
     ]
 
 

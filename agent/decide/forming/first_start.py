@@ -113,7 +113,8 @@ def _fetch(s: Situation, record: GenerationRecord, source: SourceSnapshot) -> De
     if archived is not None and not isinstance(work, TaskRunning):
         return archiving.await_s3_restore(archived)
     if not isinstance(manifest, Manifest) or manifest.name.manifest_key != source.manifest:
-        return wait(Blocker.UNKNOWN_FACT, f"the manifest of source snapshot {source.manifest} is {manifest}")
+        state = manifest if isinstance(manifest, Unknown) else "not read yet"
+        return wait(Blocker.UNKNOWN_FACT, f"the manifest of source snapshot {source.manifest} is {state}")
     refused = s.refused(FetchSource(manifest)) if manifest.sha256 == source.sha256 else "its digest differs"
     if refused is not None:
         why = f"source snapshot {source.manifest} does not match the record: {refused}"

@@ -52,7 +52,8 @@ def join(s: Situation) -> Decision | None:
         )
     if isinstance(s.o.membership, Unknown):
         return alert_if_it_blocks_recovery(s) or wait(
-            Blocker.QUORUM, f"no quorum of generation {record.generation} answers: {s.o.membership}{describe_outage(s)}"
+            Blocker.QUORUM,
+            f"no quorum of generation {record.generation} answers: {s.o.membership.cause}{describe_outage(s)}",
         )
     if s.o.membership.cluster_id != s.o.formed.cluster_id:
         why = f"the cluster that answers has ID {s.o.membership.cluster_id}, not that of generation {record.generation}"

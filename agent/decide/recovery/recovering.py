@@ -429,17 +429,16 @@ def wait_for_quorum(s: Situation) -> Decision | None:
     if s.o.has_leader_behind_tls_fault:
         return wait(Blocker.CERTIFICATES, f"etcd has a leader, but cannot be asked: {s.o.tls_fault(Port.CLIENT)}")
     if not isinstance(s.o.local, MemberStatus) and not s.without_a_cluster:
-        return wait(Blocker.STARTUP, f"the local etcd runs but does not answer yet: {s.o.local}")
+        return wait(Blocker.STARTUP, f"the local etcd runs but does not answer yet: {s.o.local.cause}")
+    others = "" if s.o.membership == NOT_ASKED else f"; {s.o.membership.cause}"
     return alert_if_it_blocks_recovery(s) or wait(
-        Blocker.QUORUM,
-        f"no quorum answers: {_describe_local_etcd(s.o.local)}; the member list is {s.o.membership}"
-        f"{describe_outage(s)}",
+        Blocker.QUORUM, f"no quorum answers: {_describe_local_etcd(s.o.local)}{others}{describe_outage(s)}"
     )
 
 
 def _describe_local_etcd(local: MemberStatus | Unknown) -> str:
     if isinstance(local, Unknown):
-        return f"the local etcd runs but does not answer ({local})"
+        return f"the local etcd runs but does not answer ({local.cause})"
     return "the local etcd knows no leader" if local.leader is None else f"the local etcd sees leader {local.leader}"
 
 

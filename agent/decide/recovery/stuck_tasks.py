@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from agent.decide.situation import Situation, do
+from agent.model import plain_names
 from agent.model.actions import AlertOperator, Decision
 from agent.model.advice import Step, repair
 from agent.model.faults import TRANSIENT_REASONS
@@ -17,7 +18,7 @@ FIX_CAUSE = repair(
 
 
 def describe_progress(work: TaskRunning) -> str:
-    return f"{external_name(work.task)}, {work.bytes_done / 1e6:.0f} MB so far"
+    return f"{plain_names.activity(external_name(work.task))}, {work.bytes_done / 1e6:.0f} MB so far"
 
 
 def alert_if_stuck(s: Situation, *way_out: Step) -> Decision | None:

@@ -18,7 +18,7 @@ MUTANTS = (
         replaces(
             "fence_older_generation",
             "not isinstance(head, GenerationRecord)",
-            'head is None or "not-asked" in str(head)',
+            'head is None or "not-asked" in repr(head)',
         ),
         replaces(
             "fence_older_generation",

@@ -1,0 +1,111 @@
+"""The words that screens show for actions, tasks and facts. JSON, the log and metrics keep the external names.
+
+The tables go by external name, because `status` also shows what an agent of another version has decided.
+"""
+
+from __future__ import annotations
+
+import re
+
+ACTIVITIES = {
+    "Rest": "no action is needed",
+    "Wait": "wait",
+    "CallHuman": "alert the operator",
+    "BeginTask": "begin a task in the background",
+    "PutInPlace": "put the restored data in place",
+    "MarkBad": "mark a snapshot as bad",
+    "ExpireSnapshots": "delete expired snapshots",
+    "Disarm": "clear an alarm",
+    "Compact": "compact the history",
+    "FileReport": "report this instance's state to the other agents",
+    "CreateGeneration": "create a generation",
+    "WriteClaim": "claim the start as an initial member",
+    "WriteFormed": "record that the generation has formed",
+    "WriteLocation": "record the cluster's account and region",
+    "RecordVolume": "record that this instance uses its volume",
+    "RetireVolume": "retire a kept volume",
+    "HandOverVolume": "detach the kept volume",
+    "StampIdentity": "update this disk's identity file",
+    "StartEtcd": "start etcd",
+    "StopEtcd": "stop etcd",
+    "Quarantine": "move the data to quarantine",
+    "ExpireCopies": "delete old copies from the quarantine",
+    "AddLearner": "join as a learner",
+    "PromoteMember": "promote a learner",
+    "RemoveMember": "remove a member",
+    "UpdatePeerUrl": "update this member's address",
+    "MoveLeader": "transfer the leadership",
+    "EndDowngrade": "end etcd's downgrade",
+    "CompleteHook": "complete the lifecycle hook",
+    "LetRootBeReplaced": "let EC2 replace the root volume",
+    "HeartbeatHook": "keep the lifecycle hook waiting",
+    "AskToBeReplaced": "ask Auto Scaling to replace this instance",
+    "MarkUnhealthy": "ask Auto Scaling to replace a stalled voter",
+    "AbandonLaunch": "abandon this instance's launch",
+    "LetGroupReplace": "let Auto Scaling terminate an unhealthy instance",
+    "ProtectFromScaleIn": "update the scale-in protection",
+    "PublishRecords": "update the DNS records",
+    "CreateAuthority": "create the certificate authority",
+    "IssueCertificates": "issue certificates",
+    "ReloadEtcd": "restart etcd for its certificate authorities",
+    "RegisterTarget": "register with a target group",
+    "DeregisterTarget": "deregister from a target group",
+    "TakeSnapshot": "taking a snapshot",
+    "RescueLog": "saving the raft log as a snapshot",
+    "ReplayArchive": "replaying the log archive",
+    "FetchSeed": "fetching a snapshot",
+    "RestoreSeed": "restoring a snapshot",
+    "Drill": "testing a restore",
+    "Defragment": "defragmenting a database",
+}
+
+FACTS = {
+    "disk": "the local disk",
+    "process": "the etcd process",
+    "etcd_version": "the installed etcd's version",
+    "data_version": "the data's version",
+    "last_run": "the etcd version that last ran",
+    "local": "the local etcd",
+    "membership": "the member list",
+    "own_list": "the local etcd's member list",
+    "leader_seen": "whether there is a leader",
+    "fleet": "EC2's instance listing",
+    "aws_settings": "the groups' settings",
+    "listening": "where etcd listens",
+    "bucket": "the bucket's settings",
+    "head": "the newest generation",
+    "formed": "formed.json",
+    "claimed": "the initial members' claims",
+    "exclusions": "the operator's exclusions",
+    "volumes": "the ledger of kept volumes",
+    "ebs": "the kept volumes in EC2",
+    "copies": "the copies in quarantine",
+    "ancestry": "the earlier generations",
+    "survey": "etcd's files",
+    "obstacle": "whether etcd can start",
+    "serving": "the other agents",
+    "can_bump_revisions": "the restore tool",
+    "dns": "the DNS records",
+    "targets": "the target groups",
+    "last_drill": "the last restore test",
+    "lifecycle_target": "this instance's lifecycle state",
+    "spot": "the spot interruption notice",
+    "rebalance": "the rebalance recommendation",
+    "issued": "this instance's certificates",
+    "authorities": "the certificate authorities",
+    "trusting": "the authorities that the members trust",
+    "distrust": "whether the members accept this instance",
+    "trusts_both": "the members' step in the TLS change",
+    "tls": "the local TLS handshakes",
+    "peers_tls": "the members' TLS handshakes",
+}
+"""The other facts have a name that is plain already."""
+
+
+def activity(name: str) -> str:
+    """Return what an action or a task does. One of a later version is spelled out from its name."""
+    return ACTIVITIES.get(name) or re.sub(r"\B(?=[A-Z])", " ", name).lower()
+
+
+def fact(name: str) -> str:
+    return FACTS.get(name) or f"the {name.replace('_', ' ')}"
