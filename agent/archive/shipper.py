@@ -174,7 +174,7 @@ class Shipper:
         if saved_at is None and progress.header is not None:  # it has not caught up since the agent's start
             saved_at = self._clock.now() - (self._clock.wall() - progress.header.at)
         unsaved_since = saved_at if progress.is_behind else None
-        self._state = Shipping(state, progress.header, unsaved_since, trouble, progress.continuation)
+        self._state = Shipping(state, progress.header, unsaved_since, trouble, progress.continuation, saved_at)
 
     def _status(self, job: Assignment) -> MemberStatus:
         """Return the local etcd's status. If etcd refuses it, that must not pass for a denial by the bucket."""

@@ -28,6 +28,7 @@ from agent.model.change import Change
 from agent.model.cluster import MemberStatus
 from agent.model.containment import OnException, Where, attempt, reraise
 from agent.model.faults import try_read
+from agent.model.generation import GenerationRecord
 from agent.model.ids import InstanceId
 from agent.model.known import Unknown
 from agent.model.policy import Policy
@@ -48,7 +49,7 @@ from agent.system.quoting import quoted
 T = TypeVar("T")
 
 HOLD_EVERY, AWS_EVERY = timedelta(seconds=1), timedelta(seconds=15)
-"""While an operator is looking: the shortest time between reads of the hold, and of the other facts in AWS."""
+"""While an operator is looking: the shortest time between reads of the hold or the generation, and of the rest."""
 
 GROUPS_EVERY = timedelta(minutes=1)
 """While voters seem to be missing, the leader's agent checks this often whether the desired capacity has fallen."""
@@ -178,7 +179,7 @@ class Summariser:
             t.instance: ask.start(partial(self._ask, ask, t)) for t in targets(roster, self._facts) if t.instance != me
         }
         deadline = perf_counter() + ask.timeout_seconds
-        roster, statuses = self._ask_members(ask, roster, last)
+        roster, statuses = self._ask_members(ask, roster, last, watched=watched)
         pending: list[Future[Any]] = [*reads, *asked.values()]
         wait(pending, max(0.0, deadline - perf_counter()))
         agents = {name: each.result() for name, each in asked.items() if each.done()}
@@ -203,17 +204,22 @@ class Summariser:
         handover = open_handover(self._facts)
         return Roster() if handover is not None and handover.phase is HandoverPhase.HANDED_OVER else roster
 
-    def _ask_members(self, ask: Witnesses, roster: Roster, last: Round) -> tuple[Roster, Statuses]:
-        """Ask the members. If a leader answers but few others do, they may have been removed since the last round."""
+    def _ask_members(self, ask: Witnesses, roster: Roster, last: Round, *, watched: bool) -> tuple[Roster, Statuses]:
+        """Ask the members, and the leader for their list, which may have changed since the last round.
+
+        The list is read for an operator, unless such reads time out, and whenever few members answer.
+        """
         statuses = _statuses(ask, roster)
         answered = {url: each for url, each in statuses.items() if isinstance(each, MemberStatus)}
         leader = next((url for url, s in answered.items() if s.leads and s.cluster_id == roster.cluster_id), None)
-        if leader is None or sum(each.sees_a_leader for each in answered.values()) >= roster.quorum:
+        few_answer = sum(each.sees_a_leader for each in answered.values()) < roster.quorum
+        reads_fail = last.memory.cluster.reads_keep_failing(last.observation)
+        if leader is None or not (few_answer or (watched and not reads_fail)):
             return roster, statuses
         membership = try_read(partial(ask.etcd.membership, leader))
         if isinstance(membership, Unknown):
             return roster, statuses
-        newer = rounds.confirmed_roster(membership, ask.wall(), last.memory, self._policy)
+        newer = roster.confirmed(membership, ask.wall(), last, self._policy)
         return newer, statuses if set(newer.members) <= set(roster.members) else _statuses(ask, newer)
 
     def _ask(self, ask: Witnesses, target: Target) -> AgentAnswer:
@@ -269,6 +275,7 @@ class Summariser:
         if watched:
             wanted = {
                 "hold": (lambda: Facts(hold=rounds.hold_fact(ask.bucket.hold(), now)), HOLD_EVERY),
+                "generation": (partial(_later_generation, ask, memory.bucket.head, now), HOLD_EVERY),
                 "groups": (fleet, AWS_EVERY),
                 "snapshots": (snapshots, AWS_EVERY),
                 "restore_test": (restore_test, AWS_EVERY),
@@ -300,7 +307,9 @@ class Summariser:
 
 
 def _changed(before: Facts, after: Facts) -> Iterator[Reads]:
-    """Yield the facts that the loop should read again: a lost snapshot, and another hold or handover."""
+    """Yield the facts that the loop should read again: a new generation, a lost snapshot, another hold or handover."""
+    if before.generation and after.generation and before.generation.number < after.generation.number:
+        yield Reads.HEAD
     was, newest = (each.snapshots.newest if each.snapshots else None for each in (before, after))
     if was is not None and (newest is None or newest.name < was.name):
         yield Reads.SNAPSHOTS
@@ -308,6 +317,14 @@ def _changed(before: Facts, after: Facts) -> Iterator[Reads]:
         yield Reads.HOLD
     if before.handover and after.handover and before.handover.entry != after.handover.entry:
         yield Reads.HOLD
+
+
+def _later_generation(ask: Witnesses, known: GenerationRecord | None, now: datetime) -> Facts:
+    """Return the generation only if it follows the loop's: this read does not notice a record that is gone."""
+    head = known and ask.bucket.head(known)
+    if head is None or head == known:
+        return Facts()
+    return Facts(generation=rounds.generation_fact(head, ask.bucket.formed(head.generation), now))
 
 
 def _largest_prefix(ask: Witnesses, now: datetime) -> Facts:

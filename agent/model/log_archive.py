@@ -261,6 +261,7 @@ class Shipping:
     """Writes after this monotonic time may be missing from the archive. None: no write is known to be missing."""
     trouble: Unknown | None = None  # why it is denied or failing
     continuation: Continuation | None = None  # its last check of the chunks after the newest snapshot
+    saved_at: datetime | None = None  # the archive has every write from before this monotonic time
 
     def lacks_chunks_after(self, snapshot: Manifest | Unknown | None) -> bool:
         """Return whether the last check found that the bucket has lost chunks that a replay on this snapshot needs."""

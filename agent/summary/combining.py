@@ -14,6 +14,7 @@ from agent.summary.evidence import Evidence, Target, targets
 from agent.summary.handover import open_handover
 from agent.summary.loss import loss
 from agent.summary.problems import with_verdict
+from agent.summary.replaced import is_replaced
 from agent.summary.rounds import KnownMember
 from agent.summary.values import ActiveHold, AgentState, Backups, EtcdState, Health, Role, Row, Summary, Voters
 from agent.summary.views import AgentAnswer, AgentView, Facts
@@ -63,6 +64,7 @@ def summarise(e: Evidence, before: Summary | None) -> Summary:
         hold_read_at=e.facts.hold.read_at if e.facts.hold else None,
         volumes=kept_volumes,
         handover=open_handover(e.facts),
+        replaced=has_leader and is_replaced(e),
     )
     return with_verdict(summary, e, before)
 

@@ -16,6 +16,7 @@ from agent.model.faults import ROLE_CANNOT_HELP
 from agent.model.log_archive import ShippingState as State
 from agent.model.policy import Policy
 from agent.summary.evidence import Evidence
+from agent.summary.replaced import is_replaced
 from agent.summary.values import LogArchive, Snapshots
 from agent.summary.views import AgentView, Shipper
 
@@ -24,6 +25,9 @@ PRECEDENCE = (State.SHIPPING, State.DENIED, State.UNSUPPORTED, State.FAILING, St
 
 UNUSED = (State.OFF, State.UNSUPPORTED, State.DENIED)
 """The states in which the archive is not expected to work. They are no problem."""
+
+RESTORABLE_FOR = timedelta(seconds=30)
+"""Agents without a quorum read the bucket every few seconds. An older read may be of an earlier outage."""
 
 NO_SNAPSHOT = "it continues no snapshot yet"
 LACKS_CHUNKS = "chunks are missing from the bucket, so it needs a new snapshot"
@@ -52,8 +56,12 @@ def loss(
     views = [each for each in e.views if each.instance in voters and each.quorum]
     known = _best_informed(views, e)
     archive = _archive(known, e)
-    if not statuses or snapshots is None:
+    if statuses and (is_replaced(e) or e.roster.is_unrecorded):
+        return Loss(None, archive, is_protected=False)
+    if snapshots is None:
         return Loss(None, archive)
+    if not statuses:
+        return Loss(_seconds(_without_quorum(e, snapshots)), archive)
     since_snapshot = _since_snapshot(e, statuses, snapshots)
     if snapshots.newest is None:
         if archive is not None and archive.state is State.SHIPPING:
@@ -68,8 +76,8 @@ def loss(
     lacks_chunks = any(each.lacks_chunks for each in shippers)
     continues = not lacks_chunks and any(each.continues_snapshot for each in shippers)
     if continues:
-        if known[0][1].last_index >= applied:
-            return Loss(0, archive, is_protected=True)
+        if known[0][1].last_index == applied:
+            return Loss(_seconds(_all_saved(statuses)), archive, is_protected=True)
         archive = replace(archive, unsaved_since=_unsaved_since(known, e.now, before))
         lost = min(lost, _since_chunk(known, archive, e))
     elif archive.state is State.SHIPPING:
@@ -109,33 +117,66 @@ def _archive(known: Sequence[tuple[AgentView, Shipper]], e: Evidence) -> LogArch
     return None
 
 
+def _without_quorum(e: Evidence, snapshots: Snapshots) -> timedelta | None:
+    """Return the age of the last write in the bucket. It is never 0, because a silent member may have later ones."""
+    found = e.facts.restorable
+    if found is None or found.generation != snapshots.generation or e.now - found.read_at > RESTORABLE_FOR:
+        return _age_of_snapshot(e, snapshots)
+    shippers = [each.shipper for each in e.views if each.shipper and each.shipper.generation == found.generation]
+    until = found.snapshot_until
+    if found.archive_until is not None and not any(each.lacks_chunks for each in shippers):
+        backlog = (each.unsaved_since for each in shippers if each.chunk >= found.chunk and each.unsaved_since)
+        shipped_until = min([found.archive_until, *backlog])
+        until = max(until or shipped_until, shipped_until)
+    return None if until is None else _at_least_a_second(e.now - until)
+
+
 def _since_snapshot(e: Evidence, statuses: Sequence[MemberStatus], snapshots: Snapshots) -> timedelta | None:
-    """Return the age of the newest snapshot, or 0 if it has everything. Without one, the age of the generation.
+    """Return the age of the newest snapshot, unless it has everything. It has more only after a rollback.
 
     Changes to leases and users raise no revision. They show in the raft index, once an agent has read the manifest.
     """
     newest = snapshots.newest
-    if newest is None:
-        created_at = e.facts.generation.created_at if e.facts.generation else None
-        return None if created_at is None else _at_least_a_second(e.now - created_at)
+    if newest is None or newest.revision != max(each.revision for each in statuses):
+        return _age_of_snapshot(e, snapshots)
     indexes = [each.snapshot.raft_index for each in e.views if each.snapshot and each.snapshot.name == newest.name]
-    written = any(s.revision > newest.revision or any(s.applied_index > at for at in indexes) for s in statuses)
-    taken_at = min(newest.stored_at, newest.taken_at or newest.stored_at)
-    return _at_least_a_second(e.now - taken_at) if written else timedelta(0)
+    written = any(each.applied_index > at for each in statuses for at in indexes)
+    return _age_of_snapshot(e, snapshots) if written else _all_saved(statuses)
+
+
+def _age_of_snapshot(e: Evidence, snapshots: Snapshots) -> timedelta | None:
+    """Return the age of the newest snapshot. Without one, that of the generation, unless older writes are at risk."""
+    if (newest := snapshots.newest) is not None:
+        return _at_least_a_second(e.now - min(newest.stored_at, newest.taken_at or newest.stored_at))
+    created_at = e.facts.generation.created_at if e.facts.generation else None
+    return None if created_at is None or snapshots.lacks_start else _at_least_a_second(e.now - created_at)
+
+
+def _all_saved(statuses: Sequence[MemberStatus]) -> timedelta:
+    """Return the loss if a backup has all that these members have. Only the leader knows of the very last write."""
+    return timedelta(seconds=0 if any(each.leads for each in statuses) else 1)
 
 
 def _unsaved_since(known: Sequence[tuple[AgentView, Shipper]], now: datetime, before: LogArchive | None) -> datetime:
-    """Return the earliest time that an agent names. The previous summary counts too: a shipper may hang."""
+    """Return the earliest time that an agent names. The previous summary counts too: a shipper may hang.
+
+    A standby names none until it misses an entry. The last time at which the archive was seen complete then counts.
+    """
     times = [shipper.unsaved_since for _, shipper in known]
+    if not any(times):
+        times.append(max((shipper.saved_at for _, shipper in known if shipper.saved_at), default=None))
     if before is not None and before.chunk == known[0][1].chunk:
         times.append(before.unsaved_since)
     return min([*filter(None, times), now])
 
 
 def _since_chunk(known: Sequence[tuple[AgentView, Shipper]], archive: LogArchive, e: Evidence) -> timedelta:
-    """Return the loss at the time of the views. Chunks have followed since, unless the views are outdated."""
+    """Return the loss at the time of the views. Chunks have followed since, unless the views are outdated.
+
+    A write that is in no chunk yet may have waited for a whole interval.
+    """
     at = max(*(view.at for view, _ in known), e.now - 2 * e.policy.loop_interval)
-    return _at_least_a_second(at - (archive.unsaved_since or at))
+    return _at_least_a_second(max(at - (archive.unsaved_since or at), e.policy.archive_interval))
 
 
 def _at_least_a_second(length: timedelta) -> timedelta:

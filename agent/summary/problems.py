@@ -19,6 +19,7 @@ from agent.summary.loss import overdue_after
 from agent.summary.members import lacks_voters, of_agents, of_lockout, of_members, of_size
 from agent.summary.outages import NEEDED_TO
 from agent.summary.quorum import of_quorum
+from agent.summary.replaced import replacement
 from agent.summary.tls import failing_connections, tls_warnings
 from agent.summary.values import (
     Activity,
@@ -51,7 +52,8 @@ def with_verdict(s: Summary, e: Evidence, before: Summary | None) -> Summary:
     if s.handover is not None and s.stands_aside:
         return _standing_aside(s, next_step(s.handover))
     urgent = (*_alerts(s), *of_lockout(s, e), *failing_connections(e), *of_quorum(s, e), *_outages(s, e))
-    of_repair, awaited = with_ends((*urgent, *of_members(s, e), *of_size(s, e)), s, e, before)
+    of_cluster = (replacement(s, e),) if s.replaced else (*of_members(s, e), *of_size(s, e))
+    of_repair, awaited = with_ends((*urgent, *of_cluster), s, e, before)
     others = (*_databases(s, e), *of_agents(s), *_backups(s, e), *tls_warnings(s, e), *_log_archive(s, e), *_aws(s, e))
     notes = (*_holds(s), *_handover(s), *_new_generation(s, e), *_flags(e))
     problems = tuple(sorted((*of_repair, *others, *notes), key=lambda each: not each.degrades))

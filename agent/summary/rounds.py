@@ -19,7 +19,7 @@ from agent.model.cluster import Member, Membership, quorum_of, voter_target
 from agent.model.disk import Disk
 from agent.model.dns import endpoint_of
 from agent.model.fleet import FleetDescription
-from agent.model.generation import GenerationRecord
+from agent.model.generation import Formed, GenerationRecord
 from agent.model.handover import UNMANAGED, Handover, applying_to, is_unmanaged
 from agent.model.hold import Hold
 from agent.model.ids import ClientUrl, ClusterId, MemberId
@@ -40,6 +40,7 @@ from agent.model.versions import minor_of
 from agent.summary.lossless import began_empty, had_every_volume, wholly_lost
 from agent.summary.outages import outages_in
 from agent.summary.replays import passed_over_in, replay_in
+from agent.summary.restorable import lacks_start, restorable_in
 from agent.summary.values import ActiveHold, Activity, LastRestoreTest, Snapshot, Snapshots
 from agent.summary.views import (
     AgentView,
@@ -82,6 +83,8 @@ class Roster:
     members: tuple[KnownMember, ...] = ()
     cluster_id: ClusterId | None = None
     confirmed_at: datetime | None = None  # by a quorum
+    generation: int | None = None  # whose members they are; None: unknown
+    is_unrecorded: bool = False  # the bucket names another cluster, as after a restore by hand
 
     @property
     def instances(self) -> frozenset[str]:
@@ -93,16 +96,30 @@ class Roster:
 
     def after(self, round_: Round, policy: Policy) -> Roster:
         """Return the list that a quorum confirmed last, or else the best unconfirmed one."""
-        o, memory = round_.observation, round_.memory
+        o = round_.observation
         if isinstance(o.membership, Membership):
-            return confirmed_roster(o.membership, o.wall, memory, policy)
+            return self.confirmed(o.membership, o.wall, round_, policy)
         if self.confirmed_at is not None or (last := last_known_members(o)) is None:
             return self
-        return Roster(tuple(_known(each, memory, policy) for each in last.members), last.cluster_id)
+        members = tuple(_known(each, round_.memory, policy) for each in last.members)
+        return Roster(members, last.cluster_id, None, self._generation_of(last.cluster_id, round_))
 
+    def confirmed(self, membership: Membership, now: datetime, last: Round, policy: Policy) -> Roster:
+        members = tuple(_known(each, last.memory, policy) for each in membership.members)
+        cluster_id, formed = membership.cluster_id, last.memory.bucket.formed
+        is_unrecorded = formed is not None and formed.cluster_id != cluster_id
+        return Roster(members, cluster_id, now, self._generation_of(cluster_id, last), is_unrecorded)
 
-def confirmed_roster(membership: Membership, now: datetime, memory: Memory, policy: Policy) -> Roster:
-    return Roster(tuple(_known(each, memory, policy) for each in membership.members), membership.cluster_id, now)
+    def _generation_of(self, cluster_id: ClusterId | None, last: Round) -> int | None:
+        """Return the generation that the bucket or the disk names for this cluster, or named earlier."""
+        bucket, disk = last.memory.bucket, last.observation.disk
+        if cluster_id is None:
+            return None
+        if bucket.head is not None and bucket.formed is not None and bucket.formed.cluster_id == cluster_id:
+            return bucket.head.generation
+        if isinstance(disk, Disk) and disk.identity is not None and disk.identity.cluster_id == cluster_id:
+            return disk.identity.generation
+        return self.generation if cluster_id == self.cluster_id else None
 
 
 def _known(member: Member | MemberEntry, memory: Memory, policy: Policy) -> KnownMember:
@@ -187,6 +204,7 @@ def _shipper(o: Observation, memory: Memory) -> Shipper:
         last_index=header.end.index,
         continues_snapshot=continues and not lacks_chunks,
         lacks_chunks=lacks_chunks,
+        saved_at=o.dated(shipping.saved_at),
     )
 
 
@@ -227,6 +245,7 @@ def facts_of(round_: Round, roster: Roster) -> Facts:
         restore_test=None if isinstance(o.last_drill, Unknown) else restore_test_fact(o.last_drill, now),
         volumes=None if isinstance(o.volumes, Unknown) else volumes_fact(o.volumes, now),
         handover=None if isinstance(o.handover, Unknown) else handover_fact(o.handover, now),
+        restorable=restorable_in(o, memory.bucket.head),
     )
 
 
@@ -274,15 +293,18 @@ def _hold(hold: Hold | None, instance: str | None = None) -> ActiveHold | None:
 
 
 def _generation_fact(o: Observation, memory: Memory) -> Generation | None:
-    head = o.head
-    formed = memory.bucket.formed is not None
+    head, formed = o.head, memory.bucket.formed
     if head is None:
         return Generation(o.wall, 0)
-    if isinstance(head, Unknown) or (isinstance(o.formed, Unknown) and not formed):
+    if isinstance(head, Unknown) or (isinstance(o.formed, Unknown) and formed is None):
         return None
-    found = Generation(o.wall, head.generation, head.created_at, head.cause.kind, formed, replay_in(head))
+    return generation_fact(head, formed, o.wall)
+
+
+def generation_fact(head: GenerationRecord, formed: Formed | None, now: datetime) -> Generation:
     return replace(
-        found,
+        Generation(now, head.generation, head.created_at, head.cause.kind, formed is not None, replay_in(head)),
+        cluster_id=None if formed is None else str(formed.cluster_id),
         had_every_volume=had_every_volume(head),
         passed_over=passed_over_in(head),
         began_empty=began_empty(head),
@@ -315,7 +337,8 @@ def snapshots_fact(listed: tuple[ListedSnapshot, ...], head: GenerationRecord | 
         stored_at = now - timedelta(seconds=found.age_seconds)
         newest = Snapshot(str(found.name), stored_at, found.stored_bytes or 0, found.name.revision, found.name.taken_at)
     later = None if head is None else max((str(each.name) for each in unrecorded(head, listed)), default=None)
-    return Snapshots(now, 0 if head is None else head.generation, sum(each.sound for each in listed), newest, later)
+    generation, kept = 0 if head is None else head.generation, sum(each.sound for each in listed)
+    return Snapshots(now, generation, kept, newest, later, lacks_start=head is not None and lacks_start(head, listed))
 
 
 def restore_test_fact(record: RestoreTestRecord | None, now: datetime) -> LastRestoreTest:

@@ -158,6 +158,7 @@ class Snapshots:
     kept: Count
     newest: Snapshot | None  # of that generation; None: it has none
     later: str | None = None  # the name of a snapshot of a later generation, sound or not. It stops every recovery
+    lacks_start: bool = False  # none has what the generation began with
 
 
 @dataclass(frozen=True, slots=True)
@@ -273,6 +274,7 @@ class Summary:
     handover: OpenHandover | None = None  # None: none is known to be open
     advice: Advice = ()  # of the first problem
     awaited: tuple[Awaited, ...] = ()  # since the waiting began, including what has happened by now
+    replaced: bool = False  # the members serve, but `generation` is a later one, which will not have their writes
 
     @property
     def moving(self) -> list[Volume]:

@@ -80,6 +80,18 @@ class Generation:
     had_every_volume: bool = False  # its recovery had the kept volume of every voter, so it lost no write
     began_empty: bool = False
     wholly_lost: Count = 0  # the generation before, if the agents found no data of it and restored an older one's
+    cluster_id: str | None = None  # None: it has not formed, or the agent that read it does not tell
+
+
+@dataclass(frozen=True, slots=True)
+class Restorable:
+    """How far a recovery from the bucket alone would reach. Agents read it while no quorum answers."""
+
+    read_at: Time
+    generation: Count
+    snapshot_until: Time | None  # the best snapshot has the writes before it; None: unknown
+    archive_until: Time | None = None  # None: the log archive adds nothing
+    chunk: Count = 0  # the last one
 
 
 @dataclass(frozen=True, slots=True)
@@ -123,6 +135,7 @@ class Facts:
     volumes: VolumeLedger | None = None
     handover: LastHandover | None = None
     largest_prefix: LargestPrefix | None = None
+    restorable: Restorable | None = None
 
     def updated(self, news: Facts, now: datetime) -> Facts:
         """Return the newer version of each fact."""
@@ -163,6 +176,7 @@ class Shipper:
     last_index: Count = 0
     continues_snapshot: bool = False  # the series can be replayed on a sound snapshot
     lacks_chunks: bool = False  # it cannot, because the bucket has lost some; only the agent that ships checks this
+    saved_at: Time | None = None  # earlier writes are in a chunk
 
 
 @dataclass(frozen=True, slots=True)

@@ -113,6 +113,8 @@ def impact(s: Summary) -> str:
         return "This group has no member, and serves no clients."
     if s.health is Health.NO_QUORUM:
         return "Writes and linearizable reads fail."
+    if s.replaced:
+        return "Clients may still write, but the next generation will not have those writes."
     if any(each.entry == TLS_FAILS for each in s.problems):
         return "Clients that are connected may still be served, but new connections fail."
     if any(each.entry == PEER_TLS_FAILS for each in s.problems):

@@ -377,7 +377,8 @@ SUMMARY_GAUGES = (
     SummaryGauge(
         "unsaved_seconds",
         "Seconds of writes that would be lost with all disks: no snapshot and no usable chunk has them; 0 for none.",
-        lambda s: s.backups.unsaved_seconds,
+        # Without a quorum it only grows, which would raise EtcdLogArchiveBehind.
+        lambda s: s.backups.unsaved_seconds if s.no_quorum_since is None else None,
     ),
     SummaryGauge(
         "log_archive_state",

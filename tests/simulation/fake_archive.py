@@ -56,6 +56,7 @@ class StoredArchive:
         self.sim = sim
         self.chunks: dict[GenerationNumber, dict[int, StoredChunk]] = {}
         self.harmed: set[GenerationNumber] = set()
+        self.deleted: dict[tuple[int, int], StoredChunk] = {}  # by `harm`, by generation and number
         self.requests: Counter[str] = Counter()
         self.is_read_only = False  # as for the instance role of the first release
         self.is_unreadable = False  # although the rest of the bucket is readable
@@ -83,7 +84,7 @@ class StoredArchive:
     def harm(self, generation: int, number: int, harm: Harm) -> None:
         self.harmed.add(GenerationNumber(generation))
         if harm == "missing":
-            del self.of(generation)[number]
+            self.deleted[generation, number] = self.of(generation).pop(number)
         else:
             self.of(generation)[number].harm = harm
         self.sim.tell(f"chunk {number} of generation {generation} is harmed: {harm}")

@@ -31,6 +31,7 @@ class Entry:
     before: Entry | None  # for a lineage's first entry: its source snapshot, or None
     write: bool = False  # a client's write
     acknowledged: bool = False  # the client got a reply
+    acknowledged_at: datetime | None = None
     was_committed: bool = False  # even if it is undone
     undone: bool = False  # all disks were rolled back to a state before it
 

@@ -214,7 +214,7 @@ class Raft:
         while entry is not None and entry is not data.committed:
             entry.was_committed = True
             if entry.write:
-                entry.acknowledged = True
+                entry.acknowledged, entry.acknowledged_at = True, entry.acknowledged_at or self.sim.now
                 self.sim.promises.at_write(data.lineage)
                 data.lineage.writes += 1
                 if data.lineage.last_acknowledged is None or entry.index > data.lineage.last_acknowledged.index:

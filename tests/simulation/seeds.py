@@ -17,6 +17,7 @@ from typing import Any
 
 from agent.model.cluster import voter_target
 from agent.model.policy import Policy
+from tests.simulation import claims
 from tests.simulation.archive_faults import ArchiveFaults
 from tests.simulation.auth_faults import AuthFaults
 from tests.simulation.ending import comes_to_an_end
@@ -214,6 +215,7 @@ def play(trial: Trial) -> Ended:
     try:
         if trial.settles:
             sim.run_until(sim.whole, within=120)
+        claims.watch(sim, walk.met)
         walk.play()
         by_an_operator = comes_to_an_end(walk)
         if not isinstance(sim, MixedSim) or sim.whole():  # a cluster that is handed over is not the agents' any more

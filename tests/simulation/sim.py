@@ -126,6 +126,7 @@ class Sim:
         self.authorities: Authorities | None = None  # as stored in Parameter Store
         self.targets: dict[str, set[InstanceId]] = {each: set() for each in target_groups}
         self.now = START
+        self.furthest_ahead = timedelta(0)  # of all clocks so far
         self.objects: dict[str, tuple[str, datetime]] = {}
         self.archived: dict[str, Archived] = {}  # objects that cannot be read until S3 restores them
         self.scratch_failure: Callable[[Machine], bytes | None] = lambda _: None  # the output of an etcd on a copy
@@ -484,6 +485,7 @@ class Sim:
     def set_clock(self, name: InstanceId, seconds: float) -> None:
         """Step the instance's wall clock to `seconds` ahead of the true time."""
         self.machines[name].skew = timedelta(seconds=seconds)
+        self.furthest_ahead = max(self.furthest_ahead, self.machines[name].skew)
         self.tell(f"the clock of {name} is {seconds:+.0f} s off")
 
     def hide(self, name: InstanceId) -> None:

@@ -17,6 +17,7 @@ from agent.model.actions import Decision, NoAction, Outcome, Result
 from agent.model.cluster import Answers, Membership, MemberStatus
 from agent.model.faults import Unavailable
 from agent.model.fleet import Fleet, InstanceState
+from agent.model.generation import GenerationRecord
 from agent.model.handover import Handover
 from agent.model.hold import Hold
 from agent.model.ids import ClientUrl, InstanceId
@@ -125,6 +126,9 @@ class Scene:
 
     def hold(self) -> Hold | None:
         return self._from_aws("hold", self.held)
+
+    def head(self, after: GenerationRecord) -> GenerationRecord:
+        return self._from_aws("head", after)
 
     def handover(self) -> Handover | None:
         return self._from_aws("handover", self.entry)

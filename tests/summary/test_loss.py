@@ -12,7 +12,7 @@ import pytest
 from agent.cli.status import screen
 from agent.model.cluster import STOP_ALARM
 from agent.model.generation import Cause
-from agent.model.ids import GenerationNumber, InstanceId
+from agent.model.ids import ClusterId, GenerationNumber, InstanceId
 from agent.model.known import Unknown, UnknownReason
 from agent.model.log_archive import ChunkHeader, Continuation, Shipping
 from agent.model.log_archive import ShippingState as State
@@ -185,15 +185,34 @@ def test_a_shipper_that_hangs_is_noticed(scene: Scene) -> None:
     assert figures == [1, 30, 60]
 
 
-def test_the_loss_is_unknown_without_a_quorum_or_a_listing(scene: Scene) -> None:
+def test_without_a_quorum_the_loss_is_never_nothing_and_raises_no_alert_on_the_archive(scene: Scene) -> None:
     all_report(scene, State.SHIPPING, COMPLETE)
     scene.loses(A)
     scene.loses(C)
     (gauge,) = (each for each in SUMMARY_GAUGES if each.name == "unsaved_seconds")
-    assert (gauge.value(scene.summary()), line(scene, "at risk")) == (None, "unknown")
+    assert (gauge.value(scene.summary()), found(scene)[0]) == (None, SNAPSHOT_AGE)
+
+
+def test_the_loss_is_unknown_without_a_listing() -> None:
     unlisted = Scene(first_rounds=False)
     unlisted.plays(ex.a_healthy_three(B))
     assert unlisted.summary(watched=False).backups.unsaved_seconds is None
+
+
+@pytest.mark.parametrize("state", [State.SHIPPING, State.OFF])
+def test_nothing_backs_up_a_cluster_that_was_restored_by_hand(scene: Scene, state: State) -> None:
+    other = ClusterId(ex.CLUSTER + 1)
+    for each in (A, B, C):
+        scene.reports(each, cluster_id=other, revision=800, applied_index=850)
+        members = replace(ex.membership(*map(ex.voter, (A, B, C))), cluster_id=other)
+        reports(scene, each, state, header(850), membership=members, local=scene.answers[each])
+    assert line(scene, "at risk").startswith("unknown new writes are not protected")
+
+
+def test_only_the_leader_shows_that_nothing_would_be_lost(scene: Scene) -> None:
+    all_report(scene, State.SHIPPING, COMPLETE)
+    scene.answers[A] = ex.SILENT
+    assert found(scene)[0] == 1
 
 
 def test_without_a_snapshot_the_whole_generation_is_at_risk(scene: Scene) -> None:

@@ -66,7 +66,7 @@ def test_many_looks_cost_few_calls_even_if_aws_fails(scene: Scene) -> None:
         scene.summary()
         scene.passes(0.5)
     s = scene.summary(watched=False)
-    assert scene.aws_calls == {"hold": 15, "fleet": 1, "snapshots": 1, "restore test": 1, "handover": 1}
+    assert scene.aws_calls == {"hold": 15, "head": 15, "fleet": 1, "snapshots": 1, "restore test": 1, "handover": 1}
     assert (s.health, s.ec2_read_at) == (Health.HEALTHY, NOW), "the older facts stand, with their time"
 
 
@@ -214,4 +214,4 @@ def test_a_bug_in_one_read_does_not_freeze_the_summary(scene: Scene) -> None:
     scene.summary()
     scene.loses(C)
     assert scene.summary(watched=False).health is Health.DEGRADED
-    assert scene.exceptions == [scene.aws_error] * 5
+    assert scene.exceptions == [scene.aws_error] * 6

@@ -1,0 +1,20 @@
+"""Finds members that still serve although a later generation has replaced them. Their writes will be lost."""
+
+from __future__ import annotations
+
+from agent.summary import steps
+from agent.summary.evidence import Evidence
+from agent.summary.values import Problem, Summary
+
+
+def is_replaced(e: Evidence) -> bool:
+    """Return whether a later generation is recorded, as after `recover --from` on a cluster that serves."""
+    head, own = e.facts.generation, e.roster.generation
+    return head is not None and own is not None and own < head.number and head.cluster_id != str(e.roster.cluster_id)
+
+
+def replacement(s: Summary, e: Evidence) -> Problem:
+    """Return the problem of members that still serve although they are replaced."""
+    what = f"generation {s.generation} has replaced generation {e.roster.generation}, whose members still serve"
+    wait = steps.wait(steps.AGENTS, f"stop them and start generation {s.generation}", e.policy)
+    return Problem(what, entry="EtcdNewGeneration").advising(wait)

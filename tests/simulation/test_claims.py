@@ -1,0 +1,192 @@
+"""What status says of clients and of a loss of all disks is true, and the checks in `claims` notice if it is not."""
+
+from __future__ import annotations
+
+from dataclasses import replace
+
+import pytest
+
+from agent.model.cluster import Alarm, AlarmKind
+from agent.summary.values import Health
+from agent.summary.wording import impact
+from tests.simulation import rollbacks, unseen
+from tests.simulation.claims import Claims
+from tests.simulation.commands import type_command
+from tests.simulation.machines import Broken
+from tests.simulation.scenarios import a_follower, backed_up, recovers, replace_the_lost, the_leader
+
+
+@pytest.fixture
+def watched(begin):
+    def new(instances=3, **choices):
+        sim = backed_up(begin, 0, instances, has_status=True, **choices)
+        return sim, Claims(sim, set())
+
+    return new
+
+
+def allowed(claims):
+    return {each.removeprefix("allowed: ") for each in claims.met if each.startswith("allowed: ")}
+
+
+def with_figure(summary, seconds):
+    return replace(summary, backups=replace(summary.backups, unsaved_seconds=seconds))
+
+
+# ---- clients are served
+
+
+def test_as_many_voters_may_fail_as_status_says(watched):
+    sim, claims = watched(5)
+    here, *others = sim.live()
+    for may_fail, name in zip((2, 1, 0), others, strict=False):
+        summary = claims.look(here)
+        assert summary.voters.may_fail == may_fail
+        with pytest.raises(Broken, match="no new client can write without i-"):
+            claims.judge(replace(summary, voters=replace(summary.voters, may_fail=may_fail + 1)))
+        sim.stop(name)
+        sim.run(5)
+    assert not allowed(claims)
+
+
+@pytest.mark.parametrize("fault", ["alarm", "certificates"])
+def test_healthy_is_false_if_a_new_client_cannot_write(watched, fault):
+    sim, claims = watched(operators_files=True)
+    healthy = claims.look(the_leader(sim))
+    if fault == "alarm":
+        sim.raise_alarm(Alarm(sim.current().voters[0].id, AlarmKind.NOSPACE))
+    else:
+        sim.tls.expire()
+        claims.judge(healthy)
+        assert allowed(claims) == {"no round has met an expired certificate"}
+    sim.run(unseen.A_ROUND + 1)
+    assert claims.look(healthy.instance).health is Health.DEGRADED
+    with pytest.raises(Broken, match="no new client can write"):
+        claims.judge(healthy)
+
+
+@pytest.mark.parametrize("leaders_agent", ["runs", "is stopped", "is older"])
+def test_a_hung_disk_is_excused_only_until_its_member_counts_as_stalled(watched, leaders_agent):
+    sim, claims = watched()
+    hung, here = (each for each in sim.live() if each != the_leader(sim))
+    if leaders_agent == "is stopped":
+        sim.stop_agent(the_leader(sim))
+    if leaders_agent == "is older":
+        sim.leader_agent().status = None
+    sim.hang_disk(hung)
+    sim.run_until(
+        lambda: sim.machines[hung].stuck and sim.machines[hung].data.applied is not sim.current().committed, 9
+    )
+    assert claims.look(here).voters.may_fail == 1
+    assert allowed(claims) == {"a member has only just stalled"}
+    sim.run(unseen.A_STALL + 1)
+    assert claims.look(here).voters.may_fail == 0
+
+
+def test_status_counts_the_voters_of_this_moment(watched):
+    sim, claims = watched(5)
+    here = the_leader(sim)
+    sim.raft.remove_by_hand(sim.current(), sim.machines[a_follower(sim)].data.member)
+    assert claims.look(here).verdict.startswith("Degraded: the cluster has 4 of 5 wanted voters")
+
+
+def test_a_replaced_cluster_is_not_healthy_and_its_agents_learn_of_it_at_once(watched):
+    sim, claims = watched(archive_interval=1)
+    assert type_command(sim, ["etcd-asg-agent", "recover", "--from", "latest", "--replace-living-cluster"]) == 0
+    for name in sim.live():
+        summary = claims.look(name)
+        assert summary.verdict == "Degraded: generation 2 has replaced generation 1, whose members still serve."
+        assert (summary.backups.unsaved_seconds, summary.backups.protected) == (None, False)
+        assert impact(summary) == "Clients may still write, but the next generation will not have those writes."
+    recovers(sim, within=60)
+    assert claims.look(sim.live()[0]).health is Health.HEALTHY
+
+
+def test_the_checks_leave_the_world_as_it_was(watched):
+    stories = []
+    for judges in (True, False):
+        sim, claims = watched(archive_interval=1)
+        summary = sim.leader_agent().summary()
+        if judges:
+            claims.judge(summary)
+            assert claims.recoveries
+        sim.run(20)
+        stories.append(sim.story)
+    assert stories[0] == stories[1]
+
+
+# ---- what would be lost
+
+
+@pytest.mark.parametrize("interval", [0, 10])
+def test_a_recovery_misses_no_more_than_status_says(watched, interval):
+    sim, claims = watched(archive_interval=interval)
+    sim.archive.is_read_only = True
+    sim.run(60)
+    summary = claims.look(the_leader(sim))
+    assert summary.backups.unsaved_seconds >= 50
+    for too_low in (0, 30):
+        with pytest.raises(Broken, match=f"{too_low} s would be lost, and a recovery lacks a write"):
+            claims.judge(with_figure(summary, too_low), recovers=False)
+
+
+def test_a_damaged_snapshot_is_excused_until_it_is_marked(watched):
+    sim, claims = watched(archive_interval=1)
+    (name,) = sim.snapshot_names()
+    sim.objects[name.data_key] = ("rotten", sim.now)
+    summary = claims.look(the_leader(sim))
+    assert "a snapshot is damaged, and no restore test has read it" in allowed(claims)
+    sim.objects[name.bad_key] = ("rotten", sim.now)
+    claims.judge(summary)
+    sim.skip(unseen.A_LISTING)
+    with pytest.raises(Broken, match="a recovery lacks a write"):
+        claims.judge(summary)
+
+
+def test_the_figure_grows_while_a_standby_has_yet_to_miss_the_shipper(watched):
+    sim, claims = watched(archive_interval=10)
+    sim.run(60)
+    (shipper,) = sim.archive_promises.shippers()
+    sim.stop_agent(shipper)
+    for _ in range(12):
+        sim.run(3)
+        claims.look(min(sim.agents))
+
+
+@pytest.mark.parametrize("interval", [0, 1])
+@pytest.mark.parametrize("lost", [2, 3])
+def test_without_a_quorum_the_figure_is_the_age_of_the_last_write_in_the_bucket(watched, interval, lost):
+    sim, claims = watched(archive_interval=interval)
+    sim.run(100)
+    for name in sim.live()[:lost]:
+        sim.stop(name)
+    replace_the_lost(sim, within=0)
+    sim.run(20)
+    summary = claims.look(min(sim.agents))
+    assert summary.health is Health.NO_QUORUM
+    assert summary.backups.unsaved_seconds in (range(20, 30) if interval else range(120, 200))
+
+
+def test_a_snapshot_from_before_a_rollback_lacks_the_writes_since(watched):
+    sim, claims = watched()
+    early = sim.current().committed
+    sim.run(30)
+    assert type_command(sim, ["etcd-asg-agent", "snapshot", "take"], the_leader(sim)) == 0
+    sim.longest_step = 1000  # so the next snapshot takes long
+    assert rollbacks.together(sim, sim.random, early)
+    writes = sim.writes()
+    sim.run_until(lambda: sim.writes() > writes and all(each.last for each in sim.agents.values()), 60)
+    assert claims.look(the_leader(sim)).backups.unsaved_seconds
+
+
+def test_without_its_source_a_generation_risks_more_than_its_own_writes(watched):
+    sim, claims = watched()
+    for name in sim.live():
+        sim.terminate(name)
+    replace_the_lost(sim, within=0)
+    sim.run_until(lambda: sim.formed(2), 240)
+    assert claims.look(sim.live()[0]).backups.unsaved_seconds
+    sim.longest_step = 1000
+    sim.empty_bucket("snapshots/")
+    sim.skip(unseen.A_LISTING)
+    assert claims.look(sim.live()[0]).backups.unsaved_seconds is None
