@@ -370,4 +370,5 @@ def _group(name: str, raw: Mapping[str, Any]) -> Group:
         held,
         takes_back=bool(pool.get("ReuseOnScaleIn")),
         uncounted=why_uncounted(raw.get("DesiredCapacityType") or "", map(weight_of, raw.get("Instances", ()))),
+        launches=all(each.get("ProcessName") != "Launch" for each in raw.get("SuspendedProcesses", ())),
     )

@@ -6,7 +6,8 @@ from collections.abc import Iterator, Mapping
 from dataclasses import dataclass, field
 from datetime import datetime, timedelta
 
-from agent.model.actions import AddLearner, BeginTask, CreateGeneration, FileReport, Outcome, PromoteMember
+from agent.model import actions
+from agent.model.actions import AddLearner, Outcome, PromoteMember
 from agent.model.round import Round
 from agent.model.work import FetchSource, ReplayArchive, RescueLog, RestoreSource, TaskEnded
 from agent.summary.views import Failure
@@ -16,6 +17,13 @@ LASTING = timedelta(seconds=30)
 
 LONGEST_GAP = timedelta(seconds=90)
 """A series ends if the agent has not tried for this long."""
+
+NO_REPAIR = (
+    *(actions.BeginTask, actions.HeartbeatHook, actions.ProtectFromScaleIn, actions.WriteLocation),
+    *(actions.PublishRecords, actions.RegisterTarget, actions.DeregisterTarget),
+    *(actions.ExpireSnapshots, actions.ExpireCopies),
+)
+"""The cluster becomes whole although these fail. A task counts by its result."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -56,9 +64,7 @@ def _attempts(round_: Round) -> Iterator[tuple[type, datetime, Failure | None]]:
             None if trouble is None else Failure(trouble.detail or str(trouble), "it prepares data for a recovery")
         )
         yield type(o.work.task), o.work.at, failure
-    if isinstance(action, BeginTask) or not (
-        action.changes_member or isinstance(action, FileReport | CreateGeneration)
-    ):
+    if isinstance(action, NO_REPAIR):
         return
     is_expected = isinstance(action, AddLearner | PromoteMember) and bool(round_.memory.cluster.silent_since)
     has_failed = result.outcome in (Outcome.REFUSED, Outcome.MAYBE) and not is_expected

@@ -4,9 +4,9 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
-from agent.model.advice import Advice, repair, run, terminate
+from agent.model.advice import Advice, Do, Step, repair, run, terminate
 from agent.model.cluster import MOST_VOTERS, quorum_of
-from agent.model.fleet import InstanceState
+from agent.model.fleet import SHUTTING_DOWN_OR_TERMINATED, InstanceState
 from agent.model.lockout import LockedOut, remedy_for_lockout
 from agent.model.reasons import Reason
 from agent.summary import steps
@@ -139,7 +139,7 @@ def of_size(s: Summary, e: Evidence) -> Iterator[Problem]:
     history = repair("find in the Auto Scaling group's activity history why it launches no instance")
     advice: Advice = wait(GROUP, "launch an instance, which then joins", e.policy), if_late(history)
     if joining := [each.instance for each in non_voters if each.agent is not AgentState.DOWN]:
-        advice = wait(AGENTS, "add the missing voters", e.policy), if_late(doctor(*joining))
+        advice = (wait(AGENTS, "add the missing voters", e.policy),)
     elif non_voters:
         first = non_voters[0].instance
         advice = wait("systemd", f"start the agent on {first}", e.policy, first), if_late(steps.start_agent(first))
@@ -147,6 +147,19 @@ def of_size(s: Summary, e: Evidence) -> Iterator[Problem]:
     what = f"the {whose} has {s.voters.present - s.voters.unmanaged} of {s.voters.wanted} wanted voters"
     what += f", and {joining[0]} is joining" if joining else ""
     yield Problem(what, entry="EtcdInstanceCannotJoin").advising(*advice)
+
+
+def of_groups(s: Summary, e: Evidence) -> Iterator[Problem]:
+    """Yield the groups whose launches are suspended, if the fleet has fewer instances than it wants voters."""
+    groups, machines = e.facts.groups, e.facts.machines
+    if groups is None or machines is None or s.handover is not None:
+        return
+    staying = sum(not each.terminating and each.state not in SHUTTING_DOWN_OR_TERMINATED for each in machines.listed)
+    for name in groups.suspended if staying < (groups.voters_wanted or 0) else ():
+        command = ("aws", "autoscaling", "resume-processes", "--auto-scaling-group-name", name)
+        resume = Step(Do.RUN, command=(*command, "--scaling-processes", "Launch"))
+        what = f"an instance is missing, and the launches of group {name} are suspended"
+        yield Problem(what, entry="EtcdInstanceCannotJoin").advising(resume)
 
 
 def lacks_voters(s: Summary) -> bool:

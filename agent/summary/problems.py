@@ -16,7 +16,7 @@ from agent.summary import steps
 from agent.summary.evidence import Evidence
 from agent.summary.handover import next_step
 from agent.summary.loss import overdue_after
-from agent.summary.members import lacks_voters, of_agents, of_lockout, of_members, of_size
+from agent.summary.members import lacks_voters, of_agents, of_groups, of_lockout, of_members, of_size
 from agent.summary.outages import NEEDED_TO
 from agent.summary.quorum import of_quorum
 from agent.summary.replaced import replacement
@@ -51,7 +51,14 @@ def with_verdict(s: Summary, e: Evidence, before: Summary | None) -> Summary:
     """Return the summary with its problems and its verdict. Its health is, so far, only that of the quorum."""
     if s.handover is not None and s.stands_aside:
         return _standing_aside(s, next_step(s.handover))
-    urgent = (*_alerts(s), *of_lockout(s, e), *failing_connections(e), *of_quorum(s, e), *_outages(s, e))
+    urgent = (
+        *_alerts(s),
+        *of_lockout(s, e),
+        *failing_connections(e),
+        *of_quorum(s, e),
+        *_outages(s, e),
+        *of_groups(s, e),
+    )
     of_cluster = (replacement(s, e),) if s.replaced else (*of_members(s, e), *of_size(s, e))
     of_repair, awaited = with_ends((*urgent, *of_cluster), s, e, before)
     others = (*_databases(s, e), *of_agents(s), *_backups(s, e), *tls_warnings(s, e), *_log_archive(s, e), *_aws(s, e))
@@ -114,10 +121,7 @@ def _databases(s: Summary, e: Evidence) -> Iterator[Problem]:
         found = Problem("etcd found corrupt data, and refuses requests", entry="corruption")
         yield found.advising(repair("follow the runbook"))
     if "RECOVER" in alarms:
-        ends = run(
-            "etcd-asg-agent hold off", effect="it brings the cluster back", only_if="that command no longer runs"
-        )
-        yield Problem("`recover --at` has stopped writes", entry="waiting-hold").advising(ends)
+        yield Problem("`recover --at` has stopped writes", entry="waiting-hold").advising(steps.END_STOP)
     free = repair(
         "delete keys and compact, or raise etcd.quota_backend_bytes. "
         "`etcd-asg-agent snapshot take`, then `etcd-asg-agent space`, shows what fills it"
@@ -147,9 +151,10 @@ def _largest_prefix(s: Summary, e: Evidence) -> str:
 def _backups(s: Summary, e: Evidence) -> Iterator[Problem]:
     """Yield a failed restore test and, while there is a quorum, a snapshot that is stray, missing or overdue."""
     snapshots, test, head = s.backups.snapshots, s.backups.restore_test, e.facts.generation
-    take = run("etcd-asg-agent snapshot take", effect="if that fails, it says why")
+    on = [each.instance for each in s.members if each.votes and each.works and not each.unmanaged][:1]
+    take = run("etcd-asg-agent snapshot take", *on, effect="if that fails, it says why")
     if test is not None and test.result == RestoreTestResult.FAILED:
-        again = run("etcd-asg-agent snapshot take"), run("etcd-asg-agent snapshot drill")
+        again = take, run("etcd-asg-agent snapshot drill", *on)
         yield Problem("the last restore test failed", entry="EtcdDrillFailed").advising(*again)
     if snapshots is None or s.no_quorum_since is not None:
         return

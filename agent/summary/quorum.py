@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
 from dataclasses import replace
-from datetime import datetime
+from datetime import datetime, timedelta
 
 from agent.decide.lifecycle.hung import GRACE_WITH_KEPT_VOLUMES
 from agent.decide.volumes.awaited import exclusion_if_gone
@@ -17,9 +17,12 @@ from agent.summary.evidence import Evidence
 from agent.summary.members import lockouts
 from agent.summary.steps import AGENTS, GROUP, wait
 from agent.summary.values import AgentState, EtcdState, Health, Problem, Role, Row, Summary, Volume
+from agent.summary.views import Machine
 from agent.summary.wording import answering, keeps_all_voters
 
 _HUNG = "waiting-hung-instances"
+
+BOOTS_WITHIN = timedelta(minutes=5)
 
 
 def of_quorum(s: Summary, e: Evidence) -> Iterator[Problem]:
@@ -64,22 +67,17 @@ def _why_no_leader(s: Summary, e: Evidence, lost_at: datetime) -> Problem:
         restores = wait(AGENTS, f"restore the newest data of generation {s.generation} into the next", e.policy)
         what = "recovering from the loss of the majority; no leader"
         return Problem(what, entry="EtcdGenerationLost", since=lost_at).advising(restores)
-    if head is None or head.formed:
-        found = Problem(f"{answering(s)}; no leader", entry="EtcdNoQuorum", since=lost_at)
-        return found.advising(*_advice_without_quorum(s, e))
-    if head.number <= 1:
-        forms = wait(AGENTS, "form it once the group's instances are up", e.policy, plus=e.policy.founding_grace)
+    found = Problem(f"{answering(s)}; no leader", entry="EtcdNoQuorum", since=lost_at)
+    awaited = wait(AGENTS, "restart etcd, or recover once the loss is proven", e.policy)
+    if head is not None and not head.formed and head.number <= 1:
         entry = "waiting-formation" if head.number else "waiting-assembly"
-        return Problem("the cluster has not formed yet", entry=entry).advising(*_stopped(s, e) or (forms,))
-    serves = wait(AGENTS, f"restore the data on most members of generation {head.number}", e.policy)
-    what = f"recovering into generation {head.number}; no leader"
-    return Problem(what, entry="waiting-formation", since=lost_at).advising(*_stopped(s, e) or (serves,))
-
-
-def _stopped(s: Summary, e: Evidence) -> Advice:
-    """Return the steps that start the awaited instances that are stopped. The others may be booting."""
-    stopped = (InstanceState.STOPPING, InstanceState.STOPPED)
-    return steps.bring_back(each for each in _missing(s, e) if each.ec2 in stopped)
+        found = Problem("the cluster has not formed yet", entry=entry)
+        awaited = wait(AGENTS, "form it once the group's instances are up", e.policy, plus=e.policy.founding_grace)
+    elif head is not None and not head.formed:
+        what = f"recovering into generation {head.number}; no leader"
+        found = Problem(what, entry="waiting-formation", since=lost_at)
+        awaited = wait(AGENTS, f"restore the data on most members of generation {head.number}", e.policy)
+    return found.advising(*_for_an_operator(s, e) or (awaited,))
 
 
 def _awaited_volumes(s: Summary, e: Evidence) -> list[Volume]:
@@ -108,9 +106,16 @@ def _missing(s: Summary, e: Evidence) -> list[Row]:
     rows |= {each.instance: each for each in s.members}
     silent = {each.instance for each in s.members if each.etcd is EtcdState.SILENT or _lacks_its_agent(each)}
     awaited = silent.union(*(each.recovery.waits_for for each in e.views if each.recovery))
-    found = (rows.get(name, Row(name, Role.NONE)) for name in sorted(awaited - {each.instance for each in e.views}))
+    new = {each.instance for each in machines if _is_booting(each, rows[each.instance], e)}
+    awaited -= new | {each.instance for each in e.views}
+    found = (rows.get(name, Row(name, Role.NONE)) for name in sorted(awaited))
     helped = (each for each in found if each.agent not in (AgentState.OLDER, AgentState.STARTING))
     return [each for each in helped if not (each.is_gone or each.moving or (each.unmanaged and not _in_handover(s, e)))]
+
+
+def _is_booting(machine: Machine, row: Row, e: Evidence) -> bool:
+    is_new = machine.launched_at is not None and e.now - machine.launched_at < BOOTS_WITHIN
+    return is_new and machine.expected and row.member is None
 
 
 def _in_handover(s: Summary, e: Evidence) -> bool:
@@ -122,15 +127,15 @@ def _lacks_its_agent(row: Row) -> bool:
     return row.member is not None and row.agent is AgentState.DOWN
 
 
-def _advice_without_quorum(s: Summary, e: Evidence) -> Advice:
-    """Return what an operator should do about a lost quorum while no agent has proven the loss."""
+def _for_an_operator(s: Summary, e: Evidence) -> Advice:
+    """Return what an operator must do for a leader while no agent has proven a loss. No steps: the agents do it."""
     missing = _missing(s, e)
     stuck = [each.instance for each in s.members if each.etcd is EtcdState.ANSWERS and each.role is Role.VOTER]
     if stuck and any(each.reads_fail for each in e.views):
         check = f"check the disks of {' and '.join(stuck)}: etcd names a leader there, but no read succeeds"
         return repair(check, *stuck), *steps.bring_back(missing)
     if not missing and not _in_handover(s, e):
-        return _way_out(e) or (wait(AGENTS, "restart etcd, or recover once the loss is proven", e.policy),)
+        return _way_out(e)
     back = steps.bring_back(missing)
     if _may_be_cut_off(s):
         # Without any agent's view, the facts of EC2 are those that this command has just read.

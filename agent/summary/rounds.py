@@ -262,6 +262,7 @@ def machines_fact(fleet: FleetDescription, members: Collection[str], now: dateti
             i.id in expected,
             i.terminating_or_in_warm_pool,
             _hold(i.hold, i.id),
+            i.launched_at,
         )
         for i in ranked[:MAX_INSTANCES]
     )
@@ -275,6 +276,7 @@ def groups_fact(fleet: FleetDescription, membership: Membership | None, now: dat
         now,
         wanted if membership is None else voters_wanted(membership, fleet),
         holds=tuple(filter(None, (_hold(each) for each in tags if not each.awaits_adoption))),
+        suspended=tuple(each.name for each in fleet.groups if not each.launches and not each.agentless),
         for_adoption=tuple(filter(None, (_hold(each) for each in tags if each.awaits_adoption))),
     )
 
@@ -289,7 +291,11 @@ def handover_fact(last: Handover | None, now: datetime) -> LastHandover:
 
 
 def _hold(hold: Hold | None, instance: str | None = None) -> ActiveHold | None:
-    return None if hold is None else ActiveHold(hold.who, hold.why, hold.since, instance)
+    return (
+        None
+        if hold is None
+        else ActiveHold(hold.who, hold.why, hold.since, instance, hold.stops_generation is not None)
+    )
 
 
 def _generation_fact(o: Observation, memory: Memory) -> Generation | None:

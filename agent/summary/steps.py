@@ -20,6 +20,10 @@ LATE = "that does not happen"
 
 BEYOND_REPAIR = "it is beyond repair"
 
+END_STOP = advice.run(
+    "etcd-asg-agent hold off", effect="it brings the cluster back", only_if="`recover --at` no longer runs"
+)
+
 
 def wait(who: str, what: str, policy: Policy, *instances: str, plus: timedelta = timedelta(0)) -> Step:
     """Return a wait that lasts until the cluster is whole: that may take a launch, a recovery and several joins."""
@@ -36,6 +40,8 @@ def cluster_holds(s: Summary) -> list[ActiveHold]:
 
 def release(hold: ActiveHold, only_if: str = "") -> Step:
     effect = "the agents repair nothing on hold"
+    if hold.stops_writes:
+        return END_STOP
     if hold.since is not None:
         return advice.run("etcd-asg-agent hold off", effect=effect, only_if=only_if)
     if hold.instance is None:

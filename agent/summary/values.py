@@ -217,6 +217,7 @@ class ActiveHold:
     why: str
     since: Time | None = None  # None: set by a tag
     instance: str | None = None  # the only one whose agent is on hold; None: all agents are
+    stops_writes: bool = False  # `recover --at` has set it, and ends it unless it is killed
 
 
 @dataclass(frozen=True, slots=True)

@@ -31,6 +31,7 @@ class Machine:
     expected: bool  # it is up, and its agent should run
     terminating: bool
     hold: ActiveHold | None = None
+    launched_at: Time | None = None
 
 
 @dataclass(frozen=True, slots=True)
@@ -45,6 +46,7 @@ class Groups:
     voters_wanted: Count | None  # None: unknown, because the desired capacity is not a number of instances
     holds: tuple[ActiveHold, ...] = ()
     for_adoption: tuple[ActiveHold, ...] = ()  # the tags that hold only while there is no generation
+    suspended: tuple[str, ...] = ()  # the groups that launch no instance
 
 
 @dataclass(frozen=True, slots=True)

@@ -38,7 +38,7 @@ def with_ends(
     if failures := list(_failures(e, next(iter(waits)))):
         found = [*failures, *(each.advising(*failures[0].advice) for each in waits)]
     else:
-        judged = (_with_end(each, step, waited[_subject(step)], e) for each, step in waits.items())
+        judged = (_with_end(each, step, waited[_subject(step)], s, e) for each, step in waits.items())
         found = sorted(judged, key=lambda each: _wait_in(each) is not None)
     awaited = tuple(Awaited(subject, length.total_seconds()) for subject, length in waited.items())
     return (*found, *others), awaited[:MOST_AWAITED]
@@ -69,25 +69,31 @@ def _waited(e: Evidence, before: Summary | None) -> dict[str, timedelta]:
     return found
 
 
-def _with_end(problem: Problem, wait: Step, waited: timedelta, e: Evidence) -> Problem:
+def _with_end(problem: Problem, wait: Step, waited: timedelta, s: Summary, e: Evidence) -> Problem:
     limit = timedelta(seconds=wait.seconds or 0)
     if waited <= limit:
         ending = replace(wait, until=e.now - waited + limit)
         return problem.advising(*(ending if each is wait else each for each in problem.advice))
     late = [replace(each, only_if="") for each in problem.advice if each.only_if == steps.LATE]
-    instance, state = _slowest([name for each in (wait, *late) for name in each.instances], e)
+    suspects = _suspects(wait, s)
     others = [each for each in problem.advice if each is not wait and each.only_if != steps.LATE]
-    what = f"{wait.who} did not {wait.what} within {duration(limit)}{state}; {problem.what}"
-    return replace(problem, what=what).advising(*late or [steps.doctor(instance)], *others)
+    what = f"{wait.who} did not {wait.what} within {duration(limit)}{_still_awaited(suspects, e)}; {problem.what}"
+    return replace(problem, what=what).advising(*late or [steps.doctor(*suspects)], *others)
 
 
-def _slowest(concerned: Sequence[str], e: Evidence) -> tuple[str, str]:
-    """Return the instance to look at, and what its agent waits for."""
+def _suspects(wait: Step, s: Summary) -> list[str]:
+    """Return the instances to look at: without a quorum all, and else those that are no working voters."""
+    rows = (each for each in s.members if not each.is_gone)
+    idle = [each.instance for each in rows if s.no_quorum_since or not (each.votes and each.works)]
+    moved_to = [each for each in wait.instances if all(row.instance != each for row in s.members)]
+    return [*idle, *moved_to] or [s.instance]
+
+
+def _still_awaited(suspects: Sequence[str], e: Evidence) -> str:
+    """Return what an agent waits for, in brackets, or "" if none waits."""
     waiting = [each for each in e.views if each.activity.entry is not None]
-    view = min(waiting, key=lambda each: each.instance not in concerned, default=None)
-    if view is None:
-        return (*concerned, e.instance)[0], ""
-    return view.instance, f" (on {view.instance}: {view.activity.because})"
+    view = min(waiting, key=lambda each: each.instance not in suspects, default=None)
+    return "" if view is None else f" (on {view.instance}: {view.activity.because})"
 
 
 def _failures(e: Evidence, awaited: Problem) -> Iterator[Problem]:

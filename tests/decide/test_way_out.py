@@ -41,3 +41,7 @@ def test_voters_that_elect_no_leader_are_checked_before_the_shortest_log_is_excl
 
 def test_nothing_is_advised_while_a_blocker_may_end_by_itself() -> None:
     assert steps(ex.data_report(A, B, C), ex.data_report(B, A, C, sight=LeaderView.LEADERLESS)) == []
+
+
+def test_an_etcd_that_answers_nothing_is_named() -> None:
+    assert steps(ex.data_report(A, B, C), ex.data_report(B, A, C, sight=LeaderView.UNKNOWN)) == [("repair", B, False)]

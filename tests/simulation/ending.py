@@ -26,7 +26,7 @@ def comes_to_an_end(walk: Walk) -> bool:
     if repairs.lasting() or not is_whole():  # status has not shown them, because they do no harm yet
         walk.mend_all()
         operator.follows(is_whole)
-    walk.took_a_quorum |= operator.was_warned
+    walk.took_a_quorum |= operator.has_given_up
     if not in_handover:
         sim.run_until(sim.whole, WITHIN)
     elif not walk.fatal:

@@ -47,8 +47,9 @@ class Follower:
     def __init__(self, sim: Sim, repairs: Repairs, met: set[str]) -> None:
         self.sim, self.repairs, self.met = sim, repairs, met
         self.random = random.Random(sim.elapsed)
-        self.was_warned = False  # a step that was taken has said that writes may be lost
+        self.has_given_up = False  # writes or a quorum's disk, in a step that said so
         self.has_helped = False
+        self._looks = self.random.randrange(100)
         self._calm_since = sim.now
         self._promise: Promise | None = None
         self._since: dict[object, datetime] = {}  # when each advice was first followed
@@ -68,7 +69,7 @@ class Follower:
                     return
             elif summary.health is not Health.HEALTHY and not summary.stands_aside:
                 self._obey(summary, skew)
-            elif is_whole() or summary.stands_aside or self.repairs.hidden():
+            elif is_whole() or summary.stands_aside or self.repairs.lasting() or self.repairs.hidden():
                 return
             elif self._is_fruitless("Healthy", 3 * TAKES_EFFECT):
                 raise Broken(f"status says `{summary.verdict}`, and the cluster does not become whole")
@@ -80,7 +81,8 @@ class Follower:
         agents = [each for each in agents if not each.machine.ending] or agents
         if not agents:
             return None, timedelta(0)
-        agent = self.random.choice(agents)
+        self._looks += 1  # in turn, because an agent refreshes its summary only then
+        agent = agents[self._looks % len(agents)]
         return agent.summary(), agent.machine.skew
 
     def _without_status(self, is_whole: Callable[[], bool]) -> bool:
@@ -115,12 +117,11 @@ class Follower:
     def _wait(self, summary: Summary, wait: Step, skew: timedelta) -> None:
         if wait.until is None or not wait.seconds or not wait.who or not wait.what:
             raise Broken(f"a wait lacks who, what or when: {summary.todo}")
-        self.was_warned |= wait.may_lose_writes
         if self._promise is not None:
             return
         if self.sim.now - self._calm_since < AGE_OF_FACTS:
             self.met.add("a wait rests on facts from before the last fault or step")
-        elif self.repairs.hidden() or (len(summary.advice) > 1 and self.repairs.lasting()):
+        elif self.repairs.hidden():
             self.met.add("a wait meets a fault that no read has shown")
         else:
             self.met.add("advice: wait")
@@ -134,7 +135,6 @@ class Follower:
         for step in steps:
             if (is_new or step.do is not Do.LAUNCH) and self._do(step, entry):
                 self.met.add(f"advice: {step.do}")
-                self.was_warned |= step.may_lose_writes
                 self.has_helped, self._calm_since = True, self.sim.now
 
     def _do(self, step: Step, entry: str | None) -> bool:
@@ -159,17 +159,19 @@ class Follower:
                 changed = self.repairs.repair(entry, machines, step.what)
             case Do.WAIT:
                 changed = False
-        lost = before - self._writes_within_reach() if changed and not step.may_lose_writes else ()
-        if lost:
+        lost = before - self._writes_within_reach() if changed else ()
+        self.has_given_up |= step.may_lose_writes and bool(changed) and (bool(lost) or step.do is Do.TERMINATE)
+        if lost and not step.may_lose_writes:
             raise Broken(f"`{step}` loses {len(lost)} acknowledged writes, and does not say so")
         return bool(changed)
 
     def _run(self, step: Step, entry: str | None, on: str | None) -> int:
-        if step.command[0] == "aws":
-            return int(not self.repairs.repair("archived-snapshot", []))
+        if step.command[0] == "aws" or step.command[1] == "tls":
+            return int(not self.repairs.repair(entry, []))
         if step.command[1:3] == ("recover", "--exclude") and entry == "EtcdNoQuorum" and step.command[3] != "unmanaged":
             self.sim.promises.waits_rightly(step.command[3])
-        confirms = ("--replace-living-cluster",) if step.only_if and step.command[1] == "recover" else ()
+        is_judged = step.only_if or "unmanaged" in step.command  # the operator knows what no agent can see
+        confirms = ("--replace-living-cluster",) if is_judged and step.command[1] == "recover" else ()
         return type_command(self.sim, (*step.command, *confirms), on)
 
     def _writes_within_reach(self) -> set[object]:

@@ -6,11 +6,12 @@ import random
 from collections.abc import Sequence
 
 from agent.model.advice import Step
+from agent.model.certificates import Authorities
 from agent.model.fleet import InstanceState
 from agent.model.ids import MemberId
 from tests.simulation.kept import KeptSim
 from tests.simulation.machines import Machine
-from tests.simulation.scenarios import restore_archived
+from tests.simulation.scenarios import lose, restore_archived
 from tests.simulation.unmanaged import MixedSim
 from tests.simulation.walk import Walk
 
@@ -25,7 +26,8 @@ class Repairs:
     def hidden(self) -> bool:
         """Return whether a fault lasts that neither EC2, the bucket nor an agent's port shows."""
         has_alarm = any(each.alarms for each in self.sim.lineages.values() if each.superseded_at is None)
-        return has_alarm or any(_is_faulty(each) or _is_unfit(each) for each in self._machines())
+        seems_to_boot = any(each.data is None and self._lacks_its_process(each) for each in self._machines())
+        return has_alarm or seems_to_boot or any(_is_faulty(each) or _is_unfit(each) for each in self._machines())
 
     def lasting(self) -> bool:
         """Return whether any fault lasts that an operator has to end."""
@@ -51,7 +53,9 @@ class Repairs:
             return isinstance(sim, MixedSim) and not any(each.exists for each in sim.unmanaged)
         if condition == "that brings no leader":
             return has_tried_the_others and not sim.promises.could_elect(sim.newest(), where_they_are=True)
-        return condition == "that command no longer runs"
+        if condition == "the cluster has never had one":
+            return sim.authorities is None
+        return condition.endswith("no longer runs")
 
     def _is_given_up(self, name: str) -> bool:
         """Only an instance with a fault is, and only if a backup exists."""
@@ -88,6 +92,11 @@ class Repairs:
         elif entry == "unnamed-data":
             for each in machines:
                 sim.reboot(each.id, wipe=True)  # its data is moved away
+        elif entry == "no-authority" and sim.authorities is None:
+            sim.authorities = Authorities((1,), 1)
+            sim.tell("the operator creates the certificate authority")
+        elif what == "stop every member without an agent for good":
+            lose(sim, *(each.id for each in sim.unmanaged if each.exists))
         elif "etcdctl member remove" in what:
             self._remove(MemberId(int(what.rstrip("`").split()[-1], 16)))
         else:

@@ -176,7 +176,7 @@ def test_missing_voters(scene: Scene) -> None:
     s = scene.summary()
     assert (s.advice[0].what, s.members[-1].role) == ("start the agent on i-d", Role.NONE)
     scene.states[D] = AgentState.STARTING
-    assert scene.summary().todo.startswith("Wait: the agents will add the missing voters, by 12:11:20 UTC.")
+    assert scene.summary().todo == "Wait: the agents will add the missing voters, by 12:11:20 UTC."
     scene.quiet_round(B, membership=ex.membership(*map(ex.voter, (A, B, C)), ex.unstarted(D)))
     assert scene.summary().verdict.startswith("Degraded: i-d is joining since")
 
@@ -386,7 +386,7 @@ def test_an_old_snapshot_matters_only_with_old_unsaved_writes(scene: Scene, minu
 
 def test_every_entry_that_a_problem_names_is_in_the_runbook() -> None:
     source = "".join(Path(each.__file__).read_text(encoding="utf-8") for each in (problems, members, quorum, tls))
-    entries = set(re.findall(r'"(Etcd[A-Z]\w+|[a-z]+(?:-[a-z]+)+|corruption)"', source))
+    entries = set(re.findall(r'"(Etcd[A-Z]\w+|[a-z]+(?:-[a-z]+)+|corruption)"', source)) - {"resume-processes"}
     assert len(entries) > 12
     assert [each for each in entries if f'id="{each.lower()}"' not in (served_page("/runbook") or "")] == []
 

@@ -144,3 +144,15 @@ def test_an_agent_restarts_a_stopped_etcd_and_leaves_a_running_one_alone(scene: 
     scene.states[C] = AgentState.RUNNING
     scene.plays(ex.a_healthy_three(C))
     assert scene.summary().todo.startswith("Bring back i-c")
+
+
+def test_no_launch_is_awaited_from_a_group_that_has_suspended_them(waiting: Scene) -> None:
+    (group,) = waiting.listing.groups
+    waiting.listing = replace(waiting.listing, groups=(replace(group, launches=False),))
+    resume = f"aws autoscaling resume-processes --auto-scaling-group-name {group.name} --scaling-processes Launch"
+    assert waiting.summary().todo == f"Run `{resume}`."
+
+
+def test_the_hold_of_a_command_that_may_still_run_is_not_simply_ended(waiting: Scene) -> None:
+    waiting.held = Hold("an operator", "", NOW, stops_generation=1)
+    assert waiting.summary().todo.startswith("If `recover --at` no longer runs, run `etcd-asg-agent hold off`")

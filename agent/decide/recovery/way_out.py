@@ -1,4 +1,4 @@
-"""Finds the operator's steps when every instance has reported, and the proof of loss is still blocked."""
+"""Finds the operator's steps when instances that have reported still block the proof of loss."""
 
 from __future__ import annotations
 
@@ -6,7 +6,7 @@ from collections.abc import Iterable
 
 from agent.decide.recovery.loss import NotProven, excluded_ids
 from agent.model.advice import Advice, Step, repair, run
-from agent.model.generation import Report, ReportedData, fresh_reports
+from agent.model.generation import LeaderView, Report, ReportedData, fresh_reports
 from agent.model.known import known_or
 from agent.model.members import LogEnd
 from agent.model.observation import Observation
@@ -14,14 +14,16 @@ from agent.model.policy import Policy
 
 
 def way_out(proof: NotProven, o: Observation, policy: Policy) -> Advice:
-    """Return no steps while any blocker may still end by itself.
+    """Return no steps while the blockers may still end by themselves.
 
     Members that could elect a leader and do not are damaged, cut off from each other, or have outdated addresses or
     member lists. The most complete log is excluded last.
     """
+    fresh = fresh_reports(known_or(o.reports, ()), policy.report_max_age)
+    if mute := [each.instance for each in fresh if each.sight is LeaderView.UNKNOWN]:
+        return (repair(f"check etcd's log and disk on {' and '.join(mute)}: it runs, and answers nothing", *mute),)
     if not all(each.excludable for each in proof.blockers):
         return ()
-    fresh = fresh_reports(known_or(o.reports, ()), policy.report_max_age)
     excluded = excluded_ids(known_or(o.exclusions, ()), o)
     with_data = [each for each in fresh if each.data is not ReportedData.NONE and each.instance not in excluded]
     names = sorted({each.instance for each in with_data})
