@@ -157,6 +157,13 @@ class TestRescue:
         unknown = example.seeing(fleet=THROTTLED, reports=THROTTLED, head=THROTTLED)
         assert_waits(unknown.remembering(proven_lost_at=None, report_failed=True), Blocker.RESCUE)
 
+    def test_data_that_is_fenced_during_the_rescue_stays_in_place_until_it_ends(self) -> None:
+        working = TaskRunning(RescueLog(GenerationNumber(1), OF_A), A_MINUTE_AGO, 3_000_000)
+        disk = Disk(identity(A, Stage.FENCED), Data.PRESENT)
+        fenced = with_a_tail(running=False).seeing(disk=disk, reports=NOT_ASKED)
+        assert isinstance(fenced.action, Quarantine)
+        assert_waits(fenced.seeing(work=working), Blocker.RESCUE, "while its data is copied")
+
     def test_an_empty_instance_bound_for_the_warm_pool_takes_no_part(self) -> None:
         in_warm_pool = all_terminated().seeing(lifecycle_target="Warmed:Stopped")
         assert in_warm_pool.action == Wait(Blocker.TERMINATING)
