@@ -13,6 +13,7 @@ from agent.cli.read_recovery_report import read_recovery_report
 from agent.cli.recover import Operator, Request, recover
 from agent.model.faults import Refused
 from agent.model.snapshot import BackupInspection
+from tests.simulation.commands import run_command, type_command
 from tests.simulation.emptied import Rewriter
 from tests.simulation.kept import KeptSim
 from tests.simulation.sim import Sim
@@ -59,3 +60,19 @@ def test_stopped_voters_are_not_said_to_have_no_data(kind: type[Sim], capsys: py
         sim.reboot(name)
     sim.run_until(sim.whole, within=120)
     assert sim.newest().generation == 1
+
+
+def test_the_agents_do_without_a_survivor_that_is_excluded_after_the_proof() -> None:
+    """The hold stands in for a rescue that keeps failing."""
+    sim = serving(Sim)
+    survivor, *others = sim.live()
+    sim.hold()
+    for name in others:
+        sim.terminate(name)
+        sim.launch()
+    sim.run(200)
+    assert "LOST" in run_command(sim, ["etcd-asg-agent", "recover", "--dry-run"]).text
+    assert type_command(sim, ["etcd-asg-agent", "recover", "--exclude", survivor, "--yes"]) == 0
+    sim.release()
+    sim.run_until(lambda: sim.formed(2), within=300)
+    assert sim.newest().seed.source == "snapshot"
