@@ -246,7 +246,7 @@ def place(volume: Volume) -> str:
     if volume.state is not VolumeState.MOVING:
         return f"has no voter's data since {volume.last_instance} ended, and will be retired"
     if volume.instance is None:
-        return f"moving from {volume.last_instance}; waits for an instance in that zone"
+        return f"moving from {volume.last_instance}; no instance has it"
     return f"moving from {volume.last_instance}; on {volume.instance}, whose etcd starts once a quorum answers"
 
 

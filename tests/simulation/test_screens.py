@@ -85,6 +85,9 @@ def test_a_stopped_instance_is_one_blocker() -> None:
     status, *_ = list(lines_during(sim, two_stop))[-5:]
     stopped = [name for name, each in sim.machines.items() if not each.up]
     assert [sum(name in line and "EC2 says" in line for line in status) for name in stopped] == [1, 1]
+    (agent,) = sim.agents.values()
+    sim.run_until(lambda: "recovery waits for" in agent.last.decision.because, within=30)
+    assert agent.last.decision.because.count("EC2 says") == 2
 
 
 def test_a_fact_that_blocks_the_recovery_is_not_listed_again_as_unknown() -> None:

@@ -33,7 +33,7 @@ from tests.decide.kept_examples import ENDED, VOLUMES
 from tests.summary.scene import IDLE, Scene
 
 ON_A, ON_B = "vol-0000000a in zone-a: on i-a", "vol-0000000b in zone-b: on i-b"
-WAITS = "vol-0000000c in zone-c: moving from i-c; waits for an instance in that zone"
+WAITS = "vol-0000000c in zone-c: moving from i-c; no instance has it"
 ARRIVED = "vol-0000000c in zone-c: moving from i-c; on i-d, whose etcd starts once a quorum answers"
 RETIRED = "1 retired; `etcd-asg-agent volumes list` shows those that still cost money"
 

@@ -48,6 +48,7 @@ from agent.decide.recovery.source import (
     what_to_do_about,
 )
 from agent.decide.recovery.stuck_tasks import alert_if_stuck, describe_progress
+from agent.decide.recovery.ways_on import one_for_each
 from agent.decide.situation import Situation, do, wait
 from agent.decide.volumes.rescuing import alert_on_older_agent, alert_on_unrescued_volume
 from agent.model.actions import (
@@ -448,7 +449,8 @@ def describe_outage(s: Situation) -> str:
     if not s.without_a_cluster or since is None:
         return ""
     verdict = judge_loss(with_last_known_facts(s), s.memory, s.policy)
-    blockers = f"; recovery waits for {verdict}" if isinstance(verdict, NotProven) else ""
+    named = "; ".join(map(str, one_for_each(verdict))) if isinstance(verdict, NotProven) else ""
+    blockers = f"; recovery waits for {named}" if named else ""
     return f"; this began at {since:%FT%XZ}{blockers}"
 
 

@@ -45,6 +45,19 @@ MUTANTS = (
         sets("check_volume_before_start", "the_data_is_not_parked", "True"),
     ),
     Mutant(
+        "an-undescribed-volume-counts-as-deleted",
+        "After a failed read of EC2, status advises to give up a volume that has acknowledged writes.",
+        "tests/decide/test_awaited_volumes.py",
+        replaces("_Search.place_of", "self.described[entry.volume]", "self.described.get(entry.volume)"),
+        never("_Search.place_of", "entry.volume not in self.described"),
+    ),
+    Mutant(
+        "an-instance-with-data-is-in-a-volumes-way",
+        "Status advises to terminate an instance that has a member's data, and says that it has none.",
+        "tests/decide/test_awaited_volumes.py",
+        replaces("_Search._is_empty", "report.data is ReportedData.NONE", "True"),
+    ),
+    Mutant(
         "a-copy-passes-for-the-original",
         "A volume from an older EBS snapshot votes as a member that has forgotten its log.",
         VALUES,
