@@ -2,18 +2,19 @@
 
 from __future__ import annotations
 
-from agent.model.ids import InstanceId
+from agent.model.ids import InstanceId, VolumeId
 from tests.simulation.agents import Agent
 from tests.simulation.kept import KeptSim
 from tests.simulation.machines import Machine
 from tests.simulation.walk import Walk
 
 VOLUME_FAULTS = {"lose_some": 6, "stick": 2, "close_a_zone": 2, "offer_a_copy": 2}
+FATAL_FAULTS = {"delete_a_volume": 2}
 
 
 class VolumeFaults(Walk):
     sim: KeptSim
-    adds = VOLUME_FAULTS
+    adds, adds_if_fatal = VOLUME_FAULTS, FATAL_FAULTS
     leaves_out = ("move_volume", "put_back_together", "put_back_alone", "copy_the_settings")
 
     def may_terminate(self, machine: Machine) -> bool:
@@ -23,8 +24,25 @@ class VolumeFaults(Walk):
         return False
 
     def _lose_every_disk(self) -> None:
-        for machine in self.machines():
-            self.sim.terminate(machine.id)
+        """Terminate all instances, and sometimes delete their volumes."""
+        if self.random.random() < 0.7:
+            for machine in self.machines():
+                self.sim.terminate(machine.id)
+            return
+        super()._lose_every_disk()
+        for volume in [each for each, owner in sorted(self.sim.machine_of.items()) if not owner.exists]:
+            self._delete(volume)
+
+    def delete_a_volume(self) -> None:
+        machine = self.any_machine()
+        if machine.volume is not None and self.may_lose(machine):
+            self._delete(machine.volume)
+            self.launch()
+
+    def _delete(self, volume: VolumeId) -> None:
+        self.met.add("a kept volume is deleted")
+        self.sim.destroy(volume)
+        self.sim.tell(f"{volume} is deleted")
 
     def may_have_lost_writes(self) -> bool:
         return self.took_a_quorum
