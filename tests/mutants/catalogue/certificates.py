@@ -95,6 +95,12 @@ MUTANTS = (
         replaces("alert_on_skipped_tls_step", "is_about_to_join(...)", "not s.holds_data"),
     ),
     Mutant(
+        "early-certificates-are-kept",
+        "Certificates from a clock that was ahead are refused until that time has come.",
+        "test_certificates_from_a_clock_that_was_ahead_are_issued_anew",
+        replaces("IssuedCertificates.is_not_valid_yet", "now < self.issued_at - BACKDATE", "False"),
+    ),
+    Mutant(
         "worn-certificates-are-kept",
         "Certificates are never renewed, so the cluster fails a week after it formed.",
         "test_certificates_are_renewed_in_time_although_parameter_store_is_out_for_a_quarter_of_it",

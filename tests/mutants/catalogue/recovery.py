@@ -104,6 +104,12 @@ MUTANTS = (
         replaces("holds_all_of", "manifest.end >= ...", "manifest.raft_index >= survivor.position.last_index"),
     ),
     Mutant(
+        "data-moves-under-its-rescue",
+        "Fenced data is moved to quarantine while a rescue still copies it.",
+        "tests/decide/test_recovering.py",
+        replaces("quarantine_fenced_data", "await_log_rescue(s)", "None"),
+    ),
+    Mutant(
         "the-oldest-snapshot",
         "All writes since the first snapshot are lost.",
         WALKS,
