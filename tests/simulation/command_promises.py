@@ -17,7 +17,6 @@ from argparse import Namespace
 from dataclasses import dataclass
 from typing import TYPE_CHECKING
 
-from agent.model.cluster import STOP_ALARM
 from agent.model.generation import REWRITTEN, GenerationRecord
 from agent.model.ids import GenerationNumber, InstanceId, Nonce
 from agent.model.log_archive import AtRevision
@@ -40,13 +39,14 @@ class Order:
 
     args: Namespace
     stopped: Lineage | None  # the cluster whose writes it has stopped
+    holds: list[str]  # see `Shell.holds`
 
 
 class CommandPromises:
     def __init__(self, sim: Sim) -> None:
         self.sim = sim
         self.orders: dict[Nonce, Order] = {}  # by the record's nonce
-        self.replaced_alive: list[Lineage] = []
+        self._replaced_alive: dict[Lineage, Order] = {}
         self.stopping: set[GenerationNumber | None] = set()  # that a hold of `recover --at` has named
         self._replaced: list[Lineage] = []  # all that began before the last ordered generation
         self._source: Entry | None = None  # of that generation
@@ -54,6 +54,18 @@ class CommandPromises:
     def given_up(self) -> set[Entry]:
         """Return the acknowledged writes that the last source which an operator named does not have."""
         return {each for one in self._replaced for each in acknowledged(one.committed)} - acknowledged(self._source)
+
+    def since_the_last_order(self) -> list[Lineage]:
+        return [each for each in self.sim.lineages.values() if each not in self._replaced]
+
+    def may_write(self, lineage: Lineage) -> bool:
+        """Return whether an operator has replaced this living cluster, and nothing has to stop its writes at once."""
+        order = self._replaced_alive.get(lineage)
+        return order is not None and not (order.stopped is lineage and self._has_the_hold(order))
+
+    def _has_the_hold(self, order: Order) -> bool:
+        """Return whether no other command has changed the hold. `hold off` lets a stopped cluster go on."""
+        return self.sim.objects.get("hold.json", ("",))[0] in order.holds
 
     def may_stop(self, agent: Agent) -> bool:
         """Return whether `recover --at` has stopped this agent's generation, and the agent has not read the end."""
@@ -74,18 +86,18 @@ class CommandPromises:
     def at_order(self, shell: Shell, record: GenerationRecord) -> None:
         """Note a record that a command is about to write. One that is only written anew has no exception."""
         if record.cause.kind == "operator" and not record.filed_as and REWRITTEN not in record.cause.evidence:
-            self.orders[record.nonce] = Order(shell.args, shell.stopped)
+            self.orders[record.nonce] = Order(shell.args, shell.stopped, shell.holds)
 
     def at_creation(self, record: GenerationRecord) -> None:
         sim, order = self.sim, self.orders[record.nonce]
         source = None if record.seed is None else sim.contents[record.seed.sha256]
         alive = [each for each in sim.lineages.values() if each.superseded_at is None]
-        if order.stopped is not None:
-            self._can_return(order.stopped)
-        elif order.args.replace_living_cluster:
-            self.replaced_alive += alive
+        if order.args.replace_living_cluster:
+            self._replaced_alive |= dict.fromkeys(alive, order)
         elif any(map(sim.leader, alive)):
             raise Broken(f"generation {record.generation} replaces a living cluster without a warning")
+        if order.stopped is not None and self._has_the_hold(order):
+            self._can_return(order.stopped)
         self._has_the_named_source(order.args, record, source)
         self._stands_alone(record, alive)
         served = max((each.committed.revision for each in sim.lineages.values()), default=0)
@@ -96,8 +108,6 @@ class CommandPromises:
     def _can_return(self, lineage: Lineage) -> None:
         sim = self.sim
         generation = sim.record_of(lineage).generation
-        if STOP_ALARM not in lineage.alarms:
-            raise Broken(f"`recover --at` replaces generation {generation}, which takes writes again")
         saved = sim.archive_promises.restorable(generation, sim.now)
         saved |= {each for _, content in sim.sound_snapshots() for each in acknowledged(content)}
         if (missing := acknowledged(lineage.committed) - saved) and generation not in sim.archive.harmed:
@@ -107,13 +117,18 @@ class CommandPromises:
         if args.source == "empty":
             is_right = source is None or source.before is None
         elif isinstance(args.at, AtRevision):
-            is_right = source is not None and source.revision == args.at.revision and not source.undone
+            is_right = source is not None and source.revision == args.at.revision and not self._is_outdated(source)
         elif (args.source or "").startswith("snapshots/"):
             is_right = record.seed is not None and record.seed.manifest.startswith(args.source)
         else:
             is_right = source is not None
         if not is_right:
             raise Broken(f"generation {record.generation} does not begin with {args.source or args.at}")
+
+    def _is_outdated(self, source: Entry) -> bool:
+        """Return whether a rollback has undone it, and the archive has that revision of the history since."""
+        since = self.sim.archive_promises.restorable(max(self.sim.records), self.sim.now) if source.undone else ()
+        return any(each.revision == source.revision for each in since)
 
     def _stands_alone(self, record: GenerationRecord, alive: list[Lineage]) -> None:
         for each in getattr(self.sim, "unmanaged", ()):

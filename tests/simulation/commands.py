@@ -39,7 +39,9 @@ _parser = lru_cache(lambda command: parser_for([command]))
 @dataclass(frozen=True, slots=True)
 class Ended:
     code: int
-    text: str  # all that it printed
+    text: str = ""  # all that it printed
+    changes: int = 0  # see `Shell.changes`
+    was_killed: bool = False
 
 
 def type_command(sim: Sim, words: Sequence[str], on: InstanceId | None = None) -> int:
@@ -53,7 +55,7 @@ def run_command(
     words = tuple(words[words[0] == "sudo" :])
     sim.tell(f"the operator types `{' '.join(words)}`{f' on {on}' if on else ''}")
     if on is not None and (not sim.machines[on].up or sim.machines[on].hung_since is not None):
-        return Ended(EXIT_NO_LOGIN, "")
+        return Ended(EXIT_NO_LOGIN)
     if words[0] == "systemctl":
         return _systemctl(sim, words, on)
     run = next((each for name, each in COMMANDS.items() if words[: 1 + len(name)] == (PROGRAM, *name)), None)
@@ -70,7 +72,7 @@ def run_command(
     sim.tell(f"`{words[1]}` exits with {code}")
     sim.command_promises.at_exit(shell, words[1], args, code, screen.getvalue())
     sim.check()
-    return Ended(code, screen.getvalue())
+    return Ended(code, screen.getvalue(), shell.changes, not shell.alive)
 
 
 def _parsed(words: Sequence[str]) -> Namespace:
@@ -107,7 +109,7 @@ def _systemctl(sim: Sim, words: Sequence[str], on: InstanceId | None) -> Ended:
         raise Broken(f"`{' '.join(words)}` is not simulated{'' if on else ' without an instance'}")
     if words[1] == "restart" or on not in sim.agents:
         sim.kill_agent(on)
-    return Ended(0, "")
+    return Ended(0)
 
 
 def _hold(shell: Shell, args: Namespace) -> int:

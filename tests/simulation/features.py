@@ -22,6 +22,7 @@ class Feature(StrEnum):
     AUTH = "auth"
     VERSIONS = "versions"  # two minor versions of etcd
     OLDER = "older"  # some agents are of an older release
+    COMMANDS = "commands"  # an operator types them meanwhile
     ADOPT = "adopt"
     RELEASE = "release"
 
@@ -36,6 +37,7 @@ CHOICES: tuple[Mapping[Feature, float], ...] = (
     {Feature.AUTH: 0.3},
     {Feature.VERSIONS: 0.25},
     {Feature.OLDER: 0.25},
+    {Feature.COMMANDS: 0.4},
     {Feature.ADOPT: 0.12, Feature.RELEASE: 0.12},
 )
 """Each is drawn by itself, and gives at most one of its features, with these probabilities."""

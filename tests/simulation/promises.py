@@ -57,7 +57,7 @@ class Promises:
     # ---- (1) and (5): after every round
 
     def at_write(self, lineage: Lineage) -> None:
-        if lineage in self.sim.command_promises.replaced_alive:
+        if self.sim.command_promises.may_write(lineage):
             return
         if lineage.superseded_at is not None:
             raise Broken(f"lineage {lineage.cluster_id} writes although a newer generation exists")
@@ -174,7 +174,7 @@ class Promises:
         return {ids[name]: start for name in record.founders if self._is_open(self.sim.machines.get(name), record)}
 
     def _is_open(self, machine: Machine | None, record: GenerationRecord) -> bool:
-        if machine is None or not machine.exists:
+        if machine is None or not machine.exists or (record.generation, machine.id) in self.excluded_ids:
             return False
         text = self.sim.objects.get(f"generations/{record.generation:06d}/claims/{machine.id}.json")
         if text is None:

@@ -20,6 +20,7 @@ from agent.model.policy import Policy
 from tests.simulation import claims
 from tests.simulation.archive_faults import ArchiveFaults
 from tests.simulation.auth_faults import AuthFaults
+from tests.simulation.command_faults import OperatorFaults
 from tests.simulation.ending import comes_to_an_end
 from tests.simulation.features import HANDOVERS, Feature, features_of
 from tests.simulation.group_faults import HookFaults, HungFaults, WithoutHooks
@@ -36,6 +37,7 @@ from tests.simulation.volume_faults import VolumeFaults
 from tests.simulation.walk import FAULTS, WITHIN, Step, Walk, draw
 
 PARTS: Mapping[Feature, type[Walk]] = {
+    Feature.COMMANDS: OperatorFaults,
     Feature.VERSIONS: VersionFaults,
     Feature.TLS_CHANGE: ChangeFaults,
     Feature.ADOPT: HandoverFaults,
@@ -234,7 +236,10 @@ def play(trial: Trial) -> Ended:
 def _check_final_state(sim: Sim, walk: Walk) -> None:
     if len(sim.voters()) < voter_target(sim.desired):
         raise Broken(f"{len(sim.voters())} voters for a desired capacity of {sim.desired}")
-    if not walk.may_have_recovered() and len([each for each in sim.lineages.values() if each.writes]) != 1:
+    if (
+        not walk.may_have_recovered()
+        and sum(each.writes > 0 for each in sim.command_promises.since_the_last_order()) != 1
+    ):
         raise Broken("a majority of the disks survived, and still there was a recovery")
     lost = set() if walk.may_have_lost_writes() else sim.acknowledged() - sim.kept()
     if lost:

@@ -10,7 +10,7 @@ from argparse import Namespace
 from collections.abc import Callable, Iterable, Iterator
 from contextlib import contextmanager
 from dataclasses import dataclass, replace
-from datetime import timedelta
+from datetime import datetime, timedelta
 from pathlib import Path
 from types import SimpleNamespace
 from typing import TYPE_CHECKING
@@ -26,8 +26,8 @@ from agent.model.cluster import Alarm, Member
 from agent.model.ebs import CREATED_FOR_TAG, RETIRED_TAG, Attachment, EbsVolume, VolumeSize, VolumeState
 from agent.model.faults import Refused, Unavailable, Unusable, try_read
 from agent.model.generation import Exclusion, GenerationRecord
-from agent.model.hold import Hold
-from agent.model.ids import ClientUrl, GenerationNumber, InstanceId, PeerUrl, VolumeId
+from agent.model.hold import Hold, released
+from agent.model.ids import ClientUrl, GenerationNumber, InstanceId, VolumeId
 from agent.model.known import Unknown, UnknownReason
 from agent.model.members import LogEnd
 from agent.model.observation import OPERATOR
@@ -46,8 +46,8 @@ from tests.simulation.machines import START, Broken, Crash, Machine, number
 if TYPE_CHECKING:
     from tests.simulation.sim import Sim
 
-LONGEST = timedelta(hours=1)
-"""A command that still waits after this time hangs."""
+LONGEST = timedelta(minutes=10)
+"""The operator presses Ctrl-C once a command has waited this long."""
 
 COPIES = "/mnt/"
 """`/mnt/NAME` is a copy of the data directory of the machine or the volume with that name."""
@@ -58,17 +58,16 @@ class CommandFaults(Faults):
     """`die_in_archive` counts the moments until Ctrl-C: before each request to S3 or etcd, and after each write."""
 
     is_killed: bool = False  # it gets SIGKILL then, and cleans nothing up
-    patience: timedelta | None = None  # the operator interrupts a command that has run this long
 
 
 class Shell(Agent):
     """`tools` stands for `OperatorClients`. On an instance, a service that fails for its agent fails here too."""
 
     def __init__(self, sim: Sim, on: InstanceId | None = None, faults: CommandFaults | None = None) -> None:
-        self.on, self.began = on, sim.now
+        self.on, self.slept = on, timedelta(0)
         self.changes = 0  # writes that took effect, except those of snapshots
         self.args = Namespace()
-        self.holds: list[str] = []  # those that it has written
+        self.holds: list[str] = []  # each text that it has written to hold.json
         self.stopped: Lineage | None = None  # the cluster in which it has raised an alarm
         self.retired: frozenset[VolumeId] = frozenset()  # the volumes with that tag
         self._machine = sim.machines[on] if on else Machine(OPERATOR.instance, "10.0.100.1", "z0", None, START)
@@ -97,7 +96,7 @@ class Shell(Agent):
             me=OPERATOR if self.on is None else SimMetadata(self).me(),
             cloud=self.cloud,
             etcd=_Etcd(self, for_archive=True),
-            peer_url=lambda ip: PeerUrl(f"http://{ip}:2380"),
+            peer_url=lambda ip: replace(self.machine, ip=ip).peer_url,
             ebs=_Ebs(self),
             can_bump_revisions=lambda: can_bump_revisions(self.machine.etcd),
         )
@@ -137,10 +136,8 @@ class _Clock(SimClock):
     def sleep(self, duration: timedelta) -> None:
         shell = self.agent
         self.sim.run(duration.total_seconds())
-        if self.sim.now - shell.began > (shell.faults.patience or LONGEST):
-            if shell.faults.patience is None:
-                raise Broken("the command does not end")
-            shell.faults.patience = None
+        shell.slept += duration
+        if shell.slept > LONGEST:
             raise Crash
 
 
@@ -150,8 +147,9 @@ class _Bucket(_Command, SimBucket):
         self.sim.command_promises.stopping.add(hold.stops_generation)
         self.write(lambda: self.sim.hold(hold))
 
-    def release(self, who: str, why: str, when: object) -> None:
-        self.write(self.sim.release)
+    def release(self, who: str, why: str, when: datetime) -> None:
+        self.agent.holds.append(text := released(who, why, when))
+        self.write(lambda: self.sim.release(text))
 
     def exclude(self, generation: GenerationNumber, exclusion: Exclusion) -> bool:
         return self._once(

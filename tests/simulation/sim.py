@@ -556,9 +556,9 @@ class Sim:
         self.objects["hold.json"] = ((hold or Hold("an operator", "a test", self.now)).to_json(), self.now)
         self.tell("the cluster is held")
 
-    def release(self) -> None:
+    def release(self, text: str = "") -> None:
         self.held_since = None
-        self.objects["hold.json"] = (released("an operator", "", self.now), self.now)
+        self.objects["hold.json"] = (text or released("an operator", "", self.now), self.now)
         self.tell("the cluster is released")
 
     def empty_bucket(self, prefix: str = "") -> None:

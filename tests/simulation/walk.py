@@ -16,7 +16,7 @@ from dataclasses import dataclass
 from functools import partial
 from typing import Any, ClassVar
 
-from agent.model.cluster import Alarm, AlarmKind
+from agent.model.cluster import STOP_ALARM, Alarm, AlarmKind
 from agent.model.disk import StartFailure, StartFailureKind
 from agent.model.fleet import InstanceState
 from agent.model.ids import InstanceId
@@ -411,7 +411,7 @@ class Walk:
         if lineage is not None and lineage.voters:
             lineage.alarms.add(Alarm(self.random.choice(lineage.voters).id, AlarmKind.NOSPACE))
             self.sim.tell("a database is full")
-            self.for_a_while(lineage.alarms.clear)
+            self.for_a_while(partial(_make_room, lineage))
 
     def kill_agent(self) -> None:
         machine = self.any_machine()
@@ -825,6 +825,11 @@ class Walk:
         free = sorted({each.ip for each in self.sim.machines.values()} - taken)
         if free and len(self.counted()) < self.sim.desired:
             self._launch(ip=self.random.choice(free))
+
+
+def _make_room(lineage: Lineage) -> None:
+    """End the alarms of a full database. The agents must end that of `recover --at`."""
+    lineage.alarms &= {STOP_ALARM}
 
 
 def _votes(machine: Machine) -> bool:
