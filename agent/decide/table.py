@@ -71,12 +71,12 @@ RULES: tuple[Rule, ...] = (
     Rule("fence-removed-member", fencing.fence_removed_member),
     Rule("fence-volume", taking_over.fence_copied_or_retired),
     Rule("stop-fenced", fencing.stop_fenced_etcd),
+    Rule(AWAIT_COPY_RULE, recovering.await_log_rescue),  # before the rule that moves the data away
     Rule("quarantine-fenced", fencing.quarantine_fenced_data),
     Rule("foreign-bucket", location.alert_on_foreign_bucket),
     Rule("stop-follower", stopping.stop_follower),
     Rule("stay-stopped", stopping.stay_stopped),
     Rule("leave-saved", terminating.fence_saved_disk),
-    Rule(AWAIT_COPY_RULE, recovering.await_log_rescue),
     Rule("leave-removed", fencing.fence_after_removal),
     Rule(RECOVER_RULE, recovering.recover),
     Rule("replay-early", replaying.replay_early),

@@ -60,7 +60,8 @@ class OperatorFaults(Walk):
     def _command_faults(self) -> CommandFaults:
         faults, kind = CommandFaults(), self.random.choice(("die", "die", "requests", *[""] * 5))
         if kind == "die":
-            faults.die_in_archive = self.random.randrange(self.random.choice((5, 100, 300)))
+            name, most = self.random.choice((("die_in_archive", 100), ("changes_left", 1), ("changes_left", 5)))
+            setattr(faults, name, self.random.randrange(most))
             faults.is_killed = self.random.random() < 0.5
         elif kind == "requests":
             name, rate = self.random.choice(

@@ -7,9 +7,11 @@ from collections.abc import Sequence
 
 from agent.model.advice import Step
 from agent.model.certificates import Authorities
+from agent.model.cluster import STOP_ALARM
 from agent.model.fleet import InstanceState
 from agent.model.ids import MemberId
 from tests.simulation.kept import KeptSim
+from tests.simulation.logs import Lineage
 from tests.simulation.machines import Machine
 from tests.simulation.scenarios import lose, restore_archived
 from tests.simulation.unmanaged import MixedSim
@@ -25,13 +27,13 @@ class Repairs:
 
     def hidden(self) -> bool:
         """Return whether a fault lasts that neither EC2, the bucket nor an agent's port shows."""
-        has_alarm = any(each.alarms for each in self.sim.lineages.values() if each.superseded_at is None)
+        has_alarm = any(_is_full(each) for each in self.sim.lineages.values() if each.superseded_at is None)
         seems_to_boot = any(each.data is None and self._lacks_its_process(each) for each in self._machines())
         return has_alarm or seems_to_boot or any(_is_faulty(each) or _is_unfit(each) for each in self._machines())
 
     def lasting(self) -> bool:
         """Return whether any fault lasts that an operator has to end."""
-        has_alarm = any(each.alarms for each in self.sim.lineages.values())
+        has_alarm = any(map(_is_full, self.sim.lineages.values()))
         down = (each.state is InstanceState.STOPPED or self._lacks_its_process(each) for each in self._machines())
         return has_alarm or self.sim.held_since is not None or any(down) or any(map(_is_faulty, self._machines()))
 
@@ -83,8 +85,8 @@ class Repairs:
         """Repair the subject of the runbook's entry, on these instances only. Return whether anything was broken."""
         sim, before = self.sim, len(self.sim.story)
         if entry == "database-full":
-            for lineage in (each for each in sim.lineages.values() if each.alarms):
-                lineage.alarms.clear()
+            for lineage in filter(_is_full, sim.lineages.values()):
+                lineage.alarms &= {STOP_ALARM}
                 sim.tell("the operator makes room in the database")
         elif entry == "archived-snapshot":
             restore_archived(sim)
@@ -117,6 +119,10 @@ class Repairs:
             for name in sorted(older & self.sim.agents.keys()):
                 self.sim.kill_agent(name)
         self.walk.mend_all()
+
+
+def _is_full(lineage: Lineage) -> bool:
+    return bool(lineage.alarms - {STOP_ALARM})
 
 
 def _is_faulty(machine: Machine) -> bool:

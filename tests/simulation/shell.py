@@ -23,11 +23,11 @@ from agent.etcd.files import bolt
 from agent.etcd.files.empty_database import empty_snapshot
 from agent.host.operators_data import Copy
 from agent.model.cluster import Alarm, Member
-from agent.model.ebs import CREATED_FOR_TAG, RETIRED_TAG, Attachment, EbsVolume, VolumeSize, VolumeState
+from agent.model.ebs import CREATED_FOR_TAG, Attachment, EbsVolume, VolumeSize, VolumeState
 from agent.model.faults import Refused, Unavailable, Unusable, try_read
 from agent.model.generation import Exclusion, GenerationRecord
 from agent.model.hold import Hold, released
-from agent.model.ids import ClientUrl, GenerationNumber, InstanceId, VolumeId
+from agent.model.ids import ClientUrl, GenerationNumber, InstanceId
 from agent.model.known import Unknown, UnknownReason
 from agent.model.members import LogEnd
 from agent.model.observation import OPERATOR
@@ -57,6 +57,7 @@ COPIES = "/mnt/"
 class CommandFaults(Faults):
     """`die_in_archive` counts the moments until Ctrl-C: before each request to S3 or etcd, and after each write."""
 
+    changes_left: int | None = None  # the same, but it counts the changes, and comes right after the next one
     is_killed: bool = False  # it gets SIGKILL then, and cleans nothing up
 
 
@@ -69,7 +70,6 @@ class Shell(Agent):
         self.args = Namespace()
         self.holds: list[str] = []  # each text that it has written to hold.json
         self.stopped: Lineage | None = None  # the cluster in which it has raised an alarm
-        self.retired: frozenset[VolumeId] = frozenset()  # the volumes with that tag
         self._machine = sim.machines[on] if on else Machine(OPERATOR.instance, "10.0.100.1", "z0", None, START)
         if on is None:
             self._machine.etcd = max((each.etcd for each in sim.machines.values()), default=sim.image)
@@ -122,6 +122,7 @@ class _Command(Fake):
 
         with self._dying():
             super().write(counted)
+            self.agent.faults.count_down("changes_left")
 
     @contextmanager
     def _dying(self) -> Iterator[None]:
@@ -216,7 +217,7 @@ class _Ebs(SimCloud):
                 VolumeState.IN_USE if owner.exists else VolumeState.AVAILABLE,
                 VolumeSize("gp3", 20),
                 START,
-                {CREATED_FOR_TAG: owner.id, **({RETIRED_TAG: "true"} if volume in self.agent.retired else {})},
+                {CREATED_FOR_TAG: owner.id},
                 (Attachment(owner.id, "/dev/sdf"),) if owner.exists else (),
             )
             for volume, owner in sorted(getattr(self.sim, "machine_of", {}).items())

@@ -7,11 +7,13 @@ import re
 import pytest
 
 from tests.simulation.commands import Ended, run_command, type_command
+from tests.simulation.handovers import ready_for
 from tests.simulation.kept import KeptSim
 from tests.simulation.logs import acknowledged, holds
 from tests.simulation.machines import Broken
 from tests.simulation.shell import CommandFaults
 from tests.simulation.sim import Sim
+from tests.simulation.unmanaged import MixedSim
 
 ALIVE = "--replace-living-cluster"
 
@@ -96,6 +98,50 @@ def test_at_goes_to_the_point_and_the_printed_command_returns() -> None:
     assert typed(sim, f"{re.search('`(recover --at [^`]+)` returns', ended.text)[1]} {ALIVE}").code == 0
     becomes(sim, 3)
     assert acknowledged(sim.current().first) == acknowledged(old.committed)
+
+
+@pytest.mark.parametrize("is_killed", [False, True])
+@pytest.mark.parametrize("write", range(5))
+def test_an_at_that_is_cut_short_after_any_write_loses_nothing_beyond_return(write: int, is_killed: bool) -> None:
+    """Its writes are the hold, the alarm, the hold that stops the followers, the record, and the release."""
+    sim = serving(archive_interval=1.0)
+    old, point = sim.current(), sim.current().last_acknowledged
+    sim.run(5)
+    ended = typed(sim, f"recover --at {point.revision} {ALIVE}", changes_left=write, is_killed=is_killed)
+    assert ended.code == 130
+    sim.run(10)
+    if is_killed or "`hold off` starts" in ended.text:
+        typed(sim, "hold off")
+    becomes(sim, 1 if write < 3 else 2)
+    writes = sim.writes()
+    sim.run_until(lambda: sim.writes() > writes, within=60)
+    assert acknowledged(old.committed) <= sim.kept() | sim.archive_promises.restorable(1, sim.now)
+
+
+def test_a_record_that_fences_a_member_lets_it_finish_the_copy_of_its_last_writes() -> None:
+    sim = serving(instances=1, on_root=True)
+    old, (only,) = sim.current(), sim.live()
+    sim.longest_step = 20
+    sim.replace_root(only)
+    sim.run_until(lambda: sim.agents[only].rule == "await-copy", within=300)
+    assert typed(sim, f"recover --from latest {ALIVE}").code == 0
+    sim.run_until(lambda: sim.machines[only].quarantine, within=300)
+    assert any(acknowledged(old.committed) <= acknowledged(each) for _, each in sim.sound_snapshots())
+
+
+def test_in_a_handover_a_members_url_saves_its_writes_and_the_printed_command_restores_them() -> None:
+    sim = MixedSim(1, old=3, has_status=True)
+    ready_for(sim, "adopt").finishes("adopt")
+    sim.run(20)
+    written = sim.kept()
+    saved = typed(sim, f"recover --from {sim.unmanaged[0].client_urls[0]} {ALIVE}")
+    rest = f"{re.search('run `etcd-asg-agent (recover [^`]+)`', saved.text)[1]} {ALIVE}"
+    assert (saved.code, typed(sim, rest).code) == (1, 1)
+    for each in sim.unmanaged:
+        sim.terminate(each.id)
+    assert typed(sim, rest).code == 0
+    becomes(sim, 2)
+    assert written <= sim.kept()
 
 
 def test_a_stopped_members_directory_keeps_what_no_snapshot_has() -> None:

@@ -234,7 +234,7 @@ class Walk:
         """End all lasting faults."""
         self.sim.release()
         for lineage in self.sim.lineages.values():
-            lineage.alarms.clear()
+            _make_room(lineage)
         for name, machine in sorted(self.sim.machines.items()):
             self.mend(machine)
             self._boot(name)
