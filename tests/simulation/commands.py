@@ -151,10 +151,15 @@ def _snapshot_take(shell: Shell, args: Namespace) -> int:
     return snapshot.take(SnapshotTasks(shell), generation, 1, as_json=args.json)
 
 
+def _snapshot_drill(shell: Shell, args: Namespace) -> int:
+    return snapshot.restore_test(shell.tools.bucket, SnapshotTasks(shell), args.name, shell.name, as_json=args.json)
+
+
 COMMANDS: dict[tuple[str, ...], Callable[[Shell, Namespace], int]] = {
     ("hold",): _hold,
     ("recover",): _recover,
     ("switchover",): _switchover,
     ("upgrade", "back"): _upgrade_back,
     ("snapshot", "take"): _snapshot_take,
+    ("snapshot", "drill"): _snapshot_drill,
 }

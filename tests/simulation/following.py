@@ -31,8 +31,8 @@ LOOKS_EVERY = 10
 AGE_OF_FACTS = timedelta(seconds=45)
 """Status reads EC2 every 15 s, and the agents judge a lost quorum after 30 s."""
 
-TAKES_EFFECT = timedelta(minutes=6)
-"""After a step, or when status says Healthy. An idle agent reads the bucket and its group every five minutes."""
+TAKES_EFFECT = timedelta(minutes=11)
+"""After a step. An idle agent reads the bucket every five minutes, and a foreign report counts for five more."""
 
 LONGEST = timedelta(minutes=90)
 
@@ -71,7 +71,7 @@ class Follower:
                 self._obey(summary, skew)
             elif is_whole() or summary.stands_aside or self.repairs.lasting() or self.repairs.hidden():
                 return
-            elif self._is_fruitless("Healthy", 3 * TAKES_EFFECT):
+            elif self._is_fruitless("Healthy", 2 * TAKES_EFFECT):
                 raise Broken(f"status says `{summary.verdict}`, and the cluster does not become whole")
         raise Broken("the advice leads in a circle")
 

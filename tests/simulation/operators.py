@@ -102,7 +102,7 @@ class Operator(Agent):
         return unused or [self.sim.add_unmanaged()]
 
     def _write_record(self, clients: HandoverClients) -> None:
-        answers = clients.etcd.statuses([self.policy.client_url(each.ip) for each in self.sim.unmanaged])
+        answers = clients.etcd.statuses([each.client_urls[0] for each in self.sim.unmanaged])
         urls = {each.member_id: url for url, each in answers.items() if isinstance(each, MemberStatus)}
         if len(urls) < len(answers):
             raise Refused("nothing was changed: a member does not answer")

@@ -99,6 +99,11 @@ class Repairs:
             sim.tell("the operator creates the certificate authority")
         elif what == "stop every member without an agent for good":
             lose(sim, *(each.id for each in sim.unmanaged if each.exists))
+        elif "flags that `release` prints" in what:
+            flags = tuple((each.name, each.peer_urls[0]) for each in sim.current().members.values())
+            for each in machines:
+                self.walk.mend(each)
+                sim.start_unmanaged(each, flags)
         elif "etcdctl member remove" in what:
             self._remove(MemberId(int(what.rstrip("`").split()[-1], 16)))
         else:

@@ -359,7 +359,12 @@ class SnapshotTasks(SimTaskRunner):
     """`agent.tasks.snapshots.SnapshotTasks`: the steps of an agent's task, run by the command."""
 
     def take(self, generation: GenerationNumber, origin: Origin, rescued: Rescued | None, on_bytes: object) -> Manifest:
-        steps = self._take(TakeSnapshot(generation=generation, origin=origin, rescued=rescued))
+        return self._run_to_its_end(self._take(TakeSnapshot(generation=generation, origin=origin, rescued=rescued)))
+
+    def restore_test(self, name: SnapshotName, on_bytes: object) -> Manifest:
+        return self._run_to_its_end(self._restore_test(name))
+
+    def _run_to_its_end(self, steps: Iterator[float]) -> Manifest:
         while True:
             self.agent.tools.bucket.begin_request()
             try:
