@@ -34,10 +34,10 @@ def comes_to_an_end(walk: Walk) -> bool:
     return operator.has_helped
 
 
-def follows_status(sim: Sim) -> set[str]:
+def follows_status(sim: Sim, beyond_repair: float = 0) -> set[str]:
     """Let an operator end a scenario's outage. Return what it has met."""
     walk = Walk(sim, ())
-    Follower(sim, Repairs(walk), walk.met).follows(sim.whole)
+    Follower(sim, Repairs(walk, beyond_repair), walk.met).follows(sim.whole)
     return walk.met
 
 

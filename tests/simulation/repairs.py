@@ -22,8 +22,8 @@ BEYOND_REPAIR = 0.3
 
 
 class Repairs:
-    def __init__(self, walk: Walk) -> None:
-        self.walk, self.sim = walk, walk.sim
+    def __init__(self, walk: Walk, beyond_repair: float = BEYOND_REPAIR) -> None:
+        self.walk, self.sim, self.beyond_repair = walk, walk.sim, beyond_repair
 
     def hidden(self) -> bool:
         """Return whether a fault lasts that neither EC2, the bucket nor an agent's port shows."""
@@ -67,7 +67,7 @@ class Repairs:
         if machine is None or not (_is_faulty(machine) or machine.state is InstanceState.STOPPED):
             return False
         is_backed_up = any(each.generation == newest for each, _ in self.sim.sound_snapshots())
-        return is_backed_up and random.Random(f"{name} {machine.launched_at}").random() < BEYOND_REPAIR
+        return is_backed_up and random.Random(f"{name} {machine.launched_at}").random() < self.beyond_repair
 
     def terminate(self, machine: Machine) -> None:
         self.sim.terminate(machine.id)

@@ -50,7 +50,7 @@ def a_majority_ends(sim: Sim) -> None:
 
 
 OUTAGES = {
-    a_majority_is_stopped: {"start", "terminate"},
+    a_majority_is_stopped: {"start"},
     a_voter_ends_on_hold: {"run"},
     the_survivors_agent_is_stopped: {"run"},
     a_replacement_is_cut_off: {"repair"},
@@ -58,7 +58,7 @@ OUTAGES = {
     one_of_two_survivors_is_damaged: {"run"},
     a_majority_ends: set(),
 }
-"""Each with the kinds of step that may end it."""
+"""Each with the kinds of step that end it."""
 
 
 @pytest.mark.parametrize("seed", seeds(4))
@@ -69,5 +69,14 @@ def test_following_status_ends_the_outage(begin: Begin, outage, seed: int) -> No
     sim.run(60)
     taken = {each.removeprefix("advice: ") for each in follows_status(sim) if each.startswith("advice: ")} - {"wait"}
     assert sim.whole()
-    assert taken <= OUTAGES[outage]
-    assert bool(taken) == bool(OUTAGES[outage])
+    assert taken == OUTAGES[outage]
+
+
+def test_a_step_that_loses_writes_says_so(begin: Begin) -> None:
+    sim = backed_up(begin, 0, 1, has_status=True)
+    sim.run(30)
+    sim.stop(*sim.live())
+    sim.launch()
+    sim.run(60)
+    assert "advice: terminate" in follows_status(sim, beyond_repair=1)
+    assert sim.acknowledged() - sim.kept()

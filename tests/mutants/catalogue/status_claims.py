@@ -1,6 +1,6 @@
-"""What status says of clients and of a loss of all disks. tests/simulation/claims.py must notice a lie."""
+"""What status says and advises. The checks in tests/simulation/claims.py and following.py must notice a lie."""
 
-from tests.mutants.mutant import Mutant, replaces, returns
+from tests.mutants.mutant import Mutant, replaces, returns, sets
 
 MUTANTS = (
     Mutant(
@@ -20,5 +20,23 @@ MUTANTS = (
         "Status says that nothing would be lost, and the writes since the last snapshot would be.",
         "test_a_recovery_misses_no_more_than_status_says",
         returns("loss._since_snapshot", "timedelta(0)"),
+    ),
+    Mutant(
+        "a-wait-on-hold",
+        "Status says to wait for a replacement that a hold prevents for ever.",
+        "test_following_status_ends_the_outage",
+        returns("waits._instead_of_waiting", "()"),
+    ),
+    Mutant(
+        "a-stopped-instance-needs-a-repair",
+        "Status sends the operator to look for a fault, and the instance only has to be started.",
+        "test_following_status_ends_the_outage",
+        returns("steps._way_back", "_reach"),
+    ),
+    Mutant(
+        "a-termination-is-said-to-lose-nothing",
+        "The operator terminates the only disk with the last writes, without a warning.",
+        "test_a_step_that_loses_writes_says_so",
+        sets("quorum._for_an_operator", "may_lose_writes", "False"),
     ),
 )
