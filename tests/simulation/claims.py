@@ -3,7 +3,8 @@
 1. "Clients are served, and N voters may fail": a new client can write, also with any N voters gone.
 2. "The writes of the last X s would be lost": all disks go, and the real agents' recovery has every older write.
 
-A false claim is allowed only if it is true once the faults in `unseen` are undone. Each use of an allowance is noted.
+A false claim is allowed only if it is true once the faults in `unseen` are undone, or within `_margins`.
+Each use of an allowance is noted.
 """
 
 from __future__ import annotations
@@ -88,7 +89,7 @@ class Claims:
     def _check_loss(self, agent: Agent, s: Summary, shown: Lineage | None, *, recovers: bool) -> None:
         sim, seconds = self.sim, s.backups.unsaved_seconds
         since, log = sim.now - timedelta(seconds=seconds), _log_of(sim, s, shown)
-        seems_wrong = not _seems_saved(sim, _last_write(log, since - max(_margins(agent, seconds).values())))
+        seems_wrong = not _seems_saved(sim, _last_write(log, since - max(_margins(agent, s).values())))
         if _last_write(log, since) is None or not (recovers or (seems_wrong and self.recoveries < RECOVERIES)):
             return
         self.recoveries += 1
@@ -98,7 +99,7 @@ class Claims:
             missing, story = copies.of_everything(sim, partial(_oldest_lost_write, sim, log, undone))
             if missing is None or missing > since:
                 return ""
-            if kind := next((k for k, margin in _margins(agent, seconds).items() if missing > since - margin), None):
+            if kind := next((k for k, margin in _margins(agent, s).items() if missing > since - margin), None):
                 self.met.add(f"allowed: {kind}")
                 return ""
             age = (sim.now - missing).total_seconds()
@@ -201,11 +202,23 @@ def _accepts_clients(sim: Sim, machine: Machine) -> bool:
 # ---- what would be lost
 
 
-def _margins(agent: Agent, seconds: int) -> dict[str, timedelta]:
-    """Return by how much a figure may be too low, for each cause. 0 is exact."""
+def _margins(agent: Agent, s: Summary) -> dict[str, timedelta]:
+    """Return by how much a figure may be too low, for each cause and those before it. 0 is exact."""
     views, clocks = timedelta(seconds=unseen.A_ROUND), agent.sim.furthest_ahead - agent.machine.skew
     margins = {"the figure is as old as the last rounds": views, "a time is from a clock that is ahead": views + clocks}
-    return {kind: margin * bool(seconds) for kind, margin in margins.items()}
+    if s.no_quorum_since is not None:
+        margins["the last chunk was shipped late"] = views + clocks + _delay_of_last_chunk(agent.sim, s)
+    return {kind: margin * bool(s.backups.unsaved_seconds) for kind, margin in margins.items()}
+
+
+def _delay_of_last_chunk(sim: Sim, s: Summary) -> timedelta:
+    """Return how long its last write had waited. A chunk tells only when it was shipped."""
+    stored = sim.archive.of(s.generation or 0)
+    if not stored:
+        return timedelta(0)
+    last = stored[max(stored)]
+    write = _last_write(sim.archive.decode(last.chunk.entries[-1]), last.at)
+    return timedelta(0) if write is None else last.at - write.acknowledged_at
 
 
 def _log_of(sim: Sim, s: Summary, shown: Lineage | None) -> Entry | None:
@@ -288,3 +301,4 @@ def _exclude_what_is_gone(sim: Sim) -> None:
         sim.exclude(InstanceId(member.name or str(member.id)))
     if isinstance(sim, MixedSim) and sim.unmanaged:
         sim.exclude_unmanaged()
+    sim.promises.written_once.clear()  # an operator may have excluded one already

@@ -143,16 +143,6 @@ def test_a_damaged_snapshot_is_excused_until_it_is_marked(watched):
         claims.judge(summary)
 
 
-def test_the_figure_grows_while_a_standby_has_yet_to_miss_the_shipper(watched):
-    sim, claims = watched(archive_interval=10)
-    sim.run(60)
-    (shipper,) = sim.archive_promises.shippers()
-    sim.stop_agent(shipper)
-    for _ in range(12):
-        sim.run(3)
-        claims.look(min(sim.agents))
-
-
 @pytest.mark.parametrize("interval", [0, 1])
 @pytest.mark.parametrize("lost", [2, 3])
 def test_without_a_quorum_the_figure_is_the_age_of_the_last_write_in_the_bucket(watched, interval, lost):

@@ -176,6 +176,13 @@ def test_an_agent_that_wrongly_calls_itself_the_shipper_hides_no_failure(
     assert found(scene) == (40, State.FAILING)
 
 
+def test_the_figure_grows_while_the_standbys_have_yet_to_miss_the_shipper(scene: Scene) -> None:
+    for name, seconds in ((A, 9), (B, 7), (C, 8)):
+        shipping = Shipping(State.STANDBY, BEHIND, saved_at=scene.now - timedelta(seconds=seconds))
+        scene.quiet_round(name, shipping=shipping, manifest=ex.manifest())
+    assert found(scene) == (7, State.SHIPPING)
+
+
 def test_a_shipper_that_hangs_is_noticed(scene: Scene) -> None:
     figures = []
     for _ in range(3):
