@@ -30,6 +30,7 @@ if TYPE_CHECKING:
 
 UNMANAGED = InstanceId("unmanaged")
 STOPS = "`recover --at` stops the cluster"
+WILL_STOP = "stops taking writes, and its last entry is archived"
 STILL_HELD = ("THE CLUSTER IS STILL ON HOLD", "THE CLUSTER MAY STILL REFUSE WRITES")
 
 
@@ -38,7 +39,7 @@ class Order:
     """The request behind a record that `recover` writes."""
 
     args: Namespace
-    stopped: Lineage | None  # the cluster whose writes it has stopped
+    stopped: Lineage | None  # the cluster that it has promised to stop
     holds: list[str]  # see `Shell.holds`
 
 
@@ -65,7 +66,7 @@ class CommandPromises:
 
     def _has_the_hold(self, order: Order) -> bool:
         """Return whether no other command has changed the hold. `hold off` lets a stopped cluster go on."""
-        return self.sim.objects.get("hold.json", ("",))[0] in order.holds
+        return not order.holds or self.sim.objects.get("hold.json", ("",))[0] in order.holds
 
     def may_stop(self, agent: Agent) -> bool:
         """Return whether `recover --at` has stopped this agent's generation, and the agent has not read the end."""
@@ -86,7 +87,8 @@ class CommandPromises:
     def at_order(self, shell: Shell, record: GenerationRecord) -> None:
         """Note a record that a command is about to write. One that is only written anew has no exception."""
         if record.cause.kind == "operator" and not record.filed_as and REWRITTEN not in record.cause.evidence:
-            self.orders[record.nonce] = Order(shell.args, shell.stopped, shell.holds)
+            stopped = self.sim.lineage_of(self.sim.newest()) if WILL_STOP in shell.screen.getvalue() else None
+            self.orders[record.nonce] = Order(shell.args, stopped, shell.holds)
 
     def at_creation(self, record: GenerationRecord) -> None:
         sim, order = self.sim, self.orders[record.nonce]

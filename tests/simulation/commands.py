@@ -62,7 +62,7 @@ def run_command(
     if run is None:
         raise Broken(f"`{' '.join(words)}` is not simulated")
     args, shell, screen = _parsed(words), Shell(sim, on, faults), _Screen(sim)
-    shell.args = args
+    shell.args, shell.screen = args, screen
     sim.in_turn.append(shell)
     try:
         with redirect_stdout(screen), redirect_stderr(screen):

@@ -11,6 +11,7 @@ from collections.abc import Callable, Iterable, Iterator
 from contextlib import contextmanager
 from dataclasses import dataclass, replace
 from datetime import datetime, timedelta
+from io import StringIO
 from pathlib import Path
 from types import SimpleNamespace
 from typing import TYPE_CHECKING
@@ -40,7 +41,7 @@ from tests.simulation.fake_bucket import SimBucket
 from tests.simulation.fake_etcd import SimEtcd, entry_of
 from tests.simulation.fake_host import SimTaskRunner
 from tests.simulation.fake_services import Fake, Faults, SimClock, SimCloud, SimMetadata
-from tests.simulation.logs import DataDir, Entry, Lineage
+from tests.simulation.logs import DataDir, Entry
 from tests.simulation.machines import START, Broken, Crash, Machine, number
 
 if TYPE_CHECKING:
@@ -69,7 +70,7 @@ class Shell(Agent):
         self.changes = 0  # writes that took effect, except those of snapshots
         self.args = Namespace()
         self.holds: list[str] = []  # each text that it has written to hold.json
-        self.stopped: Lineage | None = None  # the cluster in which it has raised an alarm
+        self.screen = StringIO()
         self._machine = sim.machines[on] if on else Machine(OPERATOR.instance, "10.0.100.1", "z0", None, START)
         if on is None:
             self._machine.etcd = max((each.etcd for each in sim.machines.values()), default=sim.image)
@@ -175,11 +176,7 @@ class _Bucket(_Command, SimBucket):
 
 class _Etcd(_Command, SimEtcd):
     def raise_alarm(self, endpoint: ClientUrl, alarm: Alarm) -> None:
-        def effect() -> None:
-            self.agent.stopped = self._leader(endpoint)[1].lineage
-            self.agent.stopped.alarms.add(alarm)
-
-        self.write(effect)
+        self.write(lambda: self._leader(endpoint)[1].lineage.alarms.add(alarm))
 
     def count_keys(self, endpoint: ClientUrl, revision: int) -> int:
         self.read()

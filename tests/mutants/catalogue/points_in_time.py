@@ -45,6 +45,12 @@ MUTANTS = (
         replaces("_Cluster._await_end_of_quorum", "chunk.end.index >= final_index", "True"),
     ),
     Mutant(
+        "the-cluster-is-not-stopped",
+        "The plan promises a stop, and the replaced cluster takes writes that no `--at` can return to.",
+        "tests/simulation/test_commands.py",
+        returns("_Cluster.stop", "Stopped(self.await_archive(), has_quorum=False)"),
+    ),
+    Mutant(
         "released-with-a-quorum",
         "An older leader's agent disarms the alarm, and the replaced cluster takes puts again.",
         COMMAND,
