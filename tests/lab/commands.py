@@ -11,15 +11,15 @@ from agent.system.attached import attached
 from tests.pages import ROOT
 
 
-def start(*words, env=None, **options):
+def start(*words, env=None, stdin=subprocess.DEVNULL, **options):
     """Start a command. It ends with the calling thread, because no signal to pytest's group reaches it."""
     command = attached([sys.executable, "-m", "agent.cli", *map(str, words)])
-    return subprocess.Popen(command, env=env, cwd=ROOT, stdin=subprocess.DEVNULL, start_new_session=True, **options)
+    return subprocess.Popen(command, env=env, cwd=ROOT, stdin=stdin, start_new_session=True, **options)
 
 
-def run(*words, env=None, timeout=60):
+def run(*words, env=None, timeout=60, **options):
     """Run a command to its end, and keep its output."""
-    with start(*words, env=env, stdout=subprocess.PIPE, stderr=subprocess.PIPE, text=True) as process:
+    with start(*words, env=env, stdout=subprocess.PIPE, stderr=subprocess.PIPE, text=True, **options) as process:
         try:
             out, err = process.communicate(timeout=timeout)
         finally:
