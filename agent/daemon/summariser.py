@@ -38,6 +38,7 @@ from agent.summary.combining import summarise
 from agent.summary.evidence import Evidence, Target, targets
 from agent.summary.failures import Failures
 from agent.summary.handover import open_handover
+from agent.summary.heard import with_known_commands
 from agent.summary.members import lacks_voters
 from agent.summary.problems import SAMPLE_EVERY, is_nearly_full
 from agent.summary.rounds import Roster
@@ -229,13 +230,15 @@ class Summariser:
             self._policy.cluster,
             target.instance,
         )
-        return answer if meant else AgentAnswer(AgentState.UNKNOWN)
+        if not meant:
+            return AgentAnswer(AgentState.UNKNOWN)
+        return answer if answer.view is None else replace(answer, view=with_known_commands(answer.view))
 
     def _absorb(self, news: Sequence[Facts], now: datetime) -> None:
         with self._lock:
             before = self._facts
             for each in news:
-                self._facts = self._facts.updated(each, now)
+                self._facts = each.updated(self._facts, now)  # an older agent's copy of a fact lacks fields
             self._outdated |= {*_changed(before, self._facts)}
 
     def _record(self, summary: Summary, heard: Sequence[Change]) -> None:

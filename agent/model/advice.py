@@ -9,6 +9,9 @@ import shlex
 from dataclasses import dataclass
 from datetime import UTC, datetime, timedelta
 from enum import StrEnum
+from typing import Annotated
+
+from msgspec import Meta
 
 
 class Do(StrEnum):
@@ -30,7 +33,7 @@ class Step:
     zone: str | None = None
     command: tuple[str, ...] = ()
     who: str = ""  # does what is awaited
-    seconds: int | None = None  # the longest wait, from its beginning
+    seconds: Annotated[int, Meta(ge=0, le=10**9)] | None = None  # of the whole wait
     until: datetime | None = None  # its end; None: it has not begun
     only_if: str = ""  # a condition that only the operator can judge
     may_lose_writes: bool = False

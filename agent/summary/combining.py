@@ -17,14 +17,11 @@ from agent.summary.problems import with_verdict
 from agent.summary.replaced import is_replaced
 from agent.summary.rounds import KnownMember
 from agent.summary.values import ActiveHold, AgentState, Backups, EtcdState, Health, Role, Row, Summary, Voters
-from agent.summary.views import AgentAnswer, AgentView, Facts
+from agent.summary.views import AgentAnswer, Facts
 from agent.summary.volumes import volumes, with_volume
 
 NEWER_BY = timedelta(seconds=2)
 """How much later than the first doubt a round must confirm the quorum to outweigh it. This covers clock skew."""
-
-RECENT = timedelta(seconds=30)
-"""An agent's older view says nothing about the members now: that agent may hang on a member's disk."""
 
 CANNOT_ASK = frozenset({UnknownReason.NOT_ASKED, UnknownReason.OURS, UnknownReason.DENIED, UnknownReason.MALFORMED})
 """Failures of a Status call that say nothing about the member."""
@@ -78,15 +75,11 @@ def _elected(e: Evidence, statuses: Sequence[MemberStatus]) -> KnownMember | Non
 
     There is none if linearizable reads keep failing, and no agent's succeeded.
     """
-    views = _recent_views(e)
+    views = e.recent_views
     if any(each.reads_fail for each in views) and not any(each.quorum for each in views):
         return None
     votes = Counter(each.leader for each in statuses if each.sees_a_leader)
     return next((each for each in e.roster.members if votes[each.id] >= e.roster.quorum), None)
-
-
-def _recent_views(e: Evidence) -> list[AgentView]:
-    return [each for each in e.views if e.now - each.at <= RECENT]
 
 
 def _health_in_doubt(e: Evidence, voters: Sequence[Row], since: datetime) -> Health:
@@ -120,7 +113,7 @@ def _row(e: Evidence, target: Target, leader: KnownMember | None, before: Summar
         return row
     role = Role.LEADER if member == leader else Role.LEARNER if member.is_learner else Role.VOTER
     row = replace(row, member=str(member.id), role=role, unmanaged=member.is_unmanaged)
-    stalled = (at for view in _recent_views(e) for each, at in view.stalled_since if each == row.member)
+    stalled = (at for view in e.recent_views for each, at in view.stalled_since if each == row.member)
     row = replace(row, stalled_since=min(stalled, default=None))
     status = _status(e, member)
     if isinstance(status, MemberStatus):

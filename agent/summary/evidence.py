@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 from dataclasses import dataclass
-from datetime import datetime
+from datetime import datetime, timedelta
 
 from agent.model.cluster import MemberStatus
 from agent.model.ids import ClientUrl
@@ -12,6 +12,9 @@ from agent.model.known import Unknown
 from agent.model.policy import Policy
 from agent.summary.rounds import KnownMember, Roster
 from agent.summary.views import AgentAnswer, AgentView, Facts, Machine, TlsView
+
+RECENT = timedelta(seconds=30)
+"""An agent's older view says nothing about the members now: that agent may hang on a member's disk."""
 
 MAX_ROWS = 12
 """The most instances that the summary shows and asks. The largest cluster has seven voters and one learner."""
@@ -50,6 +53,10 @@ class Evidence:
         """The views of the agents whose loop makes progress, by instance ID."""
         found = (self.agents[each].view for each in sorted(self.agents))
         return [each for each in found if each is not None and not each.stuck]
+
+    @property
+    def recent_views(self) -> list[AgentView]:
+        return [each for each in self.views if self.now - each.at <= RECENT]
 
 
 def targets(roster: Roster, facts: Facts, also: str | None = None) -> list[Target]:

@@ -3,8 +3,9 @@
 from __future__ import annotations
 
 from collections.abc import Iterator
+from datetime import timedelta
 
-from agent.model.advice import Advice, Do, Step, repair, run, terminate
+from agent.model.advice import Advice, Do, Step, repair, terminate
 from agent.model.cluster import MOST_VOTERS, quorum_of
 from agent.model.fleet import SHUTTING_DOWN_OR_TERMINATED, InstanceState
 from agent.model.lockout import LockedOut, remedy_for_lockout
@@ -17,6 +18,9 @@ from agent.summary.wording import duration
 
 TOO_FAR_BEHIND = 5000
 """Raft entries. etcd refuses writes on a member that has this many left to apply."""
+
+HOOK_TIMEOUT = timedelta(minutes=10)
+"""Of the terminating hook, as in the Terraform module."""
 
 _MISSING = "EtcdMemberMissing"
 
@@ -86,13 +90,22 @@ def _if_stalled(row: Row, s: Summary, e: Evidence) -> Advice:
     if sum(each.works for each in voters) < quorum_of(len(voters)):
         return (repair(f"{check}. Do not terminate the instance: the quorum may rest on its vote", name),)
     if row.terminating:
-        return (wait(AGENTS, f"replace the member of {name}", e.policy, name),)
+        return _leaves(row, e)
     if steps.cluster_holds(s):
         return (repair(f"{check}: the agents replace no member on hold", name),)
     if e.policy.replace_unhealthy and s.handover is None:
         after = duration(e.policy.join_timeout)
         return (repair(f"{check}. After {after} the agents have it replaced, if no instance is launching", name),)
     return repair(check, name), *_or_give_up(row, s)
+
+
+def _leaves(row: Row, e: Evidence) -> Advice:
+    """Only its own agent lets a terminating instance end early."""
+    name = row.instance
+    if row.is_gone or row.agent is AgentState.RUNNING:
+        return (wait(AGENTS, f"remove the member of {name}", e.policy, name),)
+    ends = wait(GROUP, f"terminate {name} when its hook times out", e.policy, name, plus=HOOK_TIMEOUT)
+    return ends, if_late(terminate(name))
 
 
 def _or_give_up(row: Row, s: Summary) -> Advice:
@@ -113,7 +126,7 @@ def _silent(row: Row, s: Summary, e: Evidence) -> tuple[str, Advice]:
         return "is unmanaged, and silent", back
     if row.is_gone or row.terminating:
         state = "is terminated, silent" if row.is_gone else "is terminating, silent"
-        return state, (wait(AGENTS, f"replace the member of {name}", e.policy, name),)
+        return state, _leaves(row, e)
     if row.ec2 in (InstanceState.STOPPING, InstanceState.STOPPED):
         return f"is {row.ec2}, silent", back
     if not row.started:
@@ -175,7 +188,7 @@ def of_agents(s: Summary) -> Iterator[Problem]:
     for row in s.members:
         name = row.instance
         if row.agent is AgentState.STUCK:
-            restart = run("systemctl restart etcd-asg-agent", name, effect="etcd keeps running")
+            restart = steps.restart_agent(name)
             yield Problem(f"the agent on {name} is stuck", entry="EtcdAgentStuck").advising(restart)
         elif row.agent is AgentState.DOWN and row.member is not None and row.etcd is not EtcdState.SILENT:
             yield Problem(f"the agent on {name} is down", entry="EtcdAgentDown").advising(steps.start_agent(name))

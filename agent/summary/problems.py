@@ -15,6 +15,7 @@ from agent.model.snapshot import RestoreTestResult
 from agent.summary import steps
 from agent.summary.evidence import Evidence
 from agent.summary.handover import next_step
+from agent.summary.heard import unconfirmed
 from agent.summary.loss import overdue_after
 from agent.summary.members import lacks_voters, of_agents, of_groups, of_lockout, of_members, of_size
 from agent.summary.outages import NEEDED_TO
@@ -43,6 +44,10 @@ NO_SNAPSHOT_FOR, SNAPSHOT_OLD_AFTER, NEW_FOR = timedelta(minutes=30), timedelta(
 A_YEAR = 365 * 86400
 """Seconds. It bounds a duration that another agent states."""
 
+MAKE_ROOM = repair(
+    "delete keys and compact, or raise etcd.quota_backend_bytes. "
+    "`etcd-asg-agent snapshot take`, then `etcd-asg-agent space`, shows what fills it"
+)
 NOTHING_TO_DO = "Nothing to do."
 NOTHING_LOST = "No acknowledged write was lost: the recovery had the kept volume of every voter."
 
@@ -50,9 +55,9 @@ NOTHING_LOST = "No acknowledged write was lost: the recovery had the kept volume
 def with_verdict(s: Summary, e: Evidence, before: Summary | None) -> Summary:
     """Return the summary with its problems and its verdict. Its health is, so far, only that of the quorum."""
     if s.handover is not None and s.stands_aside:
-        return _standing_aside(s, next_step(s.handover))
+        return _standing_aside(s, e, next_step(s.handover))
     urgent = (
-        *_alerts(s),
+        *_alerts(s, e),
         *of_lockout(s, e),
         *failing_connections(e),
         *of_quorum(s, e),
@@ -60,8 +65,10 @@ def with_verdict(s: Summary, e: Evidence, before: Summary | None) -> Summary:
         *of_groups(s, e),
     )
     of_cluster = (replacement(s, e),) if s.replaced else (*of_members(s, e), *of_size(s, e))
-    of_repair, awaited = with_ends((*urgent, *of_cluster), s, e, before)
-    others = (*_databases(s, e), *of_agents(s), *_backups(s, e), *tls_warnings(s, e), *_log_archive(s, e), *_aws(s, e))
+    agents = tuple(of_agents(s))  # without a quorum, its problem has those that matter
+    first, later = (agents, ()) if s.no_quorum_since is None else ((), agents)
+    of_repair, awaited = with_ends((*urgent, *of_cluster, *_alarms(s, e), *first), s, e, before)
+    others = (*later, *_nearly_full(s, e), *_backups(s, e), *tls_warnings(s, e), *_log_archive(s, e), *_aws(s, e))
     notes = (*_holds(s), *_handover(s), *_new_generation(s, e), *_flags(e))
     problems = tuple(sorted((*of_repair, *others, *notes), key=lambda each: not each.degrades))
     degraded = s.health is Health.HEALTHY and any(each.degrades for each in problems)
@@ -78,22 +85,24 @@ def _stating(s: Summary, start: str, problems: tuple[Problem, ...]) -> Summary:
     return replace(s, verdict=verdict, todo=first.todo, advice=first.advice, problems=problems)
 
 
-def _standing_aside(s: Summary, step: Problem) -> Summary:
+def _standing_aside(s: Summary, e: Evidence, step: Problem) -> Summary:
     """The cluster is in other hands, so neither its quorum nor its backups are this fleet's problem."""
     health = Health.HEALTHY if s.phase is HandoverPhase.HANDED_OVER else Health.UNKNOWN
-    problems = (step, *_alerts(s), *(_holds(s) if s.phase is HandoverPhase.RECORDED else ()))
+    problems = (step, *_alerts(s, e), *(_holds(s) if s.phase is HandoverPhase.RECORDED else ()))
     return _stating(replace(s, health=health, no_quorum_since=None), f"{label(s)}:", problems)
 
 
-def _alerts(s: Summary) -> Iterator[Problem]:
+def _alerts(s: Summary, e: Evidence) -> Iterator[Problem]:
     """Yield one problem for all agents that raise the same alert."""
+    current = {each.instance for each in e.recent_views if not (each.quorum and s.health is Health.NO_QUORUM)}
     alerting: dict[Activity, list[str]] = {}
     for row in s.members:
         if row.activity is not None and row.activity.hint is not None:
             alerting.setdefault(row.activity, []).append(row.instance)
     for alert, names in sorted(alerting.items(), key=lambda each: not each[0].advice):  # an older agent has no steps
         what = f"{' and '.join(names)} {'needs' if len(names) == 1 else 'need'} an operator: {alert.because}"
-        yield Problem(what, entry=alert.entry).advising(*alert.advice or [repair(alert.hint or "", *names)])
+        advice = unconfirmed(alert.advice, names[0]) if current.isdisjoint(names) else alert.advice
+        yield Problem(what, entry=alert.entry).advising(*advice or [repair(alert.hint or "", *names)])
 
 
 def _outages(s: Summary, e: Evidence) -> Iterator[Problem]:
@@ -114,25 +123,23 @@ def _outages(s: Summary, e: Evidence) -> Iterator[Problem]:
         yield Problem(what, entry=entry, since=began, degrades=needs_repair).advising(fix)
 
 
-def _databases(s: Summary, e: Evidence) -> Iterator[Problem]:
-    """Yield a problem for each kind of alarm, and for a database that is close to its quota."""
+def _alarms(s: Summary, e: Evidence) -> Iterator[Problem]:
     alarms = {kind for each in s.members for kind in each.alarms}
     if "CORRUPT" in alarms:
         found = Problem("etcd found corrupt data, and refuses requests", entry="corruption")
         yield found.advising(repair("follow the runbook"))
     if "RECOVER" in alarms:
         yield Problem("`recover --at` has stopped writes", entry="waiting-hold").advising(steps.END_STOP)
-    free = repair(
-        "delete keys and compact, or raise etcd.quota_backend_bytes. "
-        "`etcd-asg-agent snapshot take`, then `etcd-asg-agent space`, shows what fills it"
-    )
-    full = [r.instance for r in s.members if r.quota_bytes and is_nearly_full(r.db_bytes or 0, r.quota_bytes)]
-    largest = _largest_prefix(s, e)
     if "NOSPACE" in alarms:
-        yield Problem(f"a database is full{largest}, and etcd refuses writes", entry="database-full").advising(free)
-    elif full:
-        what = f"the database on {full[0]} is over {NEARLY_FULL:.0%} of its quota{largest}"
-        yield Problem(what, entry="database-full").advising(free)
+        what = f"a database is full{_largest_prefix(s, e)}, and etcd refuses writes"
+        yield Problem(what, entry="database-full").advising(MAKE_ROOM)
+
+
+def _nearly_full(s: Summary, e: Evidence) -> Iterator[Problem]:
+    full = [r.instance for r in s.members if r.quota_bytes and is_nearly_full(r.db_bytes or 0, r.quota_bytes)]
+    if full and not any("NOSPACE" in each.alarms for each in s.members):
+        what = f"the database on {full[0]} is over {NEARLY_FULL:.0%} of its quota{_largest_prefix(s, e)}"
+        yield Problem(what, entry="database-full").advising(MAKE_ROOM)
 
 
 def is_nearly_full(db_bytes: int, quota_bytes: int) -> bool:
@@ -198,7 +205,7 @@ def _holds(s: Summary) -> Iterator[Problem]:
     for each in s.holds or ():
         what = f"on hold by {each.who}" if each.instance is None else f"the agent on {each.instance} is on hold"
         found = Problem(what, entry="waiting-hold", since=each.since, degrades=False)
-        yield found.advising(steps.release(each, only_if="you are done"))
+        yield found.advising(steps.release(each))
 
 
 def _flags(e: Evidence) -> Iterator[Problem]:

@@ -124,7 +124,7 @@ def _in_handover(s: Summary, e: Evidence) -> bool:
 
 
 def _lacks_its_agent(row: Row) -> bool:
-    return row.member is not None and row.agent is AgentState.DOWN
+    return row.member is not None and row.agent in (AgentState.DOWN, AgentState.STUCK)
 
 
 def _for_an_operator(s: Summary, e: Evidence) -> Advice:
@@ -158,7 +158,7 @@ def _for_an_operator(s: Summary, e: Evidence) -> Advice:
 
 def _way_out(e: Evidence) -> Advice:
     """Return an agent's steps for a blocked proof, unless an etcd that they concern is about to start."""
-    starting = {each.instance for each in e.views if not each.etcd_is_up}
+    starting = {each.instance for each in e.views if not each.etcd_is_up and not each.is_damaged}
     found = (each.recovery.way_out for each in e.views if each.recovery and each.recovery.way_out)
     return next((each for each in found if starting.isdisjoint(each[0].instances)), ())
 

@@ -19,7 +19,7 @@ from agent.model.cluster import Member, Membership, quorum_of, voter_target
 from agent.model.disk import Disk
 from agent.model.dns import endpoint_of
 from agent.model.fleet import FleetDescription
-from agent.model.generation import Formed, GenerationRecord
+from agent.model.generation import Formed, GenerationRecord, ReportedData
 from agent.model.handover import UNMANAGED, Handover, applying_to, is_unmanaged
 from agent.model.hold import Hold
 from agent.model.ids import ClientUrl, ClusterId, MemberId
@@ -161,6 +161,7 @@ def view_of(round_: Round, proof: Lost | NotProven | None, policy: Policy) -> Ag
         outages=outages_in(o, memory),
         tls=_tls(o, memory),
         always_fences=True,
+        is_damaged=(report := memory.attempts.filed_report) is not None and report.data is ReportedData.DAMAGED,
         etcd_is_up=o.now - (memory.etcd.running_since or o.now) > policy.leaderless_grace,
     )
 

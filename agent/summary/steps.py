@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator
+from collections.abc import Callable, Iterable
 from dataclasses import replace
 from datetime import timedelta
 
@@ -11,7 +11,7 @@ from agent.model.advice import Advice, Step
 from agent.model.fleet import InstanceState
 from agent.model.hold import HOLD_TAG
 from agent.model.policy import Policy
-from agent.summary.values import ActiveHold, AgentState, Row, Summary
+from agent.summary.values import ActiveHold, AgentState, EtcdState, Row, Summary
 
 AGENTS, GROUP = "the agents", "the Auto Scaling group"
 
@@ -26,7 +26,7 @@ END_STOP = advice.run(
 
 
 def wait(who: str, what: str, policy: Policy, *instances: str, plus: timedelta = timedelta(0)) -> Step:
-    """Return a wait that lasts until the cluster is whole: that may take a launch, a recovery and several joins."""
+    """Return a wait that leaves time for all that follows too: a launch, a recovery and several joins."""
     return replace(advice.wait(who, what, 5 * policy.join_timeout + plus), instances=instances)
 
 
@@ -38,8 +38,9 @@ def cluster_holds(s: Summary) -> list[ActiveHold]:
     return [each for each in s.holds or () if each.instance is None]
 
 
-def release(hold: ActiveHold, only_if: str = "") -> Step:
-    effect = "the agents repair nothing on hold"
+def release(hold: ActiveHold) -> Step:
+    """Only a person can tell whether a hold is still needed."""
+    effect, only_if = "the agents repair nothing on hold", "the hold is no longer needed"
     if hold.stops_writes:
         return END_STOP
     if hold.since is not None:
@@ -58,23 +59,24 @@ def start_agent(*instances: str) -> Step:
     return advice.run("systemctl start etcd-asg-agent", *instances, effect=effect)
 
 
+def restart_agent(*instances: str) -> Step:
+    return advice.run("systemctl restart etcd-asg-agent", *instances, effect="etcd keeps running")
+
+
 def bring_back(rows: Iterable[Row]) -> Advice:
     """Return the steps that bring silent instances back, by what EC2 and their ports show."""
-    by_step: dict[object, list[str]] = {}
-    for row in rows:
-        by_step.setdefault(_way_back(row), []).append(row.instance)
-    return tuple(_in_order(by_step))
+    found = [(_way_back(each), each.instance) for each in rows]
+    ways = (advice.start, start_agent, restart_agent, _reach, _start_etcd)
+    return tuple(way(*names) for way in ways if (names := [name for each, name in found if each is way]))
 
 
-def _in_order(by_step: dict[object, list[str]]) -> Iterator[Step]:
-    return (each(*by_step[each]) for each in (advice.start, start_agent, _reach, _start_etcd) if each in by_step)
-
-
-def _way_back(row: Row) -> object:
+def _way_back(row: Row) -> Callable[..., Step]:
     if row.unmanaged:
         return _start_etcd
     if row.ec2 in (InstanceState.STOPPING, InstanceState.STOPPED):
         return advice.start
+    if row.agent is AgentState.STUCK and row.etcd is not EtcdState.SILENT:
+        return restart_agent
     return start_agent if row.agent is AgentState.DOWN and row.ec2 == InstanceState.RUNNING else _reach
 
 

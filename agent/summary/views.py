@@ -140,7 +140,7 @@ class Facts:
     restorable: Restorable | None = None
 
     def updated(self, news: Facts, now: datetime) -> Facts:
-        """Return the newer version of each fact."""
+        """Return the newer version of each fact. Of two equally new ones, that in `news`."""
         newest = {}
         for name in _FACTS:
             known = (getattr(news, name), getattr(self, name))
@@ -259,6 +259,7 @@ class AgentView:
     risky_flags: tuple[str, ...] = ()  # the names of those in its settings that void a guarantee
     always_fences: bool = False  # also under a CORRUPT alarm, and with an etcd that it does not start
     etcd_is_up: bool = False  # its etcd has run for longer than a start takes, so the agent leaves it alone
+    is_damaged: bool = False  # its last report says so of its data
     failure: Failure | None = None
     awaited: tuple[Awaited, ...] = ()
 

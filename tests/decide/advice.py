@@ -7,6 +7,7 @@ from typing import TYPE_CHECKING
 
 from agent.model.actions import AlertOperator
 from agent.model.advice import Advice, Do
+from agent.summary.heard import is_known
 
 if TYPE_CHECKING:
     from tests.decide.examples import Example
@@ -21,6 +22,7 @@ def check_advice(alert: AlertOperator) -> None:
         return
     assert not alert.advice[0].only_if, f"the first step has a condition: {alert.hint}"
     for step in alert.advice:
+        assert step.do is not Do.RUN or is_known(step), f"other agents would only show it: {step}"
         assert step.instances or step.do not in (Do.START, Do.TERMINATE), step
         assert step.only_if or not any(map(PLACEHOLDER.fullmatch, step.command)), f"a placeholder: {step}"
         assert step.may_lose_writes or "--from" not in step.command, f"it does not name the loss: {step}"

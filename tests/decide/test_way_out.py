@@ -28,9 +28,12 @@ def test_a_member_that_never_started_is_excluded_by_its_id() -> None:
     assert steps(survivor, ex.empty_report(B)) == [("run", f"recover --exclude {learner.id}", False)]
 
 
-def test_damaged_data_is_excluded_with_its_volume() -> None:
+def test_damaged_data_that_cannot_be_repaired_is_excluded_with_its_volume() -> None:
     damaged = ex.data_report(B, A, C, data=ReportedData.DAMAGED, volume="vol-b")
-    assert steps(ex.data_report(A, B, C), damaged) == [("run", "recover --exclude i-b --exclude vol-b", False)]
+    assert steps(ex.data_report(A, B, C), damaged) == [
+        ("repair", B, False),
+        ("run", "recover --exclude i-b --exclude vol-b", True),
+    ]
 
 
 def test_voters_that_elect_no_leader_are_checked_before_the_shortest_log_is_excluded() -> None:

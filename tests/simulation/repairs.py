@@ -57,7 +57,7 @@ class Repairs:
             return has_tried_the_others and not sim.promises.could_elect(sim.newest(), where_they_are=True)
         if condition == "the cluster has never had one":
             return sim.authorities is None
-        return condition.endswith("no longer runs")
+        return condition.endswith(("no longer runs", "no longer needed", "cannot be repaired"))
 
     def _is_given_up(self, name: str) -> bool:
         """Only an instance with a fault is, and only if a backup exists."""

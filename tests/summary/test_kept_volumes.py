@@ -105,7 +105,10 @@ def test_the_member_of_a_terminated_instance_is_moving(three: Scene) -> None:
 def test_on_hold_nothing_is_promised(three: Scene) -> None:
     three.loses(C, ENDED)
     three.held = Hold("anna", "", NOW)
-    assert three.summary().todo == "Run `etcd-asg-agent hold off`: the agents repair nothing on hold."
+    assert (
+        three.summary().todo
+        == "If the hold is no longer needed, run `etcd-asg-agent hold off`: the agents repair nothing on hold."
+    )
 
 
 @pytest.mark.parametrize(
@@ -147,7 +150,7 @@ def test_a_retired_volume_leaves_its_member_to_be_removed(three: Scene) -> None:
     three.passes(20)
     three.ledger = kept.ledger(kept.first_use(C).retirement("no instance took it", NOW))
     s = three.summary()
-    assert s.todo.startswith("Wait: the agents will replace the member of i-c")
+    assert s.todo.startswith("Wait: the agents will remove the member of i-c")
     assert lines(s) == [ON_A, ON_B, RETIRED]
     assert "vol-0000000c is retired" in three.history()
 

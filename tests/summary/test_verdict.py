@@ -43,7 +43,7 @@ def test_healthy(scene: Scene) -> None:
     ("state", "what", "todo"),
     [
         (InstanceState.STOPPED, "is stopped, silent", "Start i-c. If it is beyond repair, terminate i-c"),
-        (InstanceState.TERMINATED, "is terminated, silent", "Wait: the agents will replace the member of i-c"),
+        (InstanceState.TERMINATED, "is terminated, silent", "Wait: the agents will remove the member of i-c"),
         (InstanceState.RUNNING, "is silent", "Bring back i-c: check for a hang"),
     ],
 )
@@ -128,7 +128,7 @@ def test_a_hold_of_one_instance_does_not_hold_the_others(scene: Scene) -> None:
     assert scene.summary().verdict == "Healthy, but the agent on i-b is on hold."
     scene.loses(C, InstanceState.TERMINATED)
     scene.passes(20)
-    assert scene.summary().todo.startswith("Wait: the agents will replace the member of i-c")
+    assert scene.summary().todo.startswith("Wait: the agents will remove the member of i-c")
 
 
 def test_a_silent_leader_that_the_others_follow_is_no_lost_quorum(scene: Scene) -> None:

@@ -47,7 +47,7 @@ def test_a_wait_names_who_does_what_and_by_when(waiting: Scene) -> None:
     assert {name: step[name] for name in ("do", "who", "what", "seconds", "until")} == {
         "do": "wait",
         "who": "the agents",
-        "what": "replace the member of i-c",
+        "what": "remove the member of i-c",
         "seconds": 600,
         "until": until.isoformat(),
     }
@@ -60,7 +60,7 @@ def test_past_its_end_every_instance_says_so(waiting: Scene) -> None:
     goes_on(waiting, 630)
     for each in (B, A):  # A has made no summary so far, as after a restart
         s = waiting.summary(each)
-        assert s.verdict.startswith("Degraded: the agents did not replace the member of i-c within 10 min; i-c is")
+        assert s.verdict.startswith("Degraded: the agents did not remove the member of i-c within 10 min; i-c is")
         assert [step.do for step in s.advice] == ["repair"]
 
 
@@ -95,7 +95,7 @@ def test_what_needs_an_operator_comes_before_a_wait(scene: Scene) -> None:
     scene.passes(20)
     s = scene.summary()
     assert s.verdict.startswith("Degraded: i-d is stopped")
-    assert [each.advice[0].do for each in s.problems[:2]] == ["start", "start"]
+    assert (s.problems[-1].what, s.problems[-1].advice) == ("i-c is terminated, silent", s.advice)
 
 
 def fails(scene: Scene, decision: Decision, *results: Result, **seen: object) -> None:
@@ -156,3 +156,20 @@ def test_no_launch_is_awaited_from_a_group_that_has_suspended_them(waiting: Scen
 def test_the_hold_of_a_command_that_may_still_run_is_not_simply_ended(waiting: Scene) -> None:
     waiting.held = Hold("an operator", "", NOW, stops_generation=1)
     assert waiting.summary().todo.startswith("If `recover --at` no longer runs, run `etcd-asg-agent hold off`")
+
+
+@pytest.mark.parametrize("alarm", ["CORRUPT", "NOSPACE"])
+def test_no_wait_hides_an_alarm(waiting: Scene, alarm: str) -> None:
+    waiting.reports(A, errors=(f"memberID:1 alarm:{alarm}",))
+    assert waiting.summary().advice[0].do == "repair"
+
+
+def test_no_wait_relies_on_agents_that_are_stuck(waiting: Scene) -> None:
+    waiting.states |= dict.fromkeys((A, B), AgentState.STUCK)
+    assert waiting.summary().todo.startswith("Run `systemctl restart etcd-asg-agent` on i-a")
+
+
+def test_a_terminating_instance_without_an_agent_ends_with_its_hooks_timeout(scene: Scene) -> None:
+    scene.loses(C, InstanceState.RUNNING)
+    scene.listing = ex.fleet(ex.instance(A), ex.instance(B), ex.instance(C, lifecycle="Terminating:Wait"))
+    assert [(each.do, each.seconds) for each in goes_on(scene, 30).advice] == [("wait", 1200), ("terminate", None)]

@@ -249,9 +249,7 @@ def _secure_source(s: Situation, deadlock: _Deadlock) -> Decision | None:
 
 def _alert_on_deadlock(deadlock: _Deadlock, why: str) -> Decision:
     end = _termination(deadlock.hung, deadlock.possible_loss)
-    if deadlock.keeps_volumes:
-        return _alert_with_steps(str(deadlock), why, end)
-    last_resort = replace(end, only_if="that is impossible", may_lose_writes=True)
+    last_resort = replace(end, only_if="that is impossible", may_lose_writes=not deadlock.keeps_volumes)
     return _alert_with_steps(str(deadlock), why, _bring_back(deadlock.hung), last_resort)
 
 

@@ -30,7 +30,10 @@ def way_out(proof: NotProven, o: Observation, policy: Policy) -> Advice:
     if unnamed := [each.excludable for each in proof.blockers if each.excludable not in names]:
         return (_exclusion(unnamed, "every instance has reported, and none has that member's data"),)
     if damaged := [each for each in with_data if each.data is ReportedData.DAMAGED]:
-        return (_exclusion(_with_volumes(damaged), "damaged data cannot vote, and the agents then recover"),)
+        where = [each.instance for each in damaged]
+        mend = repair(f"save a copy of the damaged data on {' and '.join(where)}, and repair it", *where)
+        effect = "its vote then no longer blocks a recovery"
+        return mend, _exclusion(_with_volumes(damaged), effect, only_if="that data cannot be repaired")
     shortest = min(with_data, key=lambda each: (each.position.end if each.position else LogEnd(0, 0), each.instance))
     network = f"check that etcd runs on {' and '.join(names)}, and that they reach each other's peer port"
     effect = "its log is the shortest, and the agents recover once too few voters are left"
