@@ -186,8 +186,8 @@ class TestGuards:
         alert = example.action_as(AlertOperator)
         assert alert.reason is Reason.HUNG_INSTANCES
         assert f"`aws ec2 terminate-instances --instance-ids {B} {C}`" in alert.hint
-        with_loss = [f"repair {B} {C}", f"or terminate {B} {C}, with loss"]
-        assert orders(example) == ([f"terminate {B} {C}"] if example.o.volumes == KEPT.o.volumes else with_loss)
+        loss = "" if example.o.volumes == KEPT.o.volumes else ", with loss"
+        assert orders(example) == [f"repair {B} {C}", f"or terminate {B} {C}{loss}"]
         assert example.checked.because.startswith("deadlock: ")
         assert is_prevented(example)
 
