@@ -31,6 +31,7 @@ class Step:
     what: str = ""  # is awaited, or is to be repaired; for the other kinds, the step's effect
     instances: tuple[str, ...] = ()  # that it concerns; a command runs on each, or without one on any
     zone: str | None = None
+    by_group: bool = False  # terminate through Auto Scaling, so that the hook runs; otherwise in EC2
     command: tuple[str, ...] = ()
     who: str = ""  # does what is awaited
     seconds: Annotated[int, Meta(ge=0, le=10**9)] | None = None  # of the whole wait
@@ -49,7 +50,7 @@ class Step:
         return {
             Do.WAIT: f"wait: {self.who} will {self.what}{by}",
             Do.START: f"start {names}{effect}",
-            Do.TERMINATE: f"terminate {names}{effect}",
+            Do.TERMINATE: f"terminate {names}{' through its Auto Scaling group' * self.by_group}{effect}",
             Do.LAUNCH: f"launch an instance in {self.zone}{effect}",
             Do.RUN: f"run `{shlex.join(self.command)}`{f' on {names}' if names else ''}{effect}",
             Do.REPAIR: self.what,

@@ -11,7 +11,7 @@ from agent.model.ids import ClientUrl
 from agent.model.known import Unknown
 from agent.model.policy import Policy
 from agent.summary.rounds import KnownMember, Roster
-from agent.summary.views import AgentAnswer, AgentView, Facts, Machine, TlsView
+from agent.summary.views import AgentAnswer, AgentView, Facts, Machine, Recovery, TlsView
 
 RECENT = timedelta(seconds=30)
 """An agent's older view says nothing about the members now: that agent may hang on a member's disk."""
@@ -53,6 +53,13 @@ class Evidence:
         """The views of the agents whose loop makes progress, by instance ID."""
         found = (self.agents[each].view for each in sorted(self.agents))
         return [each for each in found if each is not None and not each.stuck]
+
+    @property
+    def proofs(self) -> list[Recovery]:
+        """The state of each agent's proof that the newest generation is lost, this one's first."""
+        newest = 0 if self.facts.generation is None else self.facts.generation.number
+        found = (each.recovery for each in sorted(self.views, key=lambda each: each.instance != self.instance))
+        return [each for each in found if each is not None and not 0 < each.generation < newest]
 
     @property
     def recent_views(self) -> list[AgentView]:

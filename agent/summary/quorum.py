@@ -31,7 +31,7 @@ def of_quorum(s: Summary, e: Evidence) -> Iterator[Problem]:
         return  # a lockout is a problem of its own
     if s.health is Health.DEGRADED:
         what = f"{s.instance} cannot reach the members, but they have a quorum"
-        yield Problem(what, entry="unknown-unreachable", since=s.no_quorum_since).advising(steps.doctor(s.instance))
+        yield Problem(what, entry="unknown-unreachable").advising(steps.doctor(s.instance))
     elif s.health is Health.UNKNOWN:
         what = f"{s.instance} cannot tell whether the members have a quorum"
         ask = repair(f"ask another instance, and run `etcd-asg-agent doctor` on {s.instance}", s.instance)
@@ -63,7 +63,7 @@ def _without_quorum(s: Summary, e: Evidence, lost_at: datetime) -> Iterator[Prob
 def _why_no_leader(s: Summary, e: Evidence, lost_at: datetime) -> Problem:
     """Return why there is no leader: the cluster has not formed yet, it is recovering, or it has no quorum."""
     head = e.facts.generation
-    if any(each.recovery.proven_lost for each in e.views if each.recovery is not None):
+    if any(each.proven_lost for each in e.proofs):
         restores = wait(AGENTS, f"restore the newest data of generation {s.generation} into the next", e.policy)
         what = "recovering from the loss of the majority; no leader"
         return Problem(what, entry="EtcdGenerationLost", since=lost_at).advising(restores)
@@ -82,15 +82,14 @@ def _why_no_leader(s: Summary, e: Evidence, lost_at: datetime) -> Problem:
 
 def _awaited_volumes(s: Summary, e: Evidence) -> list[Volume]:
     """Return the volumes without an instance. Once an agent judges the loss, its proof also knows the exclusions."""
-    proofs = [each.recovery for each in e.views if each.recovery is not None]
+    proofs = e.proofs
     away = [each for each in s.moving if each.instance is None]
     return [each for each in away if not proofs or any(each.volume in proof.volumes for proof in proofs)]
 
 
 def _of_volumes(e: Evidence, awaited: Sequence[Volume], lost_at: datetime) -> Problem:
     """Return the steps that an agent has found for the volumes, this one first, or else a wait for the group."""
-    proofs = (each.recovery for each in sorted(e.views, key=lambda each: each.instance != e.instance))
-    found = next((each for each in proofs if each is not None and each.advice), None)
+    found = next((each for each in e.proofs if each.advice), None)
     places = [f"{each.volume} in {each.zone}" for each in awaited] if found is None else found.places
     problem = Problem(f"the recovery waits for {', '.join(places)}; no leader", entry="waiting-volume", since=lost_at)
     if found is not None:
@@ -104,8 +103,9 @@ def _missing(s: Summary, e: Evidence) -> list[Row]:
     machines = e.facts.machines.listed if e.facts.machines else ()
     rows = {each.instance: Row(each.instance, Role.NONE, ec2=each.state) for each in machines}
     rows |= {each.instance: each for each in s.members}
-    silent = {each.instance for each in s.members if each.etcd is EtcdState.SILENT or _lacks_its_agent(each)}
-    awaited = silent.union(*(each.recovery.waits_for for each in e.views if each.recovery))
+    named = (each for each in s.members if each.started or each.ec2 or each.unmanaged)  # others are only an address
+    silent = {each.instance for each in named if each.etcd is EtcdState.SILENT or _lacks_its_agent(each)}
+    awaited = silent.union(*(each.waits_for for each in e.proofs))
     new = {each.instance for each in machines if _is_booting(each, rows[each.instance], e)}
     awaited -= new | {each.instance for each in e.views}
     found = (rows.get(name, Row(name, Role.NONE)) for name in sorted(awaited))
@@ -120,7 +120,7 @@ def _is_booting(machine: Machine, row: Row, e: Evidence) -> bool:
 
 def _in_handover(s: Summary, e: Evidence) -> bool:
     """Return whether a handover keeps the agents from recovering."""
-    return s.handover is not None and all(each.recovery.awaits_unmanaged for each in e.views if each.recovery)
+    return s.handover is not None and all(each.awaits_unmanaged for each in e.proofs)
 
 
 def _lacks_its_agent(row: Row) -> bool:
@@ -159,7 +159,7 @@ def _for_an_operator(s: Summary, e: Evidence) -> Advice:
 def _way_out(e: Evidence) -> Advice:
     """Return an agent's steps for a blocked proof, unless an etcd that they concern is about to start."""
     starting = {each.instance for each in e.views if not each.etcd_is_up and not each.is_damaged}
-    found = (each.recovery.way_out for each in e.views if each.recovery and each.recovery.way_out)
+    found = (each.way_out for each in e.proofs if each.way_out)
     return next((each for each in found if starting.isdisjoint(each[0].instances)), ())
 
 

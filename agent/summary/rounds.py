@@ -216,13 +216,15 @@ def _activity(decision: Decision) -> Activity:
 
 
 def _recovery(proof: Lost | NotProven, round_: Round, policy: Policy) -> Recovery:
+    generation = 0 if round_.memory.bucket.head is None else round_.memory.bucket.head.generation
     if isinstance(proof, Lost):
-        return Recovery(proven_lost=True)
+        return Recovery(True, generation)
     names = {each.who.split()[0] for each in proof.blockers if each.who.startswith("i-")}  # a member adds its ID
     volumes = [each.volume for each in missing_volumes(round_.observation, round_.memory.bucket.head, policy)]
     awaited = awaited_volumes(round_.observation, round_.memory, policy)
     return Recovery(
         False,
+        generation,
         way_out=way_out(proof, round_.observation, policy),
         awaits_unmanaged=UNMANAGED not in excluded_ids(known_or(round_.observation.exclusions, ()), round_.observation),
         waits_for=tuple(sorted(names)[:MAX_INSTANCES]),

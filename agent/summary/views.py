@@ -157,6 +157,7 @@ class Recovery:
     """The state of the proof that the quorum is lost for good."""
 
     proven_lost: bool
+    generation: Count = 0  # that it is about; 0: its agent's version does not tell
     way_out: Advice = ()  # if only an operator can end what blocks it
     awaits_unmanaged: bool = True  # False: any members without an agent are excluded
     waits_for: tuple[str, ...] = ()  # the instances that block the proof

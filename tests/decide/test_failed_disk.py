@@ -95,7 +95,9 @@ def test_any_other_instance_alerts(example: Example) -> None:
 
 def test_only_an_instance_whose_disk_is_not_needed_is_to_be_terminated() -> None:
     example = refused(a_member()).with_policy(replace_unhealthy=False)
-    assert orders(example) == [f"terminate {B}"]
+    assert orders(example) == [f"repair {B}", f"or terminate {B}"], "without a hook, its kept volume would move on"
+    (end,) = refused(a_new_instance()).with_policy(replace_unhealthy=False).action_as(AlertOperator).advice
+    assert str(end).startswith(f"Terminate {D} through its Auto Scaling group")
     assert orders(example.seeing(answers=answers(A, silent=(B, C)))) == []
 
 

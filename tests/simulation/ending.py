@@ -8,6 +8,7 @@ from agent.model.handover import Phase
 from tests.simulation.following import Follower
 from tests.simulation.handover_faults import HandoverFaults
 from tests.simulation.handovers import PROOF
+from tests.simulation.logs import Lineage
 from tests.simulation.repairs import Repairs
 from tests.simulation.scenarios import lose
 from tests.simulation.sim import Sim
@@ -42,11 +43,16 @@ def follows_status(sim: Sim, beyond_repair: float = 0) -> set[str]:
 
 
 def _is_whole(sim: Sim) -> bool:
-    """Beside members without an agent, it is enough that every member serves."""
+    """During a handover it is enough that every member serves."""
     lineage = sim.lineage_of(sim.newest()) if sim.records else None
-    if isinstance(sim, MixedSim) and lineage is not None and any(map(sim.is_unmanaged, lineage.members.values())):
+    if isinstance(sim, MixedSim) and lineage is not None and _is_shared(sim, lineage):
         return sim.leader(lineage) is not None and set(sim.serving(lineage)) == set(lineage.members)
     return sim.whole()
+
+
+def _is_shared(sim: MixedSim, lineage: Lineage) -> bool:
+    is_open = sim.phase not in (None, Phase.TAKEN_OVER) and len(sim.records) == 1
+    return is_open or any(map(sim.is_unmanaged, lineage.members.values()))
 
 
 def _loses_all_unmanaged(walk: HandoverFaults) -> bool:

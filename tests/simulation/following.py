@@ -148,9 +148,9 @@ class Follower:
                 for each in changed:
                     sim.reboot(each.id, after=self.random.uniform(0, 30))
             case Do.TERMINATE:
-                changed = [each for each in machines if each.exists]
+                changed = [each for each in machines if each.exists and not (step.by_group and each.ending)]
                 for each in changed:
-                    self.repairs.terminate(each)
+                    self.repairs.terminate(each, by_group=step.by_group)
             case Do.LAUNCH:
                 changed = self.repairs.launch(step.zone)
             case Do.RUN:

@@ -15,7 +15,7 @@ from tests.simulation.logs import Lineage
 from tests.simulation.machines import Machine
 from tests.simulation.scenarios import lose, restore_archived
 from tests.simulation.unmanaged import MixedSim
-from tests.simulation.walk import Walk
+from tests.simulation.walk import HOOK_TIMEOUT, Walk
 
 BEYOND_REPAIR = 0.3
 """The probability that an operator gives an instance up, where the advice allows that."""
@@ -69,9 +69,13 @@ class Repairs:
         is_backed_up = any(each.generation == newest for each, _ in self.sim.sound_snapshots())
         return is_backed_up and random.Random(f"{name} {machine.launched_at}").random() < self.beyond_repair
 
-    def terminate(self, machine: Machine) -> None:
-        self.sim.terminate(machine.id)
-        self.sim.ended_by_group.add(machine.id)
+    def terminate(self, machine: Machine, *, by_group: bool) -> None:
+        if by_group and self.sim.health.hooks:
+            self.sim.terminate_with_hook(machine.id)
+            self.sim.time_out(machine.id, HOOK_TIMEOUT)
+        else:
+            self.sim.terminate(machine.id)
+            self.sim.ended_by_group.add(machine.id)
         self.walk.fill()
 
     def launch(self, zone: str | None) -> bool:

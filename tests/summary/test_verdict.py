@@ -397,3 +397,12 @@ def test_a_flag_that_voids_a_guarantee_is_stated_on_every_instance(scene: Scene)
     s = scene.summary(B)
     assert s.health is Health.HEALTHY
     assert s.verdict.startswith(f"Healthy, but enable-v2 is set on {C}: no backup has the v2 keys")
+
+
+def test_a_proof_about_the_generation_before_is_not_stated() -> None:
+    scene, example = Scene(first_rounds=False), ex.a_lost_three(D)
+    scene.answers = {A: ex.status(A, leader=None)}
+    scene.plays(ex.a_lost_three(A))
+    scene.passes(5)
+    scene.plays(example.seeing(head=ex.next_record(), formed=None, snapshots=ex.TIMEOUT))
+    assert scene.summary(D, watched=False).verdict.startswith("No quorum: recovering into generation 2")

@@ -31,6 +31,7 @@ first. No data is lost: that quorum has every acknowledged write, and the old da
 
 from __future__ import annotations
 
+from dataclasses import replace
 from datetime import timedelta
 
 from agent.decide.alerts.settings import REFUSED_FLAG
@@ -39,7 +40,7 @@ from agent.decide.membership.removing import quorum_survives_without
 from agent.decide.membership.restarting import describe_exits, etcd_start_due_in
 from agent.decide.situation import Situation, do
 from agent.model.actions import AlertOperator, Decision, RemoveMember
-from agent.model.advice import terminate
+from agent.model.advice import repair, terminate
 from agent.model.cluster import Member, Membership, MemberStatus
 from agent.model.disk import EtcdStopped, Stage, StartFailure, StartFailureKind
 from agent.model.generation import GenerationRecord
@@ -92,7 +93,12 @@ def request_replacement(s: Situation) -> Decision | None:
 
 def alert_to_replace(s: Situation, reason: Reason) -> AlertOperator:
     """Return the alert for an instance that cannot run a member, and that the quorum does not need."""
-    return AlertOperator.advising(reason, terminate(s.me.instance, effect="its group launches another"))
+    here = s.me.instance
+    end = replace(terminate(here, effect="the group launches another"), by_group=True)
+    if reason is Reason.DISK_FAILS and s.disk.volume is not None:  # without a hook, it would move to the next instance
+        mend = repair(f"repair {s.disk.volume} on {here}", here)
+        return AlertOperator.advising(reason, mend, replace(end, only_if="it is beyond repair"))
+    return AlertOperator.advising(reason, end)
 
 
 def alert_on_start_failure(s: Situation) -> Decision | None:
