@@ -30,8 +30,8 @@ def of_quorum(s: Summary, e: Evidence) -> Iterator[Problem]:
     if s.no_quorum_since is None or (s.health is not Health.NO_QUORUM and lockouts(e)):
         return  # a lockout is a problem of its own
     if s.health is Health.DEGRADED:
-        what = f"{s.instance} cannot reach the members, but they have a quorum"
-        yield Problem(what, entry="unknown-unreachable").advising(steps.doctor(s.instance))
+        what = f"the members have a quorum, but {s.instance} has not reached it"
+        yield Problem(what, entry="unknown-unreachable", since=s.no_quorum_since).advising(steps.doctor(s.instance))
     elif s.health is Health.UNKNOWN:
         what = f"{s.instance} cannot tell whether the members have a quorum"
         ask = repair(f"ask another instance, and run `etcd-asg-agent doctor` on {s.instance}", s.instance)

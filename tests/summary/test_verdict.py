@@ -306,7 +306,7 @@ def test_an_instance_that_is_cut_off_learns_of_the_quorum(scene: Scene) -> None:
     assert scene.summary().health is Health.NO_QUORUM
     scene.passes(3)
     scene.quiet_round(A)
-    assert scene.summary().verdict.startswith("Degraded: i-b cannot reach the members, but they have a quorum since")
+    assert scene.summary().verdict.startswith("Degraded: the members have a quorum, but i-b has not reached it since")
 
 
 @pytest.mark.parametrize(
@@ -404,5 +404,5 @@ def test_a_proof_about_the_generation_before_is_not_stated() -> None:
     scene.answers = {A: ex.status(A, leader=None)}
     scene.plays(ex.a_lost_three(A))
     scene.passes(5)
-    scene.plays(example.seeing(head=ex.next_record(), formed=None, snapshots=ex.TIMEOUT))
+    scene.plays(example.seeing(head=ex.next_record(), formed=None, reports=()))
     assert scene.summary(D, watched=False).verdict.startswith("No quorum: recovering into generation 2")
