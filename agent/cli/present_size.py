@@ -16,18 +16,19 @@ from agent.summary.wording import size
 
 TAKE = "for the present, run `etcd-asg-agent snapshot take`, then this command again"
 DIFFERS_BY, LEAST_BYTES = 0.1, 1 << 20
-"""Members' files differ a little, so a smaller share, or fewer bytes, is no change."""
+"""A smaller share, or fewer bytes, is no change."""
 
 
 @dataclass(frozen=True, slots=True)
 class Present:
-    """The members' largest database."""
+    """The members' largest database. A snapshot may be of any member, and their files can differ much."""
 
     size_bytes: int
     is_full: bool
+    smaller_bytes: tuple[int, ...] = ()  # the other sizes, except those of stalled members
 
     def differs_from(self, then: Size, quota_bytes: int) -> bool:
-        change = abs(self.size_bytes - then.size_bytes)
+        change = min(abs(each - then.size_bytes) for each in (self.size_bytes, *self.smaller_bytes))
         return self.is_full != then.is_full(quota_bytes) or change > max(LEAST_BYTES, DIFFERS_BY * then.size_bytes)
 
 
@@ -44,14 +45,16 @@ def present_in(summary: Summary, quota_bytes: int) -> Present | None:
     largest = max((each.db_bytes for each in summary.members if each.db_bytes is not None), default=None)
     if largest is None:
         return None
-    return Present(largest, largest >= quota_bytes or any("NOSPACE" in each.alarms for each in summary.members))
+    is_full = largest >= quota_bytes or any("NOSPACE" in each.alarms for each in summary.members)
+    current = {each.db_bytes for each in summary.members if each.db_bytes is not None and each.stalled_since is None}
+    return Present(largest, is_full, tuple(sorted(current - {largest})))
 
 
 def compared(present: Present | None, then: Size, quota_bytes: int) -> list[str]:
     """Return the lines that say whether the snapshot still describes the database."""
     if present is None:
         return ["unknown, because no agent here tells it; all below is as of the snapshot", TAKE]
-    found = f"the database has {size(present.size_bytes)}{', and is full' if present.is_full else ''}"
+    found = f"the largest database has {size(present.size_bytes)}{', and is full' if present.is_full else ''}"
     if present.differs_from(then, quota_bytes):
         return [f"{found}: THE SNAPSHOT IS OUTDATED, and so is all below", TAKE]
-    return [f"{found}, about as in the snapshot; all below is as of the snapshot"]
+    return [f"{found}, and a member's is about as in the snapshot; all below is as of the snapshot"]

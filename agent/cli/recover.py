@@ -262,7 +262,7 @@ def recover_with(
     """Build the request from the arguments, and run `recover`."""
     from agent.cli.read_recovery_report import read_recovery_report
     from agent.cli.recover_records import RecordClients, recover_records
-    from agent.cli.replaced_cluster import with_agents
+    from agent.cli.replaced_cluster import with_agents, with_rescues
 
     exclude = tuple(map(InstanceId, dict.fromkeys(args.exclude)))
     request = Request(args.source, exclude, args.why, dry_run=args.dry_run, as_json=args.json, access=here.access)
@@ -274,6 +274,7 @@ def recover_with(
         return write_records({} if args.json else None)
     request = replace(request, write_records=write_records, read_replaced=here.read_replaced)
     read_report = partial(with_agents, partial(read_recovery_report, clients), here.ask_agent)
+    read_report = partial(with_rescues, read_report, here.ask_agent, exclude)
     with ExitStack() as scratch:
         if args.at is not None:
             parts = (clients.bucket, clients.chunks, clients.etcd, clients.clock, clients.policy)
@@ -615,6 +616,8 @@ def _unchanged(plan: RecoveryPlan, fresh: RecoveryPlan | Refusal) -> RecoveryPla
         )
     if returned := ", ".join(sorted(fresh.left_out - plan.left_out)):
         raise Refused(f"things changed meanwhile ({returned} reports data): run this command again and review the plan")
+    if fresh.idle and fresh.left_out:
+        raise Refused(f"things changed meanwhile: {fresh.warnings[0]}")
     riskier = (fresh.risk and not plan.risk) or (fresh.serves and not plan.serves)
     if fresh.generation != plan.generation or riskier:
         why = fresh.risk or f"record {fresh.generation - 1} was written"

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import sys
-from collections.abc import Callable, Iterable, Iterator
+from collections.abc import Callable, Collection, Iterable, Iterator
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
 from dataclasses import dataclass, replace
@@ -53,6 +53,23 @@ def with_agents(read_report: Callable[[], RecoveryReport], ask: Callable[[str], 
 
     with ThreadPoolExecutor() as pool:
         return replace(report, agents=dict(pool.map(condition, report.fleet.up if has_a_leader(report) else ())))
+
+
+def with_rescues(
+    read_report: Callable[[], RecoveryReport], ask: Callable[[str], AgentAnswer], exclude: Collection[InstanceId]
+) -> RecoveryReport:
+    """Return the report, with those of these instances whose rescue fails. A report shows only damage of the data."""
+    report = read_report()
+    holders = {each.instance for each in report.with_data}.intersection(exclude)
+    answers = ((each.id, ask(each.private_ip)) for each in report.fleet.up if each.id in holders and each.private_ip)
+    return replace(report, failing_rescues=frozenset(name for name, each in answers if _rescue_fails(name, each.view)))
+
+
+def _rescue_fails(instance: InstanceId, view: AgentView | None) -> bool:
+    """The same alert also stands for a replay, a restore, or another instance's volume, and then has other advice."""
+    if view is None or view.instance != instance or view.activity.entry != Reason.RECOVERY_STUCK:
+        return False
+    return any(instance in each.command for each in view.activity.advice)
 
 
 def condition_of(instance: InstanceId, answer: AgentAnswer) -> AgentCondition | Unknown:

@@ -96,6 +96,11 @@ def test_a_local_etcd_with_another_cluster_id(on_disk: ClusterId) -> None:
     assert_alerts(a_healthy_three().seeing(local=foreign, disk=Disk(disk, Data.PRESENT)), "strange-cluster-id")
 
 
+def test_the_step_that_replaces_the_snapshot_holds_only_once_it_is_taken() -> None:
+    advice = a_healthy_three().seeing(local=replace(status(A), cluster_id=OTHER_CLUSTER)).action.advice
+    assert [each.only_if.startswith("you have taken that snapshot") for each in advice if each.command] == [True]
+
+
 def test_the_cluster_id_of_another_generation_is_not_compared() -> None:
     foreign = replace(status(A), cluster_id=OTHER_CLUSTER)
     newer = record(A, B, C, generation=2)

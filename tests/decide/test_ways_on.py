@@ -146,10 +146,22 @@ def test_a_snapshot_of_an_earlier_generation_loses_the_later_ones() -> None:
 
 def test_data_that_cannot_be_rescued_can_be_excluded_after_the_proof() -> None:
     """The alert `recovery-stuck` advises this. The log archive then has the most."""
-    plan = planned(with_archive(SURVIVOR), FromSurvivor(), A)
+    plan = planned(replace(with_archive(SURVIVOR), failing_rescues=frozenset({A})), FromSurvivor(), A)
     assert plan.exclusions == (excluded(A),)
     assert "it will be left out" in text_of(plan)
     assert "the agents replay the log archive" in text_of(plan)
+
+
+@pytest.mark.parametrize("trouble", ["", "its etcd is too old"])
+def test_after_the_proof_a_kept_volume_is_given_up_only_if_its_report_names_trouble(trouble: str) -> None:
+    own = data_report(A, B, C, volume=VOLUMES[A], trouble=trouble)
+    report = recovery_report_of(a_lost_three(A).seeing(reports=fresh(own, empty_report(D), empty_report(E))))
+    plan = planned(report, FromSurvivor(), A)
+    assert (plan.idle, "not known to fail" in text_of(plan)) == (not trouble, not trouble)
+
+
+def test_no_launch_is_advised_for_a_volume_that_may_be_deleted() -> None:
+    assert "first, if the volume still exists" in text_of(planned(seeing_too(NO_DATA, volumes=ledger())))
 
 
 def test_the_outlook_promises_no_recovery_that_ends_in_an_alert() -> None:
@@ -161,10 +173,11 @@ def test_the_outlook_promises_no_recovery_that_ends_in_an_alert() -> None:
     assert "may need etcd 3.6.0 or later" in describe_outlook(newer)[1]
 
 
-def test_no_plan_is_made_while_the_ledger_is_invalid() -> None:
+def test_only_a_source_gets_past_an_invalid_ledger() -> None:
     report = seeing_too(NO_DATA, volumes=INVALID)
-    assert "the ledger of kept volumes cannot be read" in refused(report)
-    assert why_agents_cannot_go_on(report).why == refused(report)
+    assert "the ledger of kept volumes cannot be read" in refused(report, FromSurvivor())
+    assert why_agents_cannot_go_on(report).why == refused(report, FromSurvivor())
+    assert "the ledger of kept volumes cannot be read" in text_of(planned(report))
 
 
 def test_an_unknown_revision_of_the_log_archive_is_not_shown_as_0() -> None:

@@ -174,11 +174,19 @@ def test_an_exclusion_that_is_not_enough_says_so(capsys: pytest.CaptureFixture[s
     assert capsys.readouterr().out.splitlines()[-1].startswith("The agents still wait")
 
 
-def test_an_instance_that_returns_with_data_meanwhile_is_not_excluded() -> None:
+@pytest.mark.parametrize("later", [SURVIVOR, UNPROVEN], ids=["proven", "unproven"])
+def test_an_instance_that_returns_with_data_meanwhile_is_not_excluded(later: RecoveryReport) -> None:
     desk = Desk(
-        [recovery_report_of(a_lost_three(A).seeing(reports=fresh(data_report(A, B, C), age_seconds=99))), SURVIVOR]
+        [recovery_report_of(a_lost_three(A).seeing(reports=fresh(data_report(A, B, C), age_seconds=99))), later]
     )
     with pytest.raises(Refused, match=f"{A} reports data"):
+        desk.recover(CERTAIN, exclude=(A,))
+    assert desk.bucket.written == []
+
+
+def test_a_rescue_that_goes_on_meanwhile_is_not_given_up() -> None:
+    desk = Desk([replace(SURVIVOR, failing_rescues=frozenset({A})), SURVIVOR])
+    with pytest.raises(Refused, match="not known to fail"):
         desk.recover(CERTAIN, exclude=(A,))
     assert desk.bucket.written == []
 

@@ -8,11 +8,12 @@ from pathlib import Path
 
 import pytest
 
-from agent.cli.replaced_cluster import CHEAP_BYTES, AccountReader, condition_of, with_agents
+from agent.cli.replaced_cluster import CHEAP_BYTES, AccountReader, condition_of, with_agents, with_rescues
 from agent.decide.recovery.access_changes import Replaced
 from agent.decide.recovery.report import AgentCondition, RecoveryReport
 from agent.etcd.files.empty_database import empty_snapshot
 from agent.model.accounts import Account, Accounts
+from agent.model.advice import run
 from agent.model.faults import Refused
 from agent.model.hold import Hold
 from agent.model.ids import ClientUrl
@@ -23,7 +24,7 @@ from agent.summary.values import Activity, AgentState
 from agent.summary.views import AgentAnswer, AgentView, Outage, TlsView
 from tests.decide.examples import NOW, A, B, C, client, manifest
 from tests.decide.point_examples import living, seeing_too
-from tests.face.test_recover import ALIVE, EMPTY_BUCKET, NO_DATA, URL, Desk
+from tests.face.test_recover import ALIVE, EMPTY_BUCKET, NO_DATA, SURVIVOR, URL, Desk
 
 VIEW = AgentView("prod", A, "0", NOW, Activity("Rest", "all is well"), quorum=True, quota_bytes=1)
 GUARDED = Accounts(enabled=True, users={"root": Account(b"hash")})
@@ -67,6 +68,22 @@ def test_the_agents_are_asked_only_while_the_cluster_has_a_leader() -> None:
     assert found[A] == AgentCondition(always_fences=True)
     assert isinstance(found[B], Unknown), "another instance's agent answered at its address"
     assert with_agents(lambda: NO_DATA, lambda _: pytest.fail("asked")).agents == {}
+
+
+@pytest.mark.parametrize(
+    ("entry", "advised", "is_of", "fails"),
+    [
+        ("recovery-stuck", A, A, True),
+        ("recovery-stuck", B, A, False),
+        ("recovery-stuck", A, B, False),
+        (None, A, A, False),
+    ],
+)
+def test_only_its_own_alert_shows_that_a_rescue_fails(entry: str | None, advised: str, is_of: str, fails: bool) -> None:
+    activity = Activity("CallHuman", "why", entry, "what to do", (run(f"etcd-asg-agent recover --exclude {advised}"),))
+    answer = AgentAnswer(AgentState.RUNNING, replace(VIEW, instance=is_of, activity=activity))
+    assert with_rescues(lambda: SURVIVOR, lambda _: answer, (A,)).failing_rescues == ({A} if fails else set())
+    assert not with_rescues(lambda: SURVIVOR, lambda _: AgentAnswer(AgentState.UNKNOWN), (A,)).failing_rescues
 
 
 def read(report: RecoveryReport, database: Path, *, streams: bool) -> Replaced | None:

@@ -54,9 +54,18 @@ def test_without_an_agent_the_present_is_unknown() -> None:
 def test_the_present_is_the_largest_database_that_answers() -> None:
     scene = Scene()
     scene.reports(C, db_size_bytes=QUOTA)
-    assert present_in(scene.summary(), QUOTA) == Present(QUOTA, is_full=True)
+    present = present_in(scene.summary(), QUOTA)
+    assert (present.size_bytes, present.is_full) == (QUOTA, True)
     scene.answers = dict.fromkeys((A, B, C), SILENT)
     assert present_in(scene.summary(), QUOTA) is None
+
+
+@pytest.mark.parametrize(("then_mib", "is_outdated"), [(50, False), (65, False), (30, True), (90, True)])
+def test_a_snapshot_of_any_member_describes_the_present(then_mib: int, is_outdated: bool) -> None:
+    scene = Scene()
+    for name, mib in ((A, 50), (B, 50), (C, 65)):
+        scene.reports(name, db_size_bytes=mib * MIB)
+    assert ("OUTDATED" in screen(then_mib * MIB, present_in(scene.summary(), QUOTA))) == is_outdated
 
 
 def test_a_flood_of_keys_without_a_slash_names_their_separator() -> None:

@@ -35,3 +35,15 @@ def test_a_wrong_password_is_reported_and_removes_no_member(begin: Begin) -> Non
     sim.machines[name].wrong_password = False
     sim.run_until(sim.whole, within=30)
     assert members(sim) == before
+
+
+def test_a_wrong_password_is_reported_when_only_the_local_member_has_restarted(begin: Begin) -> None:
+    sim = backed_up(begin, 0, by_password=True)
+    sim.auth.is_on, name = True, sim.live()[0]
+    sim.run(10)
+    sim.machines[name].wrong_password = True
+    sim.run(20)
+    sim.kill_etcd(name)
+    sim.run_until(lambda: alert_of(sim.agents[name]) is Reason.LOCKED_OUT, within=60)
+    sim.machines[name].wrong_password = False
+    sim.run_until(lambda: alert_of(sim.agents[name]) is None and sim.whole(), within=60)

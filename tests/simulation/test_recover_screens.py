@@ -4,7 +4,9 @@ from __future__ import annotations
 
 import json
 import re
+from collections.abc import Callable
 from contextlib import suppress
+from functools import partial
 from types import SimpleNamespace
 
 import pytest
@@ -12,11 +14,16 @@ import pytest
 from agent.cli.read_recovery_report import read_recovery_report
 from agent.cli.recover import Operator, Request, recover
 from agent.model.faults import Refused
+from agent.model.reasons import Reason
 from agent.model.snapshot import BackupInspection
 from tests.simulation.commands import run_command, type_command
 from tests.simulation.emptied import Rewriter
 from tests.simulation.kept import KeptSim
+from tests.simulation.scenarios import alert_of
 from tests.simulation.sim import Sim
+from tests.simulation.test_best_source import a_stopped_survivor, writes_on
+
+RECOVER = ("etcd-asg-agent", "recover")
 
 
 def dry_run(sim: Sim, source: str | None = None, *, as_json: bool = False) -> None:
@@ -25,7 +32,7 @@ def dry_run(sim: Sim, source: str | None = None, *, as_json: bool = False) -> No
     recover(clients, store, lambda: read_recovery_report(clients), lambda: True, request, Operator("alice", None))
 
 
-def serving(kind: type[Sim]) -> Sim:
+def serving(kind: Callable[[int], Sim]) -> Sim:
     sim = kind(0)
     sim.run_until(sim.whole, within=120)
     sim.run(60)
@@ -62,17 +69,27 @@ def test_stopped_voters_are_not_said_to_have_no_data(kind: type[Sim], capsys: py
     assert sim.newest().generation == 1
 
 
-def test_the_agents_do_without_a_survivor_that_is_excluded_after_the_proof() -> None:
-    """The hold stands in for a rescue that keeps failing."""
-    sim = serving(Sim)
-    survivor, *others = sim.live()
+def test_a_survivor_that_returns_before_its_exclusion_keeps_its_writes() -> None:
+    """The hold keeps the moment between the proof and the rescue."""
+    sim = serving(partial(Sim, has_status=True))
     sim.hold()
-    for name in others:
-        sim.terminate(name)
-        sim.launch()
-    sim.run(200)
-    assert "LOST" in run_command(sim, ["etcd-asg-agent", "recover", "--dry-run"]).text
-    assert type_command(sim, ["etcd-asg-agent", "recover", "--exclude", survivor, "--yes"]) == 0
+    survivor = a_stopped_survivor(sim)
+    sim.run_until(lambda: "LOST:" in run_command(sim, [*RECOVER, "--dry-run"]).text, within=300)
+    ended = run_command(sim, [*RECOVER, "--exclude", survivor, "--replace-living-cluster"])
+    assert (ended.code, ended.changes) == (0, 0)
+    assert "its rescue is not known to fail" in ended.text
+    held = writes_on(sim, survivor)
     sim.release()
+    sim.run_until(lambda: sim.formed(2), within=300)
+    assert held <= sim.kept()
+
+
+def test_the_exclusion_that_a_failing_rescue_advises_lets_the_agents_go_on() -> None:
+    sim = serving(partial(Sim, has_status=True))
+    survivor = a_stopped_survivor(sim)
+    sim.scratch_failure = lambda _: b"fatal error: runtime: out of memory"
+    sim.run_until(lambda: survivor in sim.agents and alert_of(sim.agents[survivor]) is Reason.RECOVERY_STUCK, 600)
+    (step,) = (each for each in sim.agents[survivor].status.summariser.view().activity.advice if each.command)
+    assert (type_command(sim, step.command, *step.instances), step.instances) == (0, (survivor,))
     sim.run_until(lambda: sim.formed(2), within=300)
     assert sim.newest().seed.source == "snapshot"

@@ -26,9 +26,12 @@ def alert_on_refused_pair(s: Situation) -> Decision | None:
 
 
 def alert_on_lockout(s: Situation) -> Decision | None:
-    """Alert when etcd's authentication keeps this agent from the member list."""
-    refusal = s.o.membership
-    if not isinstance(refusal, LockedOut) or s.in_warm_pool:
+    """Alert when etcd's authentication keeps this agent from the member list, or from its own member.
+
+    Tokens from before a password became wrong still work with each member that has not restarted.
+    """
+    refusal = next((each for each in (s.o.membership, s.o.local) if isinstance(each, LockedOut)), None)
+    if refusal is None or s.in_warm_pool:
         return None
     alert = AlertOperator(remedy_for_lockout(s.policy), Reason.LOCKED_OUT)
     return do(alert, f"etcd's authentication locks this agent out ({refusal.detail})")

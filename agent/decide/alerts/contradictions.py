@@ -110,7 +110,7 @@ def alert_on_wrong_cluster_id(s: Situation) -> Decision | None:
         run(
             "etcd-asg-agent recover --from NAME",
             effect="NAME is that snapshot",
-            only_if="you have restored this data by hand and want it",
+            only_if="you have taken that snapshot, and want this data, which you restored by hand",
             may_lose_writes=True,
         ),
         repair("stop this etcd and keep its data directory", here, only_if="this data is not wanted"),

@@ -15,7 +15,6 @@ from datetime import timedelta
 
 from agent.decide.holding import reason_to_pause
 from agent.decide.lifecycle.terminating import hook_is_due, scales_to_zero
-from agent.decide.recovery.recovering import await_log_rescue
 from agent.decide.situation import Situation, do
 from agent.decide.volumes.handing_over import retire_own_volume
 from agent.model.actions import CompleteHook, Decision, Quarantine, RemoveMember, StampIdentity, StopEtcd, StopReason
@@ -110,8 +109,6 @@ def quarantine_fenced_data(s: Situation) -> Decision | None:
     """Move the data and identity file of a fenced disk to quarantine once etcd has stopped. See also `expiring`."""
     if s.identity is None or s.identity.stage is not Stage.FENCED:
         return None
-    if copying := await_log_rescue(s):  # another instance may have created the next generation meanwhile
-        return copying
     why = f"fenced: member {s.identity.member_id or 'unknown'} of generation {s.identity.generation}"
     crashing = s.memory.etcd.quick_exits >= CRASH_LOOP_EXITS
     is_kept = s.disk.volume is not None and s.identity.volume == s.disk.volume

@@ -48,6 +48,9 @@ from agent.model.log_archive import ArchiveEnd, ChunkHeader, UnreadEnd
 from agent.model.snapshot import IMPORTED_GENERATION, Imported, ImportKind, ListedSnapshot, Manifest, SnapshotName
 from agent.model.versions import can_bump_revisions, is_newer_minor
 
+HIDDEN_GENERATIONS = 100
+"""How many generations may have left no other trace than a ledger."""
+
 # ---- requests and plans ----------------------------------------------------------------------------------------------
 
 
@@ -130,8 +133,6 @@ def plan_recovery(
 
     `tool_bumps` is whether the initial members' restore tool can bump revisions; None if that cannot be checked here.
     """
-    if facts.invalid_ledger is not None:
-        return _ledger_refusal(facts.invalid_ledger)
     unknown = [each.instance for each in exclude if not _is_known(facts, each.instance)]
     if unknown:
         return Refusal(f"unknown instance {', '.join(unknown)}: it is not in the fleet, a report or the record")
@@ -141,11 +142,11 @@ def plan_recovery(
 
 
 def _ledger_refusal(invalid: Unknown) -> Refusal:
-    """A number that is used again fences no disk of the generation that had it."""
     return Refusal(
         f"the ledger of kept volumes cannot be read ({invalid.detail}), so it is unknown which generations have run, "
         "and which volumes have their data: restore that object's first version. If it has none, delete the object, "
-        "launch an instance in that volume's zone, and run this again once it has reported the volume"
+        "launch an instance in that volume's zone if it still exists, "
+        "and run this again once it has reported the volume"
     )
 
 
@@ -203,8 +204,11 @@ def _plan_exclusions(facts: RecoveryReport, exclude: tuple[Exclusion, ...]) -> R
         return Refusal(f"generation {facts.head.generation} is serving ({why}): there is nothing to recover")
     new = tuple(each for each in exclude if each.instance not in facts.excluded_ids)
     left_out = frozenset(each.instance for each in facts.with_data) & {each.instance for each in new}
-    if state is Liveness.LOST and not left_out:  # only an exclusion of data would change what the agents do
-        return RecoveryPlan(facts.head.generation, consequences=(why, *describe_outlook(facts)))
+    if state is Liveness.LOST:  # the agents need no exclusion, except of data whose rescue fails
+        spared = _data_to_keep(facts, new)
+        if spared or not left_out:
+            outlook = (why, *describe_outlook(facts))
+            return RecoveryPlan(facts.head.generation, consequences=outlook, warnings=spared, left_out=left_out)
 
     also = f". {advice}" if (advice := advice_in_handover(facts)) else ""
     if not new:
@@ -235,6 +239,17 @@ def _plan_exclusions(facts: RecoveryReport, exclude: tuple[Exclusion, ...]) -> R
         risk=_why_excluded_may_serve(facts, new),
         left_out=left_out,
         awaits_more=awaits_more,
+    )
+
+
+def _data_to_keep(facts: RecoveryReport, exclude: tuple[Exclusion, ...]) -> tuple[str, ...]:
+    """Return a line for each named disk that may still be rescued. It may have returned since the operator looked."""
+    names = {each.instance for each in exclude}
+    return tuple(
+        f"nothing is excluded, because {each.instance} reports data, and its rescue is not known to fail. "
+        "If it does, run this on that instance while its agent alerts with recovery-stuck"
+        for each in facts.with_data
+        if names & {each.instance, each.volume} and not each.trouble and each.instance not in facts.failing_rescues
     )
 
 
@@ -379,9 +394,14 @@ def _why_excluded_may_serve(facts: RecoveryReport, exclude: tuple[Exclusion, ...
 
 
 def next_generation_number(facts: RecoveryReport, imported: Imported | None = None) -> GenerationNumber:
-    """Return a number above every known one. Without any record, that includes the number of the imported data."""
+    """Return a number above every known one. Without any record, that includes the number of the imported data.
+
+    A number that is used again fences no disk of the generation that had it, and an invalid ledger may hide such a
+    generation. So numbers are skipped then, except after a record: running agents read only its successor.
+    """
     own = imported.generation if imported is not None and facts.head is None else None
-    return GenerationNumber(max(facts.highest_generation, own or 0) + 1)
+    skipped = HIDDEN_GENERATIONS if facts.invalid_ledger is not None and facts.head is None else 0
+    return GenerationNumber(max(facts.highest_generation, own or 0) + skipped + 1)
 
 
 def _plan_replacement(
@@ -676,6 +696,11 @@ def _record_warnings(facts: RecoveryReport) -> Iterator[str]:
         yield f"{lost}: a kept volume that no instance has attached may have later writes"
     if (later := facts.unrecorded_snapshot) is not None:
         yield f"after `recover --records` the agents would use {later}, its log archive and the disks"
+    if facts.invalid_ledger is not None:
+        yield (
+            "the ledger of kept volumes cannot be read, so a volume may have later writes, even of a later generation: "
+            "agents that keep volumes start no new member until you restore that object's first version, or delete it"
+        )
     for each in facts.invalid_documents:
         yield f"this plan lacks what an invalid document says: {each.detail}"
     if facts.invalid and not facts.invalid_documents:

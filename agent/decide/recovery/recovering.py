@@ -87,7 +87,7 @@ NOTHING_TO_RESTORE = AlertOperator.advising(
     Reason.NOTHING_TO_RESTORE,
     repair("look for data directories, for backup files, and with `etcd-asg-agent quarantine list` on every instance"),
     run("etcd-asg-agent recover --from SOURCE", effect="name the newest", only_if="you find any", may_lose_writes=True),
-    run("etcd-asg-agent recover --from empty", only_if="no data is left", may_lose_writes=True),
+    run("etcd-asg-agent recover --from empty", only_if="you find none", may_lose_writes=True),
 )
 
 
@@ -240,7 +240,8 @@ def _rescue(s: Situation, record: GenerationRecord, lost: Lost, survivor: Report
         return wait(Blocker.RESCUE, f"the local {log} is the most complete; {describe_progress(working)}")
     if not s.task_is_due:
         given_up = " ".join(f"--exclude {each}" for each in (s.me.instance, s.disk.volume) if each)
-        way_out = run(f"etcd-asg-agent recover {given_up}", only_if="this disk cannot be rescued", may_lose_writes=True)
+        command = f"etcd-asg-agent recover {given_up}"  # it asks this agent, which another machine may not reach
+        way_out = run(command, s.me.instance, only_if="this disk cannot be rescued", may_lose_writes=True)
         return alert_if_stuck(s, way_out) or wait(
             Blocker.RESCUE, f"the local {log} is the most complete, and could not be rescued yet: {s.task_problem}"
         )

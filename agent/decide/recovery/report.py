@@ -66,6 +66,7 @@ class RecoveryReport:
     listening: frozenset[InstanceId] = frozenset()  # client port is open; checked only if there is no generation
     client_urls: Mapping[InstanceId, ClientUrl] = field(default_factory=dict)  # at which the members answered
     agents: Mapping[InstanceId, AgentCondition | Unknown] = field(default_factory=dict)  # those that were asked
+    failing_rescues: frozenset[InstanceId] = frozenset()  # their agents were asked, and advise their own exclusion
     unmanaged_up: frozenset[ClientUrl] = frozenset()  # the open client ports of members without an agent
     imports: tuple[Manifest, ...] = ()  # those since the newest generation began; read only in a handover
     invalid: Mapping[GenerationNumber, Unknown] = field(default_factory=dict)

@@ -81,7 +81,8 @@ def unseen_data_warnings(facts: RecoveryReport) -> Iterator[str]:
     for name in stopped_instances(facts):
         yield f"{name} is only stopped, and may have later writes: to keep them, start it first"
     for each in volumes_without_instance(facts):
-        yield f"{each.volume} in {each.zone} may have later writes: to keep them, launch an instance in that zone first"
+        first = "launch an instance in that zone first, if the volume still exists"
+        yield f"{each.volume} in {each.zone} may have later writes: to keep them, {first}"
 
 
 # ---- data that is known ----------------------------------------------------------------------------------------------

@@ -10,10 +10,16 @@ MUTANTS = (
         returns("RecoveryReport.invalid_ledger", "None"),
     ),
     Mutant(
+        "a-healthy-survivor-is-excluded-after-the-proof",
+        "An instance comes back just before a prepared exclusion, and the writes that only it has are lost.",
+        "test_a_survivor_that_returns_before_its_exclusion_keeps_its_writes",
+        returns("_data_to_keep", "()"),
+    ),
+    Mutant(
         "a-returned-disk-is-excluded-unseen",
         "An instance comes back with the best raft log while the operator confirms, and its data is left out.",
         "test_an_instance_that_returns_with_data_meanwhile_is_not_excluded",
-        replaces("recover._unchanged", "fresh.left_out", "plan.left_out"),
+        replaces("recover._unchanged", "fresh.left_out - plan.left_out", "frozenset()"),
     ),
     Mutant(
         "a-skipped-generation-can-still-start",
@@ -107,7 +113,7 @@ MUTANTS = (
         "data-moves-under-its-rescue",
         "Fenced data is moved to quarantine while a rescue still copies it.",
         "tests/decide/test_recovering.py",
-        replaces("quarantine_fenced_data", "await_log_rescue(s)", "None"),
+        replaces("await_log_rescue", "not isinstance(..., RescueLog)", "s.identity.stage is Stage.FENCED"),
     ),
     Mutant(
         "the-oldest-snapshot",
