@@ -21,6 +21,8 @@ from tests.lab.test_points_in_time import SURE, recovering
 
 pytestmark = [pytest.mark.lab, pytest.mark.long, pytest.mark.timeout(900)]
 
+SHORT_WAIT = {**SETTINGS["timing"], "volume_wait": "30s"}
+"""For outages in which the agents, or an instance that boots, first wait for a volume."""
 START_AGENT = ["systemctl", "start", "etcd-asg-agent"]
 """Status cannot tell an instance that boots slowly from one whose agent has ended, and this step does no harm there."""
 
@@ -82,7 +84,7 @@ def test_a_stopped_majority(cluster: Cluster) -> None:
 
 
 def test_a_stopped_voter_and_a_terminated_one_whose_zone_is_down(make_lab: MakeLab, tmp_path: Path) -> None:
-    cluster = everything_on(make_lab, tmp_path, timing={**SETTINGS["timing"], "volume_wait": "30s"})
+    cluster = everything_on(make_lab, tmp_path, timing=SHORT_WAIT)
     survivor, stopped, terminated = cluster.lab.instances()
     cluster.lab.change(refusals=[f"zone-down={terminated.zone[-1]}"])
     with cluster.under_load():
@@ -105,8 +107,9 @@ def test_the_end_of_all_instances(cluster: Cluster) -> None:
     assert not follow(cluster, takes={"wait"}).was_warned_of_loss
 
 
-def test_deleted_volumes(cluster: Cluster) -> None:
+def test_deleted_volumes(make_lab: MakeLab, tmp_path: Path) -> None:
     """The last voter saved its raft log before its instance ended, so the bucket has every write."""
+    cluster = everything_on(make_lab, tmp_path, timing=SHORT_WAIT)
     before = cluster.lab.instances()
     with cluster.under_load():
         scale_to_zero(cluster.lab)
