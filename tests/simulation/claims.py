@@ -25,6 +25,7 @@ from agent.model.policy import Policy
 from agent.summary.values import Health, Summary
 from tests.simulation import copies, unseen
 from tests.simulation.agents import Agent
+from tests.simulation.fake_bucket import ledger
 from tests.simulation.fake_services import Faults
 from tests.simulation.kept import KeptSim
 from tests.simulation.logs import Entry, Lineage, history, voters_in
@@ -292,13 +293,13 @@ def _in_a_hurry(tune: Callable[[Policy], Policy], policy: Policy) -> Policy:
 
 
 def _exclude_what_is_gone(sim: Sim) -> None:
-    """Tell the agents what they cannot see: that kept volumes, unmanaged members and unnamed members are gone."""
+    """Tell the agents what they cannot see: that the kept volumes and all members are gone."""
     lineage = sim.lineage_of(sim.newest())
-    for each in sim.machines.values():
-        if each.volume is not None:
-            sim.exclude(InstanceId(each.volume))
+    names: set[str] = {each.volume for each in ledger(sim, sim.objects)}
     for member in () if lineage is None else lineage.members.values():
-        sim.exclude(InstanceId(member.name or str(member.id)))
+        names |= {member.name or str(member.id), str(member.id)}
+    for name in sorted(names):
+        sim.exclude(InstanceId(name))
     if isinstance(sim, MixedSim) and sim.unmanaged:
         sim.exclude_unmanaged()
     sim.promises.written_once.clear()  # an operator may have excluded one already
