@@ -15,7 +15,7 @@ from agent.decide.upkeep.certificates import other_minor_installed, why_restart_
 from agent.decide.upkeep.snapshots import newest_snapshot
 from agent.decide.volumes.awaited import awaited_volumes
 from agent.model.actions import AlertOperator, Decision
-from agent.model.cluster import Member, Membership, quorum_of, voter_target
+from agent.model.cluster import Member, Membership, MemberStatus, quorum_of, voter_target
 from agent.model.disk import Disk
 from agent.model.dns import endpoint_of
 from agent.model.fleet import FleetDescription
@@ -112,12 +112,13 @@ class Roster:
 
     def _generation_of(self, cluster_id: ClusterId | None, last: Round) -> int | None:
         """Return the generation that the bucket or the disk names for this cluster, or named earlier."""
-        bucket, disk = last.memory.bucket, last.observation.disk
+        bucket, disk, local = last.memory.bucket, last.observation.disk, last.observation.local
         if cluster_id is None:
             return None
         if bucket.head is not None and bucket.formed is not None and bucket.formed.cluster_id == cluster_id:
             return bucket.head.generation
-        if isinstance(disk, Disk) and disk.identity is not None and disk.identity.cluster_id == cluster_id:
+        runs_here = isinstance(local, MemberStatus) and local.cluster_id == cluster_id  # the disk may not name it yet
+        if isinstance(disk, Disk) and disk.identity and (runs_here or disk.identity.cluster_id == cluster_id):
             return disk.identity.generation
         return self.generation if cluster_id == self.cluster_id else None
 

@@ -11,6 +11,7 @@ import pytest
 
 from agent.cli.status import screen
 from agent.model.cluster import STOP_ALARM
+from agent.model.disk import Data, Disk
 from agent.model.generation import Cause
 from agent.model.ids import ClusterId, GenerationNumber, InstanceId
 from agent.model.known import Unknown, UnknownReason
@@ -214,6 +215,14 @@ def test_nothing_backs_up_a_cluster_that_was_restored_by_hand(scene: Scene, stat
         members = replace(ex.membership(*map(ex.voter, (A, B, C))), cluster_id=other)
         reports(scene, each, state, header(850), membership=members, local=scene.answers[each])
     assert line(scene, "at risk").startswith("unknown new writes are not protected")
+
+
+def test_a_cluster_that_is_replaced_before_the_disk_names_it_is_known_as_replaced() -> None:
+    scene, disk = Scene(first_rounds=False), Disk(replace(ex.identity(B), cluster_id=None), Data.PRESENT)
+    scene.plays(ex.a_healthy_three(A))
+    scene.plays(ex.a_healthy_three(C))
+    scene.plays(ex.a_healthy_three(B).seeing(disk=disk, head=ex.record(A, B, C, generation=2), formed=None))
+    assert scene.summary().verdict == "Degraded: generation 2 has replaced generation 1, whose members still serve."
 
 
 def test_only_the_leader_shows_that_nothing_would_be_lost(scene: Scene) -> None:
