@@ -5,9 +5,10 @@ from __future__ import annotations
 from collections.abc import Iterator
 from datetime import timedelta
 
-from agent.model.advice import Advice, Do, Step, repair, terminate
+from agent.model.advice import Advice, Do, Step, repair, run, terminate
 from agent.model.cluster import MOST_VOTERS, quorum_of
 from agent.model.fleet import SHUTTING_DOWN_OR_TERMINATED, InstanceState
+from agent.model.handover import Direction
 from agent.model.lockout import LockedOut, remedy_for_lockout
 from agent.model.reasons import Reason
 from agent.summary import steps
@@ -156,6 +157,10 @@ def of_size(s: Summary, e: Evidence) -> Iterator[Problem]:
     elif non_voters:
         first = non_voters[0].instance
         advice = wait("systemd", f"start the agent on {first}", e.policy, first), if_late(steps.start_agent(first))
+    learner = next((each for each in s.members if each.unmanaged and each.role is Role.LEARNER), None)
+    if learner is not None and s.handover is not None and s.handover.direction is Direction.RELEASE:
+        effect = f"it promotes {learner.instance}, which has etcd's only learner slot"
+        advice = (run("etcd-asg-agent release", effect=effect, only_if="that command no longer runs"),)
     whose = "group" if s.voters.unmanaged else "cluster"
     what = f"the {whose} has {s.voters.present - s.voters.unmanaged} of {s.voters.wanted} wanted voters"
     what += f", and {joining[0]} is joining" if joining else ""

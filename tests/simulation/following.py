@@ -166,6 +166,9 @@ class Follower:
         return bool(changed)
 
     def _run(self, step: Step, entry: str | None, on: str | None) -> int:
+        if step.command[1] in ("adopt", "release"):
+            self.repairs.walk.operators[0].begin(" ".join(step.command[1:]))
+            return 0
         if step.command[0] == "aws" or step.command[1] == "tls":
             return int(not self.repairs.repair(entry, []))
         if step.command[1:3] == ("recover", "--exclude") and entry == "EtcdNoQuorum" and step.command[3] != "unmanaged":

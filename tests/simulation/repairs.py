@@ -113,7 +113,15 @@ class Repairs:
         else:
             for each in (each for each in machines if each.exists):
                 self.walk.mend(each)
+                self._connect(each)
         return len(sim.story) > before
+
+    def _connect(self, machine: Machine) -> None:
+        """End a partition that keeps this machine from a leader, whichever side was cut off."""
+        leaders = [each for each in map(self.sim.raft.leader, self.sim.lineages.values()) if each is not None]
+        for side in {each.side for each in leaders} - {machine.side}:
+            for each in (each for each in self._machines() if each.side == side):
+                self.sim.heal(each.id)
 
     def _remove(self, member: MemberId) -> None:
         lineage = self.sim.current()

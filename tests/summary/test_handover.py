@@ -132,6 +132,12 @@ def test_only_the_fleets_voters_count_towards_the_wanted_ones() -> None:
     assert s.verdict == "Degraded: the group has 2 of 3 wanted voters, and i-c is joining."
 
 
+def test_no_voter_joins_until_release_has_promoted_its_learner() -> None:
+    new = (replace(old(1, "new"), is_learner=True),)
+    s = scene_with(entry(Phase.SHARED, Direction.RELEASE, new), new, joined=(A, B)).summary()
+    assert s.todo.startswith("If that command no longer runs, run `etcd-asg-agent release`: it promotes new")
+
+
 def test_no_voter_is_missed_while_there_are_seven_or_the_fleet_leaves() -> None:
     five = tuple(map(old, range(1, 6)))
     assert scene_with(entry(Phase.SHARED, members=five), five, joined=(A, B)).summary().health is Health.HEALTHY
