@@ -110,6 +110,7 @@ class Follower:
             case "start":
                 self.means.start(step["instances"])
             case "terminate":
+                assert not step["by_group"], "no outage here needs the terminating hook"
                 self.means.terminate(step["instances"])
             case "launch":
                 self.means.launch(step["zone"])

@@ -16,6 +16,7 @@ from collections import Counter
 from collections.abc import Iterator, Sequence
 from functools import partial
 
+from agent.model.advice import Do
 from tests.simulation.features import Feature, table_of_pairs
 from tests.simulation.seeds import STEPS, Ended, play, play_seed, trial_of
 from tests.simulation.sim import Sim
@@ -27,6 +28,10 @@ CALM_SEEDS = 5
 CALM_MINUTES = 15
 EVERY = 30
 """Seconds between two lines of progress."""
+
+ADVICE = tuple(f"advice: {each}" for each in Do)
+MANY, AT_LEAST_ONE_IN = 3000, 150
+"""In a run of that many seeds, each kind of advice must be followed in that share of them."""
 
 
 def main() -> int:
@@ -58,7 +63,7 @@ def _run(seeds: Sequence[int], jobs: int, steps: int, also: Sequence[Feature], k
     )
     began = said = time.monotonic()
     failed, done, minutes, spent, helped = list[int](), 0, 0.0, 0.0, 0
-    met, fleets = Counter[str](), list[frozenset[Feature]]()
+    met, fleets = Counter(dict.fromkeys(ADVICE, 0)), list[frozenset[Feature]]()
     for ended, seconds in _played(seeds, jobs, steps, also):
         kept.note(f"seed {ended.trial.seed}", passed=ended.broke is None)
         met.update(ended.met)
@@ -79,7 +84,10 @@ def _run(seeds: Sequence[int], jobs: int, steps: int, also: Sequence[Feature], k
         print(f"{times:6d} seeds: {kind}")
     if failed:
         print(f"failed: {' '.join(map(str, sorted(failed)))}")
-    return 1 if failed else 0
+    rare = [each for each in ADVICE if met[each] < done // AT_LEAST_ONE_IN] if done >= MANY and not also else []
+    if rare:
+        print(f"too rare to count as checked: {', '.join(rare)}")
+    return 1 if failed or rare else 0
 
 
 def _played(seeds: Sequence[int], jobs: int, steps: int, also: Sequence[Feature]) -> Iterator[tuple[Ended, float]]:

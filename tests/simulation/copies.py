@@ -7,6 +7,7 @@ from __future__ import annotations
 
 import os
 import pickle
+import signal
 import traceback
 import warnings
 from collections.abc import Callable, Iterator
@@ -56,6 +57,7 @@ def of_everything(sim: Sim, happen: Callable[[], T]) -> tuple[T, list[str]]:
         with os.fdopen(reading, "rb") as pipe:
             found, story, error = pickle.load(pipe)  # noqa: S301 - from its own child
     finally:
+        os.kill(child, signal.SIGKILL)  # it may hang, if a timeout has ended the read
         os.waitpid(child, 0)
     if error:
         sim.story += story

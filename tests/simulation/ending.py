@@ -25,6 +25,7 @@ def comes_to_an_end(walk: Walk) -> bool:
     operator, is_whole = Follower(sim, repairs, walk.met), partial(_is_whole, sim)
     operator.follows(is_whole)
     if repairs.lasting() or not is_whole():  # status has not shown them, because they do no harm yet
+        walk.met.add("a fault lasts beside a healthy cluster")
         walk.mend_all()
         operator.follows(is_whole)
     walk.took_a_quorum |= operator.has_given_up
@@ -59,9 +60,16 @@ def _loses_all_unmanaged(walk: HandoverFaults) -> bool:
     """Let the agents try to recover beside the unmanaged members, then end those. Before `shared`, no backup is due."""
     sim = walk.sim
     sim.run(PROOF)
-    if Phase.SHARED not in sim.phases or sim.phase is Phase.HANDED_OVER:
+    if Phase.SHARED not in sim.phases:
         return False
     walk.took_a_quorum = True
     walk.met.add(f"all unmanaged members are lost in the phase {sim.phase}")
     lose(sim, *(each.id for each in sim.unmanaged))
+    if sim.phase is Phase.HANDED_OVER:  # status no longer watches that cluster, so the operator has to know
+        walk.mend_all()
+        sim.run(PROOF / 2)  # an exclusion covers only the logs that were reported before it
+        sim.exclude_unmanaged()
+        generation = max(sim.records)
+        sim.run_until(lambda: max(sim.records) > generation, WITHIN)
+        sim.run(PROOF / 2)
     return True

@@ -5,8 +5,8 @@
   it could have kept, unless it says so.
 
 The operator sees the world only to repair what a step names, and to judge a step's condition (`repairs`).
-A wait is not held against status in two cases, which are counted: its facts are older than the last fault or step, or
-a machine has a fault that shows only when it is used.
+A wait need not heal the cluster in two cases, which are counted: its facts are older than the last fault or step, or
+a machine has a fault that neither EC2 nor an agent's port shows. It must then give way by the time named.
 """
 
 from __future__ import annotations
@@ -19,6 +19,7 @@ from datetime import datetime, timedelta
 from agent.model.advice import Do, Step
 from agent.model.fleet import InstanceState
 from agent.summary.values import Health, Summary
+from tests.simulation.claims import Claims
 from tests.simulation.commands import type_command
 from tests.simulation.logs import acknowledged
 from tests.simulation.machines import Broken
@@ -47,18 +48,20 @@ class Follower:
     def __init__(self, sim: Sim, repairs: Repairs, met: set[str]) -> None:
         self.sim, self.repairs, self.met = sim, repairs, met
         self.random = random.Random(sim.elapsed)
-        self.has_given_up = False  # writes or a quorum's disk, in a step that said so
+        self.has_given_up = False  # writes, in a step that said so
         self.has_helped = False
         self._looks = self.random.randrange(100)
         self._calm_since = sim.now
         self._promise: Promise | None = None
+        self._ends: dict[object, datetime] = {}  # of each instance's waits, as it first named them
         self._since: dict[object, datetime] = {}  # when each advice was first followed
 
     def follows(self, is_whole: Callable[[], bool]) -> None:
-        """Follow status until it says Healthy. Raise Broken unless the cluster is whole then, or hides a fault."""
+        """Follow status until it says Healthy, which must be true. Without a fault, the cluster must be whole then."""
         sim = self.sim
         self._calm_since, self._promise, ends = sim.now, None, sim.now + LONGEST
         self._since.clear()
+        self._ends.clear()
         while sim.now < ends:
             sim.run(LOOKS_EVERY)
             if is_whole():
@@ -70,6 +73,7 @@ class Follower:
             elif summary.health is not Health.HEALTHY and not summary.stands_aside:
                 self._obey(summary, skew)
             elif is_whole() or summary.stands_aside or self.repairs.lasting() or self.repairs.hidden():
+                Claims(sim, self.met).look(summary.instance, recovers=False)
                 return
             elif self._is_fruitless("Healthy", 2 * TAKES_EFFECT):
                 raise Broken(f"status says `{summary.verdict}`, and the cluster does not become whole")
@@ -112,11 +116,15 @@ class Follower:
         if steps and all(each.do is Do.WAIT for each in steps):
             self._wait(summary, steps[0], skew)
         elif self._promise is None:
+            self._ends.clear()
             self._take(steps, summary)
 
     def _wait(self, summary: Summary, wait: Step, skew: timedelta) -> None:
         if wait.until is None or not wait.seconds or not wait.who or not wait.what:
             raise Broken(f"a wait lacks who, what or when: {summary.todo}")
+        end = self._ends.setdefault((summary.instance, wait.what, wait.instances), wait.until - skew)
+        if self.sim.now > end + AGE_OF_FACTS:
+            raise Broken(f"status still says to wait, past the time that it has named: {summary.todo}")
         if self._promise is not None:
             return
         if self.sim.now - self._calm_since < AGE_OF_FACTS:
@@ -160,9 +168,11 @@ class Follower:
             case Do.WAIT:
                 changed = False
         lost = before - self._writes_within_reach() if changed else ()
-        self.has_given_up |= step.may_lose_writes and bool(changed) and (bool(lost) or step.do is Do.TERMINATE)
+        self.has_given_up |= bool(lost)
         if lost and not step.may_lose_writes:
             raise Broken(f"`{step}` loses {len(lost)} acknowledged writes, and does not say so")
+        if lost and not step.only_if and not self.repairs.walk.fatal:
+            raise Broken(f"`{step}` loses {len(lost)} acknowledged writes, although a majority of the disks survived")
         return bool(changed)
 
     def _run(self, step: Step, entry: str | None, on: str | None) -> int:
@@ -183,7 +193,8 @@ class Follower:
         if not sim.records:
             return set()
         record = sim.newest()
-        logs = [each.data.appended for each in sim.promises.disks(record) if not each.data.unfit]
+        staying = (each for each in sim.promises.disks(record) if each.volume or not each.ending)
+        logs = [each.data.appended for each in staying if not each.data.unfit]
         logs += [log for name, log in sim.sound_snapshots() if name.generation == record.generation]
         logs += [sim.contents.get(record.seed.sha256)] if record.seed else []
         return set(sim.archive_promises.restorable(record.generation, sim.now)).union(*map(acknowledged, set(logs)))

@@ -72,9 +72,9 @@ class Repairs:
     def terminate(self, machine: Machine, *, by_group: bool) -> None:
         if by_group and self.sim.health.hooks:
             self.sim.terminate_with_hook(machine.id)
-            self.sim.time_out(machine.id, HOOK_TIMEOUT)
+            self.sim.time_out(machine.id, HOOK_TIMEOUT, self.sim.health.end)
         else:
-            self.sim.terminate(machine.id)
+            self.sim.health.end(machine.id)  # the walk notes whether the quorum needed its disk
             self.sim.ended_by_group.add(machine.id)
         self.walk.fill()
 

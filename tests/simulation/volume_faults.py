@@ -95,7 +95,7 @@ class VolumeFaults(Walk):
     def end(self) -> None:
         self.sim.stuck.clear()
         self.sim.zones = ["z0", "z1", "z2"]
-        for name in self.sim.handed_over:
+        for name in sorted(self.sim.handed_over):
             self.sim.terminate(name)
         super().end()
         for name in sorted(self.sim.attaching):  # the next attempt was on the agenda
