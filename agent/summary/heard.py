@@ -38,7 +38,7 @@ def _only_shown(step: Step) -> Step:
 
 
 def unconfirmed(advice: Advice, instance: str) -> Advice:
-    """Return the advice of an outdated view: what cannot be undone gets a condition."""
-    still = f"`status` on {instance} still advises that"
-    is_final = (Do.TERMINATE, Do.RUN)
-    return tuple(replace(each, only_if=still) if each.do in is_final and not each.only_if else each for each in advice)
+    """Return the advice of an outdated view. If a step of it cannot be undone, none is advised."""
+    if all(each.only_if or each.do not in (Do.TERMINATE, Do.RUN) for each in advice):
+        return advice
+    return (repair(f"check the clock and the agent on {instance}: its alert may be outdated", instance),)

@@ -173,11 +173,11 @@ def test_the_outlook_promises_no_recovery_that_ends_in_an_alert() -> None:
     assert "may need etcd 3.6.0 or later" in describe_outlook(newer)[1]
 
 
-def test_only_a_source_gets_past_an_invalid_ledger() -> None:
+def test_no_plan_is_made_while_the_ledger_is_invalid() -> None:
     report = seeing_too(NO_DATA, volumes=INVALID)
     assert "the ledger of kept volumes cannot be read" in refused(report, FromSurvivor())
     assert why_agents_cannot_go_on(report).why == refused(report, FromSurvivor())
-    assert "the ledger of kept volumes cannot be read" in text_of(planned(report))
+    assert "the ledger of kept volumes cannot be read" in refused(report)
 
 
 def test_an_unknown_revision_of_the_log_archive_is_not_shown_as_0() -> None:

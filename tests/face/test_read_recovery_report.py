@@ -76,10 +76,8 @@ class WithInvalidLedger(FakeBucket):
 def test_an_invalid_ledger_is_not_taken_for_an_empty_one(head: GenerationRecord | None) -> None:
     """It may be the only trace of a generation, whose number the next one must not get."""
     report = read(head, fleet(instance(A)), WithInvalidLedger)
-    plan = plan_recovery(report, FromNothing(), (), None)
-    assert "vol-1/000002.json is not JSON" in plan.risk
-    assert plan.generation == (101 if head is None else 2), "running agents read only a record's successor"
-    for found in (plan_recovery(report, FromSurvivor(), (), None), why_agents_cannot_go_on(report)):
+    plans = [plan_recovery(report, source, (), None) for source in (FromNothing(), FromSurvivor())]
+    for found in (*plans, why_agents_cannot_go_on(report)):
         assert isinstance(found, Refusal)
         assert "vol-1/000002.json is not JSON" in found.why
         assert "--from" not in found.why

@@ -37,19 +37,19 @@ def test_only_a_known_command_becomes_a_step_to_run(scene: Scene, command: str, 
     assert command in str(step)
 
 
-def test_a_termination_from_an_old_round_gets_a_condition(scene: Scene) -> None:
+def test_a_termination_from_an_old_round_is_not_advised(scene: Scene) -> None:
     alerts(scene, terminate(C))
     assert scene.summary().todo == "Terminate i-c."
     scene.passes(60)
-    assert scene.summary().todo == "If `status` on i-c still advises that, terminate i-c."
+    assert scene.summary().todo == "Check the clock and the agent on i-c: its alert may be outdated."
 
 
-def test_so_does_one_that_relied_on_a_quorum_that_is_gone(scene: Scene) -> None:
+def test_nor_is_one_that_relied_on_a_quorum_that_is_gone(scene: Scene) -> None:
     alerts(scene, terminate(C))
     scene.loses(A)
     scene.reports(B, leader=None)
     scene.reports(C, leader=None)
-    assert scene.summary().advice[0].only_if
+    assert scene.summary().advice[0].do is Do.REPAIR
 
 
 def test_an_absurd_wait_makes_a_view_invalid() -> None:

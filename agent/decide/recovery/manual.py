@@ -48,9 +48,6 @@ from agent.model.log_archive import ArchiveEnd, ChunkHeader, UnreadEnd
 from agent.model.snapshot import IMPORTED_GENERATION, Imported, ImportKind, ListedSnapshot, Manifest, SnapshotName
 from agent.model.versions import can_bump_revisions, is_newer_minor
 
-HIDDEN_GENERATIONS = 100
-"""How many generations may have left no other trace than a ledger."""
-
 # ---- requests and plans ----------------------------------------------------------------------------------------------
 
 
@@ -133,6 +130,8 @@ def plan_recovery(
 
     `tool_bumps` is whether the initial members' restore tool can bump revisions; None if that cannot be checked here.
     """
+    if facts.invalid_ledger is not None:
+        return _ledger_refusal(facts.invalid_ledger)
     unknown = [each.instance for each in exclude if not _is_known(facts, each.instance)]
     if unknown:
         return Refusal(f"unknown instance {', '.join(unknown)}: it is not in the fleet, a report or the record")
@@ -142,6 +141,7 @@ def plan_recovery(
 
 
 def _ledger_refusal(invalid: Unknown) -> Refusal:
+    """No number is safe: a used one fences no disk that had it, and running agents never read a skipped one."""
     return Refusal(
         f"the ledger of kept volumes cannot be read ({invalid.detail}), so it is unknown which generations have run, "
         "and which volumes have their data: restore that object's first version. If it has none, delete the object, "
@@ -394,14 +394,9 @@ def _why_excluded_may_serve(facts: RecoveryReport, exclude: tuple[Exclusion, ...
 
 
 def next_generation_number(facts: RecoveryReport, imported: Imported | None = None) -> GenerationNumber:
-    """Return a number above every known one. Without any record, that includes the number of the imported data.
-
-    A number that is used again fences no disk of the generation that had it, and an invalid ledger may hide such a
-    generation. So numbers are skipped then, except after a record: running agents read only its successor.
-    """
+    """Return a number above every known one. Without any record, that includes the number of the imported data."""
     own = imported.generation if imported is not None and facts.head is None else None
-    skipped = HIDDEN_GENERATIONS if facts.invalid_ledger is not None and facts.head is None else 0
-    return GenerationNumber(max(facts.highest_generation, own or 0) + skipped + 1)
+    return GenerationNumber(max(facts.highest_generation, own or 0) + 1)
 
 
 def _plan_replacement(
@@ -696,11 +691,6 @@ def _record_warnings(facts: RecoveryReport) -> Iterator[str]:
         yield f"{lost}: a kept volume that no instance has attached may have later writes"
     if (later := facts.unrecorded_snapshot) is not None:
         yield f"after `recover --records` the agents would use {later}, its log archive and the disks"
-    if facts.invalid_ledger is not None:
-        yield (
-            "the ledger of kept volumes cannot be read, so a volume may have later writes, even of a later generation: "
-            "agents that keep volumes start no new member until you restore that object's first version, or delete it"
-        )
     for each in facts.invalid_documents:
         yield f"this plan lacks what an invalid document says: {each.detail}"
     if facts.invalid and not facts.invalid_documents:
