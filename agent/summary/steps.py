@@ -87,4 +87,7 @@ def _reach(*instances: str) -> Step:
 
 
 def _start_etcd(*members: str) -> Step:
-    return advice.repair(f"bring back etcd on {' and '.join(members)}: no agent restarts or replaces it", *members)
+    names = " and ".join(members)
+    return advice.repair(
+        f"bring back etcd on {names}, or the network to it: no agent restarts or replaces it", *members
+    )

@@ -18,6 +18,7 @@ from functools import partial
 from itertools import combinations
 from math import inf
 
+from agent.model.certificates import Authorities
 from agent.model.faults import Unavailable
 from agent.model.generation import GenerationRecord
 from agent.model.ids import InstanceId
@@ -275,6 +276,8 @@ def _lose_all_disks(sim: Sim) -> None:
     sim.archive.is_read_only = sim.archive.is_unreadable = False
     restore_archived(sim)
     sim.release()
+    if sim.tls.template.uses("ca"):
+        sim.authorities = sim.authorities or Authorities((1,), 1)  # `tls init`
     if isinstance(sim, MixedSim):
         sim.operators, sim.hold_tag, sim.before_effect = [], None, lambda by, service: None
     if isinstance(sim, KeptSim):

@@ -117,9 +117,10 @@ class Repairs:
         return len(sim.story) > before
 
     def _connect(self, machine: Machine) -> None:
-        """End a partition that keeps this machine from a leader, whichever side was cut off."""
+        """End a partition that keeps this machine from a leader, or without one from any etcd, on either side."""
         leaders = [each for each in map(self.sim.raft.leader, self.sim.lineages.values()) if each is not None]
-        for side in {each.side for each in leaders} - {machine.side}:
+        wanted = leaders or [each for each in self._machines() if each.running]
+        for side in sorted({each.side for each in wanted} - {machine.side}):
             for each in (each for each in self._machines() if each.side == side):
                 self.sim.heal(each.id)
 

@@ -107,7 +107,9 @@ def test_no_agent_replaces_a_silent_unmanaged_member() -> None:
     scene.unmanaged[url(OLD[0])] = ex.SILENT
     s = scene.summary()
     assert s.verdict == f"Degraded: old-1 is unmanaged, and silent {SINCE}."
-    assert s.todo.startswith("Bring back etcd on old-1: no agent restarts or replaces it. If it is beyond repair")
+    assert s.todo.startswith(
+        "Bring back etcd on old-1, or the network to it: no agent restarts or replaces it. If it is beyond repair"
+    )
     assert s.todo.endswith("`etcdctl member remove 101`.")
 
 
@@ -164,7 +166,9 @@ def test_without_a_quorum_no_termination_helps() -> None:
     scene.unmanaged.clear()
     s = scene.summary()
     assert s.health is Health.NO_QUORUM
-    assert s.todo.startswith("Bring back etcd on i-0old and old-1 and old-2: no agent restarts or replaces it.")
+    assert s.todo.startswith(
+        "Bring back etcd on i-0old and old-1 and old-2, or the network to it: no agent restarts or replaces it."
+    )
     assert s.todo.endswith("`etcd-asg-agent recover --exclude unmanaged`. Writes may be lost.")
 
 
