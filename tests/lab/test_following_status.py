@@ -124,7 +124,7 @@ def test_the_loss_of_the_majority_on_hold(cluster: Cluster) -> None:
     assert on_machine(cluster.lab, survivor, "hold", "on", "--why", "forgotten").returncode == 0
     with cluster.under_load():
         terminate_together(cluster.lab, *lost)
-    assert not follow(cluster, takes={"run"}).was_warned_of_loss
+    assert not follow(cluster, takes={"run"}, facts={"the hold is no longer needed": ()}).was_warned_of_loss
 
 
 def test_members_that_die_while_every_agent_is_stopped(cluster: Cluster) -> None:
