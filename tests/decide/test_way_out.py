@@ -48,3 +48,11 @@ def test_nothing_is_advised_while_a_blocker_may_end_by_itself() -> None:
 
 def test_an_etcd_that_answers_nothing_is_named() -> None:
     assert steps(ex.data_report(A, B, C), ex.data_report(B, A, C, sight=LeaderView.UNKNOWN)) == [("repair", B, False)]
+
+
+def test_a_proof_from_an_earlier_round_excludes_no_instance_whose_report_is_not_read_now() -> None:
+    listing = ex.fleet(ex.instance(A), ex.instance(B), ENDED)
+    reports = ex.fresh(ex.data_report(A, B, C), ex.data_report(B, A, C))
+    o, memory, policy = ex.a_lost_three(A).seeing(fleet=listing, reports=reports).values
+    proof = judge_loss(o, memory, policy)
+    assert [way_out(proof, replace(o, reports=each), policy) for each in (ex.TIMEOUT, reports[:1])] == [(), ()]

@@ -27,7 +27,10 @@ def way_out(proof: NotProven, o: Observation, policy: Policy) -> Advice:
     excluded = excluded_ids(known_or(o.exclusions, ()), o)
     with_data = [each for each in fresh if each.data is not ReportedData.NONE and each.instance not in excluded]
     names = sorted({each.instance for each in with_data})
-    if unnamed := [each.excludable for each in proof.blockers if each.excludable not in names]:
+    electable = {each.who for each in proof.blockers if each.who == each.excludable}
+    if not electable <= {*names}:
+        return ()  # the proof is from an earlier round, and a report that is not read now is unknown
+    if unnamed := [each.excludable for each in proof.blockers if each.who not in electable]:
         return (_exclusion(unnamed, "every instance has reported, and none has that member's data"),)
     if damaged := [each for each in with_data if each.data is ReportedData.DAMAGED]:
         where = [each.instance for each in damaged]
