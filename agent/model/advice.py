@@ -6,6 +6,7 @@ They appear in `/status` and `/view`, so their field names must not change.
 from __future__ import annotations
 
 import shlex
+from collections.abc import Iterable
 from dataclasses import dataclass
 from datetime import UTC, datetime, timedelta
 from enum import StrEnum
@@ -84,6 +85,12 @@ def launch(zone: str, effect: str = "") -> Step:
 def run(command: str, *on: str, effect: str = "", only_if: str = "", may_lose_writes: bool = False) -> Step:
     """Return the step that runs a command. Its words are separated by spaces, and are not quoted."""
     return Step(Do.RUN, effect, on, command=tuple(command.split()), only_if=only_if, may_lose_writes=may_lose_writes)
+
+
+def exclusion(names: Iterable[str], effect: str = "", only_if: str = "") -> Step:
+    """Return the step that lets a recovery do without these instances, volumes or members."""
+    options = " ".join(f"--exclude {each}" for each in names)
+    return run(f"etcd-asg-agent recover {options}", effect=effect, only_if=only_if, may_lose_writes=True)
 
 
 def repair(what: str, *instances: str, only_if: str = "") -> Step:

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterable
 
 from agent.decide.recovery.loss import NotProven, excluded_ids
-from agent.model.advice import Advice, Step, repair, run
+from agent.model.advice import Advice, exclusion, repair
 from agent.model.generation import LeaderView, Report, ReportedData, fresh_reports
 from agent.model.known import known_or
 from agent.model.members import LogEnd
@@ -31,22 +31,17 @@ def way_out(proof: NotProven, o: Observation, policy: Policy) -> Advice:
     if not electable <= {*names}:
         return ()  # the proof is from an earlier round, and a report that is not read now is unknown
     if unnamed := [each.excludable for each in proof.blockers if each.who not in electable]:
-        return (_exclusion(unnamed, "every instance has reported, and none has that member's data"),)
+        return (exclusion(unnamed, "every instance has reported, and none has that member's data"),)
     if damaged := [each for each in with_data if each.data is ReportedData.DAMAGED]:
         where = [each.instance for each in damaged]
         mend = repair(f"save a copy of the damaged data on {' and '.join(where)}, and repair it", *where)
         effect = "its vote then no longer blocks a recovery"
-        return mend, _exclusion(_with_volumes(damaged), effect, only_if="that data cannot be repaired")
+        return mend, exclusion(_with_volumes(damaged), effect, only_if="that data cannot be repaired")
     shortest = min(with_data, key=lambda each: (each.position.end if each.position else LogEnd(0, 0), each.instance))
     network = f"check that etcd runs on {' and '.join(names)}, and that they reach each other's peer port"
     effect = "its log is the shortest, and the agents recover once too few voters are left"
-    return repair(network, *names), _exclusion(_with_volumes([shortest]), effect, only_if="that brings no leader")
+    return repair(network, *names), exclusion(_with_volumes([shortest]), effect, only_if="that brings no leader")
 
 
 def _with_volumes(reports: Iterable[Report]) -> list[str]:
     return [name for each in reports for name in (each.instance, each.volume) if name]
-
-
-def _exclusion(names: Iterable[str], effect: str, only_if: str = "") -> Step:
-    options = " ".join(f"--exclude {each}" for each in names)
-    return run(f"etcd-asg-agent recover {options}", effect=effect, only_if=only_if, may_lose_writes=True)

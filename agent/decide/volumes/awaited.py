@@ -21,7 +21,7 @@ from dataclasses import dataclass
 from datetime import timedelta
 
 from agent.decide.recovery.loss import excluded_ids, missing_volumes
-from agent.model.advice import Advice, Step, launch, repair, run, start, terminate
+from agent.model.advice import Advice, Step, exclusion, launch, repair, start, terminate
 from agent.model.ebs import BUCKET_TAG, CLUSTER_TAG, VolumeState
 from agent.model.fleet import UNKNOWN_FOR, UP, Fleet, FleetDescription, Instance
 from agent.model.generation import InitialSlot, ReportedData, fresh_reports
@@ -61,7 +61,7 @@ def awaited_volumes(o: Observation, memory: Memory, policy: Policy) -> AwaitedVo
     silent = tuple(each.entry.instance for each in found if each.is_silent)
     if lost and not steps and not silent:
         recycled = repair("restore it from there", only_if="a deleted volume is in the Recycle Bin")
-        steps = (_exclusion(lost, effect="the recovery then goes on with what is left"), recycled)
+        steps = (exclusion(lost, effect="the recovery then goes on with what is left"), recycled)
     elif steps and free:  # their zone may be lost, which EC2 does not say
         steps = (*steps, exclusion_if_gone([each.volume for each in free]))
     places = (*map(str, found), *(f"{each} (stopped)" for each in stopped))
@@ -69,13 +69,8 @@ def awaited_volumes(o: Observation, memory: Memory, policy: Policy) -> AwaitedVo
     return AwaitedVolumes(places, (*starts, *steps), silent)
 
 
-def _exclusion(volumes: Sequence[str], effect: str = "", only_if: str = "") -> Step:
-    command = f"etcd-asg-agent recover {' '.join(f'--exclude {each}' for each in volumes)}"
-    return run(command, effect=effect, only_if=only_if, may_lose_writes=True)
-
-
 def exclusion_if_gone(volumes: Sequence[str]) -> Step:
-    return _exclusion(volumes, only_if=f"{'the volume is' if len(volumes) == 1 else 'these volumes are'} gone for good")
+    return exclusion(volumes, only_if=f"{'the volume is' if len(volumes) == 1 else 'these volumes are'} gone for good")
 
 
 def is_overdue(o: Observation, memory: Memory, policy: Policy) -> bool:
