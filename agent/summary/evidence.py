@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Mapping
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from datetime import datetime, timedelta
 
 from agent.model.cluster import MemberStatus
@@ -56,14 +56,24 @@ class Evidence:
 
     @property
     def proofs(self) -> list[Recovery]:
-        """The state of each agent's proof that the newest generation is lost, this one's first."""
+        """The state of each agent's proof that the newest generation is lost, this one's first.
+
+        That of an outdated view has no steps: they may give up data that has returned since.
+        """
         newest = 0 if self.facts.generation is None else self.facts.generation.number
-        found = (each.recovery for each in sorted(self.views, key=lambda each: each.instance != self.instance))
-        return [each for each in found if each is not None and not 0 < each.generation < newest]
+        found = (
+            each.recovery if self._is_recent(each) else replace(each.recovery, advice=(), way_out=())
+            for each in sorted(self.views, key=lambda each: each.instance != self.instance)
+            if each.recovery is not None
+        )
+        return [each for each in found if not 0 < each.generation < newest]
 
     @property
     def recent_views(self) -> list[AgentView]:
-        return [each for each in self.views if self.now - each.at <= RECENT]
+        return [each for each in self.views if self._is_recent(each)]
+
+    def _is_recent(self, view: AgentView) -> bool:
+        return self.now - view.at <= RECENT
 
 
 def targets(roster: Roster, facts: Facts, also: str | None = None) -> list[Target]:

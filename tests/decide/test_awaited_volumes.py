@@ -41,6 +41,7 @@ def without_c(*instances: Instance, ebs: Any = ..., reports: tuple[Report, ...] 
     return example.remembering(
         fleet=listing,
         ebs={} if ebs is ... else {VOLUMES[C]: ebs},
+        ebs_before={} if ebs is ... else {VOLUMES[C]: ebs},
         no_quorum_since=LONG_AGO if late else NOW - timedelta(minutes=1),
         named_since={},
         ended_since={C: NOW},
@@ -93,6 +94,13 @@ def test_a_failed_read_is_no_deletion() -> None:
     example = without_c(ebs=None).seeing(ebs=TIMEOUT).after_round()
     assert example.memory.recovery.ebs == {}
     assert brief(found(example).advice) == LAUNCH
+
+
+@pytest.mark.parametrize("before", [..., FREE])
+def test_a_volume_counts_as_deleted_once_two_answers_in_a_row_lack_it(before: Any) -> None:
+    once = without_c(OLD, ebs=before, reports=(EMPTY,)).seeing(ebs={VOLUMES[C]: None}).after_round()
+    assert found(once).advice == ()
+    assert brief(found(once.after_round()).advice) == [EXCLUDE, "or repair"]
 
 
 def beside_a(state: InstanceState, **choices: Any) -> Example:

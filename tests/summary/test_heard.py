@@ -3,15 +3,19 @@
 from __future__ import annotations
 
 from dataclasses import replace
+from datetime import timedelta
 
 import msgspec
 import pytest
 
 from agent.model.actions import AlertOperator, Decision
-from agent.model.advice import Do, Step, run, terminate
+from agent.model.advice import Do, Step, exclusion, run, terminate
 from agent.model.hold import Hold
+from agent.model.policy import Policy
 from agent.model.reasons import Reason
-from agent.summary.views import AgentAnswer
+from agent.summary.evidence import Evidence
+from agent.summary.rounds import Roster
+from agent.summary.views import AgentAnswer, Recovery
 from tests.decide.examples import NOW, A, B, C
 from tests.summary.scene import Scene
 
@@ -50,6 +54,15 @@ def test_nor_is_one_that_relied_on_a_quorum_that_is_gone(scene: Scene) -> None:
     scene.reports(B, leader=None)
     scene.reports(C, leader=None)
     assert scene.summary().advice[0].do is Do.REPAIR
+
+
+def test_nor_is_an_exclusion_from_an_old_proof(scene: Scene) -> None:
+    view = scene.agents[B].view()
+    steps = (exclusion([A]),)
+    old = replace(view, recovery=Recovery(False, advice=steps, way_out=steps))
+    e = Evidence(view.at, Policy("prod"), C, Roster(), view.facts, {}, {B: AgentAnswer("running", old)})
+    assert e.proofs == [old.recovery]
+    assert replace(e, now=view.at + timedelta(minutes=1)).proofs == [Recovery(False)]
 
 
 def test_an_absurd_wait_makes_a_view_invalid() -> None:

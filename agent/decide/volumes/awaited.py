@@ -9,7 +9,7 @@
     free, and an instance boots in its zone             none
     free, and an empty instance is in its zone          terminate that one: an instance takes a volume only at its boot
     free otherwise                                      launch one there, unless the group is still expected to
-    deleted or broken                                   exclude it, once no other volume needs a step
+    deleted, broken, or missing from two answers        exclude it, once no other volume needs a step
 
 A volume that EC2 has not described counts as free once the instance that used it last has ended.
 """
@@ -109,6 +109,8 @@ class _Search:
             has_it = last is not None and last.live and last.id not in self.reports
             return self._on(entry, last) if last and has_it else _Place(entry, "no instance has it", is_free=True)
         volume = self.described[entry.volume]
+        if volume is None and (entry.volume, None) not in self.memory.recovery.ebs_before.items():
+            return _Place(entry, "missing from EC2's last answer")
         if volume is None or volume.state in ENDED_STATES:
             return _Place(entry, "deleted", is_lost=True)
         if volume.state is VolumeState.ERROR:

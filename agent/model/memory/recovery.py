@@ -42,13 +42,14 @@ class RecoveryMemory:
     rescue_trouble: str = ""
     """Why this disk's raft log can never be rescued. It is included in reports until the next generation."""
     ebs: Mapping[VolumeId, EbsVolume | None] = field(default_factory=dict)  # EC2's last answer, unless a read failed
+    ebs_before: Mapping[VolumeId, EbsVolume | None] = field(default_factory=dict)
 
     def after(
         self, o: Observation, bucket: BucketMemory, manifest: Manifest | None, ended: TaskEnded | None
     ) -> RecoveryMemory:
         updated = self._after_task(ended)
         if o.ebs != NOT_ASKED:
-            updated = replace(updated, ebs=known_or(o.ebs, {}))
+            updated = replace(updated, ebs=known_or(o.ebs, {}), ebs_before=self.ebs)
         if not isinstance(o.membership, Unknown) or o.leader_seen is True:
             return replace(updated, leaderless_since=None, named_since={}, proven_lost=None, proven_lost_at=None)
         is_unknown = isinstance(o.leader_seen, Unknown) or isinstance(o.process, Unknown)
