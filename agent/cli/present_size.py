@@ -14,7 +14,7 @@ from agent.summary.document import summary_in
 from agent.summary.values import Summary
 from agent.summary.wording import size
 
-TAKE = "for the present, run `etcd-asg-agent snapshot take`, then this command again"
+TAKE = "for the present, run `etcd-asg-agent snapshot take`, then this command without --snapshot"
 DIFFERS_BY, LEAST_BYTES = 0.1, 1 << 20
 """A smaller share, or fewer bytes, is no change."""
 

@@ -248,7 +248,7 @@ def _recover(parser: argparse.ArgumentParser, args: argparse.Namespace) -> int:
     here = ThisMachine(
         access=access_of_the_agents(args, settings, on_an_instance=clients.me is not OPERATOR),
         keeps_volumes=settings.volumes.kept,
-        ask_agent=partial(ask_for_view, settings),
+        ask_agent=partial(ask_for_view, settings, own_address=clients.me.private_ip),
         read_replaced=AccountReader(database, clients.etcd.snapshot, clients.store.inspect),
         replay=partial(replay_with, settings),
         sources=lambda: sources_with(settings, clients, tls_files(args)),

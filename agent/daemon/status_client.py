@@ -66,12 +66,16 @@ def agent_states(settings: Settings, fleet: Fleet) -> dict[InstanceId, AgentStat
         return dict(zip((each.id for each in staying), pool.map(state, staying), strict=True))
 
 
-def ask_for_view(settings: Settings, address: str, seconds: float = VIEW_TIMEOUT_SECONDS) -> AgentAnswer:
+def ask_for_view(
+    settings: Settings, address: str, seconds: float = VIEW_TIMEOUT_SECONDS, *, own_address: str | None = None
+) -> AgentAnswer:
     """Ask the agent at this IP address for its view. It is assumed to have the same `[http]` settings as this one."""
-    if settings.http.listen.host in ("127.0.0.1", "::1", "localhost"):
+    host = settings.http.listen.host
+    is_local_only = host in ("127.0.0.1", "::1", "localhost")
+    if is_local_only and address != own_address:
         return AgentAnswer(AgentState.UNKNOWN)  # its port would refuse the connection although the agent runs
     try:
-        url = _url(settings, str(ip_address(address)))
+        url = _url(settings, host if is_local_only else str(ip_address(address)))
         code, body = _get(settings, f"{url}/view", DOCUMENT, seconds)
         if code in _WITHOUT_VIEW:
             return AgentAnswer(_WITHOUT_VIEW[HTTPStatus(code)], page=f"{url}/")

@@ -87,10 +87,10 @@ def run(command: str, *on: str, effect: str = "", only_if: str = "", may_lose_wr
     return Step(Do.RUN, effect, on, command=tuple(command.split()), only_if=only_if, may_lose_writes=may_lose_writes)
 
 
-def exclusion(names: Iterable[str], effect: str = "", only_if: str = "") -> Step:
+def exclusion(names: Iterable[str], effect: str = "", only_if: str = "", on: Iterable[str] = ()) -> Step:
     """Return the step that lets a recovery do without these instances, volumes or members."""
     options = " ".join(f"--exclude {each}" for each in names)
-    return run(f"etcd-asg-agent recover {options}", effect=effect, only_if=only_if, may_lose_writes=True)
+    return run(f"etcd-asg-agent recover {options}", *on, effect=effect, only_if=only_if, may_lose_writes=True)
 
 
 def repair(what: str, *instances: str, only_if: str = "") -> Step:

@@ -15,7 +15,7 @@ _DELETE = repair("delete the group when you like: its agents take no more backup
 
 
 def _go_on(command: str) -> Advice:
-    return (run(command, only_if="that command no longer runs"),)
+    return (run(command, only_if=f"`{command.partition(' ')[2]}` no longer runs"),)
 
 
 _STEPS: dict[tuple[Direction, HandoverPhase], tuple[str, Advice]] = {

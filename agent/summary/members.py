@@ -21,7 +21,7 @@ TOO_FAR_BEHIND = 5000
 """Raft entries. etcd refuses writes on a member that has this many left to apply."""
 
 HOOK_TIMEOUT = timedelta(minutes=10)
-"""Of the terminating hook, as in the Terraform module."""
+"""Of the terminating hook: the Terraform module's default. The agent does not read the real one."""
 
 _MISSING = "EtcdMemberMissing"
 
@@ -105,7 +105,13 @@ def _leaves(row: Row, e: Evidence) -> Advice:
     name = row.instance
     if row.is_gone or row.agent is AgentState.RUNNING:
         return (wait(AGENTS, f"remove the member of {name}", e.policy, name),)
-    ends = wait(GROUP, f"terminate {name} when its hook times out", e.policy, name, plus=HOOK_TIMEOUT)
+    ends = wait(
+        GROUP,
+        f"terminate {name} when its hook times out ({duration(HOOK_TIMEOUT)} by default)",
+        e.policy,
+        name,
+        plus=HOOK_TIMEOUT,
+    )
     return ends, if_late(terminate(name))
 
 
@@ -160,7 +166,7 @@ def of_size(s: Summary, e: Evidence) -> Iterator[Problem]:
     learner = next((each for each in s.members if each.unmanaged and each.role is Role.LEARNER), None)
     if learner is not None and s.handover is not None and s.handover.direction is Direction.RELEASE:
         effect = f"it promotes {learner.instance}, which has etcd's only learner slot"
-        advice = (run("etcd-asg-agent release", effect=effect, only_if="that command no longer runs"),)
+        advice = (run("etcd-asg-agent release", effect=effect, only_if="`release` no longer runs"),)
     whose = "group" if s.voters.unmanaged else "cluster"
     what = f"the {whose} has {s.voters.present - s.voters.unmanaged} of {s.voters.wanted} wanted voters"
     what += f", and {joining[0]} is joining" if joining else ""
@@ -168,16 +174,22 @@ def of_size(s: Summary, e: Evidence) -> Iterator[Problem]:
 
 
 def of_groups(s: Summary, e: Evidence) -> Iterator[Problem]:
-    """Yield the groups whose launches are suspended, if the fleet has fewer instances than it wants voters."""
+    """Yield the groups that lack an instance and launch none, if the fleet has fewer instances than it wants voters."""
     groups, machines = e.facts.groups, e.facts.machines
     if groups is None or machines is None or s.handover is not None:
         return
-    staying = sum(not each.terminating and each.state not in SHUTTING_DOWN_OR_TERMINATED for each in machines.listed)
-    for name in groups.suspended if staying < (groups.voters_wanted or 0) else ():
-        command = ("aws", "autoscaling", "resume-processes", "--auto-scaling-group-name", name)
-        resume = Step(Do.RUN, command=(*command, "--scaling-processes", "Launch"))
-        what = f"an instance is missing, and the launches of group {name} are suspended"
-        yield Problem(what, entry="EtcdInstanceCannotJoin").advising(resume)
+    staying = [
+        each.group for each in machines.listed if not each.terminating and each.state not in SHUTTING_DOWN_OR_TERMINATED
+    ]
+    only_if = "the hold does not need them suspended" if steps.cluster_holds(s) else ""
+    for name, desired in groups.suspended if len(staying) < (groups.voters_wanted or 0) else ():
+        if staying.count(name) < desired:
+            options = ("--auto-scaling-group-name", name, "--scaling-processes", "Launch")
+            resume = Step(
+                Do.RUN, steps.AS_OPERATOR, command=("aws", "autoscaling", "resume-processes", *options), only_if=only_if
+            )
+            what = f"an instance is missing, and the launches of group {name} are suspended"
+            yield Problem(what, entry="EtcdInstanceCannotJoin").advising(resume)
 
 
 def lacks_voters(s: Summary) -> bool:

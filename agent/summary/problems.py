@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from dataclasses import replace
 from datetime import timedelta
 
@@ -19,9 +19,9 @@ from agent.summary.heard import unconfirmed
 from agent.summary.loss import overdue_after
 from agent.summary.members import lacks_voters, of_agents, of_groups, of_lockout, of_members, of_size
 from agent.summary.outages import NEEDED_TO
-from agent.summary.quorum import of_quorum
+from agent.summary.quorum import of_quorum, with_ways_back
 from agent.summary.replaced import replacement
-from agent.summary.tls import failing_connections, tls_warnings
+from agent.summary.tls import due_restarts, failing_connections, tls_warnings
 from agent.summary.values import (
     Activity,
     AgentState,
@@ -56,18 +56,19 @@ def with_verdict(s: Summary, e: Evidence, before: Summary | None) -> Summary:
     """Return the summary with its problems and its verdict. Its health is, so far, only that of the quorum."""
     if s.handover is not None and s.stands_aside:
         return _standing_aside(s, e, next_step(s.handover))
+    no_quorum = tuple(of_quorum(s, e))
     urgent = (
         *_alerts(s, e),
         *of_lockout(s, e),
         *failing_connections(e),
-        *of_quorum(s, e),
+        *no_quorum,
         *_outages(s, e),
         *of_groups(s, e),
     )
     of_cluster = (replacement(s, e),) if s.replaced else (*of_members(s, e), *of_size(s, e))
     agents = tuple(of_agents(s))  # without a quorum, its problem has those that matter
     first, later = (agents, ()) if s.no_quorum_since is None else ((), agents)
-    of_repair, awaited = with_ends((*urgent, *of_cluster, *_alarms(s, e), *first), s, e, before)
+    of_repair, awaited = with_ends((*urgent, *of_cluster, *_alarms(s, e), *first, *due_restarts(e)), s, e, before)
     others = (*later, *_nearly_full(s, e), *_backups(s, e), *tls_warnings(s, e), *_log_archive(s, e), *_aws(s, e))
     notes = (*_holds(s), *_handover(s), *_new_generation(s, e), *_flags(e))
     problems = tuple(sorted((*of_repair, *others, *notes), key=lambda each: not each.degrades))
@@ -76,11 +77,11 @@ def with_verdict(s: Summary, e: Evidence, before: Summary | None) -> Summary:
     if not problems:
         return replace(s, verdict=f"{LABELS[health]}: {answering(s)}.", todo=NOTHING_TO_DO)
     start = f"{LABELS[health]}{', but' if health is Health.HEALTHY else ':'}"
-    return _stating(replace(s, health=health, awaited=awaited), start, problems)
+    return _stating(replace(s, health=health, awaited=awaited), start, problems, no_quorum)
 
 
-def _stating(s: Summary, start: str, problems: tuple[Problem, ...]) -> Summary:
-    first = problems[0]
+def _stating(s: Summary, start: str, problems: tuple[Problem, ...], no_quorum: Sequence[Problem] = ()) -> Summary:
+    first = with_ways_back(problems[0], no_quorum)
     verdict = f"{start} {first.what}{since(first.since, s.at)}."
     return replace(s, verdict=verdict, todo=first.todo, advice=first.advice, problems=problems)
 

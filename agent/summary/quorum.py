@@ -8,7 +8,7 @@ from datetime import datetime, timedelta
 
 from agent.decide.lifecycle.hung import GRACE_WITH_KEPT_VOLUMES
 from agent.decide.volumes.awaited import exclusion_if_gone
-from agent.model.advice import Advice, repair, run, terminate
+from agent.model.advice import Advice, Do, repair, run, terminate
 from agent.model.cluster import MemberStatus, quorum_of
 from agent.model.fleet import InstanceState
 from agent.model.reasons import Reason
@@ -41,12 +41,22 @@ def of_quorum(s: Summary, e: Evidence) -> Iterator[Problem]:
         yield from _without_quorum(s, e, min([s.no_quorum_since, *noticed]))
 
 
+def with_ways_back(first: Problem, no_quorum: Sequence[Problem]) -> Problem:
+    """Add the steps that bring other instances back. The first problem may have no remedy without a quorum."""
+    named = {name for step in first.advice for name in step.instances}
+    harmless = (step for each in no_quorum for step in each.advice if step.do in (Do.START, Do.RUN, Do.REPAIR))
+    back = [each for each in harmless if each.instances and named.isdisjoint(each.instances) and not each.only_if]
+    if not back or any(each.do is Do.WAIT for each in first.advice):
+        return first
+    return first.advising(*sorted((*first.advice, *back), key=lambda each: bool(each.only_if)))
+
+
 def _without_quorum(s: Summary, e: Evidence, lost_at: datetime) -> Iterator[Problem]:
     countdown = next((each.activity for each in e.views if each.activity.entry == _HUNG), None)
     if countdown is not None:
         grace = e.policy.hung_grace or GRACE_WITH_KEPT_VOLUMES
         ends = wait(AGENTS, "have the hung instances terminated, and recover", e.policy, plus=grace)
-        stop = run("etcd-asg-agent hold on", only_if="you can bring them back")
+        stop = run("etcd-asg-agent hold on --why hung-instances", only_if="you can bring them back")
         what = f"{answering(s)}; {countdown.because}; no leader"
         yield Problem(what, entry=_HUNG, since=lost_at).advising(
             replace(ends, may_lose_writes=not keeps_all_voters(s)), stop
@@ -164,15 +174,21 @@ def _way_out(e: Evidence) -> Advice:
 
 
 def _recovery_in_handover(e: Evidence) -> Advice:
-    """The agents recover nothing during a handover. The most complete unmanaged member that answers is the source."""
-    answers = ((e.statuses.get(each.client_url), each.client_url) for each in e.roster.members if each.is_unmanaged)
-    best = max(((status.revision, url) for status, url in answers if isinstance(status, MemberStatus)), default=None)
+    """The agents recover nothing during a handover. The source is an unmanaged member, unless another has more."""
+    answers = ((e.statuses.get(each.client_url), each) for each in e.roster.members)
+    found = ((a.revision, each.is_unmanaged, each.client_url) for a, each in answers if isinstance(a, MemberStatus))
+    _, is_unmanaged, url = max(found, default=(0, False, ""))
     source, effect = "SOURCE", "SOURCE is the client URL or the data directory of an unmanaged member"
-    if best is not None:
-        source, effect = best[1], "it saves that member's writes before you stop it"
+    if is_unmanaged:
+        source, effect = url, "it saves that member's writes before you stop it"
     stopped = "the unmanaged members are stopped for good, and their data is gone or the group has more"
     return (
-        run(f"etcd-asg-agent recover --from {source}", effect=effect, only_if="no quorum can return"),
+        run(
+            f"etcd-asg-agent recover --from {source}",
+            effect=effect,
+            only_if="no quorum can return",
+            may_lose_writes=True,
+        ),
         run("etcd-asg-agent recover --exclude unmanaged", only_if=stopped, may_lose_writes=True),
     )
 

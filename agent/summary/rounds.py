@@ -267,6 +267,7 @@ def machines_fact(fleet: FleetDescription, members: Collection[str], now: dateti
             i.terminating_or_in_warm_pool,
             _hold(i.hold, i.id),
             i.launched_at,
+            i.group,
         )
         for i in ranked[:MAX_INSTANCES]
     )
@@ -280,7 +281,7 @@ def groups_fact(fleet: FleetDescription, membership: Membership | None, now: dat
         now,
         wanted if membership is None else voters_wanted(membership, fleet),
         holds=tuple(filter(None, (_hold(each) for each in tags if not each.awaits_adoption))),
-        suspended=tuple(each.name for each in fleet.groups if not each.launches and not each.agentless),
+        suspended=tuple((g.name, g.desired_capacity) for g in fleet.groups if not g.launches and not g.agentless),
         for_adoption=tuple(filter(None, (_hold(each) for each in tags if each.awaits_adoption))),
     )
 

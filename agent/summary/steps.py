@@ -20,6 +20,8 @@ LATE = "that does not happen"
 
 BEYOND_REPAIR = "it is beyond repair"
 
+AS_OPERATOR = "it needs an operator's credentials"
+
 END_STOP = advice.run(
     "etcd-asg-agent hold off", effect="it brings the cluster back", only_if="`recover --at` no longer runs"
 )

@@ -3,12 +3,17 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Iterator
+from datetime import timedelta
 
-from agent.model.advice import Step, repair, run
+from agent.model.advice import Step, repair, run, wait
 from agent.summary.evidence import Evidence
+from agent.summary.steps import AGENTS, AS_OPERATOR
 from agent.summary.values import Problem, Summary
 from agent.summary.views import TlsView
 from agent.summary.wording import PEER_TLS_FAILS, TLS_FAILS, clock, duration
+
+RELOADS_WITHIN = timedelta(hours=1)
+"""As in the alert EtcdReloadWaits."""
 
 RESTART_NONE = "Until then restart no etcd: it could not reconnect."
 TRUST_ALL = "Keep every authority that is in use in the bundles, and use valid certificates."
@@ -30,12 +35,13 @@ def failing_connections(e: Evidence) -> Iterator[Problem]:
 
 
 def tls_warnings(s: Summary, e: Evidence) -> Iterator[Problem]:
-    """Yield what will break connections unless an operator acts, and the restarts that are still to come."""
+    """Yield what will break connections unless an operator acts."""
     for names, why in _found(e, lambda each: each.unusable):
         unusable = Problem(f"on {', '.join(names)}, {why}", entry="EtcdReloadWaits", degrades=False)
         yield unusable.advising(repair("repair the file before etcd restarts", *names))
-    yield from _reloads(e)
-    rotate = run("etcd-asg-agent tls rotate") if e.policy.tls_mode == "ca" else repair("replace it in the bundle")
+    rotate = repair("replace it in the bundle")
+    if e.policy.tls_mode == "ca":
+        rotate = run("etcd-asg-agent tls rotate", effect=AS_OPERATOR)
     kinds = (
         ({name: each.certificate for name, each in e.tls.items()}, None, "EtcdCertificateExpiresSoon"),
         ({name: each.authority for name, each in e.tls.items()}, rotate, "EtcdAuthorityExpires"),
@@ -50,18 +56,18 @@ def tls_warnings(s: Summary, e: Evidence) -> Iterator[Problem]:
             yield expires.advising(step or repair(_renew(e), name))
 
 
-def _reloads(e: Evidence) -> Iterator[Problem]:
+def due_restarts(e: Evidence) -> Iterator[Problem]:
     due = [name for name, each in e.tls.items() if each.reload_due and not each.rejects_valid]
     if not due:
         return
     what = f"etcd must restart on {', '.join(due)} to load the changed authorities"
-    todo = "Install no new certificates yet: the agents restart one etcd at a time, unless on hold or unhealthy."
-    but = ""
+    but, todo = ", before new certificates are installed", ""
     for names, version in _found(e, lambda each: each.reload_changes_to):
         but, todo = f", but would start as another version on {', '.join(names)}: {version}", FINISH_UPGRADE
     for names, why in _found(e, lambda each: each.reload_obstacle):
         but, todo = f", but could not reconnect from {names[0]}: {why}", f"{TRUST_ALL} {RESTART_NONE}"
-    yield Problem(what + but, entry="EtcdReloadWaits", degrades=False).advising(repair(todo, *due))
+    step = repair(todo, *due) if todo else wait(AGENTS, "restart one etcd at a time", RELOADS_WITHIN)
+    yield Problem(what + but, entry="EtcdReloadWaits", degrades=False).advising(step)
 
 
 def _found(e: Evidence, text: Callable[[TlsView], str]) -> Iterator[tuple[list[str], str]]:

@@ -249,6 +249,7 @@ class Awaited:
 
     subject: str
     seconds: Annotated[float, Meta(ge=0, le=10**9)]  # not a time, because clocks differ
+    idle: float = 0.0  # of these, the last seconds in which only other subjects were awaited
 
 
 @dataclass(frozen=True, slots=True)

@@ -32,6 +32,7 @@ class Machine:
     terminating: bool
     hold: ActiveHold | None = None
     launched_at: Time | None = None
+    group: str | None = None
 
 
 @dataclass(frozen=True, slots=True)
@@ -46,7 +47,7 @@ class Groups:
     voters_wanted: Count | None  # None: unknown, because the desired capacity is not a number of instances
     holds: tuple[ActiveHold, ...] = ()
     for_adoption: tuple[ActiveHold, ...] = ()  # the tags that hold only while there is no generation
-    suspended: tuple[str, ...] = ()  # the groups that launch no instance
+    suspended: tuple[tuple[str, Count], ...] = ()  # the groups that launch no instance, with their desired capacity
 
 
 @dataclass(frozen=True, slots=True)

@@ -31,21 +31,21 @@ def with_ends(
     if not waits:
         return tuple(problems), ()
     others = [each for each in problems if each not in waits]
+    failures = list(_failures(e, next(iter(waits))))
     if instead := _instead_of_waiting(others, waits, s):
         blocked = (each.advising(*instead) for each in waits)
-        return tuple(sorted((*others, *blocked), key=lambda each: not each.degrades)), ()
-    waited = {_subject(each): timedelta(0) for each in waits.values()} | _waited(e, before)
-    if failures := list(_failures(e, next(iter(waits)))):
+        return tuple(sorted((*others, *blocked, *failures), key=lambda each: not each.degrades)), ()
+    awaited = _awaited([_subject(each) for each in waits.values()], e, before)
+    if failures:
         found = [*failures, *(each.advising(*failures[0].advice) for each in waits)]
     else:
-        judged = (_with_end(each, step, waited[_subject(step)], s, e) for each, step in waits.items())
+        judged = (_with_end(each, step, awaited[_subject(step)], s, e) for each, step in waits.items())
         found = sorted(judged, key=lambda each: _wait_in(each) is not None)
-    awaited = tuple(Awaited(subject, length.total_seconds()) for subject, length in waited.items())
-    return (*found, *others), awaited[:MOST_AWAITED]
+    return (*found, *others), tuple(awaited.values())[:MOST_AWAITED]
 
 
 def _wait_in(problem: Problem) -> Step | None:
-    return next((each for each in problem.advice if each.do is Do.WAIT), None) if problem.degrades else None
+    return next((each for each in problem.advice if each.do is Do.WAIT), None)
 
 
 def _subject(wait: Step) -> str:
@@ -59,25 +59,35 @@ def _instead_of_waiting(others: Sequence[Problem], waits: Mapping[Problem, Step]
     return next((each.advice for each in others if each.degrades), holds)
 
 
-def _waited(e: Evidence, before: Summary | None) -> dict[str, timedelta]:
-    """Return for how long each subject has been awaited, here or by another agent, without a break in the waiting."""
-    found: dict[str, timedelta] = {}
+def _awaited(subjects: Sequence[str], e: Evidence, before: Summary | None) -> dict[str, Awaited]:
+    """Return for how long each subject has been awaited, here or by another agent, without a break in the waiting.
+
+    A subject keeps its time through a short pause, so that two waits that alternate have an end too.
+    """
+    earlier: list[Awaited] = []
     if before is not None and timedelta(0) <= e.now - before.at <= LONGEST_GAP:
-        found = {each.subject: timedelta(seconds=each.seconds) + (e.now - before.at) for each in before.awaited}
-    for each in (each for view in e.views if view.instance != e.instance for each in view.awaited):
-        found[each.subject] = max(timedelta(seconds=each.seconds), found.get(each.subject, timedelta(0)))
-    return found
+        passed = (e.now - before.at).total_seconds()
+        earlier = [Awaited(each.subject, each.seconds + passed, each.idle + passed) for each in before.awaited]
+    heard = [each for view in e.views if view.instance != e.instance for each in view.awaited]
+    found = {
+        subject: Awaited(
+            subject, max((each.seconds for each in (*earlier, *heard) if each.subject == subject), default=0)
+        )
+        for subject in subjects
+    }
+    paused = (each for each in earlier if each.subject not in found and each.idle <= LONGEST_GAP.total_seconds())
+    return found | {each.subject: each for each in paused}
 
 
-def _with_end(problem: Problem, wait: Step, waited: timedelta, s: Summary, e: Evidence) -> Problem:
-    limit = timedelta(seconds=wait.seconds or 0)
+def _with_end(problem: Problem, wait: Step, awaited: Awaited, s: Summary, e: Evidence) -> Problem:
+    waited, limit = timedelta(seconds=awaited.seconds), timedelta(seconds=wait.seconds or 0)
     if waited <= limit:
         ending = replace(wait, until=e.now - waited + limit)
         return problem.advising(*(ending if each is wait else each for each in problem.advice))
     late = [replace(each, only_if="") for each in problem.advice if each.only_if == steps.LATE]
     suspects = _suspects(wait, s)
     others = [each for each in problem.advice if each is not wait and each.only_if != steps.LATE]
-    what = f"{wait.who} did not {wait.what} within {duration(limit)}{_still_awaited(suspects, e)}; {problem.what}"
+    what = f"after {duration(limit)}, {wait.who} did not {wait.what}{_still_awaited(suspects, e)}; {problem.what}"
     return replace(problem, what=what).advising(*late or [steps.doctor(*suspects)], *others)
 
 

@@ -4,6 +4,8 @@ from __future__ import annotations
 
 from dataclasses import replace
 
+import pytest
+
 from agent.decide.recovery.loss import judge_loss
 from agent.decide.recovery.way_out import way_out
 from agent.model.generation import LeaderView, Report, ReportedData
@@ -40,6 +42,13 @@ def test_voters_that_elect_no_leader_are_checked_before_the_shortest_log_is_excl
     longest = ex.data_report(A, B, C)
     shorter = ex.data_report(B, A, C, position=replace(longest.position, last_index=longest.position.last_index - 1))
     assert steps(longest, shorter) == [("repair", "i-a i-b", False), ("run", "recover --exclude i-b", True)]
+
+
+@pytest.mark.parametrize("position", [None, replace(ex.data_report(B).position, pending_changes=True)])
+@pytest.mark.parametrize("other", [ex.data_report(A, B, C), ex.empty_report(A)])
+def test_a_log_that_is_not_known_is_repaired_and_not_taken_for_the_shortest(position: object, other: Report) -> None:
+    found = steps(other, ex.data_report(B, A, C, position=position))
+    assert found == [("repair", B, False), ("run", "recover --exclude i-b", True)]
 
 
 def test_nothing_is_advised_while_a_blocker_may_end_by_itself() -> None:

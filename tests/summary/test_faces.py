@@ -270,6 +270,12 @@ def test_other_answers(scene: Scene, code: int, change: dict[str, object], state
         assert ask_for_view(listening_at("0.0.0.0", port), "127.0.0.1", 60).state is state
 
 
+def test_an_agent_that_listens_on_loopback_is_asked_from_its_own_instance(scene: Scene) -> None:
+    with StatusServer("127.0.0.1", 0, replace(NOTHING, view=scene.agents[B].view)) as server:
+        answer = ask_for_view(listening_at("127.0.0.1", server.port), "127.0.0.2", 60, own_address="127.0.0.2")
+    assert answer.state is AgentState.RUNNING
+
+
 def test_a_closed_port_means_down_unless_agents_listen_on_loopback() -> None:
     with socket.socket() as closed:
         closed.bind(("127.0.0.1", 0))

@@ -137,7 +137,7 @@ def test_only_the_fleets_voters_count_towards_the_wanted_ones() -> None:
 def test_no_voter_joins_until_release_has_promoted_its_learner() -> None:
     new = (replace(old(1, "new"), is_learner=True),)
     s = scene_with(entry(Phase.SHARED, Direction.RELEASE, new), new, joined=(A, B)).summary()
-    assert s.todo.startswith("If that command no longer runs, run `etcd-asg-agent release`: it promotes new")
+    assert s.todo.startswith("If `release` no longer runs, run `etcd-asg-agent release`: it promotes new")
 
 
 def test_no_voter_is_missed_while_there_are_seven_or_the_fleet_leaves() -> None:
@@ -176,6 +176,10 @@ def test_without_a_quorum_the_most_complete_old_member_is_saved_first() -> None:
     scene = scene_with(entry(Phase.SHARED))
     scene.unmanaged = {url(OLD[1]): replace(scene.unmanaged[url(OLD[1])], leader=None)}
     assert f"run `etcd-asg-agent recover --from {url(OLD[1])}`: it saves that member's writes" in scene.summary().todo
+    assert [each.may_lose_writes for each in scene.summary().advice if each.command] == [True, True]
+    scene.reports(A, leader=None, revision=10**6)
+    scene.answers = {A: scene.answers[A]}
+    assert "`etcd-asg-agent recover --from SOURCE`" in scene.summary().todo, "a member of the group has more"
     scene.unmanaged.clear()
     assert "`etcd-asg-agent recover --from SOURCE`: SOURCE is the client URL" in scene.summary().todo
 
@@ -191,7 +195,7 @@ def test_a_group_that_waits_for_adopt_is_not_told_to_end_its_hold() -> None:
 def test_an_adopted_record_without_an_entry_needs_adopt_again() -> None:
     scene = scene_with(None, (), (), formed=None)
     s = scene.summary()
-    assert (s.health, s.todo) == (Health.UNKNOWN, "If that command no longer runs, run `etcd-asg-agent adopt`.")
+    assert (s.health, s.todo) == (Health.UNKNOWN, "If `adopt` no longer runs, run `etcd-asg-agent adopt`.")
     assert s.holds == ()
     scene.held = Hold("anna", "wait", NOW)
     scene.passes(2)

@@ -16,6 +16,7 @@ from agent.model.reasons import Reason
 from agent.summary.evidence import Evidence
 from agent.summary.rounds import Roster
 from agent.summary.views import AgentAnswer, Recovery
+from tests.decide import examples as ex
 from tests.decide.examples import NOW, A, B, C
 from tests.summary.scene import Scene
 
@@ -63,6 +64,16 @@ def test_nor_is_an_exclusion_from_an_old_proof(scene: Scene) -> None:
     e = Evidence(view.at, Policy("prod"), C, Roster(), view.facts, {}, {B: AgentAnswer("running", old)})
     assert e.proofs == [old.recovery]
     assert replace(e, now=view.at + timedelta(minutes=1)).proofs == [Recovery(False)]
+
+
+def test_an_alert_hides_no_instance_that_the_quorum_lacks(scene: Scene) -> None:
+    scene.passes(20)
+    scene.loses(A)
+    scene.reports(B, leader=None)
+    scene.answers[C] = ex.SILENT
+    crashes = Decision(AlertOperator("fix the cause", Reason.ETCD_CRASHES), "etcd exits")
+    scene.plays(ex.a_stopped_member(C).seeing(fleet=scene.listing, membership=ex.SILENT), crashes)
+    assert scene.summary().todo == "Fix the cause. Start i-a."
 
 
 def test_an_absurd_wait_makes_a_view_invalid() -> None:

@@ -9,7 +9,7 @@ from datetime import timedelta
 import pytest
 
 from agent.model.actions import AddLearner, CreateGeneration, Decision, Outcome, RemoveMember, Result
-from agent.model.fleet import InstanceState
+from agent.model.fleet import Group, InstanceState
 from agent.model.hold import Hold
 from agent.model.known import Unknown, UnknownReason
 from agent.model.work import FetchSource, TakeSnapshot
@@ -60,7 +60,7 @@ def test_past_its_end_every_instance_says_so(waiting: Scene) -> None:
     goes_on(waiting, 630)
     for each in (B, A):  # A has made no summary so far, as after a restart
         s = waiting.summary(each)
-        assert s.verdict.startswith("Degraded: the agents did not remove the member of i-c within 10 min; i-c is")
+        assert s.verdict.startswith("Degraded: after 10 min, the agents did not remove the member of i-c; i-c is")
         assert [step.do for step in s.advice] == ["repair"]
 
 
@@ -150,7 +150,37 @@ def test_no_launch_is_awaited_from_a_group_that_has_suspended_them(waiting: Scen
     (group,) = waiting.listing.groups
     waiting.listing = replace(waiting.listing, groups=(replace(group, launches=False),))
     resume = f"aws autoscaling resume-processes --auto-scaling-group-name {group.name} --scaling-processes Launch"
-    assert waiting.summary().todo == f"Run `{resume}`."
+    assert waiting.summary().todo == f"Run `{resume}`: it needs an operator's credentials."
+    waiting.held = Hold("an operator", "the launch template is broken", NOW)
+    assert all(each.only_if for each in goes_on(waiting, 30).advice)
+
+
+def test_a_suspended_group_that_lacks_no_instance_is_not_blamed(waiting: Scene) -> None:
+    waiting.listing = replace(waiting.listing, groups=(*waiting.listing.groups, Group("old", 0, launches=False)))
+    assert waiting.summary().advice[0].do == "wait"
+
+
+@pytest.mark.parametrize(("pause", "left"), [(60, 480), (300, 600)])
+def test_a_subject_keeps_its_time_only_through_a_short_pause(waiting: Scene, pause: int, left: int) -> None:
+    def launch_due_in(s: Summary) -> list[float]:
+        steps = (step for each in s.problems for step in each.advice if "launch" in step.what and step.until)
+        return [(each.until - s.at).total_seconds() for each in steps]
+
+    full = waiting.listing
+    short = waiting.listing = replace(full, groups=(replace(full.groups[0], desired_capacity=5),))
+    assert launch_due_in(goes_on(waiting, 60, A, B)) == [570]
+    waiting.listing = full
+    assert launch_due_in(goes_on(waiting, pause, A, B)) == []
+    waiting.listing = short
+    assert launch_due_in(goes_on(waiting, 30, A, B)) == [left]
+
+
+def test_another_problem_hides_no_failing_step(waiting: Scene) -> None:
+    waiting.held = Hold("an operator", "", NOW)
+    fails(waiting, REMOVES, DENIED, DENIED, DENIED)
+    s = waiting.summary()
+    assert s.advice[0].command == ("etcd-asg-agent", "hold", "off")
+    assert any("permission denied" in each.what for each in s.problems)
 
 
 def test_the_hold_of_a_command_that_may_still_run_is_not_simply_ended(waiting: Scene) -> None:

@@ -247,7 +247,8 @@ def _data_to_keep(facts: RecoveryReport, exclude: tuple[Exclusion, ...]) -> tupl
     names = {each.instance for each in exclude}
     return tuple(
         f"nothing is excluded, because {each.instance} reports data, and its rescue is not known to fail. "
-        "If it does, run this on that instance while its agent alerts with recovery-stuck"
+        "If it does, run this on that instance while its agent alerts with recovery-stuck, "
+        "or name another source with --from"
         for each in facts.with_data
         if names & {each.instance, each.volume} and not each.trouble and each.instance not in facts.failing_rescues
     )

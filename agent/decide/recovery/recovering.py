@@ -65,7 +65,7 @@ from agent.model.actions import (
     StopReason,
     WriteClaim,
 )
-from agent.model.advice import repair, run
+from agent.model.advice import exclusion, repair, run
 from agent.model.cluster import MemberStatus
 from agent.model.disk import Data, Identity, Stage
 from agent.model.generation import PASSED_OVER, Cause, Claim, GenerationRecord, Report, SourceSnapshot, fresh_reports
@@ -239,9 +239,9 @@ def _rescue(s: Situation, record: GenerationRecord, lost: Lost, survivor: Report
     if working is not None:
         return wait(Blocker.RESCUE, f"the local {log} is the most complete; {describe_progress(working)}")
     if not s.task_is_due:
-        given_up = " ".join(f"--exclude {each}" for each in (s.me.instance, s.disk.volume) if each)
-        command = f"etcd-asg-agent recover {given_up}"  # it asks this agent, which another machine may not reach
-        way_out = run(command, s.me.instance, only_if="this disk cannot be rescued", may_lose_writes=True)
+        given_up = filter(None, (s.me.instance, s.disk.volume))
+        here = [s.me.instance]  # the command asks this agent, which another machine may not reach
+        way_out = exclusion(given_up, only_if="this disk cannot be rescued", on=here)
         return alert_if_stuck(s, way_out) or wait(
             Blocker.RESCUE, f"the local {log} is the most complete, and could not be rescued yet: {s.task_problem}"
         )

@@ -8,7 +8,6 @@ from agent.decide.recovery.loss import NotProven, excluded_ids
 from agent.model.advice import Advice, exclusion, repair
 from agent.model.generation import LeaderView, Report, ReportedData, fresh_reports
 from agent.model.known import known_or
-from agent.model.members import LogEnd
 from agent.model.observation import Observation
 from agent.model.policy import Policy
 
@@ -17,7 +16,7 @@ def way_out(proof: NotProven, o: Observation, policy: Policy) -> Advice:
     """Return no steps while the blockers may still end by themselves.
 
     Members that could elect a leader and do not are damaged, cut off from each other, or have outdated addresses or
-    member lists. The most complete log is excluded last.
+    member lists. The most complete log is excluded last, and a log of unknown length is never taken for short.
     """
     fresh = fresh_reports(known_or(o.reports, ()), policy.report_max_age)
     if mute := [each.instance for each in fresh if each.sight is LeaderView.UNKNOWN]:
@@ -37,10 +36,22 @@ def way_out(proof: NotProven, o: Observation, policy: Policy) -> Advice:
         mend = repair(f"save a copy of the damaged data on {' and '.join(where)}, and repair it", *where)
         effect = "its vote then no longer blocks a recovery"
         return mend, exclusion(_with_volumes(damaged), effect, only_if="that data cannot be repaired")
-    shortest = min(with_data, key=lambda each: (each.position.end if each.position else LogEnd(0, 0), each.instance))
+    ends = {each.instance: each.position.end for each in with_data if each.position and _is_complete(each)}
+    if unclear := [each for each in proof.blockers if each.who not in ends]:
+        name, why = unclear[0].who, unclear[0].why
+        mend = repair(f"repair etcd's files or the disk on {name}, which {why}", name)
+        there = (each for each in with_data if each.instance == name)
+        return mend, exclusion(_with_volumes(there), "its log may be the longest", only_if="that is impossible")
+    shortest = min((each for each in with_data if each.instance in ends), key=lambda r: (ends[r.instance], r.instance))
     network = f"check that etcd runs on {' and '.join(names)}, and that they reach each other's peer port"
     effect = "its log is the shortest, and the agents recover once too few voters are left"
     return repair(network, *names), exclusion(_with_volumes([shortest]), effect, only_if="that brings no leader")
+
+
+def _is_complete(report: Report) -> bool:
+    """Return whether it tells where its log ends, and with whom it can be elected."""
+    position = report.position
+    return position is not None and not position.pending_changes and bool(report.members or not position.last_index)
 
 
 def _with_volumes(reports: Iterable[Report]) -> list[str]:

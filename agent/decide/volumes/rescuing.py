@@ -8,7 +8,7 @@ from agent.decide.recovery.loss import excluded_ids, member_lists_of
 from agent.decide.recovery.source import holds_all_of
 from agent.decide.situation import Situation, do
 from agent.model.actions import AlertOperator, Decision
-from agent.model.advice import repair, run
+from agent.model.advice import exclusion, repair, run
 from agent.model.cluster import quorum_of
 from agent.model.generation import GenerationRecord, Report, ReportedData, fresh_reports
 from agent.model.handover import UNMANAGED
@@ -38,8 +38,7 @@ def alert_on_unrescued_volume(
             is_covered or (newest and holds_all_of(newest, each)) or len(usable & voters) >= quorum_of(len(voters))
         ):
             fix = repair(f"fix the cause on {each.instance}, and restart its agent", each.instance)
-            command = f"etcd-asg-agent recover --exclude {each.instance} --exclude {each.volume}"
-            give_up = run(command, only_if="that is impossible", may_lose_writes=True)
+            give_up = exclusion((each.instance, each.volume), only_if="that is impossible")
             why = (
                 f"{each.volume} on {each.instance} may have acknowledged writes, and cannot be rescued: {each.trouble}"
             )
