@@ -349,7 +349,7 @@ class Promises:
     def at_deregistering(self, machine: Machine, group: str) -> None:
         """Check that only a non-voter or a terminating voter deregisters, and never the last target."""
         goes = _goes(machine) or self._has_only_imds(machine)
-        if machine.id in {each.name for each in self.sim.current().voters} and not goes:
+        if machine.id in {each.name for each in self._voters()} and not goes:
             raise Broken(f"{machine.id} deregisters, but stays a voter")
         if not self.sim.targets[group] - {machine.id}:
             raise Broken(f"{machine.id} was the last target of {group}")

@@ -417,6 +417,10 @@ class Sim:
     def cure(self, name: InstanceId) -> None:
         self.machines[name].crashing = None
 
+    def plan_crash(self, machine: Machine) -> None:
+        if machine.crashing is not None:
+            self.after(machine.crashing.after, partial(self._crash, machine, machine.starts))
+
     def _crash(self, machine: Machine, start: int) -> None:
         if machine.crashing is not None and machine.crashes and machine.running and machine.starts == start:
             self._cut_off(machine, 2)
@@ -671,8 +675,7 @@ class Sim:
         machine.running, machine.answers = True, False
         machine.launched_as = launch.name
         machine.listens_at = tuple(url for url in (launch.peer_url, launch.known_at) if url)
-        if machine.crashing is not None:
-            self.after(machine.crashing.after, partial(self._crash, machine, machine.starts))
+        self.plan_crash(machine)
 
     def _fits(self, machine: Machine, data: DataDir) -> bool:
         """Return whether the installed etcd starts on the data: no downgrade, and at most one minor version up."""

@@ -254,6 +254,7 @@ class Walk:
         elif machine.exists and machine.ending:
             self.sim.time_out(machine.id, HOOK_TIMEOUT, self._ends)
         self.sim.go_on_replacing(machine.id)
+        self.sim.plan_crash(machine)
 
     # ---- choosing a target
 
