@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator
 from datetime import timedelta
 
-from agent.model.advice import Advice, Do, Step, repair, run, terminate
+from agent.model.advice import Advice, Do, Step, repair, run, start, terminate
 from agent.model.cluster import MOST_VOTERS, quorum_of
 from agent.model.fleet import SHUTTING_DOWN_OR_TERMINATED, InstanceState
 from agent.model.handover import Direction
@@ -127,8 +127,8 @@ def _silent(row: Row, s: Summary, e: Evidence) -> tuple[str, Advice]:
     """Return the state of a member whose etcd does not answer, and advice that fits its instance's state."""
     name, back = row.instance, (*steps.bring_back([row]), *_or_give_up(row, s))
     if row.unmanaged and not row.started:
-        start = repair(f"start etcd on {name}, with the flags that `release` prints", name)
-        return "is unmanaged, and has not started", (start, *_or_give_up(row, s))
+        begin = repair(f"start etcd on {name}, with the flags that `release` prints", name)
+        return "is unmanaged, and has not started", (begin, *_or_give_up(row, s))
     if row.unmanaged:
         return "is unmanaged, and silent", back
     if row.is_gone or row.terminating:
@@ -163,6 +163,8 @@ def of_size(s: Summary, e: Evidence) -> Iterator[Problem]:
     elif non_voters:
         first = non_voters[0].instance
         advice = wait("systemd", f"start the agent on {first}", e.policy, first), if_late(steps.start_agent(first))
+    elif stopped := _stopped_without_member(s, e):
+        advice = (start(*stopped),)
     learner = next((each for each in s.members if each.unmanaged and each.role is Role.LEARNER), None)
     if learner is not None and s.handover is not None and s.handover.direction is Direction.RELEASE:
         effect = f"it promotes {learner.instance}, which has etcd's only learner slot"
@@ -171,6 +173,14 @@ def of_size(s: Summary, e: Evidence) -> Iterator[Problem]:
     what = f"the {whose} has {s.voters.present - s.voters.unmanaged} of {s.voters.wanted} wanted voters"
     what += f", and {joining[0]} is joining" if joining else ""
     yield Problem(what, entry="EtcdInstanceCannotJoin").advising(*advice)
+
+
+def _stopped_without_member(s: Summary, e: Evidence) -> list[str]:
+    """Return the stopped instances that have no row. Their group counts them, so it may launch no other."""
+    listed = e.facts.machines.listed if e.facts.machines else ()
+    stopped = (each for each in listed if each.state in (InstanceState.STOPPING, InstanceState.STOPPED))
+    rows = {each.instance for each in s.members}
+    return [each.instance for each in stopped if each.group and not each.terminating and each.instance not in rows]
 
 
 def of_groups(s: Summary, e: Evidence) -> Iterator[Problem]:

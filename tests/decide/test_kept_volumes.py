@@ -329,6 +329,16 @@ class TestRetiring:
         assert a_kept_three(A).seeing(**facts).action_as(RetireVolume).entry.volume == VOLUMES[D]
         assert a_kept_three(B).seeing(**facts).rule == "rest"
 
+    def test_a_follower_stands_in_for_the_volume_of_a_learner_that_blocks_all_joins(self) -> None:
+        example = a_kept_three(B).seeing(
+            fleet=fleet(instance(A), instance(B), instance(C), instance(D, ENDED)),
+            volumes=ledger(first_use(D)),
+            membership=membership(voter(A), voter(B), voter(C), learner(D)),
+            answers=answers(A, B, C, silent=(D,)),
+        )
+        assert example.rule == "rest"
+        assert example.remembering(silent_since={MEMBERS[D]: LONG_AGO}).action_as(RetireVolume).entry.instance == D
+
     def test_an_instance_that_ec2_does_not_know_must_be_old(self) -> None:
         listed = fleet(instance(A), instance(B), instance(C), unheard_of=frozenset({D}))
         example = a_kept_three().seeing(fleet=listed).remembering(ended_since={D: LONG_AGO}, listed_at=EVERY_MINUTE)

@@ -71,6 +71,12 @@ def test_a_late_wait_gives_way_to_the_step_that_it_has_announced(scene: Scene) -
     assert goes_on(scene, 630).todo.startswith("Run `systemctl start etcd-asg-agent` on i-d")
 
 
+def test_no_launch_is_awaited_while_a_stopped_instance_without_a_member_fills_the_group(scene: Scene) -> None:
+    stopped = (ex.instance(each, InstanceState.STOPPED) for each in (D, ex.E))
+    scene.listing = ex.fleet(*map(ex.instance, (A, B, C)), *stopped, desired=5)
+    assert goes_on(scene, 60).todo == "Start i-d and i-e."
+
+
 def test_the_time_on_hold_does_not_count(waiting: Scene) -> None:
     waiting.summary()
     waiting.held = Hold("an operator", "", NOW)

@@ -86,9 +86,7 @@ def promote_local_learner(s: Situation) -> Decision | None:
             )
         return do(NoAction(), f"standby learner: {voters} voters for a desired capacity of {fleet.desired_capacity}")
     if recent is None:
-        return wait(
-            Blocker.UNKNOWN_FACT, "cannot promote: the desired capacity is unknown (no recent listing from EC2)"
-        )
+        return wait(Blocker.UNKNOWN_FACT, "cannot promote: no recent EC2 listing gives the desired capacity")
     if (why := why_not_serving(entry.id, s.o.answers, s.memory.cluster.tracks)) is not None:
         return wait(Blocker.SYNC, f"not promoting yet: this learner {why}")
     target = voters_wanted(membership, recent)

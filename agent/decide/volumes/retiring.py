@@ -55,7 +55,8 @@ def _why_to_retire(
     if proof is None:
         return None
     if voter is None:
-        return f"it holds no voter, and {proof}" if s.o.local_is_leader else None
+        blocks_joins = any(is_responsible_for(s, learner, membership) for learner in held)
+        return f"it holds no voter, and {proof}" if s.o.local_is_leader or blocks_joins else None
     if not is_responsible_for(s, voter, membership) or not _others_have_its_writes(s, voter, membership):
         return None
     was_stalled = voter.id in s.memory.health.unrecovered
