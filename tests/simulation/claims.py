@@ -301,6 +301,7 @@ def _exclude_what_is_gone(sim: Sim) -> None:
     names: set[str] = {each.volume for each in ledger(sim, sim.objects)}
     for member in () if lineage is None else lineage.members.values():
         names |= {member.name or str(member.id), str(member.id)}
+    names.update(() if lineage is None else map(str, lineage.gone))  # a snapshot may still list them
     for name in sorted(names):
         sim.exclude(InstanceId(name))
     if isinstance(sim, MixedSim) and sim.unmanaged:

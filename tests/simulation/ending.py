@@ -29,7 +29,7 @@ def comes_to_an_end(walk: Walk) -> bool:
         walk.mend_all()
         operator.follows(is_whole)
     walk.took_a_quorum |= operator.has_given_up
-    if not in_handover:
+    if not in_handover or (not walk.fatal and len(sim.records) > 1):  # a recovery from kept volumes has ended it
         sim.run_until(sim.whole, WITHIN)
     elif not walk.fatal:
         walk.end_the_handover()
@@ -57,10 +57,11 @@ def _is_shared(sim: MixedSim, lineage: Lineage) -> bool:
 
 
 def _loses_all_unmanaged(walk: HandoverFaults) -> bool:
-    """Let the agents try to recover beside the unmanaged members, then end those. Before `shared`, no backup is due."""
+    """Let the agents try to recover beside the unmanaged members, then end those, if the group has the data too."""
     sim = walk.sim
     sim.run(PROOF)
-    if Phase.SHARED not in sim.phases:
+    is_backed_up = any(name.generation == max(sim.records) for name, _ in sim.sound_snapshots() if sim.records)
+    if Phase.SHARED not in sim.phases or (sim.phase is Phase.HANDED_OVER and not is_backed_up):
         return False
     walk.took_a_quorum = True
     walk.met.add(f"all unmanaged members are lost in the phase {sim.phase}")
