@@ -197,7 +197,7 @@ def _backups(
     revision = max((each.revision for each in statuses), default=None)
     unsaved = None if newest is None or revision is None else max(0, revision - newest.revision)
     earlier = None if before is None else before.backups.log_archive
-    lost = loss(e, {each.instance for each in voters}, statuses if serves else (), snapshots, earlier)
+    lost = loss(e, {each.instance for each in voters if each.works}, statuses if serves else (), snapshots, earlier)
     return Backups(snapshots, unsaved, facts.restore_test, lost.seconds, lost.archive, lost.is_protected)
 
 

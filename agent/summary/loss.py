@@ -1,7 +1,8 @@
 """Works out how many seconds of writes would be lost with all disks, and the state of the cluster's log archive.
 
 No single agent knows it. A standby knows only what it found missing, and an agent whose member is cut off may still
-call itself the shipper. So only the voters that reach the quorum count, and of them those that know the highest chunk.
+call itself the shipper. One whose member is frozen or stalled finds nothing to ship. So only the working voters that
+reach the quorum count, and of them those that know the highest chunk.
 """
 
 from __future__ import annotations

@@ -168,7 +168,7 @@ def _for_an_operator(s: Summary, e: Evidence) -> Advice:
 
 def _way_out(e: Evidence) -> Advice:
     """Return an agent's steps for a blocked proof, unless an etcd that they concern is about to start."""
-    starting = {each.instance for each in e.views if not each.etcd_is_up and not each.is_damaged}
+    starting = {each.instance for each in e.views if not each.etcd_is_up and not each.cannot_run}
     found = (each.way_out for each in e.proofs if each.way_out)
     return next((each for each in found if starting.isdisjoint(each[0].instances)), ())
 

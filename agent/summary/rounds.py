@@ -28,6 +28,7 @@ from agent.model.known import Unknown, known_or
 from agent.model.member_instance import instance_of
 from agent.model.members import MemberEntry
 from agent.model.memory import Memory
+from agent.model.memory.local_etcd import CRASH_LOOP_EXITS
 from agent.model.names import external_name, runbook_entry
 from agent.model.observation import Observation
 from agent.model.policy import Policy
@@ -140,7 +141,8 @@ def _known(member: Member | MemberEntry, memory: Memory, policy: Policy) -> Know
 def view_of(round_: Round, proof: Lost | NotProven | None, policy: Policy) -> AgentView:
     """Return the view of a round, without facts and changes."""
     o, memory = round_.observation, round_.memory
-    manifest = memory.snapshots.manifest
+    manifest, report = memory.snapshots.manifest, memory.attempts.filed_report
+    is_damaged = report is not None and report.data is ReportedData.DAMAGED
     return AgentView(
         cluster=policy.cluster,
         instance=o.me.instance,
@@ -162,7 +164,7 @@ def view_of(round_: Round, proof: Lost | NotProven | None, policy: Policy) -> Ag
         outages=outages_in(o, memory),
         tls=_tls(o, memory),
         always_fences=True,
-        is_damaged=(report := memory.attempts.filed_report) is not None and report.data is ReportedData.DAMAGED,
+        cannot_run=is_damaged or memory.etcd.unexplained_exits >= CRASH_LOOP_EXITS,
         etcd_is_up=o.now - (memory.etcd.running_since or o.now) > policy.leaderless_grace,
     )
 

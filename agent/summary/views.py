@@ -261,7 +261,7 @@ class AgentView:
     risky_flags: tuple[str, ...] = ()  # the names of those in its settings that void a guarantee
     always_fences: bool = False  # also under a CORRUPT alarm, and with an etcd that it does not start
     etcd_is_up: bool = False  # its etcd has run for longer than a start takes, so the agent leaves it alone
-    is_damaged: bool = False  # its last report says so of its data
+    cannot_run: bool = False  # its etcd keeps exiting, or its last report says that its data is damaged
     failure: Failure | None = None
     awaited: tuple[Awaited, ...] = ()
 

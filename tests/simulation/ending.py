@@ -5,6 +5,8 @@ from __future__ import annotations
 from functools import partial
 
 from agent.model.handover import Phase
+from agent.model.ids import InstanceId
+from tests.simulation.fake_bucket import ledger
 from tests.simulation.following import Follower
 from tests.simulation.handover_faults import HandoverFaults
 from tests.simulation.handovers import PROOF
@@ -70,6 +72,9 @@ def _loses_all_unmanaged(walk: HandoverFaults) -> bool:
         walk.mend_all()
         sim.run(PROOF / 2)  # an exclusion covers only the logs that were reported before it
         sim.exclude_unmanaged()
+        for each in ledger(sim, sim.objects):  # `recover` names the volumes that no agent has retired
+            if not each.retired and not sim.machines[each.instance].exists:
+                sim.exclude(InstanceId(each.volume))
         generation = max(sim.records)
         sim.run_until(lambda: max(sim.records) > generation, WITHIN)
         sim.run(PROOF / 2)

@@ -12,7 +12,7 @@ a machine has a fault that neither EC2 nor an agent's port shows. It must then g
 from __future__ import annotations
 
 import random
-from collections.abc import Callable
+from collections.abc import Callable, Collection
 from dataclasses import dataclass
 from datetime import datetime, timedelta
 
@@ -150,6 +150,7 @@ class Follower:
         sim = self.sim
         machines = [sim.machines[each] for each in step.instances if each in sim.machines]
         before = self._writes_within_reach()
+        held = {name for name, each in sim.agents.items() if each.machine.awaited and not each.machine.may_go}
         match step.do:
             case Do.START:
                 changed = [each for each in machines if each.state is InstanceState.STOPPED]
@@ -167,7 +168,7 @@ class Follower:
                 changed = self.repairs.repair(entry, machines, step.what)
             case Do.WAIT:
                 changed = False
-        lost = before - self._writes_within_reach() if changed else ()
+        lost = before - self._writes_within_reach(held) if changed else ()
         self.has_given_up |= bool(lost)
         if lost and not step.may_lose_writes:
             raise Broken(f"`{step}` loses {len(lost)} acknowledged writes, and does not say so")
@@ -187,13 +188,16 @@ class Follower:
         confirms = ("--replace-living-cluster",) if is_judged and step.command[1] == "recover" else ()
         return type_command(self.sim, (*step.command, *confirms), on)
 
-    def _writes_within_reach(self) -> set[object]:
-        """Return the newest generation's acknowledged writes that an intact disk or the bucket has."""
+    def _writes_within_reach(self, held: Collection[str] = ()) -> set[object]:
+        """Return the newest generation's acknowledged writes that the bucket has, or an intact disk that stays.
+
+        A terminating instance counts if it is `held`: its agent keeps the hook until the data is safe.
+        """
         sim = self.sim
         if not sim.records:
             return set()
         record = sim.newest()
-        staying = (each for each in sim.promises.disks(record) if each.volume or not each.ending)
+        staying = (each for each in sim.promises.disks(record) if each.volume or not each.ending or each.id in held)
         logs = [each.data.appended for each in staying if not each.data.unfit]
         logs += [log for name, log in sim.sound_snapshots() if name.generation == record.generation]
         logs += [sim.contents.get(record.seed.sha256)] if record.seed else []

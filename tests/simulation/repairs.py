@@ -54,7 +54,8 @@ class Repairs:
         if condition.startswith("the unmanaged members are stopped for good"):
             return isinstance(sim, MixedSim) and not any(each.exists for each in sim.unmanaged)
         if condition == "that brings no leader":
-            return has_tried_the_others and not sim.promises.could_elect(sim.newest(), where_they_are=True)
+            may_elect = sim.promises.could_elect(sim.newest(), where_they_are=True)
+            return has_tried_the_others and (not may_elect or any(map(_is_unfit, self._machines())))
         if condition == "the cluster has never had one":
             return sim.authorities is None
         return condition.endswith(("no longer runs", "no longer needed", "cannot be repaired"))

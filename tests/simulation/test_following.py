@@ -44,6 +44,14 @@ def one_of_two_survivors_is_damaged(sim: Sim) -> None:
     replace_the_lost(sim)
 
 
+def one_of_two_survivors_keeps_crashing(sim: Sim) -> None:
+    crashes, lost, _ = sim.live()
+    sim.damage(crashes, visibly=False)
+    sim.machines[crashes].data.bad_page = False  # etcd then says that it has lost entries
+    lose(sim, lost)
+    replace_the_lost(sim)
+
+
 def a_majority_ends(sim: Sim) -> None:
     lose(sim, *sim.live()[:2])
     replace_the_lost(sim, within=120)
@@ -56,6 +64,7 @@ OUTAGES = {
     a_replacement_is_cut_off: {"repair"},
     all_addresses_change: {"run"},
     one_of_two_survivors_is_damaged: {"run"},
+    one_of_two_survivors_keeps_crashing: {"run"},
     a_majority_ends: set(),
 }
 """Each with the kinds of step that end it."""

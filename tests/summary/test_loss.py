@@ -73,6 +73,14 @@ def test_every_agent_shows_the_shippers_figure(scene: Scene) -> None:
     assert line(scene, "at risk") == "the writes of the last 2 s would be lost if all disks were lost now"
 
 
+def test_a_shipper_whose_etcd_is_silent_vouches_for_nothing(scene: Scene) -> None:
+    scene.states |= dict.fromkeys((A, B), AgentState.OLDER)
+    reports(scene, C, State.SHIPPING, BEHIND, 1)
+    assert scene.summary(C).backups.unsaved_seconds == 1
+    scene.answers[C] = ex.SILENT
+    assert scene.summary(C).backups.unsaved_seconds == SNAPSHOT_AGE
+
+
 def test_the_figure_of_an_outdated_view_grows(scene: Scene) -> None:
     all_report(scene, State.SHIPPING, BEHIND, 1)
     scene.passes(50)
