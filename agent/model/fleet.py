@@ -182,8 +182,12 @@ class Fleet(FleetDescription):
     @property
     def is_at_capacity(self) -> bool:
         """Whether the groups are known to have all the instances that they want, and so launch no more."""
-        staying = sum(not each.terminating_or_in_warm_pool for each in self.up_with_agent)
-        return self.uncounted is None and 0 < self.desired_capacity <= staying
+        return self.uncounted is None and self.desired_capacity > 0 and self.surplus >= 0
+
+    @property
+    def surplus(self) -> int:
+        """How many more instances stay than are desired."""
+        return sum(not each.terminating_or_in_warm_pool for each in self.up_with_agent) - self.desired_capacity
 
     @property
     def undescribed_with_data(self) -> tuple[InstanceId, ...]:

@@ -29,7 +29,11 @@ def of_quorum(s: Summary, e: Evidence) -> Iterator[Problem]:
     """Yield the problems while this instance sees no quorum. The health says whether the members still have one."""
     if s.no_quorum_since is None or (s.health is not Health.NO_QUORUM and lockouts(e)):
         return  # a lockout is a problem of its own
-    if s.health is Health.DEGRADED:
+    silent = [each for each in s.members if each.votes and each.etcd is EtcdState.SILENT and not each.is_gone]
+    if s.health is Health.DEGRADED and silent and any(each.quorum for each in e.views if each.instance == s.instance):
+        what = f"the members have a quorum, but {answering(s)}"  # a hung database keeps a voter from answering
+        yield Problem(what, entry="EtcdMemberMissing", since=s.no_quorum_since).advising(*steps.bring_back(silent))
+    elif s.health is Health.DEGRADED:
         what = f"the members have a quorum, but {s.instance} has not reached it"
         yield Problem(what, entry="unknown-unreachable", since=s.no_quorum_since).advising(steps.doctor(s.instance))
     elif s.health is Health.UNKNOWN:

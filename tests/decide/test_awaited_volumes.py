@@ -66,6 +66,10 @@ CASES = {
     "the group stays short": (without_c(ebs=FREE), LAUNCH),
     "the group is full": (without_c(in_zone_of(A, E), late=False), LAUNCH),
     "the group will replace one": (without_c(replace(in_zone_of(A, E), healthy=False), late=False), []),
+    "it has launched that replacement": (
+        without_c(replace(in_zone_of(A, E), healthy=False), replace(instance(A), id="i-f"), late=False),
+        LAUNCH,
+    ),
     "an instance boots": (without_c(NEW), []),
     "an instance does not finish its boot": (without_c(OLD), [f"repair {E}", f"or {EXCLUDE}"]),
     "it is being mounted": (without_c(NEW, ebs=on(E)), []),

@@ -206,6 +206,18 @@ def test_no_quorum_names_each_instance_that_blocks_the_recovery_once() -> None:
     assert scene.summary(A, watched=False).todo.startswith("Start i-c. Run `systemctl start etcd-asg-agent` on i-e")
 
 
+def test_a_quorum_that_needs_a_silent_voter_names_that_voter(scene: Scene) -> None:
+    scene.passes(20)
+    scene.loses(A, InstanceState.TERMINATED)
+    scene.answers[C] = ex.SILENT
+    scene.summary()
+    scene.passes(20)
+    scene.quiet_round(B)
+    s = scene.summary()
+    assert s.verdict.startswith("Degraded: the members have a quorum, but 1 of 3 voters answers")
+    assert s.todo.startswith("Bring back i-c: check for a hang, the disk")
+
+
 def test_no_quorum_counts_down_to_the_end_of_hung_instances() -> None:
     scene, waiting = Scene(first_rounds=False), two_hang().remembering(unhealthy_since={})
     scene.answers = {A: ex.status(A, leader=None)}

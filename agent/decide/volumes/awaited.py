@@ -188,8 +188,10 @@ class _Search:
 
     @property
     def _group_will_launch(self) -> bool:
-        is_full = isinstance(self.fleet, Fleet) and self.fleet.is_at_capacity
-        return not is_full or any(each.healthy is False for each in self.fleet.up)
+        """A group that has launched a replacement first launches no other until that is in service."""
+        if not isinstance(self.fleet, Fleet) or not self.fleet.is_at_capacity:
+            return True
+        return not self.fleet.surplus and any(each.healthy is False for each in self.fleet.up)
 
 
 def _repair_boot(instance: Instance, entry: VolumeEntry) -> Step:
