@@ -24,6 +24,7 @@ HOOK_TIMEOUT = timedelta(minutes=10)
 """Of the terminating hook: the Terraform module's default. The agent does not read the real one."""
 
 _MISSING = "EtcdMemberMissing"
+_STOPPED = (InstanceState.STOPPING, InstanceState.STOPPED)
 
 
 def of_members(s: Summary, e: Evidence) -> Iterator[Problem]:
@@ -134,7 +135,7 @@ def _silent(row: Row, s: Summary, e: Evidence) -> tuple[str, Advice]:
     if row.is_gone or row.terminating:
         state = "is terminated, silent" if row.is_gone else "is terminating, silent"
         return state, _leaves(row, e)
-    if row.ec2 in (InstanceState.STOPPING, InstanceState.STOPPED):
+    if row.ec2 in _STOPPED:
         return f"is {row.ec2}, silent", back
     if not row.started:
         return "is joining", (wait(AGENTS, f"start or remove the learner on {name}", e.policy, name),)
@@ -163,8 +164,6 @@ def of_size(s: Summary, e: Evidence) -> Iterator[Problem]:
     elif non_voters:
         first = non_voters[0].instance
         advice = wait("systemd", f"start the agent on {first}", e.policy, first), if_late(steps.start_agent(first))
-    elif stopped := _stopped_without_member(s, e):
-        advice = (start(*stopped),)
     learner = next((each for each in s.members if each.unmanaged and each.role is Role.LEARNER), None)
     if learner is not None and s.handover is not None and s.handover.direction is Direction.RELEASE:
         effect = f"it promotes {learner.instance}, which has etcd's only learner slot"
@@ -175,12 +174,16 @@ def of_size(s: Summary, e: Evidence) -> Iterator[Problem]:
     yield Problem(what, entry="EtcdInstanceCannotJoin").advising(*advice)
 
 
-def _stopped_without_member(s: Summary, e: Evidence) -> list[str]:
-    """Return the stopped instances that have no row. Their group counts them, so it may launch no other."""
-    listed = e.facts.machines.listed if e.facts.machines else ()
-    stopped = (each for each in listed if each.state in (InstanceState.STOPPING, InstanceState.STOPPED))
+def of_stopped_instances(s: Summary, e: Evidence) -> Iterator[Problem]:
+    """Yield the stopped instances without a member, if the voters need them. Their group counts them as launched."""
+    if s.no_quorum_since is not None or s.voters is None or s.phase is HandoverPhase.HANDING_OVER:
+        return
+    staying = [each for each in (e.facts.machines.listed if e.facts.machines else ()) if not each.terminating]
     rows = {each.instance for each in s.members}
-    return [each.instance for each in stopped if each.group and not each.terminating and each.instance not in rows]
+    stopped = [m.instance for m in staying if m.state in _STOPPED and m.group and m.instance not in rows]
+    if stopped and sum(each.expected for each in staying) < (s.voters.wanted or 0):
+        what = f"{' and '.join(stopped)} cannot join while stopped"
+        yield Problem(what, entry="EtcdInstanceCannotJoin").advising(start(*stopped))
 
 
 def of_groups(s: Summary, e: Evidence) -> Iterator[Problem]:

@@ -17,7 +17,15 @@ from agent.summary.evidence import Evidence
 from agent.summary.handover import next_step
 from agent.summary.heard import unconfirmed
 from agent.summary.loss import overdue_after
-from agent.summary.members import lacks_voters, of_agents, of_groups, of_lockout, of_members, of_size
+from agent.summary.members import (
+    lacks_voters,
+    of_agents,
+    of_groups,
+    of_lockout,
+    of_members,
+    of_size,
+    of_stopped_instances,
+)
 from agent.summary.outages import NEEDED_TO
 from agent.summary.quorum import of_quorum, with_ways_back
 from agent.summary.replaced import replacement
@@ -65,7 +73,9 @@ def with_verdict(s: Summary, e: Evidence, before: Summary | None) -> Summary:
         *_outages(s, e),
         *of_groups(s, e),
     )
-    of_cluster = (replacement(s, e),) if s.replaced else (*of_members(s, e), *of_size(s, e))
+    of_cluster = (
+        (replacement(s, e),) if s.replaced else (*of_members(s, e), *of_stopped_instances(s, e), *of_size(s, e))
+    )
     agents = tuple(of_agents(s))  # without a quorum, its problem has those that matter
     first, later = (agents, ()) if s.no_quorum_since is None else ((), agents)
     of_repair, awaited = with_ends((*urgent, *of_cluster, *_alarms(s, e), *first, *due_restarts(e)), s, e, before)

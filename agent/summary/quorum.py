@@ -30,7 +30,8 @@ def of_quorum(s: Summary, e: Evidence) -> Iterator[Problem]:
     if s.no_quorum_since is None or (s.health is not Health.NO_QUORUM and lockouts(e)):
         return  # a lockout is a problem of its own
     silent = [each for each in s.members if each.votes and each.etcd is EtcdState.SILENT and not each.is_gone]
-    if s.health is Health.DEGRADED and silent and any(each.quorum for each in e.views if each.instance == s.instance):
+    reaches_it = any(each.quorum and each.at > s.no_quorum_since for each in e.views if each.instance == s.instance)
+    if s.health is Health.DEGRADED and silent and reaches_it:
         what = f"the members have a quorum, but {answering(s)}"  # a hung database keeps a voter from answering
         yield Problem(what, entry="EtcdMemberMissing", since=s.no_quorum_since).advising(*steps.bring_back(silent))
     elif s.health is Health.DEGRADED:

@@ -56,6 +56,8 @@ class Repairs:
         if condition == "that brings no leader":
             may_elect = sim.promises.could_elect(sim.newest(), where_they_are=True)
             return has_tried_the_others and (not may_elect or any(map(_is_unfit, self._machines())))
+        if condition == "you find none":
+            return not any(sim.sound_snapshots()) and all(each.data is None for each in self._machines())
         if condition == "the cluster has never had one":
             return sim.authorities is None
         return condition.endswith(("no longer runs", "no longer needed", "cannot be repaired"))
