@@ -176,7 +176,8 @@ def _since_chunk(known: Sequence[tuple[AgentView, Shipper]], archive: LogArchive
 
     A write that is in no chunk yet may have waited for a whole interval.
     """
-    at = max(*(view.at for view, _ in known), e.now - 2 * e.policy.loop_interval)
+    at = max(view.at for view, _ in known)
+    at = at if e.now - at <= 2 * e.policy.loop_interval else e.now
     return _at_least_a_second(max(at - (archive.unsaved_since or at), e.policy.archive_interval))
 
 

@@ -84,7 +84,7 @@ def test_a_shipper_whose_etcd_is_silent_vouches_for_nothing(scene: Scene) -> Non
 def test_the_figure_of_an_outdated_view_grows(scene: Scene) -> None:
     all_report(scene, State.SHIPPING, BEHIND, 1)
     scene.passes(50)
-    assert found(scene) == (45, State.SHIPPING)
+    assert found(scene) == (51, State.SHIPPING)
 
 
 @pytest.mark.parametrize(
