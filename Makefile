@@ -200,7 +200,7 @@ SEEDS ?= 1000
 FIRST ?= 0
 
 .PHONY: simulate
-simulate: setup ## SEEDS=1000 FIRST=0 JOBS=2 STEPS=20: whole fleets in virtual time, each seed a walk through faults
+simulate: setup ## SEEDS=1000 FIRST=0 JOBS=2 STEPS=6: whole fleets in virtual time, each seed a walk through faults
 	@$(BIN)/python -m tests.simulation --seeds $(SEEDS) --first $(FIRST) --jobs $(JOBS) $(STEPS:%=--steps %) $(KEPT)
 
 .PHONY: chaos

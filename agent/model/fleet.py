@@ -69,6 +69,10 @@ class Instance:
         return self.state in LIVE
 
     @property
+    def is_on_standby(self) -> bool:
+        return self.lifecycle in ("EnteringStandby", "Standby")
+
+    @property
     def in_warm_pool(self) -> bool:
         """Whether it is in a warm pool or entering one. Such an instance does not join and is not counted."""
         return phase_of(self.lifecycle) in IN_WARM_POOL

@@ -53,7 +53,7 @@ def with_ways_back(first: Problem, no_quorum: Sequence[Problem]) -> Problem:
     back = [each for each in harmless if each.instances and named.isdisjoint(each.instances) and not each.only_if]
     if not back or any(each.do is Do.WAIT for each in first.advice):
         return first
-    return first.advising(*sorted((*first.advice, *back), key=lambda each: bool(each.only_if)))
+    return first.advising(*back, *first.advice)  # a condition may refer to the step before it
 
 
 def _without_quorum(s: Summary, e: Evidence, lost_at: datetime) -> Iterator[Problem]:
@@ -183,7 +183,7 @@ def _recovery_in_handover(e: Evidence) -> Advice:
     answers = ((e.statuses.get(each.client_url), each) for each in e.roster.members)
     found = ((a.revision, each.is_unmanaged, each.client_url) for a, each in answers if isinstance(a, MemberStatus))
     _, is_unmanaged, url = max(found, default=(0, False, ""))
-    source, effect = "SOURCE", "SOURCE is the client URL or the data directory of an unmanaged member"
+    source, effect = "SOURCE", "SOURCE is the client URL or data directory of an unmanaged member with the most data"
     if is_unmanaged:
         source, effect = url, "it saves that member's writes before you stop it"
     stopped = "the unmanaged members are stopped for good, and their data is gone or the group has more"

@@ -269,7 +269,7 @@ def machines_fact(fleet: FleetDescription, members: Collection[str], now: dateti
             i.terminating_or_in_warm_pool,
             _hold(i.hold, i.id),
             i.launched_at,
-            i.group,
+            None if i.group in fleet.agentless or i.is_on_standby else i.group,
         )
         for i in ranked[:MAX_INSTANCES]
     )

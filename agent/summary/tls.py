@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Iterator
+from dataclasses import replace
 from datetime import timedelta
 
 from agent.model.advice import Step, repair, run, wait
@@ -66,7 +67,8 @@ def due_restarts(e: Evidence) -> Iterator[Problem]:
         but, todo = f", but would start as another version on {', '.join(names)}: {version}", FINISH_UPGRADE
     for names, why in _found(e, lambda each: each.reload_obstacle):
         but, todo = f", but could not reconnect from {names[0]}: {why}", f"{TRUST_ALL} {RESTART_NONE}"
-    step = repair(todo, *due) if todo else wait(AGENTS, "restart one etcd at a time", RELOADS_WITHIN)
+    restarts = replace(wait(AGENTS, "restart one etcd at a time", RELOADS_WITHIN), instances=tuple(due))
+    step = repair(todo, *due) if todo else restarts
     yield Problem(what + but, entry="EtcdReloadWaits", degrades=False).advising(step)
 
 

@@ -32,7 +32,7 @@ class Machine:
     terminating: bool
     hold: ActiveHold | None = None
     launched_at: Time | None = None
-    group: str | None = None
+    group: str | None = None  # that counts it towards its capacity, if that group runs agents
 
 
 @dataclass(frozen=True, slots=True)

@@ -96,7 +96,7 @@ def _suspects(wait: Step, s: Summary) -> list[str]:
     rows = (each for each in s.members if not each.is_gone)
     idle = [each.instance for each in rows if s.no_quorum_since or not (each.votes and each.works)]
     moved_to = [each for each in wait.instances if all(row.instance != each for row in s.members)]
-    return [*idle, *moved_to] or [s.instance]
+    return [*idle, *moved_to] or [*wait.instances] or [s.instance]
 
 
 def _still_awaited(suspects: Sequence[str], e: Evidence) -> str:

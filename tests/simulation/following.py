@@ -149,8 +149,8 @@ class Follower:
         """Take the step, and return whether it has changed anything."""
         sim = self.sim
         machines = [sim.machines[each] for each in step.instances if each in sim.machines]
-        before = self._writes_within_reach()
         held = {name for name, each in sim.agents.items() if each.machine.awaited and not each.machine.may_go}
+        before = self._writes_within_reach(held)
         match step.do:
             case Do.START:
                 changed = [each for each in machines if each.state is InstanceState.STOPPED]
@@ -188,7 +188,7 @@ class Follower:
         confirms = ("--replace-living-cluster",) if is_judged and step.command[1] == "recover" else ()
         return type_command(self.sim, (*step.command, *confirms), on)
 
-    def _writes_within_reach(self, held: Collection[str] = ()) -> set[object]:
+    def _writes_within_reach(self, held: Collection[str]) -> set[object]:
         """Return the newest generation's acknowledged writes that the bucket has, or an intact disk that stays.
 
         A terminating instance counts if it is `held`: its agent keeps the hook until the data is safe.

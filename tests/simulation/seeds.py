@@ -52,8 +52,8 @@ PARTS: Mapping[Feature, type[Walk]] = {
 }
 """What each feature adds to a walk. An earlier part overrides a later one, and begins after it."""
 
-STEPS = 20
-"""The faults of a walk, before its features add theirs. Shorter walks meet each fault in a healthier cluster."""
+STEPS, LONG = 6, 20
+"""The faults of a walk, before its features add theirs. Short walks meet each fault in a healthier cluster."""
 
 SIZES = (1, 1, 2, 2, *(3,) * 10, 4, 4, 5, 5, 6, 7)
 """The numbers of instances. The cost of a seed grows with their square."""

@@ -14,7 +14,7 @@ from tests.selection import only
 from tests.simulation.features import Feature, features_of, may_be_combined, table_of_pairs
 from tests.simulation.machines import Broken
 from tests.simulation.scenarios import Begin, every_seed, whole
-from tests.simulation.seeds import PARTS, Ended, Trial, play, shrink, trial_of
+from tests.simulation.seeds import LONG, PARTS, Ended, Trial, play, shrink, trial_of
 from tests.simulation.walk import FAULTS, Step, Walk
 
 LAST_LINES = 60
@@ -24,7 +24,7 @@ ROOT = Path(__file__).resolve().parents[2]
 @pytest.mark.parametrize("seed", only(every_seed(32), 0, 1, 4, 8))
 def test_after_a_random_walk_the_cluster_is_whole(seed: int) -> None:
     """With an even seed a majority of the disks survives. With an odd one it may not."""
-    ended = play(trial_of(seed))
+    ended = play(trial_of(seed, LONG))
     assert ended.broke is None, "\n".join((ended.broke, "the end of the timeline:", *ended.story[-LAST_LINES:]))
 
 

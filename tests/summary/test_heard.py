@@ -54,7 +54,7 @@ def test_nor_is_one_that_relied_on_a_quorum_that_is_gone(scene: Scene) -> None:
     scene.loses(A)
     scene.reports(B, leader=None)
     scene.reports(C, leader=None)
-    assert scene.summary().advice[0].do is Do.REPAIR
+    assert [each.do for each in scene.summary().advice] == [Do.START, Do.REPAIR]
 
 
 def test_nor_is_an_exclusion_from_an_old_proof(scene: Scene) -> None:
@@ -73,7 +73,7 @@ def test_an_alert_hides_no_instance_that_the_quorum_lacks(scene: Scene) -> None:
     scene.answers[C] = ex.SILENT
     crashes = Decision(AlertOperator("fix the cause", Reason.ETCD_CRASHES), "etcd exits")
     scene.plays(ex.a_stopped_member(C).seeing(fleet=scene.listing, membership=ex.SILENT), crashes)
-    assert scene.summary().todo == "Fix the cause. Start i-a."
+    assert scene.summary().todo == "Start i-a. Fix the cause."
 
 
 def test_an_absurd_wait_makes_a_view_invalid() -> None:

@@ -70,6 +70,7 @@ def test_a_restart_that_is_due_is_shown_with_what_prevents_it(scene: Scene) -> N
     s = scene.summary()
     assert s.verdict.startswith(f"Healthy, but etcd must restart on {C} to load the changed authorities, before new")
     assert (s.advice[0].do, s.advice[0].until) == ("wait", scene.now + timedelta(hours=1))
+    assert s.advice[0].instances == (C,), "a hold of that instance ends the wait"
     scene.quiet_round(C, tls=local_tls(bundles_changed=True), etcd_version="3.6.18")
     s = scene.summary()
     assert s.verdict.endswith(f"but would start as another version on {C}: 3.6.18.")

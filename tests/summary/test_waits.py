@@ -75,6 +75,9 @@ def test_no_launch_is_awaited_while_a_stopped_instance_without_a_member_fills_th
     stopped = (ex.instance(each, InstanceState.STOPPED) for each in (D, ex.E))
     scene.listing = ex.fleet(*map(ex.instance, (A, B, C)), *stopped, desired=5)
     assert goes_on(scene, 60).todo == "Start i-d and i-e."
+    on_standby = (ex.instance(each, InstanceState.STOPPED, lifecycle="Standby") for each in (D, ex.E))
+    scene.listing = ex.fleet(*map(ex.instance, (A, B, C)), *on_standby, desired=5)
+    assert goes_on(scene, 60).advice[0].do == "wait"
 
 
 def test_the_time_on_hold_does_not_count(waiting: Scene) -> None:

@@ -49,7 +49,7 @@ def way_out(proof: NotProven, o: Observation, policy: Policy) -> Advice:
 
 
 def _is_complete(report: Report) -> bool:
-    """Return whether it tells where its log ends, and with whom it can be elected."""
+    """Return whether it tells where its log ends, and which members it lists."""
     position = report.position
     return position is not None and not position.pending_changes and bool(report.members or not position.last_index)
 
