@@ -108,11 +108,12 @@ def test_the_end_of_all_instances(cluster: Cluster) -> None:
 
 
 def test_deleted_volumes(make_lab: MakeLab, tmp_path: Path) -> None:
-    """The last voter saved its raft log before its instance ended, so the bucket has every write."""
+    """Status says that the bucket has every write before the volumes go."""
     cluster = everything_on(make_lab, tmp_path, timing=SHORT_WAIT)
     before = cluster.lab.instances()
-    with cluster.under_load():
-        scale_to_zero(cluster.lab)
+    assert cluster.write()
+    wait_until(lambda: summary_of(before[0]).get("backups", {}).get("unsaved_seconds") == 0, WITHIN_S, "no loss", 1)
+    scale_to_zero(cluster.lab)
     delete_volumes(cluster.lab, *before)
     cluster.lab.scale(3)
     assert follow(cluster, takes={"run"}).was_warned_of_loss

@@ -77,7 +77,7 @@ class KeptSim(Sim):
             self.complete_hook(machine.id)
             return
         wanted = [each for each in sorted(self.machine_of) if self._is_wanted(each, machine.zone)]
-        free = [each for each in wanted if self.is_free(each)]
+        free = sorted(filter(self.is_free, wanted), key=self._is_outdated)
         soon = [each for each in wanted if self._is_about_to_be_free(each)]
         owners = [self.machine_of[each] for each in soon]
         patience = VOLUME_WAIT + UNHEALTHY_HOOK_WAIT.total_seconds() * any(o.exists and o.unhealthy for o in owners)
@@ -103,6 +103,11 @@ class KeptSim(Sim):
         return self.machine_of[volume].zone == zone and (
             volume in self.provided if entry is None else not entry.retired
         )
+
+    def _is_outdated(self, volume: VolumeId) -> bool:
+        """`volumes attach` takes a volume of the newest generation first."""
+        entry = self.entry(volume)
+        return entry is None or entry.generation < max(self.records, default=0)
 
     def is_free(self, volume: VolumeId) -> bool:
         owner = self.machine_of[volume]
