@@ -152,7 +152,8 @@ class ArchivePromises:
             ]
             needed.update((older, number) for number in (stored if older > generation else useful))
             old = [number for number, each in stored.items() if self.sim.now - each.at >= OLD_ENOUGH]
-            is_plain = older not in self.sim.archive.harmed and len({each.series for each in headers}) == 1
+            is_readable = older not in self.sim.archive.harmed and not any(each.is_archived for each in stored.values())
+            is_plain = is_readable and len({each.series for each in headers}) == 1
             if older < generation and not own:
                 superfluous.update((older, number) for number in old)
             elif older <= generation and is_plain and useful and not self._was_rolled_back(older):
