@@ -229,13 +229,17 @@ class ArchivePromises:
         sim.run(within / 2)
         before = sim.archive.requests["shipper"]
         sim.run(within)
+        if self._committed() != committed and len(self._rivals()) > 1:  # a new voter may have just taken over
+            sim.run(within)
         sim.raft.idle = False
-        shipping = self._in_state(ShippingState.SHIPPING)
-        names = sorted(name for name, each in shipping.items() if not self._was_replaced_without_a_write(each.newest))
-        if len(names) > 1:
+        if len(names := self._rivals()) > 1:
             raise Broken(f"{' and '.join(names)} ship at once")
         if sim.archive.requests["shipper"] != before and self._committed() == committed:
             raise Broken("an idle cluster makes requests for the log archive")
+
+    def _rivals(self) -> list[str]:
+        shipping = self._in_state(ShippingState.SHIPPING)
+        return sorted(name for name, each in shipping.items() if not self._was_replaced_without_a_write(each.newest))
 
     def _committed(self) -> list[object]:
         """Return each disk's last committed entry. A join that keeps failing adds entries without any client."""
