@@ -129,13 +129,13 @@ MUTANTS = (
     Mutant(
         "an-own-authority-comes-into-a-release",
         "The members change to an authority from which those without an agent can get no certificate.",
-        "tests/decide/test_combinations.py",
+        "test_no_instance_brings_its_own_authority_into_a_release",
         always("alert_on_refused_pair", "pair is None"),
     ),
     Mutant(
         "a-lockout-looks-like-a-lost-quorum",
         "An instance without TLS waits for a quorum that serves, and nothing names authentication.",
-        "tests/decide/test_combinations.py",
+        "test_a_lockout_is_named_with_its_remedy",
         always("alert_on_lockout", "s.in_warm_pool"),
     ),
 )
