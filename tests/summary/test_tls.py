@@ -68,7 +68,8 @@ def test_an_expired_certificate_is_no_lost_quorum(state: AgentState, leader_seen
 def test_a_restart_that_is_due_is_shown_with_what_prevents_it(scene: Scene) -> None:
     scene.quiet_round(C, tls=local_tls(bundles_changed=True))
     s = scene.summary()
-    assert s.verdict.startswith(f"Healthy, but etcd must restart on {C} to load the changed authorities, before new")
+    due = f"etcd must restart on {C} to load the changed authorities"
+    assert s.verdict == f"Healthy, but {due}, before new certificates are installed."
     assert (s.advice[0].do, s.advice[0].until) == ("wait", scene.now + timedelta(hours=1))
     assert s.advice[0].instances == (C,), "a hold of that instance ends the wait"
     scene.quiet_round(C, tls=local_tls(bundles_changed=True), etcd_version="3.6.18")

@@ -225,7 +225,8 @@ def test_no_quorum_counts_down_to_the_end_of_hung_instances() -> None:
     scene.plays(waiting, Decision(HeartbeatHook(), "it interrupts the wait"))
     s = scene.summary(D, watched=False)
     assert "in 300 s i-d lets its group terminate i-b and i-c" in s.verdict
-    assert "Writes may be lost. If you can bring them back, run `etcd-asg-agent hold on --why " in s.todo
+    stop = "etcd-asg-agent hold on --why hung-instances"
+    assert s.todo.endswith(f"Writes may be lost. If you can bring them back, run `{stop}`.")
 
 
 def test_members_removed_since_the_last_round_do_not_cost_the_quorum(scene: Scene) -> None:
