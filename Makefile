@@ -23,6 +23,8 @@ export ETCD_LINE ?= $(PRODUCTION_LINE)
 TOOLS := tests/tools
 export PATH := $(CURDIR)/.cache/go/bin:$(CURDIR)/.cache/tools/terraform/bin:$(CURDIR)/.cache/tools/actionlint/bin:$(PATH)
 
+PLANS := $(basename $(wildcard agent/cli/*/plan agent/cli/*/plan.py))
+PURE := agent.model agent.decide agent.safety agent.loop.facts agent.cli.snapshot.points $(subst /,.,$(PLANS))
 LOGIC := tests/model tests/decide tests/telemetry tests/summary
 comma := ,
 PROGRESS := tests/progress
@@ -106,7 +108,7 @@ test: setup ## everything that must hold: lint, types, layers, unit tests with c
 .PHONY: logic
 logic: setup ## the tests of the decision logic, which must cover every branch
 	$(call STEP,model$(comma) decide$(comma) telemetry: every branch of the decision logic)
-	@$(BIN)/python -m pytest -q $(DRAWN) -n 2 $(LOGIC) --cov=agent.model --cov=agent.decide --cov=agent.safety --cov=agent.loop.facts --cov-report= --cov-fail-under=100
+	@$(BIN)/python -m pytest -q $(DRAWN) -n 2 $(LOGIC) $(PURE:%=--cov=%) --cov-report= --cov-fail-under=100
 
 # A suite fails where `make test` would skip. `make everything` names a file of RESULTS, from which the suite goes on.
 # These are not read from the environment, because some tests run `make` themselves.

@@ -13,33 +13,41 @@ from dataclasses import dataclass
 from datetime import datetime, timedelta
 from typing import Protocol, Self
 
-from agent.model.actions import Launch
-from agent.model.archived import Archived
-from agent.model.certificates import Authorities, IssuedCertificates
-from agent.model.cluster import Alarm, MemberMetrics, Membership, MemberStatus
-from agent.model.disk import Disk, EtcdProcess, EtcdRunning, Identity, StartFailure
-from agent.model.dns import RecordSet, RecordType
-from agent.model.ebs import EbsVolume
-from agent.model.fleet import Fleet, Group, Instance, Transition
-from agent.model.generation import Claim, Exclusion, FiledReport, Formed, GenerationRecord, Report
-from agent.model.handover import Handover
-from agent.model.hazards import AwsSettings
+from agent.model.aws.archived_objects import Archived
+from agent.model.aws.dns import RecordSet, RecordType
+from agent.model.aws.ebs import EbsVolume
+from agent.model.aws.fleet import Fleet, Group, Instance, Transition
+from agent.model.aws.hazards import AwsSettings
+from agent.model.aws.location import Location
+from agent.model.aws.spot import SpotNotice
+from agent.model.aws.targets import TargetGroup
+from agent.model.bucket.generation import Claim, Exclusion, FiledReport, Formed, GenerationRecord, Report
+from agent.model.bucket.handover import Handover
+from agent.model.bucket.kept_volumes import Ledger, VolumeEntry
+from agent.model.bucket.log_archive import (
+    Assignment,
+    Chunk,
+    ChunkHeader,
+    CommittedEntries,
+    ListedChunk,
+    NotInLog,
+    Shipping,
+)
+from agent.model.bucket.snapshot import ListedSnapshot, Manifest, RestoreTestRecord, SnapshotName
+from agent.model.decision.actions import Launch
+from agent.model.decision.tasks import Task, TaskState
+from agent.model.etcd.cluster import Alarm, MemberMetrics, Membership, MemberStatus
+from agent.model.etcd.members import Damaged, DataInspection, LogEnd, MemberEntry
+from agent.model.etcd.v2_data import V2Data
 from agent.model.hold import Hold
+from agent.model.host.certificates import Authorities, IssuedCertificates
+from agent.model.host.disk import Disk, EtcdProcess, EtcdRunning, Identity, StartFailure
+from agent.model.host.quarantine import QuarantinedCopy
+from agent.model.host.tls import Port, Refusal, TlsFileContents
 from agent.model.ids import ClientUrl, GenerationNumber, InstanceId, MemberId, Nonce, PeerUrl, VolumeId
-from agent.model.kept import Ledger, VolumeEntry
 from agent.model.known import Unknown
-from agent.model.location import Location
-from agent.model.log_archive import Assignment, Chunk, ChunkHeader, CommittedEntries, ListedChunk, NotInLog, Shipping
-from agent.model.members import Damaged, DataInspection, LogEnd, MemberEntry
 from agent.model.observation import BucketVerdict, Me
-from agent.model.quarantine import QuarantinedCopy
-from agent.model.shared_settings import ServingMember
-from agent.model.snapshot import ListedSnapshot, Manifest, RestoreTestRecord, SnapshotName
-from agent.model.spot import SpotNotice
-from agent.model.targets import TargetGroup
-from agent.model.tls import Port, Refusal, TlsFileContents
-from agent.model.v2_data import V2Data
-from agent.model.work import Task, TaskState
+from agent.model.settings.shared_settings import ServingMember
 
 
 class Clock(Protocol):
@@ -552,7 +560,7 @@ class TargetGroups(Protocol):
 
 
 class TaskRunner(Protocol):
-    """Runs tasks in the background, one at a time (`agent.model.work`)."""
+    """Runs tasks in the background, one at a time (`agent.model.decision.tasks`)."""
 
     def state(self) -> TaskState:
         """Return the running or the last task of this process. After a restart of the agent, the state is Idle."""

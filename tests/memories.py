@@ -7,9 +7,9 @@ from dataclasses import fields, replace
 from datetime import UTC, datetime
 from typing import Any
 
-from agent.model import actions
-from agent.model.actions import Action, Outcome
-from agent.model.generation import FIRST_GENERATION, Report, ReportedData
+from agent.model.bucket.generation import FIRST_GENERATION, Report, ReportedData
+from agent.model.decision import actions
+from agent.model.decision.actions import Action, Outcome
 from agent.model.ids import InstanceId, MemberId, PeerUrl
 from agent.model.memory import Memory
 from agent.model.memory.attempts import Attempt, Attempts

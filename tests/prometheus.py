@@ -18,8 +18,8 @@ from urllib.parse import urlencode, urlsplit
 import pytest
 import yaml  # type: ignore[import-untyped]
 
+from agent.lab.aws.foundation import OPERATOR
 from agent.lab.client import Lab
-from agent.lab.foundation import OPERATOR
 from tests.lab.harness import wait_until
 
 ROOT = Path(__file__).resolve().parents[1]

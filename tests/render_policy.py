@@ -10,7 +10,7 @@ from dataclasses import replace
 from pathlib import Path
 
 from agent.aws.permissions import Scope, policy
-from agent.model.ebs import Owner
+from agent.model.aws.ebs import Owner
 
 MODULE = Path(__file__).parent.parent / "terraform-example" / "modules" / "etcd-cluster"
 TEMPLATE = MODULE / "iam-policy.json.tftpl"

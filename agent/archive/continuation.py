@@ -9,8 +9,8 @@ from itertools import islice
 
 from agent.archive.search import chunk_with
 from agent.interfaces import ChunkStore
-from agent.model.log_archive import ChunkHeader, Continuation
-from agent.model.snapshot import Manifest
+from agent.model.bucket.log_archive import ChunkHeader, Continuation
+from agent.model.bucket.snapshot import Manifest
 
 PAGE = 1000
 MOST_LISTED = 4 * PAGE

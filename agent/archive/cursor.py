@@ -6,9 +6,9 @@ from collections.abc import Iterator
 
 from agent.archive.search import chunk_with, needs_restore
 from agent.interfaces import ChunkStore
-from agent.model.archived import Archived
-from agent.model.log_archive import Chunk, ChunkHeader
-from agent.model.members import Damaged
+from agent.model.aws.archived_objects import Archived
+from agent.model.bucket.log_archive import Chunk, ChunkHeader
+from agent.model.etcd.members import Damaged
 
 ENTRY_OVERHEAD_BYTES = 200
 """The memory that etcd needs for an entry, apart from its content."""

@@ -16,12 +16,12 @@ from itertools import groupby
 
 from agent.archive.search import archive_end, chunk_with, series_ends, valid_manifests
 from agent.interfaces import ChunkStore
-from agent.model.archived import Archived
+from agent.model.aws.archived_objects import Archived
+from agent.model.bucket.log_archive import ChunkHeader
+from agent.model.bucket.retention import starts_of_replays
+from agent.model.bucket.snapshot import ListedSnapshot, Manifest, SnapshotName
 from agent.model.ids import GenerationNumber
-from agent.model.log_archive import ChunkHeader
 from agent.model.policy import Policy
-from agent.model.retention import starts_of_replays
-from agent.model.snapshot import ListedSnapshot, Manifest, SnapshotName
 
 MIN_AGE = timedelta(minutes=1)
 """Far above `shipper.TRUST_END_FOR`, so that no shipper takes the number of a deleted chunk for free."""

@@ -15,15 +15,15 @@ from typing import Generic, TypeVar
 from agent.archive.cursor import Cursor
 from agent.archive.search import archive_end, end_of_series_after, last_chunk, last_intact, series_ends, valid_manifests
 from agent.interfaces import ChunkStore, Database
-from agent.model.archived import restore_commands
-from agent.model.disk import DAMAGE
+from agent.model.aws.archived_objects import restore_commands
+from agent.model.bucket.log_archive import CLEARLY_AFTER, ArchiveEnd, AtRevision, AtTime, ChunkHeader, Point, UnreadEnd
+from agent.model.bucket.snapshot import IMPORTED_GENERATION, ListedSnapshot, Manifest, Replayed, SnapshotName
+from agent.model.etcd.members import LogEnd
 from agent.model.faults import TRANSIENT_REASONS, Refused, Unusable
+from agent.model.host.disk import DAMAGE
 from agent.model.ids import GenerationNumber
 from agent.model.known import UnknownReason
 from agent.model.limits import clipped
-from agent.model.log_archive import CLEARLY_AFTER, ArchiveEnd, AtRevision, AtTime, ChunkHeader, Point, UnreadEnd
-from agent.model.members import LogEnd
-from agent.model.snapshot import IMPORTED_GENERATION, ListedSnapshot, Manifest, Replayed, SnapshotName
 
 D = TypeVar("D", bound=Database)
 

@@ -6,13 +6,13 @@ from collections.abc import Callable, Iterable, Iterator
 from itertools import chain, islice
 
 from agent.interfaces import ChunkStore
-from agent.model.archived import Archived
+from agent.model.aws.archived_objects import Archived
+from agent.model.bucket.log_archive import ArchiveEnd, ChunkHeader
+from agent.model.bucket.snapshot import Manifest, SnapshotName
+from agent.model.etcd.members import Damaged
 from agent.model.faults import Refused, Unavailable
 from agent.model.ids import GenerationNumber
 from agent.model.known import UnknownReason
-from agent.model.log_archive import ArchiveEnd, ChunkHeader
-from agent.model.members import Damaged
-from agent.model.snapshot import Manifest, SnapshotName
 
 MAX_SKIPPED = 8
 """The most chunks that `archive_end` reads. It bounds a round if the whole archive is unreadable."""

@@ -26,11 +26,7 @@ from functools import partial
 from agent.archive.continuation import continuation
 from agent.archive.search import archive_end
 from agent.interfaces import ChunkStore, Clock, Etcd, RaftLog
-from agent.model.cluster import MemberStatus
-from agent.model.faults import Refused, Unavailable, try_read
-from agent.model.ids import InstanceId
-from agent.model.known import Unknown, UnknownReason, known_or
-from agent.model.log_archive import (
+from agent.model.bucket.log_archive import (
     Assignment,
     Chunk,
     ChunkHeader,
@@ -43,8 +39,12 @@ from agent.model.log_archive import (
     can_be_archived,
     check_every,
 )
-from agent.model.members import LogEnd
-from agent.model.versions import minor_of, version_needed
+from agent.model.etcd.cluster import MemberStatus
+from agent.model.etcd.members import LogEnd
+from agent.model.etcd.versions import minor_of, version_needed
+from agent.model.faults import Refused, Unavailable, try_read
+from agent.model.ids import InstanceId
+from agent.model.known import Unknown, UnknownReason, known_or
 
 log = logging.getLogger("agent.archive")
 

@@ -16,7 +16,7 @@ from collections.abc import Iterable, Mapping
 from enum import StrEnum
 from typing import Any
 
-from agent.model.archived import ARCHIVE_CLASSES
+from agent.model.aws.archived_objects import ARCHIVE_CLASSES
 
 
 class RuleEffect(StrEnum):

@@ -15,7 +15,7 @@ from agent.aws.ec2_instances import IDS_PER_CALL, tags_of
 from agent.aws.errors import ApiCall
 from agent.aws.pages import items
 from agent.aws.session import Aws
-from agent.model.ebs import (
+from agent.model.aws.ebs import (
     CREATED_FOR_TAG,
     NAME_TAG,
     RETIRED_TAG,
@@ -35,7 +35,7 @@ PAGE_SIZE = 500
 
 
 class Ebs:
-    """`agent.volumes.clients.Volumes` and `agent.interfaces.VolumeTags` on AWS."""
+    """`agent.cli.volumes.clients.Volumes` and `agent.interfaces.VolumeTags` on AWS."""
 
     def __init__(self, aws: Aws, owner: Owner, kms_key_id: str = "") -> None:
         self._aws = aws

@@ -22,12 +22,12 @@ from agent.aws.ec2_instances import GROUP_TAG, Filters, Instances, tags_of, weig
 from agent.aws.errors import ApiCall
 from agent.aws.pages import items
 from agent.aws.session import Aws
+from agent.model.aws.fleet import Fleet, FleetDescription, Group, Instance, Transition, why_uncounted
+from agent.model.aws.partial_listing import NoListing
 from agent.model.faults import Refused, Unavailable
-from agent.model.fleet import Fleet, FleetDescription, Group, Instance, Transition, why_uncounted
 from agent.model.hold import HOLD_TAG, from_tag
 from agent.model.ids import InstanceId
 from agent.model.known import Unknown, UnknownReason
-from agent.model.unlisted import NoListing
 
 INSTANCE_ID = re.compile(r"i-[0-9a-f]{8,17}")
 TERMINATION_ACTIVITY = re.compile(r"Terminating EC2 instance: (i-[0-9a-f]+)\b")

@@ -15,8 +15,8 @@ from typing import Any
 from agent.aws.errors import ApiCall, NoSuchInstances
 from agent.aws.pages import items
 from agent.aws.session import Aws
+from agent.model.aws.fleet import Instance, InstanceState
 from agent.model.faults import Unavailable
-from agent.model.fleet import Instance, InstanceState
 from agent.model.hold import HOLD_TAG, from_tag
 from agent.model.ids import InstanceId
 from agent.model.known import UnknownReason

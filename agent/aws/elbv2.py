@@ -13,10 +13,10 @@ from typing import Any
 
 from agent.aws.errors import ApiCall
 from agent.aws.session import Aws
+from agent.model.aws.targets import TargetGroup
 from agent.model.faults import Refused, Unavailable
 from agent.model.ids import InstanceId
 from agent.model.known import UnknownReason
-from agent.model.targets import TargetGroup
 
 
 class Elbv2:

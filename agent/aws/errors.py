@@ -25,7 +25,7 @@ from botocore.parsers import ResponseParserError
 from urllib3.exceptions import HTTPError
 
 from agent.aws.permissions import ACTIONS, PERMISSIONS, Feature, Permission, permission_for, permission_for_action
-from agent.model.ebs import DeviceTaken, OverQuota, TokenSpent, VolumeBusy
+from agent.model.aws.ebs import DeviceTaken, OverQuota, TokenSpent, VolumeBusy
 from agent.model.faults import ROLE_CANNOT_HELP, CallError, Refused, Unavailable
 from agent.model.ids import InstanceId
 from agent.model.known import UnknownReason

@@ -1,4 +1,4 @@
-"""Reads the AWS settings that `agent.model.hazards` evaluates. Changes nothing."""
+"""Reads the AWS settings that `agent.model.aws.hazards` evaluates. Changes nothing."""
 
 from __future__ import annotations
 
@@ -12,9 +12,9 @@ from agent.aws.ec2_instances import weight_of
 from agent.aws.errors import ApiCall, NotSupported
 from agent.aws.pages import items, listed
 from agent.aws.session import Aws
+from agent.model.aws.fleet import Group, why_uncounted
+from agent.model.aws.hazards import AwsSettings, GroupSettings, HealthyRange, Refresh, StatusCheck, own_tag
 from agent.model.faults import ROLE_CANNOT_HELP, Refused, Unavailable, try_read
-from agent.model.fleet import Group, why_uncounted
-from agent.model.hazards import AwsSettings, GroupSettings, HealthyRange, Refresh, StatusCheck, own_tag
 from agent.model.known import Unknown, UnknownReason
 
 T = TypeVar("T")

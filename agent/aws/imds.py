@@ -20,14 +20,14 @@ from typing import Any
 import urllib3
 
 from agent.model.addresses import Family, RequiredFamily, url_of
+from agent.model.aws.location import Location
+from agent.model.aws.spot import SpotAction, SpotNotice
 from agent.model.documents import YEARS, load
 from agent.model.faults import Refused, Unavailable
 from agent.model.ids import InstanceId, PeerUrl
 from agent.model.known import UnknownReason
 from agent.model.limits import IMDS_ANSWER, OverLimit
-from agent.model.location import Location
 from agent.model.observation import Me
-from agent.model.spot import SpotAction, SpotNotice
 from agent.system.http_request import fetch
 from agent.system.routes import IMDS_ENDPOINT, IMDS_MODE, Routes, routes
 

@@ -26,7 +26,7 @@ from dataclasses import dataclass
 from enum import StrEnum
 from typing import Any
 
-from agent.model.ebs import BUCKET_TAG, CLUSTER_TAG, CREATED_FOR_TAG, NAME_TAG, RETIRED_TAG, Owner
+from agent.model.aws.ebs import BUCKET_TAG, CLUSTER_TAG, CREATED_FOR_TAG, NAME_TAG, RETIRED_TAG, Owner
 
 ACTIONS = {
     "s3:ListObjectsV2": "s3:ListBucket",

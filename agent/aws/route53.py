@@ -12,7 +12,7 @@ from typing import Any
 
 from agent.aws.errors import ApiCall
 from agent.aws.session import Aws
-from agent.model.dns import RecordSet, RecordType
+from agent.model.aws.dns import RecordSet, RecordType
 from agent.model.faults import Refused, Unavailable
 from agent.model.known import UnknownReason
 

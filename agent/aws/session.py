@@ -40,7 +40,7 @@ from agent.aws.errors import AlreadyExists, ApiCall, NotFound, translate_error
 from agent.aws.retries import Retries, is_transient
 from agent.model.faults import CallError
 from agent.model.limits import DOCUMENT, Limit
-from agent.system import bounded
+from agent.system import bounded_reads
 
 OnCall = Callable[[str, str, str, float], None]
 """A callback for every request: service, operation, result (`ok`, `not-found`, `exists`, `UnknownReason`), seconds."""
@@ -274,7 +274,7 @@ def _record_start(request: Any, **_: object) -> None:
 def _with_body(answer: dict[str, Any], limit: Limit) -> dict[str, Any]:
     """Read the body up to one byte over the limit, so that the size check of the reader rejects an oversized one."""
     body = answer.get("Body")
-    return answer if body is None else {**answer, "Body": bounded.read_up_to(body, limit)}
+    return answer if body is None else {**answer, "Body": bounded_reads.read_up_to(body, limit)}
 
 
 def _result(found: CallError) -> str:

@@ -13,8 +13,8 @@ import struct
 import google_crc32c
 import zstandard
 
+from agent.model.bucket.log_archive import Chunk, ChunkHeader
 from agent.model.limits import CHUNK
-from agent.model.log_archive import Chunk, ChunkHeader
 
 MAGIC = 0x184D2A5E
 PREFIX = struct.Struct("<IIII")  # magic, the length of what follows in this frame, and the two checksums

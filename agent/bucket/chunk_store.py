@@ -15,13 +15,13 @@ from typing import TypeVar
 from agent.aws.errors import AlreadyExists, InArchive, OutOfRange
 from agent.aws.objects import Objects
 from agent.bucket import chunk_format, snapshot_archive
-from agent.model.archived import Archived
+from agent.model.aws.archived_objects import Archived
+from agent.model.bucket.log_archive import Chunk, ChunkHeader, ListedChunk
+from agent.model.etcd.members import Damaged
 from agent.model.faults import Refused
 from agent.model.ids import GenerationNumber
 from agent.model.known import UnknownReason
 from agent.model.limits import CHUNK
-from agent.model.log_archive import Chunk, ChunkHeader, ListedChunk
-from agent.model.members import Damaged
 
 T = TypeVar("T", Chunk, ChunkHeader)
 

@@ -23,17 +23,25 @@ from agent.bucket import snapshot_listing
 from agent.bucket.chunk_store import LOG
 from agent.bucket.snapshot_listing import RESTORE_TESTS_PREFIX, SNAPSHOTS
 from agent.bucket.volume_ledger import VolumeLedger
-from agent.model import handover, kept
+from agent.model.aws.location import Location
+from agent.model.bucket import handover, kept_volumes
+from agent.model.bucket.generation import (
+    FIRST_GENERATION,
+    Claim,
+    Exclusion,
+    FiledReport,
+    Formed,
+    GenerationRecord,
+    Report,
+)
+from agent.model.bucket.handover import Handover
+from agent.model.bucket.kept_volumes import Ledger, VolumeEntry
+from agent.model.bucket.snapshot import ListedSnapshot, Manifest, RestoreTestRecord, SnapshotName
 from agent.model.faults import Refused, Unavailable
-from agent.model.generation import FIRST_GENERATION, Claim, Exclusion, FiledReport, Formed, GenerationRecord, Report
-from agent.model.handover import Handover
 from agent.model.hold import Hold, released
 from agent.model.ids import GenerationNumber, InstanceId
-from agent.model.kept import Ledger, VolumeEntry
 from agent.model.known import Unknown, UnknownReason
-from agent.model.location import Location
 from agent.model.observation import BucketSound, BucketUnsound, BucketVerdict
-from agent.model.snapshot import ListedSnapshot, Manifest, RestoreTestRecord, SnapshotName
 
 log = logging.getLogger("agent.world.bucket")
 
@@ -43,7 +51,7 @@ T = TypeVar("T")
 RECORD = re.compile(r"(\d{6,})\.json")
 HOLD = "hold.json"
 HANDOVER = "generations/handover/"
-GUARDS = (f"/{kept.GUARD}", f"/{handover.GUARD}")
+GUARDS = (f"/{kept_volumes.GUARD}", f"/{handover.GUARD}")
 
 
 def numbered(generation: GenerationNumber) -> str:
@@ -273,7 +281,7 @@ class S3Bucket:
 
     def write_volume_entry(self, entry: VolumeEntry) -> bool:
         if not entry.retired:
-            self._objects.put_once(_excluded(entry.generation) + kept.GUARD, kept.GUARD_TEXT, str)
+            self._objects.put_once(_excluded(entry.generation) + kept_volumes.GUARD, kept_volumes.GUARD_TEXT, str)
         return self._ledger.append(entry)
 
     # ---- handovers ---------------------------------------------------------------------------------------------------

@@ -11,7 +11,7 @@ from concurrent.futures import ThreadPoolExecutor
 from datetime import timedelta
 
 from agent.aws.objects import Objects, StoredObject
-from agent.model.archived import ARCHIVE_CLASSES, TIERED, Archived
+from agent.model.aws.archived_objects import ARCHIVE_CLASSES, TIERED, Archived
 from agent.model.faults import CallError
 
 TIERED_AFTER = timedelta(days=90)

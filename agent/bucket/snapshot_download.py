@@ -26,7 +26,7 @@ from agent.bucket.snapshot_stream import OnBytes, Uploaded
 from agent.etcd.files.snapshot_digest import SECTOR, TRAILER_BYTES, SnapshotDigest
 from agent.model.faults import Refused, Unavailable, Unusable
 from agent.model.known import UnknownReason
-from agent.system import durable
+from agent.system import durable_files
 
 PIECE_BYTES = 1 << 20
 ZSTD, GZIP = b"\x28\xb5\x2f\xfd", b"\x1f\x8b"
@@ -118,7 +118,7 @@ def atomic_file(path: Path) -> Iterator[IO[bytes]]:
     partial = path.with_name(f"{path.name}.partial")
     flags = os.O_WRONLY | os.O_CREAT | os.O_TRUNC | os.O_CLOEXEC | os.O_NOFOLLOW
     try:
-        with durable.refusing(f"writing {path}"):
+        with durable_files.refusing(f"writing {path}"):
             with os.fdopen(os.open(partial, flags, 0o600), "wb", buffering=0) as file:
                 yield file
             partial.rename(path)
@@ -135,6 +135,6 @@ def write_all(file: IO[bytes], pieces: Iterator[bytes]) -> None:
         for piece in pieces:
             if writing is not None:
                 writing.result()
-            writing = pool.submit(durable.write_fully, file, piece)
+            writing = pool.submit(durable_files.write_fully, file, piece)
         if writing is not None:
             writing.result()

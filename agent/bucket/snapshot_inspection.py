@@ -9,16 +9,16 @@ from pathlib import Path
 
 from agent.etcd.files import bolt
 from agent.etcd.files.damage import Damage
+from agent.model.bucket.snapshot import BackupInspection
 from agent.model.faults import Refused
 from agent.model.known import Unknown, UnknownReason
-from agent.model.snapshot import BackupInspection
-from agent.system import durable
+from agent.system import durable_files
 
 
 def inspect_file(what: str, known: BackupInspection, fetch: Callable[[Path], None]) -> BackupInspection:
     """Add the facts that need the whole file. They stay unknown if the local disk fails; S3's errors are raised."""
     try:
-        with durable.refusing("using TMPDIR"), tempfile.TemporaryDirectory(prefix="etcd-asg-agent-") as folder:
+        with durable_files.refusing("using TMPDIR"), tempfile.TemporaryDirectory(prefix="etcd-asg-agent-") as folder:
             file = Path(folder) / "snapshot.db"
             fetch(file)
             return bolt.backup_inspection(file)

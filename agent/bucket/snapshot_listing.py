@@ -1,6 +1,6 @@
 """Lists the bucket's snapshots, and reads and writes their manifests, markers and restore test records.
 
-- A key that does not exactly match the naming scheme (`agent.model.snapshot`) is ignored and never deleted.
+- A key that does not exactly match the naming scheme (`agent.model.bucket.snapshot`) is ignored and never deleted.
 - Incomplete snapshots are listed too. `ListedSnapshot.sound` says whether a snapshot counts.
 - IAM: s3:ListBucket, s3:GetObject, s3:PutObject, and s3:DeleteObject below `snapshots/`.
 """
@@ -14,12 +14,8 @@ from dataclasses import replace
 from agent.aws.errors import AlreadyExists
 from agent.aws.objects import Objects, StoredObject
 from agent.bucket.snapshot_archive import archived
-from agent.model.archived import Archived
-from agent.model.documents import Document, dump
-from agent.model.faults import Unavailable
-from agent.model.known import UnknownReason
-from agent.model.limits import clipped
-from agent.model.snapshot import (
+from agent.model.aws.archived_objects import Archived
+from agent.model.bucket.snapshot import (
     BAD,
     DATA,
     MANIFEST,
@@ -30,6 +26,10 @@ from agent.model.snapshot import (
     RestoreTestRecord,
     SnapshotName,
 )
+from agent.model.documents import Document, dump
+from agent.model.faults import Unavailable
+from agent.model.known import UnknownReason
+from agent.model.limits import clipped
 
 SNAPSHOTS = "snapshots/"
 RESTORE_TESTS_PREFIX = "drills/"

@@ -39,9 +39,9 @@ from agent.bucket.snapshot_inspection import inspect_file
 from agent.bucket.snapshot_listing import SNAPSHOTS
 from agent.bucket.snapshot_stream import CompressedSnapshot, OnBytes, Uploaded, check
 from agent.etcd.files.snapshot_digest import SnapshotDigest
+from agent.model.bucket.snapshot import BackupInspection, ListedSnapshot, Manifest, SnapshotName
 from agent.model.faults import CallError, Refused, Unavailable, Unusable
 from agent.model.known import UnknownReason
-from agent.model.snapshot import BackupInspection, ListedSnapshot, Manifest, SnapshotName
 from agent.system import heap
 
 MIB = 1 << 20

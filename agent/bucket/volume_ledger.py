@@ -1,4 +1,4 @@
-"""Reads and appends to the ledgers of kept volumes (`agent.model.kept`)."""
+"""Reads and appends to the ledgers of kept volumes (`agent.model.bucket.kept_volumes`)."""
 
 from __future__ import annotations
 
@@ -7,9 +7,9 @@ from concurrent.futures import ThreadPoolExecutor
 from dataclasses import replace
 
 from agent.aws.objects import PARALLEL_READS, Objects, StoredObject
+from agent.model.bucket.kept_volumes import Ledger, VolumeEntry
 from agent.model.faults import Unavailable
 from agent.model.ids import VOLUME_ID
-from agent.model.kept import Ledger, VolumeEntry
 from agent.model.known import UnknownReason
 
 VOLUMES = "generations/volumes/"

@@ -1,1 +1,1 @@
-"""The command line: one module for each command. `main` parses the arguments and turns errors into exit codes."""
+"""The command line: a module or folder for each command. `main` parses the arguments and sets the exit code."""

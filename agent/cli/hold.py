@@ -12,11 +12,11 @@ from collections.abc import Callable
 from datetime import datetime, timedelta
 from typing import TYPE_CHECKING, Protocol
 
-from agent.cli.config import add_settings_arguments, load_settings
-from agent.cli.whoami import whoami
+from agent.cli.shared.settings_arguments import add_settings_arguments, load_settings
+from agent.cli.shared.whoami import whoami
 from agent.model.hold import HOLD_TAG, Hold
 from agent.system.terminal import one_line
-from agent.telemetry.plain import plain
+from agent.telemetry.json_values import plain
 
 if TYPE_CHECKING:
     from agent.interfaces import Clock
@@ -59,8 +59,8 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
 
 
 def _hold(args: argparse.Namespace) -> int:
-    from agent.daemon.wiring import bucket_only
     from agent.system.clock import SystemClock
+    from agent.wiring.clients import bucket_only
 
     return hold_with(args, lambda: bucket_only(load_settings(args)).bucket, args.who or whoami(), SystemClock())
 

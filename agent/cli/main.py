@@ -18,7 +18,8 @@ from importlib import import_module
 from types import ModuleType
 
 from agent import __version__
-from agent.cli.suggesting import SuggestingParser
+from agent.cli.shared.exit_codes import EXIT_FAILED, EXIT_INTERRUPTED
+from agent.cli.shared.suggestions import SuggestingParser
 from agent.model.faults import CallError
 from agent.settings.problems import SettingsError
 from agent.system.terminal import escaping, one_line
@@ -33,34 +34,44 @@ To try it without an AWS account, run `etcd-asg-agent lab demo`: a real cluster 
 COMMANDS = (
     ("run", "run the agent, which manages this instance's etcd member", "agent.cli.run"),
     ("plan", "show what the agent would do now and why, without doing it", "agent.cli.plan"),
-    ("status", "show whether the cluster is healthy, what is wrong, and what to do", "agent.cli.status"),
+    ("status", "show whether the cluster is healthy, what is wrong, and what to do", "agent.cli.status.command"),
     ("members", "list the members with their instances and raft progress", "agent.cli.members"),
     ("runbook", "print what an alert or a message means, and what to do", "agent.cli.runbook"),
-    ("history", "show what changed: generations, members, leader, snapshots and restore tests", "agent.cli.history"),
-    ("switchover", "transfer etcd's leadership to another voter", "agent.cli.switchover"),
-    ("snapshot", "take, list, verify, prune or test snapshots, or read their keys", "agent.cli.snapshot"),
-    ("space", "show which prefixes fill the database, and when its quota is reached", "agent.cli.space"),
-    ("give-back", "write deleted keys, or a Kubernetes namespace, back to the running cluster", "agent.cli.give_back"),
-    ("recover", "recover manually: exclude lost instances, or start the next generation", "agent.cli.recover"),
-    ("adopt", "move a running cluster into this group, without downtime", "agent.cli.adopt"),
-    ("release", "move the cluster to members without an agent, without downtime", "agent.cli.release"),
+    (
+        "history",
+        "show what changed: generations, members, leader, snapshots and restore tests",
+        "agent.cli.history.command",
+    ),
+    ("switchover", "transfer etcd's leadership to another voter", "agent.cli.switchover.command"),
+    ("snapshot", "take, list, verify, prune or test snapshots, or read their keys", "agent.cli.snapshot.command"),
+    ("space", "show which prefixes fill the database, and when its quota is reached", "agent.cli.space.command"),
+    (
+        "give-back",
+        "write deleted keys, or a Kubernetes namespace, back to the running cluster",
+        "agent.cli.give_back.command",
+    ),
+    ("recover", "recover manually: exclude lost instances, or start the next generation", "agent.cli.recover.command"),
+    ("adopt", "move a running cluster into this group, without downtime", "agent.cli.adopt.command"),
+    ("release", "move the cluster to members without an agent, without downtime", "agent.cli.adopt.release"),
     ("hold", "pause or resume changes to the cluster; etcd and snapshots continue", "agent.cli.hold"),
     ("quarantine", "list or delete quarantined data directories", "agent.cli.quarantine"),
-    ("volumes", "list or delete the data volumes that outlive their instances", "agent.cli.volumes"),
-    ("upgrade", "plan an etcd upgrade, or downgrade by one minor version", "agent.cli.upgrade"),
+    ("volumes", "list or delete the data volumes that outlive their instances", "agent.cli.volumes.command"),
+    ("upgrade", "plan an etcd upgrade, or downgrade by one minor version", "agent.cli.upgrade.command"),
     ("config", "check or show the settings, or print an example file", "agent.cli.config"),
-    ("iam-policy", "print the IAM policy that the instance role needs", "agent.cli.iam"),
-    ("doctor", "check this machine for problems that would affect the agent", "agent.cli.doctor"),
-    ("tls", "show or rotate the certificate authority, or issue client certificates", "agent.cli.tls"),
-    ("auth", "show etcd's authentication, or switch it on or off", "agent.cli.auth"),
-    ("new-volume", "check whether EC2 created a volume for this launch of the instance", "agent.cli.volume"),
-    ("lab", "run a whole cluster on this computer, on an emulated AWS", "agent.lab.cli"),
+    ("iam-policy", "print the IAM policy that the instance role needs", "agent.cli.iam_policy"),
+    ("doctor", "check this machine for problems that would affect the agent", "agent.cli.doctor.command"),
+    ("tls", "show or rotate the certificate authority, or issue client certificates", "agent.cli.tls.command"),
+    ("auth", "show etcd's authentication, or switch it on or off", "agent.cli.auth.command"),
+    (
+        "new-volume",
+        "check whether EC2 created a volume for this launch of the instance",
+        "agent.cli.volumes.new_volume",
+    ),
+    ("lab", "run a whole cluster on this computer, on an emulated AWS", "agent.lab.commands.main"),
     ("completion", "print a completion script for bash or zsh", "agent.cli.completion"),
 )
 """The name, one-line help and module of each command, in the order of `--help`."""
 
-EXIT_FAILED = 1
-EXIT_INTERRUPTED = 130
 
 NO_ROOM = (errno.ENOSPC, errno.EDQUOT, errno.EFBIG)
 """Errors of standard output. Those of other files are translated where they occur."""
@@ -78,7 +89,7 @@ def _dispatch(argv: Sequence[str]) -> int:
         code: int = args.command(args)
         sys.stdout.flush()
     except SettingsError as error:
-        from agent.cli.config import print_problems
+        from agent.cli.shared.settings_arguments import print_problems
 
         return print_problems(error, as_json=getattr(args, "json", False))
     except CallError as trouble:

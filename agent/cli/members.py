@@ -9,21 +9,21 @@ from dataclasses import replace
 from typing import Any
 from urllib.parse import urlsplit
 
-from agent.cli.config import add_settings_arguments, load_settings
 from agent.cli.plan import plan_round
-from agent.daemon.wiring import Wired, wire
-from agent.decide.handover.members import current_handover
+from agent.cli.shared.settings_arguments import add_settings_arguments, load_settings
 from agent.decide.last_known_members import last_known_members
-from agent.model.cluster import Member, Membership, MemberStatus
-from agent.model.disk import Data, Disk
+from agent.decide.shared.unmanaged import current_handover
+from agent.model.bucket.handover import Handover, is_unmanaged
+from agent.model.etcd.cluster import Member, Membership, MemberStatus
+from agent.model.etcd.members import MemberEntry
 from agent.model.faults import Unavailable, try_read
-from agent.model.handover import Handover, is_unmanaged
+from agent.model.host.disk import Data, Disk
 from agent.model.ids import ClientUrl, ClusterId, MemberId
 from agent.model.known import NOT_ASKED, Unknown
-from agent.model.members import MemberEntry
 from agent.model.observation import Observation
 from agent.system.layout import table
 from agent.system.terminal import one_line
+from agent.wiring.clients import Wired, wire
 
 DESCRIPTION = """Reads the member list through a quorum and asks each member for its status. A member that does not
 answer is shown as silent, which does not mean that it is dead. Without a quorum, it shows the last known list with its

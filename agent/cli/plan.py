@@ -9,25 +9,24 @@ from dataclasses import replace
 from datetime import datetime, timedelta
 from typing import Any
 
-from agent.cli.config import add_settings_arguments, load_settings
-from agent.daemon.wiring import Wired, wire
+from agent.cli.shared.settings_arguments import add_settings_arguments, load_settings
 from agent.decide import decide
-from agent.decide.holding import current_hold
+from agent.decide.hold import current_hold
 from agent.loop.facts import Reads
 from agent.loop.rounds import plan
-from agent.model import plain_names
-from agent.model.actions import Action, AlertOperator
-from agent.model.generation import GenerationRecord
+from agent.model.bucket.generation import GenerationRecord
+from agent.model.decision import plain_names
+from agent.model.decision.actions import Action, AlertOperator
+from agent.model.decision.names import external_name
 from agent.model.hold import Hold
 from agent.model.known import NOT_ASKED, Unknown
 from agent.model.memory import Memory, remember
 from agent.model.memory.polling import PollingMemory
-from agent.model.names import external_name
 from agent.model.observation import Observation
 from agent.model.policy import Policy
 from agent.model.round import Round
 from agent.safety.checks import failed_checks, rejected
-from agent.summary.combining import summarise
+from agent.summary.assembly import summarise
 from agent.summary.document import reasons, unknown_facts
 from agent.summary.evidence import Evidence
 from agent.summary.rounds import Roster, facts_of, view_of
@@ -35,9 +34,10 @@ from agent.summary.values import AgentState, Volumes
 from agent.summary.views import AgentAnswer
 from agent.summary.wording import volume_lines
 from agent.system.layout import labelled
-from agent.telemetry import describe
-from agent.telemetry.plain import plain
+from agent.telemetry import descriptions
+from agent.telemetry.json_values import plain
 from agent.telemetry.recovery import judge, report_line, verdict
+from agent.wiring.clients import Wired, wire
 
 A_DAY = timedelta(days=1)
 
@@ -60,7 +60,7 @@ def show_plan(args: argparse.Namespace) -> int:
     wired = wire(load_settings(args))
     planned = plan_round(wired)
     if args.json:
-        status = describe.round_status(planned, judge(planned, wired.policy))
+        status = descriptions.round_status(planned, judge(planned, wired.policy))
         volumes = kept_volumes(planned, wired.policy)
         print(json.dumps(status if volumes is None else {**status, "volumes": plain(volumes)}, indent=2))
         return 0
@@ -84,7 +84,7 @@ def plan_lines(planned: Round, policy: Policy, *, verbose: bool) -> Iterator[str
     yield from labelled("HELD", [str(hold)] if isinstance(hold, Hold) else [])
     volumes = kept_volumes(planned, policy)
     yield from labelled("volumes", [] if volumes is None else [each.text for each in volume_lines(volumes, o.wall)])
-    evidence = describe.evidence(o)
+    evidence = descriptions.evidence(o)
     yield from labelled("unknown", unknown_facts(evidence, recovery))
     if not verbose:
         yield from labelled("evidence", ["add -v to see every fact that was read"])
@@ -109,7 +109,7 @@ def kept_volumes(planned: Round, policy: Policy) -> Volumes | None:
 
 
 def _what_to_do(action: Action) -> Iterator[str]:
-    entry = describe.runbook(action)
+    entry = descriptions.runbook(action)
     yield from labelled("what to do", [action.hint] if isinstance(action, AlertOperator) else [])
     yield from labelled("runbook", [] if entry is None else [entry])
 

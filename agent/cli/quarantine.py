@@ -8,12 +8,12 @@ import shutil
 from collections.abc import Sequence
 from pathlib import Path
 
-from agent.cli.config import add_settings_arguments, load_settings
-from agent.cli.operator_input import has_typed
+from agent.cli.shared.operator_input import has_typed
+from agent.cli.shared.settings_arguments import add_settings_arguments, load_settings
 from agent.host import quarantine
 from agent.host.quarantine import Entry
 from agent.model.faults import Refused
-from agent.system import durable
+from agent.system import durable_files
 from agent.system.terminal import one_line
 
 DESCRIPTION = """The agent moves data that must not serve again to quarantine/ below etcd.data_root. The name of each
@@ -39,7 +39,7 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
 def _list(args: argparse.Namespace) -> int:
     root = load_settings(args).etcd.data_root
     found = quarantine.entries(root)
-    with durable.refusing(f"measuring the disk of {root}"):
+    with durable_files.refusing(f"measuring the disk of {root}"):
         size, _, free = shutil.disk_usage(root)
     if args.json:
         print(json.dumps({"entries": _as_json(found), "disk_size_bytes": size, "disk_free_bytes": free}, indent=2))
@@ -57,7 +57,7 @@ def _delete(args: argparse.Namespace) -> int:
     if not args.yes and not _confirmed(selected):
         raise Refused("nothing was deleted: type `delete` on a terminal, or pass --yes")
     for each in selected:
-        with durable.refusing(f"deleting {each.path}"):
+        with durable_files.refusing(f"deleting {each.path}"):
             if not each.path.is_symlink() and each.path.is_dir():
                 shutil.rmtree(each.path)
             else:

@@ -6,7 +6,7 @@ import logging
 import os
 from typing import NoReturn
 
-from agent.cli.config import add_settings_arguments, load_settings
+from agent.cli.shared.settings_arguments import add_settings_arguments, load_settings
 from agent.model.faults import CallError
 from agent.settings.problems import SettingsError
 

@@ -17,7 +17,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING
 from urllib.parse import unquote
 
-from agent.cli.suggesting import did_you_mean
+from agent.cli.shared.suggestions import did_you_mean
 from agent.model.faults import Refused
 from agent.system.terminal import one_line
 from agent.telemetry.runbook_source import RUNBOOK, files, parse, words

@@ -6,7 +6,7 @@ import threading
 from collections.abc import Callable
 
 from agent.model.containment import OnException, Where, attempt
-from agent.model.v2_data import FilesCheck
+from agent.model.etcd.v2_data import FilesCheck
 
 VALID_SECONDS = 10.0
 """How long a result is served. It bounds the work that requests can cause."""

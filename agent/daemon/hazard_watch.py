@@ -12,9 +12,9 @@ from dataclasses import dataclass
 from datetime import timedelta
 
 from agent.interfaces import Clock
+from agent.model.aws.fleet import Group
+from agent.model.aws.hazards import AwsSettings
 from agent.model.faults import Refused, Unavailable
-from agent.model.fleet import Group
-from agent.model.hazards import AwsSettings
 from agent.model.known import Unknown, UnknownReason
 
 log = logging.getLogger("agent.lookout")

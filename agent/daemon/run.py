@@ -22,41 +22,40 @@ from agent import __version__
 from agent.aws.imds import NoAddress
 from agent.aws.retries import RETRY_WITHIN
 from agent.daemon import disk_watch
-from agent.daemon.credentials import agent_auth
 from agent.daemon.files_check import FilesChecker
 from agent.daemon.hazard_watch import HazardWatch
 from agent.daemon.readiness_watch import ReadinessWatch
 from agent.daemon.shipping import shipping
 from agent.daemon.summariser import Summariser
 from agent.daemon.summary_watch import SummaryWatch
-from agent.daemon.wiring import Wired, running_etcd_address, server_tls_files, wire, witnesses
+from agent.daemon.witnesses import witnesses
 from agent.decide import RULES
-from agent.decide.holding import HOLD
+from agent.decide.hold import HOLD
 from agent.etcd.health import own_readiness
 from agent.host import history_file, version_note
 from agent.host.client import check_files
-from agent.loop.contained import for_reading
+from agent.loop.containment import for_reading
 from agent.loop.rounds import TooManyFailedRounds
 from agent.loop.rounds import run as loop
-from agent.model.cluster import MemberStatus
 from agent.model.containment import Where, attempt
+from agent.model.decision.reasons import Blocker
+from agent.model.etcd.cluster import MemberStatus
+from agent.model.etcd.v2_data import FilesCheck
 from agent.model.faults import CallError, Refused, Unavailable
 from agent.model.known import known_or
 from agent.model.memory import Memory
 from agent.model.memory.bucket import BucketMemory
 from agent.model.observation import BucketUnsound, BucketVerdict
-from agent.model.reasons import Blocker
 from agent.model.round import Round
-from agent.model.v2_data import FilesCheck
 from agent.settings.policy import policy
 from agent.settings.schema import Settings, Timing
 from agent.summary.values import AgentState
 from agent.system import heap, signals
 from agent.system.clock import SystemClock
-from agent.system.notify import Notifier
 from agent.system.routes import bind_address, routes
+from agent.system.sd_notify import Notifier
 from agent.telemetry.decisions import LONG_GAP
-from agent.telemetry.describe import status_line
+from agent.telemetry.descriptions import status_line
 from agent.telemetry.exceptions import ENTRY, RepeatFilter, log_exception
 from agent.telemetry.log import facts, set_up
 from agent.telemetry.metrics import Metrics
@@ -64,6 +63,9 @@ from agent.telemetry.outages import outage_kind
 from agent.telemetry.repeats import Repeats
 from agent.telemetry.reporter import Reporter
 from agent.telemetry.status import CannotListen, Pulse, ServerFiles, Sources, StatusServer, Verdict
+from agent.wiring.clients import Wired, running_etcd_address, wire
+from agent.wiring.credentials import agent_auth
+from agent.wiring.tls_files import server_tls_files
 
 log = logging.getLogger("agent.daemon")
 

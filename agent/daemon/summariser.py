@@ -23,22 +23,22 @@ from agent.host import history_file
 from agent.interfaces import Bucket, Cloud, Etcd
 from agent.loop.facts import Reads
 from agent.loop.other_members import Statuses
-from agent.model.actions import FileReport, HeartbeatHook
+from agent.model.bucket.generation import GenerationRecord
 from agent.model.change import Change
-from agent.model.cluster import MemberStatus
 from agent.model.containment import OnException, Where, attempt, reraise
+from agent.model.decision.actions import FileReport, HeartbeatHook
+from agent.model.etcd.cluster import MemberStatus
 from agent.model.faults import try_read
-from agent.model.generation import GenerationRecord
 from agent.model.ids import InstanceId
 from agent.model.known import Unknown
 from agent.model.policy import Policy
 from agent.model.round import Round
 from agent.summary import changes, rounds
-from agent.summary.combining import summarise
+from agent.summary.assembly import summarise
 from agent.summary.evidence import Evidence, Target, targets
 from agent.summary.failures import Failures
+from agent.summary.foreign_advice import with_known_commands
 from agent.summary.handover import open_handover
-from agent.summary.heard import with_known_commands
 from agent.summary.members import lacks_voters
 from agent.summary.problems import SAMPLE_EVERY, is_nearly_full
 from agent.summary.rounds import Roster

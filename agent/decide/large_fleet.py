@@ -9,7 +9,7 @@ from __future__ import annotations
 
 from datetime import timedelta
 
-from agent.model.disk import Data, Disk, Stage
+from agent.model.host.disk import Data, Disk, Stage
 from agent.model.known import Unknown, UnknownReason
 from agent.model.memory import Memory
 from agent.model.observation import Observation

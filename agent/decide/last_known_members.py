@@ -5,14 +5,14 @@ from __future__ import annotations
 from collections.abc import Iterator
 from dataclasses import dataclass, replace
 
-from agent.model.cluster import MemberStatus
-from agent.model.generation import Formed, GenerationRecord
+from agent.model.bucket.generation import Formed, GenerationRecord
+from agent.model.bucket.member_instance import instance_of
+from agent.model.bucket.snapshot import Manifest
+from agent.model.etcd.cluster import MemberStatus
+from agent.model.etcd.members import DataInspection, MemberEntry
 from agent.model.ids import ClusterId
 from agent.model.known import Unknown, known_or
-from agent.model.member_instance import instance_of
-from agent.model.members import DataInspection, MemberEntry
 from agent.model.observation import Observation
-from agent.model.snapshot import Manifest
 
 
 @dataclass(frozen=True, slots=True)

@@ -4,12 +4,12 @@ from __future__ import annotations
 
 from agent.decide.alerts.contradictions import INVALID_RECORD_ADVICE, alert_if_invalid
 from agent.decide.situation import Situation, do
-from agent.model.actions import Decision, NoAction, Wait
-from agent.model.cluster import Member, Membership, quorum_of
-from agent.model.disk import EtcdRunning
+from agent.model.bucket.member_instance import instance_of
+from agent.model.decision.actions import Decision, NoAction, Wait
+from agent.model.decision.reasons import Blocker
+from agent.model.etcd.cluster import Member, Membership, quorum_of
+from agent.model.host.disk import EtcdRunning
 from agent.model.known import Unknown
-from agent.model.member_instance import instance_of
-from agent.model.reasons import Blocker
 
 
 def keep_invalid_record_alert(s: Situation) -> Decision | None:

@@ -14,12 +14,12 @@ from datetime import datetime, timedelta
 from agent.decide.alerts.location import foreign_agents
 from agent.decide.clients.dns import unchecked_for
 from agent.decide.large_fleet import is_far_back_in_queue, min_fleet_interval
-from agent.decide.lifecycle.draining import LEAVE_NOW_BELOW
+from agent.decide.lifecycle.drain import LEAVE_NOW_BELOW
 from agent.decide.lifecycle.scale_in_protection import may_be_protected
-from agent.decide.membership.promoting import has_no_room, voters_wanted
-from agent.decide.records.missing import lacks_own_generation
-from agent.decide.recovery.recovering import STAY_DOWN
-from agent.decide.standing_in import has_unresponsive_member
+from agent.decide.membership.promotion import has_no_room, voters_wanted
+from agent.decide.records.missing_generation import lacks_own_generation
+from agent.decide.recovery.next_generation import STAY_DOWN
+from agent.decide.shared.failover import has_unresponsive_member
 from agent.decide.upgrade.rules import changes_version
 from agent.decide.upkeep.snapshots import (
     archive_needs_snapshot,
@@ -32,19 +32,19 @@ from agent.decide.upkeep.snapshots import (
     restore_test_pauses,
     snapshot_turn,
 )
-from agent.decide.volumes.expiring import may_expire_copies
-from agent.model.certificates import IssuedCertificates
-from agent.model.cluster import Member, Membership, MemberStatus, quorum_of
-from agent.model.disk import Data, Disk, EtcdRunning, EtcdStopped, Stage
-from agent.model.handover import applying_to
+from agent.decide.volumes.copy_expiry import may_expire_copies
+from agent.model.bucket.handover import applying_to
+from agent.model.bucket.log_archive import ShippingState, check_every
+from agent.model.decision.tasks import TaskEnded, TaskRunning, blocking_task
+from agent.model.etcd.cluster import Member, Membership, MemberStatus, quorum_of
+from agent.model.host.certificates import IssuedCertificates
+from agent.model.host.disk import Data, Disk, EtcdRunning, EtcdStopped, Stage
 from agent.model.known import Unknown
-from agent.model.log_archive import ShippingState, check_every
 from agent.model.memory import Memory
 from agent.model.memory.ec2 import LONGEST_EC2_GAP
 from agent.model.memory.local_etcd import CRASH_LOOP_EXITS
 from agent.model.observation import Observation, is_settled
 from agent.model.policy import Policy
-from agent.model.work import TaskEnded, TaskRunning, blocking_task
 
 EVERY_ROUND = timedelta(0)
 

@@ -9,11 +9,8 @@ from __future__ import annotations
 from dataclasses import dataclass
 from datetime import timedelta
 
-from agent.decide.handover.members import current_handover
-from agent.model.actions import Action, Decision, Wait
-from agent.model.cluster import Member, Membership
-from agent.model.disk import Data, Disk, EtcdProcess, EtcdRunning, Identity
-from agent.model.fleet import (
+from agent.decide.shared.unmanaged import current_handover
+from agent.model.aws.fleet import (
     SHUTTING_DOWN_OR_TERMINATED,
     TERMINATED_LISTED_FOR,
     UNKNOWN_FOR,
@@ -21,19 +18,22 @@ from agent.model.fleet import (
     FleetDescription,
     InstanceState,
 )
-from agent.model.generation import GenerationRecord
-from agent.model.handover import Handover, may_have_unmanaged_members
+from agent.model.aws.partial_listing import described
+from agent.model.aws.spot import LONGEST_NOTICE, SpotNotice
+from agent.model.bucket.generation import GenerationRecord
+from agent.model.bucket.handover import Handover, may_have_unmanaged_members
+from agent.model.bucket.kept_volumes import VolumeEntry
+from agent.model.bucket.member_instance import instance_of
+from agent.model.decision.actions import Action, Decision, Wait
+from agent.model.decision.reasons import Blocker
+from agent.model.decision.tasks import Task, TaskEnded, blocking_task
+from agent.model.etcd.cluster import Member, Membership
+from agent.model.host.disk import Data, Disk, EtcdProcess, EtcdRunning, Identity
 from agent.model.ids import InstanceId
-from agent.model.kept import VolumeEntry
 from agent.model.known import Unknown, known_or
-from agent.model.member_instance import instance_of
 from agent.model.memory import Memory
 from agent.model.observation import Me, Observation
 from agent.model.policy import Policy
-from agent.model.reasons import Blocker
-from agent.model.spot import LONGEST_NOTICE, SpotNotice
-from agent.model.unlisted import described
-from agent.model.work import Task, TaskEnded, blocking_task
 
 RETRY = timedelta(seconds=2)
 RETRY_AT_MOST = timedelta(minutes=1)

@@ -8,36 +8,37 @@ from dataclasses import dataclass, replace
 from agent.decide import no_action
 from agent.decide.alerts import combinations, contradictions, copied_disk, location, settings
 from agent.decide.clients import dns, target_groups
-from agent.decide.forming import first_generation, first_start
-from agent.decide.handover.joining import stay_out
-from agent.decide.holding import first_allowed, may_start_unread, reason_to_pause
-from agent.decide.lifecycle import draining, hung, root_replacement, scale_in_protection, terminating
+from agent.decide.formation import first_generation, first_start
+from agent.decide.hold import first_allowed, may_start_unread, reason_to_pause
+from agent.decide.lifecycle import drain, hung_instances, root_replacement, scale_in_protection, termination
 from agent.decide.lifecycle.state import only_reboots
 from agent.decide.membership import (
     crash_loop,
     failed_disk,
     failed_join,
     fencing,
-    joining,
-    promoting,
-    removing,
-    restarting,
-    settling,
+    join,
+    promotion,
+    removal,
+    restart,
+    running_member,
     sick_disks,
 )
-from agent.decide.records.restarting import restart_without_record
-from agent.decide.recovery import recovering, replaying, reporting, stopping
+from agent.decide.membership.handover import stay_out
+from agent.decide.records.restart import restart_without_record
+from agent.decide.recovery import next_generation, replay, reports, write_stop
 from agent.decide.situation import Situation, wait
 from agent.decide.upgrade import rules as upgrade
 from agent.decide.upkeep import certificates, maintenance, snapshots
-from agent.decide.volumes import expiring, handing_over, making_way, retiring, taking_over
-from agent.model.actions import Decision
+from agent.decide.volumes import copy_expiry, empty_volume, retirement, takeover
+from agent.decide.volumes import termination as handing_over
+from agent.model.decision.actions import Decision
+from agent.model.decision.reasons import Blocker
 from agent.model.known import Unknown
 from agent.model.memory import Memory
 from agent.model.memory.recovery import AWAIT_COPY_RULE, RECOVER_RULE
 from agent.model.observation import Observation
 from agent.model.policy import Policy
-from agent.model.reasons import Blocker
 
 RuleFunction = Callable[[Situation], Decision | None]
 
@@ -53,11 +54,11 @@ class Rule:
 
 
 RULES: tuple[Rule, ...] = (
-    Rule("keep-hook", terminating.send_hook_heartbeat),
+    Rule("keep-hook", termination.send_hook_heartbeat),
     Rule("issue-certificates", certificates.issue_certificates),
     Rule("unsound-bucket", contradictions.alert_on_unsafe_bucket),
     Rule("garbled-record", contradictions.alert_on_invalid_record),
-    Rule("file-report", reporting.file_report),
+    Rule("file-report", reports.file_report),
     Rule("unsigned-data", contradictions.alert_on_missing_identity),
     Rule("foreign-cluster", contradictions.alert_on_foreign_cluster),
     Rule("restart-without-record", restart_without_record),
@@ -69,71 +70,71 @@ RULES: tuple[Rule, ...] = (
     Rule("unwritable-disk", failed_disk.give_up_on_refused_writes),
     Rule("fence-older-generation", fencing.fence_older_generation),
     Rule("fence-removed-member", fencing.fence_removed_member),
-    Rule("fence-volume", taking_over.fence_copied_or_retired),
+    Rule("fence-volume", takeover.fence_copied_or_retired),
     Rule("stop-fenced", fencing.stop_fenced_etcd),
-    Rule(AWAIT_COPY_RULE, recovering.await_log_rescue),  # before the rule that moves the data away
+    Rule(AWAIT_COPY_RULE, next_generation.await_log_rescue),  # before the rule that moves the data away
     Rule("quarantine-fenced", fencing.quarantine_fenced_data),
     Rule("foreign-bucket", location.alert_on_foreign_bucket),
-    Rule("stop-follower", stopping.stop_follower),
-    Rule("stay-stopped", stopping.stay_stopped),
-    Rule("leave-saved", terminating.fence_saved_disk),
+    Rule("stop-follower", write_stop.stop_follower),
+    Rule("stay-stopped", write_stop.stay_stopped),
+    Rule("leave-saved", termination.fence_saved_disk),
     Rule("leave-removed", fencing.fence_after_removal),
-    Rule(RECOVER_RULE, recovering.recover),
-    Rule("replay-early", replaying.replay_early),
-    Rule("stay-down", recovering.stay_down),
+    Rule(RECOVER_RULE, next_generation.recover),
+    Rule("replay-early", replay.replay_early),
+    Rule("stay-down", next_generation.stay_down),
     Rule("hand-over-volume", handing_over.hand_over_volume),
-    Rule("record-volume", taking_over.record_volume),
+    Rule("record-volume", takeover.record_volume),
     Rule("check-copied-disk", copied_disk.check_copied_disk),
-    Rule("save-last-log", terminating.save_last_voter_log),
-    Rule("look-first", restarting.wait_for_generation_read),
+    Rule("save-last-log", termination.save_last_voter_log),
+    Rule("look-first", restart.wait_for_generation_read),
     Rule("remove-own-broken", crash_loop.remove_own_broken_member),
     Rule("remove-own-learner", crash_loop.remove_own_crashing_learner),
     Rule("ask-replacement", crash_loop.request_replacement),
     Rule("name-obstacle", crash_loop.alert_on_start_failure),
     Rule("name-crash", crash_loop.alert_on_crashes),
-    Rule("back-off", restarting.back_off),
-    Rule("give-up-move", taking_over.remove_stuck_moved_member),
+    Rule("back-off", restart.back_off),
+    Rule("give-up-move", takeover.remove_stuck_moved_member),
     Rule("check-upgrade", upgrade.check_restart_version),
     Rule("await-certificates", certificates.await_certificates),
     Rule("check-tls-step", settings.alert_on_skipped_tls_step),
     Rule("check-combination", combinations.alert_on_refused_pair),
-    Rule("take-over-volume", taking_over.take_over_member),
-    Rule("tell-of-move", restarting.update_moved_peer_url),
-    Rule("restart-in-place", restarting.restart_in_place),
-    Rule("stamp-membership", settling.record_member_id),
-    Rule("write-formed", settling.write_formed),
-    Rule("correct-address", settling.correct_own_address),
-    Rule("clear-inherited-alarm", settling.clear_inherited_alarm),
-    Rule("remove-departed", removing.remove_terminated_member),
-    Rule("retire-volume", retiring.retire_volume),
-    Rule("remove-stalled-learner", removing.remove_stalled_learner),
+    Rule("take-over-volume", takeover.take_over_member),
+    Rule("tell-of-move", restart.update_moved_peer_url),
+    Rule("restart-in-place", restart.restart_in_place),
+    Rule("stamp-membership", running_member.record_member_id),
+    Rule("write-formed", running_member.write_formed),
+    Rule("correct-address", running_member.correct_own_address),
+    Rule("clear-inherited-alarm", running_member.clear_inherited_alarm),
+    Rule("remove-departed", removal.remove_terminated_member),
+    Rule("retire-volume", retirement.retire_volume),
+    Rule("remove-stalled-learner", removal.remove_stalled_learner),
     Rule("deregister", target_groups.deregister),
-    Rule("drain", draining.drain_clients),
+    Rule("drain", drain.drain_clients),
     Rule("replace-root", root_replacement.allow_root_replacement),
     Rule("stop-for-move", handing_over.stop_for_move),
-    Rule("leave", terminating.leave),
-    Rule("step-aside", terminating.transfer_leadership_before_stop),
+    Rule("leave", termination.leave),
+    Rule("step-aside", termination.transfer_leadership_before_stop),
     Rule("move-lead", sick_disks.move_lead_from_sick_disk),
-    Rule("give-up-seat", recovering.give_up_initial_slot),
+    Rule("give-up-seat", next_generation.give_up_initial_slot),
     Rule("check-settings", settings.alert_on_wrong_settings),
     Rule("stay-out", stay_out),
     Rule("take-first-snapshot", snapshots.take_first_snapshot),
-    Rule("arrive", terminating.complete_launch),
+    Rule("arrive", termination.complete_launch),
     Rule("reload-authorities", certificates.reload_authorities),
-    Rule("expire-copies", expiring.expire_copies),  # before the rule with which a standby learner rests
-    Rule("promote-myself", promoting.promote_local_learner),
-    Rule("promote-waiting-learner", promoting.promote_waiting_learner),
+    Rule("expire-copies", copy_expiry.expire_copies),  # before the rule with which a standby learner rests
+    Rule("promote-myself", promotion.promote_local_learner),
+    Rule("promote-waiting-learner", promotion.promote_waiting_learner),
     Rule("miss-authority-blind", certificates.alert_on_missing_authority_without_quorum),
-    Rule("let-group-replace", hung.let_group_replace),
+    Rule("let-group-replace", hung_instances.let_group_replace),
     Rule("locked-out", combinations.alert_on_lockout),
-    Rule("wait-for-quorum", recovering.wait_for_quorum),
+    Rule("wait-for-quorum", next_generation.wait_for_quorum),
     Rule("check-first-version", upgrade.check_initial_version),
     Rule("found", first_generation.form_first_generation),
     Rule(FIRST_START_RULE, first_start.start_initial_member),
-    Rule("make-way-for-volume", making_way.make_way_for_volume),
+    Rule("make-way-for-volume", empty_volume.make_way_for_volume),
     Rule("name-failed-join", failed_join.alert_on_failed_join),
     Rule("check-version", upgrade.check_join_version),
-    Rule("join", joining.join),
+    Rule("join", join.join),
     Rule("replace-stalled", sick_disks.replace_stalled_voter),
     Rule("take-snapshot", snapshots.take_snapshot),
     Rule("expire-snapshots", snapshots.expire_snapshots),

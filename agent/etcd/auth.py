@@ -24,15 +24,15 @@ from pathlib import Path
 from time import perf_counter
 from typing import Any, Final
 
-from agent.etcd import lazily as lib
+from agent.etcd import lazy_library as lib
 from agent.etcd.channels import Link
 from agent.etcd.errors import AUTHENTICATION, needs_token
 from agent.model.faults import Unavailable
 from agent.model.ids import ClientUrl
 from agent.model.known import UnknownReason
 from agent.model.limits import PASSWORD
-from agent.model.lockout import LoginRefused
-from agent.system.durable import explained
+from agent.model.settings.lockout import LoginRefused
+from agent.system.durable_files import explained
 from agent.system.encoding import encoding_of
 
 Metadata = tuple[tuple[str, str], ...]

@@ -15,14 +15,14 @@ from pathlib import Path
 from typing import Any, Final, Generic, TypeVar
 from urllib.parse import urlsplit
 
-from agent.etcd import lazily as lib
+from agent.etcd import lazy_library as lib
 from agent.etcd.protobuf_fields import bytes_fields
 from agent.model.faults import Unavailable
 from agent.model.ids import ClientUrl
 from agent.model.known import UnknownReason
 from agent.model.limits import PEM_FILE
-from agent.model.shared_settings import is_tls
-from agent.system import bounded
+from agent.model.settings.shared_settings import is_tls
+from agent.system import bounded_reads
 
 Request = TypeVar("Request")
 Answer = TypeVar("Answer")
@@ -80,7 +80,7 @@ class TlsFiles:
     def stamp(self) -> tuple[tuple[int, int, int], ...]:
         """Return a value that changes when any of the files is written or replaced."""
         paths = (path for path in (self.trusted, self.cert, self.key) if path is not None)
-        files = (bounded.checked(path, PEM_FILE) for path in paths)
+        files = (bounded_reads.checked(path, PEM_FILE) for path in paths)
         return tuple((each.st_mtime_ns, each.st_ino, each.st_size) for each in files)
 
     def context(self, *, server: bool = False) -> ssl.SSLContext:

@@ -16,7 +16,7 @@ from functools import partial
 from time import perf_counter
 from typing import Any, ClassVar
 
-from agent.etcd import lazily as lib
+from agent.etcd import lazy_library as lib
 from agent.etcd.auth import AUTH_DISABLED, Login, Tokens
 from agent.etcd.channels import (
     BATCH_SIZE,
@@ -35,13 +35,13 @@ from agent.etcd.metrics import leader_seen, member_metrics
 from agent.etcd.probe import await_applied
 from agent.etcd.protobuf_fields import encode_bytes, encode_ints
 from agent.etcd.stream import snapshot_chunks
-from agent.model.cluster import Alarm, AlarmKind, Member, MemberMetrics, Membership, MemberStatus
-from agent.model.credentials import Users
+from agent.model.etcd.cluster import Alarm, AlarmKind, Member, MemberMetrics, Membership, MemberStatus
+from agent.model.etcd.credentials import Users
+from agent.model.etcd.members import MemberEntry
+from agent.model.etcd.versions import Minor, dotted
 from agent.model.faults import Refused, Unavailable, try_read
 from agent.model.ids import ClientUrl, ClusterId, MemberId, PeerUrl
 from agent.model.known import Unknown, UnknownReason
-from agent.model.members import MemberEntry
-from agent.model.versions import Minor, dotted
 
 BATCH_DEADLINES = 4
 """The number of Status deadlines after which no new batch starts. It bounds a round if many endpoints hang."""

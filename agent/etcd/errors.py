@@ -15,10 +15,10 @@ from __future__ import annotations
 from dataclasses import dataclass
 from typing import Any
 
-from agent.etcd import lazily as lib
+from agent.etcd import lazy_library as lib
 from agent.model.faults import Refused, Unavailable
 from agent.model.known import UnknownReason
-from agent.model.lockout import LoginRefused
+from agent.model.settings.lockout import LoginRefused
 
 NO_LEASE = "etcdserver: requested lease not found"
 TOO_LARGE = ("etcdserver: request is too large", "grpc: received message larger than max")

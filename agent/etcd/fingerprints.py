@@ -3,10 +3,10 @@
 from __future__ import annotations
 
 from agent.etcd.client import EtcdClient, HashKv
+from agent.model.bucket.snapshot import Fingerprint, Manifest
 from agent.model.faults import Refused, Unavailable
 from agent.model.ids import ClientUrl
 from agent.model.known import Unknown, UnknownReason
-from agent.model.snapshot import Fingerprint, Manifest
 
 
 def fingerprint_at(etcd: EtcdClient, endpoint: ClientUrl, revision: int) -> Fingerprint | Unknown:

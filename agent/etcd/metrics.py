@@ -8,7 +8,7 @@ from datetime import timedelta
 import urllib3
 
 from agent.etcd.channels import TlsFiles
-from agent.model.cluster import MemberMetrics
+from agent.model.etcd.cluster import MemberMetrics
 from agent.model.faults import Unavailable
 from agent.model.known import UnknownReason
 from agent.model.limits import ETCD_METRICS, OverLimit

@@ -6,7 +6,7 @@ from collections.abc import Callable, Mapping, Sequence
 from datetime import timedelta
 from time import perf_counter
 
-from agent.model.cluster import MemberStatus
+from agent.model.etcd.cluster import MemberStatus
 from agent.model.ids import ClientUrl
 from agent.model.known import Unknown
 from agent.system.clock import SystemClock

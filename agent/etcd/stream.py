@@ -11,7 +11,7 @@ from collections.abc import Iterator
 from datetime import timedelta
 from time import perf_counter
 
-from agent.etcd import lazily as lib
+from agent.etcd import lazy_library as lib
 from agent.etcd.auth import Metadata
 from agent.etcd.channels import Link
 from agent.model.faults import Unavailable

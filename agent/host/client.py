@@ -21,15 +21,15 @@ from agent.host.etcd_launch import EtcdSettings, etcd_environment
 from agent.host.etcd_restore import can_bump_revisions, restore_tool
 from agent.host.start_failures import FlagTrials, find_failure, is_in_use
 from agent.host.supervisor import Supervisor
-from agent.model.actions import Launch
-from agent.model.disk import Data, Disk, EtcdProcess, EtcdRunning, EtcdStopped, Identity, StartFailure
+from agent.model.decision.actions import Launch
+from agent.model.etcd.members import Damaged, DataInspection
+from agent.model.etcd.v2_data import FilesCheck, V2Data
 from agent.model.faults import CallError, Refused, Unavailable
+from agent.model.host.disk import Data, Disk, EtcdProcess, EtcdRunning, EtcdStopped, Identity, StartFailure
+from agent.model.host.quarantine import QuarantinedCopy
 from agent.model.ids import Nonce, PeerUrl
 from agent.model.known import UnknownReason
-from agent.model.members import Damaged, DataInspection
-from agent.model.quarantine import QuarantinedCopy
-from agent.model.v2_data import FilesCheck, V2Data
-from agent.system import durable
+from agent.system import durable_files
 from agent.system.programs import run_program
 
 VERSION = re.compile(r"^etcd Version: (\S+)", re.MULTILINE)
@@ -86,7 +86,7 @@ class InstanceHost:
     def inspect_pages(self) -> Damaged | None:
         """Cached until the database changes. What cannot be read within `PAGES_SECONDS` shows no damage."""
         path = self._disk.data / "member" / "snap" / "db"
-        with durable.refusing(f"reading {path}"):
+        with durable_files.refusing(f"reading {path}"):
             mark = _file_stamp(path)
             if self._pages is None or self._pages[0] != mark:
                 found = bolt.damage_in_pages(path, PAGES_SECONDS)
@@ -96,7 +96,7 @@ class InstanceHost:
     def data_version(self) -> str | None:
         path = self._disk.data / "member" / "snap" / "db"
         try:
-            with durable.refusing(f"reading {path}"):
+            with durable_files.refusing(f"reading {path}"):
                 return bolt.read(path).cluster_version if path.exists() else None
         except Damage as damage:
             raise Refused(f"{path}: {damage}", UnknownReason.MALFORMED) from damage
@@ -136,7 +136,7 @@ class InstanceHost:
     def can_bump_revisions(self) -> bool:
         """Return whether the restore tool has `--bump-revision`. Cached until the tool is replaced."""
         tool = restore_tool(self._binary)
-        with durable.refusing(f"looking at {tool}"):
+        with durable_files.refusing(f"looking at {tool}"):
             mark = _file_stamp(tool)
         if self._bumps is None or self._bumps[0] != mark:
             self._bumps = (mark, can_bump_revisions(tool))
@@ -209,7 +209,7 @@ def check_files(instance: str, data: Path) -> FilesCheck:
 @contextmanager
 def _reading_log(data: Path) -> Iterator[None]:
     try:
-        with durable.refusing(f"reading the raft log in {data}"):
+        with durable_files.refusing(f"reading the raft log in {data}"):
             yield
     except Damage as damage:
         raise Refused(f"{data}: {damage}", UnknownReason.MALFORMED) from damage
@@ -227,7 +227,7 @@ class EtcdBinary:
         if path is None:
             message = f"there is no etcd: {self._binary!r} is not on PATH or not executable; set etcd.binary"
             raise Refused(message, UnknownReason.OURS)
-        with durable.refusing(f"running {path} --version"):
+        with durable_files.refusing(f"running {path} --version"):
             mark = _file_stamp(Path(path))
             if self._known is None or self._known[0] != mark:
                 self._known = (mark, _version_of(path))

@@ -16,7 +16,7 @@
 - Everything is on one filesystem, so every move is a rename.
 - Quarantine renames the data first, then the identity file, and syncs each rename so that a power cut keeps the order.
   A crash in between leaves an identity without data. If it is `fenced`, the next agent completes the quarantine.
-  Otherwise it counts as a lost disk and never starts again (see `agent.decide.forming.first_start`). The other order
+  Otherwise it counts as a lost disk and never starts again (see `agent.decide.formation.first_start`). The other order
   would leave data without an identity, which needs an operator.
 """
 
@@ -35,12 +35,12 @@ from agent.etcd.files.data_directory import state_of
 from agent.host import expiring_copies, identity_file, kept_volume, quarantine
 from agent.host.scratch import SCRATCH, remove_unless_in_use
 from agent.interfaces import Clock
-from agent.model.disk import BROKEN_SUFFIX, Data, Disk, Identity
 from agent.model.faults import Refused, Unavailable
+from agent.model.host.disk import BROKEN_SUFFIX, Data, Disk, Identity
+from agent.model.host.quarantine import QuarantinedCopy
 from agent.model.ids import GenerationNumber, Nonce
 from agent.model.known import UnknownReason
-from agent.model.quarantine import QuarantinedCopy
-from agent.system import durable
+from agent.system import durable_files
 
 SOURCE_SNAPSHOT = re.compile(r"seed-([0-9a-f]{64})-([0-9a-f]+)\.db")
 RESTORED = re.compile(r"restored-([0-9A-Za-z]+)-([0-9a-f]+)")
@@ -76,7 +76,7 @@ class DataRoot:
 
     def read(self) -> Disk:
         """Read the disk's state. Raise Refused on an OS error, and Unavailable(MALFORMED) for an invalid identity."""
-        with durable.refusing(f"reading {self.root}"):
+        with durable_files.refusing(f"reading {self.root}"):
             identity = identity_file.read(self._identity)
             data = state_of(self.data)
             scratch_files = _names(self.scratch)
@@ -108,17 +108,17 @@ class DataRoot:
         """Write the identity file durably. With `prepare`, first create the data directory durably."""
         if prepare:
             self._prepare()
-        durable.write(self._identity, identity_file.to_json(identity))
+        durable_files.write(self._identity, identity_file.to_json(identity))
 
     def _prepare(self) -> None:
-        with durable.refusing(f"creating {self.data}"):
+        with durable_files.refusing(f"creating {self.data}"):
             if state_of(self.data) is Data.PRESENT:
                 raise Refused(f"{self.data} holds a member's data and cannot be reused", UnknownReason.OURS)
             self.root.mkdir(parents=True, exist_ok=True)
             self.data.mkdir(mode=0o700, exist_ok=True)
             self.data.chmod(0o700)  # etcd warns about any other mode
             self._chown_to_etcd(self.data)
-            durable.sync(self.root)
+            durable_files.sync(self.root)
 
     def _chown_to_etcd(self, path: Path) -> None:
         """If the agent runs as root, give the path to etcd's user, which is the owner of the data root."""
@@ -135,7 +135,7 @@ class DataRoot:
         doing = f"putting {restored} in place of {self.data}"
         if RESTORED.fullmatch(restored.name) is None:
             raise Refused(f"{doing}: {nonce!r} is not a valid nonce", UnknownReason.OURS)
-        with durable.refusing(doing):
+        with durable_files.refusing(doing):
             if not restored.is_dir():
                 raise Refused(f"{doing}: nothing was restored for it", UnknownReason.OURS)
             if (found := state_of(self.data)) is not Data.EMPTY:
@@ -144,16 +144,16 @@ class DataRoot:
             _clear(self.data)
             restored.rename(self.data)
         self.clear_scratch()  # the source snapshot is as large as the database, and no longer needed
-        durable.sync_after(self.root, doing)
-        durable.sync_after(self.scratch, doing)
+        durable_files.sync_after(self.root, doing)
+        durable_files.sync_after(self.scratch, doing)
 
     def _chown_and_sync(self, restored: Path) -> None:
         """Set the mode and owner of a restored directory and sync it, before it is renamed."""
         restored.chmod(0o700)
         for path in (restored, *sorted(restored.rglob("*"))):
             self._chown_to_etcd(path)
-            durable.sync_any(path)
-        durable.sync(self.scratch)
+            durable_files.sync_any(path)
+        durable_files.sync(self.scratch)
 
     def clear_scratch(self) -> None:
         """Delete scratch files that are no longer needed. Call it only while the agent has no task under way.
@@ -176,15 +176,15 @@ class DataRoot:
                 moved = _move(source, folder / source.name) or moved
             except OSError as error:
                 if moved:
-                    raise Unavailable(UnknownReason.FAILED, f"{doing}: {durable.explained(error)}") from error
-                raise durable.refused(doing, error) from error
+                    raise Unavailable(UnknownReason.FAILED, f"{doing}: {durable_files.explained(error)}") from error
+                raise durable_files.refused(doing, error) from error
         if note is not None:
             expiring_copies.write_note(folder, note)
 
     def _new_folder(self, doing: str, why: str) -> Path:
         """Create a new directory in the quarantine. An existing one is never reused."""
         name = f"{self._clock.wall():%Y%m%dT%H%M%SZ}-{self._generation()}-{SLUG.sub('-', why.lower()).strip('-')[:60]}"
-        with durable.refusing(doing):
+        with durable_files.refusing(doing):
             self._quarantine.mkdir(mode=0o700, exist_ok=True)
             for attempt in range(ATTEMPTS):
                 folder = self._quarantine / (name if attempt == 0 else f"{name}.{attempt}")
@@ -192,8 +192,8 @@ class DataRoot:
                     folder.mkdir(mode=0o700)
                 except FileExistsError:
                     continue
-                durable.sync(self._quarantine)
-                durable.sync(self.root)
+                durable_files.sync(self._quarantine)
+                durable_files.sync(self.root)
                 return folder
         raise Refused(f"{doing}: there are {ATTEMPTS} folders named {name}", UnknownReason.OURS)
 
@@ -239,6 +239,6 @@ def _move(source: Path, target: Path) -> bool:
         source.rename(target)
     except FileNotFoundError:
         return False
-    durable.sync(target.parent)
-    durable.sync(source.parent)
+    durable_files.sync(target.parent)
+    durable_files.sync(source.parent)
     return True

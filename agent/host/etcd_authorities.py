@@ -11,7 +11,7 @@ from pathlib import Path
 
 from agent.host.etcd_launch import ServerTls
 from agent.model.limits import PEM_FILE
-from agent.system import bounded
+from agent.system import bounded_reads
 
 VARIABLE = "AGENT_TRUSTED_AUTHORITIES"
 """The digest's name in etcd's environment. etcd warns of unknown names that begin with ETCD_."""
@@ -21,7 +21,7 @@ PEM_BLOCK = re.compile(rb"-----BEGIN ([A-Z0-9 ]+)-----([A-Za-z0-9+/=\s]+)-----EN
 
 def pem_blocks(path: Path) -> list[tuple[bytes, bytes]]:
     """Return the kind and the Base64 text of each block in a PEM file. Raise OSError."""
-    bounded.checked(path, PEM_FILE)
+    bounded_reads.checked(path, PEM_FILE)
     return PEM_BLOCK.findall(path.read_bytes())
 
 

@@ -13,9 +13,9 @@ from collections.abc import Mapping
 from contextlib import suppress
 from pathlib import Path
 
+from agent.model.etcd.versions import minor_of
 from agent.model.faults import Refused, Unavailable
 from agent.model.known import UnknownReason
-from agent.model.versions import minor_of
 
 LOG_COPY = "etcd-retry.log"
 TAIL_BYTES = 1 << 20  # the stacks of all goroutines may follow the message

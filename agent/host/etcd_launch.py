@@ -12,10 +12,10 @@ from dataclasses import dataclass
 from datetime import timedelta
 from pathlib import Path
 
-from agent.model.actions import Launch
 from agent.model.addresses import url_of
-from agent.model.etcd_flags import FEATURE_GATES, GATE_OF, gates_in
-from agent.model.versions import minor_of
+from agent.model.decision.actions import Launch
+from agent.model.etcd.flags import FEATURE_GATES, GATE_OF, gates_in
+from agent.model.etcd.versions import minor_of
 
 
 @dataclass(frozen=True, slots=True)

@@ -22,8 +22,8 @@ from agent.host.scratch_etcd import inherited_environment, timeout_for
 from agent.model.faults import Refused, Unavailable
 from agent.model.ids import PeerUrl
 from agent.model.known import UnknownReason
-from agent.system import durable, linux
-from agent.system.attached import attached
+from agent.system import durable_files, linux
+from agent.system.child_process import attached
 
 TOOLS: Final = ("etcdutl", "etcdctl")
 """The restore tools in order of preference. 3.4 has only etcdctl, and from 3.6 on only etcdutl restores."""
@@ -52,7 +52,7 @@ def restore_tool(binary: str | Path) -> Path:
 def can_bump_revisions(tool: Path) -> bool:
     """Return whether the tool's help lists `--bump-revision` (etcd 3.5.10 and later)."""
     doing = f"{tool} snapshot restore --help"
-    with durable.refusing(doing):
+    with durable_files.refusing(doing):
         try:
             done = subprocess.run(
                 [tool, "snapshot", "restore", "--help"],
@@ -104,7 +104,7 @@ def restore(
 def run_tool(command: list[str], subcommand: str, timeout: timedelta) -> None:
     """Run the restore tool to its end. Raise if it cannot start, times out or exits with an error."""
     doing = f"{Path(command[0]).name} {subcommand}"
-    with durable.refusing(doing):
+    with durable_files.refusing(doing):
         try:
             done = subprocess.run(
                 attached(command),
@@ -137,7 +137,7 @@ def copy_data_dir(source: Path, into: Path) -> None:
     """
     if into.exists():
         raise Refused(f"copying {source}: {into} already exists", UnknownReason.OURS)
-    with durable.refusing(f"copying {source} to {into}"):
+    with durable_files.refusing(f"copying {source} to {into}"):
         files = [path for path in sorted((source / "member").rglob("*")) if path.is_file() and _is_needed(path)]
         unshared = [path for path in files if path.suffix == ".wal"] if _shares_blocks(files, into.parent) else files
         _check_free_space(into.parent, sum(path.stat().st_size for path in unshared))

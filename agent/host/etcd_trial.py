@@ -21,14 +21,14 @@ from tempfile import TemporaryDirectory
 
 from agent.host.etcd_exit import fatal_message, message_of
 from agent.host.etcd_launch import EtcdSettings, ServerTls, etcd_environment, variable
-from agent.model.actions import Launch
-from agent.model.etcd_flags import Effect, FlagVerdict, is_for_another_line
+from agent.model.decision.actions import Launch
+from agent.model.etcd.flags import Effect, FlagVerdict, is_for_another_line
+from agent.model.etcd.versions import minor_of
 from agent.model.faults import Unavailable
 from agent.model.ids import InstanceId, PeerUrl
 from agent.model.known import UnknownReason
-from agent.model.versions import minor_of
-from agent.system import durable
-from agent.system.attached import attached
+from agent.system import durable_files
+from agent.system.child_process import attached
 
 READY_WITHIN = timedelta(seconds=20)
 TLS_FILES = "the files of [tls]"
@@ -85,7 +85,7 @@ def _verdict(flag: str, failure: str) -> FlagVerdict:
 
 
 def _run(binary: str, version: str, extra: Mapping[str, str], tls: ServerTls | None) -> _Run:
-    with durable.refusing(f"a trial of {binary}"), TemporaryDirectory(prefix="etcd-trial-") as name:
+    with durable_files.refusing(f"a trial of {binary}"), TemporaryDirectory(prefix="etcd-trial-") as name:
         log = Path(name) / "output"
         exit_code = _exit_code(binary, _environment(version, _without_side_effects(extra, log), tls, log.parent), log)
         if exit_code is not None and exit_code < 0:

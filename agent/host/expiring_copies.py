@@ -23,15 +23,15 @@ from agent.etcd.files.inspection import inspect_files
 from agent.etcd.files.v2_requests import has_any_v2_data
 from agent.host import quarantine
 from agent.host.scratch import SCRATCH, remove_unless_in_use
-from agent.model.disk import Identity
 from agent.model.documents import Document, dump
+from agent.model.etcd.members import Damaged, LogPosition
 from agent.model.faults import CallError, Refused
+from agent.model.host.disk import Identity
+from agent.model.host.quarantine import QuarantinedCopy
 from agent.model.ids import ClusterId, GenerationNumber, VolumeId
 from agent.model.known import UnknownReason
 from agent.model.limits import DOCUMENT
-from agent.model.members import Damaged, LogPosition
-from agent.model.quarantine import QuarantinedCopy
-from agent.system import bounded, durable
+from agent.system import bounded_reads, durable_files
 
 NOTE = "may-expire.json"
 EXPIRED = "expired-"
@@ -54,7 +54,7 @@ def describe(data: Path, identity: Identity | None, segments: wal.SegmentLoader)
 def write_note(folder: Path, copy: QuarantinedCopy) -> None:
     """Write the note. If that fails the copy stays for good, which must not delay a recovery."""
     with suppress(CallError, OSError, ValueError):
-        durable.write(folder / NOTE, _to_json(replace(copy, name=folder.name), _digest(folder)))
+        durable_files.write(folder / NOTE, _to_json(replace(copy, name=folder.name), _digest(folder)))
 
 
 def count_notes(data_root: Path, names: Sequence[str]) -> int:
@@ -64,7 +64,7 @@ def count_notes(data_root: Path, names: Sequence[str]) -> int:
 
 def read(data_root: Path) -> tuple[QuarantinedCopy, ...]:
     """Return the copies with a valid note, by name."""
-    with durable.refusing(f"reading {data_root / quarantine.NAME}"):
+    with durable_files.refusing(f"reading {data_root / quarantine.NAME}"):
         notes = sorted((data_root / quarantine.NAME).glob(f"*/{NOTE}"))
     return tuple(filter(None, (_valid_note(data_root, each.parent) for each in notes)))
 
@@ -75,25 +75,25 @@ def delete(data_root: Path, names: Sequence[str]) -> None:
     doing = f"deleting from {folder}"
     if changed := sorted({*names} - {each.name for each in read(data_root)}):
         raise Refused(f"{doing}: {', '.join(changed)} has changed, so nothing was deleted", UnknownReason.OURS)
-    with durable.refusing(doing):
+    with durable_files.refusing(doing):
         scratch.mkdir(exist_ok=True)
         for name in names:
             (folder / name).rename(scratch / f"{EXPIRED}{name}")
-    durable.sync_after(folder, doing)
+    durable_files.sync_after(folder, doing)
 
 
 def free_space(data_root: Path) -> None:
     """Remove the files of deleted copies. That may take seconds. What fails now is left for the next call."""
     with suppress(OSError):
         for path in sorted((data_root / SCRATCH).glob(f"{EXPIRED}*")):
-            durable.sync(data_root / quarantine.NAME)  # a power cut must not bring back a part of the copy
+            durable_files.sync(data_root / quarantine.NAME)  # a power cut must not bring back a part of the copy
             remove_unless_in_use(path)
 
 
 def _valid_note(data_root: Path, folder: Path) -> QuarantinedCopy | None:
     try:
         files = _digest(folder)  # first, so that the note is known to be a regular file
-        doc = Document(bounded.file(folder / NOTE, DOCUMENT).decode())
+        doc = Document(bounded_reads.file(folder / NOTE, DOCUMENT).decode())
         is_unchanged = (doc.text("name"), doc.sha256("files")) == (folder.name, files)
         return _from_document(doc) if is_unchanged and not quarantine.is_in_use(data_root, folder) else None
     except (CallError, OSError, ValueError):

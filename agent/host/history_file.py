@@ -15,7 +15,7 @@ from agent.model.documents import Document, dump, load
 from agent.model.faults import CallError
 from agent.model.known import Unknown, UnknownReason
 from agent.model.limits import DOCUMENT, clipped
-from agent.system import bounded, durable
+from agent.system import bounded_reads, durable_files
 
 NAME = "history.json"
 KEPT = 200
@@ -31,7 +31,7 @@ def read(root: Path) -> tuple[Change, ...] | Unknown:
     except FileNotFoundError:
         return ()
     except OSError as error:
-        return durable.refused(f"reading {path}", error).unknown
+        return durable_files.refused(f"reading {path}", error).unknown
     except ValueError as error:
         return Unknown(UnknownReason.MALFORMED, f"{path} is damaged: {error}")
 
@@ -43,7 +43,7 @@ def write(root: Path, changes: Sequence[Change]) -> None:
         for c in changes[-KEPT:]
     ]
     try:
-        durable.write(root / NAME, dump(changes=entries))
+        durable_files.write(root / NAME, dump(changes=entries))
     except CallError as error:
         raise OSError(str(error)) from error
 
@@ -54,7 +54,7 @@ def _content(path: Path) -> bytes:
         message = "it is not a regular file"
         raise ValueError(message)
     descriptor = os.open(path, os.O_RDONLY | os.O_NOFOLLOW | os.O_NONBLOCK)
-    return bounded.read_up_to(os.fdopen(descriptor, "rb", buffering=0), DOCUMENT)
+    return bounded_reads.read_up_to(os.fdopen(descriptor, "rb", buffering=0), DOCUMENT)
 
 
 def _change(document: Document, key: str) -> Change:

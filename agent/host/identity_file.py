@@ -4,20 +4,20 @@ from __future__ import annotations
 
 from pathlib import Path
 
-from agent.model.disk import Identity, Stage
+from agent.model.bucket.generation import FIRST_GENERATION
 from agent.model.documents import Document, dump
 from agent.model.faults import Unavailable
-from agent.model.generation import FIRST_GENERATION
+from agent.model.host.disk import Identity, Stage
 from agent.model.ids import ClusterId, GenerationNumber, InstanceId, MemberId, Nonce, VolumeId
 from agent.model.known import UnknownReason
 from agent.model.limits import DOCUMENT
-from agent.system import bounded
+from agent.system import bounded_reads
 
 
 def read(path: Path) -> Identity | None:
     """Return the identity, or None if the file does not exist. Raise OSError, or Unavailable if it is invalid."""
     try:
-        return from_json(bounded.file(path, DOCUMENT).decode())
+        return from_json(bounded_reads.file(path, DOCUMENT).decode())
     except FileNotFoundError:
         return None
     except ValueError as error:

@@ -14,14 +14,14 @@ from agent.model.faults import Refused
 from agent.model.ids import VOLUME_ID, VolumeId
 from agent.model.known import UnknownReason
 from agent.model.limits import DOCUMENT
-from agent.system import bounded, durable
+from agent.system import bounded_reads, durable_files
 
 
 def attached(id_file: Path) -> VolumeId:
     """Return the ID of the attached volume. Raise Refused if it is unknown: etcd must not start on another disk."""
     hint = "volumes.kept is set, so etcd-kept-volume.service must run before the agent"
     try:
-        text = bounded.file(id_file, DOCUMENT).decode().strip()
+        text = bounded_reads.file(id_file, DOCUMENT).decode().strip()
     except (OSError, ValueError) as error:
         raise Refused(f"{id_file} cannot be read ({error}): {hint}", UnknownReason.OURS) from error
     if re.fullmatch(VOLUME_ID, text) is None:
@@ -32,7 +32,7 @@ def attached(id_file: Path) -> VolumeId:
 def request_handover(root: Path, boot: str) -> None:
     """Create this boot's request, and delete those of earlier instances."""
     request = root / f"handover-{boot}"
-    with durable.refusing(f"creating {request}"):
+    with durable_files.refusing(f"creating {request}"):
         for earlier in set(root.glob("handover-*")) - {request}:
             earlier.unlink()
         request.touch()

@@ -9,7 +9,7 @@ from contextlib import suppress
 from dataclasses import dataclass
 from pathlib import Path
 
-from agent.system import durable
+from agent.system import durable_files
 
 NAME = "quarantine"
 BLOCK_BYTES = 512
@@ -26,14 +26,14 @@ class Entry:
 def entries(data_root: Path) -> tuple[Entry, ...]:
     """Return the entries by name, which puts the agent's oldest first. Raise Refused if a part cannot be read."""
     folder = data_root / NAME
-    with durable.refusing(f"reading {folder}"):
+    with durable_files.refusing(f"reading {folder}"):
         paths = sorted(folder.iterdir()) if folder.exists() else []
         return tuple(Entry(path, sum(each.st_blocks for each in walk(path)) * BLOCK_BYTES) for path in paths)
 
 
 def is_in_use(data_root: Path, path: Path) -> bool:
     """Return whether data/ is a link or bind mount into this path, or another filesystem is mounted in it."""
-    with durable.refusing(f"reading {path}"):
+    with durable_files.refusing(f"reading {path}"):
         live = [each.stat() for each in (data_root / "data", data_root / "data" / "member") if each.exists()]
         device = path.parent.stat().st_dev
         folders = [each for each in walk(path) if stat.S_ISDIR(each.st_mode)]

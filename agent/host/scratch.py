@@ -19,7 +19,7 @@ from agent.etcd.files import bolt
 from agent.etcd.files.damage import Damage
 from agent.model.faults import CallError, Refused, Unavailable, Unusable
 from agent.model.known import UnknownReason
-from agent.system import durable
+from agent.system import durable_files
 
 SCRATCH = "scratch"
 SUFFIX = ".work"
@@ -30,7 +30,7 @@ PAGES_SECONDS = 600.0
 @contextmanager
 def working_folder(scratch: Path, task: str) -> Iterator[Path]:
     """Provide an empty, locked directory and delete it afterwards. First delete abandoned ones to free space."""
-    with durable.refusing(f"making a folder below {scratch}"):
+    with durable_files.refusing(f"making a folder below {scratch}"):
         scratch.mkdir(parents=True, exist_ok=True)
         for path in scratch.glob(f"*{SUFFIX}"):
             remove_unless_in_use(path)
@@ -50,7 +50,9 @@ def translate_copy_errors(what: str) -> Iterator[None]:
     except Damage as damage:
         raise Refused(f"{what} cannot be used: {damage}", UnknownReason.MALFORMED) from damage
     except OSError as error:
-        raise Unavailable(UnknownReason.OURS, f"working on a copy of {what}: {durable.explained(error)}") from error
+        raise Unavailable(
+            UnknownReason.OURS, f"working on a copy of {what}: {durable_files.explained(error)}"
+        ) from error
 
 
 @contextmanager

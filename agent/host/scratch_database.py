@@ -26,10 +26,10 @@ from agent.host.client import EtcdBinary
 from agent.host.etcd_restore import HEADROOM_BYTES, restore, restore_tool
 from agent.host.scratch import translate_copy_errors
 from agent.host.scratch_etcd import run_etcd_until, timeout_for
+from agent.model.etcd.versions import is_newer_minor, version_needed
 from agent.model.faults import CallError, Refused, Unavailable
 from agent.model.ids import PeerUrl
 from agent.model.known import UnknownReason
-from agent.model.versions import is_newer_minor, version_needed
 
 log = logging.getLogger("agent.world.taking")
 

@@ -26,8 +26,8 @@ from agent.model.addresses import url_of
 from agent.model.faults import Refused, Unavailable
 from agent.model.ids import ClientUrl
 from agent.model.known import UnknownReason
-from agent.system import durable
-from agent.system.attached import attached
+from agent.system import durable_files
+from agent.system.child_process import attached
 
 LOOPBACK = "127.0.0.1"
 QUOTA_BYTES = 8 << 30
@@ -90,7 +90,7 @@ def _started(
     ports = _free_ports(3)
     extra_variables = {variable(flag): value for flag, value in extra}
     environment = _environment(data_dir, name, ports, force_new_cluster) | extra_variables
-    with durable.refusing(f"starting {found} on {data_dir}"), _log_of(data_dir).open("wb") as output:
+    with durable_files.refusing(f"starting {found} on {data_dir}"), _log_of(data_dir).open("wb") as output:
         process = subprocess.Popen(
             attached([found]),
             env=inherited_environment() | environment,
@@ -124,7 +124,7 @@ def inherited_environment() -> dict[str, str]:
 
 def timeout_for(data: Path) -> timedelta:
     """Return the timeout for a start or a restore: one minute, plus one per GB (measured: 14 s on an idle host)."""
-    with durable.refusing(f"reading {data}"):
+    with durable_files.refusing(f"reading {data}"):
         files = [data] if data.is_file() else [path for path in data.rglob("*") if path.is_file()]
         size_bytes = sum(path.stat().st_size for path in files)
     return timedelta(seconds=60 + 60 * size_bytes / 1e9)

@@ -16,12 +16,12 @@ from urllib.parse import urlsplit
 
 from agent.host.etcd_launch import EtcdSettings
 from agent.host.etcd_trial import try_flags
-from agent.model.disk import StartFailure, StartFailureKind
-from agent.model.etcd_flags import Effect
+from agent.model.etcd.flags import Effect
 from agent.model.faults import Refused, Unavailable
+from agent.model.host.disk import StartFailure, StartFailureKind
 from agent.model.ids import PeerUrl
 from agent.model.known import Unknown
-from agent.system import durable
+from agent.system import durable_files
 
 MIN_FREE_BYTES = 96 << 20
 """The free space that etcd needs: a preallocated 64 MB log segment, plus some for the database."""
@@ -88,16 +88,16 @@ def _disk_failure(root: Path) -> StartFailure | None:
     doing, probe = f"writing to {root}", root / ".probe"
     try:
         probe.write_bytes(bytes(4096))
-        durable.sync_any(probe)
+        durable_files.sync_any(probe)
         probe.unlink(missing_ok=True)  # `plan` may run the same probe concurrently
         found = os.statvfs(root)
     except OSError as error:
-        why = f"{doing}: {durable.explained(error)}"
+        why = f"{doing}: {durable_files.explained(error)}"
         if error.errno in FULL:
             return StartFailure(StartFailureKind.FULL, why)
         if error.errno in FAILING:
             return StartFailure(StartFailureKind.DISK, why)
-        raise durable.refused(doing, error) from error
+        raise durable_files.refused(doing, error) from error
     free = found.f_bavail * found.f_frsize
     if free < MIN_FREE_BYTES:
         return StartFailure(
@@ -128,5 +128,5 @@ def _is_taken(address: str, port: int) -> bool:
         except OSError as error:
             if error.errno == errno.EADDRINUSE:
                 return True
-            raise durable.refused(f"listening on {address} port {port}", error) from error
+            raise durable_files.refused(f"listening on {address} port {port}", error) from error
     return False

@@ -6,7 +6,7 @@ from collections.abc import Mapping
 from datetime import timedelta
 from typing import Protocol
 
-from agent.model.disk import EtcdProcess
+from agent.model.host.disk import EtcdProcess
 
 
 class Supervisor(Protocol):

@@ -24,11 +24,11 @@ from datetime import timedelta
 from pathlib import Path
 
 from agent.interfaces import Clock
-from agent.model.disk import EtcdProcess, EtcdRunning, EtcdStopped
 from agent.model.faults import Refused, Unavailable
+from agent.model.host.disk import EtcdProcess, EtcdRunning, EtcdStopped
 from agent.model.known import UnknownReason
 from agent.model.limits import DOCUMENT
-from agent.system import bounded, durable, linux
+from agent.system import bounded_reads, durable_files, linux
 
 INHERITED = ("PATH", "HOME", "TMPDIR", "TZ", "GODEBUG", "GOGC", "GOMAXPROCS", "GOMEMLIMIT", "GOTRACEBACK")
 """The variables that etcd inherits from the agent. They exclude AWS credentials and `ETCD_…`."""
@@ -61,7 +61,7 @@ class ProcessSupervisor:
     def state(self) -> EtcdProcess:
         """Return whether etcd runs, judged by its lock. Raise Unavailable if the lock's holder cannot be found."""
         pause = timedelta(milliseconds=20)
-        with durable.refusing(f"looking for the process that holds {self._lock}"):
+        with durable_files.refusing(f"looking for the process that holds {self._lock}"):
             for _ in range(HOLDER_TIMEOUT // pause):
                 held = self._is_held()
                 exit_code = self._reap(NO_WAIT if held else HOLDER_TIMEOUT)
@@ -110,7 +110,7 @@ class ProcessSupervisor:
         if self._known_pid is not None:
             yield self._known_pid
         with suppress(OSError, ValueError):
-            yield int(bounded.file(self._lock, DOCUMENT))
+            yield int(bounded_reads.file(self._lock, DOCUMENT))
         yield from sorted((int(each.name) for each in Path("/proc").iterdir() if each.name.isdecimal()), reverse=True)
 
     # ---- start -----------------------------------------------------------------------------------------------------
@@ -121,7 +121,7 @@ class ProcessSupervisor:
             raise Refused(
                 f"there is no etcd to run: {self._binary!r} is not on PATH or not executable; set etcd.binary"
             )
-        with durable.refusing(f"starting {binary}"):
+        with durable_files.refusing(f"starting {binary}"):
             descriptor = os.open(self._lock, os.O_RDWR | os.O_CREAT | os.O_CLOEXEC, 0o600)
             try:
                 self._acquire_lock(descriptor)
@@ -225,7 +225,7 @@ def _signal_and_wait(process: int, number: int, timeout: timedelta) -> bool:
     except ProcessLookupError:
         return True
     except PermissionError as error:
-        raise durable.refused("stopping etcd", error) from error
+        raise durable_files.refused("stopping etcd", error) from error
     poll = select.poll()
     poll.register(process, select.POLLIN)
     return bool(poll.poll(max(1, int(timeout.total_seconds() * 1000))))

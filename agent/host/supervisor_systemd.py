@@ -14,10 +14,10 @@ from datetime import timedelta
 from pathlib import Path
 
 from agent.interfaces import Clock
-from agent.model.disk import EtcdProcess, EtcdRunning, EtcdStopped
 from agent.model.faults import Refused, Unavailable
+from agent.model.host.disk import EtcdProcess, EtcdRunning, EtcdStopped
 from agent.model.known import UnknownReason
-from agent.system import durable
+from agent.system import durable_files
 from agent.system.programs import run_program
 
 FILES = "EnvironmentFiles"  # one line per file, such as "/var/lib/etcd/etcd.env (ignore_errors=no)"
@@ -86,7 +86,7 @@ class SystemdSupervisor:
         if isinstance(self.state(), EtcdRunning):
             raise Refused(f"{self._unit} runs already", UnknownReason.FAILED)
         variables = {**environment, BINARY: self._binary}  # which etcd the unit runs
-        durable.write(self._environment_file, environment_file(variables), mode=0o600)
+        durable_files.write(self._environment_file, environment_file(variables), mode=0o600)
         self._run_systemctl("reset-failed", self._unit)  # otherwise repeated failures hit systemd's start limit
         before = self._ended_at()
         self._run_systemctl("start", "--no-block", self._unit)
@@ -138,7 +138,7 @@ class SystemdSupervisor:
         except subprocess.TimeoutExpired as error:
             raise Unavailable(UnknownReason.TIMEOUT, f"{doing} did not answer in time") from error
         except OSError as error:
-            raise durable.refused(doing, error) from error
+            raise durable_files.refused(doing, error) from error
         if done.returncode != 0 and verb != "reset-failed":
             raise _translate_error(doing, " ".join(done.stderr.split()))
         return done.stdout

@@ -9,10 +9,10 @@ from __future__ import annotations
 from contextlib import suppress
 from pathlib import Path
 
+from agent.model.etcd.versions import number_of
 from agent.model.faults import CallError
 from agent.model.limits import DOCUMENT, OverLimit
-from agent.model.versions import number_of
-from agent.system import bounded, durable
+from agent.system import bounded_reads, durable_files
 
 NAME = "etcd-version"
 
@@ -21,8 +21,8 @@ def read(root: Path) -> str | None:
     """Return the recorded version, or None if the file is missing or invalid."""
     path = root / NAME
     noted = ""
-    with durable.refusing(f"reading {path}"), suppress(OverLimit):
-        noted = bounded.file(path, DOCUMENT).decode(errors="replace").strip() if path.is_file() else ""
+    with durable_files.refusing(f"reading {path}"), suppress(OverLimit):
+        noted = bounded_reads.file(path, DOCUMENT).decode(errors="replace").strip() if path.is_file() else ""
     return noted if number_of(noted) else None
 
 
@@ -30,4 +30,4 @@ def keep(root: Path, version: str) -> None:
     """Record the version if it has changed. A failure is ignored: the next round tries again."""
     with suppress(CallError):
         if number_of(version) and read(root) != version:
-            durable.write(root / NAME, f"{version}\n")
+            durable_files.write(root / NAME, f"{version}\n")

@@ -11,8 +11,8 @@ from pathlib import Path
 from agent.host.client import EtcdBinary
 from agent.host.etcd_restore import restore_tool
 from agent.lab.spec import LabError
+from agent.model.etcd.versions import LINES, advice_on, minor_of
 from agent.model.faults import CallError
-from agent.model.versions import LINES, advice_on, minor_of
 
 PREFERRED_LINE = (3, 6)
 """The line that the image installs."""

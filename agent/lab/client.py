@@ -25,16 +25,18 @@ from typing import TYPE_CHECKING, Any
 from urllib.parse import urlsplit
 
 import agent
-from agent.lab import members, processes, refusals, servers, sweep
+from agent.lab.aws import refusals
+from agent.lab.aws.refusals import capacity
 from agent.lab.binaries import beside
-from agent.lab.machine import HTTP_PORT
-from agent.lab.members import ClientTls
-from agent.lab.refusals import capacity
+from agent.lab.etcd import members
+from agent.lab.etcd.members import ClientTls
+from agent.lab.machines import processes, servers, sweep
+from agent.lab.machines.machine import HTTP_PORT
 from agent.lab.spec import LabError, LabSpec
 from agent.model.addresses import url_of
 
 if TYPE_CHECKING:
-    from agent.lab.access import Access
+    from agent.lab.etcd.access import Access
 
 READY_WITHIN_S = 60.0
 DOWN_WITHIN_S = 20.0
@@ -295,7 +297,7 @@ class Lab:
     def aws(self, service: str) -> Any:
         """Return a boto3 client for the emulated AWS, with the operator's credentials."""
         if service not in self._clients:
-            from agent.lab.foundation import client
+            from agent.lab.aws.foundation import client
 
             self._clients[service] = client(service, self.endpoint)
         return self._clients[service]
@@ -476,7 +478,7 @@ class Lab:
     def change(self, **wanted: Any) -> None:
         """Change the lab's `pace`, `settings`, `environment`, `agent_command`, `honours_preconditions` or `refusals`.
 
-        `refusals` replaces the list of enabled refusals (see `agent.lab.refusals`).
+        `refusals` replaces the list of enabled refusals (see `agent.lab.aws.refusals`).
         `kept_volumes` adds a version to the launch template, so it applies to the instances that are launched later.
         """
         self._call("POST", "/lab/change", wanted)
@@ -495,7 +497,7 @@ class Lab:
 
     def access(self, instance: Instance) -> Access:
         """Return the certificate and the login of an instance's agent."""
-        from agent.lab.access import Access
+        from agent.lab.etcd.access import Access
 
         return Access.of(instance.folder, self.status()["environment"])
 
@@ -512,7 +514,7 @@ class Lab:
 
         It has an agent's certificate and password, unless `tls` is set or the arguments give others.
         """
-        from agent.lab.access import Access, etcdctl_command
+        from agent.lab.etcd.access import Access, etcdctl_command
 
         status = self.status()
         old = [each["address"] for each in status["servers"] if each["running"]]
@@ -630,7 +632,7 @@ def _importable(name: str) -> bool:
 
 
 def _spawn(folder: Path, *, lifeline: bool) -> subprocess.Popen[bytes]:
-    command = [sys.executable, "-m", "agent.lab.cloud", str(folder), *(["--lifeline"] if lifeline else [])]
+    command = [sys.executable, "-m", "agent.lab.daemon", str(folder), *(["--lifeline"] if lifeline else [])]
     root = str(Path(agent.__file__).resolve().parent.parent)
     with (folder / sweep.LOG).open("wb") as log:
         return subprocess.Popen(

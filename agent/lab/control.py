@@ -28,8 +28,8 @@ from dataclasses import dataclass
 from typing import Any, Protocol
 from urllib.parse import parse_qs
 
-from agent.lab.calls import CallLog
-from agent.lab.faults import Fault, FaultInjector
+from agent.lab.aws.calls import CallLog
+from agent.lab.aws.faults import Fault, FaultInjector
 from agent.lab.spec import LabError
 
 Reply = dict[str, Any] | list[dict[str, Any]]

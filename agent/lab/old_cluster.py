@@ -7,7 +7,7 @@ from collections.abc import Sequence
 from itertools import cycle
 
 from agent.lab.client import Lab, Server
-from agent.lab.machine import ETCD_PORT, PEER_PORT
+from agent.lab.machines.machine import ETCD_PORT, PEER_PORT
 from agent.lab.spec import ZONES
 from agent.model.addresses import url_of
 

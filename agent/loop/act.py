@@ -10,7 +10,9 @@ from contextlib import suppress
 from typing import TypeVar, assert_never
 
 from agent.interfaces import Clients, Etcd
-from agent.model.actions import (
+from agent.model.aws.fleet import Transition
+from agent.model.bucket.kept_volumes import VolumeEntry
+from agent.model.decision.actions import (
     AbandonLaunch,
     Action,
     AddLearner,
@@ -57,11 +59,9 @@ from agent.model.actions import (
     WriteFormed,
     WriteLocation,
 )
-from agent.model.cluster import Membership
+from agent.model.etcd.cluster import Membership
 from agent.model.faults import CallError, Refused, Unavailable
-from agent.model.fleet import Transition
 from agent.model.ids import MemberId
-from agent.model.kept import VolumeEntry
 from agent.model.observation import Observation
 
 T = TypeVar("T")

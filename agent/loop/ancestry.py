@@ -6,14 +6,14 @@ from collections.abc import Collection
 from dataclasses import replace
 from functools import partial
 
-from agent.decide.volumes.expiring import source_name, with_a_later_copy
+from agent.decide.volumes.copy_expiry import source_name, with_a_later_copy
 from agent.interfaces import Bucket, Clients
+from agent.model.bucket.generation import GenerationRecord
 from agent.model.faults import try_read
-from agent.model.generation import GenerationRecord
+from agent.model.host.quarantine import Ancestor
 from agent.model.ids import GenerationNumber
 from agent.model.known import Unknown, known_or
 from agent.model.observation import Observation
-from agent.model.quarantine import Ancestor
 
 MOST_GENERATIONS = 30
 """A copy that is further behind stays. Each generation costs a request, and the round waits for them."""

@@ -17,10 +17,10 @@ from agent.decide import polling
 from agent.decide.large_fleet import is_far_back_in_queue
 from agent.decide.upkeep.snapshots import snapshot_turn
 from agent.interfaces import Clients
-from agent.model.cluster import Membership
+from agent.model.bucket.generation import FOREIGN
 from agent.model.copying import replace
+from agent.model.etcd.cluster import Membership
 from agent.model.faults import try_read
-from agent.model.generation import FOREIGN
 from agent.model.memory import Memory
 from agent.model.observation import Observation
 from agent.model.policy import Policy

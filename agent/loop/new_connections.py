@@ -7,14 +7,14 @@ from functools import partial
 from urllib.parse import urlsplit
 
 from agent.interfaces import Clients, TlsProbe
-from agent.model.cluster import Member, Membership, MemberStatus
-from agent.model.disk import Disk, EtcdRunning, Stage
+from agent.model.etcd.cluster import Member, Membership, MemberStatus
 from agent.model.faults import try_read
+from agent.model.host.disk import Disk, EtcdRunning, Stage
+from agent.model.host.tls import LocalTls, PeerTls, Port, Refusal
 from agent.model.known import NOT_ASKED, Unknown, known_or
 from agent.model.memory import Memory
 from agent.model.observation import Observation
 from agent.model.policy import Policy
-from agent.model.tls import LocalTls, PeerTls, Port, Refusal
 
 
 def with_local_tls(clients: Clients, o: Observation, policy: Policy) -> Observation:

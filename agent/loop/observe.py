@@ -11,44 +11,44 @@ from functools import partial
 
 from agent.archive.search import archive_end
 from agent.decide.alerts.settings import is_about_to_join
-from agent.decide.forming.never_served import may_begin_empty
-from agent.decide.handover.members import current_handover
+from agent.decide.formation.unused_generation import may_begin_empty
 from agent.decide.large_fleet import REPORTS_SKIPPED, is_far_back_in_queue
-from agent.decide.lifecycle.hung import group_awaits_launch
+from agent.decide.lifecycle.hung_instances import group_awaits_launch
 from agent.decide.polling import is_due, keeps_failing, long_without_a_leader, may_be_last_voter, needs_every_status
-from agent.decide.records.missing import lacks_own_generation
+from agent.decide.records.missing_generation import lacks_own_generation
 from agent.decide.recovery.loss import missing_volumes
 from agent.decide.recovery.revisions import generations_without_snapshot
 from agent.decide.recovery.source import manifest_wanted, unrecorded
+from agent.decide.shared.failover import has_unhealthy_member, polls_other_members
+from agent.decide.shared.unmanaged import current_handover
 from agent.decide.situation import knows_kept_volumes
-from agent.decide.standing_in import has_unhealthy_member, polls_other_members
 from agent.decide.upgrade.rules import changes_version, meets_v2_data, needs_snapshot_listing
-from agent.decide.volumes.awaited import DESCRIBE_EVERY
+from agent.decide.volumes.whereabouts import DESCRIBE_EVERY
 from agent.interfaces import Clients
 from agent.loop.ancestry import with_copies
 from agent.loop.facts import Reads, facts_to_read, with_polled_facts
 from agent.loop.new_connections import with_local_tls, with_peers_tls
 from agent.loop.other_members import with_metrics, with_others
-from agent.model.cluster import Membership, MemberStatus
+from agent.model.aws.fleet import Fleet
+from agent.model.aws.partial_listing import described
+from agent.model.bucket.generation import FIRST_GENERATION, Claim, FiledReport, GenerationRecord
+from agent.model.bucket.handover import may_have_unmanaged_members
+from agent.model.bucket.kept_volumes import entry_of
+from agent.model.bucket.log_archive import Shipping
+from agent.model.bucket.member_instance import instance_of
 from agent.model.copying import replace
-from agent.model.disk import Data, Disk, EtcdRunning, EtcdStopped, Stage
-from agent.model.expected import ids_to_look_up
+from agent.model.etcd.cluster import Membership, MemberStatus
+from agent.model.etcd.members import Damaged, DataInspection
+from agent.model.etcd.versions import panics_on_v2_requests
 from agent.model.faults import try_read
-from agent.model.fleet import Fleet
-from agent.model.generation import FIRST_GENERATION, Claim, FiledReport, GenerationRecord
-from agent.model.handover import may_have_unmanaged_members
+from agent.model.host.disk import Data, Disk, EtcdRunning, EtcdStopped, Stage
 from agent.model.ids import ClientUrl, GenerationNumber, MemberId
-from agent.model.kept import entry_of
 from agent.model.known import NOT_ASKED, Unknown, UnknownReason, known_or
-from agent.model.log_archive import Shipping
-from agent.model.member_instance import instance_of
-from agent.model.members import Damaged, DataInspection
 from agent.model.memory import Memory, groups_are_due
+from agent.model.memory.expected_instances import ids_to_look_up
 from agent.model.observation import BucketVerdict, Me, Observation
 from agent.model.policy import Policy
-from agent.model.shared_settings import is_tls
-from agent.model.unlisted import described
-from agent.model.versions import panics_on_v2_requests
+from agent.model.settings.shared_settings import is_tls
 
 
 def observe(clients: Clients, me: Me, memory: Memory, policy: Policy) -> Observation:

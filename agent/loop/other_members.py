@@ -6,24 +6,24 @@ from collections.abc import Mapping, Sequence
 from functools import partial
 from urllib.parse import urlsplit
 
-from agent.decide.handover.members import current_handover, unmanaged_urls
 from agent.decide.large_fleet import is_far_back_in_queue
 from agent.decide.polling import metrics_wanted
-from agent.decide.records.missing import lacks_own_generation
+from agent.decide.records.missing_generation import lacks_own_generation
+from agent.decide.shared.unmanaged import current_handover, unmanaged_urls
 from agent.interfaces import Clients
-from agent.model.cluster import Answers, Member, Membership, MemberStatus
+from agent.model.aws.fleet import Fleet
+from agent.model.aws.partial_listing import described
+from agent.model.bucket.generation import Formed, GenerationRecord
 from agent.model.copying import replace
-from agent.model.disk import Disk
+from agent.model.etcd.cluster import Answers, Member, Membership, MemberStatus
 from agent.model.faults import try_read
-from agent.model.fleet import Fleet
-from agent.model.generation import Formed, GenerationRecord
+from agent.model.host.disk import Disk
 from agent.model.ids import ClientUrl, ClusterId, MemberId
 from agent.model.known import NOT_ASKED, Unknown, UnknownReason
-from agent.model.lockout import LockedOut
 from agent.model.memory import Memory
 from agent.model.observation import Observation
 from agent.model.policy import Policy
-from agent.model.unlisted import described
+from agent.model.settings.lockout import LockedOut
 
 Statuses = Mapping[ClientUrl, MemberStatus | Unknown]
 

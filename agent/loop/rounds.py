@@ -12,19 +12,20 @@ from datetime import timedelta
 from functools import partial
 
 from agent.decide import decide
-from agent.decide.agentless import with_agentless_groups
-from agent.decide.handover.members import with_unmanaged_members
+from agent.decide.agentless_groups import with_agentless_groups
 from agent.decide.lifecycle.state import end_is_outdated, must_read_own_group, with_lifecycle_from_group
 from agent.decide.polling import growing_interval, waiting_interval
-from agent.decide.recovery.recovering import proof_needs_fresh_listing
+from agent.decide.recovery.next_generation import proof_needs_fresh_listing
+from agent.decide.shared.unmanaged import with_unmanaged_members
 from agent.decide.upkeep.shipping import assignment, with_begun_snapshot
 from agent.interfaces import Clients
 from agent.loop.act import act
-from agent.loop.contained import for_reading
+from agent.loop.containment import for_reading
 from agent.loop.facts import Reads
 from agent.loop.observe import observe, with_groups, with_hold
 from agent.loop.other_members import with_probe
-from agent.model.actions import (
+from agent.model.containment import OnException, Where, attempt, describe_exception, reraise
+from agent.model.decision.actions import (
     AlertOperator,
     CreateGeneration,
     Decision,
@@ -34,16 +35,15 @@ from agent.model.actions import (
     Result,
     Wait,
 )
-from agent.model.cluster import Membership
-from agent.model.containment import OnException, Where, attempt, describe_exception, reraise
-from agent.model.disk import Disk
+from agent.model.decision.reasons import Blocker
+from agent.model.decision.tasks import TaskRunning
+from agent.model.etcd.cluster import Membership
+from agent.model.host.disk import Disk
 from agent.model.known import NOT_ASKED, Unknown
 from agent.model.memory import Memory, remember, remember_hold, remember_probe, remember_result
 from agent.model.observation import Me, Observation
 from agent.model.policy import Policy
-from agent.model.reasons import Blocker
 from agent.model.round import Round
-from agent.model.work import TaskRunning
 from agent.safety.checks import failed_checks, rejected
 
 MAX_FAILED_ROUNDS = 10

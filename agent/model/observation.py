@@ -15,31 +15,31 @@ from dataclasses import dataclass, field, fields
 from datetime import datetime, timedelta
 from typing import Any, Literal
 
-from agent.model.certificates import Authorities, IssuedCertificates
-from agent.model.cluster import Alarm, Answers, MemberMetrics, Membership, MemberStatus
-from agent.model.disk import Data, Disk, EtcdProcess, EtcdRunning, Stage, StartFailure
-from agent.model.dns import RecordSet
-from agent.model.ebs import EbsVolume
-from agent.model.fleet import Fleet
-from agent.model.generation import Claim, Exclusion, FiledReport, Formed, GenerationRecord, Report
-from agent.model.handover import Handover
-from agent.model.hazards import AwsSettings
+from agent.model.aws.dns import RecordSet
+from agent.model.aws.ebs import EbsVolume
+from agent.model.aws.fleet import Fleet
+from agent.model.aws.hazards import AwsSettings
+from agent.model.aws.lifecycle import IN_WARM_POOL, phase_of
+from agent.model.aws.location import Location
+from agent.model.aws.spot import SpotNotice
+from agent.model.aws.targets import TargetGroup
+from agent.model.bucket.generation import Claim, Exclusion, FiledReport, Formed, GenerationRecord, Report
+from agent.model.bucket.handover import Handover
+from agent.model.bucket.kept_volumes import Ledger
+from agent.model.bucket.log_archive import ArchiveEnd, Shipping
+from agent.model.bucket.snapshot import ListedSnapshot, Manifest, RestoreTestRecord
+from agent.model.decision.tasks import NoTask, TaskState
+from agent.model.etcd.cluster import Alarm, Answers, MemberMetrics, Membership, MemberStatus
+from agent.model.etcd.members import Damaged, DataInspection, MemberEntry
+from agent.model.etcd.v2_data import V2Data
 from agent.model.hold import Hold
+from agent.model.host.certificates import Authorities, IssuedCertificates
+from agent.model.host.disk import Data, Disk, EtcdProcess, EtcdRunning, Stage, StartFailure
+from agent.model.host.quarantine import Ancestor, QuarantinedCopy
+from agent.model.host.tls import LocalTls, PeerTls, Port
 from agent.model.ids import ClientUrl, ClusterId, InstanceId, MemberId, Nonce, PeerUrl, VolumeId
-from agent.model.kept import Ledger
 from agent.model.known import NOT_ASKED, Unknown, UnknownReason
-from agent.model.lifecycle import IN_WARM_POOL, phase_of
-from agent.model.location import Location
-from agent.model.log_archive import ArchiveEnd, Shipping
-from agent.model.members import Damaged, DataInspection, MemberEntry
-from agent.model.quarantine import Ancestor, QuarantinedCopy
-from agent.model.shared_settings import ServingMember
-from agent.model.snapshot import ListedSnapshot, Manifest, RestoreTestRecord
-from agent.model.spot import SpotNotice
-from agent.model.targets import TargetGroup
-from agent.model.tls import LocalTls, PeerTls, Port
-from agent.model.v2_data import V2Data
-from agent.model.work import NoTask, TaskState
+from agent.model.settings.shared_settings import ServingMember
 
 
 @dataclass(frozen=True, slots=True)

@@ -7,8 +7,8 @@ from dataclasses import dataclass
 from datetime import timedelta
 
 from agent.model.addresses import url_of
-from agent.model.cluster import Member
-from agent.model.dns import DnsNames
+from agent.model.aws.dns import DnsNames
+from agent.model.etcd.cluster import Member
 from agent.model.ids import ClientUrl
 
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 from dataclasses import dataclass
 from datetime import timedelta
 
-from agent.model.actions import Decision, Result
+from agent.model.decision.actions import Decision, Result
 from agent.model.memory import Memory
 from agent.model.observation import Observation
 

@@ -6,14 +6,14 @@ listing, and against the log archive a replay that ended. An operator's exclusio
 
 from __future__ import annotations
 
-from agent.model.generation import PASSED_OVER, GenerationRecord, Report, ReportedData
+from agent.model.bucket.generation import PASSED_OVER, GenerationRecord, Report, ReportedData
+from agent.model.bucket.log_archive import ArchiveEnd, UnreadEnd
+from agent.model.bucket.rollback import not_undone
+from agent.model.bucket.snapshot import Manifest
+from agent.model.decision.tasks import ReplayArchive
 from agent.model.known import Unknown, known_or
-from agent.model.log_archive import ArchiveEnd, UnreadEnd
 from agent.model.memory import Memory
 from agent.model.observation import Observation
-from agent.model.rollback import not_undone
-from agent.model.snapshot import Manifest
-from agent.model.work import ReplayArchive
 from agent.safety.failing import failing
 
 

@@ -10,7 +10,15 @@ from dataclasses import replace
 from datetime import timedelta
 from typing import assert_never
 
-from agent.model.actions import (
+from agent.model.addresses import url_host
+from agent.model.aws.dns import RecordSet, RecordType
+from agent.model.aws.fleet import Fleet, InstanceState, Transition
+from agent.model.aws.partial_listing import NOTHING, Unlisted, described
+from agent.model.aws.spot import SpotAction, SpotNotice
+from agent.model.bucket.generation import Claim, GenerationRecord, ReportedData
+from agent.model.bucket.kept_volumes import VolumeEntry
+from agent.model.bucket.snapshot import Manifest, Rescued, SnapshotName
+from agent.model.decision.actions import (
     AbandonLaunch,
     Action,
     AddLearner,
@@ -57,9 +65,22 @@ from agent.model.actions import (
     WriteFormed,
     WriteLocation,
 )
-from agent.model.addresses import url_host
-from agent.model.cluster import Alarm, AlarmKind, Member, Membership, MemberStatus
-from agent.model.disk import (
+from agent.model.decision.reasons import Blocker
+from agent.model.decision.tasks import (
+    Defragment,
+    FetchSource,
+    RescueLog,
+    RestoreSource,
+    RestoreTest,
+    TakeSnapshot,
+    TaskEnded,
+)
+from agent.model.documents import MAX_UINT64
+from agent.model.etcd.cluster import Alarm, AlarmKind, Member, Membership, MemberStatus
+from agent.model.etcd.members import Damaged, DataInspection
+from agent.model.etcd.versions import number_of
+from agent.model.hold import Hold
+from agent.model.host.disk import (
     NEXT_STAGES,
     Data,
     Disk,
@@ -70,23 +91,10 @@ from agent.model.disk import (
     StartFailure,
     StartFailureKind,
 )
-from agent.model.dns import RecordSet, RecordType
-from agent.model.documents import MAX_UINT64
-from agent.model.fleet import Fleet, InstanceState, Transition
-from agent.model.generation import Claim, GenerationRecord, ReportedData
-from agent.model.hold import Hold
 from agent.model.ids import InstanceId, MemberId, Nonce
-from agent.model.kept import VolumeEntry
 from agent.model.known import Unknown
-from agent.model.members import Damaged, DataInspection
 from agent.model.memory import Memory
 from agent.model.observation import Observation
-from agent.model.reasons import Blocker
-from agent.model.snapshot import Manifest, Rescued, SnapshotName
-from agent.model.spot import SpotAction, SpotNotice
-from agent.model.unlisted import NOTHING, Unlisted, described
-from agent.model.versions import number_of
-from agent.model.work import Defragment, FetchSource, RescueLog, RestoreSource, RestoreTest, TakeSnapshot, TaskEnded
 from agent.safety.failing import failing
 from agent.safety.generation_checks import (
     check_create_generation,

@@ -8,10 +8,9 @@ from __future__ import annotations
 from collections.abc import Iterable
 from datetime import timedelta
 
-from agent.model.disk import Data, Disk, Identity
-from agent.model.expected import Standing
-from agent.model.fleet import Fleet, InstanceState
-from agent.model.generation import (
+from agent.model.aws.fleet import Fleet, InstanceState
+from agent.model.aws.partial_listing import Unlisted
+from agent.model.bucket.generation import (
     Exclusion,
     FiledReport,
     GenerationRecord,
@@ -20,14 +19,15 @@ from agent.model.generation import (
     Report,
     ReportedData,
 )
+from agent.model.bucket.snapshot import Manifest
+from agent.model.decision.tasks import TaskEnded
+from agent.model.etcd.versions import number_of
+from agent.model.host.disk import Data, Disk, Identity
 from agent.model.ids import InstanceId
 from agent.model.known import Unknown
 from agent.model.memory import Memory
+from agent.model.memory.expected_instances import Standing
 from agent.model.observation import BucketSound, Observation
-from agent.model.snapshot import Manifest
-from agent.model.unlisted import Unlisted
-from agent.model.versions import number_of
-from agent.model.work import TaskEnded
 from agent.safety.best_source import check_best_source
 from agent.safety.failing import failing
 from agent.safety.handover_checks import absent_unmanaged_members, no_unmanaged_member_may_serve

@@ -4,13 +4,13 @@ from __future__ import annotations
 
 from collections.abc import Collection, Iterable
 
-from agent.model.cluster import Member, Membership
-from agent.model.generation import GenerationRecord
-from agent.model.handover import Handover, Phase
+from agent.model.bucket.generation import GenerationRecord
+from agent.model.bucket.handover import Handover, Phase
+from agent.model.etcd.cluster import Member, Membership
+from agent.model.etcd.members import MemberEntry
 from agent.model.hold import Hold
 from agent.model.ids import MemberId
 from agent.model.known import NOT_ASKED, Unknown
-from agent.model.members import MemberEntry
 from agent.model.memory import Memory
 from agent.model.observation import Observation
 from agent.safety.failing import failing

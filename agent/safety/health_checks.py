@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from datetime import timedelta
 
-from agent.model.actions import MarkUnhealthy
-from agent.model.cluster import Membership, MemberStatus
+from agent.model.decision.actions import MarkUnhealthy
+from agent.model.etcd.cluster import Membership, MemberStatus
 from agent.model.ids import MemberId
 from agent.model.memory import Memory
 from agent.model.observation import Observation

@@ -7,16 +7,16 @@ from __future__ import annotations
 
 from datetime import timedelta
 
-from agent.model.actions import LetGroupReplace
-from agent.model.cluster import Membership
-from agent.model.disk import Disk
-from agent.model.fleet import Fleet
-from agent.model.generation import GenerationRecord, InitialSlot, LeaderView, Report, ReportedData
-from agent.model.hazards import AwsSettings
+from agent.model.aws.fleet import Fleet
+from agent.model.aws.hazards import AwsSettings
+from agent.model.bucket.generation import GenerationRecord, InitialSlot, LeaderView, Report, ReportedData
+from agent.model.bucket.snapshot import Manifest
+from agent.model.decision.actions import LetGroupReplace
+from agent.model.etcd.cluster import Membership
+from agent.model.host.disk import Disk
 from agent.model.known import Unknown, known_or
 from agent.model.memory import Memory
 from agent.model.observation import Observation
-from agent.model.snapshot import Manifest
 from agent.safety.failing import failing
 from agent.safety.generation_checks import RECENT_SECONDS, is_new_enough
 from agent.safety.handover_checks import tag_holds

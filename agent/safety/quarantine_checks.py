@@ -2,14 +2,14 @@
 
 from __future__ import annotations
 
-from agent.model.cluster import Membership
-from agent.model.disk import Data, Disk
-from agent.model.generation import GenerationRecord
+from agent.model.bucket.generation import GenerationRecord
+from agent.model.bucket.snapshot import ListedSnapshot, Manifest
+from agent.model.etcd.cluster import Membership
+from agent.model.etcd.members import LogPosition
+from agent.model.host.disk import Data, Disk
+from agent.model.host.quarantine import Ancestor, QuarantinedCopy
 from agent.model.known import Unknown
-from agent.model.members import LogPosition
 from agent.model.observation import Observation
-from agent.model.quarantine import Ancestor, QuarantinedCopy
-from agent.model.snapshot import ListedSnapshot, Manifest
 from agent.safety.failing import failing
 
 

@@ -2,10 +2,10 @@
 
 from __future__ import annotations
 
-from agent.model.generation import Claim, GenerationRecord, InitialSlot
+from agent.model.bucket.generation import Claim, GenerationRecord, InitialSlot
+from agent.model.decision.tasks import RestoreSource
 from agent.model.known import Unknown, known_or
 from agent.model.observation import Observation
-from agent.model.work import RestoreSource
 from agent.safety.failing import failing
 
 

@@ -2,9 +2,9 @@
 
 from __future__ import annotations
 
-from agent.model.generation import GenerationRecord
+from agent.model.bucket.generation import GenerationRecord
+from agent.model.bucket.log_archive import ArchiveEnd
 from agent.model.known import known_or
-from agent.model.log_archive import ArchiveEnd
 from agent.model.observation import Observation
 
 

@@ -2,13 +2,13 @@
 
 from __future__ import annotations
 
-from agent.model.cluster import Member, Membership
-from agent.model.disk import Data, Disk, EtcdStopped, Identity
-from agent.model.generation import GenerationRecord
+from agent.model.bucket.generation import GenerationRecord
+from agent.model.bucket.kept_volumes import VolumeEntry
+from agent.model.etcd.cluster import Member, Membership
+from agent.model.etcd.members import DataInspection
+from agent.model.host.disk import Data, Disk, EtcdStopped, Identity
 from agent.model.ids import InstanceId
-from agent.model.kept import VolumeEntry
 from agent.model.known import Unknown
-from agent.model.members import DataInspection
 from agent.model.memory import Memory
 from agent.model.observation import Observation
 from agent.safety.failing import failing

@@ -8,7 +8,7 @@ from dataclasses import fields
 from typing import Any
 
 from agent import __version__
-from agent.model.dns import PLAIN_SERVICE, TLS_SERVICE, DnsNames
+from agent.model.aws.dns import PLAIN_SERVICE, TLS_SERVICE, DnsNames
 from agent.model.policy import Policy
 from agent.settings.schema import DECLARED, Settings
 

@@ -9,7 +9,7 @@ from typing import Any
 
 from agent.model.documents import within_nesting_limit
 from agent.model.limits import NESTING, SETTINGS_FILE, SETTINGS_KEYS
-from agent.system import bounded
+from agent.system import bounded_reads
 from agent.system.encoding import encoding_of
 
 KEY_PART = r"""[ \t]*+(?:[\w-]++|"(?:[^"\\\n]|\\.)*+"|'[^'\n]*+')[ \t]*+\."""
@@ -19,7 +19,7 @@ DEEP_KEY = re.compile(rf"(?:^|[\[{{,])(?:{KEY_PART}){{{NESTING.most}}}", re.MULT
 
 def read(path: Path) -> dict[str, Any]:
     """Return the tables of a file, which may start with a byte order mark. Raise OSError or ValueError."""
-    content = bounded.file(path, SETTINGS_FILE)
+    content = bounded_reads.file(path, SETTINGS_FILE)
     tables = parse(content.decode(encoding_of(content)))
     SETTINGS_KEYS.check(len(tables) + sum(len(each) for each in tables.values() if isinstance(each, dict)))
     return tables

@@ -7,7 +7,7 @@ from collections.abc import Iterator
 from datetime import timedelta
 from typing import TYPE_CHECKING
 
-from agent.model.combinations import Feature, clash, of_tls
+from agent.model.settings.combinations import Feature, clash, of_tls
 from agent.settings.problems import Problem
 
 if TYPE_CHECKING:

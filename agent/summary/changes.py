@@ -5,7 +5,8 @@ from __future__ import annotations
 from collections.abc import Iterable, Iterator, Mapping
 from datetime import timedelta
 
-from agent.model.actions import (
+from agent.model.change import CAUSES, GENERATION, REPLAY, UNUSED_DATA, Change
+from agent.model.decision.actions import (
     AbandonLaunch,
     AskToBeReplaced,
     Compact,
@@ -16,7 +17,6 @@ from agent.model.actions import (
     StartEtcd,
     StopEtcd,
 )
-from agent.model.change import CAUSES, GENERATION, REPLAY, UNUSED_DATA, Change
 from agent.model.round import Round
 from agent.summary.values import AgentState, EtcdState, Health, Role, Row, Summary
 from agent.summary.views import Generation, LastHandover

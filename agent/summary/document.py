@@ -10,7 +10,7 @@ from typing import Any
 
 import msgspec
 
-from agent.model import plain_names
+from agent.model.decision import plain_names
 from agent.model.known import UnknownReason, cause_in_words
 from agent.summary.values import HandoverPhase, Summary
 

@@ -6,7 +6,7 @@ from collections.abc import Mapping
 from dataclasses import dataclass, replace
 from datetime import datetime, timedelta
 
-from agent.model.cluster import MemberStatus
+from agent.model.etcd.cluster import MemberStatus
 from agent.model.ids import ClientUrl
 from agent.model.known import Unknown
 from agent.model.policy import Policy

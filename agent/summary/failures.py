@@ -6,10 +6,10 @@ from collections.abc import Iterator, Mapping
 from dataclasses import dataclass, field
 from datetime import datetime, timedelta
 
-from agent.model import actions
-from agent.model.actions import AddLearner, Outcome, PromoteMember
+from agent.model.decision import actions
+from agent.model.decision.actions import AddLearner, Outcome, PromoteMember
+from agent.model.decision.tasks import FetchSource, ReplayArchive, RescueLog, RestoreSource, TaskEnded
 from agent.model.round import Round
-from agent.model.work import FetchSource, ReplayArchive, RescueLog, RestoreSource, TaskEnded
 from agent.summary.views import Failure
 
 LASTING = timedelta(seconds=30)

@@ -2,9 +2,9 @@
 
 from __future__ import annotations
 
-from agent.model.advice import Advice, repair, run
-from agent.model.generation import ADOPTED
-from agent.model.handover import Direction, Phase
+from agent.model.bucket.generation import ADOPTED
+from agent.model.bucket.handover import Direction, Phase
+from agent.model.decision.advice import Advice, repair, run
 from agent.summary.values import HandoverPhase, OpenHandover, Problem
 from agent.summary.views import Facts
 

@@ -12,12 +12,12 @@ from dataclasses import dataclass, replace
 from datetime import datetime, timedelta
 from math import ceil
 
-from agent.model.cluster import MemberStatus
+from agent.model.bucket.log_archive import ShippingState as State
+from agent.model.etcd.cluster import MemberStatus
 from agent.model.faults import ROLE_CANNOT_HELP
-from agent.model.log_archive import ShippingState as State
 from agent.model.policy import Policy
 from agent.summary.evidence import Evidence
-from agent.summary.replaced import is_replaced
+from agent.summary.replaced_members import is_replaced
 from agent.summary.values import LogArchive, Snapshots
 from agent.summary.views import AgentView, Shipper
 

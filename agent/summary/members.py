@@ -5,12 +5,12 @@ from __future__ import annotations
 from collections.abc import Iterator
 from datetime import timedelta
 
-from agent.model.advice import Advice, Do, Step, repair, run, start, terminate
-from agent.model.cluster import MOST_VOTERS, quorum_of
-from agent.model.fleet import SHUTTING_DOWN_OR_TERMINATED, InstanceState
-from agent.model.handover import Direction
-from agent.model.lockout import LockedOut, remedy_for_lockout
-from agent.model.reasons import Reason
+from agent.model.aws.fleet import SHUTTING_DOWN_OR_TERMINATED, InstanceState
+from agent.model.bucket.handover import Direction
+from agent.model.decision.advice import Advice, Do, Step, repair, run, start, terminate
+from agent.model.decision.reasons import Reason
+from agent.model.etcd.cluster import MOST_VOTERS, quorum_of
+from agent.model.settings.lockout import LockedOut, remedy_for_lockout
 from agent.summary import steps
 from agent.summary.evidence import Evidence
 from agent.summary.steps import AGENTS, BEYOND_REPAIR, GROUP, doctor, if_late, wait

@@ -6,16 +6,16 @@ from collections.abc import Iterator, Sequence
 from dataclasses import replace
 from datetime import timedelta
 
-from agent.model.advice import Step, repair, run
-from agent.model.combinations import Feature, clash
-from agent.model.generation import ADOPTED, REWRITTEN
+from agent.model.bucket.generation import ADOPTED, REWRITTEN
+from agent.model.bucket.snapshot import RestoreTestResult
+from agent.model.decision.advice import Step, repair, run
+from agent.model.etcd.risky_flags import RISKS
 from agent.model.known import UnknownReason
-from agent.model.risky_flags import RISKS
-from agent.model.snapshot import RestoreTestResult
+from agent.model.settings.combinations import Feature, clash
 from agent.summary import steps
 from agent.summary.evidence import Evidence
+from agent.summary.foreign_advice import unconfirmed
 from agent.summary.handover import next_step
-from agent.summary.heard import unconfirmed
 from agent.summary.loss import overdue_after
 from agent.summary.members import (
     lacks_voters,
@@ -28,7 +28,7 @@ from agent.summary.members import (
 )
 from agent.summary.outages import NEEDED_TO
 from agent.summary.quorum import of_quorum, with_ways_back
-from agent.summary.replaced import replacement
+from agent.summary.replaced_members import replacement
 from agent.summary.tls import due_restarts, failing_connections, tls_warnings
 from agent.summary.values import (
     Activity,

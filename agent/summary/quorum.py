@@ -6,12 +6,12 @@ from collections.abc import Iterator, Sequence
 from dataclasses import replace
 from datetime import datetime, timedelta
 
-from agent.decide.lifecycle.hung import GRACE_WITH_KEPT_VOLUMES
-from agent.decide.volumes.awaited import exclusion_if_gone
-from agent.model.advice import Advice, Do, repair, run, terminate
-from agent.model.cluster import MemberStatus, quorum_of
-from agent.model.fleet import InstanceState
-from agent.model.reasons import Reason
+from agent.decide.lifecycle.hung_instances import GRACE_WITH_KEPT_VOLUMES
+from agent.decide.volumes.whereabouts import exclusion_if_gone
+from agent.model.aws.fleet import InstanceState
+from agent.model.decision.advice import Advice, Do, repair, run, terminate
+from agent.model.decision.reasons import Reason
+from agent.model.etcd.cluster import MemberStatus, quorum_of
 from agent.summary import steps
 from agent.summary.evidence import Evidence
 from agent.summary.members import lockouts

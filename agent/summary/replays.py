@@ -6,7 +6,7 @@ from contextlib import suppress
 from dataclasses import dataclass
 from datetime import UTC, datetime
 
-from agent.model.generation import PASSED_OVER, GenerationRecord
+from agent.model.bucket.generation import PASSED_OVER, GenerationRecord
 from agent.model.limits import clipped
 
 LONGEST_REASON = 500

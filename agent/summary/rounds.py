@@ -7,41 +7,41 @@ from dataclasses import dataclass, replace
 from datetime import datetime, timedelta
 
 from agent.decide.last_known_members import last_known_members
-from agent.decide.membership.promoting import voters_wanted
+from agent.decide.membership.promotion import voters_wanted
 from agent.decide.recovery.loss import Lost, NotProven, excluded_ids, missing_volumes
+from agent.decide.recovery.operator_steps import way_out
 from agent.decide.recovery.source import unrecorded
-from agent.decide.recovery.way_out import way_out
 from agent.decide.upkeep.certificates import other_minor_installed, why_restart_would_fail
 from agent.decide.upkeep.snapshots import newest_snapshot
-from agent.decide.volumes.awaited import awaited_volumes
-from agent.model.actions import AlertOperator, Decision
-from agent.model.cluster import Member, Membership, MemberStatus, quorum_of, voter_target
-from agent.model.disk import Disk
-from agent.model.dns import endpoint_of
-from agent.model.fleet import FleetDescription
-from agent.model.generation import Formed, GenerationRecord, ReportedData
-from agent.model.handover import UNMANAGED, Handover, applying_to, is_unmanaged
+from agent.decide.volumes.whereabouts import awaited_volumes
+from agent.model.aws.dns import endpoint_of
+from agent.model.aws.fleet import FleetDescription
+from agent.model.aws.partial_listing import described
+from agent.model.bucket.generation import Formed, GenerationRecord, ReportedData
+from agent.model.bucket.handover import UNMANAGED, Handover, applying_to, is_unmanaged
+from agent.model.bucket.kept_volumes import Ledger
+from agent.model.bucket.member_instance import instance_of
+from agent.model.bucket.snapshot import ListedSnapshot, RestoreTestRecord
+from agent.model.decision.actions import AlertOperator, Decision
+from agent.model.decision.names import external_name, runbook_entry
+from agent.model.etcd.cluster import Member, Membership, MemberStatus, quorum_of, voter_target
+from agent.model.etcd.members import MemberEntry
+from agent.model.etcd.risky_flags import risky_flags
+from agent.model.etcd.versions import minor_of
 from agent.model.hold import Hold
+from agent.model.host.disk import Disk
+from agent.model.host.tls import Port
 from agent.model.ids import ClientUrl, ClusterId, MemberId
-from agent.model.kept import Ledger
 from agent.model.known import Unknown, known_or
-from agent.model.member_instance import instance_of
-from agent.model.members import MemberEntry
 from agent.model.memory import Memory
 from agent.model.memory.local_etcd import CRASH_LOOP_EXITS
-from agent.model.names import external_name, runbook_entry
 from agent.model.observation import Observation
 from agent.model.policy import Policy
-from agent.model.risky_flags import risky_flags
 from agent.model.round import Round
-from agent.model.snapshot import ListedSnapshot, RestoreTestRecord
-from agent.model.tls import Port
-from agent.model.unlisted import described
-from agent.model.versions import minor_of
-from agent.summary.lossless import began_empty, had_every_volume, wholly_lost
+from agent.summary.lost_writes import began_empty, had_every_volume, wholly_lost
 from agent.summary.outages import outages_in
 from agent.summary.replays import passed_over_in, replay_in
-from agent.summary.restorable import lacks_start, restorable_in
+from agent.summary.restore_source import lacks_start, restorable_in
 from agent.summary.values import ActiveHold, Activity, LastRestoreTest, Snapshot, Snapshots
 from agent.summary.views import (
     AgentView,

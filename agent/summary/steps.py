@@ -6,9 +6,9 @@ from collections.abc import Callable, Iterable
 from dataclasses import replace
 from datetime import timedelta
 
-from agent.model import advice
-from agent.model.advice import Advice, Step
-from agent.model.fleet import InstanceState
+from agent.model.aws.fleet import InstanceState
+from agent.model.decision import advice
+from agent.model.decision.advice import Advice, Step
 from agent.model.hold import HOLD_TAG
 from agent.model.policy import Policy
 from agent.summary.values import ActiveHold, AgentState, EtcdState, Row, Summary

@@ -6,7 +6,7 @@ from collections.abc import Callable, Iterator
 from dataclasses import replace
 from datetime import timedelta
 
-from agent.model.advice import Step, repair, run, wait
+from agent.model.decision.advice import Step, repair, run, wait
 from agent.summary.evidence import Evidence
 from agent.summary.steps import AGENTS, AS_OPERATOR
 from agent.summary.values import Problem, Summary

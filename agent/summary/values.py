@@ -12,11 +12,11 @@ from typing import Annotated
 
 from msgspec import Meta
 
-from agent.model.advice import Advice, Step, in_words
+from agent.model.aws.fleet import SHUTTING_DOWN_OR_TERMINATED
+from agent.model.bucket.handover import Direction
+from agent.model.bucket.log_archive import ShippingState
 from agent.model.change import Change
-from agent.model.fleet import SHUTTING_DOWN_OR_TERMINATED
-from agent.model.handover import Direction
-from agent.model.log_archive import ShippingState
+from agent.model.decision.advice import Advice, Step, in_words
 
 Time = Annotated[datetime, Meta(tz=True)]
 Count = Annotated[int, Meta(ge=0, le=2**63 - 1)]
@@ -68,7 +68,7 @@ class VolumeState(StrEnum):
 
 
 class HandoverPhase(StrEnum):
-    """The open phases of `agent.model.handover`, and the two before its first entry. A metric label."""
+    """The open phases of `agent.model.bucket.handover`, and the two before its first entry. A metric label."""
 
     AWAITED = "awaited"  # the group is on hold for `adopt`, and has no generation
     RECORDED = "recorded"  # `adopt` has written the generation record, but no entry yet

@@ -9,10 +9,10 @@ from __future__ import annotations
 from dataclasses import dataclass, fields, is_dataclass
 from datetime import datetime, timedelta
 
-from agent.model.advice import Advice
+from agent.model.bucket.handover import Direction, Phase
 from agent.model.change import Change
+from agent.model.decision.advice import Advice
 from agent.model.documents import YEARS
-from agent.model.handover import Direction, Phase
 from agent.summary.replays import Replay
 from agent.summary.values import ActiveHold, Activity, AgentState, Awaited, Count, LastRestoreTest, Snapshots, Time
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 from dataclasses import replace
 
-from agent.model.fleet import SHUTTING_DOWN_OR_TERMINATED
+from agent.model.aws.fleet import SHUTTING_DOWN_OR_TERMINATED
 from agent.summary.evidence import Evidence
 from agent.summary.values import EtcdState, Role, Row, Volume, Volumes, VolumeState
 from agent.summary.views import UsedVolume

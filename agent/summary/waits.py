@@ -11,7 +11,7 @@ from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import replace
 from datetime import timedelta
 
-from agent.model.advice import Advice, Do, Step
+from agent.model.decision.advice import Advice, Do, Step
 from agent.summary import steps
 from agent.summary.evidence import Evidence
 from agent.summary.values import Awaited, Problem, Summary

@@ -7,8 +7,8 @@ from datetime import UTC, datetime, timedelta
 from enum import StrEnum
 from typing import NamedTuple
 
-from agent.model.cluster import quorum_of
-from agent.model.log_archive import ShippingState
+from agent.model.bucket.log_archive import ShippingState
+from agent.model.etcd.cluster import quorum_of
 from agent.summary.values import (
     AgentState,
     EtcdState,

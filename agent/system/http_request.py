@@ -8,7 +8,7 @@ from time import perf_counter
 import urllib3
 
 from agent.model.limits import Limit
-from agent.system.bounded import PIECE_BYTES
+from agent.system.bounded_reads import PIECE_BYTES
 
 
 def fetch(

@@ -22,10 +22,8 @@ from agent.host.disk import DataRoot
 from agent.host.etcd_restore import restore, restore_tool
 from agent.host.scratch import translate_copy_errors
 from agent.interfaces import Clock
-from agent.model.faults import CallError
-from agent.model.ids import GenerationNumber
-from agent.model.snapshot import Manifest, Origin, Rescued, SnapshotName
-from agent.model.work import (
+from agent.model.bucket.snapshot import Manifest, Origin, Rescued, SnapshotName
+from agent.model.decision.tasks import (
     Defragment,
     FetchSource,
     ReplayArchive,
@@ -35,6 +33,8 @@ from agent.model.work import (
     TakeSnapshot,
     Task,
 )
+from agent.model.faults import CallError
+from agent.model.ids import GenerationNumber
 from agent.tasks.context import TaskContext
 from agent.tasks.replay import ArchiveTasks
 from agent.tasks.restore_test import RestoreTests

@@ -16,13 +16,13 @@ from agent.host.defragmentation import defragment_copy
 from agent.host.scratch import translate_copy_errors, working_folder
 from agent.host.scratch_database import ReplayEtcd, ScratchDatabase, require_room
 from agent.interfaces import ChunkStore, Clock
+from agent.model.bucket.generation import GenerationRecord
+from agent.model.bucket.log_archive import ChunkHeader, UnreadEnd
+from agent.model.bucket.snapshot import BackupInspection, Manifest, Origin, SnapshotName
 from agent.model.faults import Refused, Unavailable, Unusable
-from agent.model.generation import GenerationRecord
 from agent.model.ids import GenerationNumber, InstanceId
 from agent.model.known import Unknown
-from agent.model.log_archive import ChunkHeader, UnreadEnd
 from agent.model.policy import Policy
-from agent.model.snapshot import BackupInspection, Manifest, Origin, SnapshotName
 from agent.tasks.runner import OnBytes
 
 log = logging.getLogger("agent.archive")

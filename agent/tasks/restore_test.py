@@ -23,12 +23,12 @@ from agent.host.disk import DataRoot
 from agent.host.etcd_restore import restore, restore_tool
 from agent.host.scratch import translate_copy_errors, working_folder
 from agent.host.scratch_etcd import scratch_etcd
+from agent.model.bucket.log_archive import ChunkHeader
+from agent.model.bucket.snapshot import Fingerprint, Manifest, RestoreTestRecord, RestoreTestResult, SnapshotName
+from agent.model.etcd.versions import is_newer_minor
 from agent.model.faults import TRANSIENT_REASONS, Refused, Unavailable
 from agent.model.ids import PeerUrl
 from agent.model.known import Unknown, UnknownReason
-from agent.model.log_archive import ChunkHeader
-from agent.model.snapshot import Fingerprint, Manifest, RestoreTestRecord, RestoreTestResult, SnapshotName
-from agent.model.versions import is_newer_minor
 from agent.tasks.context import TaskContext
 from agent.tasks.replay import ArchiveTasks
 from agent.tasks.runner import OnBytes

@@ -1,4 +1,4 @@
-"""Runs tasks on threads and tracks their progress and outcome (see `agent.model.work`).
+"""Runs tasks on threads and tracks their progress and outcome (see `agent.model.decision.tasks`).
 
 One task runs at a time, except that a restore test may continue beside another task. Threads are daemons, so an exiting
 agent does not wait for them. The next agent reuses or redoes their work.
@@ -17,12 +17,12 @@ from datetime import datetime
 from functools import partial
 
 from agent.interfaces import Clock
-from agent.model import plain_names
+from agent.model.bucket.snapshot import Manifest
+from agent.model.decision import plain_names
+from agent.model.decision.names import external_name
+from agent.model.decision.tasks import NoTask, RestoreTest, Task, TaskEnded, TaskRunning, TaskState, blocking_task
 from agent.model.faults import Refused, Unavailable, Unusable
 from agent.model.known import Unknown, UnknownReason
-from agent.model.names import external_name
-from agent.model.snapshot import Manifest
-from agent.model.work import NoTask, RestoreTest, Task, TaskEnded, TaskRunning, TaskState, blocking_task
 
 log = logging.getLogger("agent.world.workshop")
 

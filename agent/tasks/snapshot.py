@@ -25,13 +25,13 @@ from agent.host.scratch import checking_the_original, translate_copy_errors, wor
 from agent.host.scratch_database import at_cluster_version
 from agent.host.scratch_etcd import scratch_etcd
 from agent.interfaces import Clock
-from agent.model import rollback
-from agent.model.cluster import MemberStatus
+from agent.model.bucket import rollback
+from agent.model.bucket.snapshot import Fingerprint, Manifest, Origin, Rescued, SnapshotName
+from agent.model.etcd.cluster import MemberStatus
+from agent.model.etcd.members import Damaged
+from agent.model.etcd.versions import version_needed
 from agent.model.faults import Unavailable, Unusable
 from agent.model.ids import ClientUrl, GenerationNumber
-from agent.model.members import Damaged
-from agent.model.snapshot import Fingerprint, Manifest, Origin, Rescued, SnapshotName
-from agent.model.versions import version_needed
 from agent.tasks.context import TaskContext
 from agent.tasks.runner import OnBytes
 

@@ -6,7 +6,7 @@ import logging
 from datetime import datetime, timedelta
 from typing import Any
 
-from agent.model.actions import (
+from agent.model.decision.actions import (
     AddLearner,
     AlertOperator,
     BeginTask,
@@ -20,11 +20,11 @@ from agent.model.actions import (
     StampIdentity,
     Wait,
 )
-from agent.model.names import external_name
-from agent.model.reasons import Blocker
+from agent.model.decision.names import external_name
+from agent.model.decision.reasons import Blocker
+from agent.model.decision.tasks import Task, TaskEnded
 from agent.model.round import Round
-from agent.model.work import Task, TaskEnded
-from agent.telemetry import describe
+from agent.telemetry import descriptions
 from agent.telemetry.log import facts
 from agent.telemetry.outages import STARTUP, Outages, log, outage_kind
 from agent.telemetry.repeats import Repeats
@@ -81,7 +81,7 @@ class Decisions:
     def task_ended(self, work: TaskEnded) -> None:
         """Log every success, and the first of a series of failures."""
         task = type(work.task)
-        outcome = describe.outcome(work)
+        outcome = descriptions.outcome(work)
         level = logging.INFO
         if work.trouble is None:
             self._failing_tasks.pop(task, None)
@@ -137,8 +137,8 @@ class Decisions:
 
 
 def _facts_of(decision: Decision, **more: object) -> dict[str, Any]:
-    action = {"action": external_name(decision.action), **describe.decision(decision)["details"]}
-    entry = describe.runbook(decision.action)
+    action = {"action": external_name(decision.action), **descriptions.decision(decision)["details"]}
+    entry = descriptions.runbook(decision.action)
     if entry is not None:
         more["runbook"] = entry
     return facts(rule=decision.rule, because=decision.because, **action, **more)

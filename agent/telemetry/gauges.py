@@ -13,19 +13,19 @@ from datetime import datetime
 from enum import Enum
 from typing import get_args
 
-from agent.decide.holding import current_hold
+from agent.decide.hold import current_hold
 from agent.decide.upkeep.snapshots import newest_snapshot
-from agent.model.cluster import Answers, Member, quorum_of
+from agent.model.aws.spot import SpotAction
+from agent.model.bucket.log_archive import ShippingState
+from agent.model.bucket.snapshot import ListedSnapshot, RestoreTestRecord, RestoreTestResult
+from agent.model.decision.names import external_name
+from agent.model.decision.tasks import Task, TaskRunning
+from agent.model.etcd.cluster import Answers, Member, quorum_of
+from agent.model.etcd.versions import ADVICE, advice_on
+from agent.model.host.tls import CertificateInUse, Port
 from agent.model.known import Unknown
-from agent.model.log_archive import ShippingState
 from agent.model.memory import Memory
-from agent.model.names import external_name
 from agent.model.observation import Observation, is_settled
-from agent.model.snapshot import ListedSnapshot, RestoreTestRecord, RestoreTestResult
-from agent.model.spot import SpotAction
-from agent.model.tls import CertificateInUse, Port
-from agent.model.versions import ADVICE, advice_on
-from agent.model.work import Task, TaskRunning
 from agent.summary.values import AgentState, EtcdState, HandoverPhase, Health, Summary, VolumeState
 
 TASKS = tuple(sorted(external_name(each) for each in get_args(Task)))

@@ -18,7 +18,7 @@ from pathlib import Path
 from typing import Any, TextIO
 
 from agent.system.journal import SOCKET, Journal, field_name
-from agent.telemetry.plain import plain, without_secrets
+from agent.telemetry.json_values import plain, without_secrets
 
 _PRIORITIES = {logging.CRITICAL: 2, logging.ERROR: 3, logging.WARNING: 4, logging.INFO: 6, logging.DEBUG: 7}
 """The priorities that journald reads from a `<N>` line prefix: sd-daemon(3)."""

@@ -20,11 +20,11 @@ from prometheus_client import (
 )
 from prometheus_client.exposition import CONTENT_TYPE_LATEST, generate_latest
 
+from agent.model.aws.hazards import Hazard
 from agent.model.containment import OnException, Where, attempt, reraise
-from agent.model.hazards import Hazard
-from agent.model.reasons import Reason
+from agent.model.decision.reasons import Reason
 from agent.summary.values import Summary
-from agent.telemetry.describe import TASK_OUTCOMES
+from agent.telemetry.descriptions import TASK_OUTCOMES
 from agent.telemetry.gauges import (
     CLUSTER_GAUGES,
     KEEP,

@@ -4,9 +4,8 @@ from __future__ import annotations
 
 from typing import Any
 
-from agent.decide.recovery.loss import Lost, NotProven, judge_loss
-from agent.decide.recovery.ways_on import one_for_each
-from agent.model.generation import FiledReport, LeaderView, Report, ReportedData, fresh_reports
+from agent.decide.recovery.loss import Lost, NotProven, judge_loss, one_for_each
+from agent.model.bucket.generation import FiledReport, LeaderView, Report, ReportedData, fresh_reports
 from agent.model.known import NOT_ASKED, Unknown
 from agent.model.policy import Policy
 from agent.model.round import Round

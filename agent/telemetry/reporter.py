@@ -8,25 +8,25 @@ from functools import partial
 from typing import Any
 
 from agent.decide.clients.readiness import why_not_ready, why_to_avoid
-from agent.decide.holding import current_hold
+from agent.decide.hold import current_hold
 from agent.decide.recovery.loss import Lost, NotProven
-from agent.model.actions import AlertOperator, FileReport, NoAction, Wait
-from agent.model.cluster import Membership
+from agent.model.aws.fleet import Group
+from agent.model.aws.hazards import AwsSettings, HazardFinding, by_reason, found, unread, verdicts
+from agent.model.bucket.generation import GenerationRecord, fresh_reports
 from agent.model.containment import OnException, Where, attempt, describe_exception, reraise
-from agent.model.disk import Disk
-from agent.model.fleet import Group
-from agent.model.generation import GenerationRecord, fresh_reports
-from agent.model.hazards import AwsSettings, HazardFinding, by_reason, found, unread, verdicts
+from agent.model.decision.actions import AlertOperator, FileReport, NoAction, Wait
+from agent.model.decision.names import external_name
+from agent.model.decision.tasks import TaskEnded, TaskState
+from agent.model.etcd.cluster import Membership
+from agent.model.etcd.versions import Advice, advice_on
 from agent.model.hold import Hold
+from agent.model.host.disk import Disk
 from agent.model.known import NOT_ASKED, Unknown
-from agent.model.names import external_name
 from agent.model.observation import FACTS, Observation
 from agent.model.policy import Policy
 from agent.model.round import Round
-from agent.model.versions import Advice, advice_on
-from agent.model.work import TaskEnded, TaskState
 from agent.summary.values import Summary
-from agent.telemetry import describe
+from agent.telemetry import descriptions
 from agent.telemetry.decisions import LONG_GAP, Decisions
 from agent.telemetry.gauges import ROUND_GAUGES, RoundGauge
 from agent.telemetry.log import facts
@@ -125,8 +125,8 @@ class Reporter:
         return {
             "cluster": self._cluster,
             "summary": self._summary,
-            **describe.round_status(self._last, self._proof),
-            "hazards": describe.hazards(self._hazards),
+            **descriptions.round_status(self._last, self._proof),
+            "hazards": descriptions.hazards(self._hazards),
             "version_notes": version_notes(self._last, self._policy),
             "tls": {
                 "mode": self._policy.tls_mode,
@@ -176,7 +176,7 @@ class Reporter:
         """Log and count a task's end once. Its start is logged as an action."""
         if not isinstance(work, TaskEnded) or work == self._ended:
             return
-        self._ended, task, outcome = work, external_name(work.task), describe.outcome(work)
+        self._ended, task, outcome = work, external_name(work.task), descriptions.outcome(work)
         self._metrics.task_ended(task, outcome)
         self._decisions.task_ended(work)
 

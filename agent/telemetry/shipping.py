@@ -5,7 +5,7 @@ from __future__ import annotations
 import logging
 from datetime import datetime, timedelta
 
-from agent.model.log_archive import Shipping, ShippingState
+from agent.model.bucket.log_archive import Shipping, ShippingState
 from agent.telemetry.log import facts
 from agent.telemetry.repeats import Repeats
 

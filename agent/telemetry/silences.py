@@ -5,7 +5,7 @@ from __future__ import annotations
 from dataclasses import dataclass
 from datetime import datetime, timedelta
 
-from agent.model.cluster import Member, Membership
+from agent.model.etcd.cluster import Member, Membership
 from agent.model.ids import MemberId
 from agent.model.round import Round
 from agent.telemetry.log import facts

@@ -23,11 +23,11 @@ from time import perf_counter
 from typing import Any, Self
 
 from agent.model.limits import HTTP_TIME, PEM_FILE
-from agent.system import bounded
+from agent.system import bounded_reads
 from agent.telemetry.connections import Connections, Pending
+from agent.telemetry.json_values import plain
 from agent.telemetry.log import facts
 from agent.telemetry.page import page
-from agent.telemetry.plain import plain
 from agent.telemetry.runbook import served_page
 
 log = logging.getLogger(__name__)
@@ -82,7 +82,7 @@ class ServerFiles:
 
     def secured(self, connection: socket.socket) -> ssl.SSLSocket:
         """Wrap the connection in TLS, without the handshake. Raise OSError if the files cannot be read or used."""
-        files = [bounded.checked(path, PEM_FILE) for path in (self._cert, self._key)]
+        files = [bounded_reads.checked(path, PEM_FILE) for path in (self._cert, self._key)]
         stamp = [(seen.st_mtime_ns, seen.st_ino) for seen in files]
         if self._context is None or stamp != self._stamp:
             context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)

@@ -4,9 +4,9 @@ from __future__ import annotations
 
 import logging
 
+from agent.model.host.tls import CertificateInUse, Port
 from agent.model.known import Unknown
 from agent.model.observation import Observation
-from agent.model.tls import CertificateInUse, Port
 from agent.telemetry.log import facts
 
 

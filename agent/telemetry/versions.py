@@ -4,11 +4,11 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
-from agent.model.cluster import MemberStatus
-from agent.model.etcd_flags import unfit_flags
+from agent.model.etcd.cluster import MemberStatus
+from agent.model.etcd.flags import unfit_flags
+from agent.model.etcd.versions import advice_on, is_newer_minor, minor_of
 from agent.model.policy import Policy
 from agent.model.round import Round
-from agent.model.versions import advice_on, is_newer_minor, minor_of
 
 
 def version_notes(round_: Round, policy: Policy) -> list[str]:

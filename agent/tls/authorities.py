@@ -30,9 +30,9 @@ from typing import Any
 
 from agent.aws.errors import AlreadyExists, ApiCall
 from agent.aws.session import Aws
-from agent.model.certificates import Authorities
 from agent.model.documents import Document
 from agent.model.faults import Refused, Unavailable
+from agent.model.host.certificates import Authorities
 from agent.model.known import UnknownReason
 from agent.tls.signing import (
     Pair,

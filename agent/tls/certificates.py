@@ -29,14 +29,14 @@ from urllib.parse import urlsplit
 
 from agent.etcd.channels import TlsFiles
 from agent.host.etcd_launch import ServerTls
-from agent.model.certificates import UNKNOWN_AUTHORITY, Authorities, IssuedCertificates
 from agent.model.documents import Document
 from agent.model.faults import CallError, Refused, Unavailable
+from agent.model.host.certificates import UNKNOWN_AUTHORITY, Authorities, IssuedCertificates
 from agent.model.ids import ClientUrl, Nonce
 from agent.model.known import Unknown, UnknownReason
 from agent.model.limits import DOCUMENT, PEM_FILE
-from agent.model.shared_settings import is_tls
-from agent.system import bounded, durable
+from agent.model.settings.shared_settings import is_tls
+from agent.system import bounded_reads, durable_files
 from agent.tls.authorities import FIRST, AuthorityStore, Keys
 from agent.tls.handshake import read_handshake
 from agent.tls.signing import CertificateSpec, Pair, expiry_of, issue, subject_of
@@ -181,23 +181,23 @@ class InstanceCertificates:
         files["clients-ca.crt"] = "".join(keys[each].clients.certificate for each in authorities.trusted)
         files |= {name: files[OWN_PART[name]] + text for name, text in self._operators_bundles().items()}
         name = f"{now:%Y%m%dT%H%M%SZ}-{self._nonce()[:8]}"
-        with durable.refusing(f"writing certificates below {self._folder}"):
+        with durable_files.refusing(f"writing certificates below {self._folder}"):
             self._folder.mkdir(mode=0o700, exist_ok=True)
             fresh = self._folder / name
             fresh.mkdir(mode=0o700)
         for file, text in files.items():
-            durable.write(fresh / file, text, mode=0o600)
-        durable.write(fresh / "about.json", json.dumps(about, indent=2), mode=0o600)
+            durable_files.write(fresh / file, text, mode=0o600)
+        durable_files.write(fresh / "about.json", json.dumps(about, indent=2), mode=0o600)
         self._point_to(name)
 
     def _point_to(self, name: str) -> None:
         current, new = self._folder / "current", self._folder / ".current.new"
-        with durable.refusing(f"replacing {current}"):
+        with durable_files.refusing(f"replacing {current}"):
             before = str(current.readlink()) if current.is_symlink() else ""
             new.unlink(missing_ok=True)
             new.symlink_to(name)
             new.rename(current)
-        durable.sync_after(self._folder, f"replacing {current}")
+        durable_files.sync_after(self._folder, f"replacing {current}")
         self._remove_all_but(name, before)
 
     def _remove_all_but(self, *kept: str) -> None:
@@ -217,9 +217,9 @@ def read_issued(root: Path) -> IssuedCertificates | None:
 def _about_in(folder: Path) -> dict[str, dict[str, str]] | None:
     """Return the current `about.json`, or None if it is missing or invalid. A new set can be issued at any time."""
     path = folder / "current" / "about.json"
-    with durable.refusing(f"reading {path}"):
+    with durable_files.refusing(f"reading {path}"):
         try:
-            doc = Document(bounded.file(path, DOCUMENT).decode())
+            doc = Document(bounded_reads.file(path, DOCUMENT).decode())
             _issued(doc.value)
             _subjects(doc.value)
         except (FileNotFoundError, ValueError, AssertionError):  # `Authorities` asserts that it trusts its issuer
@@ -242,8 +242,8 @@ def trusting_both(files: ServerTls, root: Path) -> ServerTls:
 
 def read_pem(path: Path) -> str:
     """Return the certificates in a PEM file, without anything else that it holds. Raise Refused if there is none."""
-    with durable.refusing(f"reading {path}"):
-        bounded.checked(path, PEM_FILE)
+    with durable_files.refusing(f"reading {path}"):
+        bounded_reads.checked(path, PEM_FILE)
         found = [each[0] for each in PEM_CERTIFICATE.finditer(path.read_text("ascii", errors="replace"))]
     if not found:
         raise Refused(f"{path} holds no certificate in PEM", UnknownReason.OURS)

@@ -12,8 +12,8 @@ from cryptography.exceptions import InvalidSignature, UnsupportedAlgorithm
 
 from agent.host.etcd_authorities import pem_blocks
 from agent.host.etcd_launch import ServerTls
-from agent.model.certificates import BACKDATE
-from agent.model.tls import CertificateInUse, Port, TlsFileContents, warning_begins
+from agent.model.host.certificates import BACKDATE
+from agent.model.host.tls import CertificateInUse, Port, TlsFileContents, warning_begins
 
 
 def read_files(tls: ServerTls, agent_cert: Path, *, self_issued: bool) -> TlsFileContents:

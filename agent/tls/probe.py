@@ -14,12 +14,12 @@ from pathlib import Path
 from agent.etcd.channels import TlsFiles, host_and_port
 from agent.host.etcd_authorities import digest_of
 from agent.host.etcd_launch import ServerTls
-from agent.model.disk import EtcdRunning
 from agent.model.faults import Unavailable
+from agent.model.host.disk import EtcdRunning
+from agent.model.host.tls import Port, Refusal, TlsFileContents
 from agent.model.ids import ClientUrl
 from agent.model.known import NOT_ASKED, Unknown, UnknownReason
-from agent.model.shared_settings import is_tls
-from agent.model.tls import Port, Refusal, TlsFileContents
+from agent.model.settings.shared_settings import is_tls
 from agent.tls.files import certificates_in, read_files
 from agent.tls.handshake import read_handshake
 

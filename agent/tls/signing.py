@@ -26,7 +26,7 @@ from cryptography.hazmat.primitives import hashes, serialization
 from cryptography.hazmat.primitives.asymmetric import ec
 from cryptography.x509.oid import ExtendedKeyUsageOID, NameOID
 
-from agent.model.certificates import BACKDATE
+from agent.model.host.certificates import BACKDATE
 
 AUTHORITY_LIFE = timedelta(days=3650)
 

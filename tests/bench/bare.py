@@ -11,7 +11,7 @@ from pathlib import Path
 from typing import TypeVar
 
 from agent.etcd.client import EtcdClient
-from agent.lab import members
+from agent.lab.etcd import members
 from agent.model.faults import Refused, Unavailable
 from tests.contracts.etcd_cluster import Cluster, Server, _free_block
 

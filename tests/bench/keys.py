@@ -29,7 +29,7 @@ from agent.bucket.snapshot_store import SnapshotStore
 from agent.etcd.client import Deadlines, EtcdClient
 from agent.etcd.library import grpc
 from agent.etcd.protobuf_fields import encode_bytes
-from agent.model.snapshot import Manifest, Origin, SnapshotName
+from agent.model.bucket.snapshot import Manifest, Origin, SnapshotName
 from tests.bench import sink
 from tests.bench.processes import open_bytes, peak_mb, timed
 from tests.bench.report import Table, spread

@@ -26,10 +26,10 @@ from agent.bucket.chunk_store import S3ChunkStore
 from agent.daemon.shipping import shipping
 from agent.etcd.client import EtcdClient
 from agent.etcd.files.tail import LogTail
+from agent.model.bucket.log_archive import Assignment, Chunk, Shipping
 from agent.model.containment import reraise
 from agent.model.ids import InstanceId
 from agent.model.limits import DOCUMENT, Limit
-from agent.model.log_archive import Assignment, Chunk, Shipping
 from agent.model.policy import Policy
 from agent.system import heap
 from agent.system.clock import SystemClock

@@ -14,9 +14,9 @@ from dataclasses import dataclass
 from itertools import pairwise
 from pathlib import Path
 
-from agent.lab import members
 from agent.lab.client import Instance, Lab
-from agent.lab.ledger import Ledger
+from agent.lab.etcd import members
+from agent.lab.etcd.ledger import Ledger
 from agent.lab.spec import LabSpec
 from tests.bench import bare
 from tests.bench.report import Table, spread

@@ -18,10 +18,10 @@ from dataclasses import dataclass
 from datetime import timedelta
 from pathlib import Path
 
-from agent.lab import members
 from agent.lab.client import Instance, Lab
+from agent.lab.etcd import members
 from agent.lab.spec import LabSpec, Pace
-from agent.model.snapshot import MANIFEST, SnapshotName
+from agent.model.bucket.snapshot import MANIFEST, SnapshotName
 from tests.bench import bare, processes, sink
 from tests.bench.report import Table, spread
 from tests.bench.snapshotting import Bench, _aws, restore_by_hand, save_by_hand

@@ -15,9 +15,9 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from agent.etcd.client import EtcdClient
-from agent.lab import members
 from agent.lab.client import Instance, Lab
-from agent.lab.ledger import Ledger
+from agent.lab.etcd import members
+from agent.lab.etcd.ledger import Ledger
 from agent.lab.spec import LabSpec
 from tests.bench import bare, processes
 from tests.bench.report import Table, spread

@@ -30,14 +30,14 @@ from agent.bucket.chunk_store import S3ChunkStore
 from agent.bucket.client import S3Bucket
 from agent.etcd.client import EtcdClient
 from agent.etcd.files.tail import LogTail
-from agent.lab import members
 from agent.lab.client import Instance, Lab
+from agent.lab.etcd import members
 from agent.lab.spec import REGION, LabSpec, Pace
+from agent.model.bucket.snapshot import Manifest
+from agent.model.decision.names import external_name
+from agent.model.decision.tasks import ReplayArchive
 from agent.model.ids import ClientUrl, InstanceId
-from agent.model.names import external_name
 from agent.model.policy import Policy
-from agent.model.snapshot import Manifest
-from agent.model.work import ReplayArchive
 from agent.system.clock import SystemClock
 from tests.bench import bare, load, processes, sink
 from tests.bench.recovering import PATIENCE_S

@@ -27,11 +27,11 @@ from agent.bucket.snapshot_store import SnapshotStore
 from agent.bucket.snapshot_stream import CompressedSnapshot, Uploaded
 from agent.etcd.client import EtcdClient
 from agent.host.disk import DataRoot
-from agent.model.disk import Identity, Stage
-from agent.model.generation import SourceSnapshot
+from agent.model.bucket.generation import SourceSnapshot
+from agent.model.bucket.snapshot import Manifest, Origin
+from agent.model.decision.tasks import FetchSource, RestoreSource
+from agent.model.host.disk import Identity, Stage
 from agent.model.ids import ClientUrl, GenerationNumber, InstanceId, PeerUrl
-from agent.model.snapshot import Manifest, Origin
-from agent.model.work import FetchSource, RestoreSource
 from agent.system.clock import SystemClock
 from agent.tasks.context import TaskContext
 from agent.tasks.dispatch import Tasks

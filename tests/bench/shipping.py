@@ -15,10 +15,10 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from agent.etcd.client import EtcdClient
+from agent.model.bucket.log_archive import Assignment, ShippingState
+from agent.model.bucket.snapshot import Manifest
 from agent.model.ids import ClientUrl
-from agent.model.log_archive import Assignment, ShippingState
 from agent.model.policy import Policy
-from agent.model.snapshot import Manifest
 from tests.bench import load, lone_shipper, processes, sink
 from tests.bench.lone_shipper import LoneShipper, Usage
 from tests.bench.report import Table

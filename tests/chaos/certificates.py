@@ -12,7 +12,7 @@ from datetime import timedelta
 from pathlib import Path
 
 from agent.lab.client import Lab
-from agent.lab.members import ClientTls
+from agent.lab.etcd.members import ClientTls
 from tests.contracts.tls_material import Authority, Pair
 from tests.lab.harness import wait_until
 from tests.lab.losing import on_machine

@@ -21,7 +21,7 @@ from itertools import count
 from typing import Any, Self
 
 from agent.lab.client import Lab
-from agent.lab.members import ClientTls, connection
+from agent.lab.etcd.members import ClientTls, connection
 from agent.lab.spec import LabError
 from tests.chaos.history import Held, Holding, Listing, Outcome, Read, Write
 from tests.lab.harness import wait_until

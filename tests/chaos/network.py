@@ -1,7 +1,7 @@
 """Bad links between the machines of a lab: one direction cut, packets lost, everything late.
 
 This kernel has no netem, and on loopback every packet comes from 127.0.0.1. So the firewall's marks tell whose packet
-it is (the lab marks every connection with the machine that opened it, see `agent.lab.network`): what A sends to B goes
+it is (the lab marks every connection with the machine that opened it, see its `network`): what A sends to B goes
 forth in A's connections to B and back in B's connections to A. Delay is a relay into which new connections of peers are
 led (`tests.chaos.relay`). Clients are no machines and are never met: what a cut-off member says to them is heard.
 
@@ -19,7 +19,7 @@ from contextlib import contextmanager
 from itertools import count, permutations
 
 from agent.lab.client import Instance, Lab
-from agent.lab.members import CLIENT_PORT
+from agent.lab.etcd.members import CLIENT_PORT
 from agent.lab.spec import LabError
 
 PEER_PORT = CLIENT_PORT + 1

@@ -10,8 +10,8 @@ import subprocess
 import time
 from pathlib import Path
 
-from agent.lab import members
 from agent.lab.client import Instance
+from agent.lab.etcd import members
 from tests.chaos.case import Case, with_one_disk, without_disks
 from tests.chaos.scene import Scene
 from tests.lab.harness import statuses, wait_whole

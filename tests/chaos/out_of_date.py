@@ -15,7 +15,7 @@ from contextlib import ExitStack, closing, contextmanager
 from datetime import timedelta
 from http.client import HTTPConnection
 
-from agent.lab.members import connection
+from agent.lab.etcd.members import connection
 from tests.chaos.case import Case, Tls, with_one_disk
 from tests.chaos.certificates import HOUR
 from tests.chaos.clients import PATIENCE_S, REGISTERS, read_over

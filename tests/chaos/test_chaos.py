@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 
-from agent.lab.members import connection
+from agent.lab.etcd.members import connection
 from tests.chaos import network, runner
 from tests.chaos.case import Case
 from tests.chaos.cases import CASES

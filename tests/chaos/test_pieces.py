@@ -14,7 +14,7 @@ from http.client import HTTPSConnection
 from http.server import BaseHTTPRequestHandler, HTTPServer
 from pathlib import Path
 
-from agent.lab.members import ClientTls
+from agent.lab.etcd.members import ClientTls
 from tests.chaos import combined, relay, report
 from tests.chaos.case import Next
 from tests.chaos.cases import CASES

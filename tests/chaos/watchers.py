@@ -18,7 +18,7 @@ from contextlib import closing, suppress
 from http.client import HTTPConnection, HTTPException
 from typing import Any, Self
 
-from agent.lab.members import connection
+from agent.lab.etcd.members import connection
 from tests.chaos.clients import PATIENCE_S, Crowd, decoded, ledger_range, listing
 from tests.chaos.history import Compacted, Event, Holding, Watched
 from tests.lab.harness import wait_until

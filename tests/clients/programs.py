@@ -12,7 +12,7 @@ from pathlib import Path
 
 import pytest
 
-from agent.system.attached import attached
+from agent.system.child_process import attached
 from tests.pages import ROOT
 
 TOOLS = ROOT / ".cache" / "tools"

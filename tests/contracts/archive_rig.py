@@ -11,10 +11,10 @@ from agent.archive.search import archive_end
 from agent.archive.shipper import Shipper
 from agent.etcd.files.btree import Tree
 from agent.etcd.files.tail import LogTail
+from agent.model.bucket.log_archive import Assignment, ChunkHeader
+from agent.model.bucket.snapshot import Manifest
+from agent.model.decision.tasks import ReplayArchive
 from agent.model.ids import InstanceId
-from agent.model.log_archive import Assignment, ChunkHeader
-from agent.model.snapshot import Manifest
-from agent.model.work import ReplayArchive
 from agent.system.clock import SystemClock
 from tests.contracts.etcd_cluster import Server, wait_until
 from tests.contracts.task_rig import GENERATION, Placement, TaskRig

@@ -11,10 +11,10 @@ from uuid import uuid4
 
 from agent.bucket.snapshot_store import SnapshotStore
 from agent.bucket.snapshot_stream import Uploaded
-from agent.model import generation
+from agent.model.bucket import generation
+from agent.model.bucket.snapshot import Manifest, Origin, RestoreTestRecord, RestoreTestResult, SnapshotName
+from agent.model.etcd.members import LogEnd
 from agent.model.ids import GenerationNumber, InstanceId, Nonce, PeerUrl
-from agent.model.members import LogEnd
-from agent.model.snapshot import Manifest, Origin, RestoreTestRecord, RestoreTestResult, SnapshotName
 from tests.contracts.aws_stand_in import REAL, client
 
 CLUSTER = "prod"

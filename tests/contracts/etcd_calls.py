@@ -12,7 +12,7 @@ import pytest
 
 from agent.etcd.client import EtcdClient
 from agent.interfaces import Etcd
-from agent.model.cluster import MemberStatus
+from agent.model.etcd.cluster import MemberStatus
 from agent.model.faults import Refused, Unavailable
 from agent.model.ids import ClientUrl, MemberId, PeerUrl
 from agent.model.known import Unknown, UnknownReason

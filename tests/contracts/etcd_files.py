@@ -24,8 +24,8 @@ from agent.host.etcd_launch import EtcdSettings
 from agent.host.etcd_restore import restore, restore_tool
 from agent.host.scratch_etcd import scratch_etcd
 from agent.host.supervisor_process import ProcessSupervisor
+from agent.model.etcd.members import DataInspection
 from agent.model.ids import ClientUrl, PeerUrl
-from agent.model.members import DataInspection
 from agent.system.clock import SystemClock
 from tests.contracts.etcd_cluster import PATIENCE_S, Server, wait_until
 from tests.etcd_versions import EtcdVersion

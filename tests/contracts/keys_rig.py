@@ -21,11 +21,11 @@ from typing import Any
 import pytest
 
 from agent.cli.main import main
-from agent.daemon.wiring import bucket_only
 from agent.etcd.client import EtcdClient
+from agent.model.bucket.snapshot import Manifest, Origin, SnapshotName
 from agent.model.ids import GenerationNumber, InstanceId
-from agent.model.snapshot import Manifest, Origin, SnapshotName
 from agent.settings.schema import Settings
+from agent.wiring.clients import bucket_only
 from tests.contracts.aws_stand_in import REAL, REGION
 from tests.contracts.etcd_cluster import Server, running, wait_until
 from tests.etcd_versions import EtcdVersion

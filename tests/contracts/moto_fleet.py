@@ -10,7 +10,7 @@ from agent.aws.ec2 import Ec2Cloud
 from agent.aws.ec2_instances import GROUP_TAG
 from agent.aws.session import Aws
 from agent.interfaces import Cloud
-from agent.model.fleet import Fleet, Transition
+from agent.model.aws.fleet import Fleet, Transition
 from agent.model.ids import InstanceId
 from tests.contracts.aws_stand_in import Calls, Gateway, asg_answer, client, ec2_error
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable
 from datetime import timedelta
 
-from agent.model.work import TaskRunning
+from agent.model.decision.tasks import TaskRunning
 from tests.simulation.promises import Promises
 from tests.simulation.sim import Sim
 

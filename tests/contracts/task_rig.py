@@ -26,10 +26,10 @@ from agent.bucket.snapshot_store import SnapshotStore
 from agent.etcd.client import EtcdClient
 from agent.host.disk import DataRoot
 from agent.host.scratch_database import ReplayEtcd
+from agent.model.bucket.snapshot import Manifest, Origin
+from agent.model.decision.tasks import Task
 from agent.model.ids import ClientUrl, GenerationNumber, InstanceId
 from agent.model.policy import Policy
-from agent.model.snapshot import Manifest, Origin
-from agent.model.work import Task
 from agent.system.clock import SystemClock
 from agent.tasks.context import TaskContext
 from agent.tasks.dispatch import Tasks

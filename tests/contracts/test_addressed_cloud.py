@@ -10,7 +10,7 @@ from datetime import timedelta
 from agent.etcd.client import Deadlines
 from agent.model.addresses import Family
 from agent.model.ids import ClientUrl
-from agent.peers.addressed_cloud import EtcdAtAnyAddress, addressed, url_at_other_address
+from agent.wiring.addressed_cloud import EtcdAtAnyAddress, addressed, url_at_other_address
 from tests.decide.examples import A, B, C, fleet, instance
 
 BOTH = replace(instance(A), private_ip="10.0.0.1", ipv6="2001:db8::1")

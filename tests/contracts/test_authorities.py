@@ -11,8 +11,8 @@ import pytest
 
 from agent.aws.session import Aws
 from agent.cli.main import main
-from agent.model.certificates import Authorities
 from agent.model.faults import Refused, Unavailable
+from agent.model.host.certificates import Authorities
 from agent.model.known import UnknownReason
 from agent.tls.authorities import ALONE, ISSUES, LONGEST_CHAIN, AuthorityStore, authorities_in, chain_to
 from agent.tls.signing import CertificateSpec, issue

@@ -16,7 +16,7 @@ from agent.aws.session import Aws
 from agent.bucket.client import S3Bucket
 from agent.bucket.snapshot_archive import TIERED_AFTER, archived
 from agent.interfaces import Bucket
-from agent.model.archived import Archived
+from agent.model.aws.archived_objects import Archived
 from agent.model.faults import Refused, Unavailable
 from agent.model.hold import Hold, released
 from agent.model.known import UnknownReason

@@ -19,8 +19,8 @@ from cryptography import x509
 from cryptography.hazmat.primitives import serialization
 from cryptography.x509.oid import ExtendedKeyUsageOID, NameOID
 
-from agent.model.certificates import UNKNOWN_AUTHORITY, Authorities
 from agent.model.faults import Refused, Unavailable
+from agent.model.host.certificates import UNKNOWN_AUTHORITY, Authorities
 from agent.model.ids import ClientUrl, Nonce
 from agent.tls.authorities import AuthorityStore, Keys, chain_to
 from agent.tls.certificates import (
@@ -33,7 +33,7 @@ from agent.tls.certificates import (
 )
 from agent.tls.files import read_files
 from agent.tls.handshake import read_handshake
-from agent.tls.mutual import MutualHandshakes
+from agent.tls.mutual_handshakes import MutualHandshakes
 from agent.tls.signing import AUTHORITY_LIFE, CertificateSpec, expiry_of, issue, new_authority, subject_of
 from tests.contracts.aws_stand_in import answering, tcp_server
 from tests.contracts.tls_material import Authority

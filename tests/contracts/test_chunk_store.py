@@ -12,11 +12,11 @@ import zstandard
 from agent.aws.objects import Objects
 from agent.bucket import chunk_format
 from agent.bucket.chunk_store import S3ChunkStore, chunk_key
-from agent.model.archived import Archived
+from agent.model.aws.archived_objects import Archived
+from agent.model.bucket.log_archive import Chunk
+from agent.model.etcd.members import Damaged
 from agent.model.faults import Unavailable
 from agent.model.ids import GenerationNumber
-from agent.model.log_archive import Chunk
-from agent.model.members import Damaged
 from tests.contracts.aws_stand_in import REAL, Calls, Gateway, client, s3_error
 from tests.decide.archive_examples import header
 

@@ -13,13 +13,13 @@ from agent.aws.ec2_instances import GROUP_TAG
 from agent.aws.session import Aws
 from agent.interfaces import Cloud
 from agent.model.addresses import Family
+from agent.model.aws.fleet import Group, Transition
+from agent.model.aws.partial_listing import NoListing
 from agent.model.faults import Refused, Unavailable
-from agent.model.fleet import Group, Transition
 from agent.model.hold import HOLD_TAG
 from agent.model.ids import InstanceId
 from agent.model.known import UnknownReason
-from agent.model.unlisted import NoListing
-from agent.peers.addressed_cloud import AddressedCloud
+from agent.wiring.addressed_cloud import AddressedCloud
 from tests.contracts.aws_stand_in import DROP, HANG, REGION, Gateway, asg_error, closed_port, ec2_error, unavailable
 from tests.contracts.moto_fleet import (
     ACTIVITIES,

@@ -13,7 +13,7 @@ import pytest
 
 from agent.etcd.client import EtcdClient
 from agent.host.etcd_launch import EtcdSettings, etcd_environment
-from agent.model.actions import Launch
+from agent.model.decision.actions import Launch
 from agent.model.ids import InstanceId
 from tests.contracts.etcd_cluster import PATIENCE_S, Cluster, Server, _free_block, wait_until
 from tests.contracts.etcd_files import end, put

@@ -20,12 +20,12 @@ from agent.aws.ebs import Ebs
 from agent.aws.session import Aws
 from agent.bucket.client import S3Bucket
 from agent.cli.main import main
-from agent.model.ebs import DeviceTaken, OverQuota, Owner, TokenSpent, VolumeBusy, VolumeSize
+from agent.cli.volumes.note import Note
+from agent.model.aws.ebs import DeviceTaken, OverQuota, Owner, TokenSpent, VolumeBusy, VolumeSize
+from agent.model.bucket.kept_volumes import VolumeEntry
 from agent.model.faults import Refused, Unavailable
 from agent.model.ids import GenerationNumber, InstanceId, MemberId, VolumeId
-from agent.model.kept import VolumeEntry
 from agent.model.known import UnknownReason
-from agent.volumes.note import Note
 from tests.contracts.aws_stand_in import DROP, REAL, REGION, Gateway, client, ec2_error, serving, unavailable
 from tests.contracts.test_imds import DOCUMENT, IDENTITY, STATE, FakeImds, _handler
 from tests.decide.examples import A, record

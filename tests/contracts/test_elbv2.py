@@ -8,9 +8,9 @@ import pytest
 
 from agent.aws.elbv2 import Elbv2
 from agent.interfaces import TargetGroups
+from agent.model.aws.targets import TargetGroup
 from agent.model.faults import Refused, Unavailable
 from agent.model.ids import InstanceId
-from agent.model.targets import TargetGroup
 from tests.contracts.aws_stand_in import DROP, Calls, Gateway, asg_answer, asg_error, client
 
 calls = Calls()

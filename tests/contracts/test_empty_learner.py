@@ -13,9 +13,9 @@ import pytest
 from agent.etcd.client import EtcdClient
 from agent.etcd.metrics import leader_seen
 from agent.host.etcd_restore import restore, restore_tool
+from agent.model.bucket.snapshot import Rescued
+from agent.model.decision.tasks import RescueLog
 from agent.model.faults import Refused
-from agent.model.snapshot import Rescued
-from agent.model.work import RescueLog
 from tests.contracts.etcd_calls import add_when_settled, etcdctl
 from tests.contracts.etcd_cluster import Server, running, wait_until
 from tests.contracts.etcd_files import end, inspected, put

@@ -26,11 +26,11 @@ from agent.etcd.client import Deadlines, EtcdClient
 from agent.etcd.library import grpc
 from agent.etcd.metrics import sync_histogram
 from agent.interfaces import Etcd
-from agent.model.cluster import Alarm, AlarmKind, Member, MemberStatus
+from agent.model.etcd.cluster import Alarm, AlarmKind, Member, MemberStatus
 from agent.model.faults import Refused, Unavailable
 from agent.model.ids import ClientUrl, MemberId, PeerUrl
 from agent.model.known import UnknownReason
-from agent.tls.mutual import MutualHandshakes
+from agent.tls.mutual_handshakes import MutualHandshakes
 from tests.contracts.etcd_calls import (
     add_when_settled,
     by_leadership,

@@ -17,11 +17,11 @@ from agent.etcd.auth import Login
 from agent.etcd.channels import TlsFiles
 from agent.etcd.client import Deadlines, EtcdClient
 from agent.etcd.errors import needs_token
-from agent.model.cluster import Alarm, AlarmKind, MemberStatus
+from agent.model.etcd.cluster import Alarm, AlarmKind, MemberStatus
 from agent.model.faults import Refused, Unavailable
 from agent.model.ids import ClientUrl, MemberId, PeerUrl
 from agent.model.known import Unknown, UnknownReason
-from agent.model.lockout import LockedOut
+from agent.model.settings.lockout import LockedOut
 from tests.contracts.etcd_calls import PASSWORD, add_when_settled, enable_auth, unavailable
 from tests.contracts.etcd_cluster import Cluster, Server, ServerTls, running, wait_until
 from tests.contracts.etcd_files import put

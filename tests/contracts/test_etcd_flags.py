@@ -1,4 +1,4 @@
-"""`agent.model.etcd_flags` against the real etcd of each line."""
+"""`agent.model.etcd.flags` against the real etcd of each line."""
 
 from __future__ import annotations
 
@@ -9,8 +9,8 @@ from pathlib import Path
 import pytest
 
 from agent.host.etcd_launch import EtcdSettings, etcd_environment, variable
-from agent.model import etcd_flags as flags
-from agent.model.actions import Launch
+from agent.model.decision.actions import Launch
+from agent.model.etcd import flags
 from agent.model.ids import InstanceId, PeerUrl
 from tests.etcd_versions import EtcdVersion, of_line
 from tests.model.test_etcd_flags import CASES

@@ -25,9 +25,9 @@ from agent.etcd.files.records import LENGTH_MASK, Segment
 from agent.etcd.files.rescue_copy import prepare
 from agent.etcd.library import etcdrpc, grpc
 from agent.etcd.protobuf_fields import bytes_fields, encode_ints, encode_varint
+from agent.model.etcd.members import Damaged, DataInspection, LogEnd, LogPosition
 from agent.model.faults import Refused, Unavailable
 from agent.model.ids import PeerUrl
-from agent.model.members import Damaged, DataInspection, LogEnd, LogPosition
 from tests import etcd_versions
 from tests.contracts.etcd_calls import add_when_settled, promote_when_in_sync, succeeds
 from tests.contracts.etcd_cluster import Cluster, Server, running, wait_until

@@ -11,7 +11,7 @@ from pathlib import Path
 import pytest
 
 from agent.host.etcd_launch import EtcdSettings, ServerTls, etcd_environment
-from agent.model.actions import Launch
+from agent.model.decision.actions import Launch
 from agent.model.ids import InstanceId, PeerUrl
 from tests.contracts.etcd_cluster import wait_until
 from tests.etcd_versions import EtcdVersion

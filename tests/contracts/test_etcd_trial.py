@@ -8,12 +8,12 @@ from pathlib import Path
 import pytest
 
 from agent.cli.config import config_check
-from agent.doctor.examination import examine_image
-from agent.doctor.finding import Level
+from agent.cli.doctor.examination import examine_image
+from agent.cli.doctor.finding import Level
 from agent.host.etcd_launch import EtcdSettings, ServerTls
 from agent.host.etcd_trial import try_flags
 from agent.host.start_failures import FlagTrials
-from agent.model.etcd_flags import Effect
+from agent.model.etcd.flags import Effect
 from agent.model.faults import Unavailable
 from agent.settings.schema import Settings
 from tests.contracts.tls_material import Authority

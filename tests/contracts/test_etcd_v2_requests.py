@@ -11,9 +11,9 @@ from agent.etcd.files import wal
 from agent.etcd.files.damage import Damage
 from agent.etcd.files.v2_requests import v2_data_to_load, v2_requests_to_replay
 from agent.host.etcd_exit import fatal_message
-from agent.model.disk import EtcdStopped
+from agent.model.etcd.v2_data import V2Data
 from agent.model.faults import Refused
-from agent.model.v2_data import V2Data
+from agent.model.host.disk import EtcdStopped
 from tests.contracts.etcd_cluster import running, wait_until
 from tests.contracts.etcd_files import await_cluster_version, copied, end, put, put_v2, restart_on, serving
 from tests.etcd_versions import of_line

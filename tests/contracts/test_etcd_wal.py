@@ -14,9 +14,9 @@ from agent.etcd.files.bolt import NOTHING
 from agent.etcd.files.inspection import _build_inspection
 from agent.etcd.files.records import Change, ChangeKind, HardState, Mark
 from agent.etcd.files.wal import End, Log, Membership
+from agent.model.etcd.members import MemberEntry
 from agent.model.faults import Unavailable
 from agent.model.ids import ClusterId, MemberId, PeerUrl
-from agent.model.members import MemberEntry
 
 A, B, C, D = map(MemberId, range(1, 5))
 

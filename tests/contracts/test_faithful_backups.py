@@ -13,21 +13,21 @@ from pathlib import Path
 import pytest
 
 from agent.archive.shipper import Shipper
-from agent.cli.recover_sources import Sources
-from agent.cli.replay_point import replay_to
+from agent.cli.recover.sources import Sources
+from agent.cli.snapshot.point_replay import replay_to
 from agent.etcd.files import bolt
 from agent.etcd.files.tail import LogTail
 from agent.host.etcd_restore import restore_tool
-from agent.model.cluster import Alarm, AlarmKind, MemberStatus
+from agent.model.bucket.generation import SourceSnapshot
+from agent.model.bucket.log_archive import AtRevision, ChunkHeader
+from agent.model.bucket.snapshot import Manifest, RestoreTestResult
+from agent.model.decision.tasks import FetchSource, ReplayArchive, RestoreSource
+from agent.model.etcd.cluster import Alarm, AlarmKind, MemberStatus
+from agent.model.etcd.versions import dotted, minor_of
 from agent.model.faults import Refused
-from agent.model.generation import SourceSnapshot
 from agent.model.ids import Nonce, PeerUrl
 from agent.model.known import UnknownReason
 from agent.model.limits import MIB
-from agent.model.log_archive import AtRevision, ChunkHeader
-from agent.model.snapshot import Manifest, RestoreTestResult
-from agent.model.versions import dotted, minor_of
-from agent.model.work import FetchSource, ReplayArchive, RestoreSource
 from agent.system.clock import SystemClock
 from tests.contracts.archive_rig import ArchiveRig, data_in
 from tests.contracts.aws_stand_in import REAL

@@ -15,11 +15,11 @@ from pathlib import Path
 
 import pytest
 
-from agent.cli.auth_clients import read_usage
-from agent.cli.tls import Handshakes, check_member, issue_client, missing_chains
+from agent.cli.auth.clients import read_usage
+from agent.cli.shared.traffic import Usage
+from agent.cli.tls.command import Handshakes, check_member, issue_client, missing_chains
 from agent.etcd.channels import TlsFiles
 from agent.etcd.client import Deadlines, EtcdClient
-from agent.etcd.traffic import Usage
 from agent.tls.authorities import Keys, chain_to
 from agent.tls.signing import CertificateSpec, issue, new_authority
 from tests.contracts.etcd_cluster import PATIENCE_S, Server, ServerTls, running

@@ -18,12 +18,12 @@ from typing import cast
 
 import pytest
 
-from agent.cli.open_snapshot import Snapshots, Source, starting_with
-from agent.etcd.key_client import Event, KeyClient, Write
+from agent.cli.give_back.comparison import KEY_BYTES, Comparison
+from agent.cli.give_back.deletions import Deletions
+from agent.cli.give_back.key_client import Event, KeyClient, Write
+from agent.cli.give_back.writer import Outcome, Writer
+from agent.cli.keys.download import Snapshots, Source, starting_with
 from agent.interfaces import Clock
-from agent.keyspace.comparison import KEY_BYTES, Comparison
-from agent.keyspace.deletions import Deletions
-from agent.keyspace.writing import Outcome, Writer
 from agent.model.faults import Unavailable
 from agent.model.known import UnknownReason
 from agent.settings.schema import Settings

@@ -11,11 +11,11 @@ from pathlib import Path
 
 import pytest
 
-from agent.cli.give_back_newer import MOST_SECONDS, NewerCheck, Selection
-from agent.cli.give_back_source import Past
+from agent.cli.give_back.newer_state import Newer
+from agent.cli.give_back.newer_warning import MOST_SECONDS, NewerCheck, Selection
+from agent.cli.give_back.source import Past
+from agent.cli.keys.download import Source
 from agent.cli.main import parser_for
-from agent.cli.open_snapshot import Source
-from agent.keyspace.newer import Newer
 from agent.settings.schema import Settings
 from tests.contracts.archive_rig import ArchiveRig
 from tests.contracts.keys_rig import KeysRig, Ran, encoded

@@ -5,9 +5,9 @@ from __future__ import annotations
 import pytest
 
 from agent.bucket.client import S3Bucket
+from agent.model.bucket.generation import Exclusion
+from agent.model.bucket.handover import GUARD, Phase
 from agent.model.faults import Unavailable
-from agent.model.generation import Exclusion
-from agent.model.handover import GUARD, Phase
 from tests.contracts.aws_stand_in import REAL, Calls, Gateway
 from tests.contracts.bucket_contents import CLUSTER, ONE, Folder, record
 from tests.decide.handover_examples import OLD, handover

@@ -11,9 +11,18 @@ import pytest
 from agent.aws.errors import ApiCall, NotSupported
 from agent.aws.hazards import NOT_PERMITTED, look
 from agent.aws.session import Aws
+from agent.model.aws.fleet import Group
+from agent.model.aws.hazards import (
+    AwsSettings,
+    GroupSettings,
+    Hazard,
+    HealthyRange,
+    Refresh,
+    StatusCheck,
+    found,
+    unread,
+)
 from agent.model.faults import Refused, Unavailable
-from agent.model.fleet import Group
-from agent.model.hazards import AwsSettings, GroupSettings, Hazard, HealthyRange, Refresh, StatusCheck, found, unread
 from agent.model.known import Unknown, UnknownReason
 from agent.model.limits import DOCUMENT, Limit
 

@@ -21,12 +21,12 @@ from agent.host.client import EtcdBinary, InstanceHost
 from agent.host.disk import DataRoot
 from agent.host.etcd_launch import EtcdSettings
 from agent.interfaces import Host
-from agent.model.actions import Launch
-from agent.model.disk import BROKEN_SUFFIX, Data, Disk, EtcdProcess, EtcdRunning, EtcdStopped, Identity, Stage
+from agent.model.decision.actions import Launch
 from agent.model.faults import Refused, Unavailable
+from agent.model.host.disk import BROKEN_SUFFIX, Data, Disk, EtcdProcess, EtcdRunning, EtcdStopped, Identity, Stage
 from agent.model.ids import ClusterId, GenerationNumber, InstanceId, MemberId, Nonce, PeerUrl
 from agent.model.known import UnknownReason
-from agent.system import durable
+from agent.system import durable_files
 from agent.system.clock import SystemClock
 from tests.contracts.crash_points import deaths
 from tests.contracts.etcd_cluster import Server, _free_block, wait_until
@@ -208,7 +208,7 @@ def test_a_killed_stamp_never_leaves_an_identity_without_its_directory(root: Pat
 
 def test_a_full_disk_is_refused_with_a_hint() -> None:
     error = OSError(errno.ENOSPC, os.strerror(errno.ENOSPC))
-    said = str(durable.refused("writing identity.json", error))
+    said = str(durable_files.refused("writing identity.json", error))
     assert said == "writing identity.json: No space left on device: the disk is full"
 
 

@@ -16,12 +16,12 @@ import pytest
 
 from agent.aws.imds import LINK_LOCAL, OVER_IPV6, Imds, endpoint_from
 from agent.model.addresses import wanted
+from agent.model.aws.location import Location
+from agent.model.aws.spot import SpotAction, SpotNotice
 from agent.model.faults import CallError, Refused, Unavailable
 from agent.model.ids import InstanceId, PeerUrl
 from agent.model.known import UnknownReason
-from agent.model.location import Location
 from agent.model.observation import Me
-from agent.model.spot import SpotAction, SpotNotice
 from agent.system.routes import Routes
 from tests.contracts.aws_stand_in import DROP, HANG, Calls, Gateway, closed_port, serving, unavailable
 

@@ -10,15 +10,15 @@ from typing import Any
 
 import pytest
 
-from agent.cli.lock_databases import Databases
-from agent.decide.recovery.locks import Keep
+from agent.cli.recover.locks.databases import Databases
+from agent.cli.recover.plan.locks import Keep
 from agent.etcd.files import bolt
 from agent.etcd.files.btree import Tree
 from agent.etcd.files.btree_writer import write_database
 from agent.host.etcd_restore import restore, restore_tool
-from agent.model.cluster import STOP_ALARM
+from agent.model.bucket.snapshot import IMPORTED_GENERATION, Manifest
+from agent.model.etcd.cluster import STOP_ALARM
 from agent.model.faults import Refused
-from agent.model.snapshot import IMPORTED_GENERATION, Manifest
 from tests.contracts.archive_rig import ArchiveRig
 from tests.contracts.aws_stand_in import REGION, Gateway
 from tests.contracts.etcd_cluster import running

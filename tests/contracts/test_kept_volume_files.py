@@ -8,8 +8,8 @@ import pytest
 
 from agent.bucket.client import S3Bucket
 from agent.host.disk import DataRoot
+from agent.model.bucket.kept_volumes import GUARD
 from agent.model.faults import Refused, Unavailable
-from agent.model.kept import GUARD
 from agent.model.known import UnknownReason
 from agent.system.clock import SystemClock
 from tests.contracts.aws_stand_in import REAL, Calls, Gateway

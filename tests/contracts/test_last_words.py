@@ -9,10 +9,10 @@ import pytest
 
 from agent.etcd.files.btree import Tree
 from agent.host.disk import DataRoot
-from agent.model.actions import Launch
-from agent.model.disk import EtcdStopped
+from agent.model.decision.actions import Launch
+from agent.model.etcd.members import Damaged, DataInspection
+from agent.model.host.disk import EtcdStopped
 from agent.model.ids import InstanceId
-from agent.model.members import Damaged, DataInspection
 from agent.system.clock import SystemClock
 from tests.contracts.etcd_cluster import running, wait_until
 from tests.contracts.etcd_files import a_host, copied, end, put

@@ -12,8 +12,7 @@ from pathlib import Path
 import pytest
 
 from agent.aws.imds import Imds
-from agent.cli.give_back_newer import MOST_SECONDS
-from agent.daemon.status_client import read_agent_status
+from agent.cli.give_back.newer_warning import MOST_SECONDS
 from agent.etcd.channels import TlsFiles
 from agent.etcd.files import records as etcd_records
 from agent.etcd.files.damage import Damage
@@ -26,8 +25,9 @@ from agent.model.faults import Unavailable
 from agent.model.known import UnknownReason
 from agent.settings.schema import Settings, SettingsError
 from agent.system.clock import SystemClock
-from agent.telemetry.plain import plain
+from agent.telemetry.json_values import plain
 from agent.tls.authorities import LONGEST_CHAIN
+from agent.wiring.status_client import read_agent_status
 from tests.contracts.aws_stand_in import PATIENT, answering, unavailable
 
 DEEP_JSON = b"[" * 25_000 + b"]" * 25_000

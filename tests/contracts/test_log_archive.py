@@ -16,12 +16,12 @@ import pytest
 
 from agent.bucket.chunk_store import chunk_key
 from agent.etcd.files import wal
-from agent.model.cluster import Alarm, AlarmKind
+from agent.model.bucket.log_archive import AtRevision, AtTime, Chunk, Point, ShippingState
+from agent.model.bucket.snapshot import Origin, RestoreTestResult
+from agent.model.decision.tasks import RestoreTest
+from agent.model.etcd.cluster import Alarm, AlarmKind
 from agent.model.faults import Refused
 from agent.model.known import UnknownReason
-from agent.model.log_archive import AtRevision, AtTime, Chunk, Point, ShippingState
-from agent.model.snapshot import Origin, RestoreTestResult
-from agent.model.work import RestoreTest
 from agent.system.clock import SystemClock
 from tests.contracts.archive_rig import ArchiveRig, data_in
 from tests.contracts.aws_stand_in import REAL, Gateway, client, s3_error

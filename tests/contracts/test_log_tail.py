@@ -10,9 +10,9 @@ import pytest
 from agent.etcd.files.records import CRC, ENTRY, SNAPSHOT, UNUSED, encode_record
 from agent.etcd.files.tail import LogTail, digest
 from agent.etcd.protobuf_fields import encode_bytes, encode_ints
+from agent.model.bucket.log_archive import CommittedEntries, NotInLog
+from agent.model.etcd.members import LogEnd
 from agent.model.faults import Unavailable
-from agent.model.log_archive import CommittedEntries, NotInLog
-from agent.model.members import LogEnd
 
 
 def entry(term: int, index: int, data: bytes = b"data") -> bytes:

@@ -16,8 +16,8 @@ from agent.etcd.files.records import entry_header
 from agent.etcd.files.tail import LogTail, digest
 from agent.etcd.library import etcdrpc
 from agent.host.etcd_restore import restore, restore_tool
+from agent.model.etcd.members import DataInspection, LogEnd
 from agent.model.faults import try_read
-from agent.model.members import DataInspection, LogEnd
 from tests.contracts.archive_rig import ArchiveRig
 from tests.contracts.etcd_calls import PASSWORD, add_when_settled, enable_auth, etcdctl, hash_by_etcdctl
 from tests.contracts.etcd_cluster import Cluster, Server, _free_block, running, wait_until

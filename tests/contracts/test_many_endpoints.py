@@ -15,7 +15,7 @@ import pytest
 from agent.etcd.channels import BATCH_SIZE
 from agent.etcd.client import BATCH_DEADLINES, Deadlines, EtcdClient
 from agent.etcd.library import grpc, wire
-from agent.model.cluster import MemberStatus
+from agent.model.etcd.cluster import MemberStatus
 from agent.model.ids import ClientUrl
 
 PATIENT = Deadlines(status=timedelta(seconds=30))

@@ -14,11 +14,18 @@ from pathlib import Path
 
 import pytest
 
-from agent.cli.member_clients import MemberClients, describe, document, read_clients, read_connections, read_tables_via
+from agent.cli.shared.member_clients import (
+    MemberClients,
+    describe,
+    document,
+    read_clients,
+    read_connections,
+    read_tables_via,
+)
+from agent.cli.shared.traffic import Calls, Connections, Traffic, calls_in, connections_to, traffic_between
 from agent.etcd.channels import TlsFiles
 from agent.etcd.client import EtcdClient
 from agent.etcd.metrics import metrics_page
-from agent.etcd.traffic import Calls, Connections, Traffic, calls_in, connections_to, traffic_between
 from agent.model.faults import Unavailable
 from agent.model.ids import ClientUrl
 from agent.model.known import Unknown, UnknownReason

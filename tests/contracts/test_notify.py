@@ -14,7 +14,7 @@ from pathlib import Path
 
 import pytest
 
-from agent.system.notify import LONGEST_STATUS, Notifier
+from agent.system.sd_notify import LONGEST_STATUS, Notifier
 from tests.contracts.aws_stand_in import closed_port
 
 

@@ -15,15 +15,15 @@ from pathlib import Path
 
 import pytest
 
-from agent.doctor.finding import Finding, Level
-from agent.doctor.judging.adoption import access, members, settings
-from agent.doctor.judging.adoption.facts import ClusterFacts
-from agent.doctor.looking.adoption.cluster import Reader, read
-from agent.doctor.looking.adoption.probe import probe
+from agent.cli.adopt.checks import access, members, settings
+from agent.cli.adopt.checks.cluster import Reader, read
+from agent.cli.adopt.checks.facts import ClusterFacts
+from agent.cli.adopt.checks.probe import probe
+from agent.cli.doctor.finding import Finding, Level
 from agent.etcd.auth import Login
 from agent.etcd.channels import TlsFiles
 from agent.etcd.client import Deadlines, EtcdClient
-from agent.model.cluster import Member, Membership, MemberStatus
+from agent.model.etcd.cluster import Member, Membership, MemberStatus
 from agent.model.ids import ClientUrl, MemberId, PeerUrl
 from agent.model.known import Unknown, UnknownReason
 from agent.settings.schema import Etcd

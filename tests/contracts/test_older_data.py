@@ -13,9 +13,9 @@ import pytest
 from agent.etcd.files import bolt
 from agent.etcd.files.v2_requests import v2_requests_to_replay
 from agent.host.scratch_etcd import scratch_etcd
-from agent.model.members import LogEnd
-from agent.model.snapshot import RestoreTestResult
-from agent.model.versions import minor_of
+from agent.model.bucket.snapshot import RestoreTestResult
+from agent.model.etcd.members import LogEnd
+from agent.model.etcd.versions import minor_of
 from tests.contracts.etcd_3_4.generate import DATA, FACTS, IN_SNAPSHOT, KEYS, SNAPSHOT
 from tests.contracts.etcd_calls import hash_by_etcdctl
 from tests.contracts.etcd_cluster import running

@@ -17,10 +17,10 @@ from typing import Any
 import pytest
 
 from agent.model.faults import Unavailable
-from agent.model.shared_settings import SharedSettings
-from agent.peers.other_agents import HttpAgents
+from agent.model.settings.shared_settings import SharedSettings
 from agent.system.clock import SystemClock
-from agent.telemetry.describe import evidence
+from agent.telemetry.descriptions import evidence
+from agent.wiring.other_agents import HttpAgents
 from tests.contracts.tls_material import Authority
 from tests.decide.examples import SILENT, A, B, a_healthy_three, instance
 

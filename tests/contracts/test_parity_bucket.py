@@ -11,15 +11,15 @@ import pytest
 from agent.aws.session import Aws
 from agent.bucket.client import S3Bucket
 from agent.interfaces import Bucket
-from agent.model.archived import Archived
+from agent.model.aws.archived_objects import Archived
+from agent.model.aws.location import Location
+from agent.model.bucket.generation import Claim, Formed
+from agent.model.bucket.snapshot import SnapshotName
 from agent.model.faults import Refused, Unavailable
-from agent.model.generation import Claim, Formed
 from agent.model.hold import Hold, released
 from agent.model.ids import ClusterId, MemberId, Nonce
 from agent.model.known import UnknownReason
-from agent.model.location import Location
 from agent.model.observation import BucketSound
-from agent.model.snapshot import SnapshotName
 from tests.contracts.aws_stand_in import PATIENT, REAL, REGION, Gateway, s3_error, unavailable
 from tests.contracts.bucket_contents import (
     CLAIM,

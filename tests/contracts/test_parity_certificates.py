@@ -10,8 +10,8 @@ from pathlib import Path
 import pytest
 
 from agent.interfaces import Certificates
-from agent.model.certificates import UNKNOWN_AUTHORITY, Authorities
 from agent.model.faults import Refused
+from agent.model.host.certificates import UNKNOWN_AUTHORITY, Authorities
 from agent.model.ids import ClientUrl
 from agent.model.known import Unknown
 from tests.contracts import test_authorities as parameters

@@ -10,11 +10,11 @@ from agent.aws.objects import Objects
 from agent.aws.session import Aws
 from agent.bucket.chunk_store import S3ChunkStore, chunk_key
 from agent.interfaces import ChunkStore
+from agent.model.bucket.log_archive import Chunk, ChunkHeader, Series
+from agent.model.etcd.members import Damaged, LogEnd
 from agent.model.faults import Refused, Unavailable
 from agent.model.ids import ClusterId, GenerationNumber
 from agent.model.known import UnknownReason
-from agent.model.log_archive import Chunk, ChunkHeader, Series
-from agent.model.members import Damaged, LogEnd
 from tests.contracts.aws_stand_in import PATIENT, REAL, REGION, Gateway, s3_error
 from tests.contracts.bucket_contents import CLUSTER, NOW, ONE, TWO, A, Folder
 from tests.simulation.archive_promises import ArchivePromises

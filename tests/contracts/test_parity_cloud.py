@@ -8,11 +8,11 @@ import pytest
 
 from agent.aws.session import Aws
 from agent.interfaces import Cloud
+from agent.model.aws.fleet import FleetDescription, InstanceState, Transition
+from agent.model.aws.partial_listing import NoListing, Unlisted
 from agent.model.faults import Refused, Unavailable
-from agent.model.fleet import FleetDescription, InstanceState, Transition
 from agent.model.ids import InstanceId
 from agent.model.known import UnknownReason
-from agent.model.unlisted import NoListing, Unlisted
 from tests.contracts.aws_stand_in import Gateway, unavailable
 from tests.contracts.moto_fleet import NO_IDS, UNKNOWN_ID, MotoFleet, calls, ids
 from tests.contracts.simulated import a_world_of

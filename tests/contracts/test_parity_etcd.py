@@ -17,12 +17,12 @@ import pytest
 
 from agent.etcd.client import Deadlines, EtcdClient
 from agent.interfaces import Etcd
-from agent.model.actions import Launch
-from agent.model.cluster import Alarm, AlarmKind, Membership, MemberStatus
+from agent.model.decision.actions import Launch
+from agent.model.etcd.cluster import Alarm, AlarmKind, Membership, MemberStatus
+from agent.model.etcd.members import MemberEntry
 from agent.model.faults import Refused, Unavailable
 from agent.model.ids import ClientUrl, InstanceId, MemberId, PeerUrl
 from agent.model.known import UnknownReason
-from agent.model.members import MemberEntry
 from tests import etcd_versions
 from tests.contracts.etcd_calls import add_when_settled, confirmed, reason_of, succeeds, unavailable
 from tests.contracts.etcd_cluster import Cluster, Server, raise_alarm, running, wait_until

@@ -16,13 +16,13 @@ import pytest
 from agent.etcd.client import EtcdClient
 from agent.host.disk import DataRoot
 from agent.interfaces import Etcd, Host
-from agent.model.actions import Launch
-from agent.model.disk import BROKEN_SUFFIX, Data, Disk, EtcdRunning, EtcdStopped, Identity, Stage
+from agent.model.bucket.generation import SourceSnapshot
+from agent.model.decision.actions import Launch
+from agent.model.decision.tasks import RestoreSource
+from agent.model.etcd.members import Damaged, DataInspection
 from agent.model.faults import Refused, Unavailable
-from agent.model.generation import SourceSnapshot
+from agent.model.host.disk import BROKEN_SUFFIX, Data, Disk, EtcdRunning, EtcdStopped, Identity, Stage
 from agent.model.ids import ClientUrl, GenerationNumber, InstanceId, MemberId, Nonce, PeerUrl
-from agent.model.members import Damaged, DataInspection
-from agent.model.work import RestoreSource
 from agent.system.clock import SystemClock
 from tests import etcd_versions
 from tests.contracts.etcd_calls import confirmed

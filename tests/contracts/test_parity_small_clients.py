@@ -11,8 +11,8 @@ from agent.aws.elbv2 import Elbv2
 from agent.aws.route53 import Route53
 from agent.aws.session import Aws
 from agent.interfaces import Metadata
+from agent.model.aws.spot import SpotAction, SpotNotice
 from agent.model.faults import Refused, Unavailable
-from agent.model.spot import SpotAction, SpotNotice
 from tests.contracts import test_imds
 from tests.contracts.aws_stand_in import PATIENT, REGION, Gateway, asg_error
 from tests.contracts.simulated import a_world_of

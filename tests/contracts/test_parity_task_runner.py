@@ -13,11 +13,11 @@ from pathlib import Path
 import pytest
 
 from agent.interfaces import Bucket, TaskRunner
-from agent.model.disk import Data
+from agent.model.bucket.generation import SourceSnapshot
+from agent.model.bucket.snapshot import Manifest, Origin, Rescued
+from agent.model.decision.tasks import FetchSource, NoTask, RescueLog, RestoreSource, TakeSnapshot, Task, TaskEnded
 from agent.model.faults import Refused
-from agent.model.generation import SourceSnapshot
-from agent.model.snapshot import Manifest, Origin, Rescued
-from agent.model.work import FetchSource, NoTask, RescueLog, RestoreSource, TakeSnapshot, Task, TaskEnded
+from agent.model.host.disk import Data
 from agent.system.clock import SystemClock
 from agent.tasks.runner import ThreadTaskRunner
 from tests.contracts import test_parity_host

@@ -12,10 +12,10 @@ from pathlib import Path
 import pytest
 
 from agent.cli import main as cli
-from agent.cli.replay_point import scratch_directory
-from agent.lab import members
-from agent.model.cluster import STOP_ALARM
-from agent.model.snapshot import IMPORTED_GENERATION, Manifest
+from agent.cli.snapshot.point_replay import scratch_directory
+from agent.lab.etcd import members
+from agent.model.bucket.snapshot import IMPORTED_GENERATION, Manifest
+from agent.model.etcd.cluster import STOP_ALARM
 from tests.contracts.archive_rig import ArchiveRig
 from tests.contracts.aws_stand_in import REAL, REGION, Gateway
 from tests.contracts.etcd_cluster import running

@@ -16,17 +16,17 @@ from urllib.request import Request, urlopen
 import pytest
 import zstandard
 
-from agent.cli.recover_sources import OpenedSource, Sources
+from agent.cli.recover.sources import OpenedSource, Sources
 from agent.etcd.channels import TlsFiles
 from agent.etcd.client import EtcdClient
 from agent.etcd.files import bolt, wal
 from agent.etcd.files.btree import Tree
 from agent.host import identity_file
 from agent.host.scratch_database import ReplayEtcd
-from agent.model.disk import Identity, Stage
+from agent.model.bucket.snapshot import ImportKind
 from agent.model.faults import Refused
+from agent.model.host.disk import Identity, Stage
 from agent.model.ids import GenerationNumber, Nonce, PeerUrl
-from agent.model.snapshot import ImportKind
 from tests import etcd_versions
 from tests.contracts.aws_stand_in import REAL, client
 from tests.contracts.etcd_calls import add_when_settled, by_leadership, enable_auth, succeeds

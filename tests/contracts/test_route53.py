@@ -10,7 +10,7 @@ import pytest
 
 from agent.aws.route53 import Route53
 from agent.interfaces import Dns
-from agent.model.dns import DnsNames, RecordSet, RecordType
+from agent.model.aws.dns import DnsNames, RecordSet, RecordType
 from agent.model.faults import Refused, Unavailable
 from tests.contracts.aws_stand_in import Calls, Gateway, asg_error, client
 

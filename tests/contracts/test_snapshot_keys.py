@@ -17,8 +17,8 @@ import pytest
 
 from agent.etcd.client import EtcdClient
 from agent.etcd.files import bolt, btree
+from agent.etcd.files.largest_prefix import largest_prefix_in
 from agent.host.etcd_restore import restore, restore_tool
-from agent.keyspace.largest import largest_prefix_in
 from tests.contracts.etcd_cluster import raise_alarm, wait_until
 from tests.contracts.keys_rig import ODD, KeysRig, encoded
 from tests.etcd_versions import EtcdVersion

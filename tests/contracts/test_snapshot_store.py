@@ -24,9 +24,9 @@ from agent.aws.session import Aws
 from agent.bucket.snapshot_store import SnapshotStore, Transfers
 from agent.bucket.snapshot_stream import MultipartChecksum, Uploaded
 from agent.etcd.files.snapshot_digest import SnapshotDigest
+from agent.model.bucket.snapshot import Manifest
 from agent.model.faults import CallError, Refused, Unavailable
 from agent.model.known import UnknownReason
-from agent.model.snapshot import Manifest
 from tests.bench import sink
 from tests.contracts.aws_stand_in import CUT, HANG, REAL, REGION, SLOW, Calls, Gateway, client, s3_error, unavailable
 from tests.contracts.bucket_contents import (
@@ -518,7 +518,7 @@ import os, resource, sys
 from datetime import UTC, datetime
 from hashlib import sha256
 from agent.model.ids import GenerationNumber
-from agent.model.snapshot import SnapshotName
+from agent.model.bucket.snapshot import SnapshotName
 from agent.aws.session import Aws
 from agent.bucket.snapshot_store import SnapshotStore
 

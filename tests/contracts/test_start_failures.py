@@ -11,8 +11,8 @@ from pathlib import Path
 import pytest
 
 from agent.host.start_failures import MIN_FREE_BYTES, find_failure, is_in_use
-from agent.model.disk import StartFailureKind
 from agent.model.faults import Refused, Unavailable
+from agent.model.host.disk import StartFailureKind
 from agent.model.ids import PeerUrl
 from agent.model.known import UnknownReason
 

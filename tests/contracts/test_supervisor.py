@@ -20,8 +20,8 @@ import pytest
 
 from agent.host.supervisor_process import ProcessSupervisor
 from agent.host.supervisor_systemd import SystemdSupervisor, environment_file
-from agent.model.disk import EtcdRunning, EtcdStopped
 from agent.model.faults import Refused, Unavailable
+from agent.model.host.disk import EtcdRunning, EtcdStopped
 from agent.model.known import UnknownReason
 from agent.system.clock import SystemClock
 from tests.contracts.crash_points import deaths

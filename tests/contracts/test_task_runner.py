@@ -8,11 +8,11 @@ from collections.abc import Callable
 
 import pytest
 
+from agent.model.bucket.snapshot import SnapshotName
+from agent.model.decision.tasks import NoTask, RestoreTest, TakeSnapshot, Task, TaskEnded, TaskRunning
 from agent.model.faults import Refused, Unavailable, Unusable
 from agent.model.ids import GenerationNumber
 from agent.model.known import UnknownReason
-from agent.model.snapshot import SnapshotName
-from agent.model.work import NoTask, RestoreTest, TakeSnapshot, Task, TaskEnded, TaskRunning
 from agent.system.clock import SystemClock
 from agent.tasks.runner import TaskFunction, ThreadTaskRunner
 from tests.contracts.etcd_cluster import wait_until

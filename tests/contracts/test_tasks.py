@@ -24,16 +24,23 @@ from agent.etcd.files.inspection import inspect_files
 from agent.etcd.fingerprints import fingerprint_at
 from agent.etcd.library import etcdrpc, grpc
 from agent.host.scratch import working_folder
-from agent.model.accounts import Accounts
-from agent.model.actions import Launch
-from agent.model.disk import Identity, Stage
+from agent.model.bucket.generation import SourceSnapshot
+from agent.model.bucket.snapshot import (
+    BackupInspection,
+    Fingerprint,
+    Manifest,
+    Rescued,
+    RestoreTestResult,
+    SnapshotName,
+)
+from agent.model.decision.actions import Launch
+from agent.model.decision.tasks import FetchSource, RescueLog, RestoreSource, RestoreTest, TakeSnapshot
+from agent.model.etcd.accounts import Accounts
+from agent.model.etcd.members import Damaged
 from agent.model.faults import TRANSIENT_REASONS, Refused, Unavailable, Unusable
-from agent.model.generation import SourceSnapshot
+from agent.model.host.disk import Identity, Stage
 from agent.model.ids import ClientUrl, GenerationNumber, InstanceId, Nonce, PeerUrl
 from agent.model.known import UnknownReason
-from agent.model.members import Damaged
-from agent.model.snapshot import BackupInspection, Fingerprint, Manifest, Rescued, RestoreTestResult, SnapshotName
-from agent.model.work import FetchSource, RescueLog, RestoreSource, RestoreTest, TakeSnapshot
 from tests import etcd_versions
 from tests.contracts.aws_stand_in import HANG, REAL, Gateway, client, s3_error
 from tests.contracts.etcd_calls import PASSWORD, by_leadership, confirmed, enable_auth, etcdctl, hash_by_etcdctl

@@ -13,11 +13,11 @@ import pytest
 from agent.etcd.channels import TlsFiles
 from agent.host.etcd_authorities import VARIABLE, mark
 from agent.host.etcd_launch import ServerTls
-from agent.model.disk import EtcdRunning
 from agent.model.faults import Unavailable
+from agent.model.host.disk import EtcdRunning
+from agent.model.host.tls import Port
 from agent.model.ids import ClientUrl
 from agent.model.known import NOT_ASKED
-from agent.model.tls import Port
 from agent.tls.probe import HandshakeProbe
 from tests.contracts.test_etcd import Secured, secured
 from tests.contracts.tls_material import Authority, Pair

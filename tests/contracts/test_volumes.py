@@ -10,11 +10,11 @@ from pathlib import Path
 import pytest
 
 from agent.aws.session import Aws
-from agent.aws.volumes import BOOTS, AttachedVolume, attached
+from agent.cli.volumes.origin import BOOTS, AttachedVolume, attached
+from agent.cli.volumes.plan.freshness import why_not_new
 from agent.model.faults import CallError, Refused, Unavailable
 from agent.model.ids import InstanceId, PeerUrl
 from agent.model.observation import Me
-from agent.model.volumes import why_not_new
 from packer.image import data_volume
 from tests.contracts.aws_stand_in import REGION, Gateway, client, ec2_error
 

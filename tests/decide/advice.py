@@ -5,9 +5,9 @@ from __future__ import annotations
 import re
 from typing import TYPE_CHECKING
 
-from agent.model.actions import AlertOperator
-from agent.model.advice import Advice, Do
-from agent.summary.heard import is_known
+from agent.model.decision.actions import AlertOperator
+from agent.model.decision.advice import Advice, Do
+from agent.summary.foreign_advice import is_known
 
 if TYPE_CHECKING:
     from tests.decide.examples import Example

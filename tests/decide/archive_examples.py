@@ -6,10 +6,10 @@ from dataclasses import replace
 from datetime import timedelta
 from typing import Any
 
+from agent.model.bucket.log_archive import ArchiveEnd, ChunkHeader, ListedChunk, Series
+from agent.model.bucket.snapshot import Manifest, Origin, Replayed
+from agent.model.etcd.members import LogEnd
 from agent.model.ids import GenerationNumber
-from agent.model.log_archive import ArchiveEnd, ChunkHeader, ListedChunk, Series
-from agent.model.members import LogEnd
-from agent.model.snapshot import Manifest, Origin, Replayed
 from tests.decide.examples import CLUSTER, NOW, B, D, manifest, snapshot_name
 
 SERIES = Series(first_chunk=1, first_index=10, cluster_id=CLUSTER, etcd_version="3.5.30")

@@ -12,11 +12,9 @@ from typing import Any, TypeVar
 import pytest
 
 from agent.decide import decide
-from agent.model.actions import Action, AlertOperator, Decision
-from agent.model.cluster import Answers, Member, Membership, MemberStatus
-from agent.model.disk import Data, Disk, EtcdRunning, EtcdStopped, Identity, Stage
-from agent.model.fleet import Fleet, Group, Instance, InstanceState
-from agent.model.generation import (
+from agent.model.aws.fleet import Fleet, Group, Instance, InstanceState
+from agent.model.aws.spot import SpotAction, SpotNotice
+from agent.model.bucket.generation import (
     Cause,
     Claim,
     FiledReport,
@@ -28,17 +26,19 @@ from agent.model.generation import (
     ReportedData,
     SourceSnapshot,
 )
+from agent.model.bucket.snapshot import ListedSnapshot, Manifest, Origin, Rescued, SnapshotName
+from agent.model.decision.actions import Action, AlertOperator, Decision
+from agent.model.decision.tasks import FetchSource, Task, TaskEnded
+from agent.model.etcd.cluster import Answers, Member, Membership, MemberStatus
+from agent.model.etcd.members import Damaged, DataInspection, LogPosition, MemberEntry
+from agent.model.host.disk import Data, Disk, EtcdRunning, EtcdStopped, Identity, Stage
+from agent.model.host.tls import CertificateInUse, LocalTls, Port, TlsFileContents, warning_begins
 from agent.model.ids import ClientUrl, ClusterId, GenerationNumber, InstanceId, MemberId, Nonce, PeerUrl
 from agent.model.known import NOT_ASKED, Unknown, UnknownReason
-from agent.model.members import Damaged, DataInspection, LogPosition, MemberEntry
 from agent.model.memory import Memory, remember
 from agent.model.memory.cluster import Progress
 from agent.model.observation import BucketSound, Me, Observation
 from agent.model.policy import Policy
-from agent.model.snapshot import ListedSnapshot, Manifest, Origin, Rescued, SnapshotName
-from agent.model.spot import SpotAction, SpotNotice
-from agent.model.tls import CertificateInUse, LocalTls, Port, TlsFileContents, warning_begins
-from agent.model.work import FetchSource, Task, TaskEnded
 from agent.safety.checks import failed_checks, rejected
 from tests.decide.advice import check_advice
 from tests.face.internals import internals_in

@@ -6,14 +6,14 @@ from dataclasses import dataclass, field, replace
 from datetime import timedelta
 from typing import Any
 
-from agent.decide.handover.members import adoption
-from agent.decide.handover.steps import next_step
-from agent.decide.handover.values import Facts, Goal, Next, Request, Step
-from agent.model.cluster import Member, MemberStatus
-from agent.model.generation import GenerationRecord
-from agent.model.handover import Direction, Handover, Phase
+from agent.cli.adopt.plan.steps import next_step
+from agent.cli.adopt.plan.values import Facts, Goal, Next, Request, Step
+from agent.decide.shared.unmanaged import adoption
+from agent.model.bucket.generation import GenerationRecord
+from agent.model.bucket.handover import Direction, Handover, Phase
+from agent.model.etcd.cluster import Member, MemberStatus
+from agent.model.etcd.members import UnmanagedMember
 from agent.model.ids import ClientUrl, GenerationNumber, MemberId, PeerUrl
-from agent.model.members import UnmanagedMember
 from tests.decide.examples import NOW, A, B, C, fleet, formed, instance, membership, record, status, voter
 
 ADOPT, RELEASE = Direction.ADOPT, Direction.RELEASE

@@ -6,8 +6,8 @@ from dataclasses import replace
 from datetime import timedelta
 from typing import Any
 
-from agent.model.fleet import Fleet
-from agent.model.hazards import AwsSettings, GroupSettings
+from agent.model.aws.fleet import Fleet
+from agent.model.aws.hazards import AwsSettings, GroupSettings
 from agent.model.ids import InstanceId
 from tests.decide.examples import (
     NOW,

@@ -6,14 +6,14 @@ from dataclasses import replace
 from datetime import timedelta
 from typing import Any
 
-from agent.model.actions import Action, Outcome
-from agent.model.disk import Data, Disk, EtcdStopped
-from agent.model.fleet import Instance, InstanceState
-from agent.model.generation import FIRST_GENERATION, Report
+from agent.model.aws.fleet import Instance, InstanceState
+from agent.model.bucket.generation import FIRST_GENERATION, Report
+from agent.model.bucket.kept_volumes import Ledger, VolumeEntry
+from agent.model.decision.actions import Action, Outcome
+from agent.model.etcd.members import DataInspection
+from agent.model.host.disk import Data, Disk, EtcdStopped
 from agent.model.ids import InstanceId, VolumeId
-from agent.model.kept import Ledger, VolumeEntry
 from agent.model.known import NOT_ASKED
-from agent.model.members import DataInspection
 from agent.model.memory.attempts import Attempt
 from tests.decide.examples import (
     CLUSTER,

@@ -6,12 +6,12 @@ from dataclasses import replace
 from datetime import timedelta
 from typing import Any
 
-from agent.decide.recovery.points import Reached
-from agent.decide.recovery.report import RecoveryReport
+from agent.cli.recover.plan.report import RecoveryReport
+from agent.cli.snapshot.points import Reached
+from agent.model.bucket.log_archive import ArchiveEnd, ChunkHeader, ListedChunk, Series
+from agent.model.bucket.snapshot import Replayed
+from agent.model.etcd.members import LogEnd
 from agent.model.ids import GenerationNumber
-from agent.model.log_archive import ArchiveEnd, ChunkHeader, ListedChunk, Series
-from agent.model.members import LogEnd
-from agent.model.snapshot import Replayed
 from tests.decide.examples import CLUSTER, NOW, A, B, C, a_healthy_three, manifest, snapshot_name, status
 from tests.decide.recovery_examples import recovery_report_of
 

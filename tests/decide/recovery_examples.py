@@ -5,9 +5,9 @@ from __future__ import annotations
 from dataclasses import replace
 from typing import Any
 
-from agent.decide.recovery.report import RecoveryReport
-from agent.model.fleet import Fleet, InstanceState
-from agent.model.generation import Exclusion, Report
+from agent.cli.recover.plan.report import RecoveryReport
+from agent.model.aws.fleet import Fleet, InstanceState
+from agent.model.bucket.generation import Exclusion, Report
 from agent.model.ids import InstanceId
 from agent.model.policy import Policy
 from tests.decide.examples import (

@@ -8,14 +8,14 @@ from typing import Any
 
 import pytest
 
-from agent.decide.agentless import agentless_groups_in, with_agentless_groups
-from agent.decide.forming.first_generation import record_of
+from agent.decide.agentless_groups import agentless_groups_in, with_agentless_groups
+from agent.decide.formation.first_generation import record_of
 from agent.decide.recovery.loss import NotProven, judge_loss
-from agent.model.actions import CreateGeneration, Wait
-from agent.model.fleet import Fleet, Group, InstanceState
-from agent.model.generation import Cause
+from agent.model.aws.fleet import Fleet, Group, InstanceState
+from agent.model.bucket.generation import Cause
+from agent.model.decision.actions import CreateGeneration, Wait
+from agent.model.decision.reasons import Blocker
 from agent.model.ids import GenerationNumber
-from agent.model.reasons import Blocker
 from tests.decide.examples import (
     LONG_AGO,
     NOW,

@@ -8,18 +8,18 @@ from typing import Any
 
 import pytest
 
-from agent.decide.recovery import archiving
-from agent.decide.recovery.manual import FromSnapshot, FromSurvivor, RecoveryPlan, Source, plan_recovery
-from agent.decide.recovery.report import RecoveryReport
+from agent.cli.recover.plan.choice import FromSnapshot, FromSurvivor, RecoveryPlan, Source, plan_recovery
+from agent.cli.recover.plan.report import RecoveryReport
+from agent.decide.recovery import archived_snapshot
 from agent.loop.facts import Reads, facts_to_read
-from agent.model.actions import AlertOperator, BeginTask, NoAction, Wait
-from agent.model.archived import Archived
-from agent.model.disk import Data, Disk
+from agent.model.aws.archived_objects import Archived
+from agent.model.bucket.snapshot import ListedSnapshot
+from agent.model.decision.actions import AlertOperator, BeginTask, NoAction, Wait
+from agent.model.decision.reasons import Blocker, Reason
+from agent.model.decision.tasks import FetchSource, RestoreTest, TakeSnapshot, TaskEnded, TaskRunning
+from agent.model.host.disk import Data, Disk
 from agent.model.ids import GenerationNumber
 from agent.model.known import Unknown, UnknownReason
-from agent.model.reasons import Blocker, Reason
-from agent.model.snapshot import ListedSnapshot
-from agent.model.work import FetchSource, RestoreTest, TakeSnapshot, TaskEnded, TaskRunning
 from tests.decide.archive_examples import ending_with, header
 from tests.decide.examples import (
     LONG_AGO,
@@ -173,16 +173,16 @@ def test_an_archived_snapshot_gets_no_restore_test(moved: bool) -> None:
 
 
 def test_the_loss_from_an_older_snapshot_is_described() -> None:
-    text = archiving.lost_by(OLDER, NEWEST)
+    text = archived_snapshot.lost_by(OLDER, NEWEST)
     assert "1:00:00" in text
     assert "100 revisions" in text
-    assert "revisions" not in archiving.lost_by(OLDER, replace(NEWEST, generation=GenerationNumber(2)))
-    assert "no key was written" in archiving.lost_by(replace(OLDER, revision=NEWEST.revision), NEWEST)
+    assert "revisions" not in archived_snapshot.lost_by(OLDER, replace(NEWEST, generation=GenerationNumber(2)))
+    assert "no key was written" in archived_snapshot.lost_by(replace(OLDER, revision=NEWEST.revision), NEWEST)
 
 
 def test_the_newest_readable_snapshot_is_from_the_generations_history() -> None:
     other = a_snapshot(snapshot_name(9_000, generation=3))
-    found = archiving.newest_readable(record(A), (a_snapshot(OLDER), archived(".db.zst"), other))
+    found = archived_snapshot.newest_readable(record(A), (a_snapshot(OLDER), archived(".db.zst"), other))
     assert found is not None
     assert found.name == OLDER
 
@@ -234,6 +234,6 @@ def test_recovery_from_a_surviving_member_waits_only_if_the_snapshot_may_hold_mo
 def test_choosing_an_older_snapshot_shows_what_the_archived_one_holds() -> None:
     case = recovery_report_of(lost(archived(".db.zst")))
     text = consequences(case, FromSnapshot(manifest(OLDER)))
-    assert archiving.lost_by(OLDER, NEWEST) in text
+    assert archived_snapshot.lost_by(OLDER, NEWEST) in text
     assert "aws s3api restore-object" in text
     assert "restore-object" not in consequences(case, FromSnapshot(manifest()))

@@ -8,7 +8,7 @@ from typing import Any
 
 import pytest
 
-from agent.decide.attaching import (
+from agent.cli.volumes.plan.attachment import (
     DEVICES,
     Attach,
     Create,
@@ -26,7 +26,7 @@ from agent.decide.attaching import (
     Wait,
     next_step,
 )
-from agent.model.ebs import (
+from agent.model.aws.ebs import (
     CREATED_FOR_TAG,
     RETIRED_TAG,
     Attachment,
@@ -36,9 +36,9 @@ from agent.model.ebs import (
     VolumeSize,
     VolumeState,
 )
-from agent.model.fleet import FleetDescription, Group, Instance, InstanceState
+from agent.model.aws.fleet import FleetDescription, Group, Instance, InstanceState
+from agent.model.bucket.kept_volumes import VolumeEntry
 from agent.model.ids import GenerationNumber, InstanceId, MemberId, VolumeId
-from agent.model.kept import VolumeEntry
 from agent.model.known import Unknown, UnknownReason
 
 NOW = datetime(2026, 1, 1, tzinfo=UTC)

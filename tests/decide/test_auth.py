@@ -7,8 +7,8 @@ from datetime import UTC, datetime, timedelta
 
 import pytest
 
-from agent.decide.auth import AuthFacts, auth_blockers, has_quorum_since
-from agent.model.credentials import AgentAuth, Credentials, Users
+from agent.cli.auth.plan import AuthFacts, auth_blockers, has_quorum_since
+from agent.model.etcd.credentials import AgentAuth, Credentials, Users
 from agent.model.ids import ClientUrl
 from agent.model.known import Unknown
 from tests.decide.examples import MEMBERS, TIMEOUT, A, B, C, D, membership, status, voter

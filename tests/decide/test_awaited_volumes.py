@@ -8,13 +8,13 @@ from typing import Any
 
 import pytest
 
-from agent.decide.volumes.awaited import AwaitedVolumes, awaited_volumes
-from agent.model.actions import AlertOperator, Wait
-from agent.model.ebs import Attachment, EbsVolume, Owner, VolumeSize, VolumeState
-from agent.model.fleet import Group, Instance, InstanceState
-from agent.model.generation import InitialSlot, Report, ReportedData
+from agent.decide.volumes.whereabouts import AwaitedVolumes, awaited_volumes
+from agent.model.aws.ebs import Attachment, EbsVolume, Owner, VolumeSize, VolumeState
+from agent.model.aws.fleet import Group, Instance, InstanceState
+from agent.model.bucket.generation import InitialSlot, Report, ReportedData
+from agent.model.decision.actions import AlertOperator, Wait
+from agent.model.decision.reasons import Blocker
 from agent.model.ids import InstanceId
-from agent.model.reasons import Blocker
 from tests.decide.advice import brief, orders
 from tests.decide.examples import NOW, TIMEOUT, A, B, C, D, E, Example, data_report, fleet, fresh, instance, me
 from tests.decide.kept_examples import ENDED, VOLUMES, in_zone_of, ledger, parked_report, taken_over, with_two_parked

@@ -10,7 +10,7 @@ import pytest
 
 from agent.decide.upkeep.certificates import HEALTHY_FOR
 from agent.loop.facts import Reads, facts_to_read
-from agent.model.actions import (
+from agent.model.decision.actions import (
     Action,
     AlertOperator,
     CreateAuthority,
@@ -23,15 +23,15 @@ from agent.model.actions import (
     StartEtcd,
     Wait,
 )
-from agent.model.certificates import ISSUE_RETRY_INTERVAL, Authorities, IssuedCertificates
-from agent.model.disk import Data, Disk, Stage
+from agent.model.decision.reasons import Blocker, Reason
+from agent.model.decision.tasks import RestoreTest, TaskRunning
 from agent.model.hold import Hold
+from agent.model.host.certificates import ISSUE_RETRY_INTERVAL, Authorities, IssuedCertificates
+from agent.model.host.disk import Data, Disk, Stage
+from agent.model.host.tls import PeerTls, Refusal
 from agent.model.ids import InstanceId
 from agent.model.known import Unknown, UnknownReason
 from agent.model.memory import Memory, remember, remember_result
-from agent.model.reasons import Blocker, Reason
-from agent.model.tls import PeerTls, Refusal
-from agent.model.work import RestoreTest, TaskRunning
 from tests.decide.examples import (
     IPS,
     LONG_AGO,

@@ -9,18 +9,18 @@ from types import SimpleNamespace
 
 import pytest
 
-from agent.cli.tls import refused_steps
+from agent.cli.adopt.plan.values import Goal, Refusal, Step
+from agent.cli.tls.command import refused_steps
+from agent.cli.upgrade.plan import plan
 from agent.decide.alerts.combinations import alert_on_refused_pair
-from agent.decide.handover.values import Goal, Refusal, Step
 from agent.decide.table import build_situation
-from agent.decide.upgrade.plan import plan
 from agent.loop.other_members import with_others
-from agent.model.actions import AlertOperator, Decision
-from agent.model.combinations import PAIRS, Feature, clash
-from agent.model.handover import Direction, Phase
+from agent.model.bucket.handover import Direction, Phase
+from agent.model.decision.actions import AlertOperator, Decision
+from agent.model.decision.reasons import Reason
 from agent.model.known import NOT_ASKED
-from agent.model.lockout import LoginRefused
-from agent.model.reasons import Reason
+from agent.model.settings.combinations import PAIRS, Feature, clash
+from agent.model.settings.lockout import LoginRefused
 from tests.decide.examples import (
     SILENT,
     TIMEOUT,

@@ -6,9 +6,9 @@ from dataclasses import replace
 
 import pytest
 
-from agent.model.actions import AlertOperator, NoAction
-from agent.model.cluster import Answers
-from agent.model.disk import Data, Disk
+from agent.model.decision.actions import AlertOperator, NoAction
+from agent.model.etcd.cluster import Answers
+from agent.model.host.disk import Data, Disk
 from agent.model.ids import ClusterId
 from agent.model.known import NOT_ASKED, Unknown, UnknownReason
 from agent.model.observation import BucketUnsound

@@ -7,11 +7,11 @@ from dataclasses import replace
 import pytest
 
 from agent.host import identity_file
-from agent.model.actions import AlertOperator, StampIdentity, UpdatePeerUrl, Wait
-from agent.model.advice import Do
-from agent.model.disk import Data, Disk, Stage
-from agent.model.fleet import InstanceState
-from agent.model.reasons import Blocker, Reason
+from agent.model.aws.fleet import InstanceState
+from agent.model.decision.actions import AlertOperator, StampIdentity, UpdatePeerUrl, Wait
+from agent.model.decision.advice import Do
+from agent.model.decision.reasons import Blocker, Reason
+from agent.model.host.disk import Data, Disk, Stage
 from tests.decide.examples import (
     EVERY_MINUTE,
     LONG_AGO,

@@ -8,10 +8,11 @@ from typing import Any
 
 import pytest
 
-from agent.decide.lifecycle.terminating import COMPLETE_EVERY
+from agent.decide.lifecycle.termination import COMPLETE_EVERY
 from agent.decide.membership.crash_loop import CRASH_LOOP, RECENT_QUARANTINE
 from agent.decide.polling import keeps_failing
-from agent.model.actions import (
+from agent.model.aws.fleet import Transition
+from agent.model.decision.actions import (
     AlertOperator,
     AskToBeReplaced,
     CompleteHook,
@@ -20,12 +21,20 @@ from agent.model.actions import (
     StampIdentity,
     Wait,
 )
-from agent.model.cluster import Answers
-from agent.model.disk import BROKEN_SUFFIX, Data, Disk, EtcdRunning, EtcdStopped, Stage, StartFailure, StartFailureKind
-from agent.model.fleet import Transition
+from agent.model.decision.reasons import Blocker, Reason
+from agent.model.etcd.cluster import Answers
+from agent.model.host.disk import (
+    BROKEN_SUFFIX,
+    Data,
+    Disk,
+    EtcdRunning,
+    EtcdStopped,
+    Stage,
+    StartFailure,
+    StartFailureKind,
+)
 from agent.model.known import Unknown
 from agent.model.memory.local_etcd import LEARNER_EXITS
-from agent.model.reasons import Blocker, Reason
 from tests.decide.examples import (
     LONG_AGO,
     MEMBERS,

@@ -10,9 +10,9 @@ import pytest
 
 from agent.decide.clients.dns import SILENT_FOR
 from agent.loop.facts import Reads, facts_to_read
-from agent.model.actions import Decision, NoAction, Outcome, PublishRecords, Result
-from agent.model.cluster import Answers
-from agent.model.dns import DnsNames, RecordSet, RecordType, endpoint_of
+from agent.model.aws.dns import DnsNames, RecordSet, RecordType, endpoint_of
+from agent.model.decision.actions import Decision, NoAction, Outcome, PublishRecords, Result
+from agent.model.etcd.cluster import Answers
 from agent.model.ids import ClientUrl, InstanceId
 from agent.model.memory import remember, remember_result
 from tests.decide.examples import (

@@ -6,9 +6,9 @@ from datetime import timedelta
 
 import pytest
 
-from agent.model.actions import RemoveMember, Wait
-from agent.model.disk import EtcdStopped
-from agent.model.reasons import Blocker
+from agent.model.decision.actions import RemoveMember, Wait
+from agent.model.decision.reasons import Blocker
+from agent.model.host.disk import EtcdStopped
 from tests.decide.examples import (
     MEMBERS,
     NOW,

@@ -10,13 +10,13 @@ import pytest
 
 from agent.decide.large_fleet import REPORTS_SKIPPED
 from agent.decide.recovery.loss import Lost, NotProven, judge_loss
-from agent.model.actions import CreateGeneration, FileReport, StopEtcd, StopReason, Wait
-from agent.model.expected import Sighting, Standing
-from agent.model.fleet import Fleet, Group, Instance, InstanceState
-from agent.model.generation import Exclusion, Report
-from agent.model.members import LogEnd
+from agent.model.aws.fleet import Fleet, Group, Instance, InstanceState
+from agent.model.bucket.generation import Exclusion, Report
+from agent.model.decision.actions import CreateGeneration, FileReport, StopEtcd, StopReason, Wait
+from agent.model.decision.reasons import Blocker
+from agent.model.etcd.members import LogEnd
 from agent.model.memory import remember
-from agent.model.reasons import Blocker
+from agent.model.memory.expected_instances import Sighting, Standing
 from tests.decide.examples import (
     EVERY_MINUTE,
     LONG_AGO,

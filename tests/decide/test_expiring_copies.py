@@ -10,15 +10,15 @@ import pytest
 
 from agent.decide.polling import copies_every
 from agent.loop.facts import Reads, facts_to_read
-from agent.model.actions import ExpireCopies, Quarantine
-from agent.model.disk import Data, Disk, Stage
-from agent.model.fleet import Group
+from agent.model.aws.fleet import Group
+from agent.model.bucket.snapshot import Manifest, Rescued
+from agent.model.decision.actions import ExpireCopies, Quarantine
+from agent.model.etcd.members import LogEnd, LogPosition
 from agent.model.hold import Hold
+from agent.model.host.disk import Data, Disk, Stage
+from agent.model.host.quarantine import Ancestor, QuarantinedCopy
 from agent.model.ids import ClusterId, GenerationNumber, VolumeId
 from agent.model.known import NOT_ASKED
-from agent.model.members import LogEnd, LogPosition
-from agent.model.quarantine import Ancestor, QuarantinedCopy
-from agent.model.snapshot import Manifest, Rescued
 from tests.decide.examples import (
     MEMBERS,
     NOW,

@@ -5,7 +5,9 @@ from __future__ import annotations
 from dataclasses import replace
 from datetime import timedelta
 
-from agent.model.actions import (
+from agent.model.aws.fleet import Transition
+from agent.model.bucket.kept_volumes import VolumeEntry
+from agent.model.decision.actions import (
     AlertOperator,
     AskToBeReplaced,
     CompleteHook,
@@ -15,12 +17,10 @@ from agent.model.actions import (
     RetireVolume,
     StartEtcd,
 )
-from agent.model.disk import Data, Disk, StartFailure, StartFailureKind
-from agent.model.fleet import Transition
+from agent.model.decision.reasons import Reason
 from agent.model.hold import Hold
-from agent.model.kept import VolumeEntry
+from agent.model.host.disk import Data, Disk, StartFailure, StartFailureKind
 from agent.model.memory.attempts import Attempt
-from agent.model.reasons import Reason
 from tests.decide.advice import orders
 from tests.decide.examples import (
     MEMBERS,

@@ -8,7 +8,8 @@ from typing import Any
 
 import pytest
 
-from agent.model.actions import (
+from agent.model.aws.fleet import Group
+from agent.model.decision.actions import (
     Decision,
     NoAction,
     Outcome,
@@ -19,8 +20,7 @@ from agent.model.actions import (
     StopEtcd,
     StopReason,
 )
-from agent.model.disk import Data, Disk, Stage
-from agent.model.fleet import Group
+from agent.model.host.disk import Data, Disk, Stage
 from agent.model.known import NOT_ASKED
 from agent.model.memory import Memory, remember, remember_result
 from tests.decide.examples import (

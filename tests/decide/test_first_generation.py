@@ -8,12 +8,12 @@ from datetime import timedelta
 import pytest
 
 from agent.loop.rounds import pause_after
-from agent.model.actions import AlertOperator, CreateGeneration, FileReport, Outcome, Result, Wait
-from agent.model.disk import Data, Disk
-from agent.model.fleet import InstanceState
-from agent.model.generation import FIRST_GENERATION
+from agent.model.aws.fleet import InstanceState
+from agent.model.bucket.generation import FIRST_GENERATION
+from agent.model.decision.actions import AlertOperator, CreateGeneration, FileReport, Outcome, Result, Wait
+from agent.model.decision.reasons import Blocker, Reason
+from agent.model.host.disk import Data, Disk
 from agent.model.known import NOT_ASKED
-from agent.model.reasons import Blocker, Reason
 from tests.decide.examples import (
     NONCE,
     NOW,

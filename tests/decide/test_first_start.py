@@ -6,12 +6,12 @@ from dataclasses import replace
 
 import pytest
 
-from agent.model.actions import StampIdentity, StartEtcd, Wait, WriteClaim
-from agent.model.cluster import Membership
-from agent.model.disk import Data, Disk, EtcdRunning, Stage
-from agent.model.generation import Claim
+from agent.model.bucket.generation import Claim
+from agent.model.decision.actions import StampIdentity, StartEtcd, Wait, WriteClaim
+from agent.model.decision.reasons import Blocker
+from agent.model.etcd.cluster import Membership
+from agent.model.host.disk import Data, Disk, EtcdRunning, Stage
 from agent.model.ids import ClientUrl, Nonce
-from agent.model.reasons import Blocker
 from tests.decide.examples import (
     CLUSTER,
     NONCE,

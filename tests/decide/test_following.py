@@ -6,10 +6,10 @@ from dataclasses import replace
 
 import pytest
 
-from agent.decide.recovery.manual import FromNothing, FromPoint, FromSnapshot, Refusal, Source, plan_recovery
-from agent.decide.recovery.report import AgentCondition, Obstacle, RecoveryReport
-from agent.model.disk import Data, Disk, EtcdStopped, Stage
+from agent.cli.recover.plan.choice import FromNothing, FromPoint, FromSnapshot, Refusal, Source, plan_recovery
+from agent.cli.recover.plan.report import AgentCondition, Obstacle, RecoveryReport
 from agent.model.hold import Hold
+from agent.model.host.disk import Data, Disk, EtcdStopped, Stage
 from agent.model.known import NOT_ASKED, Unknown, UnknownReason
 from tests.decide.examples import (
     OTHER_CLUSTER,

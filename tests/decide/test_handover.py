@@ -7,14 +7,17 @@ from datetime import timedelta
 
 import pytest
 
-from agent.decide.handover.members import with_unmanaged_members
+from agent.cli.recover.plan.choice import FromNothing, FromSurvivor, RecoveryPlan, Refusal, plan_recovery
+from agent.cli.recover.plan.report import Liveness, liveness_of
 from agent.decide.polling import is_standby
 from agent.decide.recovery.loss import NotProven, judge_loss
-from agent.decide.recovery.manual import FromNothing, FromSurvivor, RecoveryPlan, Refusal, plan_recovery
-from agent.decide.recovery.report import Liveness, liveness_of
+from agent.decide.shared.unmanaged import with_unmanaged_members
 from agent.decide.upkeep.snapshots import snapshot_turn
 from agent.loop.facts import Reads, facts_to_read
-from agent.model.actions import (
+from agent.model.aws.fleet import Group, InstanceState, Transition
+from agent.model.bucket.generation import Exclusion
+from agent.model.bucket.handover import UNMANAGED, Handover, Phase
+from agent.model.decision.actions import (
     Action,
     AddLearner,
     AlertOperator,
@@ -30,15 +33,12 @@ from agent.model.actions import (
     StopReason,
     Wait,
 )
-from agent.model.cluster import Alarm, AlarmKind, Answers, Member
-from agent.model.fleet import Group, InstanceState, Transition
-from agent.model.generation import Exclusion
-from agent.model.handover import UNMANAGED, Handover, Phase
+from agent.model.decision.reasons import Blocker
+from agent.model.etcd.cluster import Alarm, AlarmKind, Answers, Member
+from agent.model.etcd.members import MemberEntry
 from agent.model.hold import Hold, from_tag
 from agent.model.ids import GenerationNumber, InstanceId
-from agent.model.members import MemberEntry
 from agent.model.memory.cluster import Progress
-from agent.model.reasons import Blocker
 from tests.decide.examples import (
     LONG_AGO,
     MEMBERS,

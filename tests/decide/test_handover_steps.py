@@ -8,12 +8,12 @@ from typing import Any
 
 import pytest
 
-from agent.decide.handover.members import unmanaged_urls
-from agent.decide.handover.values import Await, Done, Goal, Next, Refusal, Step, StoreSnapshot
-from agent.model.actions import AddLearner, MoveLeader, PromoteMember, RemoveMember, WriteFormed
-from agent.model.cluster import Member
-from agent.model.fleet import Fleet
-from agent.model.handover import NEXT_PHASES, Direction, Handover, Phase
+from agent.cli.adopt.plan.values import Await, Done, Goal, Next, Refusal, Step, StoreSnapshot
+from agent.decide.shared.unmanaged import unmanaged_urls
+from agent.model.aws.fleet import Fleet
+from agent.model.bucket.handover import NEXT_PHASES, Direction, Handover, Phase
+from agent.model.decision.actions import AddLearner, MoveLeader, PromoteMember, RemoveMember, WriteFormed
+from agent.model.etcd.cluster import Member
 from agent.model.hold import Hold
 from tests.decide.examples import (
     CLUSTER,

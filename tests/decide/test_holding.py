@@ -10,7 +10,9 @@ import pytest
 
 from agent.loop.facts import Reads, facts_to_read
 from agent.loop.rounds import pause_after
-from agent.model.actions import (
+from agent.model.aws.fleet import Fleet, Group, InstanceState, Transition
+from agent.model.bucket.snapshot import Rescued
+from agent.model.decision.actions import (
     AddLearner,
     BeginTask,
     CompleteHook,
@@ -35,15 +37,13 @@ from agent.model.actions import (
     Wait,
     WriteClaim,
 )
-from agent.model.cluster import Alarm, AlarmKind
-from agent.model.disk import Data, Disk, EtcdStopped, Stage
-from agent.model.fleet import Fleet, Group, InstanceState, Transition
+from agent.model.decision.reasons import Blocker
+from agent.model.decision.tasks import RescueLog, RestoreTest, TakeSnapshot
+from agent.model.etcd.cluster import Alarm, AlarmKind
 from agent.model.hold import Hold
+from agent.model.host.disk import Data, Disk, EtcdStopped, Stage
 from agent.model.ids import MemberId
 from agent.model.known import NOT_ASKED
-from agent.model.reasons import Blocker
-from agent.model.snapshot import Rescued
-from agent.model.work import RescueLog, RestoreTest, TakeSnapshot
 from tests.decide import examples
 from tests.decide.examples import MEMBERS, NOW, TIMEOUT, A, B, C, D, Example
 from tests.memories import memory_with

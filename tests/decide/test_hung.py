@@ -7,7 +7,10 @@ from datetime import timedelta
 
 import pytest
 
-from agent.model.actions import (
+from agent.model.aws.fleet import InstanceState
+from agent.model.aws.hazards import Refresh, StatusCheck
+from agent.model.bucket.generation import InitialSlot, LeaderView
+from agent.model.decision.actions import (
     AbandonLaunch,
     AddLearner,
     AlertOperator,
@@ -18,16 +21,13 @@ from agent.model.actions import (
     StampIdentity,
     Wait,
 )
-from agent.model.disk import Data, Disk, StartFailure, StartFailureKind
-from agent.model.fleet import InstanceState
-from agent.model.generation import InitialSlot, LeaderView
-from agent.model.hazards import Refresh, StatusCheck
+from agent.model.decision.reasons import Blocker, Reason
+from agent.model.decision.tasks import FetchSource
 from agent.model.hold import Hold
+from agent.model.host.disk import Data, Disk, StartFailure, StartFailureKind
 from agent.model.known import NOT_ASKED, Unknown, UnknownReason
 from agent.model.memory.hung import HungMemory
-from agent.model.reasons import Blocker, Reason
-from agent.model.shared_settings import ServingMember, SharedSettings
-from agent.model.work import FetchSource
+from agent.model.settings.shared_settings import ServingMember, SharedSettings
 from tests.decide.advice import orders
 from tests.decide.archive_examples import ending_with, header, replay_of
 from tests.decide.examples import (

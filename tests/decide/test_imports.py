@@ -6,14 +6,14 @@ from dataclasses import replace
 
 import pytest
 
-from agent.decide.recovery.imports import generation_of
-from agent.decide.recovery.manual import FromSnapshot, FromSurvivor, RecoveryPlan, Refusal, plan_recovery
-from agent.decide.recovery.report import RecoveryReport
-from agent.model.disk import Identity, Stage
-from agent.model.handover import Phase
+from agent.cli.recover.plan.choice import FromSnapshot, FromSurvivor, RecoveryPlan, Refusal, plan_recovery
+from agent.cli.recover.plan.imports import generation_of
+from agent.cli.recover.plan.report import RecoveryReport
+from agent.model.bucket.handover import Phase
+from agent.model.bucket.snapshot import Imported, ImportKind, Manifest, Origin
+from agent.model.etcd.members import LogEnd
+from agent.model.host.disk import Identity, Stage
 from agent.model.ids import ClientUrl, ClusterId, GenerationNumber, InstanceId, MemberId, Nonce
-from agent.model.members import LogEnd
-from agent.model.snapshot import Imported, ImportKind, Manifest, Origin
 from tests.decide.examples import (
     CLUSTER,
     MEMBERS,

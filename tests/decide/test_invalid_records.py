@@ -8,15 +8,15 @@ from typing import Any
 
 import pytest
 
-from agent.decide.records.from_disks import lacks_records
-from agent.decide.records.rewriting import Records, Remains
-from agent.decide.records.superseding import plan_superseding, presumed_record
-from agent.decide.recovery.manual import FromNothing, Refusal, plan_recovery
-from agent.decide.recovery.report import RecoveryReport
-from agent.model.actions import AlertOperator, CreateGeneration
-from agent.model.generation import Formed, GenerationRecord
+from agent.cli.recover.plan.choice import FromNothing, Refusal, plan_recovery
+from agent.cli.recover.plan.records.invalid_records import plan_superseding, presumed_record
+from agent.cli.recover.plan.records.with_quorum import Records, Remains
+from agent.cli.recover.plan.records.without_quorum import lacks_records
+from agent.cli.recover.plan.report import RecoveryReport
+from agent.model.aws.location import Location
+from agent.model.bucket.generation import Formed, GenerationRecord
+from agent.model.decision.actions import AlertOperator, CreateGeneration
 from agent.model.known import Unknown, UnknownReason
-from agent.model.location import Location
 from tests.decide.examples import (
     CLUSTER,
     MEMBERS,

@@ -6,11 +6,11 @@ from dataclasses import replace
 
 import pytest
 
-from agent.model.actions import AddLearner, AlertOperator, RemoveMember, StampIdentity, StartEtcd, Wait
-from agent.model.disk import Data, Disk, EtcdRunning, Stage
-from agent.model.fleet import InstanceState
+from agent.model.aws.fleet import InstanceState
+from agent.model.decision.actions import AddLearner, AlertOperator, RemoveMember, StampIdentity, StartEtcd, Wait
+from agent.model.decision.reasons import Blocker
+from agent.model.host.disk import Data, Disk, EtcdRunning, Stage
 from agent.model.known import NOT_ASKED
-from agent.model.reasons import Blocker
 from tests.decide.examples import (
     MEMBERS,
     NONCE,

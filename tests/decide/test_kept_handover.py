@@ -8,12 +8,12 @@ import pytest
 
 from agent.decide.table import build_situation
 from agent.decide.volumes.origin import is_parked
-from agent.model.actions import AlertOperator, StampIdentity, Wait
-from agent.model.cluster import Member
-from agent.model.generation import Exclusion, Report, ReportedData
-from agent.model.handover import UNMANAGED, Phase
-from agent.model.members import LogEnd, MemberEntry
-from agent.model.reasons import Blocker, Reason
+from agent.model.bucket.generation import Exclusion, Report, ReportedData
+from agent.model.bucket.handover import UNMANAGED, Phase
+from agent.model.decision.actions import AlertOperator, StampIdentity, Wait
+from agent.model.decision.reasons import Blocker, Reason
+from agent.model.etcd.cluster import Member
+from agent.model.etcd.members import LogEnd, MemberEntry
 from tests.decide.examples import MEMBERS, NOW, TIMEOUT, A, B, C, D, E, Example, data_report, entry
 from tests.decide.handover_examples import OLD, handover
 from tests.decide.kept_examples import VOLUMES, files_of, parked_report, with_two_parked

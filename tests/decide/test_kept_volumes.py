@@ -8,9 +8,12 @@ from datetime import timedelta
 import pytest
 
 from agent.decide.recovery.loss import Lost, NotProven, judge_loss, missing_volumes
-from agent.decide.volumes.rescuing import alert_on_unrescued_volume
+from agent.decide.volumes.rescue import alert_on_unrescued_volume
 from agent.loop.facts import Reads, facts_to_read
-from agent.model.actions import (
+from agent.model.aws.fleet import Transition
+from agent.model.bucket.generation import Exclusion, Report
+from agent.model.bucket.kept_volumes import VolumeEntry
+from agent.model.decision.actions import (
     AlertOperator,
     AskToBeReplaced,
     CompleteHook,
@@ -30,16 +33,13 @@ from agent.model.actions import (
     UpdatePeerUrl,
     Wait,
 )
-from agent.model.disk import Data, Disk, EtcdRunning, EtcdStopped, Stage
-from agent.model.fleet import Transition
-from agent.model.generation import Exclusion, Report
+from agent.model.decision.reasons import Blocker, Reason
+from agent.model.etcd.members import Damaged, MemberEntry
 from agent.model.hold import Hold
+from agent.model.host.disk import Data, Disk, EtcdRunning, EtcdStopped, Stage
 from agent.model.ids import InstanceId, MemberId
-from agent.model.kept import VolumeEntry
 from agent.model.known import NOT_ASKED, Unknown, UnknownReason
-from agent.model.members import Damaged, MemberEntry
 from agent.model.memory.health import Standstill
-from agent.model.reasons import Blocker, Reason
 from tests.decide.advice import orders
 from tests.decide.examples import (
     A_MINUTE_AGO,

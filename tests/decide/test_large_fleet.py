@@ -12,7 +12,7 @@ import pytest
 from agent.decide.large_fleet import REPORTS_SKIPPED, min_fleet_interval, queue_position
 from agent.decide.polling import waiting_interval
 from agent.loop.facts import Reads, facts_to_read
-from agent.model.actions import FileReport
+from agent.model.decision.actions import FileReport
 from agent.model.ids import InstanceId
 from agent.model.known import NOT_ASKED
 from tests.decide.examples import (

@@ -7,12 +7,12 @@ from datetime import timedelta
 import pytest
 
 from agent.decide.lifecycle.state import end_is_outdated, must_read_own_group, with_lifecycle_from_group
-from agent.model.actions import CompleteHook, Wait
-from agent.model.fleet import FleetDescription, Transition
+from agent.model.aws.fleet import FleetDescription, Transition
+from agent.model.aws.partial_listing import Unlisted
+from agent.model.decision.actions import CompleteHook, Wait
+from agent.model.decision.reasons import Blocker
 from agent.model.known import NOT_ASKED, Unknown, UnknownReason
 from agent.model.memory import remember
-from agent.model.reasons import Blocker
-from agent.model.unlisted import Unlisted
 from tests.decide.examples import (
     LONG_AGO,
     NOW,

@@ -7,7 +7,9 @@ from dataclasses import replace
 import pytest
 
 from agent.decide.recovery.loss import Lost, judge_loss
-from agent.model.actions import (
+from agent.model.aws.location import Location
+from agent.model.bucket.generation import FIRST_GENERATION, FOREIGN, GenerationRecord, Report
+from agent.model.decision.actions import (
     AlertOperator,
     CompleteHook,
     FileReport,
@@ -18,9 +20,7 @@ from agent.model.actions import (
     StopReason,
     WriteLocation,
 )
-from agent.model.generation import FIRST_GENERATION, FOREIGN, GenerationRecord, Report
 from agent.model.known import NOT_ASKED, Unknown, UnknownReason
-from agent.model.location import Location
 from agent.model.memory import remember_result
 from tests.decide.examples import (
     LONG_AGO,

@@ -6,14 +6,14 @@ from dataclasses import replace
 
 import pytest
 
-from agent.decide.recovery import lock_plans
-from agent.decide.recovery.locks import Comparison, Effect, Keep, is_faithful, layout_of
-from agent.decide.recovery.manual import FromPoint, FromSnapshot
-from agent.model.generation import Cause, SourceSnapshot
+from agent.cli.recover.plan import present_state
+from agent.cli.recover.plan.choice import FromPoint, FromSnapshot
+from agent.cli.recover.plan.locks import Comparison, Effect, Keep, is_faithful, layout_of
+from agent.model.bucket.generation import Cause, SourceSnapshot
+from agent.model.bucket.snapshot import Imported, ImportKind
+from agent.model.etcd.key_state import KeyState, KeyStates
+from agent.model.etcd.members import LogEnd
 from agent.model.ids import GenerationNumber
-from agent.model.key_state import KeyState, KeyStates
-from agent.model.members import LogEnd
-from agent.model.snapshot import Imported, ImportKind
 from tests.decide.examples import SILENT, a_snapshot, all_terminated, manifest, snapshot_name
 from tests.decide.point_examples import OF_THE_POINT, POINT, living, seeing_too, with_archive
 from tests.decide.recovery_examples import recovery_report_of
@@ -84,14 +84,14 @@ def imported(generation: int | None, revision: int = 900) -> FromSnapshot:
 def test_whose_past_a_source_is() -> None:
     sources = (FromPoint(POINT), FromSnapshot(OF_THE_POINT), imported(1), imported(None))
     unread = FromSnapshot(manifest(snapshot_name(generation=0)))
-    assert list(map(lock_plans.generation_of_source, (*sources, unread))) == [1, 1, 1, None, None]
+    assert list(map(present_state.generation_of_source, (*sources, unread))) == [1, 1, 1, None, None]
 
 
 def test_a_lost_clusters_locks_are_not_taken_from_before_the_source() -> None:
-    assert [lock_plans.goes_back(LOST, imported(1), each) for each in (899, 900, 901)] == [False, False, True]
-    assert not lock_plans.goes_back(LOST, imported(2, revision=5), 900)
-    assert lock_plans.goes_back(LOST, imported(None), 5)
-    assert lock_plans.goes_back(living(), imported(1), 900), "it goes on"
+    assert [present_state.goes_back(LOST, imported(1), each) for each in (899, 900, 901)] == [False, False, True]
+    assert not present_state.goes_back(LOST, imported(2, revision=5), 900)
+    assert present_state.goes_back(LOST, imported(None), 5)
+    assert present_state.goes_back(living(), imported(1), 900), "it goes on"
 
 
 def test_expired_events_do_not_outdate_a_copy() -> None:
@@ -102,7 +102,7 @@ def test_expired_events_do_not_outdate_a_copy() -> None:
 def test_a_script_waits_for_the_list_only_if_a_small_cluster_serves() -> None:
     large = FromSnapshot(manifest(size_bytes=10**9))
     cases = ((living(), FromPoint(POINT)), (living(), large), (LOST, FromPoint(POINT)))
-    whys = [lock_plans.why_not_compared(facts, source) for facts, source in cases]
+    whys = [present_state.why_not_compared(facts, source) for facts, source in cases]
     assert whys == [None, "the database is large", "no quorum answers"]
 
 
@@ -115,15 +115,15 @@ def test_a_generations_source_is_its_last_state_unless_its_locks_went_back(by: s
     seed = SourceSnapshot(name.manifest_key, 900, "", by)
     head = replace(LOST.head, generation=GenerationNumber(2), seed=seed, cause=cause)
     facts = replace(with_archive(LOST, None), head=head, listed=(a_snapshot(name),))
-    assert lock_plans.seed_as_present(facts) == (name if is_used else None)
-    assert lock_plans.goes_back(facts, imported(1, revision=950), 900) is not is_used
-    assert any("STALE" in each for each in lock_plans.doubts(facts, 900)) is is_used
-    assert not any("STALE" in each for each in lock_plans.doubts(seeing_too(facts, formed=None), 900))
+    assert present_state.seed_as_present(facts) == (name if is_used else None)
+    assert present_state.goes_back(facts, imported(1, revision=950), 900) is not is_used
+    assert any("STALE" in each for each in present_state.doubts(facts, 900)) is is_used
+    assert not any("STALE" in each for each in present_state.doubts(seeing_too(facts, formed=None), 900))
     merged = FromSnapshot(manifest(snapshot_name(generation=0), kept_from=1))
-    assert lock_plans.generation_of_source(merged) == 1
+    assert present_state.generation_of_source(merged) == 1
 
 
 def test_later_writes_make_newer_holders_unknown() -> None:
-    assert [*lock_plans.doubts(LOST, 900), *lock_plans.doubts(living(), 900)] == []
-    assert "the cluster has later writes" in next(lock_plans.doubts(LOST, 850))
-    assert "may still take writes" in next(lock_plans.doubts(seeing_too(living(), membership=SILENT), 900))
+    assert [*present_state.doubts(LOST, 900), *present_state.doubts(living(), 900)] == []
+    assert "the cluster has later writes" in next(present_state.doubts(LOST, 850))
+    assert "may still take writes" in next(present_state.doubts(seeing_too(living(), membership=SILENT), 900))

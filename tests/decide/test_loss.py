@@ -12,12 +12,12 @@ from typing import Any
 import pytest
 
 from agent.decide.recovery.loss import Lost, NotProven, judge_loss
-from agent.model.fleet import Fleet, Group, InstanceState
-from agent.model.generation import Exclusion, InitialSlot, LeaderView, Report, ReportedData
+from agent.model.aws.fleet import Fleet, Group, InstanceState
+from agent.model.bucket.generation import Exclusion, InitialSlot, LeaderView, Report, ReportedData
+from agent.model.bucket.snapshot import Origin
+from agent.model.etcd.members import LogPosition, MemberEntry
 from agent.model.ids import InstanceId, PeerUrl
 from agent.model.known import NOT_ASKED
-from agent.model.members import LogPosition, MemberEntry
-from agent.model.snapshot import Origin
 from tests.decide.examples import (
     A_MINUTE_AGO,
     LONG_AGO,

@@ -11,13 +11,13 @@ import pytest
 from agent.decide.upkeep.maintenance import is_safe_to_defragment
 from agent.loop.facts import Reads, facts_to_read
 from agent.loop.rounds import pause_after
-from agent.model.actions import AlertOperator, BeginTask, Compact, Disarm, NoAction, Outcome, Result, Wait
-from agent.model.cluster import Alarm, AlarmKind, Answers
-from agent.model.fleet import InstanceState
+from agent.model.aws.fleet import InstanceState
+from agent.model.decision.actions import AlertOperator, BeginTask, Compact, Disarm, NoAction, Outcome, Result, Wait
+from agent.model.decision.reasons import Blocker
+from agent.model.decision.tasks import Defragment, NoTask, RestoreTest, TaskEnded, TaskRunning
+from agent.model.etcd.cluster import Alarm, AlarmKind, Answers
 from agent.model.ids import InstanceId
 from agent.model.memory import Memory, remember, remember_result
-from agent.model.reasons import Blocker
-from agent.model.work import Defragment, NoTask, RestoreTest, TaskEnded, TaskRunning
 from tests.decide import examples
 from tests.decide.advice import orders
 from tests.decide.examples import (

@@ -7,8 +7,7 @@ from typing import Any
 
 import pytest
 
-from agent.decide.recovery.loss import Lost
-from agent.decide.recovery.manual import (
+from agent.cli.recover.plan.choice import (
     FromNothing,
     FromSnapshot,
     FromSurvivor,
@@ -20,16 +19,17 @@ from agent.decide.recovery.manual import (
     next_generation_number,
     plan_recovery,
 )
-from agent.decide.recovery.report import RecoveryReport
-from agent.model.actions import FileReport
-from agent.model.disk import Data, Disk
-from agent.model.fleet import InstanceState
-from agent.model.generation import Exclusion, FiledReport, Report
+from agent.cli.recover.plan.report import RecoveryReport
+from agent.decide.recovery.loss import Lost
+from agent.model.aws.fleet import InstanceState
+from agent.model.bucket.generation import Exclusion, FiledReport, Report
+from agent.model.bucket.snapshot import IMPORTED_GENERATION
+from agent.model.decision.actions import FileReport
+from agent.model.etcd.members import LogPosition, MemberEntry
+from agent.model.host.disk import Data, Disk
 from agent.model.ids import GenerationNumber, InstanceId, MemberId
 from agent.model.known import NOT_ASKED, Unknown, UnknownReason
-from agent.model.members import LogPosition, MemberEntry
 from agent.model.policy import Policy
-from agent.model.snapshot import IMPORTED_GENERATION
 from tests.decide.examples import (
     MEMBERS,
     NOW,

@@ -8,17 +8,17 @@ from typing import Any
 
 import pytest
 
-from agent.decide.records.rewriting import Records, Remains, plan_records, serving_generation
-from agent.decide.recovery.manual import Refusal
-from agent.decide.recovery.points import generation_at
-from agent.decide.recovery.report import RecoveryReport
-from agent.model.actions import AlertOperator, FileReport, StartEtcd
-from agent.model.disk import Data, Disk, Stage
-from agent.model.ebs import RETIRED_TAG, Attachment, EbsVolume, VolumeSize, VolumeState
-from agent.model.fleet import InstanceState
-from agent.model.generation import AGENTLESS, GenerationRecord, LeaderView, ReportedData
-from agent.model.handover import Direction, Handover, Phase
-from agent.model.kept import VolumeEntry
+from agent.cli.recover.plan.choice import Refusal
+from agent.cli.recover.plan.records.with_quorum import Records, Remains, plan_records, serving_generation
+from agent.cli.recover.plan.report import RecoveryReport
+from agent.cli.snapshot.points import generation_at
+from agent.model.aws.ebs import RETIRED_TAG, Attachment, EbsVolume, VolumeSize, VolumeState
+from agent.model.aws.fleet import InstanceState
+from agent.model.bucket.generation import AGENTLESS, GenerationRecord, LeaderView, ReportedData
+from agent.model.bucket.handover import Direction, Handover, Phase
+from agent.model.bucket.kept_volumes import VolumeEntry
+from agent.model.decision.actions import AlertOperator, FileReport, StartEtcd
+from agent.model.host.disk import Data, Disk, Stage
 from agent.model.known import NOT_ASKED
 from tests.decide.examples import (
     CLUSTER,

@@ -6,10 +6,10 @@ from dataclasses import replace
 
 import pytest
 
-from agent.model.actions import AlertOperator, CreateGeneration, FileReport, Wait
-from agent.model.disk import Data, Disk, Stage
-from agent.model.generation import InitialSlot, Report
-from agent.model.reasons import Blocker, Reason
+from agent.model.bucket.generation import InitialSlot, Report
+from agent.model.decision.actions import AlertOperator, CreateGeneration, FileReport, Wait
+from agent.model.decision.reasons import Blocker, Reason
+from agent.model.host.disk import Data, Disk, Stage
 from tests.decide.examples import (
     TIMEOUT,
     A,

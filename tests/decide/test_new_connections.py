@@ -10,13 +10,13 @@ import pytest
 
 from agent.decide.clients.readiness import why_not_ready
 from agent.decide.upkeep.certificates import HEALTHY_FOR
-from agent.model.actions import ReloadEtcd, Wait
+from agent.model.decision.actions import ReloadEtcd, Wait
+from agent.model.decision.reasons import Blocker
+from agent.model.decision.tasks import RestoreTest, TaskRunning
 from agent.model.hold import Hold
+from agent.model.host.tls import PeerTls, Port, Refusal, warning_begins
 from agent.model.ids import InstanceId
 from agent.model.memory import remember
-from agent.model.reasons import Blocker
-from agent.model.tls import PeerTls, Port, Refusal, warning_begins
-from agent.model.work import RestoreTest, TaskRunning
 from tests.decide import examples as ex
 from tests.decide.examples import MEMBERS, NOW, TIMEOUT, A, B, C, Example, a_certificate, a_healthy_three, local_tls
 from tests.decide.test_certificates import BOTH, certified, issued, trusts

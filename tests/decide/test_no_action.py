@@ -4,8 +4,8 @@ from dataclasses import replace
 
 from agent.decide.no_action import do_nothing
 from agent.decide.table import build_situation
-from agent.model.actions import NoAction
-from agent.model.fleet import InstanceState
+from agent.model.aws.fleet import InstanceState
+from agent.model.decision.actions import NoAction
 from tests.decide.examples import (
     A_MINUTE_AGO,
     LONG_AGO,

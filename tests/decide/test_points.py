@@ -8,7 +8,7 @@ from typing import Any
 
 import pytest
 
-from agent.decide.recovery.manual import (
+from agent.cli.recover.plan.choice import (
     FromPoint,
     FromSnapshot,
     FromUrl,
@@ -18,12 +18,12 @@ from agent.decide.recovery.manual import (
     describe_outlook,
     plan_recovery,
 )
-from agent.decide.recovery.points import gap_warnings
-from agent.decide.recovery.report import RecoveryReport
+from agent.cli.recover.plan.report import RecoveryReport
+from agent.cli.snapshot.points import gap_warnings
+from agent.model.bucket.log_archive import AtTime, ChunkHeader
+from agent.model.bucket.snapshot import Manifest, Replayed
+from agent.model.etcd.members import LogEnd
 from agent.model.ids import InstanceId
-from agent.model.log_archive import AtTime, ChunkHeader
-from agent.model.members import LogEnd
-from agent.model.snapshot import Manifest, Replayed
 from tests.decide.examples import (
     NOW,
     OTHER_CLUSTER,

@@ -13,11 +13,11 @@ from agent.decide.polling import may_be_last_voter, waiting_interval
 from agent.decide.upkeep.snapshots import RESTORE_TEST_RETRY
 from agent.interfaces import Clients
 from agent.loop.facts import POLLED, Reads, facts_to_read, with_polled_facts
-from agent.model.disk import Data, Disk, EtcdStopped, Stage
+from agent.model.decision.tasks import RestoreTest, TakeSnapshot, TaskEnded, TaskRunning
 from agent.model.faults import Unavailable
+from agent.model.host.disk import Data, Disk, EtcdStopped, Stage
 from agent.model.ids import InstanceId
 from agent.model.known import NOT_ASKED, Unknown, UnknownReason
-from agent.model.work import RestoreTest, TakeSnapshot, TaskEnded, TaskRunning
 from tests.decide.examples import (
     LONG_AGO,
     NOW,

@@ -6,11 +6,11 @@ from dataclasses import replace
 
 import pytest
 
-from agent.model.actions import AlertOperator
-from agent.model.disk import Disk
-from agent.model.reasons import Reason
-from agent.model.versions import version_needed
-from agent.model.work import FetchSource, TakeSnapshot
+from agent.model.decision.actions import AlertOperator
+from agent.model.decision.reasons import Reason
+from agent.model.decision.tasks import FetchSource, TakeSnapshot
+from agent.model.etcd.versions import version_needed
+from agent.model.host.disk import Disk
 from tests.decide.examples import (
     POSITION,
     A,

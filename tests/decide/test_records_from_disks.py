@@ -7,9 +7,7 @@ from typing import Any
 
 import pytest
 
-from agent.decide.records.from_disks import lacks_records, plan_from_disks, plan_from_snapshot, unrecorded_generation
-from agent.decide.records.rewriting import Records, Remains
-from agent.decide.recovery.manual import (
+from agent.cli.recover.plan.choice import (
     FromNothing,
     FromSnapshot,
     Refusal,
@@ -17,17 +15,24 @@ from agent.decide.recovery.manual import (
     next_generation_number,
     plan_recovery,
 )
-from agent.decide.recovery.report import RecoveryReport
-from agent.model.actions import AlertOperator, FileReport
-from agent.model.disk import Data, Disk, Stage
-from agent.model.ebs import RETIRED_TAG, Attachment, EbsVolume, VolumeSize, VolumeState
-from agent.model.fleet import InstanceState
-from agent.model.generation import GenerationRecord, Report, ReportedData
-from agent.model.handover import Phase
+from agent.cli.recover.plan.records.with_quorum import Records, Remains
+from agent.cli.recover.plan.records.without_quorum import (
+    lacks_records,
+    plan_from_disks,
+    plan_from_snapshot,
+    unrecorded_generation,
+)
+from agent.cli.recover.plan.report import RecoveryReport
+from agent.model.aws.ebs import RETIRED_TAG, Attachment, EbsVolume, VolumeSize, VolumeState
+from agent.model.aws.fleet import InstanceState
+from agent.model.bucket.generation import GenerationRecord, Report, ReportedData
+from agent.model.bucket.handover import Phase
+from agent.model.bucket.snapshot import Imported, ImportKind
+from agent.model.decision.actions import AlertOperator, FileReport
+from agent.model.decision.reasons import Reason
+from agent.model.etcd.members import MemberEntry
+from agent.model.host.disk import Data, Disk, Stage
 from agent.model.known import NOT_ASKED
-from agent.model.members import MemberEntry
-from agent.model.reasons import Reason
-from agent.model.snapshot import Imported, ImportKind
 from tests.decide.examples import (
     CLUSTER,
     MEMBERS,

@@ -8,8 +8,11 @@ from typing import Any
 
 import pytest
 
-from agent.decide.recovery.recovering import STAY_DOWN, proof_needs_fresh_listing
-from agent.model.actions import (
+from agent.decide.recovery.next_generation import STAY_DOWN, proof_needs_fresh_listing
+from agent.model.aws.fleet import InstanceState, Transition
+from agent.model.bucket.generation import Exclusion, GenerationRecord, InitialSlot, ReportedData
+from agent.model.bucket.snapshot import Manifest, Origin, Rescued, SnapshotName
+from agent.model.decision.actions import (
     AlertOperator,
     BeginTask,
     CompleteHook,
@@ -22,17 +25,14 @@ from agent.model.actions import (
     Wait,
     WriteClaim,
 )
-from agent.model.disk import Data, Disk, EtcdStopped, Stage
-from agent.model.fleet import InstanceState, Transition
-from agent.model.generation import Exclusion, GenerationRecord, InitialSlot, ReportedData
+from agent.model.decision.reasons import Blocker, Reason
+from agent.model.decision.tasks import FetchSource, RescueLog, RestoreTest, TakeSnapshot, Task, TaskRunning
+from agent.model.etcd.members import LogEnd, LogPosition
 from agent.model.hold import Hold
+from agent.model.host.disk import Data, Disk, EtcdStopped, Stage
 from agent.model.ids import GenerationNumber, InstanceId
 from agent.model.known import NOT_ASKED, Unknown, UnknownReason
-from agent.model.members import LogEnd, LogPosition
 from agent.model.observation import BucketUnsound
-from agent.model.reasons import Blocker, Reason
-from agent.model.snapshot import Manifest, Origin, Rescued, SnapshotName
-from agent.model.work import FetchSource, RescueLog, RestoreTest, TakeSnapshot, Task, TaskRunning
 from tests.decide.examples import (
     A_MINUTE_AGO,
     LONG_AGO,

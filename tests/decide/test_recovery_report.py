@@ -4,10 +4,10 @@ from __future__ import annotations
 
 from dataclasses import replace
 
+from agent.cli.recover.plan.report import Liveness, liveness_of, silent, without_fresh_report
 from agent.decide.recovery.loss import Lost, NotProven
-from agent.decide.recovery.report import Liveness, liveness_of, silent, without_fresh_report
-from agent.model.generation import LeaderView
-from agent.model.location import Location
+from agent.model.aws.location import Location
+from agent.model.bucket.generation import LeaderView
 from tests.decide.examples import (
     TIMEOUT,
     A,

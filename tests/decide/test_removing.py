@@ -9,10 +9,10 @@ from typing import Any
 import pytest
 
 from agent.loop.facts import Reads, facts_to_read
-from agent.model.actions import NoAction, RemoveMember, Wait
-from agent.model.fleet import LIVE, SHUTTING_DOWN_OR_TERMINATED, InstanceState
-from agent.model.reasons import Blocker
-from agent.model.throttling import Backoff
+from agent.model.aws.fleet import LIVE, SHUTTING_DOWN_OR_TERMINATED, InstanceState
+from agent.model.decision.actions import NoAction, RemoveMember, Wait
+from agent.model.decision.reasons import Blocker
+from agent.model.memory.throttling import Backoff
 from tests.decide.examples import (
     LONG_AGO,
     MEMBERS,

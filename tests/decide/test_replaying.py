@@ -8,15 +8,15 @@ from datetime import timedelta
 import pytest
 
 from agent.decide.recovery.turns import TURN
-from agent.model.actions import AlertOperator, BeginTask, CreateGeneration, Wait
-from agent.model.archived import Archived
-from agent.model.generation import PASSED_OVER, LeaderView
+from agent.model.aws.archived_objects import Archived
+from agent.model.bucket.generation import PASSED_OVER, LeaderView
+from agent.model.bucket.log_archive import ArchiveEnd, ChunkHeader, ListedChunk, UnreadEnd
+from agent.model.bucket.snapshot import Manifest
+from agent.model.decision.actions import AlertOperator, BeginTask, CreateGeneration, Wait
+from agent.model.decision.reasons import Blocker, Reason
+from agent.model.decision.tasks import FetchSource, ReplayArchive, RescueLog, TakeSnapshot, TaskEnded, TaskRunning
 from agent.model.ids import InstanceId
 from agent.model.known import NOT_ASKED, Unknown, UnknownReason
-from agent.model.log_archive import ArchiveEnd, ChunkHeader, ListedChunk, UnreadEnd
-from agent.model.reasons import Blocker, Reason
-from agent.model.snapshot import Manifest
-from agent.model.work import FetchSource, ReplayArchive, RescueLog, TakeSnapshot, TaskEnded, TaskRunning
 from tests.decide.archive_examples import SERIES, ending_with, header, replay_of
 from tests.decide.examples import (
     NOW,

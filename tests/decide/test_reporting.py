@@ -9,12 +9,12 @@ from typing import Any
 import pytest
 
 from agent.loop.rounds import pause_after
-from agent.model.actions import AlertOperator, Decision, FileReport, Outcome, Result, Wait
-from agent.model.disk import Data, Disk, EtcdRunning, EtcdStopped, Stage
-from agent.model.generation import InitialSlot, LeaderView, Report, ReportedData
+from agent.model.bucket.generation import InitialSlot, LeaderView, Report, ReportedData
+from agent.model.decision.actions import AlertOperator, Decision, FileReport, Outcome, Result, Wait
+from agent.model.decision.reasons import Blocker, Reason
+from agent.model.etcd.members import Damaged, DataInspection, LogPosition
+from agent.model.host.disk import Data, Disk, EtcdRunning, EtcdStopped, Stage
 from agent.model.known import NOT_ASKED
-from agent.model.members import Damaged, DataInspection, LogPosition
-from agent.model.reasons import Blocker, Reason
 from tests.decide.examples import (
     CLUSTER,
     MEMBERS,

@@ -9,12 +9,12 @@ from typing import Any
 import pytest
 
 from agent.loop.rounds import pause_after
-from agent.model.actions import Outcome, Result, StampIdentity, StartEtcd, UpdatePeerUrl, Wait
-from agent.model.disk import Data, Disk, EtcdStopped, Stage
+from agent.model.decision.actions import Outcome, Result, StampIdentity, StartEtcd, UpdatePeerUrl, Wait
+from agent.model.decision.reasons import Blocker
+from agent.model.host.disk import Data, Disk, EtcdStopped, Stage
 from agent.model.ids import PeerUrl
 from agent.model.known import NOT_ASKED, Unknown, UnknownReason
 from agent.model.memory.local_etcd import CRASH_LOOP_EXITS
-from agent.model.reasons import Blocker
 from tests.decide.examples import (
     LONG_AGO,
     MEMBERS,

@@ -8,7 +8,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from agent.decide.recovery.manual import (
+from agent.cli.recover.plan.choice import (
     FromNothing,
     FromPoint,
     FromSnapshot,
@@ -17,11 +17,11 @@ from agent.decide.recovery.manual import (
     Source,
     plan_recovery,
 )
-from agent.decide.recovery.report import RecoveryReport
-from agent.model.actions import CreateGeneration, Wait
-from agent.model.disk import Data, Disk
-from agent.model.generation import ADOPTED, Cause, GenerationRecord, SourceSnapshot
-from agent.model.snapshot import SnapshotName
+from agent.cli.recover.plan.report import RecoveryReport
+from agent.model.bucket.generation import ADOPTED, Cause, GenerationRecord, SourceSnapshot
+from agent.model.bucket.snapshot import SnapshotName
+from agent.model.decision.actions import CreateGeneration, Wait
+from agent.model.host.disk import Data, Disk
 from tests.decide.examples import (
     TIMEOUT,
     A,

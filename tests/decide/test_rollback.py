@@ -7,19 +7,19 @@ from datetime import timedelta
 
 import pytest
 
+from agent.cli.recover.plan.choice import FromSnapshot, RecoveryPlan, plan_recovery
 from agent.decide.recovery.loss import excluded_ids, known_log_end
-from agent.decide.recovery.manual import FromSnapshot, RecoveryPlan, plan_recovery
 from agent.decide.recovery.source import best_snapshot
 from agent.loop.facts import Reads, facts_to_read
-from agent.model.actions import BeginTask, CreateGeneration
-from agent.model.disk import Data, Disk
-from agent.model.generation import FIRST_GENERATION, FiledReport
+from agent.model.bucket.generation import FIRST_GENERATION, FiledReport
+from agent.model.bucket.retention import expired
+from agent.model.bucket.rollback import above_revision, not_undone
+from agent.model.bucket.snapshot import IMPORTED_GENERATION, Manifest, SnapshotName
+from agent.model.decision.actions import BeginTask, CreateGeneration
+from agent.model.decision.tasks import TakeSnapshot
+from agent.model.host.disk import Data, Disk
 from agent.model.ids import InstanceId
 from agent.model.policy import Policy
-from agent.model.retention import expired
-from agent.model.rollback import above_revision, not_undone
-from agent.model.snapshot import IMPORTED_GENERATION, Manifest, SnapshotName
-from agent.model.work import TakeSnapshot
 from tests.decide.examples import (
     LONG_AGO,
     NOW,

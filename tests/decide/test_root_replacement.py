@@ -8,8 +8,10 @@ from typing import Any
 
 import pytest
 
-from agent.decide.lifecycle.terminating import COMPLETE_EVERY, FLEET_READ_TIME, HEARTBEAT_EVERY, REPLACEMENT_TIMEOUT
-from agent.model.actions import (
+from agent.decide.lifecycle.termination import COMPLETE_EVERY, FLEET_READ_TIME, HEARTBEAT_EVERY, REPLACEMENT_TIMEOUT
+from agent.model.aws.fleet import FleetDescription, Transition
+from agent.model.bucket.snapshot import Origin, Rescued
+from agent.model.decision.actions import (
     BeginTask,
     HeartbeatHook,
     LetRootBeReplaced,
@@ -21,16 +23,14 @@ from agent.model.actions import (
     StopReason,
     Wait,
 )
-from agent.model.disk import Data, Disk, EtcdStopped
-from agent.model.fleet import FleetDescription, Transition
+from agent.model.decision.reasons import Blocker
+from agent.model.decision.tasks import RescueLog, TakeSnapshot
+from agent.model.etcd.members import DataInspection
 from agent.model.hold import Hold
+from agent.model.host.disk import Data, Disk, EtcdStopped
+from agent.model.host.tls import Port
 from agent.model.ids import InstanceId
 from agent.model.known import NOT_ASKED
-from agent.model.members import DataInspection
-from agent.model.reasons import Blocker
-from agent.model.snapshot import Origin, Rescued
-from agent.model.tls import Port
-from agent.model.work import RescueLog, TakeSnapshot
 from tests.decide.examples import (
     CLUSTER,
     LONG_AGO,

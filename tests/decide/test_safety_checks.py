@@ -8,7 +8,19 @@ from typing import Any
 
 import pytest
 
-from agent.model.actions import (
+from agent.model.aws.fleet import InstanceState
+from agent.model.bucket.generation import (
+    FIRST_GENERATION,
+    PASSED_OVER,
+    Cause,
+    Exclusion,
+    InitialSlot,
+    LeaderView,
+    Report,
+    ReportedData,
+)
+from agent.model.bucket.snapshot import Manifest, Rescued
+from agent.model.decision.actions import (
     Action,
     AddLearner,
     BeginTask,
@@ -31,26 +43,14 @@ from agent.model.actions import (
     Wait,
     WriteClaim,
 )
-from agent.model.cluster import Alarm, AlarmKind, Member
-from agent.model.disk import Data, Disk, EtcdRunning, Stage
-from agent.model.fleet import InstanceState
-from agent.model.generation import (
-    FIRST_GENERATION,
-    PASSED_OVER,
-    Cause,
-    Exclusion,
-    InitialSlot,
-    LeaderView,
-    Report,
-    ReportedData,
-)
+from agent.model.decision.reasons import Blocker
+from agent.model.decision.tasks import FetchSource, RescueLog, RestoreTest, TakeSnapshot, TaskEnded
+from agent.model.etcd.cluster import Alarm, AlarmKind, Member
+from agent.model.etcd.members import MemberEntry
+from agent.model.host.disk import Data, Disk, EtcdRunning, Stage
 from agent.model.ids import InstanceId, MemberId
 from agent.model.known import NOT_ASKED
-from agent.model.members import MemberEntry
 from agent.model.observation import BucketUnsound
-from agent.model.reasons import Blocker
-from agent.model.snapshot import Manifest, Rescued
-from agent.model.work import FetchSource, RescueLog, RestoreTest, TakeSnapshot, TaskEnded
 from agent.safety.checks import failed_checks, rejected
 from tests.decide.examples import (
     A_MINUTE_AGO,

@@ -12,9 +12,9 @@ from agent.decide.lifecycle.scale_in_protection import SILENT_FOR, update_protec
 from agent.decide.situation import Situation
 from agent.decide.table import build_situation
 from agent.loop.facts import Reads, facts_to_read
-from agent.model.actions import Decision, NoAction, Outcome, ProtectFromScaleIn, Result
-from agent.model.cluster import Answers
-from agent.model.fleet import Fleet
+from agent.model.aws.fleet import Fleet
+from agent.model.decision.actions import Decision, NoAction, Outcome, ProtectFromScaleIn, Result
+from agent.model.etcd.cluster import Answers
 from agent.model.ids import InstanceId
 from agent.model.memory import groups_are_due, remember, remember_result
 from tests.decide.examples import (

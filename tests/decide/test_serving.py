@@ -8,14 +8,14 @@ from datetime import timedelta
 
 import pytest
 
-from agent.decide.handover.values import Alert, Await, Goal, Refusal
-from agent.model.actions import PromoteMember, Wait
-from agent.model.cluster import Answers, MemberStatus
-from agent.model.disk import EtcdStopped
-from agent.model.handover import Direction, Phase
+from agent.cli.adopt.plan.values import Alert, Await, Goal, Refusal
+from agent.model.bucket.handover import Direction, Phase
+from agent.model.decision.actions import PromoteMember, Wait
+from agent.model.decision.reasons import Blocker
+from agent.model.etcd.cluster import Answers, MemberStatus
+from agent.model.host.disk import EtcdStopped
 from agent.model.known import Unknown
 from agent.model.memory.learners import Track
-from agent.model.reasons import Blocker
 from tests.decide.examples import (
     LONG_AGO,
     MEMBERS,

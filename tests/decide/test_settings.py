@@ -8,15 +8,15 @@ from typing import Any
 
 import pytest
 
-from agent.decide.forming.initial_members import left_out
-from agent.model.actions import AlertOperator, CompleteHook, CreateGeneration, FileReport, HeartbeatHook, Wait
-from agent.model.disk import StartFailure, StartFailureKind
-from agent.model.fleet import Transition
-from agent.model.generation import Report
+from agent.decide.formation.initial_members import left_out
+from agent.model.aws.fleet import Transition
+from agent.model.bucket.generation import Report
+from agent.model.decision.actions import AlertOperator, CompleteHook, CreateGeneration, FileReport, HeartbeatHook, Wait
+from agent.model.decision.reasons import Blocker, Reason
+from agent.model.host.disk import StartFailure, StartFailureKind
 from agent.model.ids import InstanceId
 from agent.model.known import NOT_ASKED
-from agent.model.reasons import Blocker, Reason
-from agent.model.shared_settings import ServingMember, SharedSettings
+from agent.model.settings.shared_settings import ServingMember, SharedSettings
 from tests.decide.examples import (
     LONG_AGO,
     NOW,

@@ -8,7 +8,7 @@ from typing import Any
 
 import pytest
 
-from agent.model.actions import (
+from agent.model.decision.actions import (
     AlertOperator,
     Disarm,
     NoAction,
@@ -18,11 +18,11 @@ from agent.model.actions import (
     Wait,
     WriteFormed,
 )
-from agent.model.cluster import Alarm, AlarmKind
-from agent.model.disk import Data, Disk, EtcdRunning, EtcdStopped, Stage
+from agent.model.decision.reasons import Blocker
+from agent.model.etcd.cluster import Alarm, AlarmKind
+from agent.model.host.disk import Data, Disk, EtcdRunning, EtcdStopped, Stage
 from agent.model.ids import InstanceId, MemberId
 from agent.model.known import NOT_ASKED
-from agent.model.reasons import Blocker
 from tests.decide.examples import (
     CLUSTER,
     MEMBERS,

@@ -10,12 +10,12 @@ import pytest
 from agent.decide.polling import IDLE_CHECK_EVERY, snapshots_every
 from agent.decide.upkeep.shipping import assignment, with_begun_snapshot
 from agent.loop.facts import Reads, facts_to_read
-from agent.model.actions import NoAction
-from agent.model.disk import Data, Disk, Stage
+from agent.model.aws.location import Location
+from agent.model.bucket.log_archive import Assignment, Continuation, Series, Shipping, ShippingState, SnapshotStart
+from agent.model.decision.actions import NoAction
+from agent.model.host.disk import Data, Disk, Stage
 from agent.model.ids import GenerationNumber
 from agent.model.known import NOT_ASKED
-from agent.model.location import Location
-from agent.model.log_archive import Assignment, Continuation, Series, Shipping, ShippingState, SnapshotStart
 from tests.decide.archive_examples import SERIES, header, replay_of
 from tests.decide.examples import (
     CLUSTER,

@@ -9,7 +9,8 @@ import pytest
 
 from agent.decide.polling import metrics_wanted
 from agent.loop.facts import Reads, facts_to_read
-from agent.model.actions import (
+from agent.model.aws.fleet import InstanceState
+from agent.model.decision.actions import (
     AbandonLaunch,
     AskToBeReplaced,
     BeginTask,
@@ -26,13 +27,12 @@ from agent.model.actions import (
     StopEtcd,
     StopReason,
 )
-from agent.model.cluster import Answers, MemberMetrics
-from agent.model.fleet import InstanceState
+from agent.model.decision.tasks import Defragment
+from agent.model.etcd.cluster import Answers, MemberMetrics
 from agent.model.known import NOT_ASKED
 from agent.model.memory import remember_probe
 from agent.model.memory.attempts import Attempt
 from agent.model.memory.health import HealthMemory, Standstill, Syncs
-from agent.model.work import Defragment
 from tests.decide.examples import (
     MEMBERS,
     NOW,

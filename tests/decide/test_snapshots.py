@@ -9,13 +9,13 @@ from typing import Any
 import pytest
 
 from agent.decide.upkeep.snapshots import RESTORE_TEST_RETRY, snapshot_turn
-from agent.model.actions import BeginTask, CompleteHook, ExpireSnapshots, NoAction
-from agent.model.disk import Data, Disk, Stage
+from agent.model.bucket.snapshot import Origin, RestoreTestRecord, RestoreTestResult
+from agent.model.decision.actions import BeginTask, CompleteHook, ExpireSnapshots, NoAction
+from agent.model.decision.tasks import NoTask, RestoreTest, TakeSnapshot, TaskEnded, TaskRunning
+from agent.model.host.disk import Data, Disk, Stage
 from agent.model.ids import GenerationNumber, InstanceId
 from agent.model.known import NOT_ASKED, Unknown, UnknownReason
 from agent.model.policy import Policy
-from agent.model.snapshot import Origin, RestoreTestRecord, RestoreTestResult
-from agent.model.work import NoTask, RestoreTest, TakeSnapshot, TaskEnded, TaskRunning
 from tests.decide.examples import (
     LONG_AGO,
     MEMBERS,

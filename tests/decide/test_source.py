@@ -9,13 +9,13 @@ import pytest
 
 from agent.decide.recovery.source import best_snapshot, best_survivor, manifest_wanted, source_snapshot_of
 from agent.decide.upkeep.snapshots import newest_snapshot
-from agent.model.actions import AlertOperator, BeginTask, PutInPlace, StampIdentity, StartEtcd, Wait
-from agent.model.disk import Data, Disk, Stage
-from agent.model.generation import ReportedData
+from agent.model.bucket.generation import ReportedData
+from agent.model.decision.actions import AlertOperator, BeginTask, PutInPlace, StampIdentity, StartEtcd, Wait
+from agent.model.decision.reasons import Blocker
+from agent.model.decision.tasks import FetchSource, RestoreSource, TaskRunning
+from agent.model.host.disk import Data, Disk, Stage
 from agent.model.ids import GenerationNumber
 from agent.model.known import NOT_ASKED, Unknown, UnknownReason
-from agent.model.reasons import Blocker
-from agent.model.work import FetchSource, RestoreSource, TaskRunning
 from tests.decide.advice import orders
 from tests.decide.examples import (
     NONCE,

@@ -6,14 +6,14 @@ from dataclasses import replace
 
 import pytest
 
-from agent.decide.recovery.access_changes import Replaced
-from agent.decide.recovery.manual import RecoveryPlan, Refusal
-from agent.decide.recovery.source_checks import Access, check_backup
-from agent.model.accounts import Account, Accounts
-from agent.model.credentials import Credentials
-from agent.model.generation import FIRST_GENERATION
+from agent.cli.recover.plan.access_changes import Replaced
+from agent.cli.recover.plan.choice import RecoveryPlan, Refusal
+from agent.cli.recover.plan.source_checks import Access, check_backup
+from agent.model.bucket.generation import FIRST_GENERATION
+from agent.model.bucket.snapshot import BackupInspection
+from agent.model.etcd.accounts import Account, Accounts
+from agent.model.etcd.credentials import Credentials
 from agent.model.known import Unknown, UnknownReason
-from agent.model.snapshot import BackupInspection
 from tests.decide.examples import SILENT, snapshot_name
 
 QUOTA, KEY = 16 << 20, "arn:aws:kms:eu-west-1:123456789012:key/abc"

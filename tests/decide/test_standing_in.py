@@ -6,13 +6,13 @@ from dataclasses import replace
 from datetime import timedelta
 
 from agent.decide.polling import needs_every_status
-from agent.decide.standing_in import has_unhealthy_member, polls_other_members
+from agent.decide.shared.failover import has_unhealthy_member, polls_other_members
 from agent.loop.facts import Reads, facts_to_read
-from agent.model.actions import NoAction, Outcome, PromoteMember, RemoveMember, Result
-from agent.model.cluster import Answers
-from agent.model.fleet import InstanceState
+from agent.model.aws.fleet import InstanceState
+from agent.model.bucket.member_instance import instance_of
+from agent.model.decision.actions import NoAction, Outcome, PromoteMember, RemoveMember, Result
+from agent.model.etcd.cluster import Answers
 from agent.model.hold import Hold
-from agent.model.member_instance import instance_of
 from agent.model.memory import remember_result
 from agent.model.memory.learners import Track
 from tests.decide.examples import (

@@ -9,15 +9,15 @@ from itertools import product
 
 import pytest
 
-from agent.decide.forming.first_generation import record_of
-from agent.model.actions import BeginTask, FileReport, PutInPlace, StampIdentity, Wait, WriteClaim
-from agent.model.disk import Stage
-from agent.model.fleet import InstanceState
-from agent.model.generation import Cause, Claim, GenerationRecord, InitialSlot
+from agent.decide.formation.first_generation import record_of
+from agent.model.aws.fleet import InstanceState
+from agent.model.bucket.generation import Cause, Claim, GenerationRecord, InitialSlot
+from agent.model.decision.actions import BeginTask, FileReport, PutInPlace, StampIdentity, Wait, WriteClaim
+from agent.model.decision.reasons import Blocker
+from agent.model.decision.tasks import RestoreSource
+from agent.model.host.disk import Stage
 from agent.model.ids import GenerationNumber, InstanceId
 from agent.model.known import NOT_ASKED, Unknown, UnknownReason
-from agent.model.reasons import Blocker
-from agent.model.work import RestoreSource
 from tests.decide.examples import (
     NONCE,
     NOW,

@@ -8,13 +8,13 @@ from dataclasses import replace
 import pytest
 
 from agent.loop.facts import Reads, facts_to_read
-from agent.model.actions import Disarm, Launch, StampIdentity, StartEtcd, StopEtcd, StopReason, Wait
-from agent.model.cluster import STOP_ALARM
-from agent.model.disk import Data, Disk, Stage
+from agent.model.decision.actions import Disarm, Launch, StampIdentity, StartEtcd, StopEtcd, StopReason, Wait
+from agent.model.decision.reasons import Blocker
+from agent.model.etcd.cluster import STOP_ALARM
 from agent.model.hold import Hold
+from agent.model.host.disk import Data, Disk, Stage
 from agent.model.ids import GenerationNumber
 from agent.model.known import NOT_ASKED
-from agent.model.reasons import Blocker
 from tests.decide.examples import (
     NOW,
     SILENT,

@@ -4,11 +4,11 @@ from __future__ import annotations
 
 import pytest
 
-from agent.model.actions import AlertOperator, BeginTask, Wait
-from agent.model.disk import EtcdStopped
+from agent.model.decision.actions import AlertOperator, BeginTask, Wait
+from agent.model.decision.reasons import Reason
+from agent.model.decision.tasks import TaskEnded
+from agent.model.host.disk import EtcdStopped
 from agent.model.known import Unknown, UnknownReason
-from agent.model.reasons import Reason
-from agent.model.work import TaskEnded
 from tests.decide.examples import LONG_AGO, NOW, Example, a_lost_three, all_terminated
 
 

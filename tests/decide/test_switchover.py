@@ -5,8 +5,8 @@ from typing import Any
 
 import pytest
 
-from agent.decide.switchover import Candidates, NoTransfer, Transfer, choose
-from agent.model.fleet import InstanceState
+from agent.cli.switchover.plan import Candidates, NoTransfer, Transfer, choose
+from agent.model.aws.fleet import InstanceState
 from agent.model.ids import InstanceId, MemberId
 from tests.decide.examples import MEMBERS, A, B, C, D, fleet, instance, learner, membership, status, voter
 

@@ -9,7 +9,10 @@ from typing import Any
 import pytest
 
 from agent.loop.facts import Reads, facts_to_read
-from agent.model.actions import (
+from agent.model.aws.fleet import InstanceState
+from agent.model.aws.spot import SpotAction, SpotNotice
+from agent.model.aws.targets import TargetGroup
+from agent.model.decision.actions import (
     Decision,
     DeregisterTarget,
     NoAction,
@@ -19,13 +22,10 @@ from agent.model.actions import (
     Result,
     Wait,
 )
-from agent.model.fleet import InstanceState
+from agent.model.decision.reasons import Blocker
 from agent.model.hold import Hold
 from agent.model.ids import InstanceId
 from agent.model.memory import remember, remember_result
-from agent.model.reasons import Blocker
-from agent.model.spot import SpotAction, SpotNotice
-from agent.model.targets import TargetGroup
 from tests.decide.examples import (
     LONG_AGO,
     MEMBERS,

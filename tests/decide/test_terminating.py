@@ -8,8 +8,8 @@ from typing import Any
 
 import pytest
 
-from agent.decide.lifecycle.draining import LEAVE_NOW_BELOW
-from agent.decide.lifecycle.terminating import (
+from agent.decide.lifecycle.drain import LEAVE_NOW_BELOW
+from agent.decide.lifecycle.termination import (
     COMPLETE_EVERY,
     CONFIRMATION_TIMEOUT,
     FLEET_READ_TIME,
@@ -20,7 +20,11 @@ from agent.decide.lifecycle.terminating import (
     PROMOTION_TIMEOUT,
     REPLACEMENT_TIMEOUT,
 )
-from agent.model.actions import (
+from agent.model.aws.fleet import FleetDescription, Group, InstanceState, Transition
+from agent.model.aws.partial_listing import Unlisted
+from agent.model.aws.spot import LONGEST_NOTICE, SpotAction
+from agent.model.bucket.snapshot import Origin, Rescued
+from agent.model.decision.actions import (
     BeginTask,
     CompleteHook,
     HeartbeatHook,
@@ -37,18 +41,14 @@ from agent.model.actions import (
     StopReason,
     Wait,
 )
-from agent.model.disk import Data, Disk, EtcdRunning, EtcdStopped, Stage
-from agent.model.fleet import FleetDescription, Group, InstanceState, Transition
+from agent.model.decision.reasons import Blocker
+from agent.model.decision.tasks import NoTask, RescueLog, RestoreTest, TakeSnapshot, TaskEnded, TaskRunning
+from agent.model.etcd.members import DataInspection
 from agent.model.hold import Hold
+from agent.model.host.disk import Data, Disk, EtcdRunning, EtcdStopped, Stage
 from agent.model.ids import InstanceId
 from agent.model.known import NOT_ASKED, Unknown, UnknownReason
-from agent.model.members import DataInspection
 from agent.model.memory import remember_result
-from agent.model.reasons import Blocker
-from agent.model.snapshot import Origin, Rescued
-from agent.model.spot import LONGEST_NOTICE, SpotAction
-from agent.model.unlisted import Unlisted
-from agent.model.work import NoTask, RescueLog, RestoreTest, TakeSnapshot, TaskEnded, TaskRunning
 from tests.decide.examples import (
     A_MINUTE_AGO,
     CLUSTER,

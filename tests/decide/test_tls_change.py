@@ -8,9 +8,11 @@ from typing import Any
 
 import pytest
 
-from agent.decide.forming.initial_members import left_out
+from agent.decide.formation.initial_members import left_out
 from agent.loop.facts import Reads, facts_to_read
-from agent.model.actions import (
+from agent.model.aws.fleet import InstanceState, Transition
+from agent.model.bucket.generation import Report
+from agent.model.decision.actions import (
     AddLearner,
     AlertOperator,
     CreateAuthority,
@@ -20,15 +22,13 @@ from agent.model.actions import (
     UpdatePeerUrl,
     Wait,
 )
-from agent.model.certificates import UNKNOWN_AUTHORITY
-from agent.model.cluster import Member
-from agent.model.fleet import InstanceState, Transition
-from agent.model.generation import Report
+from agent.model.decision.reasons import Blocker, Reason
+from agent.model.etcd.cluster import Member
+from agent.model.host.certificates import UNKNOWN_AUTHORITY
 from agent.model.ids import ClientUrl, InstanceId, PeerUrl
 from agent.model.known import NOT_ASKED
 from agent.model.policy import Policy
-from agent.model.reasons import Blocker, Reason
-from agent.model.shared_settings import SharedSettings
+from agent.model.settings.shared_settings import SharedSettings
 from tests.decide.examples import (
     IPS,
     LONG_AGO,

@@ -7,12 +7,19 @@ from datetime import timedelta
 
 import pytest
 
-from agent.decide.membership.promoting import voters_wanted
-from agent.model.actions import AlertOperator, CompleteHook, CreateGeneration, NoAction, PromoteMember, RemoveMember
-from agent.model.cluster import Member
-from agent.model.fleet import Fleet, FleetDescription, Group, Transition
+from agent.decide.membership.promotion import voters_wanted
+from agent.model.aws.fleet import Fleet, FleetDescription, Group, Transition
+from agent.model.decision.actions import (
+    AlertOperator,
+    CompleteHook,
+    CreateGeneration,
+    NoAction,
+    PromoteMember,
+    RemoveMember,
+)
+from agent.model.decision.reasons import Reason
+from agent.model.etcd.cluster import Member
 from agent.model.ids import InstanceId, MemberId
-from agent.model.reasons import Reason
 from tests.decide.examples import (
     MEMBERS,
     NOW,

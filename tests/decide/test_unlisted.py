@@ -5,13 +5,13 @@ from __future__ import annotations
 import pytest
 
 from agent.decide.recovery.loss import NotProven, judge_loss
-from agent.model.actions import CreateGeneration, PromoteMember, RemoveMember, Wait
-from agent.model.fleet import FleetDescription, Group, Instance, InstanceState
+from agent.model.aws.fleet import FleetDescription, Group, Instance, InstanceState
+from agent.model.aws.partial_listing import NoListing, Unlisted, described
+from agent.model.decision.actions import CreateGeneration, PromoteMember, RemoveMember, Wait
+from agent.model.decision.reasons import Blocker
 from agent.model.hold import Hold
 from agent.model.known import Unknown, UnknownReason
 from agent.model.memory import Memory, remember
-from agent.model.reasons import Blocker
-from agent.model.unlisted import NoListing, Unlisted, described
 from tests.decide.examples import (
     A_MINUTE_AGO,
     LONG_AGO,

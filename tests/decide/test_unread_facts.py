@@ -4,10 +4,10 @@ from __future__ import annotations
 
 import pytest
 
-from agent.model.actions import AddLearner, AlertOperator, RemoveMember, StampIdentity, StartEtcd, Wait
-from agent.model.disk import Stage, StartFailure, StartFailureKind
+from agent.model.decision.actions import AddLearner, AlertOperator, RemoveMember, StampIdentity, StartEtcd, Wait
+from agent.model.decision.reasons import Blocker, Reason
+from agent.model.host.disk import Stage, StartFailure, StartFailureKind
 from agent.model.known import Unknown, UnknownReason
-from agent.model.reasons import Blocker, Reason
 from tests.decide.examples import (
     NOW,
     TIMEOUT,

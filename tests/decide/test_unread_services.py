@@ -5,14 +5,14 @@ from __future__ import annotations
 from dataclasses import replace
 from datetime import timedelta
 
-from agent.model.actions import BeginTask, PutInPlace, StampIdentity, StartEtcd, Wait, WriteClaim
-from agent.model.generation import Cause
+from agent.model.aws.partial_listing import Unlisted
+from agent.model.bucket.generation import Cause
+from agent.model.decision.actions import BeginTask, PutInPlace, StampIdentity, StartEtcd, Wait, WriteClaim
+from agent.model.decision.reasons import Blocker
 from agent.model.hold import Hold
 from agent.model.known import NOT_ASKED, Unknown, UnknownReason
 from agent.model.memory.ec2 import Ec2Memory
 from agent.model.memory.outages import FailedReads, OutageMemory
-from agent.model.reasons import Blocker
-from agent.model.unlisted import Unlisted
 from tests.decide.examples import (
     NOW,
     TIMEOUT,

@@ -7,10 +7,10 @@ from typing import Any
 
 import pytest
 
+from agent.cli.upgrade.plan import Downgrade, Running, depends_on_files, downgrade_stage, is_one_step_back, plan
 from agent.decide.upgrade.checks import Problem
-from agent.decide.upgrade.plan import Downgrade, Running, depends_on_files, downgrade_stage, is_one_step_back, plan
-from agent.model.reasons import Blocker
-from agent.model.v2_data import FilesCheck, V2Data
+from agent.model.decision.reasons import Blocker
+from agent.model.etcd.v2_data import FilesCheck, V2Data
 from tests.decide import examples
 from tests.decide.examples import TIMEOUT, A, B, C
 

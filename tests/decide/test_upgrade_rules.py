@@ -9,7 +9,7 @@ import pytest
 
 from agent.decide.upgrade.rules import changes_version, meets_v2_data, needs_snapshot_listing
 from agent.loop.facts import Reads, facts_to_read
-from agent.model.actions import (
+from agent.model.decision.actions import (
     AddLearner,
     AlertOperator,
     EndDowngrade,
@@ -20,13 +20,13 @@ from agent.model.actions import (
     StartEtcd,
     Wait,
 )
-from agent.model.cluster import Answers, MemberStatus
-from agent.model.disk import Data, Disk, Stage
+from agent.model.decision.reasons import Blocker, Reason
+from agent.model.etcd.cluster import Answers, MemberStatus
+from agent.model.etcd.v2_data import V2Data
+from agent.model.host.disk import Data, Disk, Stage
 from agent.model.ids import InstanceId
 from agent.model.known import NOT_ASKED
 from agent.model.memory import remember_result
-from agent.model.reasons import Blocker, Reason
-from agent.model.v2_data import V2Data
 from tests.decide import examples
 from tests.decide.examples import MEMBERS, SILENT, TIMEOUT, A, B, C, D, Example, for_each
 from tests.memories import memory_with

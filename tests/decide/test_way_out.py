@@ -7,9 +7,9 @@ from dataclasses import replace
 import pytest
 
 from agent.decide.recovery.loss import judge_loss
-from agent.decide.recovery.way_out import way_out
-from agent.model.generation import LeaderView, Report, ReportedData
-from agent.model.members import MemberEntry
+from agent.decide.recovery.operator_steps import way_out
+from agent.model.bucket.generation import LeaderView, Report, ReportedData
+from agent.model.etcd.members import MemberEntry
 from tests.decide import examples as ex
 from tests.decide.examples import A, B, C, D
 

@@ -7,7 +7,7 @@ from datetime import timedelta
 
 import pytest
 
-from agent.decide.recovery.manual import (
+from agent.cli.recover.plan.choice import (
     FromNothing,
     FromSnapshot,
     FromSurvivor,
@@ -15,14 +15,14 @@ from agent.decide.recovery.manual import (
     why_a_source_is_needed,
     why_agents_cannot_go_on,
 )
-from agent.decide.recovery.points import reach_of
-from agent.decide.recovery.report import RecoveryReport
-from agent.decide.recovery.ways_on import also_lost, how_to_end_the_wait
-from agent.model.fleet import InstanceState
-from agent.model.generation import LeaderView
-from agent.model.handover import UNMANAGED
+from agent.cli.recover.plan.report import RecoveryReport
+from agent.cli.recover.plan.suggestions import also_lost, how_to_end_the_wait
+from agent.cli.snapshot.points import reach_of
+from agent.model.aws.fleet import InstanceState
+from agent.model.bucket.generation import LeaderView
+from agent.model.bucket.handover import UNMANAGED
+from agent.model.etcd.members import LogPosition
 from agent.model.known import Unknown, UnknownReason
-from agent.model.members import LogPosition
 from tests.decide.examples import (
     A,
     B,

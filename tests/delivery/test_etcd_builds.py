@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 
-from agent.model import versions
+from agent.model.etcd import versions
 from tests.delivery.releases import Releases, fake_etcd
 from tests.etcd_versions import BUILDS, LINES, PRODUCTION_LINE, pinned
 

@@ -16,8 +16,8 @@ from pathlib import Path
 
 import pytest
 
+from agent.lab.aws.foundation import client
 from agent.lab.client import Lab
-from agent.lab.foundation import client
 from agent.lab.spec import IMDS_PORT, REGION
 from tests import etcd_versions
 from tests.delivery.booted import Booted, booted, copied, group_of_one

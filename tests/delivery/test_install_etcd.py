@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from agent.model.versions import LINES, fatal_bug, number_of
+from agent.model.etcd.versions import LINES, fatal_bug, number_of
 from tests.delivery.releases import ARCH, Releases, fake_etcd
 from tests.etcd_versions import INSTALLER, PRODUCTION_LINE
 

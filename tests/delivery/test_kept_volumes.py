@@ -20,8 +20,8 @@ from typing import Any
 
 import pytest
 
+from agent.lab.aws.foundation import grant
 from agent.lab.client import Instance, Lab
-from agent.lab.foundation import grant
 from agent.lab.spec import IMDS_PORT, REGION, LabSpec
 from agent.lab.toml import render
 from packer.image.data_volume import LABEL

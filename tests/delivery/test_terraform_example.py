@@ -16,9 +16,9 @@ from typing import Any
 import pytest
 from botocore.exceptions import ClientError
 
+from agent.lab.aws.ec2.user_data import settings_in
 from agent.lab.client import Lab
 from agent.lab.spec import REGION, LabSpec
-from agent.lab.user_data import settings_in
 from tests.aws_check import prices
 from tests.delivery.account import strict_account
 from tests.lab.harness import running_lab, wait_until, wait_whole

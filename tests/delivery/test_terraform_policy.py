@@ -9,8 +9,8 @@ from string import Template
 
 from agent.aws.bucket_lifecycle import expiring_rule
 from agent.aws.permissions import policy
-from agent.daemon.iam_scope import iam_scope
 from agent.settings.schema import Settings
+from agent.wiring.iam_scope import iam_scope
 from tests.render_policy import (
     AUTHORITY,
     MODULE,

@@ -2,7 +2,7 @@
 
 from collections.abc import Iterable
 
-from agent.doctor.finding import Finding, Level
+from agent.cli.doctor.finding import Finding, Level
 
 
 def levels(findings: Iterable[Finding]) -> list[Level]:

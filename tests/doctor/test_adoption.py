@@ -9,11 +9,11 @@ from typing import Any
 
 import pytest
 
-from agent.doctor.finding import Finding, Level
-from agent.doctor.judging.adoption import access, group, members, settings, versions
-from agent.doctor.judging.adoption.facts import ClusterFacts, OldMember, candidate_urls
-from agent.model.cluster import Member, Membership, MemberStatus
-from agent.model.fleet import Group, InstanceState
+from agent.cli.adopt.checks import access, group, members, settings, versions
+from agent.cli.adopt.checks.facts import ClusterFacts, OldMember, candidate_urls
+from agent.cli.doctor.finding import Finding, Level
+from agent.model.aws.fleet import Group, InstanceState
+from agent.model.etcd.cluster import Member, Membership, MemberStatus
 from agent.model.hold import Hold, from_tag
 from agent.model.ids import ClientUrl, MemberId, PeerUrl
 from agent.model.known import NOT_ASKED, Unknown, UnknownReason

@@ -14,21 +14,21 @@ from agent.aws.errors import AlreadyExists, ApiCall, NotFound, NotSupported
 from agent.aws.objects import Objects
 from agent.aws.permissions import PERMISSIONS, Scope
 from agent.aws.session import Aws
-from agent.doctor.finding import Level
-from agent.doctor.judging import bucket, discovery, hazards, permissions
-from agent.doctor.judging.bucket import BucketFacts, Precondition
-from agent.doctor.judging.discovery import DiscoveryFacts, Reachability
-from agent.doctor.judging.permissions import Outcome, Trial
-from agent.doctor.looking import aws as looking
-from agent.model.ebs import RETIRED_TAG, Owner, VolumeBusy
+from agent.cli.doctor.finding import Level
+from agent.cli.doctor.judging import bucket, discovery, hazards, permissions
+from agent.cli.doctor.judging.bucket import BucketFacts, Precondition
+from agent.cli.doctor.judging.discovery import DiscoveryFacts, Reachability
+from agent.cli.doctor.judging.permissions import Outcome, Trial
+from agent.cli.doctor.looking import aws as looking
+from agent.model.aws.ebs import RETIRED_TAG, Owner, VolumeBusy
+from agent.model.aws.fleet import Fleet, Group, Instance, InstanceState
+from agent.model.aws.hazards import AwsSettings, GroupSettings, HealthyRange
+from agent.model.aws.partial_listing import Unlisted
 from agent.model.faults import Refused, Unavailable
-from agent.model.fleet import Fleet, Group, Instance, InstanceState
-from agent.model.hazards import AwsSettings, GroupSettings, HealthyRange
 from agent.model.ids import InstanceId, PeerUrl
 from agent.model.known import Unknown, UnknownReason
 from agent.model.limits import DOCUMENT, Limit
 from agent.model.observation import Me
-from agent.model.unlisted import Unlisted
 from tests.doctor.levels import not_ok
 
 DENIED = Unknown(UnknownReason.DENIED, 'was denied: add {"Sid":"SeeHazards"} to the instance role')

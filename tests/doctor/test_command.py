@@ -10,8 +10,8 @@ from pathlib import Path
 
 import pytest
 
+from agent.cli.doctor.looking.installation import LIBRARIES
 from agent.cli.main import main
-from agent.doctor.looking.installation import LIBRARIES
 
 ROOT = Path(__file__).parents[2]
 SHIPPED = ROOT / "tests" / "settings" / "released_config.toml"

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from agent.doctor.finding import document, exit_code, failure, lines, ok, unknown, warning
+from agent.cli.doctor.finding import document, exit_code, failure, lines, ok, unknown, warning
 from agent.model.known import Unknown, UnknownReason
 
 WELL = ok("clock", "0.1 s off")

@@ -8,8 +8,8 @@ from typing import Any
 
 import pytest
 
-from agent.doctor.finding import Level
-from agent.doctor.judging.installation import (
+from agent.cli.doctor.finding import Level
+from agent.cli.doctor.judging.installation import (
     AGENT,
     ETCD,
     Account,
@@ -19,9 +19,9 @@ from agent.doctor.judging.installation import (
     judge_image_data_root,
     judge_image_settings,
 )
-from agent.doctor.judging.units import Unit, values
-from agent.doctor.looking import installation as looking
-from agent.doctor.looking.known import known
+from agent.cli.doctor.judging.units import Unit, values
+from agent.cli.doctor.looking import installation as looking
+from agent.cli.doctor.looking.known import known
 from agent.model.known import Unknown, UnknownReason
 from agent.settings.schema import Problem
 from tests.doctor.levels import levels, not_ok

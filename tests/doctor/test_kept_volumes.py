@@ -10,8 +10,8 @@ from typing import Any
 
 import pytest
 
-from agent.doctor.finding import Level
-from agent.doctor.judging.kept_volumes import (
+from agent.cli.doctor.finding import Level
+from agent.cli.doctor.judging.kept_volumes import (
     ATTACH_UNITS,
     HANDOVER_UNITS,
     judge_mount,
@@ -19,15 +19,15 @@ from agent.doctor.judging.kept_volumes import (
     judge_places,
     judge_units,
 )
-from agent.doctor.judging.units import Unit
-from agent.doctor.looking import kept_volumes as looking
-from agent.doctor.looking.installation import SearchPaths
-from agent.doctor.looking.known import known
-from agent.model.ebs import Attachment, EbsVolume, Owner, VolumeSize, VolumeState
+from agent.cli.doctor.judging.units import Unit
+from agent.cli.doctor.looking import kept_volumes as looking
+from agent.cli.doctor.looking.installation import SearchPaths
+from agent.cli.doctor.looking.known import known
+from agent.cli.volumes.inventory import Item, Use
+from agent.model.aws.ebs import Attachment, EbsVolume, Owner, VolumeSize, VolumeState
 from agent.model.ids import InstanceId, PeerUrl, VolumeId
 from agent.model.known import Unknown, UnknownReason
 from agent.model.observation import Me
-from agent.volumes.inventory import Item, Use
 from tests.doctor.levels import levels
 
 FAILED = Unknown(UnknownReason.THROTTLED, "slow down")

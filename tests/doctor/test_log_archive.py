@@ -6,9 +6,9 @@ from datetime import timedelta
 
 import pytest
 
-from agent.doctor.finding import Level
-from agent.doctor.judging.log_archive import judge
-from agent.model.log_archive import ShippingState as State
+from agent.cli.doctor.finding import Level
+from agent.cli.doctor.judging.log_archive import judge
+from agent.model.bucket.log_archive import ShippingState as State
 from agent.summary.values import LogArchive
 from tests.decide.examples import NOW
 

@@ -12,17 +12,17 @@ from typing import Any
 
 import pytest
 
-from agent.doctor.finding import Finding, Level
-from agent.doctor.judging import clock, disk, ports
-from agent.doctor.judging.clock import ClockComparison, TimeService
-from agent.doctor.judging.disk import DiskFacts, EtcdSyncs, Filesystem, Syncs
-from agent.doctor.judging.installation import Account, FileInfo
-from agent.doctor.judging.ports import Listener, PortFacts
-from agent.doctor.looking import clock as clocks
-from agent.doctor.looking import disk as disks
-from agent.doctor.looking import ports as sockets
-from agent.model.disk import EtcdRunning, EtcdStopped
+from agent.cli.doctor.finding import Finding, Level
+from agent.cli.doctor.judging import clock, disk, ports
+from agent.cli.doctor.judging.clock import ClockComparison, TimeService
+from agent.cli.doctor.judging.disk import DiskFacts, EtcdSyncs, Filesystem, Syncs
+from agent.cli.doctor.judging.installation import Account, FileInfo
+from agent.cli.doctor.judging.ports import Listener, PortFacts
+from agent.cli.doctor.looking import clock as clocks
+from agent.cli.doctor.looking import disk as disks
+from agent.cli.doctor.looking import ports as sockets
 from agent.model.faults import Refused
+from agent.model.host.disk import EtcdRunning, EtcdStopped
 from agent.model.known import Unknown, UnknownReason
 from agent.system.clock import SystemClock
 from tests.doctor.levels import not_ok

@@ -6,9 +6,9 @@ from dataclasses import replace
 
 import pytest
 
-from agent.doctor.finding import Finding, Level
-from agent.doctor.judging.versions import Installed, judge, judge_flags
-from agent.model.etcd_flags import Effect, FlagVerdict
+from agent.cli.doctor.finding import Finding, Level
+from agent.cli.doctor.judging.versions import Installed, judge, judge_flags
+from agent.model.etcd.flags import Effect, FlagVerdict
 from agent.model.known import Unknown, UnknownReason
 
 GOOD = Installed("3.6.18", "/usr/local/bin/etcdutl", "3.6.18", bumps=True, wants_bump=True)

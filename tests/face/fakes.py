@@ -8,14 +8,21 @@ from pathlib import Path
 
 from agent.bucket.snapshot_inspection import inspect_file
 from agent.bucket.snapshot_stream import Uploaded
-from agent.cli.progress import OnBytes
+from agent.cli.shared.progress import OnBytes
+from agent.model.bucket.generation import Exclusion, FiledReport, Formed, GenerationRecord
+from agent.model.bucket.handover import Handover
+from agent.model.bucket.kept_volumes import Ledger
+from agent.model.bucket.snapshot import (
+    BackupInspection,
+    ListedSnapshot,
+    Manifest,
+    Origin,
+    RestoreTestRecord,
+    SnapshotName,
+)
 from agent.model.faults import CallError
-from agent.model.generation import Exclusion, FiledReport, Formed, GenerationRecord
-from agent.model.handover import Handover
 from agent.model.hold import Hold
 from agent.model.ids import GenerationNumber
-from agent.model.kept import Ledger
-from agent.model.snapshot import BackupInspection, ListedSnapshot, Manifest, Origin, RestoreTestRecord, SnapshotName
 
 
 @dataclass

@@ -11,7 +11,7 @@ from pkgutil import walk_packages
 import agent.model
 import agent.summary
 from agent.decide.table import RULES
-from agent.model.names import external_name
+from agent.model.decision.names import external_name
 
 TO_TYPE = re.compile(r"`[^`]*`|runbook[ :]+[\w-]+|\S+\.md#\S+")
 """A command or a link has to name things exactly."""

@@ -12,8 +12,8 @@ import pytest
 import yaml  # type: ignore[import-untyped]
 from prometheus_client.parser import text_string_to_metric_families
 
+from agent.model.decision.reasons import Blocker, Reason
 from agent.model.known import UnknownReason
-from agent.model.reasons import Blocker, Reason
 from agent.telemetry.gauges import SUMMARY_GAUGES
 from agent.telemetry.metrics import Metrics
 from tests.prometheus import PAGE as MONITORING

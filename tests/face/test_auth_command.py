@@ -11,15 +11,13 @@ from pathlib import Path
 
 import pytest
 
-from agent.cli.auth import FALLBACK_USER, AuthSwitch
+from agent.cli.auth.command import FALLBACK_USER, AuthSwitch
 from agent.cli.main import main
-from agent.daemon.credentials import credentials_of
-from agent.daemon.status_client import ask_for_auth
 from agent.etcd.auth import Login
 from agent.etcd.channels import Link, TlsFiles
 from agent.etcd.client import Deadlines, EtcdClient
 from agent.etcd.library import etcdrpc, grpc
-from agent.model.credentials import AgentAuth, Credentials
+from agent.model.etcd.credentials import AgentAuth, Credentials
 from agent.model.faults import Refused, Unavailable, try_read
 from agent.model.ids import ClientUrl
 from agent.model.known import Unknown
@@ -27,6 +25,8 @@ from agent.settings.kinds import Address
 from agent.settings.schema import Auth, Cluster, Http, Settings, Storage, Tls
 from agent.system.clock import SystemClock
 from agent.telemetry.status import Sources, StatusServer
+from agent.wiring.credentials import credentials_of
+from agent.wiring.status_client import ask_for_auth
 from tests import etcd_versions
 from tests.contracts.etcd_cluster import PATIENCE_S, ServerTls, running
 from tests.contracts.tls_material import Authority

@@ -170,7 +170,7 @@ def loaded_by(code: str) -> tuple[set[str], str]:
 
 def test_the_agent_starts_without_the_modules_of_other_commands() -> None:
     """Each of these adds at least a tenth to the CPU time of a start."""
-    needless = {"agent.lab", "agent.doctor", "agent.cli.recover", "cryptography", "grpc", "google.protobuf"}
+    needless = {"agent.lab", "agent.cli.doctor", "agent.cli.recover", "cryptography", "grpc", "google.protobuf"}
     loaded, _ = loaded_by("import agent.daemon.run; main(['run', '--help'])")
     assert "agent.loop.rounds" in loaded
     assert not loaded & needless
@@ -207,7 +207,12 @@ def test_status_loads_no_rules_and_no_clients() -> None:
         loaded, output = loaded_by(f"sys.exit(main({words}))")
     assert "i-0abc" in output
     assert packages(loaded) <= {*FAST_PACKAGES, "daemon", "summary"}
-    assert not loaded & {*SLOW_LIBRARIES, "agent.daemon.wiring", "agent.model.actions", "agent.model.observation"}
+    assert not loaded & {
+        *SLOW_LIBRARIES,
+        "agent.wiring.clients",
+        "agent.model.decision.actions",
+        "agent.model.observation",
+    }
 
 
 @pytest.mark.parametrize("words", [[""], ["i-0123456789abcdef0"], ["vol-1\n"], ["vol-012345678", "--wait", "nan"]])

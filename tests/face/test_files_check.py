@@ -6,11 +6,11 @@ from dataclasses import replace
 from pathlib import Path
 
 from agent.daemon.files_check import VALID_SECONDS, FilesChecker
-from agent.daemon.status_client import ask_for_files
 from agent.host.client import check_files
 from agent.model.containment import reraise
-from agent.model.v2_data import FilesCheck, V2Data
+from agent.model.etcd.v2_data import FilesCheck, V2Data
 from agent.telemetry.status import StatusServer
+from agent.wiring.status_client import ask_for_files
 from tests.summary.test_faces import NOTHING, listening_at
 
 

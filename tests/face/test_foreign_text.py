@@ -11,7 +11,7 @@ from contextlib import redirect_stderr, redirect_stdout
 import pytest
 
 from agent.cli.main import main
-from agent.cli.progress import CLEAR, progress
+from agent.cli.shared.progress import CLEAR, progress
 from agent.system.terminal import escaping
 from agent.telemetry.log import Text
 from agent.telemetry.status import Sources, StatusServer

@@ -11,22 +11,22 @@ from typing import Any, cast
 
 import pytest
 
-from agent.cli import handover as command
-from agent.cli import handover_status
+from agent.cli.adopt import handover as command
+from agent.cli.adopt import status
+from agent.cli.adopt.plan.values import Goal, Request
+from agent.cli.adopt.reading import HandoverClients
+from agent.cli.adopt.release import etcd_flags
 from agent.cli.main import main
-from agent.cli.member_clients import MemberClients
-from agent.cli.release import etcd_flags
-from agent.decide.handover.values import Goal, Request
-from agent.etcd.traffic import Traffic
-from agent.handover.reading import HandoverClients
-from agent.model.cluster import Membership, MemberStatus
+from agent.cli.shared.member_clients import MemberClients
+from agent.cli.shared.traffic import Traffic
+from agent.model.bucket.generation import Formed, GenerationRecord
+from agent.model.bucket.handover import Handover, Phase
+from agent.model.bucket.snapshot import ListedSnapshot
+from agent.model.etcd.cluster import Membership, MemberStatus
 from agent.model.faults import Refused, Unavailable
-from agent.model.generation import Formed, GenerationRecord
-from agent.model.handover import Handover, Phase
 from agent.model.ids import MemberId, PeerUrl
 from agent.model.known import Unknown
 from agent.model.policy import Policy
-from agent.model.snapshot import ListedSnapshot
 from agent.settings.schema import Settings
 from tests.decide.examples import NOW, SILENT, a_snapshot, membership
 from tests.decide.handover_examples import ADOPT, OLD, OWN, RELEASE, Scene, handover, sharing, static
@@ -130,9 +130,9 @@ def test_a_url_that_cannot_be_a_peers_is_refused(url: str, said: str, tmp_path: 
 
 def test_status_without_a_quorum_says_so_and_exits_with_1(capsys: Capture) -> None:
     facts = sharing(Phase.TAKING_OVER).reading(membership=SILENT).facts
-    assert handover_status.show(facts, ADOPT, None, None, as_json=False) == 1
+    assert status.show(facts, ADOPT, None, None, as_json=False) == 1
     assert "adopt: taking-over, set by ops" in capsys.readouterr().out
-    assert handover_status.show(facts, ADOPT, None, None, as_json=True) == 1
+    assert status.show(facts, ADOPT, None, None, as_json=True) == 1
     document = json.loads(capsys.readouterr().out)
     assert (document["quorum"], list(document["next"])) == (False, ["adopt --finish"])
 

@@ -9,17 +9,17 @@ from datetime import timedelta
 
 import pytest
 
-from agent.cli.status import status_lines
+from agent.cli.status.command import status_lines
 from agent.daemon.hazard_watch import FIRST_DELAY, INTERVAL, HazardWatch
-from agent.daemon.wiring import count_refusals_separately
+from agent.model.aws.fleet import Fleet, Group
+from agent.model.aws.hazards import AwsSettings, GroupSettings, Hazard, HealthyRange
 from agent.model.faults import Refused
-from agent.model.fleet import Fleet, Group
-from agent.model.hazards import AwsSettings, GroupSettings, Hazard, HealthyRange
 from agent.model.known import Unknown, UnknownReason
 from agent.system.clock import SystemClock
+from agent.telemetry.json_values import plain
 from agent.telemetry.metrics import Metrics
-from agent.telemetry.plain import plain
 from agent.telemetry.reporter import Reporter
+from agent.wiring.clients import count_refusals_separately
 from tests.memories import memory_with
 from tests.telemetry.test_reporter import HEALTHY, POLICY, round_of, value
 

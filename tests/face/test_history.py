@@ -10,12 +10,12 @@ from typing import Any
 
 import pytest
 
-from agent.cli import timeline
-from agent.cli.timeline import Entry
+from agent.cli.history import timeline
+from agent.cli.history.timeline import Entry
 from agent.host import history_file, identity_file
+from agent.model.bucket.generation import Cause
+from agent.model.bucket.snapshot import RestoreTestRecord, RestoreTestResult
 from agent.model.change import Change
-from agent.model.generation import Cause
-from agent.model.snapshot import RestoreTestRecord, RestoreTestResult
 from tests.contracts.aws_stand_in import Gateway, s3_error
 from tests.decide.examples import NOW, A, B, a_snapshot, identity, manifest, next_record, record, snapshot_name
 from tests.face import test_on_an_operators_machine as operator

@@ -21,13 +21,13 @@ import boto3
 import pytest
 
 from agent.cli import main as cli
-from agent.daemon.wiring import BucketClients, bucket_only
 from agent.etcd.client import EtcdClient
 from agent.host.scratch_etcd import scratch_etcd
-from agent.model.generation import GenerationRecord, Report, ReportedData
+from agent.model.bucket.generation import GenerationRecord, Report, ReportedData
+from agent.model.bucket.snapshot import Manifest, Origin, SnapshotName
 from agent.model.ids import GenerationNumber, InstanceId, PeerUrl
-from agent.model.snapshot import Manifest, Origin, SnapshotName
 from agent.settings.schema import Settings
+from agent.wiring.clients import BucketClients, bucket_only
 from tests import etcd_versions
 from tests.contracts.aws_stand_in import Gateway, moto_behind_a_gateway
 from tests.contracts.etcd_files import put
@@ -227,7 +227,7 @@ def test_an_unknown_profile_or_a_broken_aws_config_is_a_one_line_error(
 @pytest.mark.skipif(os.geteuid() != 0, reason="needs root")
 def test_a_user_without_a_name_has_a_number() -> None:
     """A container may run under a UID that has no passwd entry."""
-    script = "import os; os.setresuid(54321, 0, 0); from agent.cli.whoami import whoami; print(whoami())"
+    script = "import os; os.setresuid(54321, 0, 0); from agent.cli.shared.whoami import whoami; print(whoami())"
     done = subprocess.run(
         [sys.executable, "-c", script], env={}, capture_output=True, text=True, check=True, timeout=120
     )

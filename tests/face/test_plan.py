@@ -8,18 +8,18 @@ from datetime import timedelta
 import pytest
 
 from agent.cli.plan import plan_lines, with_reported_leader_loss
-from agent.cli.status import status_lines
-from agent.daemon.status_client import refuse_if_busy
-from agent.model.actions import Outcome, Result, Wait
+from agent.cli.status.command import status_lines
+from agent.model.bucket.generation import Report
+from agent.model.decision.actions import Outcome, Result, Wait
+from agent.model.decision.tasks import RestoreTest, TaskEnded, TaskRunning
 from agent.model.faults import Refused
-from agent.model.generation import Report
 from agent.model.hold import Hold
 from agent.model.known import Unknown, UnknownReason
 from agent.model.memory import Memory
 from agent.model.round import Round
-from agent.model.work import RestoreTest, TaskEnded, TaskRunning
-from agent.telemetry import describe
+from agent.telemetry import descriptions
 from agent.telemetry.recovery import judge
+from agent.wiring.status_client import refuse_if_busy
 from tests.decide.examples import (
     NOW,
     A,
@@ -131,7 +131,7 @@ def test_a_safety_checks_rejection_is_shown() -> None:
 
 def test_status_shows_the_blockers_and_the_time_of_the_loss() -> None:
     played = planned(OURS)
-    found = list(status_lines(describe.round_status(played, judge(played, a_lost_three(A).policy))))
+    found = list(status_lines(descriptions.round_status(played, judge(played, a_lost_three(A).policy))))
     assert f"    recovery waits  {D}: EC2 says running, and it has not reported" in found
     assert "   no quorum since  2026-01-01T10:00:00+00:00" in found
 
@@ -139,7 +139,7 @@ def test_status_shows_the_blockers_and_the_time_of_the_loss() -> None:
 def test_status_shows_the_hint_the_work_and_what_is_unknown() -> None:
     running = TaskRunning(RestoreTest(snapshot_name()), NOW, 5_000_000)
     example = a_healthy_three().seeing(work=running, fleet=Unknown(UnknownReason.TIMEOUT))
-    status = describe.round_status(seen(example), None)
+    status = descriptions.round_status(seen(example), None)
     status["decision"]["details"] = {"hint": "look"}
     found = list(status_lines(status))
     assert "        what to do  look" in found
@@ -157,8 +157,8 @@ def test_status_before_the_first_round() -> None:
 
 def test_an_ended_task_is_shown_with_its_outcome() -> None:
     ended = TaskEnded(RestoreTest(snapshot_name()), NOW, NOW)
-    assert describe.work(ended)["outcome"] == "done"
-    assert describe.work(ended)["task"] == "Drill"
+    assert descriptions.work(ended)["outcome"] == "done"
+    assert descriptions.work(ended)["task"] == "Drill"
 
 
 def test_a_command_that_would_disturb_the_agent_is_refused() -> None:
@@ -171,8 +171,8 @@ def test_a_command_that_would_disturb_the_agent_is_refused() -> None:
 def test_a_hold_is_shown_above_the_decision() -> None:
     held = seen(a_healthy_three().remembering(hold=Hold("anna", "we move the volumes", NOW)))
     assert "              HELD  held by anna since 2026-01-01T12:00:00Z: we move the volumes" in lines(held)
-    told = describe.round_status(held, None)
+    told = descriptions.round_status(held, None)
     assert "              HELD  by anna: we move the volumes" in list(status_lines(told))
-    assert not any("HELD" in each for each in status_lines(describe.round_status(seen(a_healthy_three()), None)))
+    assert not any("HELD" in each for each in status_lines(descriptions.round_status(seen(a_healthy_three()), None)))
     unread = seen(a_healthy_three().remembering(hold=Unknown(UnknownReason.TIMEOUT, "no answer")))
-    assert describe.round_status(unread, None)["hold"]["unknown"]["why"] == "timeout"
+    assert descriptions.round_status(unread, None)["hold"]["unknown"]["why"] == "timeout"

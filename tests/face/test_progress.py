@@ -5,7 +5,7 @@ from __future__ import annotations
 import io
 from collections.abc import Callable, Iterator
 
-from agent.cli.progress import CLEAR, progress
+from agent.cli.shared.progress import CLEAR, progress
 
 
 class Terminal(io.StringIO):

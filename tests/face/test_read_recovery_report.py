@@ -9,15 +9,15 @@ from typing import Any
 
 import pytest
 
-from agent.cli.read_recovery_report import read_recovery_report
+from agent.cli.recover.plan.choice import FromNothing, FromSurvivor, Refusal, plan_recovery, why_agents_cannot_go_on
+from agent.cli.recover.plan.report import Liveness, RecoveryReport, liveness_of
+from agent.cli.recover.reading import read_recovery_report
 from agent.decide.recovery.loss import NotProven
-from agent.decide.recovery.manual import FromNothing, FromSurvivor, Refusal, plan_recovery, why_agents_cannot_go_on
-from agent.decide.recovery.report import Liveness, RecoveryReport, liveness_of
+from agent.model.aws.fleet import Fleet
+from agent.model.bucket.generation import GenerationRecord
+from agent.model.bucket.handover import Phase
+from agent.model.bucket.kept_volumes import Ledger
 from agent.model.faults import Unavailable
-from agent.model.fleet import Fleet
-from agent.model.generation import GenerationRecord
-from agent.model.handover import Phase
-from agent.model.kept import Ledger
 from agent.model.known import UnknownReason
 from tests.decide.examples import NOW, A, B, C, a_healthy_three, a_snapshot, client, fleet, instance, me, record
 from tests.decide.test_handover import OLD, handover

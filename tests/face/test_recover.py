@@ -10,17 +10,17 @@ from typing import Any
 import pytest
 
 from agent.cli import main as cli
-from agent.cli.recover import Operator, Request, recover
-from agent.cli.snapshot_names import latest
-from agent.decide.recovery.report import RecoveryReport
-from agent.model.archived import Archived
+from agent.cli.recover.command import Operator, Request, recover
+from agent.cli.recover.plan.report import RecoveryReport
+from agent.cli.shared.snapshot_names import latest
+from agent.model.aws.archived_objects import Archived
+from agent.model.bucket.generation import Exclusion, GenerationRecord
+from agent.model.bucket.snapshot import IMPORTED_GENERATION, BackupInspection, ListedSnapshot, Origin
 from agent.model.faults import Refused, Unavailable
-from agent.model.generation import Exclusion, GenerationRecord
 from agent.model.hold import Hold
 from agent.model.ids import InstanceId
 from agent.model.known import UnknownReason
 from agent.model.observation import Me
-from agent.model.snapshot import IMPORTED_GENERATION, BackupInspection, ListedSnapshot, Origin
 from tests.decide.examples import (
     POSITION,
     A,

@@ -11,21 +11,21 @@ from typing import Any
 
 import pytest
 
-from agent.cli import timeline
-from agent.cli.recover import Operator, Rewind
-from agent.cli.replay_point import ReplayedPoint
-from agent.cli.stop_writes import REASON, WriteStopper
-from agent.decide.recovery.report import RecoveryReport
-from agent.model.cluster import STOP_ALARM, Alarm, MemberStatus
+from agent.cli.history import timeline
+from agent.cli.recover.command import Operator, Rewind
+from agent.cli.recover.plan.report import RecoveryReport
+from agent.cli.recover.write_stop import REASON, WriteStopper
+from agent.cli.snapshot.point_replay import ReplayedPoint
+from agent.model.bucket.generation import GenerationRecord
+from agent.model.bucket.log_archive import ChunkHeader, ListedChunk, Series
+from agent.model.bucket.snapshot import BackupInspection, Manifest
+from agent.model.etcd.cluster import STOP_ALARM, Alarm, MemberStatus
+from agent.model.etcd.members import LogEnd
 from agent.model.faults import Refused, Unavailable
-from agent.model.generation import GenerationRecord
 from agent.model.hold import Hold
 from agent.model.ids import ClientUrl, GenerationNumber, InstanceId
 from agent.model.known import Unknown, UnknownReason
-from agent.model.log_archive import ChunkHeader, ListedChunk, Series
-from agent.model.members import LogEnd
 from agent.model.policy import Policy
-from agent.model.snapshot import BackupInspection, Manifest
 from tests.decide.examples import NOW, SILENT, A, B, C, all_terminated, client, membership, status, voter
 from tests.decide.point_examples import LAST, OF_THE_POINT, POINT, SERIES, living, seeing_too, with_archive
 from tests.decide.recovery_examples import recovery_report_of

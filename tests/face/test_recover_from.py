@@ -9,12 +9,12 @@ from pathlib import Path
 
 import pytest
 
-from agent.cli.config import load_settings
-from agent.cli.recover import access_of_the_agents
-from agent.cli.recover_sources import OpenedSource
+from agent.cli.recover.command import access_of_the_agents
+from agent.cli.recover.sources import OpenedSource
+from agent.cli.shared.settings_arguments import load_settings
+from agent.model.bucket.handover import UNMANAGED
+from agent.model.bucket.snapshot import BackupInspection, Manifest
 from agent.model.faults import Refused
-from agent.model.handover import UNMANAGED
-from agent.model.snapshot import BackupInspection, Manifest
 from tests.decide.test_imports import ANSWERING, IN_HANDOVER, OF_A_MEMBER, URL, an_import
 from tests.face.test_recover import ALIVE, CERTAIN, NAME, NO_DATA, Desk, typing
 

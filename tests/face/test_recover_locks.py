@@ -12,17 +12,17 @@ from typing import Any
 import pytest
 
 from agent.cli import main as cli
-from agent.cli.keep_locks import QUESTION_IN_DOUBT, LockReader, Merged, keep_of
-from agent.cli.recover import Operator
-from agent.cli.stop_writes import REASON, WriteStopper
-from agent.decide.recovery.locks import Comparison, Keep
-from agent.decide.recovery.report import RecoveryReport
+from agent.cli.recover.command import Operator
+from agent.cli.recover.locks.steps import QUESTION_IN_DOUBT, LockReader, Merged, keep_of
+from agent.cli.recover.plan.locks import Comparison, Keep
+from agent.cli.recover.plan.report import RecoveryReport
+from agent.cli.recover.write_stop import REASON, WriteStopper
+from agent.model.bucket.generation import Cause, GenerationRecord, SourceSnapshot
+from agent.model.bucket.log_archive import ChunkHeader
+from agent.model.bucket.snapshot import Manifest, SnapshotName
 from agent.model.faults import Refused, Unavailable
-from agent.model.generation import Cause, GenerationRecord, SourceSnapshot
 from agent.model.ids import GenerationNumber
-from agent.model.log_archive import ChunkHeader
 from agent.model.policy import Policy
-from agent.model.snapshot import Manifest, SnapshotName
 from tests.decide.examples import A, a_snapshot, manifest, membership, snapshot_name, status, voter
 from tests.decide.point_examples import OF_THE_POINT, living, seeing_too, with_archive
 from tests.decide.test_locks import LOST, SWITCHOVER, compared, key

@@ -8,17 +8,17 @@ from pathlib import Path
 
 import pytest
 
-from agent.cli.replaced_cluster import CHEAP_BYTES, AccountReader, condition_of, with_agents, with_rescues
-from agent.decide.recovery.access_changes import Replaced
-from agent.decide.recovery.report import AgentCondition, RecoveryReport
+from agent.cli.recover.plan.access_changes import Replaced
+from agent.cli.recover.plan.report import AgentCondition, RecoveryReport
+from agent.cli.recover.replaced_cluster import CHEAP_BYTES, AccountReader, condition_of, with_agents, with_rescues
 from agent.etcd.files.empty_database import empty_snapshot
-from agent.model.accounts import Account, Accounts
-from agent.model.advice import run
+from agent.model.bucket.snapshot import BackupInspection
+from agent.model.decision.advice import run
+from agent.model.etcd.accounts import Account, Accounts
 from agent.model.faults import Refused
 from agent.model.hold import Hold
 from agent.model.ids import ClientUrl
 from agent.model.known import Unknown
-from agent.model.snapshot import BackupInspection
 from agent.summary.outages import BUCKET, EC2
 from agent.summary.values import Activity, AgentState
 from agent.summary.views import AgentAnswer, AgentView, Outage, TlsView

@@ -7,8 +7,8 @@ from pathlib import Path
 
 import pytest
 
+from agent.model.decision.reasons import Blocker, Reason
 from agent.model.known import UnknownReason
-from agent.model.reasons import Blocker, Reason
 from tests import sayings
 from tests.runbook_page import PAGE, entries
 

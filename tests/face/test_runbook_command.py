@@ -10,8 +10,8 @@ import pytest
 
 from agent.cli.main import main
 from agent.cli.runbook import names
+from agent.model.decision.reasons import Blocker, Reason
 from agent.model.known import UnknownReason
-from agent.model.reasons import Blocker, Reason
 
 ROOT = Path(__file__).parents[2]
 ALERTS = (ROOT / "docs/alerts.yaml").read_text()

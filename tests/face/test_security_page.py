@@ -5,7 +5,7 @@ from __future__ import annotations
 import re
 
 from agent.aws.permissions import PERMISSIONS
-from agent.model.reasons import Reason
+from agent.model.decision.reasons import Reason
 from agent.settings.schema import DECLARED
 from tests.pages import ROOT
 

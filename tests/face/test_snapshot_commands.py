@@ -10,15 +10,22 @@ from typing import Any
 import pytest
 
 from agent.cli import main as cli
-from agent.cli.snapshot import age, prune, restore_test, show_list, take, verify
-from agent.cli.snapshot_names import latest, resolve_name
-from agent.model.archived import Archived
+from agent.cli.shared.snapshot_names import latest, resolve_name
+from agent.cli.snapshot.command import age, prune, restore_test, show_list, take, verify
+from agent.model.aws.archived_objects import Archived
+from agent.model.bucket.log_archive import ListedChunk
+from agent.model.bucket.snapshot import (
+    ListedSnapshot,
+    Manifest,
+    Origin,
+    RestoreTestRecord,
+    RestoreTestResult,
+    SnapshotName,
+)
 from agent.model.faults import Refused, Unavailable
 from agent.model.ids import GenerationNumber
 from agent.model.known import UnknownReason
-from agent.model.log_archive import ListedChunk
 from agent.model.policy import Policy
-from agent.model.snapshot import ListedSnapshot, Manifest, Origin, RestoreTestRecord, RestoreTestResult, SnapshotName
 from tests.decide.examples import A, B, a_snapshot, manifest, next_record, record, seed, snapshot_name
 from tests.face.fakes import FakeBucket, FakeSnapshotTask, FakeStore
 

@@ -6,11 +6,11 @@ from datetime import timedelta
 
 import pytest
 
-from agent.cli.present_size import Present, present_in
-from agent.cli.space import lines, separator_hint
-from agent.keyspace.pace import Size
-from agent.keyspace.report import Measured, SpaceReport
-from agent.keyspace.usage import Node, Usage
+from agent.cli.space.command import lines, separator_hint
+from agent.cli.space.pace import Size
+from agent.cli.space.present_size import Present, present_in
+from agent.cli.space.report import Measured, SpaceReport
+from agent.cli.space.usage import Node, Usage
 from tests.decide.examples import NOW, SILENT, A, B, C
 from tests.summary.scene import Scene
 

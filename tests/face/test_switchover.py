@@ -12,12 +12,12 @@ from time import sleep
 
 import pytest
 
-from agent.cli.switchover import CHECKS, Switchover
-from agent.decide.switchover import Transfer
+from agent.cli.switchover.command import CHECKS, Switchover
+from agent.cli.switchover.plan import Transfer
 from agent.etcd.auth import Login
 from agent.etcd.channels import TlsFiles
 from agent.etcd.client import Deadlines, EtcdClient
-from agent.model.cluster import Membership, MemberStatus
+from agent.model.etcd.cluster import Membership, MemberStatus
 from agent.model.faults import CallError, Refused, Unavailable
 from agent.model.ids import ClientUrl, InstanceId, MemberId
 from agent.model.known import Unknown, UnknownReason

@@ -13,7 +13,7 @@ from cryptography.hazmat.primitives import hashes, serialization
 
 from agent.aws.permissions import policy
 from agent.cli.main import main
-from agent.cli.tls import (
+from agent.cli.tls.command import (
     Handshakes,
     Unchecked,
     change_step,
@@ -23,13 +23,13 @@ from agent.cli.tls import (
     next_step,
     refuse_nameless,
 )
-from agent.daemon.iam_scope import iam_scope
-from agent.lab.iam import Request, allowed
-from agent.model.certificates import Authorities, IssuedCertificates
+from agent.lab.aws.iam.policies import Request, allowed
 from agent.model.faults import Refused
+from agent.model.host.certificates import Authorities, IssuedCertificates
 from agent.settings.schema import Settings, Tls
 from agent.tls.authorities import Keys, chain_to
 from agent.tls.signing import AUTHORITY_LIFE, CertificateSpec, new_authority
+from agent.wiring.iam_scope import iam_scope
 
 NOW = datetime(2026, 1, 1, tzinfo=UTC)
 DOCS = Path(__file__).parents[2] / "docs"

@@ -9,15 +9,15 @@ from pathlib import Path
 import pytest
 
 from agent.cli.main import main
-from agent.cli.progress import OnBytes
-from agent.cli.upgrade import Downgrader, show_plan
-from agent.decide.upgrade.plan import Running
-from agent.model.cluster import MemberStatus
+from agent.cli.shared.progress import OnBytes
+from agent.cli.upgrade.command import Downgrader, show_plan
+from agent.cli.upgrade.plan import Running
+from agent.model.bucket.snapshot import Manifest
+from agent.model.etcd.cluster import MemberStatus
+from agent.model.etcd.versions import LINES, Minor, dotted
 from agent.model.faults import Refused, Unavailable
 from agent.model.ids import ClientUrl
 from agent.model.known import UnknownReason
-from agent.model.snapshot import Manifest
-from agent.model.versions import LINES, Minor, dotted
 from tests import etcd_versions
 from tests.decide.test_upgrade_plan import V5, V6, V7, cluster
 

@@ -4,10 +4,10 @@ from __future__ import annotations
 
 import pytest
 
-from agent.decide.attaching import Records
-from agent.model.ebs import EbsVolume, VolumeSize, VolumeState
-from agent.model.fleet import InstanceState
-from agent.volumes.inventory import Inventory, Item, dollars_a_month
+from agent.cli.volumes.inventory import Inventory, Item, dollars_a_month
+from agent.cli.volumes.plan.attachment import Records
+from agent.model.aws.ebs import EbsVolume, VolumeSize, VolumeState
+from agent.model.aws.fleet import InstanceState
 from tests.decide.test_attaching import (
     ATTACHING,
     BUSY,

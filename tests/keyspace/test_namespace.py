@@ -13,10 +13,10 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
+from agent.cli.give_back.kubernetes import CLAIMS, PROTOBUF, SECRETS, SERVICES, Namespace, Object, Owner, decode
+from agent.cli.give_back.moment import Moment, Unreadable, moment_in
+from agent.cli.give_back.order import EDGES, INHERITED, TABLES, Item, Order
 from agent.etcd.key_value import KeyValue
-from agent.keyspace.kubernetes import CLAIMS, PROTOBUF, SECRETS, SERVICES, Namespace, Object, Owner, decode
-from agent.keyspace.moment import Moment, Unreadable, moment_in
-from agent.keyspace.order import EDGES, INHERITED, TABLES, Item, Order
 from tests.keyspace.shop import ACTIVE, NAMESPACE, SERVICE, SHOP, TERMINATING, as_json, only
 
 SECRET = SHOP[only("secrets")]

@@ -6,9 +6,9 @@ from contextlib import closing
 
 import pytest
 
+from agent.cli.give_back.newer_state import Newer
 from agent.etcd.files.key_requests import KeyRequest as Request
 from agent.etcd.key_value import KeyValue
-from agent.keyspace.newer import Newer
 
 SOURCE = [KeyValue(b"a", b"1"), KeyValue(b"b", b"1")]
 ALL_DELETED = Request(b"a", end=b"\0")

@@ -5,9 +5,9 @@ from __future__ import annotations
 from dataclasses import replace
 from datetime import UTC, datetime, timedelta
 
-from agent.keyspace.pace import Size, bytes_per_day, earlier_than, full_at
+from agent.cli.space.pace import Size, bytes_per_day, earlier_than, full_at
+from agent.model.bucket.snapshot import ListedSnapshot, SnapshotName
 from agent.model.ids import GenerationNumber
-from agent.model.snapshot import ListedSnapshot, SnapshotName
 
 NOW = datetime(2026, 3, 1, tzinfo=UTC)
 

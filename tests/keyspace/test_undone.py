@@ -8,16 +8,16 @@ from typing import Any, NamedTuple
 
 import pytest
 
-from agent.cli.recover import Rewind
-from agent.cli.replay_point import ReplayedPoint
-from agent.cli.stop_writes import WriteStopper
-from agent.decide.recovery.locks import Keep
-from agent.keyspace.undone import last_revisions
+from agent.cli.give_back.undone_past import last_revisions
+from agent.cli.recover.command import Rewind
+from agent.cli.recover.plan.locks import Keep
+from agent.cli.recover.write_stop import WriteStopper
+from agent.cli.snapshot.point_replay import ReplayedPoint
+from agent.model.bucket.generation import Cause, GenerationRecord
+from agent.model.bucket.snapshot import BackupInspection, Imported, ImportKind, Manifest, Replayed, SnapshotName
+from agent.model.etcd.members import LogEnd
 from agent.model.faults import Refused
-from agent.model.generation import Cause, GenerationRecord
-from agent.model.members import LogEnd
 from agent.model.policy import Policy
-from agent.model.snapshot import BackupInspection, Imported, ImportKind, Manifest, Replayed, SnapshotName
 from tests.decide.examples import a_snapshot, manifest, next_record, snapshot_name
 from tests.decide.point_examples import POINT, living, seeing_too
 from tests.face.test_recover import CERTAIN, NO_DATA, Desk

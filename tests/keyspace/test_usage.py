@@ -8,9 +8,9 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from agent.keyspace.index import Entry
-from agent.keyspace.largest import largest_prefix
-from agent.keyspace.usage import Node, Shape, Usage, tree
+from agent.cli.keys.index import Entry
+from agent.cli.space.usage import Node, Shape, Usage, tree
+from agent.etcd.files.largest_prefix import largest_prefix
 
 SIZES = st.dictionaries(st.lists(st.sampled_from(b"/:ab\0\xff"), min_size=1, max_size=6).map(bytes), st.integers(1, 99))
 

@@ -16,8 +16,9 @@ from contextlib import closing, suppress
 from dataclasses import dataclass
 from typing import Any, Self
 
-from agent.lab import members, processes
 from agent.lab.client import Instance, Lab
+from agent.lab.etcd import members
+from agent.lab.machines import processes
 from tests.lab.conftest import MakeLab
 from tests.lab.evidence import Document
 from tests.lab.harness import wait_until, wait_whole

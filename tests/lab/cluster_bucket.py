@@ -23,10 +23,10 @@ from typing import Any
 import zstandard
 from botocore.exceptions import ClientError
 
-from agent.lab import members
 from agent.lab.client import Lab
+from agent.lab.etcd import members
+from agent.model.bucket.snapshot import BAD, DATA, MANIFEST, Manifest, SnapshotName
 from agent.model.ids import GenerationNumber
-from agent.model.snapshot import BAD, DATA, MANIFEST, Manifest, SnapshotName
 from tests.lab.evidence import events
 from tests.lab.harness import in_background, leader, member_list
 

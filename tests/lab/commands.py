@@ -7,7 +7,7 @@ would share one part with the writers of all running tests, and could wait longe
 import subprocess
 import sys
 
-from agent.system.attached import attached
+from agent.system.child_process import attached
 from tests.pages import ROOT
 
 

@@ -8,9 +8,9 @@ from collections.abc import Mapping
 from pathlib import Path
 from typing import Any
 
-from agent.lab import members
 from agent.lab.client import Instance, Lab
-from agent.lab.processes import marked
+from agent.lab.etcd import members
+from agent.lab.machines.processes import marked
 from tests.lab.harness import cluster_ids, member_list
 
 Document = dict[str, Any]

@@ -17,11 +17,12 @@ from typing import Any
 
 import pytest
 
-from agent.lab import members, old_cluster
+from agent.lab import old_cluster
+from agent.lab.aws.foundation import OPERATOR
 from agent.lab.client import Instance, Lab, Server
-from agent.lab.foundation import OPERATOR
-from agent.lab.machine import own_group
-from agent.lab.members import ClientTls, Member, Status
+from agent.lab.etcd import members
+from agent.lab.etcd.members import ClientTls, Member, Status
+from agent.lab.machines.machine import own_group
 from agent.lab.spec import ZONES
 from tests.contracts.tls_material import Authority
 from tests.lab import commands

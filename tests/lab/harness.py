@@ -20,9 +20,10 @@ from dataclasses import dataclass, field, replace
 from pathlib import Path
 from typing import Any, Self, TypeVar
 
-from agent.lab import members, sweep, volume_units
 from agent.lab.client import Instance, Lab
-from agent.lab.members import Member, Status
+from agent.lab.etcd import members
+from agent.lab.etcd.members import Member, Status
+from agent.lab.machines import sweep, volume_units
 from agent.lab.spec import IMDS_PORT, OPERATOR_KEY, ROLE, LabSpec
 from tests.contracts.etcd_cluster import PATIENCE_S
 

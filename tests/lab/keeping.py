@@ -9,8 +9,8 @@ from dataclasses import dataclass
 from functools import partial
 from typing import Any
 
-from agent.lab import members
 from agent.lab.client import Instance, Lab
+from agent.lab.etcd import members
 from agent.lab.spec import LabSpec
 from tests.lab.conftest import MakeLab
 from tests.lab.evidence import Document, identity, member_id, objects

@@ -20,9 +20,9 @@ from functools import lru_cache
 from pathlib import Path
 from typing import Any
 
-from agent.lab import members
 from agent.lab.client import Instance, Lab
-from agent.lab.processes import ETCD_IN_SCRATCH, marked
+from agent.lab.etcd import members
+from agent.lab.machines.processes import ETCD_IN_SCRATCH, marked
 from agent.lab.spec import Pace
 from tests.lab import commands
 from tests.lab.evidence import Document, events, identity, quarantined

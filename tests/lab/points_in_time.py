@@ -15,8 +15,8 @@ from typing import Any
 
 import zstandard
 
-from agent.lab import members
 from agent.lab.client import Lab
+from agent.lab.etcd import members
 from tests import etcd_versions
 from tests.lab.archiving import encoded
 from tests.lab.cluster_bucket import ClusterBucket

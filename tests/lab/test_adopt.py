@@ -10,9 +10,9 @@ from pathlib import Path
 
 import pytest
 
-from agent.lab import members
+from agent.lab.aws.foundation import IMAGE
 from agent.lab.client import Instance, Lab
-from agent.lab.foundation import IMAGE
+from agent.lab.etcd import members
 from tests import etcd_versions
 from tests.lab.cluster_bucket import fill
 from tests.lab.evidence import identity, quarantined

@@ -11,8 +11,8 @@ from typing import Any
 
 import pytest
 
-from agent.lab import members
 from agent.lab.client import Lab
+from agent.lab.etcd import members
 from tests import etcd_versions
 from tests.etcd_versions import EtcdVersion
 from tests.lab.cluster_bucket import delete_and_compact, fill

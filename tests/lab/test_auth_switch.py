@@ -12,8 +12,8 @@ from typing import Any
 
 import pytest
 
-from agent.lab import members
 from agent.lab.client import Instance, Lab
+from agent.lab.etcd import members
 from tests.lab.conftest import MakeLab
 from tests.lab.harness import Writer, all_ready, fetch, ready, stop_agent, wait_until
 from tests.lab.losing import PACE, on_machine, wait_snapshot

@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 
-from agent.lab import members
+from agent.lab.etcd import members
 from agent.lab.spec import OPERATOR_KEY, ZONE_ID
 from tests.lab.conftest import MakeLab
 from tests.lab.harness import all_ready, wait_until, wait_whole

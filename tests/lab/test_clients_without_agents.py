@@ -15,7 +15,7 @@ import pytest
 
 from agent.lab.binaries import beside
 from agent.lab.client import Instance, Lab
-from agent.lab.machine import HTTP_PORT
+from agent.lab.machines.machine import HTTP_PORT
 from agent.lab.spec import ZONE_ID
 from tests.lab.conftest import MakeLab
 from tests.lab.harness import (

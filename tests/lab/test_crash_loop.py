@@ -12,7 +12,7 @@ import pytest
 
 from agent.etcd.files.records import ENTRY, records
 from agent.lab.client import Instance, Lab
-from agent.lab.ledger import Ledger
+from agent.lab.etcd.ledger import Ledger
 from tests.lab.conftest import MakeLab
 from tests.lab.evidence import actions, etcd_pids, log_size, member_id, quarantined
 from tests.lab.harness import a_follower, alert_of, cluster_ids, member_list, the_leader, wait_until, wait_whole

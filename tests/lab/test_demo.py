@@ -20,10 +20,10 @@ from pathlib import Path
 
 import pytest
 
-from agent.lab import processes
 from agent.lab.addresses import Block, claim_block
 from agent.lab.client import Lab, clean_up
-from agent.lab.network import table_name
+from agent.lab.machines import processes
+from agent.lab.machines.network import table_name
 from agent.lab.spec import LabError
 from tests.delivery.releases import fake_etcd
 from tests.etcd_versions import LINES, of_line

@@ -19,10 +19,10 @@ import pytest
 from botocore import xform_name
 
 from agent.aws.permissions import PERMISSIONS, Feature
-from agent.doctor.looking.aws import ATTEMPTS
+from agent.cli.doctor.looking.aws import ATTEMPTS
 from agent.lab.client import Instance, Lab
 from agent.lab.spec import LabSpec
-from agent.model.hazards import Hazard
+from agent.model.aws.hazards import Hazard
 from tests.lab import commands
 from tests.lab.conftest import MakeLab
 from tests.lab.group import a_target_group, newest_refresh

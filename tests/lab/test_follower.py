@@ -8,8 +8,8 @@ from unittest.mock import Mock, call
 
 import pytest
 
-from agent.model.advice import Do, Step, repair, start, terminate
-from agent.telemetry.plain import plain
+from agent.model.decision.advice import Do, Step, repair, start, terminate
+from agent.telemetry.json_values import plain
 from tests.lab.follower import Follower
 
 NOW = datetime(2030, 1, 1, tzinfo=UTC)

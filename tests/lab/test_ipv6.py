@@ -14,10 +14,10 @@ from urllib.parse import urlsplit
 
 import pytest
 
-from agent.lab import members
 from agent.lab.addresses import in_ipv6
 from agent.lab.client import Instance, Lab
-from agent.lab.processes import marked
+from agent.lab.etcd import members
+from agent.lab.machines.processes import marked
 from agent.lab.spec import LabSpec
 from agent.model.addresses import Family, family_in
 from tests.lab.harness import agent_status, member_list, wait_until, wait_whole

@@ -11,7 +11,7 @@ from pathlib import Path
 import pytest
 
 from agent.lab.client import Instance, Lab
-from agent.lab.volume_units import LOG
+from agent.lab.machines.volume_units import LOG
 from tests.lab.cluster_bucket import ClusterBucket
 from tests.lab.conftest import MakeLab
 from tests.lab.evidence import actions, member_id, quarantined

@@ -14,8 +14,8 @@ from typing import Any
 
 import pytest
 
-from agent.lab import members
 from agent.lab.client import Instance, Lab
+from agent.lab.etcd import members
 from tests.lab.cluster_bucket import ClusterBucket
 from tests.lab.conftest import MakeLab
 from tests.lab.harness import a_follower, stop_agent, the_leader, wait_until, wait_whole

@@ -8,8 +8,9 @@ from pathlib import Path
 
 import pytest
 
-from agent.lab import members, processes
 from agent.lab.client import Instance, Lab
+from agent.lab.etcd import members
+from agent.lab.machines import processes
 from tests import etcd_versions
 from tests.lab.archiving import (
     CHUNK_UPLOADS,

@@ -17,8 +17,8 @@ from pathlib import Path
 
 import pytest
 
-from agent.lab import members
 from agent.lab.client import Instance, Lab
+from agent.lab.etcd import members
 from tests import etcd_versions
 from tests.lab.archiving import (
     SETTINGS,

@@ -6,8 +6,8 @@ from pathlib import Path
 
 import pytest
 
-from agent.lab import members
 from agent.lab.client import Instance, Lab
+from agent.lab.etcd import members
 from tests import etcd_versions
 from tests.lab import group
 from tests.lab.conftest import MakeLab

@@ -12,8 +12,8 @@ from typing import Any
 
 import pytest
 
-from agent.lab import members
 from agent.lab.client import Lab
+from agent.lab.etcd import members
 from tests.lab.cluster_bucket import ClusterBucket, delete_and_compact, fill
 from tests.lab.conftest import MakeLab
 from tests.lab.evidence import events

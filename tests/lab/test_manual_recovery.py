@@ -7,8 +7,8 @@ import time
 
 import pytest
 
-from agent.lab import members
 from agent.lab.client import Instance, Lab
+from agent.lab.etcd import members
 from agent.lab.spec import LabSpec
 from tests.lab.evidence import actions, etcd_pids, identity, log_size
 from tests.lab.harness import cluster_ids, decision_of, metrics, stays, wait_until, wait_whole

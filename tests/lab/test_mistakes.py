@@ -13,7 +13,7 @@ import pytest
 
 from agent.decide.membership.crash_loop import CRASH_LOOP
 from agent.lab.client import Instance, Lab
-from agent.lab.ledger import Ledger
+from agent.lab.etcd.ledger import Ledger
 from tests.etcd_versions import LINES, of_line
 from tests.lab.conftest import MakeLab
 from tests.lab.evidence import etcd_pids, events, log_size, member_id, quarantined

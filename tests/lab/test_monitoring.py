@@ -10,8 +10,8 @@ from typing import Any
 
 import pytest
 
-from agent.lab import members
 from agent.lab.client import Lab
+from agent.lab.etcd import members
 from tests.lab.conftest import MakeLab
 from tests.lab.harness import a_follower, all_ready, fetch, in_background, stop_agent, wait_until
 from tests.lab.losing import PACE, TIMING_UNDER_LOAD, on_machine

@@ -8,9 +8,9 @@ from pathlib import Path
 
 import pytest
 
-from agent.lab import members
 from agent.lab.client import Lab
-from agent.lab.members import ClientTls
+from agent.lab.etcd import members
+from agent.lab.etcd.members import ClientTls
 from tests.chaos.certificates import HOUR, Certificates
 from tests.contracts.tls_material import Authority
 from tests.lab.conftest import MakeLab

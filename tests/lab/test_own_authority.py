@@ -22,8 +22,8 @@ from typing import Any, Self
 
 import pytest
 
+from agent.lab.aws.foundation import OPERATOR
 from agent.lab.client import Instance, Lab
-from agent.lab.foundation import OPERATOR
 from agent.lab.spec import LabSpec
 from agent.tls.handshake import read_handshake
 from agent.tls.signing import common_name_of, issuer_of

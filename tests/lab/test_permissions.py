@@ -11,8 +11,8 @@ from typing import Any
 import pytest
 
 from agent.aws.permissions import IMAGE_CALLS, PERMISSIONS, Feature
-from agent.lab import volume_units
 from agent.lab.client import Lab
+from agent.lab.machines import volume_units
 from agent.lab.spec import ROLE
 from tests.lab.cluster_bucket import TWO_DAYS_LATER
 from tests.lab.conftest import MakeLab

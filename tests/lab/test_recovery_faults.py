@@ -18,10 +18,10 @@ import pytest
 
 from agent.decide.upkeep.snapshots import MAX_EXPIRED_PER_ROUND
 from agent.host.scratch_etcd import scratch_etcd
-from agent.lab import members
 from agent.lab.client import Instance, Lab
+from agent.lab.etcd import members
 from agent.lab.spec import LabSpec
-from agent.model.snapshot import BAD, Manifest, SnapshotName
+from agent.model.bucket.snapshot import BAD, Manifest, SnapshotName
 from tests import etcd_versions
 from tests.lab.cluster_bucket import ClusterBucket, fill, later, lines_about
 from tests.lab.evidence import etcd_pids, log_size

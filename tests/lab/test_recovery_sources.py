@@ -7,7 +7,7 @@ import shlex
 
 import pytest
 
-from agent.lab import members
+from agent.lab.etcd import members
 from tests.lab.handing_over import SETTINGS, WITHIN_S, Scene, Scenes, scenes
 from tests.lab.harness import wait_until, wait_whole
 from tests.lab.losing import generations, keys, terminate_together, wait_formed

@@ -11,10 +11,10 @@ from pathlib import Path
 
 import pytest
 
-from agent.lab import members
 from agent.lab.client import Instance, Lab
-from agent.lab.ledger import Ledger
-from agent.lab.members import Member
+from agent.lab.etcd import members
+from agent.lab.etcd.ledger import Ledger
+from agent.lab.etcd.members import Member
 from agent.lab.spec import Pace
 from tests.lab.conftest import MakeLab
 from tests.lab.evidence import (

@@ -10,8 +10,8 @@ from pathlib import Path
 
 import pytest
 
-from agent.lab import members
 from agent.lab.client import Instance, Lab
+from agent.lab.etcd import members
 from tests.lab.conftest import MakeLab
 from tests.lab.evidence import etcd_pids
 from tests.lab.harness import alert_of, ready, wait_until, wait_whole

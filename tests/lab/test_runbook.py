@@ -14,8 +14,8 @@ from typing import Any
 
 import pytest
 
-from agent.lab import members
 from agent.lab.client import Instance, Lab
+from agent.lab.etcd import members
 from agent.lab.spec import LabSpec
 from tests.lab.cluster_bucket import ClusterBucket
 from tests.lab.conftest import MakeLab

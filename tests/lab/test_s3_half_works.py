@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 
-from agent.lab import members
+from agent.lab.etcd import members
 from agent.lab.spec import LabSpec
 from tests.lab.harness import cluster_ids, wait_until, wait_whole
 from tests.lab.losing import PACE, QUICK, TIMING_UNDER_LOAD, roles, terminate_together, wait_recovered

@@ -7,7 +7,7 @@ from contextlib import ExitStack, nullcontext
 
 import pytest
 
-from agent.lab import members
+from agent.lab.etcd import members
 from tests.lab.evidence import events
 from tests.lab.harness import (
     Writer,

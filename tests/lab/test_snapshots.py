@@ -18,7 +18,7 @@ import pytest
 
 from agent.lab.client import Instance, Lab
 from agent.lab.spec import LabSpec
-from agent.model.snapshot import MANIFEST, Manifest, SnapshotName
+from agent.model.bucket.snapshot import MANIFEST, Manifest, SnapshotName
 from tests.lab.cluster_bucket import (
     TWO_DAYS_LATER,
     ClusterBucket,

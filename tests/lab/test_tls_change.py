@@ -13,9 +13,10 @@ from typing import Any
 
 import pytest
 
-from agent.lab import members, old_cluster
+from agent.lab import old_cluster
 from agent.lab.client import Instance, Lab
-from agent.lab.members import ClientTls
+from agent.lab.etcd import members
+from agent.lab.etcd.members import ClientTls
 from agent.lab.spec import ZONES
 from tests import etcd_versions
 from tests.chaos.certificates import Certificates, issued

@@ -18,8 +18,8 @@ from pathlib import Path
 import pytest
 
 from agent.host import version_note
-from agent.lab import members
 from agent.lab.client import Instance, Lab
+from agent.lab.etcd import members
 from tests.etcd_versions import LINES, of_line, pinned
 from tests.lab import group
 from tests.lab.conftest import MakeLab

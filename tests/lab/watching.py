@@ -15,8 +15,9 @@ from itertools import pairwise
 from pathlib import Path
 from typing import Any, Self
 
-from agent.lab import members, sweep
 from agent.lab.client import Instance, Lab
+from agent.lab.etcd import members
+from agent.lab.machines import sweep
 from agent.lab.spec import LabSpec
 from tests.lab.evidence import events
 from tests.lab.harness import (

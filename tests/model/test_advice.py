@@ -5,7 +5,7 @@ from datetime import datetime, timedelta
 
 import pytest
 
-from agent.model import advice
+from agent.model.decision import advice
 
 JOINS = advice.wait("the agents", "add a voter", timedelta(minutes=10))
 

@@ -7,7 +7,7 @@ import shlex
 
 import pytest
 
-from agent.model.archived import Archived, restore_commands
+from agent.model.aws.archived_objects import Archived, restore_commands
 
 
 @pytest.mark.parametrize(

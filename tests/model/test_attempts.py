@@ -7,7 +7,7 @@ from functools import reduce
 
 import pytest
 
-from agent.model.actions import Action, Compact, HeartbeatHook, Outcome, PublishRecords, RegisterTarget
+from agent.model.decision.actions import Action, Compact, HeartbeatHook, Outcome, PublishRecords, RegisterTarget
 from agent.model.memory.attempts import Attempt, Attempts
 from tests.decide.examples import NOW
 

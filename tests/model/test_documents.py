@@ -9,7 +9,7 @@ from typing import Any
 
 import pytest
 
-from agent.model.generation import (
+from agent.model.bucket.generation import (
     FIRST_GENERATION,
     Cause,
     Claim,
@@ -22,8 +22,8 @@ from agent.model.generation import (
     ReportedData,
     SourceSnapshot,
 )
+from agent.model.etcd.members import LogEnd, LogPosition, MemberEntry
 from agent.model.ids import ClusterId, GenerationNumber, InstanceId, MemberId, Nonce, PeerUrl
-from agent.model.members import LogEnd, LogPosition, MemberEntry
 
 A, B = InstanceId("i-a"), InstanceId("i-b")
 RECORD = GenerationRecord(

@@ -4,10 +4,10 @@ from __future__ import annotations
 
 import pytest
 
-from agent.model.ebs import RETIRED_TAG, EbsVolume, Owner, VolumeBusy
-from agent.model.kept import Ledger
+from agent.cli.volumes.plan.freshness import why_kept_is_not_new
+from agent.model.aws.ebs import RETIRED_TAG, EbsVolume, Owner, VolumeBusy
+from agent.model.bucket.kept_volumes import Ledger
 from agent.model.known import UnknownReason
-from agent.model.volumes import why_kept_is_not_new
 from tests.decide.test_attaching import OWNER, W, entry, volume
 
 

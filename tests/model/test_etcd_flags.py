@@ -4,9 +4,9 @@ from __future__ import annotations
 
 import pytest
 
-from agent.model.etcd_flags import Effect, FlagVerdict, fix_for, is_for_another_line, unfit_flags
-from agent.model.risky_flags import risky_flags
-from agent.model.versions import LINES
+from agent.model.etcd.flags import Effect, FlagVerdict, fix_for, is_for_another_line, unfit_flags
+from agent.model.etcd.risky_flags import risky_flags
+from agent.model.etcd.versions import LINES
 
 CASES = [
     ({"snapshot-count": "5000"}, "takes takes takes"),

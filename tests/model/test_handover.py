@@ -6,8 +6,8 @@ import json
 
 import pytest
 
-from agent.model.generation import GenerationRecord
-from agent.model.handover import Handover, Phase
+from agent.model.bucket.generation import GenerationRecord
+from agent.model.bucket.handover import Handover, Phase
 from tests.decide.handover_examples import OLD, adopted, handover, pending, unmanaged
 
 

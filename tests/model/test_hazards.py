@@ -8,7 +8,7 @@ from typing import Any
 
 import pytest
 
-from agent.model.hazards import (
+from agent.model.aws.hazards import (
     HAZARDS,
     AwsSettings,
     GroupSettings,

@@ -8,8 +8,8 @@ from dataclasses import replace
 import pytest
 
 from agent.host import identity_file
-from agent.model.generation import Exclusion, Report
-from agent.model.kept import GUARD_TEXT, VolumeEntry
+from agent.model.bucket.generation import Exclusion, Report
+from agent.model.bucket.kept_volumes import GUARD_TEXT, VolumeEntry
 from tests.decide.examples import NOW, B, D, empty_report, identity
 from tests.decide.kept_examples import VOLUMES, first_use, parked_report, taken_over
 

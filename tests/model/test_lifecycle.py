@@ -7,8 +7,7 @@ from dataclasses import replace
 import pytest
 from botocore.loaders import Loader
 
-from agent.model.known import NOT_ASKED
-from agent.model.lifecycle import (
+from agent.model.aws.lifecycle import (
     IN_WARM_POOL,
     PHASES,
     TERMINATING_OR_IN_WARM_POOL,
@@ -16,6 +15,7 @@ from agent.model.lifecycle import (
     awaits_a_hook,
     phase_of,
 )
+from agent.model.known import NOT_ASKED
 from tests.decide.examples import A, instance
 
 

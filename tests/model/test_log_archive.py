@@ -8,12 +8,12 @@ from datetime import timedelta
 
 import pytest
 
-from agent.decide.recovery.points import generation_at
+from agent.cli.snapshot.points import generation_at
+from agent.model.bucket.log_archive import ChunkHeader, can_be_archived
+from agent.model.bucket.retention import expired, starts_of_replays
+from agent.model.bucket.snapshot import Manifest
 from agent.model.faults import Refused
-from agent.model.log_archive import ChunkHeader, can_be_archived
 from agent.model.policy import Policy
-from agent.model.retention import expired, starts_of_replays
-from agent.model.snapshot import Manifest
 from tests.decide.archive_examples import SERIES, ending_with, header, replay_of
 from tests.decide.examples import NOW, TIMEOUT, A, a_snapshot, manifest, record, snapshot_name
 

@@ -6,7 +6,7 @@ from dataclasses import replace
 
 import pytest
 
-from agent.model.members import LogEnd, LogPosition
+from agent.model.etcd.members import LogEnd, LogPosition
 from tests.decide.examples import A, entry, peer
 
 # Term 5 up to index 100, which a snapshot holds; term 6 up to 110; term 8 up to 120.

@@ -8,25 +8,25 @@ from typing import Any
 
 import pytest
 
-from agent.model import actions
-from agent.model.actions import Action, Decision, Outcome, Quarantine, Result, StampIdentity
-from agent.model.cluster import Answers
-from agent.model.disk import Data, Disk, EtcdRunning, EtcdStopped, Stage, StartFailure, StartFailureKind
-from agent.model.fleet import InstanceState, Transition
-from agent.model.generation import FIRST_GENERATION, Report, ReportedData
+from agent.model.aws.fleet import InstanceState, Transition
+from agent.model.aws.spot import SpotAction, SpotNotice
+from agent.model.bucket.generation import FIRST_GENERATION, Report, ReportedData
+from agent.model.bucket.snapshot import Rescued, RestoreTestRecord, RestoreTestResult
+from agent.model.decision import actions
+from agent.model.decision.actions import Action, Decision, Outcome, Quarantine, Result, StampIdentity
+from agent.model.decision.reasons import Blocker, Reason
+from agent.model.decision.tasks import FetchSource, RescueLog, RestoreTest, TakeSnapshot, Task, TaskEnded, TaskRunning
+from agent.model.etcd.cluster import Answers
+from agent.model.etcd.members import MemberEntry
+from agent.model.host.disk import Data, Disk, EtcdRunning, EtcdStopped, Stage, StartFailure, StartFailureKind
+from agent.model.host.tls import LocalTls, Refusal, TlsFileContents
 from agent.model.ids import InstanceId
 from agent.model.known import NOT_ASKED, Unknown, UnknownReason
-from agent.model.members import MemberEntry
 from agent.model.memory import Memory, groups_are_due, remember, remember_result
 from agent.model.memory.cluster import LONGEST_ROUND, Progress
 from agent.model.memory.recovery import AWAIT_COPY_RULE, RECOVER_RULE
 from agent.model.observation import BucketSound, is_settled
 from agent.model.policy import Policy
-from agent.model.reasons import Blocker, Reason
-from agent.model.snapshot import Rescued, RestoreTestRecord, RestoreTestResult
-from agent.model.spot import SpotAction, SpotNotice
-from agent.model.tls import LocalTls, Refusal, TlsFileContents
-from agent.model.work import FetchSource, RescueLog, RestoreTest, TakeSnapshot, Task, TaskEnded, TaskRunning
 from tests.decide.examples import (
     A_MINUTE_AGO,
     LONG_AGO,

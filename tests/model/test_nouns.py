@@ -7,10 +7,10 @@ from datetime import timedelta
 
 import pytest
 
-from agent.model.cluster import Answers, quorum_of, voter_target
-from agent.model.disk import EtcdStopped
+from agent.model.aws.fleet import Fleet, Group, InstanceState, why_uncounted
+from agent.model.etcd.cluster import Answers, quorum_of, voter_target
 from agent.model.faults import Refused, Unavailable
-from agent.model.fleet import Fleet, Group, InstanceState, why_uncounted
+from agent.model.host.disk import EtcdStopped
 from agent.model.ids import InstanceId
 from agent.model.known import NOT_ASKED, Unknown, UnknownReason
 from agent.model.policy import Policy

@@ -9,12 +9,12 @@ from itertools import pairwise
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from agent.model.archived import Archived
-from agent.model.generation import GenerationRecord
+from agent.model.aws.archived_objects import Archived
+from agent.model.bucket.generation import GenerationRecord
+from agent.model.bucket.retention import KEEP_UNUSABLE_FOR, expired, kept_for
+from agent.model.bucket.snapshot import ListedSnapshot, SnapshotName
 from agent.model.ids import GenerationNumber
 from agent.model.policy import Policy
-from agent.model.retention import KEEP_UNUSABLE_FOR, expired, kept_for
-from agent.model.snapshot import ListedSnapshot, SnapshotName
 from tests.decide.examples import NOW, A, a_snapshot, manifest, record, seed, snapshot_name
 
 POLICY = Policy(cluster="prod")

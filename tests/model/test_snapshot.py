@@ -8,15 +8,15 @@ from typing import Any
 
 import pytest
 
-from agent.model.ids import GenerationNumber, InstanceId
-from agent.model.members import LogPosition
-from agent.model.snapshot import (
+from agent.model.bucket.snapshot import (
     Fingerprint,
     ListedSnapshot,
     RestoreTestRecord,
     RestoreTestResult,
     SnapshotName,
 )
+from agent.model.etcd.members import LogPosition
+from agent.model.ids import GenerationNumber, InstanceId
 from tests.decide.examples import A, data_report, manifest, rescue_of
 
 NAME = SnapshotName(GenerationNumber(1), 123_456, datetime(2026, 11, 22, 7, tzinfo=UTC))

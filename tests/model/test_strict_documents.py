@@ -19,11 +19,11 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from agent.host import identity_file
+from agent.model.bucket.generation import Cause, Claim, Exclusion, Formed, GenerationRecord, Report
+from agent.model.bucket.snapshot import Manifest, RestoreTestRecord
 from agent.model.documents import load
-from agent.model.generation import Cause, Claim, Exclusion, Formed, GenerationRecord, Report
 from agent.model.hold import Hold
 from agent.model.limits import DOCUMENT, FREE_TEXT, NESTING, OverLimit
-from agent.model.snapshot import Manifest, RestoreTestRecord
 
 Place = tuple[Any, ...]
 """A kind of document, then the keys and indices that lead to a field."""

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import pytest
 
-from agent.model import versions
-from agent.model.versions import ADVICE, advice_on, fatal_bug, is_newer_minor, minor_of, number_of
+from agent.model.etcd import versions
+from agent.model.etcd.versions import ADVICE, advice_on, fatal_bug, is_newer_minor, minor_of, number_of
 
 
 @pytest.mark.parametrize(

@@ -7,8 +7,8 @@ from datetime import UTC, datetime, timedelta
 
 import pytest
 
+from agent.cli.volumes.plan.freshness import EARLIEST, LATEST, Launch, Volume, why_not_new
 from agent.model.ids import InstanceId
-from agent.model.volumes import EARLIEST, LATEST, Launch, Volume, why_not_new
 
 AT = datetime(2026, 12, 21, 5, 0, tzinfo=UTC)
 SECOND, DAY = timedelta(seconds=1), timedelta(days=1)

@@ -20,8 +20,8 @@ from dataclasses import dataclass, field, replace
 from datetime import UTC, datetime, timedelta
 from typing import Any
 
-from agent.model.fleet import LIVE, Fleet, Group, Instance, InstanceState
-from agent.model.generation import (
+from agent.model.aws.fleet import LIVE, Fleet, Group, Instance, InstanceState
+from agent.model.bucket.generation import (
     FIRST_GENERATION,
     Cause,
     Exclusion,
@@ -33,8 +33,8 @@ from agent.model.generation import (
     Report,
     ReportedData,
 )
+from agent.model.etcd.members import LogEnd, LogPosition, MemberEntry
 from agent.model.ids import ClusterId, InstanceId, MemberId, Nonce, PeerUrl
-from agent.model.members import LogEnd, LogPosition, MemberEntry
 from agent.model.observation import Me, Observation
 from agent.model.policy import Policy
 from tests.decide.examples import Example

@@ -10,7 +10,23 @@ from collections.abc import Mapping, Sequence
 from dataclasses import replace
 from datetime import timedelta
 
-from agent.model.actions import (
+from agent.model.aws.dns import RecordType
+from agent.model.aws.fleet import UP, Fleet, InstanceState, Transition
+from agent.model.aws.partial_listing import Unlisted
+from agent.model.aws.spot import SpotAction, SpotNotice
+from agent.model.bucket.generation import (
+    Claim,
+    GenerationRecord,
+    InitialSlot,
+    LeaderView,
+    Report,
+    ReportedData,
+    SourceSnapshot,
+)
+from agent.model.bucket.handover import Handover, Phase
+from agent.model.bucket.log_archive import ArchiveEnd, UnreadEnd
+from agent.model.bucket.snapshot import Manifest, Rescued
+from agent.model.decision.actions import (
     AbandonLaunch,
     Action,
     AddLearner,
@@ -45,32 +61,7 @@ from agent.model.actions import (
     WriteClaim,
     WriteFormed,
 )
-from agent.model.certificates import IssuedCertificates
-from agent.model.cluster import AlarmKind, Member, Membership, MemberStatus, voter_target
-from agent.model.disk import Data, Disk, EtcdRunning, EtcdStopped, Identity, Stage, StartFailure, StartFailureKind
-from agent.model.dns import RecordType
-from agent.model.fleet import UP, Fleet, InstanceState, Transition
-from agent.model.generation import (
-    Claim,
-    GenerationRecord,
-    InitialSlot,
-    LeaderView,
-    Report,
-    ReportedData,
-    SourceSnapshot,
-)
-from agent.model.handover import Handover, Phase
-from agent.model.ids import InstanceId, MemberId
-from agent.model.known import Unknown, UnknownReason
-from agent.model.log_archive import ArchiveEnd, UnreadEnd
-from agent.model.members import Damaged, DataInspection
-from agent.model.memory import Memory
-from agent.model.observation import BucketSound, Observation
-from agent.model.policy import Policy
-from agent.model.snapshot import Manifest, Rescued
-from agent.model.spot import SpotAction, SpotNotice
-from agent.model.unlisted import Unlisted
-from agent.model.work import (
+from agent.model.decision.tasks import (
     Defragment,
     FetchSource,
     ReplayArchive,
@@ -81,6 +72,15 @@ from agent.model.work import (
     TaskEnded,
     TaskRunning,
 )
+from agent.model.etcd.cluster import AlarmKind, Member, Membership, MemberStatus, voter_target
+from agent.model.etcd.members import Damaged, DataInspection
+from agent.model.host.certificates import IssuedCertificates
+from agent.model.host.disk import Data, Disk, EtcdRunning, EtcdStopped, Identity, Stage, StartFailure, StartFailureKind
+from agent.model.ids import InstanceId, MemberId
+from agent.model.known import Unknown, UnknownReason
+from agent.model.memory import Memory
+from agent.model.observation import BucketSound, Observation
+from agent.model.policy import Policy
 from tests.decide.examples import Example
 
 ENDED = (InstanceState.SHUTTING_DOWN, InstanceState.TERMINATED)

@@ -23,8 +23,8 @@ from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import dataclass, field, replace
 from enum import Enum
 
-from agent.model.cluster import quorum_of
-from agent.model.members import LogEnd
+from agent.model.etcd.cluster import quorum_of
+from agent.model.etcd.members import LogEnd
 
 
 class Kind(Enum):

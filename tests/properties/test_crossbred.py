@@ -17,7 +17,11 @@ from typing import Any
 
 import pytest
 
-from agent.model.actions import (
+from agent.model.aws.fleet import InstanceState
+from agent.model.bucket.generation import FIRST_GENERATION, Exclusion, InitialSlot, LeaderView, ReportedData
+from agent.model.bucket.log_archive import Shipping, ShippingState
+from agent.model.bucket.snapshot import Rescued
+from agent.model.decision.actions import (
     BeginTask,
     CreateGeneration,
     Disarm,
@@ -29,18 +33,14 @@ from agent.model.actions import (
     StopEtcd,
     WriteFormed,
 )
-from agent.model.cluster import Alarm, AlarmKind
-from agent.model.disk import Data, Disk, EtcdStopped, Stage
-from agent.model.fleet import InstanceState
-from agent.model.generation import FIRST_GENERATION, Exclusion, InitialSlot, LeaderView, ReportedData
+from agent.model.decision.tasks import FetchSource, NoTask, RescueLog, TakeSnapshot, TaskEnded, TaskRunning
+from agent.model.etcd.cluster import Alarm, AlarmKind
+from agent.model.etcd.members import Damaged, LogEnd
+from agent.model.host.disk import Data, Disk, EtcdStopped, Stage
 from agent.model.ids import MemberId, Nonce
 from agent.model.known import NOT_ASKED, Unknown, UnknownReason
-from agent.model.log_archive import Shipping, ShippingState
-from agent.model.members import Damaged, LogEnd
 from agent.model.memory import remember
 from agent.model.observation import BucketUnsound, Observation
-from agent.model.snapshot import Rescued
-from agent.model.work import FetchSource, NoTask, RescueLog, TakeSnapshot, TaskEnded, TaskRunning
 from tests.decide import examples as told
 from tests.decide.archive_examples import SERIES, ending_with, header
 from tests.decide.examples import LONG_AGO, NONCE, NOW, SILENT, A, B, C, D, E, Example

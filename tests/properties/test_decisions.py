@@ -11,12 +11,13 @@ from hypothesis import HealthCheck, Phase, event, find, given, settings
 from hypothesis import strategies as st
 
 from agent.decide import RULES
-from agent.decide.handover.members import with_unmanaged_members
-from agent.decide.holding import HOLD
+from agent.decide.hold import HOLD
+from agent.decide.shared.unmanaged import with_unmanaged_members
 from agent.decide.table import LOCAL_STATE_UNKNOWN
 from agent.loop.facts import facts_to_read
 from agent.loop.rounds import pause_after
-from agent.model.actions import (
+from agent.model.bucket.handover import Phase as HandoverPhase
+from agent.model.decision.actions import (
     AddLearner,
     AlertOperator,
     BeginTask,
@@ -36,8 +37,7 @@ from agent.model.actions import (
     Wait,
     WriteClaim,
 )
-from agent.model.cluster import Member
-from agent.model.handover import Phase as HandoverPhase
+from agent.model.etcd.cluster import Member
 from agent.model.known import NOT_ASKED
 from agent.model.memory import remember, remember_result
 from tests.decide.examples import NOW, Example

@@ -20,11 +20,11 @@ from hypothesis import strategies as st
 from agent.decide.recovery import loss
 from agent.decide.recovery.loss import Lost, NotProven, judge_loss
 from agent.decide.recovery.source import best_survivor
-from agent.model.fleet import InstanceState
-from agent.model.generation import InitialSlot, Report, ReportedData
+from agent.model.aws.fleet import InstanceState
+from agent.model.bucket.generation import InitialSlot, Report, ReportedData
+from agent.model.etcd.members import LogPosition
 from agent.model.ids import InstanceId, MemberId, PeerUrl
 from agent.model.known import Unknown
-from agent.model.members import LogPosition
 from tests.decide.examples import Example
 from tests.properties.histories import EPOCH, History, Machine
 from tests.properties.raft import (

@@ -12,13 +12,11 @@ from typing import Any
 
 from hypothesis import strategies as st
 
-from agent.model.actions import DeregisterTarget, RegisterTarget
-from agent.model.certificates import Authorities, IssuedCertificates
-from agent.model.cluster import Alarm, AlarmKind, Answers, Member, Membership, MemberStatus
-from agent.model.disk import Data, Disk, EtcdRunning, EtcdStopped, Identity, Stage, StartFailure, StartFailureKind
-from agent.model.dns import DnsNames, RecordSet
-from agent.model.fleet import Fleet, Group, Instance, InstanceState, Transition
-from agent.model.generation import (
+from agent.model.aws.dns import DnsNames, RecordSet
+from agent.model.aws.fleet import Fleet, Group, Instance, InstanceState, Transition
+from agent.model.aws.spot import SpotAction, SpotNotice
+from agent.model.aws.targets import TargetGroup
+from agent.model.bucket.generation import (
     Cause,
     Claim,
     Exclusion,
@@ -31,20 +29,10 @@ from agent.model.generation import (
     ReportedData,
     SourceSnapshot,
 )
-from agent.model.hold import Hold
-from agent.model.ids import GenerationNumber, InstanceId, MemberId, Nonce
-from agent.model.known import Unknown, UnknownReason
-from agent.model.log_archive import ArchiveEnd, ListedChunk, Series, Shipping, ShippingState, UnreadEnd
-from agent.model.members import Damaged, DataInspection, LogEnd, LogPosition, MemberEntry
-from agent.model.memory import remember
-from agent.model.memory.cluster import Progress
-from agent.model.observation import BucketSound, BucketUnsound, Me, Observation
-from agent.model.policy import Policy
-from agent.model.snapshot import Origin, Replayed, Rescued, RestoreTestRecord, RestoreTestResult
-from agent.model.spot import SpotAction, SpotNotice
-from agent.model.targets import TargetGroup
-from agent.model.tls import PeerTls, Port, Refusal
-from agent.model.work import (
+from agent.model.bucket.log_archive import ArchiveEnd, ListedChunk, Series, Shipping, ShippingState, UnreadEnd
+from agent.model.bucket.snapshot import Origin, Replayed, Rescued, RestoreTestRecord, RestoreTestResult
+from agent.model.decision.actions import DeregisterTarget, RegisterTarget
+from agent.model.decision.tasks import (
     Defragment,
     FetchSource,
     NoTask,
@@ -56,6 +44,18 @@ from agent.model.work import (
     TaskEnded,
     TaskRunning,
 )
+from agent.model.etcd.cluster import Alarm, AlarmKind, Answers, Member, Membership, MemberStatus
+from agent.model.etcd.members import Damaged, DataInspection, LogEnd, LogPosition, MemberEntry
+from agent.model.hold import Hold
+from agent.model.host.certificates import Authorities, IssuedCertificates
+from agent.model.host.disk import Data, Disk, EtcdRunning, EtcdStopped, Identity, Stage, StartFailure, StartFailureKind
+from agent.model.host.tls import PeerTls, Port, Refusal
+from agent.model.ids import GenerationNumber, InstanceId, MemberId, Nonce
+from agent.model.known import Unknown, UnknownReason
+from agent.model.memory import remember
+from agent.model.memory.cluster import Progress
+from agent.model.observation import BucketSound, BucketUnsound, Me, Observation
+from agent.model.policy import Policy
 from tests.decide import examples as told
 from tests.decide.archive_examples import header
 from tests.decide.examples import IPS, LONG_AGO, MEMBERS, NONCE, NOW, OLD_NONCE, Example, a_certificate, local_tls

@@ -6,7 +6,8 @@ from pathlib import Path
 
 import pytest
 
-from agent.cli.config import add_settings_arguments, config_check, config_example, config_show, load_settings
+from agent.cli.config import config_check, config_example, config_show
+from agent.cli.shared.settings_arguments import add_settings_arguments, load_settings
 
 
 def arguments(*given: str, config: Path, as_json: bool = False) -> argparse.Namespace:

@@ -6,13 +6,13 @@ from pathlib import Path
 
 import pytest
 
-from agent.daemon.iam_scope import iam_scope
-from agent.daemon.wiring import etcd_settings
 from agent.host.etcd_launch import etcd_environment
-from agent.model.actions import Launch
+from agent.model.decision.actions import Launch
 from agent.model.ids import InstanceId, PeerUrl
 from agent.settings.policy import policy
 from agent.settings.schema import Settings
+from agent.wiring.clients import etcd_settings
+from agent.wiring.iam_scope import iam_scope
 
 GIVEN = """[cluster]
 name = "prod"

@@ -7,9 +7,9 @@ from dataclasses import replace
 import pytest
 
 from agent.aws.permissions import Scope, policy
-from agent.lab.iam import Request, allowed
-from agent.model.ebs import CLUSTER_TAG, RETIRED_TAG, Owner
-from agent.model.kept import GUARD
+from agent.lab.aws.iam.policies import Request, allowed
+from agent.model.aws.ebs import CLUSTER_TAG, RETIRED_TAG, Owner
+from agent.model.bucket.kept_volumes import GUARD
 from tests import render_policy
 
 OWNER, OTHER = Owner("prod", "acme/etcd"), Owner("prod", "acme")

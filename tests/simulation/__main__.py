@@ -16,7 +16,7 @@ from collections import Counter
 from collections.abc import Iterator, Sequence
 from functools import partial
 
-from agent.model.advice import Do
+from agent.model.decision.advice import Do
 from tests.simulation.features import Feature, table_of_pairs
 from tests.simulation.seeds import STEPS, Ended, play, play_seed, trial_of
 from tests.simulation.sim import Sim

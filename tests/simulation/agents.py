@@ -11,9 +11,9 @@ from typing import TYPE_CHECKING
 from agent.archive.shipper import Shipper
 from agent.interfaces import Clients, LogArchive
 from agent.loop.rounds import run_round, with_due
+from agent.model.decision.names import external_name
 from agent.model.ids import InstanceId
 from agent.model.memory import Memory
-from agent.model.names import external_name
 from agent.model.policy import Policy
 from agent.model.round import Round
 from agent.summary.values import Summary

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from datetime import timedelta
 
+from agent.model.bucket.log_archive import AtRevision, AtTime, Point
 from agent.model.faults import Refused
-from agent.model.log_archive import AtRevision, AtTime, Point
 from tests.simulation.agents import Agent
 from tests.simulation.fake_archive import HARMS
 from tests.simulation.machines import Broken

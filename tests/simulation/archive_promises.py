@@ -16,11 +16,11 @@ from datetime import datetime, timedelta
 from typing import TYPE_CHECKING
 
 from agent.archive.replay import Replay
-from agent.model.generation import GenerationRecord
+from agent.model.bucket.generation import GenerationRecord
+from agent.model.bucket.log_archive import Chunk, ChunkHeader, Series, Shipping, ShippingState
+from agent.model.bucket.snapshot import Manifest, SnapshotName
 from agent.model.ids import Nonce
-from agent.model.log_archive import Chunk, ChunkHeader, Series, Shipping, ShippingState
 from agent.model.policy import Policy
-from agent.model.snapshot import Manifest, SnapshotName
 from tests.simulation.fake_archive import SimDatabase, StoredChunk
 from tests.simulation.fake_bucket import manifest_of
 from tests.simulation.logs import Entry, acknowledged, holds

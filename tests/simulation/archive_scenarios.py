@@ -2,9 +2,9 @@
 
 from __future__ import annotations
 
+from agent.model.bucket.log_archive import Series
+from agent.model.bucket.snapshot import Manifest
 from agent.model.ids import InstanceId
-from agent.model.log_archive import Series
-from agent.model.snapshot import Manifest
 from tests.simulation.fake_bucket import manifest_of
 from tests.simulation.logs import Entry, acknowledged
 from tests.simulation.scenarios import Begin, lose, replace_the_lost, snapshots

@@ -16,7 +16,7 @@ from collections.abc import Iterator
 from dataclasses import dataclass
 from typing import TYPE_CHECKING
 
-from agent.model.generation import GenerationRecord
+from agent.model.bucket.generation import GenerationRecord
 from tests.simulation.fake_bucket import manifest_of
 from tests.simulation.logs import Entry, acknowledged
 from tests.simulation.machines import START, Broken

@@ -18,9 +18,9 @@ from functools import partial
 from itertools import combinations
 from math import inf
 
-from agent.model.certificates import Authorities
+from agent.model.bucket.generation import GenerationRecord
 from agent.model.faults import Unavailable
-from agent.model.generation import GenerationRecord
+from agent.model.host.certificates import Authorities
 from agent.model.ids import InstanceId
 from agent.model.policy import Policy
 from agent.summary.values import Health, Summary

@@ -12,8 +12,8 @@ from datetime import timedelta
 from functools import partial
 from itertools import islice
 
+from agent.model.etcd.versions import dotted, minor_of
 from agent.model.ids import InstanceId
-from agent.model.versions import dotted, minor_of
 from tests.simulation.command_promises import STILL_HELD
 from tests.simulation.commands import PROGRAM, Ended, run_command
 from tests.simulation.logs import history

@@ -17,9 +17,9 @@ from argparse import Namespace
 from dataclasses import dataclass
 from typing import TYPE_CHECKING
 
-from agent.model.generation import REWRITTEN, GenerationRecord
+from agent.model.bucket.generation import REWRITTEN, GenerationRecord
+from agent.model.bucket.log_archive import AtRevision
 from agent.model.ids import GenerationNumber, InstanceId, Nonce
-from agent.model.log_archive import AtRevision
 from tests.simulation.logs import Entry, Lineage, acknowledged
 from tests.simulation.machines import START, Broken
 

@@ -16,10 +16,15 @@ from functools import lru_cache, partial
 from types import SimpleNamespace
 from typing import TYPE_CHECKING
 
-from agent.cli import hold, recover, snapshot, switchover, upgrade
-from agent.cli.main import EXIT_FAILED, EXIT_INTERRUPTED, parser_for
-from agent.cli.replay_point import replay_to
-from agent.decide.recovery.source_checks import Access
+from agent.cli import hold
+from agent.cli.main import parser_for
+from agent.cli.recover import command as recover
+from agent.cli.recover.plan.source_checks import Access
+from agent.cli.shared.exit_codes import EXIT_FAILED, EXIT_INTERRUPTED
+from agent.cli.snapshot import command as snapshot
+from agent.cli.snapshot.point_replay import replay_to
+from agent.cli.switchover import command as switchover
+from agent.cli.upgrade import command as upgrade
 from agent.model.faults import CallError
 from agent.model.ids import InstanceId
 from tests.simulation.machines import Broken, Crash

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Collection
 
-from agent.cli.recover_records import RecordClients, recover_records
+from agent.cli.recover.records import RecordClients, recover_records
 from tests.simulation.shell import Shell
 
 

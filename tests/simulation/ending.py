@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from functools import partial
 
-from agent.model.handover import Phase
+from agent.model.bucket.handover import Phase
 from agent.model.ids import InstanceId
 from tests.simulation.fake_bucket import ledger
 from tests.simulation.following import Follower

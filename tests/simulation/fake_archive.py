@@ -17,14 +17,14 @@ from agent.archive.replay import Replayer
 from agent.archive.shipper import CHUNK_BYTES
 from agent.bucket.chunk_store import chunk_key
 from agent.etcd.files.replay_log import require_version
-from agent.model.archived import Archived
+from agent.model.aws.archived_objects import Archived
+from agent.model.bucket.log_archive import Chunk, ChunkHeader, CommittedEntries, ListedChunk, NotInLog
+from agent.model.bucket.snapshot import ListedSnapshot, Manifest, SnapshotName
+from agent.model.etcd.members import Damaged, LogEnd
+from agent.model.etcd.versions import dotted
 from agent.model.faults import Refused, Unavailable, Unusable
 from agent.model.ids import GenerationNumber
 from agent.model.known import UnknownReason
-from agent.model.log_archive import Chunk, ChunkHeader, CommittedEntries, ListedChunk, NotInLog
-from agent.model.members import Damaged, LogEnd
-from agent.model.snapshot import ListedSnapshot, Manifest, SnapshotName
-from agent.model.versions import dotted
 from tests.simulation.fake_services import Fake
 from tests.simulation.logs import DataDir, Entry
 from tests.simulation.machines import Broken

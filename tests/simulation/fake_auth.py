@@ -15,8 +15,8 @@ from typing import TYPE_CHECKING
 
 from agent.model.faults import Unavailable
 from agent.model.known import UnknownReason
-from agent.model.lockout import LoginRefused
-from agent.model.shared_settings import is_tls
+from agent.model.settings.lockout import LoginRefused
+from agent.model.settings.shared_settings import is_tls
 from tests.simulation.logs import voters_in
 from tests.simulation.machines import Machine
 

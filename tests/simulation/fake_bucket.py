@@ -11,16 +11,16 @@ from typing import TYPE_CHECKING, TypeVar
 
 from agent.bucket.client import HANDOVER
 from agent.bucket.volume_ledger import VOLUMES
+from agent.model.aws.location import Location
+from agent.model.bucket.generation import Claim, Exclusion, FiledReport, Formed, GenerationRecord, Report
+from agent.model.bucket.handover import Handover
+from agent.model.bucket.kept_volumes import Ledger, VolumeEntry
+from agent.model.bucket.snapshot import BAD, DATA, MANIFEST, ListedSnapshot, Manifest, RestoreTestRecord, SnapshotName
 from agent.model.faults import Refused, Unavailable
-from agent.model.generation import Claim, Exclusion, FiledReport, Formed, GenerationRecord, Report
-from agent.model.handover import Handover
 from agent.model.hold import Hold
 from agent.model.ids import GenerationNumber, InstanceId
-from agent.model.kept import Ledger, VolumeEntry
 from agent.model.known import Unknown, UnknownReason
-from agent.model.location import Location
 from agent.model.observation import BucketSound, BucketUnsound, BucketVerdict
-from agent.model.snapshot import BAD, DATA, MANIFEST, ListedSnapshot, Manifest, RestoreTestRecord, SnapshotName
 from tests.simulation.fake_services import Fake
 
 if TYPE_CHECKING:

@@ -5,11 +5,11 @@ from __future__ import annotations
 from collections.abc import Collection, Mapping, Sequence
 from datetime import timedelta
 
-from agent.model.certificates import UNKNOWN_AUTHORITY, Authorities, IssuedCertificates
 from agent.model.faults import Refused
+from agent.model.host.certificates import UNKNOWN_AUTHORITY, Authorities, IssuedCertificates
 from agent.model.ids import ClientUrl
 from agent.model.known import Unknown, UnknownReason
-from agent.model.shared_settings import is_tls
+from agent.model.settings.shared_settings import is_tls
 from tests.simulation.fake_services import Fake
 from tests.simulation.fake_tls import OPERATORS
 

@@ -17,8 +17,9 @@ from contextlib import contextmanager
 from dataclasses import dataclass, field, replace
 from datetime import UTC, datetime, timedelta
 
-from agent.decide.attaching import Newcomer
-from agent.model.ebs import (
+from agent.cli.volumes.clients import VolumeClients
+from agent.cli.volumes.plan.attachment import Newcomer
+from agent.model.aws.ebs import (
     CREATED_FOR_TAG,
     RETIRED_TAG,
     Attachment,
@@ -31,14 +32,13 @@ from agent.model.ebs import (
     VolumeSize,
     VolumeState,
 )
+from agent.model.aws.fleet import Fleet, Group, Instance, InstanceState, Transition
+from agent.model.aws.spot import SpotNotice
+from agent.model.bucket.generation import GenerationRecord
+from agent.model.bucket.kept_volumes import Ledger, VolumeEntry
 from agent.model.faults import CallError, Unavailable
-from agent.model.fleet import Fleet, Group, Instance, InstanceState, Transition
-from agent.model.generation import GenerationRecord
 from agent.model.ids import GenerationNumber, InstanceId, MemberId, Nonce, VolumeId
-from agent.model.kept import Ledger, VolumeEntry
 from agent.model.known import UnknownReason
-from agent.model.spot import SpotNotice
-from agent.volumes.clients import VolumeClients
 from tests.decide.examples import A, record
 
 START = datetime(2026, 1, 1, tzinfo=UTC)

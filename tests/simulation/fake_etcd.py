@@ -6,12 +6,12 @@ from collections.abc import Callable, Mapping, Sequence
 from dataclasses import replace
 from datetime import timedelta
 
-from agent.model.cluster import Alarm, Member, MemberMetrics, Membership, MemberStatus, quorum_of
+from agent.model.etcd.cluster import Alarm, Member, MemberMetrics, Membership, MemberStatus, quorum_of
+from agent.model.etcd.members import MemberEntry
+from agent.model.etcd.versions import dotted, is_newer_minor, number_of
 from agent.model.faults import Refused, Unavailable
 from agent.model.ids import ClientUrl, MemberId, PeerUrl
 from agent.model.known import Unknown, UnknownReason
-from agent.model.members import MemberEntry
-from agent.model.versions import dotted, is_newer_minor, number_of
 from tests.simulation.fake_services import Fake
 from tests.simulation.logs import DataDir, Entry, Lineage
 from tests.simulation.machines import START, Broken, Machine, number

@@ -11,19 +11,12 @@ from typing import TYPE_CHECKING
 
 from agent.archive.expiry import expired_chunks
 from agent.host.etcd_exit import exit_error
-from agent.model import rollback, versions
-from agent.model.actions import Launch
-from agent.model.disk import BROKEN_SUFFIX, Disk, EtcdProcess, EtcdRunning, EtcdStopped, Identity, StartFailure
-from agent.model.faults import CallError, Refused, Unavailable, Unusable
-from agent.model.ids import ClientUrl, GenerationNumber, MemberId, Nonce
-from agent.model.known import UnknownReason
-from agent.model.log_archive import ChunkHeader, UnreadEnd
-from agent.model.members import Damaged, DataInspection, LogPosition, MemberEntry
-from agent.model.names import external_name
-from agent.model.quarantine import QuarantinedCopy
-from agent.model.snapshot import Manifest, Origin, Rescued, RestoreTestRecord, RestoreTestResult, SnapshotName
-from agent.model.v2_data import V2Data
-from agent.model.work import (
+from agent.model.bucket import rollback
+from agent.model.bucket.log_archive import ChunkHeader, UnreadEnd
+from agent.model.bucket.snapshot import Manifest, Origin, Rescued, RestoreTestRecord, RestoreTestResult, SnapshotName
+from agent.model.decision.actions import Launch
+from agent.model.decision.names import external_name
+from agent.model.decision.tasks import (
     Defragment,
     FetchSource,
     NoTask,
@@ -38,6 +31,14 @@ from agent.model.work import (
     TaskState,
     blocking_task,
 )
+from agent.model.etcd import versions
+from agent.model.etcd.members import Damaged, DataInspection, LogPosition, MemberEntry
+from agent.model.etcd.v2_data import V2Data
+from agent.model.faults import CallError, Refused, Unavailable, Unusable
+from agent.model.host.disk import BROKEN_SUFFIX, Disk, EtcdProcess, EtcdRunning, EtcdStopped, Identity, StartFailure
+from agent.model.host.quarantine import QuarantinedCopy
+from agent.model.ids import ClientUrl, GenerationNumber, MemberId, Nonce
+from agent.model.known import UnknownReason
 from tests.simulation import quarantine_promises, rollbacks
 from tests.simulation.fake_archive import SimChunks, replayer
 from tests.simulation.fake_bucket import SimBucket

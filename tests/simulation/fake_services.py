@@ -12,16 +12,16 @@ from dataclasses import dataclass, field
 from datetime import datetime, timedelta
 from typing import TYPE_CHECKING
 
-from agent.model.dns import RecordSet, RecordType
+from agent.model.aws.dns import RecordSet, RecordType
+from agent.model.aws.fleet import Fleet, FleetDescription, Group, Instance, InstanceState, Transition
+from agent.model.aws.hazards import AwsSettings
+from agent.model.aws.partial_listing import NoListing
+from agent.model.aws.spot import SpotNotice
+from agent.model.aws.targets import TargetGroup
 from agent.model.faults import Refused, Unavailable
-from agent.model.fleet import Fleet, FleetDescription, Group, Instance, InstanceState, Transition
-from agent.model.hazards import AwsSettings
 from agent.model.ids import InstanceId, Nonce
 from agent.model.known import UnknownReason
 from agent.model.observation import Me
-from agent.model.spot import SpotNotice
-from agent.model.targets import TargetGroup
-from agent.model.unlisted import NoListing
 from tests.simulation import working_quorum
 from tests.simulation.machines import Crash, Machine
 

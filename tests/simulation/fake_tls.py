@@ -17,13 +17,13 @@ from dataclasses import dataclass, replace
 from datetime import datetime, timedelta
 from typing import TYPE_CHECKING, Any
 
-from agent.model.disk import EtcdRunning
+from agent.model.aws.fleet import Instance
 from agent.model.faults import Unavailable
-from agent.model.fleet import Instance
+from agent.model.host.disk import EtcdRunning
+from agent.model.host.tls import CertificateInUse, Port, Refusal, TlsFileContents, warning_begins
 from agent.model.ids import ClientUrl, InstanceId
 from agent.model.known import NOT_ASKED, Unknown, UnknownReason
-from agent.model.shared_settings import ServingMember, is_tls
-from agent.model.tls import CertificateInUse, Port, Refusal, TlsFileContents, warning_begins
+from agent.model.settings.shared_settings import ServingMember, is_tls
 from tests.simulation.fake_services import Fake
 from tests.simulation.machines import START, Broken, Machine, TlsSetting
 

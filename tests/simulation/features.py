@@ -8,7 +8,7 @@ from collections.abc import Collection, Iterable, Mapping
 from enum import StrEnum
 from itertools import combinations
 
-from agent.model import combinations as agents
+from agent.model.settings import combinations as agents
 
 
 class Feature(StrEnum):

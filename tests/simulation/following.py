@@ -16,8 +16,8 @@ from collections.abc import Callable, Collection
 from dataclasses import dataclass
 from datetime import datetime, timedelta
 
-from agent.model.advice import Do, Step
-from agent.model.fleet import InstanceState
+from agent.model.aws.fleet import InstanceState
+from agent.model.decision.advice import Do, Step
 from agent.summary.values import Health, Summary
 from tests.simulation.claims import Claims
 from tests.simulation.commands import type_command

@@ -5,7 +5,7 @@ Unless the walk is fatal, a quorum of the disks survives, and the handover must 
 
 from __future__ import annotations
 
-from agent.model.handover import Phase
+from agent.model.bucket.handover import Phase
 from tests.simulation import handovers
 from tests.simulation.agents import Agent
 from tests.simulation.fake_services import Faults

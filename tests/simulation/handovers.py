@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Mapping
 
-from agent.model.handover import Phase
+from agent.model.bucket.handover import Phase
 from tests.simulation.agents import Agent
 from tests.simulation.fake_services import LATEST, Faults
 from tests.simulation.machines import Broken, Machine

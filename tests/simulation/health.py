@@ -14,7 +14,7 @@ from collections.abc import Callable
 from datetime import datetime, timedelta
 from typing import TYPE_CHECKING
 
-from agent.model.hazards import AwsSettings, GroupSettings, Refresh
+from agent.model.aws.hazards import AwsSettings, GroupSettings, Refresh
 from agent.model.ids import InstanceId
 from tests.simulation.machines import Machine
 

@@ -14,13 +14,13 @@ from copy import copy
 from dataclasses import replace
 from typing import Any
 
-from agent.decide.attaching import UNHEALTHY_HOOK_WAIT
-from agent.model.cluster import Member
-from agent.model.ebs import Attachment, EbsVolume, Owner, VolumeSize, VolumeState
-from agent.model.fleet import InstanceState
-from agent.model.generation import GenerationRecord
+from agent.cli.volumes.plan.attachment import UNHEALTHY_HOOK_WAIT
+from agent.model.aws.ebs import Attachment, EbsVolume, Owner, VolumeSize, VolumeState
+from agent.model.aws.fleet import InstanceState
+from agent.model.bucket.generation import GenerationRecord
+from agent.model.bucket.kept_volumes import VolumeEntry, entry_of
+from agent.model.etcd.cluster import Member
 from agent.model.ids import InstanceId, MemberId, VolumeId
-from agent.model.kept import VolumeEntry, entry_of
 from tests.simulation.fake_bucket import ledger
 from tests.simulation.fake_services import Fake
 from tests.simulation.fake_tls import SimAgents

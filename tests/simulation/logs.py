@@ -10,9 +10,9 @@ from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import dataclass, field
 from datetime import datetime, timedelta
 
-from agent.model.cluster import Alarm, Member, quorum_of
+from agent.model.etcd.cluster import Alarm, Member, quorum_of
+from agent.model.etcd.members import LogEnd
 from agent.model.ids import ClusterId, MemberId
-from agent.model.members import LogEnd
 
 Members = Mapping[MemberId, Member]
 

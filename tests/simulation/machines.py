@@ -7,16 +7,16 @@ from collections.abc import Callable
 from dataclasses import dataclass, field
 from datetime import UTC, datetime, timedelta
 
-from agent.model.certificates import IssuedCertificates
-from agent.model.disk import Identity, StartFailure, StartFailureKind
+from agent.model.aws.fleet import SHUTTING_DOWN_OR_TERMINATED, InstanceState, Transition
+from agent.model.aws.lifecycle import TERMINATING_OR_IN_WARM_POOL, LifecyclePhase, phase_of
+from agent.model.aws.spot import SpotNotice
+from agent.model.decision.tasks import RestoreSource
 from agent.model.faults import Refused
-from agent.model.fleet import SHUTTING_DOWN_OR_TERMINATED, InstanceState, Transition
+from agent.model.host.certificates import IssuedCertificates
+from agent.model.host.disk import Identity, StartFailure, StartFailureKind
+from agent.model.host.quarantine import QuarantinedCopy
 from agent.model.ids import ClientUrl, InstanceId, MemberId, Nonce, PeerUrl, VolumeId
 from agent.model.known import UnknownReason
-from agent.model.lifecycle import TERMINATING_OR_IN_WARM_POOL, LifecyclePhase, phase_of
-from agent.model.quarantine import QuarantinedCopy
-from agent.model.spot import SpotNotice
-from agent.model.work import RestoreSource
 from tests.simulation.logs import DataDir
 
 START = datetime(2026, 1, 1, tzinfo=UTC)

@@ -1,4 +1,4 @@
-"""An operator's machine. It runs the real steps of `adopt` and `release` (`agent.handover`) with fake clients.
+"""An operator's machine. It runs the real steps of `adopt` and `release` with fake clients.
 
 One turn is one step, so anything may happen between two steps. The examination before an adoption is modelled by its
 result: it passes if every member answers.
@@ -9,14 +9,14 @@ from __future__ import annotations
 from collections.abc import Iterator
 from datetime import timedelta
 
-from agent.decide.handover.values import COMMANDS, Await, Done, Facts, Next, Refusal, Request, Step
-from agent.handover.reading import HandoverClients, read_facts
-from agent.handover.run import run, write_record
-from agent.model.cluster import Member, Membership, MemberStatus
+from agent.cli.adopt.plan.values import COMMANDS, Await, Done, Facts, Next, Refusal, Request, Step
+from agent.cli.adopt.reading import HandoverClients, read_facts
+from agent.cli.adopt.runner import run, write_record
+from agent.model.bucket.snapshot import Origin
+from agent.model.etcd.cluster import Member, Membership, MemberStatus
+from agent.model.etcd.members import UnmanagedMember
 from agent.model.faults import CallError, Refused
 from agent.model.ids import ClientUrl, GenerationNumber, InstanceId
-from agent.model.members import UnmanagedMember
-from agent.model.snapshot import Origin
 from tests.simulation.agents import Agent
 from tests.simulation.fake_etcd import SimEtcd
 from tests.simulation.fake_host import SimTaskRunner

@@ -25,18 +25,18 @@ from collections.abc import Collection, Sequence
 from datetime import datetime
 from typing import TYPE_CHECKING
 
-from agent.model.cluster import Member
-from agent.model.disk import Data, Stage
-from agent.model.dns import RecordSet, RecordType
-from agent.model.fleet import SHUTTING_DOWN_OR_TERMINATED
-from agent.model.generation import Claim, GenerationRecord
+from agent.model.aws.dns import RecordSet, RecordType
+from agent.model.aws.fleet import SHUTTING_DOWN_OR_TERMINATED
+from agent.model.aws.lifecycle import LifecyclePhase, phase_of
+from agent.model.bucket.generation import Claim, GenerationRecord
+from agent.model.bucket.snapshot import MANIFEST, SnapshotName
+from agent.model.decision.names import external_name
+from agent.model.etcd.cluster import Member
 from agent.model.hold import Hold
+from agent.model.host.disk import Data, Stage
 from agent.model.ids import GenerationNumber, InstanceId, MemberId
 from agent.model.known import NOT_ASKED, Unknown
-from agent.model.lifecycle import LifecyclePhase, phase_of
-from agent.model.names import external_name
 from agent.model.round import Round
-from agent.model.snapshot import MANIFEST, SnapshotName
 from tests.properties.oracle import is_forbidden_while_held
 from tests.simulation import best_state, rollbacks
 from tests.simulation.logs import DataDir, Entry, Lineage, Members, acknowledged

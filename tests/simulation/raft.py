@@ -19,7 +19,7 @@ from collections.abc import Callable, Iterator
 from dataclasses import replace
 from typing import TYPE_CHECKING
 
-from agent.model.cluster import Member, quorum_of
+from agent.model.etcd.cluster import Member, quorum_of
 from agent.model.faults import Refused, Unavailable
 from agent.model.ids import MemberId
 from agent.model.known import UnknownReason

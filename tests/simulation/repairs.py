@@ -5,10 +5,10 @@ from __future__ import annotations
 import random
 from collections.abc import Sequence
 
-from agent.model.advice import Step
-from agent.model.certificates import Authorities
-from agent.model.cluster import STOP_ALARM
-from agent.model.fleet import InstanceState
+from agent.model.aws.fleet import InstanceState
+from agent.model.decision.advice import Step
+from agent.model.etcd.cluster import STOP_ALARM
+from agent.model.host.certificates import Authorities
 from agent.model.ids import MemberId
 from tests.simulation.kept import KeptSim
 from tests.simulation.logs import Lineage

@@ -16,8 +16,8 @@ from itertools import takewhile
 from random import Random
 from typing import TYPE_CHECKING
 
-from agent.model.disk import Stage
-from agent.model.snapshot import SnapshotName
+from agent.model.bucket.snapshot import SnapshotName
+from agent.model.host.disk import Stage
 from tests.simulation.logs import Entry, Lineage, history, holds, keeps_a_quorum
 from tests.simulation.machines import Broken, Machine
 

@@ -9,15 +9,15 @@ from dataclasses import replace
 from datetime import timedelta
 
 from agent.archive.replay import Replayer
-from agent.model.actions import AlertOperator, Decision
-from agent.model.archived import Archived
+from agent.model.aws.archived_objects import Archived
+from agent.model.aws.fleet import InstanceState
+from agent.model.bucket.snapshot import Manifest, SnapshotName
+from agent.model.decision.actions import AlertOperator, Decision
+from agent.model.decision.reasons import Reason
 from agent.model.faults import Unavailable
-from agent.model.fleet import InstanceState
 from agent.model.ids import InstanceId, MemberId
 from agent.model.known import UnknownReason
 from agent.model.policy import Policy
-from agent.model.reasons import Reason
-from agent.model.snapshot import Manifest, SnapshotName
 from tests.selection import only
 from tests.simulation.agents import Agent
 from tests.simulation.fake_archive import SimChunks, SimDatabase, StoredChunk, replayer

@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
-from agent.model.generation import GenerationRecord
-from agent.model.location import Location
+from agent.model.aws.location import Location
+from agent.model.bucket.generation import GenerationRecord
 from tests.simulation.machines import Broken
 from tests.simulation.sim import Sim
 

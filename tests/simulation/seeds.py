@@ -15,7 +15,7 @@ from dataclasses import dataclass, replace
 from datetime import timedelta
 from typing import Any
 
-from agent.model.cluster import voter_target
+from agent.model.etcd.cluster import voter_target
 from agent.model.policy import Policy
 from tests.simulation import claims
 from tests.simulation.archive_faults import ArchiveFaults

@@ -18,26 +18,26 @@ from typing import TYPE_CHECKING
 
 from agent.archive.replay import Replay, Replayer
 from agent.bucket.snapshot_stream import Uploaded
-from agent.cli.keep_locks import Merged
-from agent.cli.recover_sources import OpenedSource, Sources
-from agent.decide.recovery.locks import Comparison, Keep, Layout
-from agent.decide.recovery.report import RecoveryReport
+from agent.cli.recover.locks.steps import Merged
+from agent.cli.recover.operators_data import Copy
+from agent.cli.recover.plan.locks import Comparison, Keep, Layout
+from agent.cli.recover.plan.report import RecoveryReport
+from agent.cli.recover.sources import OpenedSource, Sources
 from agent.decide.recovery.revisions import IMPLAUSIBLE
 from agent.etcd.files import bolt
 from agent.etcd.files.empty_database import empty_snapshot
-from agent.host.operators_data import Copy
-from agent.model.cluster import Alarm, Member
-from agent.model.ebs import CREATED_FOR_TAG, Attachment, EbsVolume, VolumeSize, VolumeState
+from agent.model.aws.ebs import CREATED_FOR_TAG, Attachment, EbsVolume, VolumeSize, VolumeState
+from agent.model.bucket.generation import Exclusion, GenerationRecord
+from agent.model.bucket.snapshot import BackupInspection, ImportKind, Manifest, Origin, Rescued, SnapshotName
+from agent.model.decision.tasks import TakeSnapshot
+from agent.model.etcd.cluster import Alarm, Member
+from agent.model.etcd.members import LogEnd
+from agent.model.etcd.versions import Minor, can_bump_revisions, dotted
 from agent.model.faults import Refused, Unavailable, Unusable, try_read
-from agent.model.generation import Exclusion, GenerationRecord
 from agent.model.hold import Hold, released
 from agent.model.ids import ClientUrl, GenerationNumber, InstanceId
 from agent.model.known import Unknown, UnknownReason
-from agent.model.members import LogEnd
 from agent.model.observation import OPERATOR
-from agent.model.snapshot import BackupInspection, ImportKind, Manifest, Origin, Rescued, SnapshotName
-from agent.model.versions import Minor, can_bump_revisions, dotted
-from agent.model.work import TakeSnapshot
 from tests.simulation.agents import Agent
 from tests.simulation.fake_archive import SimChunks, SimDatabase, replayer
 from tests.simulation.fake_bucket import SimBucket
@@ -315,7 +315,7 @@ class _Replayed(SimDatabase):
 
 
 class LockDatabases:
-    """`agent.cli.lock_databases.Databases`. A simulated write has no key, so there is no lock, and nothing to merge."""
+    """`Databases` of `recover`. A simulated write has no key, so there is no lock, and nothing to merge."""
 
     def of_snapshot(self, *_: object) -> AbstractContextManager[Path]:
         return nullcontext(Path("database"))

@@ -21,15 +21,12 @@ from datetime import datetime, timedelta
 from functools import lru_cache, partial
 from heapq import heappop, heappush
 
-from agent.model.actions import Launch
-from agent.model.archived import Archived
-from agent.model.certificates import Authorities
-from agent.model.cluster import Alarm, Member, voter_target
-from agent.model.disk import StartFailure, StartFailureKind
-from agent.model.dns import DnsNames, RecordSet, RecordType
-from agent.model.faults import Refused
-from agent.model.fleet import Group, InstanceState
-from agent.model.generation import (
+from agent.model.aws.archived_objects import Archived
+from agent.model.aws.dns import DnsNames, RecordSet, RecordType
+from agent.model.aws.fleet import Group, InstanceState
+from agent.model.aws.location import Location
+from agent.model.aws.spot import SpotAction, SpotNotice
+from agent.model.bucket.generation import (
     FIRST_GENERATION,
     REWRITTEN,
     Cause,
@@ -38,15 +35,18 @@ from agent.model.generation import (
     Report,
     SourceSnapshot,
 )
+from agent.model.bucket.snapshot import BAD, DATA, MANIFEST, Manifest, SnapshotName
+from agent.model.decision.actions import Launch
+from agent.model.decision.tasks import RestoreSource, TaskRunning
+from agent.model.etcd.cluster import Alarm, Member, voter_target
+from agent.model.etcd.members import LogEnd
+from agent.model.etcd.versions import minor_of
+from agent.model.faults import Refused
 from agent.model.hold import Hold, released
+from agent.model.host.certificates import Authorities
+from agent.model.host.disk import StartFailure, StartFailureKind
 from agent.model.ids import ClusterId, GenerationNumber, InstanceId, MemberId, Nonce, PeerUrl
-from agent.model.location import Location
-from agent.model.members import LogEnd
 from agent.model.policy import Policy
-from agent.model.snapshot import BAD, DATA, MANIFEST, Manifest, SnapshotName
-from agent.model.spot import SpotAction, SpotNotice
-from agent.model.versions import minor_of
-from agent.model.work import RestoreSource, TaskRunning
 from tests.simulation.agents import Agent
 from tests.simulation.archive_promises import ArchivePromises
 from tests.simulation.command_promises import CommandPromises

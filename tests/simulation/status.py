@@ -7,8 +7,8 @@ from typing import TYPE_CHECKING
 
 from agent.daemon.summariser import Summariser, Witnesses
 from agent.decide.recovery.loss import Lost, NotProven
-from agent.model.cluster import Membership
-from agent.model.generation import GenerationRecord
+from agent.model.bucket.generation import GenerationRecord
+from agent.model.etcd.cluster import Membership
 from agent.model.round import Round
 from agent.summary.values import AgentState, Summary
 from agent.summary.views import AgentAnswer

@@ -14,14 +14,14 @@ from agent.archive.continuation import MOST_LISTED, continuation
 from agent.archive.expiry import expired_chunks
 from agent.archive.replay import Replay
 from agent.archive.search import MAX_SKIPPED, archive_end, chunk_with, last_chunk
+from agent.model.bucket.generation import FIRST_GENERATION as ONE
+from agent.model.bucket.log_archive import AtRevision, AtTime, Chunk, ChunkHeader, Series, UnreadEnd
+from agent.model.bucket.snapshot import Manifest, Rescued, SnapshotName
+from agent.model.etcd.members import LogEnd, LogPosition
 from agent.model.faults import Refused, Unusable
-from agent.model.generation import FIRST_GENERATION as ONE
 from agent.model.ids import GenerationNumber, InstanceId
 from agent.model.known import UnknownReason
-from agent.model.log_archive import AtRevision, AtTime, Chunk, ChunkHeader, Series, UnreadEnd
-from agent.model.members import LogEnd, LogPosition
 from agent.model.policy import Policy
-from agent.model.snapshot import Manifest, Rescued, SnapshotName
 from tests.decide.examples import CLUSTER, manifest
 from tests.simulation.archive_scenarios import archived, series_of, the_shipper
 from tests.simulation.fake_archive import HARMS, Harm, SimChunks, SimDatabase, StoredChunk

@@ -10,14 +10,14 @@ from itertools import pairwise
 
 import pytest
 
-from agent.model.ebs import RETIRED_TAG, Attachment, EbsVolume, OverQuota, Owner, VolumeState
+from agent.cli.volumes.attach import Attaching
+from agent.cli.volumes.detach import hand_over
+from agent.cli.volumes.plan.freshness import why_kept_is_not_new
+from agent.model.aws.ebs import RETIRED_TAG, Attachment, EbsVolume, OverQuota, Owner, VolumeState
+from agent.model.aws.spot import SpotAction, SpotNotice
 from agent.model.faults import CallError, Refused, Unavailable
 from agent.model.ids import InstanceId, VolumeId
 from agent.model.known import UnknownReason
-from agent.model.spot import SpotAction, SpotNotice
-from agent.model.volumes import why_kept_is_not_new
-from agent.volumes.attach import Attaching
-from agent.volumes.detach import hand_over
 from tests.simulation.fake_ebs import OWNER, SIZE, START, Faults, Killed, Machine, Zone
 
 DOWN, DENIED = Unavailable(UnknownReason.TIMEOUT, "no answer"), Refused("it was denied")

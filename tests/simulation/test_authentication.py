@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from agent.model.reasons import Reason
+from agent.model.decision.reasons import Reason
 from tests.simulation.machines import TlsSetting
 from tests.simulation.scenarios import RECOVERY, Begin, alert_of, backed_up, lose, members, replace_the_lost
 

@@ -6,8 +6,8 @@ from dataclasses import replace
 
 import pytest
 
-from agent.model.generation import PASSED_OVER, Cause
-from agent.model.reasons import Reason
+from agent.model.bucket.generation import PASSED_OVER, Cause
+from agent.model.decision.reasons import Reason
 from tests.simulation import best_state
 from tests.simulation.archive_scenarios import all_are_lost, archived, rot, writes_in_the_archive
 from tests.simulation.machines import Broken

@@ -8,10 +8,10 @@ from datetime import timedelta
 import pytest
 
 from agent.decide.polling import TRUST_EVERY
-from agent.model.actions import Wait
-from agent.model.certificates import Authorities
+from agent.model.decision.actions import Wait
+from agent.model.decision.reasons import Blocker
+from agent.model.host.certificates import Authorities
 from agent.model.ids import InstanceId
-from agent.model.reasons import Blocker
 from tests.simulation.fake_certificates import LIFE
 from tests.simulation.fake_services import Faults
 from tests.simulation.scenarios import Begin, a_follower, decision_of, seeds, set_faults, whole

@@ -6,7 +6,7 @@ from dataclasses import replace
 
 import pytest
 
-from agent.model.cluster import Alarm, AlarmKind
+from agent.model.etcd.cluster import Alarm, AlarmKind
 from agent.summary.values import Health
 from agent.summary.wording import impact
 from tests.simulation import rollbacks, unseen

@@ -7,9 +7,9 @@ from dataclasses import replace
 
 import pytest
 
-from agent.model.actions import AlertOperator, EndDowngrade
-from agent.model.cluster import Alarm, AlarmKind
-from agent.model.disk import Identity, StartFailure, StartFailureKind
+from agent.model.decision.actions import AlertOperator, EndDowngrade
+from agent.model.etcd.cluster import Alarm, AlarmKind
+from agent.model.host.disk import Identity, StartFailure, StartFailureKind
 from agent.model.ids import GenerationNumber
 from tests.selection import crash_points, only
 from tests.simulation.scenarios import AN_HOUR, Begin, lose, seeds, whole

@@ -6,7 +6,7 @@ from datetime import timedelta
 
 import pytest
 
-from agent.model.dns import DnsNames
+from agent.model.aws.dns import DnsNames
 from tests.simulation.scenarios import Begin, calls_during, lose, seeds, set_faults, whole
 from tests.simulation.sim import Sim
 

@@ -8,10 +8,10 @@ from itertools import count
 
 import pytest
 
-from agent.cli.recover_records import read_plan
+from agent.cli.recover.records import read_plan
+from agent.model.bucket.handover import Phase
+from agent.model.decision.reasons import Reason
 from agent.model.faults import Refused
-from agent.model.handover import Phase
-from agent.model.reasons import Reason
 from tests.selection import only
 from tests.simulation.emptied import Rewriter
 from tests.simulation.handovers import PROOF, check_outcome, ready_for

@@ -14,14 +14,14 @@ from types import FrameType
 
 import pytest
 
-from agent.decide.membership.removing import remove_terminated_member
+from agent.decide.membership.removal import remove_terminated_member
 from agent.loop.act import act
 from agent.loop.observe import observe
 from agent.loop.rounds import MAX_FAILED_ROUNDS, TooManyFailedRounds, run, run_round
-from agent.model.actions import Outcome, RemoveMember, StartEtcd, Wait
 from agent.model.containment import Where
+from agent.model.decision.actions import Outcome, RemoveMember, StartEtcd, Wait
+from agent.model.decision.reasons import Blocker
 from agent.model.memory import remember
-from agent.model.reasons import Blocker
 from agent.model.round import Round
 from agent.safety.checks import failed_checks
 from tests.simulation.agents import Agent

@@ -8,8 +8,8 @@ from dataclasses import replace
 
 import pytest
 
-from agent.model.generation import Cause, SourceSnapshot
-from agent.model.snapshot import Manifest
+from agent.model.bucket.generation import Cause, SourceSnapshot
+from agent.model.bucket.snapshot import Manifest
 from tests.selection import only
 from tests.simulation import quarantine_promises
 from tests.simulation.features import Feature

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import pytest
 
+from agent.model.decision.reasons import Reason
 from agent.model.ids import InstanceId
-from agent.model.reasons import Reason
 from tests.selection import only
 from tests.simulation.kept import KeptSim
 from tests.simulation.scenarios import (

@@ -6,8 +6,8 @@ from copy import copy
 
 import pytest
 
+from agent.model.decision.reasons import Reason
 from agent.model.ids import InstanceId
-from agent.model.reasons import Reason
 from tests.selection import only
 from tests.simulation.scenarios import (
     AN_HOUR,

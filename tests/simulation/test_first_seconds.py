@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from agent.model.reasons import Reason
+from agent.model.decision.reasons import Reason
 from tests.simulation.archive_scenarios import all_are_lost, archived, series_of
 from tests.simulation.scenarios import Begin, alert_of, recovers, seeds, snapshots
 from tests.simulation.sim import Sim

@@ -9,13 +9,13 @@ from datetime import datetime
 import pytest
 
 from agent.loop.observe import observe
-from agent.model.actions import AlertOperator, Launch
+from agent.model.aws.fleet import InstanceState
+from agent.model.bucket.generation import GenerationRecord
+from agent.model.decision.actions import AlertOperator, Launch
+from agent.model.decision.reasons import Reason
 from agent.model.faults import Refused
-from agent.model.fleet import InstanceState
-from agent.model.generation import GenerationRecord
 from agent.model.ids import ClientUrl, InstanceId
 from agent.model.known import NOT_ASKED, UnknownReason
-from agent.model.reasons import Reason
 from tests.selection import crash_points, only
 from tests.simulation.agents import Agent
 from tests.simulation.fake_etcd import SimEtcd

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from agent.model.work import TaskRunning
+from agent.model.decision.tasks import TaskRunning
 from tests.selection import only
 from tests.simulation.scenarios import Begin, recovers, replace_the_lost, seeds, snapshots, whole
 

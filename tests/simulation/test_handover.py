@@ -9,8 +9,8 @@ from typing import Any
 
 import pytest
 
-from agent.decide.handover.values import Await, Refusal
-from agent.model.handover import Phase
+from agent.cli.adopt.plan.values import Await, Refusal
+from agent.model.bucket.handover import Phase
 from agent.model.ids import InstanceId
 from tests.selection import only
 from tests.simulation.conftest import LAST_LINES

@@ -6,8 +6,8 @@ from functools import partial
 
 import pytest
 
+from agent.model.aws.fleet import Transition
 from agent.model.faults import CallError, Refused, Unavailable
-from agent.model.fleet import Transition
 from agent.model.known import UnknownReason
 from tests.selection import only
 from tests.simulation.fake_services import SimCloud

@@ -6,8 +6,8 @@ from collections.abc import Callable
 
 import pytest
 
-from agent.model.actions import Wait
-from agent.model.reasons import Blocker
+from agent.model.decision.actions import Wait
+from agent.model.decision.reasons import Blocker
 from tests.selection import only
 from tests.simulation.scenarios import Begin, backed_up, seeds, set_faults
 from tests.simulation.sim import Sim

@@ -8,11 +8,11 @@ from typing import Any
 
 import pytest
 
-from agent.model.actions import AlertOperator, Decision
-from agent.model.disk import StartFailure, StartFailureKind
-from agent.model.hazards import Refresh
+from agent.model.aws.hazards import Refresh
+from agent.model.decision.actions import AlertOperator, Decision
+from agent.model.decision.reasons import Reason
+from agent.model.host.disk import StartFailure, StartFailureKind
 from agent.model.ids import InstanceId
-from agent.model.reasons import Reason
 from tests.simulation.health import IMPAIRED_AFTER
 from tests.simulation.kept import KeptSim
 from tests.simulation.scenarios import alert_of

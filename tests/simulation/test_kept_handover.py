@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import pytest
 
-from agent.model.handover import Phase
-from agent.model.reasons import Reason
+from agent.model.bucket.handover import Phase
+from agent.model.decision.reasons import Reason
 from tests.selection import only
 from tests.simulation.handovers import PROOF, check_outcome, ready_for
 from tests.simulation.kept import VOLUME_WAIT, KeptMixedSim

@@ -6,8 +6,8 @@ from collections.abc import Callable, Iterator
 
 import pytest
 
+from agent.model.decision.reasons import Reason
 from agent.model.ids import InstanceId
-from agent.model.reasons import Reason
 from tests.selection import only
 from tests.simulation.conftest import LAST_LINES
 from tests.simulation.features import Feature

@@ -7,8 +7,8 @@ from dataclasses import replace
 
 import pytest
 
+from agent.model.bucket.log_archive import ShippingState
 from agent.model.ids import InstanceId
-from agent.model.log_archive import ShippingState
 from tests.simulation import rollbacks
 from tests.simulation.archive_faults import ARCHIVE_FAULTS
 from tests.simulation.archive_scenarios import (

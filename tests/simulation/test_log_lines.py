@@ -8,7 +8,7 @@ from collections.abc import Callable
 
 import pytest
 
-from agent.model.disk import StartFailure, StartFailureKind
+from agent.model.host.disk import StartFailure, StartFailureKind
 from agent.model.round import Round
 from agent.telemetry.log import JsonLines
 from agent.telemetry.metrics import Metrics

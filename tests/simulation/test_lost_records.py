@@ -7,17 +7,17 @@ from functools import partial
 
 import pytest
 
-from agent.cli.read_recovery_report import read_recovery_report
-from agent.cli.recover import Operator, _confirmed
-from agent.cli.recover_records import recover_records
-from agent.decide.recovery.manual import FromSnapshot, plan_recovery
+from agent.cli.recover.command import Operator, _confirmed
+from agent.cli.recover.plan.choice import FromSnapshot, plan_recovery
+from agent.cli.recover.reading import read_recovery_report
+from agent.cli.recover.records import recover_records
 from agent.loop.observe import _unless_record_is_outdated
+from agent.model.bucket.generation import Claim, GenerationRecord
+from agent.model.decision.reasons import Reason
 from agent.model.faults import Refused
-from agent.model.generation import Claim, GenerationRecord
 from agent.model.known import Unknown
 from agent.model.observation import OPERATOR, Observation
-from agent.model.reasons import Reason
-from agent.summary.lossless import wholly_lost
+from agent.summary.lost_writes import wholly_lost
 from tests.selection import only
 from tests.simulation import operators
 from tests.simulation.emptied import Rewriter

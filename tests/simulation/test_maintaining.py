@@ -7,8 +7,8 @@ from datetime import timedelta
 
 import pytest
 
-from agent.model.actions import AlertOperator
-from agent.model.cluster import Alarm, AlarmKind
+from agent.model.decision.actions import AlertOperator
+from agent.model.etcd.cluster import Alarm, AlarmKind
 from agent.model.ids import InstanceId
 from tests.simulation.scenarios import Begin, a_follower, backed_up, decision_of, seeds
 from tests.simulation.sim import Sim

@@ -4,9 +4,9 @@ from __future__ import annotations
 
 import pytest
 
-from agent.model.advice import Do, Step
+from agent.model.decision.advice import Do, Step
+from agent.model.decision.reasons import Reason
 from agent.model.ids import InstanceId
-from agent.model.reasons import Reason
 from tests.decide.advice import brief
 from tests.simulation.kept import VOLUME_WAIT, KeptSim
 from tests.simulation.scenarios import alert_of

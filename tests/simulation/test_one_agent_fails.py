@@ -6,7 +6,7 @@ from collections.abc import Callable
 
 import pytest
 
-from agent.model.disk import StartFailure, StartFailureKind
+from agent.model.host.disk import StartFailure, StartFailureKind
 from agent.model.ids import InstanceId
 from tests.selection import crossed, only
 from tests.simulation.machines import Machine

@@ -5,9 +5,9 @@ from __future__ import annotations
 import pytest
 
 from agent.decide.clients.readiness import why_not_ready
-from agent.model.actions import Wait
-from agent.model.reasons import Blocker
-from agent.model.tls import Port
+from agent.model.decision.actions import Wait
+from agent.model.decision.reasons import Blocker
+from agent.model.host.tls import Port
 from tests.simulation.agents import Agent
 from tests.simulation.scenarios import Begin, a_follower, decision_of, seeds, the_leader, whole
 from tests.simulation.sim import Sim

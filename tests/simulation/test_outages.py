@@ -7,7 +7,7 @@ from dataclasses import replace
 
 import pytest
 
-from agent.model.fleet import Fleet
+from agent.model.aws.fleet import Fleet
 from agent.model.ids import MemberId
 from agent.summary.outages import outages_in
 from tests.selection import crossed, only

@@ -7,9 +7,9 @@ from dataclasses import replace
 
 import pytest
 
-from agent.model.actions import Launch
-from agent.model.dns import RecordSet, RecordType
-from agent.model.generation import SourceSnapshot
+from agent.model.aws.dns import RecordSet, RecordType
+from agent.model.bucket.generation import SourceSnapshot
+from agent.model.decision.actions import Launch
 from agent.model.ids import GenerationNumber, PeerUrl
 from tests.simulation.machines import Broken, Machine
 from tests.simulation.scenarios import Begin, backed_up, snapshots, whole

@@ -11,11 +11,11 @@ from types import SimpleNamespace
 
 import pytest
 
-from agent.cli.read_recovery_report import read_recovery_report
-from agent.cli.recover import Operator, Request, recover
+from agent.cli.recover.command import Operator, Request, recover
+from agent.cli.recover.reading import read_recovery_report
+from agent.model.bucket.snapshot import BackupInspection
+from agent.model.decision.reasons import Reason
 from agent.model.faults import Refused
-from agent.model.reasons import Reason
-from agent.model.snapshot import BackupInspection
 from tests.simulation.commands import run_command, type_command
 from tests.simulation.emptied import Rewriter
 from tests.simulation.kept import KeptSim

@@ -7,12 +7,12 @@ from functools import partial
 
 import pytest
 
-from agent.model.actions import AlertOperator
-from agent.model.cluster import Alarm, AlarmKind
+from agent.model.bucket.snapshot import ListedSnapshot
+from agent.model.decision.actions import AlertOperator
+from agent.model.etcd.cluster import Alarm, AlarmKind
 from agent.model.faults import Unavailable
 from agent.model.ids import InstanceId
 from agent.model.known import UnknownReason
-from agent.model.snapshot import ListedSnapshot
 from tests.selection import only
 from tests.simulation.fake_bucket import SimBucket
 from tests.simulation.logs import Entry, acknowledged

@@ -6,7 +6,7 @@ from datetime import timedelta
 
 import pytest
 
-from agent.model.rollback import CLEARLY_LATER
+from agent.model.bucket.rollback import CLEARLY_LATER
 from tests.simulation import rollbacks
 from tests.simulation.logs import acknowledged, history
 from tests.simulation.machines import Broken

@@ -10,15 +10,15 @@ from typing import get_args
 import pytest
 
 from agent.cli.plan import plan_lines
-from agent.cli.status import screen
-from agent.model import plain_names
-from agent.model.actions import Action
-from agent.model.names import external_name
+from agent.cli.status.command import screen
+from agent.model.decision import plain_names
+from agent.model.decision.actions import Action
+from agent.model.decision.names import external_name
+from agent.model.decision.tasks import Task
 from agent.model.observation import FACTS
-from agent.model.work import Task
-from agent.telemetry import describe
+from agent.telemetry import descriptions
+from agent.telemetry.json_values import plain
 from agent.telemetry.page import page
-from agent.telemetry.plain import plain
 from tests.face.internals import internals_in
 from tests.simulation.agents import Agent
 from tests.simulation.kept import KeptSim
@@ -30,14 +30,14 @@ def screens_of(agent: Agent) -> Iterator[list[str]]:
     summary = agent.summary()
     if summary is None or agent.last is None:
         return
-    status = {"summary": plain(summary), **describe.round_status(agent.last, agent.status.proof)}
+    status = {"summary": plain(summary), **descriptions.round_status(agent.last, agent.status.proof)}
     yield [each.text for each in screen(status)]
     yield list(plan_lines(agent.last, agent.policy, verbose=False))
     shown = page((True, ""), (True, ""), status, paused=True).partition("<main>")[2].partition("<details>")[0]
     shown = re.sub(r'<a href="runbook#.*?</a>|<code>.*?</code>', "", shown)
     yield [html.unescape(re.sub(r"<[^>]+>", " ", shown))]
     yield [each.text for each in agent.status.summariser.history]
-    yield [describe.status_line(agent.last)]
+    yield [descriptions.status_line(agent.last)]
 
 
 def two_stop(sim: Sim) -> None:

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from agent.model.fleet import Group
+from agent.model.aws.fleet import Group
 from agent.model.ids import InstanceId
 from agent.model.known import NOT_ASKED
 from tests.selection import only

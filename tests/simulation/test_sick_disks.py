@@ -7,8 +7,8 @@ from datetime import timedelta
 import pytest
 
 from agent.decide.clients.readiness import why_not_ready
-from agent.model.actions import MoveLeader
-from agent.model.dns import DnsNames, RecordType
+from agent.model.aws.dns import DnsNames, RecordType
+from agent.model.decision.actions import MoveLeader
 from tests.simulation.kept import KeptSim
 from tests.simulation.machines import Broken
 from tests.simulation.scenarios import a_follower, decision_of, is_gone, the_leader, whole

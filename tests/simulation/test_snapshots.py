@@ -4,10 +4,10 @@ from __future__ import annotations
 
 import pytest
 
-from agent.model.actions import Wait
+from agent.model.bucket.snapshot import RestoreTestRecord, RestoreTestResult
+from agent.model.decision.actions import Wait
+from agent.model.decision.reasons import Blocker, Reason
 from agent.model.ids import InstanceId, MemberId
-from agent.model.reasons import Blocker, Reason
-from agent.model.snapshot import RestoreTestRecord, RestoreTestResult
 from tests.selection import only
 from tests.simulation.fake_bucket import manifest_of
 from tests.simulation.scenarios import (

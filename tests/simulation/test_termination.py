@@ -6,12 +6,12 @@ from functools import partial
 
 import pytest
 
-from agent.model.disk import StartFailure, StartFailureKind
+from agent.model.aws.fleet import Transition
+from agent.model.aws.spot import SpotAction, SpotNotice
+from agent.model.decision.tasks import TaskEnded
 from agent.model.faults import Refused
-from agent.model.fleet import Transition
+from agent.model.host.disk import StartFailure, StartFailureKind
 from agent.model.ids import InstanceId
-from agent.model.spot import SpotAction, SpotNotice
-from agent.model.work import TaskEnded
 from tests.selection import crash_points, crossed, only
 from tests.simulation.logs import acknowledged
 from tests.simulation.scenarios import (

@@ -4,9 +4,9 @@ from __future__ import annotations
 
 import pytest
 
-from agent.model.actions import Wait
+from agent.model.decision.actions import Wait
+from agent.model.decision.reasons import Blocker
 from agent.model.ids import InstanceId
-from agent.model.reasons import Blocker
 from tests.simulation.scenarios import (
     Begin,
     alert_of,

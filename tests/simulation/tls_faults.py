@@ -4,9 +4,9 @@ from __future__ import annotations
 
 from itertools import pairwise
 
-from agent.model.certificates import Authorities
-from agent.model.combinations import Feature, clash, of_tls
-from agent.model.tls import Port
+from agent.model.host.certificates import Authorities
+from agent.model.host.tls import Port
+from agent.model.settings.combinations import Feature, clash, of_tls
 from tests.simulation.machines import Machine, TlsSetting
 from tests.simulation.walk import Walk
 

@@ -6,7 +6,7 @@ import random
 from collections.abc import Collection
 from itertools import takewhile
 
-from agent.model import combinations
+from agent.model.settings import combinations
 from tests.simulation.features import HANDOVERS, Feature, known_as
 from tests.simulation.machines import TlsSetting
 

@@ -17,11 +17,11 @@ from functools import lru_cache
 from typing import TYPE_CHECKING, Any
 
 from agent.bucket.client import HANDOVER
-from agent.model.actions import Launch
-from agent.model.cluster import Member, quorum_of
-from agent.model.fleet import Group
-from agent.model.generation import GenerationRecord
-from agent.model.handover import Handover, Phase
+from agent.model.aws.fleet import Group
+from agent.model.bucket.generation import GenerationRecord
+from agent.model.bucket.handover import Handover, Phase
+from agent.model.decision.actions import Launch
+from agent.model.etcd.cluster import Member, quorum_of
 from agent.model.hold import from_tag
 from agent.model.ids import InstanceId, MemberId, PeerUrl
 from tests.simulation.fake_services import LATEST

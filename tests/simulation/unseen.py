@@ -9,7 +9,7 @@ from functools import partial
 from math import inf
 from operator import setitem
 
-from agent.model.log_archive import ShippingState
+from agent.model.bucket.log_archive import ShippingState
 from agent.summary.values import Summary
 from tests.simulation.agents import Agent
 from tests.simulation.fake_bucket import manifest_of

@@ -16,11 +16,11 @@ from dataclasses import dataclass
 from functools import partial
 from typing import Any, ClassVar
 
-from agent.model.cluster import STOP_ALARM, Alarm, AlarmKind
-from agent.model.disk import StartFailure, StartFailureKind
-from agent.model.fleet import InstanceState
+from agent.model.aws.fleet import InstanceState
+from agent.model.aws.lifecycle import LifecyclePhase, phase_of
+from agent.model.etcd.cluster import STOP_ALARM, Alarm, AlarmKind
+from agent.model.host.disk import StartFailure, StartFailureKind
 from agent.model.ids import InstanceId
-from agent.model.lifecycle import LifecyclePhase, phase_of
 from tests.memories import memory_with
 from tests.simulation import rollbacks
 from tests.simulation.agents import Agent

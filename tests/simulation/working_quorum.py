@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections import Counter
 from contextlib import contextmanager
 
-from agent.model.cluster import quorum_of
+from agent.model.etcd.cluster import quorum_of
 from tests.simulation.machines import Broken
 
 

@@ -10,11 +10,11 @@ from collections.abc import Callable
 from dataclasses import replace
 from functools import partial
 
-from agent.model.actions import AlertOperator
-from agent.model.cluster import Alarm, AlarmKind
-from agent.model.fleet import Fleet, InstanceState
+from agent.model.aws.fleet import Fleet, InstanceState
+from agent.model.bucket.snapshot import SnapshotName
+from agent.model.decision.actions import AlertOperator
+from agent.model.etcd.cluster import Alarm, AlarmKind
 from agent.model.ids import GenerationNumber, InstanceId, MemberId
-from agent.model.snapshot import SnapshotName
 from tests.simulation.agents import Agent
 from tests.simulation.fake_bucket import manifest_of
 from tests.simulation.fake_services import Faults

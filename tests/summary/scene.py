@@ -13,22 +13,22 @@ import msgspec
 
 from agent.aws.permissions import Feature, Scope, statements_for
 from agent.daemon.summariser import Summariser, Witnesses
-from agent.model.actions import Decision, NoAction, Outcome, Result
-from agent.model.cluster import Answers, Membership, MemberStatus
+from agent.model.aws.fleet import Fleet, InstanceState
+from agent.model.bucket.generation import GenerationRecord
+from agent.model.bucket.handover import Handover
+from agent.model.bucket.kept_volumes import Ledger
+from agent.model.bucket.snapshot import ListedSnapshot, RestoreTestRecord
+from agent.model.decision.actions import Decision, NoAction, Outcome, Result
+from agent.model.etcd.cluster import Answers, Membership, MemberStatus
 from agent.model.faults import Unavailable
-from agent.model.fleet import Fleet, InstanceState
-from agent.model.generation import GenerationRecord
-from agent.model.handover import Handover
 from agent.model.hold import Hold
 from agent.model.ids import ClientUrl, InstanceId
-from agent.model.kept import Ledger
 from agent.model.known import NOT_ASKED, Unknown, UnknownReason
 from agent.model.memory import remember
 from agent.model.round import Round
-from agent.model.snapshot import ListedSnapshot, RestoreTestRecord
 from agent.summary.values import AgentState, Summary
 from agent.summary.views import AgentAnswer, AgentView
-from agent.telemetry.plain import plain
+from agent.telemetry.json_values import plain
 from agent.telemetry.recovery import judge
 from tests.decide import examples as ex
 from tests.decide.examples import NOW, A, B, C, Example

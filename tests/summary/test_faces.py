@@ -22,9 +22,8 @@ from queue import Queue
 import pytest
 import urllib3
 
-from agent.cli.config import load_settings
 from agent.cli.main import main
-from agent.daemon.status_client import ask_for_view
+from agent.cli.shared.settings_arguments import load_settings
 from agent.daemon.summary_watch import SummaryWatch
 from agent.host import history_file
 from agent.model.containment import reraise
@@ -34,8 +33,9 @@ from agent.settings.schema import Settings
 from agent.summary.values import AgentState, Summary
 from agent.summary.views import AgentAnswer
 from agent.telemetry.gauges import SUMMARY_GAUGES, Value
-from agent.telemetry.plain import plain
+from agent.telemetry.json_values import plain
 from agent.telemetry.status import Sources, StatusServer
+from agent.wiring.status_client import ask_for_view
 from tests.decide.examples import NOW, A, B, C
 from tests.lab.harness import wait_until
 from tests.summary.scene import NO_ANSWER, Scene

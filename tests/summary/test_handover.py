@@ -8,22 +8,22 @@ from typing import Any
 
 import pytest
 
-from agent.cli import timeline
-from agent.cli.status import screen
-from agent.model.actions import AlertOperator, Decision
-from agent.model.cluster import Member
-from agent.model.fleet import Group
-from agent.model.generation import ADOPTED, FIRST_GENERATION, Cause
-from agent.model.handover import Direction, Handover, Phase
+from agent.cli.history import timeline
+from agent.cli.status.command import screen
+from agent.model.aws.fleet import Group
+from agent.model.bucket.generation import ADOPTED, FIRST_GENERATION, Cause
+from agent.model.bucket.handover import Direction, Handover, Phase
+from agent.model.decision.actions import AlertOperator, Decision
+from agent.model.decision.reasons import Reason
+from agent.model.etcd.cluster import Member
+from agent.model.etcd.members import UnmanagedMember
 from agent.model.hold import Hold, from_tag
 from agent.model.ids import ClientUrl, InstanceId, MemberId, PeerUrl
-from agent.model.members import UnmanagedMember
-from agent.model.reasons import Reason
 from agent.summary.document import agent_facts
 from agent.summary.handover import ENTRY
 from agent.summary.values import AgentState, Health, Summary
 from agent.telemetry.gauges import SUMMARY_GAUGES, Value
-from agent.telemetry.plain import plain
+from agent.telemetry.json_values import plain
 from agent.telemetry.runbook import served_page
 from tests.decide import examples as ex
 from tests.decide.examples import NOW, A, B, C

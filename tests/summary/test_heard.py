@@ -8,11 +8,11 @@ from datetime import timedelta
 import msgspec
 import pytest
 
-from agent.model.actions import AlertOperator, Decision
-from agent.model.advice import Do, Step, exclusion, run, terminate
+from agent.model.decision.actions import AlertOperator, Decision
+from agent.model.decision.advice import Do, Step, exclusion, run, terminate
+from agent.model.decision.reasons import Reason
 from agent.model.hold import Hold
 from agent.model.policy import Policy
-from agent.model.reasons import Reason
 from agent.summary.evidence import Evidence
 from agent.summary.rounds import Roster
 from agent.summary.views import AgentAnswer, Recovery

@@ -10,22 +10,22 @@ from typing import Any
 import pytest
 
 from agent.cli.plan import kept_volumes, plan_lines
-from agent.cli.status import screen
+from agent.cli.status.command import screen
 from agent.decide.recovery.loss import Lost, judge_loss
-from agent.model.actions import Outcome, Result
-from agent.model.disk import Data, Disk
-from agent.model.generation import Cause, Exclusion, GenerationRecord, Report, ReportedData
+from agent.model.bucket.generation import Cause, Exclusion, GenerationRecord, Report, ReportedData
+from agent.model.decision.actions import Outcome, Result
 from agent.model.hold import Hold
+from agent.model.host.disk import Data, Disk
 from agent.model.ids import InstanceId
 from agent.model.memory import remember
 from agent.model.round import Round
 from agent.summary import wording
 from agent.summary.document import summary_in
-from agent.summary.lossless import had_every_volume
+from agent.summary.lost_writes import had_every_volume
 from agent.summary.values import Summary, VolumeState
+from agent.telemetry.json_values import plain
 from agent.telemetry.metrics import Metrics
 from agent.telemetry.page import page
-from agent.telemetry.plain import plain
 from tests.decide import examples as ex
 from tests.decide import kept_examples as kept
 from tests.decide.examples import NOW, A, B, C, D, E, Example

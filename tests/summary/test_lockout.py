@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from agent.decide.table import decide
-from agent.model.lockout import LoginRefused
+from agent.model.settings.lockout import LoginRefused
 from tests.decide import examples as ex
 from tests.decide.examples import A, B, C
 from tests.summary.scene import Scene

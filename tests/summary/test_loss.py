@@ -9,19 +9,19 @@ from typing import Any
 import msgspec
 import pytest
 
-from agent.cli.status import screen
-from agent.model.cluster import STOP_ALARM
-from agent.model.disk import Data, Disk
-from agent.model.generation import Cause
+from agent.cli.status.command import screen
+from agent.model.bucket.generation import Cause
+from agent.model.bucket.log_archive import ChunkHeader, Continuation, Shipping
+from agent.model.bucket.log_archive import ShippingState as State
+from agent.model.etcd.cluster import STOP_ALARM
+from agent.model.host.disk import Data, Disk
 from agent.model.ids import ClusterId, GenerationNumber, InstanceId
 from agent.model.known import Unknown, UnknownReason
-from agent.model.log_archive import ChunkHeader, Continuation, Shipping
-from agent.model.log_archive import ShippingState as State
 from agent.summary import wording
 from agent.summary.values import AgentState, Health
 from agent.summary.views import AgentView
 from agent.telemetry.gauges import SUMMARY_GAUGES
-from agent.telemetry.plain import plain
+from agent.telemetry.json_values import plain
 from tests.decide import examples as ex
 from tests.decide.archive_examples import SERIES, header
 from tests.decide.examples import A, B, C

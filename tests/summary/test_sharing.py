@@ -6,10 +6,10 @@ from dataclasses import replace
 from datetime import timedelta
 
 from agent.loop.facts import Reads
-from agent.model.actions import Decision, Quarantine
+from agent.model.bucket.handover import Phase
 from agent.model.change import Change
-from agent.model.cluster import Member
-from agent.model.handover import Phase
+from agent.model.decision.actions import Decision, Quarantine
+from agent.model.etcd.cluster import Member
 from agent.model.hold import Hold
 from agent.model.ids import InstanceId
 from agent.summary.changes import merged

@@ -7,8 +7,8 @@ from datetime import timedelta
 
 import pytest
 
+from agent.model.host.tls import PeerTls, Port, Refusal
 from agent.model.known import Unknown, UnknownReason
-from agent.model.tls import PeerTls, Port, Refusal
 from agent.summary.values import AgentState, Health
 from agent.summary.wording import impact
 from agent.telemetry.tls import TlsWarnings

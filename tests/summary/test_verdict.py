@@ -11,13 +11,13 @@ from typing import Any
 import pytest
 
 from agent.etcd.files.empty_database import empty_snapshot
-from agent.model.actions import AlertOperator, Decision, FileReport, HeartbeatHook
-from agent.model.fleet import InstanceState
-from agent.model.generation import FIRST_GENERATION, SourceSnapshot
+from agent.model.aws.fleet import InstanceState
+from agent.model.bucket.generation import FIRST_GENERATION, SourceSnapshot
+from agent.model.bucket.snapshot import RestoreTestRecord, RestoreTestResult
+from agent.model.decision.actions import AlertOperator, Decision, FileReport, HeartbeatHook
+from agent.model.decision.reasons import Reason
 from agent.model.hold import Hold
 from agent.model.known import Unknown, UnknownReason
-from agent.model.reasons import Reason
-from agent.model.snapshot import RestoreTestRecord, RestoreTestResult
 from agent.summary import members, problems, quorum, tls
 from agent.summary.values import AgentState, EtcdState, Health, Role
 from agent.summary.wording import cells

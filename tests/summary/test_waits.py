@@ -8,14 +8,14 @@ from datetime import timedelta
 
 import pytest
 
-from agent.model.actions import AddLearner, CreateGeneration, Decision, Outcome, RemoveMember, Result
-from agent.model.fleet import Group, InstanceState
+from agent.model.aws.fleet import Group, InstanceState
+from agent.model.decision.actions import AddLearner, CreateGeneration, Decision, Outcome, RemoveMember, Result
+from agent.model.decision.tasks import FetchSource, TakeSnapshot
 from agent.model.hold import Hold
 from agent.model.known import Unknown, UnknownReason
-from agent.model.work import FetchSource, TakeSnapshot
 from agent.summary.document import summary_in
 from agent.summary.values import AgentState, Summary
-from agent.telemetry.plain import plain
+from agent.telemetry.json_values import plain
 from tests.decide import examples as ex
 from tests.decide.examples import NOW, A, B, C, D
 from tests.summary.scene import Scene

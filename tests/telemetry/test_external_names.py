@@ -18,11 +18,11 @@ import pytest
 
 import agent
 from agent.decide import RULES
-from agent.model.actions import Action
+from agent.model.decision.actions import Action
+from agent.model.decision.names import external_name
+from agent.model.decision.tasks import Task
 from agent.model.known import Unknown
-from agent.model.names import external_name
 from agent.model.observation import Observation
-from agent.model.work import Task
 
 PINNED = json.loads(Path(__file__).with_name("external_names.json").read_text())
 

@@ -9,10 +9,10 @@ from typing import Any
 
 import pytest
 
+from agent.model.aws.spot import SpotAction, SpotNotice
+from agent.model.bucket.snapshot import RestoreTestRecord, RestoreTestResult
 from agent.model.hold import Hold
-from agent.model.snapshot import RestoreTestRecord, RestoreTestResult
-from agent.model.spot import SpotAction, SpotNotice
-from agent.model.tls import Port, Refusal
+from agent.model.host.tls import Port, Refusal
 from agent.telemetry.metrics import Metrics
 from agent.telemetry.reporter import Reporter
 from tests.decide import examples

@@ -15,8 +15,8 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from agent.model.ids import MemberId
+from agent.telemetry.json_values import HIDDEN, plain
 from agent.telemetry.log import JsonLines, Text, facts, set_up
-from agent.telemetry.plain import HIDDEN, plain
 
 log = logging.getLogger("agent.test")
 

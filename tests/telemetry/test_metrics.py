@@ -9,7 +9,7 @@ from prometheus_client.metrics_core import Metric
 from prometheus_client.parser import text_string_to_metric_families
 
 from agent.decide import RULES
-from agent.model.reasons import Blocker
+from agent.model.decision.reasons import Blocker
 from agent.telemetry.metrics import Metrics
 from tests.telemetry.test_reporter import value
 

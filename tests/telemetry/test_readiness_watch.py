@@ -8,7 +8,7 @@ import pytest
 
 from agent.daemon.readiness_watch import ReadinessWatch
 from agent.model.containment import reraise
-from agent.model.tls import Refusal
+from agent.model.host.tls import Refusal
 from agent.telemetry.metrics import Metrics
 from agent.telemetry.reporter import Reporter
 from agent.telemetry.status import Verdict

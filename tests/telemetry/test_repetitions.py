@@ -9,7 +9,8 @@ from typing import Any
 
 import pytest
 
-from agent.model.actions import (
+from agent.model.bucket.generation import FIRST_GENERATION
+from agent.model.decision.actions import (
     Action,
     AlertOperator,
     BeginTask,
@@ -24,11 +25,10 @@ from agent.model.actions import (
     StopReason,
     Wait,
 )
-from agent.model.generation import FIRST_GENERATION
+from agent.model.decision.reasons import Blocker, Reason
+from agent.model.decision.tasks import TakeSnapshot, TaskEnded
 from agent.model.ids import MemberId
 from agent.model.known import Unknown, UnknownReason
-from agent.model.reasons import Blocker, Reason
-from agent.model.work import TakeSnapshot, TaskEnded
 from agent.telemetry.metrics import Metrics
 from agent.telemetry.reporter import Reporter
 from tests.memories import memory_with

@@ -8,17 +8,17 @@ from datetime import UTC, datetime, timedelta
 
 import pytest
 
-from agent.model.actions import AlertOperator, Decision, FileReport, NoAction, Outcome, Result, Wait
-from agent.model.generation import FIRST_GENERATION, Report, ReportedData
+from agent.model.bucket.generation import FIRST_GENERATION, Report, ReportedData
+from agent.model.decision.actions import AlertOperator, Decision, FileReport, NoAction, Outcome, Result, Wait
+from agent.model.decision.reasons import Blocker, Reason
+from agent.model.decision.tasks import TakeSnapshot, TaskEnded, TaskRunning
 from agent.model.hold import Hold
 from agent.model.ids import InstanceId, Nonce, PeerUrl
 from agent.model.known import NOT_ASKED, Unknown, UnknownReason
 from agent.model.memory import Memory
 from agent.model.observation import Me, Observation
 from agent.model.policy import Policy
-from agent.model.reasons import Blocker, Reason
 from agent.model.round import Round
-from agent.model.work import TakeSnapshot, TaskEnded, TaskRunning
 from agent.telemetry.metrics import Metrics
 from agent.telemetry.reporter import Reporter
 from tests.decide import examples

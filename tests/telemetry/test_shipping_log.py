@@ -7,8 +7,8 @@ from datetime import timedelta
 
 import pytest
 
+from agent.model.bucket.log_archive import Shipping, ShippingState
 from agent.model.known import Unknown, UnknownReason
-from agent.model.log_archive import Shipping, ShippingState
 from agent.telemetry.shipping import NEWS, ShippingLog
 from tests.decide.examples import NOW
 

@@ -9,7 +9,7 @@ from typing import Any
 
 import pytest
 
-from agent.model.actions import Decision, NoAction, Outcome, Result
+from agent.model.decision.actions import Decision, NoAction, Outcome, Result
 from agent.model.round import Round
 from agent.telemetry.decisions import Decisions
 from agent.telemetry.log import JsonLines

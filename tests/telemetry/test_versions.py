@@ -5,7 +5,7 @@ from __future__ import annotations
 from dataclasses import replace
 from typing import Any
 
-from agent.cli.status import status_lines
+from agent.cli.status.command import status_lines
 from agent.telemetry.versions import version_notes
 from tests.decide import examples as told
 from tests.memories import memory_with

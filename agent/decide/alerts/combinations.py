@@ -1,4 +1,4 @@
-"""Alerts the operator when this instance's settings cannot work with what the cluster uses (`model.combinations`).
+"""Alerts the operator when this instance's settings cannot work with what the cluster uses.
 
 Such an instance adds no member and does not complete its launching hook, so an instance refresh stops at it.
 """
@@ -7,11 +7,11 @@ from __future__ import annotations
 
 from agent.decide.alerts.settings import is_about_to_join
 from agent.decide.situation import Situation, do
-from agent.model.actions import AlertOperator, Decision
-from agent.model.combinations import clash, of_handover, of_tls
+from agent.model.decision.actions import AlertOperator, Decision
+from agent.model.decision.reasons import Reason
 from agent.model.known import Unknown
-from agent.model.lockout import LockedOut, remedy_for_lockout
-from agent.model.reasons import Reason
+from agent.model.settings.combinations import clash, of_handover, of_tls
+from agent.model.settings.lockout import LockedOut, remedy_for_lockout
 
 
 def alert_on_refused_pair(s: Situation) -> Decision | None:

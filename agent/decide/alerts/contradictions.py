@@ -8,19 +8,19 @@ from __future__ import annotations
 
 import re
 
-from agent.decide.records.missing import MISSING_RECORDS_ADVICE, lacks_own_generation, why_not_to_start
+from agent.decide.records.missing_generation import MISSING_RECORDS_ADVICE, lacks_own_generation, why_not_to_start
 from agent.decide.situation import Situation, do
-from agent.decide.volumes.awaited import awaited_volumes, is_overdue
-from agent.model.actions import AlertOperator, Decision
-from agent.model.advice import Advice, repair, run
-from agent.model.cluster import MemberStatus
-from agent.model.disk import Stage
-from agent.model.generation import GenerationRecord
+from agent.decide.volumes.whereabouts import awaited_volumes, is_overdue
+from agent.model.bucket.generation import GenerationRecord
+from agent.model.decision.actions import AlertOperator, Decision
+from agent.model.decision.advice import Advice, repair, run
+from agent.model.decision.reasons import Reason
+from agent.model.etcd.cluster import MemberStatus
+from agent.model.etcd.versions import CORRUPTING_VERSIONS, what_to_install
+from agent.model.host.disk import Stage
 from agent.model.ids import MemberId
 from agent.model.known import Unknown, UnknownReason
 from agent.model.observation import BucketUnsound
-from agent.model.reasons import Reason
-from agent.model.versions import CORRUPTING_VERSIONS, what_to_install
 
 INVALID_OBJECT_ADVICE = (repair("restore the object's first version, or upgrade the agent if a newer one wrote it"),)
 INVALID_RECORD_ADVICE = (

@@ -22,16 +22,16 @@ from agent.decide.alerts.location import ec2_knows_a_member
 from agent.decide.recovery.loss import sign_of_life
 from agent.decide.situation import Situation, do, wait
 from agent.decide.volumes.origin import is_from_elsewhere
-from agent.model.actions import AlertOperator, Decision, StampIdentity
-from agent.model.advice import repair, start, terminate
-from agent.model.cluster import Member
-from agent.model.disk import Identity, Stage
-from agent.model.fleet import UNKNOWN_FOR, UP, Fleet, InstanceState
-from agent.model.generation import Report, ReportedData, fresh_reports
+from agent.model.aws.fleet import UNKNOWN_FOR, UP, Fleet, InstanceState
+from agent.model.bucket.generation import Report, ReportedData, fresh_reports
+from agent.model.decision.actions import AlertOperator, Decision, StampIdentity
+from agent.model.decision.advice import repair, start, terminate
+from agent.model.decision.reasons import Blocker, Reason
+from agent.model.etcd.cluster import Member
+from agent.model.host.disk import Identity, Stage
 from agent.model.ids import GenerationNumber, InstanceId
 from agent.model.known import Unknown
 from agent.model.observation import Observation
-from agent.model.reasons import Blocker, Reason
 
 
 def check_copied_disk(s: Situation) -> Decision | None:
@@ -40,7 +40,7 @@ def check_copied_disk(s: Situation) -> Decision | None:
     if identity is None or identity.instance == s.me.instance or not s.holds_data or s.running:
         return None
     if is_from_elsewhere(s):
-        return None  # a kept volume's ID tells the two apart (`agent.decide.volumes.taking_over`)
+        return None  # a kept volume's ID tells the two apart (`agent.decide.volumes.takeover`)
     entry = None if isinstance(membership, Unknown) else s.own_entry(membership)
     if entry is not None and s.o.answers.answered(entry.id):
         why = f"this disk is a copy: member {entry} runs on another instance"

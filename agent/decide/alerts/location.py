@@ -10,14 +10,14 @@ from datetime import timedelta
 
 from agent.decide.recovery.source import from_snapshot
 from agent.decide.situation import Situation, do
-from agent.model.actions import AlertOperator, Decision, FileReport, Outcome, WriteLocation
-from agent.model.advice import repair
-from agent.model.cluster import Membership
-from agent.model.fleet import FleetDescription
-from agent.model.generation import FOREIGN, Report, ReportedData
+from agent.model.aws.fleet import FleetDescription
+from agent.model.bucket.generation import FOREIGN, Report, ReportedData
+from agent.model.decision.actions import AlertOperator, Decision, FileReport, Outcome, WriteLocation
+from agent.model.decision.advice import repair
+from agent.model.decision.reasons import Reason
+from agent.model.etcd.cluster import Membership
 from agent.model.memory import Memory
 from agent.model.observation import is_settled
-from agent.model.reasons import Reason
 
 REPORT_EVERY = timedelta(minutes=1)
 RECENT_REPORT_SECONDS = 5 * REPORT_EVERY.total_seconds()

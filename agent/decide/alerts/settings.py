@@ -11,17 +11,17 @@ join also checks every other member, by its URLs and by a handshake.
 from __future__ import annotations
 
 from agent.decide.situation import Situation, do, wait
-from agent.model.actions import AlertOperator, Decision
-from agent.model.advice import repair, terminate
-from agent.model.cluster import Member
-from agent.model.disk import Data, EtcdStopped, StartFailure, StartFailureKind
-from agent.model.fleet import SHUTTING_DOWN_OR_TERMINATED
+from agent.model.aws.fleet import SHUTTING_DOWN_OR_TERMINATED
+from agent.model.aws.lifecycle import TERMINATING_OR_IN_WARM_POOL, phase_of
+from agent.model.decision.actions import AlertOperator, Decision
+from agent.model.decision.advice import repair, terminate
+from agent.model.decision.reasons import Blocker, Reason
+from agent.model.etcd.cluster import Member
+from agent.model.host.disk import Data, EtcdStopped, StartFailure, StartFailureKind
 from agent.model.ids import InstanceId
 from agent.model.known import Unknown, known_or
-from agent.model.lifecycle import TERMINATING_OR_IN_WARM_POOL, phase_of
 from agent.model.observation import Observation
-from agent.model.reasons import Blocker, Reason
-from agent.model.shared_settings import SharedSettings, is_tls, tls_modes_of
+from agent.model.settings.shared_settings import SharedSettings, is_tls, tls_modes_of
 
 REFUSED_FLAG = AlertOperator(
     "correct the setting, also in the launch template, and restart the agent; `config check` tries [etcd] extra",

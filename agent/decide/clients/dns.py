@@ -19,13 +19,13 @@ from __future__ import annotations
 
 from datetime import timedelta
 
-from agent.decide.membership.promoting import remaining_voters
+from agent.decide.membership.promotion import remaining_voters
+from agent.decide.shared.failover import STAND_IN_AFTER
 from agent.decide.situation import Situation, do
-from agent.decide.standing_in import STAND_IN_AFTER
 from agent.decide.upkeep.snapshots import snapshot_turn
-from agent.model.actions import Decision, PublishRecords
-from agent.model.cluster import Member, Membership, MemberStatus
-from agent.model.dns import DnsNames, RecordSet, endpoint_of
+from agent.model.aws.dns import DnsNames, RecordSet, endpoint_of
+from agent.model.decision.actions import Decision, PublishRecords
+from agent.model.etcd.cluster import Member, Membership, MemberStatus
 from agent.model.known import Unknown
 from agent.model.memory import Memory
 from agent.model.observation import Observation

@@ -2,13 +2,13 @@
 
 from __future__ import annotations
 
-from agent.model.cluster import MemberStatus
-from agent.model.disk import Disk, Stage
+from agent.model.etcd.cluster import MemberStatus
+from agent.model.host.disk import Disk, Stage
+from agent.model.host.tls import Port
 from agent.model.known import Unknown
 from agent.model.memory import Memory
 from agent.model.observation import Observation
 from agent.model.policy import Policy
-from agent.model.tls import Port
 
 
 def why_to_avoid(o: Observation, memory: Memory) -> str | None:

@@ -31,10 +31,10 @@ from datetime import timedelta
 from agent.decide.clients.readiness import why_not_ready
 from agent.decide.polling import is_standby
 from agent.decide.situation import Situation, do
-from agent.model.actions import Decision, DeregisterTarget, RegisterTarget
-from agent.model.cluster import Membership
+from agent.model.aws.targets import TargetGroup
+from agent.model.decision.actions import Decision, DeregisterTarget, RegisterTarget
+from agent.model.etcd.cluster import Membership
 from agent.model.known import Unknown
-from agent.model.targets import TargetGroup
 
 NO_MEMBER_TIMEOUT = timedelta(minutes=5)
 """A member that rejoins is back within seconds. An instance that waits for a learner slot may do so for days."""

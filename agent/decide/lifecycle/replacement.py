@@ -3,8 +3,8 @@
 from __future__ import annotations
 
 from agent.decide.situation import Situation, do
-from agent.model.actions import AbandonLaunch, AskToBeReplaced, Decision
-from agent.model.lifecycle import LifecyclePhase, phase_of
+from agent.model.aws.lifecycle import LifecyclePhase, phase_of
+from agent.model.decision.actions import AbandonLaunch, AskToBeReplaced, Decision
 
 
 def have_instance_replaced(s: Situation, because: str) -> Decision | None:

@@ -25,7 +25,7 @@ then they all know of each other. A cluster of one or two voters cannot write wh
 from __future__ import annotations
 
 from agent.decide.lifecycle.state import only_reboots
-from agent.decide.lifecycle.terminating import (
+from agent.decide.lifecycle.termination import (
     FLEET_READ_TIME,
     best_next_leader,
     has_time_for_replacement,
@@ -35,14 +35,14 @@ from agent.decide.lifecycle.terminating import (
     was_just_completed,
 )
 from agent.decide.situation import Situation, do, wait
-from agent.model.actions import Decision, LetRootBeReplaced, MoveLeader
-from agent.model.cluster import Member, Membership
-from agent.model.disk import Stage
-from agent.model.fleet import Fleet, Transition
+from agent.model.aws.fleet import Fleet, Transition
+from agent.model.aws.lifecycle import LifecyclePhase, awaits_a_hook, phase_of
+from agent.model.decision.actions import Decision, LetRootBeReplaced, MoveLeader
+from agent.model.decision.reasons import Blocker
+from agent.model.etcd.cluster import Member, Membership
+from agent.model.host.disk import Stage
+from agent.model.host.tls import Port
 from agent.model.known import Unknown
-from agent.model.lifecycle import LifecyclePhase, awaits_a_hook, phase_of
-from agent.model.reasons import Blocker
-from agent.model.tls import Port
 
 
 def allow_root_replacement(s: Situation) -> Decision | None:

@@ -19,11 +19,11 @@ from __future__ import annotations
 
 from datetime import timedelta
 
-from agent.decide.membership.promoting import remaining_voters, voters_wanted
+from agent.decide.membership.promotion import remaining_voters, voters_wanted
 from agent.decide.situation import Situation, do
-from agent.model.actions import Decision, ProtectFromScaleIn
-from agent.model.cluster import Membership, quorum_of
-from agent.model.fleet import Fleet
+from agent.model.aws.fleet import Fleet
+from agent.model.decision.actions import Decision, ProtectFromScaleIn
+from agent.model.etcd.cluster import Membership, quorum_of
 from agent.model.known import Unknown
 from agent.model.memory import Memory
 

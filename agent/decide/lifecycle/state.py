@@ -19,14 +19,14 @@ from __future__ import annotations
 
 from dataclasses import replace
 
-from agent.model.disk import Disk
-from agent.model.fleet import Fleet
+from agent.model.aws.fleet import Fleet
+from agent.model.aws.lifecycle import LAUNCHING_OR_IN_SERVICE, LifecyclePhase, phase_of
+from agent.model.aws.partial_listing import described
+from agent.model.host.disk import Disk
 from agent.model.known import NOT_ASKED, Unknown, UnknownReason
-from agent.model.lifecycle import LAUNCHING_OR_IN_SERVICE, LifecyclePhase, phase_of
 from agent.model.memory import Memory, groups_are_due
 from agent.model.observation import Observation, is_settled
 from agent.model.policy import Policy
-from agent.model.unlisted import described
 
 TERMINATED = "Terminated"
 """IMDS's target state of an instance whose terminating hook is next."""

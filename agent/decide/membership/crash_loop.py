@@ -36,20 +36,20 @@ from datetime import timedelta
 
 from agent.decide.alerts.settings import REFUSED_FLAG
 from agent.decide.lifecycle.replacement import have_instance_replaced
-from agent.decide.membership.removing import quorum_survives_without
-from agent.decide.membership.restarting import describe_exits, etcd_start_due_in
+from agent.decide.membership.removal import quorum_survives_without
+from agent.decide.membership.restart import describe_exits, etcd_start_due_in
 from agent.decide.situation import Situation, do
-from agent.model.actions import AlertOperator, Decision, RemoveMember
-from agent.model.advice import repair, terminate
-from agent.model.cluster import Member, Membership, MemberStatus
-from agent.model.disk import EtcdStopped, Stage, StartFailure, StartFailureKind
-from agent.model.generation import GenerationRecord
+from agent.model.bucket.generation import GenerationRecord
+from agent.model.decision.actions import AlertOperator, Decision, RemoveMember
+from agent.model.decision.advice import repair, terminate
+from agent.model.decision.reasons import Reason
+from agent.model.etcd.cluster import Member, Membership, MemberStatus
+from agent.model.etcd.members import Damaged
+from agent.model.etcd.v2_data import V2_DATA_FIX
+from agent.model.etcd.versions import is_newer_minor
+from agent.model.host.disk import EtcdStopped, Stage, StartFailure, StartFailureKind
 from agent.model.known import Unknown
-from agent.model.members import Damaged
 from agent.model.memory.local_etcd import CRASH_LOOP_EXITS, LEARNER_EXITS
-from agent.model.reasons import Reason
-from agent.model.v2_data import V2_DATA_FIX
-from agent.model.versions import is_newer_minor
 
 CRASH_LOOP = 8
 """Early exits in a row before an alert without a known cause. That takes about 90 s of backoff."""

@@ -13,18 +13,18 @@ from __future__ import annotations
 
 from datetime import timedelta
 
-from agent.decide.holding import reason_to_pause
+from agent.decide.hold import reason_to_pause
 from agent.decide.lifecycle.replacement import have_instance_replaced
-from agent.decide.lifecycle.terminating import hook_is_due, pending_hook
+from agent.decide.lifecycle.termination import hook_is_due, pending_hook
 from agent.decide.membership.crash_loop import ALERTS, alert_to_replace, removable_entry
 from agent.decide.situation import Situation, do
-from agent.decide.volumes.handing_over import retire_own_volume
 from agent.decide.volumes.origin import has_moved, is_copy, own_ledger_entry
-from agent.model.actions import CompleteHook, Decision, RemoveMember
-from agent.model.cluster import Member
-from agent.model.disk import StartFailure, StartFailureKind
+from agent.decide.volumes.termination import retire_own_volume
+from agent.model.decision.actions import CompleteHook, Decision, RemoveMember
+from agent.model.decision.reasons import Reason
+from agent.model.etcd.cluster import Member
+from agent.model.host.disk import StartFailure, StartFailureKind
 from agent.model.known import Unknown
-from agent.model.reasons import Reason
 
 RETRY_AFTER = timedelta(minutes=1)
 """After a failed write, the alert lasts this long unless the disk works again. Then the other rules get a round."""

@@ -9,9 +9,9 @@ from __future__ import annotations
 from datetime import timedelta
 
 from agent.decide.situation import Situation, do
-from agent.model.actions import AlertOperator, Decision
-from agent.model.reasons import Reason
-from agent.model.v2_data import V2_DATA_FIX
+from agent.model.decision.actions import AlertOperator, Decision
+from agent.model.decision.reasons import Reason
+from agent.model.etcd.v2_data import V2_DATA_FIX
 
 FIRST_PAUSE, MOST_DOUBLINGS = timedelta(minutes=2), 9
 

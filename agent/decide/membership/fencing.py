@@ -13,15 +13,23 @@ from __future__ import annotations
 from dataclasses import replace
 from datetime import timedelta
 
-from agent.decide.holding import reason_to_pause
-from agent.decide.lifecycle.terminating import hook_is_due, scales_to_zero
+from agent.decide.hold import reason_to_pause
+from agent.decide.lifecycle.termination import hook_is_due, scales_to_zero
 from agent.decide.situation import Situation, do
-from agent.decide.volumes.handing_over import retire_own_volume
-from agent.model.actions import CompleteHook, Decision, Quarantine, RemoveMember, StampIdentity, StopEtcd, StopReason
-from agent.model.cluster import Membership, MemberStatus
-from agent.model.disk import BROKEN_SUFFIX, Identity, Stage
-from agent.model.fleet import Transition
-from agent.model.generation import GenerationRecord
+from agent.decide.volumes.termination import retire_own_volume
+from agent.model.aws.fleet import Transition
+from agent.model.bucket.generation import GenerationRecord
+from agent.model.decision.actions import (
+    CompleteHook,
+    Decision,
+    Quarantine,
+    RemoveMember,
+    StampIdentity,
+    StopEtcd,
+    StopReason,
+)
+from agent.model.etcd.cluster import Membership, MemberStatus
+from agent.model.host.disk import BROKEN_SUFFIX, Identity, Stage
 from agent.model.known import Unknown
 from agent.model.memory.local_etcd import CRASH_LOOP_EXITS
 

@@ -14,16 +14,16 @@ from __future__ import annotations
 
 from datetime import timedelta
 
-from agent.decide.lifecycle.terminating import best_next_leader
-from agent.decide.membership.removing import count_working, learner_timeout
+from agent.decide.lifecycle.termination import best_next_leader
+from agent.decide.membership.removal import count_working, learner_timeout
+from agent.decide.shared.failover import may_stand_in
 from agent.decide.situation import Situation, do
-from agent.decide.standing_in import may_stand_in
-from agent.model.actions import Decision, MarkUnhealthy, MoveLeader, Outcome
-from agent.model.cluster import Member, Membership, MemberStatus, quorum_of
-from agent.model.fleet import Instance
+from agent.model.aws.fleet import Instance
+from agent.model.aws.lifecycle import LifecyclePhase, awaits_a_hook, phase_of
+from agent.model.decision.actions import Decision, MarkUnhealthy, MoveLeader, Outcome
+from agent.model.etcd.cluster import Member, Membership, MemberStatus, quorum_of
 from agent.model.ids import InstanceId
 from agent.model.known import Unknown
-from agent.model.lifecycle import LifecyclePhase, awaits_a_hook, phase_of
 from agent.model.memory.health import KEPT_MEANS
 from agent.model.observation import is_settled
 

@@ -5,7 +5,7 @@ Recovery replaces a cluster, so a lack of answers is not enough. Six conditions 
 1.  Every reporting agent has seen no leader for all of `leaderless_grace`. A learner's view does not count: it never
     campaigns, and it names its last leader for as long as it runs.
 2.  Every live instance has a fresh report, and none sees a leader. This includes an instance that is missing from this
-    listing if its group or an earlier listing showed it (`agent.model.expected`).
+    listing if its group or an earlier listing showed it (`agent.model.memory.expected_instances`).
 3.  Every member named by a report or by the newest manifest is accounted for. If no data has a member list, so is every
     initial member and every voter of `formed.json`. A member is accounted for if one of these is true:
     - a reporting instance has its data;
@@ -60,12 +60,10 @@ from functools import cached_property
 from math import inf
 from typing import Any
 
-from agent.decide.handover.members import current_handover
-from agent.model import rollback
-from agent.model.cluster import quorum_of
-from agent.model.expected import missing, unlisted
-from agent.model.fleet import TERMINATED_LISTED_FOR, UNKNOWN_FOR, Fleet, Instance, InstanceState
-from agent.model.generation import (
+from agent.decide.shared.unmanaged import current_handover
+from agent.model.aws.fleet import TERMINATED_LISTED_FOR, UNKNOWN_FOR, Fleet, Instance, InstanceState
+from agent.model.bucket import rollback
+from agent.model.bucket.generation import (
     Exclusion,
     FiledReport,
     Formed,
@@ -76,16 +74,18 @@ from agent.model.generation import (
     ReportedData,
     fresh_reports,
 )
-from agent.model.handover import UNMANAGED, Handover, is_unmanaged, may_have_unmanaged_members
+from agent.model.bucket.handover import UNMANAGED, Handover, is_unmanaged, may_have_unmanaged_members
+from agent.model.bucket.kept_volumes import VolumeEntry
+from agent.model.bucket.member_instance import instance_of
+from agent.model.bucket.snapshot import Manifest, Origin
+from agent.model.etcd.cluster import quorum_of
+from agent.model.etcd.members import LogEnd, MemberEntry
 from agent.model.ids import GenerationNumber, InstanceId, MemberId
-from agent.model.kept import VolumeEntry
 from agent.model.known import Unknown, known_or
-from agent.model.member_instance import instance_of
-from agent.model.members import LogEnd, MemberEntry
 from agent.model.memory import Memory
+from agent.model.memory.expected_instances import missing, unlisted
 from agent.model.observation import Observation
 from agent.model.policy import Policy
-from agent.model.snapshot import Manifest, Origin
 
 OLD_ENOUGH_BY_OTHER_CLOCKS = timedelta(hours=2)
 """`TERMINATED_LISTED_FOR` for an age that depends on another machine's clock, which may be an hour off."""
@@ -551,3 +551,13 @@ def _summarize_report(report: Report) -> dict[str, Any]:
         **({"volume": report.volume, "parked": report.parked} if report.volume or report.parked else {}),
         **({"trouble": report.trouble} if report.volume and report.trouble else {}),
     }
+
+
+def one_for_each(verdict: NotProven) -> list[Blocked]:
+    """Return the blockers without repeating an instance's silence for its member and for its initial slot."""
+    found: list[Blocked] = []
+    for each in verdict.blockers:
+        is_named = any(each.who.partition(" ")[0] == other.who.partition(" ")[0] for other in found)
+        if not (is_named and each.why.startswith(NO_FRESH_REPORT)):
+            found.append(each)
+    return found

@@ -14,13 +14,13 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Iterator
 
-from agent.model.cluster import MemberStatus
-from agent.model.generation import ADOPTED, FIRST_GENERATION, REWRITTEN, GenerationRecord
+from agent.model.bucket.generation import ADOPTED, FIRST_GENERATION, REWRITTEN, GenerationRecord
+from agent.model.bucket.log_archive import ArchiveEnd
+from agent.model.bucket.snapshot import ListedSnapshot
+from agent.model.etcd.cluster import MemberStatus
 from agent.model.ids import GenerationNumber
 from agent.model.known import known_or
-from agent.model.log_archive import ArchiveEnd
 from agent.model.observation import Observation
-from agent.model.snapshot import ListedSnapshot
 
 IMPLAUSIBLE = 1 << 62
 """A revision has 63 bits. A stray object with a higher number than this must not make every restore overflow."""

@@ -13,15 +13,15 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Sequence
 
-from agent.model.advice import Advice, Step, repair, run
-from agent.model.disk import Data, Disk
-from agent.model.generation import Claim, GenerationRecord, Report, ReportedData
+from agent.model.bucket.generation import Claim, GenerationRecord, Report, ReportedData
+from agent.model.bucket.rollback import not_undone
+from agent.model.bucket.snapshot import IMPORTED_GENERATION, MANIFEST, ListedSnapshot, Manifest, SnapshotName
+from agent.model.decision.advice import Advice, Step, repair, run
+from agent.model.etcd.members import LogEnd
+from agent.model.host.disk import Data, Disk
 from agent.model.ids import GenerationNumber
 from agent.model.known import Unknown
-from agent.model.members import LogEnd
 from agent.model.observation import Observation
-from agent.model.rollback import not_undone
-from agent.model.snapshot import IMPORTED_GENERATION, MANIFEST, ListedSnapshot, Manifest, SnapshotName
 
 
 def best_survivor(reports: Iterable[Report]) -> Report | None:

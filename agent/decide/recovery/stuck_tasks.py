@@ -3,13 +3,13 @@
 from __future__ import annotations
 
 from agent.decide.situation import Situation, do
-from agent.model import plain_names
-from agent.model.actions import AlertOperator, Decision
-from agent.model.advice import Step, repair
+from agent.model.decision import plain_names
+from agent.model.decision.actions import AlertOperator, Decision
+from agent.model.decision.advice import Step, repair
+from agent.model.decision.names import external_name
+from agent.model.decision.reasons import Reason
+from agent.model.decision.tasks import RestoreTest, TaskEnded, TaskRunning
 from agent.model.faults import TRANSIENT_REASONS
-from agent.model.names import external_name
-from agent.model.reasons import Reason
-from agent.model.work import RestoreTest, TaskEnded, TaskRunning
 
 FAILURES_BEFORE_ALERT = 3
 FIX_CAUSE = repair(

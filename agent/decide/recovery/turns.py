@@ -6,8 +6,8 @@ from collections.abc import Sequence
 from datetime import timedelta
 
 from agent.decide.situation import Situation
+from agent.model.bucket.snapshot import Manifest
 from agent.model.ids import GenerationNumber, InstanceId
-from agent.model.snapshot import Manifest
 
 TURN = timedelta(seconds=30)
 TURN_PER_GB = timedelta(minutes=1)

@@ -7,17 +7,14 @@ from dataclasses import dataclass
 from datetime import timedelta
 
 from agent.decide.upkeep.snapshots import newest_snapshot
-from agent.model.cluster import MemberStatus
-from agent.model.etcd_flags import UnfitFlag, unfit_flags
-from agent.model.generation import GenerationRecord
-from agent.model.known import Unknown
-from agent.model.observation import Observation
-from agent.model.policy import Policy
-from agent.model.reasons import Blocker, Reason
-from agent.model.rollback import is_current
-from agent.model.snapshot import Manifest
-from agent.model.v2_data import V2_DATA_FIX, V2Data
-from agent.model.versions import (
+from agent.model.bucket.generation import GenerationRecord
+from agent.model.bucket.rollback import is_current
+from agent.model.bucket.snapshot import Manifest
+from agent.model.decision.reasons import Blocker, Reason
+from agent.model.etcd.cluster import MemberStatus
+from agent.model.etcd.flags import UnfitFlag, unfit_flags
+from agent.model.etcd.v2_data import V2_DATA_FIX, V2Data
+from agent.model.etcd.versions import (
     Minor,
     dotted,
     fatal_bug,
@@ -28,6 +25,9 @@ from agent.model.versions import (
     panics_on_v2_requests,
     what_to_install,
 )
+from agent.model.known import Unknown
+from agent.model.observation import Observation
+from agent.model.policy import Policy
 
 Statuses = Mapping[str, MemberStatus | None]
 """By member name. None: the member did not answer."""

@@ -24,15 +24,15 @@ from collections.abc import Iterator
 from agent.decide.situation import Situation, do, wait
 from agent.decide.upgrade import checks
 from agent.decide.upgrade.checks import Problem, Statuses
-from agent.model.actions import AlertOperator, Decision
-from agent.model.cluster import Membership, MemberStatus
-from agent.model.disk import Disk, Stage
+from agent.model.decision.actions import AlertOperator, Decision
+from agent.model.decision.reasons import Blocker, Reason
+from agent.model.etcd.cluster import Membership, MemberStatus
+from agent.model.etcd.v2_data import REFUSED_FROM, V2Data
+from agent.model.etcd.versions import UNDETERMINED, Minor, dotted, is_newer_minor, minor_of, next_minor
+from agent.model.host.disk import Disk, Stage
 from agent.model.known import Unknown, UnknownReason
 from agent.model.observation import Observation
 from agent.model.policy import Policy
-from agent.model.reasons import Blocker, Reason
-from agent.model.v2_data import REFUSED_FROM, V2Data
-from agent.model.versions import UNDETERMINED, Minor, dotted, is_newer_minor, minor_of, next_minor
 
 
 def check_restart_version(s: Situation) -> Decision | None:

@@ -29,19 +29,19 @@ from __future__ import annotations
 from datetime import timedelta
 
 from agent.decide.alerts.settings import alert_if_settings_differ
-from agent.decide.recovery.reporting import file_report
+from agent.decide.recovery.reports import file_report
 from agent.decide.situation import Situation, do, wait
-from agent.model.actions import AlertOperator, CreateAuthority, Decision, IssueCertificates, ReloadEtcd
-from agent.model.advice import repair, run
-from agent.model.certificates import ISSUE_RETRY_INTERVAL, Authorities, IssuedCertificates
-from agent.model.cluster import Member, Membership, MemberStatus
+from agent.model.decision.actions import AlertOperator, CreateAuthority, Decision, IssueCertificates, ReloadEtcd
+from agent.model.decision.advice import repair, run
+from agent.model.decision.reasons import Blocker, Reason
+from agent.model.decision.tasks import TaskRunning
+from agent.model.etcd.cluster import Member, Membership, MemberStatus
+from agent.model.etcd.versions import minor_of
+from agent.model.host.certificates import ISSUE_RETRY_INTERVAL, Authorities, IssuedCertificates
+from agent.model.host.tls import LocalTls, Port
 from agent.model.known import NOT_ASKED, Unknown, known_or
 from agent.model.memory.local_etcd import trusts_outdated_authorities
 from agent.model.observation import Observation
-from agent.model.reasons import Blocker, Reason
-from agent.model.tls import LocalTls, Port
-from agent.model.versions import minor_of
-from agent.model.work import TaskRunning
 
 HEALTHY_FOR = timedelta(seconds=10)
 """For membership changes, etcd itself treats a peer that connected less than 5 s ago as unavailable."""

@@ -23,17 +23,17 @@ from __future__ import annotations
 
 from datetime import timedelta
 
-from agent.decide.membership.promoting import has_enough_voters
+from agent.decide.membership.promotion import has_enough_voters
 from agent.decide.situation import Situation, do, wait
 from agent.decide.upkeep.snapshots import newest_snapshot
-from agent.model.actions import AlertOperator, BeginTask, Compact, Decision, Disarm
-from agent.model.advice import terminate
-from agent.model.cluster import Alarm, AlarmKind, Member, Membership, MemberStatus
-from agent.model.fleet import Fleet
+from agent.model.aws.fleet import Fleet
+from agent.model.decision.actions import AlertOperator, BeginTask, Compact, Decision, Disarm
+from agent.model.decision.advice import terminate
+from agent.model.decision.reasons import Blocker, Reason
+from agent.model.decision.tasks import Defragment, TaskRunning
+from agent.model.etcd.cluster import Alarm, AlarmKind, Member, Membership, MemberStatus
+from agent.model.etcd.versions import number_of
 from agent.model.known import Unknown
-from agent.model.reasons import Blocker, Reason
-from agent.model.versions import number_of
-from agent.model.work import Defragment, TaskRunning
 
 MIN_DEFRAGMENT_INTERVAL = timedelta(hours=1)
 """A database that is fragmented again within this time is rewritten constantly: defragmenting it does not help."""

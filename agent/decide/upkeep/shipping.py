@@ -5,15 +5,15 @@ from __future__ import annotations
 from dataclasses import replace
 
 from agent.decide.upkeep.snapshots import snapshot_turn
-from agent.model.actions import Action, BeginTask
-from agent.model.cluster import Membership, MemberStatus
-from agent.model.disk import Disk, EtcdStopped, Stage
+from agent.model.bucket.log_archive import Assignment, SnapshotStart
+from agent.model.decision.actions import Action, BeginTask
+from agent.model.decision.tasks import TakeSnapshot
+from agent.model.etcd.cluster import Membership, MemberStatus
+from agent.model.host.disk import Disk, EtcdStopped, Stage
 from agent.model.known import Unknown
-from agent.model.log_archive import Assignment, SnapshotStart
 from agent.model.memory import Memory
 from agent.model.observation import Observation, is_settled
 from agent.model.policy import Policy
-from agent.model.work import TakeSnapshot
 
 
 def assignment(o: Observation, memory: Memory, policy: Policy, before: Assignment | None) -> Assignment | None:

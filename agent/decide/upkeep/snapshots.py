@@ -10,7 +10,7 @@ first new write. Otherwise all voters would stream the same database at once.
 A generation without a snapshot has no backup of its writes. So the leader, the one voter that is sure to run, takes the
 first at once, and the others wait only about as long as that takes.
 
-A voter that is behind the newest snapshot takes one out of turn: see `agent.model.rollback`. So does the agent
+A voter that is behind the newest snapshot takes one out of turn: see `agent.model.bucket.rollback`. So does the agent
 that ships a new series of the log archive, or finds that its chunks have left the bucket.
 """
 
@@ -19,24 +19,24 @@ from __future__ import annotations
 from collections.abc import Collection
 from datetime import datetime, timedelta
 
-from agent.decide.recovery import archiving
+from agent.decide.recovery import archived_snapshot
 from agent.decide.recovery.source import best_snapshot, history_order
+from agent.decide.shared.failover import STAND_IN_AFTER
 from agent.decide.situation import Situation, do
-from agent.decide.standing_in import STAND_IN_AFTER
-from agent.model.actions import BeginTask, Decision, ExpireSnapshots
-from agent.model.cluster import Membership, MemberStatus
-from agent.model.generation import GenerationRecord
+from agent.model.bucket.generation import GenerationRecord
+from agent.model.bucket.log_archive import ShippingState
+from agent.model.bucket.retention import expired
+from agent.model.bucket.rollback import above_revision, is_ahead, is_current, not_undone
+from agent.model.bucket.snapshot import ListedSnapshot, Manifest, Origin
+from agent.model.decision.actions import BeginTask, Decision, ExpireSnapshots
+from agent.model.decision.tasks import RestoreTest, TakeSnapshot, TaskRunning
+from agent.model.etcd.cluster import Membership, MemberStatus
+from agent.model.etcd.versions import is_newer_minor
 from agent.model.ids import MemberId
 from agent.model.known import Unknown, UnknownReason
-from agent.model.log_archive import ShippingState
 from agent.model.memory import Memory
 from agent.model.observation import Observation, is_settled
 from agent.model.policy import Policy
-from agent.model.retention import expired
-from agent.model.rollback import above_revision, is_ahead, is_current, not_undone
-from agent.model.snapshot import ListedSnapshot, Manifest, Origin
-from agent.model.versions import is_newer_minor
-from agent.model.work import RestoreTest, TakeSnapshot, TaskRunning
 
 MAX_EXPIRED_PER_ROUND = 5
 """Snapshots deleted per round. Each takes four requests and blocks the round; the rest follow the next listing."""
@@ -262,7 +262,7 @@ def run_restore_test(s: Situation) -> Decision | None:
     if last is not None and s.o.now - last < every:
         return None
     name = best_snapshot(record, listed)
-    if name is None or archiving.find(name, listed) is not None:
+    if name is None or archived_snapshot.find(name, listed) is not None:
         return None
     age = "never" if last is None else f"{(s.o.now - last).total_seconds() / 3600:.0f} hours ago"
     return do(BeginTask(RestoreTest(name)), f"a restore was last tried {age}")

@@ -12,11 +12,11 @@ An instance without `volumes.kept` does not know its volume. Data that another i
 from __future__ import annotations
 
 from agent.decide.situation import Situation
-from agent.model.cluster import quorum_of
-from agent.model.handover import is_unmanaged
-from agent.model.kept import VolumeEntry, entry_of
+from agent.model.bucket.handover import is_unmanaged
+from agent.model.bucket.kept_volumes import VolumeEntry, entry_of
+from agent.model.etcd.cluster import quorum_of
+from agent.model.etcd.members import DataInspection
 from agent.model.known import Unknown, known_or
-from agent.model.members import DataInspection
 
 
 def is_copy(s: Situation) -> bool:

@@ -13,15 +13,15 @@ from typing import TypeVar
 from agent.etcd.files.btree import META_PAGES, Tree, errors_as_damage
 from agent.etcd.files.damage import Damage
 from agent.etcd.protobuf_fields import fields, int_fields
-from agent.model.accounts import Account, Accounts
-from agent.model.cluster import Member
+from agent.model.bucket.snapshot import BackupInspection
 from agent.model.documents import load
+from agent.model.etcd.accounts import Account, Accounts
+from agent.model.etcd.cluster import Member
+from agent.model.etcd.members import MemberEntry
+from agent.model.etcd.versions import UNDETERMINED, is_newer_minor, minor_of
 from agent.model.faults import Unavailable
 from agent.model.ids import ClientUrl, MemberId, PeerUrl
 from agent.model.known import UnknownReason
-from agent.model.members import MemberEntry
-from agent.model.snapshot import BackupInspection
-from agent.model.versions import UNDETERMINED, is_newer_minor, minor_of
 
 ATTEMPTS = 50
 CHUNK_BYTES = 1 << 20

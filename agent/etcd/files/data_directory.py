@@ -13,7 +13,7 @@ from __future__ import annotations
 import struct
 from pathlib import Path
 
-from agent.model.disk import Data
+from agent.model.host.disk import Data
 
 BEFORE_THE_LOG = frozenset({".touch", "member", "member/.touch", "member/snap", "member/snap/.touch", "member/snap/db"})
 """The paths that may exist before the log does. etcd creates `.touch` to test that it can write."""

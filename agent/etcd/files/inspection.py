@@ -26,12 +26,12 @@ from typing import Final
 from agent.etcd.files import bolt, wal
 from agent.etcd.files.damage import Damage
 from agent.etcd.files.records import Change, ChangeKind, Mark, Segment
+from agent.model.etcd.members import Damaged, DataInspection, LogEnd, LogPosition, MemberEntry
+from agent.model.etcd.versions import minor_of
 from agent.model.faults import Unavailable
 from agent.model.ids import MemberId
 from agent.model.known import UnknownReason
-from agent.model.members import Damaged, DataInspection, LogEnd, LogPosition, MemberEntry
-from agent.model.versions import minor_of
-from agent.system import durable
+from agent.system import durable_files
 
 RECEIVED_NAME: Final = "{:016x}.snap.db"
 ATTEMPTS: Final = 20
@@ -82,10 +82,10 @@ def _inspect_once(data_dir: Path, keep: wal.SegmentLoader) -> DataInspection | D
         return Damaged(str(damage))
     except FileNotFoundError as error:
         if Path(error.filename).exists() or not data_dir.exists():
-            raise Unavailable(UnknownReason.FAILED, f"reading {data_dir}: {durable.explained(error)}") from error
+            raise Unavailable(UnknownReason.FAILED, f"reading {data_dir}: {durable_files.explained(error)}") from error
         return None
     except OSError as error:
-        raise Unavailable(UnknownReason.OURS, f"reading {data_dir}: {durable.explained(error)}") from error
+        raise Unavailable(UnknownReason.OURS, f"reading {data_dir}: {durable_files.explained(error)}") from error
 
 
 def read_files(data_dir: Path, keep: wal.SegmentLoader) -> tuple[wal.Log, bolt.Contents]:

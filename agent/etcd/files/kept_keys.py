@@ -22,7 +22,7 @@ from agent.etcd.files.damage import Damage
 from agent.etcd.files.key_versions import KEY_TAG, KEYS, LEASES, NAME_BYTES, UP_TO_THE_VALUE
 from agent.etcd.key_value import KeyValue
 from agent.etcd.protobuf_fields import varint
-from agent.model.key_state import SHORT_VALUE_BYTES, KeyState, KeyStates
+from agent.model.etcd.key_state import SHORT_VALUE_BYTES, KeyState, KeyStates
 
 NAME = struct.Struct(">QcQ")  # the revision, `_`, and the place within that revision
 

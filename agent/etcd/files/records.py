@@ -19,9 +19,9 @@ from agent.etcd.files.bolt import member_from
 from agent.etcd.files.damage import Damage
 from agent.etcd.protobuf_fields import bytes_fields, encode_bytes, encode_ints, encode_varint, int_fields, varint
 from agent.model.documents import load
+from agent.model.etcd.members import MemberEntry
 from agent.model.ids import MemberId
 from agent.model.limits import RAFT_FILE
-from agent.model.members import MemberEntry
 
 FRAME = struct.Struct("<q")
 UNUSED = bytes(FRAME.size)  # in place of a frame: the rest of the file is preallocated space

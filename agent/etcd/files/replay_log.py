@@ -17,9 +17,9 @@ from agent.etcd.files import wal
 from agent.etcd.files.damage import Damage
 from agent.etcd.files.records import ENTRY, STATE, encode_record, entry_header, is_v2_request
 from agent.etcd.protobuf_fields import bytes_fields, encode_bytes, encode_ints, encode_varint, varint
+from agent.model.etcd.versions import dotted, is_newer_minor, minimum_of, minor_of
 from agent.model.faults import Refused
 from agent.model.known import UnknownReason
-from agent.model.versions import dotted, is_newer_minor, minimum_of, minor_of
 
 DATA = 4  # the field of raftpb.Entry
 KEY_REQUESTS = frozenset(b"\x22\x2a\x32")  # the tags of put, delete and transaction in InternalRaftRequest

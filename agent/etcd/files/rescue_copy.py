@@ -24,8 +24,8 @@ from agent.etcd.files.records import (
 )
 from agent.etcd.files.wal import End, Log, rescuable_end, segment_paths, segments_before
 from agent.etcd.protobuf_fields import encode_ints
-from agent.model.versions import is_newer_minor
-from agent.system import durable
+from agent.model.etcd.versions import is_newer_minor
+from agent.system import durable_files
 
 
 def prepare(copy: Path, etcd_version: str) -> None:
@@ -80,7 +80,7 @@ def _append(end: End, kind: int, data: bytes) -> None:
         file.flush()
         file.truncate(size)
         os.fsync(file.fileno())
-    durable.sync(end.path.parent)
+    durable_files.sync(end.path.parent)
 
 
 def _rewrite(copy: Path, metadata: bytes, *, drop_v2: bool) -> None:

@@ -28,12 +28,12 @@ from agent.etcd.files.damage import Damage
 from agent.etcd.files.records import CRC, ENTRY, FRAME, LENGTH_MASK, SNAPSHOT, UNUSED, entry_header, without_login
 from agent.etcd.files.wal import begins_at, segment_paths
 from agent.etcd.protobuf_fields import bytes_fields, int_fields, varint
+from agent.model.bucket.log_archive import CommittedEntries, NotInLog
+from agent.model.etcd.members import LogEnd
 from agent.model.faults import Unavailable
 from agent.model.known import UnknownReason
 from agent.model.limits import RAFT_FILE
-from agent.model.log_archive import CommittedEntries, NotInLog
-from agent.model.members import LogEnd
-from agent.system import durable
+from agent.system import durable_files
 
 READ_BYTES = 256 << 10
 MARK_BYTES = 24
@@ -93,7 +93,7 @@ class LogTail:
             yield
         except (OSError, Damage, ValueError, IndexError) as error:
             self._scan = None
-            why = durable.explained(error) if isinstance(error, OSError) else error
+            why = durable_files.explained(error) if isinstance(error, OSError) else error
             raise Unavailable(UnknownReason.OURS, f"reading the raft log in {self._data_dir}: {why}") from error
 
     def _scanned_from(self, first: int) -> _Scan | None:

@@ -16,7 +16,7 @@ from typing import Any
 
 from agent.etcd.files import wal
 from agent.etcd.protobuf_fields import bytes_fields
-from agent.model.v2_data import V2Data
+from agent.model.etcd.v2_data import V2Data
 
 
 def v2_requests_to_replay(data_dir: Path, keep: wal.SegmentLoader = lambda _, make: make()) -> int:

@@ -45,12 +45,12 @@ from agent.etcd.files.records import (
     parse_segment,
 )
 from agent.etcd.protobuf_fields import bytes_fields, fields, int_fields, varint
+from agent.model.etcd.members import MemberEntry
 from agent.model.faults import Unavailable
 from agent.model.ids import ClusterId, MemberId
 from agent.model.known import UnknownReason
 from agent.model.limits import RAFT_FILE
-from agent.model.members import MemberEntry
-from agent.system import bounded
+from agent.system import bounded_reads
 
 NAME = re.compile(r"([0-9a-f]{16})-([0-9a-f]{16})\.wal")
 SNAP_NAME = "{term:016x}-{index:016x}.snap"
@@ -198,7 +198,7 @@ def begins_at(path: Path) -> int:
 
 
 def _segment(path: Path, last: bool, keep: SegmentLoader) -> Segment:
-    bounded.checked(path, RAFT_FILE)  # raises OSError, not Damage: etcd may still run on an oversized file
+    bounded_reads.checked(path, RAFT_FILE)  # raises OSError, not Damage: etcd may still run on an oversized file
     if last:
         return _last_segment(path)
     return keep(path, lambda: parse_segment(path.read_bytes(), path.name, last=False))
@@ -259,7 +259,7 @@ def snapshot_membership(path: Path, mark: Mark) -> Membership | None:
     Raise Unavailable if etcd's member list has an unknown format.
     """
     try:
-        bounded.checked(path, RAFT_FILE)
+        bounded_reads.checked(path, RAFT_FILE)
         outer = path.read_bytes()
     except FileNotFoundError:
         return None

@@ -4,7 +4,7 @@ Memory is a value with one part for each subject. Each part has a module here, a
 its next value. Times are monotonic. None means never seen, or no longer the case.
 
 A restart of the agent loses the memory, which only costs time: every fact that decides anything is on disk, in etcd or
-in the bucket. The exception is an expected instance that no report names (`agent.model.expected`): the next listing
+in the bucket. The exception is an expected instance that no report names (`expected_instances`): the next listing
 must show it again.
 """
 

@@ -6,7 +6,8 @@ from dataclasses import dataclass
 from datetime import datetime
 from types import UnionType
 
-from agent.model.actions import (
+from agent.model.bucket.generation import Report
+from agent.model.decision.actions import (
     Action,
     Compact,
     FileReport,
@@ -17,7 +18,6 @@ from agent.model.actions import (
     StampIdentity,
     StartEtcd,
 )
-from agent.model.generation import Report
 
 Wanted = Action | type[Action] | UnionType
 """Selects attempts: those of one action, of a class of actions, or of a union of classes."""

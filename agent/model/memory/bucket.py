@@ -5,13 +5,13 @@ from __future__ import annotations
 from dataclasses import dataclass, replace
 from datetime import datetime
 
-from agent.model.generation import FiledReport, Formed, GenerationRecord
-from agent.model.handover import Handover
+from agent.model.aws.location import Location
+from agent.model.bucket.generation import FiledReport, Formed, GenerationRecord
+from agent.model.bucket.handover import Handover
+from agent.model.bucket.kept_volumes import Ledger
 from agent.model.hold import Hold, stopped_by
 from agent.model.ids import GenerationNumber
-from agent.model.kept import Ledger
 from agent.model.known import NOT_ASKED, Unknown, known_or
-from agent.model.location import Location
 from agent.model.observation import BucketVerdict, Observation
 
 

@@ -6,9 +6,9 @@ from collections.abc import Mapping
 from dataclasses import dataclass, field
 from datetime import datetime, timedelta
 
-from agent.model.cluster import Membership, MemberStatus
 from agent.model.copying import replace
-from agent.model.disk import Data, Disk, EtcdStopped
+from agent.model.etcd.cluster import Membership, MemberStatus
+from agent.model.host.disk import Data, Disk, EtcdStopped
 from agent.model.ids import InstanceId, MemberId
 from agent.model.known import Unknown, UnknownReason
 from agent.model.memory.attempts import Attempt

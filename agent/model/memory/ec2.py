@@ -6,12 +6,12 @@ from collections.abc import Mapping
 from dataclasses import dataclass, field
 from datetime import datetime, timedelta
 
+from agent.model.aws.fleet import UNKNOWN_FOR, Fleet, FleetDescription, InstanceState
+from agent.model.aws.partial_listing import described
 from agent.model.copying import replace
-from agent.model.fleet import UNKNOWN_FOR, Fleet, FleetDescription, InstanceState
 from agent.model.ids import InstanceId
 from agent.model.known import Unknown
 from agent.model.observation import Observation
-from agent.model.unlisted import described
 
 LONGEST_EC2_GAP = timedelta(minutes=1)
 """If EC2 gives no answer for longer, the time for which it has not known an instance starts again."""

@@ -6,7 +6,7 @@ from collections.abc import Mapping
 from dataclasses import dataclass, field, replace
 from datetime import datetime, timedelta
 
-from agent.model.cluster import Member, MemberMetrics, Membership, MemberStatus
+from agent.model.etcd.cluster import Member, MemberMetrics, Membership, MemberStatus
 from agent.model.ids import ClusterId, MemberId, PeerUrl
 from agent.model.known import NOT_ASKED, Unknown, known_or
 from agent.model.memory.cluster import LONGEST_ROUND

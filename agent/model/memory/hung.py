@@ -6,8 +6,8 @@ from collections.abc import Mapping
 from dataclasses import dataclass, field
 from datetime import datetime
 
-from agent.model.fleet import Fleet
-from agent.model.hazards import AwsSettings
+from agent.model.aws.fleet import Fleet
+from agent.model.aws.hazards import AwsSettings
 from agent.model.hold import in_force
 from agent.model.ids import InstanceId
 from agent.model.known import NOT_ASKED, Unknown

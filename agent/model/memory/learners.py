@@ -6,7 +6,7 @@ from collections.abc import Mapping
 from dataclasses import dataclass
 from datetime import datetime, timedelta
 
-from agent.model.cluster import Answers, Membership
+from agent.model.etcd.cluster import Answers, Membership
 from agent.model.ids import MemberId
 
 

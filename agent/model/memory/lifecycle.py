@@ -5,15 +5,15 @@ from __future__ import annotations
 from dataclasses import dataclass
 from datetime import datetime
 
-from agent.model.actions import ProtectFromScaleIn
+from agent.model.aws.fleet import Fleet, FleetDescription
+from agent.model.aws.lifecycle import LAUNCHING_OR_IN_SERVICE, LifecyclePhase, phase_of
+from agent.model.aws.partial_listing import described
+from agent.model.aws.spot import SpotNotice
 from agent.model.copying import replace
-from agent.model.fleet import Fleet, FleetDescription
+from agent.model.decision.actions import ProtectFromScaleIn
 from agent.model.known import Unknown
-from agent.model.lifecycle import LAUNCHING_OR_IN_SERVICE, LifecyclePhase, phase_of
 from agent.model.memory.attempts import Attempt
 from agent.model.observation import Observation
-from agent.model.spot import SpotNotice
-from agent.model.unlisted import described
 
 
 @dataclass(frozen=True)

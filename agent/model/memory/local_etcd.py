@@ -5,15 +5,15 @@ from __future__ import annotations
 from dataclasses import dataclass
 from datetime import datetime, timedelta
 
-from agent.model.actions import Action, Quarantine, ReloadEtcd, StampIdentity, StartEtcd, StopEtcd
-from agent.model.certificates import IssuedCertificates
-from agent.model.cluster import Membership, MemberStatus
 from agent.model.copying import replace
-from agent.model.disk import Data, Disk, EtcdRunning, EtcdStopped, Stage, StartFailure
+from agent.model.decision.actions import Action, Quarantine, ReloadEtcd, StampIdentity, StartEtcd, StopEtcd
+from agent.model.etcd.cluster import Membership, MemberStatus
+from agent.model.host.certificates import IssuedCertificates
+from agent.model.host.disk import Data, Disk, EtcdRunning, EtcdStopped, Stage, StartFailure
+from agent.model.host.tls import LocalTls
 from agent.model.known import NOT_ASKED, Unknown, known_or
 from agent.model.memory.attempts import Attempt
 from agent.model.observation import Observation, is_settled
-from agent.model.tls import LocalTls
 
 STABLE_AFTER = timedelta(seconds=30)
 """An etcd that has run for this long, and answers, ends a series of quick exits."""

@@ -5,9 +5,9 @@ from __future__ import annotations
 from dataclasses import dataclass
 from datetime import datetime, timedelta
 
+from agent.model.aws.partial_listing import Unlisted
 from agent.model.known import NOT_ASKED, Unknown
 from agent.model.observation import Observation
-from agent.model.unlisted import Unlisted
 
 LONGEST_GAP = timedelta(seconds=90)
 """An agent that needs a service reads it again within this time. An older failure says nothing about the present."""

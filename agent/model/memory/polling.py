@@ -6,7 +6,9 @@ from collections.abc import Mapping
 from dataclasses import dataclass, field
 from datetime import datetime
 
-from agent.model.actions import (
+from agent.model.bucket.generation import GenerationRecord
+from agent.model.copying import replace
+from agent.model.decision.actions import (
     CreateAuthority,
     DeregisterTarget,
     FileReport,
@@ -16,14 +18,12 @@ from agent.model.actions import (
     PublishRecords,
     RegisterTarget,
 )
-from agent.model.copying import replace
-from agent.model.generation import GenerationRecord
 from agent.model.known import NOT_ASKED
 from agent.model.memory.attempts import Attempt
 from agent.model.memory.routing import RoutingMemory
+from agent.model.memory.throttling import Backoff, backoffs_after
 from agent.model.observation import FACTS, UNAFFECTED_BY_ACTIONS, Observation
 from agent.model.policy import Policy
-from agent.model.throttling import Backoff, backoffs_after
 
 
 @dataclass(frozen=True)

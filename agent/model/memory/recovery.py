@@ -6,19 +6,19 @@ from collections.abc import Mapping
 from dataclasses import dataclass, field
 from datetime import datetime
 
+from agent.model.aws.ebs import EbsVolume
+from agent.model.aws.fleet import TERMINATED_LISTED_FOR
+from agent.model.aws.partial_listing import described
+from agent.model.bucket.generation import Claim, GenerationRecord
+from agent.model.bucket.snapshot import Manifest
 from agent.model.copying import replace
-from agent.model.ebs import EbsVolume
-from agent.model.expected import Expected, after_a_listing, after_reports
-from agent.model.fleet import TERMINATED_LISTED_FOR
-from agent.model.generation import Claim, GenerationRecord
+from agent.model.decision.tasks import ReplayArchive, RescueLog, TaskEnded
 from agent.model.ids import GenerationNumber, InstanceId, VolumeId
 from agent.model.known import NOT_ASKED, Unknown, known_or
 from agent.model.memory.bucket import BucketMemory
 from agent.model.memory.ec2 import Ec2Memory
+from agent.model.memory.expected_instances import Expected, after_a_listing, after_reports
 from agent.model.observation import Observation
-from agent.model.snapshot import Manifest
-from agent.model.unlisted import described
-from agent.model.work import ReplayArchive, RescueLog, TaskEnded
 
 RECOVER_RULE = "recover"
 """The name of the rule that applies only when the generation is proven lost."""

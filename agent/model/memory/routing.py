@@ -5,14 +5,14 @@ from __future__ import annotations
 from dataclasses import dataclass
 from datetime import datetime
 
-from agent.model.actions import DeregisterTarget, Outcome, PublishRecords, RegisterTarget
+from agent.model.aws.dns import RecordSet
+from agent.model.aws.targets import TargetGroup
 from agent.model.copying import replace
-from agent.model.dns import RecordSet
+from agent.model.decision.actions import DeregisterTarget, Outcome, PublishRecords, RegisterTarget
 from agent.model.known import Unknown
 from agent.model.memory.attempts import Attempt
 from agent.model.observation import Observation
 from agent.model.policy import Policy
-from agent.model.targets import TargetGroup
 
 
 @dataclass(frozen=True)

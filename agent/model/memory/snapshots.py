@@ -5,14 +5,14 @@ from __future__ import annotations
 from dataclasses import dataclass
 from datetime import datetime, timedelta
 
-from agent.model.cluster import MemberStatus
+from agent.model.bucket.generation import GenerationRecord
+from agent.model.bucket.rollback import above_revision, is_current
+from agent.model.bucket.snapshot import ListedSnapshot, Manifest, RestoreTestRecord, RestoreTestResult
 from agent.model.copying import replace
-from agent.model.generation import GenerationRecord
+from agent.model.decision.tasks import RestoreTest, TaskEnded
+from agent.model.etcd.cluster import MemberStatus
 from agent.model.known import Unknown
 from agent.model.observation import Observation
-from agent.model.rollback import above_revision, is_current
-from agent.model.snapshot import ListedSnapshot, Manifest, RestoreTestRecord, RestoreTestResult
-from agent.model.work import RestoreTest, TaskEnded
 
 
 @dataclass(frozen=True)

@@ -6,13 +6,13 @@ from collections.abc import Mapping
 from dataclasses import dataclass, field
 from datetime import datetime
 
-from agent.model.actions import Compact
 from agent.model.copying import replace
+from agent.model.decision.actions import Compact
+from agent.model.decision.names import external_name
+from agent.model.decision.tasks import Defragment, TaskEnded
 from agent.model.ids import MemberId
 from agent.model.memory.attempts import Attempt
-from agent.model.names import external_name
 from agent.model.observation import Observation
-from agent.model.work import Defragment, TaskEnded
 
 
 @dataclass(frozen=True)

@@ -5,8 +5,8 @@ from __future__ import annotations
 from dataclasses import dataclass, field
 from datetime import datetime
 
-from agent.model.actions import Decision, Result
 from agent.model.copying import replace
+from agent.model.decision.actions import Decision, Result
 from agent.model.known import NOT_ASKED, Unknown
 from agent.model.memory.attempts import Attempt, Attempts
 from agent.model.memory.bucket import BucketMemory

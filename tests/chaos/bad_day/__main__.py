@@ -15,8 +15,8 @@ from contextlib import suppress
 from itertools import cycle
 from pathlib import Path
 
-from agent.lab import sweep
 from agent.lab.client import Instance, Lab
+from agent.lab.machines import sweep
 from agent.lab.spec import LabError, LabSpec
 from tests import etcd_versions
 from tests.chaos.bad_day import judge, measuring

@@ -13,8 +13,8 @@ from dataclasses import dataclass
 from functools import partial
 from typing import Any
 
-from agent.lab import members
 from agent.lab.client import Instance
+from agent.lab.etcd import members
 from tests.chaos import network
 from tests.chaos.scene import Scene
 from tests.lab.harness import HTTP_PORT, agent_status, leader

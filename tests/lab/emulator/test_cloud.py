@@ -11,7 +11,7 @@ import pytest
 from botocore.exceptions import ClientError
 
 from agent.lab.client import Instance, Lab
-from agent.lab.processes import alive, marked
+from agent.lab.machines.processes import alive, marked
 from tests.lab.harness import wait_until
 
 pytestmark = [pytest.mark.lab, pytest.mark.long, pytest.mark.timeout(400)]

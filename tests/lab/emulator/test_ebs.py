@@ -11,10 +11,10 @@ from typing import Any
 import pytest
 from botocore.exceptions import ClientError
 
+from agent.lab.aws.ec2.launch_volumes import DATA
+from agent.lab.aws.ec2.volume_folders import VolumeFolders
+from agent.lab.aws.foundation import client
 from agent.lab.client import Instance, Lab
-from agent.lab.foundation import client
-from agent.lab.volume_folders import VolumeFolders
-from agent.lab.volumes import DATA
 from tests.lab.conftest import STAND_IN, MakeLab
 from tests.lab.emulator.test_cloud import boots, launch
 from tests.lab.emulator.test_up_and_down import run

@@ -10,8 +10,8 @@ from typing import Any
 import pytest
 from botocore.exceptions import ClientError, ReadTimeoutError
 
+from agent.lab.aws.foundation import client
 from agent.lab.client import Lab
-from agent.lab.foundation import client
 from agent.lab.spec import LabError
 from tests.lab.harness import role_keys, wait_until
 

@@ -7,8 +7,8 @@ from typing import Any
 
 import pytest
 
+from agent.lab.aws.foundation import client
 from agent.lab.client import Instance, Lab
-from agent.lab.foundation import client
 from agent.lab.spec import ROLE
 from tests.lab.harness import TTL, ask_imds, read_imds, role_keys, wait_until
 

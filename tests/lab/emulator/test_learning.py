@@ -22,10 +22,10 @@ from pathlib import Path
 
 import pytest
 
-from agent.lab import processes
 from agent.lab.binaries import beside
 from agent.lab.client import Lab, clean_up
-from agent.lab.place import Place
+from agent.lab.commands.place import Place
+from agent.lab.machines import processes
 from tests.lab.harness import member_list, the_leader, wait_until, wait_whole
 from tests.pages import ROOT, Blocks, runs
 

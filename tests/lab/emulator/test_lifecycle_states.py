@@ -6,9 +6,9 @@ from typing import Any
 
 import pytest
 
+from agent.lab.aws.ec2.launch_volumes import DATA, ROOT
 from agent.lab.client import Instance, Lab
 from agent.lab.spec import LabError
-from agent.lab.volumes import DATA, ROOT
 from tests.lab.emulator.test_cloud import GROUP, boots, complete, launch, put_hook
 from tests.lab.emulator.test_up_and_down import run
 from tests.lab.harness import read_imds, wait_until

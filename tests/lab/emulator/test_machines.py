@@ -11,7 +11,7 @@ from pathlib import Path
 import pytest
 
 from agent.lab.client import Instance, Lab
-from agent.lab.processes import alive, marked
+from agent.lab.machines.processes import alive, marked
 from agent.lab.spec import LabError
 from tests.lab.emulator.test_cloud import boots
 from tests.lab.harness import stays, wait_until

@@ -15,7 +15,7 @@ import dns.rcode
 import pytest
 
 from agent.lab.client import Lab
-from agent.lab.name_server import Record, Resolver
+from agent.lab.routing.name_server import Record, Resolver
 from agent.lab.spec import ZONE_ID, LabSpec
 from tests.lab.harness import running_lab
 

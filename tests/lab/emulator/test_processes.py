@@ -3,7 +3,7 @@
 import subprocess
 import uuid
 
-from agent.lab import processes
+from agent.lab.machines import processes
 
 
 def test_a_process_is_found_while_its_exec_is_still_under_way():

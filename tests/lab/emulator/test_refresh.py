@@ -9,8 +9,8 @@ from typing import Any
 import pytest
 from botocore.exceptions import ClientError
 
+from agent.lab.aws.autoscaling.refresh import Room, room
 from agent.lab.client import Instance, Lab
-from agent.lab.refresh import Room, room
 from tests.lab.emulator.test_cloud import GROUP, complete, launch, put_hook
 from tests.lab.emulator.test_lifecycle_states import in_warm_pool, listed, wait_state
 from tests.lab.group import newest_refresh, refresh, start_refresh, wait_refreshed

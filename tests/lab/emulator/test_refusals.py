@@ -8,9 +8,9 @@ import boto3
 import pytest
 from botocore.exceptions import ClientError
 
-from agent.lab import refusals
+from agent.lab.aws import refusals
+from agent.lab.aws.foundation import OPERATOR
 from agent.lab.client import Instance, Lab
-from agent.lab.foundation import OPERATOR
 from agent.lab.spec import REGION, LabError, LabSpec
 from tests.lab.group import a_target_group
 from tests.lab.harness import wait_until

@@ -7,9 +7,9 @@ from dataclasses import replace
 
 import pytest
 
-from agent.lab.endpoints import ATTRIBUTES, HEALTH_CHECK, with_certificate_names
+from agent.lab.aws.target_health import Rules, State, Target, chosen, cut_off, matches
+from agent.lab.routing.endpoints import ATTRIBUTES, HEALTH_CHECK, with_certificate_names
 from agent.lab.spec import LabSpec
-from agent.lab.target_health import Rules, State, Target, chosen, cut_off, matches
 from tests.pages import ROOT
 
 RULES = Rules(

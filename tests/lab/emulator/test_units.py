@@ -20,13 +20,13 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from agent.lab.addresses import Block, claim_block, group_id_of
-from agent.lab.answers import emptied, error_body, without
-from agent.lab.calls import Call, read_call
-from agent.lab.faults import Fault, FaultInjector
-from agent.lab.gateway import Gateway
-from agent.lab.processes import MARK, marked
+from agent.lab.aws.answers import emptied, error_body, without
+from agent.lab.aws.calls import Call, read_call
+from agent.lab.aws.faults import Fault, FaultInjector
+from agent.lab.aws.gateway import Gateway
+from agent.lab.machines.processes import MARK, marked
+from agent.lab.machines.sweep import remove_files
 from agent.lab.spec import LabSpec, Pace, shares
-from agent.lab.sweep import remove_files
 from agent.lab.toml import render
 
 text = st.text(st.characters(codec="utf-8", exclude_categories=["Cs"]), max_size=20)

@@ -15,10 +15,10 @@ from pathlib import Path
 
 import pytest
 
-from agent.lab import processes, sweep
 from agent.lab.addresses import Block
 from agent.lab.client import Lab, _daemon_environment, clean_up
-from agent.lab.network import table_name
+from agent.lab.machines import processes, sweep
+from agent.lab.machines.network import table_name
 from agent.lab.spec import CLOUD_PORT, LabError, LabSpec
 from tests.lab.conftest import STAND_IN
 from tests.lab.harness import wait_until
@@ -145,9 +145,9 @@ OWNER = """
 import sys, time
 from pathlib import Path
 from agent.lab.client import Lab
-from agent.lab.processes import marked
+from agent.lab.machines.processes import marked
 from agent.lab.spec import LabSpec
-from agent.lab.sweep import instances_of
+from agent.lab.machines.sweep import instances_of
 folder = Path(sys.argv[1])
 lab = Lab.start(LabSpec.from_json(sys.argv[2]), folder, lifeline=True)
 lab.wait_agents()
@@ -181,7 +181,7 @@ SETTLES_AFTER_CLOSE = """
 import shutil, sys, threading
 from pathlib import Path
 from agent.lab.addresses import claim_block
-from agent.lab.cloud import Cloud
+from agent.lab.daemon import Cloud
 from agent.lab.spec import LabSpec
 folder, spec = Path(sys.argv[1]), LabSpec.from_json(sys.argv[2])
 cloud = Cloud(folder, spec, *claim_block(), threading.Event())
@@ -219,7 +219,7 @@ def test_a_daemon_that_ends_while_it_starts_leaves_no_rule_behind(
     before = orphans()
     folder.mkdir()
     (folder / sweep.SPEC).write_text(SPEC.to_json())
-    daemon = subprocess.Popen([sys.executable, "-m", "agent.lab.cloud", str(folder)], stderr=subprocess.DEVNULL)
+    daemon = subprocess.Popen([sys.executable, "-m", "agent.lab.daemon", str(folder)], stderr=subprocess.DEVNULL)
     time.sleep(after_s)
     daemon.send_signal(number)
     daemon.wait(120)

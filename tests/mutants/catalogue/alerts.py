@@ -70,7 +70,7 @@ MUTANTS = (
         "records-are-written-without-claims",
         "A voter that loses its disk after `recover --records` starts as an initial member of a second cluster.",
         "test_a_voter_of_the_new_record_that_loses_its_disk_joins_as_a_new_member",
-        skips("recover_records._write", "write_claim", "plan.claims"),
+        skips("recover.records._write", "write_claim", "plan.claims"),
     ),
     Mutant(
         "our-own-word-for-our-cluster",

@@ -108,7 +108,7 @@ MUTANTS = (
         "damage-is-not-named",
         "A recovery passes over a damaged raft log, and neither `status` nor `history` says so.",
         "test_a_damaged_raft_log_is_given_up_and_named",
-        returns("passed_over._logs", "iter(())"),
+        returns("unused_data._logs", "iter(())"),
         sets("check_best_source", "the_record_names_what_it_passes_over", "True"),
     ),
     Mutant(

@@ -148,7 +148,7 @@ MUTANTS = (
         "an-unread-member-has-no-gateway-clients",
         "`auth enable` does not warn of a Patroni whose member showed no metrics, and its primary is demoted.",
         "test_a_member_that_was_not_read_may_have_any_client",
-        replaces("auth_clients.lockouts", "len(known) == len(usage)", "True"),
+        replaces("auth.clients.lockouts", "len(known) == len(usage)", "True"),
     ),
     Mutant(
         "a-nameless-certificate-is-issued-while-a-member-presents-the-operators",

@@ -20,7 +20,7 @@ MUTANTS = (
         "A crash between the identity file and the data directory makes a new disk look like a lost one.",
         "test_a_killed_stamp_never_leaves_an_identity_without_its_directory",
         skips("DataRoot.stamp", "_prepare"),
-        replaces("DataRoot.stamp", "write(...)", "durable.write(...)\nif prepare: self._prepare()"),
+        replaces("DataRoot.stamp", "write(...)", "durable_files.write(...)\nif prepare: self._prepare()"),
     ),
     Mutant(
         "412-is-ours",

@@ -9,7 +9,7 @@ MUTANTS = (
         "a-copy-expires-although-its-log-is-longer",
         "The only copy of writes that a recovery left out is deleted.",
         "test_a_copy_with_entries_that_the_recovery_left_out_stays",
-        returns("expiring._contains", "manifest.name.generation == copy.generation"),
+        returns("copy_expiry._contains", "manifest.name.generation == copy.generation"),
         returns("_has_whole_log", "True"),
     ),
     Mutant(
@@ -35,7 +35,7 @@ MUTANTS = (
         "a-copy-expires-although-a-hold-is-not-ruled-out",
         "An operator holds the cluster to look at its old data, and an agent that cannot tell deletes it.",
         VALUES,
-        skips("expiring.expire_copies", "hold", "fleet"),
+        skips("copy_expiry.expire_copies", "hold", "fleet"),
     ),
     Mutant(
         "the-newest-copy-expires",

@@ -157,7 +157,7 @@ AGENTS = (
         "An adopted generation without a snapshot is replaced by an empty one.",
         RULES,
         never("may_begin_empty", "is_adopted"),
-        returns("never_served.never_served", "may_begin_empty(o, record)"),
+        returns("never_served", "may_begin_empty(o, record)"),
         returns("_no_quorum_started", "True"),
     ),
     Mutant(

@@ -33,6 +33,6 @@ MUTANTS = (
         "locks-are-kept-from-before-the-source",
         "A survivor's data gets the older locks of the log archive.",
         COMMAND,
-        replaces("LockReader._compared", "lock_plans.goes_back(...)", "True"),
+        replaces("LockReader._compared", "present_state.goes_back(...)", "True"),
     ),
 )

@@ -8,7 +8,7 @@ MUTANTS = (
         "A learner returns with an empty raft log under an ID that the leader has already heard from.",
         "test_a_joiner_that_dies_at_any_step_becomes_a_voter_all_the_same",
         replaces("_join", "_remove_stale_entry(...)", "None"),
-        never("joining._add", "started"),
+        never("join._add", "started"),
         skips("_start_joined", "_remove_own"),
         always("_check_start_existing", 'entry.name == ""'),
     ),

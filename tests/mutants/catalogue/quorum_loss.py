@@ -8,7 +8,7 @@ MUTANTS = (
         "Two of three voters reboot, and the third starts a recovery instead of waiting for them.",
         "test_a_quorum_that_may_come_back_is_waited_for",
         replaces(
-            "recovering.recover",
+            "next_generation.recover",
             "if isinstance(verdict, NotProven): ...",
             "if isinstance(verdict, NotProven):\n"
             "    if isinstance(s.o.reports, Unknown): return None\n"
@@ -159,14 +159,14 @@ MUTANTS = (
         "what-cannot-be-told-is-leaderless",
         "The local etcd cannot be read because a certificate expired, which is reported as a lost leader.",
         "tests/decide/test_reporting.py",
-        never("reporting._leader_view", "holds_data", "running"),
-        replaces("reporting._leader_view", "LeaderView.UNKNOWN", "LeaderView.LONG_LEADERLESS"),
+        never("reports._leader_view", "holds_data", "running"),
+        replaces("reports._leader_view", "LeaderView.UNKNOWN", "LeaderView.LONG_LEADERLESS"),
     ),
     Mutant(
         "the-grace-is-over-at-once",
         "An election of two seconds is reported as a lost quorum.",
         "tests/decide/test_reporting.py",
-        always("reporting._leader_view", "leaderless_grace"),
+        always("reports._leader_view", "leaderless_grace"),
     ),
     Mutant(
         "a-lost-answer-is-a-lost-quorum",
@@ -196,7 +196,7 @@ MUTANTS = (
         "a-loss-without-evidence",
         "The record of a recovery does not say why the old cluster counted as lost.",
         "test_the_record_of_a_recovery_tells_what_its_proof_used",
-        replaces("recovering._create", "lost.evidence", "{}"),
+        replaces("next_generation._create", "lost.evidence", "{}"),
     ),
     Mutant(
         "an-outage-without-a-reason",

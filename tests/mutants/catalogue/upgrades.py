@@ -43,7 +43,7 @@ MUTANTS = (
         "any-version-is-an-initial-member",
         "Initial members that cannot read the source snapshot keep the others from a quorum.",
         "test_the_manifest_decides_if_an_instance_has_its_version",
-        never("recovering._create", "is_newer_minor"),
+        never("next_generation._create", "is_newer_minor"),
         sets("_check_successor", "initial_members_can_read_the_source", "True"),
     ),
     Mutant(

@@ -1,0 +1,147 @@
+"""Checks that the group and the old members can reach and trust each other: network, TLS and authentication. Pure."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Mapping
+from dataclasses import dataclass, field
+
+from agent.cli.adopt.checks.facts import LOCAL_HOSTS, ClusterFacts, OldMember, listed, own_urls
+from agent.cli.doctor.finding import Finding, failure, ok, unknown, warning
+from agent.model.etcd.cluster import Membership
+from agent.model.ids import MemberId, PeerUrl
+from agent.model.known import Unknown, UnknownReason
+from agent.model.settings.shared_settings import is_tls
+
+OLD_AUTHORITY = 'set tls.mode = "files", with certificates of the old cluster\'s authority'
+ROOT = "give the agents the role root: a login in [auth], or the common name of tls.cert (docs/auth.md)"
+
+
+@dataclass(frozen=True, slots=True)
+class Probed:
+    """What happened while a learner was listed at this instance's peer URL."""
+
+    connected: frozenset[MemberId] = frozenset()
+    rejected: Mapping[str, str] = field(default_factory=dict)
+    """Why TLS failed, by the address that the connection came from."""
+    failure: Unknown | None = None
+    """Why the probe could not listen, or could not add its learner."""
+    left_behind: Unknown | None = None
+    """Why its learner may still be listed."""
+
+
+def judge_transport(facts: ClusterFacts, own_peer_url: PeerUrl, *, has_certificates: bool) -> Iterator[Finding]:
+    """Compare the use of TLS. A group with certificates and a plain peer URL has `tls.also = "off"`."""
+    peers = {is_tls(url) for each in facts.members for url in each.entry.peer_urls}
+    clients = {is_tls(url) for each in facts.members for url in each.entry.client_urls}
+    check = "tls"
+    only_tls = is_tls(own_peer_url)
+    found = f"the old members use {_kind(clients)} for clients and {_kind(peers)} for peers"
+    if True in peers | clients and not has_certificates:
+        yield failure(check, f'{found}, and tls.mode is "off"', "the group cannot connect to them", OLD_AUTHORITY)
+    elif False in peers and only_tls:
+        fix = 'set tls.also = "off" until the old members are gone (docs/tls.md)'
+        yield failure(check, f"{found}, and the group only TLS", "they cannot connect to the group's members", fix)
+    elif {True} in (clients, peers) and not only_tls:
+        impact = "the group's members answer clients and peers in plain text, without a certificate"
+        yield warning(check, f'{found}, and tls.also is "off"', impact, "remove tls.also after `adopt --finish`")
+    elif only_tls and any(each.serves_anonymous for each in facts.members):
+        impact = "the group's members answer only clients that have a certificate of tls.ca"
+        fix = "give every client one before `adopt --finish`"
+        yield warning(check, f"{found}, and answer clients without a certificate", impact, fix)
+    else:
+        yield ok(check, f"{found}; the group's settings fit")
+
+
+def _kind(tls: set[bool]) -> str:
+    return " and ".join("TLS" if each else "plain text" for each in sorted(tls))
+
+
+def judge_authentication(facts: ClusterFacts) -> Iterator[Finding]:
+    check, why = "authentication", facts.root_failure
+    if why is None and isinstance(facts.authenticates, Unknown):
+        yield ok(check, "the agents may make the calls that need the role root")
+    elif why is None:
+        yield ok(check, "on, and the agents have the role root" if facts.authenticates else "off")
+    elif why.why is UnknownReason.NOT_ASKED:
+        found = "not checked: no voter answers the agents"
+        yield unknown(check, found, "the agents may lack the role root", "fix the failures first")
+    else:
+        found = f"a call that needs the role root failed: {why.detail}"
+        fix = ROOT if why.why is UnknownReason.OURS else "run the command again"
+        yield failure(check, found, "the agents can neither add members nor take snapshots", fix)
+
+
+def judge_client_ports(facts: ClusterFacts, membership: Membership) -> Iterator[Finding]:
+    """A member that answers no credentials at all is reported by the check of health."""
+    check = "client-ports"
+    for each in facts.members:
+        if isinstance(each.status, Unknown):
+            continue
+        if isinstance(each.url, Unknown):
+            found = f"{each.entry} does not answer the agents: {each.url.detail}"
+            fix = f"{OLD_AUTHORITY}; its client port must listen on an address that its certificate names"
+            yield failure(check, found, "the agents cannot see its state", fix)
+        elif each.url not in own_urls(each.entry, membership, each.entry.client_urls):
+            found = f"{each.entry} advertises {listed(each.entry.client_urls)}, and answers at {each.url}"
+            impact = "the agents use the latter; clients that follow the member list may not reach it"
+            yield warning(check, found, impact, "nothing, or restart it with that URL in --advertise-client-urls")
+    urls = [each.url for each in facts.members]
+    if not any(isinstance(each, Unknown) for each in urls):
+        yield ok(check, f"the agents reach {listed(urls)}")
+
+
+def judge_peer_ports(facts: ClusterFacts) -> Iterator[Finding]:
+    found = [fault for each in facts.members if (fault := _peer_fault(each))]
+    urls = listed(url for each in facts.members for url in each.entry.peer_urls)
+    yield from found or [ok("peer-ports", f"this instance reaches {urls}")]
+
+
+def _peer_fault(member: OldMember) -> Finding | None:
+    """Return the first reason why the group cannot reach the member's peer port, or None."""
+    check, entry, impact = "peer-ports", member.entry, "the group's members cannot exchange raft messages with it"
+    if member.addresses.keys() & LOCAL_HOSTS:
+        fix = f"let it listen on its private address, and `etcdctl member update {entry.id} --peer-urls=URL`"
+        return failure(check, f"{entry} has the peer URL {listed(entry.peer_urls)}", impact, fix)
+    if unresolved := [host for host, addresses in member.addresses.items() if not addresses]:
+        fix = "add the name to the VPC's DNS, or to /etc/hosts on every instance of the group"
+        return failure(check, f"{listed(unresolved)}, the host of {entry}, does not resolve here", impact, fix)
+    if member.peer_failure is None:
+        return None
+    fix = "check that it runs, and that its security group admits the group to its peer port"
+    if member.peer_failure.why is UnknownReason.OURS:
+        fix = (
+            "give both sides peer certificates of one authority (tls.peer_ca) that name their addresses;"
+            " --peer-auto-tls has no authority, and --peer-cert-allowed-cn must allow the group's name"
+        )
+    return failure(check, f"{entry}: {member.peer_failure.detail}", impact, fix)
+
+
+def judge_probe(facts: ClusterFacts, own_peer_url: PeerUrl, probed: Probed) -> Iterator[Finding]:
+    """Check that every old member connected to the probe's learner, and that the learner was removed."""
+    check, impact = "probe", "a member of the group could not catch up, or would be cut off by an election"
+    not_connected = [each for each in facts.members if each.entry.id not in probed.connected]
+    if probed.left_behind is not None:
+        found = f"the probe's learner at {own_peer_url} may still be listed: {probed.left_behind.detail}"
+        yield failure(check, found, "etcd adds no other learner meanwhile", "run the command again to remove it")
+    if probed.failure is not None:
+        found = f"the probe failed: {probed.failure.detail}"
+        yield failure(check, found, "a member of the group would fail likewise", "remove that cause, and try again")
+    elif not_connected and probed.rejected:
+        reasons = "; ".join(f"from {address}: {why}" for address, why in sorted(probed.rejected.items()))
+        found = f"{listed(each.entry for each in not_connected)} did not get through TLS at {own_peer_url} ({reasons})"
+        fix = (
+            "each side must trust the other's peer certificate, "
+            "which must allow server and client use and name its address"
+        )
+        yield failure(check, found, impact, fix)
+    elif not_connected:
+        found = f"{listed(each.entry for each in not_connected)} did not connect to {own_peer_url}"
+        yield failure(check, found, impact, "allow that port from the old members in the group's security group")
+    else:
+        yield ok(check, f"every old member connects to {own_peer_url}")
+
+
+def not_probed(own_peer_url: PeerUrl, *, asked: bool) -> Finding:
+    fix = "fix the failures first" if asked else "add --probe, which lists a learner there for a moment"
+    found = f"not checked: whether the old members can connect to {own_peer_url}"
+    return unknown("probe", found, "a member of the group may never catch up", fix)

@@ -1,0 +1,132 @@
+"""Checks that the group is ready to adopt: on hold, with running agents, and apart from the old members. Pure."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Mapping, Sequence
+from dataclasses import dataclass, field
+
+from agent.cli.adopt.checks.facts import OldMember, listed
+from agent.cli.doctor.finding import Finding, failure, ok, unknown, warning
+from agent.model.aws.fleet import Fleet
+from agent.model.hold import HOLD_TAG, UNTIL_ADOPTED, Hold, in_force
+from agent.model.ids import InstanceId
+from agent.model.known import Unknown
+from agent.model.observation import BucketUnsound, BucketVerdict
+from agent.model.settings.combinations import Feature, clash
+from agent.summary.values import AgentState
+
+ANSWERING = (AgentState.RUNNING, AgentState.STARTING)
+
+
+@dataclass(frozen=True, slots=True)
+class GroupFacts:
+    """The group, as one of its instances sees it."""
+
+    fleet: Fleet
+    agents: Mapping[InstanceId, AgentState]
+    """Of each instance that is up and stays."""
+    hold: Hold | Unknown | None
+    """The hold in the bucket."""
+    has_generation: bool
+    bucket: BucketVerdict | Unknown
+    other_addresses: Mapping[str, str] = field(default_factory=dict)
+    """The second address of each dual-stack instance, by its first."""
+
+
+def misplaced(instance: InstanceId | None, fleet: Fleet | Unknown) -> Finding | None:
+    """Return why the group cannot be checked from here. `instance` is None if IMDS does not answer."""
+    impact = "the network, the disk and the group's etcd cannot be checked"
+    if instance is not None and isinstance(fleet, Unknown):
+        return failure("place", f"EC2 does not list the group: {fleet.detail}", impact, "run `etcd-asg-agent doctor`")
+    if isinstance(fleet, Unknown) or all(each.id != instance for each in fleet.up_with_agent):
+        fix = "run this command on an instance of the new Auto Scaling group, as root"
+        return failure("place", "this machine is not an instance of the group", impact, fix)
+    return None
+
+
+def judge(facts: GroupFacts) -> Iterator[Finding]:
+    yield from _hold(facts)
+    yield from _agents(facts.agents)
+    yield _capacity(facts)
+    yield _bucket(facts.bucket)
+
+
+def _hold(facts: GroupFacts) -> Iterator[Finding]:
+    """A group with a generation forms no other, so it needs no hold: that is the case after `adopt --back`."""
+    check, fleet = "hold", facts.fleet
+    of_cluster = in_force(facts.hold, *(each.hold for each in fleet.groups), has_generation=facts.has_generation)
+    lasting = in_force(*of_cluster, *(each.hold for each in fleet.up), has_generation=True)
+    for each in lasting:
+        impact = "`adopt` does not release this hold, and waits for the agents that it pauses"
+        yield warning(check, str(each), impact, "release it once `adopt` waits for the agents, and not before")
+    if not of_cluster and not facts.has_generation:
+        found = f"the hold is {facts.hold}" if isinstance(facts.hold, Unknown) else "the group is not on hold"
+        fix = f"tag the group with {HOLD_TAG} = {UNTIL_ADOPTED}, which holds it until it has a cluster"
+        yield failure(check, found, "its agents may form a cluster of their own at any moment", fix)
+    elif of_cluster and not lasting:
+        yield ok(check, str(of_cluster[0]))
+
+
+def _agents(agents: Mapping[InstanceId, AgentState]) -> Iterator[Finding]:
+    """Yield the instances by their agent's state. Agents that do not work are a failure only if that is all of them."""
+    check, see = "agents", "see `journalctl -u etcd-asg-agent` there"
+
+    def having(*states: AgentState) -> list[InstanceId]:
+        return [name for name, state in agents.items() if state in states]
+
+    if (older := having(AgentState.OLDER)) and (pair := clash({Feature.HANDOVER}, {Feature.OLDER_AGENT})):
+        yield failure(check, f"an older agent runs on {listed(older)}", pair.why, pair.fix)
+    if down := having(AgentState.DOWN, AgentState.STUCK):
+        finding = failure if len(down) == len(agents) else warning
+        yield finding(check, f"no agent works on {listed(down)}", "no member joins there", see)
+    if silent := having(AgentState.UNKNOWN):
+        fix = "let the instances reach each other at http.listen, or run `etcd-asg-agent status` on each"
+        yield unknown(check, f"no answer from the agent on {listed(silent)}", "no member may join there", fix)
+    if answering := having(*ANSWERING):
+        yield ok(check, f"the agent answers on {listed(answering)}")
+
+
+def _capacity(facts: GroupFacts) -> Finding:
+    """Check that the group wants at least three instances, and that they are up in at least two zones."""
+    check, fleet = "capacity", facts.fleet
+    zones = sorted({each.zone for each in fleet.instances if each.id in facts.agents})
+    found = f"{len(facts.agents)} of {fleet.desired_capacity} desired instances are up, in {listed(zones) or 'no zone'}"
+    if fleet.uncounted is not None:
+        return failure(check, fleet.uncounted, "the number of voters is unknown", "let the group count instances")
+    if fleet.desired_capacity < 3:
+        finding = warning if fleet.desired_capacity else failure
+        impact = "after `adopt --finish`, the loss of one instance stops the cluster"
+        return finding(check, found, impact, "set the desired capacity to 3 or 5")
+    if len(facts.agents) < fleet.desired_capacity:
+        return warning(check, found, "`adopt` waits for the others", "see the group's scaling activities")
+    if len(zones) < 2:
+        impact = "the loss of that zone stops the cluster, so `adopt --finish` needs --one-zone"
+        return warning(check, found, impact, "give the group subnets in three zones")
+    return ok(check, found)
+
+
+def _bucket(verdict: BucketVerdict | Unknown) -> Finding:
+    check, impact = "bucket", "the agents cannot keep the cluster's records there"
+    if isinstance(verdict, Unknown):
+        return failure(check, f"the bucket cannot be checked: {verdict.detail}", impact, "run `etcd-asg-agent doctor`")
+    if isinstance(verdict, BucketUnsound):
+        return failure(check, verdict.why, impact, verdict.hint)
+    return ok(check, "it honours conditional writes, and no lifecycle rule is known to expire the records")
+
+
+def judge_overlap(facts: GroupFacts, members: Sequence[OldMember]) -> Iterator[Finding]:
+    """An old member's instance that has the discovery tags is part of the fleet, so this finds it too."""
+    check = "overlap"
+    found = list[str]()
+    for instance in (each for each in facts.fleet.instances if each.live):
+        own = {instance.private_ip, instance.ipv6, facts.other_addresses.get(instance.private_ip or "")}
+        for each in members:
+            if shared := sorted(address for addresses in each.addresses.values() for address in addresses & own):
+                found.append(f"{each.entry} has the address {shared[0]} of the fleet's instance {instance.id}")
+            elif each.name == instance.id:
+                found.append(f"{each.entry} is named after an instance of the fleet")
+    impact = "the agents would take that member for one of their own"
+    fix = "use a new group with other instances, and discovery.tags that the old members' instances lack"
+    yield from (failure(check, each, impact, fix) for each in found)
+    if not found:
+        yield ok(check, "no old member has the name or the address of an instance of the fleet")

@@ -1,0 +1,120 @@
+"""Checks the old cluster's member list, its health and the size of its database. Pure."""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Iterator
+
+from agent.cli.adopt.checks.access import ROOT
+from agent.cli.adopt.checks.facts import ClusterFacts, listed, probe_entry
+from agent.cli.doctor.finding import Finding, failure, ok, unknown, warning
+from agent.cli.doctor.judging.disk import size_text
+from agent.host.start_failures import MIN_FREE_BYTES
+from agent.model.etcd.cluster import MOST_VOTERS, Membership, MemberStatus
+from agent.model.ids import PeerUrl
+from agent.model.known import Unknown, UnknownReason
+from agent.model.settings.combinations import Feature, clash, of_members
+
+FULL_PERCENT = 90
+"""A database that fills this much of the group's quota could reach it during the adoption."""
+TRANSFER_BYTES_PER_SECOND = 100 << 20
+"""A little less than a gp3 volume writes at its default throughput."""
+
+
+def judge_endpoints(facts: ClusterFacts) -> Iterator[Finding]:
+    """Check that all given endpoints answer for one cluster, and that it has a quorum."""
+    silent = {url: each for url, each in facts.given.items() if isinstance(each, Unknown)}
+    clusters = {url: each.cluster_id for url, each in facts.given.items() if isinstance(each, MemberStatus)}
+    for url, why in silent.items():
+        fix = "check the URL, that etcd runs there, and that its security group admits this instance"
+        if why.why is UnknownReason.OURS:
+            fix = "check the URL's scheme and client port, and set [tls] and [auth] to fit; --cacert reads it meanwhile"
+        yield failure("endpoints", f"{url} does not answer: {why.detail}", "it cannot be examined", fix)
+    if len(set(clusters.values())) > 1:
+        found = listed(f"{url} is in cluster {cluster}" for url, cluster in clusters.items())
+        yield failure("endpoints", found, "a group adopts one cluster", "name only members of that cluster")
+    elif clusters and isinstance(facts.membership, Unknown):
+        found = f"no quorum answers: {facts.membership.detail}"
+        fix = "repair the cluster first, or restore its snapshot with `recover --from`"
+        if facts.membership.why is UnknownReason.OURS:
+            found = f"the member list cannot be read: {facts.membership.detail}"
+            fix = ROOT
+        yield failure("endpoints", found, "no member can be added", fix)
+    elif clusters and not silent:
+        yield ok("endpoints", f"{listed(clusters)}: cluster {next(iter(clusters.values()))}, with a quorum")
+
+
+def judge_list(membership: Membership, own_peer_url: PeerUrl) -> Iterator[Finding]:
+    """Check that every member is a started voter with its own name, and that there is room for another voter."""
+    check = "members"
+    leftover = probe_entry(membership, own_peer_url)
+    voters = membership.voters
+    for each in membership.members:
+        remove = f"`etcdctl member remove {each.id}`"
+        if each == leftover:
+            found = f"the unstarted learner {each.id} has this instance's peer URL"
+            yield warning(check, found, "an interrupted probe has left it behind", "`adopt` and --probe remove it")
+        elif not each.started:
+            found = f"{each.id} was added at {listed(each.peer_urls)} and never started"
+            yield failure(check, found, "etcd adds no other member meanwhile", f"start it, or {remove}")
+        elif each.is_learner:
+            yield failure(
+                check, f"{each} is a learner", "the agents join as the only learner", f"promote it, or {remove}"
+            )
+    for name, count in Counter(each.name for each in membership.members if each.started).items():
+        if count > 1:
+            impact = "a new member cannot tell them apart, and does not start"
+            yield failure(check, f"{count} members are named {name}", impact, "restart each with a --name of its own")
+    if len(voters) >= MOST_VOTERS:
+        impact = f"a cluster has at most {MOST_VOTERS} voters, so no member of the group could become one"
+        yield failure(check, f"{len(voters)} voters", impact, "shrink the cluster to five with `etcdctl member remove`")
+    else:
+        yield ok(check, f"voters: {listed(voters)}")
+
+
+def judge_health(facts: ClusterFacts) -> Iterator[Finding]:
+    found = list(_faults(facts))
+    yield from found or [ok("health", "every member has a leader and has caught up; no alarm")]
+
+
+def _faults(facts: ClusterFacts) -> Iterator[Finding]:
+    """Yield a failure for each silent member, voter that cannot serve a read, alarm and enabled downgrade."""
+    check, impact = "health", "a change of members could cost the cluster its quorum"
+    for each in facts.members:
+        remove = f"or remove it: `etcdctl member remove {each.entry.id}`"
+        if isinstance(each.status, Unknown):
+            fix = f"start it, or open its client port to this instance, or name a URL at which it answers, {remove}"
+            yield failure(check, f"{each.entry} does not answer: {each.status.detail}", impact, fix)
+        elif each.read_failure is not None and not each.entry.is_learner:
+            found = f"{each.entry} has no leader, or lags behind: {each.read_failure.detail}"
+            yield failure(check, found, impact, f"see its log and repair it, {remove}")
+    statuses = facts.statuses.values()
+    for alarm in sorted({error.strip() for each in statuses for error in each.errors if "alarm" in error}):
+        fix = "remove its cause, then `etcdctl alarm disarm`"
+        yield failure(check, f"etcd reports {alarm}", "the cluster refuses writes, and its data may differ", fix)
+    if pair := clash({Feature.HANDOVER}, of_members(statuses)):
+        found = f"a downgrade to {max(each.downgrade_to for each in statuses)} is enabled"
+        yield failure(check, found, pair.why, "finish it, or `etcdctl downgrade cancel`")
+
+
+def judge_database(facts: ClusterFacts, quota_bytes: int, free_bytes: int | Unknown) -> Iterator[Finding]:
+    """Check the largest database: a new member gets the whole file of the leader, which can be any member."""
+    check = "database"
+    size = max((each.db_size_bytes for each in facts.statuses.values()), default=None)
+    if size is None:
+        return
+    found = f"{size_text(size)} of the group's quota of {size_text(quota_bytes)}"
+    shrink = "or compact and defragment the old members"
+    if size * 100 >= quota_bytes * FULL_PERCENT:
+        impact = "the first member that reaches its quota stops the writes of the whole cluster"
+        yield failure(check, found, impact, f"raise etcd.quota_backend_bytes, {shrink}")
+    elif isinstance(free_bytes, Unknown):
+        yield unknown(check, f"{found}; free space: {free_bytes.detail}", "it may not fit", "run this as root")
+    elif free_bytes < 2 * size + MIN_FREE_BYTES:
+        finding = failure if free_bytes < size + MIN_FREE_BYTES else warning
+        impact = "a member needs room for the database and the raft log, and for a second copy when it defragments"
+        yield finding(check, f"{found}; {size_text(free_bytes)} are free here", impact, f"use larger volumes, {shrink}")
+    else:
+        seconds = -(-size // TRANSFER_BYTES_PER_SECOND)
+        speed = f"about {seconds} s for each new member at {size_text(TRANSFER_BYTES_PER_SECOND)}/s"
+        yield ok(check, f"{found}; {size_text(free_bytes)} are free here; the transfer takes {speed}")

@@ -1,0 +1,163 @@
+"""Finds out which old members can connect to this instance's peer port.
+
+Only etcd can test that direction, and it dials only members. So the probe listens at this instance's peer URL, lists
+a learner there, and notes the sender of each request. A learner does not count for the quorum.
+
+- The probe never answers a request. etcd takes the statuses 403 and 410 for its own removal, and exits.
+- It listens before it touches the member list, so two probes on one instance exclude each other.
+- It always removes the learner. One that a killed probe has left behind is used, and then removed.
+"""
+
+from __future__ import annotations
+
+import re
+import socket
+import socketserver
+import ssl
+import threading
+from collections.abc import Callable, Iterator, Sequence
+from contextlib import contextmanager, suppress
+from datetime import timedelta
+from functools import partial
+
+from tenacity import Retrying, retry_if_exception_type, stop_after_delay, wait_fixed
+
+from agent.cli.adopt.checks.access import Probed
+from agent.cli.adopt.checks.facts import probe_entry
+from agent.cli.doctor.looking.known import known
+from agent.etcd.channels import TlsFiles, host_and_port
+from agent.etcd.client import EtcdClient
+from agent.model.addresses import canonical_address
+from agent.model.etcd.cluster import Membership
+from agent.model.faults import CallError, Unavailable
+from agent.model.ids import ClientUrl, MemberId, PeerUrl
+from agent.model.known import UnknownReason
+from agent.model.limits import HTTP_REQUEST
+from agent.system.durable_files import explained
+from agent.system.sockets import resolve
+
+WAIT = timedelta(seconds=15)
+"""For the members to connect. Each dials ten times a second."""
+CHANGE_WAIT = timedelta(seconds=30)
+"""For a change of the member list. etcd refuses one for 5 s after a member has connected."""
+REQUEST_SECONDS = 5.0
+SENDER = re.compile(rb"\r\nX-Server-From: ([0-9a-f]{1,16})\r\n", re.IGNORECASE)
+
+
+def probe(
+    etcd: EtcdClient,
+    urls: Sequence[ClientUrl],
+    membership: Membership,
+    peer_url: PeerUrl,
+    tls: TlsFiles | None,
+    *,
+    checks_addresses: bool = True,
+    wait: timedelta = WAIT,
+) -> Probed:
+    """Wait until every voter has connected. `checks_addresses`: a peer's certificate must name its source address."""
+    voters = {each.id for each in membership.voters}
+    try:
+        with _listening(peer_url, tls, checks_addresses) as port:
+            try:
+                failure = known(lambda: _keep_trying(partial(_add, etcd, peer_url), urls))
+                if failure is None:
+                    with port.changed:
+                        port.changed.wait_for(lambda: voters <= port.connected, wait.total_seconds())
+            finally:
+                left_behind = known(lambda: _keep_trying(partial(_remove, etcd, peer_url), urls))
+            with port.changed:
+                return Probed(frozenset(port.connected), dict(port.rejected), failure, left_behind)
+    except Unavailable as fault:
+        return Probed(failure=fault.unknown)
+
+
+def _keep_trying(change: Callable[[ClientUrl], None], urls: Sequence[ClientUrl]) -> None:
+    """Try the members in turn. Each try reads the member list first, because a lost reply may hide a success."""
+    stop = stop_after_delay(CHANGE_WAIT)
+    again = retry_if_exception_type(CallError)
+    for attempt in Retrying(retry=again, stop=stop, wait=wait_fixed(0.5), reraise=True):
+        with attempt:
+            change(urls[(attempt.retry_state.attempt_number - 1) % len(urls)])
+
+
+def _add(etcd: EtcdClient, peer_url: PeerUrl, url: ClientUrl) -> None:
+    if probe_entry(etcd.membership(url), peer_url) is None:
+        etcd.add_learner(url, peer_url)
+
+
+def _remove(etcd: EtcdClient, peer_url: PeerUrl, url: ClientUrl) -> None:
+    if (entry := probe_entry(etcd.membership(url), peer_url)) is not None:
+        etcd.remove(url, entry.id)
+
+
+class _PeerPort(socketserver.ThreadingTCPServer):
+    """Notes which members connect, and closes each connection."""
+
+    allow_reuse_address = True
+    daemon_threads = True
+    request_queue_size = 128
+
+    def __init__(self, address: tuple[str, int], tls: ssl.SSLContext | None, checks_addresses: bool) -> None:
+        self.address_family = socket.AF_INET6 if ":" in address[0] else socket.AF_INET
+        self.changed = threading.Condition()
+        self.connected = set[MemberId]()
+        self.rejected = dict[str, str]()
+        self._tls, self._checks_addresses = tls, checks_addresses
+        super().__init__(address, socketserver.BaseRequestHandler)
+
+    def finish_request(self, request: object, client_address: tuple[str, int] | str) -> None:
+        """Record which member sent the request, or why its TLS connection was rejected."""
+        assert isinstance(request, socket.socket)
+        source = canonical_address(client_address[0])
+        request.settimeout(REQUEST_SECONDS)
+        with suppress(OSError):
+            if self._tls is None:
+                self._note_sender(request)
+                return
+            try:
+                with self._tls.wrap_socket(request, server_side=True) as secured:
+                    if not self._checks_addresses or _names(secured, source):
+                        self._note_sender(secured)
+                    else:
+                        self._reject(source, "its certificate does not name that address")
+            except ssl.SSLEOFError:
+                pass  # a health check, or etcd has cancelled the request
+            except ssl.SSLError as error:
+                self._reject(source, getattr(error, "verify_message", None) or str(error.reason))
+
+    def _note_sender(self, connection: socket.socket) -> None:
+        head = b""
+        while b"\r\n\r\n" not in head and len(head) < HTTP_REQUEST.most and (piece := connection.recv(4096)):
+            head += piece
+        if found := SENDER.search(head):
+            with self.changed:
+                self.connected.add(MemberId(int(found[1], 16)))
+                self.changed.notify_all()
+
+    def _reject(self, source: str, why: str) -> None:
+        with self.changed:
+            self.rejected.setdefault(source, why)
+
+
+def _names(connection: ssl.SSLSocket, source: str) -> bool:
+    """Return whether etcd's peer port would accept the certificate from this address. A wildcard is not checked."""
+    certificate: dict[str, object] = dict(connection.getpeercert() or {})
+    entries = certificate.get("subjectAltName", ())
+    assert isinstance(entries, tuple)
+    hosts = [host for kind, host in entries if kind in ("DNS", "IP Address")]
+    return not hosts or any(host.startswith("*.") or source in resolve(host) for host in hosts)
+
+
+@contextmanager
+def _listening(peer_url: PeerUrl, tls: TlsFiles | None, checks_addresses: bool) -> Iterator[_PeerPort]:
+    context = tls.context(server=True) if tls is not None and peer_url.startswith("https://") else None
+    try:
+        port = _PeerPort(host_and_port(ClientUrl(peer_url)), context, checks_addresses)
+    except OSError as error:
+        raise Unavailable(UnknownReason.OURS, f"cannot listen at {peer_url}: {explained(error)}") from error
+    with port:
+        threading.Thread(target=port.serve_forever, args=(0.05,), daemon=True).start()
+        try:
+            yield port
+        finally:
+            port.shutdown()

@@ -1,0 +1,178 @@
+"""`etcd-asg-agent adopt`: moves a running cluster into the group, while its clients are served."""
+
+from __future__ import annotations
+
+import argparse
+import json
+from collections.abc import Iterator, Sequence
+from functools import partial
+from typing import Any
+
+from agent.cli.adopt import handover
+from agent.cli.adopt import status as handover_status
+from agent.cli.adopt.plan.steps import RECENT_SNAPSHOT, in_order
+from agent.cli.adopt.preflight import OldCluster, examine_old_cluster
+from agent.cli.adopt.reading import HandoverClients, read_facts
+from agent.cli.adopt.runner import write_record
+from agent.cli.doctor import finding
+from agent.cli.shared.etcd_arguments import add_tls_arguments, check_tls_arguments, is_client_url, tls_files
+from agent.cli.shared.operator_input import confirm
+from agent.cli.shared.settings_arguments import load_settings
+from agent.model.bucket.generation import GenerationRecord
+from agent.model.bucket.handover import Direction, Phase, applying_to
+from agent.model.etcd.cluster import MOST_VOTERS, MemberStatus, voter_target
+from agent.model.faults import Refused
+from agent.model.ids import ClientUrl
+from agent.settings.kinds import duration_text
+from agent.settings.schema import Settings
+from agent.summary.wording import size
+from agent.system.layout import table
+from agent.wiring.clients import OperatorClients, operator_clients
+from agent.wiring.tls_files import client_tls_files
+
+DESCRIPTION = """\
+Moves a running etcd cluster into this Auto Scaling group, while its clients are served. See docs/move-in.md.
+
+  adopt URL... --dry-run   examine the old cluster and the group; exit code 1 if something stands in the way
+  adopt URL...             the same, then a snapshot; the agents join the old members, one at a time
+  adopt status             the members, and which clients still use the old ones
+  adopt --finish           remove the old members, one at a time, the leader last
+  adopt --back             remove the group's members instead; possible until --finish has begun
+
+Begin on an instance of the group. The group must have started on hold: give it the tag etcd-asg-agent:hold = adopt.
+Every command can be stopped, and run again on any machine that reaches the bucket and the members' client ports."""
+
+
+def add_arguments(parser: argparse.ArgumentParser) -> None:
+    parser.description = DESCRIPTION
+    parser.add_argument("targets", nargs="*", type=_target, metavar="URL", help="old members' client URLs, or `status`")
+    handover.add_options(parser, finish="remove the old members", back="remove the group's members")
+    parser.add_argument(
+        "--probe", action="store_true", help="--dry-run: add and remove a learner, to see the old members connect"
+    )
+    add_tls_arguments(parser, "examining the old cluster")
+    parser.set_defaults(command=partial(_adopt, parser))
+
+
+def _target(text: str) -> str:
+    if text != handover.STATUS and not is_client_url(text):
+        raise argparse.ArgumentTypeError(f"expected `status`, or a URL such as https://10.0.1.5:2379, got {text!r}")
+    return text.removesuffix("/")
+
+
+def _adopt(parser: argparse.ArgumentParser, args: argparse.Namespace) -> int:
+    """Show the status, begin an adoption, or continue the one that the bucket records."""
+    handover.check_usage(parser, args)
+    check_tls_arguments(parser, args)
+    settings = load_settings(args)
+    operator = operator_clients(settings)
+    clients = handover.handover_clients(settings, operator)
+    if args.targets == [handover.STATUS]:
+        tls = client_tls_files(settings)
+        return handover_status.show(read_facts(clients), Direction.ADOPT, tls, args.via, as_json=args.json)
+    endpoints = [ClientUrl(each) for each in args.targets]
+    record = clients.bucket.head(None)
+    if record is not None and endpoints:
+        _refuse_another_cluster(clients, record, endpoints)
+    entry = applying_to(record, clients.bucket.handover())
+    begins = record is None or (entry is not None and entry.phase is Phase.HANDED_OVER)
+    if begins and endpoints:
+        return _begin(settings, operator, record, endpoints, args)
+    only_resumes = not (endpoints or args.finish or args.back)
+    if only_resumes and begins:
+        raise Refused("no adoption is under way: name the old cluster, as in `adopt https://10.0.1.5:2379 --dry-run`")
+    goes_back = entry is not None and (entry.direction, entry.phase) == (Direction.ADOPT, Phase.HANDING_OVER)
+    if only_resumes and goes_back:
+        raise Refused("the adoption is going back: go on with `adopt --back`, or undo that with `adopt URL`")
+    return handover.go_on(settings, clients, handover.request_of(args, Direction.ADOPT), args, endpoints)
+
+
+def _refuse_another_cluster(clients: HandoverClients, record: GenerationRecord, urls: Sequence[ClientUrl]) -> None:
+    """A group adopts one cluster: the one that its record names, or that it has released."""
+    formed = clients.bucket.formed(record.generation)
+    entry = applying_to(record, clients.bucket.handover())
+    hint = "nothing was changed; adopt with a new group, with its own cluster.name or storage.prefix"
+    if not record.is_adopted and (entry is None or entry.phase is not Phase.HANDED_OVER):
+        raise Refused(f"this group has a cluster already (generation {record.generation}): {hint}")
+    own = record.adopted_cluster if formed is None else formed.cluster_id
+    for url, status in clients.etcd.statuses(urls).items():
+        if isinstance(status, MemberStatus) and status.cluster_id != own:
+            raise Refused(f"this group's record is for cluster {own}, and {url} is of {status.cluster_id}: {hint}")
+
+
+def _begin(
+    settings: Settings,
+    operator: OperatorClients,
+    record: GenerationRecord | None,
+    endpoints: Sequence[ClientUrl],
+    args: argparse.Namespace,
+) -> int:
+    """Examine the cluster, and adopt it. The probe changes the member list, so it waits for the confirmation."""
+    examine = partial(examine_old_cluster, settings, operator, endpoints, tls_files(args))
+    old = examine(probe=args.probe if args.dry_run else args.yes)
+    _print(old, as_json=args.json)
+    if args.dry_run:
+        return finding.exit_code(old.findings)
+    _refuse_failures(old)
+    if not args.yes:
+        confirm("yes", yes=False)
+        before = old.findings
+        old = examine(probe=True)
+        print(*finding.lines(each for each in old.findings if each not in before), sep="\n")
+        _refuse_failures(old)
+    assert old.membership is not None, "without a member list a check fails"
+    clients = handover.handover_clients(settings, operator)
+    urls = list(old.client_urls.values())
+    if record is None:
+        revision = max((each.revision for each in old.statuses.values()), default=0)
+        write_record(clients, operator.me, old.membership, old.client_urls, revision)
+    first = [] if record else [f"write the record of generation 1 for cluster {old.membership.cluster_id}"]
+    request = handover.request_of(args, Direction.ADOPT)
+    return handover.follow(clients, request, read_facts(clients, urls), args, urls, done=first)
+
+
+def _refuse_failures(old: OldCluster) -> None:
+    failed = [each.check for each in old.findings if each.level is finding.Level.FAILURE]
+    if failed:
+        raise Refused(f"nothing was changed: fix the failures above ({', '.join(dict.fromkeys(failed))})")
+
+
+def _print(old: OldCluster, *, as_json: bool) -> None:
+    members, steps = list(_members(old)), list(_steps(old))
+    if as_json:
+        print(json.dumps({**finding.document(old.findings), "members": members, "steps": steps}, indent=2))
+        return
+    if members:
+        rows = ({**each, "database": each["database"] and size(each["database"])} for each in members)
+        print(*table([[each.upper() for each in members[0]], *(each.values() for each in rows)]), "", sep="\n")
+    print(*finding.lines(old.findings), "", sep="\n")
+    if steps:
+        handover.print_outline(steps)
+
+
+def _members(old: OldCluster) -> Iterator[dict[str, Any]]:
+    for each in old.membership.members if old.membership else ():
+        status = old.statuses.get(each.id)
+        yield {
+            "name": each.name,
+            "id": str(each.id),
+            "role": handover_status.role_of(each, status),
+            "etcd": status and status.version,
+            "database": status and status.db_size_bytes,
+            "url": old.client_urls.get(each.id),
+        }
+
+
+def _steps(old: OldCluster) -> Iterator[str]:
+    if old.membership is None or old.fleet is None:
+        return
+    wanted = voter_target(old.fleet.desired_capacity)
+    later = max(0, wanted + len(old.membership.voters) - MOST_VOTERS)
+    yield "add and remove a learner that never starts, to see that the old members reach this instance"
+    yield f"write the record that makes cluster {old.membership.cluster_id} this group's"
+    yield f"store a snapshot in the bucket, unless it has one of the last {duration_text(RECENT_SNAPSHOT)}"
+    yield f"{wanted - later} of the group's instances join as learners, one at a time, and vote once they are in sync"
+    yield "you move the clients; `adopt status` shows those that are left, and `adopt --back` undoes the joins"
+    yield f"`adopt --finish` removes {', '.join(each.name for each in in_order(old.membership.members, old.statuses))}"
+    if later:
+        yield f"meanwhile {later} more of the group's members become voters: there are never more than {MOST_VOTERS}"

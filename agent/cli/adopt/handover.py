@@ -1,0 +1,241 @@
+"""What `adopt` and `release` share: their options, the confirmation, and running the steps."""
+
+from __future__ import annotations
+
+import argparse
+import json
+import re
+import sys
+from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
+from datetime import timedelta
+
+from agent import __version__
+from agent.cli.adopt.plan.steps import in_order, next_step
+from agent.cli.adopt.plan.values import Alert, Await, Done, Facts, Goal, Next, Refusal, Request, Step
+from agent.cli.adopt.reading import HandoverClients, read_facts
+from agent.cli.adopt.runner import run
+from agent.cli.adopt.status import clients_of
+from agent.cli.shared.member_clients import MemberClients
+from agent.cli.shared.operator_input import confirm, timeout_argument
+from agent.cli.shared.progress import progress
+from agent.cli.shared.settings_arguments import add_settings_arguments
+from agent.cli.shared.whoami import whoami
+from agent.host.disk import DataRoot
+from agent.model.aws.fleet import Instance
+from agent.model.bucket.handover import Direction
+from agent.model.bucket.snapshot import Origin
+from agent.model.etcd.cluster import Member, quorum_of
+from agent.model.etcd.members import UnmanagedMember
+from agent.model.faults import Refused, Unavailable
+from agent.model.ids import ClientUrl, GenerationNumber
+from agent.model.known import Unknown, UnknownReason
+from agent.settings.kinds import duration_text
+from agent.settings.schema import Settings
+from agent.system.terminal import one_line
+from agent.tasks.context import TaskContext
+from agent.tasks.snapshot import SnapshotTasks
+from agent.wiring.clients import OperatorClients
+from agent.wiring.status_client import ask_for_view
+from agent.wiring.tls_files import client_tls_files
+
+STATUS = "status"
+STOPPED = "stopped: nothing is undone, and the agents keep working; run the command again to go on"
+
+HowToStart = Callable[[Member, Facts], Iterable[str]]
+"""Returns the lines that tell the operator how to start a learner."""
+
+
+def add_options(parser: argparse.ArgumentParser, *, finish: str, back: str) -> None:
+    """Add the options of both commands, with their own help for `--finish` and `--back`."""
+    parser.formatter_class = argparse.RawDescriptionHelpFormatter
+    end = parser.add_mutually_exclusive_group()
+    end.add_argument("--finish", action="store_true", help=finish)
+    end.add_argument("--back", action="store_true", help=back)
+    parser.add_argument("--dry-run", action="store_true", help="show what would be done, and change nothing")
+    parser.add_argument("--yes", action="store_true", help="do not ask for confirmation")
+    parser.add_argument("--one-zone", action="store_true", help="accept that all remaining voters are in one zone")
+    parser.add_argument("--steps", type=_count, metavar="N", help="stop after N steps; run it again to go on")
+    parser.add_argument(
+        "--timeout", type=timeout_argument, default="30m", metavar="TIME", help="stop waiting after this (default: 30m)"
+    )
+    parser.add_argument(
+        "--via", metavar="COMMAND", help="status: runs a program on a member's machine, as 'ssh admin@{host}' does"
+    )
+    add_settings_arguments(parser)
+    parser.add_argument("--json", action="store_true", help="print JSON; with status or --dry-run")
+
+
+def _count(text: str) -> int:
+    if not text.isdecimal() or int(text) < 1:
+        raise argparse.ArgumentTypeError(f"expected a number of at least 1, got {text!r}")
+    return int(text)
+
+
+def check_usage(parser: argparse.ArgumentParser, args: argparse.Namespace) -> None:
+    """Exit with a usage error if the options contradict each other."""
+    is_status = STATUS in args.targets
+    if is_status and (len(args.targets) > 1 or args.finish or args.back or args.dry_run or args.steps):
+        parser.error("status takes no other argument, and changes nothing")
+    if args.targets and (args.finish or args.back):
+        parser.error("--finish and --back take no argument: the bucket names the members")
+    if args.json and not (is_status or args.dry_run):
+        parser.error("--json needs status or --dry-run")
+    if args.via and not is_status:
+        parser.error("--via needs status")
+
+
+def request_of(args: argparse.Namespace, direction: Direction, newcomers: Iterable[UnmanagedMember] = ()) -> Request:
+    if args.finish:
+        goal = Goal.TAKE_OVER if direction is Direction.ADOPT else Goal.HAND_OVER
+    elif args.back:
+        goal = Goal.HAND_OVER if direction is Direction.ADOPT else Goal.TAKE_OVER
+    else:
+        goal = Goal.SHARE
+    return Request(direction, goal, whoami(), tuple(newcomers), args.one_zone)
+
+
+def handover_clients(settings: Settings, clients: OperatorClients) -> HandoverClients:
+    def store_snapshot(generation: GenerationNumber, endpoint: ClientUrl) -> None:
+        etcd, clock = settings.etcd, clients.clock
+        context = TaskContext(settings.cluster.name, clients.me.instance, __version__, endpoint, etcd.binary)
+        tasks = SnapshotTasks(context, clock, clients.store, clients.etcd, DataRoot(etcd.data_root, clock, boot_id=""))
+        with progress("snapshot", clients.etcd.status(endpoint).db_size_bytes, sys.stderr) as on_bytes:
+            tasks.take(generation, Origin.DEMAND, None, on_bytes)
+
+    def alert_of(instance: Instance) -> Alert | None:
+        view = ask_for_view(settings, instance.private_ip).view if instance.private_ip else None
+        if view is None or view.instance != instance.id or view.activity.hint is None:
+            return None
+        return Alert(view.activity.entry or "", one_line(view.activity.because), one_line(view.activity.hint))
+
+    return HandoverClients(
+        clients.clock, clients.bucket, clients.cloud, clients.etcd, clients.policy, store_snapshot, alert_of
+    )
+
+
+def go_on(
+    settings: Settings,
+    clients: HandoverClients,
+    request: Request,
+    args: argparse.Namespace,
+    endpoints: Collection[ClientUrl] = (),
+    how_to_start: HowToStart = lambda *_: (),
+) -> int:
+    """Show the remaining steps and, unless this is a dry run, ask and carry them out."""
+    facts = read_facts(clients, endpoints)
+    steps = outline(facts, request)
+    if args.json:
+        print(json.dumps({"steps": steps}, indent=2))
+    elif steps:
+        print_outline(steps)
+        found = clients_of(_members_to_remove(facts, request), facts, client_tls_files(settings), via=None)
+        for line in (*still_in_use(found), *too_few_stay(facts, request)):
+            print(one_line(line))
+    elif args.dry_run:
+        print("Nothing is left to do.")
+    if args.dry_run:
+        return 0
+    if steps:
+        confirm("yes", yes=args.yes)
+    return follow(clients, request, facts, args, endpoints, how_to_start=how_to_start)
+
+
+def outline(facts: Facts, request: Request) -> list[str]:
+    """Return what the command will do from here. Raise Refused if it cannot begin."""
+    first = next_step(facts, request)
+    if isinstance(first, Refusal):
+        raise Refused(f"nothing was changed: {first.text}")
+    if isinstance(first, Done):
+        return []
+    if isinstance(first, Await):
+        if facts.phase not in request.goal.value:
+            raise Unavailable(UnknownReason.UNREACHABLE, f"nothing was changed: {first.text}")
+        return [f"go on, once this has changed: {first.text}"]
+    if request.goal is Goal.SHARE:
+        adds = (f"add {each} as a learner, print its flags, and promote it once it runs" for each in request.newcomers)
+        joins = ["wait until the agents have joined"] if request.direction is Direction.ADOPT else adds
+        return [first.text, *joins]
+    removals = [f"remove {each}" for each in _members_to_remove(facts, request)]
+    if request.goal is Goal.TAKE_OVER:
+        return [*removals, "record that every member has an agent; a removed member cannot return"]
+    return [*removals, "record that no member has an agent; the zones of those that stay are not checked"]
+
+
+def _members_to_remove(facts: Facts, request: Request) -> list[Member]:
+    if request.goal is Goal.SHARE:
+        return []
+    takes_over = request.goal is Goal.TAKE_OVER
+    return in_order((each for each in facts.members if each.is_unmanaged == takes_over), facts.statuses)
+
+
+def too_few_stay(facts: Facts, request: Request) -> Iterator[str]:
+    """Yield a warning if the members that take the cluster from the group cannot lose another."""
+    staying = [each for each in facts.members if each.is_unmanaged and not each.is_learner]
+    answering = sum(each.id in facts.statuses for each in staying)
+    if request.goal is Goal.HAND_OVER and staying and answering <= quorum_of(len(staying)):
+        yield f"Warning: {answering} of the {len(staying)} voters that stay answer. One more failure stops the cluster."
+
+
+def still_in_use(found: Mapping[Member, MemberClients]) -> Iterator[str]:
+    """Yield a warning for each member that clients write to or watch, and for each of which that is unknown."""
+    for member, each in found.items():
+        traffic = each.traffic
+        if isinstance(traffic, Unknown):
+            yield f"Warning: whether clients still use {member} is unknown: {traffic.detail}"
+        elif traffic.writes_per_second or traffic.watch_streams or traffic.keep_alive_streams:
+            yield f"Warning: clients still use {member}. Each must know a member that stays."
+
+
+def print_outline(lines: Iterable[str]) -> None:
+    print("The steps:", *(one_line(f"  {number}. {line}") for number, line in enumerate(lines, 1)), sep="\n")
+
+
+def follow(
+    clients: HandoverClients,
+    request: Request,
+    facts: Facts,
+    args: argparse.Namespace,
+    endpoints: Collection[ClientUrl] = (),
+    *,
+    done: Sequence[str] = (),
+    how_to_start: HowToStart = lambda *_: (),
+) -> int:
+    """Run the steps and print each, after those that are `done` already. Raise a CallError if they stop short."""
+    for text in done:
+        print(f"step: {text}", flush=True)
+    steps = len(done)
+    results = _news(clients, run(clients, request, facts, endpoints), args.timeout)
+    while steps != args.steps:
+        try:
+            chosen, now = next(results)
+        except KeyboardInterrupt:
+            print(f"\n{STOPPED}", file=sys.stderr)
+            raise
+        if isinstance(chosen, Refusal):
+            raise Refused(chosen.text)
+        label = "waiting" if isinstance(chosen, Await) else "step" if isinstance(chosen, Step) else "done"
+        print(one_line(f"{label}: {chosen.text}"), flush=True)
+        if isinstance(chosen, Await) and chosen.to_start is not None:
+            print(*map(one_line, how_to_start(chosen.to_start, now)), sep="\n", flush=True)
+        if isinstance(chosen, Done):
+            return 0
+        steps += isinstance(chosen, Step)
+    print(STOPPED)
+    return 0
+
+
+def _news(
+    clients: HandoverClients, results: Iterable[tuple[Next, Facts]], timeout: timedelta
+) -> Iterator[tuple[Next, Facts]]:
+    """Leave out waits that differ only in their figures. Raise Unavailable after `timeout` without anything new."""
+    said: set[tuple[int, str]] = set()
+    since = clients.clock.now()
+    for chosen, facts in results:
+        gist = sum(not each.is_learner for each in facts.members), re.sub(r"\d+", "", chosen.text)
+        if not isinstance(chosen, Await) or gist not in said:
+            said = {*said, gist} if isinstance(chosen, Await) else set()
+            since = clients.clock.now()
+            yield chosen, facts
+        elif clients.clock.now() - since >= timeout:
+            why = f"no progress for {duration_text(timeout)}: {chosen.text}; run the command again to go on"
+            raise Unavailable(UnknownReason.TIMEOUT, why)

@@ -1,0 +1,125 @@
+"""Tells whether the side that stays can carry the cluster, and whether a new member fits in.
+
+A `why_…` function returns the reason against, or None.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+from dataclasses import dataclass, replace
+from urllib.parse import urlsplit
+
+from agent.cli.adopt.plan.values import (
+    Await,
+    Change,
+    Facts,
+    Request,
+    Step,
+)
+from agent.cli.switchover.plan import Candidates, why_unfit
+from agent.decide.membership.promotion import has_no_room, voters_wanted
+from agent.model.aws.fleet import Fleet
+from agent.model.bucket.handover import Direction
+from agent.model.etcd.cluster import Member, Membership, quorum_of
+from agent.model.etcd.members import UnmanagedMember
+from agent.model.known import Unknown
+
+
+@dataclass(frozen=True, slots=True)
+class Cluster:
+    """The facts, once a quorum, the leader and EC2 have answered."""
+
+    facts: Facts
+    membership: Membership
+    fleet: Fleet
+    leader: Member
+
+    def answers(self, member: Member) -> bool:
+        return member.id in self.facts.statuses
+
+    def works(self, member: Member) -> bool:
+        return self.answers(member) and self.facts.statuses[member.id].works
+
+    def why_unfit(self, member: Member) -> str | None:
+        return why_unfit(Candidates(self.membership, self.facts.statuses, self.fleet), self.leader, member)
+
+    def fit(self, members: Iterable[Member]) -> list[Member]:
+        return [each for each in members if self.why_unfit(each) is None]
+
+    def step(self, change: Change, text: str) -> Step:
+        return Step(change, text, self.facts.urls[self.leader.id])
+
+
+def cluster_of(facts: Facts) -> Cluster | Await:
+    if isinstance(facts.membership, Unknown):
+        return Await(f"no quorum answers: {facts.membership.detail}")
+    if isinstance(facts.fleet, Unknown):
+        return Await(f"EC2 did not list the group: {facts.fleet.detail}")
+    leader = Candidates(facts.membership, facts.statuses, None).leader
+    if leader is None:
+        return Await("the leader does not answer, or an election is under way")
+    return Cluster(facts, replace(facts.membership, members=facts.members), facts.fleet, leader)
+
+
+def names_of(members: Iterable[object]) -> str:
+    return ", ".join(map(str, members))
+
+
+def why_clashing(c: Cluster, newcomer: UnmanagedMember) -> str | None:
+    """Return why this member cannot be added. One that an earlier run has added is no clash."""
+    (url,) = newcomer.peer_urls
+    owner = next((each.id for each in c.fleet.up if urlsplit(url).hostname in (each.private_ip, each.ipv6)), None)
+    if owner is not None or c.fleet.mentions(newcomer.name):
+        return f"{newcomer} has the name or address of an instance of the group: give it a machine without an agent"
+    for each in c.membership.members:
+        same_url = url in each.peer_urls
+        same_name = each.name == newcomer.name
+        if same_url != same_name and (each.started or not each.is_unmanaged):
+            return f"{each} has the {'URL' if same_url else 'name'} of {newcomer} already: choose another"
+    return None
+
+
+def why_voters_are_missing(c: Cluster) -> str | None:
+    """Return None if the fleet has its voters, or as many as fit and, if one may join, a learner to be the next."""
+    voters = c.membership.managed_voters
+    wanted = voters_wanted(c.membership, c.fleet)
+    fit = c.fit(voters)
+    waiting = any(c.works(each) and not each.is_unmanaged for each in c.membership.learners)
+    kept_out = c.facts.entry is not None and c.facts.entry.needs_learner_slot
+    if len(fit) >= wanted or (has_no_room(c.membership) and (waiting or kept_out) and len(fit) == len(voters)):
+        return None
+    unfit = "".join(f"; {each} {c.why_unfit(each)}" for each in voters if each not in fit)
+    blocking = (each for each in c.membership.members if each.is_unmanaged and (each.is_learner or not c.answers(each)))
+    hint = "".join(f"; {each} can block joins: start it, or `etcdctl member remove {each.id}`" for each in blocking)
+    return f"the group has {len(fit)} healthy voters of the {wanted} that it needs{unfit}{hint}"
+
+
+def why_fleet_is_not_ready(c: Cluster, one_zone: bool) -> str | None:
+    missing = why_voters_are_missing(c)
+    if missing is not None or one_zone:
+        return missing
+    voters = {each.name for each in c.fit(c.membership.managed_voters)}
+    more_join = len(voters) < voters_wanted(c.membership, c.fleet)
+    zones = {each.zone for each in c.fleet.up_with_agent if more_join or each.id in voters}
+    if len(zones) > 1:
+        return None
+    return "the group's voters are all in one zone: give the group another zone, or accept that with --one-zone"
+
+
+def why_release_is_incomplete(c: Cluster, request: Request) -> str | None:
+    entry = c.facts.entry
+    if request.direction is Direction.ADOPT or entry is None:
+        return None
+    missing = names_of(each for each in entry.members if not any(map(each.matches, c.membership.voters)))
+    return f"not every new member votes yet ({missing}): run `release` again" if missing else None
+
+
+def why_others_are_not_ready(c: Cluster) -> str | None:
+    others = [each for each in c.membership.voters if each.is_unmanaged]
+    fit = c.fit(others)
+    if not others:
+        return "every voter has an agent, so no member could take the cluster: add some with `release`"
+    if len(fit) >= quorum_of(len(others)):
+        return None
+    unfit = "; ".join(f"{each} {c.why_unfit(each)}" for each in others if each not in fit)
+    return f"the members without an agent would have no quorum of their own: {unfit}"

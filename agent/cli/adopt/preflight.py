@@ -1,0 +1,126 @@
+"""Examines a running cluster, and the group that is to adopt it. Any failure refuses the adoption."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Mapping, Sequence
+from contextlib import closing
+from dataclasses import dataclass, replace
+
+from agent.cli.adopt.checks import access, cluster, group, members, versions
+from agent.cli.adopt.checks import probe as probing
+from agent.cli.adopt.checks import settings as compared
+from agent.cli.adopt.checks.facts import ClusterFacts, probe_entry
+from agent.cli.doctor.finding import Finding, exit_code
+from agent.cli.doctor.looking import disk
+from agent.cli.doctor.looking.known import known
+from agent.etcd.channels import TlsFiles
+from agent.etcd.client import EtcdClient
+from agent.host.client import EtcdBinary
+from agent.model.aws.fleet import Fleet
+from agent.model.bucket.generation import GenerationRecord
+from agent.model.etcd.cluster import Membership, MemberStatus
+from agent.model.ids import ClientUrl, MemberId
+from agent.model.known import Unknown
+from agent.model.observation import OPERATOR
+from agent.settings.schema import Settings
+from agent.wiring.clients import OperatorClients, login
+from agent.wiring.status_client import agent_states
+from agent.wiring.tls_files import client_tls_files, server_tls_files
+
+
+@dataclass(frozen=True, slots=True)
+class OldCluster:
+    """The findings, and the facts that the adoption needs. None: it could not be read, and a finding says why."""
+
+    findings: tuple[Finding, ...]
+    membership: Membership | None
+    """Without a probe's learner."""
+    client_urls: Mapping[MemberId, ClientUrl]
+    """Where each member answered to the agents' credentials."""
+    statuses: Mapping[MemberId, MemberStatus]
+    fleet: Fleet | None
+
+
+def examine_old_cluster(
+    settings: Settings, clients: OperatorClients, endpoints: Sequence[ClientUrl], tls: TlsFiles | None, *, probe: bool
+) -> OldCluster:
+    """Run all checks. `tls` reads the cluster where the settings' certificates fail. Only `probe` writes to etcd."""
+    assert endpoints, "without an endpoint there is nothing to examine"
+    facts = _read(settings, clients, endpoints, tls)
+    me = clients.me
+    fleet = known(lambda: clients.cloud.fleet(frozenset(), desired_capacity_too=True))
+    misplaced = group.misplaced(None if me is OPERATOR else me.instance, fleet)
+    membership = None if isinstance(facts.membership, Unknown) else facts.membership
+    urls = {each.entry.id: each.url for each in facts.members if not isinstance(each.url, Unknown)}
+    found = list(members.judge_endpoints(facts))
+    if membership is not None:
+        found += [*members.judge_list(membership, me.peer_url), *members.judge_health(facts)]
+        found += compared.judge(facts.members, settings.etcd)
+    if misplaced is not None:
+        found.append(misplaced)
+    else:
+        assert isinstance(fleet, Fleet)
+        group_facts = _group(settings, clients, fleet)
+        found += group.judge(group_facts)
+        if membership is not None:
+            found += [*group.judge_overlap(group_facts, facts.members), *_fit(settings, clients, facts, membership)]
+            if probe and exit_code(found) == 0:
+                found += access.judge_probe(facts, me.peer_url, _probe(settings, clients, membership, urls))
+            else:
+                found.append(access.not_probed(me.peer_url, asked=probe))
+    if membership is not None:
+        leftover = probe_entry(membership, me.peer_url)
+        membership = replace(membership, members=tuple(each for each in membership.members if each != leftover))
+    statuses = {each.member_id: each for each in facts.statuses.values()}
+    return OldCluster(tuple(found), membership, urls, statuses, None if isinstance(fleet, Unknown) else fleet)
+
+
+def _read(
+    settings: Settings, clients: OperatorClients, endpoints: Sequence[ClientUrl], tls: TlsFiles | None
+) -> ClusterFacts:
+    agents = cluster.Reader(clients.etcd, client_tls_files(settings))
+    with closing(EtcdClient(tls, login=login(settings))) as etcd:
+        return cluster.read(endpoints, agents, None if tls is None else cluster.Reader(etcd, tls), _peer_tls(settings))
+
+
+def _peer_tls(settings: Settings) -> TlsFiles | None:
+    files = server_tls_files(settings)
+    return None if files is None else TlsFiles(files.peer_ca, files.peer_cert, files.peer_key)
+
+
+def _fit(
+    settings: Settings, clients: OperatorClients, facts: ClusterFacts, membership: Membership
+) -> Iterator[Finding]:
+    """Check that a member on this instance could join."""
+    etcd = settings.etcd
+    free_bytes = known(lambda: disk.filesystem(etcd.data_root, "").free_bytes)
+    yield from versions.judge(known(EtcdBinary(etcd.binary).version), facts.statuses, clients.policy)
+    yield from members.judge_database(facts, etcd.quota_backend_bytes, free_bytes)
+    yield from access.judge_transport(facts, clients.me.peer_url, has_certificates=settings.tls.mode != "off")
+    yield from access.judge_authentication(facts)
+    yield from access.judge_client_ports(facts, membership)
+    yield from access.judge_peer_ports(facts)
+
+
+def _group(settings: Settings, clients: OperatorClients, fleet: Fleet) -> group.GroupFacts:
+    bucket = clients.bucket
+    has_generation = isinstance(known(lambda: bucket.head(None)), GenerationRecord)
+    return group.GroupFacts(
+        fleet,
+        agent_states(settings, fleet),
+        known(bucket.hold),
+        has_generation,
+        known(bucket.verdict),
+        clients.cloud.others,
+    )
+
+
+def _probe(
+    settings: Settings, clients: OperatorClients, membership: Membership, urls: Mapping[MemberId, ClientUrl]
+) -> access.Probed:
+    skipped = any(
+        flag.endswith("peer-skip-client-san-verification") and value == "true" for flag, value in settings.etcd.extra
+    )
+    peer_url = clients.me.peer_url
+    tls = _peer_tls(settings)
+    return probing.probe(clients.etcd, list(urls.values()), membership, peer_url, tls, checks_addresses=not skipped)

@@ -1,0 +1,138 @@
+"""`etcd-asg-agent release`: moves the cluster to members without an agent, while its clients are served."""
+
+from __future__ import annotations
+
+import argparse
+import shlex
+import sys
+from collections.abc import Iterator, Sequence
+from contextlib import suppress
+from dataclasses import replace
+from functools import partial
+from ipaddress import ip_address
+from pathlib import Path
+from urllib.parse import urlsplit
+
+from agent.cli.adopt import handover, status
+from agent.cli.adopt.plan.values import Facts, Goal
+from agent.cli.adopt.reading import read_facts
+from agent.cli.shared.settings_arguments import load_settings
+from agent.host.etcd_launch import etcd_environment
+from agent.model.aws.fleet import Fleet
+from agent.model.bucket.handover import Direction
+from agent.model.decision.actions import Launch
+from agent.model.documents import Document
+from agent.model.etcd.cluster import Member, Membership
+from agent.model.etcd.members import UnmanagedMember
+from agent.model.faults import Refused
+from agent.model.ids import InstanceId
+from agent.model.known import Unknown
+from agent.model.settings.combinations import Feature, clash, of_tls
+from agent.settings.schema import Settings
+from agent.summary.values import AgentState
+from agent.wiring.clients import etcd_settings, operator_clients
+from agent.wiring.status_client import agent_states
+from agent.wiring.tls_files import client_tls_files
+
+DESCRIPTION = """\
+Moves the cluster to members without an agent, while its clients are served. See docs/move-in.md.
+
+  release NAME=PEER_URL...   add each member as a learner, print the flags to start it with, and promote it
+  release                    only let another tool add its own members
+  release status             the members, and which clients still use the group's
+  release --finish           remove the group's members, one at a time, the leader last
+  release --back             remove the new members instead; possible until --finish has begun
+
+Every command can be stopped, and run again on any machine that reaches the bucket and the members' client ports."""
+
+ANY_ADDRESS = "0.0.0.0"  # noqa: S104 - for a member that is known only by a host name
+
+
+def add_arguments(parser: argparse.ArgumentParser) -> None:
+    parser.description = DESCRIPTION
+    parser.add_argument(
+        "targets", nargs="*", type=_target, metavar="NAME=PEER_URL", help="the members to add, or `status`"
+    )
+    handover.add_options(parser, finish="remove the group's members", back="remove the new members")
+    parser.set_defaults(command=partial(_release, parser))
+
+
+def _target(text: str) -> UnmanagedMember | str:
+    if text == handover.STATUS:
+        return text
+    name, _, url = text.partition("=")
+    with suppress(ValueError):
+        given = Document({"name": name, "url": url})
+        return UnmanagedMember(given.name("name"), (given.peer_url("url"),))
+    raise argparse.ArgumentTypeError(
+        f"expected `status`, or a member such as etcd1=https://10.0.1.5:2380, got {text!r}"
+    )
+
+
+def _release(parser: argparse.ArgumentParser, args: argparse.Namespace) -> int:
+    """Show the status, or check that the release is possible and then begin or continue it."""
+    handover.check_usage(parser, args)
+    newcomers = [each for each in args.targets if isinstance(each, UnmanagedMember)]
+    if any(len({getattr(each, field) for each in newcomers}) < len(newcomers) for field in ("name", "peer_urls")):
+        parser.error("each member needs its own name and its own URL")
+    settings = load_settings(args)
+    _refuse_unfit_urls(newcomers, settings)
+    operator = operator_clients(settings)
+    clients = handover.handover_clients(settings, operator)
+    request = handover.request_of(args, Direction.RELEASE, newcomers)
+    if args.targets == [handover.STATUS]:
+        tls = client_tls_files(settings)
+        return status.show(read_facts(clients), Direction.RELEASE, tls, args.via, as_json=args.json)
+    if request.goal is Goal.SHARE and (pair := clash({Feature.RELEASE}, of_tls(settings.tls.mode, settings.tls.also))):
+        raise Refused(f"nothing was changed: {pair}")
+    if request.goal is not Goal.TAKE_OVER:
+        _refuse_older_agents(settings, operator.cloud.fleet(frozenset(), desired_capacity_too=False))
+    return handover.go_on(settings, clients, request, args, how_to_start=partial(_how_to_start, settings))
+
+
+def _refuse_older_agents(settings: Settings, fleet: Fleet) -> None:
+    states = agent_states(settings, fleet)
+    older, unknown = (
+        ", ".join(name for name in states if states[name] is state) for state in (AgentState.OLDER, AgentState.UNKNOWN)
+    )
+    if older and (pair := clash({Feature.HANDOVER}, {Feature.OLDER_AGENT})):
+        raise Refused(f"nothing was changed: an older agent runs on {older}, and {pair}")
+    if unknown:
+        print(f"Warning: the agent on {unknown} did not answer. It must be newer than release 0.1.0.", file=sys.stderr)
+
+
+def _refuse_unfit_urls(newcomers: Sequence[UnmanagedMember], settings: Settings) -> None:
+    for url in (each.peer_urls[0] for each in newcomers):
+        if urlsplit(url).scheme != settings.peer_scheme:
+            raise Refused(f"nothing was changed: the cluster's peers use {settings.peer_scheme}, and {url} does not")
+        if urlsplit(url).port == settings.etcd.client_port:
+            raise Refused(f"nothing was changed: {url} has the client port; name the member's peer URL")
+
+
+def _how_to_start(settings: Settings, learner: Member, facts: Facts) -> Iterator[str]:
+    assert facts.entry is not None
+    assert not isinstance(facts.membership, Unknown)
+    name = facts.entry.name_of(learner)
+    version = max(facts.statuses.values(), key=lambda each: each.leads).version
+    yield f"Start {name} with these flags and an empty --data-dir. The leader runs etcd {version}."
+    if settings.tls.mode != "off":
+        yield "The certificates must be for its own address, from the cluster's authorities."
+    yield shlex.join(["etcd", *etcd_flags(settings, name, learner, facts.membership)])
+
+
+def etcd_flags(settings: Settings, name: str, learner: Member, membership: Membership) -> list[str]:
+    """Return the flags with which an agent would start this member, apart from its disk and its metrics port."""
+    peer_url = learner.peer_urls[0]
+    others = (each for each in membership.members if each != learner)
+    host = urlsplit(peer_url).hostname or ""
+    cluster = ((name, peer_url), *((each.name or str(each.id), url) for each in others for url in each.peer_urls))
+    etcd = replace(etcd_settings(settings, host, Path()), peer_port=urlsplit(peer_url).port or 0)
+    variables = etcd_environment(Launch(InstanceId(name), peer_url, "existing", "", cluster), etcd, version="")
+    flags = {key.removeprefix("ETCD_").lower().replace("_", "-"): value for key, value in variables.items()}
+    del flags["data-dir"], flags["listen-metrics-urls"]
+    try:
+        ip_address(host)
+    except ValueError:  # etcd listens only on addresses
+        for flag in ("listen-peer-urls", "listen-client-urls"):
+            flags[flag] = flags[flag].lower().replace(f"//{host}:", f"//{ANY_ADDRESS}:")
+    return [f"--{flag}={value}" for flag, value in flags.items()]

@@ -1,0 +1,124 @@
+"""Runs a handover step by step. Each step follows from a fresh read, and a promotion also from those before."""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Iterator, Mapping
+from dataclasses import replace
+from datetime import datetime, timedelta
+from typing import assert_never
+
+from agent.cli.adopt.plan.steps import next_step
+from agent.cli.adopt.plan.values import Await, Done, Facts, Next, Refusal, Request, Step, StoreSnapshot
+from agent.cli.adopt.reading import HandoverClients, probed, read_facts
+from agent.decide.formation.first_generation import record_of
+from agent.decide.shared.unmanaged import adoption
+from agent.model.bucket.generation import FIRST_GENERATION
+from agent.model.bucket.handover import Handover
+from agent.model.decision.actions import AddLearner, MoveLeader, PromoteMember, RemoveMember, WriteFormed
+from agent.model.etcd.cluster import Answers, Member, Membership
+from agent.model.faults import CallError, Refused
+from agent.model.ids import ClientUrl, MemberId
+from agent.model.known import Unknown, UnknownReason
+from agent.model.memory.learners import Tracks, tracks_after
+from agent.model.observation import Me, Observation
+
+PAUSE = timedelta(seconds=1)
+
+
+def write_record(
+    clients: HandoverClients, me: Me, membership: Membership, urls: Mapping[MemberId, ClientUrl], revision: int
+) -> None:
+    """Write the record that makes this running cluster generation 1. Raise Refused if there is a record."""
+    o = Observation(now=clients.clock.wall(), nonce=clients.clock.nonce(), me=me)
+    cause = adoption(membership, urls).with_revision(revision)
+    record = record_of(o, clients.policy, FIRST_GENERATION, {}, cause, None)
+    if not clients.bucket.create_generation(record):
+        raise Refused("nothing was changed: generation 1 has just been written by an agent or another command")
+
+
+def run(
+    clients: HandoverClients, request: Request, facts: Facts, endpoints: Collection[ClientUrl] = ()
+) -> Iterator[tuple[Next, Facts]]:
+    """Yield each step once it is done, each wait, and at last a Done or a Refusal. A failed call is a wait.
+
+    `facts` are those that the operator has agreed to. The command ends if another turns the handover meanwhile.
+    """
+    generation, allowed = facts.record.generation, {facts.phase, *request.goal.value}
+    removed: list[Member] = []
+    ending: set[ClientUrl] = set()
+    due = 0  # the last probe's index: a member that failed it is not probed again before it has caught up
+    while True:
+        try:
+            facts = _with_tracks(read_facts(clients, endpoints, ending), facts.tracks, clients.clock.now())
+            facts = replace(facts, statuses={member: each.with_due(due) for member, each in facts.statuses.items()})
+            if facts.phase in request.goal.value:
+                allowed = set(request.goal.value)
+            chosen = (
+                _why_overtaken(facts, generation, allowed) or _has_returned(facts, removed) or next_step(facts, request)
+            )
+            if isinstance(chosen, Step) and chosen.via and chosen.relies_on_voters:
+                facts = probed(clients, facts, chosen.via)
+                due = max((due, *(each.due_index for each in facts.statuses.values())))
+                chosen = next_step(facts, request)
+            if isinstance(chosen, Step):
+                chosen = _carry_out(clients, chosen, facts)
+            if isinstance(chosen, Step) and isinstance(chosen.change, RemoveMember):
+                member = chosen.change.member
+                removed += (each for each in facts.members if each.id == member)
+                ending |= {url for each, url in facts.urls.items() if each == member}
+        except CallError as trouble:
+            chosen = Await(str(trouble))
+        yield chosen, facts
+        if isinstance(chosen, Done | Refusal):
+            return
+        if isinstance(chosen, Await):
+            clients.clock.sleep(PAUSE)
+
+
+def _with_tracks(facts: Facts, before: Tracks, now: datetime) -> Facts:
+    if isinstance(facts.membership, Unknown):
+        return replace(facts, tracks=before)
+    silent = Unknown(UnknownReason.UNREACHABLE, "did not answer Status")
+    answers = Answers({each.id: facts.statuses.get(each.id, silent) for each in facts.membership.members})
+    return replace(facts, tracks=tracks_after(before, facts.membership, answers, now))
+
+
+def _why_overtaken(facts: Facts, generation: int, allowed: Collection[object]) -> Refusal | None:
+    if facts.record.generation != generation:
+        return Refusal(f"generation {facts.record.generation} has replaced the cluster meanwhile: see `status`")
+    if facts.entry is not None and facts.phase not in allowed:
+        return Refusal(f"{facts.entry.by} has changed the handover meanwhile: it is {facts.phase} now")
+    return None
+
+
+def _has_returned(facts: Facts, removed: Collection[Member]) -> Refusal | None:
+    """End the command if a removed unmanaged member is back: it would remove that member for ever."""
+    names = {each.name for each in removed if each.is_unmanaged and each.started}
+    back = ", ".join(each.name for each in facts.members if each.name in names)
+    return Refusal(f"{back} has joined again: stop the tool that adds it, and run this again") if back else None
+
+
+def _carry_out(clients: HandoverClients, step: Step, facts: Facts) -> Step | Await:
+    """Make the step's change and return the step, or Await if another command wrote the handover entry first."""
+    change = step.change
+    etcd = clients.etcd
+    via = step.via or ClientUrl("")
+    match change:
+        case Handover():
+            if not clients.bucket.write_handover(change):
+                return Await("another command is at work on this handover")
+        case WriteFormed():
+            clients.bucket.write_formed(change.generation, change.formed)
+        case StoreSnapshot():
+            clients.store_snapshot(facts.record.generation, facts.urls[change.member])
+        case AddLearner():
+            etcd.add_learner(via, change.peer_url)
+        case PromoteMember():
+            etcd.promote(via, change.member)
+        case MoveLeader():
+            etcd.move_leader(via, change.to)
+        case RemoveMember():
+            etcd.remove(via, change.member)
+        case _:
+            assert_never(change)
+    return step

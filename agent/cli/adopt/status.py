@@ -1,0 +1,129 @@
+"""`adopt status` and `release status`: the phase, the members, and the clients of those that are to leave."""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Iterable, Iterator, Mapping
+
+from agent.cli.adopt.plan.steps import next_step
+from agent.cli.adopt.plan.values import COMMANDS, Done, Facts, Goal, Request, Step
+from agent.cli.shared import member_clients
+from agent.cli.shared.member_clients import MemberClients
+from agent.etcd.channels import TlsFiles
+from agent.model.bucket.handover import Direction, Phase
+from agent.model.etcd.cluster import Member, MemberStatus
+from agent.model.known import Unknown
+from agent.system.layout import table
+from agent.system.terminal import one_line
+
+GOALS = {phase: goal for goal in Goal for phase in goal.value}
+HEADINGS = ("NAME", "ID", "AGENT", "ROLE", "ETCD", "URL")
+
+
+def show(facts: Facts, asked: Direction, tls: TlsFiles | None, via: str | None, *, as_json: bool) -> int:
+    """Print the status. Return 1 if no quorum answers. `asked` counts only while no handover has begun."""
+    clients = clients_of(_members_to_remove(facts, facts.direction or asked), facts, tls, via)
+    if as_json:
+        print(json.dumps(_document(facts, clients), indent=2))
+    else:
+        for line in _lines(facts, clients):
+            print(one_line(line))
+    return 1 if isinstance(facts.membership, Unknown) else 0
+
+
+def _members_to_remove(facts: Facts, direction: Direction) -> list[Member]:
+    """Return the members that `--finish` removes. Their clients have to move first."""
+    if direction is Direction.ADOPT:
+        return [each for each in facts.members if each.is_unmanaged]
+    return [each for each in facts.members if not each.is_unmanaged]
+
+
+def clients_of(
+    members: Iterable[Member], facts: Facts, tls: TlsFiles | None, via: str | None
+) -> dict[Member, MemberClients]:
+    """Return the clients of each of these members that answers."""
+    urls = {each: facts.urls[each.id] for each in members if each.id in facts.urls}
+    read = member_clients.read_clients(list(urls.values()), tls, via)
+    return {member: read[url] for member, url in urls.items()}
+
+
+def _document(facts: Facts, clients: Mapping[Member, MemberClients]) -> dict[str, object]:
+    entry = facts.entry
+    return {
+        "direction": facts.direction,
+        "phase": facts.phase,
+        "by": entry and entry.by,
+        "at": entry and entry.at.isoformat(),
+        "quorum": not isinstance(facts.membership, Unknown),
+        "members": [_member_document(each, facts, clients.get(each)) for each in facts.members],
+        "next": dict(_next(facts)),
+    }
+
+
+def _member_document(member: Member, facts: Facts, clients: MemberClients | None) -> dict[str, object]:
+    status = facts.statuses.get(member.id)
+    return {
+        "name": _name(member, facts),
+        "id": str(member.id),
+        "agent": not member.is_unmanaged,
+        "role": role_of(member, status),
+        "answers": status is not None,
+        "etcd": status and status.version,
+        "url": facts.urls.get(member.id),
+        "clients": None if clients is None else member_clients.document(clients, _fleet_addresses(facts)),
+    }
+
+
+def _lines(facts: Facts, clients: Mapping[Member, MemberClients]) -> Iterator[str]:
+    yield _headline(facts)
+    if facts.members:
+        yield ""
+        yield from table([HEADINGS, *(_row(each, facts) for each in facts.members)])
+    else:
+        yield "No quorum answers."
+    for member, found in clients.items():
+        yield ""
+        yield f"Clients of {member}:"
+        yield from (f"  {line}" for line in member_clients.describe(found, _fleet_addresses(facts)))
+    if commands := list(_next(facts)):
+        yield ""
+        yield from table(commands)
+
+
+def _headline(facts: Facts) -> str:
+    if facts.direction is None:
+        return "No handover has begun in this generation."
+    if facts.entry is None:
+        return "adopt: the record is written, and no agent joins yet"
+    entry = facts.entry
+    return f"{entry.direction}: {entry.phase}, set by {entry.by} at {entry.at:%Y-%m-%dT%H:%M:%S}Z"
+
+
+def _row(member: Member, facts: Facts) -> tuple[str | None, ...]:
+    status = facts.statuses.get(member.id)
+    has_agent = "no" if member.is_unmanaged else "yes"
+    version = "does not answer" if status is None else status.version
+    return _name(member, facts), str(member.id), has_agent, role_of(member, status), version, facts.urls.get(member.id)
+
+
+def _name(member: Member, facts: Facts) -> str:
+    return facts.entry.name_of(member) if facts.entry else member.name
+
+
+def _fleet_addresses(facts: Facts) -> list[str]:
+    return [] if isinstance(facts.fleet, Unknown) else [each.private_ip for each in facts.fleet.up if each.private_ip]
+
+
+def role_of(member: Member, status: MemberStatus | None) -> str:
+    return "learner" if member.is_learner else "leader" if status and status.leads else "voter"
+
+
+def _next(facts: Facts) -> Iterator[tuple[str, str]]:
+    """Yield each command that makes sense now, with what it would do first."""
+    if facts.direction is None:
+        return
+    goal = GOALS[facts.phase or Phase.SHARED]
+    for each in list(Goal) if facts.phase is Phase.SHARED else [goal]:
+        first = next_step(facts, Request(facts.direction, each, by=""))
+        state = "can go on" if isinstance(first, Step) else "done" if isinstance(first, Done) else "not now"
+        yield COMMANDS[facts.direction, each], f"{state}: {first.text}"

@@ -1,0 +1,1 @@
+"""`auth`: switches etcd's authentication on and off."""

@@ -1,0 +1,119 @@
+"""Says which clients etcd's authentication would lock out, as far as the members' metrics tell, and what they need.
+
+The metrics name no client, and show neither a certificate nor the gateway. They tell etcd's Go client from all others.
+Failed logins tell nothing: a client tries only at its start, and `EtcdClient.authenticates` counts as one too.
+So these lines warn, and never say that a client is prepared.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Mapping, Sequence
+from concurrent.futures import ThreadPoolExecutor
+from dataclasses import asdict
+from datetime import timedelta
+from functools import partial
+
+from agent.cli.auth.plan import AuthFacts
+from agent.cli.shared.member_clients import METRICS_TIMEOUT
+from agent.cli.shared.traffic import Usage, calls_in, total, usage_of
+from agent.etcd.channels import TlsFiles
+from agent.etcd.metrics import metrics_page
+from agent.model.etcd.cluster import Member, Membership
+from agent.model.etcd.credentials import ROOT, AgentAuth
+from agent.model.faults import try_read
+from agent.model.known import Unknown, UnknownReason
+
+UsageByMember = Mapping[str, Usage | Unknown]
+
+NOT_SHOWN = "not shown: addresses, certificates, passwords, and clients that only read without etcd's Go client"
+NO_USERS = "no user but root and the agents' has a role, so every client that is not one of them will be locked out"
+GO_CLIENTS = (
+    "each Go client needs a user with a role: its certificate's common name, or a name and a password. "
+    "The Kubernetes API server needs the role root"
+)
+GATEWAY_CLIENTS = (
+    "a client of the HTTP gateway is locked out unless it has {needs}. A Patroni that is locked out demotes its "
+    "primary. The metrics do not show whether it is prepared. The steps: docs/auth.md#clients-of-the-http-gateway"
+)
+UNSEEN_GATEWAY_CLIENTS = (
+    "the metrics can miss a client of the HTTP gateway, such as Patroni. It is locked out unless it has {needs}"
+)
+LOGIN = "a user and a password"
+LOGIN_AND_CERTIFICATE = (
+    f"{LOGIN}, and a certificate without a common name (`etcd-asg-agent tls issue --no-common-name`)"
+)
+LOGIN_AND_OWN_CERTIFICATE = (
+    f"{LOGIN}, and a certificate without a common name from your own authority. Such a certificate can act as the "
+    "common name of tls.cert with no password, so first give tls.cert a name that is no user, and the agents a password"
+)
+GATEWAY_USER = (
+    "with authentication on, any certificate without a common name can act as the user {user!r} through the HTTP "
+    "gateway, with no password, because that is the common name of tls.cert. Issue no such certificate, or give "
+    "tls.cert a name that is no user and the agents a password"
+)
+
+
+def read_usage(membership: Membership, tls: TlsFiles | None, timeout: timedelta = METRICS_TIMEOUT) -> UsageByMember:
+    """Return what each member's metrics show, by its name."""
+
+    def read(url: str) -> Usage:
+        return usage_of(calls_in(metrics_page(url, timeout, tls).decode(errors="replace")))
+
+    def of_member(member: Member) -> Usage | Unknown:
+        if not member.client_urls:
+            return Unknown(UnknownReason.UNREACHABLE, "it was never started")
+        return try_read(partial(read, member.client_urls[0]))
+
+    members = membership.members
+    with ThreadPoolExecutor(len(members)) as pool:
+        return dict(zip((each.name or str(each) for each in members), pool.map(of_member, members), strict=True))
+
+
+def describe(usage: UsageByMember) -> Iterator[str]:
+    """Yield lines for a terminal."""
+    yield "clients, by the metrics of each member since its start:"
+    known = [each for each in usage.values() if isinstance(each, Usage)]
+    if known:
+        seen = total(known)
+        yield f"  open streams: {seen.watch_streams} watch, {seen.keep_alive_streams} lease keep-alive"
+        yield f"  requests of etcd's Go client (Kubernetes, etcdctl): {seen.go_requests}"
+        yield f"  requests by the HTTP gateway (Patroni) or another library: at least {seen.other_requests}"
+    for name, found in usage.items():
+        if isinstance(found, Unknown):
+            yield f"  clients of {name}: unknown: {found.detail}"
+    yield f"  {NOT_SHOWN}"
+
+
+def document(usage: UsageByMember) -> dict[str, object]:
+    """Return the same for JSON, by member."""
+    return {name: asdict(each) if isinstance(each, Usage) else {"unknown": each.detail} for name, each in usage.items()}
+
+
+def lockouts(facts: AuthFacts, usage: UsageByMember, tls_mode: str = "ca") -> Iterator[str]:
+    """Yield a warning for each kind of client that may be in use. A member that was not read may have every kind.
+
+    Clients of the gateway are always named, because the requests of Go clients can hide theirs.
+    """
+    known = [each for each in usage.values() if isinstance(each, Usage)]
+    seen, all_read = total(known), len(known) == len(usage)
+    agents = [facts.own, *(each.users for each in facts.agents.values() if isinstance(each, AgentAuth))]
+    taken = {ROOT, *(each.login_user for each in agents), *(each.certificate_user for each in agents)}
+    if not any(roles for user, roles in facts.users.items() if user not in taken):
+        yield NO_USERS
+    if seen.go_requests or not all_read:
+        yield GO_CLIENTS
+    has_tls = any(url.startswith("https://") for each in facts.membership.members for url in each.client_urls)
+    gateway = GATEWAY_CLIENTS if seen.other_requests or not all_read else UNSEEN_GATEWAY_CLIENTS
+    with_tls = LOGIN_AND_OWN_CERTIFICATE if tls_mode == "files" else LOGIN_AND_CERTIFICATE
+    yield gateway.format(needs=with_tls if has_tls else LOGIN)
+
+
+def open_gateway(facts: AuthFacts, server_name: str | None, risks: Sequence[str]) -> Iterator[str]:
+    """Yield a warning if the common name of the server certificate is a user with a role, or will be one.
+
+    If that name is not known here, yield the `risks` that the settings show.
+    """
+    if server_name is None:
+        yield from risks
+    elif server_name == ROOT or facts.users.get(server_name):
+        yield GATEWAY_USER.format(user=server_name)

@@ -1,0 +1,320 @@
+"""`etcd-asg-agent auth status | enable | disable`: switches etcd's authentication without locking the agents out."""
+
+from __future__ import annotations
+
+import argparse
+import json
+from collections.abc import Callable, Iterator, Mapping, Sequence
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import ExitStack, closing
+from dataclasses import dataclass, replace
+from datetime import timedelta
+from functools import partial
+
+from agent.cli.auth import clients as auth_clients
+from agent.cli.auth.plan import AuthFacts, auth_blockers, has_quorum_since
+from agent.cli.shared.operator_input import confirm, timeout_argument
+from agent.cli.shared.settings_arguments import add_settings_arguments, load_settings
+from agent.cli.switchover.command import Switchover
+from agent.cli.tls.command import gateway_risks
+from agent.etcd.auth import Login
+from agent.etcd.channels import TlsFiles
+from agent.etcd.client import EtcdClient
+from agent.interfaces import Clock
+from agent.model.etcd.cluster import Member, Membership, MemberStatus
+from agent.model.etcd.credentials import ROOT, AgentAuth, Credentials
+from agent.model.faults import CallError, Refused, Unavailable, try_read
+from agent.model.ids import ClientUrl
+from agent.model.known import Unknown, UnknownReason
+from agent.settings.schema import Settings
+from agent.system.terminal import one_line
+from agent.telemetry.json_values import plain
+from agent.wiring.clients import login, operator_clients
+from agent.wiring.credentials import credentials_of
+from agent.wiring.status_client import ask_for_auth
+from agent.wiring.tls_files import client_tls_files
+
+FALLBACK_USER = "etcd-asg-agent-spare"
+"""A user with the role root and this command's password, for the time of the switch.
+
+etcd may hold another password for the agents' user. Without this user, nothing could then undo the switch.
+"""
+
+PAUSE = timedelta(milliseconds=500)
+AT_ONCE = 16
+
+ENABLE = """\
+Switches etcd's authentication on while clients are served. It refuses unless every member answers and every agent has
+credentials. It warns of the clients that it may lock out, as far as etcd's metrics tell; --yes goes on after that. It
+creates the user root if that is missing. Afterwards it waits until every agent has reached a quorum again, and switches
+authentication off if one does not. It can be repeated. Exit code 0 if authentication is on and every agent works;
+otherwise 1."""
+
+LOCKS_OUT = """\
+Clients without a user will be locked out, and their leases will expire.
+Instances that start later need the same credentials: check the launch template."""
+OPENS_UP = "Every client that reaches the client port will be able to read and change everything."
+
+
+def add_arguments(parser: argparse.ArgumentParser) -> None:
+    verbs = parser.add_subparsers(metavar="VERB", required=True)
+    status = verbs.add_parser(
+        "status", help="show whether it is on, the users, the agents' credentials and the clients"
+    )
+    status.add_argument("--json", action="store_true", help="print JSON")
+    enable = verbs.add_parser("enable", help="check the agents' credentials, and switch it on", description=ENABLE)
+    enable.add_argument(
+        "--timeout", type=timeout_argument, default="2m", help="how long to wait for the agents (default: %(default)s)"
+    )
+    disable = verbs.add_parser("disable", help="switch it off; users and roles are kept")
+    for verb in (enable, disable):
+        verb.add_argument("--yes", action="store_true", help="do not ask")
+    for verb, command in ((status, _status), (enable, _enable), (disable, _disable)):
+        add_settings_arguments(verb)
+        verb.set_defaults(command=command)
+
+
+def _status(args: argparse.Namespace) -> int:
+    switch = _switch(load_settings(args))
+    facts = switch.read()
+    if args.json:
+        agents = {name: _agent_document(said) for name, said in facts.agents.items()}
+        found = {"enabled": facts.enabled, "users": facts.users, "roles": facts.roles, "agents": agents}
+        usage = switch.usage(facts)
+        clients = {"clients": usage and auth_clients.document(usage), "warnings": switch.warnings(facts, usage)}
+        print(json.dumps({**found, "obstacles": list(auth_blockers(facts)), **clients}, indent=2))
+    else:
+        _say(*switch.described(facts), *(f"problem: {each}" for each in auth_blockers(facts)))
+    return 0
+
+
+def _enable(args: argparse.Namespace) -> int:
+    _switch(load_settings(args)).enable(partial(_confirm, "enable", LOCKS_OUT, yes=args.yes), args.timeout)
+    return 0
+
+
+def _disable(args: argparse.Namespace) -> int:
+    _switch(load_settings(args)).disable(partial(_confirm, "disable", OPENS_UP, yes=args.yes))
+    return 0
+
+
+def _switch(settings: Settings) -> AuthSwitch:
+    """Build the switch for the running instances that have an agent, as EC2 lists them."""
+    clients = operator_clients(settings)
+    fleet = clients.cloud.fleet(frozenset(), desired_capacity_too=False)
+    addresses = {str(each.id): each.private_ip for each in fleet.up_with_agent if each.private_ip}
+
+    def ask(instance: str) -> AgentAuth:
+        """On a dual-stack instance, etcd may use IPv6 while the agent listens only on IPv4."""
+        address = addresses[instance]
+        try:
+            return ask_for_auth(settings, instance, address)
+        except Unavailable:
+            if address not in clients.cloud.others:
+                raise
+            return ask_for_auth(settings, instance, clients.cloud.others[address])
+
+    own = credentials_of(settings)
+    return AuthSwitch(
+        etcd=clients.etcd,
+        tls=client_tls_files(settings),
+        login=login(settings),
+        own=own,
+        endpoints=sorted(map(clients.policy.client_url, addresses.values())),
+        instances=list(addresses),
+        ask=ask,
+        clock=clients.clock,
+        server_name=own.certificate_user if settings.tls.mode == "files" else None,
+        gateway_risks=gateway_risks(settings.tls),
+        tls_mode=settings.tls.mode,
+    )
+
+
+@dataclass(frozen=True, slots=True)
+class AuthSwitch:
+    """The steps that talk to etcd and to the agents. Each prints what it has done."""
+
+    etcd: EtcdClient  # with `tls` and `login`
+    tls: TlsFiles | None
+    login: Login | None
+    own: Credentials
+    endpoints: Sequence[ClientUrl]
+    instances: Sequence[str]
+    ask: Callable[[str], AgentAuth]  # asks the agent of an instance
+    clock: Clock
+    server_name: str | None = None  # the common name of the operator's server certificate, if this instance has it
+    gateway_risks: Sequence[str] = ()
+    tls_mode: str = "ca"
+
+    def read(self) -> AuthFacts:
+        """Read the facts. Raise a CallError without a quorum, or if etcd rejects this command's credentials."""
+        membership = self._membership()
+        via, members = membership.via, membership.members
+        statuses = self.etcd.statuses([url for each in members for url in each.client_urls])
+        return AuthFacts(
+            enabled=self.etcd.authenticates(via),
+            users=self.etcd.users(via),
+            roles=self.etcd.roles(via),
+            membership=membership,
+            statuses={each.id: _status_of(each, statuses) for each in members},
+            agents=self._ask_all(self.instances),
+            own=self.own,
+        )
+
+    def usage(self, facts: AuthFacts) -> auth_clients.UsageByMember | None:
+        """Read the members' metrics. Return None if authentication is on, because the switch is then past."""
+        return None if facts.enabled else auth_clients.read_usage(facts.membership, self.tls)
+
+    def warnings(self, facts: AuthFacts, usage: auth_clients.UsageByMember | None) -> list[str]:
+        lockouts = () if usage is None else auth_clients.lockouts(facts, usage, self.tls_mode)
+        return [*lockouts, *auth_clients.open_gateway(facts, self.server_name, self.gateway_risks)]
+
+    def described(self, facts: AuthFacts) -> list[str]:
+        """Return the facts, the clients and the warnings, as lines for a terminal."""
+        usage = self.usage(facts)
+        clients = () if usage is None else auth_clients.describe(usage)
+        return [*_described(facts), *clients, *(f"warning: {each}" for each in self.warnings(facts, usage))]
+
+    def enable(self, ask_operator: Callable[[], None], timeout: timedelta) -> None:
+        """Switch authentication on, and return once every agent works with it. Raise a CallError otherwise."""
+        facts = self.read()
+        via = facts.membership.via
+        _say(*self.described(facts))
+        if facts.enabled:
+            self._verify(facts, timeout, "authentication was on already, and stays on")
+        else:
+            if found := list(auth_blockers(facts)):
+                _say(*(f"problem: {each}" for each in found))
+                raise Refused("nothing was changed: fix each problem above, and repeat the command")
+            ask_operator()
+            self._prepare_root(facts)
+            self._switch_on(facts, timeout)
+        self.etcd.delete_user(via, FALLBACK_USER)
+        _say("Authentication is on, and every agent reaches a quorum.")
+
+    def disable(self, ask_operator: Callable[[], None]) -> None:
+        """Switch authentication off."""
+        via = self._membership().via
+        if self.etcd.authenticates(via):
+            ask_operator()
+            self.etcd.set_authentication(via, enabled=False)
+        self.etcd.delete_user(via, FALLBACK_USER)
+        _say("Authentication is off. Users and roles are kept.")
+
+    def _membership(self) -> Membership:
+        try:
+            return Switchover(self.etcd, lambda: None).find_members(self.endpoints)
+        except Unavailable:
+            for url, status in self.etcd.statuses(self.endpoints).items():
+                answers = isinstance(status, MemberStatus) or status.why is UnknownReason.OURS
+                if answers and try_read(partial(self.etcd.authenticates, url)) is True:
+                    return self._membership_as_administrator(url)
+            raise
+
+    def _membership_as_administrator(self, url: ClientUrl) -> Membership:
+        try:
+            return self.etcd.membership(url)
+        except Unavailable as fault:
+            fix = "pass a user with the role root by `--set auth.user=NAME --set auth.password_file=PATH`"
+            message = f"authentication is on, and this command cannot log in ({fault}): {fix}"
+            raise Refused(message, UnknownReason.OURS) from fault
+
+    def _prepare_root(self, facts: AuthFacts) -> None:
+        via = facts.membership.via
+        if ROOT not in facts.users:
+            password = self.login.password() if self.login is not None and facts.root_gets_password else None
+            self.etcd.add_user(via, ROOT, password)
+            _say(f"Created the user root with {'the password of auth.password_file' if password else 'no password'}.")
+        if ROOT not in facts.users.get(ROOT, ()):
+            self.etcd.grant_role(via, ROOT, ROOT)
+            _say("Granted the role root to the user root.")
+
+    def _switch_on(self, facts: AuthFacts, timeout: timedelta) -> None:
+        """Switch on and verify. Any failure switches off again, also a lost reply or an interrupt."""
+        via, undoing = facts.membership.via, self.etcd
+        with ExitStack() as stack:
+            if self.login is not None and not facts.certificate_suffices(self.own):
+                self.etcd.delete_user(via, FALLBACK_USER)
+                self.etcd.add_user(via, FALLBACK_USER, self.login.password())
+                self.etcd.grant_role(via, FALLBACK_USER, ROOT)
+                undoing = stack.enter_context(
+                    closing(EtcdClient(self.tls, login=replace(self.login, user=FALLBACK_USER)))
+                )
+            try:
+                self.etcd.set_authentication(via, enabled=True)
+                _say("Switched authentication on. Waiting for a round of each agent.")
+                self._verify(facts, timeout, "correct the password in its file or in etcd, and repeat the command")
+            except BaseException:
+                self._switch_off(undoing, facts.membership)
+                raise
+
+    def _switch_off(self, etcd: EtcdClient, membership: Membership) -> None:
+        failure = None
+        for url in (membership.via, *(url for each in membership.voters for url in each.client_urls)):
+            try:
+                etcd.set_authentication(url, enabled=False)
+            except CallError as error:
+                failure = error
+            else:
+                try_read(partial(etcd.delete_user, url, FALLBACK_USER))  # or the next run deletes it
+                _say("Switched authentication off again.")
+                return
+        as_user = "" if etcd is self.etcd else f" --set auth.user={FALLBACK_USER}"
+        message = f"authentication may be on without being verified ({failure}): run `auth disable{as_user}`"
+        raise Unavailable(UnknownReason.FAILED, message)
+
+    def _verify(self, facts: AuthFacts, timeout: timedelta, hint: str) -> None:
+        """Wait until each agent has reached a quorum in a round that began after this call."""
+        end = self.clock.now() + timeout
+        waiting = facts.to_verify
+        first: dict[str, AgentAuth] = {}
+        while True:
+            for name, said in self._ask_all(waiting).items():
+                if isinstance(said, AgentAuth) and has_quorum_since(first.setdefault(name, said), said):
+                    waiting.remove(name)
+            if not waiting:
+                return
+            if self.clock.now() >= end:
+                late = f"the agent of {', '.join(waiting)} confirmed no quorum within {timeout.total_seconds():g} s"
+                raise Unavailable(UnknownReason.TIMEOUT, f"{late} (see `status` there): {hint}")
+            self.clock.sleep(PAUSE)
+
+    def _ask_all(self, instances: Sequence[str]) -> dict[str, AgentAuth | Unknown]:
+        with ThreadPoolExecutor(AT_ONCE) as pool:
+            answers = pool.map(lambda each: try_read(partial(self.ask, each)), instances)
+            return dict(zip(instances, answers, strict=True))
+
+
+def _status_of(member: Member, statuses: Mapping[ClientUrl, MemberStatus | Unknown]) -> MemberStatus | Unknown:
+    """Return the member's answer at any of its URLs. An answer from another member does not count."""
+    answers = [statuses[url] for url in member.client_urls]
+    own = (each for each in answers if isinstance(each, MemberStatus) and each.member_id == member.id)
+    failures = (each for each in answers if isinstance(each, Unknown))
+    return next(own, next(failures, Unknown(UnknownReason.UNREACHABLE, "it does not run")))
+
+
+def _described(facts: AuthFacts) -> Iterator[str]:
+    yield f"authentication: {'on' if facts.enabled else 'off'}"
+    users = (f"{name} ({', '.join(roles) or 'no role'})" for name, roles in facts.users.items())
+    yield f"users: {', '.join(users) or 'none'}"
+    yield f"roles: {', '.join(facts.roles) or 'none'}"
+    for name, said in facts.agents.items():
+        yield f"agent of {name}: {'unknown' if isinstance(said, Unknown) else _held(said.users)}"
+
+
+def _held(credentials: Credentials) -> str:
+    users = {"certificate": credentials.certificate_user, "password": credentials.login_user}
+    return ", ".join(f"{kind} of {user!r}" for kind, user in users.items() if user is not None) or "no credentials"
+
+
+def _agent_document(said: AgentAuth | Unknown) -> object:
+    return {"unknown": plain(said)} if isinstance(said, Unknown) else plain(said.users)
+
+
+def _confirm(word: str, warning: str, *, yes: bool) -> None:
+    print(warning, flush=True)
+    confirm(word, yes=yes)
+
+
+def _say(*lines: str) -> None:
+    print(*map(one_line, lines), sep="\n", flush=True)

@@ -1,0 +1,116 @@
+"""Decides whether etcd's authentication can be switched on without locking an agent out.
+
+etcd checks no password while authentication is off. So these checks show that each agent names a user with the role
+root and can read a password. Only the switch itself shows that the password is right.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Mapping
+from dataclasses import dataclass
+
+from agent.model.etcd.cluster import Membership, MemberStatus
+from agent.model.etcd.credentials import ROOT, AgentAuth, Credentials, Users
+from agent.model.ids import MemberId
+from agent.model.known import Unknown
+from agent.model.settings.combinations import Feature, clash, those
+
+THIS_COMMAND = "this command"
+GIVE_LOGIN = "set auth.user and auth.password_file, and restart the agent"
+
+
+@dataclass(frozen=True, slots=True)
+class AuthFacts:
+    """Everything that `auth` reads."""
+
+    enabled: bool
+    users: Users
+    roles: tuple[str, ...]
+    membership: Membership
+    statuses: Mapping[MemberId, MemberStatus | Unknown]
+    agents: Mapping[str, AgentAuth | Unknown]  # by instance
+    own: Credentials  # of the command, which must be able to switch authentication off again
+
+    def is_administrator(self, user: str | None) -> bool:
+        """Return whether the user has the role root, or is root, which is given it before the switch."""
+        return user == ROOT or (user is not None and ROOT in self.users.get(user, ()))
+
+    @property
+    def plain_members(self) -> list[str]:
+        members = self.membership.members
+        return [each.name for each in members if not all(url.startswith("https://") for url in each.client_urls)]
+
+    def certificate_suffices(self, credentials: Credentials) -> bool:
+        return self.is_administrator(credentials.certificate_user) and not self.plain_members
+
+    @property
+    def root_gets_password(self) -> bool:
+        """Whether root, if it has to be created, gets this command's password. Otherwise it gets none."""
+        return self.own.login_user == ROOT
+
+    @property
+    def to_verify(self) -> list[str]:
+        """The instances whose agents must reach a quorum afterwards: the members, and others that reach one now."""
+        members = {each.name for each in self.membership.members}
+        return [name for name, said in self.agents.items() if name in members or _has_quorum(said)]
+
+
+def auth_blockers(facts: AuthFacts) -> Iterator[str]:
+    """Yield each reason against switching authentication on, with its fix."""
+    for member in facts.membership.members:
+        status = facts.statuses[member.id]
+        said = facts.agents.get(member.name)
+        if isinstance(status, Unknown):
+            yield f"member {member} does not answer ({status.detail}): wait until `status` shows a healthy cluster"
+        elif said is None and (pair := clash({Feature.AUTH_STEP}, {Feature.HANDOVER})):
+            yield f"member {member} has no agent in the fleet, and {pair}"
+        elif isinstance(said, AgentAuth) and said.quorum_at is None:
+            yield f"{member.name}: its agent reaches no quorum: see `status` there"
+    for name, said in facts.agents.items():
+        if isinstance(said, Unknown):
+            yield f"{name}: its agent's credentials are unknown: {said.detail}"
+        elif why := _why_locked_out(said.users, facts):
+            yield f"{name}: {why}"
+    if why := _why_locked_out(facts.own, facts):
+        yield f"{THIS_COMMAND}: {why}"
+
+
+def _why_locked_out(credentials: Credentials, facts: AuthFacts) -> str | None:
+    """Return why these credentials would lack administrator access once authentication is on, or None."""
+    certificate, login = credentials.certificate_user, credentials.login_user
+    if facts.certificate_suffices(credentials):
+        return None
+    if facts.is_administrator(certificate):
+        return _why_not_beside_plain_text(credentials, facts)
+    if login == ROOT and ROOT not in facts.users and not facts.root_gets_password:
+        return "it needs root's password, which this command lacks: run the command there"
+    if login is not None:
+        return None if facts.is_administrator(login) else _grant(login, facts.users)
+    if credentials.problem:
+        return credentials.problem
+    if certificate is None:
+        return f"it has neither a certificate nor a password: {GIVE_LOGIN}"
+    return f"{_grant(certificate, facts.users)}; or {GIVE_LOGIN}"
+
+
+def _why_not_beside_plain_text(credentials: Credentials, facts: AuthFacts) -> str:
+    """A member that serves plain text may be replaced by one without TLS: nothing shows the change's direction."""
+    found = f"it logs in by its certificate, but plain text is still served by {', '.join(facts.plain_members)}"
+    pair = clash(those({Feature.AUTH_WITHOUT_PASSWORD: credentials.login_user is None}), {Feature.NO_TLS})
+    why = "the certificate would hide a wrong password, which plain text needs" if pair is None else pair.why
+    return f"{found}: finish the change to TLS ({why})"
+
+
+def _grant(user: str, users: Users) -> str:
+    if user in users:
+        return f"its user {user!r} lacks the role root: grant it with `etcdctl user grant-role`"
+    return f"its user {user!r} does not exist: add it with `etcdctl user add`, and grant it the role root"
+
+
+def _has_quorum(said: AgentAuth | Unknown) -> bool:
+    return isinstance(said, AgentAuth) and said.quorum_at is not None
+
+
+def has_quorum_since(earlier: AgentAuth, later: AgentAuth) -> bool:
+    """Return whether a quorum answered the agent in a round that began after its earlier answer."""
+    return later.quorum_at is not None and later.quorum_at > earlier.now

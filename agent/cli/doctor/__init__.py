@@ -1,0 +1,1 @@
+"""`doctor`: finds problems that would keep the agent from working on this machine."""

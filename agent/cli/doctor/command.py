@@ -1,0 +1,56 @@
+"""`etcd-asg-agent doctor`: finds what would keep the agent from working on this machine, and says how to fix it."""
+
+from __future__ import annotations
+
+import argparse
+import json
+from collections.abc import Sequence
+
+from agent.cli.shared.settings_arguments import add_settings_arguments, load_settings
+from agent.settings.problems import Problem, SettingsError
+from agent.settings.schema import DECLARED, Settings
+
+DESCRIPTION = """Checks this machine and changes nothing. Each finding says what was found, what it means and how to fix
+it. Exit code 0: no check failed (warnings and unknown results are not failures); 1: a check failed; 2: the settings
+are invalid."""
+
+
+def add_arguments(parser: argparse.ArgumentParser) -> None:
+    parser.description = DESCRIPTION
+    add_settings_arguments(parser)
+    parser.add_argument("--json", action="store_true", help="print JSON")
+    parser.add_argument(
+        "--image", action="store_true", help="for image builds: skip checks that need AWS, IMDS or running services"
+    )
+    parser.set_defaults(command=_doctor)
+
+
+def _doctor(args: argparse.Namespace) -> int:
+    """Run the checks, print the findings, and return the exit code."""
+    from agent.cli.doctor import examination, finding
+
+    if args.image:
+        settings, missing = _image_settings(args)
+        found = list(examination.examine_image(settings, args.config, missing))
+    else:
+        found = list(examination.examine_instance(load_settings(args), args.config))
+    if args.json:
+        print(json.dumps(finding.document(found), indent=2))
+    else:
+        print("\n".join(finding.lines(found)))
+    return finding.exit_code(found)
+
+
+def _image_settings(args: argparse.Namespace) -> tuple[Settings, Sequence[Problem]]:
+    """Return the settings and the required ones that are missing. Raise SettingsError for any other problem.
+
+    User data may supply the required settings later. No image check reads them, so example values stand in.
+    """
+    try:
+        return load_settings(args), ()
+    except SettingsError as error:
+        if any(each.source != "required" for each in error.problems):
+            raise
+        given = [f"{each.key}={DECLARED[each.key].default}" for each in error.problems]
+        complete = argparse.Namespace(config=args.config, settings=[*args.settings, *given])
+        return load_settings(complete), error.problems

@@ -1,0 +1,147 @@
+"""Checks that the bucket keeps the cluster's records and snapshots, and keeps them private. Pure."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Mapping, Sequence
+from dataclasses import dataclass
+from enum import StrEnum
+from typing import Any
+
+from agent.aws.bucket_lifecycle import RuleEffect, expiring_rule, rule_for_backups
+from agent.cli.doctor.finding import Finding, failure, ok, unknown, warning
+from agent.model.known import Unknown, UnknownReason
+
+ASK_AN_ADMINISTRATOR = "run doctor with an administrator's credentials: the agent's role does not need this permission"
+PUBLIC_ACCESS_BLOCKS = ("BlockPublicAcls", "IgnorePublicAcls", "BlockPublicPolicy", "RestrictPublicBuckets")
+
+
+class Precondition(StrEnum):
+    """How the store answered `If-None-Match: *` for an object that exists."""
+
+    HONOURED = "honoured"
+    IGNORED = "ignored"
+    UNTRIED = "untried"  # probe.json does not exist before the agent's first start
+
+
+@dataclass(frozen=True, slots=True)
+class BucketFacts:
+    """The bucket's settings as S3 reports them. Each read can fail independently."""
+
+    bucket: str
+    root: str
+    precondition: Precondition | Unknown
+    lifecycle: Sequence[Mapping[str, Any]] | Unknown
+    versioning: str | Unknown
+    """`Enabled`, `Suspended`, or empty if versioning was never enabled."""
+    encryption: Sequence[str] | Unknown
+    """The algorithms of the bucket's default encryption."""
+    blocks: Mapping[str, bool] | Unknown
+
+
+def judge(facts: BucketFacts) -> Iterator[Finding]:
+    """Check the bucket. If a configuration error makes it unusable, report only that."""
+    if isinstance(facts.precondition, Unknown) and facts.precondition.why is UnknownReason.OURS:
+        impact = "the agent cannot form or join a cluster, and saves no snapshots"
+        fix = "check storage.bucket, AWS_REGION and the role of this instance (its instance profile)"
+        yield failure("bucket", f"{facts.bucket} cannot be used: {facts.precondition.detail}", impact, fix)
+        return
+    yield from _precondition(facts)
+    yield from _lifecycle(facts)
+    yield from _versioning(facts)
+    yield from _encryption(facts)
+    yield from _public_access(facts)
+
+
+def _precondition(facts: BucketFacts) -> Iterator[Finding]:
+    check = "bucket-preconditions"
+    impact = "without conditional writes two agents could each form a cluster, so the agent refuses to run"
+    if isinstance(facts.precondition, Unknown):
+        yield unknown(check, facts.precondition, impact, "fix the error and run doctor again")
+    elif facts.precondition is Precondition.IGNORED:
+        found = f"{facts.bucket} ignores If-None-Match on PUT"
+        yield failure(check, found, impact, "use a store that honours it; AWS S3 does")
+    elif facts.precondition is Precondition.UNTRIED:
+        found = f"{facts.root}probe.json does not exist yet, so conditional writes were not tested"
+        yield unknown(check, found, impact, "start the agent once: it tests them, and exits with code 2 if they fail")
+    else:
+        yield ok(check, f"{facts.bucket} honours If-None-Match on PUT")
+
+
+def _lifecycle(facts: BucketFacts) -> Iterator[Finding]:
+    """Fail if a rule could remove generation records. Warn if one deletes or archives snapshots or the log."""
+    check, generations = "bucket-lifecycle", f"{facts.root}generations/"
+    impact = f"if a record expires, the cluster appears never to have existed: no rule may match {generations}"
+    if isinstance(facts.lifecycle, Unknown):
+        yield unknown(check, facts.lifecycle, impact, "allow the statement ReadLifecycleRules of `iam-policy`")
+        return
+    rule = expiring_rule(facts.lifecycle, generations)
+    if rule is not None:
+        found = f"lifecycle rule {rule!r} of {facts.bucket} could remove {generations}"
+        yield failure(check, found, impact, f"limit that rule to other prefixes, such as {facts.root}assembly/")
+    else:
+        yield ok(check, f"{len(facts.lifecycle)} rules, none of which matches {generations}")
+    snapshots = f"{facts.root}snapshots/"
+    harm = rule_for_backups(facts.lifecycle, snapshots)
+    if harm is not None:
+        found = f"lifecycle rule {harm[0]!r} of {facts.bucket} {harm[1]} {snapshots}, the newest included"
+        if_archived = "a recovery from an archived snapshot waits until an operator restores it: minutes to hours"
+        if_deleted = "the newest snapshot is the only backup of an idle cluster, or of a group that is scaled to zero"
+        fix = "remove that action: the agents delete old snapshots (snapshots.keep_*); noncurrent versions may expire"
+        yield warning(
+            "bucket-lifecycle-snapshots", found, if_archived if harm[1] is RuleEffect.ARCHIVES else if_deleted, fix
+        )
+    chunks = f"{facts.root}log/"
+    harm = rule_for_backups(facts.lifecycle, chunks)
+    if harm is not None:
+        found = f"lifecycle rule {harm[0]!r} of {facts.bucket} {harm[1]} {chunks}, the log archive"
+        impact = "a replay ends at the first chunk that it cannot read, and the writes after it are lost"
+        fix = "remove that action: the agents delete the chunks that are not needed; noncurrent versions may expire"
+        yield warning("bucket-lifecycle-log", found, impact, fix)
+
+
+def _versioning(facts: BucketFacts) -> Iterator[Finding]:
+    check = "bucket-versioning"
+    impact = "a record or snapshot that is deleted or overwritten by mistake cannot be recovered"
+    if isinstance(facts.versioning, Unknown):
+        yield _unreadable(check, "GetBucketVersioning", facts.versioning, impact)
+    elif facts.versioning != "Enabled":
+        found = f"versioning of {facts.bucket} is {facts.versioning.lower() or 'off'}"
+        yield warning(check, found, impact, f"aws s3api put-bucket-versioning --bucket {facts.bucket} "
+                      "--versioning-configuration Status=Enabled")  # fmt: skip
+    else:
+        yield ok(check, f"{facts.bucket} keeps versions")
+
+
+def _encryption(facts: BucketFacts) -> Iterator[Finding]:
+    check = "bucket-encryption"
+    impact = "snapshots contain all of etcd's data, including secrets"
+    if isinstance(facts.encryption, Unknown):
+        yield _unreadable(check, "GetEncryptionConfiguration", facts.encryption, impact)
+    elif not facts.encryption:
+        fix = "enable default encryption on the bucket (AWS S3 always has it), or set storage.kms_key_id"
+        yield warning(check, f"{facts.bucket} has no default encryption", impact, fix)
+    else:
+        yield ok(check, f"{facts.bucket} encrypts with {', '.join(facts.encryption)} by default")
+
+
+def _public_access(facts: BucketFacts) -> Iterator[Finding]:
+    check = "bucket-public-access"
+    impact = "one wrong policy or ACL makes all of etcd's data public"
+    if isinstance(facts.blocks, Unknown):
+        yield _unreadable(check, "GetBucketPublicAccessBlock", facts.blocks, impact)
+        return
+    disabled = [each for each in PUBLIC_ACCESS_BLOCKS if not facts.blocks.get(each)]
+    if disabled:
+        found = f"{facts.bucket} does not block public access: {', '.join(disabled)} off (the account may block it)"
+        wanted = ",".join(f"{each}=true" for each in PUBLIC_ACCESS_BLOCKS)
+        where = f"--bucket {facts.bucket} --public-access-block-configuration {wanted}"
+        fix = f"aws s3api put-public-access-block {where}"
+        yield warning(check, found, impact, fix)
+    else:
+        yield ok(check, f"{facts.bucket} blocks all public access")
+
+
+def _unreadable(check: str, action: str, why: Unknown, consequence: str) -> Finding:
+    if why.why is UnknownReason.DENIED:
+        return unknown(check, f"these credentials do not allow s3:{action}", consequence, ASK_AN_ADMINISTRATOR)
+    return unknown(check, why, consequence, "fix the error and run doctor again")

@@ -1,0 +1,156 @@
+"""Checks that the agent can discover this instance and its peers: IMDS, tags, groups and peer ports. Pure."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Mapping
+from dataclasses import dataclass
+from enum import StrEnum
+
+from agent.cli.doctor.finding import Finding, failure, ok, unknown, warning
+from agent.cli.doctor.judging.permissions import remedy_for
+from agent.model.aws.fleet import Fleet, Group
+from agent.model.aws.partial_listing import Unlisted
+from agent.model.etcd.cluster import voter_target
+from agent.model.faults import ROLE_CANNOT_HELP
+from agent.model.known import Unknown, UnknownReason
+from agent.model.observation import Me
+
+IMDS_OPTIONS = "aws ec2 modify-instance-metadata-options (or the launch template's metadata_options)"
+
+
+class Reachability(StrEnum):
+    """The result of connecting to another instance's peer port."""
+
+    LISTENS = "listens"
+    REFUSES = "refuses"  # the network path is open, but nothing listens
+    SILENT = "silent"
+
+
+@dataclass(frozen=True, slots=True)
+class DiscoveryFacts:
+    me: Me | Unknown
+    metadata_tags: tuple[str, ...] | Unknown | None
+    """The tag keys, or None if the metadata options hide tags."""
+    needs_token: bool | Unknown
+    tags: tuple[tuple[str, str], ...]
+    """discovery.tags"""
+    fleet: Fleet | Unknown
+    peers: Mapping[str, Reachability]
+    """The peer port of every other instance that is up, by instance ID."""
+
+    @property
+    def groups(self) -> tuple[Group, ...]:
+        """The fleet's Auto Scaling groups. Empty if there are none or the fleet is unknown."""
+        return () if isinstance(self.fleet, Unknown) else self.fleet.groups
+
+    @property
+    def own_group(self) -> str:
+        """This instance's Auto Scaling group. Empty if it has none or the group is unknown."""
+        if isinstance(self.me, Unknown) or isinstance(self.fleet, Unknown):
+            return ""
+        instance = self.fleet.find(self.me.instance)
+        return (instance.group or "") if instance else ""
+
+
+def judge(facts: DiscoveryFacts) -> Iterator[Finding]:
+    yield from _imds(facts)
+    yield from _fleet(facts)
+    yield from _peers(facts)
+
+
+def _imds(facts: DiscoveryFacts) -> Iterator[Finding]:
+    """Check that IMDS identifies this instance and requires a token. Tags in IMDS are only reported."""
+    check, me = "imds", facts.me
+    if isinstance(me, Unknown):
+        impact = "the agent cannot identify this instance, and waits"
+        fix = f"enable it on this instance: {IMDS_OPTIONS}; http_endpoint=enabled"
+        if me.why is UnknownReason.OURS:  # a configuration error: IMDS itself may work
+            fix = "correct the agent's settings or its environment (docs/network.md)"
+        yield failure(check, me.detail, impact, fix)
+        return
+    yield ok(check, f"{me.instance} at {me.private_ip} in {me.zone}")
+    if isinstance(facts.needs_token, Unknown):
+        yield unknown("imds-v2", facts.needs_token, "IMDSv1 may be on", IMDS_OPTIONS)
+    elif not facts.needs_token:
+        impact = "any local program that can be tricked into fetching a URL can leak the role's credentials"
+        yield warning("imds-v2", "IMDSv1 is on: no token is needed", impact, f"{IMDS_OPTIONS}; http_tokens=required")
+    else:
+        yield ok("imds-v2", "a token is required")
+    if isinstance(facts.metadata_tags, Unknown):
+        yield unknown("metadata-tags", facts.metadata_tags, "scripts may find no tags in IMDS", IMDS_OPTIONS)
+    elif facts.metadata_tags is None:
+        yield ok("metadata-tags", "not in the instance metadata; the agent does not need them there")
+    else:
+        yield ok("metadata-tags", f"in the instance metadata: {', '.join(facts.metadata_tags)}")
+
+
+def _fleet(facts: DiscoveryFacts) -> Iterator[Finding]:
+    """Check that discovery finds the fleet, then its groups and capacity. An error that may pass is no failure."""
+    check = "discovery"
+    by = " and ".join(f"{key}={value}" for key, value in facts.tags) or "this instance's own Auto Scaling group"
+    if isinstance(facts.fleet, Unlisted):
+        impact = "dead members that EC2 describes are replaced; no first cluster is formed, and no loss is proven"
+        yield unknown(check, facts.fleet, impact, "wait until the zone has recovered (AWS Health Dashboard)")
+        return
+    if isinstance(facts.fleet, Unknown):
+        why = facts.fleet
+        impact = "the agent sees no fleet: it cannot form or join a cluster, or remove a member"
+        if why.why in (UnknownReason.MALFORMED, UnknownReason.OURS, UnknownReason.DENIED):
+            fix = "correct discovery.tags, or give this instance those tags through its group (PropagateAtLaunch)"
+            denied = "allow the statements SeeInstances and SeeGroups of `iam-policy`"
+            denied = remedy_for(why) if ROLE_CANNOT_HELP in why.detail else denied
+            yield failure(check, f"by {by}: {why.detail}", impact, denied if why.why is UnknownReason.DENIED else fix)
+        else:
+            yield unknown(check, why, impact, "fix the error and run doctor again")
+        return
+    fleet = facts.fleet
+    wanted = fleet.desired_capacity
+    groups = ", ".join(map(_describe_group, fleet.groups)) or "no group"
+    yield ok(check, f"by {by}: {', '.join(each.id for each in fleet.live)}; {groups}")
+    yield from _group(facts, fleet)
+    if not any(each.uncounted for each in fleet.groups):  # a hazard check covers capacity in other units
+        yield from _capacity(wanted)
+
+
+def _describe_group(group: Group) -> str:
+    unit = "" if group.uncounted is None else ", not in instances"
+    return f"{group.name} ({group.desired_capacity} desired{unit})"
+
+
+def _capacity(wanted: int) -> Iterator[Finding]:
+    check = "capacity"
+    voters = voter_target(wanted)
+    may_fail = (voters - 1) // 2
+    summary = f"{wanted} desired: {voters} voters" + (f" and {wanted - voters} on standby" if wanted > voters else "")
+    if not wanted:
+        return
+    if may_fail == 0:
+        impact = "the cluster stops if a single voter fails"
+        yield warning(check, summary, impact, "set the desired capacity to 3 or 5 (with several groups, their sum)")
+    else:
+        yield ok(check, f"{summary}; {may_fail} may fail")
+
+
+def _group(facts: DiscoveryFacts, fleet: Fleet) -> Iterator[Finding]:
+    check = "group"
+    instance = None if isinstance(facts.me, Unknown) else fleet.find(facts.me.instance)
+    if instance is None:
+        return
+    if instance.group is None:
+        impact = "it is not replaced if it fails, and it has no lifecycle hooks"
+        fix = "launch instances only through the group"
+        yield warning(check, f"{instance.id} belongs to no Auto Scaling group", impact, fix)
+    else:
+        yield ok(check, f"{instance.id} is {instance.lifecycle or 'in an unknown state'} in {instance.group}")
+
+
+def _peers(facts: DiscoveryFacts) -> Iterator[Finding]:
+    check = "peers"
+    silent = [name for name, reached in facts.peers.items() if reached is Reachability.SILENT]
+    summary = ", ".join(f"{name} {reached}" for name, reached in facts.peers.items())
+    if silent:
+        impact = "members that cannot reach each other cannot replicate; harmless if the instance is only down for now"
+        fix = "open etcd.peer_port between the instances' security groups, both ways; or wait until they are up"
+        yield warning(check, f"{summary}: no connection to {', '.join(silent)}", impact, fix)
+    elif facts.peers:
+        yield ok(check, summary)

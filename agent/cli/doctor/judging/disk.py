@@ -1,0 +1,200 @@
+"""Checks the data root: its ownership, filesystem, free space and sync latency. Pure.
+
+etcd's FAQ ("What does the etcd warning 'failed to send out heartbeat on time' mean?") asks for a 99th percentile below
+10 ms for raft log syncs. A write is acknowledged only after a majority has synced it, and a leader that waits for its
+disk sends no heartbeats. The bounds of etcd's histogram double from 1 ms, so 16 ms is the first above 10 ms.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Sequence
+from dataclasses import dataclass, field
+from datetime import timedelta
+from pathlib import Path
+
+from agent.cli.doctor.finding import Finding, failure, ok, unknown, warning
+from agent.cli.doctor.judging.installation import Account, FileInfo
+from agent.host.start_failures import MIN_FREE_BYTES
+from agent.model.known import Unknown
+
+ADVISED_P99 = timedelta(milliseconds=10)
+MIN_SAMPLES = 100
+"""The minimum number of samples for a 99th percentile."""
+
+VOLATILE = frozenset({"tmpfs", "ramfs"})
+REMOTE = frozenset({"nfs", "nfs4", "cifs", "smb3", "fuse.s3fs", "9p"})
+OWN_VOLUME = "give the data root a volume of its own (gp3 or better, provisioned IOPS), with nothing else on it"
+
+
+@dataclass(frozen=True, slots=True)
+class Filesystem:
+    """The filesystem of the data root."""
+
+    kind: str
+    mount: Path
+    read_only: bool
+    free_bytes: int
+    """The space available to etcd's user, without the blocks reserved for root."""
+    size_bytes: int
+
+
+@dataclass(frozen=True, slots=True)
+class Syncs:
+    """The durations of appends to a temporary file, each with its fdatasync."""
+
+    seconds: Sequence[float] = field(repr=False)
+    append_bytes: int
+
+    def percentile(self, percent: int) -> float:
+        """Return the percentile in seconds, by the nearest-rank method."""
+        assert self.seconds
+        ordered = sorted(self.seconds)
+        return ordered[max(0, -(-len(ordered) * percent // 100) - 1)]
+
+
+@dataclass(frozen=True, slots=True)
+class EtcdSyncs:
+    """The sync histogram of a running etcd, reduced to its count and 99th percentile."""
+
+    count: int
+    within_s: float
+    """The upper bound of the bucket that holds the 99th percentile. Infinite for the last bucket."""
+
+
+@dataclass(frozen=True, slots=True)
+class DiskFacts:
+    root: Path
+    entry: FileInfo | Unknown | None
+    parts: Sequence[FileInfo] | Unknown
+    """Those of data/, quarantine/, scratch/ and identity.json that exist."""
+    filesystem: Filesystem | Unknown
+    syncs: Syncs | Unknown
+    etcd_syncs: EtcdSyncs | Unknown | None
+    """None if etcd is not running."""
+
+
+def judge(facts: DiskFacts, account: Account | None, quota_bytes: int, heartbeat: timedelta) -> Iterator[Finding]:
+    if facts.entry is None:
+        found = f"{facts.root} does not exist yet; the first start creates it"
+        yield ok("data-root", found)
+    else:
+        yield from _root(facts, account)
+    yield from _filesystem(facts.filesystem, quota_bytes)
+    yield from _latency(facts.syncs, heartbeat)
+    yield from _etcd_latency(facts.etcd_syncs)
+
+
+def _root(facts: DiskFacts, account: Account | None) -> Iterator[Finding]:
+    """Check that the data root is a private directory of the units' user, with its parts on the same filesystem."""
+    check = "data-root"
+    if isinstance(facts.entry, Unknown) or isinstance(facts.parts, Unknown):
+        why = facts.entry if isinstance(facts.entry, Unknown) else facts.parts
+        assert isinstance(why, Unknown)
+        yield unknown(check, why, "its owner and mode were not checked", "run doctor as root")
+        return
+    entry = facts.entry
+    assert entry is not None
+    if not entry.is_folder:
+        yield failure(check, f"{entry} is not a directory", "the agent and etcd cannot use it", "set etcd.data_root")
+        return
+    wrong_owner = [each for each in (entry, *facts.parts) if account is not None and each.owner_id != account.user_id]
+    other_device = [each for each in facts.parts if each.device != entry.device]
+    open_to_all = entry.mode & 0o077
+    if wrong_owner:
+        assert account is not None
+        impact = f"the agent and etcd run as {account.name} and may be denied access"
+        fix = f"chown -R {account.name}: {facts.root}"
+        yield failure(check, f"not owned by {account.name}: {_joined(wrong_owner)}", impact, fix)
+    if other_device:
+        impact = "data cannot be moved to quarantine: renaming fails across filesystems"
+        fix = "mount one filesystem at the data root, and nothing below it"
+        yield failure(check, f"on a separate filesystem: {_joined(other_device)}", impact, fix)
+    if open_to_all and not wrong_owner:
+        impact = "other local users can look into it"
+        yield warning(check, f"{entry} is open to others", impact, f"chmod go= {entry.path}")
+    if not (wrong_owner or other_device or open_to_all):
+        yield ok(check, str(entry))
+
+
+def _joined(entries: Sequence[FileInfo]) -> str:
+    return ", ".join(map(str, entries))
+
+
+def _filesystem(found: Filesystem | Unknown, quota_bytes: int) -> Iterator[Finding]:
+    """Yield one finding: the filesystem must be writable, survive a reboot, be local, and have room."""
+    check = "filesystem"
+    if isinstance(found, Unknown):
+        yield unknown(check, found, "it may be full, or lose its data at a reboot", "run doctor as root")
+        return
+    free, total = found.free_bytes, found.size_bytes
+    summary = f"{found.kind} at {found.mount}, {size_text(free)} of {size_text(total)} free"
+    if found.read_only:
+        yield failure(check, f"{summary}, read-only", "etcd cannot write", "check the kernel log; replace the instance")
+    elif free < MIN_FREE_BYTES:
+        impact = "the raft log grows in steps of 64 MB, and etcd stops when the next does not fit"
+        yield failure(check, summary, impact, "make the volume larger, or remove files that are not etcd's")
+    elif found.kind in VOLATILE:
+        impact = "a reboot erases the member's data; two at once can cost the cluster its quorum"
+        yield failure(check, summary, impact, "give the data root a volume that survives a reboot")
+    elif found.kind in REMOTE:
+        yield warning(check, summary, "its latency causes elections, and synced writes may be lost", OWN_VOLUME)
+    elif free < quota_bytes:
+        impact = (
+            f"the database may grow to {size_text(quota_bytes)}, and a defragmentation or restore writes a second copy"
+        )
+        yield warning(check, summary, impact, "make the volume larger, or etcd.quota_backend_bytes smaller")
+    else:
+        yield ok(check, summary)
+
+
+def _latency(found: Syncs | Unknown, heartbeat: timedelta) -> Iterator[Finding]:
+    """Judge the p99 of doctor's own syncs. One that reaches the heartbeat fails, however few the samples."""
+    check = "disk-latency"
+    impact = "commits wait for the disk, and a leader with a slow disk loses leadership"
+    if isinstance(found, Unknown):
+        yield unknown(check, found, impact, "run doctor as root or as etcd's user, with the volume mounted")
+        return
+    count = len(found.seconds)
+    p50, p99, most = (found.percentile(each) for each in (50, 99, 100))
+    times = f"p50 {_ms(p50)}, p99 {_ms(p99)}, at most {_ms(most)}"
+    summary = f"{count} appends of {found.append_bytes} bytes, each with fdatasync: {times}"
+    if count < MIN_SAMPLES and p99 < heartbeat.total_seconds():
+        yield unknown(check, f"{summary}; too few for a p99", impact, "run doctor again when the disk is less busy")
+    elif p99 >= heartbeat.total_seconds():
+        yield failure(
+            check, summary, f"slower than a heartbeat ({_ms(heartbeat.total_seconds())}): {impact}", OWN_VOLUME
+        )
+    elif p99 >= ADVISED_P99.total_seconds():
+        yield warning(
+            check, summary, f"etcd asks for a p99 below {_ms(ADVISED_P99.total_seconds())}: {impact}", OWN_VOLUME
+        )
+    else:
+        yield ok(check, summary)
+
+
+def _etcd_latency(found: EtcdSyncs | Unknown | None) -> Iterator[Finding]:
+    """Judge etcd's own fsync histogram. It gives only an upper bound, so a warning needs twice the advised p99."""
+    check = "etcd-fsync"
+    if found is None:
+        return
+    impact = "the real sync latency of the raft log is unknown"
+    if isinstance(found, Unknown):
+        yield unknown(check, found, impact, "check etcd_disk_wal_fsync_duration_seconds manually")
+    elif found.count < MIN_SAMPLES:
+        yield ok(check, f"etcd has synced its raft log only {found.count} times since it started")
+    else:
+        bound = f"below {_ms(found.within_s)}" if found.within_s != float("inf") else "above every bound"
+        summary = f"p99 of etcd's own {found.count} syncs since it started: {bound}"
+        if found.within_s >= 2 * ADVISED_P99.total_seconds():
+            wanted = _ms(ADVISED_P99.total_seconds())
+            yield warning(check, summary, f"etcd asks for less than {wanted}: commits and elections wait", OWN_VOLUME)
+        else:
+            yield ok(check, summary)
+
+
+def _ms(seconds: float) -> str:
+    return f"{seconds * 1000:.3g} ms"
+
+
+def size_text(count: int) -> str:
+    return f"{count / (1 << 30):.1f} GiB" if count >= 1 << 30 else f"{count >> 20} MiB"

@@ -1,0 +1,34 @@
+"""Checks for the AWS settings of `agent.model.aws.hazards`, which can terminate several members at once. Pure."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+
+from agent.cli.doctor.finding import Finding, Level, ok, unknown
+from agent.cli.doctor.judging.permissions import remedy_for
+from agent.model.aws.hazards import AwsSettings, by_reason, found, unread
+from agent.model.known import Unknown, UnknownReason
+
+OVERLOOKED = "a setting that endangers the quorum may go unnoticed"
+
+
+def judge(seen: AwsSettings | Unknown) -> Iterator[Finding]:
+    """Yield one finding for each harmful setting, with the hazard's name as the check."""
+    if isinstance(seen, Unknown):
+        yield _unread("AWS's settings", seen)
+        return
+    harmful = found(seen)
+    missing = unread(seen)
+    for each in harmful:
+        level = Level.FAILURE if each.severe else Level.WARNING
+        yield Finding(each.hazard.value, level, each.fact, each.consequence, each.command)
+    for why, what in by_reason(missing.items()).items():
+        yield _unread(what, why)
+    if not harmful and not missing:
+        names = ", ".join(each.name for each in seen.groups) or "no group"
+        yield ok("hazards", f"no setting in AWS endangers the quorum: {names}")
+
+
+def _unread(what: str, why: Unknown) -> Finding:
+    fix = remedy_for(why) if why.why is UnknownReason.DENIED else "fix the error and run doctor again"
+    return unknown("hazards-unknown", f"could not read {what}: {why.detail or why.why}", OVERLOOKED, fix)

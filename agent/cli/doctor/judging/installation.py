@@ -1,0 +1,259 @@
+"""Checks what the package and the image install: command, libraries, units, user, polkit rule and file modes. Pure."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Mapping, Sequence
+from dataclasses import dataclass
+from pathlib import Path
+
+from agent.cli.doctor.finding import Finding, failure, ok, unknown, warning
+from agent.cli.doctor.judging.units import Unit, values
+from agent.model.known import Unknown
+from agent.settings.schema import Problem
+
+AGENT, ETCD = "etcd-asg-agent.service", "etcd.service"
+REINSTALL = "install the package again (docs/install.md)"
+MIN_OPEN_FILES = 65536
+"""The limit in etcd's own unit file. Each client and peer connection takes a file descriptor."""
+
+
+@dataclass(frozen=True, slots=True)
+class FileInfo:
+    """The owner and mode of a file or directory."""
+
+    path: Path
+    owner: str
+    owner_id: int
+    mode: int
+    """The permission bits only."""
+    is_folder: bool = False
+    names: tuple[str, ...] | Unknown = ()
+    """The contents of a directory."""
+    device: int = 0
+
+    def __str__(self) -> str:
+        return f"{self.path} ({self.owner}, {self.mode:04o})"
+
+
+@dataclass(frozen=True, slots=True)
+class Account:
+    name: str
+    user_id: int
+
+
+@dataclass(frozen=True, slots=True)
+class Installation:
+    """The installed files, units and user. None means that the item does not exist."""
+
+    python: str
+    broken_imports: Mapping[str, str]
+    """The error of each library that cannot be imported."""
+    code: FileInfo | Unknown
+    """The directory that the agent's code was loaded from."""
+    command: Path | None
+    """The location of `etcd-asg-agent` on PATH."""
+    units: Mapping[str, Unit | Unknown | None]
+    account: Account | None
+    """The user that the units run as."""
+    polkit_daemon: bool
+    polkit_rules: Sequence[str] | Unknown
+    """The text of each rule file that polkit would read."""
+    settings_file: FileInfo | Unknown | None
+    data_root: FileInfo | Unknown | None
+
+
+def judge(facts: Installation, data_root: Path, *, by_systemd: bool) -> Iterator[Finding]:
+    """Run the checks that images and instances share. `by_systemd` is whether etcd.supervisor is "systemd"."""
+    yield from _code(facts)
+    yield from _settings_file(facts.settings_file)
+    yield from _agent_unit(facts.units.get(AGENT), data_root, by_systemd=by_systemd)
+    if not by_systemd:
+        yield ok("etcd-unit", 'etcd.supervisor is "process": etcd.service and polkit are not needed')
+        return
+    yield from _etcd_unit(facts.units.get(ETCD), data_root)
+    yield from _user(facts)
+    yield from _polkit(facts)
+
+
+def judge_without_systemd(facts: Installation) -> Iterator[Finding]:
+    """Check a machine without systemd, where etcd is the agent's child and the agent's launcher is unknown."""
+    yield from _code(facts)
+    yield from _settings_file(facts.settings_file)
+    impact = "not checked: whether the agent starts at boot, as which user, and with which limits"
+    yield unknown("agent-unit", "systemd does not run here", impact, "check the program that starts the agent")
+
+
+def judge_image_settings(missing: Sequence[Problem]) -> Iterator[Finding]:
+    """Accept the settings of an image, which may lack the keys that user data sets."""
+    names = ", ".join(each.key for each in missing)
+    yield ok("settings", f"valid; each cluster's user data must set: {names}" if names else "valid")
+
+
+def judge_image_data_root(root: FileInfo | Unknown | None, path: Path) -> Iterator[Finding]:
+    """Check that the data root of an image is empty."""
+    check = "data-root"
+    impact = "every instance of this image would treat the contents as its own member's data"
+    if root is None:
+        yield ok(check, f"{path} does not exist yet; the first start creates it")
+    elif isinstance(root, Unknown) or isinstance(root.names, Unknown):
+        why = root if isinstance(root, Unknown) else root.names
+        assert isinstance(why, Unknown)
+        yield unknown(check, why, impact, "run doctor as root, or as the user of the units")
+    elif not root.is_folder:
+        yield failure(check, f"{path} is not a directory", "the agent and etcd cannot use it", f"remove {path}")
+    elif set(root.names) - {"lost+found"}:
+        found = f"{path} holds {', '.join(sorted(root.names))}"
+        yield failure(check, found, impact, f"empty {path}, and do not start etcd while the image is built")
+    else:
+        yield ok(check, f"{path} is empty")
+
+
+def _code(facts: Installation) -> Iterator[Finding]:
+    """Check that the libraries import, that only its owner can change the package, and that the command is on PATH."""
+    if facts.broken_imports:
+        found = "; ".join(f"{name}: {why}" for name, why in sorted(facts.broken_imports.items()))
+        impact = "the agent cannot run; compiled libraries are bound to one minor version of Python"
+        yield failure("libraries", f"Python {facts.python} cannot import {found}", impact, REINSTALL)
+    else:
+        yield ok("libraries", f"Python {facts.python}, with everything that the agent imports")
+    if isinstance(facts.code, Unknown):
+        yield unknown("code", facts.code, "other users may be able to change the agent's code", REINSTALL)
+    elif facts.code.mode & 0o022:
+        impact = "a user with write access can run commands as the agent"
+        yield warning("code", f"{facts.code} is writable by others", impact, f"chmod -R go-w {facts.code.path}")
+    else:
+        yield ok("code", str(facts.code))
+    if facts.command is None:
+        impact = "the runbooks' commands do not work here"
+        yield warning("command", "there is no etcd-asg-agent on PATH", impact, REINSTALL)
+    else:
+        yield ok("command", str(facts.command))
+
+
+def _settings_file(entry: FileInfo | Unknown | None) -> Iterator[Finding]:
+    """Check that only its owner can change the settings file, and that other users can read it."""
+    check = "settings-file"
+    if entry is None:
+        yield ok(check, "none: the settings come from the environment, flags and defaults")
+    elif isinstance(entry, Unknown):
+        yield unknown(check, entry, "other users may be able to change the settings", "run doctor as root")
+    elif entry.mode & 0o022:
+        impact = "a user with write access can choose the bucket, and the binary that runs as etcd"
+        yield warning(check, f"{entry} is writable by others", impact, f"chmod go-w {entry.path}")
+    elif not entry.mode & 0o044:
+        impact = "the agent is not root, and may not be able to read its settings"
+        fix = f"chmod a+r {entry.path} (settings contain no secrets), or make the units' user its owner"
+        yield warning(check, str(entry), impact, fix)
+    else:
+        yield ok(check, str(entry))
+
+
+def _agent_unit(unit: Unit | Unknown | None, data_root: Path, *, by_systemd: bool) -> Iterator[Finding]:
+    check = "agent-unit"
+    found = list(_common_unit_checks(check, AGENT, unit, data_root))
+    if isinstance(unit, Unit) and not unit.masked:
+        if not unit.wanted:
+            impact = "an instance that boots does not start its agent, and never joins"
+            found.append(failure(check, f"{AGENT} is not enabled", impact, f"systemctl enable {AGENT}"))
+        if not by_systemd and values(unit, "KillMode")[-1:] != ["process"]:
+            impact = "etcd is the agent's child here, so every restart of the agent kills it"
+            found.append(failure(check, "its KillMode= is not process", impact, REINSTALL))
+    yield from found or [ok(check, f"{unit.path} is enabled" if isinstance(unit, Unit) else AGENT)]
+
+
+def _etcd_unit(unit: Unit | Unknown | None, data_root: Path) -> Iterator[Finding]:
+    check = "etcd-unit"
+    found = list(_common_unit_checks(check, ETCD, unit, data_root))
+    if isinstance(unit, Unit) and not unit.masked:
+        found += _managed_by_agent(check, unit, data_root)
+        yield from _limits(unit)
+    yield from found or [ok(check, f"{unit.path} is managed by the agent" if isinstance(unit, Unit) else ETCD)]
+
+
+def _limits(unit: Unit) -> Iterator[Finding]:
+    check = "file-limits"
+    files = (values(unit, "LimitNOFILE") or [""])[-1].partition(":")[0]
+    if files == "infinity" or (files.isdecimal() and int(files) >= MIN_OPEN_FILES):
+        yield ok(check, f"LimitNOFILE={files} in {ETCD}")
+        return
+    impact = "etcd refuses clients when it runs out of descriptors"
+    fix = f"`systemctl edit {ETCD}`: [Service] LimitNOFILE={MIN_OPEN_FILES}"
+    yield warning(check, f"LimitNOFILE= of {ETCD} is {files or 'not set'}", impact, fix)
+
+
+def _managed_by_agent(check: str, unit: Unit, data_root: Path) -> Iterator[Finding]:
+    """Yield a failure if systemd would start or restart etcd by itself, or the unit does not read `etcd.env`."""
+    edit = f"`systemctl edit {ETCD}`: [Service] "
+    if unit.wanted:
+        impact = "etcd starts at boot without the agent's checks: a fenced or removed member would serve clients"
+        yield failure(check, f"{ETCD} is enabled", impact, f"systemctl disable {ETCD}")
+    restart = (values(unit, "Restart") or ["no"])[-1]
+    if restart != "no":
+        impact = "systemd would restart a member that the agent stopped permanently, so the agent refuses this unit"
+        yield failure(check, f"{ETCD} has Restart={restart}", impact, f"{edit}Restart=no")
+    wanted = str(data_root / "etcd.env")
+    read = [each.removeprefix("-") for each in values(unit, "EnvironmentFile")]
+    if wanted not in read:
+        found = f"{unit.path} does not read {wanted}" + (f" but {', '.join(read)}" if read else "")
+        impact = "etcd starts without a name: this unit belongs to another package, or to another data_root"
+        yield failure(check, found, impact, f"{edit}EnvironmentFile={wanted}; or remove the other package's unit")
+
+
+def _common_unit_checks(check: str, name: str, unit: Unit | Unknown | None, data_root: Path) -> Iterator[Finding]:
+    """Yield the problems that either unit can have: unreadable, missing, masked, invalid, or a read-only data root."""
+    if isinstance(unit, Unknown):
+        yield unknown(check, unit, "a broken unit would fail at the next boot", "run doctor as root")
+    elif unit is None:
+        yield failure(check, f"there is no {name}", "systemd cannot start it", REINSTALL)
+    elif unit.masked:
+        yield failure(check, f"{name} is masked", "systemd does not start it", f"systemctl unmask {name}")
+    else:
+        if not isinstance(unit.complaints, Unknown) and unit.complaints:
+            impact = "systemd may ignore these lines, or refuse to load the unit"
+            yield failure(
+                check, " | ".join(unit.complaints), impact, f"systemd-analyze verify {unit.path}; {REINSTALL}"
+            )
+        strict = (values(unit, "ProtectSystem") or [""])[-1] == "strict"
+        writable = [path.lstrip("-+") for each in values(unit, "ReadWritePaths") for path in each.split()]
+        if strict and not any(data_root.is_relative_to(each) for each in writable):
+            fix = f"`systemctl edit {name}`: [Service] ReadWritePaths={data_root}"
+            yield failure(check, f"{name} may not write to {data_root}", "it cannot store any data", fix)
+
+
+def _user(facts: Installation) -> Iterator[Finding]:
+    """Check that both units run as the same user, which exists and is not root."""
+    check = "user"
+    named = {
+        name: (values(unit, "User") or ["root"])[-1]
+        for name, unit in facts.units.items()
+        if isinstance(unit, Unit) and not unit.masked
+    }
+    if len(set(named.values())) > 1:
+        found = ", ".join(f"{name} runs as {user}" for name, user in named.items())
+        impact = "they share a data directory that only its owner may read"
+        yield failure(check, found, impact, "give both units the same User=")
+    elif facts.account is None:
+        missing = next(iter(named.values()), "etcd")
+        fix = "systemd-sysusers /usr/lib/sysusers.d/etcd-asg-agent.conf"
+        yield failure(check, f"there is no user {missing!r}", "neither unit can start", fix)
+    elif facts.account.user_id == 0:
+        impact = "a bug in the agent or in etcd has root's privileges, and the polkit rule is unused"
+        yield warning(check, "the units run as root", impact, "set User=etcd in both units, and chown the data root")
+    else:
+        yield ok(check, f"the agent and etcd run as {facts.account.name} (ID {facts.account.user_id})")
+
+
+def _polkit(facts: Installation) -> Iterator[Finding]:
+    check = "polkit"
+    impact = "the agent cannot start or stop etcd, so this instance never runs a member"
+    user = "etcd" if facts.account is None else facts.account.name
+    if facts.account is not None and facts.account.user_id == 0:
+        yield ok(check, "the agent is root, and needs no rule")
+    elif not facts.polkit_daemon:
+        yield failure(check, "polkit is not installed", impact, "install polkitd (Amazon Linux: polkit)")
+    elif isinstance(facts.polkit_rules, Unknown):
+        yield unknown(check, facts.polkit_rules, impact, "run doctor as root")
+    elif not any(ETCD in text and f'"{user}"' in text for text in facts.polkit_rules):
+        yield failure(check, f"no polkit rule lets {user} start {ETCD}", impact, REINSTALL)
+    else:
+        yield ok(check, f"a rule lets {user} start and stop {ETCD}")

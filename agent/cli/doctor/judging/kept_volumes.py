@@ -1,0 +1,111 @@
+"""Checks kept volumes: the units, the mounted disk, this instance's volume in EC2, and where the others are. Pure."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Mapping, Sequence
+from pathlib import Path
+
+from agent.cli.doctor.finding import Finding, failure, ok, unknown, warning
+from agent.cli.doctor.judging.units import Unit
+from agent.cli.volumes.inventory import Item, Use
+from agent.model.aws.ebs import Attachment, EbsVolume, Owner
+from agent.model.ids import VolumeId
+from agent.model.known import Unknown
+from agent.model.observation import Me
+
+ATTACH_UNITS = ("etcd-kept-volume.service", "etcd-data-volume.service")
+HANDOVER_UNITS = ("etcd-volume-handover.path", "etcd-volume-handover.service")
+LIST = "`etcd-asg-agent volumes list`"
+REPLACE = "terminate this instance while the others have a quorum"
+
+
+def judge_units(units: Mapping[str, Unit | Unknown | None]) -> Iterator[Finding]:
+    check, fix = "kept-units", "use an image that has them (docs/image.md)"
+    lacking = [name for name, unit in units.items() if unit is None or (isinstance(unit, Unit) and unit.masked)]
+    unread = [unit for unit in units.values() if isinstance(unit, Unknown)]
+    found = f"missing or masked: {', '.join(lacking)}"
+    if set(lacking) & set(ATTACH_UNITS):
+        yield failure(check, found, "no volume is attached and mounted at boot, so the agent does not start etcd", fix)
+    elif lacking:
+        yield warning(check, found, "only the instance's end detaches the volume, which delays each move", fix)
+    elif unread:
+        yield unknown(check, unread[0], "a missing unit would show at the next boot", "run doctor as root")
+    else:
+        yield ok(check, f"installed: {', '.join(units)}")
+
+
+def judge_mount(named: VolumeId | Unknown, mounted: VolumeId | Unknown, root: Path) -> Iterator[Finding]:
+    """Compare the volume that the ID file names with the disk that has the data root."""
+    check, impact = "kept-mount", "the ledger may name a volume that does not have this member's data"
+    if isinstance(named, Unknown):
+        yield failure(check, named.detail, "the agent does not start etcd", "see `journalctl -u etcd-kept-volume`")
+    elif isinstance(mounted, Unknown):
+        yield unknown(check, mounted, impact, f"check that `lsblk -o +SERIAL` shows {named} at {root}")
+    elif mounted != named:
+        yield failure(check, f"{root} is on {mounted}, but the ID file names {named}", impact, REPLACE)
+    else:
+        yield ok(check, f"{root} is on {named}")
+
+
+def judge_own(named: VolumeId, attached: Sequence[EbsVolume] | Unknown, me: Me, owner: Owner) -> Iterator[Finding]:
+    """Check this instance's volume. `attached` has all volumes of the instance."""
+    check, impact = "kept-volume", "it may not outlive this instance, or not move to the next"
+    if isinstance(attached, Unknown):
+        yield unknown(check, attached, impact, "fix the error and run doctor again")
+        return
+    volume = next((each for each in attached if each.id == named), None)
+    attachment = None if volume is None else volume.attachment_to(me.instance)
+    if volume is None or attachment is None:
+        found = f"EC2 does not list {named} as attached to {me.instance}"
+        yield unknown(check, found, impact, f"EC2 may lag: run doctor again, or {LIST}")
+        return
+    problems = list(_problems(volume, attachment, me, owner))
+    if others := [each.id for each in attached if each.id != named and owner.owns(each)]:
+        found = f"further volumes of the cluster are attached: {', '.join(others)}"
+        problems.append(warning(check, found, "no other instance can take them", "detach them: they are not in use"))
+    size = f"{volume.size.gib} GiB {volume.size.type}"
+    yield from problems or [ok(check, f"{named} in {volume.zone}: {size}, encrypted, tagged, outlives this instance")]
+
+
+def _problems(volume: EbsVolume, attachment: Attachment, me: Me, owner: Owner) -> Iterator[Finding]:
+    """Yield what would lose the volume, keep the next instance from taking it, or expose its data."""
+    check = "kept-volume"
+    if attachment.deleted_with_instance:
+        mapping = f'[{{"DeviceName":"{attachment.device}","Ebs":{{"DeleteOnTermination":false}}}}]'
+        fix = f"aws ec2 modify-instance-attribute --instance-id {me.instance} --block-device-mappings '{mapping}'"
+        yield failure(check, f"{volume.id} has DeleteOnTermination", "its data ends with this instance", fix)
+    if not owner.owns(volume):
+        tags = " ".join(f"Key={key},Value={value}" for key, value in owner.tags.items())
+        impact = "this instance may not detach it, and the next one does not find it"
+        fix = f"aws ec2 create-tags --resources {volume.id} --tags {tags}"
+        yield failure(check, f"{volume.id} lacks the cluster's tags", impact, fix)
+    if volume.multi_attach:
+        impact = "two instances could mount it, so the next instance does not take it"
+        yield failure(check, f"{volume.id} allows Multi-Attach", impact, REPLACE)
+    if volume.zone != me.zone:
+        found = f"{volume.id} is in {volume.zone}, but IMDS names {me.zone}"
+        yield failure(check, found, "the ledger names the wrong zone for it", "check AWS_ENDPOINT_URL* and IMDS")
+    if not volume.encrypted:
+        impact = "etcd's data stays readable on it after this instance has ended"
+        fix = f"remove its tags and {REPLACE}: the next one creates an encrypted volume"
+        yield warning(check, f"{volume.id} is not encrypted", impact, fix)
+
+
+def judge_places(items: Sequence[Item] | Unknown) -> Iterator[Finding]:
+    """Say where each volume of the cluster is. A retired volume that was deleted is left out."""
+    check = "kept-volumes"
+    if isinstance(items, Unknown):
+        yield unknown(check, items, "a volume may wait for an instance, or cost money unused", f"run {LIST}")
+        return
+    for each in items:
+        where = "".join(f" on {one.instance}" for one in each.volume.attachments) if each.volume else ""
+        found = f"{each.id} in {each.zone}{where}, {each.use}: {each.detail}"
+        if each.use is Use.MOVING:
+            impact = "its member does not run until an instance has it, and a recovery would wait for it"
+            yield warning(check, found, impact, "if this lasts, see `etcd-asg-agent runbook volume-missing`")
+        elif each.use is not Use.RETIRED:
+            yield ok(check, found)
+    if retired := [each for each in items if each.use is Use.RETIRED and each.volume is not None]:
+        impact = f"they cost about {sum(each.dollars_a_month or 0 for each in retired):.2f} USD a month"
+        fix = f"{LIST} says why; `etcd-asg-agent volumes delete` deletes them"
+        yield warning("kept-retired", f"retired: {', '.join(each.id for each in retired)}", impact, fix)

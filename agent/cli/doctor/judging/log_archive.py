@@ -1,0 +1,36 @@
+"""Checks that the log archive works. Pure.
+
+It is judged by what the running agents report. A chunk can be written only with `If-None-Match`, so no trial write is
+without effect. A cluster works without the archive, so no finding is a failure.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from datetime import timedelta
+
+from agent.cli.doctor.finding import Finding, ok, warning
+from agent.model.bucket.log_archive import ShippingState, can_be_archived
+from agent.model.known import Unknown
+from agent.summary.values import LogArchive
+
+CHECK = "log-archive"
+IMPACT = "if all disks are lost, so are the writes since the newest snapshot"
+
+
+def judge(interval: timedelta, etcd_version: str | Unknown, archive: LogArchive | None) -> Iterator[Finding]:
+    """`archive` is None if no agent reports on it. The finding `permissions-untried` then names its statements."""
+    state = None if archive is None else archive.state
+    if not interval:
+        yield ok(CHECK, "off: snapshots.archive_interval is 0")
+    elif state is ShippingState.UNSUPPORTED or (isinstance(etcd_version, str) and not can_be_archived(etcd_version)):
+        found = "off: the raft log of etcd 3.4 has passwords in plain text"
+        yield warning(CHECK, found, IMPACT, "upgrade every member to etcd 3.5 or later (docs/upgrade.md)")
+    elif archive is not None and archive.missing_statements:
+        fix = f"add to the instance role, with no restart: {','.join(archive.missing_statements)}"
+        yield warning(CHECK, "off: the instance role may not write it", IMPACT, fix)
+    elif archive is not None and (state in (ShippingState.DENIED, ShippingState.FAILING) or archive.behind_since):
+        fix = "follow `etcd-asg-agent runbook EtcdLogArchiveBehind`"
+        yield warning(CHECK, f"{state}: {archive.why or 'it is behind the cluster'}", IMPACT, fix)
+    elif archive is not None and state is ShippingState.SHIPPING:
+        yield ok(CHECK, f"on: its newest chunk is number {archive.chunk}")

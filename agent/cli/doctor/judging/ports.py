@@ -1,0 +1,112 @@
+"""Checks that the ports of etcd and the agent are free or held by the expected process. Pure."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Mapping, Sequence
+from dataclasses import dataclass
+
+from agent.cli.doctor.finding import Finding, failure, ok, unknown, warning
+from agent.model.host.disk import EtcdProcess, EtcdRunning
+from agent.model.known import Unknown
+
+MIN_OPEN_FILES = 65536
+
+
+@dataclass(frozen=True, slots=True)
+class Listener:
+    """A listening process. `pid` is None if doctor has no permission to inspect it."""
+
+    pid: int | None
+    user: str
+    command: str = ""
+
+    def __str__(self) -> str:
+        if self.pid is None:
+            return f"a process of {self.user}"
+        return f"{self.command or 'a process'} ({self.pid}, {self.user})"
+
+
+@dataclass(frozen=True, slots=True)
+class PortFacts:
+    """The configured ports and the processes that listen on them."""
+
+    ports: Mapping[str, int]
+    """etcd's ports by purpose: client, peer and metrics."""
+    agent_port: int
+    listeners: Mapping[int, Sequence[Listener]] | Unknown
+    etcd: EtcdProcess | Unknown
+    agent: str | Unknown
+    """The instance ID that the agent on `agent_port` reports."""
+    me: str | Unknown
+    etcd_files: int | Unknown | None = None
+    """The file descriptor limit of the running etcd, or None if etcd is not running."""
+
+
+def judge(facts: PortFacts) -> Iterator[Finding]:
+    if isinstance(facts.listeners, Unknown):
+        impact = "another process on these ports would keep etcd or the agent from starting"
+        yield unknown("ports", facts.listeners, impact, "check with `ss -ltnp`")
+        return
+    yield from _etcd_ports(facts, facts.listeners)
+    yield from _agent_port(facts, facts.listeners)
+    yield from _file_limit(facts.etcd_files)
+
+
+def _etcd_ports(facts: PortFacts, listeners: Mapping[int, Sequence[Listener]]) -> Iterator[Finding]:
+    """Check that etcd's ports are free or held by etcd. Fail only if a listener is known to be another process."""
+    check = "etcd-ports"
+    pid = facts.etcd.pid if isinstance(facts.etcd, EtcdRunning) else None
+    taken = [(name, port, each) for name, port in facts.ports.items() for each in listeners.get(port, ())]
+    by_etcd = [each for each in taken if pid is not None and each[2].pid == pid]
+    unclear = [each for each in taken if each not in by_etcd and each[2].pid is None]
+    foreign = [each for each in taken if each not in by_etcd and each not in unclear]
+    if foreign and isinstance(facts.etcd, Unknown):
+        unclear, foreign = [*foreign, *unclear], []
+    if foreign:
+        found = "; ".join(f"{listener} listens on port {port} ({name})" for name, port, listener in foreign)
+        yield failure(check, found, "etcd cannot start or serve here", "stop that process, or change etcd's ports")
+    elif unclear:
+        found = "; ".join(f"{listener} listens on port {port} ({name})" for name, port, listener in unclear)
+        if isinstance(facts.etcd, Unknown):
+            found += f"; whether etcd runs: {facts.etcd}"
+        yield unknown(check, found, "if it is not etcd, etcd cannot start", "run doctor as root")
+    elif pid is not None and len(by_etcd) < len(facts.ports):
+        closed = [f"{port} ({name})" for name, port in facts.ports.items() if port not in {each[1] for each in by_etcd}]
+        found = f"etcd runs ({pid}) and does not listen on port {', '.join(closed)}"
+        impact = "a member serves no clients until it has finished starting, which needs a quorum"
+        yield warning(check, found, impact, "etcd-asg-agent status; journalctl -u etcd")
+    else:
+        summary = ", ".join(f"{port} ({name})" for name, port in facts.ports.items())
+        yield ok(check, f"{summary}: {'etcd listens' if pid is not None else 'free'}")
+
+
+def _agent_port(facts: PortFacts, listeners: Mapping[int, Sequence[Listener]]) -> Iterator[Finding]:
+    """Check that the agent's port is free, or that this instance's agent answers on it."""
+    check = "agent-port"
+    found = listeners.get(facts.agent_port, ())
+    if not found:
+        yield ok(check, f"{facts.agent_port} is free: no agent runs")
+    elif isinstance(facts.agent, Unknown):
+        impact = "if another program holds the port, the agent cannot start"
+        fix = "etcd-asg-agent status; stop the other program, or set http.listen"
+        what = f"{found[0]} listens on port {facts.agent_port}, and does not answer as an agent ({facts.agent.detail})"
+        yield failure(check, what, impact, fix)
+    elif isinstance(facts.me, str) and facts.agent not in (facts.me, ""):
+        impact = "two agents on one machine would each run an etcd"
+        yield failure(
+            check, f"the agent of {facts.agent} listens on port {facts.agent_port}", impact, "stop one of them"
+        )
+    else:
+        yield ok(check, f"{facts.agent_port}: the agent of {facts.agent or 'this instance'} answers")
+
+
+def _file_limit(files: int | Unknown | None) -> Iterator[Finding]:
+    check = "etcd-files"
+    if isinstance(files, Unknown):
+        yield unknown(check, files, "etcd may run out of descriptors", "check /proc/PID/limits")
+    elif files is not None and files < MIN_OPEN_FILES:
+        impact = "etcd refuses clients when it runs out of descriptors"
+        fix = f"LimitNOFILE={MIN_OPEN_FILES} in etcd.service, for its next start"
+        yield warning(check, f"the running etcd may open {files} files", impact, fix)
+    elif files is not None:
+        yield ok(check, f"the running etcd may open {files} files")

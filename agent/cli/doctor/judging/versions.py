@@ -1,0 +1,126 @@
+"""Checks the versions of the installed etcd and of its restore tool. Pure.
+
+`KNOWN_BUGS` comes from etcd's changelogs and only informs the operator.
+The agent acts only on `agent.model.etcd.versions`.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Mapping
+from dataclasses import dataclass
+
+from agent.cli.doctor.finding import Finding, failure, ok, unknown, warning
+from agent.model.etcd.flags import Effect, FlagVerdict, fix_for
+from agent.model.etcd.risky_flags import risky_flags
+from agent.model.etcd.versions import LINES, Number, advice_on, fatal_bug, minor_of, number_of, what_to_install
+from agent.model.known import Unknown, UnknownReason
+
+
+@dataclass(frozen=True, slots=True)
+class KnownBug:
+    """A known bug of etcd, present in each listed release line until the release that fixes it."""
+
+    fixed_in: tuple[Number, ...]
+    """One release for each affected line. Other lines never had the bug."""
+    consequence: str
+
+    def has(self, version: Number) -> bool:
+        return any(version[:2] == fixed[:2] and version < fixed for fixed in self.fixed_in)
+
+
+KNOWN_BUGS = (
+    KnownBug(((3, 5, 5), (3, 4, 21)), "a cluster of one may lose a write that it acknowledged"),
+    KnownBug(((3, 5, 6), (3, 4, 22)), "a crash during a defragmentation may leave members with different data"),
+    KnownBug(((3, 5, 23), (3, 4, 38), (3, 6, 5)), "a defragmentation while a member catches up may corrupt its data"),
+    KnownBug(((3, 5, 28), (3, 6, 9)), "etcd's own authentication can be bypassed (CVE-2026-33413, CVE-2026-33343)"),
+)
+"""Bugs that endanger data or the cluster, except those that `advice_on` reports or the agent works around."""
+
+
+@dataclass(frozen=True, slots=True)
+class Installed:
+    """The installed etcd and restore tool."""
+
+    etcd: str | Unknown
+    """etcd's version."""
+    tool: str | Unknown
+    """The path of the restore tool: etcdutl or etcdctl."""
+    tool_version: str | Unknown
+    bumps: bool | Unknown
+    """Whether the tool can bump revisions."""
+    wants_bump: bool
+    """Whether snapshots.bump_revision is above 0."""
+
+
+def judge(installed: Installed) -> Iterator[Finding]:
+    yield from _etcd(installed.etcd)
+    yield from _tool(installed)
+
+
+def judge_flags(
+    version: str | Unknown, extra: Mapping[str, str], verdicts: tuple[FlagVerdict, ...] | Unknown
+) -> Iterator[Finding]:
+    """Yield one finding for each flag of `[etcd] extra` that the installed etcd did not accept, or that is risky."""
+    check = "etcd-flags"
+    for flag, risk in risky_flags(extra, minor_of(str(version))).items():
+        yield warning(check, f"[etcd] extra has {flag}", risk.impact, risk.fix)
+    if isinstance(verdicts, Unknown):
+        yield unknown(check, verdicts, "[etcd] extra was not checked", "run `config check` where etcd can start")
+        return
+    for each in verdicts:
+        fix = fix_for(each.flag, extra, minor_of(str(version)))
+        if each.effect is Effect.REFUSED:
+            yield failure(check, str(each), "etcd does not start", fix)
+        elif each.effect is Effect.IGNORED:
+            yield warning(check, str(each), "the setting has no effect", fix)
+        else:
+            yield warning(check, str(each), "etcd does not start unless its own unit can open that file", fix)
+
+
+def _etcd(version: str | Unknown) -> Iterator[Finding]:
+    """Check that etcd can run, is not newer than the tested release lines, and has no known bug."""
+    check = "etcd-version"
+    fix = f"{what_to_install(str(version))}: `install-etcd --version X.Y.Z --sha256 SUM` verifies it"
+    if isinstance(version, Unknown):
+        finding = failure if version.why is UnknownReason.OURS else unknown  # missing or not executable
+        yield finding(check, version.detail, "no member can run on this machine", fix)
+        return
+    number = number_of(version)
+    if number is None:
+        yield unknown(check, f"etcd reports the version {version!r}", "it cannot be checked for known bugs", fix)
+        return
+    if fault := fatal_bug(version):
+        yield failure(check, f"etcd {version}", f"it {fault}; the agent adds no member with it", fix)
+        return
+    if number[:2] > LINES[-1].minor:
+        impact = "this agent was never tested with that release line"
+        yield warning(check, f"etcd {version}", impact, "upgrade the agent; docs/upgrade.md lists the supported lines")
+        return
+    advice = advice_on(version)
+    faults = [*([advice.why] if advice else []), *(each.consequence for each in KNOWN_BUGS if each.has(number))]
+    yield warning(check, f"etcd {version}", "; ".join(faults), fix) if faults else ok(check, f"etcd {version}")
+
+
+def _tool(installed: Installed) -> Iterator[Finding]:
+    """Check that the restore tool exists, has etcd's minor version, and can bump revisions if that is wanted."""
+    check = "restore-tool"
+    if isinstance(installed.tool, Unknown):
+        impact = "this instance cannot restore a snapshot, run a restore test or recover a lost cluster"
+        yield failure(check, installed.tool.detail, impact, "install etcdutl (etcdctl for etcd 3.4) beside etcd")
+        return
+    if isinstance(installed.tool_version, Unknown):
+        impact = "a tool of another version may write data that this etcd cannot read"
+        yield unknown(check, installed.tool_version, impact, f"run `{installed.tool} version` manually")
+        return
+    found = f"{installed.tool} {installed.tool_version}"
+    etcd = installed.etcd if isinstance(installed.etcd, str) else installed.tool_version
+    if minor_of(installed.tool_version) != minor_of(etcd):
+        impact = f"it writes data directories for a different release line than etcd {etcd}"
+        yield failure(check, found, impact, "install etcd and its tools from one release, into one directory")
+    elif installed.wants_bump and isinstance(installed.bumps, Unknown):
+        yield unknown(check, installed.bumps, "watchers may miss writes after a restore", "check the tool's --help")
+    elif installed.wants_bump and not installed.bumps:
+        impact = "it cannot bump revisions: clients that watch across a restore miss writes without an error"
+        yield warning(check, found, impact, "install 3.5.10 or later, or set snapshots.bump_revision = 0 to accept it")
+    else:
+        yield ok(check, found)

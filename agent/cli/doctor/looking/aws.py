@@ -1,0 +1,374 @@
+"""Reads from AWS what the agent would discover, what its role allows, and how the bucket is configured.
+
+Nothing is changed. A write permission is tested only with a call that has no effect even if it is allowed:
+- A PUT to an unused key, with `If-Match` and an ETag that no object has. S3 answers 404 or 412 (AWS, "Conditional
+  writes"). It is sent only after the store has honoured `If-None-Match`: a store that ignores conditions would write.
+- A PUT of the probe's own bytes, with `If-None-Match`.
+- A call that names a lifecycle hook, an instance or an upload that does not exist.
+- An attachment of this instance's kept volume to this instance, under the device name of another of its volumes.
+- The deletion of a tag that this volume does not have.
+
+Other statements are reported as untried.
+"""
+
+from __future__ import annotations
+
+import socket
+from collections.abc import Callable, Iterator, Mapping
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import suppress
+from dataclasses import dataclass
+from typing import Any
+
+from agent.aws.ebs import described
+from agent.aws.ec2 import Ec2Cloud
+from agent.aws.errors import AlreadyExists, ApiCall, NotFound, NotSupported
+from agent.aws.imds import Imds
+from agent.aws.objects import Objects
+from agent.aws.permissions import IMAGE_CALLS, PERMISSIONS, Permission, Scope
+from agent.aws.session import Aws
+from agent.cli.doctor.judging.bucket import BucketFacts, Precondition
+from agent.cli.doctor.judging.discovery import DiscoveryFacts, Reachability
+from agent.cli.doctor.judging.permissions import Outcome, Trial
+from agent.cli.doctor.looking.known import known
+from agent.model.aws.ebs import RETIRED_TAG, EbsVolume, VolumeRefused
+from agent.model.aws.fleet import Fleet
+from agent.model.faults import CallError, Refused
+from agent.model.known import Unknown, UnknownReason
+from agent.model.observation import Me
+
+NO_ETAG = '"00000000000000000000000000000000"'
+UNUSED_NAME = "doctor-cannot-land"
+"""The name of a key, a hook and an upload that do not exist."""
+NO_INSTANCE = "i-00000000000000000"
+PEER_TIMEOUT_SECONDS = 2.0
+PARALLEL_CONNECTS = 8
+PROBE = "probe.json"
+
+
+# ---- discovery ------------------------------------------------------------------------------------------------------
+
+
+def discovery(
+    imds: Imds | Unknown, me: Me | Unknown, tags: tuple[tuple[str, str], ...], cloud: Ec2Cloud | Unknown, peer_port: int
+) -> DiscoveryFacts:
+    fleet = cloud if isinstance(cloud, Unknown) else known(lambda: cloud.fleet(frozenset(), desired_capacity_too=True))
+    return DiscoveryFacts(
+        me=me,
+        metadata_tags=imds if isinstance(imds, Unknown) else known(imds.tags),
+        needs_token=imds if isinstance(imds, Unknown) else known(imds.needs_token),
+        tags=tags,
+        fleet=fleet,
+        peers={} if isinstance(fleet, Unknown) else _peers(fleet, me, peer_port),
+    )
+
+
+def _peers(fleet: Fleet, me: Me | Unknown, port: int) -> Mapping[str, Reachability]:
+    own_id = None if isinstance(me, Unknown) else me.instance
+    others = {each.id: each.private_ip for each in fleet.up if each.private_ip and each.id != own_id}
+    if not others:
+        return {}
+    with ThreadPoolExecutor(PARALLEL_CONNECTS, "peers") as pool:
+        return dict(zip(others, pool.map(lambda address: reach(address, port), others.values()), strict=True))
+
+
+def reach(address: str, port: int) -> Reachability:
+    """Open a TCP connection and close it without sending anything."""
+    try:
+        socket.create_connection((address, port), PEER_TIMEOUT_SECONDS).close()
+    except ConnectionRefusedError:
+        return Reachability.REFUSES
+    except OSError:
+        return Reachability.SILENT
+    return Reachability.LISTENS
+
+
+# ---- permissions ----------------------------------------------------------------------------------------------------
+
+
+@dataclass(frozen=True, slots=True)
+class TrialContext:
+    """The clients and resources that the trials use. `group` and `instance` are empty if unknown."""
+
+    aws: Aws
+    objects: Objects
+    group: str
+    instance: str
+    precondition: Precondition | Unknown
+    parameters: str = ""
+    """The Parameter Store path of the certificate authorities, or empty if there is none."""
+    target_groups: tuple[str, ...] = ()
+    volume: str = ""
+    """This instance's kept volume, or empty if it has none."""
+
+
+def trials(context: TrialContext, scope: Scope) -> tuple[Trial, ...]:
+    """Try each statement that this configuration needs, except those that only the hazard checks use."""
+    needs = [each for each in PERMISSIONS if scope.has(each.only) and not each.informational]
+    return tuple(
+        Trial(each.sid, each.what_for, _try(each, context), image_only={*each.calls} <= {*IMAGE_CALLS})
+        for each in needs
+    )
+
+
+def _try(need: Permission, context: TrialContext) -> Outcome | Unknown:
+    """Attempt the statement's call. An error that AWS gives only after authorization counts as allowed."""
+    attempt = ATTEMPTS.get(need.sid)
+    if attempt is None:
+        return Outcome.UNTRIED
+    try:
+        return attempt(context)
+    except (AlreadyExists, NotFound):
+        return Outcome.ALLOWED  # a denial would have come first
+    except NotSupported:
+        return Outcome.UNTRIED
+    except Refused as refused:
+        missing = "ValidationError" in str(refused)  # Auto Scaling's error for a missing resource
+        return Outcome.ALLOWED if missing else refused.unknown
+    except CallError as trouble:
+        found = getattr(trouble, "unknown", None)
+        return found if isinstance(found, Unknown) else Unknown(UnknownReason.FAILED, str(trouble))
+
+
+def _instances(context: TrialContext) -> Outcome:
+    context.aws.call(ApiCall("ec2", "DescribeInstances"), MaxResults=5)
+    return Outcome.ALLOWED
+
+
+def _volumes(context: TrialContext) -> Outcome:
+    context.aws.call(ApiCall("ec2", "DescribeVolumes"), MaxResults=5)
+    return Outcome.ALLOWED
+
+
+def _groups(context: TrialContext) -> Outcome:
+    if not context.group:
+        context.aws.call(ApiCall("autoscaling", "DescribeAutoScalingGroups"), MaxRecords=1)
+        return Outcome.ALLOWED
+    where, resource = {"AutoScalingGroupName": context.group}, f"group {context.group}"
+    context.aws.call(ApiCall("autoscaling", "DescribeAutoScalingGroups"), AutoScalingGroupNames=[context.group])
+    context.aws.call(ApiCall("autoscaling", "DescribeLifecycleHooks", resource), **where)
+    context.aws.call(ApiCall("autoscaling", "DescribeScalingActivities", resource), **where, MaxRecords=1)
+    context.aws.call(ApiCall("autoscaling", "DescribeWarmPool", resource), **where, MaxRecords=1)
+    return Outcome.ALLOWED
+
+
+def _hooks(context: TrialContext) -> Outcome:
+    if not context.group or not context.instance:
+        return Outcome.UNTRIED
+    where = {"AutoScalingGroupName": context.group, "InstanceId": context.instance, "LifecycleHookName": UNUSED_NAME}
+    for operation, more in (("RecordLifecycleActionHeartbeat", {}), ("CompleteLifecycleAction", CONTINUE)):
+        try:
+            context.aws.call(ApiCall("autoscaling", operation, f"group {context.group}"), **where, **more)
+        except Refused as refused:
+            if "ValidationError" not in str(refused):
+                raise
+    return Outcome.ALLOWED
+
+
+CONTINUE = {"LifecycleActionResult": "CONTINUE"}
+
+
+def _protection(context: TrialContext) -> Outcome:
+    if not context.group:
+        return Outcome.UNTRIED
+    asked = ApiCall("autoscaling", "SetInstanceProtection", f"group {context.group}")
+    missing = {"InstanceIds": [NO_INSTANCE], "ProtectedFromScaleIn": False}
+    context.aws.call(asked, AutoScalingGroupName=context.group, **missing)
+    return Outcome.ALLOWED
+
+
+def _lifecycle(context: TrialContext) -> Outcome:
+    _rules(context.objects)
+    return Outcome.ALLOWED
+
+
+def _list(context: TrialContext) -> Outcome:
+    next(context.objects.keys("generations/"), None)
+    return Outcome.ALLOWED
+
+
+def _read(context: TrialContext) -> Outcome:
+    context.objects.get(PROBE)
+    return Outcome.ALLOWED
+
+
+def _write_once(context: TrialContext) -> Outcome | Unknown:
+    """Derive the outcome from the precondition test, which reads the probe and writes it under this statement."""
+    if isinstance(context.precondition, Unknown):
+        try:
+            _read(context)
+        except Refused:
+            return Outcome.UNTRIED
+        return context.precondition
+    return Outcome.UNTRIED if context.precondition is Precondition.UNTRIED else Outcome.ALLOWED
+
+
+def _write_below(prefix: str) -> Callable[[TrialContext], Outcome]:
+    """Return a trial write whose If-Match cannot hold. It is sent only if the bucket honours preconditions."""
+
+    def attempt(context: TrialContext) -> Outcome:
+        if context.precondition is not Precondition.HONOURED:
+            return Outcome.UNTRIED
+        objects, key = context.objects, prefix + UNUSED_NAME
+        objects.aws.call(
+            objects.request("PutObject", key),
+            Bucket=objects.bucket,
+            Key=objects.root + key,
+            Body=b"",
+            IfMatch=NO_ETAG,
+            **objects.encryption,
+        )
+        return Outcome.ALLOWED
+
+    return attempt
+
+
+def _uploads(context: TrialContext) -> Outcome:
+    asked = context.objects.bucket_request("ListMultipartUploads")
+    where = {"Bucket": context.objects.bucket, "Prefix": context.objects.root + "snapshots/", "MaxUploads": 1}
+    context.aws.call(asked, **where)
+    return Outcome.ALLOWED
+
+
+def _abort_upload(context: TrialContext) -> Outcome:
+    objects, key = context.objects, "snapshots/" + UNUSED_NAME
+    asked = objects.request("AbortMultipartUpload", key)
+    context.aws.call(asked, Bucket=objects.bucket, Key=objects.root + key, UploadId=UNUSED_NAME)
+    return Outcome.ALLOWED
+
+
+def _authority(context: TrialContext) -> Outcome:
+    if not context.parameters:
+        return Outcome.UNTRIED
+    asked = ApiCall("ssm", "GetParametersByPath", context.parameters)
+    context.aws.call(asked, Path=context.parameters, Recursive=True, WithDecryption=False, MaxResults=1)
+    return Outcome.ALLOWED
+
+
+def _target_health(context: TrialContext) -> Outcome:
+    for arn in context.target_groups:
+        context.aws.call(ApiCall("elbv2", "DescribeTargetHealth", arn.rpartition(":")[2]), TargetGroupArn=arn)
+    return Outcome.ALLOWED if context.target_groups else Outcome.UNTRIED
+
+
+def _targets(context: TrialContext) -> Outcome:
+    """Deregister an instance that does not exist. Registering needs the same statement."""
+    for arn in context.target_groups:
+        try:
+            asked = ApiCall("elbv2", "DeregisterTargets", arn.rpartition(":")[2], arn)
+            context.aws.call(asked, TargetGroupArn=arn, Targets=[{"Id": NO_INSTANCE}])
+        except Refused as refused:
+            if "InvalidTarget" not in str(refused):
+                raise
+    return Outcome.ALLOWED if context.target_groups else Outcome.UNTRIED
+
+
+def _attached(context: TrialContext) -> list[EbsVolume]:
+    is_known = context.volume and context.instance
+    return described(context.aws, {"attachment.instance-id": [context.instance]}) if is_known else []
+
+
+def _attach(context: TrialContext) -> Outcome:
+    """The device name is taken, so the call fails even if the volume has just been detached."""
+    volumes = _attached(context)
+    others = (one for each in volumes if each.id != context.volume for one in each.attachments)
+    taken = next((each.device for each in others if each.instance == context.instance), None)
+    if taken is None or all(each.id != context.volume for each in volumes):
+        return Outcome.UNTRIED
+    with suppress(VolumeRefused):  # a denial would have come first
+        asked = ApiCall("ec2", "AttachVolume", context.volume)
+        context.aws.call(asked, VolumeId=context.volume, InstanceId=context.instance, Device=taken)
+    return Outcome.ALLOWED
+
+
+def _retired_tag(context: TrialContext) -> Outcome:
+    if not any(each.id == context.volume and not each.shown_retired for each in _attached(context)):
+        return Outcome.UNTRIED
+    asked = ApiCall("ec2", "DeleteTags", context.volume)
+    context.aws.call(asked, Resources=[context.volume], Tags=[{"Key": RETIRED_TAG}])
+    return Outcome.ALLOWED
+
+
+ATTEMPTS: Mapping[str, Callable[[TrialContext], Outcome | Unknown]] = {
+    "SeeInstances": _instances,
+    "SeeVolumes": _volumes,
+    "SeeGroups": _groups,
+    "AnswerHooks": _hooks,
+    "ReadLifecycleRules": _lifecycle,
+    "ListObjects": _list,
+    "ReadObjects": _read,
+    "WriteOnce": _write_once,
+    "WriteReports": _write_below("assembly/"),
+    "WriteSnapshots": _write_below("snapshots/"),
+    "FileDrills": _write_below("drills/"),
+    "FindUploads": _uploads,
+    "EndUploads": _abort_upload,
+    "ProtectVoters": _protection,
+    "ReadAuthority": _authority,
+    "SeeTargets": _target_health,
+    "RegisterTargets": _targets,
+    "AttachVolumes": _attach,
+    "AttachHere": _attach,
+    "ShowRetired": _retired_tag,
+}
+"""The trial of each statement. The others have no harmless call: `hold.json` would put the cluster on hold, a deletion
+leaves a marker in a versioned bucket, changes to instance health and DNS records persist, a certificate authority is
+written only once, as is a chunk of the log archive, a new volume costs money, and the KMS keys can be used only through
+other services.
+"""
+
+
+# ---- the bucket -----------------------------------------------------------------------------------------------------
+
+
+def bucket(objects: Objects) -> BucketFacts:
+    return BucketFacts(
+        bucket=objects.bucket,
+        root=objects.root,
+        precondition=known(lambda: precondition(objects)),
+        lifecycle=known(lambda: _rules(objects)),
+        versioning=known(lambda: str(_bucket_setting(objects, "GetBucketVersioning").get("Status", ""))),
+        encryption=known(lambda: tuple(_algorithms(objects))),
+        blocks=known(lambda: _blocks(objects)),
+    )
+
+
+def precondition(objects: Objects) -> Precondition:
+    """Test conditional writes: put the probe's own bytes with `If-None-Match: *`, which must fail."""
+    found = objects.get(PROBE)
+    if found is None:
+        return Precondition.UNTRIED
+    try:
+        objects.put(PROBE, found["Body"].decode(errors="replace"), once=True)
+    except AlreadyExists:
+        return Precondition.HONOURED
+    except NotSupported:
+        return Precondition.IGNORED
+    return Precondition.IGNORED
+
+
+def _rules(objects: Objects) -> list[Mapping[str, Any]]:
+    try:
+        return list(_bucket_setting(objects, "GetBucketLifecycleConfiguration").get("Rules", ()))
+    except NotFound:
+        return []
+
+
+def _algorithms(objects: Objects) -> Iterator[str]:
+    try:
+        found = _bucket_setting(objects, "GetBucketEncryption")
+    except NotFound:
+        return
+    for rule in found.get("ServerSideEncryptionConfiguration", {}).get("Rules", ()):
+        yield str(rule.get("ApplyServerSideEncryptionByDefault", {}).get("SSEAlgorithm", "an unnamed algorithm"))
+
+
+def _blocks(objects: Objects) -> Mapping[str, bool]:
+    try:
+        return dict(_bucket_setting(objects, "GetPublicAccessBlock").get("PublicAccessBlockConfiguration", {}))
+    except NotFound:
+        return {}
+
+
+def _bucket_setting(objects: Objects, operation: str) -> Mapping[str, Any]:
+    return objects.aws.call(objects.bucket_request(operation), Bucket=objects.bucket)

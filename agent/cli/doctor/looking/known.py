@@ -1,0 +1,24 @@
+"""Turns a failed read into an Unknown, so that the other checks can continue."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from typing import TypeVar
+
+from agent.model.faults import Refused, Unavailable
+from agent.model.known import Unknown, UnknownReason
+from agent.system import durable_files
+
+T = TypeVar("T")
+
+
+def known(read: Callable[[], T]) -> T | Unknown:
+    """Return the result of `read`, or an Unknown with the reason if a client or a system call fails."""
+    try:
+        return read()
+    except (Unavailable, Refused) as trouble:
+        return trouble.unknown
+    except OSError as error:
+        where = f"{error.filename}: " if error.filename else ""
+        why = UnknownReason.DENIED if isinstance(error, PermissionError) else UnknownReason.OURS
+        return Unknown(why, f"{where}{durable_files.explained(error)}")

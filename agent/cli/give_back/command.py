@@ -1,0 +1,264 @@
+"""`etcd-asg-agent give-back`: writes keys from a snapshot or the log archive back to the running cluster."""
+
+from __future__ import annotations
+
+import argparse
+import os
+import re
+import signal
+import sys
+import threading
+from collections import Counter
+from collections.abc import Callable, Iterator, Sequence
+from contextlib import ExitStack, closing, contextmanager
+from functools import partial
+from typing import Any
+
+from agent.cli.give_back.comparison import Choice, Comparison, Leases
+from agent.cli.give_back.deletions import Deletions
+from agent.cli.give_back.key_client import KeyClient
+from agent.cli.give_back.kubernetes import ROOT, Namespace
+from agent.cli.give_back.namespace import Plan, current_namespace
+from agent.cli.give_back.newer_state import Newer
+from agent.cli.give_back.newer_warning import NewerCheck, Selection
+from agent.cli.give_back.preview import LEASE_CHOICES, choose
+from agent.cli.give_back.search import Found, Search
+from agent.cli.give_back.source import Past
+from agent.cli.give_back.target import Target, find_target
+from agent.cli.give_back.writer import Outcome, Writer
+from agent.cli.keys.download import NAME_HELP, Source, add_base64_argument, key_bytes, source_argument
+from agent.cli.keys.index import KeyIndex
+from agent.cli.shared.etcd_arguments import add_tls_arguments, check_tls_arguments, is_client_url, tls_files
+from agent.cli.shared.exit_codes import EXIT_INTERRUPTED
+from agent.cli.shared.operator_input import number_up_to
+from agent.cli.shared.progress import KEYS, print_above, progress
+from agent.cli.shared.settings_arguments import add_settings_arguments, load_settings
+from agent.cli.snapshot.point_argument import HELP, METAVAR, point_argument
+from agent.model.bucket.log_archive import Point
+from agent.model.faults import CallError, Refused, Unavailable
+from agent.model.ids import ClientUrl
+from agent.model.known import UnknownReason
+from agent.settings.loading import DEFAULT_PATH
+from agent.summary.wording import counted
+from agent.system import signals
+from agent.system.clock import SystemClock
+from agent.system.quoting import abridged, quoted
+from agent.wiring.clients import login
+from agent.wiring.tls_files import client_tls_files
+
+DESCRIPTION = """\
+Compares the keys of an earlier state with the running cluster, shows what would change, asks, and writes.
+It never deletes a key that only the cluster has, and leaves out any key that a client changes after the comparison.
+Ctrl-C stops it after the current transaction, and another run with the same source does the rest.
+
+With --namespace, it finds the moment before the deletion of that Kubernetes namespace began, and gives back its
+objects, owners first. If the namespace is active in the state that --from or --at names, it uses that state instead.
+
+It reads the bucket, and needs etcd's client port with the login of [auth] or a certificate. The log archive also
+needs etcd on this machine. Exit code 0 if it went through all keys, even if it left some to other clients; 130 if it
+was stopped; otherwise 1."""
+
+DEFAULT_RATE, MOST_RATE = 500, 100_000
+LEASE_CHOICES_HELP = ". ".join(f"{each}: {text}" for each, text in LEASE_CHOICES.items())
+
+
+def add_arguments(parser: argparse.ArgumentParser) -> None:
+    parser.description = DESCRIPTION
+    parser.formatter_class = argparse.RawDescriptionHelpFormatter
+
+    parser.add_argument(
+        "--prefix",
+        action="append",
+        default=[],
+        metavar="P",
+        help="the keys that begin with this; repeatable. With --namespace: --etcd-prefix, if it is not /registry",
+    )
+    parser.add_argument(
+        "--namespace", type=_namespace_name, metavar="NAME", help="the objects of this Kubernetes namespace"
+    )
+    source = parser.add_mutually_exclusive_group()
+    source.add_argument("--from", dest="source", type=source_argument, metavar="NAME", help=NAME_HELP)
+    source.add_argument("--at", dest="source", type=point_argument, metavar=METAVAR, help=HELP)
+
+    mode = parser.add_mutually_exclusive_group()
+    mode.add_argument("--only-missing", action="store_true", help="write only keys that the cluster lacks (default)")
+    mode.add_argument("--overwrite", action="store_true", help="also replace values that differ; they are lost")
+    parser.add_argument(
+        "--leases",
+        choices=[each.value for each in Leases],
+        help=f"for keys that had a lease (default: ask; with --namespace: skip). {LEASE_CHOICES_HELP}",
+    )
+    parser.add_argument(
+        "--rate",
+        type=number_up_to(MOST_RATE),
+        default=DEFAULT_RATE,
+        metavar="N",
+        help="keys a second at most; each 8 KiB of a large one counts as a key (default: %(default)s)",
+    )
+
+    parser.add_argument(
+        "--dry-run", action="store_true", help="list every key that would be written, and write nothing"
+    )
+    parser.add_argument("--yes", action="store_true", help="do not ask")
+
+    parser.add_argument(
+        "--endpoint",
+        action="append",
+        default=[],
+        type=_endpoint,
+        metavar="URL",
+        help="etcd's client URL; repeatable (default: the members, found through EC2)",
+    )
+    add_tls_arguments(parser, "etcd (default: as in [tls])")
+    add_base64_argument(parser)
+    add_settings_arguments(parser)
+    parser.set_defaults(command=partial(_give_back, parser, elapsed=SystemClock().elapsed))
+
+
+def _endpoint(text: str) -> ClientUrl:
+    if not is_client_url(text):
+        raise argparse.ArgumentTypeError(f"expected a URL such as https://10.0.1.5:2379, got {text!r}")
+    return ClientUrl(text.removesuffix("/"))
+
+
+def _namespace_name(text: str) -> bytes:
+    if not re.fullmatch(r"[a-z0-9]([-a-z0-9]{0,61}[a-z0-9])?", text):
+        raise argparse.ArgumentTypeError(f"expected a name of lower-case letters, digits and hyphens, got {text!r}")
+    return text.encode()
+
+
+def _selection(parser: argparse.ArgumentParser, args: argparse.Namespace) -> Selection:
+    named = {key_bytes(each, args) for each in args.prefix}
+    if args.namespace is None:
+        if not named or args.source is None:
+            parser.error("pass --prefix with --from or --at, or pass --namespace")
+        return Selection(sorted(each for each in named if not each.startswith(tuple(named - {each}))))
+    if len(named) > 1:
+        parser.error("with --namespace, --prefix is the API server's --etcd-prefix: pass only one")
+    root = b"/".join([b"", *filter(None, next(iter(named), ROOT).split(b"/")), b""])
+    return Selection([root], Namespace(args.namespace, root))
+
+
+def _give_back(parser: argparse.ArgumentParser, args: argparse.Namespace, elapsed: Callable[[], float]) -> int:
+    """Compare an earlier state with the cluster, and write the keys that the operator chooses."""
+    check_tls_arguments(parser, args)
+    selection = _selection(parser, args)
+    settings = load_settings(args)
+    past = Past(settings)
+    with ExitStack() as stack:
+        tls = tls_files(args) or client_tls_files(settings)
+        etcd = stack.enter_context(closing(KeyClient(tls, login=login(settings))))
+        find = partial(find_target, etcd, args.endpoint, selection.prefixes[0], settings, past.snapshots.bucket)
+        found = stack.enter_context(_source(past, selection, args.source, find()))  # it fails before any download
+        index = stack.enter_context(found.copy.index(found.revision, selection.has))
+        notes = found.notes + _without_keys(index, selection)
+        if found.is_as_named:
+            with closing(Newer(partial(etcd.get, find().endpoint), overwrite=args.overwrite)) as newer:
+                check = NewerCheck(past, found.copy, index, selection, partial(_command, args), elapsed)
+                notes += check.run(newer)
+        target = find()
+        url, revision = target.endpoint, target.revision
+        deletions = stack.enter_context(_watching(etcd, url, selection.prefixes, revision))
+        writer = Writer(index, partial(etcd.write, url), partial(etcd.grant_lease, url), deletions, revision, None)
+        get, plan, entries = partial(etcd.get, url), None, None
+        if selection.namespace is not None:
+            with_leases = args.leases not in (None, Leases.SKIP)
+            plan = Plan(selection.namespace, index, get, partial(etcd.below, url), args.overwrite, with_leases)
+            order = stack.enter_context(closing(plan.order()))
+            entries, writer.family, notes = lambda: index.these(order.keys()), order.family, notes + plan.notes
+        with progress("comparing", 0, sys.stderr, unit=KEYS) as on_keys:
+            comparison = Comparison(index, get, on_keys, entries)
+        print(f"from {found.copy.describe(index.revision)}")
+        print(f"  to cluster {target.cluster_id} at {url}, revision {revision}")
+        choice = choose(comparison, target, args, notes)
+        if choice is None:
+            return 0
+        if plan is not None:
+            plan.check_again()
+        writer.leases = choice.leases
+        with _stop_on_signals() as stop:
+            outcomes = writer.run(filter(choice.selects, comparison), args.rate, SystemClock(stop), stop.is_set)
+            repeat = _how_to_repeat(found.copy.option(index.revision), choice)
+            return _follow(outcomes, sum(map(choice.selects, comparison)), repeat)
+
+
+@contextmanager
+def _source(past: Past, selection: Selection, source: Source | Point | None, target: Target) -> Iterator[Found]:
+    if selection.namespace is None:
+        assert source is not None
+        with past.named(source) as (copy, revision):
+            yield Found(copy, revision, is_as_named=True, notes=[])
+    else:
+        current = current_namespace(selection.namespace, partial(target.etcd.get, target.endpoint))
+        with Search(past, selection.namespace).find(source, current.create_revision if current else None) as found:
+            yield found
+
+
+def _without_keys(index: KeyIndex, selection: Selection) -> list[str]:
+    """Return a warning for each prefix without a key, which may be mistyped."""
+    empty = [each for each in selection.prefixes if not any(entry.key.startswith(each) for entry in index.existing())]
+    return [f"warning: the source has no key with the prefix {abridged(each)}." for each in empty]
+
+
+def _command(args: argparse.Namespace, source: str) -> str:
+    """Return the command with the same keys, target and settings, from another source. It asks before it writes."""
+    single = {name: getattr(args, name) for name in ("namespace", "leases", "cacert", "cert", "key", "config")}
+    repeated = {"prefix": args.prefix, "endpoint": args.endpoint, "set": args.settings}
+    given = [each for each in single.items() if each[1] not in (None, DEFAULT_PATH)]
+    given += [(name, value) for name, values in repeated.items() for value in values]
+    words = [f"--{name}={quoted(os.fsencode(value))}" for name, value in given]
+    flags = ["--base64"] * args.base64 + ["--overwrite"] * args.overwrite
+    return " ".join(["etcd-asg-agent give-back", *words, *flags, source])
+
+
+@contextmanager
+def _watching(etcd: KeyClient, endpoint: ClientUrl, prefixes: Sequence[bytes], after: int) -> Iterator[Deletions]:
+    """Each prefix has a watch of its own, because the user's role may allow no wider one."""
+    with ExitStack() as after_the_watches, ExitStack() as stack:
+        watches = {each: stack.enter_context(etcd.watch(endpoint, each, after)) for each in prefixes}
+        deletions = after_the_watches.enter_context(closing(Deletions(watches)))
+        deletions.require_watch()
+        yield deletions
+
+
+@contextmanager
+def _stop_on_signals() -> Iterator[threading.Event]:
+    """Provide an event that Ctrl-C, SIGTERM and a closed terminal set, so that the current batch can be settled."""
+    stop = threading.Event()
+    caught = (signal.SIGINT, signal.SIGTERM, signal.SIGHUP)
+    before: dict[signal.Signals, Any] = {
+        each: signal.signal(each, signals.setting(stop)) for each in caught if signal.getsignal(each) != signal.SIG_IGN
+    }
+    try:
+        yield stop
+    finally:
+        for each, handler in before.items():
+            signal.signal(each, handler)
+
+
+def _how_to_repeat(source: str, choice: Choice) -> str:
+    loses = "; --overwrite then also replaces what clients have written since" if choice.overwrite else ""
+    return f"to do the rest, run it again with {source}{loses}"
+
+
+def _follow(outcomes: Iterator[tuple[bytes, Outcome]], total: int, repeat: str) -> int:
+    """Run the writes with a progress bar, name each key that is not written, and return the exit code."""
+    counts = Counter[Outcome]()
+    try:
+        with progress("writing", total, sys.stderr, unit=KEYS) as on_keys:
+            for done, (key, outcome) in enumerate(outcomes, start=1):
+                counts[outcome] += 1
+                if outcome is not Outcome.WRITTEN:
+                    print_above(f"  {abridged(key)}  {outcome}")
+                on_keys(done)
+    except CallError as trouble:
+        raise Unavailable(UnknownReason.FAILED, f"{trouble}. Once that is fixed: {repeat}") from trouble
+    finally:
+        others = (f"; {counts[each]:,} {each}" for each in Outcome if each is not Outcome.WRITTEN and counts[each])
+        print(f"{counts[Outcome.WRITTEN]:,} of {counted(total, 'key')} written{''.join(others)}.", flush=True)
+    if counts.total() < total:
+        print(f"Stopped: {repeat}.")
+        return EXIT_INTERRUPTED
+    if counts[Outcome.TOO_LARGE]:
+        raise Refused("some keys exceed etcd's max-request-bytes: raise it, or write them from `snapshot get --raw`")
+    return 0

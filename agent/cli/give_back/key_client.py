@@ -1,0 +1,141 @@
+"""Reads, watches and conditionally writes keys, for `give-back`. The agent itself never writes a key."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Sequence
+from contextlib import closing, contextmanager
+from dataclasses import dataclass
+from typing import Any, NamedTuple
+
+from agent.etcd import lazy_library as lib
+from agent.etcd.channels import ANY_MESSAGES
+from agent.etcd.client import EtcdClient
+from agent.etcd.errors import translate_rpc_error
+from agent.etcd.key_value import KeyValue
+from agent.model.faults import Unavailable
+from agent.model.ids import ClientUrl, ClusterId
+from agent.model.known import UnknownReason
+
+MOST_OPERATIONS = 64
+"""The keys of one call. etcd's default limit is 128, which nested transactions share with the outer one."""
+
+PAGE = 256
+
+LARGE_REQUEST_BYTES, NAMED_BYTES = 1 << 20, 4096
+"""A long key may not fit into a large request twice, so the condition there names only its beginning."""
+
+
+@dataclass(frozen=True, slots=True)
+class Write:
+    """A write that takes place only if the key is as it was read."""
+
+    key: bytes
+    value: bytes | None  # None: delete it
+    mod_revision: int  # as it was read; 0: it did not exist
+    read_at: int  # a revision of the cluster, at or before that read
+    lease: int = 0
+
+
+class Event(NamedTuple):
+    key: bytes
+    revision: int
+    deleted: bool
+
+
+class KeyClient(EtcdClient):
+    """An `EtcdClient` for keys and values of any size. Its user needs no role but one for those keys."""
+
+    MESSAGE_LIMITS = ANY_MESSAGES
+
+    def position(self, endpoint: ClientUrl, prefix: bytes) -> tuple[ClusterId, int]:
+        """Return the cluster's ID and its revision, by a linearizable read of one key with this prefix."""
+        link = self._links.to(endpoint)
+        request = lib.etcdrpc.RangeRequest(key=_range(prefix)["key"], count_only=True)
+        header = self._call(link, link.range, request, self._deadlines.read).header
+        return ClusterId(header.cluster_id), header.revision
+
+    def get(self, endpoint: ClientUrl, keys: Sequence[bytes]) -> list[KeyValue | None]:
+        """Return each key's current version, or None if it does not exist. The read is linearizable."""
+        reads = [lib.etcdrpc.RequestOp(request_range=lib.etcdrpc.RangeRequest(key=key)) for key in keys]
+        found = (each.response_range.kvs for each in self._transact(endpoint, reads).responses)
+        return [_key_value(each[0]) if each else None for each in found]
+
+    def below(self, endpoint: ClientUrl, prefix: bytes) -> Iterator[KeyValue]:
+        """Yield the keys with a prefix, in order. Each page is a linearizable read of its own."""
+        link, span = self._links.to(endpoint), _range(prefix)
+        while True:
+            page = self._call(link, link.range, lib.etcdrpc.RangeRequest(**span, limit=PAGE), self._deadlines.read)
+            yield from map(_key_value, page.kvs)
+            if not page.more:
+                return
+            span["key"] = page.kvs[-1].key + b"\0"
+
+    def write(self, endpoint: ClientUrl, writes: Sequence[Write]) -> tuple[int, list[bool]]:
+        """Make the writes in one revision. Return it, and whether each took place: each has its own condition."""
+        nested = (lib.etcdrpc.TxnRequest(compare=[_is_unchanged(each)], success=[_operation(each)]) for each in writes)
+        answer = self._transact(endpoint, [lib.etcdrpc.RequestOp(request_txn=each) for each in nested])
+        return answer.header.revision, [each.response_txn.succeeded for each in answer.responses]
+
+    def grant_lease(self, endpoint: ClientUrl, ttl_seconds: int) -> int:
+        """Return the ID of a new lease."""
+        link = self._links.to(endpoint)
+        request = lib.etcdrpc.LeaseGrantRequest(TTL=ttl_seconds)
+        return int(self._call(link, link.lease_grant, request, self._deadlines.change).ID)
+
+    @contextmanager
+    def watch(self, endpoint: ClientUrl, prefix: bytes, after: int) -> Iterator[Iterator[list[Event]]]:
+        """Provide the events after a revision, in order. A call to the endpoint must have logged in.
+
+        The first list is empty, and confirms the watch. The stream has no deadline, and ends only by raising a
+        CallError. Another thread may read it: leaving the block ends its wait.
+        """
+        create = lib.etcdrpc.WatchCreateRequest(**_range(prefix), start_revision=after + 1)
+        with closing(self._links.dedicated(endpoint)) as link:
+            request = lib.etcdrpc.WatchRequest(create_request=create)
+            yield _events(link.watch().call(request, metadata=self._tokens.metadata(endpoint)), f"Watch at {endpoint}")
+
+    def _transact(self, endpoint: ClientUrl, operations: Sequence[Any]) -> Any:
+        assert len(operations) <= MOST_OPERATIONS
+        link = self._links.to(endpoint)
+        return self._call(link, link.txn, lib.etcdrpc.TxnRequest(success=operations), self._deadlines.change)
+
+
+def _range(prefix: bytes) -> dict[str, bytes]:
+    """Return etcd's range of all keys with a prefix. A zero byte stands for the first key, and for no end."""
+    stem = prefix.rstrip(b"\xff")
+    return {"key": prefix or b"\0", "range_end": stem[:-1] + bytes([stem[-1] + 1]) if stem else b"\0"}
+
+
+def _is_unchanged(write: Write) -> Any:
+    """For a long key, no key that begins like it may have been written since."""
+    compare = lib.etcdrpc.Compare
+    if len(write.key) <= NAMED_BYTES or 2 * len(write.key) + len(write.value or b"") <= LARGE_REQUEST_BYTES:
+        return compare(key=write.key, target=compare.MOD, result=compare.EQUAL, mod_revision=write.mod_revision)
+    similar = _range(write.key[:NAMED_BYTES])
+    return compare(**similar, target=compare.MOD, result=compare.LESS, mod_revision=write.read_at + 1)
+
+
+def _operation(write: Write) -> Any:
+    if write.value is None:
+        return lib.etcdrpc.RequestOp(request_delete_range=lib.etcdrpc.DeleteRangeRequest(key=write.key))
+    put = lib.etcdrpc.PutRequest(key=write.key, value=write.value, lease=write.lease)
+    return lib.etcdrpc.RequestOp(request_put=put)
+
+
+def _key_value(kv: Any) -> KeyValue:
+    return KeyValue(kv.key, kv.value, kv.create_revision, kv.mod_revision, kv.version, kv.lease)
+
+
+def _events(responses: Any, doing: str) -> Iterator[list[Event]]:
+    why = "etcd ended it"
+    try:
+        for response in responses:
+            if response.canceled:
+                why = response.cancel_reason or "it fell behind a compaction"
+                break
+            yield [Event(each.kv.key, each.kv.mod_revision, each.type == each.DELETE) for each in response.events]
+    except lib.grpc.RpcError as error:
+        raise translate_rpc_error(doing, error) from error
+    except ValueError as error:  # the channel was closed
+        why = str(error)
+    raise Unavailable(UnknownReason.FAILED, f"{doing}: {why}")

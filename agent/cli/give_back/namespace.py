@@ -1,0 +1,154 @@
+"""Plans `give-back --namespace`: which objects return, in which order, and what Kubernetes will not have again."""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Callable, Iterable, Iterator, Sequence
+from dataclasses import dataclass, field
+from itertools import islice
+
+from agent.cli.give_back.comparison import batches, weight
+from agent.cli.give_back.key_client import MOST_OPERATIONS
+from agent.cli.give_back.kubernetes import DEFINITIONS, SERVICES, VOLUMES, Name, Namespace, Object, decode
+from agent.cli.give_back.order import Item, Order
+from agent.cli.keys.index import KeyIndex
+from agent.etcd.key_value import KeyValue
+from agent.model.faults import Refused
+from agent.summary.wording import counted
+from agent.system.quoting import abridged
+
+SHOWN = 20
+
+Get = Callable[[Sequence[bytes]], Sequence[KeyValue | None]]
+
+
+def current_namespace(namespace: Namespace, get: Get) -> KeyValue | None:
+    """Return the cluster's Namespace, if it has one. Raise Refused if that is being deleted."""
+    (pair,) = get([namespace.key])
+    found = decode(pair.value) if pair else None
+    if found and found.deleted_at is not None:
+        raise Refused(
+            f"nothing was changed: {namespace} is still Terminating, so Kubernetes would delete its objects again. "
+            f"Run this once it is gone; `kubectl describe {namespace}` shows what it waits for. "
+            "If the log archive is off, run `snapshot take` now"
+        )
+    return pair
+
+
+@dataclass(slots=True)
+class Plan:
+    """Compares a namespace's objects with the cluster. Methods raise a CallError if etcd or a file fails."""
+
+    namespace: Namespace
+    index: KeyIndex
+    get: Get
+    below: Callable[[bytes], Iterable[KeyValue]]
+    overwrite: bool
+    with_leases: bool
+    notes: list[str] = field(default_factory=list)
+    _counts: Counter[str] = field(default_factory=Counter)
+    _taken: dict[bytes, str] = field(default_factory=dict)  # why each of these Services cannot return
+
+    def order(self) -> Order:
+        """Return the objects to compare and write, and fill `notes`."""
+        self._taken = self._taken_addresses()
+        order = Order(self.namespace, self._items())
+        if lost := sum(1 for _ in order.keys(lost=True)):
+            self.notes.append(f"Left out, because the owner does not return: {counted(lost, 'object')}.")
+            self.notes += (f"  {abridged(each)}" for each in islice(order.keys(lost=True), SHOWN))
+        self._note_other_owners(order)
+        if count := self._counts["leased"]:
+            self.notes.append(f"Left out, because of a lease: {counted(count, 'key')}, such as events. See --leases.")
+        if count := self._counts["replaced"]:
+            fate = "replaces them" if self.overwrite else "is needed to replace them"
+            self.notes.append(f"Created again since, with another UID: {counted(count, 'object')}. --overwrite {fate}.")
+        if count := self._counts["encrypted"]:
+            unknown = "Their owners and addresses are unknown, so they follow the others"
+            self.notes.append(f"Encrypted: {counted(count, 'object')}. {unknown}. The API server needs their key.")
+        return order
+
+    def check_again(self) -> None:
+        """Raise Refused if the cluster has changed in a way that no key's own condition notices."""
+        current_namespace(self.namespace, self.get)
+        if self._taken_addresses().keys() - self._taken.keys():
+            raise Refused("nothing was changed: another Service has just got an address of these: run this again")
+
+    def _note_other_owners(self, order: Order) -> None:
+        count = sum(1 for _ in order.other_owners())
+        if not count:
+            return
+        self.notes.append(f"warning: these objects name {counted(count, 'owner')} that this command does not find:")
+        for key, owner in islice(order.other_owners(), SHOWN):
+            kind, name, uid = (abridged(each.encode()) for each in (owner.kind, owner.name, owner.uid))
+            self.notes.append(f"  {kind} {name} with UID {uid}, the owner of {abridged(key)}")
+        example = abridged(self.namespace.outside(b"GROUP/PLURAL", b"NAME"))
+        self.notes += (
+            "Check with kubectl that each exists with that UID. Otherwise Kubernetes deletes its dependents again.",
+            f"To give an owner back first, run give-back with --prefix {example} and an --at from before its deletion.",
+        )
+
+    def _items(self) -> Iterator[Item]:
+        definitions: set[bytes] = set()
+        for batch in batches(self.index.existing(), weight, MOST_OPERATIONS):
+            for entry, current in zip(batch, self.get([each.key for each in batch]), strict=True):
+                pair, name = self.index.read(entry), self.namespace.name_of(entry.key)
+                assert name is not None
+                if pair.lease and not self.with_leases:
+                    self._counts["leased"] += 1
+                    continue
+                content = decode(pair.value, name.resource)
+                self._counts["encrypted"] += content is None
+                if current is None:
+                    self._note_needs(name, content, definitions)
+                yield Item(entry.key, name, content, self._is_refused(entry.key, content, current))
+
+    def _is_refused(self, key: bytes, old: Object | None, current: KeyValue | None) -> bool:
+        new = decode(current.value) if current else None
+        is_replaced = old is not None and new is not None and old.uid != new.uid
+        if current is not None and new is None and key == self.namespace.key:
+            self.notes.append(f"warning: {self.namespace} exists, and is encrypted. Check that it is not Terminating.")
+            return True
+        if is_replaced and key == self.namespace.key:
+            self.notes.append(
+                f"warning: {self.namespace} was created again, with another UID. It stays, and gets the old objects."
+            )
+            return True
+        self._counts["replaced"] += is_replaced
+        if key in self._taken and (current is None or self.overwrite):
+            self.notes.append(
+                f"warning: {abridged(key)} is left out: {self._taken[key]}. Create it again with kubectl."
+            )
+            return True
+        return is_replaced and not self.overwrite
+
+    def _note_needs(self, name: Name, content: Object | None, definitions: set[bytes]) -> None:
+        """Warn if the object needs one outside the namespace that is gone."""
+        if name.definition is not None and name.definition not in definitions:
+            definitions.add(name.definition)
+            if self._lacks(DEFINITIONS, name.definition):
+                what = f"the CustomResourceDefinition {abridged(name.definition)}"
+                self.notes.append(f"warning: the cluster lacks {what}. Its objects are not served until you create it.")
+        if content is not None and content.volume and self._lacks(VOLUMES, content.volume.encode()):
+            what = f"the PersistentVolume {abridged(content.volume.encode())} of claim {abridged(name.name)}"
+            self.notes.append(f"warning: {what} is gone. Neither it nor its data returns, so the claim will be Lost.")
+
+    def _lacks(self, resource: bytes, name: bytes) -> bool:
+        return self.get([self.namespace.outside(resource, name)])[0] is None
+
+    def _taken_addresses(self) -> dict[bytes, str]:
+        """Return the Services whose IP address or node port another one has now."""
+        folder = self.namespace.inside(SERVICES, b"")
+        services = (self.index.read(each) for each in self.index.existing() if each.key.startswith(folder))
+        wanted = {address: each.key for each in services for address in _addresses(each)}
+        others = self.below(self.namespace.outside(SERVICES, b"")) if wanted else ()
+        return {
+            wanted[address]: f"its {address} now belongs to {abridged(each.key)}"
+            for each in others
+            for address in _addresses(each)
+            if wanted.get(address, each.key) != each.key
+        }
+
+
+def _addresses(service: KeyValue) -> tuple[str, ...]:
+    found = decode(service.value, SERVICES)
+    return () if found is None else found.addresses

@@ -1,0 +1,193 @@
+"""Warns if the bucket has a later state than the source of `give-back`, with values that the command would not write.
+
+The archive's requests show where to look, and a replay to there shows what took effect. No failure stops the command.
+"""
+
+from __future__ import annotations
+
+import sys
+from collections.abc import Callable, Generator, Iterator, Sequence
+from contextlib import ExitStack, closing, contextmanager
+from dataclasses import dataclass, field
+from datetime import datetime
+from itertools import takewhile
+from typing import NamedTuple
+
+from agent.cli.give_back.kubernetes import Namespace, decode
+from agent.cli.give_back.newer_state import Newer
+from agent.cli.give_back.source import Copy, Past, Place
+from agent.cli.keys.diff import Kind, differences
+from agent.cli.keys.index import KeyIndex
+from agent.cli.shared.progress import Unit, progress
+from agent.cli.snapshot.points import at_option, in_utc
+from agent.etcd.files.key_requests import KeyRequest, key_requests
+from agent.etcd.key_value import KeyValue
+from agent.model.bucket.log_archive import ChunkHeader
+from agent.model.bucket.snapshot import IMPORTED_GENERATION, SnapshotName
+from agent.model.faults import CallError
+from agent.summary.wording import counted
+from agent.system.quoting import abridged
+
+MOST_SECONDS = 20
+"""For reading the later writes, not for loading the source. A replay follows only if some of them count."""
+
+
+@dataclass(frozen=True, slots=True)
+class Selection:
+    """The keys that the operator has named."""
+
+    prefixes: Sequence[bytes]  # none begins with another
+    namespace: Namespace | None = None  # only its keys count
+
+    def has(self, key: bytes) -> bool:
+        return any(map(key.startswith, self.prefixes)) if self.namespace is None else self.namespace.has(key)
+
+    @property
+    def words(self) -> Sequence[bytes]:
+        """Each of its keys contains one of these."""
+        return self.prefixes if self.namespace is None else [b"/" + self.namespace.name]
+
+    def ends_with(self, request: KeyRequest) -> bool:
+        """Return whether the request begins the deletion of the namespace. What follows is not worth giving back."""
+        if self.namespace is None or not request.covers(self.namespace.key):
+            return False
+        version = None if request.value is None else decode(request.value)
+        return version is None or version.deleted_at is not None
+
+
+class Archived(NamedTuple):
+    place: Place
+    chunk: ChunkHeader
+
+
+@dataclass(slots=True)
+class NewerCheck:
+    past: Past
+    copy: Copy
+    index: KeyIndex  # of the source
+    selection: Selection
+    command: Callable[[str], str]  # returns the whole command with this option for its source
+    elapsed: Callable[[], float]
+    _notes: list[str] = field(default_factory=list)
+    _ends: dict[int, int] = field(default_factory=dict)  # see `Past.ends`
+    _gap: tuple[datetime, SnapshotName] | None = None  # from the first gap's start to the snapshot after the last
+    _deadline: float = 0
+
+    def run(self, newer: Newer) -> list[str]:
+        """Return the lines to show."""
+        try:
+            self._ends = self.past.ends()
+            if self.index.revision > self._end_of(self.copy.generation):  # the operator has named an undone state
+                del self._ends[self.copy.generation]
+            if (best := self._fullest(newer)) is not None:
+                self._compare(newer, best)
+        except CallError as trouble:
+            self._notes.append(f"warning: whether the bucket has newer values is unknown: {trouble}")
+        if self._gap is not None:
+            since, name = self._gap
+            when = f"between {in_utc(since)} and {in_utc(name.taken_at)}"
+            self._notes.append(f"Writes {when} that the log archive lacks were not checked for newer values.")
+            self._notes.append(f"To include them, pass --from {name}, or an earlier one from `snapshot list`.")
+        return self._notes
+
+    def _end_of(self, generation: int) -> int:
+        return self._ends.get(generation, sys.maxsize)
+
+    def _fullest(self, newer: Newer) -> int | Archived | None:
+        self._deadline = self.elapsed() + MOST_SECONDS
+        with closing(self._requests()) as requests:
+            later = takewhile(lambda each: not self.selection.ends_with(each[1]), requests)
+            return newer.fullest(self._source(), later)
+
+    def _source(self) -> Iterator[KeyValue]:
+        with self._untimed():
+            yield from self.index.pairs()
+
+    @contextmanager
+    def _untimed(self) -> Iterator[None]:
+        began = self.elapsed()
+        yield
+        self._deadline += self.elapsed() - began
+
+    def _is_late(self) -> bool:
+        return self.elapsed() > self._deadline
+
+    def _note_unchecked(self, what: str, option: str) -> None:
+        self._notes.append(f"{what} was not checked for newer values: the check ends after {MOST_SECONDS} s.")
+        self._notes.append(
+            f"If the keys were lost after that, check on from a later source: try {option} with --dry-run."
+        )
+
+    def _requests(self) -> Generator[tuple[int | Archived, KeyRequest], None, None]:
+        """Yield what follows the source: in its own database with the revision, and then in the archive."""
+        last = min(self.index.database.revision, self._end_of(self.copy.generation))
+        if self.index.revision < last:
+            with ExitStack() as stack:
+                with self._untimed():
+                    whole = stack.enter_context(self.copy.index(last, self.selection.has))
+                for revision, key, pair in whole.history(self.index.revision):
+                    yield revision, KeyRequest(key, pair.value if pair else None, is_leased=bool(pair and pair.lease))
+                    if self._is_late():
+                        self._note_unchecked(f"What follows revision {revision}", self.copy.option(revision))
+                        return
+        with (
+            closing(self._entries()) as entries,
+            progress("checking for newer values", 0, sys.stderr, unit=Unit("entries", 1)) as on_entries,
+        ):
+            for count, (archived, entry) in enumerate(entries):
+                if not count:
+                    print(f"checking the log archive for newer values, for up to {MOST_SECONDS} s ...", file=sys.stderr)
+                on_entries(count)
+                for request in key_requests(entry, self.selection.words):
+                    if request.end or self.selection.has(request.key):
+                        yield archived, request
+                if self._is_late():
+                    chunk = archived.chunk
+                    self._note_unchecked(f"The log archive after {in_utc(chunk.at)}", at_option(chunk))
+                    return
+
+    def _entries(self) -> Generator[tuple[Archived, bytes], None, None]:
+        """Yield the archive's entries after the source, and note its gaps."""
+        own = self.copy.generation
+        source = (own, self.index.database.revision)
+        lacks_since: datetime | None = self.index.as_of
+        for stretch in self.past.stretches if own != IMPORTED_GENERATION else ():
+            name, reached = stretch.base.name, self.copy.entry if stretch.base.name.generation == own else 0
+            if name.generation < own or name.revision > self._end_of(name.generation):
+                continue
+            if lacks_since is not None and (name.generation, name.revision) > source:
+                self._gap = (self._gap[0] if self._gap else lacks_since, name)
+            at = max(name.taken_at, self.index.as_of)
+            for index, entry, chunk in stretch.entries(
+                self.past.snapshots.chunks, reached, self._end_of(name.generation)
+            ):
+                reached, at = index, chunk.at
+                yield Archived(Place(stretch, index), chunk), entry
+            lacks_since = at if stretch.has_gap(reached) else None
+
+    def _compare(self, newer: Newer, best: int | Archived) -> None:
+        with ExitStack() as stack:
+            try:
+                copy = self.copy if isinstance(best, int) else stack.enter_context(self.past.open(best.place))
+            except CallError as trouble:
+                assert isinstance(best, Archived)
+                has = f"the log archive has later writes to these keys, until {in_utc(best.chunk.at)}"
+                self._notes.append(
+                    f"warning: {has}, but the replay failed: {trouble}. On an instance, this names that state."
+                )
+                return
+            later = stack.enter_context(copy.index(best if isinstance(best, int) else None, self.selection.has))
+            if later.revision > (end := self._end_of(copy.generation)):  # a chunk may reach beyond the end
+                later = stack.enter_context(copy.index(end, self.selection.has))
+            counts, keys = newer.compare(differences(self.index, later))
+        if keys:
+            has = f"{counted(counts[Kind.CHANGED], 'newer value')} and {counted(counts[Kind.ADDED], 'more key')}"
+            self._notes.append(f"warning: the source is older than {copy.describe(later.revision)}, which has {has}:")
+            self._notes += (f"  {abridged(each)}" for each in keys)
+            lacks = f", which lacks {counts[Kind.DELETED]:,} of the source's keys" if counts[Kind.DELETED] else ""
+            self._notes += (f"To give back that state{lacks}:", f"  {self.command(copy.option(later.revision))}")
+            if counts[Kind.CHANGED] and not newer.overwrite:
+                self._notes.append(
+                    "Once the older values are written, that command also needs --overwrite, "
+                    "which replaces clients' later values too."
+                )

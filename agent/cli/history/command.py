@@ -1,0 +1,191 @@
+"""`etcd-asg-agent history`: prints one timeline from the bucket and from this instance's file of changes."""
+
+from __future__ import annotations
+
+import argparse
+import json
+import sys
+from collections.abc import Callable, Sequence
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import suppress
+from dataclasses import dataclass, field
+from datetime import UTC, datetime, timedelta
+from pathlib import Path
+
+from agent.bucket.client import S3Bucket
+from agent.cli.history import timeline
+from agent.cli.history.timeline import Entry
+from agent.cli.shared.settings_arguments import add_settings_arguments, load_settings
+from agent.host import history_file
+from agent.host.disk import DataRoot
+from agent.model.change import GENERATION, REPLAY, UNUSED_DATA, Change
+from agent.model.documents import YEARS
+from agent.model.faults import try_read
+from agent.model.known import Unknown, UnknownReason
+from agent.settings.kinds import Duration, InvalidValue
+from agent.system.clock import SystemClock
+from agent.system.layout import table
+from agent.system.terminal import one_line
+from agent.telemetry.json_values import plain
+from agent.wiring.clients import bucket_only
+
+DEFAULT_LINES = 30
+RESTORE_TESTS = 200
+"""The most records to read. Each is one request, and they never expire."""
+AGO = Duration(timedelta(0), timedelta(days=36500))
+EXIT_FAILED = 1
+
+DESCRIPTION = f"""\
+Shows what changed, oldest first, with times in UTC.
+
+From the bucket: generations and their replays, the kept snapshots, and the newest {RESTORE_TESTS} restore tests.
+From {history_file.NAME} in etcd.data_root: the newest {history_file.KEPT} changes that this instance's agent saw,
+such as those of members, the leader and the hold. A machine outside the cluster has only the bucket's part.
+
+Sound snapshots and passed restore tests that follow each other share a line. A source that cannot be read is named on
+standard error. The exit code is 1 only if no source could be read."""
+
+Read = Sequence[Entry | Unknown]
+"""The entries of one source, with an Unknown for each part that could not be read."""
+
+
+@dataclass
+class History:
+    """The entries of all sources, and what is missing from them."""
+
+    entries: list[Entry] = field(default_factory=list)
+    unread: list[tuple[str, Unknown]] = field(default_factory=list)
+    any_read: bool = False
+
+    def add(self, what: str, found: Read) -> None:
+        entries = [each for each in found if isinstance(each, Entry)]
+        self.entries += entries
+        self.unread += [(what, each) for each in found if isinstance(each, Unknown)]
+        self.any_read = self.any_read or bool(entries) or not found
+
+
+def add_arguments(parser: argparse.ArgumentParser) -> None:
+    parser.description = DESCRIPTION
+    parser.formatter_class = argparse.RawDescriptionHelpFormatter
+    text = f"show the newest N lines (default: {DEFAULT_LINES}, or all with --since or --all)"
+    parser.add_argument("-n", "--lines", type=_count, metavar="N", help=text)
+    text = "start at a time such as 2026-03-01 or 2026-03-01T14:30 (UTC), or this long ago, such as 90m or 7d"
+    parser.add_argument("--since", type=_moment, metavar="WHEN", help=text)
+    parser.add_argument("--all", action="store_true", help="give every snapshot and restore test its own line")
+    add_settings_arguments(parser)
+    parser.add_argument("--json", action="store_true", help="print JSON")
+    parser.set_defaults(command=show_history)
+
+
+def _count(text: str) -> int:
+    with suppress(ValueError):
+        if int(text) > 0:
+            return int(text)
+    raise argparse.ArgumentTypeError(f"{text!r} is not a number of at least 1")
+
+
+def _moment(text: str) -> datetime:
+    with suppress(InvalidValue):
+        return SystemClock().wall() - AGO.read_text(text)
+    with suppress(ValueError):
+        moment = datetime.fromisoformat(text)
+        if moment.year in YEARS:
+            return moment if moment.tzinfo else moment.replace(tzinfo=UTC)
+    raise argparse.ArgumentTypeError(
+        f"{text!r} is neither a duration such as 90m or 7d, nor a time such as 2026-03-01T14:30"
+    )
+
+
+def show_history(args: argparse.Namespace) -> int:
+    """Print the newest entries and name the sources that were not read. Fail only if none was read."""
+    settings = load_settings(args)
+    local = _local_changes(settings.etcd.data_root, settings.cluster.name)
+    history = _read(try_read(lambda: bucket_only(settings).bucket), local)
+    entries = sorted((e for e in history.entries if args.since is None or e.at >= args.since), key=lambda e: e.at)
+    entries = entries if args.all else timeline.folded(entries)
+    most = args.lines or (len(entries) if args.since or args.all else DEFAULT_LINES)
+    older = max(0, len(entries) - most)
+    if args.json:
+        unread = [{"what": what, "why": why.why, "detail": plain(why.detail)} for what, why in history.unread]
+        print(json.dumps({"changes": plain(entries[older:]), "older": older, "unread": unread}, indent=2))
+    elif history.any_read:
+        _print_table(entries[older:], older)
+    sys.stdout.flush()
+    for what, why in history.unread:
+        print(one_line(f"etcd-asg-agent: not shown: {what}: {why.detail}"), file=sys.stderr)
+    return 0 if history.any_read else EXIT_FAILED
+
+
+def _print_table(entries: Sequence[Entry], older: int) -> None:
+    if older:
+        print(f"Older lines are left out ({older}): use -n or --since.")
+    rows = [(f"{each.at:%F %T}", each.text) for each in entries]
+    print(*(table([("time (UTC)", "change"), *rows]) if rows else ["No change is recorded."]), sep="\n")
+
+
+def _local_changes(root: Path, cluster: str) -> tuple[Change, ...] | Unknown:
+    """Return the changes that this machine's agent saw in this cluster."""
+    changes = history_file.read(root)
+    if isinstance(changes, Unknown):
+        return changes
+    if not changes:
+        return Unknown(
+            UnknownReason.OURS, f"no agent has recorded any in {root}; run this on an instance of the cluster"
+        )
+    disk = try_read(DataRoot(root, SystemClock(), boot_id="").read)
+    if not isinstance(disk, Unknown) and disk.identity is not None and disk.identity.cluster != cluster:
+        return Unknown(UnknownReason.OURS, f"{root} belongs to cluster {disk.identity.cluster}")
+    return changes
+
+
+def _read(bucket: S3Bucket | Unknown, local_changes: tuple[Change, ...] | Unknown) -> History:
+    """Merge the bucket's history with the changes that the local agent recorded."""
+    history = _read_bucket(bucket)
+    source = "changes of members, leader and hold"
+    if isinstance(local_changes, Unknown):
+        history.add(source, [local_changes])
+        return history
+
+    # The bucket has generations and replays too. The local entries stand in only if those could not be read.
+    generations_read = all(name not in ("the bucket", "generations") for name, _ in history.unread)
+    duplicates = (GENERATION, REPLAY, UNUSED_DATA) if generations_read else ()
+    history.add(source, [timeline.of_change(each) for each in local_changes if each.subject not in duplicates])
+    return history
+
+
+def _read_bucket(bucket: S3Bucket | Unknown) -> History:
+    """Read all sources in the bucket at once, so that an unreachable bucket takes one timeout."""
+    history = History()
+    if isinstance(bucket, Unknown):
+        history.add("the bucket", [bucket])
+        return history
+    with ThreadPoolExecutor() as pool:
+        futures = {source: pool.submit(_or_unknown, read, bucket) for source, read in FROM_THE_BUCKET.items()}
+    for source, future in futures.items():
+        history.add(source, future.result())
+    return history
+
+
+def _or_unknown(read: Callable[[S3Bucket], Read], bucket: S3Bucket) -> Read:
+    found = try_read(lambda: read(bucket))
+    return [found] if isinstance(found, Unknown) else found
+
+
+def _generations(bucket: S3Bucket) -> Read:
+    found: list[Entry | Unknown] = []
+    for each in bucket.generations():
+        found += [each] if isinstance(each, Unknown) else [timeline.of_generation(each), *timeline.of_replay(each)]
+    return found
+
+
+def _snapshots(bucket: S3Bucket) -> Read:
+    return list(timeline.of_snapshots(bucket.snapshots()))
+
+
+def _restore_tests(bucket: S3Bucket) -> Read:
+    now = SystemClock().wall()
+    records = bucket.restore_tests(RESTORE_TESTS)
+    return [each if isinstance(each, Unknown) else timeline.of_restore_test(each, now) for each in records]
+
+
+FROM_THE_BUCKET = {"generations": _generations, "snapshots": _snapshots, "restore tests": _restore_tests}

@@ -1,0 +1,121 @@
+"""Turns the bucket's objects and an agent's changes into the entries of `history`. It reads nothing."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Iterator, Sequence
+from dataclasses import dataclass, replace
+from datetime import datetime, timedelta
+from itertools import groupby
+from typing import Literal
+
+from agent.cli.shared.snapshot_names import is_outside_the_bucket
+from agent.model.bucket.generation import REWRITTEN, GenerationRecord
+from agent.model.bucket.snapshot import (
+    IMPORTED_GENERATION,
+    MANIFEST,
+    ListedSnapshot,
+    RestoreTestRecord,
+    RestoreTestResult,
+)
+from agent.model.change import CAUSES, GENERATION, REPLAY, UNUSED_DATA, Change
+from agent.summary.replays import passed_over_in, replay_in
+
+SNAPSHOT, RESTORE_TEST = "snapshot", "restore test"
+
+
+@dataclass(frozen=True, slots=True)
+class Entry:
+    """One line of the history."""
+
+    at: datetime
+    subject: str
+    text: str  # complete without the subject
+    source: Literal["bucket", "agent"] = "bucket"
+    routine: bool = False  # a sound snapshot or a passed restore test
+    count: int = 1  # the events that it stands for: itself, and the earlier ones that were folded into it
+
+
+def of_change(change: Change) -> Entry:
+    return Entry(change.at, change.subject, change.text, "agent")
+
+
+def of_generation(record: GenerationRecord) -> Entry:
+    """Return the entry that says why the generation was created, from which data, and with which members."""
+    cause = CAUSES.get(record.cause.kind, f"with cause {record.cause.kind}")
+    snapshot = record.seed
+    if REWRITTEN in record.cause.evidence:
+        return Entry(record.created_at, GENERATION, f"generation {record.generation} was created {CAUSES[REWRITTEN]}")
+    if record.cause.kind == "operator":
+        evidence = record.cause.evidence
+        cause += f" ({evidence.get('by') or 'an unknown operator'}: {evidence.get('why') or 'no reason given'})"
+    if record.is_adopted:
+        return Entry(
+            record.created_at, GENERATION, f"generation {record.generation} was created {cause}, for a running cluster"
+        )
+    data = "empty"
+    if snapshot is not None:
+        name = snapshot.manifest.removesuffix(MANIFEST)
+        origin = f"the raft log of {snapshot.source}" if snapshot.source.startswith("survivor") else name
+        if (given := _imported_from(record)) is not None:
+            origin = f"{given}, imported as {name},"
+        data = f"from {origin} at revision {snapshot.revision}"
+    members = ", ".join(sorted(record.founders))
+    text = f"generation {record.generation} was created {cause}, {data}; initial members {members}"
+    return Entry(record.created_at, GENERATION, text)
+
+
+def _imported_from(record: GenerationRecord) -> str | None:
+    """Return the path, URL or entry of quarantine/ that an operator gave to `recover --from`, or None."""
+    given = record.cause.evidence.get("from")
+    is_a_point = "point" in record.cause.evidence
+    return given if isinstance(given, str) and not is_a_point and is_outside_the_bucket(given) else None
+
+
+def of_replay(record: GenerationRecord) -> Iterator[Entry]:
+    if (replay := replay_in(record)) is not None:
+        yield Entry(record.created_at, REPLAY, replay.text)
+    if passed_over := passed_over_in(record):
+        yield Entry(record.created_at, UNUSED_DATA, passed_over)
+
+
+def of_snapshots(listed: Iterable[ListedSnapshot]) -> Iterator[Entry]:
+    """Yield an entry for each snapshot, except for uploads that have not finished."""
+    for each in listed:
+        name = each.name
+        text = f"snapshot taken at revision {name.revision} of generation {name.generation}"
+        if name.generation == IMPORTED_GENERATION:
+            text = f"snapshot made from a file or a point in time, at revision {name.revision}"
+        if each.sound:
+            yield Entry(name.taken_at, SNAPSHOT, text, routine=name.generation != IMPORTED_GENERATION)
+        elif each.bad:
+            yield Entry(
+                name.taken_at, SNAPSHOT, f"{text}, later marked as {'undone' if each.undone else 'bad'}: {name}"
+            )
+        elif each.committed:
+            yield Entry(name.taken_at, SNAPSHOT, f"{text}, but its data is missing: {name}")
+
+
+def of_restore_test(record: RestoreTestRecord, now: datetime) -> Entry:
+    """Return the entry for a restore test. The record has no time, only its age in the bucket."""
+    at = (now - timedelta(seconds=record.age_seconds)).replace(microsecond=0)
+    text = f"restore test {record.result} on {record.instance}"
+    if record.result is RestoreTestResult.PASSED:
+        return Entry(at, RESTORE_TEST, f"{text} for revision {record.name.revision}", routine=True)
+    return Entry(at, RESTORE_TEST, f"{text} for {record.name}: {record.detail}")
+
+
+def folded(entries: Sequence[Entry]) -> list[Entry]:
+    """Keep only the newest snapshot and restore test between two other entries. `entries` are oldest first."""
+    kept: list[Entry] = []
+    for routine, group in groupby(entries, key=lambda each: each.routine):
+        run = list(group)
+        if routine:
+            subjects = dict.fromkeys(each.subject for each in run)
+            run = [_newest([each for each in run if each.subject == subject]) for subject in subjects]
+        kept += sorted(run, key=lambda each: each.at)
+    return kept
+
+
+def _newest(run: Sequence[Entry]) -> Entry:
+    more = f" (and {len(run) - 1} more since {run[0].at:%F %T})" if len(run) > 1 else ""
+    return replace(run[-1], text=run[-1].text + more, count=len(run))

@@ -1,0 +1,105 @@
+"""Downloads and indexes the snapshot that an operator names, for the commands that read keys."""
+
+from __future__ import annotations
+
+import argparse
+import base64
+import os
+import re
+import sys
+from collections.abc import Callable, Iterator
+from contextlib import closing, contextmanager
+from typing import IO, TYPE_CHECKING, NamedTuple
+
+from agent.cli.keys import scratch
+from agent.cli.keys.index import KeyIndex
+from agent.cli.shared.progress import progress
+from agent.cli.shared.snapshot_names import resolve_name
+from agent.model.bucket.snapshot import Manifest, SnapshotName
+from agent.model.faults import Refused
+from agent.system.terminal import one_line
+
+if TYPE_CHECKING:
+    from agent.settings.schema import Settings
+
+NAME_HELP = "a name from `snapshot list`, or `latest`; NAME@REVISION reads an earlier revision in its history"
+
+
+class Source(NamedTuple):
+    """A snapshot as the operator names it."""
+
+    name: str
+    revision: int | None = None  # None: its newest
+
+
+def source_argument(text: str) -> Source:
+    name, at, revision = text.partition("@")
+    if at and not re.fullmatch(r"[1-9][0-9]{0,17}", revision):
+        raise argparse.ArgumentTypeError(f"expected a revision after the @, as in latest@812, got {text!r}")
+    return Source(name, int(revision) if at else None)
+
+
+def add_base64_argument(parser: argparse.ArgumentParser) -> None:
+    parser.add_argument("--base64", action="store_true", help="the key or prefix is in base64, as for a zero byte")
+
+
+def key_bytes(text: str, args: argparse.Namespace) -> bytes:
+    """Return a key or prefix as the shell passed it, or decoded if `--base64` is set."""
+    try:
+        return base64.b64decode(text, validate=True) if args.base64 else os.fsencode(text)
+    except ValueError as error:
+        raise Refused(f"{text!r} is not valid base64: correct it, or leave out --base64") from error
+
+
+class Snapshots:
+    """The bucket's snapshots, listed once. It needs nothing but read access to the bucket."""
+
+    def __init__(self, settings: Settings) -> None:
+        from agent.wiring.clients import bucket_only
+
+        clients = bucket_only(settings)
+        self.bucket, self.chunks, self._store = clients.bucket, clients.chunks, clients.store
+        self.head, self.listed = self.bucket.head(None), self.bucket.snapshots()
+
+    def resolve(self, source: Source) -> SnapshotName:
+        return resolve_name(source.name, self.head, self.listed)
+
+    @contextmanager
+    def open(self, source: Source, wanted: Callable[[bytes], bool]) -> Iterator[KeyIndex]:
+        """Download and verify a snapshot, and provide an index of the wanted keys. The file is removed on exit."""
+        with (
+            self.download(self.resolve(source)) as (manifest, file),
+            indexed(manifest, file, source.revision, wanted) as index,
+        ):
+            yield index
+
+    @contextmanager
+    def download(self, name: SnapshotName) -> Iterator[tuple[Manifest, IO[bytes]]]:
+        """Provide a verified snapshot in a file, which is removed on exit."""
+        manifest = self.bucket.manifest(name)
+        if manifest is None:
+            raise Refused(f"{name} is unfinished, so it cannot be verified: use another one from `snapshot list`")
+        if any(each.name == name and each.bad for each in self.listed):
+            print(one_line(f"warning: {name} is marked as bad: {self.bucket.why_bad(name)}"), file=sys.stderr)
+        with scratch.temporary_file(manifest.size_bytes) as file:
+            self._download_and_verify(manifest, file)
+            yield manifest, file
+
+    def _download_and_verify(self, manifest: Manifest, file: IO[bytes]) -> None:
+        with scratch.refusing(), progress("downloading", manifest.size_bytes, sys.stderr) as on_bytes:
+            self._store.fetch_into(manifest, file, on_bytes)
+
+
+@contextmanager
+def indexed(
+    manifest: Manifest, file: IO[bytes], revision: int | None, wanted: Callable[[bytes], bool]
+) -> Iterator[KeyIndex]:
+    """Provide an index of the wanted keys in a database, at this revision or else its newest."""
+    with closing(KeyIndex(manifest, file.fileno(), revision)) as index:
+        with progress("reading keys", index.database.size_bytes, sys.stderr) as on_bytes:
+            index.build(wanted, on_bytes)
+        yield index
+
+
+def starting_with(prefix: bytes) -> Callable[[bytes], bool]:
+    return lambda key: key.startswith(prefix)

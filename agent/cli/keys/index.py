@@ -1,0 +1,139 @@
+"""Sorts the keys of a snapshot, which etcd stores in the order of revisions. Values stay in the snapshot's file."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterable, Iterator
+from contextlib import contextmanager
+from itertools import starmap
+from typing import Any, NamedTuple
+
+from agent.cli.keys import scratch
+from agent.etcd.files.damage import Damage
+from agent.etcd.files.key_versions import KeyVersions
+from agent.etcd.key_value import KeyValue
+from agent.model.bucket.snapshot import Manifest
+from agent.model.faults import Refused
+from agent.model.known import UnknownReason
+
+RECORDS = "CREATE TABLE records (key, revision, deleted, value_bytes, stored_bytes, at, length)"
+KEYS = """CREATE TABLE keys AS
+SELECT key, revision, deleted, value_bytes, stored_bytes, at, length,
+       count(*) AS versions, sum(stored_bytes) AS all_bytes, max(rowid) AS position
+FROM records GROUP BY key ORDER BY key"""
+"""With `max`, SQLite takes the plain columns from the row that has the maximum: the key's newest record."""
+
+TABLE_BYTES = "SELECT page_count * page_size FROM pragma_page_count, pragma_page_size"
+ENTRIES = "SELECT key, revision, deleted, value_bytes, stored_bytes, at, length, versions, all_bytes FROM keys"
+
+
+class Entry(NamedTuple):
+    """A key with its newest `Record`, and the sums over all its records."""
+
+    key: bytes
+    revision: int
+    deleted: bool
+    value_bytes: int
+    stored_bytes: int
+    offset: int
+    length: int
+    versions: int  # a deletion counts as one
+    all_bytes: int
+
+
+class KeyIndex:
+    """The keys of a snapshot at one revision. Methods raise Refused if the snapshot or a temporary file fails."""
+
+    def __init__(self, manifest: Manifest, descriptor: int, revision: int | None = None) -> None:
+        """Open the database. `revision` is one in its history; by default the newest."""
+        self.name = name = manifest.name
+        self.as_of = name.taken_at if manifest.replayed is None else manifest.replayed.at
+        with self._translating():
+            self.database = KeyVersions(descriptor)
+            self.revision = revision or self.database.revision
+            first = max(1, self.database.compact_revision)
+            last = self.database.revision
+            if not first <= self.revision <= last:
+                other = "an older" if self.revision < first else "a newer"
+                raise Refused(f"{name} has the revisions {first} to {last}, not {revision}: use {other} snapshot")
+            self._tables = scratch.temporary_tables()
+
+    def __str__(self) -> str:
+        return f"{self.name} at revision {self.revision}"
+
+    def build(self, wanted: Callable[[bytes], bool], on_bytes: Callable[[int], None] = lambda _: None) -> None:
+        """Read the whole snapshot once, and sort the wanted keys."""
+
+        def on_progress(read_bytes: int) -> None:
+            scratch.require_room(0)
+            on_bytes(read_bytes)
+
+        records = self.database.records(on_progress)
+        kept = (each for each in records if each.revision <= self.revision and wanted(each.key))
+        with self._translating():
+            self._tables.execute(RECORDS)
+            self._tables.executemany("INSERT INTO records VALUES (?, ?, ?, ?, ?, ?, ?)", kept)
+            (table_bytes,) = self._tables.execute(TABLE_BYTES).fetchone()
+            scratch.require_room(3 * table_bytes)  # for the sorted runs, their merge, and the result
+            self._tables.execute(KEYS)
+
+    def close(self) -> None:
+        self._tables.close()
+
+    def entries(self) -> Iterator[Entry]:
+        """Yield the keys in order. A deleted key is included until a compaction drops its deletion."""
+        return starmap(Entry, self._rows(f"{ENTRIES} ORDER BY rowid"))
+
+    def existing(self) -> Iterator[Entry]:
+        """Yield the keys that are not deleted, in order."""
+        return (each for each in self.entries() if not each.deleted)
+
+    def pairs(self) -> Iterator[KeyValue]:
+        """Yield what a client would read: the keys that exist, in order, with their values."""
+        return map(self.read, self.existing())
+
+    def these(self, keys: Iterable[bytes]) -> Iterator[Entry]:
+        """Yield the entries of these keys, in their order."""
+        with self._translating():
+            self._tables.execute("CREATE INDEX IF NOT EXISTS by_key ON keys (key)")
+        for key in keys:
+            yield from starmap(Entry, self._rows(f"{ENTRIES} WHERE key = ?", key))
+
+    def history(self, after: int = 0) -> Iterator[tuple[int, bytes, KeyValue | None]]:
+        """Yield the revision, key and content of each version after a revision, oldest first. None: a deletion."""
+        query = "SELECT revision, key, deleted, at, length FROM records WHERE revision > ? ORDER BY rowid"
+        for revision, key, deleted, at, length in self._rows(query, after):
+            with self._translating():
+                pair = None if deleted else self.database.read(at, length)
+            yield revision, key, pair
+
+    def read(self, entry: Entry) -> KeyValue:
+        with self._translating():
+            return self.database.read(entry.offset, entry.length)
+
+    def lease_ttl(self, lease: int) -> int | None:
+        """Return the seconds for which a lease was granted, or None if it had ended before the snapshot was taken."""
+        with self._translating():
+            return self.database.lease_ttl(lease)
+
+    def most_versions(self, prefix: bytes, count: int) -> list[Entry]:
+        """Return the keys below the prefix that have the most versions, if they have more than one."""
+        query = f"{ENTRIES} WHERE versions > 1 AND substr(key, 1, ?) = ? ORDER BY versions DESC, key LIMIT ?"
+        return list(starmap(Entry, self._rows(query, len(prefix), prefix, count)))
+
+    def defragmented_bytes(self, *, compacted: bool) -> int:
+        """Estimate the database's size after a defragmentation, which a compaction of all history may precede."""
+        source = "keys WHERE NOT deleted ORDER BY position" if compacted else "records ORDER BY rowid"
+        return self.database.defragmented_bytes(size for (size,) in self._rows(f"SELECT stored_bytes FROM {source}"))  # noqa: S608
+
+    def _rows(self, query: str, *parameters: object) -> Iterator[Any]:
+        with self._translating():
+            for row in self._tables.execute(query, parameters):  # noqa: UP028 - `yield from` closes the cursor too late
+                yield row
+
+    @contextmanager
+    def _translating(self) -> Iterator[None]:
+        try:
+            with scratch.refusing():
+                yield
+        except Damage as damage:
+            raise Refused(f"{self.name} cannot be read: {damage}; use another one", UnknownReason.MALFORMED) from damage

@@ -1,0 +1,62 @@
+"""Temporary files and tables for a snapshot's keys. They have no name, so even a killed command leaves no data."""
+
+from __future__ import annotations
+
+import os
+import shutil
+import sqlite3
+import tempfile
+from collections.abc import Iterator
+from contextlib import contextmanager
+from typing import IO
+
+from agent.model.faults import Refused
+from agent.model.known import UnknownReason
+from agent.system import durable_files
+
+ON_DISK = "/var/tmp"  # noqa: S108 - /tmp is often in memory
+CACHE_KIB = 16 << 10
+SPARE_BYTES = 256 << 20
+HINT = "set TMPDIR to a folder with more room"
+
+
+class NoRoom(Refused):
+    """The folder for temporary files is too small, or cannot be written."""
+
+
+def folder() -> str:
+    """Return the folder for temporary files. SQLite chooses the same."""
+    return os.environ.get("TMPDIR") or ON_DISK
+
+
+def require_room(size_bytes: int) -> None:
+    """Raise Refused if this many bytes would nearly fill the disk, which etcd may be using. May raise OSError."""
+    free = shutil.disk_usage(folder()).free
+    needed = size_bytes + SPARE_BYTES
+    if free < needed:
+        why = f"{free / 1e6:.0f} MB are free in {folder()}, and reading the snapshot needs {needed / 1e6:.0f} MB more"
+        raise NoRoom(f"{why}: {HINT}", UnknownReason.OURS)
+
+
+def temporary_file(size_bytes: int) -> IO[bytes]:
+    """Return a file for this many bytes. Raise Refused if there is no room."""
+    with durable_files.refusing(f"making a file in {folder()} (TMPDIR names another folder)"):
+        require_room(size_bytes)
+        return tempfile.TemporaryFile(buffering=0, dir=folder())
+
+
+def temporary_tables() -> sqlite3.Connection:
+    """Return an empty database that stays on disk, apart from its cache. Threads may use it one at a time."""
+    tables = sqlite3.connect("", check_same_thread=False)
+    tables.executescript(f"PRAGMA temp_store=FILE; PRAGMA journal_mode=OFF; PRAGMA cache_size=-{CACHE_KIB}")
+    return tables
+
+
+@contextmanager
+def refusing() -> Iterator[None]:
+    """Raise a failure of a temporary file or table as `Refused`."""
+    try:
+        yield
+    except (OSError, sqlite3.OperationalError) as error:
+        why = error.strerror if isinstance(error, OSError) else error
+        raise NoRoom(f"using temporary files in {folder()}: {why}; {HINT}", UnknownReason.OURS) from error

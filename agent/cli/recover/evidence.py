@@ -1,0 +1,98 @@
+"""Words what `recover` found: the cluster's state, the reports, what blocks the proof, and the possible sources."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+
+from agent.cli.recover.plan.report import Liveness, RecoveryReport, liveness_of, without_fresh_report
+from agent.cli.shared.snapshot_names import latest
+from agent.cli.snapshot.command import age
+from agent.cli.snapshot.points import reach_of
+from agent.decide.recovery import archived_snapshot
+from agent.decide.recovery.loss import NotProven, one_for_each
+from agent.model.known import NOT_ASKED, Unknown
+from agent.telemetry.recovery import is_outdated, report_line
+
+MAX_LISTED = 5
+
+STATES = {
+    Liveness.NONE: "NOT FORMED",
+    Liveness.SERVES: "SERVES",
+    Liveness.UNKNOWN: "MAY BE ALIVE",
+    Liveness.LEADERLESS: "LEADERLESS",
+    Liveness.LOST: "LOST",
+}
+
+
+def evidence_lines(report: RecoveryReport) -> Iterator[str]:
+    """Yield the recovery report as lines for the operator. An empty line begins each section."""
+    liveness, why = liveness_of(report)
+    yield f"cluster {report.policy.cluster}: {STATES[liveness]}: {why}"
+    if report.head is not None:
+        head = report.head
+        yield f"newest generation {head.generation}, of {head.created_at:%FT%XZ} ({head.cause.kind})"
+    yield from _report_lines(report, serves=liveness is Liveness.SERVES)
+    if report.head is not None and liveness is not Liveness.SERVES:
+        yield from _blocker_lines(report)
+    yield from _archive_lines(report)
+    yield from _snapshot_lines(report)
+
+
+def _report_lines(report: RecoveryReport, *, serves: bool) -> Iterator[str]:
+    """Yield one line for each instance. While the cluster serves, a missing or old report is normal."""
+    states = {each.id: f"; EC2 says {each.state}" for each in report.fleet.instances}
+    lines = (
+        {}
+        if serves
+        else {name: f"{name} has not reported{states.get(name, '')}" for name in without_fresh_report(report)}
+    )
+    for filed in report.filed:
+        name, line = filed.report.instance, report_line(filed, report.policy)
+        if not is_outdated(filed, report.policy):
+            lines[name] = line
+        elif not serves:
+            lines[name] = f"{line}{states.get(name, '')}"
+    yield ""
+    yield "reports:" if lines else "reports: none (agents write none while the cluster works)"
+    yield from (f"  {lines[name]}" for name in sorted(lines))
+    for exclusion in report.exclusions:
+        line = f"  {exclusion.instance}: excluded by {exclusion.by}: {exclusion.why or 'no reason given'}"
+        if exclusion.instance not in report.excluded_ids:
+            line += " (no longer in force: a longer log was reported since)"
+        yield line
+
+
+def _blocker_lines(report: RecoveryReport) -> Iterator[str]:
+    verdict = report.verdict
+    if not isinstance(verdict, NotProven):
+        return
+    yield ""
+    yield "not proven lost, because of:"
+    yield from (f"  {each}" for each in one_for_each(verdict))
+    if report.fleet.find(report.o.me.instance) is None:
+        yield "  (this machine is not in the cluster, so an instance unknown to EC2 may still exist)"
+
+
+def _archive_lines(report: RecoveryReport) -> tuple[str, ...]:
+    archive, last = report.o.log_archive, report.last_chunk
+    if last is not None:
+        return "", f"log archive: {reach_of(last)}, term {last.end.term}, index {last.end.index}"
+    if isinstance(archive, Unknown):
+        return () if archive == NOT_ASKED else ("", f"log archive: {archive}")
+    return "", f"log archive: {'none' if archive is None else 'its newest chunks cannot be read'}"
+
+
+def _snapshot_lines(report: RecoveryReport) -> Iterator[str]:
+    sound = sorted((each for each in report.listed if each.sound), key=lambda each: each.name, reverse=True)
+    latest_name = latest(report.head, report.listed)
+    yield ""
+    yield "sound snapshots:" if sound else "sound snapshots: none"
+    for snapshot in sound[:MAX_LISTED]:
+        line = f"  {snapshot.name}, {age(snapshot.age_seconds)} old"
+        if snapshot.name == latest_name:
+            line += " (latest)"
+        if archived := archived_snapshot.state_of(snapshot):
+            line += f", {archived}"
+        yield line
+    if len(sound) > MAX_LISTED:
+        yield f"  and {len(sound) - MAX_LISTED} more (`snapshot list`)"

@@ -1,0 +1,1 @@
+"""Keeps a return to older data from bringing a lock back."""

@@ -1,0 +1,171 @@
+"""The databases that `recover` compares and merges to keep locks: its source, and the cluster's present state.
+
+The log archive gives the present without a quorum or a login. A stopped cluster has no quorum, so its member gives a
+snapshot only if this command needs no new login there.
+"""
+
+from __future__ import annotations
+
+import sys
+from collections.abc import Callable, Collection, Iterable, Iterator
+from contextlib import AbstractContextManager, ExitStack, contextmanager
+from dataclasses import dataclass, replace
+from functools import partial
+from pathlib import Path
+from typing import TYPE_CHECKING
+
+from agent.cli.recover.locks.steps import Merged
+from agent.cli.recover.plan.locks import Comparison, Keep, is_faithful, layout_of, shows_layout
+from agent.cli.shared.progress import progress
+from agent.cli.snapshot.point_replay import scratch_directory
+from agent.etcd.files import bolt, kept_keys
+from agent.host.scratch import translate_copy_errors, working_folder
+from agent.host.scratch_database import require_room
+from agent.model.bucket.snapshot import IMPORTED_GENERATION, Manifest, Origin, SnapshotName
+from agent.model.faults import Refused
+from agent.model.known import UnknownReason
+
+if TYPE_CHECKING:
+    from agent.model.bucket.log_archive import ChunkHeader
+    from agent.model.etcd.key_state import KeyStates
+    from agent.model.ids import ClientUrl, GenerationNumber
+    from agent.settings.schema import Settings
+    from agent.tasks.replay import ArchiveTasks
+
+WHAT = "a database whose locks are compared"
+
+
+@dataclass(frozen=True, slots=True)
+class Databases:
+    """Implements `agent.cli.recover.locks.steps.LockDatabases`. Methods raise CallError, and delete their files."""
+
+    tasks: ArchiveTasks
+    snapshot: Callable[[ClientUrl], Iterable[bytes]]
+
+    @contextmanager
+    def of_snapshot(self, manifest: Manifest) -> Iterator[Path]:
+        with self._file(manifest.size_bytes) as path:
+            with progress("reading the locks of a snapshot", manifest.size_bytes, sys.stderr) as on_bytes:
+                self.tasks.store.fetch(manifest, path, on_bytes)
+            yield path
+
+    def of_name(self, name: SnapshotName) -> AbstractContextManager[Path]:
+        manifest = self.tasks.manifest(name)
+        if manifest is None:
+            raise Refused(f"snapshot {name} has no valid manifest", UnknownReason.FAILED)
+        return self.of_snapshot(manifest)
+
+    @contextmanager
+    def of_member(self, url: ClientUrl, size_bytes: int) -> Iterator[Path]:
+        with self._file(size_bytes) as path:
+            reading = progress("reading the locks of a member", size_bytes, sys.stderr)
+            with reading as on_bytes, translate_copy_errors(WHAT), path.open("wb") as file:
+                for blob in self.snapshot(url):
+                    file.write(blob)
+                    on_bytes(file.tell())
+            yield path
+
+    @contextmanager
+    def of_bucket(self, generation: GenerationNumber, last: ChunkHeader | None) -> Iterator[Path]:
+        """Provide the generation's newest snapshot, with the log archive up to this chunk."""
+        with ExitStack() as files:
+            with progress("replaying the log archive for the present locks", 0, sys.stderr) as on_bytes:
+                replayer = files.enter_context(self.tasks.replayer(on_bytes))
+                replay = None if last is None else replayer.to_end(last)
+            if replay is not None and replay.stopped:
+                raise Refused(f"the log archive cannot be replayed to its end: {replay.stopped}", UnknownReason.FAILED)
+            if replay is not None:
+                yield replay.database.path
+                return
+            names = [each.name for each in replayer.listed if each.sound and each.name.generation == generation]
+            newest = self.tasks.manifest(max(names)) if names else None
+            if newest is None or (last is not None and newest.end.index < last.end.index):
+                raise Refused(f"no snapshot has the last state of generation {generation}", UnknownReason.FAILED)
+            yield files.enter_context(self.of_snapshot(newest))
+
+    def revision(self, database: Path) -> int:
+        with translate_copy_errors(WHAT):
+            return bolt.read(database).revision
+
+    def compare(self, source: Path, present: Path, keep: Keep) -> Comparison:
+        return _compare(source, present, keep)[0]
+
+    def has_all(self, database: Path, keys: Collection[bytes]) -> bool:
+        with translate_copy_errors(WHAT):
+            found = kept_keys.states(database, keys.__contains__)
+        return all(key in found for key in keys)
+
+    def check_merge(self, source: Path, present: Path, compared: Comparison, keep: Keep) -> None:
+        """Raise what `store_merged` would for room or the quota. The copy is written only if it may reach that."""
+        with translate_copy_errors(WHAT), self._file(_most_bytes(source, present, keep)) as trial:
+            if bolt.used_bytes(source) + bolt.used_bytes(present) >= self.tasks.policy.quota_bytes:
+                self._write(source, present, trial, compared, keep)
+
+    def _write(self, source: Path, present: Path, into: Path, compared: Comparison, keep: Keep) -> int:
+        """Write the copy with the kept keys, and return its revision."""
+        revision = kept_keys.write_copy(source, present, into, compared.kept(keep), compared.then, compared.now)
+        if bolt.size_bytes(into) >= self.tasks.policy.quota_bytes > bolt.used_bytes(source):
+            why = "with the kept keys the database reaches etcd.quota_backend_bytes: raise that, or keep less"
+            raise Refused(why, UnknownReason.OURS)
+        return revision
+
+    def store_merged(self, source: Path, present: Path, keep: Keep, like: Manifest) -> Merged:
+        """Store the source with the kept keys of the present, as an imported snapshot. `like` is the source's."""
+        (compared, wanted), tasks = _compare(source, present, keep), self.tasks
+        with translate_copy_errors(WHAT), self._file(_most_bytes(source, present, keep)) as merged:
+            revision = self._write(source, present, merged, compared, keep)
+            if not is_faithful(kept_keys.states(merged, wanted), compared, compared.kept(keep)):
+                raise Refused("the new database lacks keys that it should have: report this", UnknownReason.OURS)
+            size_bytes = bolt.size_bytes(merged)
+            name = SnapshotName(IMPORTED_GENERATION, revision, tasks.clock.wall().replace(microsecond=0))
+            with progress("storing the snapshot with the kept keys", size_bytes, sys.stderr) as on_bytes:
+                sent = tasks.store.upload(name, bolt.as_snapshot(merged), on_bytes)
+        # It is no state that a generation ever had, so it names no replay, rescue or fingerprint.
+        manifest = replace(like, name=name, origin=Origin.IMPORT, fingerprint=None, rescued=None, replayed=None)
+        manifest = replace(manifest, instance=tasks.instance, agent=tasks.policy.agent_version)
+        manifest = replace(manifest, size_bytes=sent.size_bytes, sha256=sent.sha256, stored_bytes=sent.stored_bytes)
+        tasks.store.commit(manifest)
+        return Merged(manifest, compared.held(keep))
+
+    @contextmanager
+    def _file(self, size_bytes: int) -> Iterator[Path]:
+        with working_folder(self.tasks.scratch, "locks") as folder:
+            require_room(folder, size_bytes)
+            yield folder / "snapshot.db"
+
+
+def _most_bytes(source: Path, present: Path, keep: Keep) -> int:
+    """Locks fit into the room that `require_room` spares. A prefix may have all keys."""
+    return bolt.size_bytes(source) + (bolt.size_bytes(present) if keep.prefixes else 0)
+
+
+def _compare(source: Path, present: Path, keep: Keep) -> tuple[Comparison, Callable[[bytes], bool]]:
+    """Return the comparison, and which keys without a lease it has. A first reading finds the layout."""
+    with translate_copy_errors(WHAT), ExitStack() as shown:
+        sizes, done = {each: bolt.size_bytes(each) for each in (source, present)}, list[int]()
+        on_bytes = shown.enter_context(progress("comparing the locks", 2 * sum(sizes.values()), sys.stderr))
+
+        def scan(database: Path, selects: Callable[[bytes], bool]) -> KeyStates:
+            on_bytes(sum(done))
+            done.append(sizes[database])
+            return kept_keys.states(database, selects)
+
+        first = [scan(each, shows_layout) for each in (source, present)]
+        layout = layout_of(*first)
+        leased = {key for each in first for key, state in each.items() if state.lease}
+        wanted = partial(_is_wanted, leased, (*layout.whole, *keep.prefixes))
+        del first
+        return Comparison(scan(source, wanted), scan(present, wanted), layout), wanted
+
+
+def _is_wanted(keys: set[bytes], prefixes: tuple[bytes, ...], key: bytes) -> bool:
+    return key in keys or key.startswith(prefixes)
+
+
+@contextmanager
+def databases_with(settings: Settings, snapshot: Callable[[ClientUrl], Iterable[bytes]]) -> Iterator[Databases]:
+    """Provide the databases of this machine."""
+    from agent.wiring.clients import operators_archive_tasks
+
+    with scratch_directory(settings.etcd.data_root) as scratch:
+        yield Databases(operators_archive_tasks(settings, scratch), snapshot)

@@ -1,0 +1,290 @@
+"""Makes a database in a working folder out of what an operator names: a data directory, or the bytes of a file.
+
+- The original is only read. A data directory is refused while its etcd runs, and no etcd can open it meanwhile.
+- A data directory gives its whole raft log. The entries after its database are applied as those of the log archive
+  are, so it does not matter whether the member was a voter, a learner or removed.
+- A database has no checksums. Without etcd's digest, all its pages are read, and a temporary etcd must start on it.
+"""
+
+from __future__ import annotations
+
+import errno
+import fcntl
+import math
+import shlex
+from collections.abc import Iterable, Iterator
+from contextlib import ExitStack, contextmanager, suppress
+from dataclasses import dataclass
+from functools import partial
+from pathlib import Path
+
+from agent.etcd.files import bolt, wal
+from agent.etcd.files.btree import Tree
+from agent.etcd.files.damage import Damage
+from agent.etcd.files.inspection import RECEIVED_NAME, read_files
+from agent.etcd.files.snapshot_digest import SECTOR, SnapshotDigest
+from agent.etcd.files.tail import LogTail
+from agent.etcd.files.v2_requests import has_any_v2_data
+from agent.host import identity_file, quarantine
+from agent.host.client import EtcdBinary
+from agent.host.scratch_database import ReplayEtcd, ScratchDatabase, require_room
+from agent.host.scratch_etcd import scratch_etcd
+from agent.model.bucket.log_archive import CommittedEntries
+from agent.model.bucket.snapshot import ImportKind
+from agent.model.etcd.cluster import Member
+from agent.model.etcd.members import LogEnd
+from agent.model.etcd.versions import is_newer_minor
+from agent.model.faults import Refused, Unavailable
+from agent.model.host.disk import Identity
+from agent.model.ids import ClusterId
+from agent.model.known import UnknownReason
+from agent.system import durable_files
+
+PIECE_BYTES = 1 << 20
+MEMBER_PARTS = ("snap", "wal")
+MAX_NAMED = 3
+LAST_WITH_V2_STORE = "3.6"
+
+
+@dataclass(frozen=True, slots=True)
+class Copy:
+    """A database in the working folder, with the facts of its original."""
+
+    path: Path
+    kind: ImportKind
+    original: bolt.Contents
+    end: LogEnd  # the last raft entry that it has
+    cluster_id: ClusterId | None = None  # None: a database does not name it
+    identity: Identity | None = None  # from the agent's file beside a data directory
+    members: tuple[Member, ...] = ()  # of the cluster that it was taken out of; none for a snapshot, which is a backup
+    has_v2_data: bool = False  # the original, and not the copy
+
+
+# ---- finding it -----------------------------------------------------------------------------------------------------
+
+
+def find_path(text: str, data_root: Path) -> Path | None:
+    """Return the file or folder with this path, or with this name in quarantine/. None if there is neither."""
+    typed = Path(text.removeprefix("file://"))
+    with suppress(RuntimeError):  # no such user
+        typed = typed.expanduser()
+    entry = data_root / quarantine.NAME / text.removeprefix(f"{quarantine.NAME}/")
+    for path in (typed, entry) if text else ():
+        with refusing(f"looking for {path}"):
+            if _exists(path):
+                return path.absolute()
+    return None
+
+
+def _exists(path: Path) -> bool:
+    try:
+        path.stat()
+    except OSError as error:
+        if error.errno not in (errno.ENOENT, errno.ENOTDIR, errno.ENAMETOOLONG):
+            raise
+        return False
+    return True
+
+
+def member_folder(folder: Path) -> Path:
+    """Return the folder that has `snap/` and `wal/`: this one, one below it, or its parent. Raise Refused."""
+    with refusing(f"reading {folder}"):
+        found = _member_folder_at(folder) or (_member_folder_at(folder.parent) if folder.name in MEMBER_PARTS else None)
+        if found is not None:
+            return found
+        others = sorted(str(each) for each in folder.iterdir() if _has_data(each))
+    hint = "name the folder that has member/snap and member/wal, an entry of quarantine/, or a file"
+    if others:
+        hint = f"name one of the {len(others)} in it, such as {' or '.join(others[-MAX_NAMED:])}"
+    raise Refused(f"{folder} is not a data directory of etcd, or is an empty one: {hint}", UnknownReason.MALFORMED)
+
+
+def _member_folder_at(folder: Path) -> Path | None:
+    places = (folder / "member", folder / "data" / "member", folder)
+    return next((each for each in places if _exists(each / "wal") or _exists(each / "snap" / "db")), None)
+
+
+def _has_data(path: Path) -> bool:
+    with suppress(OSError):
+        return _member_folder_at(path) is not None
+    return False
+
+
+def size_of_database(member: Path) -> int:
+    """Return the size of the largest database in a member's folder: its own, or one from its leader."""
+    with refusing(f"reading {member}"):
+        return max((each.stat().st_size for each in member.glob("snap/*db")), default=0)
+
+
+@contextmanager
+def not_in_use(database: Path) -> Iterator[None]:
+    """Raise Refused if an etcd has the database open. One that starts waits for the end of the block."""
+    with ExitStack() as locked:
+        with refusing(f"reading {database}"), suppress(FileNotFoundError):
+            try:
+                fcntl.flock(locked.enter_context(database.open("rb")), fcntl.LOCK_SH | fcntl.LOCK_NB)
+            except BlockingIOError:
+                hint = "name its client URL instead, or stop it first"
+                raise Refused(f"etcd runs on {database}, so a copy would be torn: {hint}", UnknownReason.OURS) from None
+        yield
+
+
+# ---- a file ---------------------------------------------------------------------------------------------------------
+
+
+def copy_file(what: str, pieces: Iterable[bytes], folder: Path, etcd: ReplayEtcd) -> Copy:
+    """Write a snapshot or a bare database to the folder, and check it. Raise Refused if etcd cannot use it."""
+    path = folder / "copy.db"
+    with _reading(
+        what, "name a data directory, a `db` file, or a file from `etcdctl snapshot save`; unpack a tar file"
+    ):
+        _write(pieces, path)
+        contents = _checked(path)
+        has_digest = _has_digest(path)
+        members = () if has_digest else bolt.members(path)
+        if not has_digest:
+            _require_version(what, contents, etcd)
+            with _applying(what):
+                require_room(folder, path.stat().st_size)
+                ScratchDatabase.open(etcd, path).with_entries(()).discard()
+    kind = ImportKind.SNAPSHOT_FILE if has_digest else ImportKind.DATABASE
+    return Copy(path, kind, contents, LogEnd(contents.term, contents.consistent_index), members=members)
+
+
+def _pieces_of(path: Path) -> Iterator[bytes]:
+    with path.open("rb") as file:
+        yield from iter(partial(file.read, PIECE_BYTES), b"")
+
+
+def _write(pieces: Iterable[bytes], path: Path) -> None:
+    with path.open("xb") as file:
+        file.writelines(pieces)
+
+
+def _checked(path: Path) -> bolt.Contents:
+    """Return the contents of a database of etcd whose pages are all in place. Raise Damage."""
+    with path.open("rb", buffering=0) as file:
+        if not file.read(1):
+            raise Damage("it is empty")
+        contents = bolt.read(path)
+        if not {b"key", b"meta"} <= Tree(file.fileno()).buckets().keys():
+            raise Damage("it is a database of another program than etcd 3")
+    if (damage := bolt.damage_in_pages(path, math.inf)) is not None:
+        raise damage
+    return contents
+
+
+def _has_digest(path: Path) -> bool:
+    """Return whether the file ends in etcd's digest. Raise Damage if that is wrong, or the size fits no database."""
+    if path.stat().st_size % SECTOR == 0:
+        return False
+    digest = SnapshotDigest()
+    for piece in _pieces_of(path):
+        digest.update(piece)
+    if not digest.agrees:
+        raise Damage("it does not match the digest at its end, so it was changed or cut short")
+    return True
+
+
+# ---- a data directory -----------------------------------------------------------------------------------------------
+
+
+def copy_member(member: Path, folder: Path, etcd: ReplayEtcd) -> Copy:
+    """Copy the database of a stopped member, and apply the rest of its raft log. Raise Refused if that fails."""
+    own, view, path = member / "snap" / "db", folder / "original", folder / "copy.db"
+    without_log = f". `--from {shlex.quote(str(own))}` does without the log"
+    with not_in_use(own), _reading(str(member), "use another member's data", without_log):
+        view.mkdir()
+        (view / "member").symlink_to(member)  # the folder may have been renamed
+        log, contents = read_files(view, lambda _, make: make())
+        if not log.last_index:
+            raise Refused(f"{member} was never sent any data: use another member's", UnknownReason.MALFORMED)
+        _require_version(str(member), contents, etcd)
+        has_v2 = not is_newer_minor(contents.cluster_version or "", LAST_WITH_V2_STORE) and has_any_v2_data(view, log)
+        if contents.consistent_index:
+            received = own.with_name(RECEIVED_NAME.format(contents.consistent_index))
+            _copy_database(received if received.exists() else own, path)
+        else:
+            _make_empty_database(etcd, path)
+        members = bolt.members(path) if contents.consistent_index else ()
+        with _applying(str(member)):
+            database = _with_rest_of(log, LogTail(view), contents.consistent_index, ScratchDatabase.open(etcd, path))
+    end, identity = LogEnd(log.last_term, log.last_index), _identity_beside(member, log)
+    return Copy(database.path, ImportKind.DATA_DIRECTORY, contents, end, log.cluster_id, identity, members, has_v2)
+
+
+def _copy_database(original: Path, path: Path) -> None:
+    _write(_pieces_of(original), path)
+    _checked(path)
+
+
+def _make_empty_database(etcd: ReplayEtcd, path: Path) -> None:
+    data = path.with_name("empty")
+    data.mkdir(mode=0o700)
+    with scratch_etcd(etcd.binary, data, "empty", force_new_cluster=False):
+        pass
+    (data / "member" / "snap" / "db").rename(path)
+
+
+def _with_rest_of(log: wal.Log, tail: LogTail, applied: int, database: ScratchDatabase) -> ScratchDatabase:
+    """Apply all entries after `applied`, in stages. It runs etcd once even if there are none."""
+    end = LogEnd(log.last_term, log.last_index)
+    while True:
+        entries: list[bytes] = []
+        if applied < end.index:
+            read = tail.read(applied + 1, end, database.stage_bytes())
+            if not isinstance(read, CommittedEntries):
+                raise Damage(f"log: entry {applied + 1} cannot be read")
+            entries = list(read.entries)
+        before, database = database, database.with_entries(entries)
+        before.discard()
+        applied += len(entries)
+        if applied >= end.index:
+            return database
+
+
+def _identity_beside(member: Path, log: wal.Log) -> Identity | None:
+    """Return the agent's identity file of this data, if there is a readable one."""
+    with suppress(OSError, Unavailable):
+        found = identity_file.read(member.parent.parent / "identity.json")
+        return found if found is not None and found.cluster_id == log.cluster_id else None
+    return None
+
+
+# ---- errors ---------------------------------------------------------------------------------------------------------
+
+
+def _require_version(what: str, contents: bolt.Contents, etcd: ReplayEtcd) -> None:
+    needed, installed = contents.cluster_version or "", EtcdBinary(etcd.binary).version()
+    if is_newer_minor(needed, installed):
+        hint = "install that version on the instances, and run this there"
+        raise Refused(f"{what} needs etcd {needed} or later, and {installed} is here: {hint}", UnknownReason.OURS)
+
+
+@contextmanager
+def refusing(doing: str) -> Iterator[None]:
+    """Raise an OSError as Refused. The owner of etcd's files is right, so the hint is not to change it."""
+    with durable_files.refusing(doing):
+        try:
+            yield
+        except PermissionError as error:
+            why = f"{doing}: {error.strerror}: run this as root, or as the owner of the files"
+            raise Refused(why, UnknownReason.OURS) from error
+
+
+@contextmanager
+def _reading(what: str, hint: str, if_in_the_log: str = "") -> Iterator[None]:
+    try:
+        with refusing(f"copying {what}"):
+            yield
+    except Damage as damage:
+        hint += if_in_the_log if str(damage).startswith("log:") else ""
+        raise Refused(f"{what} cannot be used ({damage}): {hint}", UnknownReason.MALFORMED) from damage
+
+
+@contextmanager
+def _applying(what: str) -> Iterator[None]:
+    try:
+        yield
+    except Refused as refused:
+        raise Refused(f"running etcd on a copy of {what}: {refused}", refused.unknown.why) from refused

@@ -1,0 +1,62 @@
+"""Tells the operator how a recovery changes who may use the cluster: a source brings its own users and roles. Pure."""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Iterator
+from dataclasses import dataclass
+
+from agent.model.bucket.snapshot import SnapshotName
+from agent.model.etcd.accounts import Accounts
+from agent.model.known import Unknown
+
+MAX_NAMES_SHOWN = 5
+
+
+@dataclass(frozen=True, slots=True)
+class Replaced:
+    """The accounts of the cluster that a recovery replaces."""
+
+    accounts: Accounts | Unknown
+    snapshot: SnapshotName | None = None  # in which they were found; None: in a member's database
+
+
+def access_changes(replaced: Replaced, source: Accounts, *, may_be_alive: bool) -> Iterator[str]:
+    """Yield what changes for clients, the gravest first."""
+    now = replaced.accounts
+    where = "the living cluster" if replaced.snapshot is None else f"the newest snapshot, {replaced.snapshot}"
+    if isinstance(now, Unknown):
+        state = "on" if source.enabled else "OFF"
+        yield f"authentication is {state} in the source, and was not compared with the old cluster's: {now.detail}"
+    elif now.enabled and not source.enabled:
+        yield (
+            f"AUTHENTICATION GOES OFF: it is on in {where}, and off in the source. Every client that can connect may "
+            "then read and write all keys. Keep them out until you have run `auth enable`, and added users and roles"
+        )
+    elif source.enabled and not now.enabled:
+        yield f"AUTHENTICATION GOES ON: it is off in {where}. Clients without a user of the source are refused"
+    elif not source.enabled and replaced.snapshot is not None and may_be_alive:
+        yield "authentication is off in the source and the newest snapshot; whether it is on now could not be read"
+    if isinstance(now, Accounts) and (now.enabled or source.enabled):
+        changes = [f"{what}: {some_of(names)}" for what, names in _differences(now, source) if names]
+        if changes:
+            yield f"compared with {where}: {'; '.join(changes)}"
+
+
+def _differences(now: Accounts, then: Accounts) -> Iterator[tuple[str, Collection[str]]]:
+    users, roles = now.users.keys() & then.users.keys(), now.roles.keys() & then.roles.keys()
+    yield "users that vanish", now.users.keys() - users
+    yield "users that return or are new", then.users.keys() - users
+    yield (
+        "users with another password",
+        [each for each in users if now.users[each].password != then.users[each].password],
+    )
+    yield "users with other roles", [each for each in users if now.users[each].roles != then.users[each].roles]
+    yield "roles that vanish", now.roles.keys() - roles
+    yield "roles that return or are new", then.roles.keys() - roles
+    yield "roles with other permissions", [each for each in roles if now.roles[each] != then.roles[each]]
+
+
+def some_of(names: Collection[str]) -> str:
+    """Return the first names, quoted: any client with the role root may have chosen them."""
+    more = f" and {len(names) - MAX_NAMES_SHOWN} more" if len(names) > MAX_NAMES_SHOWN else ""
+    return f"{', '.join(map(ascii, sorted(names)[:MAX_NAMES_SHOWN]))}{more}"

@@ -1,0 +1,88 @@
+"""Whether the agents would follow a record that `recover` writes: read it, fence their members, and start anew. Pure.
+
+A record cannot be taken back. So a generation that still has a leader is not replaced if too many of its members would
+go on serving, or too few of the next would start. An agent that cannot be asked is assumed to follow, except under a
+CORRUPT alarm, with which released agents do nothing.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Iterator, Mapping
+
+from agent.cli.recover.plan.report import Obstacle, RecoveryReport
+from agent.model.bucket.generation import Formed
+from agent.model.etcd.cluster import quorum_of
+from agent.model.etcd.versions import CORRUPTING_VERSIONS, what_to_install
+from agent.model.hold import in_force
+from agent.model.ids import InstanceId
+from agent.model.known import Unknown
+
+DISARM = "cut the clients off, and run `etcdctl alarm disarm`"
+
+
+def has_a_leader(facts: RecoveryReport) -> bool:
+    """Return whether a member of the newest generation sees a leader. If its cluster ID is unknown, any one counts."""
+    formed = facts.o.formed
+    leading = {each.cluster_id for each in facts.answers.values() if each.sees_a_leader}
+    if isinstance(formed, Formed) and not facts.has_unrecorded_generation:
+        return formed.cluster_id in leading
+    return bool(leading)
+
+
+def why_agents_would_not_follow(facts: RecoveryReport, members: Collection[InstanceId]) -> str | None:
+    """Return why a living generation must not be replaced by one with these initial members, or None."""
+    if not has_a_leader(facts):
+        return None
+    obstacles = _obstacles(facts, members)
+    voters = [name for name, each in facts.answers.items() if not each.is_learner]
+    listed = voters if isinstance(facts.o.membership, Unknown) else facts.o.membership.voters
+    unfenced = [name for name in voters if name in obstacles and not obstacles[name].fences]
+    if len(unfenced) >= quorum_of(len(listed)):
+        harm = "the agents would not stop the old cluster"
+    elif len(set(members) - set(obstacles)) < quorum_of(len(members)):
+        harm = "the agents would not start the next generation"
+    else:
+        return None
+    return f"nothing was changed, because {harm}: {'; '.join(_described(obstacles))}; then run this command again"
+
+
+def following_warnings(facts: RecoveryReport, members: Collection[InstanceId]) -> Iterator[str]:
+    """Warn of agents that would not follow or cannot be asked, of tags that hold them, and of corrupt data."""
+    yield from (f"these do not follow the record yet: {each}" for each in _described(_obstacles(facts, members)))
+    unasked = ", ".join(sorted(name for name in members if isinstance(facts.agents.get(name), Unknown)))
+    if unasked:
+        yield f"the agents of {unasked} cannot be asked from here: check in `status` that they run and do not alert"
+    tags = [each.hold for each in facts.fleet.groups] + [each.hold for each in facts.fleet.up if each.id in members]
+    for hold in in_force(*tags, has_generation=True):
+        yield f"initial members start only once this tag is removed: {hold}"
+    if _is_corrupt(facts):
+        yield "a CORRUPT alarm can come late: choose a source from before the members' data diverged"
+
+
+def _is_corrupt(facts: RecoveryReport) -> bool:
+    return any(each.is_corrupt for each in facts.answers.values())
+
+
+def _obstacles(facts: RecoveryReport, members: Collection[InstanceId]) -> dict[InstanceId, Obstacle]:
+    found = ((name, _obstacle(facts, name)) for name in sorted({*members, *facts.answers}))
+    return {name: each for name, each in found if each is not None}
+
+
+def _obstacle(facts: RecoveryReport, name: InstanceId) -> Obstacle | None:
+    agent, version = facts.agents.get(name), facts.etcd_versions.get(name)
+    known = None if isinstance(agent, Unknown) else agent
+    always_fences = known is not None and known.always_fences
+    if known is not None and known.obstacle is not None and not known.obstacle.fences:
+        return known.obstacle
+    if _is_corrupt(facts) and name in facts.answers and not always_fences:
+        which = "an older agent does" if known else "the agent cannot be asked, and older ones do"
+        return Obstacle(f"{which} nothing under a CORRUPT alarm", DISARM)
+    if version is not None and version in CORRUPTING_VERSIONS:
+        return Obstacle(f"the agent does not start etcd {version}", what_to_install(version), fences=always_fences)
+    return None if known is None else known.obstacle
+
+
+def _described(obstacles: Mapping[InstanceId, Obstacle]) -> Iterator[str]:
+    for obstacle in dict.fromkeys(obstacles.values()):
+        names = ", ".join(name for name, each in obstacles.items() if each == obstacle)
+        yield f"on {names}, {obstacle.what} ({obstacle.fix})"

@@ -1,0 +1,714 @@
+"""Plans for a manual recovery: exclude instances, or start the next generation from a given source.
+
+- Pure: a `RecoveryReport` goes in, and a `RecoveryPlan` or a `Refusal` comes out.
+- An operator's request does not override the facts. If the cluster answers, or may be serving where it cannot be
+  observed, the plan says so in `risk`. The caller must then warn the operator before carrying it out.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Iterator, Mapping
+from dataclasses import dataclass, field, replace
+from typing import assert_never
+
+from agent.cli.recover.plan import imports, suggestions
+from agent.cli.recover.plan.agents import following_warnings, why_agents_would_not_follow
+from agent.cli.recover.plan.points import (
+    describe_undone,
+    last_known_revision,
+    living_cluster,
+    point_warnings,
+    whole_seconds,
+    why_refused,
+)
+from agent.cli.recover.plan.report import Liveness, RecoveryReport, liveness_of, silent
+from agent.cli.snapshot.points import Reached, in_utc, reach_of
+from agent.decide.formation.first_generation import choose_by_peer_url
+from agent.decide.formation.initial_members import left_out
+from agent.decide.recovery import archived_snapshot
+from agent.decide.recovery.loss import Lost, NotProven, member_lists_of, one_for_each
+from agent.decide.recovery.replay import archive_beyond, awaited_snapshot
+from agent.decide.recovery.revisions import NOT_RAISED, revision_bump, unknown_revisions
+from agent.decide.recovery.source import (
+    best_snapshot,
+    best_survivor,
+    holds_all_of,
+    is_in_history,
+    unrecorded,
+    what_to_do_about,
+)
+from agent.decide.volumes.rescue import alert_on_unrescued_volume
+from agent.model.bucket.generation import FIRST_GENERATION, Exclusion
+from agent.model.bucket.handover import UNMANAGED
+from agent.model.bucket.log_archive import ArchiveEnd, ChunkHeader, UnreadEnd
+from agent.model.bucket.snapshot import (
+    IMPORTED_GENERATION,
+    Imported,
+    ImportKind,
+    ListedSnapshot,
+    Manifest,
+    SnapshotName,
+)
+from agent.model.decision.actions import AlertOperator
+from agent.model.decision.advice import in_words
+from agent.model.etcd.cluster import Membership, quorum_of
+from agent.model.etcd.versions import can_bump_revisions, is_newer_minor
+from agent.model.ids import ClientUrl, GenerationNumber, InstanceId, PeerUrl
+from agent.model.known import NOT_ASKED, Unknown, known_or
+
+# ---- requests and plans ----------------------------------------------------------------------------------------------
+
+
+@dataclass(frozen=True, slots=True)
+class FromSurvivor:
+    """A request that only excludes instances. The agents then recover from the best surviving member."""
+
+
+@dataclass(frozen=True, slots=True)
+class FromSnapshot:
+    """A request to restore the next generation from this snapshot in the bucket, or from one to import."""
+
+    manifest: Manifest
+    marked_bad: bool = False
+    is_stored: bool = True  # False: it is imported once the plan is confirmed
+    still_running: tuple[ClientUrl, ...] = ()  # the members without an agent that it was imported from, if they run
+
+
+@dataclass(frozen=True, slots=True)
+class FromPoint:
+    """A request to restore the next generation from a point in time of the log archive."""
+
+    reached: Reached
+    manifest: Manifest | None = None  # of its snapshot; None: not stored yet
+
+
+@dataclass(frozen=True, slots=True)
+class FromUrl:
+    """A request to import a snapshot file that etcd saved elsewhere, and restore the next generation from it."""
+
+    url: str
+
+
+@dataclass(frozen=True, slots=True)
+class FromNothing:
+    """A request to start the next generation empty."""
+
+    manifest: Manifest | None = None  # of an empty snapshot, whose restore bumps the revision; None: none is stored
+
+
+Replacement = FromSnapshot | FromPoint | FromUrl | FromNothing
+Source = FromSurvivor | Replacement
+
+
+@dataclass(frozen=True, slots=True)
+class Refusal:
+    """One line on why a request is impossible or pointless, and what to do instead."""
+
+    why: str
+
+
+@dataclass(frozen=True, slots=True)
+class RecoveryPlan:
+    """What a manual recovery would write, with its consequences and warnings for the operator."""
+
+    generation: GenerationNumber  # the generation to create, or the one that the exclusions apply to
+    initial_members: Mapping[InstanceId, PeerUrl] = field(default_factory=dict)
+    exclusions: tuple[Exclusion, ...] = ()  # to be written
+    bump_revision: int = 0
+    consequences: tuple[str, ...] = ()
+    warnings: tuple[str, ...] = ()
+    risk: str = ""  # why the plan may replace a living cluster; "" if it cannot
+    serves: bool = False  # the cluster is known to be alive: a quorum answers, or a member sees a leader
+    point: Reached | None = None  # the point in time at which the generation begins
+    stops: Membership | None = None  # the cluster whose writes are stopped and archived before the record is written
+    left_out: frozenset[InstanceId] = frozenset()  # the instances to exclude that report data
+    awaits_more: bool = False  # after the exclusions, the loss is still not proven
+    stop_first: str = ""  # if set, the source is only stored: what the operator must do before a record is written
+    locks: Mapping[str, object] | None = None  # those that differ, for `--json`; None: they were not compared
+
+    @property
+    def idle(self) -> bool:
+        """Whether there is nothing to write, because the agents recover automatically."""
+        return not self.initial_members and not self.exclusions and not self.stop_first
+
+
+def plan_recovery(
+    facts: RecoveryReport, source: Source, exclude: tuple[Exclusion, ...], tool_bumps: bool | None
+) -> RecoveryPlan | Refusal:
+    """Return the plan for an operator's request, or refuse it.
+
+    `tool_bumps` is whether the initial members' restore tool can bump revisions; None if that cannot be checked here.
+    """
+    if facts.invalid_ledger is not None:
+        return _ledger_refusal(facts.invalid_ledger)
+    unknown = [each.instance for each in exclude if not _is_known(facts, each.instance)]
+    if unknown:
+        return Refusal(f"unknown instance {', '.join(unknown)}: it is not in the fleet, a report or the record")
+    if isinstance(source, FromSurvivor):
+        return why_agents_cannot_go_on(facts) or _plan_exclusions(facts, exclude)
+    return _plan_replacement(facts, source, frozenset(each.instance for each in exclude), tool_bumps)
+
+
+def _ledger_refusal(invalid: Unknown) -> Refusal:
+    """No number is safe: a used one fences no disk that had it, and running agents never read a skipped one."""
+    return Refusal(
+        f"the ledger of kept volumes cannot be read ({invalid.detail}), so it is unknown which generations have run, "
+        "and which volumes have their data: restore that object's first version. If it has none, delete the object, "
+        "launch an instance in that volume's zone if it still exists, "
+        "and run this again once it has reported the volume"
+    )
+
+
+def why_a_source_is_needed(facts: RecoveryReport) -> str:
+    """Return what to do if no instance reports data. A source comes last: the agents' own choice may keep more."""
+    theirs = f". {advice}" if (advice := advice_in_handover(facts)) else ""
+    sources = "name a source, with --from MANIFEST, PATH, URL or empty"
+    if facts.unrecorded_snapshot is not None:
+        way = f"run `recover --records` to keep the log archive too, or {sources}"
+    elif facts.head is None:
+        way = "; ".join((*suggestions.unseen_data_warnings(facts), sources))
+    elif isinstance(facts.verdict, NotProven):
+        way = f"{suggestions.how_to_end_the_wait(facts)}. To do without that, and lose what it would keep, {sources}"
+    elif best_snapshot(facts.head, facts.listed) is None or unrecorded(facts.head, facts.listed):
+        way = sources
+    else:
+        way = f"the agents recover from the bucket without this command. Only to use other data, {sources}"
+    return f"no instance reports data: {way}{theirs}"
+
+
+def _is_known(facts: RecoveryReport, name: InstanceId) -> bool:
+    """Return whether this names a known instance, volume or member. A member that never started has only its ID."""
+    initial = facts.head.founders if facts.head is not None else {}
+    entries = [entry for each in facts.filed for members in member_lists_of(each.report) for entry in members]
+    entries += facts.o.manifest.members if isinstance(facts.o.manifest, Manifest) else ()
+    listed = {entry.name for entry in entries} | {str(entry.id) for entry in entries}
+    reporters = {each.report.instance for each in facts.filed}
+    volumes = {each.volume for each in known_or(facts.o.volumes, ())}
+    listed |= {UNMANAGED}
+    return name in {*initial, *listed, *reporters, *volumes, *facts.unlisted} or facts.fleet.find(name) is not None
+
+
+# ---- excluding instances ---------------------------------------------------------------------------------------------
+
+
+def why_agents_cannot_go_on(facts: RecoveryReport) -> Refusal | None:
+    """Return a refusal if the newest generation has an invalid document, which no exclusion or record mends."""
+    if facts.invalid_ledger is not None:
+        return _ledger_refusal(facts.invalid_ledger)
+    if not facts.invalid_documents:
+        return None
+    return Refusal(
+        f"the agents cannot read a document ({facts.invalid_documents[0].detail}): restore its first version, or "
+        "delete it if it is a report; or begin the next generation with --from SOURCE, such as a data directory"
+    )
+
+
+def _plan_exclusions(facts: RecoveryReport, exclude: tuple[Exclusion, ...]) -> RecoveryPlan | Refusal:
+    """Plan a recovery from a survivor. It writes only exclusions: the agents create the next generation."""
+    state, why = liveness_of(facts)
+    if facts.head is None:
+        serves = "; if its records were deleted, --records writes them anew" if state is Liveness.SERVES else ""
+        return Refusal(f"there is no generation to recover: name a source with --from{serves}")
+    if state is Liveness.SERVES:
+        return Refusal(f"generation {facts.head.generation} is serving ({why}): there is nothing to recover")
+    new = tuple(each for each in exclude if each.instance not in facts.excluded_ids)
+    left_out = frozenset(each.instance for each in facts.with_data) & {each.instance for each in new}
+    if state is Liveness.LOST:  # the agents need no exclusion, except of data whose rescue fails
+        spared = _data_to_keep(facts, new)
+        if spared or not left_out:
+            outlook = (why, *describe_outlook(facts))
+            return RecoveryPlan(facts.head.generation, consequences=outlook, warnings=spared, left_out=left_out)
+
+    also = f". {advice}" if (advice := advice_in_handover(facts)) else ""
+    if not new:
+        return Refusal(f"{suggestions.how_to_end_the_wait(facts)}{also}")
+    if UNMANAGED in (each.instance for each in new) and (answering := _answering_unmanaged(facts)):
+        return Refusal(
+            f"members without an agent answer at {answering}: stop them for good, and then exclude them{also}"
+        )
+
+    after = facts.with_exclusions(new)  # drops an exclusion that a longer raft log has outdated
+    if not after.excluded_ids.issuperset(each.instance for each in new):
+        return Refusal("a longer raft log has been reported since: run this command again and check its output")
+    known_index = min(each.known_to.index for each in new)
+    if unreported := sorted(_unreported_beyond(facts, known_index) - after.excluded_ids):
+        why = f"{', '.join(unreported)} has a longer raft log than is reported, and its report would end the exclusion"
+        return Refusal(f"{why}: run this command again in a few seconds, and check that its agent runs")
+    names = ", ".join(each.instance for each in new)
+    awaits_more = isinstance(after.verdict, NotProven)
+    return RecoveryPlan(
+        facts.head.generation,
+        exclusions=new,
+        consequences=(
+            f"excluded from generation {facts.head.generation}: {names}; data that only their disks hold is lost",
+            *describe_outlook(after),
+            "nothing is deleted",
+        ),
+        warnings=tuple(_exclusion_warnings(facts, new)),
+        risk=_why_excluded_may_serve(facts, new),
+        left_out=left_out,
+        awaits_more=awaits_more,
+    )
+
+
+def _data_to_keep(facts: RecoveryReport, exclude: tuple[Exclusion, ...]) -> tuple[str, ...]:
+    """Return a line for each named disk that may still be rescued. It may have returned since the operator looked."""
+    names = {each.instance for each in exclude}
+    return tuple(
+        f"nothing is excluded, because {each.instance} reports data, and its rescue is not known to fail. "
+        "If it does, run this on that instance while its agent alerts with recovery-stuck, "
+        "or name another source with --from"
+        for each in facts.with_data
+        if names & {each.instance, each.volume} and not each.trouble and each.instance not in facts.failing_rescues
+    )
+
+
+def _unreported_beyond(facts: RecoveryReport, index: int) -> set[InstanceId]:
+    """Return the fleet's instances without a fresh report whose member answers with a longer raft log."""
+    ahead = {name for name, each in facts.answers.items() if each.committed_index > index}
+    return set(filter(facts.fleet.mentions, ahead)) - {each.instance for each in facts.fresh}
+
+
+def advice_in_handover(facts: RecoveryReport) -> str:
+    """Return how to keep the writes of the members without an agent, or "" if there are no such members."""
+    if not facts.has_unmanaged_members:
+        return ""
+    return f"FIRST save the writes that only the members without an agent may have: {imports.how_to_save_first(facts)}"
+
+
+def describe_outlook(facts: RecoveryReport) -> tuple[str, ...]:
+    """Describe what the agents do next, and the operator's alternative if they wait for an archived snapshot."""
+    doubts = (*_newer_snapshot(facts), *_alternative_to_waiting(facts), *_unread_log_archive(facts))
+    return describe_automatic_recovery(facts), *doubts
+
+
+def describe_automatic_recovery(facts: RecoveryReport) -> str:
+    """Describe what the agents do with the current reports and exclusions."""
+    verdict = facts.verdict
+    if isinstance(verdict, NotProven):
+        return f"the agents still wait for {'; '.join(map(str, one_for_each(verdict)))}"
+    if later := unrecorded(facts.head, facts.listed):
+        return f"the agents recover nothing: a later record is lost. {in_words(what_to_do_about(later)).rstrip('.')}"
+    return _describe_recovery(facts, verdict)
+
+
+def _describe_recovery(facts: RecoveryReport, verdict: Lost) -> str:
+    survivor = best_survivor(verdict.with_data)
+    newest = facts.o.manifest
+    end = _to_be_replayed(facts)
+    if isinstance(end, UnreadEnd):
+        return "the agents search the log archive, whose newest chunks cannot be read, and replay all that is intact"
+    if end is not None:
+        replay = f"the agents replay the log archive {reach_of(end)}, and begin the next generation from it"
+        return f"{replay}: what was written later is lost"
+    archived = _awaited_archive(facts)
+    if archived is not None:
+        return f"the agents wait: {archived_snapshot.because(archived)}; {archived_snapshot.what_to_do(archived)}"
+    stuck = alert_on_unrescued_volume(verdict.with_data, survivor, known_or(newest, None))
+    if stuck is not None and isinstance(stuck.action, AlertOperator):
+        return f"the agents wait: {stuck.because}; {stuck.action.hint}"
+    if survivor is not None and isinstance(newest, Manifest) and holds_all_of(newest, survivor):
+        return f"the agents begin the next generation from {newest.name}, which has all that {survivor.instance} has"
+    if survivor is not None and survivor.position is not None:
+        at = survivor.position
+        log = f"its log, to term {at.last_term}, index {at.last_index}"
+        return f"the agents begin the next generation from {survivor.instance}: nothing is lost that reached {log}"
+    name = None if facts.head is None else best_snapshot(facts.head, facts.listed)
+    if name is None:
+        return "no instance has usable data, and there is no sound snapshot: the agents alert the operator"
+    age = next(each.age_seconds for each in facts.listed if each.name == name)
+    return f"the agents begin the next generation from {name}, {age:.0f} s old: what was written since is lost"
+
+
+def _to_be_replayed(facts: RecoveryReport) -> ChunkHeader | UnreadEnd | None:
+    """Return the log archive's end if the agents replay it now."""
+    newest = facts.o.manifest
+    if not facts.policy.archive_interval or not isinstance(newest, Manifest) or awaited_snapshot(newest, facts.listed):
+        return None
+    verdict = facts.verdict
+    return archive_beyond(facts.o, newest, verdict.with_data) if isinstance(verdict, Lost) else None
+
+
+def _unread_log_archive(facts: RecoveryReport) -> Iterator[str]:
+    if isinstance(facts.o.log_archive, Unknown) and facts.o.log_archive != NOT_ASKED:
+        yield f"the log archive may have later writes: its end is {facts.o.log_archive}"
+    elif isinstance(facts.o.log_archive, ArchiveEnd) and facts.o.log_archive.last is None:
+        state = "need an S3 restore, as the agents' alert says" if facts.o.log_archive.has_archived else "are damaged"
+        yield f"the log archive may have later writes: its newest chunks {state}"
+
+
+def _awaited_archive(facts: RecoveryReport) -> ListedSnapshot | None:
+    """Return the archived snapshot that the agents need, to restore it, replay on it, or compare it with a raft log."""
+    if facts.head is None or isinstance(facts.verdict, NotProven):
+        return None
+    archived = archived_snapshot.find(best_snapshot(facts.head, facts.listed), facts.listed)
+    survivor = best_survivor(facts.verdict.with_data)
+    newest = facts.o.manifest
+    if archived is None or survivor is None or not isinstance(newest, Manifest):
+        return archived
+    is_replayed_on = facts.policy.archive_interval and archive_beyond(facts.o, newest, facts.verdict.with_data)
+    return archived if is_replayed_on or holds_all_of(newest, survivor) else None
+
+
+def _alternative_to_waiting(facts: RecoveryReport) -> Iterator[str]:
+    """Yield the command that restores the newest readable snapshot, and what that loses."""
+    archived = None if _to_be_replayed(facts) else _awaited_archive(facts)
+    older = (
+        None if archived is None or facts.head is None else archived_snapshot.newest_readable(facts.head, facts.listed)
+    )
+    if archived is not None and older is not None:
+        lost = f"{archived_snapshot.lost_by(older.name, archived.name)}{suggestions.also_lost(facts)}"
+        yield f"`recover --from {older.name}` does not wait: {lost}"
+
+
+def _newer_snapshot(facts: RecoveryReport) -> Iterator[str]:
+    """Warn if the agents need a snapshot that no instance is known to be able to read."""
+    newest, versions, verdict = facts.o.manifest, facts.etcd_versions, facts.verdict
+    is_needed = isinstance(verdict, Lost) and not verdict.with_data
+    if is_needed and isinstance(newest, Manifest) and 0 < len(_too_old_for(newest, versions)) == len(versions):
+        yield f"that may need etcd {newest.etcd_version} or later, which no instance has: the agents then alert"
+
+
+def _exclusion_warnings(facts: RecoveryReport, exclude: tuple[Exclusion, ...]) -> Iterator[str]:
+    """Warn of excluded instances that report data, and of their kept volumes that the agents still wait for."""
+    for each in exclude:
+        if each.instance == UNMANAGED and facts.has_unmanaged_members:
+            yield from imports.exclusion_warnings(facts)
+        held = next((report for report in facts.with_data if report.instance == each.instance), None)
+        if held is not None:
+            to = "" if held.position is None else f" to index {held.position.last_index}"
+            yield f"{each.instance} is up and reports {held.data.value} data{to}: it will be left out"
+        elif each.instance in _unreported_beyond(facts, each.known_to.index):
+            more = f"{each.instance} has more than is reported, to index {facts.answers[each.instance].committed_index}"
+            yield f"{more}: that is LOST, unless its agent reports it in time, which ends the exclusions"
+        elif each.instance in suggestions.stopped_instances(facts):
+            yield f"{each.instance} is only stopped: to keep what its disk has, start it instead"
+    names: set[str] = {*(each.instance for each in exclude), *facts.excluded_ids}
+    for entry in known_or(facts.o.volumes, ()):
+        if (
+            entry.instance in names
+            and facts.head
+            and entry.is_in_use(facts.head.generation)
+            and entry.volume not in names
+        ):
+            yield f"the agents still wait for {entry.volume} of {entry.instance}, unless it is excluded too"
+
+
+def _why_excluded_may_serve(facts: RecoveryReport, exclude: tuple[Exclusion, ...]) -> str:
+    """Warn about instances to exclude that may be up and have not reported: they may still serve clients."""
+    up = sorted((silent(facts) | {UNMANAGED}) & {each.instance for each in exclude})
+    if not up:
+        return ""
+    return f"silent, and possibly running: {', '.join(up)}; if they are serving, their writes are lost"
+
+
+# ---- replacing the generation ----------------------------------------------------------------------------------------
+
+
+def next_generation_number(facts: RecoveryReport, imported: Imported | None = None) -> GenerationNumber:
+    """Return a number above every known one. Without any record, that includes the number of the imported data."""
+    own = imported.generation if imported is not None and facts.head is None else None
+    return GenerationNumber(max(facts.highest_generation, own or 0) + 1)
+
+
+def _plan_replacement(
+    facts: RecoveryReport,
+    source: Replacement,
+    exclude: frozenset[InstanceId],
+    tool_bumps: bool | None,
+) -> RecoveryPlan | Refusal:
+    """Plan a new generation from the source that the operator chose: its initial members, bump and warnings."""
+    stored = source.manifest if isinstance(source, FromSnapshot | FromPoint) else None
+    to_import = source.manifest if isinstance(source, FromSnapshot) and not source.is_stored else None
+    if stored is not None and to_import is None and stored.name not in {each.name for each in facts.listed}:
+        return Refusal(f"{stored.name} is not in the bucket any more: see `etcd-asg-agent snapshot list`")
+    if (refusal := _why_unmanaged_members_forbid_it(facts, source, exclude)) is not None:
+        if to_import is not None and to_import.imported is not None and to_import.imported.kind is ImportKind.MEMBER:
+            return _plan_saving(facts, source, to_import.name, to_import.imported)
+        return Refusal(refusal)
+    point = source.reached if isinstance(source, FromPoint) else None
+    stops = None if point is None else living_cluster(facts)
+    if point is not None and (refusal := why_refused(facts, point, stops)) is not None:
+        return Refusal(refusal)
+    members = _initial_members(facts, exclude | facts.excluded_ids)
+    if isinstance(members, Refusal):
+        return members
+    if (refusal := why_agents_would_not_follow(facts, members)) is not None:
+        return Refusal(refusal)
+    state, why = liveness_of(facts)
+    risk = why if state in (Liveness.SERVES, Liveness.UNKNOWN) else ""
+    versions = {name: version for name, version in facts.etcd_versions.items() if name in members}
+    likely = versions or dict.fromkeys(members, facts.last_known_version)
+    too_old = _too_old_for(source.manifest, likely) if isinstance(source, FromSnapshot) else {}
+    if risk and len(members) - len(too_old) < quorum_of(len(members)):
+        why = "; ".join((*too_old.values(), *(() if stored is None or stored.imported else (_by_its_file(stored),))))
+        return Refusal(f"refusing to replace the cluster with one that cannot start: {why}")
+    number = next_generation_number(facts, _imported(source))
+    is_first = isinstance(source, FromNothing) and number == FIRST_GENERATION and not facts.answers
+    step = 0 if is_first else _revision_step(facts, source, tool_bumps, versions.values())
+    revision = place_in_history(source).revision if isinstance(source, FromSnapshot | FromPoint) else 0
+    bump = revision_bump(facts.o, number, revision, step, facts.answers.values())
+    return RecoveryPlan(
+        number,
+        initial_members=members,
+        bump_revision=bump,
+        consequences=(
+            *_losses(facts, source, number),
+            *_next_steps(members, revision + bump if bump else None, is_first=is_first),
+            *_end_of_old_members(facts, number, stops),
+        ),
+        warnings=(
+            *too_old.values(),
+            *following_warnings(facts, members),
+            *(_unread_versions(facts, source, members) if risk else ()),
+            *(unknown_revisions(facts.o, newest_answers=bool(facts.answers)) if bump else ()),
+            *_replacement_warnings(facts, source, members),
+            *(() if point is None else point_warnings(point, state, stops)),
+        ),
+        risk=risk,
+        serves=state is Liveness.SERVES,
+        point=point,
+        stops=stops,
+    )
+
+
+def _revision_step(
+    facts: RecoveryReport, source: Replacement, tool_bumps: bool | None, versions: Collection[str]
+) -> int:
+    """Return `snapshots.bump_revision`, or 0 if an initial member cannot bump. `versions` are those that are known.
+
+    If neither they nor the tool can be checked, the etcd that made the newest snapshot or the source stands in.
+    """
+    if tool_bumps is None and not versions:
+        made_by = source.manifest.etcd_version if isinstance(source, FromSnapshot) else ""
+        versions = (facts.last_known_version, source.reached.etcd_version if isinstance(source, FromPoint) else made_by)
+    return facts.policy.bump_revision if tool_bumps is not False and all(map(can_bump_revisions, versions)) else 0
+
+
+def _plan_saving(facts: RecoveryReport, source: Replacement, name: SnapshotName, imported: Imported) -> RecoveryPlan:
+    """Plan to store a running member's snapshot. No record may be written until that member is stopped."""
+    where = _answering_unmanaged(facts, source)
+    stop = f"stop every member without an agent for good{f' (etcd runs at {where})' if where else ''}"
+    return RecoveryPlan(
+        next_generation_number(facts, imported),
+        consequences=(
+            f"{imports.describe(imported, name.revision)} is stored in the bucket",
+            f"no generation begins yet: you then {stop}, and recover from that snapshot",
+        ),
+        warnings=(
+            *imports.import_warnings(facts, imported, name.revision),
+            "if that member has a leader, what clients write from now on is lost: stop the clients first",
+        ),
+        stop_first=f"{stop}, and run `etcd-asg-agent recover --from {name} --exclude {UNMANAGED}`",
+    )
+
+
+def _why_unmanaged_members_forbid_it(
+    facts: RecoveryReport, source: Replacement, exclude: frozenset[InstanceId]
+) -> str | None:
+    """No record stops a member without an agent, so the next generation would be a second cluster beside it."""
+    imported = _imported(source)
+    in_handover = facts.has_unmanaged_members
+    if not in_handover and (imported is None or not imported.unmanaged):
+        return None
+    answering = _answering_unmanaged(facts, source)
+    if answering or UNMANAGED not in exclude | facts.excluded_ids:
+        state = f"answer at {answering}" if answering else "may still serve"
+        fix = f"{'finish the handover, or ' if in_handover else ''}stop them for good and add --exclude {UNMANAGED}"
+        if imported is None:
+            fix += f". {advice_in_handover(facts)}"
+        elif not in_handover:
+            fix += ". To copy a cluster that is to go on, name a file from `etcdctl snapshot save`"
+        return f"members without an agent {state}, and no record can stop them: {fix}"
+    return None
+
+
+def _answering_unmanaged(facts: RecoveryReport, source: Source | None = None) -> str:
+    """Return where members without an agent run. One that has started without a quorum only accepts connections."""
+    urls: set[str] = {name for name in facts.answers if not facts.fleet.mentions(name)}
+    urls.update(facts.unmanaged_up, source.still_running if isinstance(source, FromSnapshot) else ())
+    return ", ".join(sorted(urls))
+
+
+def _imported(source: Source) -> Imported | None:
+    return source.manifest.imported if isinstance(source, FromSnapshot) else None
+
+
+def _too_old_for(manifest: Manifest, versions: Mapping[InstanceId, str]) -> dict[InstanceId, str]:
+    """Return a warning for each instance whose etcd cannot read this snapshot."""
+    return {
+        name: f"{name} has etcd {version}, and needs {manifest.etcd_version} or later to read this snapshot"
+        for name, version in sorted(versions.items())
+        if is_newer_minor(manifest.etcd_version, version)
+    }
+
+
+def _by_its_file(manifest: Manifest) -> str:
+    """Return the way past a manifest that names too new a version. An import has a manifest of its own."""
+    return (
+        "if release 0.2.0 took it in a half upgraded cluster, "
+        f"`--from` with the s3:// URL of {manifest.name.data_key} goes by the version in the data"
+    )
+
+
+def _unread_versions(facts: RecoveryReport, source: Replacement, members: Collection[InstanceId]) -> Iterator[str]:
+    """Warn of initial members that are not known to be able to read the source."""
+    unread = ", ".join(sorted(set(members) - set(facts.etcd_versions)))
+    if unread and isinstance(source, FromSnapshot | FromPoint):
+        needed = source.manifest.etcd_version if isinstance(source, FromSnapshot) else source.reached.etcd_version
+        yield f"the etcd version of {unread} is unknown: it must be {needed} or later, or the cluster cannot start"
+
+
+def place_in_history(source: FromSnapshot | FromPoint) -> SnapshotName:
+    """Return a name with the source's own generation and revision. A point in time is stored as an import."""
+    if isinstance(source, FromPoint):
+        return replace(source.reached.base, revision=source.reached.revision)
+    name, replayed = source.manifest.name, source.manifest.replayed
+    return name if replayed is None else replace(name, generation=replayed.base.generation)
+
+
+def _initial_members(facts: RecoveryReport, without: frozenset[InstanceId]) -> dict[InstanceId, PeerUrl] | Refusal:
+    """Choose among the instances that are up and not terminating. If enough have a fresh report, use only those."""
+    reported = {each.instance: each.peer_url for each in facts.fresh}
+    urls = {
+        each: url
+        for each in facts.fleet.up
+        if not each.terminating_or_in_warm_pool and each.id not in without
+        if (url := reported.get(each.id) or facts.peer_urls.get(each.id)) is not None
+    }
+    if not urls:
+        return Refusal("no instance is up that could form the next generation: start some first")
+    candidates = {each.id for each in urls}
+    unable = left_out([each for each in facts.fresh if each.instance in candidates], facts.head)
+    urls = {each: url for each, url in urls.items() if each.id not in unable}
+    if not urls:
+        return Refusal(f"no instance can start etcd: {'; '.join(f'{name}: {why}' for name, why in unable.items())}")
+    reporting = {each: url for each, url in urls.items() if each.id in reported}
+    enough = len(reporting) >= max(1, min(len(urls), facts.fleet.desired_capacity))
+    members = choose_by_peer_url(facts.fleet, reporting if enough else urls)
+    return members or Refusal("two instances have the same peer URL: --exclude one of them")
+
+
+def _losses(facts: RecoveryReport, source: Replacement, number: GenerationNumber) -> Iterator[str]:
+    """Yield the lines that tell the operator what the new generation begins with, and which writes are lost."""
+    match source:
+        case FromNothing():
+            yield f"generation {number} begins EMPTY: every key is lost"
+        case FromUrl(url=url):
+            yield f"generation {number} begins with what is in {url}: every later write is lost"
+        case FromPoint(reached=reached):
+            yield f"generation {number} begins at {reached.asked}: that is {reached}"
+            yield from describe_undone(facts, reached)
+        case FromSnapshot(manifest=Manifest(imported=Imported() as imported, name=name)):
+            yield f"generation {number} begins with {imports.describe(imported, name.revision)}"
+            yield f"what was written after revision {name.revision} is lost"
+        case FromSnapshot(manifest=manifest):
+            name = manifest.name
+            age = whole_seconds(facts.o.now - name.taken_at)
+            yield f"generation {number} begins with {name}, taken {age} ago by {manifest.instance}"
+            if manifest.replayed is not None:
+                yield f"it is a replay of the log archive, as of {in_utc(manifest.replayed.at)}"
+            generation = place_in_history(source).generation
+            more = _describe_lost_revisions(facts, name.revision, generation)
+            yield f"what was written after revision {name.revision} is lost{more}"
+            if facts.head is not None and IMPORTED_GENERATION < generation < facts.head.generation:
+                yield f"so is all that was written in later generations, up to generation {facts.head.generation}"
+            newest = (
+                None
+                if facts.head is None
+                else archived_snapshot.find(best_snapshot(facts.head, facts.listed), facts.listed)
+            )
+            if newest is not None and newest.name > name:
+                lost = archived_snapshot.lost_by(name, newest.name)
+                yield f"{lost}; to keep it, {archived_snapshot.what_to_do(newest)}"
+        case _:
+            assert_never(source)
+
+
+def _describe_lost_revisions(facts: RecoveryReport, revision: int, generation: GenerationNumber) -> str:
+    """Return a message suffix with the number of revisions known to be lost, or ""."""
+    more = last_known_revision(facts, generation) - revision
+    return f": at least {more} revisions" if more > 0 else ""
+
+
+def _next_steps(members: Mapping[InstanceId, PeerUrl], raised_to: int | None, *, is_first: bool) -> Iterator[str]:
+    needed = quorum_of(len(members))
+    yield f"its initial members are {', '.join(sorted(members))}; it serves once {needed} of them have started"
+    if raised_to is not None:
+        yield f"revisions go up to {raised_to} or more, above all earlier ones, so watching clients are told to resync"
+    elif not is_first:
+        yield NOT_RAISED
+
+
+def _end_of_old_members(facts: RecoveryReport, number: GenerationNumber, stops: Membership | None) -> Iterator[str]:
+    if stops is not None:
+        yield "first, the cluster is put on hold and stops taking writes, and its last entry is archived"
+        yield "if this command is killed meanwhile, `hold off` brings the cluster back"
+    elif number > 1:
+        serving = whole_seconds(facts.policy.head_interval)
+        yield f"members of older generations stop when their agents read the record: within {serving} if serving"
+    if number > 1:
+        yield "their data goes to quarantine/ below etcd.data_root on each instance; nothing is deleted"
+
+
+def _replacement_warnings(
+    facts: RecoveryReport, source: Replacement, members: Mapping[InstanceId, PeerUrl]
+) -> Iterator[str]:
+    """Warn of newer data that the source may lack, initial members without a report, and a doubtful snapshot."""
+    imported = _imported(source)
+    if isinstance(source, FromSnapshot) and imported is not None:
+        yield from imports.import_warnings(facts, imported, source.manifest.name.revision)
+    elif facts.has_unmanaged_members:
+        yield from imports.exclusion_warnings(facts)
+    if imported is None or facts.head is None:
+        yield from _survivor_warning(facts, source)
+    yield from suggestions.unseen_data_warnings(facts)
+    yield from _record_warnings(facts)
+    unreported = sorted(set(members) - {each.instance for each in facts.fresh})
+    if unreported and facts.fresh and liveness_of(facts)[0] is not Liveness.SERVES:
+        yield f"no recent report from {', '.join(unreported)}: check that their agents are running"
+    if isinstance(source, FromSnapshot):
+        if any(each.undone and each.name == source.manifest.name for each in facts.listed):
+            yield "this snapshot was undone when the disks were rolled back: everything written since then is lost"
+        elif source.marked_bad:
+            yield "this snapshot is marked as bad; it is verified again before anything is written"
+        if imported is None and facts.head is not None and not is_in_history(place_in_history(source), facts.head):
+            yield f"this snapshot is not in the history of generation {facts.head.generation}: check its contents"
+        yield from _archive_warning(facts, source.manifest) if imported is None else ()
+        yield from _unread_log_archive(facts)
+
+
+def _survivor_warning(facts: RecoveryReport, source: Replacement) -> Iterator[str]:
+    survivor = suggestions.usable_survivor(facts)
+    if survivor is None or survivor.position is None:
+        return
+    if not (isinstance(source, FromSnapshot) and holds_all_of(source.manifest, survivor)):
+        at, (option, condition) = survivor.position, suggestions.how_to_keep(facts, survivor)
+        data = f"{survivor.instance} reports data to term {at.last_term}, index {at.last_index}"
+        yield f"{data}: {option} would keep it{condition}"
+
+
+def _archive_warning(facts: RecoveryReport, source: Manifest) -> Iterator[str]:
+    """Warn if the log archive has more. It continues only a snapshot of its own generation."""
+    newest = facts.o.manifest
+    base = newest if isinstance(newest, Manifest) and source.name.generation < newest.name.generation else source
+    end = archive_beyond(facts.o, base, ())
+    if isinstance(end, ChunkHeader):
+        option = suggestions.option_to_reach(facts, end)
+        way = "" if option is None else f": `recover {option}` would keep it"
+        yield f"the log archive has more than this snapshot, {reach_of(end)}{way}"
+
+
+def _record_warnings(facts: RecoveryReport) -> Iterator[str]:
+    """Name the way that loses less while the records are lost or invalid."""
+    if facts.has_unrecorded_generation and not facts.invalid:
+        lost = f"generation {facts.highest_generation} may have run, and has no record"
+        yield f"{lost}: a kept volume that no instance has attached may have later writes"
+    if (later := facts.unrecorded_snapshot) is not None:
+        yield f"after `recover --records` the agents would use {later}, its log archive and the disks"
+    for each in facts.invalid_documents:
+        yield f"this plan lacks what an invalid document says: {each.detail}"
+    if facts.invalid and not facts.invalid_documents:
+        yield "without --from, `recover` supersedes the invalid record and keeps the cluster's data, if it can"
+    if facts.invalid:
+        yield "restart agents of release 0.2.0 or older afterwards: a running one may not read past the invalid record"

@@ -1,0 +1,176 @@
+"""The parts of a manual recovery's plan that concern imported data: whose it is, and what it lacks. Pure.
+
+Revisions and raft indexes are comparable only within a generation. Data that is not known to be of the newest one
+replaces all of it.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Iterator
+from dataclasses import dataclass
+
+from agent.cli.recover.plan.report import RecoveryReport
+from agent.cli.recover.plan.suggestions import how_to_keep, option_to_reach, replacing, usable_survivor
+from agent.decide.recovery import archived_snapshot
+from agent.decide.recovery.loss import member_lists_of
+from agent.model.bucket.generation import Formed
+from agent.model.bucket.handover import UNMANAGED, named_members
+from agent.model.bucket.snapshot import Imported, ImportKind, Manifest
+from agent.model.etcd.members import LogEnd
+from agent.model.host.disk import Identity
+from agent.model.ids import ClusterId, GenerationNumber, MemberId
+from agent.model.known import known_or
+
+KINDS = {
+    ImportKind.DATA_DIRECTORY: "the data directory {}, with its whole raft log",
+    ImportKind.DATABASE: "the bare database {}",
+    ImportKind.SNAPSHOT_FILE: "the snapshot file {}",
+    ImportKind.MEMBER: "a snapshot of the member at {}",
+}
+
+LACKS = {
+    ImportKind.DATABASE: (
+        "a bare database lacks the end of the raft log, often the last acknowledged writes, and has no digest that "
+        "would show a changed byte: name its data directory if you still have member/wal"
+    ),
+    ImportKind.MEMBER: (
+        "a member's snapshot lacks the entries of its raft log that it has not applied, such as the last write before "
+        "its leader failed: its data directory has them"
+    ),
+}
+
+FROM_THEIR_FILES = (
+    f"`recover --from PATH --exclude {UNMANAGED}` keeps them, with a copy of the most complete member's data "
+    "directory, or its file from `etcdctl snapshot save`"
+)
+
+
+@dataclass(frozen=True, slots=True)
+class KnownSource:
+    """Data of the newest generation that a recovery could use instead."""
+
+    what: str
+    option: str | None  # of `recover`; None: none is accepted now
+    revision: int
+    end: LogEnd | None = None  # None: its revision says all
+    condition: str = ""  # a suffix with what the option needs first
+    takes_the_best: bool = False  # the agents choose among all sources
+
+    def is_behind(self, other: KnownSource) -> bool:
+        if self.end is not None and other.end is not None:
+            return self.end < other.end
+        return self.revision < other.revision
+
+
+def generation_of(
+    facts: RecoveryReport, cluster: ClusterId | None, members: Collection[MemberId], identity: Identity | None
+) -> GenerationNumber | None:
+    """Return the generation that data is of, or None. A database names no cluster, so its members decide."""
+    head, formed = facts.head, facts.o.formed
+    if head is not None and isinstance(formed, Formed):
+        if cluster == formed.cluster_id or (cluster is None and _member_ids(facts, formed) & {*members}):
+            return head.generation
+        if identity is not None and identity.generation == head.generation:
+            return None
+    return identity.generation if identity is not None and identity.cluster == facts.policy.cluster else None
+
+
+def _member_ids(facts: RecoveryReport, formed: Formed) -> set[MemberId]:
+    """Return the IDs that the newest generation's members are known to have had."""
+    own = (each.report for each in facts.filed if each.report.cluster_id == formed.cluster_id)
+    found = {entry.id for report in own for members in member_lists_of(report) for entry in members}
+    found |= {each.member_id for each in facts.answers.values() if each.cluster_id == formed.cluster_id}
+    newest = facts.o.manifest
+    if isinstance(newest, Manifest) and newest.cluster_id == formed.cluster_id:
+        found |= {each.id for each in newest.members}
+    return found | set(formed.voters)
+
+
+def describe(imported: Imported, revision: int) -> str:
+    """Return where the data is from, and how far it reaches."""
+    reach = f"revision {revision}, term {imported.end.term}, index {imported.end.index}"
+    return f"{KINDS[imported.kind].format(imported.source)} ({reach})"
+
+
+def import_warnings(facts: RecoveryReport, imported: Imported, revision: int) -> Iterator[str]:
+    """Warn of what this kind of data lacks, and of each known source that has more."""
+    if facts.head is not None:
+        known = sorted(_known_sources(facts, facts.head.generation), key=lambda each: -each.revision)
+        if imported.generation == facts.head.generation:
+            yield from _with_more(known, imported.end, revision)
+        else:
+            yield _replaces_all(facts.head.generation, imported, known)
+    if imported.drops_v2_data:
+        yield "its DATA OF THE v2 API IS LEFT OUT: keep the original, or move it to v3 first (docs/upgrade.md#v2-data)"
+    if imported.kind in LACKS:
+        yield LACKS[imported.kind]
+
+
+def _with_more(known: list[KnownSource], end: LogEnd, revision: int) -> Iterator[str]:
+    for each in known:
+        if each.revision > revision:
+            more = f"at least {each.revision - revision} later revisions, which are LOST"
+        elif each.end is not None and each.end > end:
+            more = f"later raft entries, to term {each.end.term}, index {each.end.index}, whose writes are LOST"
+        else:
+            continue
+        better = [] if each.takes_the_best else [other.what for other in known if each.is_behind(other)]
+        but = f", but lose later ones that {better[0]} has" if better else ""
+        way = "" if each.option is None else f": `recover {each.option}` would keep them{each.condition}{but}"
+        yield f"{each.what} has {more}{way}"
+
+
+def _replaces_all(newest: GenerationNumber, imported: Imported, known: list[KnownSource]) -> str:
+    whose = f"of generation {imported.generation}"
+    if imported.generation is None:
+        whose = f"not known to be of generation {newest}, and may be another cluster's"
+    best = f", which {known[0].what} has to revision {known[0].revision} or later" if known else ""
+    return f"this data is {whose}: it replaces ALL of generation {newest}{best}"
+
+
+def _known_sources(facts: RecoveryReport, generation: GenerationNumber) -> Iterator[KnownSource]:
+    survivor = usable_survivor(facts)
+    if survivor is not None and survivor.position is not None:
+        option, condition = how_to_keep(facts, survivor)
+        revision, end = survivor.revision or 0, survivor.position.end
+        yield KnownSource(survivor.instance, option, revision, end, condition, not facts.invalid_documents)
+    formed = facts.o.formed
+    own = {
+        name: status.revision
+        for name, status in facts.answers.items()
+        if isinstance(formed, Formed) and status.cluster_id == formed.cluster_id
+    }
+    if own:
+        name = max(sorted(own), key=own.__getitem__)
+        yield KnownSource(f"the running member {name}", f"--from {facts.client_urls.get(name, name)}", own[name])
+    if (last := facts.last_chunk) is not None:
+        yield KnownSource("the log archive", option_to_reach(facts, last), last.revision, last.end)
+    newest = facts.o.manifest
+    if isinstance(newest, Manifest) and newest.name.generation == generation:
+        option = replacing(facts, f"--from {newest.name}")
+        condition = ", after an S3 restore" if archived_snapshot.find(newest.name, facts.listed) else ""
+        yield KnownSource(str(newest.name), option, newest.name.revision, newest.end, condition)
+
+
+# ---- members without an agent ----------------------------------------------------------------------------------------
+
+
+def how_to_save_first(facts: RecoveryReport) -> str:
+    """Return how to keep the writes of the unmanaged members, before they are stopped."""
+    answers = {name: each.revision for name, each in facts.answers.items() if not facts.fleet.mentions(name)}
+    if not answers:
+        return FROM_THEIR_FILES
+    return f"`recover --from {max(sorted(answers), key=answers.__getitem__)}` saves them, and says how to go on"
+
+
+def exclusion_warnings(facts: RecoveryReport) -> Iterator[str]:
+    """Warn of what the exclusion of the unmanaged members loses, and of imports that may have saved it."""
+    names = ", ".join(map(str, named_members(facts.head, known_or(facts.o.handover, None)))) or "they"
+    yield (
+        f"the agents cannot read the members without an agent ({names}), which may have ACKNOWLEDGED WRITES that no "
+        f"disk or backup of the group has: {FROM_THEIR_FILES}"
+    )
+    for each in facts.imports:
+        if facts.head is not None and each.imported is not None and each.imported.generation == facts.head.generation:
+            name = each.name
+            yield f"the agents do not use the imported {name}: `recover --from {name} --exclude {UNMANAGED}` does"

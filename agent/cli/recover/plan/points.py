@@ -1,0 +1,106 @@
+"""The parts of a manual recovery's plan that concern a point in time: what it undoes, and how writes stop. Pure."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from datetime import timedelta
+
+from agent.cli.recover.plan.report import Liveness, RecoveryReport
+from agent.cli.snapshot.points import Reached, in_utc
+from agent.model.bucket.generation import Formed
+from agent.model.bucket.snapshot import Manifest
+from agent.model.etcd.cluster import Membership
+from agent.model.etcd.versions import is_newer_minor
+from agent.model.ids import GenerationNumber
+
+DELETES_GO_ON = "refuses puts, but takes deletes and lease revocations until it is fenced; the last may not be archived"
+
+
+def living_cluster(facts: RecoveryReport) -> Membership | None:
+    """Return the newest generation's members if a quorum of them answers here."""
+    members, formed = facts.o.membership, facts.o.formed
+    if not isinstance(members, Membership) or not isinstance(formed, Formed):
+        return None
+    return members if members.cluster_id == formed.cluster_id else None
+
+
+def why_refused(facts: RecoveryReport, reached: Reached, stops: Membership | None) -> str | None:
+    """Return why the next generation must not begin at this point, or None."""
+    versions = facts.etcd_versions.values() or [facts.last_known_version]
+    older = next((each for each in versions if is_newer_minor(reached.etcd_version, each)), None)
+    if older is not None:
+        return (
+            f"the data of that point needs etcd {reached.etcd_version}, and an instance has {older}: "
+            "install that version on every instance, or choose a point at which the cluster's version was older"
+        )
+    return None if stops is None else why_the_end_is_not_kept(facts, reached.revision)
+
+
+def why_the_end_is_not_kept(facts: RecoveryReport, revision: int) -> str | None:
+    """Return why no `--at` could undo a living cluster's return to this revision, or None."""
+    if facts.last_chunk is None or not facts.policy.archive_interval:
+        return (
+            "the log archive is off or unreadable now, so the writes to undo would be lost for good. To go on anyway: "
+            f"`snapshot take`, `snapshot take --at {revision}`, then `recover --from` with the latter"
+        )
+    if not isinstance(facts.o.manifest, Manifest) or not facts.last_chunk.series.continues(facts.o.manifest):
+        return (
+            "the log archive does not continue the newest snapshot, so the writes to undo could not be reached again: "
+            "run `snapshot take`, then this command again"
+        )
+    return None
+
+
+def last_known_revision(facts: RecoveryReport, generation: GenerationNumber) -> int:
+    """Return the highest revision that this generation is known to have reached."""
+    known = [each.report.revision or 0 for each in facts.filed if each.report.generation == generation]
+    known += [each.name.revision for each in facts.listed if each.sound and each.name.generation == generation]
+    if facts.head is not None and facts.head.generation == generation:
+        known += [] if facts.last_chunk is None else [facts.last_chunk.revision]
+        known += [each.revision for each in facts.answers.values()] if living_cluster(facts) else []
+    return max(known, default=0)
+
+
+def revisions_after(facts: RecoveryReport, reached: Reached) -> int:
+    """Return how many later revisions the point's generation is known to have."""
+    return max(0, last_known_revision(facts, reached.generation) - reached.revision)
+
+
+def describe_undone(facts: RecoveryReport, reached: Reached) -> Iterator[str]:
+    """Yield the lines that tell the operator which writes a return to this point in time undoes."""
+    count = revisions_after(facts, reached)
+    last = facts.last_chunk
+    until = ""
+    if living_cluster(facts) is not None:
+        until = f", written in the {whole_seconds(facts.o.wall - reached.at)} until now"
+    elif last is not None:
+        until = (
+            f", written in the {whole_seconds(last.at - reached.at)} until the log archive ends at {in_utc(last.at)}"
+        )
+    newest = reached.generation if facts.head is None else facts.head.generation
+    revisions = f"at least {count} revisions (up to {reached.revision + count})" if count else "no known revision"
+    if newest > reached.generation:
+        later = f"generation {newest}" if newest == reached.generation + 1 else f"the generations up to {newest}"
+        yield f"UNDONE: every later write of generation {reached.generation}, and all of {later}{until}"
+    else:
+        yield f"UNDONE: {revisions} of generation {reached.generation}{until}"
+    if reached.keys is not None:
+        yield f"there were {reached.keys[0]} keys then, and there are {reached.keys[1]} now"
+    yield "users, roles and (unless kept) leases also go back; another `--at` can reach what the log archive has"
+
+
+def whole_seconds(exact: timedelta) -> timedelta:
+    return timedelta(seconds=round(max(0.0, exact.total_seconds())))
+
+
+def deletes_go_on(stops: Membership) -> str:
+    which = "a single voter" if len(stops.voters) == 1 else "if its agents are too old or down, the cluster"
+    return f"{which} {DELETES_GO_ON}"
+
+
+def point_warnings(reached: Reached, state: Liveness, stops: Membership | None) -> Iterator[str]:
+    yield from reached.warnings
+    if stops is not None:
+        yield deletes_go_on(stops)
+    elif state in (Liveness.SERVES, Liveness.UNKNOWN):
+        yield "writes cannot be stopped from here: a cluster that serves goes on until its agents read the record"

@@ -1,0 +1,90 @@
+"""Whether the present is newer than the source of a manual recovery, and how well it is known. Pure."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+
+from agent.cli.recover.plan.choice import FromPoint, FromSnapshot, place_in_history
+from agent.cli.recover.plan.points import last_known_revision, living_cluster, whole_seconds
+from agent.cli.recover.plan.report import Liveness, RecoveryReport, liveness_of
+from agent.model.bucket.snapshot import IMPORTED_GENERATION, SnapshotName
+from agent.model.ids import GenerationNumber
+
+LARGE_BYTES = 250_000_000
+"""To compare a larger database takes more than about ten seconds."""
+
+
+def why_not_compared(facts: RecoveryReport, source: FromSnapshot | FromPoint) -> str | None:
+    """Return why a script that keeps nothing should not wait for the list of locks, or None."""
+    if living_cluster(facts) is None:
+        return "no quorum answers"
+    sizes = [present_bytes(facts), 0 if source.manifest is None else source.manifest.size_bytes]
+    return "the database is large" if max(sizes) > LARGE_BYTES else None
+
+
+def present_bytes(facts: RecoveryReport) -> int:
+    return max((each.db_size_bytes for each in facts.answers.values()), default=0)
+
+
+def seed_as_present(facts: RecoveryReport) -> SnapshotName | None:
+    """Return the newest generation's source, if the bucket has nothing later and that has the locks of its time.
+
+    An operator's source may have older locks than the clients last saw, unless they were kept.
+    """
+    head = facts.head
+    if head is None or head.seed is None or facts.last_chunk is not None or _newest_snapshot(facts) is not None:
+        return None
+    if head.seed.source == "operator" and not head.cause.evidence.get("kept", {}).get("locks"):
+        return None
+    return next((each.name for each in facts.listed if each.name.manifest_key == head.seed.manifest), None)
+
+
+def _newest_snapshot(facts: RecoveryReport) -> SnapshotName | None:
+    assert facts.head is not None
+    names = (each.name for each in facts.listed if each.sound and each.name.generation == facts.head.generation)
+    return max(names, default=None)
+
+
+def generation_of_source(source: FromSnapshot | FromPoint) -> GenerationNumber | None:
+    """Return the generation that the source is a state of. None: it is of another cluster, or that is unknown."""
+    if isinstance(source, FromSnapshot) and source.manifest.kept_from is not None:
+        return source.manifest.kept_from
+    if isinstance(source, FromSnapshot) and source.manifest.imported is not None:
+        return source.manifest.imported.generation
+    generation = place_in_history(source).generation
+    return None if generation == IMPORTED_GENERATION else generation
+
+
+def revision_of(source: FromSnapshot | FromPoint) -> int:
+    return place_in_history(source).revision
+
+
+def goes_back(facts: RecoveryReport, source: FromSnapshot | FromPoint, present_revision: int) -> bool:
+    """Return whether the source may be older than the present. If it is not, to keep keys would take them back."""
+    assert facts.head is not None
+    generation = generation_of_source(source)
+    if generation is None or living_cluster(facts) is not None:
+        return True
+    if seed_as_present(facts) is not None:
+        return revision_of(source) < present_revision
+    return (generation, revision_of(source)) < (facts.head.generation, present_revision)
+
+
+def is_behind(facts: RecoveryReport, present_revision: int) -> bool:
+    """Return whether the newest generation is known to have later writes."""
+    return facts.head is not None and present_revision < last_known_revision(facts, facts.head.generation)
+
+
+def doubts(facts: RecoveryReport, present_revision: int) -> Iterator[str]:
+    """Warn if locks may have changed since the state that was read."""
+    may_go_on = living_cluster(facts) is None and liveness_of(facts)[0] in (Liveness.SERVES, Liveness.UNKNOWN)
+    if may_go_on or is_behind(facts, present_revision):
+        later = "the cluster may still take writes" if may_go_on else "the cluster has later writes"
+        yield f"locks are known only up to revision {present_revision}, and {later}: newer holders are UNKNOWN"
+    has_archive = facts.last_chunk is not None and bool(facts.policy.archive_interval)
+    if facts.head is None or living_cluster(facts) is not None or has_archive:
+        return
+    newest = _newest_snapshot(facts) or (None if facts.o.formed is None else seed_as_present(facts))
+    if newest is not None:
+        age = whole_seconds(facts.o.wall - newest.taken_at)
+        yield f"without a log archive, THE LOCKS MAY BE STALE: the newest snapshot is {age} old. Check their holders"

@@ -1,0 +1,244 @@
+"""Plans `recover --records`: the documents that give a serving cluster its generation back. Pure.
+
+    document      comes from
+    the record    the generation that the members' reports name; its initial members are the voters that answer
+    claims        a new nonce for each of those, which no disk has, so none can start as an initial member again
+    formed.json   the quorum's cluster ID and voters
+    ledgers       the cluster's volumes in EC2: attached to a member's instance, or tagged as retired
+    handover      the members without an agent, if there are any
+
+What the bucket still has stays. The record is written last, because the agents act again as soon as it exists.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Mapping
+from dataclasses import dataclass, replace
+
+from agent.cli.recover.plan.choice import Refusal
+from agent.cli.recover.plan.report import RecoveryReport
+from agent.decide.formation.first_generation import record_of
+from agent.decide.shared.unmanaged import adoption, refreshed
+from agent.model.aws.ebs import EbsVolume
+from agent.model.bucket.generation import AGENTLESS, REWRITTEN, Cause, Claim, Exclusion, Formed, GenerationRecord
+from agent.model.bucket.handover import Direction, Handover, Phase, marked
+from agent.model.bucket.kept_volumes import Ledger, VolumeEntry, entry_of
+from agent.model.etcd.cluster import Member, Membership
+from agent.model.etcd.members import UnmanagedMember
+from agent.model.ids import ClientUrl, GenerationNumber, InstanceId, MemberId, PeerUrl
+
+WAS_RETIRED = "it had the retired tag when the records were written anew"
+
+
+@dataclass(frozen=True, slots=True)
+class Remains:
+    """What is left of a cluster's state, besides the recovery report."""
+
+    urls: Mapping[MemberId, ClientUrl]  # of the members that answered
+    formed: Formed | None  # of the cluster's generation
+    ledger: Ledger
+    handover: Handover | None  # the last entry, of any generation
+    volumes: tuple[EbsVolume, ...]  # with the cluster's tags
+
+
+@dataclass(frozen=True, slots=True)
+class Skipped:
+    """A claim that keeps an instance from starting a generation whose record is invalid."""
+
+    generation: GenerationNumber
+    claim: Claim
+
+
+@dataclass(frozen=True, slots=True)
+class Records:
+    """The documents of one generation. Writing one that exists changes nothing."""
+
+    record: GenerationRecord
+    claims: tuple[Claim, ...]
+    formed: Formed | None  # None: it is not written
+    volumes: tuple[VolumeEntry, ...]
+    handover: Handover | None
+    warnings: tuple[str, ...]
+    summary: tuple[str, ...]  # what was found, and what follows
+    skipped: tuple[Skipped, ...] = ()
+    exclusions: tuple[Exclusion, ...] = ()
+    risk: str = ""  # why the exclusions may replace a living cluster; "" if they cannot
+
+
+def serving_generation(facts: RecoveryReport) -> GenerationNumber | Refusal:
+    """Return the generation of the cluster whose quorum answers, unless anything shows a rival or a successor."""
+    membership = facts.o.membership
+    if not isinstance(membership, Membership):
+        return Refusal(
+            "no quorum answers, and no instance reports data of a generation that the bucket lacks: start the members' "
+            "instances, or run `recover` without --records"
+        )
+    others = sorted(name for name, each in facts.answers.items() if each.cluster_id != membership.cluster_id)
+    if others:
+        return Refusal(
+            f"two clusters answer, one at {membership.via} and one on {', '.join(others)}: compare their data, "
+            "and stop the instances of the outdated one"
+        )
+    named = {
+        each.generation
+        for each in facts.with_data
+        if each.generation
+        and (each.cluster_id == membership.cluster_id or (not each.cluster_id and each.instance in facts.answers))
+    }
+    if facts.head is not None and isinstance(facts.o.formed, Formed):
+        named = named or ({facts.head.generation} if facts.o.formed.cluster_id == membership.cluster_id else set())
+    if not named:
+        return Refusal(
+            "no member's agent has reported its generation to this bucket: check storage.bucket, storage.prefix and "
+            "cluster.name, and run this again once `status` shows the alert bucket-behind-disk"
+        )
+    if len(named) > 1:
+        return Refusal("the members report different generations: compare identity.json on their instances")
+    (generation,) = named
+    return _successor(facts, generation) or generation
+
+
+def _successor(facts: RecoveryReport, generation: GenerationNumber) -> Refusal | None:
+    """Return a refusal if the bucket shows a generation that has replaced this one."""
+    newer = facts.newer_trace(generation)
+    if newer is None:
+        return None
+    return Refusal(
+        f"the cluster that answers is generation {generation}, but {newer}, which has replaced it: bring that one "
+        "back, or choose the data with `recover --from`"
+    )
+
+
+def plan_records(
+    facts: RecoveryReport, generation: GenerationNumber, left: Remains, by: str, why: str
+) -> Records | Refusal:
+    """Return the documents for the cluster whose quorum answers. `generation` is from `serving_generation`."""
+    membership = facts.o.membership
+    assert isinstance(membership, Membership)
+    rivals = {each.cluster_id for each in facts.with_data if each.generation == generation}
+    rivals = (rivals | {None if left.formed is None else left.formed.cluster_id}) - {None, membership.cluster_id}
+    if rivals:
+        return Refusal(
+            f"the bucket knows cluster {min(map(str, rivals))} as generation {generation}, but cluster "
+            f"{membership.cluster_id} answers: check storage.bucket, storage.prefix and cluster.name"
+        )
+    existing = facts.head if facts.head is not None and facts.head.generation == generation else None
+    handover = _handover(facts, membership, generation, left, by, existing)
+    membership = marked(membership, () if handover is None else handover.members)
+    started = [each for each in membership.managed_voters if each.started and each.id in left.urls]
+    if not started:
+        return Refusal("no voter with an agent answers: to take this cluster over, run `adopt`")
+    record = existing or _record(facts, membership, generation, left, started, handover, {"by": by, "why": why})
+    unstarted = {url for each in membership.members if not each.started for url in each.peer_urls}
+    claims = tuple(Claim(name, facts.o.nonce) for name, url in record.founders.items() if url not in unstarted)
+    formed = Formed(membership.cluster_id, {each.id: InstanceId(each.name) for each in membership.voters})
+    volumes = tuple(filter(None, (_entry(facts, membership, generation, left, each) for each in left.volumes)))
+    warnings = tuple(_warnings(membership, left, volumes, handover))
+    summary = f"a quorum of cluster {membership.cluster_id} answers, and it is generation {generation}"
+    return Records(record, claims, left.formed or formed, volumes, handover, warnings, (summary,))
+
+
+def _handover(
+    facts: RecoveryReport,
+    membership: Membership,
+    generation: GenerationNumber,
+    left: Remains,
+    by: str,
+    existing: GenerationRecord | None,
+) -> Handover | None:
+    """Return the generation's last entry, or a new one if members without an agent are listed.
+
+    Its direction and phase are lost. From `shared`, `adopt --finish` and `adopt --back` reach either end.
+    """
+    last = left.handover
+    if last is not None and last.generation == generation:
+        return last
+    members, _ = refreshed((), (), membership, facts.own_fleet, left.urls)
+    if not members or (existing is not None and existing.is_adopted):  # `adopt` writes its own first entry
+        return None
+    # Beside such members, a silent one that EC2 does not list may be another, so no agent must remove it.
+    silent = (each for each in membership.members if each.started and not facts.own_fleet.mentions(each.name))
+    unlisted = [UnmanagedMember(each.name, each.peer_urls, each.id) for each in silent]
+    members, _ = refreshed(members, unlisted, membership, facts.own_fleet, left.urls)
+    number = 1 if last is None else last.number + 1
+    return Handover(number, generation, Direction.ADOPT, Phase.SHARED, members, by, facts.o.wall)
+
+
+def _record(
+    facts: RecoveryReport,
+    membership: Membership,
+    generation: GenerationNumber,
+    left: Remains,
+    started: list[Member],
+    handover: Handover | None,
+    operator: Mapping[str, str],
+) -> GenerationRecord:
+    """Return a new record. During a handover it is that of an adoption, which release 0.1.0 cannot read."""
+    cause, initial = Cause(REWRITTEN, {}), {InstanceId(each.name): each.peer_urls[0] for each in started}
+    if handover is not None and handover.is_open:
+        unmanaged = replace(membership, members=tuple(each for each in membership.members if each.is_unmanaged))
+        cause, initial = adoption(unmanaged, left.urls), {}
+    cause = rewritten_cause(facts, generation, cause, operator, groups_without_an_agent(facts, membership))
+    return new_record(facts, generation, initial, cause)
+
+
+def rewritten_cause(
+    facts: RecoveryReport, generation: GenerationNumber, cause: Cause, operator: Mapping[str, str], agentless: list[str]
+) -> Cause:
+    """Return the cause with what a lost record told: since when it serves, its revision, the groups without agents."""
+    taken = (each.name.taken_at for each in facts.listed if each.name.generation == generation)
+    note = {**operator, "serving_since": min((facts.o.wall, *taken)).isoformat()}
+    evidence = {**cause.evidence, REWRITTEN: note, **({AGENTLESS: agentless} if agentless else {})}
+    revisions = (*(each.revision for each in facts.answers.values()), *(each.revision or 0 for each in facts.fresh))
+    return Cause(cause.kind, evidence).with_revision(max((0, *revisions)))
+
+
+def new_record(
+    facts: RecoveryReport, generation: GenerationNumber, initial: Mapping[InstanceId, PeerUrl], cause: Cause
+) -> GenerationRecord:
+    """Return the record of a generation that has run. If its number is taken, it is filed after the newest."""
+    record = record_of(facts.o, facts.policy, generation, initial, cause, None)
+    head = facts.head
+    return record if head is None or head.number < generation else replace(record, filed_as=head.successor)
+
+
+def groups_without_an_agent(facts: RecoveryReport, membership: Membership) -> list[str]:
+    """Return the groups with instances of which none is a member or has reported (`agent.decide.agentless_groups`)."""
+    agents = {*(each.name for each in membership.members), *(each.report.instance for each in facts.filed)}
+    with_agent = {each.group for each in facts.fleet.instances if each.id in agents}
+    return sorted({each.group for each in facts.fleet.up if each.group and each.group not in with_agent})
+
+
+def _entry(
+    facts: RecoveryReport, membership: Membership, generation: GenerationNumber, left: Remains, volume: EbsVolume
+) -> VolumeEntry | None:
+    """Return the last entry that the volume's ledger should have, or None if its use is unknown."""
+    last = entry_of(left.ledger, volume.id)
+    if last is not None and last.retired:
+        return last
+    number = 1 if last is None else last.number + 1
+    owner = volume.created_for or InstanceId("unknown")
+    entry = VolumeEntry(volume.id, number, volume.zone, generation, owner, None, facts.o.wall)
+    moved = next((each.member_id for each in facts.with_data if each.volume == volume.id and not each.is_copy), None)
+    for instance in (each.instance for each in volume.attachments):
+        member = next(iter(membership.named(instance)), None) or membership.find(moved)
+        if member is not None:
+            is_current = last is not None and last.is_in_use(generation) and last.instance == instance
+            return last if is_current else replace(entry, instance=instance, member_id=member.id)
+    return replace(entry, retired=WAS_RETIRED) if volume.shown_retired else last
+
+
+def _warnings(
+    membership: Membership, left: Remains, volumes: tuple[VolumeEntry, ...], handover: Handover | None
+) -> Iterator[str]:
+    for member in membership.members:
+        if member.id not in left.urls and not member.is_unmanaged:
+            yield f"member {member} does not answer: the agents remove it if its instance is terminated"
+    for volume in sorted({each.id for each in left.volumes} - {each.volume for each in volumes}):
+        yield f"no member uses {volume}, so it gets no ledger, and no recovery waits for it"
+    if handover is not None and handover != left.handover:
+        names = ", ".join(each.name or each.peer_urls[0] for each in handover.members)
+        yield (
+            f"a handover is open, because members have no agent ({names}). It is recorded as an adoption, and the "
+            "agents join: `adopt --finish` removes those members, and `adopt --back` removes the fleet's"
+        )

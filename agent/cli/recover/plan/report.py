@@ -1,0 +1,241 @@
+"""The facts that an operator needs before a manual recovery, including whether the cluster is alive. Pure."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from dataclasses import dataclass, field, replace
+from enum import StrEnum
+
+from agent.decide.recovery.loss import Lost, NotProven, excluded_ids, judge_loss
+from agent.decide.recovery.source import newest_unrecorded
+from agent.decide.shared.unmanaged import current_handover
+from agent.model.aws.fleet import Fleet
+from agent.model.bucket.generation import (
+    Exclusion,
+    FiledReport,
+    GenerationRecord,
+    LeaderView,
+    Report,
+    ReportedData,
+    fresh_reports,
+)
+from agent.model.bucket.handover import UNMANAGED, may_have_unmanaged_members
+from agent.model.bucket.kept_volumes import Ledger
+from agent.model.bucket.log_archive import ArchiveEnd, ChunkHeader
+from agent.model.bucket.snapshot import ListedSnapshot, Manifest, SnapshotName
+from agent.model.etcd.cluster import Membership, MemberStatus
+from agent.model.ids import ClientUrl, GenerationNumber, InstanceId, PeerUrl
+from agent.model.known import Unknown, UnknownReason, known_or
+from agent.model.memory import Memory
+from agent.model.memory.expected_instances import Expected, after_a_listing, after_reports, unlisted
+from agent.model.observation import Observation
+from agent.model.policy import Policy
+
+
+@dataclass(frozen=True, slots=True)
+class Obstacle:
+    """Why an agent would not start the next generation."""
+
+    what: str
+    fix: str
+    fences: bool = False  # it would still stop its old member
+
+
+@dataclass(frozen=True, slots=True)
+class AgentCondition:
+    """What an agent's answer shows of whether it would follow a new record."""
+
+    obstacle: Obstacle | None = None
+    always_fences: bool = False  # also under a CORRUPT alarm, and with an etcd that it does not start
+
+
+@dataclass(frozen=True, slots=True)
+class RecoveryReport:
+    """The cluster's state, freshly read. The command stops earlier if it cannot read one of these fields."""
+
+    o: Observation  # the source of `head`, `fleet`, `filed`, `listed` and `exclusions`
+    memory: Memory
+    policy: Policy
+    head: GenerationRecord | None
+    fleet: Fleet
+    filed: tuple[FiledReport, ...]
+    listed: tuple[ListedSnapshot, ...]
+    exclusions: tuple[Exclusion, ...]
+    peer_urls: Mapping[InstanceId, PeerUrl]  # of every instance that is up, built from its address
+    answers: Mapping[InstanceId, MemberStatus] = field(default_factory=dict)  # the members that answered
+    listening: frozenset[InstanceId] = frozenset()  # client port is open; checked only if there is no generation
+    client_urls: Mapping[InstanceId, ClientUrl] = field(default_factory=dict)  # at which the members answered
+    agents: Mapping[InstanceId, AgentCondition | Unknown] = field(default_factory=dict)  # those that were asked
+    failing_rescues: frozenset[InstanceId] = frozenset()  # their agents were asked, and advise their own exclusion
+    unmanaged_up: frozenset[ClientUrl] = frozenset()  # the open client ports of members without an agent
+    imports: tuple[Manifest, ...] = ()  # those since the newest generation began; read only in a handover
+    invalid: Mapping[GenerationNumber, Unknown] = field(default_factory=dict)
+    """The newest records, if they are invalid. `head` is then presumed (`records.invalid_records`)."""
+    invalid_documents: tuple[Unknown, ...] = ()  # the ledger, and `head`'s formed.json, exclusions and reports
+
+    @property
+    def fresh(self) -> tuple[Report, ...]:
+        return fresh_reports(self.filed, self.policy.report_max_age)
+
+    @property
+    def with_data(self) -> tuple[Report, ...]:
+        return tuple(each for each in self.fresh if each.data is not ReportedData.NONE)
+
+    @property
+    def unrecorded_snapshot(self) -> SnapshotName | None:
+        """The newest sound snapshot of a generation whose record is lost."""
+        return None if self.invalid else newest_unrecorded(self.head, self.listed)
+
+    @property
+    def invalid_ledger(self) -> Unknown | None:
+        """Why the ledger of kept volumes cannot be read. It may be the only trace of a generation."""
+        ledger = self.o.volumes
+        return ledger if isinstance(ledger, Unknown) and ledger.why is UnknownReason.MALFORMED else None
+
+    def _newest_trace(self, read_later: Ledger = ()) -> tuple[int, str]:
+        """Return the newest generation that a report, snapshot, ledger or valid record shows, and which one."""
+        ledger = (*known_or(self.o.volumes, ()), *read_later)
+        traces = (
+            *((each.report.generation or 0, f"a report of {each.report.instance}") for each in self.filed),
+            *((each.name.generation, f"snapshot {each.name}") for each in self.listed),
+            *((each.generation, f"the ledger of {each.volume}") for each in ledger),
+            (0 if self.head is None else self.head.generation, "the newest record"),
+        )
+        return max(traces)
+
+    def newer_trace(self, generation: int, read_later: Ledger = ()) -> str | None:
+        """Return what in the bucket shows a later generation than this one, or None."""
+        newest, where = self._newest_trace(read_later)
+        return None if newest <= generation else f"{where} is of generation {newest}"
+
+    @property
+    def highest_generation(self) -> int:
+        """The highest number that a generation or any record has had, even an invalid one. 0: none."""
+        return max(self._newest_trace()[0], *self.invalid, 0 if self.head is None else self.head.number)
+
+    @property
+    def has_unmanaged_members(self) -> bool:
+        """Whether the newest generation may have members without an agent."""
+        return self.head is not None and may_have_unmanaged_members(self.head, current_handover(self.o, self.memory))
+
+    @property
+    def has_unrecorded_generation(self) -> bool:
+        """Whether a generation after `head` has left a trace."""
+        return self.highest_generation > (0 if self.head is None else self.head.number)
+
+    @property
+    def own_fleet(self) -> Fleet:
+        """The fleet without the live instances that were only found by a member's name, and have never reported."""
+        reported = {each.report.instance for each in self.filed}
+        own = (each for each in self.fleet.instances if not (each.outsider and each.live) or each.id in reported)
+        return replace(self.fleet, instances=tuple(own))
+
+    @property
+    def last_chunk(self) -> ChunkHeader | None:
+        """The newest readable chunk of the newest generation's log archive, if one is known."""
+        return self.o.log_archive.header if isinstance(self.o.log_archive, ArchiveEnd) else None
+
+    @property
+    def etcd_versions(self) -> Mapping[InstanceId, str]:
+        """The etcd of each instance that answered or reported one."""
+        known = {each.instance: each.etcd_version for each in self.fresh if each.etcd_version}
+        return known | {name: status.version for name, status in self.answers.items()}
+
+    @property
+    def last_known_version(self) -> str:
+        """The etcd that took the newest snapshot, or "". It may rule a step out, but proves nothing of an instance."""
+        return self.o.manifest.etcd_version if isinstance(self.o.manifest, Manifest) else ""
+
+    @property
+    def excluded_ids(self) -> frozenset[InstanceId]:
+        return excluded_ids(self.exclusions, self.o)
+
+    @property
+    def verdict(self) -> Lost | NotProven:
+        recovery = replace(self.memory.recovery, expected=self._expected)
+        return judge_loss(self.o, replace(self.memory, recovery=recovery), self.policy)
+
+    @property
+    def unlisted(self) -> list[InstanceId]:
+        """The instances that a group or a report names, but EC2 does not list."""
+        return unlisted(self._expected, self.fleet)
+
+    @property
+    def _expected(self) -> Expected:
+        return after_a_listing(after_reports({}, self.filed, self.o.now), self.fleet, self.o.now)
+
+    def with_exclusions(self, more: tuple[Exclusion, ...]) -> RecoveryReport:
+        """Return the report as it will be once these exclusions are in the bucket."""
+        new = tuple(each for each in more if each.instance not in self.excluded_ids)
+        combined = self.exclusions + new
+        return replace(self, exclusions=combined, o=replace(self.o, exclusions=combined))
+
+
+# ---- is the cluster alive? -------------------------------------------------------------------------------------------
+
+
+class Liveness(StrEnum):
+    """Whether the newest generation is serving."""
+
+    NONE = "none"  # there is no generation, and no instance has data
+    SERVES = "serves"  # a quorum answered, or a member sees a leader
+    UNKNOWN = "untold"  # it may be serving where it cannot be observed from here
+    LEADERLESS = "leaderless"  # every instance that is up has answered, and none sees a leader
+    LOST = "lost"  # proven: it can never have a leader again
+
+
+def liveness_of(facts: RecoveryReport) -> tuple[Liveness, str]:
+    """Return whether the newest generation is serving, with a one-line reason."""
+    if isinstance(facts.o.membership, Membership):
+        return Liveness.SERVES, f"a quorum answers at {facts.o.membership.via}"
+    with_leader = {name for name, status in facts.answers.items() if status.sees_a_leader}
+    with_leader |= {each.instance for each in facts.fresh if each.sight is LeaderView.LEADER}
+    if with_leader:
+        return Liveness.SERVES, f"a leader is seen by {', '.join(sorted(with_leader))}"
+    if facts.invalid:
+        return Liveness.UNKNOWN, f"record {max(facts.invalid)} is invalid, so the agents report nothing"
+    if facts.invalid_documents:
+        return Liveness.UNKNOWN, f"a document is invalid: {facts.invalid_documents[0].detail}"
+    if facts.head is None:
+        return _state_without_record(facts)
+    if facts.o.is_foreign:
+        return Liveness.UNKNOWN, f"it belongs to {facts.o.location}, and may serve there"
+    if isinstance(facts.verdict, Lost):
+        return Liveness.LOST, "it is proven that it can never have a leader again"
+    if "location" in facts.o.failed_reads():
+        return Liveness.UNKNOWN, f"its account and region are {facts.o.location}: it may be serving in a different one"
+    missing = (silent(facts) | ({UNMANAGED} if facts.has_unmanaged_members else set())) - facts.excluded_ids
+    if missing:
+        names = ", ".join(sorted(missing))
+        return Liveness.UNKNOWN, f"silent, and possibly running: {names}; they may be serving but unreachable from here"
+    return Liveness.LEADERLESS, "every instance that is up has answered, and none sees a leader"
+
+
+def _state_without_record(facts: RecoveryReport) -> tuple[Liveness, str]:
+    """Return the liveness and its reason when no generation is recorded. Data or a running etcd makes it unknown."""
+    with_data = sorted({each.report.instance for each in facts.filed if each.report.data is not ReportedData.NONE})
+    if with_data:
+        names = ", ".join(with_data)
+        return (
+            Liveness.UNKNOWN,
+            f"there is no record of any generation, and there is data: a cluster may serve ({names})",
+        )
+    running = ", ".join(sorted(facts.listening | set(facts.answers)))
+    if running:
+        return (
+            Liveness.UNKNOWN,
+            f"there is no record of any generation, and an etcd runs: a cluster may serve ({running})",
+        )
+    return Liveness.NONE, "there is no generation, and no instance is known to hold data"
+
+
+def silent(facts: RecoveryReport) -> set[InstanceId]:
+    """Return the instances that may be up, without a fresh report of "no leader" and without an etcd that answers."""
+    known = {each.instance for each in facts.fresh if each.sight in (LeaderView.LEADERLESS, LeaderView.LONG_LEADERLESS)}
+    return {*(each.id for each in facts.fleet.up), *facts.unlisted} - known - set(facts.answers)
+
+
+def without_fresh_report(facts: RecoveryReport) -> tuple[InstanceId, ...]:
+    """Return the instances that can come back and have no fresh report."""
+    reported = {each.instance for each in facts.fresh}
+    return tuple(sorted({*(each.id for each in facts.fleet.live), *facts.unlisted} - reported))

@@ -1,0 +1,115 @@
+"""Checks for what would keep a cluster from working after `recover` restores it from a backup. Pure.
+
+A certain failure refuses the plan if the old cluster may be alive. Otherwise it is only a warning, because a cluster
+that needs a repair is better than none.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from dataclasses import dataclass, replace
+
+from agent.cli.recover.plan.access_changes import Replaced, access_changes, some_of
+from agent.cli.recover.plan.choice import RecoveryPlan, Refusal
+from agent.model.bucket.snapshot import BackupInspection
+from agent.model.etcd.accounts import Accounts
+from agent.model.etcd.credentials import ROOT, Credentials
+from agent.model.known import Unknown
+from agent.model.limits import MIB
+
+
+@dataclass(frozen=True, slots=True)
+class Access:
+    """The credentials and the KMS key that the settings give the agents, and the accounts that clients use now."""
+
+    logs_in: bool = False  # to etcd, by a password or a client certificate
+    kms_key_id: str = ""
+    credentials: Credentials | None = None  # None: unknown, because this machine is not an instance
+    replaced: Replaced | None = None  # None: there is no cluster to compare with
+
+
+def check_backup(
+    plan: RecoveryPlan, found: BackupInspection | None, quota_bytes: int, access: Access
+) -> RecoveryPlan | Refusal:
+    """Add warnings about the backup to the plan, or refuse the plan. `found` is None if it restores no backup."""
+    if found is None:
+        return plan
+    failures = tuple(_failures(found, quota_bytes, access))
+    if failures and plan.risk:
+        return Refusal(f"refusing to replace the cluster with one that cannot work: {'; '.join(failures)}")
+    return replace(
+        plan, warnings=(*failures, *_changes(plan, found, access.replaced), *_warnings(found, access), *plan.warnings)
+    )
+
+
+def _changes(plan: RecoveryPlan, found: BackupInspection, replaced: Replaced | None) -> Iterator[str]:
+    if replaced is not None and not isinstance(found.users, Unknown):
+        yield from access_changes(replaced, found.accounts, may_be_alive=bool(plan.risk))
+
+
+def _failures(found: BackupInspection, quota_bytes: int, access: Access) -> Iterator[str]:
+    if found.corrupt:
+        yield (
+            "the backup has a CORRUPT alarm, so etcd would refuse every write until `etcdctl alarm disarm`: choose a "
+            f"source from before the alarm; if it is this cluster's, `--at {found.revision}` has the same keys, "
+            "as long as the log archive continues a snapshot from before the alarm"
+        )
+    if found.size_bytes is not None and found.size_bytes >= quota_bytes:
+        yield (
+            f"the backup's database has {found.size_bytes / MIB:.1f} MiB and the quota is {quota_bytes / MIB:.1f} MiB, "
+            "so etcd would refuse every write: raise etcd.quota_backend_bytes on every instance first"
+        )
+    if isinstance(found.users, tuple) and not access.logs_in:
+        yield (
+            f"{_authentication(found.users)}, and the agents have neither a password nor a certificate: "
+            "set auth.user and auth.password_file on every instance first"
+        )
+    elif found.accounts.enabled and (users := _locked_out(access.credentials, found.accounts)):
+        yield (
+            f"the backup has authentication on, and no role root for the agents' user {some_of(users)}: "
+            "set auth.user and auth.password_file on every instance to a user that has it there, such as root"
+        )
+
+
+def _locked_out(credentials: Credentials | None, accounts: Accounts) -> set[str]:
+    """Return the agents' users if all are known, and none is an administrator."""
+    if credentials is None or credentials.problem:
+        return set()
+    users = set(filter(None, (credentials.certificate_user, credentials.login_user)))
+    return set() if any(ROOT in accounts.users[each].roles for each in users & accounts.users.keys()) else users
+
+
+def _with_unconfirmed_password(access: Access, then: Accounts) -> str | None:
+    """Return the agents' user if they depend on its password, and the cluster is not known to have the same hash.
+
+    That is no certain failure: hashes are salted, and the file may have that password already.
+    """
+    credentials, now = access.credentials, access.replaced and access.replaced.accounts
+    if credentials is None or not then.enabled:
+        return None
+    user, by_certificate = credentials.login_user or "", then.users.get(credentials.certificate_user or "")
+    if user not in then.users or (by_certificate and ROOT in by_certificate.roles):
+        return None
+    current = now.users.get(user) if isinstance(now, Accounts) else None
+    return None if current is not None and current.password == then.users[user].password else user
+
+
+def _warnings(found: BackupInspection, access: Access) -> Iterator[str]:
+    if isinstance(found.users, Unknown):
+        yield f"the backup was not inspected in TMPDIR, so authentication may go off or on: {found.users.detail}"
+    elif found.users is not None and access.logs_in:
+        yield f"{_authentication(found.users)}: its passwords and roles apply, and the agents' user needs the role root"
+    if user := _with_unconfirmed_password(access, found.accounts):
+        yield (
+            f"THE AGENTS WILL BE LOCKED OUT unless auth.password_file has the backup's password of {some_of([user])} "
+            "on every instance: it is not known to be the one that they use now"
+        )
+    if found.kms_key and access.kms_key_id not in (found.kms_key, found.kms_key.rpartition("/")[2]):
+        yield (
+            f"the backup is encrypted with {found.kms_key}, which storage.kms_key_id does not name by ID: no member "
+            "starts unless the instance role may use it. `snapshot verify` on an instance shows whether it may"
+        )
+
+
+def _authentication(users: tuple[str, ...]) -> str:
+    return f"the backup has authentication on (users {some_of(users)})"

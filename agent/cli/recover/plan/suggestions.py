@@ -1,0 +1,116 @@
+"""What `recover` suggests in place of the operator's request. Pure.
+
+- The way that keeps every write comes first, and any other says what it loses.
+- A command is named only if `recover` accepts it in this situation.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+
+from agent.cli.recover.plan.points import living_cluster, why_the_end_is_not_kept
+from agent.cli.recover.plan.report import Liveness, RecoveryReport, liveness_of, without_fresh_report
+from agent.cli.snapshot.points import at_option
+from agent.decide.recovery.loss import BLOCKING_LEADER_VIEWS, NotProven, missing_volumes
+from agent.decide.recovery.replay import archive_beyond
+from agent.decide.recovery.source import best_survivor
+from agent.model.aws.fleet import InstanceState
+from agent.model.bucket.generation import LeaderView, Report
+from agent.model.bucket.handover import UNMANAGED
+from agent.model.bucket.kept_volumes import VolumeEntry
+from agent.model.bucket.log_archive import ChunkHeader
+from agent.model.bucket.snapshot import Manifest
+from agent.model.ids import InstanceId
+
+LAST_RESORT = (
+    "Only if an instance or volume will never come back, name it with --exclude: writes that only it has are lost"
+)
+
+# ---- data that may come back -----------------------------------------------------------------------------------------
+
+
+def how_to_end_the_wait(facts: RecoveryReport) -> str:
+    """Return what ends the agents' wait for a proof of loss."""
+    verdict = facts.verdict
+    blockers = verdict.blockers if isinstance(verdict, NotProven) else ()
+    if {each.why for each in blockers} == {BLOCKING_LEADER_VIEWS[LeaderView.LEADERLESS]}:
+        grace = f"{facts.policy.leaderless_grace.total_seconds():.0f} s"
+        return f"the agents go on by themselves once they have seen no leader for {grace} (timing.leaderless_grace)"
+    ways = ", and ".join(_ways_back(facts)) or "docs/recovery.md says what to do about each"
+    return f"the agents wait for the blockers above: {ways}. {LAST_RESORT}"
+
+
+def _ways_back(facts: RecoveryReport) -> Iterator[str]:
+    if stopped := stopped_instances(facts):
+        yield f"start {', '.join(stopped)}"
+    up = {each.id for each in facts.fleet.up} - facts.excluded_ids
+    if unheard := [each for each in without_fresh_report(facts) if each in up]:
+        yield f"check `status` on {', '.join(unheard)}"
+    for each in volumes_without_instance(facts):
+        yield f"launch an instance in {each.zone} if {each.volume} still exists"
+
+
+def stopped_instances(facts: RecoveryReport) -> list[InstanceId]:
+    """Return the stopped instances whose disks may have data, and that no operator has given up."""
+    stopped = (each for each in facts.fleet.instances if each.state in (InstanceState.STOPPING, InstanceState.STOPPED))
+    names = {each.id for each in stopped if facts.fleet.may_hold_data(each)}
+    awaited = {each.instance for each in missing_volumes(facts.o, facts.head, facts.policy)}
+    return sorted(names - (facts.excluded_ids - awaited))
+
+
+def volumes_without_instance(facts: RecoveryReport) -> list[VolumeEntry]:
+    """Return the kept volumes that a recovery waits for, unless their silent instance may still have them."""
+    silent = set(without_fresh_report(facts)) | set(stopped_instances(facts))
+    return [each for each in missing_volumes(facts.o, facts.head, facts.policy) if each.instance not in silent]
+
+
+def unseen_data_warnings(facts: RecoveryReport) -> Iterator[str]:
+    """Warn of disks that no agent reads now. While a quorum answers, it has every write that they have."""
+    if living_cluster(facts) is not None:
+        return
+    for name in stopped_instances(facts):
+        yield f"{name} is only stopped, and may have later writes: to keep them, start it first"
+    for each in volumes_without_instance(facts):
+        first = "launch an instance in that zone first, if the volume still exists"
+        yield f"{each.volume} in {each.zone} may have later writes: to keep them, {first}"
+
+
+# ---- data that is known ----------------------------------------------------------------------------------------------
+
+
+def usable_survivor(facts: RecoveryReport) -> Report | None:
+    """Return the report with the best raft log that a recovery could use. A cluster that serves needs none."""
+    if liveness_of(facts)[0] is Liveness.SERVES:
+        return None
+    return best_survivor(each for each in facts.with_data if each.instance not in facts.excluded_ids)
+
+
+def how_to_keep(facts: RecoveryReport, survivor: Report) -> tuple[str, str]:
+    """Return the option that keeps this member's data, and a suffix with what it needs first."""
+    if facts.invalid_documents:
+        return "--from PATH", f", with the data directory on {survivor.instance}"
+    if facts.head is None or facts.invalid or facts.has_unrecorded_generation:
+        return "--records", ", if it is of the newest generation"
+    is_proven = not isinstance(facts.verdict, NotProven)
+    return "--from survivor", "" if is_proven else ", once each blocker above has ended or is excluded"
+
+
+def replacing(facts: RecoveryReport, option: str) -> str:
+    """Return the option of a replacement, with the exclusion that an open handover requires."""
+    is_required = facts.has_unmanaged_members and UNMANAGED not in facts.excluded_ids
+    return f"{option} --exclude {UNMANAGED}" if is_required else option
+
+
+def option_to_reach(facts: RecoveryReport, end: ChunkHeader) -> str | None:
+    """Return the option that replays the log archive to its end, or None if `recover` would refuse it."""
+    is_refused = facts.invalid or (living_cluster(facts) is not None and why_the_end_is_not_kept(facts, end.revision))
+    return None if is_refused else replacing(facts, at_option(end))
+
+
+def also_lost(facts: RecoveryReport) -> str:
+    """Return a suffix that names what has more than the newest snapshot, for the suggestion of an older one."""
+    newest, survivor = facts.o.manifest, usable_survivor(facts)
+    more = archive_beyond(facts.o, newest, ()) if isinstance(newest, Manifest) else facts.last_chunk
+    sources = [] if more is None else ["in the log archive"]
+    sources += [] if survivor is None else [f"on {survivor.instance}"]
+    return f"; any later writes {' and '.join(sources)} are lost too" if sources else ""

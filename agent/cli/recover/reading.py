@@ -1,0 +1,260 @@
+"""Reads the recovery report, the facts that an operator needs to replace a cluster, from the bucket, EC2 and etcd.
+
+It only reads. If the bucket or EC2 fails, the read fails: a cluster must not be replaced on a guess. An etcd that does
+not answer is left out, and `agent.cli.recover.plan.report` decides what that means. The log archive may be unknown.
+An invalid document of the newest generation is named instead, because a later generation is the way past it.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
+from contextlib import suppress
+from functools import partial
+from typing import Protocol, TypeVar
+
+from agent.archive.search import archive_end
+from agent.cli.recover.plan.records.invalid_records import presumed_record
+from agent.cli.recover.plan.report import RecoveryReport
+from agent.decide.recovery.loss import member_lists_of
+from agent.decide.recovery.revisions import generations_without_snapshot
+from agent.decide.recovery.source import best_snapshot, newest_unrecorded
+from agent.decide.shared.unmanaged import unmanaged_urls
+from agent.interfaces import ChunkStore, Clock, Cloud
+from agent.model.aws.fleet import Fleet
+from agent.model.aws.location import Location
+from agent.model.bucket.generation import FIRST_GENERATION, Exclusion, FiledReport, Formed, GenerationRecord
+from agent.model.bucket.handover import Handover, applying_to, may_have_unmanaged_members
+from agent.model.bucket.kept_volumes import Ledger
+from agent.model.bucket.snapshot import IMPORTED_GENERATION, ListedSnapshot, Manifest, SnapshotName
+from agent.model.etcd.cluster import Membership, MemberStatus
+from agent.model.faults import CallError, Unavailable, try_read
+from agent.model.hold import Hold
+from agent.model.ids import ClientUrl, GenerationNumber, InstanceId, PeerUrl
+from agent.model.known import Unknown, UnknownReason, known_or
+from agent.model.memory import Memory
+from agent.model.memory.bucket import BucketMemory
+from agent.model.memory.expected_instances import awaited_in
+from agent.model.observation import Me, Observation
+from agent.model.policy import Policy
+
+T = TypeVar("T")
+
+
+class RecoveryBucket(Protocol):
+    """The bucket operations for a manual recovery."""
+
+    def head(self, after: GenerationRecord | None) -> GenerationRecord | None: ...
+
+    def newest_records(self) -> tuple[GenerationRecord | None, Mapping[GenerationNumber, Unknown]]: ...
+
+    def records(self, generations: Collection[GenerationNumber]) -> tuple[GenerationRecord, ...]: ...
+
+    def formed(self, generation: GenerationNumber) -> Formed | None: ...
+
+    def location(self, generation: GenerationNumber) -> Location | None: ...
+
+    def each_report(self, generation: GenerationNumber) -> tuple[FiledReport | Unknown, ...]: ...
+
+    def exclusions(self, generation: GenerationNumber) -> tuple[Exclusion, ...]: ...
+
+    def exclude(self, generation: GenerationNumber, exclusion: Exclusion) -> bool: ...
+
+    def volumes(self) -> Ledger: ...
+
+    def hold(self) -> Hold | None: ...
+
+    def handover(self) -> Handover | None: ...
+
+    def snapshots(self) -> tuple[ListedSnapshot, ...]: ...
+
+    def manifest(self, name: SnapshotName) -> Manifest | None: ...
+
+    def create_generation(self, record: GenerationRecord) -> bool: ...
+
+
+class EtcdReader(Protocol):
+    """The etcd operations that find a leader and the member list."""
+
+    def statuses(self, endpoints: Sequence[ClientUrl]) -> Mapping[ClientUrl, MemberStatus | Unknown]: ...
+
+    def listening(self, endpoints: Sequence[ClientUrl]) -> frozenset[ClientUrl]: ...
+
+    def membership(self, endpoint: ClientUrl) -> Membership: ...
+
+
+class RecoveryClients(Protocol):
+    """The clients that are read. Implemented by `agent.wiring.clients.OperatorClients`."""
+
+    @property
+    def bucket(self) -> RecoveryBucket: ...
+
+    @property
+    def chunks(self) -> ChunkStore: ...
+
+    @property
+    def cloud(self) -> Cloud: ...
+
+    @property
+    def etcd(self) -> EtcdReader: ...
+
+    @property
+    def clock(self) -> Clock: ...
+
+    @property
+    def policy(self) -> Policy: ...
+
+    @property
+    def me(self) -> Me: ...
+
+    @property
+    def peer_url(self) -> Callable[[str], PeerUrl]: ...
+
+
+def read_recovery_report(clients: RecoveryClients) -> RecoveryReport:
+    """Return the recovery report. Errors of the bucket and of EC2 propagate."""
+    bucket, policy = clients.bucket, clients.policy
+    head, invalid = _newest_generation(clients)
+    generation = FIRST_GENERATION if head is None else head.generation
+    formed = _unless_invalid(partial(bucket.formed, generation)) if head else None
+    reports = bucket.each_report(generation)
+    filed = tuple(each for each in reports if isinstance(each, FiledReport))
+    exclusions = _unless_invalid(partial(bucket.exclusions, generation)) if head else ()
+    ledger = _unless_invalid(bucket.volumes)
+    listed = bucket.snapshots()
+    manifest = _newest_manifest(bucket, head, listed)
+    unrecorded = newest_unrecorded(head, listed)
+    later = None if unrecorded is None else try_read(lambda: bucket.manifest(unrecorded))
+    fleet = clients.cloud.fleet(
+        _named_instances(head, known_or(formed, None), filed, manifest, later), desired_capacity_too=True
+    )
+    handover = applying_to(head, bucket.handover()) if head else None
+    unmanaged = sorted(unmanaged_urls(head, handover))
+    answers = _statuses(clients, fleet, unmanaged)
+    o = Observation(
+        now=clients.clock.now(),
+        nonce=clients.clock.nonce(),
+        me=clients.me,
+        head=head,
+        formed=formed,
+        location=None if head is None else head.location or try_read(lambda: bucket.location(generation)),
+        fleet=fleet,
+        reports=filed,
+        exclusions=exclusions,
+        volumes=ledger,
+        handover=handover,
+        snapshots=listed,
+        earlier_records=bucket.records(generations_without_snapshot(head, listed)) if head else (),
+        manifest=manifest,
+        log_archive=None if head is None else try_read(lambda: archive_end(clients.chunks, generation)),
+        membership=_membership(clients, answers),
+    )
+    return RecoveryReport(
+        o=o,
+        memory=Memory(
+            bucket=BucketMemory(head=head, formed=known_or(formed, None))
+        ),  # one read of EC2 cannot prove that an unlisted instance is gone
+        policy=policy,
+        head=head,
+        fleet=fleet,
+        filed=filed,
+        listed=listed,
+        exclusions=known_or(exclusions, ()),
+        peer_urls={each.id: clients.peer_url(each.private_ip) for each in fleet.up if each.private_ip},
+        answers={each: status for each, (_, status) in answers.items()},
+        client_urls={each: url for each, (url, _) in answers.items()},
+        listening=_listening(clients, fleet) if head is None else frozenset(),
+        unmanaged_up=clients.etcd.listening(unmanaged) if unmanaged else frozenset(),
+        imports=_imports_since(bucket, head, listed) if head and may_have_unmanaged_members(head, handover) else (),
+        invalid=invalid,
+        invalid_documents=tuple(each for each in (ledger, formed, exclusions, *reports) if isinstance(each, Unknown)),
+    )
+
+
+def _unless_invalid(read: Callable[[], T]) -> T | Unknown:
+    """Return the result of a read, or Unknown if a document is invalid. Any other failure propagates."""
+    try:
+        return read()
+    except Unavailable as error:
+        if error.unknown.why is not UnknownReason.MALFORMED:
+            raise
+        return error.unknown
+
+
+def _newest_generation(clients: RecoveryClients) -> tuple[GenerationRecord | None, Mapping[GenerationNumber, Unknown]]:
+    """Return the newest generation's record, and the invalid records that keep the agents from reading it."""
+    bucket = clients.bucket
+    head = _unless_invalid(partial(bucket.head, None))
+    if not isinstance(head, Unknown):
+        return head, {}
+    valid, invalid = bucket.newest_records()
+    formed = max((each for each in invalid if _unless_invalid(partial(bucket.formed, each)) is not None), default=None)
+    o = Observation(clients.clock.wall(), clients.clock.nonce(), clients.me)
+    return presumed_record(o, clients.policy, valid, formed), invalid
+
+
+def _newest_manifest(
+    bucket: RecoveryBucket, head: GenerationRecord | None, listed: Sequence[ListedSnapshot]
+) -> Manifest | Unknown | None:
+    """Return the manifest of the best snapshot, for its member list. An invalid one is Unknown, as for the agents."""
+    name = None if head is None else best_snapshot(head, listed)
+    return None if name is None else try_read(lambda: bucket.manifest(name))
+
+
+def _imports_since(
+    bucket: RecoveryBucket, head: GenerationRecord, listed: Sequence[ListedSnapshot]
+) -> tuple[Manifest, ...]:
+    names = sorted(each.name for each in listed if each.sound and each.name.generation == IMPORTED_GENERATION)
+    found = (try_read(partial(bucket.manifest, name)) for name in names if name.taken_at > head.created_at)
+    return tuple(each for each in found if isinstance(each, Manifest))
+
+
+def _named_instances(
+    head: GenerationRecord | None,
+    formed: Formed | None,
+    filed: Sequence[FiledReport],
+    *manifests: Manifest | Unknown | None,
+) -> frozenset[InstanceId]:
+    """Return every instance that the records, the reports or the manifests name, to look up its state in EC2."""
+    found = set(head.founders) if head is not None else set()
+    if formed is not None:
+        found.update(formed.voters.values())
+    found.update(awaited_in(filed))
+    for each in filed:
+        found.add(each.report.instance)
+        entries = (entry for members in member_lists_of(each.report) for entry in members)
+        found.update(InstanceId(entry.name) for entry in entries if entry.name)
+    for manifest in (each for each in manifests if isinstance(each, Manifest)):
+        found.update(InstanceId(entry.name) for entry in manifest.members if entry.name)
+    return frozenset(found)
+
+
+Statuses = Mapping[InstanceId, tuple[ClientUrl, MemberStatus]]
+
+
+def _statuses(clients: RecoveryClients, fleet: Fleet, unmanaged: Iterable[ClientUrl]) -> Statuses:
+    """Return the answers by instance. An unmanaged member is named by its URL."""
+    urls = [*_client_urls(clients, fleet), *((InstanceId(url), url) for url in unmanaged)]
+    statuses = clients.etcd.statuses(sorted(url for _, url in urls))
+    found = ((name, url, statuses.get(url)) for name, url in reversed(urls))  # the preferred URL wins
+    return {name: (url, status) for name, url, status in found if isinstance(status, MemberStatus)}
+
+
+def _listening(clients: RecoveryClients, fleet: Fleet) -> frozenset[InstanceId]:
+    """Return the instances whose client port accepts connections, even if etcd then refuses the request."""
+    urls = _client_urls(clients, fleet)
+    found = clients.etcd.listening(sorted(url for _, url in urls))
+    return frozenset(name for name, url in urls if url in found)
+
+
+def _client_urls(clients: RecoveryClients, fleet: Fleet) -> list[tuple[InstanceId, ClientUrl]]:
+    urls_at = clients.policy.client_urls
+    return [(each.id, url) for each in fleet.up if each.private_ip for url in urls_at(each.private_ip)]
+
+
+def _membership(clients: RecoveryClients, answers: Statuses) -> Membership | Unknown:
+    """Return the member list, read through a quorum by way of the first voter that sees a leader and answers."""
+    for url, status in answers.values():
+        if status.leader is not None and not status.is_learner:
+            with suppress(CallError):
+                return clients.etcd.membership(url)
+    return Unknown(UnknownReason.UNREACHABLE, "no reachable etcd has a quorum")

@@ -1,0 +1,222 @@
+"""`etcd-asg-agent recover --records`, and plain `recover` when the agents lack a record: writes the records anew.
+
+    the newest record is   a quorum       `agent.decide.records` makes the plan in
+    invalid                any            `superseding`
+    missing                answers        `rewriting`
+    missing                does not       `from_disks`; also if only voters without an agent answer
+
+No member is stopped or changed, and nothing is overwritten. A run that was interrupted can be repeated.
+"""
+
+from __future__ import annotations
+
+import json
+import sys
+from collections.abc import Callable, Collection, Iterable, Iterator, Mapping
+from dataclasses import dataclass
+
+from agent.cli.recover.plan.choice import Refusal, why_agents_cannot_go_on
+from agent.cli.recover.plan.records.invalid_records import claims_to_spend, plan_superseding
+from agent.cli.recover.plan.records.outsiders import outside_members
+from agent.cli.recover.plan.records.with_quorum import Records, Remains, plan_records, serving_generation
+from agent.cli.recover.plan.records.without_quorum import (
+    members_on_disks,
+    plan_from_disks,
+    plan_from_snapshot,
+    unrecorded_generation,
+)
+from agent.cli.recover.plan.report import RecoveryReport
+from agent.cli.recover.reading import RecoveryClients, read_recovery_report
+from agent.interfaces import Bucket
+from agent.model.aws.ebs import EbsVolume
+from agent.model.etcd.cluster import Membership, MemberStatus
+from agent.model.etcd.members import MemberEntry
+from agent.model.faults import Refused
+from agent.model.ids import ClientUrl, GenerationNumber, MemberId
+from agent.model.known import UnknownReason
+from agent.system.terminal import one_line
+
+DONE = "the records are written; the agents resume within seconds, or after `hold off`"
+
+
+@dataclass(frozen=True, slots=True)
+class RecordClients:
+    """What the command reads and writes."""
+
+    reading: RecoveryClients
+    bucket: Bucket
+    volumes: Callable[[], tuple[EbsVolume, ...]]  # lists the volumes that have the cluster's tags
+    keeps_volumes: bool  # by this machine's settings
+
+
+def recover_records(
+    clients: RecordClients,
+    by: str,
+    why: str,
+    confirmed: Callable[[Records], bool] | None,
+    exclude: Collection[str] = (),
+    as_json: Mapping[str, object] | None = None,
+) -> int:
+    """Show the plan, and write it if it is confirmed and still holds.
+
+    Without `confirmed` it is a dry run. With `as_json` the result is printed as JSON, beside those fields.
+    """
+    plan = read_plan(clients, by, why, exclude)
+    for line in _plan_lines(plan):
+        print(one_line(line), file=sys.stdout if as_json is None else sys.stderr)
+    if confirmed is None:
+        _print_result(plan, "nothing was done", as_json)
+        return 0
+    if not confirmed(plan):
+        _print_result(plan, "nothing was done: it was not confirmed", as_json)
+        return 1
+    fresh = read_plan(clients, by, why, exclude)
+    if list(_effects(fresh)) != list(_effects(plan)):
+        raise Refused("things changed meanwhile: run this command again, and review the plan", UnknownReason.OURS)
+    _write(clients.bucket, fresh)
+    _print_result(fresh, DONE, as_json)
+    return 0
+
+
+def read_plan(clients: RecordClients, by: str, why: str, exclude: Collection[str] = ()) -> Records:
+    """Return the documents to write. Raise Refused with the reason if there must be none."""
+    facts = read_recovery_report(clients.reading)
+    plan = why_agents_cannot_go_on(facts) or _plan(clients, facts, exclude, {"by": by, "why": why})
+    if isinstance(plan, Refusal):
+        raise Refused(plan.why, UnknownReason.OURS)
+    return plan
+
+
+def _plan(
+    clients: RecordClients, facts: RecoveryReport, exclude: Collection[str], operator: Mapping[str, str]
+) -> Records | Refusal:
+    bucket = clients.bucket
+    voters = (name for name, each in facts.answers.items() if not each.is_learner)
+    serves = isinstance(facts.o.membership, Membership) and any(map(facts.own_fleet.mentions, voters))
+    if not facts.invalid and not serves:
+        on_disks, name = unrecorded_generation(facts), facts.unrecorded_snapshot
+        if name is not None and name.generation > (on_disks or 0) and (manifest := bucket.manifest(name)) is not None:
+            left = _remains(clients, facts, name.generation, manifest.members)
+            return plan_from_snapshot(facts, manifest, left, exclude, operator)
+        if on_disks is not None:
+            left = _remains(clients, facts, on_disks, members_on_disks(facts, on_disks))
+            return plan_from_disks(facts, on_disks, left, exclude, operator)
+    if exclude:
+        return Refusal("these records are written without any exclusion: leave out --exclude")
+    if facts.invalid:
+        found = ((each, bucket.claim(each.generation, each.claim.instance)) for each in claims_to_spend(facts))
+        claimed = {each.claim.instance: each.generation for each, claim in found if claim not in (None, each.claim)}
+        return plan_superseding(facts, Remains({}, None, bucket.volumes(), bucket.handover(), ()), claimed, operator)
+    generation = serving_generation(facts)
+    if isinstance(generation, Refusal):
+        return generation
+    return plan_records(facts, generation, _remains(clients, facts, generation), operator["by"], operator["why"])
+
+
+def _remains(
+    clients: RecordClients, facts: RecoveryReport, generation: GenerationNumber, listed: Iterable[MemberEntry] = ()
+) -> Remains:
+    """`listed`: the members that the disks or the snapshot name, if no quorum lists them."""
+    bucket, membership = clients.bucket, facts.o.membership
+    ledger = bucket.volumes()
+    may_keep = clients.keeps_volumes or bool(ledger) or any(each.report.volume for each in facts.filed)
+    if isinstance(membership, Membership):
+        asked = map(facts.policy.client_url_of, membership.members)
+        urls = _answering(clients.reading, asked, lambda each: each.cluster_id == membership.cluster_id)
+    else:
+        outside = {each.id: each.client_url for each in outside_members(facts, listed, ledger)}
+        urls = _answering(clients.reading, outside.values(), lambda each: each.member_id in outside)
+    return Remains(urls, bucket.formed(generation), ledger, bucket.handover(), _volumes(clients, needed=may_keep))
+
+
+def _answering(
+    clients: RecoveryClients, urls: Iterable[ClientUrl | None], is_ours: Callable[[MemberStatus], bool]
+) -> dict[MemberId, ClientUrl]:
+    """Return where each member answers. EC2 does not list those without an agent."""
+    answers = clients.etcd.statuses(sorted({each for each in urls if each})).items()
+    return {each.member_id: url for url, each in answers if isinstance(each, MemberStatus) and is_ours(each)}
+
+
+def _volumes(clients: RecordClients, *, needed: bool) -> tuple[EbsVolume, ...]:
+    """A fleet that shows no sign of kept volumes may lack the permission to list them."""
+    try:
+        return clients.volumes()
+    except Refused:
+        if needed:
+            raise
+        return ()
+
+
+def _write(bucket: Bucket, plan: Records) -> None:
+    """Write the documents, the record last. Raise Refused if another cluster's came first."""
+    generation = plan.record.generation
+    for each in plan.skipped:
+        _require(bucket.write_claim(each.generation, each.claim), f"claim of {each.claim.instance}")
+    for claim in plan.claims:
+        bucket.write_claim(generation, claim)  # an earlier claim is as good
+    if plan.formed is not None:
+        bucket.write_formed(generation, plan.formed)
+        formed = bucket.formed(generation)
+        _require(formed is not None and formed.cluster_id == plan.formed.cluster_id, "formed.json")
+    for exclusion in plan.exclusions:
+        bucket.exclude(generation, exclusion)  # an earlier one is as good
+    for entry in plan.volumes:
+        _require(bucket.write_volume_entry(entry), f"entry for {entry.volume}")
+    if plan.handover is not None:
+        _require(bucket.write_handover(plan.handover), "entry about a handover")
+    _require(bucket.create_generation(plan.record), f"record of generation {generation}")
+
+
+def _require(written: bool, what: str) -> None:
+    if not written:
+        raise Refused(f"another {what} was written first: run this command again", UnknownReason.OURS)
+
+
+def _plan_lines(plan: Records) -> Iterator[str]:
+    yield from plan.summary
+    yield from ("", "what this writes, unless the bucket has it:")
+    yield from _effects(plan)
+
+
+def _effects(plan: Records) -> Iterator[str]:
+    """Yield what the operator confirms."""
+    record = plan.record
+    filed = f", as {_key(plan)}" if record.filed_as else ""
+    formed = "" if plan.formed is None else f", and formed.json with cluster {plan.formed.cluster_id}"
+    yield f"  - the record of generation {record.generation}{filed}{formed}"
+    for one in plan.skipped:
+        yield f"  - a claim that keeps {one.claim.instance} from starting generation {one.generation}"
+    yield from (f"  - the exclusion of {each.instance}" for each in plan.exclusions)
+    yield from (f"  - the claim of {each.instance}" for each in plan.claims)
+    for each in plan.volumes:
+        yield f"  - the ledger of {each.volume}: {'retired' if each.retired else f'used by {each.instance}'}"
+    if plan.handover is not None:
+        yield f"  - the state of the handover: {plan.handover.phase}"
+    yield from (f"  ! {line}" for line in plan.warnings)
+    if plan.risk:
+        yield f"  ! the cluster may be alive: {plan.risk}"
+
+
+def _key(plan: Records) -> str:
+    return f"generations/{plan.record.number:06d}.json"
+
+
+def _print_result(plan: Records, message: str, as_json: Mapping[str, object] | None) -> None:
+    if as_json is None:
+        print(f"\n{message[0].upper()}{message[1:]}.")
+        return
+    values = {
+        **as_json,
+        "cluster": plan.record.cluster,
+        "generation": plan.record.generation,
+        "cluster_id": plan.formed and str(plan.formed.cluster_id),
+        "claims": [each.instance for each in plan.claims],
+        "volumes": [json.loads(each.to_json()) for each in plan.volumes],
+        "handover": plan.handover and json.loads(plan.handover.to_json()),
+        "warnings": list(plan.warnings),
+        "grave": plan.risk,
+        "written": message == DONE,
+        "wrote": [_key(plan)] if message == DONE else [],
+        "said": message,
+    }
+    print(json.dumps(values, indent=2))

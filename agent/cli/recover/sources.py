@@ -1,0 +1,259 @@
+"""Opens what `recover --from` names outside the bucket's snapshots: a folder, a file, or a running member.
+
+Each becomes a database in TMPDIR and the manifest that it will have, so its plan is that of any snapshot. Only `store`
+writes to the bucket. The agent's scratch/ is not used: its disk must have room for the restore that follows, and the
+agent could not delete what a killed command of root left there.
+"""
+
+from __future__ import annotations
+
+import stat
+import sys
+import tempfile
+from collections.abc import Callable, Generator, Iterable, Iterator
+from contextlib import ExitStack, closing, contextmanager, suppress
+from dataclasses import dataclass, replace
+from pathlib import Path
+from typing import TYPE_CHECKING
+from urllib.parse import urlsplit
+
+from agent.bucket.snapshot_download import unpacked_by_magic
+from agent.cli.keys import scratch
+from agent.cli.recover import operators_data
+from agent.cli.recover.plan.imports import generation_of
+from agent.cli.shared.etcd_arguments import is_client_url
+from agent.cli.shared.progress import progress
+from agent.cli.snapshot.point_replay import interrupted_by_signals
+from agent.etcd.client import EtcdClient
+from agent.etcd.files import bolt
+from agent.etcd.files.snapshot_digest import TRAILER_BYTES
+from agent.host import quarantine
+from agent.host.etcd_restore import HEADROOM_BYTES
+from agent.host.scratch import translate_copy_errors
+from agent.model.bucket.snapshot import (
+    IMPORTED_GENERATION,
+    UNKNOWN_VERSION,
+    BackupInspection,
+    Imported,
+    ImportKind,
+    Manifest,
+    Origin,
+    SnapshotName,
+)
+from agent.model.etcd.cluster import Member, MemberStatus
+from agent.model.etcd.versions import dotted, minor_of
+from agent.model.faults import CallError, Refused
+from agent.model.ids import ClientUrl, InstanceId
+from agent.model.known import UnknownReason
+from agent.model.limits import clipped
+from agent.wiring.clients import OperatorClients, login, replay_etcd
+
+if TYPE_CHECKING:
+    from agent.bucket.snapshot_store import SnapshotStore
+    from agent.cli.recover.operators_data import Copy
+    from agent.cli.recover.plan.report import RecoveryReport
+    from agent.etcd.channels import TlsFiles
+    from agent.host.scratch_database import ReplayEtcd
+    from agent.settings.schema import Settings
+
+ROOM_CHECK_BYTES = 64 << 20
+
+WITHOUT_THE_API = (
+    "name a copy of its data directory once it is stopped, or a file from `etcdctl snapshot save`. Without a quorum, "
+    "etcd accepts no password, and answers nothing after a restart"
+)
+
+
+@dataclass(frozen=True, slots=True)
+class OpenedSource:
+    """A database in a temporary folder. Its manifest lacks the digest and the stored size."""
+
+    manifest: Manifest
+    contents: BackupInspection
+    store: Callable[[], Manifest]  # uploads it as an imported snapshot
+    database: Path
+
+
+@dataclass(frozen=True, slots=True)
+class Sources:
+    """Opens sources. Their files last until `cleanup` is closed."""
+
+    data_root: Path
+    replays: ReplayEtcd
+    etcd: EtcdClient
+    store: SnapshotStore
+    me: InstanceId
+    cleanup: ExitStack
+
+    def open(self, text: str, report: RecoveryReport) -> OpenedSource | None:
+        """Return the source with this URL, path or name in quarantine/. Raise CallError.
+
+        Return None if there is none, or if a file in S3 does not fit here: that can be imported as a stream.
+        """
+        if text.startswith("s3://"):
+            with suppress(scratch.NoRoom), self.store.open_url(text) as pieces:
+                return self._opened(text, self._copy_file(text, pieces), report)
+            self.cleanup.close()
+            return None
+        if text.lower().startswith(("http://", "https://")):
+            return self._open_member(text, report)
+        path = operators_data.find_path(text, self.data_root)
+        return None if path is None else self._opened(str(path), self._copy_path(path), report)
+
+    def still_running(self, imported: Imported) -> tuple[ClientUrl, ...]:
+        """Return where members without an agent of the source's cluster run, or an etcd that does not name its own."""
+        up = sorted(self.etcd.listening(imported.unmanaged))
+        statuses, cluster = self.etcd.statuses(up).items(), imported.cluster_id
+        others = {url for url, each in statuses if isinstance(each, MemberStatus) and each.cluster_id != cluster}
+        return tuple(url for url in up if cluster is None or url not in others)
+
+    def _unmanaged_of(self, copy: Copy, report: RecoveryReport, *, is_ours: bool) -> tuple[ClientUrl, ...]:
+        """Return the client URLs of the members outside the fleet that a data directory or a bare database lists.
+
+        Another etcd may have such an address by now. The agents' own data lists instances that are long gone, so there
+        only a member that answers counts.
+        """
+        ids, addresses = {each.id for each in copy.members}, {each.private_ip for each in report.fleet.up}
+        outside = (each for each in copy.members if not report.fleet.mentions(each.name))
+        urls = sorted({url for url in _own_urls(outside) if urlsplit(url).hostname not in addresses})
+        is_of_it = {
+            url: each.member_id in ids or each.cluster_id == copy.cluster_id
+            for url, each in self.etcd.statuses(urls).items()
+            if isinstance(each, MemberStatus)
+        }
+        return tuple(url for url in urls if is_of_it.get(url, not is_ours))
+
+    def _copy_path(self, path: Path) -> Copy:
+        with operators_data.refusing(f"reading {path}"):
+            mode = path.stat().st_mode
+        if stat.S_ISDIR(mode):
+            member = operators_data.member_folder(path)
+            folder = self._folder(2 * operators_data.size_of_database(member) + HEADROOM_BYTES)
+            print(f"applying the raft log of {member} to a copy of its database ...", file=sys.stderr)
+            return operators_data.copy_member(member, folder, self.replays)
+        if not stat.S_ISREG(mode):
+            raise Refused(f"{path} is a device or a pipe: mount it, or save it to a file", UnknownReason.MALFORMED)
+        with operators_data.not_in_use(path), operators_data.refusing(f"reading {path}"), path.open("rb") as file:
+            return self._copy_file(str(path), unpacked_by_magic(file, str(path)))
+
+    def _copy_file(self, what: str, pieces: Iterable[bytes]) -> Copy:
+        folder = self._folder(0)
+        with progress("reading the backup", 0, sys.stderr) as on_bytes:
+            return operators_data.copy_file(what, _while_there_is_room(pieces, on_bytes), folder, self.replays)
+
+    def _open_member(self, text: str, report: RecoveryReport) -> OpenedSource:
+        if not is_client_url(text):
+            hint = "write it as https://10.0.1.5:2379, with one member, its port and no login"
+            raise Refused(f"--from is not a member's client URL: {hint}", UnknownReason.OURS)
+        url = ClientUrl(urlsplit(text).geturl().removesuffix("/"))
+        with _asking(url):
+            status = self.etcd.status(url)
+            members = () if status.is_learner else self.etcd.local_members(url)
+        with closing(self._snapshot_of(url)) as pieces:
+            copy = self._copy_file(url, pieces)
+        own = next((each.name for each in copy.original.members if each.id == status.member_id), "")
+        outside = (each for each in members if not report.fleet.mentions(each.name))
+        unmanaged = () if report.fleet.mentions(own) else sorted({url, *_own_urls(outside)})
+        copy = replace(copy, kind=ImportKind.MEMBER, cluster_id=status.cluster_id)
+        return self._opened(url, copy, report, tuple(unmanaged))
+
+    def _snapshot_of(self, url: ClientUrl) -> Generator[bytes, None, None]:
+        with _asking(url):
+            yield from self.etcd.snapshot(url)
+
+    def _folder(self, size_bytes: int) -> Path:
+        with scratch.refusing():
+            scratch.require_room(size_bytes)
+            temporary = tempfile.TemporaryDirectory(prefix="etcd-asg-agent-", dir=scratch.folder())
+        return Path(self.cleanup.enter_context(temporary)).absolute()
+
+    def _opened(
+        self, source: str, copy: Copy, report: RecoveryReport, unmanaged: tuple[ClientUrl, ...] = ()
+    ) -> OpenedSource:
+        with translate_copy_errors(source):
+            size_bytes, contents, version = self._measure(copy.path)
+        members = [each.id for each in copy.original.members]
+        generation = generation_of(report, copy.cluster_id, members, copy.identity)
+        is_ours = generation is not None or Path(source).is_relative_to(self.data_root / quarantine.NAME)
+        unmanaged = unmanaged or self._unmanaged_of(copy, report, is_ours=is_ours)
+        minor = minor_of(version or "")
+        manifest = Manifest(
+            name=SnapshotName(IMPORTED_GENERATION, contents.revision, report.o.now.replace(microsecond=0)),
+            cluster=report.policy.cluster,
+            origin=Origin.IMPORT,
+            instance=self.me,
+            agent=report.policy.agent_version,
+            etcd_version=UNKNOWN_VERSION if minor is None else dotted(minor),
+            size_bytes=size_bytes,
+            sha256="",
+            stored_bytes=0,
+            imported=Imported(
+                _printable(source), copy.kind, copy.end, generation, copy.cluster_id, unmanaged, copy.has_v2_data
+            ),
+        )
+        return OpenedSource(manifest, contents, lambda: self._store(manifest, copy.path), copy.path)
+
+    def _measure(self, database: Path) -> tuple[int, BackupInspection, str | None]:
+        """Return its size as a snapshot, its contents, and the version of its format."""
+        return (
+            bolt.size_bytes(database) + TRAILER_BYTES,
+            bolt.backup_inspection(database),
+            bolt.format_version(database),
+        )
+
+    def _as_snapshot(self, database: Path) -> Iterator[bytes]:
+        return bolt.as_snapshot(database)
+
+    def _store(self, manifest: Manifest, database: Path) -> Manifest:
+        with (
+            progress("storing the snapshot", manifest.size_bytes, sys.stderr) as on_bytes,
+            translate_copy_errors("the database to import"),
+        ):
+            uploaded = self.store.upload(manifest.name, self._as_snapshot(database), on_bytes)
+        stored = replace(manifest, sha256=uploaded.sha256, stored_bytes=uploaded.stored_bytes)
+        self.store.commit(stored)
+        return stored
+
+
+@contextmanager
+def sources_with(settings: Settings, clients: OperatorClients, tls: TlsFiles | None) -> Iterator[Sources]:
+    """Provide the sources of this machine. `tls` replaces the settings' certificates for a member's URL."""
+    with interrupted_by_signals(), ExitStack() as connections, ExitStack() as files:
+        etcd = connections.enter_context(closing(EtcdClient(tls, login=login(settings)))) if tls else clients.etcd
+        yield Sources(settings.etcd.data_root, replay_etcd(settings), etcd, clients.store, clients.me.instance, files)
+
+
+def _while_there_is_room(pieces: Iterable[bytes], on_bytes: Callable[[int], None]) -> Iterator[bytes]:
+    """Yield the pieces. The size of a stream is unknown, and etcd may be using the same disk."""
+    done = checked = 0
+    for piece in pieces:
+        if done >= checked:
+            scratch.require_room(ROOM_CHECK_BYTES)
+            checked = done + ROOM_CHECK_BYTES
+        done += len(piece)
+        on_bytes(done)
+        yield piece
+
+
+def _own_urls(members: Iterable[Member]) -> Iterator[ClientUrl]:
+    """Yield the client URLs at the members' own hosts. A member may advertise a load balancer or localhost instead."""
+    for member in members:
+        hosts = {urlsplit(each).netloc.rpartition(":")[0] for each in member.peer_urls if is_client_url(each)}
+        advertised = [urlsplit(each) for each in member.client_urls if is_client_url(each)]
+        at_hosts = {ClientUrl(f"{each.scheme}://{host}:{each.port}") for each in advertised for host in hosts}
+        yield from at_hosts.intersection(member.client_urls) or at_hosts
+
+
+def _printable(source: str) -> str:
+    """Return a path as text for the manifest. Its bytes may be in no encoding."""
+    return clipped(source.encode(errors="backslashreplace").decode())
+
+
+@contextmanager
+def _asking(url: ClientUrl) -> Iterator[None]:
+    try:
+        yield
+    except CallError as trouble:
+        check = "Check the URL, and give a login with --cacert, --cert and --key, or with `[tls]` and `[auth]`"
+        why = f"{url} gives no snapshot ({trouble}). {check}; or {WITHOUT_THE_API}"
+        raise Refused(why, UnknownReason.FAILED) from trouble

@@ -1,0 +1,387 @@
+"""Stops a living cluster from taking writes, and archives its last entry, before `recover --at` replaces it.
+
+    step                                   effect
+    1. wait for the log archive            a cluster whose archive does not work is not disturbed
+    2. put the cluster on hold             no agent disarms the alarm of step 3
+    3. raise a NOSPACE alarm               every member refuses puts at once; agents read the hold in every round
+    4. name the generation in the hold     followers stop (`decide.recovery.stopping`), which also ends deletes
+    5. wait for the log archive            it has the last entry that the leader committed
+    6. prepare the record                  keys that are kept (see `keep_locks`) are read as of that entry
+    7. write the record                    the agents fence the old members
+    8. release the hold                    only without a quorum: the old leader's agent would disarm the alarm
+
+The alarm is not CORRUPT, which would refuse deletes too, because older agents fence no member that has it. A single
+voter has no follower, and older agents ignore step 4. Such a cluster takes deletes until it is fenced, so steps 5
+and 6 are repeated if a kept key is deleted during step 6.
+
+A cluster that has a CORRUPT alarm takes no deletes, and skips step 4: no agent would restart its followers.
+
+To keep keys, `recover --from` uses the same steps. If the log archive is off or fails step 1, it waits for a member to
+apply the last entry instead.
+
+A failure or Ctrl-C before step 7 is undone here. If the command is killed, `hold off` does the same: the agents
+restart etcd and disarm the alarm, or fence their members if the record exists.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterator, Mapping, Sequence
+from contextlib import contextmanager, suppress
+from dataclasses import dataclass, replace
+from datetime import datetime, timedelta
+from itertools import starmap
+from typing import Protocol, TypeGuard, TypeVar
+
+from agent.archive.search import archive_end
+from agent.cli.hold import HoldStore
+from agent.cli.snapshot.points import at_option
+from agent.interfaces import ChunkStore, Clock
+from agent.model.bucket.log_archive import ChunkHeader, Series
+from agent.model.etcd.cluster import STOP_ALARM, Alarm, Membership, MemberStatus, quorum_of
+from agent.model.faults import CallError, Refused, Unavailable
+from agent.model.hold import Hold
+from agent.model.ids import ClientUrl, GenerationNumber, MemberId
+from agent.model.known import Unknown, UnknownReason
+from agent.model.policy import Policy
+
+REASON = "`recover --at` stops the cluster. If that command no longer runs, `hold off` brings the cluster back"
+"""Release 0.2.0 knows the hold of another run by this beginning, so that of `--from` has it too."""
+BY_FROM = " (this time the command is `recover --from`, which keeps keys)"
+MOST_PREPARATIONS = 3
+FREE_THE_LOCKS = "stop the clients that hold them, wait until their leases have ended, and run this command again"
+POLL = timedelta(milliseconds=250)
+WAIT_TIMEOUT = timedelta(seconds=30)
+"""For each wait, beyond the agents' intervals. etcd takes seconds to stop, and a standby shipper to take over."""
+
+
+class StoppableEtcd(Protocol):
+    """The etcd operations that stop writes. Implemented by `EtcdClient`."""
+
+    def statuses(self, endpoints: Sequence[ClientUrl]) -> Mapping[ClientUrl, MemberStatus | Unknown]: ...
+
+    def raise_alarm(self, endpoint: ClientUrl, alarm: Alarm) -> None: ...
+
+    def disarm(self, endpoint: ClientUrl, alarm: Alarm) -> None: ...
+
+
+@dataclass(frozen=True, slots=True)
+class Applied:
+    """The log of a member's database, in place of the log archive."""
+
+    url: ClientUrl
+    status: MemberStatus
+
+
+End = ChunkHeader | Applied
+
+
+class Prepared(Protocol):
+    """The result of step 6. Implemented by `agent.cli.recover.locks.steps.Locks`."""
+
+    @property
+    def keep(self) -> object:
+        """False if it does not depend on the last entry."""
+
+    def is_outdated(self, last: End) -> bool: ...
+
+
+T = TypeVar("T", bound=Prepared)
+
+
+@dataclass(frozen=True, slots=True)
+class Stopped:
+    """A cluster that takes no more puts."""
+
+    last: End  # has every write that was acknowledged so far
+    has_quorum: bool
+    corrupt_at: int | None = None  # its last revision, if it has a CORRUPT alarm
+
+    @property
+    def takes_deletes(self) -> bool:
+        return self.has_quorum and self.corrupt_at is None
+
+    @property
+    def is_archived(self) -> bool:
+        return isinstance(self.last, ChunkHeader)
+
+    def earliest_record(self, now: datetime) -> datetime:
+        """Return the next record's time. `--at` takes an earlier one for the old generation, and lists seconds."""
+        return max(now, self.last.at + timedelta(seconds=1)) if isinstance(self.last, ChunkHeader) else now
+
+    @property
+    def end_option(self) -> str:
+        """The option that returns to its last write. A time would bring a CORRUPT alarm back too."""
+        assert isinstance(self.last, ChunkHeader)
+        return at_option(self.last) if self.corrupt_at is None else f"--at {self.corrupt_at}"
+
+
+@dataclass(frozen=True, slots=True)
+class WriteStopper:
+    """The clients for the procedure above. `say` tells the operator of its progress, and must not raise."""
+
+    holds: HoldStore
+    chunks: ChunkStore
+    etcd: StoppableEtcd
+    clock: Clock
+    policy: Policy
+    who: str
+    say: Callable[[str], None]
+
+    def operators_hold(self) -> Hold | None:
+        """Return the current hold. Raise Refused if it belongs to another run of this command."""
+        found = self.holds.hold()
+        if found is not None and found.why.startswith(REASON):
+            option = "--from" if found.why.startswith(REASON + BY_FROM) else "--at"
+            raise Refused(f"another `recover {option}` runs, or was killed. The cluster is {found}")
+        return found
+
+    @contextmanager
+    def stopped(
+        self,
+        generation: GenerationNumber,
+        members: Membership,
+        prepare: Callable[[End], T],
+        *,
+        archives: bool,
+        is_point: bool,
+    ) -> Iterator[tuple[Stopped, T]]:
+        """Keep the cluster stopped during the block, which writes the record and nothing else.
+
+        `prepare` gets what has the last entry. If it fails, the cluster is brought back.
+        """
+        cluster, series = _Cluster(self, generation, members, archives, is_point).ready()
+        before = self.operators_hold()
+        reason = REASON if is_point else REASON + BY_FROM
+        why = reason if before is None else f"{reason}, and also ends this: {before}"
+        hold = Hold(self.who, why, self.clock.wall().replace(microsecond=0))
+        try:
+            stopped, prepared = cluster.prepared(cluster.stop(hold, series), prepare)
+            cluster.require_stopped(hold, stopped)
+        except BaseException:
+            self._undo(cluster, hold, before)
+            raise
+        try:
+            yield stopped, prepared
+            if stopped.has_quorum:
+                cluster.await_fencing()
+            self._release(hold, before)
+        except BaseException:
+            self.say(
+                f"THE CLUSTER IS STILL ON HOLD, AND REFUSES WRITES. `hold off` starts the next generation if "
+                f"its record was written (see `history`), and else brings generation {generation} back"
+            )
+            raise
+
+    def _undo(self, cluster: _Cluster, hold: Hold, before: Hold | None) -> None:
+        self.say(f"no record was written: bringing generation {cluster.generation} back")
+        try:
+            self._release(hold, before)
+            cluster.disarm()
+        except (CallError, KeyboardInterrupt) as trouble:
+            self.say(f"THE CLUSTER MAY STILL REFUSE WRITES ({str(trouble) or 'interrupted'}): run `hold off`")
+        else:
+            self.say(f"generation {cluster.generation} takes writes again")
+
+    def _release(self, hold: Hold, before: Hold | None) -> None:
+        """Put the earlier state back, unless an operator has changed the hold meanwhile."""
+        found = self.holds.hold()
+        if found is None or (found.since, found.why.startswith(REASON)) != (hold.since, True):
+            return
+        if before is None:
+            self.holds.release(self.who, "`recover` has ended", self.clock.wall().replace(microsecond=0))
+        else:
+            self.holds.put_on_hold(replace(before, since=before.since or hold.since))
+
+
+@dataclass(frozen=True, slots=True)
+class _Cluster:
+    """The steps on one living generation."""
+
+    on: WriteStopper
+    generation: GenerationNumber
+    members: Membership
+    archives: bool
+    is_point: bool  # False: the command is `recover --from`, which can do without the log archive
+
+    def ready(self) -> tuple[_Cluster, Series | None]:
+        """Carry out step 1. Return the steps that can work, and the archive's series if they use it."""
+        try:
+            return self, _series_of(self.await_archive())
+        except CallError as trouble:
+            if self.is_point or not self.archives:
+                raise
+            self.on.say(f"a member gives the kept keys, and no `--at` may reach the last writes. Cause: {trouble}")
+            return replace(self, archives=False).ready()
+
+    def stop(self, hold: Hold, series: Series | None) -> Stopped:
+        """Carry out steps 2 to 5. The archive must stay in this series: a new one may have no snapshot yet."""
+        on = self.on
+        on.holds.put_on_hold(hold)
+        on.etcd.raise_alarm(self.members.via, STOP_ALARM)
+        on.say(
+            f"generation {self.generation} is on hold and refuses puts; waiting for its last entry to be {self._saved}"
+        )
+        self.await_archive()
+        self._require(hold)
+        voters = self._voters()
+        last, corrupt_at = None, max((each.revision for each in voters if each.is_corrupt), default=None)
+        if corrupt_at is None:
+            hold = replace(hold, stops_generation=self.generation)
+            on.holds.put_on_hold(hold)
+            last = self._await_end_of_quorum(_leader_of(voters)) if len(self.members.voters) > 1 else None
+        stopped = Stopped(last or self.await_archive(), last is None, corrupt_at)
+        _require_series(stopped.last, series)
+        return stopped
+
+    def prepared(self, stopped: Stopped, prepare: Callable[[End], T]) -> tuple[Stopped, T]:
+        """Carry out step 6, until no delete has outdated its result."""
+        for _ in range(MOST_PREPARATIONS):
+            used, prepared = stopped.last, prepare(stopped.last)
+            if not (stopped.takes_deletes and prepared.keep):
+                return stopped, prepared
+            stopped = replace(stopped, last=self.await_archive())
+            _require_series(stopped.last, _series_of(used))
+            if _index_of(stopped.last) == _index_of(used) or not prepared.is_outdated(stopped.last):
+                return stopped, prepared
+            self.on.say("a key to keep was deleted meanwhile")
+        why = f"keys to keep were deleted during each of {MOST_PREPARATIONS} tries, and would return"
+        raise Unavailable(UnknownReason.FAILED, f"{why}: {FREE_THE_LOCKS}")
+
+    def require_stopped(self, hold: Hold, stopped: Stopped) -> None:
+        """Raise CallError if the cluster may have taken a put since `stop`, which began with this hold."""
+        if stopped.has_quorum and not any(each.refuses_puts_for_recovery for each in self._voters()):
+            raise Unavailable(UnknownReason.FAILED, "the alarm that stops writes is gone: run this command again")
+        self._require(replace(hold, stops_generation=self.generation) if stopped.corrupt_at is None else hold)
+
+    def _require(self, hold: Hold) -> None:
+        found = self.on.holds.hold()
+        if found is None or found.to_json() != hold.to_json():
+            raise Refused("the hold was released or replaced while this command stopped the cluster")
+
+    def await_archive(self) -> End:
+        """Return a chunk, or else a member, that has every entry committed so far."""
+        voters = self._voters()
+        if not any(each.leads for each in voters):
+            raise Unavailable(UnknownReason.FAILED, "the leader does not answer any more: run this command again")
+        committed = max(each.committed_index for each in voters)
+        for _ in self._polls():
+            last = self._end()
+            if last is not None and _index_of(last) >= committed:
+                return last
+        raise self._not_archived(committed)
+
+    def _await_end_of_quorum(self, last_leader: MemberId | None) -> End | None:
+        """Return what has the last entry that will ever be committed, or None if a leader outlasts the wait."""
+        answering = list[MemberStatus]()
+        for _ in self._polls():
+            last = self._end()
+            answering = self._voters()
+            last_leader = _leader_of(answering) or last_leader
+            final_index = self._final_index(answering, last_leader)
+            if isinstance(final_index, int) and last is not None and _index_of(last) >= final_index:
+                return last
+
+        if _leader_of(answering) is not None:
+            return None
+        final_index = self._final_index(answering, last_leader)
+        if isinstance(final_index, Unknown):
+            raise Unavailable(final_index.why, f"{final_index.detail}: run this command again")
+        raise self._not_archived(final_index)
+
+    def _final_index(self, answering: Sequence[MemberStatus], last_leader: MemberId | None) -> int | Unknown:
+        """Return the commit index once it can no longer grow. Only the last leader is sure to know it.
+
+        Silent followers prove nothing: etcd closes its client port first, and takes part in raft for some more seconds.
+        So the leader must have stepped down, too.
+        """
+        if last_leader not in {each.member_id for each in answering}:
+            return Unknown(UnknownReason.FAILED, "the leader has stopped too, so its last entry is unknown")
+        if _leader_of(answering) is not None or len(answering) >= quorum_of(len(self.members.voters)):
+            return Unknown(UnknownReason.FAILED, "a majority of the voters still runs, so it may commit more entries")
+        return max(each.committed_index for each in answering)
+
+    def await_fencing(self) -> None:
+        """Wait until the old members have no quorum. An older agent reads the record only once in `head_interval`.
+
+        A member that does not answer in time may still serve. Only a refused connection shows that it has stopped.
+        """
+        self.on.say(f"the record is written; waiting for the agents to stop generation {self.generation}")
+        for _ in self._polls(self.on.policy.head_interval):
+            found = self._statuses().values()
+            voters = [each for each in found if self._is_old_member(each)]
+            silent = [each for each in found if isinstance(each, Unknown) and each.why is not UnknownReason.UNREACHABLE]
+            if _leader_of(voters) is None and len(voters) + len(silent) < quorum_of(len(self.members.voters)):
+                return
+        why = f"the record is written, but generation {self.generation} may still have a leader"
+        raise Unavailable(UnknownReason.TIMEOUT, f"{why}: start its agents, or stop its etcd, before `hold off`")
+
+    def disarm(self) -> None:
+        """Disarm the alarm as soon as the restarted followers make a quorum. Under an operator's hold no agent does."""
+        for _ in self._polls():
+            for url, status in self._answers().items():
+                if status.leader is not None:
+                    with suppress(CallError):
+                        self.on.etcd.disarm(url, STOP_ALARM)
+                        return
+        raise Unavailable(UnknownReason.TIMEOUT, "no quorum answers yet to disarm the alarm")
+
+    @property
+    def _saved(self) -> str:
+        return "archived" if self.archives else "applied"
+
+    def _not_archived(self, index: int) -> Unavailable:
+        if not self.archives:
+            return Unavailable(UnknownReason.TIMEOUT, f"no member has applied entry {index}: run this command again")
+        if not self.is_point:
+            why = f"the log archive does not reach entry {index}. While that lasts, `recover --from` turns to a member"
+            return Unavailable(UnknownReason.TIMEOUT, why)
+        return Unavailable(
+            UnknownReason.TIMEOUT,
+            f"the log archive does not reach the cluster's last entry ({index}), so the writes to undo would be lost "
+            "for good. `status` shows why; the leader needs an agent that ships (see `switchover`). To go on anyway: "
+            "`snapshot take`, then `recover --from` with the snapshot of the point",
+        )
+
+    def _polls(self, longer: timedelta = timedelta(0)) -> Iterator[None]:
+        clock, policy = self.on.clock, self.on.policy
+        deadline = clock.now() + WAIT_TIMEOUT + 3 * (policy.loop_interval + policy.archive_interval) + longer
+        while clock.now() < deadline:
+            yield
+            clock.sleep(POLL)
+
+    def _end(self) -> End | None:
+        if not self.archives:
+            return max(starmap(Applied, self._answers().items()), key=_index_of, default=None)
+        end = archive_end(self.on.chunks, self.generation)
+        return None if end is None else end.header
+
+    def _voters(self) -> list[MemberStatus]:
+        return list(self._answers().values())
+
+    def _answers(self) -> dict[ClientUrl, MemberStatus]:
+        """Return the status of each voter that answers. A member of the next generation may have the same address."""
+        return {url: each for url, each in self._statuses().items() if self._is_old_member(each)}
+
+    def _statuses(self) -> Mapping[ClientUrl, MemberStatus | Unknown]:
+        return self.on.etcd.statuses([*filter(None, map(self.on.policy.client_url_of, self.members.voters))])
+
+    def _is_old_member(self, status: MemberStatus | Unknown) -> TypeGuard[MemberStatus]:
+        return isinstance(status, MemberStatus) and status.cluster_id == self.members.cluster_id
+
+
+def _index_of(end: End) -> int:
+    return end.end.index if isinstance(end, ChunkHeader) else end.status.applied_index
+
+
+def _series_of(end: End) -> Series | None:
+    return end.series if isinstance(end, ChunkHeader) else None
+
+
+def _require_series(end: End, series: Series | None) -> None:
+    if _series_of(end) != series:
+        raise Unavailable(UnknownReason.FAILED, "the log archive has started anew: run this command again")
+
+
+def _leader_of(voters: Sequence[MemberStatus]) -> MemberId | None:
+    """Return the leader of the highest term in which a voter sees one."""
+    return max(((each.raft_term, each.leader) for each in voters if each.leader is not None), default=(0, None))[1]

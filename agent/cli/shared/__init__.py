@@ -1,0 +1,1 @@
+"""What several commands need. Nothing here imports a command."""

@@ -1,0 +1,171 @@
+"""Finds the clients of a member, which etcd's API does not name.
+
+The member's metrics show how much they ask. The socket tables of its machine show their addresses.
+"""
+
+from __future__ import annotations
+
+import re
+import shlex
+import socket
+import subprocess
+from collections.abc import Collection, Iterator, Mapping, Sequence
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import suppress
+from dataclasses import asdict, dataclass
+from datetime import timedelta
+from functools import partial
+from pathlib import Path
+
+from agent.cli.shared.traffic import Connections, Traffic, calls_in, connections_to, traffic_between
+from agent.etcd.channels import TlsFiles, host_and_port
+from agent.etcd.metrics import metrics_page
+from agent.model.addresses import canonical_address
+from agent.model.faults import Unavailable, try_read
+from agent.model.ids import ClientUrl
+from agent.model.known import Unknown, UnknownReason
+from agent.system import sockets
+from agent.system.clock import SystemClock
+from agent.system.durable_files import explained
+from agent.system.programs import run_program
+from agent.system.terminal import one_line
+
+BETWEEN_SAMPLES = timedelta(seconds=2)
+METRICS_TIMEOUT = timedelta(seconds=5)
+VIA_TIMEOUT = timedelta(seconds=20)
+VIA_EXAMPLE = "--via 'ssh admin@{host}'"
+
+HOST = re.compile(r"[a-z0-9:][a-z0-9:._-]*")
+"""A host comes from the member list, and must not be an option of ssh or mean anything to a remote shell."""
+
+
+@dataclass(frozen=True, slots=True)
+class MemberClients:
+    """What is known about the clients of one member."""
+
+    traffic: Traffic | Unknown
+    connections: Connections | Unknown
+
+
+def read_clients(urls: Sequence[ClientUrl], tls: TlsFiles | None, via: str | None) -> Mapping[ClientUrl, MemberClients]:
+    """Return the clients of each member. All are read at once, which takes about `BETWEEN_SAMPLES`.
+
+    `via` is the start of a command that runs a program on the machine `{host}`.
+    """
+
+    def read(url: ClientUrl) -> MemberClients:
+        connections = try_read(partial(read_connections, url, via))  # first: the samples open connections too
+        return MemberClients(try_read(partial(_read_traffic, url, tls)), connections)
+
+    with ThreadPoolExecutor(max(1, len(urls))) as pool:
+        return dict(zip(urls, pool.map(read, urls), strict=True))
+
+
+def describe(found: MemberClients, agents: Collection[str]) -> Iterator[str]:
+    """Yield lines for a terminal. `agents` are the addresses of the fleet."""
+    traffic, connections = found.traffic, found.connections
+    if isinstance(traffic, Unknown):
+        yield f"requests: unknown: {one_line(traffic.detail)}"
+    else:
+        yield (
+            f"requests: {traffic.reads_per_second:.1f} reads/s (about, without the agents'), "
+            f"{traffic.writes_per_second:.1f} writes/s; "
+            f"open streams: {traffic.watch_streams} watch, {traffic.keep_alive_streams} lease keep-alive"
+        )
+    if isinstance(connections, Unknown):
+        yield f"connections: unknown: {one_line(connections.detail)}"
+        return
+    fleet = set(map(canonical_address, agents))
+    listed = [
+        f"{count} from {address}{' (the fleet)' if address in fleet else ''}"
+        for address, count in sorted(connections.by_address.items(), key=lambda each: each[0] in fleet)
+    ]
+    gateway = f"; {connections.taken_for_gateway} from etcd's own user, taken for its gateway"
+    yield f"connections: {', '.join(listed) or 'no client'}{gateway if connections.taken_for_gateway else ''}"
+
+
+def document(found: MemberClients, agents: Collection[str]) -> dict[str, object]:
+    """Return the same for JSON. A part that could not be read is null, and `unknown` has the reason."""
+    parts: dict[str, object] = {"traffic": found.traffic, "connections": found.connections}
+    unknown = {name: part.detail for name, part in parts.items() if isinstance(part, Unknown)}
+    parts |= dict.fromkeys(unknown)
+    if isinstance(found.traffic, Traffic):
+        parts["traffic"] = asdict(found.traffic)
+    if isinstance(found.connections, Connections):
+        fleet = set(map(canonical_address, agents))
+        parts["connections"] = {
+            "addresses": [
+                {"address": address, "count": count, "fleet": address in fleet}
+                for address, count in found.connections.by_address.items()
+            ],
+            "taken_for_gateway": found.connections.taken_for_gateway,
+        }
+    return parts | {"unknown": unknown}
+
+
+def _read_traffic(url: ClientUrl, tls: TlsFiles | None) -> Traffic:
+    def sample() -> str:
+        return metrics_page(url, METRICS_TIMEOUT, tls).decode(errors="replace")
+
+    clock = SystemClock()
+    started = clock.now()
+    first = calls_in(sample())
+    clock.sleep(BETWEEN_SAMPLES)
+    seconds = (clock.now() - started).total_seconds()
+    return traffic_between(first, calls_in(sample()), seconds)
+
+
+def read_connections(url: ClientUrl, via: str | None) -> Connections:
+    """Return the connections to a member, without those of this process. Raise Unavailable."""
+    host, port = host_and_port(url)
+    if not HOST.fullmatch(host):
+        raise Unavailable(UnknownReason.MALFORMED, f"{host!r} is not an address or a host name")
+    addresses = sockets.resolve(host)  # `via` may know a name that does not resolve here
+    if any(map(_is_local, addresses)):
+        there = _local_sockets()
+    elif via is None:
+        raise Unavailable(UnknownReason.NOT_ASKED, f"only {host} has them: add {VIA_EXAMPLE}, or run this there")
+    else:
+        there = list(sockets.parse(read_tables_via(via, host)))
+    inodes = set(sockets.inodes_of(Path("/proc/self")))
+    own = {each.local for each in _local_sockets() if each.inode in inodes}
+    return connections_to(port, addresses, there, own)
+
+
+def _local_sockets() -> list[sockets.Socket]:
+    try:
+        return list(sockets.parse(sockets.read_tables()))
+    except OSError as error:
+        raise Unavailable(UnknownReason.OURS, f"{error.filename}: {explained(error)}") from error
+
+
+def _is_local(address: str) -> bool:
+    family = socket.AF_INET6 if ":" in address else socket.AF_INET
+    with suppress(OSError), socket.socket(family) as probe:
+        probe.bind((address, 0))
+        return True
+    return False
+
+
+def read_tables_via(via: str, host: str, timeout: timedelta = VIA_TIMEOUT) -> str:
+    """Return the socket tables of another machine. Raise Unavailable."""
+    try:
+        words = shlex.split(via)
+    except ValueError as error:
+        raise Unavailable(UnknownReason.OURS, f"--via cannot be parsed ({error}): write {VIA_EXAMPLE}") from error
+    if not any("{host}" in each for each in words):
+        raise Unavailable(UnknownReason.OURS, f"--via lacks {{host}}: write {VIA_EXAMPLE}")
+    command = [*(each.replace("{host}", host) for each in words), "cat", *map(str, sockets.TABLES)]
+    said = f"`{shlex.join(command)}`"
+    seconds = timeout.total_seconds()
+    try:
+        done = run_program(command, seconds)
+    except subprocess.TimeoutExpired as error:
+        raise Unavailable(UnknownReason.TIMEOUT, f"{said} did not end within {seconds:g} s") from error
+    except OSError as error:
+        raise Unavailable(UnknownReason.OURS, f"{said} cannot be run: {explained(error)}") from error
+    complaint = done.stderr.strip().rpartition("\n")[2]
+    without_ipv6 = done.returncode == 1 and complaint.startswith("cat:") and str(sockets.TABLES[1]) in complaint
+    if (done.returncode != 0 and not without_ipv6) or "local_address" not in done.stdout:
+        raise Unavailable(UnknownReason.FAILED, f"{said} gave no table (exit {done.returncode}): {complaint[:200]}")
+    return done.stdout

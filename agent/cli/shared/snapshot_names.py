@@ -1,0 +1,52 @@
+"""Finds the snapshot that an operator names."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+
+from agent.decide.recovery.source import best_snapshot, newest_unrecorded
+from agent.model.bucket.generation import GenerationRecord
+from agent.model.bucket.rollback import not_undone
+from agent.model.bucket.snapshot import SUFFIXES, ListedSnapshot, SnapshotName
+from agent.model.faults import Refused
+
+
+def latest(head: GenerationRecord | None, listed: Sequence[ListedSnapshot]) -> SnapshotName | None:
+    """Return the snapshot that a recovery would use now. Without a generation record, return the newest sound one.
+
+    Beside a later generation's snapshot there is none: that may be the newest data, or another cluster's.
+    """
+    if head is not None:
+        return None if newest_unrecorded(head, listed) else best_snapshot(head, listed)
+    return max((each.name for each in not_undone(listed)), default=None)
+
+
+def parse_name(text: str) -> SnapshotName | None:
+    """Parse a snapshot's name or the key of one of its objects."""
+    stem = next((text.removesuffix(end) for end in SUFFIXES if text.endswith(end)), text)
+    return SnapshotName.parse(stem if stem.startswith("snapshots/") else f"snapshots/{stem}")
+
+
+def is_outside_the_bucket(source: str) -> bool:
+    """Return whether `recover --from` names a path, a URL or an entry of quarantine/: no keyword and no snapshot."""
+    return source not in ("survivor", "latest", "empty") and parse_name(source) is None
+
+
+def resolve_name(text: str, head: GenerationRecord | None, listed: Sequence[ListedSnapshot]) -> SnapshotName:
+    """Return the snapshot for `latest`, a name or an object key. Raise Refused if there is none."""
+    if text == "latest":
+        if head is not None and (later := newest_unrecorded(head, listed)) is not None:
+            raise Refused(
+                f"`latest` is unclear: the newest record is of generation {head.generation}, but the bucket has "
+                f"{later}. Name that snapshot, or {best_snapshot(head, listed) or 'another'} if it is another cluster's"
+            )
+        found = latest(head, listed)
+        if found is None:
+            raise Refused("there is no sound snapshot: see `etcd-asg-agent snapshot list`")
+        return found
+    name = parse_name(text)
+    if name is None:
+        raise Refused(f"{text!r} is not a snapshot name: `etcd-asg-agent snapshot list` prints them")
+    if name not in {each.name for each in listed}:
+        raise Refused(f"there is no {name} in the bucket: see `etcd-asg-agent snapshot list`")
+    return name

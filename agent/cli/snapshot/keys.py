@@ -1,0 +1,189 @@
+"""`etcd-asg-agent snapshot get | export | diff`: prints keys of snapshots. It needs only the bucket."""
+
+from __future__ import annotations
+
+import argparse
+import json
+import sys
+from collections import Counter
+from typing import Any
+
+from agent.cli.keys.diff import Difference, Kind, differences
+from agent.cli.keys.download import (
+    NAME_HELP,
+    Snapshots,
+    add_base64_argument,
+    key_bytes,
+    source_argument,
+    starting_with,
+)
+from agent.cli.keys.index import Entry, KeyIndex
+from agent.cli.shared.settings_arguments import add_settings_arguments, load_settings
+from agent.etcd.key_value import KeyValue, lease_text
+from agent.model.faults import Refused
+from agent.summary.wording import counted, duration
+from agent.system import durable_files
+from agent.system.clock import SystemClock
+from agent.system.layout import labelled
+from agent.system.quoting import abridged, as_json, quoted
+
+_GET = """Prints a key's value and revisions, quoted as for a shell. If the snapshot lacks the key, it says when the key
+was deleted, as far as compaction has left that, and exits with code 1."""
+_EXPORT = """Prints one line of JSON for each key, in order. `key_base64` and `value_base64` always have the exact
+bytes. `key` and `value` have them as text, or are null if they are not UTF-8."""
+_DIFF = """Lists the keys that were added, changed or deleted from snapshot A to snapshot B, with their revisions. A key
+has changed if its value or its lease differs. Compaction drops the revision of a deletion; a range is then shown."""
+
+
+def add_verbs(verbs: argparse._SubParsersAction[argparse.ArgumentParser]) -> None:
+    get = verbs.add_parser("get", help="print one key of a snapshot", description=_GET)
+    get.add_argument("key", metavar="KEY")
+    form = get.add_mutually_exclusive_group()
+    form.add_argument("--json", action="store_true", help="print JSON, as `export` does")
+    form.add_argument("--raw", action="store_true", help="write only the value's bytes, to a file or a pipe")
+    export = verbs.add_parser("export", help="print keys of a snapshot as lines of JSON", description=_EXPORT)
+    for verb in (get, export):
+        verb.add_argument(
+            "--from", dest="source", type=source_argument, default="latest", metavar="NAME", help=NAME_HELP
+        )
+    diff = verbs.add_parser("diff", help="list the keys that differ between two snapshots", description=_DIFF)
+    diff.add_argument("first", type=source_argument, metavar="A", help=NAME_HELP)
+    diff.add_argument("second", type=source_argument, metavar="B", help="the same, usually for a later snapshot")
+    diff.add_argument("--json", action="store_true", help="print one line of JSON for each key, with both values")
+    for verb in (export, diff):
+        verb.add_argument("--prefix", default="", metavar="P", help="only keys that begin with this (default: all)")
+    for verb, command in ((get, _get), (export, _export), (diff, _diff)):
+        add_base64_argument(verb)
+        add_settings_arguments(verb)
+        verb.set_defaults(command=command)
+
+
+def _get(args: argparse.Namespace) -> int:
+    """Print one key of a snapshot. If it is absent, raise Refused with the reason."""
+    key = key_bytes(args.key, args)
+    if args.raw and sys.stdout.isatty():
+        raise Refused("a terminal would interpret the bytes: redirect --raw to a file or a pipe, or leave it out")
+    snapshots = Snapshots(load_settings(args))
+    with snapshots.open(args.source, key.__eq__) as index:
+        entry = next(index.entries(), None)
+        if entry is None or entry.deleted:
+            raise Refused(f"{abridged(key)} is not in {index}: {_why_absent(entry, index, snapshots)}")
+        pair = index.read(entry)
+        if args.raw:
+            durable_files.write_fully(sys.stdout.buffer, pair.value)
+        elif args.json:
+            print(json.dumps(_pair_as_json(pair), indent=2))
+        else:
+            for label, text in _facts(pair, index).items():
+                print(*labelled(label, [text]))
+    return 0
+
+
+def _why_absent(deletion: Entry | None, index: KeyIndex, snapshots: Snapshots) -> str:
+    """Return when the key was deleted, if that is known, and where its last value may be."""
+    compacted = index.database.compact_revision
+    if deletion is not None and deletion.revision > compacted:
+        last = f"{index.name}@{deletion.revision - 1}"
+        return f"it was deleted at revision {deletion.revision}; --from {last} has its last value"
+    if not compacted:
+        return "it was never written up to that revision"
+    sound = (each.name for each in snapshots.listed if each.sound and each.name < index.name)
+    older = max((each for each in sound if each.revision < compacted), default=None)
+    hint = "the bucket has no snapshot from before that" if older is None else f"try --from {older}"
+    if deletion is not None:
+        return f"it was deleted at revision {deletion.revision}, and compaction has dropped its last value; {hint}"
+    return (
+        f"it was not written yet, or was deleted by revision {compacted}, up to which the history is compacted; {hint}"
+    )
+
+
+def _facts(pair: KeyValue, index: KeyIndex) -> dict[str, str]:
+    ttl = index.lease_ttl(pair.lease)
+    granted = "which has ended" if ttl is None else f"granted for {ttl} s"
+    return {
+        "snapshot": f"{index}, {duration(SystemClock().wall() - index.as_of)} old",
+        "key": quoted(pair.key),
+        "created": f"at revision {pair.create_revision}",
+        "written": f"at revision {pair.mod_revision}, as version {pair.version}",
+        "lease": f"{lease_text(pair.lease)}, {granted}" if pair.lease else "none",
+        "size": counted(len(pair.value), "byte"),
+        "value": quoted(pair.value),
+    }
+
+
+def _export(args: argparse.Namespace) -> int:
+    prefix = key_bytes(args.prefix, args)
+    with Snapshots(load_settings(args)).open(args.source, starting_with(prefix)) as index:
+        count = 0
+        for pair in index.pairs():
+            print(json.dumps(_pair_as_json(pair)))
+            count += 1
+        _conclude(f"{counted(count, 'key')} of {index}")
+    return 0
+
+
+def _diff(args: argparse.Namespace) -> int:
+    """Print each key that was added, changed or deleted between two snapshots, then the counts."""
+    wanted = starting_with(key_bytes(args.prefix, args))
+    snapshots = Snapshots(load_settings(args))
+    snapshots.resolve(args.second)  # a wrong name should not cost a download
+    counts = Counter[Kind]()
+    with snapshots.open(args.first, wanted) as first, snapshots.open(args.second, wanted) as second:
+        compacted = second.database.compact_revision
+        dropped = (first.revision + 1, compacted) if first.revision < compacted else None
+        recovered = first.name.generation != second.name.generation
+        for each in differences(first, second):
+            counts[each.kind] += 1
+            if each.kind not in (Kind.ADDED, Kind.CHANGED, Kind.DELETED):
+                continue
+            if args.json:
+                print(json.dumps(_difference_as_json(each, dropped)))
+            else:
+                print(_line(each, dropped, recovered=recovered))
+        _conclude(f"from {first} to {second}: {', '.join(f'{counts[kind]:,} {kind}' for kind in Kind)}")
+    return 0
+
+
+def _line(each: Difference, dropped: tuple[int, int] | None, *, recovered: bool) -> str:
+    """`dropped` are the revisions since the first snapshot that the second has lost to compaction."""
+    if each.after is not None:
+        when = f"at revision {each.after.mod_revision}"
+    elif each.deleted_at is not None:
+        when = f"at revision {each.deleted_at}"
+    elif dropped is None:
+        when = "without a deletion: B is older, or of another history"
+    else:
+        when = f"at a revision from {dropped[0]} to {dropped[1]}{', or lost in a recovery' if recovered else ''}"
+    before = "" if each.before is None else f", written before at {each.before.mod_revision}"
+    return f"{each.kind:<7}  {abridged(each.key)}  {when}{before}"
+
+
+def _difference_as_json(each: Difference, dropped: tuple[int, int] | None) -> dict[str, Any]:
+    return {
+        "change": each.kind,
+        **as_json("key", each.key),
+        "revision": each.deleted_at if each.after is None else each.after.mod_revision,
+        "deleted_within": dropped if each.after is None and each.deleted_at is None else None,
+        "before": each.before and _version_as_json(each.before),
+        "after": each.after and _version_as_json(each.after),
+    }
+
+
+def _pair_as_json(pair: KeyValue) -> dict[str, Any]:
+    return {**as_json("key", pair.key), **_version_as_json(pair)}
+
+
+def _version_as_json(pair: KeyValue) -> dict[str, Any]:
+    return {
+        **as_json("value", pair.value),
+        "create_revision": pair.create_revision,
+        "mod_revision": pair.mod_revision,
+        "version": pair.version,
+        "lease": lease_text(pair.lease) if pair.lease else None,  # as a number, most parsers would round it
+    }
+
+
+def _conclude(line: str) -> None:
+    """Print the totals on standard error, so that standard output has one line for each key."""
+    sys.stdout.flush()
+    print(line, file=sys.stderr)

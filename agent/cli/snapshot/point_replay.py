@@ -1,0 +1,145 @@
+"""Replays the log archive to the point that `--at` names, for `snapshot take` and `recover`.
+
+The result is stored as an imported snapshot. In its own generation, a lower revision that is stored later would look
+like a rollback, and agents would treat the newer snapshots as undone.
+"""
+
+from __future__ import annotations
+
+import os
+import signal
+import sys
+import tempfile
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager
+from dataclasses import dataclass, replace
+from pathlib import Path
+from typing import TYPE_CHECKING
+
+from agent.cli.shared.progress import progress
+from agent.cli.snapshot.point_argument import describe_point, reject_future_time
+from agent.cli.snapshot.points import Reached, gap_warnings, generation_at
+from agent.model.bucket.log_archive import AtTime, ChunkHeader, Point
+from agent.model.bucket.snapshot import IMPORTED_GENERATION, BackupInspection, Manifest, Origin
+from agent.model.faults import Refused
+from agent.system import durable_files
+
+if TYPE_CHECKING:
+    from agent.archive.replay import Replay, Replayer
+    from agent.host.scratch_database import ScratchDatabase
+    from agent.settings.schema import Settings
+    from agent.tasks.replay import ArchiveTasks
+
+
+@dataclass(frozen=True, slots=True)
+class ReplayedPoint:
+    """The database of a point in time, in a scratch folder."""
+
+    reached: Reached
+    contents: BackupInspection
+    store: Callable[[], Manifest]  # uploads it as a snapshot
+    database: Path
+
+
+@contextmanager
+def replay_with(settings: Settings, point: Point) -> Iterator[ReplayedPoint]:
+    """Replay on this machine. It needs the bucket, etcd and its restore tool, and no running member."""
+    from agent.wiring.clients import operators_archive_tasks
+
+    with (
+        interrupted_by_signals(),
+        scratch_directory(settings.etcd.data_root) as scratch,
+        replay_to(operators_archive_tasks(settings, scratch), point) as replayed,
+    ):
+        yield replayed
+
+
+@contextmanager
+def replay_to(tasks: ArchiveTasks, point: Point) -> Iterator[ReplayedPoint]:
+    """Replay the log archive to `point`, and provide the temporary database.
+
+    Nothing is uploaded unless the caller calls `store`. Raise Refused if exactly this point cannot be reached.
+    """
+    with tasks.replayer(on_bytes=lambda _: None) as replayer:
+        replay, reached = reach(tasks, replayer, point)
+
+        def store() -> Manifest:
+            with progress("storing the snapshot", size_bytes, sys.stderr) as on_bytes:
+                return tasks.store_snapshot(replay, IMPORTED_GENERATION, Origin.DEMAND, on_bytes)
+
+        tasks.release_free_pages(replay)
+        size_bytes, contents = tasks.measure(replay)
+        yield ReplayedPoint(reached, contents, store, replay.database.path)
+
+
+def reach(
+    tasks: ArchiveTasks, replayer: Replayer[ScratchDatabase], point: Point
+) -> tuple[Replay[ScratchDatabase], Reached]:
+    """Return the replay to `point`, and its description. Raise Refused if exactly this point cannot be reached."""
+    reject_future_time(point, tasks.clock.wall())
+    print(f"replaying the log archive to {describe_point(point)} ...", file=sys.stderr)
+    generation = generation_at(point.time, tasks.records()) if isinstance(point, AtTime) else None
+    replay = replayer.to_point(point, generation)
+    if replay.stopped:
+        nearest = f"the nearest point before it is --at {replay.database.revision}"
+        raise Refused(f"{describe_point(point)} cannot be reached: {replay.stopped}; {nearest}")
+    return replay, _describe_result(tasks, point, replayer, replay)
+
+
+def _describe_result(
+    tasks: ArchiveTasks, point: Point, replayer: Replayer[ScratchDatabase], replay: Replay[ScratchDatabase]
+) -> Reached:
+    """Describe where the replay ended. For a point in time, warn if the archive may lack writes just before it."""
+    revision, chunk = replay.database.revision, replay.wanted
+    reached = Reached(
+        describe_point(point), replay.base.name, revision, replay.facts.at, replay.database.etcd_version, ()
+    )
+    if not isinstance(point, AtTime):
+        return reached
+
+    header = tasks.chunks.header(chunk.generation, chunk.number + 1)
+    next_chunk = header if isinstance(header, ChunkHeader) else None
+    is_damaged = header is not None and next_chunk is None
+    warnings = gap_warnings(point, chunk, revision, next_chunk, replayer.listed, damaged=is_damaged)
+    return replace(reached, at=chunk.at, warnings=warnings)
+
+
+@contextmanager
+def scratch_directory(data_root: Path) -> Iterator[Path]:
+    """Provide a directory for large temporary files. The caller deletes what it creates there.
+
+    That is the agent's own, which outlasts the block, if this user may write to `data_root`. Otherwise it is a new one
+    in TMPDIR, which is deleted afterwards.
+    """
+    if os.access(data_root, os.W_OK | os.X_OK):
+        yield _ensure_agent_scratch(data_root)
+    else:
+        with durable_files.refusing("making a folder in TMPDIR"):
+            temporary = tempfile.TemporaryDirectory(prefix="etcd-asg-agent-")
+        with temporary as name:
+            yield Path(name)
+
+
+def _ensure_agent_scratch(data_root: Path) -> Path:
+    """Return the agent's scratch directory. If root has to create it, the agent's user still owns it."""
+    scratch = data_root / "scratch"
+    with durable_files.refusing(f"creating {scratch}"):
+        if not scratch.exists():
+            scratch.mkdir(exist_ok=True)
+            if os.geteuid() == 0:
+                owner = data_root.stat()
+                os.chown(scratch, owner.st_uid, owner.st_gid, follow_symlinks=False)
+    return scratch
+
+
+@contextmanager
+def interrupted_by_signals() -> Iterator[None]:
+    """Treat SIGTERM and a closed terminal like Ctrl-C, so that the command cleans up. `nohup` keeps its effect."""
+    fatal = [each for each in (signal.SIGTERM, signal.SIGHUP) if signal.getsignal(each) is signal.SIG_DFL]
+    for each in fatal:
+        signal.signal(each, signal.default_int_handler)
+    try:
+        yield
+    finally:
+        for each in fatal:
+            signal.signal(each, signal.SIG_DFL)

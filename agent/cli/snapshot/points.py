@@ -1,0 +1,87 @@
+"""Describes a point in time that a replay of the log archive has reached, and how exact it is. Pure."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+from dataclasses import dataclass
+from datetime import UTC, datetime
+
+from agent.model.bucket.generation import GenerationRecord
+from agent.model.bucket.log_archive import CLEARLY_AFTER, AtTime, ChunkHeader
+from agent.model.bucket.snapshot import ListedSnapshot, SnapshotName
+from agent.model.faults import Refused
+from agent.model.ids import GenerationNumber
+from agent.model.known import Unknown
+
+
+@dataclass(frozen=True, slots=True)
+class Reached:
+    """The state that `--at` stands for."""
+
+    asked: str  # the operator's point, in words
+    base: SnapshotName  # the snapshot that the entries were applied to
+    revision: int
+    at: datetime  # of the chunk that was used: the cluster had reached `revision` by then
+    etcd_version: str  # the version that can read the result
+    warnings: tuple[str, ...] = ()
+    keys: tuple[int, int] | None = None  # how many there were then, and are now; None: unknown
+
+    @property
+    def generation(self) -> GenerationNumber:
+        return self.base.generation
+
+    def __str__(self) -> str:
+        return f"revision {self.revision} of generation {self.generation}, as of {in_utc(self.at)}"
+
+
+def generation_at(time: datetime, records: Iterable[GenerationRecord | Unknown]) -> GenerationNumber | None:
+    """Return the generation that was the newest at this time, or None before the first. `records`: oldest first.
+
+    No older one may stand in for it if its chunks have expired: that has the writes that a recovery undid.
+    """
+    for record in reversed(tuple(records)):
+        if isinstance(record, Unknown):
+            raise Refused(f"cannot tell which generation served at that time: {record.detail}; use --at REVISION")
+        if record.serving_since <= time:
+            return record.generation
+    return None
+
+
+def in_utc(time: datetime) -> str:
+    return f"{time.astimezone(UTC):%F %X} UTC"
+
+
+def reach_of(chunk: ChunkHeader) -> str:
+    """Return how far the log archive reaches. A chunk's revision is a lower bound, and 0 if its agent knew none."""
+    return f"to {in_utc(chunk.at)}{f' (at least revision {chunk.revision})' if chunk.revision else ''}"
+
+
+def at_option(chunk: ChunkHeader) -> str:
+    """Return the option that reaches exactly the end of this chunk. Its revision is only a lower bound."""
+    return f"--at {chunk.at.astimezone(UTC):%FT%X.%fZ}"
+
+
+def gap_warnings(
+    point: AtTime,
+    used: ChunkHeader,
+    revision: int,
+    following: ChunkHeader | None,
+    listed: Iterable[ListedSnapshot],
+    *,
+    damaged: bool = False,
+) -> tuple[str, ...]:
+    """Return why writes from before the point may be missing at the end of the chunk `used`, which has `revision`.
+
+    A pause between two chunks proves nothing, because an idle cluster ships none.
+    """
+    missing = f"writes between {in_utc(used.at)} and that time"
+    warnings = []
+    if damaged:
+        warnings.append(f"the next chunk of the log archive is damaged: {missing} may be missing")
+    if following is not None and following.series != used.series:
+        warnings.append(f"the log archive has a gap until {in_utc(following.at)}: {missing} may be missing")
+    earlier = (each.name for each in listed if each.sound and each.name.taken_at <= point.time)
+    ahead = [each for each in earlier if (each.generation, each.revision) > (used.generation, revision)]
+    if ahead and (following is None or warnings or following.at - point.time > CLEARLY_AFTER):
+        warnings.append(f"{missing} are missing: `recover --from {max(ahead)}` is nearer to it")
+    return tuple(warnings)

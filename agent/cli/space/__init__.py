@@ -1,0 +1,1 @@
+"""`space`: what fills the database, and when it reaches its quota."""

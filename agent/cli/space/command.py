@@ -1,0 +1,230 @@
+"""`etcd-asg-agent space`: shows what fills the database, from a snapshot. It needs only the bucket."""
+
+from __future__ import annotations
+
+import argparse
+import json
+import os
+import re
+from collections import Counter
+from collections.abc import Iterator
+from contextlib import ExitStack
+from dataclasses import asdict
+from datetime import datetime
+from typing import Any
+
+from agent.cli.keys.download import Snapshots, Source, add_base64_argument, key_bytes, starting_with
+from agent.cli.shared.operator_input import number_up_to
+from agent.cli.shared.settings_arguments import add_settings_arguments, load_settings
+from agent.cli.space import pace
+from agent.cli.space.present_size import Present, compared, read_present
+from agent.cli.space.report import Measured, SpaceReport, space_report
+from agent.cli.space.usage import Node, Shape, Usage
+from agent.model.bucket.snapshot import SnapshotName
+from agent.model.faults import Refused
+from agent.summary.wording import counted, duration, size
+from agent.system.clock import SystemClock
+from agent.system.layout import labelled, table
+from agent.system.quoting import abridged, as_json
+
+DESCRIPTION = """Shows which prefixes fill the database and how they have grown, what compaction and defragmentation
+would free, and when the quota is reached at the current pace. It reads snapshots from the bucket, so it puts no load on
+the cluster. On an instance it says whether the database has changed since. For the state of this minute, run
+`snapshot take` first."""
+
+NONE = "none"
+MOST_LEVELS, MOST_ROWS = 100, 1_000_000
+
+
+def add_arguments(parser: argparse.ArgumentParser) -> None:
+    parser.description = DESCRIPTION
+    add = parser.add_argument
+    add("--snapshot", default="latest", metavar="NAME", help="a name from `snapshot list` (default: %(default)s)")
+    add("--since", metavar="NAME", help=f"the earlier snapshot, or `{NONE}` (default: a day older, or else the oldest)")
+    add(
+        "--depth",
+        type=number_up_to(MOST_LEVELS),
+        default=2,
+        metavar="N",
+        help="levels of the tree (default: %(default)s)",
+    )
+    add(
+        "--top",
+        type=number_up_to(MOST_ROWS),
+        default=10,
+        metavar="N",
+        help="rows below each prefix (default: %(default)s)",
+    )
+    add("--prefix", default="", metavar="P", help="begin the tree at this prefix")
+    add("--separator", type=_separator, default="/", metavar="TEXT", help="what ends a level (default: %(default)s)")
+    add("--json", action="store_true", help="print JSON")
+    add_base64_argument(parser)
+    add_settings_arguments(parser)
+    parser.set_defaults(command=_space)
+
+
+def _separator(text: str) -> bytes:
+    if not text:
+        raise argparse.ArgumentTypeError("expected at least one character")
+    return os.fsencode(text)
+
+
+def _space(args: argparse.Namespace) -> int:
+    """Print the report on one snapshot, with the growth since an earlier one if there is one."""
+    prefix = key_bytes(args.prefix, args)
+    settings = load_settings(args)
+    snapshots = Snapshots(settings)
+    source = Source(args.snapshot)
+    since = _earlier(snapshots, snapshots.resolve(source), args.since)
+    with ExitStack() as stack:
+        now = stack.enter_context(snapshots.open(source, lambda _: True))
+        then = None if since is None else stack.enter_context(snapshots.open(Source(str(since)), starting_with(prefix)))
+        if then is not None and (then.as_of, then.name) >= (now.as_of, now.name):
+            raise Refused(f"{then.name} is not earlier than {now.name}: pass --since with an older one, or `{NONE}`")
+        shape = Shape(args.depth, args.top, args.separator)
+        quota = settings.etcd.quota_backend_bytes
+        report = space_report(now, then, prefix, shape, quota)
+    present = read_present(settings)
+    if args.json:
+        print(json.dumps(_document(report, present), indent=2))
+    else:
+        print(*lines(report, SystemClock().wall(), present), *separator_hint(report.tree, shape.separator), sep="\n")
+    return 0
+
+
+def _earlier(snapshots: Snapshots, name: SnapshotName, since: str | None) -> SnapshotName | None:
+    if since is None:
+        return pace.earlier_than(name, snapshots.listed)
+    return None if since == NONE else snapshots.resolve(Source(since))
+
+
+# ---- text -----------------------------------------------------------------------------------------------------------
+
+
+def lines(report: SpaceReport, now: datetime, present: Present | None = None) -> Iterator[str]:
+    for label, facts in _facts(report, now, present):
+        yield from labelled(label, facts)
+    with_growth = report.earlier is not None
+    heading = ("stored", "history", "keys", "versions", "per key", *(("growth", "new keys") if with_growth else ()))
+    rows = ((*_cells(usage)[: len(heading)], name) for usage, name in _rows(report.tree, 0))
+    yield ""
+    yield from table([(*heading, "prefix or key"), *rows])
+    if report.most_versions:
+        rows = ((f"{each.versions:,}", size(each.all_bytes), abridged(each.key)) for each in report.most_versions)
+        yield ""
+        yield from table([("versions", "stored", "the keys with the most versions"), *rows])
+
+
+def separator_hint(tree: Node, separator: bytes) -> Iterator[str]:
+    """Yield another separator if the rows show less than half, and their keys have it in place of this one."""
+    keys = [each.path.removeprefix(tree.path) for each in tree.children if each.is_key]
+    marks = (re.search(rb"[:/.|_-]", each[1:]) for each in keys)
+    common = Counter(each[0] for each in marks if each and each[0] != separator).most_common(1)
+    if common and 2 * tree.others_usage.stored_bytes > tree.usage.stored_bytes:
+        yield ""
+        yield f"Most of it is in keys that are not shown. To group them, add --separator '{common[0][0].decode()}'."
+
+
+def _facts(r: SpaceReport, now: datetime, present: Present | None) -> Iterator[tuple[str, list[str]]]:
+    database, compacted = r.now.size, r.now.compact_revision
+    history = f"compacted up to {compacted}" if compacted else "never compacted"
+    yield "snapshot", [f"{r.now.name}, {duration(now - database.at)} old", f"revision {r.now.revision}, {history}"]
+    yield "now", compared(present, database, r.quota_bytes)
+    share = f"{database.size_bytes / r.quota_bytes:.0%} of etcd.quota_backend_bytes ({size(r.quota_bytes)})"
+    yield "database", [f"{size(database.size_bytes)}, {share}; {size(database.in_use_bytes)} in use"]
+    yield "compaction", [f"would free about {size(r.compaction_frees_bytes)} for new writes; the file does not shrink"]
+    alone, both = size(r.defragmentation_frees_bytes), size(r.both_free_bytes)
+    yield "defragmentation", [f"would shrink the file by about {alone}, or by {both} after a compaction"]
+    if r.earlier is not None:
+        grown = database.in_use_bytes - r.earlier.size.in_use_bytes
+        period = duration(database.at - r.earlier.size.at)
+        yield "growth", [f"{_signed(grown)} in use within {period}, since {r.earlier.name}"]
+    yield "quota", [_forecast(r, now, present)]
+
+
+def _forecast(r: SpaceReport, now: datetime, present: Present | None) -> str:
+    was_full = r.now.size.is_full(r.quota_bytes)
+    if was_full if present is None else present.is_full:
+        return "reached: see `etcd-asg-agent runbook database-full`"
+    if present is not None and present.differs_from(r.now.size, r.quota_bytes):
+        return "not reached now; a forecast needs a new snapshot"
+    if r.earlier is None or r.bytes_per_day is None:
+        return "the pace is unknown without an earlier snapshot"
+    speed = f"at {_signed(r.bytes_per_day)} a day"
+    if r.now.size.at - r.earlier.size.at < pace.PERIOD:
+        speed += " (a rough pace: the snapshots are less than a day apart)"
+    if r.full_at is None:
+        return f"not reached within ten years {speed}"
+    left = f"in {duration(r.full_at - now)}" if r.full_at > now else "which has passed"
+    return f"reached about {r.full_at:%F %H:%M} UTC, {left}, {speed}"
+
+
+def _rows(node: Node, level: int) -> Iterator[tuple[Usage, str]]:
+    yield node.usage, "  " * level + (abridged(node.path) if node.path else "(all keys)")
+    for child in node.children:
+        if child.path == node.path:
+            yield child.usage, f"{'  ' * (level + 1)}(the key of that name)"
+        else:
+            yield from _rows(child, level + 1)
+    if node.others:
+        yield node.others_usage, f"{'  ' * (level + 1)}({counted(node.others, 'other')})"
+
+
+def _cells(u: Usage) -> tuple[str | None, ...]:
+    per_key = f"{u.versions / u.keys:,.1f}" if u.keys else None
+    growth = (_signed(u.stored_bytes - u.earlier_stored_bytes), f"{u.keys - u.earlier_keys:+,}")
+    return (size(u.stored_bytes), size(u.history_bytes), f"{u.keys:,}", f"{u.versions:,}", per_key, *growth)
+
+
+def _signed(count: int) -> str:
+    return f"{'-' if count < 0 else '+'}{size(abs(count))}"
+
+
+# ---- JSON -----------------------------------------------------------------------------------------------------------
+
+
+def _document(r: SpaceReport, present: Present | None) -> dict[str, Any]:
+    return {
+        **_snapshot_as_json(r.now),
+        "now": present and {**asdict(present), "differs": present.differs_from(r.now.size, r.quota_bytes)},
+        "earlier": r.earlier and _snapshot_as_json(r.earlier),
+        "compaction_frees_bytes": r.compaction_frees_bytes,
+        "defragmentation_frees_bytes": r.defragmentation_frees_bytes,
+        "both_free_bytes": r.both_free_bytes,
+        "quota_bytes": r.quota_bytes,
+        "growth_bytes_per_day": r.bytes_per_day,
+        "quota_reached_at": r.full_at and r.full_at.isoformat(),
+        "tree": _node_as_json(r.tree, with_growth=r.earlier is not None),
+        "most_versions": [
+            {**as_json("key", each.key), "versions": each.versions, "stored_bytes": each.all_bytes}
+            for each in r.most_versions
+        ],
+    }
+
+
+def _snapshot_as_json(measured: Measured) -> dict[str, Any]:
+    return {
+        "snapshot": measured.name,
+        "as_of": measured.size.at.isoformat(),
+        "revision": measured.revision,
+        "compact_revision": measured.compact_revision,
+        "size_bytes": measured.size.size_bytes,
+        "in_use_bytes": measured.size.in_use_bytes,
+    }
+
+
+def _node_as_json(node: Node, *, with_growth: bool) -> dict[str, Any]:
+    def sums(u: Usage) -> dict[str, int | None]:
+        return {
+            **{name: value for name, value in u._asdict().items() if not name.startswith("earlier")},
+            "growth_keys": u.keys - u.earlier_keys if with_growth else None,
+            "growth_bytes": u.stored_bytes - u.earlier_stored_bytes if with_growth else None,
+        }
+
+    return {
+        **as_json("path", node.path),
+        "is_key": node.is_key,
+        **sums(node.usage),
+        "children": [_node_as_json(each, with_growth=with_growth) for each in node.children],
+        "others": {"count": node.others, **sums(node.others_usage)} if node.others else None,
+    }

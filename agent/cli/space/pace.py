@@ -1,0 +1,54 @@
+"""How fast a database grows, and when it reaches its quota."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+from dataclasses import dataclass
+from datetime import datetime, timedelta
+
+from agent.model.bucket.snapshot import IMPORTED_GENERATION, ListedSnapshot, SnapshotName
+
+PERIOD = timedelta(days=1)
+"""Over a shorter one, compactions and the time of day distort the pace."""
+
+HORIZON = timedelta(days=3650)
+
+
+@dataclass(frozen=True, slots=True)
+class Size:
+    """A database at one time."""
+
+    at: datetime
+    size_bytes: int  # of its file, which is what the quota limits
+    in_use_bytes: int
+    has_nospace: bool = False  # etcd raises this alarm before the write that would exceed the quota
+
+    def is_full(self, quota_bytes: int) -> bool:
+        return self.has_nospace or self.size_bytes >= quota_bytes
+
+
+def earlier_than(name: SnapshotName, listed: Iterable[ListedSnapshot]) -> SnapshotName | None:
+    """Return the generation's newest snapshot that is a day older, or else its oldest. Imports are unrelated."""
+    older = [
+        each.name
+        for each in listed
+        if each.sound and not each.archived and each.name.generation == name.generation != IMPORTED_GENERATION
+        if each.name < name and each.name.taken_at < name.taken_at
+    ]
+    return max((each for each in older if each.taken_at <= name.taken_at - PERIOD), default=min(older, default=None))
+
+
+def bytes_per_day(earlier: Size, now: Size) -> int | None:
+    """Return the growth of the space in use, or None if no time has passed. A defragmentation hardly changes it."""
+    days = (now.at - earlier.at) / timedelta(days=1)
+    return round((now.in_use_bytes - earlier.in_use_bytes) / days) if days > 0 else None
+
+
+def full_at(now: Size, per_day: int | None, quota_bytes: int) -> datetime | None:
+    """Return when the quota is reached, or None if not within the horizon. etcd fills free pages first."""
+    if now.is_full(quota_bytes):
+        return now.at
+    if per_day is None or per_day <= 0:
+        return None
+    days = (quota_bytes - now.in_use_bytes) / per_day
+    return now.at + timedelta(days=days) if days <= HORIZON.days else None

@@ -1,0 +1,1 @@
+"""`status`: prints the cluster's summary, which `agent.summary` makes."""

@@ -1,0 +1,1 @@
+"""`switchover`: transfers raft leadership."""

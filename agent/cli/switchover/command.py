@@ -1,0 +1,220 @@
+"""`etcd-asg-agent switchover [--to ID]`: transfers raft leadership to another voter, and confirms the result."""
+
+from __future__ import annotations
+
+import argparse
+import json
+import sys
+from collections.abc import Callable, Mapping, Sequence
+from concurrent.futures import ThreadPoolExecutor
+from dataclasses import dataclass, replace
+from datetime import timedelta
+from functools import partial
+from typing import Protocol
+from urllib.parse import urlsplit
+
+from agent.cli.shared.settings_arguments import add_settings_arguments, load_settings
+from agent.cli.switchover.plan import Candidates, NoTransfer, Transfer, choose
+from agent.model.aws.fleet import FleetDescription
+from agent.model.aws.partial_listing import described
+from agent.model.etcd.cluster import Member, Membership, MemberStatus
+from agent.model.faults import Refused, Unavailable, try_read
+from agent.model.hold import Hold, in_force
+from agent.model.ids import ClientUrl, MemberId
+from agent.model.known import Unknown, UnknownReason
+from agent.settings.kinds import Address
+from agent.settings.schema import Settings
+from agent.system.terminal import one_line
+from agent.telemetry.json_values import plain
+from agent.wiring.clients import OperatorClients, operator_clients
+from agent.wiring.status_client import read_agent_status
+
+CHECKS = 20
+CHECK_PAUSE = timedelta(milliseconds=250)
+"""Together longer than an election, which follows a transfer that failed halfway."""
+
+DESCRIPTION = """\
+Transfers etcd's leadership to another voter, and waits until that voter leads. Writes pause briefly, and clients
+may have to retry one. The new leader must apply what is committed. Its instance must not be terminating, about to
+reboot, or under a spot interruption notice. Without --to, the voter that has applied the most is chosen.
+
+A hold pauses only the agents: this command works during one, and leaves it on. The agents move the leadership
+away only from a slow or hung disk. Exit code 0 if the chosen voter leads, also if it did so already; otherwise 1."""
+
+
+class Etcd(Protocol):
+    """The etcd operations of a switchover."""
+
+    def statuses(self, endpoints: Sequence[ClientUrl]) -> Mapping[ClientUrl, MemberStatus | Unknown]: ...
+
+    def probe(self, via: ClientUrl, endpoints: Sequence[ClientUrl]) -> Mapping[ClientUrl, MemberStatus | Unknown]: ...
+
+    def membership(self, endpoint: ClientUrl) -> Membership: ...
+
+    def move_leader(self, endpoint: ClientUrl, to: MemberId) -> None: ...
+
+
+def add_arguments(parser: argparse.ArgumentParser) -> None:
+    parser.description = DESCRIPTION
+    parser.formatter_class = argparse.RawDescriptionHelpFormatter
+    parser.add_argument("--to", metavar="ID", help="an instance ID or a member ID, or a unique prefix of one")
+    add_settings_arguments(parser)
+    parser.add_argument("--json", action="store_true", help="print JSON")
+    parser.set_defaults(command=_switchover)
+
+
+def _switchover(args: argparse.Namespace) -> int:
+    settings = load_settings(args)
+    clients = operator_clients(settings)
+    return switchover_with(args, clients, partial(_with_spot_notice, settings, clients.me.instance))
+
+
+def switchover_with(
+    args: argparse.Namespace,
+    clients: OperatorClients,
+    with_spot_notice: Callable[[Sequence[Member]], frozenset[MemberId]],
+) -> int:
+    """Transfer the leadership and print the result. A hold is reported, but does not prevent the transfer."""
+    switchover = Switchover(clients.etcd, partial(clients.clock.sleep, CHECK_PAUSE), clients.policy.preferred)
+
+    fleet = _read_fleet(clients)
+    membership = switchover.find_members(_client_urls(clients, fleet))
+    transfer = switchover.run(membership, fleet, with_spot_notice(membership.voters), args.to)
+
+    # The hold is read last, so that an S3 outage delays neither the transfer nor its message.
+    if args.json:
+        print(json.dumps(_as_json(transfer, _read_hold(clients, fleet)), indent=2))
+        return 0
+    print(one_line(_result(transfer)), flush=True)
+    if isinstance(hold := _read_hold(clients, fleet), Hold):
+        print(one_line(f"The hold stays on, and does not apply to this command: {hold}"))
+    return 0
+
+
+def _read_fleet(clients: OperatorClients) -> FleetDescription | None:
+    """Return the instances that EC2 describes, if any. Warn unless the listing is complete."""
+    listing = try_read(lambda: clients.cloud.fleet(frozenset(), desired_capacity_too=True))
+    if isinstance(listing, Unknown):
+        _warn(f"EC2 did not list the instances, so a terminating one may be chosen: {listing.detail}")
+    return described(listing)
+
+
+def _client_urls(clients: OperatorClients, fleet: FleetDescription | None) -> list[ClientUrl]:
+    """Return where etcd may answer, on this instance or another. URLs with the configured scheme come first."""
+    addresses = [clients.me.private_ip, *(each.private_ip for each in (fleet.up if fleet else ()))]
+    urls = {url for each in addresses if each for url in clients.policy.client_urls(each)}
+    return sorted(urls, key=lambda url: (clients.policy.has_other_scheme(url), url))
+
+
+@dataclass(frozen=True, slots=True)
+class Switchover:
+    """The steps that talk to etcd. The request is sent once: after a lost reply, the members show what happened."""
+
+    etcd: Etcd
+    pause: Callable[[], object]
+    preferred: Callable[[Sequence[ClientUrl]], ClientUrl] = min  # of a member's URLs
+
+    def find_members(self, endpoints: Sequence[ClientUrl]) -> Membership:
+        """Return the member list, read through a quorum by way of any of these endpoints."""
+        answers = self.etcd.statuses(endpoints)
+        led = {url: each for url, each in answers.items() if isinstance(each, MemberStatus) and each.sees_a_leader}
+        clusters = sorted({str(each.cluster_id) for each in led.values()})
+        if len(clusters) > 1:
+            raise Refused(f"nothing was changed: several clusters answer ({', '.join(clusters)}); see `status`")
+        failures = [each for each in answers.values() if isinstance(each, Unknown)]
+        for url in led:
+            found = try_read(partial(self.etcd.membership, url))
+            if isinstance(found, Membership):
+                return found
+            failures.insert(0, found)
+        detail = f" ({failures[0].detail})" if failures else ""
+        raise Unavailable(UnknownReason.UNREACHABLE, f"nothing was changed: no quorum answers{detail}; see `status`")
+
+    def run(
+        self,
+        membership: Membership,
+        fleet: FleetDescription | None,
+        spot_interrupted: frozenset[MemberId],
+        wanted: str | None,
+    ) -> Transfer:
+        """Choose the new leader, and return once it leads. Raise a CallError otherwise."""
+        candidates = Candidates(membership, self._statuses(membership), fleet, spot_interrupted)
+        choice = choose(candidates, wanted)
+        if isinstance(choice, Transfer) and choice.new_leader != choice.old_leader:
+            choice = choose(replace(candidates, statuses=self._statuses(membership, probe=True)), wanted)
+        if isinstance(choice, NoTransfer):
+            raise Refused(f"nothing was changed: {choice.why}")
+        if choice.new_leader == choice.old_leader:
+            return choice
+        try:
+            self.etcd.move_leader(self.preferred(choice.old_leader.client_urls), choice.new_leader.id)
+        except (Refused, Unavailable) as error:
+            definite = isinstance(error, Refused) or error.unknown.why is UnknownReason.OURS
+            self._confirm(membership, choice.new_leader, str(error), checks=1 if definite else CHECKS)
+        else:
+            self._confirm(membership, choice.new_leader, "etcd accepted the transfer", checks=CHECKS)
+        return choice
+
+    def _confirm(self, membership: Membership, to: Member, reply: str, checks: int) -> None:
+        leader = None
+        for number in range(checks):
+            if number:
+                self.pause()
+            leader = Candidates(membership, self._statuses(membership), None).leader
+            if leader == to:
+                return
+        now = "no member that answers leads" if leader is None else f"{leader} leads"
+        raise Unavailable(UnknownReason.FAILED, f"{to} has not taken over, and {now} ({reply}); check `members`")
+
+    def _statuses(self, membership: Membership, *, probe: bool = False) -> dict[MemberId, MemberStatus]:
+        """Return the answers by member. An answer from another member at a reused address does not count."""
+        urls = {each.id: self.preferred(each.client_urls) for each in membership.members if each.client_urls}
+        ask = partial(self.etcd.probe, membership.via) if probe else self.etcd.statuses
+        answers = ask(sorted(set(urls.values())))
+        found = {id_: answers[url] for id_, url in urls.items()}
+        return {id_: each for id_, each in found.items() if isinstance(each, MemberStatus) and each.member_id == id_}
+
+
+def _with_spot_notice(settings: Settings, me: str, voters: Sequence[Member]) -> frozenset[MemberId]:
+    """Return the voters whose agents report a notice. If an agent does not answer, no notice is known."""
+
+    def has_notice(voter: Member) -> bool:
+        there = Address(urlsplit(voter.peer_urls[0]).hostname or "", settings.http.listen.port)
+        asked = settings if voter.name == me else replace(settings, http=replace(settings.http, listen=there))
+        match try_read(partial(read_agent_status, asked)):
+            case {"instance": voter.name, "observation": {"spot": {"action": _}}}:
+                return True
+            case _:
+                return False
+
+    with ThreadPoolExecutor(len(voters)) as pool:
+        return frozenset(each.id for each, found in zip(voters, pool.map(has_notice, voters), strict=True) if found)
+
+
+def _read_hold(clients: OperatorClients, fleet: FleetDescription | None) -> Hold | Unknown | None:
+    """Return the hold in a group's tag, or else the one in the bucket."""
+    tagged = in_force(*(each.hold for each in (fleet.groups if fleet else ())), has_generation=True)
+    return tagged[0] if tagged else try_read(clients.bucket.hold)
+
+
+def _result(transfer: Transfer) -> str:
+    if transfer.new_leader == transfer.old_leader:
+        return f"{transfer.new_leader} is already the leader. Nothing was changed."
+    return f"{transfer.new_leader} is now the leader, in place of {transfer.old_leader}."
+
+
+def _as_json(transfer: Transfer, hold: Hold | Unknown | None) -> dict[str, object]:
+    return {
+        "changed": transfer.new_leader != transfer.old_leader,
+        "leader": _named(transfer.new_leader),
+        "previous_leader": _named(transfer.old_leader),
+        "hold": {"unknown": plain(hold)} if isinstance(hold, Unknown) else plain(hold),
+    }
+
+
+def _named(member: Member) -> dict[str, str]:
+    return {"instance": member.name, "member": str(member.id)}
+
+
+def _warn(text: str) -> None:
+    print(one_line(f"etcd-asg-agent: {text}"), file=sys.stderr)

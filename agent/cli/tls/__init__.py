@@ -1,0 +1,1 @@
+"""`tls`: the cluster's certificate authority, and certificates for clients."""

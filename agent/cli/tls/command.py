@@ -1,0 +1,576 @@
+"""`etcd-asg-agent tls status | bundle | issue | rotate | init`: manages the cluster's certificate authority.
+
+Run it on an instance of the cluster, because it lists the members with the agent's certificate. The instance role may
+read the authority. A rotation needs an operator's AWS credentials in the environment.
+"""
+
+from __future__ import annotations
+
+import argparse
+import json
+import re
+import sys
+from collections.abc import Callable, Collection, Mapping, Sequence
+from dataclasses import dataclass
+from datetime import datetime, timedelta
+from functools import partial
+from pathlib import Path
+from typing import TYPE_CHECKING, Any
+from urllib.parse import urlsplit
+
+from agent.cli.shared.settings_arguments import add_settings_arguments, load_settings
+from agent.cli.shared.whoami import whoami
+from agent.model.bucket.handover import applying_to
+from agent.model.etcd.cluster import Member, Membership
+from agent.model.faults import CallError, Refused, Unavailable, try_read
+from agent.model.host.certificates import Authorities, IssuedCertificates
+from agent.model.known import Unknown, UnknownReason
+from agent.model.memory.polling import PollingMemory
+from agent.model.settings.combinations import Feature, clash, of_handover, of_tls, those
+from agent.model.settings.shared_settings import is_tls
+from agent.settings.kinds import Duration, InvalidValue
+from agent.system.clock import SystemClock
+
+if TYPE_CHECKING:
+    from agent.settings.schema import Settings, Tls
+    from agent.tls.authorities import AuthorityStore, Keys
+    from agent.tls.signing import CertificateSpec
+
+
+EXIT_USAGE = 2
+LIFETIME = Duration(timedelta(minutes=1), timedelta(days=366))
+CLIENT_NAME = re.compile(r"[A-Za-z0-9][A-Za-z0-9._@-]{0,62}")
+HANDSHAKE_TIMEOUT = timedelta(seconds=3)
+ONLY_PLAIN = "answers only plain text"
+
+DESCRIPTION = """\
+With tls.mode = "ca", each agent issues its instance's certificates from an authority in Parameter Store. These commands
+show the authority, issue client certificates from it, and rotate it. During a change of tls.mode, `status` shows how
+far each member is, and the next step. See docs/tls.md."""
+ROTATE = """\
+Takes the next of three steps if the handshakes of all members show that it is safe, or names those that are not ready:
+ 1. Create the next authority. Both are trusted, and the old one issues. Each etcd restarts once, one at a time.
+ 2. Once all members trust both, the new authority issues. First give your clients the new bundle (tls bundle). The
+    old authority signs the new one, so a client that reads its bundle only at its start may need no restart. The
+    command says under which conditions.
+ 3. Once all members present new certificates, the old authority is no longer trusted. First give your clients new
+    certificates (tls issue). Each etcd restarts once more."""
+
+NO_COMMON_NAME_HELP = (
+    "for a client of etcd's HTTP gateway, such as Patroni: with authentication on, the gateway refuses a certificate "
+    "with a CN. NAME then only names the files"
+)
+NAMES_NO_USER = "The certificate names no user. With authentication on, the client logs in with a password."
+GATEWAY_WITH_FILES = (
+    'at a member with tls.mode = "files", any certificate without a common name, such as Patroni\'s, can act as the '
+    "common name of tls.cert through etcd's HTTP gateway, with no password. That name may have the role root "
+    "(docs/tls.md#change-the-mode)"
+)
+ISSUE_LATER = 'Issue it once all members run with tls.mode = "ca"; tls.also = "files" may still be set'
+OMITS_CHAIN = (
+    "{name} presents no chain to the earlier authorities, as with an agent of release 0.2.0. A client that has not "
+    "read the new bundle rejects it: restart that client with the bundle, or upgrade the agent by an instance refresh"
+)
+ENDS_WITH_ROTATION = (
+    "A rotation has begun, and its last step shuts this certificate out. Issue another after the next `tls rotate`."
+)
+NUMBER_HELP = "the authority's number, higher than any used before (default: from this instance's certificates)"
+NO_HISTORY = (
+    "this instance has no certificates that show the last authority's number, and members reject a lower one: run this "
+    "on an instance with certificates, or pass a --number higher than any used before (1 for the first authority)"
+)
+
+
+def add_arguments(parser: argparse.ArgumentParser) -> None:
+    parser.description = DESCRIPTION
+    verbs = parser.add_subparsers(metavar="VERB", required=True)
+
+    def verb(name: str, command: Callable[[argparse.Namespace], int], text: str, description: str = "") -> Any:
+        added = verbs.add_parser(
+            name, help=text, description=description or text, formatter_class=argparse.RawDescriptionHelpFormatter
+        )
+        add_settings_arguments(added)
+        added.set_defaults(command=command)
+        return added
+
+    status = verb("status", _status, "show the trusted authorities, and what each member trusts and presents")
+    status.add_argument("--json", action="store_true", help="print JSON")
+    verb("bundle", _bundle, "print the CA certificates (PEM) with which clients verify the members")
+    issue = verb("issue", _issue, "create a key and a certificate for a client")
+    issue.add_argument(
+        "--client", required=True, metavar="NAME", help="the CN, which etcd's RBAC uses as the user name"
+    )
+    issue.add_argument("--no-common-name", action="store_true", help=NO_COMMON_NAME_HELP)
+    issue.add_argument(
+        "--out", required=True, type=Path, metavar="DIR", help="where to write NAME.crt, NAME.key, ca.crt"
+    )
+    issue.add_argument(
+        "--life", default="30d", metavar="TIME", help="the certificate's lifetime (default: %(default)s)"
+    )
+    rotate = verb("rotate", _rotate, "take the next step of an authority rotation", ROTATE)
+    rotate.add_argument("--dry-run", action="store_true", help="only show the next step and whether it is safe")
+    init = verb("init", _init, "create the authority for a cluster that has none or has lost it")
+    init.add_argument("--number", type=int, metavar="N", help=NUMBER_HELP)
+
+
+# ---- rotation ----------------------------------------------------------------------------------------------------
+
+
+@dataclass(frozen=True, slots=True)
+class Handshakes:
+    """What a member's TLS handshakes show. Authority 0 stands for any that Parameter Store does not list as trusted."""
+
+    name: str
+    trusts: frozenset[int]
+    shows: frozenset[int]  # the issuers of its certificates on both ports
+    expires_at: datetime
+    answers_plain: bool = False  # beside TLS
+    omits_chain: bool = False  # its issuer has a chain, and the client port does not present it
+
+
+@dataclass(frozen=True, slots=True)
+class Unchecked:
+    """A member that could not be checked, and the reason."""
+
+    name: str
+    why: str
+    answers_plain: bool = False
+
+
+def next_step(authorities: Authorities, members: Sequence[Handshakes | Unchecked]) -> tuple[int, str, tuple[str, ...]]:
+    """Return the authority number and step to write next (see `agent.tls.authorities`), and what blocks the step."""
+    old, new = authorities.trusted[0], authorities.trusted[-1]
+    both = frozenset(authorities.trusted)
+    unchecked = [f"{each.name}: {each.why}" for each in members if isinstance(each, Unchecked)]
+    seen = [each for each in members if isinstance(each, Handshakes)]
+    if old == new:
+        waits = [f"{each.name} still trusts {_numbers(each.trusts)}" for each in seen if each.trusts != both]
+        waits += [f"{each.name} shows a certificate of {_numbers(each.shows)}" for each in seen if each.shows != both]
+        return new + 1, "authority", (*unchecked, *waits)
+    if authorities.issuer != new:
+        waits = [f"{each.name} still trusts {_numbers(each.trusts)}" for each in seen if each.trusts != both]
+        return new, "issues", (*unchecked, *waits)
+    waits = [f"{each.name} shows a certificate of {_numbers(each.shows)}" for each in seen if each.shows != {new}]
+    return new, "alone", (*unchecked, *waits)
+
+
+def _numbers(found: frozenset[int]) -> str:
+    return " and ".join("another authority" if each == 0 else str(each) for each in sorted(found)) or "no authority"
+
+
+STEP_TEXT = {
+    "authority": "create authority {0}, and trust it along with the current one",
+    "issues": "let authority {0} issue; the older one stays trusted",
+    "alone": "trust only authority {0}",
+}
+NEXT_STEP = {"authority": "issues", "issues": "alone"}
+AFTER_STEP = {
+    "authority": "Each etcd restarts once, one at a time.",
+    "issues": "Agents renew within minutes.",
+    "alone": "Each etcd restarts once, one at a time; then the rotation is over. The older parameters may be deleted.",
+}
+
+DONE_BEFORE = "Already done by another operator or agent"
+READS_ONCE = "A client that reads its bundle only at its start, such as the Kubernetes API server,"
+
+
+def clients_need(step: str, number: int, issuer: Keys, now: datetime) -> str:
+    """Return what clients need before the step `issues` or `alone`. `issuer` is authority `number`, the old one."""
+    from agent.tls.authorities import inherited_chain
+    from agent.tls.signing import can_cross_sign, expiry_of
+
+    if step == "alone":
+        return "give each client a new certificate (tls issue), because that step shuts out the old authority's."
+    bundle = f"give each client the new bundle (tls bundle). {READS_ONCE}"
+    if not can_cross_sign(issuer.clients, now):
+        return f"{bundle} must then be restarted, because the old authority cannot sign the new one."
+    older = inherited_chain(issuer, now)
+    until = min(map(expiry_of, (issuer.clients.certificate, *older)))
+    return (
+        f"{bundle} needs no restart until {until:%Y-%m-%d} if it read authority {number - len(older)} or later, and if "
+        "every agent is newer than release 0.2.0. This command checks neither. Otherwise restart it with the new "
+        "bundle before that step, or the step cuts it off from members."
+    )
+
+
+def _print_clients_need(when: str, step: str | None, authorities: Authorities, keys: Mapping[int, Keys]) -> None:
+    if step in ("issues", "alone"):
+        number = authorities.issuer
+        print(f"{when}, {clients_need(step, number, keys[number], SystemClock().wall())}")
+
+
+def missing_chains(members: Sequence[Handshakes | Unchecked]) -> list[str]:
+    """Return a warning for each member that a client with an earlier bundle rejects."""
+    return [OMITS_CHAIN.format(name=each.name) for each in members if isinstance(each, Handshakes) and each.omits_chain]
+
+
+def _print_warnings(warnings: Sequence[str]) -> None:
+    for each in warnings:
+        print(f"warning: {each}")
+
+
+def _check_members(membership: Membership, peer_port: int, keys: Mapping[int, Keys]) -> list[Handshakes | Unchecked]:
+    """Check every member with a handshake on its client port and its peer port."""
+    return [check_member(each, peer_port, keys, HANDSHAKE_TIMEOUT) for each in membership.members]
+
+
+def check_member(member: Member, peer_port: int, keys: Mapping[int, Keys], within: timedelta) -> Handshakes | Unchecked:
+    """Return the authorities that the member trusts on both ports, and those that issued its certificates.
+
+    The number 0 stands for an authority that is not in `keys`. It counts as trusted if either port trusts it.
+    """
+    from agent.tls.handshake import read_handshake
+    from agent.tls.signing import issuer_of, subject_of
+
+    peers = {subject_of(each.peers.certificate): number for number, each in keys.items()}
+    clients = {subject_of(each.clients.certificate): number for number, each in keys.items()}
+    name = member.name or str(member)
+    plain = not all(map(is_tls, member.client_urls))
+    url = urlsplit(next(filter(is_tls, member.client_urls), ""))
+    if url.hostname is None or url.port is None:
+        return Unchecked(name, ONLY_PLAIN if plain else "was never started", plain)
+    try:
+        client = peer = read_handshake(url.hostname, url.port, within)
+        if any(map(is_tls, member.peer_urls)):
+            peer = read_handshake(url.hostname, peer_port, within)
+        else:
+            peers = clients  # only the client port has a handshake
+    except CallError as trouble:
+        return Unchecked(name, str(trouble), plain)
+    (client_issuer, client_end), (peer_issuer, peer_end) = issuer_of(client.certificate), issuer_of(peer.certificate)
+    at_client = frozenset(clients.get(each, 0) for each in client.authorities)
+    at_peer = frozenset(peers.get(each, 0) for each in peer.authorities)
+    trusts = (at_client & at_peer) | ((at_client | at_peer) & {0})
+    shows = frozenset({clients.get(client_issuer, 0), peers.get(peer_issuer, 0)})
+    chain_due = client_issuer in clients and bool(keys[clients[client_issuer]].chain_at(SystemClock().wall()))
+    return Handshakes(name, trusts, shows, min(client_end, peer_end), plain, chain_due and not client.has_chain)
+
+
+# ---- a change of mode --------------------------------------------------------------------------------------------
+
+
+def change_step(mode: str, also: str, members: Sequence[Handshakes | Unchecked]) -> tuple[str, tuple[str, ...]] | None:
+    """Return the step that follows these settings, and what blocks it. None: no change is under way."""
+    if not also:
+        plain = tuple(f"{each.name} still answers plain text" for each in members if each.answers_plain)
+        return ("finish the instance refresh, which closes plain text", plain) if plain else None
+    behind = (each for each in members if isinstance(each, Unchecked) or _settings_shown(each) != (mode, also))
+    waits = (
+        f"{each.name}: {each.why}" if isinstance(each, Unchecked) else f"{each.name} has other TLS settings"
+        for each in behind
+    )
+    return CHANGE_TEXT[also], tuple(waits)
+
+
+def refused_steps(mode: str, also: str, in_use: Collection[Feature] | Unknown) -> tuple[str, ...]:
+    """Return each end of this change of mode that cannot work with the features in use, and why."""
+    if isinstance(in_use, Unknown):
+        return (f"not checked, because authentication or a release could not be read ({in_use.detail})",)
+    pairs = {end: clash(of_tls(end, ""), in_use) for end in (mode, also)}
+    return tuple(f'tls.mode = "{end}", because {pair}' for end, pair in pairs.items() if pair is not None)
+
+
+def gateway_risks(tls: Tls) -> list[str]:
+    """Return a warning if a member may present `tls.cert`. During a change, other members may have the other mode."""
+    return [GATEWAY_WITH_FILES] if tls.uses("files") else []
+
+
+def refuse_nameless(tls: Tls, members: Callable[[], Sequence[Handshakes | Unchecked]]) -> None:
+    """Raise Refused if a certificate without a common name could act as `tls.cert`.
+
+    A client of the gateway needs one before the last step from `files` to `ca`. So the handshakes can lift the refusal.
+    """
+    for risk in gateway_risks(tls):
+        if tls.mode == "files":
+            waits = ['this instance has tls.mode = "files"']
+        else:
+            waits = [
+                f"{each.name}: {each.why}" if isinstance(each, Unchecked) else f"{each.name} presents tls.cert"
+                for each in members()
+                if isinstance(each, Unchecked) or 0 in each.shows
+            ]
+        if waits:
+            raise Refused(f"nothing was written ({'; '.join(waits)}): {risk}. {ISSUE_LATER}", UnknownReason.OURS)
+
+
+def _settings_shown(member: Handshakes) -> tuple[str, str]:
+    """Return the `tls.mode` and `tls.also` that explain a member's handshakes."""
+    mode = "files" if 0 in member.shows else "ca"
+    if member.answers_plain:
+        return mode, "off"
+    trusts_both = 0 in member.trusts and len(member.trusts) > 1
+    other_mode = "ca" if mode == "files" else "files"
+    return mode, other_mode if trusts_both else ""
+
+
+CHANGE_TEXT = {
+    "off": "once all clients use TLS, remove tls.also and refresh the instances; this last step closes plain text "
+    '(the other way: also set tls.mode = "off")',
+    "ca": 'give clients the bundle (tls bundle), set tls.mode = "ca" and tls.also = "files", and refresh the instances '
+    "(the other way: remove tls.also)",
+    "files": "once all clients have certificates of `tls issue`, remove tls.also and the files' settings, and refresh "
+    'the instances (the other way: tls.mode = "files", tls.also = "ca")',
+}
+
+
+# ---- the verbs ---------------------------------------------------------------------------------------------------
+
+
+def _status(args: argparse.Namespace) -> int:
+    """Print the authorities, each member's handshakes, and the next step of a change of mode or a rotation."""
+    settings = _settings(args, needs_authority=False)
+    tls = settings.tls
+    authorities, keys = _read(_store(settings)) if tls.uses("ca") else (None, {})
+    membership = _membership(settings)
+    members = _check_members(membership, settings.etcd.peer_port, keys)
+    change = change_step(tls.mode, tls.also, members)
+    refused = refused_steps(tls.mode, tls.also, try_read(partial(_in_use, settings, membership))) if tls.also else ()
+    warnings = [*gateway_risks(tls), *missing_chains(members)]
+    if args.json:
+        found = {
+            **({} if authorities is None else _authorities_as_json(authorities, keys, members)),
+            "members": [*map(_member_as_json, members)],
+            "change": change and {"step": change[0], "waits": list(change[1]), "refused": list(refused)},
+            "warnings": warnings,
+        }
+        print(json.dumps(found, indent=2))
+        return 0
+    print(authorities or 'tls.mode is "files": the cluster has no authority of its own')
+    for each, pairs in sorted(keys.items()):
+        print(f"authority {each} expires at {_expiry(pairs):%Y-%m-%dT%H:%M:%SZ}")
+    for member in members:
+        print(_line(member, numbered=authorities is not None))
+    _print_warnings(warnings)
+    if change is not None:
+        _print_step(f"next step of the change of mode: {change[0]}", change[1])
+        for text in refused:
+            print(f"  refused: {text}")
+    elif authorities is not None:
+        number, step, waits = next_step(authorities, members)
+        _print_step(f"next step of a rotation: {STEP_TEXT[step].format(number)}", waits)
+        _print_clients_need("Before it", step, authorities, keys)
+    return 0
+
+
+def _print_step(step: str, waits: Sequence[str]) -> None:
+    print(step + "".join(f"\n  waits: {each}" for each in waits))
+
+
+def _line(member: Handshakes | Unchecked, *, numbered: bool) -> str:
+    if isinstance(member, Unchecked):
+        return f"{member.name}  {member.why if member.why == ONLY_PLAIN else f'cannot be checked: {member.why}'}"
+    shown = f"trusts {_numbers(member.trusts)}; shows {_numbers(member.shows)}" if numbered else "has a certificate"
+    plain = "; still answers plain text" if member.answers_plain else ""
+    return f"{member.name}  {shown}, until {member.expires_at:%Y-%m-%dT%H:%M:%SZ}{plain}"
+
+
+def _authorities_as_json(
+    authorities: Authorities, keys: Mapping[int, Keys], members: Sequence[Handshakes | Unchecked]
+) -> dict[str, Any]:
+    number, step, waits = next_step(authorities, members)
+    return {
+        "trusted": list(authorities.trusted),
+        "issuer": authorities.issuer,
+        "expire_at": {str(number): _expiry(each).isoformat() for number, each in sorted(keys.items())},
+        "next": {"authority": number, "step": step, "waits": list(waits)},
+    }
+
+
+def _member_as_json(member: Handshakes | Unchecked) -> dict[str, Any]:
+    common = {"name": member.name, "answers_plain": member.answers_plain}
+    if isinstance(member, Unchecked):
+        return {**common, "unknown": member.why}
+    until = member.expires_at.isoformat()
+    return {**common, "trusts": sorted(member.trusts), "shows": sorted(member.shows), "expires_at": until}
+
+
+def _bundle(args: argparse.Namespace) -> int:
+    settings = _settings(args)
+    print(_clients_bundle(settings, *_read(_store(settings))), end="")
+    return 0
+
+
+def _clients_bundle(settings: Settings, authorities: Authorities, keys: Mapping[int, Keys]) -> str:
+    """Return the authorities that sign the members' certificates. During a change, the operator's are among them."""
+    from agent.tls.certificates import read_pem
+
+    own = "".join(keys[each].clients.certificate for each in authorities.trusted)
+    return own if settings.tls.ca is None else own + read_pem(settings.tls.ca)
+
+
+def _issue(args: argparse.Namespace) -> int:
+    """Write a client's certificate, its key and the CA bundle to the directory `--out`."""
+    from agent.tls.signing import CertificateSpec
+
+    try:
+        life = LIFETIME.read_text(args.life)
+    except InvalidValue as error:
+        return _usage(f"--life: got {args.life!r}; expected {error}")
+    if not CLIENT_NAME.fullmatch(args.client):
+        return _usage(f"--client: got {args.client!r}; expected up to 63 letters, digits and ._@-")
+    settings = _settings(args)
+    if args.no_common_name:
+        refuse_nameless(settings.tls, partial(_handshakes, settings))
+    authorities, keys = _read(_store(settings))
+    bundle = _clients_bundle(settings, authorities, keys)
+    wanted = CertificateSpec(args.client, has_common_name=not args.no_common_name)
+    until = issue_client(keys[authorities.issuer], bundle, wanted, args.out, SystemClock().wall(), life)
+    print(f"{args.out}/{args.client}.crt, .key and {args.out}/ca.crt: valid until {until:%Y-%m-%dT%H:%M:%SZ}")
+    if args.no_common_name:
+        print(NAMES_NO_USER)
+    if authorities.issuer != authorities.trusted[-1]:
+        print(ENDS_WITH_ROTATION)
+    return 0
+
+
+def issue_client(
+    issuer: Keys, bundle: str, wanted: CertificateSpec, out: Path, now: datetime, life: timedelta
+) -> datetime:
+    """Write NAME.crt, NAME.key (mode 0600) and ca.crt, and return the expiry. Raise Refused if the key exists."""
+    from agent.system import durable_files
+    from agent.tls.signing import expiry_of, issue
+
+    key = out / f"{wanted.name}.key"
+    with durable_files.refusing(f"writing to {out}"):
+        out.mkdir(mode=0o700, parents=True, exist_ok=True)
+        if key.exists():
+            raise Refused(f"{key} exists: move it away first", UnknownReason.OURS)
+    pair = issue(wanted, issuer.clients, now, life)
+    durable_files.write(key, pair.key, mode=0o600)
+    durable_files.write(out / f"{wanted.name}.crt", pair.certificate, mode=0o644)
+    durable_files.write(out / "ca.crt", bundle, mode=0o644)
+    return expiry_of(pair.certificate)
+
+
+def _rotate(args: argparse.Namespace) -> int:
+    """Take the next step of a rotation, if handshakes show that every member has completed the previous one."""
+    from agent.tls.authorities import chain_to
+
+    settings = _settings(args)
+    if pair := clash({Feature.ROTATION_STEP}, of_tls(settings.tls.mode, settings.tls.also)):
+        raise Refused(f"nothing was changed: {pair}", UnknownReason.OURS)
+    store = _store(settings)
+    authorities, keys = _read(store)
+    members = _check_members(_membership(settings), settings.etcd.peer_port, keys)
+    number, step, waits = next_step(authorities, members)
+    print(f"{authorities}\nnext step: {STEP_TEXT[step].format(number)}")
+    _print_warnings(missing_chains(members))
+    if waits or args.dry_run:
+        _print_clients_need("Before it", step, authorities, keys)
+    if waits:
+        raise Unavailable(UnknownReason.FAILED, "not yet, and nothing was changed: " + "; ".join(waits))
+    if args.dry_run:
+        print("It is safe now for the members; nothing was changed.")
+        return 0
+    if step == "authority":
+        written = store.create(number, whoami())
+    else:
+        chain = chain_to(keys[authorities.issuer], keys[number], SystemClock().wall()) if step == "issues" else ()
+        written = store.record_step(number, step, whoami(), chain)
+    print(f"{'Done' if written else DONE_BEFORE}. {AFTER_STEP[step]}")
+    _print_clients_need("Before you rotate again", NEXT_STEP.get(step), authorities, keys)
+    return 0
+
+
+def _init(args: argparse.Namespace) -> int:
+    """Create an authority in place of a lost one. Raise Refused if the store still has one."""
+    from agent.tls.certificates import read_issued
+
+    settings = _settings(args)
+    store = _store(settings)
+    if args.number is not None and args.number < 1:
+        return _usage(f"--number: got {args.number}; expected 1 or more")
+    found = store.authorities()
+    if found is not None:
+        raise Refused(
+            f"there is an authority ({found}): etcd-asg-agent tls rotate creates the next one", UnknownReason.OURS
+        )
+    number = first_unused(read_issued(settings.etcd.data_root), args.number)
+    written = store.create(number, whoami())
+    print(f"{'Done' if written else DONE_BEFORE}: authority {number}. The agents now issue certificates from it.")
+    return 0
+
+
+def first_unused(issued: IssuedCertificates | None, wanted: int | None) -> int:
+    """Return the number for an authority that replaces a lost one. Raise Refused if it could split the cluster.
+
+    Members treat a lower number as a stale read until their certificates are due for renewal. The other members would
+    then not trust the renewed certificates.
+    """
+    if issued is None:
+        if wanted is None:
+            raise Refused(NO_HISTORY, UnknownReason.OURS)
+        return wanted
+    last = issued.authorities.trusted[-1]
+    if wanted is not None and wanted <= last:
+        message = f"this instance has trusted authority {last}, and members reject an older one: omit --number"
+        raise Refused(message, UnknownReason.OURS)
+    return wanted or last + 1
+
+
+# ---- shared by the verbs ------------------------------------------------------------------------------------------
+
+
+def _settings(args: argparse.Namespace, *, needs_authority: bool = True) -> Settings:
+    settings = load_settings(args)
+    if settings.tls.mode == "off" or (needs_authority and not settings.tls.uses("ca")):
+        message = f'tls.mode is "{settings.tls.mode}": the cluster has its own authority only with "ca"'
+        raise Refused(message, UnknownReason.OURS)
+    return settings
+
+
+def _store(settings: Settings) -> AuthorityStore:
+    from agent.wiring.clients import operators_authority_store
+
+    return operators_authority_store(settings)
+
+
+def _read(store: AuthorityStore) -> tuple[Authorities, dict[int, Keys]]:
+    authorities = store.authorities()
+    if authorities is None:
+        hint = "start the first agent, or run etcd-asg-agent tls init"
+        raise Refused(f"there is no authority in Parameter Store: {hint}", UnknownReason.OURS)
+    return authorities, store.keys(authorities.trusted)
+
+
+def _membership(settings: Settings) -> Membership:
+    """Return the member list, read through a quorum."""
+    from agent.loop.rounds import plan
+    from agent.model.memory import Memory
+    from agent.wiring.clients import wire
+
+    wired = wire(settings)
+    tomorrow = wired.clients.clock.wall() + timedelta(days=1)
+    found = plan(
+        wired.clients, wired.me, Memory(polling=PollingMemory(asked_at={"bucket": tomorrow})), wired.policy
+    ).observation.membership
+    if isinstance(found, Unknown):
+        raise Unavailable(found.why, f"no quorum answers, so the member list is unknown: {found}")
+    return found
+
+
+def _handshakes(settings: Settings) -> list[Handshakes | Unchecked]:
+    _, keys = _read(_store(settings))
+    return _check_members(_membership(settings), settings.etcd.peer_port, keys)
+
+
+def _in_use(settings: Settings, membership: Membership) -> frozenset[Feature]:
+    """Return the features that limit the choice of `tls.mode`. Raise a CallError if they cannot be read."""
+    from agent.wiring.clients import operator_clients
+
+    clients = operator_clients(settings)
+    record = clients.bucket.head(None)
+    needs_certificate = not settings.auth.user and clients.etcd.authenticates(membership.via)
+    own = those({Feature.AUTH_WITHOUT_PASSWORD: needs_certificate, Feature.HTTPS: settings.http.tls})
+    return own | of_handover(record, applying_to(record, clients.bucket.handover()))
+
+
+def _expiry(keys: Keys) -> datetime:
+    from agent.tls.signing import expiry_of
+
+    return min(expiry_of(keys.peers.certificate), expiry_of(keys.clients.certificate))
+
+
+def _usage(message: str) -> int:
+    print(f"etcd-asg-agent: {message}", file=sys.stderr)
+    return EXIT_USAGE

@@ -1,0 +1,1 @@
+"""`upgrade`: the steps to another version of etcd."""

@@ -1,0 +1,324 @@
+"""`etcd-asg-agent upgrade plan | back`: lists the steps to another etcd version, and drives etcd's downgrade.
+
+Neither command installs etcd or replaces an instance. The operator builds the image and starts the instance refresh.
+"""
+
+from __future__ import annotations
+
+import argparse
+import json
+import re
+from collections.abc import Callable, Iterator, Sequence
+from concurrent.futures import ThreadPoolExecutor
+from dataclasses import dataclass, replace
+from functools import partial
+from typing import TYPE_CHECKING, Protocol
+from urllib.parse import urlsplit
+
+from agent.cli.recover.reading import RecoveryClients, read_recovery_report
+from agent.cli.shared.settings_arguments import add_settings_arguments, load_settings
+from agent.cli.snapshot.command import Verifier, age
+from agent.cli.upgrade.plan import (
+    Downgrade,
+    Running,
+    Step,
+    depends_on_files,
+    downgrade_stage,
+    is_one_step_back,
+    plan,
+    target_problems,
+)
+from agent.decide.upgrade.checks import Problem
+from agent.decide.upkeep.snapshots import newest_snapshot
+from agent.loop.other_members import Statuses
+from agent.model.bucket.snapshot import Manifest
+from agent.model.decision.reasons import Blocker
+from agent.model.etcd.cluster import Member, Membership
+from agent.model.etcd.v2_data import FilesCheck
+from agent.model.etcd.versions import (
+    LINES,
+    Minor,
+    dotted,
+    fatal_bug,
+    minimum_of,
+    minor_of,
+    next_minor,
+    panics_on_v2_requests,
+)
+from agent.model.faults import Refused, Unavailable, try_read
+from agent.model.ids import ClientUrl
+from agent.model.known import Unknown, UnknownReason
+from agent.settings.schema import Settings
+from agent.summary.document import summary_in
+from agent.summary.wording import PEER_TLS_FAILS, TLS_FAILS
+from agent.telemetry.json_values import plain
+
+if TYPE_CHECKING:
+    from agent.wiring.clients import OperatorClients
+
+EXIT_FAILED = 1
+
+_PLAN = """Shows the steps from the running etcd version to another one, what blocks them, and what to do first.
+It changes nothing. Flags are checked in this command's settings: pass --config to check those of a new image.
+Each member's agent checks its own files. Exit code 1 if any step is blocked."""
+_BACK = """Downgrades the cluster by one minor version and keeps all data. It checks the cluster, enables etcd's
+downgrade, and waits while you roll out the older etcd, by an instance refresh or in place. It ends when it has verified
+a snapshot from the older version. You can interrupt it and run it again, on any instance."""
+
+
+def add_arguments(parser: argparse.ArgumentParser) -> None:
+    verbs = parser.add_subparsers(metavar="VERB", required=True)
+    ahead = verbs.add_parser("plan", help="show the steps and what blocks them", description=_PLAN)
+    text = "a line such as 3.6, or a release such as 3.6.18 (default: %(default)s)"
+    ahead.add_argument("--to", type=_version, default=dotted(LINES[-1].minor), metavar="VERSION", help=text)
+    ahead.add_argument("--json", action="store_true", help="print JSON")
+    ahead.set_defaults(command=_plan)
+    back = verbs.add_parser("back", help="downgrade by one minor version", description=_BACK)
+    what = back.add_mutually_exclusive_group(required=True)
+    what.add_argument("--to", type=_version, metavar="VERSION", help="the older line, such as 3.6")
+    what.add_argument("--cancel", action="store_true", help="end a downgrade and stay on the newer version")
+    back.add_argument("--no-wait", action="store_true", help="return as soon as the older etcd may be rolled out")
+    back.set_defaults(command=_back)
+    for verb in (ahead, back):
+        add_settings_arguments(verb)
+
+
+def _version(text: str) -> str:
+    version = text.removeprefix("v")
+    line = minor_of(version) if re.fullmatch(r"3\.[1-9][0-9]?(\.(0|[1-9][0-9]{0,2}))?", version) else None
+    if line not in [each.minor for each in LINES]:
+        lines = ", ".join(dotted(each.minor) for each in LINES)
+        raise argparse.ArgumentTypeError(f"{text!r} is not a supported line of etcd ({lines}) or a release of one")
+    return version
+
+
+def _plan(args: argparse.Namespace) -> int:
+    from agent.host.client import v2_requests_in
+    from agent.wiring.clients import operator_clients
+
+    settings = load_settings(args)
+    clients = operator_clients(settings)
+    cluster = replace(probed(read_cluster(clients), clients.etcd), tls_problems=_tls_problems(settings))
+    if panics_on_v2_requests(args.to):  # reading the raft log takes seconds for each segment
+        requests = try_read(partial(v2_requests_in, settings.etcd.data_root / "data"))
+        cluster = replace(cluster, o=replace(cluster.o, v2_requests=requests))
+    if depends_on_files(cluster, args.to):
+        cluster = replace(cluster, files=_check_files(settings, cluster))
+    return show_plan(cluster, args.to, as_json=args.json)
+
+
+def _tls_problems(settings: Settings) -> tuple[Problem, ...]:
+    """Return the failing handshakes that this cluster's local agent knows of. If it does not answer, none is known."""
+    from agent.wiring.status_client import read_agent_status
+
+    status = try_read(partial(read_agent_status, settings))
+    if isinstance(status, Unknown) or status.get("cluster") != settings.cluster.name:
+        return ()
+    summary = summary_in(status)
+    failing = (each for each in (summary.problems if summary else ()) if each.entry in (TLS_FAILS, PEER_TLS_FAILS))
+    return tuple(Problem(Blocker.CERTIFICATES, each.what, each.todo) for each in failing)
+
+
+def _check_files(settings: Settings, cluster: Running) -> dict[str, FilesCheck]:
+    """Check this instance's files, and have each other member's agent check its own."""
+    from agent.host.client import check_files
+    from agent.wiring.status_client import ask_for_files
+
+    def check(member: Member) -> FilesCheck:
+        if member.name == cluster.o.me.instance:
+            return check_files(member.name, settings.etcd.data_root / "data")
+        if member.is_unmanaged:
+            return FilesCheck(member.name, trouble="it has no agent")
+        return ask_for_files(settings, member.name, urlsplit(member.peer_urls[0]).hostname or "")
+
+    assert isinstance(cluster.o.membership, Membership)
+    members = sorted((each for each in cluster.o.membership.members if each.started), key=lambda each: each.name)
+    with ThreadPoolExecutor(len(members)) as pool:
+        return {each.instance: each for each in pool.map(check, members)}
+
+
+def _back(args: argparse.Namespace) -> int:
+    from agent.wiring.clients import operator_clients
+
+    settings = load_settings(args)
+    return back_with(args, operator_clients(settings), _tls_problems(settings))
+
+
+def back_with(args: argparse.Namespace, clients: OperatorClients, tls_problems: tuple[Problem, ...]) -> int:
+    """Begin, follow or cancel a downgrade."""
+    pause = partial(clients.clock.sleep, clients.policy.patient_interval)
+    driver = Downgrader(
+        lambda: replace(read_cluster(clients), tls_problems=tls_problems), clients.etcd, clients.store, pause
+    )
+    return driver.cancel() if args.cancel else driver.run(args.to, wait=not args.no_wait)
+
+
+def read_cluster(clients: RecoveryClients) -> Running:
+    """Return the members of the newest generation with their statuses. Raise Unavailable without a quorum."""
+    found = read_recovery_report(clients)
+    if found.invalid_documents:
+        raise Unavailable(UnknownReason.MALFORMED, found.invalid_documents[0].detail)
+    membership, formed = found.o.membership, found.memory.bucket.formed
+    if found.head and formed and isinstance(membership, Membership) and membership.cluster_id == formed.cluster_id:
+        statuses = {each.member_id: each for each in found.answers.values() if each.cluster_id == formed.cluster_id}
+        members = {each.name or str(each): statuses.get(each.id) for each in membership.members}
+        cluster = Running(dict(sorted(members.items())), found.head, found.o, found.policy)
+        if cluster.lines:
+            return cluster
+    raise Unavailable(UnknownReason.UNREACHABLE, "no quorum answers, so the cluster's version is unknown: see `status`")
+
+
+def probed(cluster: Running, etcd: Downgrades) -> Running:
+    """Return the cluster with the members' status after a new commit: an idle cluster shows no hung disk."""
+    assert isinstance(cluster.o.membership, Membership)
+    urls = filter(None, map(cluster.policy.client_url_of, cluster.o.membership.members))
+    found = etcd.probe(_endpoint(cluster), sorted(urls)).values()
+    by_id = {each.member_id: each for each in found if not isinstance(each, Unknown)}
+    members = {name: each and by_id.get(each.member_id) for name, each in cluster.members.items()}
+    if not any(members.values()):
+        raise Unavailable(UnknownReason.UNREACHABLE, "no member answers any more: see `status`")
+    return replace(cluster, members=members)
+
+
+def show_plan(cluster: Running, target: str, *, as_json: bool) -> int:
+    """Print the members, the newest snapshot and the steps."""
+    steps = plan(cluster, target)
+    ready = not any(step.problems for step in steps)
+    versions = {name: each.version if each else None for name, each in cluster.members.items()}
+    listed = cluster.o.snapshots
+    newest = None if isinstance(listed, Unknown) else newest_snapshot(cluster.head, listed)
+    seconds = None if newest is None else newest.age_seconds
+    downgrade_to = cluster.downgrade_to and dotted(cluster.downgrade_to)
+    if as_json:
+        found = {"members": versions, "snapshot_age_seconds": seconds, "to": target, "steps": plain(steps)}
+        print(json.dumps({**found, "downgrade_to": downgrade_to, "ready": ready}, indent=2))
+    else:
+        for name, version in versions.items():
+            print(f"{name}  {_state_of(version)}")
+        if downgrade_to:
+            print(f"a downgrade to {downgrade_to} is enabled: `etcd-asg-agent upgrade back` follows or cancels it")
+        print(f"newest snapshot: {'none' if seconds is None else f'{age(seconds)} old'}\n")
+        print("\n".join(_plan_lines(cluster, target, steps)))
+    return 0 if ready else EXIT_FAILED
+
+
+def _state_of(version: str | None) -> str:
+    if version is None:
+        return "does not answer"
+    return f"etcd {version}" + (f", which must not be used: it {fault}" if (fault := fatal_bug(version)) else "")
+
+
+def _plan_lines(cluster: Running, target: str, steps: Sequence[Step]) -> Iterator[str]:
+    if not steps:
+        yield f"Every member runs etcd {target}: no step is left."
+        return
+    running = " and ".join(map(dotted, sorted(cluster.lines)))
+    yield f"From etcd {running} to {target} in {len(steps)} step{'s' if len(steps) > 1 else ''}:"
+    for number, step in enumerate(steps, start=1):
+        first = f"run `etcd-asg-agent upgrade back --to {step.to.rpartition('.')[0]}`, then " if step.back else ""
+        yield f"{number}. {first}roll out etcd {step.to}{' or a later patch' if step.or_later else ''}"
+        yield from _problem_lines(step)
+    if steps[0].problems:
+        yield f"\nDo first: {steps[0].problems[0].fix}"
+    else:
+        yield "\nStep 1 can begin. Run this command again when it is done."
+
+
+def _problem_lines(step: Step) -> Iterator[str]:
+    for label, problems in (("in the way", step.problems), ("warning", step.warnings)):
+        for each in problems:
+            yield f"{label:>13}: {each.fact}\n{'fix':>13}: {each.fix}"
+
+
+class Downgrades(Protocol):
+    """The calls to etcd that a change of version needs."""
+
+    def probe(self, via: ClientUrl, endpoints: Sequence[ClientUrl]) -> Statuses: ...
+
+    def enable_downgrade(self, endpoint: ClientUrl, to: Minor) -> None: ...
+
+    def cancel_downgrade(self, endpoint: ClientUrl) -> None: ...
+
+
+@dataclass(frozen=True, slots=True)
+class Downgrader:
+    """The driver of one downgrade. It keeps no state: each read of the cluster gives the current stage."""
+
+    read: Callable[[], Running]
+    etcd: Downgrades
+    store: Verifier
+    pause: Callable[[], object]
+
+    def run(self, target: str, *, wait: bool) -> int:
+        """Begin the downgrade unless it has begun, and follow it."""
+        older = minor_of(target)
+        cluster = self.read()
+        assert older is not None
+        if not is_one_step_back(cluster, older):
+            raise Refused(
+                f"etcd {target} is not one minor version back: see `etcd-asg-agent upgrade plan --to {target}`"
+            )
+        if downgrade_stage(cluster, older) is not Downgrade.NOT_BEGUN:
+            if problem := next(target_problems(target, older, cluster.policy), None):
+                raise Refused(f"do not roll out this version: {problem.fact}; {problem.fix}")
+        else:
+            (step,) = plan(probed(cluster, self.etcd), target)
+            for line in _problem_lines(step):
+                print(line)
+            if step.problems:
+                raise Refused("the downgrade was not begun, and nothing has changed")
+            self.etcd.enable_downgrade(_endpoint(cluster), older)
+        return self._follow(older, wait=wait)
+
+    def _follow(self, older: Minor, *, wait: bool) -> int:
+        last = ""
+        while True:
+            cluster = try_read(self.read)
+            stage = None if isinstance(cluster, Unknown) else downgrade_stage(cluster, older)
+            if stage is Downgrade.NOT_BEGUN:
+                raise Refused("the downgrade has ended early: it was cancelled, or no member of the older etcd is left")
+            if isinstance(cluster, Running) and stage is Downgrade.DONE:
+                return self._verify(cluster)
+            if (progress := _progress(cluster, stage, older)) != last:
+                print(last := progress, flush=True)
+            if not wait and stage in (Downgrade.REPLACING, Downgrade.SNAPSHOT_DUE):
+                return 0
+            self.pause()
+
+    def _verify(self, cluster: Running) -> int:
+        manifest = cluster.o.manifest
+        assert isinstance(manifest, Manifest)
+        self.store.verify(manifest, lambda _: None)
+        print(f"Done: every member runs etcd {dotted(min(cluster.lines))}.")
+        print(f"Verified: {manifest.name}, for etcd {manifest.etcd_version}.")
+        return 0
+
+    def cancel(self) -> int:
+        """End etcd's downgrade. The request is always sent, because members of 3.5 do not report a downgrade."""
+        cluster = self.read()
+        self.etcd.cancel_downgrade(_endpoint(cluster))
+        self.pause()
+        if self.read().downgrade_to is not None:
+            raise Refused("a member still reports the downgrade: check `members`, and run this command again")
+        print("No downgrade is enabled now.")
+        print(f"The cluster's version is {dotted(max(cluster.lines))} once every member runs it.")
+        return 0
+
+
+def _endpoint(cluster: Running) -> ClientUrl:
+    assert isinstance(cluster.o.membership, Membership)
+    return cluster.o.membership.via
+
+
+def _progress(cluster: Running | Unknown, stage: Downgrade | None, older: Minor) -> str:
+    if isinstance(cluster, Unknown):
+        return f"Waiting: {cluster.detail}"
+    line = dotted(older)
+    needs = f"Until this command is done, a lost quorum may need etcd {dotted(next_minor(older))}."
+    if stage is Downgrade.CONVERTING:
+        return f"Waiting until every member answers and has converted its data for etcd {line}."
+    if stage is Downgrade.SNAPSHOT_DUE:
+        return f"Waiting for a snapshot by etcd {line}. {needs}"
+    left = [name for name, each in cluster.members.items() if each is None or minor_of(each.version) != older]
+    patch = dotted(minimum_of(older))
+    return f"Roll out etcd {line} now ({patch} or later), one instance at a time. Left: {', '.join(left)}. {needs}"

@@ -1,0 +1,1 @@
+"""`volumes` and `new-volume`: kept volumes for an operator, and what root does with one at boot and at termination."""

@@ -1,0 +1,255 @@
+"""Carries out the steps of `volumes attach` (`agent.cli.volumes.plan.attachment`) until this instance has its volume.
+
+It keeps no state outside the process, so it may be killed and started again at any point.
+"""
+
+from __future__ import annotations
+
+from dataclasses import replace
+from datetime import datetime, timedelta
+
+from agent.cli.volumes.clients import VolumeClients, read_records
+from agent.cli.volumes.plan.attachment import (
+    KEY_ADVICE,
+    Attach,
+    Create,
+    Facts,
+    Fail,
+    Leave,
+    Newcomer,
+    Progress,
+    ReadMore,
+    SkipDevice,
+    Topic,
+    Use,
+    Wait,
+    next_step,
+)
+from agent.decide.lifecycle.termination import LAUNCH_TIMEOUT
+from agent.model.aws.ebs import DeviceTaken, EbsVolume, OverQuota, TokenSpent, VolumeBusy, VolumeSize
+from agent.model.aws.fleet import Transition
+from agent.model.bucket.kept_volumes import entry_of
+from agent.model.faults import Refused, Unavailable, try_read
+from agent.model.ids import InstanceId, VolumeId
+from agent.model.known import Unknown, UnknownReason, known_or
+
+SHORTEST_PAUSE, LONGEST_PAUSE = timedelta(seconds=0.25), timedelta(seconds=2)
+"""Between reads. The pause is a tenth of the time that the wait has taken so far."""
+
+ERROR_PAUSE = timedelta(seconds=2)
+HEARTBEAT_INTERVAL = timedelta(seconds=10)
+"""A third of the shortest timeout that a lifecycle hook can have."""
+
+REFUSAL_COUNTS_FOR = timedelta(seconds=5)
+"""How long a volume is left alone after EC2 refused it, even if the listing shows it as available."""
+
+MOST_TOKENS = 100
+"""The most client tokens to try. Each volume that EC2 deleted right after its creation has used up one."""
+
+
+class Attaching:
+    """One run. `remembered` is the volume of an earlier run on this instance, if the kernel still has it."""
+
+    def __init__(self, me: Newcomer, size: VolumeSize, clients: VolumeClients, remembered: VolumeId | None) -> None:
+        self._me, self._size, self._clients, self._remembered = me, size, clients, remembered
+        self._clock = clients.clock
+        self._progress = Progress()
+        self._facts: Facts | None = None
+        self._waiting_since: dict[Topic, datetime] = {}
+        self._refused_at: dict[VolumeId, datetime] = {}
+        self._denied_since: dict[str, datetime] = {}
+        self._heartbeat_at: datetime | None = None
+        self._launched_at = self._clock.wall()  # at the latest
+        self._said = ""
+
+    def run(self) -> VolumeId:
+        """Return the attached volume. Raise Refused if an operator must act, or if this instance is terminating."""
+        while True:
+            volume = self._step()
+            if volume is not None:
+                return volume
+
+    def correct_tags(self) -> None:
+        """Make the `retired` tags in this zone agree with the ledger, if the run has read it. Failures are ignored."""
+        if self._facts is None or isinstance(self._facts.records, Unknown) or self._facts.records.newest is None:
+            return  # if the bucket was emptied, only the tags still tell which volumes were retired
+        for volume in filter(self._me.owner.owns, known_or(self._facts.volumes, ())):
+            entry = entry_of(self._facts.records.ledger, volume.id)
+            retired = entry is not None and bool(entry.retired)
+            if retired != volume.shown_retired:
+                try:
+                    self._clients.ebs.show_retired(volume.id, retired)
+                except (Unavailable, Refused) as trouble:
+                    self._say(f"the tags of {volume.id} differ from the ledger, which alone counts: {trouble}")
+                    return
+
+    def _step(self) -> VolumeId | None:
+        """Read the facts and carry out one step. Return the volume once there is one to use, else None."""
+        facts = Facts(try_read(self._volumes), remembered=self._remembered)
+        if isinstance(facts.volumes, Unknown) and self._remembered is not None:
+            self._say(f"using {self._remembered} again without an answer from EC2: {facts.volumes.detail}")
+            return self._remembered
+        step = next_step(self._me, facts, self._progress_now())
+        if isinstance(step, ReadMore):
+            self._facts = facts = self._with_the_rest(facts)
+            step = next_step(self._me, facts, self._progress_now())
+        assert not isinstance(step, ReadMore)
+        match step:
+            case Use():
+                self._warn_about(step)
+                return step.volume.id
+            case Attach():
+                self._attach(step)
+            case Create():
+                self._create(step)
+            case SkipDevice(device):
+                self._say(f"{device} is taken by something that EC2 does not list: trying the next name")
+                self._progress = replace(self._progress, skipped_devices=self._progress.skipped_devices | {device})
+            case Wait():
+                self._wait(step, facts)
+            case Leave():
+                self._leave()
+            case Fail(message):
+                raise Refused(message, UnknownReason.OURS)
+        return None
+
+    # ---- reading -----------------------------------------------------------------------------------------------------
+
+    def _volumes(self) -> tuple[EbsVolume, ...]:
+        ebs = self._clients.ebs
+        found = {each.id: each for each in (*ebs.listed(self._me.zone), *ebs.attached_to(self._me.instance))}
+        return tuple(found.values())
+
+    def _with_the_rest(self, facts: Facts) -> Facts:
+        records = try_read(lambda: read_records(self._clients.bucket))
+        with_volume = {one.instance for each in known_or(facts.volumes, ()) for one in each.attachments}
+        fleet = self._clients.fleet(frozenset[InstanceId](with_volume))
+        if not isinstance(fleet, Unknown) and (own := fleet.find(self._me.instance)) is not None:
+            self._launched_at = own.launched_at
+        target = try_read(self._clients.metadata.target_lifecycle_state)
+        return replace(facts, records=records, fleet=fleet, target=target)
+
+    def _progress_now(self) -> Progress:
+        now = self._clock.now()
+        return replace(
+            self._progress,
+            refused=frozenset(each for each, at in self._refused_at.items() if now - at < REFUSAL_COUNTS_FOR),
+            waited={topic: now - since for topic, since in self._waiting_since.items()},
+        )
+
+    # ---- acting ------------------------------------------------------------------------------------------------------
+
+    def _attach(self, step: Attach) -> None:
+        """Request the attachment, and record the outcome for the next step. Without a reply, it may have begun."""
+        self._say(f"attaching {step.volume} as {step.device}: {step.why}")
+        try:
+            self._clients.ebs.attach(step.volume, self._me.instance, step.device)
+        except VolumeBusy as refusal:
+            self._say(f"{step.volume} is not free: {refusal}")
+            self._refused_at[step.volume] = self._clock.now()
+        except DeviceTaken:
+            self._waiting_since.pop(Topic.DEVICE, None)
+            self._progress = replace(self._progress, taken_device=step.device)
+        except Refused as refusal:
+            self._outlast("AttachVolume", refusal)
+        except Unavailable as trouble:
+            if trouble.unknown.why is not UnknownReason.THROTTLED:
+                self._requested(step, accepted=False)
+            self._pause_after(trouble)
+        else:
+            self._requested(step, accepted=True)
+
+    def _requested(self, step: Attach, accepted: bool) -> None:
+        self._waiting_since.pop(Topic.ATTACHMENT, None)
+        self._progress = replace(self._progress, requested=step.volume, accepted=accepted)
+
+    def _create(self, step: Create) -> None:
+        """Request a new volume, and record the outcome for the next step. Raise Refused if a retry cannot help."""
+        self._say(f"creating a {self._size.type} volume of {self._size.gib} GiB: {step.why}")
+        try:
+            created = self._clients.ebs.create(self._me.instance, self._me.zone, self._size, step.number)
+        except TokenSpent as refusal:
+            if self._progress.spent_tokens >= MOST_TOKENS:
+                what = f"{MOST_TOKENS} volumes that were created for this instance have vanished, so etcd has no disk"
+                raise Refused(f"{what}: {KEY_ADVICE}, and replace the instance", UnknownReason.OURS) from refusal
+            self._progress = replace(self._progress, spent_tokens=self._progress.spent_tokens + 1)
+        except Refused as refusal:
+            self._outlast("CreateVolume", refusal)
+        except Unavailable as trouble:
+            self._pause_after(trouble)
+        else:
+            if created == self._progress.created:  # another instance has taken it, and the token still names it
+                self._progress = replace(self._progress, spent_tokens=self._progress.spent_tokens + 1)
+            self._waiting_since.pop(Topic.CREATION, None)
+            self._progress = replace(self._progress, created=created)
+
+    def _outlast(self, call: str, refusal: Refused) -> None:
+        """Pause after a denial, because a new role's policy takes a moment to apply. Raise any other refusal."""
+        if isinstance(refusal, OverQuota):
+            advice = "Raise the limit, or delete retired volumes (`etcd-asg-agent volumes list`)"
+            message = f"a limit of AWS is reached, so etcd has no disk ({refusal}). {advice}"
+            raise Refused(message, UnknownReason.OURS) from refusal
+        since = self._denied_since.setdefault(call, self._clock.now())
+        if refusal.unknown.why is not UnknownReason.DENIED or self._clock.now() - since >= self._me.ec2_timeout:
+            advice = "Check [volumes] in the settings, and compare the role with `etcd-asg-agent iam-policy`"
+            raise Refused(f"EC2 refuses {call}, so etcd has no disk ({refusal}). {advice}") from refusal
+        self._pause_after(refusal)
+
+    def _leave(self) -> None:
+        try:
+            self._clients.cloud.complete_hook(Transition.TERMINATING)
+        except Unavailable as trouble:
+            self._pause_after(trouble)
+            return
+        message = "this instance is terminating, so it takes no volume; its terminating hook is completed"
+        raise Refused(message, UnknownReason.OURS)
+
+    def _warn_about(self, step: Use) -> None:
+        volume = step.volume
+        if any(each.deleted_with_instance for each in volume.attachments):
+            self._say(
+                f"WARNING: {volume.id} has DeleteOnTermination set, so EC2 deletes it with this instance. "
+                "Unset it with `aws ec2 modify-instance-attribute --block-device-mappings`"
+            )
+        if step.others:
+            self._say(
+                f"WARNING: {', '.join(step.others)} of this cluster is attached here too, and is not used. "
+                "No other instance can take it until you detach it"
+            )
+
+    # ---- waiting -----------------------------------------------------------------------------------------------------
+
+    def _wait(self, step: Wait, facts: Facts) -> None:
+        """Pause, longer as the wait goes on. Raise Refused if reads stay denied or malformed for `ec2_timeout`."""
+        now = self._clock.now()
+        waited = now - self._waiting_since.setdefault(step.topic, now)
+        self._say(f"waiting: {step.why}")
+        reads = (facts.volumes, facts.records, facts.fleet)
+        lasting = (UnknownReason.DENIED, UnknownReason.MALFORMED)
+        denied = any(isinstance(each, Unknown) and each.why in lasting for each in reads)
+        if step.topic is Topic.ANSWER and denied:
+            if now - self._denied_since.setdefault("reads", now) >= self._me.ec2_timeout:
+                raise Refused(f"no volume was chosen, so etcd has no disk: {step.why}")
+        else:
+            self._denied_since.pop("reads", None)
+        # After a restart, a stuck attachment lets the hook time out: only the instance's end releases the volume.
+        is_inherited = step.topic is Topic.ATTACHMENT and self._progress.requested is None
+        self._pause(min(max(waited / 10, SHORTEST_PAUSE), LONGEST_PAUSE), heartbeat=not is_inherited)
+
+    def _pause_after(self, trouble: Unavailable | Refused) -> None:
+        self._say(f"trying again: {trouble}")
+        self._pause(ERROR_PAUSE)
+
+    def _pause(self, duration: timedelta, heartbeat: bool = True) -> None:
+        """Sleep, and keep the launching hook from timing out while the launch is young. A group need not have one."""
+        now = self._clock.now()
+        heartbeat = heartbeat and self._clock.wall() - self._launched_at < LAUNCH_TIMEOUT + self._me.volume_wait
+        if heartbeat and (self._heartbeat_at is None or now - self._heartbeat_at >= HEARTBEAT_INTERVAL):
+            self._heartbeat_at = now
+            try_read(lambda: self._clients.cloud.heartbeat_hook(Transition.LAUNCHING))
+        self._clock.sleep(duration * (1 + self._clock.jitter() / 2))
+
+    def _say(self, line: str) -> None:
+        if line != self._said:
+            self._said = line
+            self._clients.say(line)

@@ -1,0 +1,217 @@
+"""`etcd-asg-agent volumes attach | detach | list | delete`: the data volumes that outlive their instances."""
+
+from __future__ import annotations
+
+import argparse
+import json
+import os
+from collections.abc import Iterator, Sequence
+from datetime import timedelta
+from pathlib import Path
+from typing import TYPE_CHECKING
+
+from agent.cli.shared.operator_input import has_typed
+from agent.cli.shared.settings_arguments import add_settings_arguments, load_settings
+from agent.cli.volumes.new_volume import seconds, volume_id
+from agent.model.faults import Refused
+from agent.model.ids import VolumeId
+from agent.model.known import UnknownReason
+from agent.system import durable_files
+from agent.system.layout import table
+from agent.system.terminal import one_line
+
+if TYPE_CHECKING:
+    from agent.cli.volumes.inventory import Item
+    from agent.cli.volumes.note import Note
+    from agent.cli.volumes.plan.attachment import Newcomer
+
+DESCRIPTION = """With volumes.kept, a member's data volume outlives its instance and moves to the next one in its zone.
+systemd runs `attach` and `detach` as root. `list` and `delete` are for operators."""
+
+ATTACH = """Attaches a free volume of this cluster in this zone, waits for one that is about to be free, or creates one.
+Then it writes the volume's ID to volumes.id_file. It is safe to run again. Without volumes.kept it does nothing."""
+
+DETACH = """Detaches the unmounted volume from this instance, never by force, and completes the terminating hook. It
+refuses unless this instance is terminating. The hook is completed even if the volume is stuck."""
+
+LIST = """Shows each volume that has the cluster's tags or a ledger in the bucket: where EC2 has it, what the ledger
+says, and an estimate of its cost."""
+
+DELETE = """Deletes volumes that are retired or were never used, and are not attached. It needs an operator's
+credentials: the instance role does not allow ec2:DeleteVolume."""
+
+WARNING = "A retired volume may have the only copy of writes that a recovery did not restore."
+
+
+def add_arguments(parser: argparse.ArgumentParser) -> None:
+    parser.description = DESCRIPTION
+    verbs = parser.add_subparsers(metavar="VERB", required=True)
+    attach = verbs.add_parser("attach", help="give this instance a volume of the cluster", description=ATTACH)
+    detach = verbs.add_parser("detach", help="release the volume of this terminating instance", description=DETACH)
+    detach.add_argument(
+        "--wait", type=seconds, default=60, metavar="SECONDS", help="how long to wait for EC2 (default: %(default)s)"
+    )
+    detach.add_argument("--hook-only", action="store_true", help="the volume may be in use: only complete the hook")
+    listing = verbs.add_parser("list", help="show each volume with its use and cost", description=LIST)
+    listing.add_argument("--json", action="store_true", help="print JSON")
+    delete = verbs.add_parser("delete", help="delete retired or unused volumes permanently", description=DELETE)
+    delete.add_argument("volumes", nargs="+", type=volume_id, metavar="VOLUME", help="an ID from `volumes list`")
+    delete.add_argument("--yes", action="store_true", help="do not ask for confirmation")
+    for verb, command in ((attach, _attach), (detach, _detach), (listing, _list), (delete, _delete)):
+        add_settings_arguments(verb)
+        verb.set_defaults(command=command)
+
+
+# ---- on an instance --------------------------------------------------------------------------------------------------
+
+
+def _say(line: str) -> None:
+    print(one_line(line), flush=True)
+
+
+def _note(me: Newcomer) -> Note | None:
+    """Return the note in the unit's `StateDirectory=`, or None if the command runs without one."""
+    from agent.cli.volumes.note import Note
+
+    folder = os.environ.get("STATE_DIRECTORY", "").partition(":")[0]
+    return Note(Path(folder) / "volume", me.instance, me.owner) if folder else None
+
+
+def _attach(args: argparse.Namespace) -> int:
+    """Attach a kept volume and write its ID to `volumes.id_file`. Do nothing unless `volumes.kept` is set."""
+    settings = load_settings(args)
+    if not settings.volumes.kept:
+        return 0
+    from agent.cli.volumes.attach import Attaching
+    from agent.cli.volumes.wiring import new_volume_size, volume_clients
+
+    id_file = settings.volumes.id_file
+    with durable_files.refusing(f"creating {id_file.parent}"):
+        id_file.parent.mkdir(mode=0o755, parents=True, exist_ok=True)
+    me, clients = volume_clients(settings, _say)
+    note = _note(me)
+    attaching = Attaching(me, new_volume_size(settings), clients, None if note is None else note.volume())
+    volume = attaching.run()
+    durable_files.write(id_file, f"{volume}\n")
+    _say(f"{volume} is attached to {me.instance}")
+    try:
+        if note is not None:
+            note.write(volume)
+    except Refused as refusal:
+        _say(f"the next boot will need an answer from EC2: {refusal}")
+    attaching.correct_tags()
+    return 0
+
+
+def _detach(args: argparse.Namespace) -> int:
+    """Detach this terminating instance's volume, unless `--hook-only` is given, and complete the hook."""
+    settings = load_settings(args)
+    if not settings.volumes.kept:
+        raise Refused("nothing was detached: volumes.kept is not set", UnknownReason.OURS)
+    from agent.cli.volumes.detach import hand_over
+    from agent.cli.volumes.wiring import volume_clients
+    from agent.host.kept_volume import attached
+
+    me, clients = volume_clients(settings, _say)
+
+    def release() -> VolumeId | None:
+        if args.hook_only:
+            return None
+        if os.path.ismount(settings.etcd.data_root):
+            raise Refused(f"{settings.etcd.data_root} is still mounted", UnknownReason.OURS)
+        if (note := _note(me)) is not None:
+            note.delete()
+        return attached(settings.volumes.id_file)
+
+    hand_over(me.instance, clients, release, timedelta(seconds=args.wait))
+    return 0
+
+
+# ---- for operators ---------------------------------------------------------------------------------------------------
+
+
+def _list(args: argparse.Namespace) -> int:
+    from agent.cli.volumes.inventory import PRICE_BASIS, Use
+    from agent.cli.volumes.listing import operators_volumes
+
+    found = operators_volumes(load_settings(args)).inventory().items()
+    total, retired = _cost(found), _cost([each for each in found if each.use is Use.RETIRED])
+    if args.json:
+        costs = {"usd_per_month": total, "retired_usd_per_month": retired, "price_basis": PRICE_BASIS}
+        print(json.dumps({"volumes": [_as_json(each) for each in found], **costs}, indent=2))
+    elif not found:
+        print("The cluster has no kept volumes.")
+    else:
+        print(*_table(found), sep="\n")
+        print(f"About {total:.2f} USD a month, {retired:.2f} of it for retired volumes ({PRICE_BASIS}).")
+    return 0
+
+
+def _delete(args: argparse.Namespace) -> int:
+    from agent.cli.volumes.listing import operators_volumes
+
+    clients = operators_volumes(load_settings(args))
+    names = list(dict.fromkeys(args.volumes))
+    selected = _deletable(clients.inventory().items(), names, "nothing was deleted")
+    if not args.yes and not _confirmed(selected):
+        raise Refused("nothing was deleted: type `delete` on a terminal, or pass --yes")
+    for name in names:  # an instance may have used a volume since the last read
+        _deletable(clients.inventory().items(), [name], "it was not deleted")
+        clients.ebs.delete(name)
+        print(f"deleted {name}")
+    return 0
+
+
+def _deletable(found: Sequence[Item], names: Sequence[VolumeId], consequence: str) -> list[Item]:
+    """Return the volumes with these IDs. Raise Refused unless all of them may be deleted."""
+    by_id = {each.id: each for each in found}
+    for name in names:
+        why = by_id[name].keep_because if name in by_id else "it is not a volume of this cluster"
+        if why is not None:
+            raise Refused(f"{name} cannot be deleted: {why}; {consequence}. See `etcd-asg-agent volumes list`")
+    return [by_id[name] for name in names]
+
+
+def _confirmed(selected: Sequence[Item]) -> bool:
+    return has_typed("delete", *_table(selected), WARNING)
+
+
+def _cost(found: Sequence[Item]) -> float:
+    return round(sum(each.dollars_a_month or 0.0 for each in found), 2)
+
+
+def _table(found: Sequence[Item]) -> Iterator[str]:
+    header = ("volume", "zone", "size", "USD/month", "in EC2", "instance", "ledger")
+    return table([header, *map(_row, found)])
+
+
+def _row(item: Item) -> tuple[object, ...]:
+    volume, ledger = item.volume, f"{item.use}: {item.detail}"
+    if volume is None:
+        return item.id, item.zone, None, None, "not listed", None, ledger
+    cost = None if item.dollars_a_month is None else f"{item.dollars_a_month:.2f}"
+    state = volume.attachments[0].state if volume.attachments else volume.state
+    instances = ",".join(each.instance for each in volume.attachments) or None
+    return item.id, item.zone, f"{volume.size.gib} GiB {volume.size.type}", cost, state, instances, ledger
+
+
+def _as_json(item: Item) -> dict[str, object]:
+    """Return the volume's object. `ec2` is null if EC2 does not list it, and `ledger` if it has no entry."""
+    volume, entry = item.volume, item.entry
+    ec2 = volume and {
+        "state": volume.state,
+        "type": volume.size.type,
+        "size_gib": volume.size.gib,
+        "created_at": volume.created_at.isoformat(),
+        "attachments": [{"instance": each.instance, "state": each.state} for each in volume.attachments],
+    }
+    return {
+        "volume": item.id,
+        "zone": item.zone,
+        "use": item.use,
+        "detail": item.detail,
+        "deletable": item.keep_because is None,
+        "usd_per_month": item.dollars_a_month,
+        "ec2": ec2,
+        "ledger": None if entry is None else json.loads(entry.to_json()),
+    }

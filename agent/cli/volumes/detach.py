@@ -1,0 +1,104 @@
+"""The steps of `volumes detach`: releases the unmounted volume of a terminating instance, and completes its hook.
+
+The termination releases the volume too, only later. So no failure to detach keeps the hook from being completed.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterator
+from datetime import timedelta
+
+from agent.cli.volumes.attach import HEARTBEAT_INTERVAL
+from agent.cli.volumes.clients import VolumeClients
+from agent.cli.volumes.plan.attachment import is_terminating
+from agent.model.aws.ebs import VolumeBusy
+from agent.model.aws.fleet import Transition
+from agent.model.faults import Refused, Unavailable, try_read
+from agent.model.ids import InstanceId, VolumeId
+from agent.model.known import Unknown, UnknownReason, known_or
+
+PAUSE = timedelta(seconds=0.5)
+
+GROUP_LAGS_FOR = timedelta(seconds=10)
+"""How long to ask again if neither IMDS nor the group confirms the termination."""
+
+
+def hand_over(
+    instance: InstanceId, clients: VolumeClients, release: Callable[[], VolumeId | None], wait: timedelta
+) -> None:
+    """Detach the volume and complete the hook, waiting up to `wait` for each. Raise Refused if either fails.
+
+    `release` is called once the termination is confirmed. It returns the volume, or None if that is to stay attached.
+    """
+    if not any(_is_terminating(instance, clients) for _ in _attempts(clients, min(wait, GROUP_LAGS_FOR))):
+        message = "nothing was detached: neither IMDS nor Auto Scaling says that this instance is terminating"
+        raise Refused(f"{message}. To move the volume, terminate the instance", UnknownReason.OURS)
+    try:
+        if (volume := release()) is not None:
+            _detach(instance, volume, clients, wait)
+            clients.say(f"{volume} is detached")
+    except Refused as refusal:
+        _complete_hook(clients, wait)
+        meaning = "The terminating hook is completed, and the termination releases the volume"
+        raise Refused(f"the volume was not detached: {refusal}. {meaning}", UnknownReason.OURS) from refusal
+    _complete_hook(clients, wait)
+    clients.say("the terminating hook is completed")
+
+
+def _is_terminating(instance: InstanceId, clients: VolumeClients) -> bool:
+    notice = known_or(try_read(clients.metadata.spot_notice), None)
+    if notice is not None and notice.is_termination:
+        return True
+    return is_terminating(instance, try_read(clients.metadata.target_lifecycle_state), clients.fleet())
+
+
+def _detach(instance: InstanceId, volume: VolumeId, clients: VolumeClients, wait: timedelta) -> None:
+    """Request the detachment and wait for it, with heartbeats for the hook. Raise Refused if `wait` runs out."""
+    is_requested = False
+    last = ""
+    heartbeat_at = clients.clock.now()
+    for _ in _attempts(clients, wait):
+        try:
+            if not is_requested:
+                is_requested = _request(instance, volume, clients)
+            listed = (each for each in clients.ebs.attached_to(instance) if each.id == volume)
+            attachment = next((each.attachment_to(instance) for each in listed), None)
+        except Unavailable as trouble:
+            last = str(trouble)
+        else:
+            if attachment is None:
+                return
+            last = f"{volume} is still {attachment.state}"
+        if clients.clock.now() - heartbeat_at >= HEARTBEAT_INTERVAL:
+            heartbeat_at = clients.clock.now()
+            try_read(lambda: clients.cloud.heartbeat_hook(Transition.TERMINATING))
+    raise Refused(f"after {wait.total_seconds():g} s, {last}", UnknownReason.OURS)
+
+
+def _request(instance: InstanceId, volume: VolumeId, clients: VolumeClients) -> bool:
+    """Return whether EC2 has accepted the request. It refuses if an earlier one has taken effect."""
+    try:
+        clients.ebs.detach(volume, instance)
+    except VolumeBusy:
+        return False
+    return True
+
+
+def _complete_hook(clients: VolumeClients, wait: timedelta) -> None:
+    detail = ""
+    for _ in _attempts(clients, wait):
+        result = try_read(lambda: clients.cloud.complete_hook(Transition.TERMINATING))
+        if not isinstance(result, Unknown):
+            return
+        detail = result.detail
+    message = f"the terminating hook was not completed, so the instance stays until the hook times out: {detail}"
+    raise Refused(message, UnknownReason.OURS)
+
+
+def _attempts(clients: VolumeClients, wait: timedelta) -> Iterator[None]:
+    """Yield at once, and then after each pause until the time is over."""
+    deadline = clients.clock.now() + wait
+    yield
+    while clients.clock.now() < deadline:
+        clients.clock.sleep(PAUSE)
+        yield

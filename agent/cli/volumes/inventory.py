@@ -1,0 +1,144 @@
+"""Combines EC2's volumes with the ledger: what each is for, what it costs, and whether it may be deleted. Pure."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass
+from enum import StrEnum
+
+from agent.cli.volumes.plan.attachment import Records
+from agent.model.aws.ebs import AttachmentState, EbsVolume, Owner, VolumeSize, VolumeState
+from agent.model.aws.fleet import Instance
+from agent.model.bucket.kept_volumes import VolumeEntry, entry_of
+from agent.model.ids import InstanceId, VolumeId
+
+PRICE_BASIS = "list prices of us-east-1 in US dollars, without tax; other regions differ"
+PER_GIB = {"gp3": 0.08, "gp2": 0.10, "io1": 0.125, "io2": 0.125}
+PER_IOPS = {
+    "gp3": ((3000, 0.005),),
+    "io1": ((0, 0.065),),
+    "io2": ((0, 0.065), (32_000, 0.046), (64_000, 0.032)),
+}
+"""Each price applies to the IOPS above that number, up to the next one."""
+PER_MIB_S, FREE_MIB_S = 0.04, 125
+
+
+class Use(StrEnum):
+    """What a volume is for."""
+
+    IN_USE = "in-use"
+    MOVING = "moving"  # the ledger has it in use, and that instance does not have it any more
+    RETIRED = "retired"
+    UNUSED = "unused"  # it has no ledger entry
+
+
+@dataclass(frozen=True, slots=True)
+class Item:
+    """A volume that EC2 lists, that the ledger names, or both."""
+
+    id: VolumeId
+    zone: str
+    use: Use
+    detail: str
+    volume: EbsVolume | None
+    entry: VolumeEntry | None
+    keep_because: str | None  # None: it may be deleted
+
+    @property
+    def dollars_a_month(self) -> float | None:
+        return None if self.volume is None else dollars_a_month(self.volume.size)
+
+
+@dataclass(frozen=True, slots=True)
+class Inventory:
+    """The facts about one cluster's volumes."""
+
+    owner: Owner
+    volumes: Sequence[EbsVolume]  # those with the cluster's tags, and those that the ledger names
+    records: Records
+    instances: Mapping[InstanceId, Instance]  # those that the volumes name and that EC2 knows
+
+    def items(self) -> list[Item]:
+        """Return all volumes by zone and ID."""
+        listed = {each.id: each for each in self.volumes}
+        zones = {each.volume: each.zone for each in self.records.ledger} | {each.id: each.zone for each in self.volumes}
+        found = (self._item(name, zone, listed.get(name)) for name, zone in zones.items())
+        return sorted(found, key=lambda each: (each.zone, each.id))
+
+    def _item(self, name: VolumeId, zone: str, volume: EbsVolume | None) -> Item:
+        entry = entry_of(self.records.ledger, name)
+        if entry is None:
+            assert volume is not None
+            use = Use.UNUSED
+            detail = self._why_unused(volume)
+        elif entry.retired:
+            use, detail = Use.RETIRED, entry.retired
+        else:
+            use, detail = self._whereabouts(entry, volume)
+        if volume is not None and not self.owner.owns(volume):
+            detail += "; it lacks the cluster's tags"
+        return Item(name, zone, use, detail, volume, entry, self._keep_because(volume, entry))
+
+    def _whereabouts(self, entry: VolumeEntry, volume: EbsVolume | None) -> tuple[Use, str]:
+        """Return whether a ledger entry's volume is in use or moving, with a text about its data and what it awaits."""
+        data = f"generation {entry.generation}" + ("" if entry.member_id is None else f", member {entry.member_id}")
+        if volume is None:
+            use = Use.IN_USE if self._is_live(entry.instance) else Use.MOVING
+            return use, f"{data}; last used by {entry.instance}; waits for EC2 to list it"
+        if volume.state is VolumeState.ERROR:
+            return Use.MOVING, f"{data}; it has failed, so no instance takes it"
+        if not volume.attachments:
+            return Use.MOVING, f"{data}; waits for an instance in {volume.zone}"
+        attachment = volume.attachments[0]
+        if attachment.is_ending or not self._is_live(attachment.instance):
+            return Use.MOVING, f"{data}; waits to be detached from {attachment.instance}"
+        if attachment.instance == entry.instance:
+            return Use.IN_USE, data
+        if attachment.state is AttachmentState.ATTACHING:
+            return Use.MOVING, f"{data}; waits to be attached to {attachment.instance}"
+        return Use.MOVING, f"{data}; waits for the agent on {attachment.instance}"
+
+    def _why_unused(self, volume: EbsVolume) -> str:
+        if volume.multi_attach:
+            return "it allows Multi-Attach, so no instance takes it"
+        if volume.created_for is not None:
+            return f"created for {volume.created_for}"
+        return "provided by an operator" + (f", from {volume.copy_of}" if volume.copy_of else "")
+
+    def _keep_because(self, volume: EbsVolume | None, entry: VolumeEntry | None) -> str | None:
+        """Return why the volume must not be deleted, or None if it may be."""
+        if entry is not None and not entry.retired:
+            return f"the ledger has it in use in generation {entry.generation}"
+        if volume is None:
+            return "EC2 does not list it"
+        if not self.owner.owns(volume):
+            return "it lacks the cluster's tags"
+        if volume.attachments:
+            return f"it is attached to {volume.attachments[0].instance}"
+        if volume.state not in (VolumeState.AVAILABLE, VolumeState.ERROR):
+            return f"it is in the state {volume.state}"
+        if entry is not None:
+            return None
+        if self.records.newest is None:
+            return "the bucket has no generation, so a missing ledger entry does not prove that it holds no data"
+        creator = volume.created_for
+        if creator is None or volume.state is VolumeState.ERROR or not self._is_live(creator):
+            return None
+        has_another = any(each.attachment_to(creator) for each in self.volumes)
+        return None if has_another else f"{creator} is about to attach it"
+
+    def _is_live(self, instance: InstanceId) -> bool:
+        return instance in self.instances and self.instances[instance].live
+
+
+def dollars_a_month(size: VolumeSize) -> float | None:
+    """Return the estimated cost by `PRICE_BASIS`, or None for a type that the agent does not create."""
+    if size.type not in PER_GIB:
+        return None
+    cost, iops = size.gib * PER_GIB[size.type], size.iops
+    for above, price in reversed(PER_IOPS.get(size.type, ())):
+        cost += max(0, iops - above) * price
+        iops = min(iops, above)
+    if size.type == "gp3":
+        cost += max(0, size.throughput_mib_s - FREE_MIB_S) * PER_MIB_S
+    return round(cost, 2)

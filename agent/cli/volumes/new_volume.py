@@ -1,0 +1,99 @@
+"""`etcd-asg-agent new-volume VOLUME`: checks whether a data volume was created for this launch of the instance.
+
+The image's etcd-data-volume runs it before formatting a volume that does not read as zeros. It needs settings only
+for a kept volume, whose ledger is in the bucket.
+"""
+
+from __future__ import annotations
+
+import argparse
+import math
+import re
+import sys
+from pathlib import Path
+
+from agent.cli.shared.settings_arguments import add_settings_arguments, load_settings
+from agent.model.faults import Refused, Unavailable
+from agent.model.ids import VOLUME_ID, InstanceId, VolumeId
+from agent.model.known import UnknownReason
+
+RETRY_SECONDS = 5.0
+
+DESCRIPTION = """\
+Asks EC2 when the volume and this instance were created, and changes nothing. Exit code 0: the volume cannot hold data,
+because it was created for this launch without a snapshot and this is the first boot. Exit code 1: it may hold data, or
+the check failed. A kept volume cannot hold data if `volumes attach` created it and its ledger has no entry; only that
+check reads the settings, and it is wrong if the bucket has lost the ledger."""
+
+
+def add_arguments(parser: argparse.ArgumentParser) -> None:
+    parser.description = DESCRIPTION
+    parser.add_argument("volume", type=volume_id, metavar="VOLUME", help="a volume ID, such as vol-0123456789abcdef0")
+    parser.add_argument(
+        "--wait", type=seconds, default=0, metavar="SECONDS", help="how long to retry if AWS fails or denies the call"
+    )
+    parser.add_argument("--boots", type=Path, help=argparse.SUPPRESS)
+    add_settings_arguments(parser)
+    parser.set_defaults(command=_new_volume)
+
+
+def volume_id(text: str) -> VolumeId:
+    if not re.fullmatch(VOLUME_ID, text):
+        raise argparse.ArgumentTypeError(f"{text!r} is not a volume ID, such as vol-0123456789abcdef0")
+    return VolumeId(text)
+
+
+def seconds(text: str) -> float:
+    try:
+        number = float(text)
+    except ValueError:
+        number = math.nan
+    if not 0 <= number < math.inf:
+        raise argparse.ArgumentTypeError(f"{text!r} is not a number of seconds, such as 180")
+    return number
+
+
+def _new_volume(args: argparse.Namespace) -> int:
+    """Return 0 if the volume is provably new. Raise Refused if it may hold data."""
+    from tenacity import Retrying, retry_if_exception, stop_after_delay, wait_fixed
+
+    from agent.cli.volumes.origin import BOOTS, attached_here
+    from agent.cli.volumes.plan.freshness import why_not_new
+
+    def is_transient(error: BaseException) -> bool:
+        """Return whether to retry. A denial counts, because a new role's policy takes a moment to apply."""
+        return isinstance(error, Unavailable) or (
+            isinstance(error, Refused) and error.unknown.why is UnknownReason.DENIED
+        )
+
+    retrying = Retrying(
+        retry=retry_if_exception(is_transient),
+        stop=stop_after_delay(args.wait),
+        wait=wait_fixed(RETRY_SECONDS),
+        reraise=True,
+    )
+    found = retrying(attached_here, args.volume, args.boots or BOOTS)
+    if found.volume.is_kept:
+        why = retrying(_why_kept_is_not_new, args, found.launch.instance)
+        verdict = "was created by `volumes attach`, and was never used"
+    else:
+        why = why_not_new(found.volume, found.others, found.launch)
+        verdict = f"was created for this launch of {found.launch.instance}"
+    if why is not None:
+        raise Refused(f"{args.volume} may hold data: {why}")
+    sys.stdout.write(f"{args.volume} {verdict}\n")
+    return 0
+
+
+def _why_kept_is_not_new(args: argparse.Namespace, instance: InstanceId) -> str | None:
+    from agent.cli.volumes.listing import operators_volumes
+    from agent.cli.volumes.plan.freshness import why_kept_is_not_new
+
+    settings = load_settings(args)
+    if not settings.volumes.kept:
+        return "it is a kept volume, and volumes.kept is not set"
+    clients = operators_volumes(settings)
+    volume = next((each for each in clients.ebs.attached_to(instance) if each.id == args.volume), None)
+    if volume is None:
+        raise Unavailable(UnknownReason.MALFORMED, f"EC2 does not list {args.volume} as attached to {instance}")
+    return why_kept_is_not_new(volume, clients.ebs.owner, clients.bucket.volumes())

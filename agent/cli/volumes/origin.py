@@ -1,0 +1,104 @@
+"""Reads the facts about a data volume that `plan.freshness` evaluates, from EC2, IMDS and the root disk.
+
+A fact that is missing from a response raises `Unavailable`, because EC2 may list a volume later than the kernel does.
+"""
+
+from __future__ import annotations
+
+import os
+from collections.abc import Iterator, Mapping
+from dataclasses import dataclass
+from datetime import UTC, datetime
+from pathlib import Path
+from typing import Any
+
+from agent.aws.ec2_instances import tags_of
+from agent.aws.errors import ApiCall
+from agent.aws.imds import Imds, endpoint_from
+from agent.aws.proxies import imds_without_proxy
+from agent.aws.session import Aws
+from agent.cli.volumes.plan.freshness import Launch, Volume
+from agent.model.addresses import family_of
+from agent.model.aws.ebs import CREATED_FOR_TAG
+from agent.model.faults import Refused, Unavailable
+from agent.model.ids import InstanceId
+from agent.model.known import UnknownReason
+from agent.model.observation import Me
+from agent.system.routes import botocore_environment, routes
+
+BOOTS = Path("/var/lib/etcd-data-volume/boots")
+"""One file per boot, named after the boot ID. Written by systemd-tmpfiles (packer/image/root/etc/tmpfiles.d)."""
+
+
+@dataclass(frozen=True, slots=True)
+class AttachedVolume:
+    """The requested volume, the instance's other volumes, and the launch to compare their timestamps with."""
+
+    volume: Volume
+    others: tuple[Volume, ...]
+    launch: Launch
+
+
+def attached_here(volume_id: str, boots: Path) -> AttachedVolume:
+    """Return `attached` for this instance."""
+    imds = Imds(endpoint_from(os.environ))
+    me = imds.me()
+    os.environ.update(
+        botocore_environment(os.environ, routes(), family_of(me.private_ip)) | imds_without_proxy(os.environ)
+    )
+    return attached(Aws(os.environ.get("AWS_REGION") or imds.region()), me, volume_id, boots)
+
+
+def attached(aws: Aws, me: Me, volume_id: str, boots: Path) -> AttachedVolume:
+    """Return the facts about the volume and its instance. Raise `CallError` if any cannot be read."""
+    volumes = {each.id: each for each in _volumes(aws, me.instance)}
+    volume = volumes.pop(volume_id, None)
+    if volume is None:
+        raise Unavailable(UnknownReason.MALFORMED, f"EC2 does not list {volume_id} as attached to {me.instance}")
+    other_boots = () if volume.is_kept else tuple(_other_boots(boots, me.boot_id))
+    launch = Launch(me.instance, _launched_at(aws, me.instance), other_boots)
+    return AttachedVolume(volume, tuple(volumes.values()), launch)
+
+
+def _launched_at(aws: Aws, instance: InstanceId) -> datetime:
+    request = ApiCall("ec2", "DescribeInstances")
+    answer = aws.call(request, InstanceIds=[instance])
+    found = [each for reservation in answer.get("Reservations", ()) for each in reservation.get("Instances", ())]
+    return _time(request, found[0] if found else {}, "LaunchTime")
+
+
+def _volumes(aws: Aws, instance: InstanceId) -> Iterator[Volume]:
+    """Yield the volumes attached to the instance. EC2's attachment limit is far below the size of a page."""
+    request = ApiCall("ec2", "DescribeVolumes")
+    answer = aws.call(request, Filters=[{"Name": "attachment.instance-id", "Values": [instance]}])
+    if answer.get("NextToken"):
+        raise Unavailable(UnknownReason.MALFORMED, f"the answer to {request} has more than one page")
+    for raw in answer.get("Volumes", ()):
+        attachments = {each.get("InstanceId"): each for each in raw.get("Attachments", ())}
+        attachment = attachments.pop(instance, {})
+        yield Volume(
+            id=str(raw.get("VolumeId")),
+            created_at=_time(request, raw, "CreateTime"),
+            attached_at=_time(request, attachment, "AttachTime"),
+            copy_of=raw.get("SnapshotId") or raw.get("SourceVolumeId") or "",
+            shared_with=tuple(InstanceId(str(each)) for each in attachments),
+            is_kept=CREATED_FOR_TAG in tags_of(raw),
+        )
+
+
+def _time(request: ApiCall, raw: Mapping[str, Any], name: str) -> datetime:
+    moment = raw.get(name)
+    if not isinstance(moment, datetime):
+        raise Unavailable(UnknownReason.MALFORMED, f"the answer to {request} has no {name}")
+    return moment.astimezone(UTC)
+
+
+def _other_boots(folder: Path, boot_id: str) -> Iterator[datetime]:
+    """Yield the times of the other boots. Refuse if this boot is not recorded: then an empty record proves nothing."""
+    try:
+        boots = {each.name: datetime.fromtimestamp(each.stat().st_mtime, UTC) for each in folder.iterdir()}
+    except OSError as error:
+        raise Refused(f"the record of this instance's boots cannot be read: {error}", UnknownReason.OURS) from error
+    if boots.pop(boot_id.replace("-", ""), None) is None:
+        raise Refused(f"{folder} has no record of this boot", UnknownReason.OURS)
+    yield from boots.values()

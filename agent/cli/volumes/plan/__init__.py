@@ -1,0 +1,1 @@
+"""Decides which volume an instance attaches, and whether a volume is new. Pure."""

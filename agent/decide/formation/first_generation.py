@@ -1,0 +1,210 @@
+"""Forming the first cluster: the agents wait for the fleet to report, then one of them writes generation 1.
+
+Only here is it safe to go on without silent instances: a cluster exists only with a record, so they cannot have one.
+Any sign to the contrary stops the forming and alerts the operator: data on a disk, snapshots in the bucket, or an etcd
+that runs in the fleet (its record may be under another prefix).
+"""
+
+from __future__ import annotations
+
+from collections.abc import Mapping, Sequence
+
+from agent.decide.agentless_groups import agentless_groups_in
+from agent.decide.formation.initial_members import able_to_start, why_left_out
+from agent.decide.records.missing_generation import MISSING_RECORDS_ADVICE
+from agent.decide.situation import Situation, do, wait
+from agent.model.aws.fleet import Fleet, Instance
+from agent.model.bucket.generation import (
+    AGENTLESS,
+    FIRST_GENERATION,
+    Cause,
+    FiledReport,
+    GenerationRecord,
+    Report,
+    ReportedData,
+    SourceSnapshot,
+    fresh_reports,
+)
+from agent.model.decision.actions import AlertOperator, CreateGeneration, Decision
+from agent.model.decision.advice import repair, run
+from agent.model.decision.reasons import Blocker, Reason
+from agent.model.etcd.cluster import quorum_of, voter_target
+from agent.model.ids import GenerationNumber, InstanceId, PeerUrl
+from agent.model.known import Unknown
+from agent.model.memory.expected_instances import missing
+from agent.model.observation import BucketSound, Observation
+from agent.model.policy import Policy
+
+RECORDS_MISSING = AlertOperator.advising(
+    Reason.RECORDS_MISSING,
+    *MISSING_RECORDS_ADVICE,
+    run("etcd-asg-agent recover --from SOURCE", only_if="you want to start over", may_lose_writes=True),
+)
+
+UNCOUNTED_HINT = "let the group count instances: DesiredCapacityType `units`, and no WeightedCapacity but 1"
+
+
+def form_first_generation(s: Situation) -> Decision | None:
+    """Write generation 1 when the whole fleet has reported, or a majority after `founding_grace`."""
+    if s.o.head is not None:
+        return None
+    if isinstance(s.o.snapshots, Unknown) or isinstance(s.o.reports, Unknown):
+        return wait(Blocker.UNKNOWN_FACT, "there is no generation yet, and the reports or snapshots are unknown")
+    if s.o.snapshots:
+        why = "there are snapshots in the bucket, but no generation that made them"
+        return do(RECORDS_MISSING, why)
+    fleet = s.recent_fleet
+    if fleet is None:
+        return wait(Blocker.UNKNOWN_FACT, "there is no generation yet, and there is no recent EC2 listing")
+    with_data = [
+        each.report.instance
+        for each in s.o.reports
+        if each.report.data is not ReportedData.NONE and _may_come_back(s, fleet, each)
+    ]
+    if with_data:
+        why = f"there is no generation, but {', '.join(with_data)} holds data"
+        return do(RECORDS_MISSING, why)
+    listening = _recently_listening(s)
+    if listening:
+        why = f"there is no generation in the bucket, but an etcd runs on {', '.join(listening)}"
+        correct = repair("correct storage.bucket, storage.prefix and cluster.name here", s.me.instance)
+        stop = repair("stop it", *listening, only_if="that etcd is not needed")
+        return do(AlertOperator.advising(Reason.CLUSTER_ELSEWHERE, correct, stop), why)
+    if fleet.uncounted is not None:
+        why = f"there is no generation yet, and the number of instances wanted is not known: {fleet.uncounted}"
+        return do(AlertOperator(UNCOUNTED_HINT, Reason.UNCOUNTED_CAPACITY), why)
+    if fleet.desired_capacity < 1:
+        return wait(Blocker.UNKNOWN_FACT, "no Auto Scaling group says how many instances there should be")
+    reported = reporting_instances(s, fleet, s.o.reports)
+    present = able_to_start(reported, None)
+    if len(present) < _reports_needed(s, fleet):
+        return wait(Blocker.REPORTS, _describe_missing(fleet, reported))
+    return _wait_for_unknown_facts(s, fleet) or _create_first_generation(s, fleet, present)
+
+
+def _wait_for_unknown_facts(s: Situation, fleet: Fleet) -> Decision | None:
+    """Wait while a fact that could reveal another cluster is unknown. An unlisted instance cannot be probed."""
+    unlisted = ", ".join(missing(s.memory.recovery.expected, fleet, s.memory.ec2.ended_since, s.o.now))
+    if unlisted:
+        return wait(Blocker.UNKNOWN_FACT, f"there is no generation yet, and EC2's listing lacks {unlisted}")
+    if not isinstance(s.o.bucket, BucketSound):
+        return wait(Blocker.UNKNOWN_FACT, f"the bucket has not yet been proven to honour preconditions: {s.o.bucket}")
+    if isinstance(s.o.listening, Unknown):
+        return wait(Blocker.UNKNOWN_FACT, "the fleet has not been checked for a running etcd yet")
+    return None
+
+
+def _recently_listening(s: Situation) -> list[InstanceId]:
+    """Return the instances whose client port was open recently. One that just stopped answering may only be slow."""
+    last_seen = s.memory.cluster.listening_at.items()
+    earlier = {name for name, at in last_seen if s.o.now - at < s.policy.founding_grace}
+    return sorted(earlier if isinstance(s.o.listening, Unknown) else earlier | s.o.listening)
+
+
+def _may_come_back(s: Situation, fleet: Fleet, filed: FiledReport) -> bool:
+    """Return whether the report's instance can come back. An unlisted one counts until it misses several reports."""
+    instance = fleet.find(filed.report.instance)
+    if instance is None:
+        return fleet.mentions(filed.report.instance) or filed.age_seconds <= 3 * s.policy.report_max_age.total_seconds()
+    return instance.live
+
+
+def reporting_instances(s: Situation, fleet: Fleet, reports: Sequence[FiledReport]) -> dict[Instance, Report]:
+    """Return the instances that are up, are not terminating, and have a fresh report."""
+    fresh = {each.instance: each for each in fresh_reports(reports, s.policy.report_max_age)}
+    return {
+        instance: fresh[instance.id]
+        for instance in fleet.up
+        if instance.id in fresh and not instance.terminating_or_in_warm_pool
+    }
+
+
+def _reports_needed(s: Situation, fleet: Fleet) -> int:
+    since = s.memory.bucket.no_generation_since
+    if since is not None and s.o.now - since >= s.policy.founding_grace:
+        return quorum_of(fleet.desired_capacity)
+    return fleet.desired_capacity
+
+
+def _describe_missing(fleet: Fleet, present: dict[Instance, Report]) -> str:
+    absent = [
+        instance.id
+        for instance in fleet.up_with_agent
+        if instance not in present and not instance.terminating_or_in_warm_pool
+    ]
+    names = f", waiting for {', '.join(absent)}" if absent else ""
+    return f"{len(present)} of {fleet.desired_capacity} instances have reported{names}{why_left_out(present, None)}"
+
+
+def _create_first_generation(s: Situation, fleet: Fleet, present: dict[Instance, Report]) -> Decision:
+    members = choose_initial_members(fleet, present)
+    if members is None:
+        return wait(Blocker.ADDRESS, "two initial members report the same peer URL")
+    cause = Cause("first", {"desired_capacity": fleet.desired_capacity, "reported": [i.id for i in present]})
+    record = new_record(s, FIRST_GENERATION, members, _with_agentless_groups(cause, fleet.agentless), None)
+    without = f"; no agent has reported from group {', '.join(fleet.agentless)}" if fleet.agentless else ""
+    return do(CreateGeneration(record), f"{len(present)} instances are ready for generation 1{without}")
+
+
+def _with_agentless_groups(cause: Cause, agentless: list[str]) -> Cause:
+    return Cause(cause.kind, {**cause.evidence, AGENTLESS: agentless}) if agentless else cause
+
+
+def choose_initial_members(fleet: Fleet, present: dict[Instance, Report]) -> dict[InstanceId, PeerUrl] | None:
+    """Choose one initial member for each wanted voter, across the zones. None if two share a peer URL."""
+    return choose_by_peer_url(fleet, {instance: report.peer_url for instance, report in present.items()})
+
+
+def choose_by_peer_url(fleet: Fleet, urls: Mapping[Instance, PeerUrl]) -> dict[InstanceId, PeerUrl] | None:
+    """Like `choose_initial_members`, but from peer URLs, so the instances need not have reported."""
+    count = voter_target(min(len(urls), max(1, fleet.desired_capacity)))
+    members = {instance.id: urls[instance] for instance in _spread_over_zones(list(urls))[:count]}
+    return members if len(set(members.values())) == len(members) else None
+
+
+def new_record(
+    s: Situation,
+    number: GenerationNumber,
+    members: dict[InstanceId, PeerUrl],
+    cause: Cause,
+    source: SourceSnapshot | None,
+) -> GenerationRecord:
+    """Return a generation record with this round's nonce."""
+    return record_of(s.o, s.policy, number, members, cause, source)
+
+
+def record_of(
+    o: Observation,
+    policy: Policy,
+    number: GenerationNumber,
+    members: Mapping[InstanceId, PeerUrl],
+    cause: Cause,
+    source: SourceSnapshot | None,
+) -> GenerationRecord:
+    """Return the record with which this instance creates a generation, with a cluster token of its own.
+
+    `members` are the initial members, and `source` is the snapshot that they restore. The cause inherits the previous
+    record's list of Auto Scaling groups without an agent.
+    """
+    record = GenerationRecord(
+        generation=number,
+        cluster=policy.cluster,
+        token=f"{policy.cluster}-{number:06d}-{o.nonce[:8]}",
+        created_by=o.me.instance,
+        created_at=o.wall,
+        agent=policy.agent_version,
+        nonce=o.nonce,
+        founders=dict(sorted(members.items())),
+        cause=_with_agentless_groups(cause, agentless_groups_in(o.head)),
+        seed=source,
+        location=o.me.location,
+    )
+    return record.following(o.head) if isinstance(o.head, GenerationRecord) else record
+
+
+def _spread_over_zones(instances: list[Instance]) -> list[Instance]:
+    """Order the instances round-robin by zone, so that no single zone holds the initial quorum."""
+    turn: dict[Instance, int] = {}
+    for instance in instances:
+        turn[instance] = sum(each.zone == instance.zone for each in turn)
+    return sorted(instances, key=lambda each: (turn[each], each.zone, each.id))

@@ -1,0 +1,70 @@
+"""Which of the reporting instances can form a cluster together.
+
+An initial member that never starts is a permanently missing vote. A smaller cluster that serves can grow later.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Mapping
+
+from agent.model.aws.fleet import Instance
+from agent.model.bucket.generation import GenerationRecord, Report, ReportedData
+from agent.model.ids import InstanceId
+from agent.model.settings.shared_settings import SharedSettings, tls_modes_of
+
+
+def able_to_start(present: Mapping[Instance, Report], before: GenerationRecord | None) -> dict[Instance, Report]:
+    """Return the instances that may be chosen for the generation after `before`."""
+    unable = left_out(present.values(), before)
+    return {instance: report for instance, report in present.items() if instance.id not in unable}
+
+
+def why_left_out(present: Mapping[Instance, Report], before: GenerationRecord | None) -> str:
+    """Return a message suffix that names the instances left out, or "" if there are none."""
+    return "".join(f"; {name} is left out: {why}" for name, why in sorted(left_out(present.values(), before).items()))
+
+
+def left_out(reports: Collection[Report], before: GenerationRecord | None) -> dict[InstanceId, str]:
+    """Return the instances that must not be chosen, each with the reason.
+
+    An instance is left out if it cannot start etcd, or if its settings conflict with those of a preferred instance.
+    A field that an older agent does not report matches any value.
+    """
+    reasons = {report.instance: report.cannot_start for report in reports if report.cannot_start}
+    candidates = [report for report in reports if not report.cannot_start]
+    accepted: dict[SharedSettings, InstanceId] = {}  # with the first instance that has these settings
+    for report in _by_preference(candidates, before):
+        settings = _settings(report)
+        conflicts = [
+            f"its {key} is {value}, and {other_value} on {other}"
+            for other_settings, other in accepted.items()
+            for key, value, other_value in settings.differences(other_settings)
+        ]
+        if conflicts:
+            reasons[report.instance] = conflicts[0]
+        else:
+            accepted.setdefault(settings, report.instance)
+    return reasons
+
+
+def _by_preference(reports: Collection[Report], before: GenerationRecord | None) -> list[Report]:
+    """Sort the reports so that the settings that clients most likely use come first."""
+    last_urls = [url for report in reports for member in report.members for url in member.peer_urls]
+    first_urls = () if before is None else before.founders.values()  # outdated after a change of the TLS mode
+    previous_tls_modes = {tls_modes_of(url) for url in last_urls or first_urls}
+    settings = {report.instance: _settings(report) for report in reports}
+    conflict_count = {
+        one: sum(bool(one.differences(other)) for other in settings.values()) for one in set(settings.values())
+    }
+
+    def rank(report: Report) -> tuple[bool, bool, int, str]:
+        changes_tls_mode = tls_modes_of(report.peer_url) not in previous_tls_modes
+        has_no_data = report.data is ReportedData.NONE
+        return changes_tls_mode, has_no_data, conflict_count[settings[report.instance]], report.instance
+
+    return sorted(reports, key=rank)
+
+
+def _settings(report: Report) -> SharedSettings:
+    modes = (report.tls_mode,) if report.tls_mode else tls_modes_of(report.peer_url)
+    return SharedSettings(modes, report.client_port, tls_also=report.tls_also)

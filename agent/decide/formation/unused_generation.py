@@ -1,0 +1,43 @@
+"""Proof that a lost generation never acknowledged a write. Only then may the agents begin the next one empty.
+
+`formed.json` follows the first write, so its absence proves nothing. But a write needs a quorum of the initial members,
+and each stores its claim before its etcd starts. The claims are read after the facts of the proof of loss, by which no
+initial member can still start. So none is missed.
+"""
+
+from __future__ import annotations
+
+from agent.decide.situation import Situation
+from agent.model.bucket.generation import Claim, GenerationRecord
+from agent.model.etcd.cluster import quorum_of
+from agent.model.host.disk import Data, Stage
+from agent.model.known import Unknown
+from agent.model.observation import Observation
+
+
+def may_begin_empty(o: Observation, record: GenerationRecord) -> bool:
+    """Return whether only the claims can show that this generation had data."""
+    return o.formed is None and record.seed is None and not record.is_adopted
+
+
+def never_served(o: Observation, record: GenerationRecord) -> bool | Unknown:
+    """Return whether the generation had no source, and no quorum of its initial members ever started."""
+    if not may_begin_empty(o, record):
+        return False
+    if isinstance(o.claims, Unknown):
+        return o.claims
+    assert not isinstance(o.reports, Unknown), "the loss is proven"
+    withdrawn = {each.report.instance for each in o.reports if each.report.never_started}
+    return sum(each.instance not in withdrawn for each in o.claims) < quorum_of(len(record.founders))
+
+
+def has_withdrawn(s: Situation, record: GenerationRecord) -> bool:
+    """Return whether this initial member has spent its claim without a start.
+
+    No instance joins before `formed.json` exists, so until then only `give_up_initial_slot` stamps a disk as `adding`.
+    """
+    identity = s.identity
+    if identity is None or not may_begin_empty(s.o, record) or not isinstance(s.o.claim, Claim):
+        return False
+    is_own = (identity.generation, identity.instance) == (record.generation, s.me.instance)
+    return is_own and identity.stage is Stage.ADDING and s.disk.data is Data.EMPTY

@@ -1,1 +1,0 @@
-"""Handovers (`agent.model.handover`): what agents do meanwhile, and the steps of `adopt` and `release`."""

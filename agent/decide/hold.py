@@ -1,0 +1,102 @@
+"""Decides which actions are suspended while the operator has put the cluster on hold.
+
+Suspended: everything that changes the membership, the generation, or what the operator may be inspecting. That covers
+forming a cluster, the first start of a member, joins, promotions, removals, address changes, recovery, completing
+lifecycle hooks and disarming alarms.
+
+Not suspended:
+- Restarting a stopped etcd on its own data. A hold must not turn a crash into an outage.
+- Snapshots, restore tests, reports and heartbeats.
+- Fencing. A member that a newer generation has replaced must never serve.
+
+The hold of `recover --at` also stops etcd, and keeps it stopped (see `recovery.stopping`).
+
+An agent that cannot reach the bucket acts on its last answer, "held" or "not held". An agent that never had an answer
+(it has just started, and S3 or EC2 is down) waits as if held; etcd keeps running meanwhile, and an initial member
+starts without EC2. `agent.loop.rounds` reads `hold.json` again right before each action that a hold suspends. So once
+`hold on` has returned, no agent that reaches the bucket starts such an action.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+
+from agent.model.aws.fleet import FleetDescription
+from agent.model.bucket.generation import GenerationRecord
+from agent.model.decision import plain_names
+from agent.model.decision.actions import (
+    Decision,
+    NoAction,
+    Wait,
+)
+from agent.model.decision.names import external_name
+from agent.model.decision.reasons import Blocker
+from agent.model.hold import Hold, in_force
+from agent.model.host.disk import Disk
+from agent.model.known import Unknown, UnknownReason, known_or
+from agent.model.memory import Memory
+from agent.model.observation import Observation
+
+HOLD = "hold"
+"""The rule name reported when an action is suspended and nothing else is to be done."""
+
+TAGS_UNREAD = Unknown(UnknownReason.FAILED, "EC2 does not describe this instance, so its tags are unknown")
+
+
+def current_hold(o: Observation, memory: Memory) -> Hold | Unknown | None:
+    """Return the last known hold from the bucket, a group's tag or this instance's tag."""
+    in_bucket = memory.bucket.hold if isinstance(o.hold, Unknown) else o.hold
+    if isinstance(in_bucket, Hold):
+        return in_bucket
+    fleet = memory.ec2.known_fleet if isinstance(o.fleet, Unknown) else o.fleet
+    tagged = None if fleet is None else _hold_from_tags(fleet, o, known_or(o.head, memory.bucket.head))
+    return in_bucket if tagged is None else tagged
+
+
+def reason_to_pause(o: Observation, memory: Memory) -> Hold | Unknown | None:
+    """Return the hold, or Unknown if the tags have never been read from EC2.
+
+    A terminating instance does not wait for EC2: if it ends as a voter, the quorum may be lost.
+    """
+    hold = current_hold(o, memory)
+    never_read = isinstance(o.fleet, Unknown) and memory.ec2.known_fleet is None
+    if hold is not None or not never_read or memory.lifecycle.terminating_since is not None:
+        return hold
+    failed = memory.outages.ec2
+    return TAGS_UNREAD if failed is None else Unknown(failed.why.why, f"{TAGS_UNREAD.detail}: {failed.why.detail}")
+
+
+def may_start_unread(o: Observation, memory: Memory) -> bool:
+    """Return whether an initial member may start although EC2 has never described this instance to its agent.
+
+    The agent that chose it had read the groups' tags, and a missing initial member is a missing vote. An operator's
+    command writes a record even during a hold.
+    """
+    record = known_or(o.head, memory.bucket.head)
+    by_an_agent = record is not None and record.cause.kind in ("first", "quorum-lost")
+    return by_an_agent and current_hold(o, memory) is None
+
+
+def _hold_from_tags(fleet: FleetDescription, o: Observation, record: GenerationRecord | None) -> Hold | Unknown | None:
+    here = fleet.find(o.me.instance)
+    holds = [each.hold for each in fleet.groups] + ([] if here is None else [here.hold])
+    unread = here is None and fleet.mentions(o.me.instance)
+    return next(iter(in_force(*holds, has_generation=record is not None)), TAGS_UNREAD if unread else None)
+
+
+def first_allowed(hold: Hold | Unknown, decisions: Iterator[Decision], disk: Disk, exempt: str | None) -> Decision:
+    """Return the first decision that the hold allows. If it does nothing, return a wait that names what is suspended.
+
+    There is always an allowed decision: the last rule always applies, and is never suspended. Nor is the rule `exempt`.
+    """
+    first = next(decisions)
+    if not first.action.is_held_back(disk) or first.rule == exempt:
+        return first
+    allowed = next(each for each in decisions if not each.action.is_held_back(disk))
+    if not isinstance(allowed.action, NoAction | Wait):
+        return allowed
+    reason = (
+        f"the cluster may be on hold: that could not be read yet ({hold.cause})" if isinstance(hold, Unknown) else hold
+    )
+    suspended = f"{plain_names.activity(external_name(first.action))}, because {first.because}"
+    return Decision(Wait(Blocker.HOLD), f"{reason}; held back: {suspended}", rule=HOLD)

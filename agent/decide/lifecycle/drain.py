@@ -1,0 +1,40 @@
+"""Drains clients before a member leaves or reboots: it reports not ready, and keeps serving for a while.
+
+Load balancers poll `/readyz`, which fails from the first round in which this instance is terminating. That round must
+end before the member starts to leave, or it would be gone before any load balancer noticed. `timing.drain` should cover
+the time that a target group needs to drop the target. A spot notice allows two minutes for everything, so draining is
+the first step to be skipped when time runs short.
+"""
+
+from __future__ import annotations
+
+from datetime import timedelta
+
+from agent.decide.lifecycle.state import only_reboots
+from agent.decide.situation import Situation, wait
+from agent.model.decision.actions import Decision
+from agent.model.decision.reasons import Blocker
+from agent.model.known import Unknown
+
+LEAVE_NOW_BELOW = timedelta(seconds=60)
+"""With less time left, the member starts to leave at once: it may need a promotion, a leader transfer and a removal."""
+
+
+def drain_clients(s: Situation) -> Decision | None:
+    """Keep a voter serving for `timing.drain` when its instance is terminating or about to reboot."""
+    since = s.memory.lifecycle.terminating_since
+    stops = s.terminating or only_reboots(s.o, s.memory, s.disk)
+    if not stops or since is None or not s.running or isinstance(s.o.membership, Unknown):
+        return None
+    entry = s.own_entry(s.o.membership)
+    if entry is None or entry.is_learner:
+        return None
+    if s.time_left is not None and s.time_left < LEAVE_NOW_BELOW:
+        return None
+    draining_for = s.o.now - since
+    if draining_for and draining_for >= s.policy.drain:
+        return None
+    return wait(
+        Blocker.TERMINATING,
+        f"draining: this member reports not ready, and serves for {s.policy.drain.total_seconds():g} s",
+    )

@@ -1,0 +1,347 @@
+"""Ends the deadlocks of hung instances and a group that launches first.
+
+Such a group terminates an unhealthy instance once its replacement is in service. The replacement's launching hook waits
+for a quorum, and the recovery waits for that termination. So the replacement completes its hook without a quorum, and
+the group carries out its own decision. No agent marks or terminates an instance here.
+
+An instance is *hung* if it is in service, files no report, and its group lists it as unhealthy. There is a deadlock if
+this instance's launching hook waits, its group has an unhealthy instance in service, and the loss would be proven but
+for hung instances, silent instances that are being terminated, and kept volumes that no instance reports.
+
+    in a deadlock                                             action
+    a hold, or an agent elsewhere has a quorum                none
+    no instance is hung: the unhealthy ones have no data      complete the hook at once, unless the group may take more
+    there is nothing to recover from                          alert
+    only a snapshot is left                                   fetch and verify it first
+    `autoscaling.hung_grace` is off                           alert, with the command that ends the deadlock
+    the group may take more than the hung instances           the same
+    a fact is unknown, or the grace has not passed            wait
+    otherwise                                                 complete the hook
+
+The grace begins when this agent first sees the last of them listed as unhealthy, and again after a hold and with
+each sign of life in the bucket. A member that wakes up later is not lost: its terminating hook waits for its own agent.
+
+With a quorum the deadlock is another: etcd adds no member while a voter is silent, so the replacement cannot join. It
+completes its hook at once if no working member is unhealthy, and those are a quorum: they have every write. If
+the group may take more, it tries to join, and alerts with the command once etcd keeps refusing.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Sequence
+from dataclasses import dataclass, replace
+from datetime import datetime, timedelta
+
+from agent.decide.hold import reason_to_pause
+from agent.decide.membership.join import join
+from agent.decide.membership.removal import quorum_survives_without
+from agent.decide.recovery.backup_versions import version_in_file
+from agent.decide.recovery.loss import Lost, judge_loss, missing_volumes
+from agent.decide.recovery.next_generation import fetch_snapshot, snapshot_to_restore, with_last_known_facts
+from agent.decide.recovery.source import best_survivor
+from agent.decide.situation import Situation, do, wait
+from agent.decide.upgrade.rules import check_join_version
+from agent.decide.volumes.empty_volume import make_way_for_volume
+from agent.model.aws.fleet import Fleet, Instance, InstanceState
+from agent.model.aws.hazards import AwsSettings, Hazard, found
+from agent.model.aws.lifecycle import LifecyclePhase, phase_of
+from agent.model.bucket.generation import GenerationRecord, InitialSlot, Report, fresh_reports
+from agent.model.bucket.snapshot import Manifest
+from agent.model.decision.actions import (
+    AddLearner,
+    AlertOperator,
+    Decision,
+    LetGroupReplace,
+    Outcome,
+    StampIdentity,
+    Wait,
+)
+from agent.model.decision.advice import Step, repair, terminate
+from agent.model.decision.reasons import Blocker, Reason
+from agent.model.etcd.cluster import Membership
+from agent.model.etcd.versions import is_newer_minor
+from agent.model.hold import in_force
+from agent.model.ids import InstanceId
+from agent.model.known import NOT_ASKED, Unknown, UnknownReason, known_or
+from agent.model.observation import Observation
+
+GRACE_WITH_KEPT_VOLUMES = timedelta(minutes=5)
+"""The default grace. It applies only if the ledger has a kept volume for every hung instance."""
+
+REFUSED_FOR = timedelta(minutes=1)
+"""How long etcd must refuse a learner before that is a deadlock. It refuses for seconds after any change."""
+
+JOIN_PAUSE = timedelta(minutes=5)
+"""The time between two tries to join in that deadlock. Each try interrupts the alert for a round."""
+
+FAIL_WITHOUT_A_QUORUM = (Hazard.BALANCER_CHECK, Hazard.APPLICATION_CHECK)
+"""With these checks, "unhealthy" is no sign of a hang, and every surviving member is next."""
+
+
+@dataclass(frozen=True, slots=True)
+class _Deadlock:
+    """The facts of a deadlock. They may be those of the last listing, which is enough for a message."""
+
+    record: GenerationRecord
+    fleet: Fleet
+    hung: tuple[InstanceId, ...]
+    with_data: tuple[Report, ...]
+    keeps_volumes: bool  # every hung instance has a kept volume
+
+    def __str__(self) -> str:
+        return (
+            f"deadlock: the recovery waits for the end of {' and '.join(self.hung)} (silent, and listed as unhealthy), "
+            "the group for this instance's launch, and the launch for a quorum"
+        )
+
+    @property
+    def holders(self) -> list[InstanceId]:
+        return [each.instance for each in self.with_data]
+
+    @property
+    def possible_loss(self) -> str:
+        if self.keeps_volumes:
+            return "the data is on kept volumes, which move to new instances"
+        survivor = best_survivor(self.with_data)
+        lacking = "the bucket lacks" if survivor is None else f"neither {survivor.instance} nor the bucket has"
+        return f"that destroys disks, and writes that {lacking} are lost"
+
+
+def group_awaits_launch(fleet: Fleet, launching: InstanceId) -> bool:
+    """Return whether the instance's launching hook waits, while its group has an unhealthy instance to terminate."""
+    here = fleet.find(launching)
+    if here is None or here.lifecycle != "Pending:Wait":
+        return False
+    return any(each.group == here.group and _awaits_replacement(each) for each in fleet.up)
+
+
+def let_group_replace(s: Situation) -> Decision | None:
+    """Complete the launching hook without a member, when only the group's end of a hung instance lets one start."""
+    if s.terminating or reason_to_pause(s.o, s.memory) is not None:
+        return None
+    if isinstance(s.o.membership, Membership):
+        return _end_silent_members(s, s.o.membership)
+    deadlock = _find_deadlock(s, with_last_known_facts(s)) if s.without_a_cluster else None
+    if deadlock is None or known_or(s.o.serving, ()) or make_way_for_volume(s) is not None:
+        return None
+    if deadlock.hung:
+        return _end_hung_instances(s, deadlock)
+    if _why_group_may_take_more(s, deadlock.fleet, deadlock.holders) is not None or not _has_read_all(s):
+        return None
+    return _complete_for_group(s, (), "the recovery needs a kept volume, and an empty instance is in its way")
+
+
+def _end_silent_members(s: Situation, membership: Membership) -> Decision | None:
+    """Let the group terminate the silent or stalled voters that it lists as unhealthy, if the others are a quorum."""
+    fleet, formed = with_last_known_facts(s).fleet, s.memory.bucket.formed
+    if s.running or s.holds_data or isinstance(fleet, Unknown) or not group_awaits_launch(fleet, s.me.instance):
+        return None
+    if formed is None or formed.cluster_id != membership.cluster_id:
+        return None
+    unhealthy = tuple(each.id for each in fleet.instances if _awaits_replacement(each))
+    doomed = [each for each in membership.voters if each.name in unhealthy and not s.o.answers.works(each.id)]
+    if not doomed or not all(quorum_survives_without(each, membership, s.o.answers) for each in doomed):
+        return None
+    working = [each.name for each in membership.members if s.o.answers.works(each.id) and not each.is_unmanaged]
+    danger = _why_group_may_take_more(s, fleet, working)
+    if isinstance(danger, str):
+        return _alert_on_refused_join(s, [each.name for each in doomed if not s.o.answers.answered(each.id)], danger)
+    if danger is not None or not _has_read_all(s):
+        return None
+    because = f"{doomed[0]} does not work and is listed as unhealthy, and the other voters are a quorum"
+    return check_join_version(s) or _complete_for_group(s, unhealthy, because)
+
+
+def _alert_on_refused_join(s: Situation, silent: Sequence[str], danger: str) -> Decision | None:
+    """Name the deadlock between two tries to join. Only etcd knows whether a silent voter is still connected."""
+    kept_out_at = _last_kept_out(s) if silent else None
+    began = s.memory.attempts.last_at(StampIdentity) or s.memory.lifecycle.launching_since
+    if kept_out_at is None or began is None or kept_out_at - began < REFUSED_FOR:
+        return None
+    names = " and ".join(silent)
+    deadlock = (
+        f"deadlock: etcd adds no member before the end of {names} (silent, and listed as unhealthy), "
+        "the group waits for this instance's launch, and the launch for its member"
+    )
+    return _alert_with_steps(
+        deadlock, danger, _termination(silent, "the other voters are a quorum, and have every write")
+    )
+
+
+def _last_kept_out(s: Situation) -> datetime | None:
+    """Return when etcd last refused this instance, or now if a standby has its slot. None if it is time to try."""
+    tried, step = s.memory.attempts.last(AddLearner), join(s)
+    action = None if step is None else step.action
+    if action == Wait(Blocker.LEARNER_SLOT):
+        return s.o.now
+    if tried is None or tried.outcome is not Outcome.REFUSED or not isinstance(action, AddLearner):
+        return None
+    return tried.at if s.o.now - tried.at < JOIN_PAUSE else None
+
+
+def _find_deadlock(s: Situation, o: Observation) -> _Deadlock | None:
+    record, fleet = o.head, o.fleet
+    if not isinstance(record, GenerationRecord) or isinstance(fleet, Unknown) or isinstance(o.reports, Unknown):
+        return None
+    reports = fresh_reports(o.reports, s.policy.report_max_age)
+    if not group_awaits_launch(fleet, s.me.instance) or any(each.seat is InitialSlot.OPEN for each in reports):
+        return None
+    reporting = {each.instance for each in reports}
+    silent = [each for each in fleet.instances if each.id not in reporting]
+    hung = tuple(each.id for each in silent if _awaits_replacement(each))
+    volumes = [each for each in missing_volumes(o, record, s.policy) if each.instance not in reporting]
+    gone = {*hung, *(each.id for each in silent if _is_ending(each)), *(each.volume for each in volumes)}
+    verdict = judge_loss(o, s.memory, s.policy, supposed_gone=gone)
+    if not (hung or volumes) or not isinstance(verdict, Lost):
+        return None
+    kept = {each.instance for each in volumes}
+    return _Deadlock(record, fleet, hung, verdict.with_data, keeps_volumes=kept.issuperset(hung))
+
+
+def _awaits_replacement(instance: Instance) -> bool:
+    """A group terminates an instance that no longer runs at once, and never one in standby."""
+    return instance.healthy is False and instance.lifecycle == "InService" and instance.state is InstanceState.RUNNING
+
+
+def _is_ending(instance: Instance) -> bool:
+    """Return whether it will be terminated without an operator."""
+    by_group = phase_of(instance.lifecycle) is LifecyclePhase.TERMINATING
+    return instance.state is InstanceState.SHUTTING_DOWN or (by_group and instance.lifecycle != "Terminating:Retained")
+
+
+def _end_hung_instances(s: Situation, deadlock: _Deadlock) -> Decision | None:
+    without_a_source = _secure_source(s, deadlock)
+    if without_a_source is not None:
+        return without_a_source
+    grace = s.policy.hung_grace
+    if grace is None and deadlock.keeps_volumes:
+        grace = GRACE_WITH_KEPT_VOLUMES
+    if not grace:
+        return _alert_on_deadlock(deadlock, "autoscaling.hung_grace is off")
+    danger = _why_group_may_take_more(s, deadlock.fleet, deadlock.holders)
+    if isinstance(danger, str):
+        return _alert_on_deadlock(deadlock, danger)
+    hung_for = _hung_for(s, deadlock)
+    if isinstance(danger, Unknown):
+        return wait(Blocker.UNKNOWN_FACT, f"{deadlock}; the group's health checks and refreshes are {danger}")
+    if isinstance(hung_for, Unknown):
+        return wait(Blocker.UNKNOWN_FACT, f"{deadlock}; whether members still write to the bucket is {hung_for}")
+    if hung_for >= grace and _has_read_all(s):
+        return _complete_for_group(s, deadlock.hung, f"{deadlock}; the grace is over: {deadlock.possible_loss}")
+    left = max(grace - hung_for, timedelta(0)).total_seconds()
+    then = f"in {left:.0f} s {s.me.instance} lets its group terminate {' and '.join(deadlock.hung)}"
+    return wait(Blocker.HUNG_INSTANCES, f"{then} (silent, and listed as unhealthy): {deadlock.possible_loss}")
+
+
+def _secure_source(s: Situation, deadlock: _Deadlock) -> Decision | None:
+    """Return None if a disk survives or the snapshot is verified. Until then no termination is advised or announced."""
+    if deadlock.keeps_volumes or best_survivor(deadlock.with_data) is not None:
+        return None
+    snapshot, installed = snapshot_to_restore(s, deadlock.record), s.o.etcd_version
+    if snapshot is None:
+        save = f"bring back {' or '.join(deadlock.hung)}, or save its disk: terminating it ends the only data"
+        alert = AlertOperator.advising(Reason.HUNG_INSTANCES, repair(save, *deadlock.hung))
+        return do(alert, f"{deadlock}; there is nothing else to recover from")
+    if isinstance(snapshot, Decision):
+        return snapshot
+    if isinstance(installed, Unknown):
+        return wait(Blocker.UNKNOWN_FACT, f"{deadlock}; the local etcd version is {installed}")
+    if snapshot.sha256 not in s.disk.seeds:
+        return fetch_snapshot(s, snapshot)
+    if is_newer_minor(needed := version_in_file(s, snapshot), installed):
+        install = repair(f"install etcd {needed} or later here", s.me.instance, only_if="that is impossible")
+        alert = AlertOperator.advising(Reason.HUNG_INSTANCES, _bring_back(deadlock.hung), install)
+        return do(alert, f"{deadlock}; etcd {installed} cannot read the snapshot")
+    return None
+
+
+def _alert_on_deadlock(deadlock: _Deadlock, why: str) -> Decision:
+    end = _termination(deadlock.hung, deadlock.possible_loss)
+    last_resort = replace(end, only_if="that is impossible", may_lose_writes=not deadlock.keeps_volumes)
+    return _alert_with_steps(str(deadlock), why, _bring_back(deadlock.hung), last_resort)
+
+
+def _bring_back(hung: Sequence[str]) -> Step:
+    return repair(f"bring back {' and '.join(hung)}", *hung)
+
+
+def _termination(hung: Sequence[str], effect: str) -> Step:
+    """Name EC2's command: a termination through the group would wait for a hook that a hung instance cannot end."""
+    return terminate(*hung, effect=f"use `aws ec2 terminate-instances --instance-ids {' '.join(hung)}`; {effect}")
+
+
+def _alert_with_steps(deadlock: str, why: str, *steps: Step) -> Decision:
+    return do(AlertOperator.advising(Reason.HUNG_INSTANCES, *steps), f"{deadlock}; no agent ends it, because {why}")
+
+
+def _why_group_may_take_more(s: Situation, fleet: Fleet, holders: Sequence[str]) -> str | Unknown | None:
+    """Return why a completed launch could end one of the instances whose data is needed, or None if it cannot."""
+    settings = s.memory.hung.aws_settings if s.o.aws_settings == NOT_ASKED else s.o.aws_settings
+    dangers = [*_dangers_in_listing(fleet, holders, s.me.instance), *_dangers_in_settings(settings, fleet, holders)]
+    for each in dangers:
+        if isinstance(each, str):
+            return each
+        if each.why is UnknownReason.DENIED:
+            return f"the group's health checks and refreshes are {each}"
+    return next(iter(dangers), None)
+
+
+def _dangers_in_listing(fleet: Fleet, holders: Sequence[str], me: InstanceId) -> Iterator[str]:
+    for name in holders:
+        instance = fleet.find(name)
+        if instance is None or (instance.group is not None and instance.healthy is not True):
+            yield f"{name} has data, and its group does not list it as healthy"
+    yield from (f"{each.id} has a hold tag" for each in fleet.live if in_force(each.hold, has_generation=True))
+    group = next(each.group for each in fleet.instances if each.id == me)
+    staying = [each for each in fleet.live if each.group == group and not each.terminating_or_in_warm_pool]
+    wanted = sum(each.desired_capacity for each in fleet.groups if each.name == group and not each.uncounted)
+    if sum(not _awaits_replacement(each) for each in staying) > wanted:
+        yield "the group may have more healthy instances than it wants, and then terminates one"
+
+
+def _dangers_in_settings(
+    settings: AwsSettings | Unknown, fleet: Fleet, holders: Sequence[str]
+) -> Iterator[str | Unknown]:
+    if isinstance(settings, Unknown):
+        yield settings
+        return
+    yield from (each.fact for each in found(settings) if each.hazard in FAIL_WITHOUT_A_QUORUM)
+    for group in settings.groups:
+        survivors = [each.id for each in fleet.instances if each.group == group.name and each.id in holders]
+        if isinstance(group.checks, Unknown):
+            yield group.checks
+        if survivors and isinstance(group.refreshes, Unknown):
+            yield group.refreshes
+        elif survivors and group.refreshes:
+            yield f"an instance refresh of group {group.name} could take {survivors[0]}"
+
+
+def _hung_for(s: Situation, deadlock: _Deadlock) -> timedelta | Unknown:
+    """Return for how long all of them have been listed as unhealthy, and have written nothing to the bucket.
+
+    Members with a quorum file no reports. If they are only cut off from here, their snapshots and chunks show it.
+    """
+    o, hung = s.o, deadlock.hung
+    archive, manifest = o.log_archive, o.manifest
+    if isinstance(archive, Unknown):
+        return archive
+    if isinstance(o.snapshots, Unknown):
+        return o.snapshots
+    ages = [(o.now - s.memory.hung.unhealthy_since.get(each, o.now)).total_seconds() for each in hung]
+    ages += [each.age_seconds for each in known_or(o.reports, ()) if each.report.instance in hung]
+    if archive is not None and (archive.header is None or archive.header.instance in hung):
+        ages.append(archive.newest.age_seconds)
+    if not isinstance(manifest, Manifest) or manifest.is_of_a_running_member:
+        ages += [each.age_seconds for each in o.snapshots]
+    return timedelta(seconds=min(ages))
+
+
+def _has_read_all(s: Situation) -> bool:
+    """Return whether this round has read what a message may take from memory, and that there is no hold."""
+    unknown = any(isinstance(each, Unknown) for each in (s.o.head, s.o.fleet, s.o.aws_settings))
+    return not unknown and s.memory.ec2.groups_read_at == s.o.now and s.o.hold is None
+
+
+def _complete_for_group(s: Situation, hung: tuple[InstanceId, ...], because: str) -> Decision | None:
+    action = LetGroupReplace(hung, s.policy.hung_grace)
+    return do(action, because) if s.may_try(LetGroupReplace) else None

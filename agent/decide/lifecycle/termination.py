@@ -1,0 +1,605 @@
+"""Takes the member of a terminating instance out of the cluster without losing data, and handles lifecycle hooks.
+
+An instance counts as terminating in three cases. A stopped agent or a reboot is not one of them.
+- Auto Scaling terminates it: `autoscaling/target-lifecycle-state` in IMDS is `Terminated`, and a hook delays the end.
+- Auto Scaling returns it to the warm pool (`Warmed:Stopped`, for example), with the same hook. Its data is quarantined
+  before the instance stops.
+- AWS reclaims a spot instance: `spot/instance-action` is `terminate`. The steps are the same, but there is no hook.
+
+    this member             condition                         action
+    learner                 a quorum answers                  remove it
+    leader                  a quorum, and a voter remains     transfer leadership to the one with the highest index
+    leader                  all other voters terminate too    wait until they have left
+    voter                   a standby learner is in sync      promote it, if fewer voters would remain than wanted
+    voter                   two fewer voters than wanted      wait for another voter, up to REPLACEMENT_TIMEOUT
+    voter                   a quorum without it               remove it
+    voter                   no quorum without it              wait: the quorum lasts as long as this member does
+    only voter              a standby learner is in sync      promote it
+    only voter              desired capacity above 0          wait for another voter; with LAST_SAVE left, as for 0
+    only voter              desired capacity 0                stop etcd, save its whole raft log as a snapshot
+    raft log is saved       no quorum                         fence the disk: the next instance restores the snapshot
+    known to be removed     desired capacity 0                fence the disk, even if the last voter has stopped
+    behind a snapshot       the generation is proven lost     complete the hook, if no instance remains to recover
+    fenced, never joined    -                                 complete the hook
+
+One voter may always be missing, because a group that terminates first launches the replacement only afterwards. The
+next voter waits until the count is restored; otherwise new writes could exist on a single disk. It waits only while a
+hook delays its termination, because a voter that is terminated without being removed may take the quorum with it.
+
+During a wait the agent sends heartbeats for the hook and keeps taking snapshots. It never completes the hook while its
+disk holds data that the cluster may need. AWS terminates the instance at the hook's limit (48 h, or 100 times its
+timeout if that is less), unless the group retains it (docs/terraform.md).
+
+A spot notice sets a deadline. As it approaches, the agent stops waiting for one thing after another:
+
+    time left                 no longer waits for
+    60 s (`LEAVE_NOW_BELOW`)  a replacement voter
+    45 s (LAST_SAVE)          a second voter: without a standby learner in sync, the only voter saves its raft log
+    10 s (PROMOTION_TIME)     the promotion of a standby learner: the other voters promote it later
+    10 s (PROMOTION_TIME)     a remaining voter to take the leadership: a terminating one will do
+    0                         its own removal: the leader's agent removes it once EC2 reports the termination
+    never                     a quorum of the others: if they have none without it, this member serves until the end
+
+Even with 5 s left, a leader transfers leadership (0.3 s; an election takes 1 to 2 s) before it removes itself.
+
+A spot instance that EC2 stops or hibernates keeps its disk. It stays a member, and only transfers leadership. A
+rebalance recommendation is only shown as a metric and by `status`. With capacity rebalancing, the group launches
+another instance and terminates this one through its hook; without it, the instance may run for days.
+"""
+
+from __future__ import annotations
+
+from dataclasses import replace
+from datetime import datetime, timedelta
+
+from agent.decide.alerts.settings import alert_on_skipped_tls_step, alert_on_wrong_settings
+from agent.decide.hold import current_hold
+from agent.decide.lifecycle.drain import LEAVE_NOW_BELOW
+from agent.decide.membership.failed_join import alert_on_failed_join
+from agent.decide.membership.handover import why_not_join
+from agent.decide.membership.learner_health import why_not_serving
+from agent.decide.membership.promotion import has_enough_voters, may_promote, voters_wanted
+from agent.decide.membership.removal import quorum_survives_without
+from agent.decide.recovery.stuck_tasks import alert_if_stuck
+from agent.decide.situation import Situation, do, wait
+from agent.decide.upgrade.rules import check_join_version
+from agent.decide.upkeep.snapshots import take_snapshot
+from agent.decide.volumes.origin import is_only_voter
+from agent.model.aws.fleet import FleetDescription, Transition
+from agent.model.aws.lifecycle import IN_WARM_POOL, TERMINATING_OR_IN_WARM_POOL, LifecyclePhase, awaits_a_hook, phase_of
+from agent.model.aws.spot import LONGEST_NOTICE, SpotNotice
+from agent.model.bucket.snapshot import Manifest, Rescued
+from agent.model.decision.actions import (
+    Action,
+    BeginTask,
+    CompleteHook,
+    Decision,
+    HeartbeatHook,
+    LetRootBeReplaced,
+    MoveLeader,
+    Outcome,
+    PromoteMember,
+    RemoveMember,
+    StampIdentity,
+    StopEtcd,
+    StopReason,
+    Wait,
+)
+from agent.model.decision.reasons import Blocker
+from agent.model.decision.tasks import RescueLog, TaskEnded
+from agent.model.etcd.cluster import MOST_VOTERS, Member, Membership, MemberStatus
+from agent.model.etcd.members import DataInspection
+from agent.model.host.disk import Stage
+from agent.model.known import Unknown
+
+HEARTBEAT_EVERY = timedelta(seconds=15)
+"""Auto Scaling's shortest heartbeat timeout is 30 s (PutLifecycleHook), and one heartbeat may be lost."""
+
+FIRST_HEARTBEAT = timedelta(seconds=1)
+"""A restarted agent does not know when the last heartbeat was sent, nor how long it will run itself."""
+
+LAUNCH_TIMEOUT = timedelta(hours=1)
+"""How long a launching hook is kept alive without progress. After that the instance is suspect, and is replaced."""
+
+PROMOTION_TIMEOUT = timedelta(seconds=30)
+"""How long to retry a standby learner's promotion, which etcd may refuse. A spot notice allows two minutes in all."""
+
+REPLACEMENT_TIMEOUT = timedelta(minutes=15)
+"""How long a voter waits for a replacement. One joins within minutes, but the group may launch none. With heartbeats a
+hook lasts at least 50 minutes (100 times its timeout, which is 30 s or more)."""
+
+PROMOTION_TIME = timedelta(seconds=10)
+"""Time for a promotion and one more round. With less time left, the agent no longer waits for other members."""
+
+LAST_SAVE = timedelta(seconds=45)
+"""Time to stop etcd, turn its raft log into a snapshot and upload it. etcd alone takes 11 to 14 s to start with 1 GB. A
+higher value prolongs the outage for a small database; a lower one risks not saving a large one."""
+
+FLEET_READ_TIME = timedelta(seconds=5)
+"""Time to read the fleet: the round that learns of this termination does not yet know of the other ones."""
+
+CONFIRMATION_TIMEOUT = timedelta(minutes=1)
+"""How long to wait for the group to confirm a termination. After that IMDS is trusted: the hook may time out, and a
+voter that is terminated without being removed harms the cluster more than a member that has to rejoin."""
+
+AWAIT_CONFIRMATION = wait(
+    Blocker.UNKNOWN_FACT, "IMDS reports a termination, but the Auto Scaling group has not confirmed it"
+)
+
+ANSWERED = (Outcome.DONE, Outcome.REFUSED)
+"""A heartbeat after a refused one would be refused, too, so it waits the full interval."""
+
+COMPLETE_EVERY = timedelta(seconds=20)
+"""How often a hook is completed again. IMDS reports a termination before the hook waits, and until then it cannot be
+completed. Like the heartbeat interval, this is below Auto Scaling's shortest timeout."""
+
+LAUNCHED = frozenset({"InService", "Pending:Proceed"})
+"""Lifecycle states past the launching hook. For each such instance the group may terminate another one."""
+
+
+def send_hook_heartbeat(s: Situation) -> Decision | None:
+    """Send a heartbeat for the lifecycle hook while this instance is still terminating or launching."""
+    since = s.memory.lifecycle.group_terminates_since
+    sent_at = s.memory.attempts.last_at(HeartbeatHook, *ANSWERED)
+    if since is None:
+        return _heartbeat_launching_hook(s)
+    hook = pending_hook(s)
+    if (_completed_at(s, hook) or since) > since:
+        return None
+    due = since + FIRST_HEARTBEAT if sent_at is None or sent_at < since else sent_at + HEARTBEAT_EVERY
+    if s.o.now < due or not s.may_try(HeartbeatHook):
+        return None
+    return do(HeartbeatHook(hook), f"this instance has been terminating since {since:%X}, and is not done")
+
+
+def _heartbeat_launching_hook(s: Situation) -> Decision | None:
+    """Keep the launching hook alive during a delay that a replacement instance would run into as well."""
+    sent_at = s.memory.attempts.last_at(HeartbeatHook, *ANSWERED)
+    if (
+        s.memory.lifecycle.launching_since is None
+        or was_just_completed(s, Transition.LAUNCHING)
+        or not s.may_try(HeartbeatHook)
+    ):
+        return None
+    why = _why_launch_is_delayed(s)
+    if why is None or (sent_at is not None and s.o.now - sent_at < HEARTBEAT_EVERY):
+        return None
+    return do(HeartbeatHook(Transition.LAUNCHING), f"this instance is still launching: {why}")
+
+
+def _why_launch_is_delayed(s: Situation) -> str | None:
+    """Return why the launch is delayed. None: it is about to complete, or another instance may do better."""
+    hold = current_hold(s.o, s.memory)
+    since = s.memory.etcd.unsettled_since
+    if hold is not None:
+        return f"{hold}"
+    if (kept_out := why_not_join(s)) is not None:
+        return kept_out
+    if (alert_on_wrong_settings(s) or alert_on_skipped_tls_step(s)) is not None:
+        return "its settings do not fit"  # a hook that times out with CONTINUE would have a member terminated
+    if s.policy.tls_also and s.o.issued is None:
+        return "the TLS mode changes, and it has no certificates yet"
+    if isinstance(s.o.membership, Unknown):
+        return "no quorum answers" if since is None or s.o.now - since < LAUNCH_TIMEOUT else None
+    if not s.running and _blocking_learners(s, s.o.membership) and complete_launch(s) is None:
+        return "another instance joins first"
+    if s.running and not _launch_hangs(s) and complete_launch(s) is None:
+        return "its member is catching up"
+    return None
+
+
+def _launch_hangs(s: Situation) -> bool:
+    """Return whether etcd has exited soon after its start, or the launch has taken `LAUNCH_TIMEOUT`."""
+    since = s.memory.lifecycle.launching_since
+    return s.memory.etcd.quick_exits > 0 or (since is not None and s.o.now - since >= LAUNCH_TIMEOUT)
+
+
+def fence_saved_disk(s: Situation) -> Decision | None:
+    """Fence the disk of a terminating instance once all its data is in a verified snapshot, to prevent further writes.
+
+    This precedes completing the hook, which cannot be undone. The instance may keep running while another hook waits,
+    and an instance launched meanwhile starts from the snapshot. A hold suspends this rule, and etcd keeps serving.
+    """
+    if (
+        s.identity is None
+        or not s.terminating
+        or s.running
+        or not isinstance(s.o.membership, Unknown)
+        or not _is_saved(s)
+    ):
+        return None
+    because = "this disk's data is all in the bucket, and this instance is terminating"
+    if not s.imds_reports_termination:
+        return wait(Blocker.UNKNOWN_FACT, f"{because}, but IMDS does not answer now to confirm that")
+    return do(StampIdentity(replace(s.identity, stage=Stage.FENCED), ends=True), because)
+
+
+def save_last_voter_log(s: Situation) -> Decision | None:
+    """Save the stopped last voter's raft log as a snapshot when the fleet scales to zero or its disk is about to go."""
+    identity, inspection = s.identity, s.o.survey
+    if not s.terminating or identity is None or identity.stage is Stage.FENCED or not s.holds_data or s.running:
+        return None
+    last = scales_to_zero(s) or _must_save_now(s) or _only_disk_is_replaced(s)
+    if not last or not isinstance(s.o.membership, Unknown):
+        return None
+    if not isinstance(inspection, DataInspection):
+        return wait(Blocker.RESCUE, f"the last voter is terminating, and its raft log is {inspection}")
+    if not is_only_voter(inspection):
+        return None
+    if not s.task_is_due:
+        trouble = s.o.work.trouble if isinstance(s.o.work, TaskEnded) else "another task is not over"
+        return alert_if_stuck(s) or wait(Blocker.RESCUE, f"the last voter's log could not be saved yet: {trouble}")
+    rescued = Rescued(s.me.instance, inspection.member_id, inspection.position)
+    return do(BeginTask(RescueLog(identity.generation, rescued)), "the last voter is terminating")
+
+
+def leave(s: Situation) -> Decision | None:
+    """Take a terminating instance's member out of the cluster, then complete the hook once nothing depends on it."""
+    if not s.terminating:
+        return None
+    if not s.running and not s.holds_data:
+        return _remove_unstarted_learner(s) or complete_terminating_hook(s, "this instance has no member")
+    membership = s.o.membership
+    if isinstance(membership, Unknown):
+        return None
+    entry = s.own_entry(membership)
+    if entry is None:
+        return wait(Blocker.TERMINATING, "this member is removed, and its etcd is about to exit")
+    if not s.imds_reports_termination:
+        why = "IMDS does not answer; its last answer was that this instance is terminating"
+        return snapshot_while_waiting(s, wait(Blocker.UNKNOWN_FACT, why))
+    return snapshot_while_waiting(s, _next_leave_step(s, entry, membership))
+
+
+def snapshot_while_waiting(s: Situation, decision: Decision) -> Decision:
+    """Take a due snapshot instead of waiting. The wait may last days, and its writes could end with the instance."""
+    waits = isinstance(decision.action, Wait) and s.time_left is None
+    return (take_snapshot(s) if waits else None) or decision
+
+
+def _remove_unstarted_learner(s: Situation) -> Decision | None:
+    """Remove this instance's unstarted learner, which would block all other joins."""
+    entries = () if isinstance(s.o.membership, Unknown) else s.o.membership.at(s.me.peer_url)
+    unused = next((each for each in entries if each.is_learner and not (each.started or each.is_unmanaged)), None)
+    return None if unused is None else do(RemoveMember(unused.id), f"terminating, and {unused} never started")
+
+
+def transfer_leadership_before_stop(s: Situation) -> Decision | None:
+    """Transfer leadership when EC2 is about to stop or hibernate this spot instance. The member stays in the cluster.
+
+    This happens once per notice: two members that both have a notice would pass the leadership back and forth.
+    """
+    notice = s.o.spot
+    transferred_at = s.memory.attempts.last_at(MoveLeader, Outcome.DONE, Outcome.MAYBE)
+    if not isinstance(notice, SpotNotice) or s.terminating:
+        return None
+    local = s.o.local
+    if not isinstance(local, MemberStatus) or not s.o.local_is_leader or isinstance(s.o.membership, Unknown):
+        return None
+    if transferred_at is not None and s.o.now - transferred_at < LONGEST_NOTICE:
+        return None
+    others = [each for each in s.o.membership.voters if each.id != local.member_id]
+    best = best_next_leader(s, others)
+    if best is None:
+        return None
+    return do(MoveLeader(best.id), f"EC2 is about to {notice.action} this instance: leadership goes to {best}")
+
+
+def complete_launch(s: Situation) -> Decision | None:
+    """Complete the launching hook once this instance is a voter or a standby learner in sync.
+
+    This keeps an instance refresh from outrunning the quorum. Two kinds of instance do not wait for that:
+    - one that is moving to the warm pool, where it does not join;
+    - one that cannot join, because another standby learner occupies etcd's only learner slot.
+    """
+    fleet, _ = s.memory.ec2.last_described
+    membership = s.o.membership
+    state = None if fleet is None else fleet.lifecycle_of(s.me.instance)
+    if state is None or was_just_completed(s, Transition.LAUNCHING):
+        return None
+    if phase_of(state) in IN_WARM_POOL and awaits_a_hook(state) and not s.holds_data:
+        return _complete_warm_pool_hook(s, state)
+    if state != "Pending:Wait" or isinstance(membership, Unknown):
+        return None
+    if not s.running:
+        standby = _blocking_standby(s, membership)
+        if standby is None:
+            return None
+        why = f"the cluster has all its voters and the standby learner {standby}: this instance joins when one leaves"
+        return alert_on_failed_join(s) or check_join_version(s) or do(CompleteHook(Transition.LAUNCHING), why)
+    entry = s.own_entry(membership)
+    if entry is None or not isinstance(s.o.local, MemberStatus) or s.o.local.leader is None:
+        return None
+    if entry.is_learner and not (_is_in_sync(s.o.local) and _is_known_standby(s, membership)):
+        return None
+    return do(CompleteHook(Transition.LAUNCHING), f"{entry} serves")
+
+
+def _complete_warm_pool_hook(s: Situation, state: str) -> Decision | None:
+    """Complete the hook of a warm pool instance at once: it has no data."""
+    if phase_of(state) is LifecyclePhase.WARMED:
+        return do(CompleteHook(pending_hook(s)), "this instance is moving to the warm pool, and does not join yet")
+    if was_just_completed(s, Transition.TERMINATING):
+        return None
+    return do(CompleteHook(Transition.TERMINATING), "this instance is terminating in the warm pool, and has no member")
+
+
+def _blocking_learners(s: Situation, membership: Membership) -> list[Member]:
+    """Return the learners that keep this instance from joining. etcd allows one learner at a time."""
+    return [] if s.holds_data else [each for each in membership.learners if s.me.peer_url not in each.peer_urls]
+
+
+def _blocking_standby(s: Situation, membership: Membership) -> Member | None:
+    """Return the standby learner that blocks this instance indefinitely, if the launch may complete regardless.
+
+    That needs a cluster that can lose any member, because the group may terminate a voter for each completed launch.
+    So launches complete one at a time, by instance ID, and none while more instances are in service than desired.
+    """
+    fleet = s.o.fleet
+    before = _blocking_learners(s, membership)
+    if isinstance(fleet, Unknown) or not before or not has_enough_voters(membership, fleet):
+        return None
+    if not all(s.o.answers.works(each.id) for each in membership.members):
+        return None
+    up = fleet.up_with_agent
+    waiting = [each.id for each in up if each.lifecycle == "Pending:Wait" and not membership.named(each.id)]
+    in_service = [each for each in up if each.lifecycle in LAUNCHED]
+    wanted = fleet.desired_capacity if fleet.uncounted is None else len(membership.members)
+    first = waiting[:1] == [s.me.instance] and len(in_service) <= wanted
+    return before[0] if first else None
+
+
+def _is_known_standby(s: Situation, membership: Membership) -> bool:
+    """Return whether the cluster is known to have enough voters. Otherwise the hook waits for the promotion."""
+    return s.recent_listing is not None and has_enough_voters(membership, s.recent_listing)
+
+
+def complete_terminating_hook(s: Situation, because: str) -> Decision:
+    if hook_is_due(s):
+        return do(CompleteHook(pending_hook(s)), because)
+    next_step = "Auto Scaling may terminate" if s.group_terminates else "AWS may reclaim"
+    return wait(Blocker.TERMINATING, f"{because}: {next_step} it")
+
+
+def hook_is_due(s: Situation) -> bool:
+    """Return whether to complete the hook now. It may not be waiting yet, so this repeats while the instance runs."""
+    return s.group_terminates and not was_just_completed(s, pending_hook(s))
+
+
+def pending_hook(s: Situation) -> Transition:
+    """Return the lifecycle hook that Auto Scaling is waiting for.
+
+    On the way to the warm pool, that is the terminating hook for an instance that was in service, and the launching
+    hook for a new one (user guide, "Warm pool example events"). The agent completes both in turn, which is harmless for
+    a hook that is not waiting.
+    """
+    launched = s.in_warm_pool and was_just_completed(s, Transition.TERMINATING)
+    return Transition.LAUNCHING if launched else Transition.TERMINATING
+
+
+def _completed_at(s: Situation, transition: Transition) -> datetime | None:
+    """Return when this agent last completed that lifecycle hook. A root volume replacement uses the terminating one."""
+    actions: list[Action] = [CompleteHook(transition)]
+    if transition is Transition.TERMINATING:
+        actions.append(LetRootBeReplaced())
+    return max(filter(None, (s.memory.attempts.last_at(each, Outcome.DONE) for each in actions)), default=None)
+
+
+def was_just_completed(s: Situation, transition: Transition) -> bool:
+    at = _completed_at(s, transition)
+    return at is not None and s.o.now - at < COMPLETE_EVERY
+
+
+def _next_leave_step(s: Situation, entry: Member, membership: Membership) -> Decision:
+    """Remove a learner at once. A voter first transfers leadership and, if there is time, awaits a replacement."""
+    if entry.is_learner:
+        return _remove(s, entry, "this instance is terminating, and its member is a learner")
+    others = [each for each in membership.voters if each.id != entry.id]
+    if not others:
+        return _leave_as_only_voter(s, membership)
+    if not quorum_survives_without(entry, membership, s.o.answers):
+        return wait(Blocker.TERMINATING, f"cannot leave: no quorum of the other {len(others)} voters works")
+    if s.o.local_is_leader:
+        return transfer_leadership(s, others)
+    wanted, others = voters_to_keep(s, membership), [each for each in others if not each.is_unmanaged]
+    standby = standby_in_sync(s, membership) if _count_staying(s, others) < wanted and can_promote(s) else None
+    if standby is not None:
+        return _promote_standby(s, standby)
+    if len(others) - count_voters_ahead(s, entry, others) < wanted - 1 and has_time_for_replacement(s):
+        return wait(Blocker.TERMINATING, f"waiting for a new voter: {len(others)} others vote, and {wanted} are wanted")
+    return _remove(s, entry, "this instance is terminating, and the others have a quorum without it")
+
+
+def _remove(s: Situation, entry: Member, because: str) -> Decision:
+    """Remove this member, but not on IMDS alone: the group may still report a mere root volume replacement."""
+    if entry.is_unmanaged:
+        return wait(Blocker.TERMINATING, f"cannot leave: {entry} counts as unmanaged, and no agent removes it")
+    if is_unconfirmed(s) and s.time_left is None:
+        return AWAIT_CONFIRMATION
+    return do(RemoveMember(entry.id), because)
+
+
+def is_unconfirmed(s: Situation) -> bool:
+    since = s.memory.lifecycle.group_terminates_since
+    if since is None or s.memory.ec2.lifecycle_was_read(s.me.instance, since):
+        return False
+    return s.o.now - since < CONFIRMATION_TIMEOUT and _hook_is_waiting(s, since)
+
+
+def _promote_standby(s: Situation, standby: Member) -> Decision:
+    if (why := why_not_serving(standby.id, s.o.answers, s.memory.cluster.tracks)) is not None:
+        return wait(Blocker.TERMINATING, f"waiting to promote {standby}, which {why}")
+    return do(PromoteMember(standby.id), f"{standby} is in sync, and replaces this terminating instance as a voter")
+
+
+def _leave_as_only_voter(s: Situation, membership: Membership) -> Decision:
+    """Promote a standby or wait for another voter. Stop etcd to save its data if no other voter can come in time."""
+    standby = None if scales_to_zero(s) or _was_refused_for_long(s) else standby_in_sync(s, membership)
+    if standby is not None:
+        return _promote_standby(s, standby)  # however little time is left: this is faster than saving the raft log
+    if _must_save_now(s):
+        return do(
+            StopEtcd(StopReason.LEAVE), f"AWS reclaims the only voter in {s.time_left}: stopping to save its raft log"
+        )
+    if s.group_terminates and _only_disk_is_replaced(s):
+        return do(StopEtcd(StopReason.LEAVE), "the only voter's disk is being replaced: stopping to save its raft log")
+    if not s.group_terminates or not scales_to_zero(s):
+        return wait(Blocker.TERMINATING, "cannot leave: this is the only voter, and it waits for another")
+    if membership.learners:
+        return wait(
+            Blocker.TERMINATING, "the fleet scales to zero: the only voter waits for the learners to leave first"
+        )
+    return do(StopEtcd(StopReason.LEAVE), "the fleet scales to zero: stopping the last voter for its final snapshot")
+
+
+def _was_refused_for_long(s: Situation) -> bool:
+    """Return whether etcd has refused the promotion for so long that the remaining time must go to saving the log."""
+    since = s.memory.lifecycle.terminating_since
+    if s.time_left is None or since is None:
+        return False
+    return min(s.o.now - since, LAST_SAVE - s.time_left) >= PROMOTION_TIME
+
+
+def transfer_leadership(s: Situation, others: list[Member]) -> Decision:
+    """Transfer leadership to a remaining voter. Two terminating voters would pass it back and forth forever."""
+    if _awaits_fleet_read(s) and not _deadline_is_near(s):
+        return wait(Blocker.UNKNOWN_FACT, "cannot transfer leadership yet: other voters may be terminating too")
+    best = best_next_leader(s, others)
+    if best is None:
+        return wait(Blocker.TERMINATING, "the leader leaves last: the other voters are terminating too")
+    return do(MoveLeader(best.id), f"this instance is terminating: leadership goes to {best}")
+
+
+def best_next_leader(s: Situation, others: list[Member]) -> Member | None:
+    """Return the working, remaining voter with the highest applied index. Near a deadline, terminating ones count."""
+    fleet = s.recent_listing
+    urgent = _deadline_is_near(s)
+    statuses = ((each, s.o.answers.of.get(each.id)) for each in others)
+    applied = {each: said.applied_index for each, said in statuses if isinstance(said, MemberStatus) and said.works}
+    stay = [each for each in applied if urgent or fleet is None or not (_leaves(fleet, each) or _reboots(fleet, each))]
+    return max(stay, key=lambda each: (applied[each], -each.id), default=None)
+
+
+def voters_to_keep(s: Situation, membership: Membership) -> int:
+    """Return the voters wanted by the last listing, however old: a needless wait or an extra voter does no harm.
+
+    During a handover it is no more than can join.
+    """
+    fleet = s.recent_listing or s.memory.ec2.fleet
+    if fleet is None or (s.handover is not None and s.handover.bars_agents):
+        return 0
+    unmanaged = len(membership.voters) - len(membership.managed_voters)
+    wanted = voters_wanted(membership, fleet)
+    return min(wanted, MOST_VOTERS - unmanaged) if unmanaged else wanted
+
+
+def _count_staying(s: Situation, others: list[Member]) -> int:
+    fleet = s.recent_listing
+    return sum(fleet is None or not _leaves(fleet, each) for each in others)
+
+
+def count_voters_ahead(s: Situation, entry: Member, others: list[Member]) -> int:
+    """Count the voters that go down before this one. Without an order, each would rely on the others staying.
+
+    Voters whose root volume is replaced are back soon, and go before terminating ones. Within each kind the lowest
+    member ID goes first. The leader goes last.
+    """
+    fleet = s.recent_listing
+    leader = None if isinstance(s.o.local, Unknown) else s.o.local.leader
+    if fleet is None:
+        return 0
+    comes_back = _reboots(fleet, entry)
+
+    def goes_first(other: Member) -> bool:
+        lower = other.id < entry.id
+        if _reboots(fleet, other):
+            return lower or not comes_back or is_about_to_reboot(fleet, other)
+        return _leaves(fleet, other) and lower and not comes_back
+
+    return sum(goes_first(each) for each in others if each.id != leader)
+
+
+def can_promote(s: Situation) -> bool:
+    since = s.memory.lifecycle.terminating_since
+    return since is not None and s.o.now - since < PROMOTION_TIMEOUT and not _deadline_is_near(s)
+
+
+def has_time_for_replacement(s: Situation) -> bool:
+    since = s.memory.lifecycle.terminating_since
+    if since is None or (s.time_left is not None and s.time_left < LEAVE_NOW_BELOW):
+        return False
+    return s.o.now - since < (
+        REPLACEMENT_TIMEOUT if s.time_left is not None or _hook_is_waiting(s, since) else FLEET_READ_TIME
+    )
+
+
+def _hook_is_waiting(s: Situation, since: datetime) -> bool:
+    """Return whether a hook is assumed to delay the termination: no heartbeat has been refused since it began.
+
+    A heartbeat without a reply is no refusal. An earlier refusal for the launching hook says nothing about this hook.
+    """
+    answered = s.memory.attempts.last(HeartbeatHook, *ANSWERED)
+    return answered is None or answered.done or answered.at < since
+
+
+def _leaves(fleet: FleetDescription, member: Member) -> bool:
+    return phase_of(fleet.lifecycle_of(member.name)) in TERMINATING_OR_IN_WARM_POOL
+
+
+def _reboots(fleet: FleetDescription, member: Member) -> bool:
+    return phase_of(fleet.lifecycle_of(member.name)) is LifecyclePhase.REPLACING
+
+
+def is_about_to_reboot(fleet: FleetDescription, member: Member) -> bool:
+    """Return whether the member's hook is completed, so that its root volume may be replaced at any moment."""
+    return fleet.lifecycle_of(member.name) == "ReplacingRootVolume:Proceed"
+
+
+def standby_in_sync(s: Situation, membership: Membership) -> Member | None:
+    fleet = s.recent_listing
+    learners = (each for each in membership.learners if may_promote(s, each, membership))
+    stay = [each for each in learners if fleet is None or not _leaves(fleet, each)]
+    return next((each for each in stay if s.o.answers.works(each.id)), None)
+
+
+def _awaits_fleet_read(s: Situation) -> bool:
+    """Return whether the termination is new and the fleet has not been read since. Others may be terminating too."""
+    since, read_at = s.memory.lifecycle.terminating_since, s.memory.ec2.fleet_read_at
+    looked = since is None or (read_at is not None and read_at >= since)
+    return not looked and since is not None and s.o.now - since < FLEET_READ_TIME
+
+
+def _deadline_is_near(s: Situation) -> bool:
+    return s.time_left is not None and s.time_left <= PROMOTION_TIME
+
+
+def _must_save_now(s: Situation) -> bool:
+    """Return whether AWS reclaims this instance so soon that its data must be saved now."""
+    return s.time_left is not None and s.time_left <= LAST_SAVE
+
+
+def _is_in_sync(status: MemberStatus) -> bool:
+    return status.leader is not None and status.applied_index >= status.committed_index
+
+
+def scales_to_zero(s: Situation) -> bool:
+    fleet = s.recent_fleet
+    return fleet is not None and bool(fleet.groups) and fleet.desired_capacity == 0
+
+
+def _only_disk_is_replaced(s: Situation) -> bool:
+    """Return whether the root volume that holds the data is being replaced, and the desired capacity is 1."""
+    fleet = s.recent_fleet
+    here = None if fleet is None else fleet.find(s.me.instance)
+    replaced = here is not None and phase_of(here.lifecycle) is LifecyclePhase.REPLACING
+    return replaced and fleet is not None and fleet.desired_capacity == 1
+
+
+def _is_saved(s: Situation) -> bool:
+    """Return whether the newest snapshot, or the one just uploaded, holds exactly this disk's raft log."""
+    inspection, work = s.o.survey, s.o.work
+    if not isinstance(inspection, DataInspection):
+        return False
+    local = Rescued(s.me.instance, inspection.member_id, inspection.position)
+    uploaded = work.manifest if isinstance(work, TaskEnded) and work.trouble is None else None
+    return any(isinstance(each, Manifest) and each.rescued == local for each in (s.o.manifest, uploaded))

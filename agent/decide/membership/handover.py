@@ -1,0 +1,62 @@
+"""Keeps an instance out of the cluster while a handover needs that.
+
+handover                               an instance without a member
+an adopted record, and no entry yet    waits: the snapshot from before any change is not stored yet
+handing over, or handed over           waits, and removes its own learner if that was added too late
+a release with enough voters           waits: as a standby learner it would take the new members' only slot
+any other                              joins as usual
+"""
+
+from __future__ import annotations
+
+from agent.decide.alerts.contradictions import alert_if_it_blocks_recovery
+from agent.decide.membership.promotion import has_enough_voters
+from agent.decide.situation import Situation, do, wait
+from agent.model.bucket.handover import Phase
+from agent.model.decision.actions import Decision, RemoveMember
+from agent.model.decision.reasons import Blocker
+from agent.model.etcd.cluster import Member, Membership
+from agent.model.known import Unknown
+
+
+def stay_out(s: Situation) -> Decision | None:
+    """Wait instead of joining, and take this instance's learner out of a cluster that is being handed over."""
+    membership, handover = s.o.membership, s.handover
+    learner = None if isinstance(membership, Unknown) else _own_learner(s, membership)
+    if learner is not None and handover is not None and handover.bars_agents:
+        return do(RemoveMember(learner.id), f"the cluster is being handed over, and {learner} is only a learner")
+    why = why_not_join(s)
+    if why is None:
+        return None
+    may_recover = handover is not None and handover.phase is not Phase.HANDED_OVER
+    return (alert_if_it_blocks_recovery(s) if may_recover else None) or wait(Blocker.HANDOVER, f"not joining: {why}")
+
+
+def why_not_join(s: Situation) -> str | None:
+    """Return why this instance may not become a member now. None if it may, or is one."""
+    handover, record = s.handover, s.record
+    if s.running or s.holds_data or record is None:
+        return None
+    if handover is None:
+        return "`adopt` has not stored its snapshot yet; if it has stopped, run it again" if record.is_adopted else None
+    if handover.bars_agents:
+        done = "has been" if handover.phase is Phase.HANDED_OVER else "is being"
+        return f"the cluster {done} handed over to members without an agent"
+    if handover.needs_learner_slot and _would_be_standby(s):
+        return "`release` needs etcd's only learner slot, and no voter is missing"
+    return None
+
+
+def _own_learner(s: Situation, membership: Membership) -> Member | None:
+    here = (each for each in membership.at(s.me.peer_url) if each.name in ("", s.me.instance))
+    return next((each for each in here if each.is_learner and not each.is_unmanaged), None)
+
+
+def _would_be_standby(s: Situation) -> bool:
+    """Return whether the cluster has enough voters without this instance. An entry of its own is dealt with first."""
+    membership = s.o.membership
+    fleet = s.recent_listing or s.memory.ec2.known_fleet
+    if isinstance(membership, Unknown) or fleet is None:
+        return False
+    is_listed = membership.named(s.me.instance) or membership.at(s.me.peer_url)
+    return not is_listed and has_enough_voters(membership, fleet)

@@ -1,0 +1,166 @@
+"""Joins an instance without data to a formed cluster: always as a learner, and never twice.
+
+- The identity file says `adding` before the learner is requested. An unstarted learner at this address then comes from
+  a request whose reply was lost, and is adopted.
+- Any other entry of this instance has lost its disk. It is removed, because a member ID that raft has heard from must
+  not return with an empty log.
+- An initial member that never started writes its claim before it joins, so that it can never use its slot later.
+"""
+
+from __future__ import annotations
+
+from dataclasses import replace
+
+from agent.decide.alerts.contradictions import alert_if_it_blocks_recovery
+from agent.decide.alerts.location import ec2_knows_a_member
+from agent.decide.membership.removal import quorum_survives_without
+from agent.decide.recovery.next_generation import describe_outage
+from agent.decide.situation import Situation, do, wait
+from agent.model.bucket.generation import Claim, GenerationRecord
+from agent.model.bucket.member_instance import instance_of
+from agent.model.decision.actions import (
+    AddLearner,
+    AlertOperator,
+    Decision,
+    EndDowngrade,
+    Launch,
+    RemoveMember,
+    StampIdentity,
+    StartEtcd,
+    WriteClaim,
+)
+from agent.model.decision.reasons import Blocker, Reason
+from agent.model.etcd.cluster import Member, Membership, MemberStatus
+from agent.model.host.disk import Data, Identity, Stage
+from agent.model.known import Unknown
+
+
+def join(s: Situation) -> Decision | None:
+    """Join the cluster as a learner when the disk has no data, one step per round."""
+    record = s.o.head
+    if s.running or s.holds_data or record is None:
+        return None
+    if isinstance(record, Unknown):
+        return wait(Blocker.UNKNOWN_FACT, f"cannot join yet: the newest generation is {record}")
+    if s.in_warm_pool:
+        return wait(Blocker.TERMINATING, "not joining: this instance is in the warm pool, or moving there")
+    if isinstance(s.o.formed, Unknown):
+        return wait(Blocker.UNKNOWN_FACT, f"whether generation {record.generation} has formed is {s.o.formed}")
+    if s.o.formed is None:
+        return alert_if_it_blocks_recovery(s) or wait(
+            Blocker.FORMATION, f"generation {record.generation} has not formed yet{describe_outage(s)}"
+        )
+    if isinstance(s.o.membership, Unknown):
+        return alert_if_it_blocks_recovery(s) or wait(
+            Blocker.QUORUM,
+            f"no quorum of generation {record.generation} answers: {s.o.membership.cause}{describe_outage(s)}",
+        )
+    if s.o.membership.cluster_id != s.o.formed.cluster_id:
+        why = f"the cluster that answers has ID {s.o.membership.cluster_id}, not that of generation {record.generation}"
+        hint = "find out which etcd answers at the members' addresses"
+        return do(AlertOperator(hint, Reason.OTHER_CLUSTER_ANSWERS), why)
+    return _join(s, record, s.o.membership)
+
+
+def _join(s: Situation, record: GenerationRecord, membership: Membership) -> Decision:
+    if "location" in s.o.failed_reads() and not ec2_knows_a_member(s.memory.ec2.known_fleet, membership):
+        return wait(
+            Blocker.UNKNOWN_FACT, f"EC2 knows no member, and the cluster's account and region are {s.o.location}"
+        )
+    identity = s.identity
+    if identity is not None and _is_current_attempt(s, identity, record):
+        if identity.stage is Stage.JOINING:
+            return _start_joined(s, identity, membership)
+        if identity.stage is Stage.ADDING:
+            return _give_up_initial_slot(s, identity, record) or _add(s, identity, membership)
+    return _remove_stale_entry(s, membership) or _prepare(s, record)
+
+
+def _is_current_attempt(s: Situation, identity: Identity, record: GenerationRecord) -> bool:
+    """Return whether the identity is this instance's, for this generation. A disk moved during a join starts over."""
+    matches = identity.instance == s.me.instance and identity.generation == record.generation
+    return matches and s.disk.data is Data.EMPTY
+
+
+def _give_up_initial_slot(s: Situation, identity: Identity, record: GenerationRecord) -> Decision | None:
+    """Use up the claim of an initial member that joins instead, so that it can never start as one later."""
+    if s.me.instance not in record.founders or isinstance(s.o.claim, Claim):
+        return None
+    if isinstance(s.o.claim, Unknown):
+        return wait(Blocker.UNKNOWN_FACT, f"this initial member joins once its claim is read: it is {s.o.claim}")
+    claim = record.claim_of(s.me.instance, identity.nonce)
+    return do(WriteClaim(record.generation, claim), "this initial member joins as a new member, and gives up its slot")
+
+
+def _start_joined(s: Situation, identity: Identity, membership: Membership) -> Decision:
+    """Start etcd for the entry `identity.member_id`, under which this disk has not run yet."""
+    entry = membership.find(identity.member_id)
+    if entry is None or (entry.started and entry.name != s.me.instance):
+        fresh = replace(identity, stage=Stage.ADDING, nonce=s.o.nonce, member_id=None, cluster_id=None)
+        return do(StampIdentity(fresh), f"entry {identity.member_id} is gone, or another instance uses it: join again")
+    if entry.started:
+        return _remove_own(s, entry, membership, "it has run, and its disk is gone")
+    if _is_downgrading(s):
+        # The cluster's version stays down: etcd does not raise it while an entry is unstarted or runs the older line.
+        return do(EndDowngrade(), "etcd lets no member join while its downgrade is enabled")
+    last = s.memory.attempts.last(StartEtcd | EndDowngrade)
+    if s.memory.etcd.quick_exits and (last is None or isinstance(last.action, StartEtcd)):
+        return do(EndDowngrade(), "etcd failed to join; the cause may be a downgrade, which 3.5 does not report")
+    cluster = [
+        (str(each.name or each.id), url) for each in membership.members if each != entry for url in each.peer_urls
+    ]
+    launch = Launch(s.me.instance, s.me.peer_url, "existing", "", ((s.me.instance, s.me.peer_url), *cluster))
+    return do(StartEtcd(launch), f"the member list has the entry {entry.id} for this instance")
+
+
+def _is_downgrading(s: Situation) -> bool:
+    """Ask only members that have a leader: a partitioned member would report a cancelled downgrade forever."""
+    statuses = (each for each in s.o.answers.of.values() if isinstance(each, MemberStatus))
+    return any(each.downgrade_to and each.sees_a_leader for each in statuses)
+
+
+def _add(s: Situation, identity: Identity, membership: Membership) -> Decision:
+    """Adopt the unstarted learner at this address, or add one."""
+    for entry in membership.at(s.me.peer_url):
+        if not entry.started and entry.is_learner:
+            joined = replace(identity, stage=Stage.JOINING, member_id=entry.id, cluster_id=membership.cluster_id)
+            return do(StampIdentity(joined), f"the member list has the unstarted learner {entry.id} at this address")
+    cleanup = _remove_stale_entry(s, membership)
+    if cleanup is not None:
+        return cleanup
+    if membership.learners:
+        other = membership.learners[0]
+        return wait(Blocker.LEARNER_SLOT, f"etcd allows one learner at a time, and {other} is one")
+    return do(AddLearner(s.me.peer_url), f"{len(membership.members)} members, and this instance is not one of them")
+
+
+def _remove_stale_entry(s: Situation, membership: Membership) -> Decision | None:
+    """Remove an entry that has this instance's name or address, and whose disk is gone."""
+    for entry in membership.members:
+        if instance_of(entry, s.record, s.memory.bucket.formed) == s.me.instance:
+            return _remove_own(s, entry, membership, "it belongs to this instance, whose disk is empty")
+        if s.me.peer_url in entry.peer_urls:
+            return _free_own_address(s, entry, membership)
+    return None
+
+
+def _free_own_address(s: Situation, entry: Member, membership: Membership) -> Decision:
+    if not entry.started:
+        return _remove_own(s, entry, membership, "it never started, and has this instance's address")
+    proof = s.proof_of_termination(entry)
+    if proof is None:
+        return wait(Blocker.ADDRESS, f"this address belongs to member {entry}, whose instance is not proven gone")
+    return _remove_own(s, entry, membership, proof)
+
+
+def _remove_own(s: Situation, entry: Member, membership: Membership, why: str) -> Decision:
+    if entry.is_unmanaged:
+        return wait(Blocker.HANDOVER, f"not joining: the unmanaged member {entry} has this instance's name or address")
+    if not quorum_survives_without(entry, membership, s.o.answers, is_dead=True):
+        return wait(Blocker.QUORUM, f"cannot remove {entry} ({why}): too few other voters answer to keep a quorum")
+    return do(RemoveMember(entry.id, is_dead=True), f"{entry}: {why}")
+
+
+def _prepare(s: Situation, record: GenerationRecord) -> Decision:
+    fresh = Identity(s.policy.cluster, s.me.instance, record.generation, Stage.ADDING, s.o.nonce, s.me.peer_url)
+    return do(StampIdentity(fresh, prepare=True), f"the disk is empty: about to join generation {record.generation}")

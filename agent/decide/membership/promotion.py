@@ -1,0 +1,124 @@
+"""Promotes a learner while the cluster needs more voters. Otherwise it stays a standby learner.
+
+Only a learner that serves is promoted (`serving`). etcd allows one learner at a time, so two promotions cannot
+overshoot the target together.
+"""
+
+from __future__ import annotations
+
+from agent.decide.membership.learner_health import why_not_serving
+from agent.decide.shared.failover import may_stand_in
+from agent.decide.situation import Situation, do, wait
+from agent.model.aws.fleet import Fleet, FleetDescription
+from agent.model.aws.lifecycle import TERMINATING_OR_IN_WARM_POOL, phase_of
+from agent.model.aws.partial_listing import described
+from agent.model.decision.actions import Decision, NoAction, PromoteMember
+from agent.model.decision.reasons import Blocker
+from agent.model.etcd.cluster import MOST_VOTERS, Member, Membership, voter_target
+from agent.model.hold import in_force
+from agent.model.host.disk import Stage
+from agent.model.known import Unknown
+from agent.model.memory.local_etcd import STABLE_AFTER
+
+
+def remaining_voters(membership: Membership, fleet: FleetDescription) -> list[Member]:
+    """Return the fleet's voters that are not terminating or moving to the warm pool. Those are replaced early."""
+    return [
+        each
+        for each in membership.managed_voters
+        if phase_of(fleet.lifecycle_of(each.name)) not in TERMINATING_OR_IN_WARM_POOL
+    ]
+
+
+def voters_wanted(membership: Membership, fleet: FleetDescription) -> int:
+    """Return the number of voters that the cluster should have.
+
+    It follows from the desired capacity. If that is neither 0 nor a number of instances, it is the largest of:
+    - the number of voters before some began to terminate;
+    - the remaining voters, rounded up to an odd number, which never tolerates fewer failures;
+    - the target for the number of instances in service, because two voters may be lost at once.
+    """
+    if fleet.uncounted is None or fleet.desired_capacity == 0:
+        return voter_target(fleet.desired_capacity)
+    voters = len(membership.managed_voters)
+    at_least = 3 if voters == 2 else voters - 1 + voters % 2  # of two, one may be terminating and a third one gone
+    impaired = () if isinstance(fleet, Fleet) else dict(fleet.undescribed).values()
+    in_service = [*(each.lifecycle for each in fleet.up_with_agent), *impaired].count("InService")
+    return max(at_least, len(remaining_voters(membership, fleet)) | 1, voter_target(in_service))
+
+
+def has_enough_voters(membership: Membership, fleet: FleetDescription) -> bool:
+    """Return whether enough voters remain, or no other fits. Any learner is then a standby learner."""
+    return has_no_room(membership) or len(remaining_voters(membership, fleet)) >= voters_wanted(membership, fleet)
+
+
+def has_no_room(membership: Membership) -> bool:
+    """Return whether an unmanaged voter has to leave before another member may vote."""
+    return len(membership.voters) >= MOST_VOTERS and membership.managed_voters != membership.voters
+
+
+def may_promote(s: Situation, learner: Member, membership: Membership) -> bool:
+    """Return whether a handover leaves this promotion to the agents."""
+    return not (learner.is_unmanaged or has_no_room(membership) or (s.handover and s.handover.bars_agents))
+
+
+def promote_local_learner(s: Situation) -> Decision | None:
+    """Promote the local learner when the cluster needs another voter. Otherwise keep it as a standby learner."""
+    identity, membership = s.identity, s.o.membership
+    if identity is None or not s.running or isinstance(membership, Unknown):
+        return None
+    if identity.stage not in (Stage.JOINING, Stage.MEMBER) or membership.cluster_id != identity.cluster_id:
+        return None
+    entry = s.own_entry(membership)
+    if entry is None or not entry.is_learner:
+        return None
+    if has_no_room(membership):
+        return do(NoAction(), f"standby learner: the cluster has {MOST_VOTERS} voters until an unmanaged one leaves")
+    if not may_promote(s, entry, membership):
+        return do(NoAction(), f"standby learner: during this handover, no agent promotes {entry}")
+    recent = s.recent_listing
+    fleet = recent or _cached_listing(s)
+    if fleet is not None and has_enough_voters(membership, fleet):
+        voters = len(remaining_voters(membership, fleet))
+        if fleet.uncounted is not None:
+            return do(
+                NoAction(), f"standby learner: {voters} voters; the number wanted is not known: {fleet.uncounted}"
+            )
+        return do(NoAction(), f"standby learner: {voters} voters for a desired capacity of {fleet.desired_capacity}")
+    if recent is None:
+        return wait(Blocker.UNKNOWN_FACT, "cannot promote: no recent EC2 listing gives the desired capacity")
+    if (why := why_not_serving(entry.id, s.o.answers, s.memory.cluster.tracks)) is not None:
+        return wait(Blocker.SYNC, f"not promoting yet: this learner {why}")
+    target = voters_wanted(membership, recent)
+    voters = len(remaining_voters(membership, recent))
+    return do(PromoteMember(entry.id), f"{voters} of {target} voters, and this member is a learner")
+
+
+def promote_waiting_learner(s: Situation) -> Decision | None:
+    """On the leader, promote a learner that serves when a voter is missing and its own agent has not done so."""
+    membership = s.o.membership
+    fleet = described(s.o.fleet)
+    if isinstance(membership, Unknown) or fleet is None or not s.o.local_is_leader:
+        return None
+    if has_enough_voters(membership, fleet) or not may_stand_in(s.memory.cluster.members_since, s.o):
+        return None
+    in_service = (each for each in fleet.up if each.lifecycle == "InService")
+    eligible = {str(each.id) for each in in_service if not in_force(each.hold, has_generation=True)}
+    for learner in membership.learners:
+        if learner.name in eligible and _has_served_for_long(s, learner) and may_promote(s, learner, membership):
+            return do(PromoteMember(learner.id), f"a voter is missing, and the agent of {learner} has not promoted it")
+    return None
+
+
+def _has_served_for_long(s: Situation, learner: Member) -> bool:
+    """Its own agent may hold it back for a crash that this one did not see, so this one watches it for as long."""
+    tracks = s.memory.cluster.tracks
+    since = tracks[learner.id].answers_since if learner.id in tracks else None
+    is_watched = since is not None and s.o.now - since >= STABLE_AFTER
+    return is_watched and why_not_serving(learner.id, s.o.answers, tracks) is None
+
+
+def _cached_listing(s: Situation) -> FleetDescription | None:
+    """Return the last listing if it is at most two `fleet_interval`s old. A standby learner reads one per interval."""
+    listing, read_at = s.memory.ec2.last_described
+    return listing if read_at is not None and s.o.now - read_at <= 2 * s.policy.fleet_interval else None

@@ -1,0 +1,108 @@
+"""Restarts a stopped etcd on its own data, whatever the other members do, so a fleet that reboots loses nothing.
+
+Only a changed address comes first. The peer URL is updated through the running quorum before etcd starts, because the
+other members cannot reach it at its old address.
+"""
+
+from __future__ import annotations
+
+from dataclasses import replace
+from datetime import timedelta
+
+from agent.decide.situation import Situation, do, wait
+from agent.decide.volumes.origin import is_from_elsewhere
+from agent.model.decision.actions import Decision, Launch, StampIdentity, StartEtcd, UpdatePeerUrl
+from agent.model.decision.reasons import Blocker
+from agent.model.etcd.cluster import Member
+from agent.model.host.disk import EtcdStopped, Identity, Stage
+from agent.model.ids import PeerUrl
+from agent.model.known import NOT_ASKED, Unknown
+from agent.model.memory.local_etcd import CRASH_LOOP_EXITS
+
+
+def wait_for_generation_read(s: Situation) -> Decision | None:
+    """Wait while etcd is stopped and this round has not tried to read the newest generation."""
+    if s.running or s.o.head != NOT_ASKED:
+        return None
+    return wait(Blocker.UNKNOWN_FACT, "the newest generation was not read in this round")
+
+
+def back_off(s: Situation) -> Decision | None:
+    """Wait with exponential backoff before restarting an etcd that keeps exiting soon after its start."""
+    due = etcd_start_due_in(s)
+    if s.running or due is None or due <= timedelta(0):
+        return None
+    return wait(Blocker.BACKOFF, f"{describe_exits(s)}; next start in {due.total_seconds():.0f} s")
+
+
+def describe_exits(s: Situation) -> str:
+    """Return how often the stopped etcd has exited, and what is known of the last time."""
+    assert isinstance(s.process, EtcdStopped)
+    return f"etcd exited {s.memory.etcd.quick_exits} times soon after its start; {s.process.cause}"
+
+
+def etcd_start_due_in(s: Situation) -> timedelta | None:
+    ended_at, exits = s.memory.etcd.exited_at, s.memory.etcd.quick_exits
+    if ended_at is None or exits == 0:
+        return None
+    pause = min(timedelta(seconds=2 ** min(exits - 1, 10)), s.policy.restart_backoff_max)
+    return ended_at + pause - s.o.now
+
+
+def update_moved_peer_url(s: Situation) -> Decision | None:
+    """Update this member's peer URL through the quorum when its address changed while etcd was down."""
+    identity, membership = s.identity, s.o.membership
+    if identity is None or not s.holds_data or s.running or identity.peer_url == s.me.peer_url:
+        return None
+    moved = f"this member moved from {identity.peer_url} to {s.me.peer_url}"
+    if isinstance(membership, Unknown) or membership.cluster_id != (identity.cluster_id or membership.cluster_id):
+        return _wait_for_quorum_after_move(s, moved)
+    entry = s.own_entry(membership)
+    return None if entry is None else announce_move(s, identity, entry, moved)
+
+
+def announce_move(s: Situation, identity: Identity, entry: Member, moved: str) -> Decision:
+    """Put this instance's address into the member list, and then into the identity file."""
+    if s.me.peer_url in entry.peer_urls:
+        settled = replace(identity, peer_url=s.me.peer_url, instance=s.me.instance, member_id=entry.id)
+        return do(StampIdentity(settled), f"{moved}, and the member list is updated")
+    if entry.is_learner:
+        # etcd before 3.5.31 promotes a learner whose URL is updated. A learner has no vote, so it can rejoin instead.
+        return do(StampIdentity(replace(identity, stage=Stage.FENCED)), f"{moved}, and it is only a learner")
+    return do(UpdatePeerUrl(entry.id, s.me.peer_url), moved)
+
+
+def _wait_for_quorum_after_move(s: Situation, moved: str) -> Decision | None:
+    """Wait up to `address_grace` for a quorum. After that etcd starts at the new address: the quorum may need it.
+
+    Until the member list is corrected, this etcd can still dial the peers that kept their addresses. If all members
+    have moved, none can reach another, and the operator must decide which data counts.
+    """
+    since = s.memory.cluster.no_quorum_since
+    if since is not None and s.o.now - since >= s.policy.address_grace:
+        return None
+    return wait(Blocker.QUORUM, f"{moved}; no quorum answers yet to update the member list")
+
+
+def restart_in_place(s: Situation) -> Decision | None:
+    """Restart etcd when it is stopped and the disk holds its data. etcd then ignores the flags of a first start.
+
+    If a quorum answered in this round, etcd compares its data with its peers'. A crash-looping etcd skips the
+    comparison: it may be the cause, and the crash-loop rules would then discard good data because of one bad peer.
+
+    If only the port has changed and the member list could not be updated, etcd also listens on the old port. Otherwise
+    the members of a fleet that reboots with a new port would never find each other.
+    """
+    identity = s.identity
+    if identity is None or not s.holds_data or s.running or is_from_elsewhere(s):
+        return None
+    alone = ((s.me.instance, s.me.peer_url),)
+    compare = not isinstance(s.o.membership, Unknown) and s.memory.etcd.quick_exits < CRASH_LOOP_EXITS
+    known_at = identity.peer_url if _differ_in_the_port(identity.peer_url, s.me.peer_url) else None
+    launch = Launch(s.me.instance, s.me.peer_url, "existing", "", alone, compare=compare, known_at=known_at)
+    head = "which is the newest" if not isinstance(s.o.head, Unknown) else f"the newest is {s.o.head}"
+    return do(StartEtcd(launch), f"this disk holds a member of generation {identity.generation}, {head}")
+
+
+def _differ_in_the_port(one: PeerUrl, other: PeerUrl) -> bool:
+    return one != other and one.rpartition(":")[0] == other.rpartition(":")[0]

@@ -1,0 +1,104 @@
+"""Rules for a running etcd: record its IDs on disk and in the bucket, correct its peer URL, clear inherited alarms."""
+
+from __future__ import annotations
+
+from dataclasses import replace
+
+from agent.decide.recovery.write_stop import is_stopped
+from agent.decide.situation import Situation, do
+from agent.model.bucket.generation import Formed
+from agent.model.decision.actions import AlertOperator, Decision, Disarm, StampIdentity, UpdatePeerUrl, WriteFormed
+from agent.model.decision.reasons import Reason
+from agent.model.etcd.cluster import STOP_ALARM, AlarmKind, MemberStatus
+from agent.model.host.disk import NEXT_STAGES, EtcdRunning, Stage
+from agent.model.ids import InstanceId
+from agent.model.known import Unknown
+
+
+def record_member_id(s: Situation) -> Decision | None:
+    """Write the member ID and cluster ID to the identity file when the local etcd answers for the first time."""
+    identity, local = s.identity, s.o.local
+    if identity is None or identity.stage is Stage.MEMBER or Stage.MEMBER not in NEXT_STAGES[identity.stage]:
+        return None
+    if not s.running or isinstance(local, Unknown):
+        return None
+    if identity.member_id not in (None, local.member_id):
+        why = f"this instance joined as member {identity.member_id}, but the local etcd runs as {local.member_id}"
+        return do(AlertOperator("another etcd runs at this address: stop it", Reason.WRONG_MEMBER_ID), why)
+    settled = replace(
+        identity,
+        stage=Stage.MEMBER,
+        member_id=local.member_id,
+        cluster_id=local.cluster_id,
+        instance=s.me.instance,
+    )
+    return do(StampIdentity(settled), f"the local etcd answers as member {local.member_id}")
+
+
+def write_formed(s: Situation) -> Decision | None:
+    """Write `formed.json` when a quorum of this generation first answers. This fixes the generation's cluster ID.
+
+    Instances join only after that, so until then every member has an initial member's data. Any member's agent may
+    therefore write it, even on an instance that the record does not name because the volume has moved there.
+    """
+    if s.o.formed is not None:
+        return None  # it is written, or could not be read
+    membership = s.o.membership
+    if isinstance(membership, Unknown):
+        return None  # no quorum answers
+    record, identity = s.record, s.identity
+    if record is None or identity is None:
+        return None
+
+    etcd_is_in_that_cluster = isinstance(s.o.local, MemberStatus) and s.o.local.cluster_id == membership.cluster_id
+    disk_is_of_that_cluster = identity.cluster_id == membership.cluster_id
+    disk_is_of_this_generation = identity.generation == record.generation
+    if not (etcd_is_in_that_cluster and disk_is_of_that_cluster and disk_is_of_this_generation):
+        return None
+
+    voters = {member.id: InstanceId(member.name) for member in membership.voters}
+    formed = Formed(membership.cluster_id, voters)
+    return do(WriteFormed(record.generation, formed), f"a quorum of generation {record.generation} answers")
+
+
+def correct_own_address(s: Situation) -> Decision | None:
+    """Correct this member's peer URL when the member list has an address at which the local etcd does not listen.
+
+    This happens when etcd had to start before a quorum answered. The configured port does not matter here: a new port
+    takes effect at etcd's next start, and the member list is updated right before that.
+    """
+    identity, membership = s.identity, s.o.membership
+    if identity is None or identity.stage is not Stage.MEMBER or isinstance(membership, Unknown):
+        return None
+    listens_at = s.process.peer_urls if isinstance(s.process, EtcdRunning) else ()
+    entry = s.own_entry(membership)
+    if not listens_at or entry is None or entry.is_learner:
+        return None
+    there = s.me.peer_url if s.me.peer_url in listens_at else listens_at[0]
+    if there not in entry.peer_urls:
+        because = f"this member is listed at {', '.join(entry.peer_urls)}, but etcd listens at {there}"
+        return do(UpdatePeerUrl(entry.id, there), because)
+    if (identity.peer_url, identity.instance) != (there, s.me.instance):
+        settled = replace(identity, peer_url=there, instance=s.me.instance)
+        return do(StampIdentity(settled), "the member list has this member's new address")
+    return None
+
+
+def clear_inherited_alarm(s: Situation) -> Decision | None:
+    """On the leader, disarm a NOSPACE alarm raised by a member that is no longer in the cluster.
+
+    A restored cluster inherits the alarms in its snapshot, and would refuse writes forever. If the database is still
+    full, the next write raises the alarm again. A CORRUPT alarm is always left to the operator.
+
+    The alarm of an abandoned `recover --at` ends here too, once it is certain that it wrote no record.
+    """
+    membership = s.o.membership
+    if not s.o.local_is_leader or isinstance(membership, Unknown) or isinstance(s.o.alarms, Unknown):
+        return None
+    if STOP_ALARM in s.o.alarms:
+        may_be_replaced = is_stopped(s) or isinstance(s.o.head, Unknown)
+        return None if may_be_replaced else do(Disarm(STOP_ALARM), "`recover --at` has left its alarm behind")
+    for alarm in s.o.alarms:
+        if alarm.kind is AlarmKind.NOSPACE and membership.find(alarm.member) is None:
+            return do(Disarm(alarm), f"member {alarm.member}, which raised {alarm.kind}, is of an older generation")
+    return None

@@ -1,0 +1,42 @@
+"""Restarts etcd although the bucket lacks its generation, so that an emptied bucket does not end the quorum."""
+
+from __future__ import annotations
+
+from dataclasses import replace
+
+from agent.decide.alerts.contradictions import alert_on_corrupting_version, alert_on_corruption
+from agent.decide.membership.restart import back_off, restart_in_place, wait_for_generation_read
+from agent.decide.records.missing_generation import lacks_own_generation, why_not_to_start
+from agent.decide.recovery.write_stop import stay_stopped
+from agent.decide.situation import Situation
+from agent.decide.upgrade.rules import check_restart_version
+from agent.decide.upkeep.certificates import await_certificates
+from agent.model.decision.actions import Decision
+from agent.model.etcd.cluster import Membership
+from agent.model.host.disk import Stage
+
+OBSTACLES = (
+    alert_on_corruption,
+    alert_on_corrupting_version,
+    stay_stopped,
+    wait_for_generation_read,
+    back_off,
+    check_restart_version,
+    await_certificates,
+)
+"""The rules that keep any etcd from restarting. The alert about the bucket precedes them in the table."""
+
+
+def restart_without_record(s: Situation) -> Decision | None:
+    """Restart this instance's own member when the bucket lacks its generation, and nothing shows another cluster."""
+    identity = s.identity
+    if identity is None or not lacks_own_generation(s.o, s.memory) or s.o.is_foreign:
+        return None
+    if identity.instance != s.me.instance or identity.stage is Stage.FENCED or identity.cluster_id is None:
+        return None
+    if isinstance(s.o.membership, Membership) and s.own_entry(s.o.membership) is None:
+        return None  # it was removed
+    restart = restart_in_place(s)
+    if restart is None or why_not_to_start(s, identity) or any(rule(s) for rule in OBSTACLES):
+        return None
+    return replace(restart, because=f"the bucket lacks generation {identity.generation}, and no other cluster shows")

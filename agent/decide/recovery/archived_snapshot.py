@@ -1,0 +1,73 @@
+"""Recovery when S3 has archived the snapshot to restore.
+
+An archived snapshot is intact, but is readable only after an S3 restore, which takes minutes to hours. Recovery waits
+for that restore and shows the command that starts it. Only an operator can choose an older snapshot instead and accept
+the lost writes (`recover --from MANIFEST`).
+"""
+
+from __future__ import annotations
+
+import shlex
+from collections.abc import Iterable
+from dataclasses import replace
+from datetime import timedelta
+
+from agent.decide.recovery.source import history_order, is_in_history
+from agent.decide.situation import do, wait
+from agent.model.aws.archived_objects import restore_commands
+from agent.model.bucket.generation import GenerationRecord
+from agent.model.bucket.rollback import not_undone
+from agent.model.bucket.snapshot import ListedSnapshot, SnapshotName
+from agent.model.decision.actions import AlertOperator, Decision
+from agent.model.decision.advice import Do, Step
+from agent.model.decision.reasons import Blocker, Reason
+
+
+def find(name: SnapshotName | None, listed: Iterable[ListedSnapshot]) -> ListedSnapshot | None:
+    """Return the snapshot with this name if S3 has archived it and not restored it yet."""
+    return next((each for each in listed if each.name == name and each.archived), None)
+
+
+def await_s3_restore(archived: ListedSnapshot) -> Decision:
+    """Alert the operator until a restore is requested for all of the snapshot's objects, then wait for S3."""
+    commands = [tuple(shlex.split(each.restore_command)) for each in archived.archived if not each.restoring]
+    if not commands:
+        why = f"{archived.name} is in an archive, and S3 is restoring it: recovery then continues automatically"
+        return wait(Blocker.RESTORE, why)
+    steps = [Step(Do.RUN, command=each) for each in commands]
+    steps[-1] = replace(steps[-1], what="the recovery continues once S3 has restored the snapshot")
+    return do(AlertOperator.advising(Reason.ARCHIVED_SNAPSHOT, *steps), because(archived))
+
+
+def because(archived: ListedSnapshot) -> str:
+    """Explain that recovery needs this snapshot and cannot read it."""
+    return f"{archived.name} is the snapshot to restore, and cannot be read: {state_of(archived)}"
+
+
+def state_of(listed: ListedSnapshot) -> str:
+    """Describe the snapshot's archive state, or return "" if it is readable."""
+    tiers = ", ".join(sorted({each.tier for each in listed.archived}))
+    restoring = ", and is restoring it" if all(each.restoring for each in listed.archived) else ""
+    return f"S3 has archived it ({tiers}){restoring}" if tiers else ""
+
+
+def what_to_do(archived: ListedSnapshot) -> str:
+    """Tell the operator how to request the restore, or that it is in progress."""
+    commands = restore_commands(archived.archived)
+    return f"order its restore: {commands}" if commands else "S3 is restoring it: wait"
+
+
+def newest_readable(record: GenerationRecord, listed: Iterable[ListedSnapshot]) -> ListedSnapshot | None:
+    """Return the newest snapshot that this generation can be restored from without waiting for S3."""
+    readable = (each for each in not_undone(listed) if not each.archived and is_in_history(each.name, record))
+    return max(readable, key=history_order, default=None)
+
+
+def lost_by(older: SnapshotName, newest: SnapshotName) -> str:
+    """Describe the writes that a recovery from the older snapshot loses."""
+    between = max(timedelta(0), newest.taken_at - older.taken_at)
+    revisions = newest.revision - older.revision
+    if newest.generation == older.generation and revisions == 0:
+        return f"no key was written between {older} and {newest}"
+    count = f", {revisions} revisions" if newest.generation == older.generation and revisions > 0 else ""
+    return f"what was written in the {between} between {older} and {newest} is lost{count}"

@@ -1,0 +1,482 @@
+"""Recovery of a lost generation: save the best remaining data, verify it, and create the next generation.
+
+Without a proof of loss the agents wait and name the blockers. With one, the best source decides:
+
+    best source                           agent        action
+    the log archive                       by turns     replay it, which gives the newest snapshot (see `replaying`)
+    a member that has applied its log     its own      stream a snapshot from the running etcd
+    a member with more in its log         its own      stop etcd, run a copy of the data alone, snapshot the copy
+    the newest sound snapshot             every        fetch and verify it; the first to finish writes the record
+    a snapshot from a newer etcd          every        alert the operator: an older snapshot would lose writes
+    a snapshot that S3 has archived       every        alert the operator until its restore is requested, then wait
+    a snapshot of a later generation      every        alert the operator: that generation's record is lost
+    none; no quorum ever started          any          start the next generation empty
+    none; a quorum may have served        every        alert the operator
+
+- A better source is given up only on proof that no instance can use it, and the record names it (see `passed_over`).
+- A snapshot wins over a surviving member if it has everything in that member's log (a member stopped for days).
+- An etcd without a leader keeps running until its rescue: it answers Status and Snapshot, but not after a restart.
+- The original data is never modified. It goes to quarantine when the agent reads the new record (see `fencing`).
+- Each step leaves an observable result: a manifest in the bucket, a verified file on disk, the record. If an agent
+  dies between two steps, it or another agent continues from there.
+"""
+
+from __future__ import annotations
+
+from dataclasses import replace
+from datetime import timedelta
+
+from agent.decide.alerts.contradictions import alert_if_it_blocks_recovery
+from agent.decide.alerts.settings import etcd_refuses_flags
+from agent.decide.formation.first_generation import choose_initial_members, new_record, reporting_instances
+from agent.decide.formation.initial_members import able_to_start, why_left_out
+from agent.decide.formation.start_index import waits_in_vain, was_reported_as_spent
+from agent.decide.formation.unused_generation import never_served
+from agent.decide.hold import current_hold
+from agent.decide.large_fleet import min_fleet_interval
+from agent.decide.lifecycle.termination import hook_is_due, pending_hook
+from agent.decide.recovery import archived_snapshot, turns, unused_data
+from agent.decide.recovery.backup_versions import stands_in_for, version_to_recover
+from agent.decide.recovery.loss import Lost, NotProven, judge_loss, one_for_each
+from agent.decide.recovery.replay import replay_first
+from agent.decide.recovery.revisions import NOT_RAISED, generations_without_snapshot, revision_bump
+from agent.decide.recovery.source import (
+    best_snapshot,
+    best_survivors,
+    from_snapshot,
+    holds_all_of,
+    unrecorded,
+    what_to_do_about,
+)
+from agent.decide.recovery.stuck_tasks import alert_if_stuck, describe_progress
+from agent.decide.situation import Situation, do, wait
+from agent.decide.volumes.rescue import alert_on_older_agent, alert_on_unrescued_volume
+from agent.model.bucket.generation import (
+    PASSED_OVER,
+    Cause,
+    Claim,
+    GenerationRecord,
+    Report,
+    SourceSnapshot,
+    fresh_reports,
+)
+from agent.model.bucket.snapshot import Manifest, Origin, Rescued
+from agent.model.decision.actions import (
+    AlertOperator,
+    BeginTask,
+    CompleteHook,
+    CreateGeneration,
+    Decision,
+    FileReport,
+    MarkBad,
+    Outcome,
+    StampIdentity,
+    StopEtcd,
+    StopReason,
+    WriteClaim,
+)
+from agent.model.decision.advice import exclusion, repair, run
+from agent.model.decision.reasons import Blocker, Reason
+from agent.model.decision.tasks import (
+    FetchSource,
+    RescueLog,
+    TakeSnapshot,
+    TaskEnded,
+    TaskRunning,
+    TaskState,
+    blocking_task,
+)
+from agent.model.etcd.cluster import MemberStatus
+from agent.model.etcd.members import LogPosition
+from agent.model.etcd.versions import can_bump_revisions, is_newer_minor
+from agent.model.host.disk import Data, Identity, Stage
+from agent.model.host.tls import Port
+from agent.model.known import NOT_ASKED, Unknown, UnknownReason
+from agent.model.memory import Memory
+from agent.model.observation import BucketSound, Observation
+from agent.model.policy import Policy
+
+STAY_DOWN = timedelta(minutes=2)
+"""How long etcd stays stopped after a proof of loss that cannot be repeated."""
+
+NOTHING_TO_RESTORE = AlertOperator.advising(
+    Reason.NOTHING_TO_RESTORE,
+    repair("look for data directories, for backup files, and with `etcd-asg-agent quarantine list` on every instance"),
+    run("etcd-asg-agent recover --from SOURCE", effect="name the newest", only_if="you find any", may_lose_writes=True),
+    run("etcd-asg-agent recover --from empty", only_if="you find none", may_lose_writes=True),
+)
+
+
+def await_log_rescue(s: Situation) -> Decision | None:
+    """Keep etcd stopped while its raft log is saved as a snapshot, for a recovery or for the last voter."""
+    if not isinstance(s.o.work, TaskRunning) or not isinstance(s.o.work.task, RescueLog):
+        return None
+    return wait(Blocker.RESCUE, f"the local etcd stays stopped while its data is copied: {describe_progress(s.o.work)}")
+
+
+def recover(s: Situation) -> Decision | None:
+    """Create the next generation from the best source when the newest generation is proven lost."""
+    record = s.o.head
+    if not isinstance(record, GenerationRecord) or not s.without_a_cluster or _has_other_generation(s, record):
+        return None
+    if (s.terminating or s.in_warm_pool) and not s.holds_data:
+        return None  # this instance has no part in the next generation
+    verdict = judge_loss(s.o, s.memory, s.policy)
+    if isinstance(verdict, NotProven):
+        return None
+    newest = snapshot_to_restore(s, record)
+    if isinstance(newest, Decision):
+        return newest
+    survivor = _survivor_to_rescue(s, record, verdict, newest)
+    replaying = replay_first(s, newest, verdict.with_data)
+    if replaying is not None:
+        return replaying
+    stuck = alert_on_unrescued_volume(verdict.with_data, survivor, newest)
+    if stuck is not None:
+        return stuck
+    if survivor is not None and not _snapshot_supersedes(s, newest, survivor):
+        return _rescue(s, record, verdict, survivor)
+    if newest is not None:
+        return _restore(s, record, verdict, newest)
+    had_no_data = False if verdict.with_data else never_served(s.o, record)
+    if isinstance(had_no_data, Unknown):
+        return wait(Blocker.UNKNOWN_FACT, f"generation lost, and which of its members have started is {had_no_data}")
+    if had_no_data:
+        return _create(s, record, verdict, None, None, "no quorum of its members ever started, so it had no data")
+    why = f"generation {record.generation} is lost, and there is nothing to restore it from"
+    return do(NOTHING_TO_RESTORE, why)
+
+
+def proof_needs_fresh_listing(o: Observation, memory: Memory, policy: Policy) -> bool:
+    """Return whether the last EC2 listing would prove the loss. If so, the caller reads a fresh one early.
+
+    After a failed read, only the round after a report retries. A large fleet keeps its polling schedule.
+    """
+    if o.fleet != NOT_ASKED or memory.ec2.fleet is None or isinstance(o.exclusions, Unknown):
+        return False
+    if current_hold(o, memory) is not None or min_fleet_interval(o, memory, policy):
+        return False
+    reported_at = memory.attempts.last_at(FileReport, Outcome.DONE)
+    just_reported = reported_at is not None and reported_at >= (memory.polling.as_of or o.now)
+    if memory.polling.asked_at.get("fleet") != memory.ec2.fleet_read_at and not just_reported:
+        return False
+    return isinstance(judge_loss(replace(o, fleet=memory.ec2.fleet), memory, policy), Lost)
+
+
+def stay_down(s: Situation) -> Decision | None:
+    """Keep etcd stopped when the loss was just proven and this round lacks a fact to repeat the proof.
+
+    Otherwise an etcd that was stopped for a rescue would be restarted between two steps of the rescue.
+    """
+    at, identity = s.memory.recovery.proven_lost_at, s.identity
+    if s.running or not s.holds_data or identity is None or identity.generation != s.memory.recovery.proven_lost:
+        return None
+    if at is None or s.o.now - at > STAY_DOWN:
+        return None
+    return wait(
+        Blocker.RESCUE, f"generation proven lost {(s.o.now - at).total_seconds():.0f} s ago: etcd stays stopped"
+    )
+
+
+def _has_other_generation(s: Situation, record: GenerationRecord) -> bool:
+    """Return whether the disk has data of another generation. It must be fenced before this agent takes part."""
+    return s.identity is not None and s.identity.generation != record.generation and s.holds_data
+
+
+def snapshot_to_restore(s: Situation, record: GenerationRecord) -> Manifest | Decision | None:
+    """Return the manifest of the snapshot that a recovery would restore, or None if there is no sound snapshot.
+
+    Return a decision instead if the listing or that manifest is not available. An older snapshot is no substitute
+    until this one is marked as bad.
+    """
+    if isinstance(s.o.snapshots, Unknown):
+        return wait(Blocker.UNKNOWN_FACT, f"generation lost, and the snapshot listing is {s.o.snapshots}")
+    if later := unrecorded(record, s.o.snapshots):
+        why = f"the newest record is of generation {record.generation}, but the bucket has {later[-1].name}"
+        return do(AlertOperator.advising(Reason.RECORDS_MISSING, *what_to_do_about(later)), why)
+    name = best_snapshot(record, s.o.snapshots)
+    if name is None:
+        return None
+
+    manifest = s.o.manifest
+    if manifest is None:
+        return wait(Blocker.UNKNOWN_FACT, f"the manifest of the newest snapshot, {name}, is missing")
+    if isinstance(manifest, Manifest):
+        if manifest.name == name:
+            return manifest
+        return wait(Blocker.UNKNOWN_FACT, f"the newest snapshot is {name}, but the manifest read is of {manifest.name}")
+
+    if manifest.why is UnknownReason.MALFORMED:
+        return do(MarkBad(name, manifest.detail), f"the manifest of {name} is invalid: {manifest.detail}")
+    archived = archived_snapshot.find(name, s.o.snapshots)
+    if archived is not None and archived.manifest_archived:
+        return archived_snapshot.await_s3_restore(archived)
+    return wait(Blocker.UNKNOWN_FACT, f"the manifest of the newest snapshot, {name}, is {manifest}")
+
+
+def _snapshot_supersedes(s: Situation, newest: Manifest | None, survivor: Report) -> bool:
+    """Return whether the snapshot has everything in this member's raft log, and was not made from that log."""
+    if newest is None or not holds_all_of(newest, survivor) or stands_in_for(s, newest, survivor):
+        return False
+    return newest.rescued is None or not _same_log(newest.rescued, _rescued_from(survivor))
+
+
+# ---- from a surviving member's raft log ------------------------------------------------------------------------------
+
+
+def _survivor_to_rescue(s: Situation, record: GenerationRecord, lost: Lost, newest: Manifest | None) -> Report | None:
+    """Return the best raft log: the local one once its turn has come. Taking an equal log needs no proof."""
+    equal = {each.instance: each for each in best_survivors(lost.with_data)}
+    begun = turns.begun(s, record.generation, list(equal), newest)
+    return equal[s.me.instance if s.me.instance in begun else begun[0]] if begun else None
+
+
+def _rescued_from(survivor: Report) -> Rescued:
+    assert survivor.position is not None
+    assert survivor.member_id is not None, "a report with a log position has a member ID"
+    return Rescued(survivor.instance, survivor.member_id, survivor.position)
+
+
+def _rescue(s: Situation, record: GenerationRecord, lost: Lost, survivor: Report) -> Decision:
+    """Take the next step from the survivor's raft log to a snapshot and a new generation. Other instances wait."""
+    rescued = _rescued_from(survivor)
+    position = rescued.position
+    log = f"log (term {position.last_term}, index {position.last_index})"
+    if survivor.instance != s.me.instance:
+        rescuing = wait(Blocker.RESCUE, f"{survivor.instance} has the most complete {log}, and is rescuing it")
+        return alert_on_older_agent(s, record, survivor) or rescuing
+    manifest = _snapshot_of_log(s, rescued)
+    if manifest is not None:
+        source = _source(s, record, manifest, f"survivor {s.me.instance}")
+        if isinstance(source, Decision):
+            return source
+        return _create(s, record, lost, source, manifest, f"the local {log} is rescued")
+    working = blocking_task(s.o.work)
+    if working is not None:
+        return wait(Blocker.RESCUE, f"the local {log} is the most complete; {describe_progress(working)}")
+    if not s.task_is_due:
+        given_up = filter(None, (s.me.instance, s.disk.volume))
+        here = [s.me.instance]  # the command asks this agent, which another machine may not reach
+        way_out = exclusion(given_up, only_if="this disk cannot be rescued", on=here)
+        return alert_if_stuck(s, way_out) or wait(
+            Blocker.RESCUE, f"the local {log} is the most complete, and could not be rescued yet: {s.task_problem}"
+        )
+    if s.running and _has_applied_all(s.o.local, position) and not _cannot_stream(s.o.work):
+        task = TakeSnapshot(record.generation, Origin.RESCUE, rescued)
+        return do(BeginTask(task), f"the local {log} is the most complete, and etcd has applied all of it")
+    if s.running:
+        return do(StopEtcd(StopReason.RESCUE), f"the local {log} is the most complete, and etcd cannot serve all of it")
+    return do(BeginTask(RescueLog(record.generation, rescued)), f"the local {log} is the most complete")
+
+
+def _has_applied_all(local: MemberStatus | Unknown, position: LogPosition) -> bool:
+    """Return whether a snapshot of the running etcd would hold the whole log. Learners serve none (etcd 3.4)."""
+    return isinstance(local, MemberStatus) and not local.is_learner and local.applied_index >= position.last_index
+
+
+def _cannot_stream(work: TaskState) -> bool:
+    """Return whether etcd's snapshot was corrupt, or was refused because no leader checks the password.
+
+    Neither says anything about the raft log, and a copy of the data needs no password.
+    """
+    if not isinstance(work, TaskEnded) or not isinstance(work.task, TakeSnapshot) or work.trouble is None:
+        return False
+    return work.final or work.trouble.why is UnknownReason.UNAUTHENTICATED
+
+
+def _snapshot_of_log(s: Situation, rescued: Rescued) -> Manifest | None:
+    """Return the manifest of a snapshot made from exactly this raft log, by this agent or before its restart."""
+    ended = s.o.work.manifest if isinstance(s.o.work, TaskEnded) and s.o.work.trouble is None else None
+    for manifest in (ended, s.o.manifest):
+        if isinstance(manifest, Manifest) and manifest.rescued is not None and _same_log(manifest.rescued, rescued):
+            return manifest
+    return None
+
+
+def _same_log(one: Rescued, other: Rescued) -> bool:
+    return (one.instance, one.member_id, one.position.end) == (other.instance, other.member_id, other.position.end)
+
+
+# ---- from a snapshot ------------------------------------------------------------------------------------------------
+
+
+def _restore(s: Situation, record: GenerationRecord, lost: Lost, manifest: Manifest) -> Decision:
+    """Recover from this snapshot. Never fall back to an older one because etcd is too old: that would lose writes."""
+    if isinstance(s.o.etcd_version, Unknown):
+        return wait(Blocker.UNKNOWN_FACT, f"cannot restore {manifest.name} yet: the local etcd version is unknown")
+    version = version_to_recover(s, manifest)
+    if version is not None and is_newer_minor(version, s.o.etcd_version):
+        steps = repair(f"install etcd {version} or later"), from_snapshot(only_if="an older snapshot is enough")
+        why = f"{manifest.name} is from etcd {version}, but this instance has {s.o.etcd_version}"
+        return do(AlertOperator.advising(Reason.NEWER_SNAPSHOT, *steps), why)
+    if version is None or manifest.sha256 not in s.disk.seeds:
+        return fetch_snapshot(s, manifest)
+    source = _source(s, record, manifest, "snapshot")
+    why = f"the newest snapshot, {manifest.name}, is fetched and verified"
+    readable = replace(manifest, etcd_version=version)
+    return source if isinstance(source, Decision) else _create(s, record, lost, source, readable, why)
+
+
+def fetch_snapshot(s: Situation, manifest: Manifest) -> Decision:
+    """Fetch and verify the snapshot, or mark it as bad if it does not match its manifest."""
+    working = blocking_task(s.o.work)
+    task = FetchSource(manifest)
+    if working is not None:
+        return wait(Blocker.RESTORE, f"fetching {manifest.name}: {describe_progress(working)}")
+    refused = s.refused(task)
+    if refused is not None:
+        return do(MarkBad(manifest.name, refused), f"{manifest.name} cannot be used: {refused}")
+    archived = None if isinstance(s.o.snapshots, Unknown) else archived_snapshot.find(manifest.name, s.o.snapshots)
+    if archived is not None:
+        return archived_snapshot.await_s3_restore(archived)
+    if not s.task_is_due:
+        return alert_if_stuck(s) or wait(Blocker.RESTORE, f"{manifest.name} could not be fetched yet: {s.task_problem}")
+    return do(BeginTask(task), f"{manifest.name} is the snapshot to restore: fetch and verify it")
+
+
+# ---- the next generation --------------------------------------------------------------------------------------------
+
+
+def _source(s: Situation, record: GenerationRecord, manifest: Manifest, origin: str) -> SourceSnapshot | Decision:
+    """Return the next generation's source snapshot. It fixes the revision bump, which all members must share."""
+    bump, can_bump = s.policy.bump_revision, s.o.can_bump_revisions
+    if bump and isinstance(can_bump, Unknown):
+        because = f"whether the restore tool can bump revisions is {can_bump}"
+        if can_bump.why in (UnknownReason.NOT_ASKED, UnknownReason.TIMEOUT):
+            return wait(Blocker.UNKNOWN_FACT, because)
+        return do(AlertOperator("install etcdutl (etcdctl for 3.4) beside etcd", Reason.RESTORE_TOOL), because)
+    if bump and _awaits_earlier_records(s.o, record):
+        return wait(Blocker.UNKNOWN_FACT, f"the revisions of earlier generations are {s.o.earlier_records}")
+    key, revision = manifest.name.manifest_key, manifest.name.revision
+    all_can_bump = can_bump is True and all(can_bump_revisions(each) for each in _versions_reported(s))
+    bump = revision_bump(s.o, record.successor, revision, bump, s.o.statuses)
+    return SourceSnapshot(key, revision, manifest.sha256, origin, bump if all_can_bump else 0)
+
+
+def _awaits_earlier_records(o: Observation, head: GenerationRecord) -> bool:
+    assert not isinstance(o.snapshots, Unknown)
+    return isinstance(o.earlier_records, Unknown) and bool(generations_without_snapshot(head, o.snapshots))
+
+
+def _versions_reported(s: Situation) -> list[str]:
+    """Return the etcd versions of the possible initial members."""
+    assert not isinstance(s.o.reports, Unknown)
+    return [each.etcd_version for each in fresh_reports(s.o.reports, s.policy.report_max_age)]
+
+
+def _create(
+    s: Situation,
+    record: GenerationRecord,
+    lost: Lost,
+    source: SourceSnapshot | None,
+    manifest: Manifest | None,
+    why: str,
+) -> Decision:
+    """Write the next record. An instance whose etcd is older than the source's is left out."""
+    assert not isinstance(s.o.fleet, Unknown)
+    assert not isinstance(s.o.reports, Unknown)
+    reported, version = reporting_instances(s, s.o.fleet, s.o.reports), manifest.etcd_version if manifest else ""
+    present = {each: report for each, report in reported.items() if not is_newer_minor(version, report.etcd_version)}
+    members = choose_initial_members(s.o.fleet, able_to_start(present, record))
+    if members is None:
+        return wait(Blocker.ADDRESS, "two initial members of the next generation report the same peer URL")
+    if not members and hook_is_due(s):
+        return do(CompleteHook(pending_hook(s)), f"{why}: the next generation does not need this disk")
+    if not members and present:
+        return wait(Blocker.REPORTS, f"no instance can start the next generation{why_left_out(present, record)}")
+    if not members:
+        return wait(Blocker.REPORTS, "no instance can form the next generation: all that are up are terminating")
+    if not isinstance(s.o.bucket, BucketSound):
+        return wait(Blocker.UNKNOWN_FACT, f"the bucket has not yet been proven to honour preconditions: {s.o.bucket}")
+    number = record.successor
+    cause = Cause("quorum-lost", {**lost.evidence, **unused_data.evidence(s, record, lost, manifest)})
+    because = f"generation {record.generation} is proven lost; {why}"
+    because += "".join(f"; PASSED OVER {each}" for each in cause.evidence.get(PASSED_OVER, ()))
+    if source is not None and s.policy.bump_revision and not source.bump_revision:
+        because += f"; an etcd is older than 3.5.10, so {NOT_RAISED}"
+    return do(CreateGeneration(new_record(s, number, members, cause, source)), because)
+
+
+def give_up_initial_slot(s: Situation) -> Decision | None:
+    """Spend the claim of an initial member that cannot start, such as one whose address has changed.
+
+    Until the claim is spent, the other agents must wait for this member.
+    """
+    record, identity = s.o.head, s.identity
+    if not isinstance(record, GenerationRecord) or s.running or s.holds_data or isinstance(s.o.claim, Unknown):
+        return None
+    because = _why_it_cannot_start(s, record)
+    if because is None:
+        return None
+    if s.o.claim is not None:
+        return _invalidate_claim(s.o.claim, s, because)
+    if identity is None or identity.generation != record.generation or s.disk.data is not Data.EMPTY:
+        fresh = Identity(s.policy.cluster, s.me.instance, record.generation, Stage.ADDING, s.o.nonce, s.me.peer_url)
+        return do(StampIdentity(fresh, prepare=True), because)
+    if identity.stage is not Stage.ADDING or identity.instance != s.me.instance:
+        fresh = replace(identity, instance=s.me.instance, stage=Stage.ADDING, nonce=s.o.nonce, peer_url=s.me.peer_url)
+        return do(StampIdentity(fresh), because)
+    return do(WriteClaim(record.generation, record.claim_of(s.me.instance, identity.nonce)), because)
+
+
+def _why_it_cannot_start(s: Situation, record: GenerationRecord) -> str | None:
+    """Return why this initial member cannot start. None if it can, or if this instance is not an initial member."""
+    if s.me.instance not in record.founders:
+        return None
+    if record.founders[s.me.instance] != s.me.peer_url:
+        return f"the peer URL has changed: generation {record.generation} expects {record.founders[s.me.instance]}"
+    if was_reported_as_spent(s) is True:
+        return f"this instance has reported that it does not start generation {record.generation}"
+    if waits_in_vain(s, record):
+        return f"generation {record.generation} cannot form: too many initial members are terminated or excluded"
+    return f"generation {record.generation} cannot start here: {s.o.obstacle}" if etcd_refuses_flags(s) else None
+
+
+def _invalidate_claim(claim: Claim, s: Situation, because: str) -> Decision | None:
+    """Replace the identity file that the claim was made with, so that it is unusable. etcd has never run here."""
+    identity = s.identity
+    if identity is None or (identity.stage, identity.nonce) != (Stage.STARTING, claim.nonce):
+        return None
+    fresh = replace(identity, stage=Stage.ADDING, nonce=s.o.nonce, peer_url=s.me.peer_url)
+    return do(StampIdentity(fresh), because)
+
+
+# ---- waiting --------------------------------------------------------------------------------------------------------
+
+
+def wait_for_quorum(s: Situation) -> Decision | None:
+    """Wait when the local etcd runs but no quorum has answered in this round."""
+    if not s.running or not isinstance(s.o.membership, Unknown):
+        return None
+    if s.o.has_leader_behind_tls_fault:
+        return wait(Blocker.CERTIFICATES, f"etcd has a leader, but cannot be asked: {s.o.tls_fault(Port.CLIENT)}")
+    if not isinstance(s.o.local, MemberStatus) and not s.without_a_cluster:
+        return wait(Blocker.STARTUP, f"the local etcd runs but does not answer yet: {s.o.local.cause}")
+    others = "" if s.o.membership == NOT_ASKED else f"; {s.o.membership.cause}"
+    return alert_if_it_blocks_recovery(s) or wait(
+        Blocker.QUORUM, f"no quorum answers: {_describe_local_etcd(s.o.local)}{others}{describe_outage(s)}"
+    )
+
+
+def _describe_local_etcd(local: MemberStatus | Unknown) -> str:
+    if isinstance(local, Unknown):
+        return f"the local etcd runs but does not answer ({local.cause})"
+    return "the local etcd knows no leader" if local.leader is None else f"the local etcd sees leader {local.leader}"
+
+
+def describe_outage(s: Situation) -> str:
+    """Return a message suffix: when the quorum was lost, and what blocks the proof. "" during a short outage."""
+    since = s.o.dated(s.memory.cluster.no_quorum_since)
+    if not s.without_a_cluster or since is None:
+        return ""
+    verdict = judge_loss(with_last_known_facts(s), s.memory, s.policy)
+    named = "; ".join(map(str, one_for_each(verdict))) if isinstance(verdict, NotProven) else ""
+    blockers = f"; recovery waits for {named}" if named else ""
+    return f"; this began at {since:%FT%XZ}{blockers}"
+
+
+def with_last_known_facts(s: Situation) -> Observation:
+    """Fill in the facts not read in this round from memory. Only for messages, never for a decision."""
+    fleet = s.memory.ec2.fleet if s.o.fleet == NOT_ASKED and s.memory.ec2.fleet is not None else s.o.fleet
+    head = s.memory.bucket.head if s.o.head == NOT_ASKED and s.memory.bucket.head is not None else s.o.head
+    return replace(s.o, fleet=fleet, head=head)

@@ -1,0 +1,154 @@
+"""The first step of a recovery: turn the log archive into a snapshot, if it has entries that nothing else has.
+
+The result is an ordinary snapshot of the lost generation. `recovering` then compares it with the surviving members
+like any other, so a replay that stopped early loses against a longer log.
+
+- The archive has only committed entries, so a replay harms nothing even if the generation is not lost. It therefore
+  begins while the proof only waits for `leaderless_grace`.
+- Agents take turns (`turns`). Those with the best raft log come first: they write the record if the replay gives less,
+  and only the agent that replayed knows that.
+- Recovery goes on without the archive only after a replay has proven it unusable. The record says why (`passed_over`).
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Sequence
+from dataclasses import replace
+
+from agent.decide.recovery import archived_snapshot, turns
+from agent.decide.recovery.backup_versions import no_instance_reads
+from agent.decide.recovery.loss import Lost, judge_loss
+from agent.decide.recovery.source import best_snapshot, best_survivor, best_survivors, has_every_write
+from agent.decide.recovery.stuck_tasks import alert_if_stuck, describe_progress, stuck
+from agent.decide.situation import Situation, do, wait
+from agent.model.bucket.generation import GenerationRecord, LeaderView, Report, fresh_reports
+from agent.model.bucket.log_archive import ArchiveEnd, ChunkHeader, UnreadEnd
+from agent.model.bucket.snapshot import ListedSnapshot, Manifest
+from agent.model.decision.actions import AlertOperator, BeginTask, Decision
+from agent.model.decision.advice import Do, Step, repair
+from agent.model.decision.reasons import Blocker, Reason
+from agent.model.decision.tasks import ReplayArchive, blocking_task
+from agent.model.etcd.versions import is_newer_minor
+from agent.model.faults import TRANSIENT_REASONS
+from agent.model.ids import InstanceId
+from agent.model.known import Unknown, known_or
+from agent.model.observation import Observation
+
+WAY_OUT = Step(
+    Do.REPAIR,
+    'set snapshots.archive_interval = "0s", and restart the agents',
+    only_if="the recovery must do without the log archive",
+    may_lose_writes=True,
+)
+
+
+def replay_early(s: Situation) -> Decision | None:
+    """Begin the replay of the log archive when no instance has data, and the proof only waits for the grace period."""
+    record, newest = s.record, s.o.manifest
+    if record is None or isinstance(s.o.reports, Unknown) or isinstance(s.o.snapshots, Unknown) or s.holds_data:
+        return None
+    if not isinstance(newest, Manifest) or newest.name != best_snapshot(record, s.o.snapshots):
+        return None
+    if not isinstance(s.o.membership, Unknown) or s.terminating or s.in_warm_pool:
+        return None
+    if _to_replay(s, newest, ()) is None:
+        return None
+    verdict = _verdict_after_grace(s, record)
+    if verdict is None:
+        return None
+    decision = replay_first(s, newest, verdict.with_data)
+    return decision if decision is not None and isinstance(decision.action, BeginTask) else None
+
+
+def _verdict_after_grace(s: Situation, record: GenerationRecord) -> Lost | None:
+    """Return the proof as it will be if nothing changes, by the last known facts. Never use it for a record."""
+    assert not isinstance(s.o.reports, Unknown)
+    later = tuple(
+        replace(each, report=replace(each.report, sight=LeaderView.LONG_LEADERLESS))
+        if each.report.sight is LeaderView.LEADERLESS
+        else each
+        for each in s.o.reports
+    )
+    verdict = judge_loss(
+        replace(s.o, head=record, fleet=s.recent_fleet or s.o.fleet, reports=later), s.memory, s.policy
+    )
+    return verdict if isinstance(verdict, Lost) and not verdict.with_data else None
+
+
+def replay_first(s: Situation, newest: Manifest | None, with_data: Sequence[Report]) -> Decision | None:
+    """Return the next step of the replay, or None if the recovery can go on without one."""
+    archive = s.o.log_archive
+    if isinstance(archive, Unknown):
+        why = f"generation lost, and the end of its log archive is {archive}"
+        return stuck(why, WAY_OUT) if archive.why in TRANSIENT_REASONS else wait(Blocker.UNKNOWN_FACT, why)
+    end = None if newest is None else _to_replay(s, newest, with_data)
+    if end is None or newest is None:
+        return None
+    what, needed = "the newest chunks of the log archive cannot be read", newest.etcd_version
+    if isinstance(end, ChunkHeader):
+        what, needed = f"the log archive reaches term {end.end.term}, index {end.end.index}", end.series.etcd_version
+    working = blocking_task(s.o.work)
+    if working is not None:
+        return wait(Blocker.RESCUE, f"{what}: {describe_progress(working)}")
+    archived = awaited_snapshot(newest, known_or(s.o.snapshots, ()))
+    if archived is not None:
+        return archived_snapshot.await_s3_restore(archived)
+    able = _able_to_replay(s, needed, with_data)
+    failed_again = s.memory.tasks.failures and not s.memory.tasks.awaits_retry
+    if no_instance_reads(s, needed) and failed_again and not s.task_is_due:
+        install = repair(f"install etcd {needed} or later for the log archive")
+        alert = AlertOperator.advising(Reason.NEWER_SNAPSHOT, install, WAY_OUT)
+        return do(alert, f"{what}, and was not replayed: {s.task_problem}")
+    begun = turns.begun(s, end.generation, able, newest)
+    if s.me.instance not in begun:
+        return wait(Blocker.RESCUE, f"{what}: it is the turn of {' and '.join(begun)} to replay it")
+    if not s.task_is_due:
+        return alert_if_stuck(s, WAY_OUT) or wait(Blocker.RESCUE, f"{what}, and was not replayed yet: {s.task_problem}")
+    return do(
+        BeginTask(ReplayArchive(end, newest.name)), f"{what}, so it may have more than any other source: replay it"
+    )
+
+
+def archive_beyond(o: Observation, newest: Manifest, with_data: Sequence[Report]) -> ChunkHeader | UnreadEnd | None:
+    """Return the archive's end if it may be ahead of both other sources by raft's rule, and was not replayed yet."""
+    archive, listed = o.log_archive, known_or(o.snapshots, ())
+    if not isinstance(archive, ArchiveEnd):
+        return None
+    end = archive.last or UnreadEnd(newest.name.generation, archive.newest.number)
+    if isinstance(end, UnreadEnd):
+        is_ahead = isinstance(o.head, GenerationRecord) and o.head.generation == end.generation
+        is_ahead = is_ahead and not has_every_write(with_data)
+    else:
+        survivor = best_survivor(with_data)
+        is_covered = survivor is not None and survivor.position is not None and survivor.position.end >= end.end
+        is_ahead = archive.extends(newest, listed) and not is_covered
+    return end if is_ahead and (newest.replayed is None or newest.replayed.chunk < end.number) else None
+
+
+def awaited_snapshot(newest: Manifest, listed: Iterable[ListedSnapshot]) -> ListedSnapshot | None:
+    """Return the newest snapshot if S3 has archived it, and all others that the log archive could be replayed on."""
+    ours = [each for each in listed if each.sound and each.name.generation == newest.name.generation]
+    return archived_snapshot.find(newest.name, ours) if all(each.archived for each in ours) else None
+
+
+def _to_replay(s: Situation, newest: Manifest, with_data: Sequence[Report]) -> ChunkHeader | UnreadEnd | None:
+    """Return the archive's end if it is to be replayed, unless this agent has done so or has proof that none can."""
+    end, own = archive_beyond(s.o, newest, with_data), s.memory.recovery.replay
+    if end is None or own is None or not isinstance(own.task, ReplayArchive) or own.task.end != end:
+        return end
+    relied_on = own.task.newest if own.manifest is None else own.manifest.name
+    went_bad = all(each.name != relied_on for each in known_or(s.o.snapshots, ()) if each.sound)
+    return end if went_bad else None
+
+
+def _able_to_replay(s: Situation, version: str, with_data: Sequence[Report]) -> list[InstanceId]:
+    """Return the reporting instances whose etcd can read the archive, in the order of their turns.
+
+    If there is none, all of them try: a series of release 0.2.0 may name a newer version than its entries need.
+    """
+    assert not isinstance(s.o.reports, Unknown)
+    reports = fresh_reports(s.o.reports, s.policy.report_max_age)
+    able = [each for each in reports if not is_newer_minor(version, each.etcd_version)]
+    best = [each.instance for each in best_survivors(with_data)]
+    names = {each.instance for each in able or reports}
+    return [*(each for each in best if each in names), *sorted(names.difference(best))]

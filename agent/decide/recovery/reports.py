@@ -1,0 +1,285 @@
+"""The report that an agent without a working cluster writes: before the first generation, and after a quorum loss.
+
+- A healthy cluster writes no reports.
+- A report is a binding statement about one generation. `ReportedData.NONE` means that no data on this instance can ever
+  serve that generation again.
+- An initial member that may still start reports `InitialSlot.OPEN`, because its start can restore the quorum.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from dataclasses import replace
+
+from agent.decide.formation.start_index import was_reported_as_spent
+from agent.decide.formation.unused_generation import has_withdrawn
+from agent.decide.large_fleet import REPORTS_SKIPPED
+from agent.decide.records.missing_generation import lacks_own_generation
+from agent.decide.situation import Situation, do
+from agent.decide.volumes.origin import has_moved, is_from_elsewhere, is_parked
+from agent.model.bucket.generation import (
+    FIRST_GENERATION,
+    Claim,
+    FiledReport,
+    GenerationRecord,
+    InitialSlot,
+    LeaderView,
+    Report,
+    ReportedData,
+    fresh_reports,
+)
+from agent.model.decision.actions import Decision, FileReport, Outcome
+from agent.model.etcd.cluster import MemberStatus
+from agent.model.etcd.members import Damaged, DataInspection, LogPosition, MemberEntry
+from agent.model.etcd.versions import CORRUPTING_VERSIONS
+from agent.model.host.disk import Data, Identity, Stage, StartFailure, StartFailureKind
+from agent.model.ids import GenerationNumber, InstanceId, MemberId
+from agent.model.known import NOT_ASKED, Unknown
+from agent.model.memory.expected_instances import awaited
+
+Entries = tuple[MemberEntry, ...]
+
+CANNOT_START = {
+    StartFailureKind.DISK: "its disk fails",
+    StartFailureKind.FULL: "its disk is full",
+    StartFailureKind.PORT: "a port of its etcd is taken",
+    StartFailureKind.BINARY: "it has no etcd",
+    StartFailureKind.FLAGS: "its etcd refuses the settings",
+}
+
+
+def file_report(s: Situation) -> Decision | None:
+    """Write this instance's report to the bucket while there is no generation or no quorum.
+
+    This rule precedes the contradiction alerts on purpose. If the bucket was emptied, only a report of data keeps the
+    other agents from forming a second cluster, so it must be written before the operator is alerted.
+
+    The report is renewed even if the other reports cannot be read. After a failed write this rule skips one round: a
+    bucket that rejects writes must not keep etcd from being restarted.
+    """
+    if s.o.reports == NOT_ASKED or s.memory.attempts.just_failed(FileReport):
+        return None
+    filed = () if isinstance(s.o.reports, Unknown) else s.o.reports
+    if s.o.head is None:
+        because = "there is no generation yet: reporting this instance's state"
+        return _file_if_due(s, FIRST_GENERATION, _report_without_generation(s), because, filed)
+    record = s.record
+    if record is not None and lacks_own_generation(s.o, s.memory):
+        because = "the bucket lacks this disk's generation: reporting this instance's state"
+        return _file_if_due(s, record.generation, _report_without_generation(s), because, filed)
+    if record is None or not s.without_a_cluster:
+        return None
+    report = _report_on_generation(s, record)
+    if report.seat is InitialSlot.OPEN and was_reported_as_spent(s) is not False:
+        return None  # the report that this would overwrite may be the only sign that the claim is spent
+    because = f"no quorum of generation {record.generation} answers: reporting this instance's state"
+    return _file_if_due(s, record.generation, report, because, filed)
+
+
+def _file_if_due(
+    s: Situation, generation: GenerationNumber, report: Report, because: str, filed: Sequence[FiledReport]
+) -> Decision | None:
+    """Write the report unless an equivalent one is recent. Memory counts too, because the listing may lag."""
+    due = s.policy.report_interval
+    listed = any(_is_equivalent(each.report, report) and each.age_seconds < due.total_seconds() for each in filed)
+    before = s.memory.attempts.filed_report
+    filed_at = s.memory.attempts.last_at(FileReport, Outcome.DONE)
+    recent = filed_at is not None and s.o.now - filed_at < due
+    if listed or (recent and before is not None and _is_equivalent(before, report)):
+        return None
+    return do(FileReport(generation, report), because)
+
+
+def _is_equivalent(earlier: Report, report: Report) -> bool:
+    """Return whether the reports match, apart from the log position, the revision and the awaited instances.
+
+    The log grows constantly if etcd serves clients but not its agent, and the awaited instances can change with every
+    EC2 answer. The regular renewal is soon enough: a loss is proven only after `leaderless_grace` without a write.
+    """
+    return replace(earlier, position=report.position, revision=report.revision, awaited=report.awaited) == report
+
+
+def _report_without_generation(s: Situation) -> Report:
+    """Return a report that attests nothing about the generation with whose reports it is stored, and blocks its proof.
+
+    It names the disk's generation, cluster and member: if the records were lost, only the disks know them. Unless the
+    member serves, it describes the files too. The generation of a cluster with another name would mislead.
+    """
+    data = ReportedData.INTACT if s.holds_data else ReportedData.NONE
+    report, identity = replace(_base_report(s, data), sight=LeaderView.UNKNOWN), s.identity
+    if identity is None and not s.holds_data and s.disk.quarantined is not None:
+        # A last member fences its volume once the bucket has its log. Now that may be the only copy.
+        where = "its data is only in quarantine/"
+        return replace(report, data=ReportedData.DAMAGED, generation=s.disk.quarantined, trouble=where)
+    if identity is None or identity.cluster != s.policy.cluster:
+        return report
+    files = s.o.survey if isinstance(s.o.survey, DataInspection) else None
+    return replace(
+        report,
+        generation=identity.generation,
+        cluster_id=identity.cluster_id or (None if files is None else files.cluster_id),
+        member_id=identity.member_id or (None if files is None else files.member_id),
+        position=_position(None, files),
+        revision=_revision(None, files),
+        members=_members(s, None, files),
+        trouble="its data is fenced" if identity.stage is Stage.FENCED else _rescue_problem(s),
+        volume=s.disk.volume,
+        parked=is_from_elsewhere(s),
+        moved_from=identity.peer_url if has_moved(s) else None,
+    )
+
+
+def _base_report(s: Situation, data: ReportedData) -> Report:
+    """Return a report with the fields by which initial members are chosen."""
+    policy = s.policy
+    report = Report(s.me.instance, s.me.peer_url, s.me.boot_id, data, cannot_start=_why_cannot_start(s))
+    return replace(report, tls_mode=policy.tls_mode, tls_also=policy.tls_also, client_port=policy.client_port)
+
+
+def _why_cannot_start(s: Situation) -> str:
+    """Return why etcd cannot start here, or "". The text must not change from round to round."""
+    if s.policy.issues_certificates and s.o.issued is None:
+        return "it has no certificates"
+    if isinstance(s.o.etcd_version, str) and s.o.etcd_version in CORRUPTING_VERSIONS:
+        return f"etcd {s.o.etcd_version} must not be used"
+    return CANNOT_START[s.o.obstacle.kind] if isinstance(s.o.obstacle, StartFailure) else ""
+
+
+def _awaited(s: Situation) -> tuple[InstanceId, ...]:
+    """Return the expected instances without a fresh report. If the reports are unknown, that is all of them.
+
+    An agent that skips the reports in a large fleet adds none: it would name hundreds, and other agents name theirs.
+    """
+    fresh = () if isinstance(s.o.reports, Unknown) else fresh_reports(s.o.reports, s.policy.report_max_age)
+    silent = awaited(s.memory.recovery.expected, (s.me.instance, *(each.instance for each in fresh)))
+    if s.o.reports != REPORTS_SKIPPED:
+        return silent
+    before = s.memory.attempts.filed_report
+    return () if before is None else tuple(name for name in silent if name in before.awaited)
+
+
+def _report_on_generation(s: Situation, record: GenerationRecord) -> Report:
+    """Return this instance's report while a generation exists: its view of the leader and, if it has any, its data."""
+    identity = s.identity
+    data = _data_state(s, record)
+    without_data = replace(
+        _base_report(s, data),
+        member_id=identity.member_id if identity and identity.generation == record.generation else None,
+        seat=_initial_slot(s, record) if data is ReportedData.NONE else InitialSlot.NONE,
+        sight=_leader_view(s),
+        leaderless_since=s.o.dated(s.memory.recovery.leaderless_since),
+        etcd_version=s.memory.etcd.version if isinstance(s.o.etcd_version, Unknown) else s.o.etcd_version,
+        awaited=_awaited(s),
+        volume=s.disk.volume,
+        moved_from=identity.peer_url if identity is not None and has_moved(s) else None,
+        never_started=has_withdrawn(s, record),
+    )
+    if data is ReportedData.NONE or identity is None:
+        return without_data
+    return _with_data(without_data, s, identity)
+
+
+def _with_data(report: Report, s: Situation, identity: Identity) -> Report:
+    """Add the fields that describe the local data, from the identity file, etcd's status and etcd's files."""
+    files = s.o.survey if isinstance(s.o.survey, DataInspection) else None
+    status = s.o.local if isinstance(s.o.local, MemberStatus) else None
+    members, restart_members = _member_lists(s, status, files)
+    return replace(
+        report,
+        generation=identity.generation,
+        cluster_id=identity.cluster_id or (None if files is None else files.cluster_id),
+        member_id=identity.member_id or (None if files is None else files.member_id),
+        running=status is not None,
+        position=_position(status, files),
+        revision=_revision(status, files),
+        members=members,
+        restart_members=restart_members,
+        trouble=_rescue_problem(s),
+        parked=is_parked(s),
+    )
+
+
+def _data_state(s: Situation, record: GenerationRecord) -> ReportedData:
+    """Return what the disk holds of this generation. Fenced data and data of another generation count as none."""
+    identity = s.identity
+    if not s.holds_data or identity is None:
+        return ReportedData.NONE
+    if identity.generation != record.generation or identity.stage is Stage.FENCED:
+        return ReportedData.NONE
+    return ReportedData.DAMAGED if isinstance(s.o.survey, Damaged) and not s.running else ReportedData.INTACT
+
+
+def _initial_slot(s: Situation, record: GenerationRecord) -> InitialSlot:
+    """Return whether this instance may still start as an initial member. A claim that the disk cannot use is spent."""
+    if s.me.instance not in record.founders:
+        return InitialSlot.NONE
+    if not isinstance(s.o.claim, Claim):
+        return InitialSlot.OPEN
+    identity = s.identity
+    usable = identity is not None and identity.stage is Stage.STARTING and identity.nonce == s.o.claim.nonce
+    return InitialSlot.OPEN if usable and s.disk.data is Data.EMPTY else InitialSlot.SPENT
+
+
+def _leader_view(s: Situation) -> LeaderView:
+    """Return whether a leader is seen. Unknown while etcd runs without data: it is still starting."""
+    if isinstance(s.o.leader_seen, Unknown) or (s.running and not s.holds_data):
+        return LeaderView.UNKNOWN
+    if s.o.leader_seen:
+        return LeaderView.LEADER
+    since = s.memory.recovery.leaderless_since
+    past_grace = since is not None and s.o.now - since >= s.policy.leaderless_grace
+    return LeaderView.LONG_LEADERLESS if past_grace else LeaderView.LEADERLESS
+
+
+def _position(status: MemberStatus | None, files: DataInspection | None) -> LogPosition | None:
+    """Return the log position from etcd's files, with the newer commit index of a running etcd."""
+    if status is None or files is None:
+        return None if files is None else files.position
+    unapplied = status.applied_index < status.committed_index
+    committed = max(status.committed_index, files.position.committed_index)
+    return replace(files.position, committed_index=committed, pending_changes=unapplied)
+
+
+def _revision(status: MemberStatus | None, files: DataInspection | None) -> int | None:
+    if status is not None:
+        return status.revision
+    return None if files is None else files.revision
+
+
+def _members(s: Situation, status: MemberStatus | None, files: DataInspection | None) -> Entries:
+    """Return the applied member list. A learner does not serve it, but gets no changes, so its files are current."""
+    if status is not None and not status.is_learner:
+        return () if isinstance(s.o.own_list, Unknown) else s.o.own_list
+    return () if files is None else _with_local_name(s, files.members)
+
+
+def _member_lists(s: Situation, status: MemberStatus | None, files: DataInspection | None) -> tuple[Entries, Entries]:
+    """Return the applied member list and, if the files have one with different voters, that list too.
+
+    A running etcd can hold an election under either list in its files: now, or after a restart. A report has room for
+    two lists. If there are three it has none, which blocks the proof of loss.
+    """
+    members = _members(s, status, files)
+    on_disk = () if files is None else (files.restart_members, files.members)
+    others = [each for each in on_disk if each and _voters(each) != _voters(members)]
+    if len(others) > 1:
+        return (), ()
+    return members, _with_local_name(s, others[0] if others else ())
+
+
+def _with_local_name(s: Situation, members: Entries) -> Entries:
+    """Fill in the local member's name, which etcd's files lose when the member is removed.
+
+    Without a name it would look like a member that never started, and could not be accounted for after termination.
+    """
+    local_id = None if s.identity is None else s.identity.member_id
+    return tuple(replace(each, name=each.name or s.me.instance) if each.id == local_id else each for each in members)
+
+
+def _voters(members: Entries) -> set[MemberId]:
+    return {each.id for each in members if not each.is_learner}
+
+
+def _rescue_problem(s: Situation) -> str:
+    """Return why this data cannot be rescued here, or "". The text must not change from round to round."""
+    return s.o.survey.why if isinstance(s.o.survey, Damaged) else s.memory.recovery.rescue_trouble

@@ -1,0 +1,96 @@
+"""Names the data that a recovery could not use, for the next generation's record. `status` and `history` show it.
+
+A source that is better than the chosen one is passed over only on proof that no instance can use it:
+
+    source                    proof                                              kept in
+    the log archive           a replay met a damaged or missing chunk            the replay's manifest, or memory
+                              no sound snapshot is left to replay it on          the listing
+    a surviving raft log      its files are damaged                              its instance's report
+    a snapshot                it does not match its manifest                     its `.bad` marker
+                              its data or its manifest is missing                the listing
+
+Every other failure is retried, and alerts. An operator can then give the source up with `recover`.
+Nothing is named if a majority of the voters' logs is usable: the best of those has every write.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from typing import Any
+
+from agent.decide.recovery.loss import Lost
+from agent.decide.recovery.source import has_every_write, holds_all_of, is_in_history
+from agent.decide.situation import Situation
+from agent.model.bucket.generation import PASSED_OVER, GenerationRecord
+from agent.model.bucket.log_archive import ArchiveEnd
+from agent.model.bucket.snapshot import ListedSnapshot, Manifest
+from agent.model.decision.tasks import ReplayArchive
+from agent.model.known import known_or
+
+MOST_NAMED = 12
+
+
+def evidence(s: Situation, record: GenerationRecord, lost: Lost, source: Manifest | None) -> dict[str, Any]:
+    """Return what the next record says about its sources: what was passed over, and how far the archive reached."""
+    archive, is_whole = s.o.log_archive, has_every_write(lost.with_data)
+    lines = [] if is_whole else [*_logs(lost, source), *_snapshots(s, record, source)]
+    found: dict[str, Any] = {} if s.policy.archive_interval else {"log_archive": {"off": True}}
+    if isinstance(archive, ArchiveEnd):
+        stopped = "" if is_whole else _why_the_replay_stopped(s, archive, record, source)
+        found = {"log_archive": {**_reach(archive, record, source), "stopped": stopped}}
+        lines = [f"the log archive: {stopped}", *lines] if stopped else lines
+    return {**found, PASSED_OVER: lines[:MOST_NAMED]} if lines else found
+
+
+def _reach(archive: ArchiveEnd, record: GenerationRecord, source: Manifest | None) -> dict[str, Any]:
+    end = archive.header
+    found: dict[str, Any] = {"chunk": archive.newest.number}
+    if end is not None:
+        found = {"chunk": end.number, "term": end.end.term, "index": end.end.index, "at": end.at.isoformat()}
+    if source is not None and source.replayed is not None and source.name.generation == record.generation:
+        found["replayed_until"] = source.replayed.at.isoformat()
+    return found
+
+
+def _why_the_replay_stopped(
+    s: Situation, archive: ArchiveEnd, record: GenerationRecord, source: Manifest | None
+) -> str:
+    """Return why the source may lack entries of the log archive, or "" if it has all."""
+    newest, own = s.o.manifest, s.memory.recovery.replay
+    if source is None or source.name.generation != record.generation:
+        return f"generation {record.generation} has no sound snapshot to replay it on"
+    last = archive.last
+    if last is not None and last.number == archive.newest.number and last.end <= source.end:
+        return ""
+    replays = [newest]
+    if own is not None and isinstance(own.task, ReplayArchive) and own.task.end.generation == record.generation:
+        if own.trouble is not None:
+            return own.trouble.detail
+        replays.append(own.manifest)
+    stopped = [each.replayed.stopped for each in replays if isinstance(each, Manifest) and each.replayed]
+    if last is None:
+        stopped.append("its newest chunks are damaged")
+    elif last.number < archive.newest.number:
+        stopped.append(f"the chunks after {last.number} are damaged")
+    return next(filter(None, stopped), "")
+
+
+def _logs(lost: Lost, source: Manifest | None) -> Iterator[str]:
+    for each in lost.with_data:
+        if each.trouble and not (source and each.position and holds_all_of(source, each)):
+            yield f"the raft log of {each.instance}: {each.trouble}"
+    yield from (f"any data of {each}: an operator excluded it" for each in lost.evidence["excluded"])
+
+
+def _snapshots(s: Situation, record: GenerationRecord, source: Manifest | None) -> Iterator[str]:
+    reached = (0, 0) if source is None else (source.name.generation, source.name.revision)
+    for each in sorted(known_or(s.o.snapshots, ()), key=lambda each: each.name, reverse=True):
+        is_newer = (each.name.generation, each.name.revision) > reached and is_in_history(each.name, record)
+        if is_newer and not each.sound and not each.undone:
+            yield f"{each.name}: {_fault_of(each)}"
+
+
+def _fault_of(snapshot: ListedSnapshot) -> str:
+    if snapshot.bad:
+        return "it is marked as bad"
+    return "its data is missing" if snapshot.committed else "it has no manifest"

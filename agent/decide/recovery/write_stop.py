@@ -1,0 +1,40 @@
+"""The agents' part when `recover --at` stops a living cluster. `agent.cli.recover.write_stop` has the whole procedure.
+
+Followers stop their etcd, which ends the quorum. The leader keeps running: only it knows which entry was committed
+last, and its agent ships that entry to the log archive. When the hold ends, etcd is restarted as after any exit.
+"""
+
+from __future__ import annotations
+
+from agent.decide.hold import current_hold
+from agent.decide.situation import Situation, do, wait
+from agent.model.decision.actions import Decision, StopEtcd, StopReason
+from agent.model.decision.reasons import Blocker
+from agent.model.etcd.cluster import MemberStatus
+from agent.model.hold import stopped_by
+
+
+def stop_follower(s: Situation) -> Decision | None:
+    """Stop etcd when a hold stops its generation and it is a voter that follows another leader."""
+    hold = current_hold(s.o, s.memory)
+    local = s.o.local
+    if s.identity is None or stopped_by(hold) != s.identity.generation:
+        return None
+    if not isinstance(local, MemberStatus) or not local.sees_a_leader or local.leads:
+        return None
+    return do(StopEtcd(StopReason.HOLD), f"generation {s.identity.generation} must take no more writes: {hold}")
+
+
+def stay_stopped(s: Situation) -> Decision | None:
+    """Keep etcd stopped while a hold stops its generation, and until the newest generation was read after that hold."""
+    if s.running or not s.holds_data or not is_stopped(s):
+        return None
+    hold = current_hold(s.o, s.memory)
+    if stopped_by(hold) is None:
+        return wait(Blocker.UNKNOWN_FACT, "etcd stays stopped until it is known whether `recover --at` wrote a record")
+    return wait(Blocker.HOLD, f"etcd stays stopped: {hold}")
+
+
+def is_stopped(s: Situation) -> bool:
+    """Return whether this disk's generation is stopped, or was and may have been replaced since."""
+    return s.identity is not None and s.memory.bucket.stopped == s.identity.generation

@@ -1,0 +1,1 @@
+"""What the rules of several subjects ask. Nothing here imports a subject."""

@@ -1,0 +1,121 @@
+"""Deletes old copies from a kept volume's quarantine, to which each recovery adds one. In doubt a copy stays.
+
+A copy of generation N expires if all of this holds:
+
+- It was written on this volume, and a later copy remains.
+- The local member belongs to the newest generation, which has a quorum and a sound snapshot of its own.
+- That generation descends from a snapshot of generation N, through recoveries that agents made. After an operator's
+  `recover`, older copies may be what the operator needs next.
+- That snapshot is sound, and contains every entry of the copy's raft log. The generation that began with it has a sound
+  snapshot too.
+- Generation N was never rolled back. With two histories, a term and an index identify no entry.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+
+from agent.decide.situation import Situation, do
+from agent.model.bucket.generation import GenerationRecord
+from agent.model.bucket.snapshot import MANIFEST, ListedSnapshot, Manifest, SnapshotName
+from agent.model.decision.actions import Decision, ExpireCopies
+from agent.model.etcd.cluster import Membership
+from agent.model.host.disk import Disk, Stage
+from agent.model.host.quarantine import Ancestor, QuarantinedCopy
+from agent.model.known import Unknown
+from agent.model.observation import Observation
+from agent.model.policy import Policy
+
+
+def expire_copies(s: Situation) -> Decision | None:
+    """Delete the quarantined copies whose whole raft log is in the history of the newest generation."""
+    head, copies, ancestry, listed = s.o.head, s.o.copies, s.o.ancestry, s.o.snapshots
+    if isinstance(copies, Unknown) or isinstance(ancestry, Unknown) or isinstance(listed, Unknown):
+        return None
+    if not may_expire_copies(s.o, s.policy) or s.terminating:
+        return None
+    if s.o.hold is not None or isinstance(s.o.fleet, Unknown):
+        return None  # a hold, also as a tag, must be ruled out in this round
+    if not isinstance(head, GenerationRecord) or not _serves_with_a_backup(s, head):
+        return None
+    steps = _recoveries_up_to(head, ancestry)
+    older = [each for each in with_a_later_copy(copies) if each.volume == s.disk.volume]
+    saved = {each.name: source for each in older if (source := _saved_in(each, steps, listed)) is not None}
+    if not saved:
+        return None
+    where = "; ".join(f"{source} has the whole raft log of {name}" for name, source in saved.items())
+    return do(ExpireCopies(tuple(saved)), f"{where}; generation {head.generation} has a snapshot of its own")
+
+
+def may_expire_copies(o: Observation, policy: Policy) -> bool:
+    """Return whether the local facts allow it: a member of a working cluster, on a kept volume with several copies."""
+    if not policy.expire_quarantine or not isinstance(o.disk, Disk) or o.disk.volume is None:
+        return False
+    is_member = o.disk.identity is not None and o.disk.identity.stage is Stage.MEMBER
+    return is_member and o.disk.noted_copies > 1 and not isinstance(o.local, Unknown) and o.local.leader is not None
+
+
+def with_a_later_copy(copies: Sequence[QuarantinedCopy]) -> list[QuarantinedCopy]:
+    """Return all but the newest. Name and generation must agree, because a name has the time of an instance's clock."""
+    return [a for a in copies if any(b.name > a.name and b.generation >= a.generation for b in copies)]
+
+
+def source_name(ancestor: Ancestor) -> SnapshotName | None:
+    return None if ancestor.source is None else SnapshotName.parse(ancestor.source.manifest.removesuffix(MANIFEST))
+
+
+def _serves_with_a_backup(s: Situation, head: GenerationRecord) -> bool:
+    members, newest = s.o.membership, s.o.manifest
+    if s.identity is None or not isinstance(members, Membership) or not isinstance(newest, Manifest):
+        return False
+    is_newest = s.identity.generation == newest.name.generation == head.generation
+    return is_newest and s.identity.cluster_id == newest.cluster_id == members.cluster_id
+
+
+def _recoveries_up_to(head: GenerationRecord, ancestry: Sequence[Ancestor]) -> list[Ancestor]:
+    """Return the unbroken line of the agents' own recoveries that ends in the newest generation, newest first."""
+    line, wanted = [], head.generation
+    for each in ancestry:
+        source = source_name(each)
+        if each.generation != wanted or each.cause != "quorum-lost" or source is None:
+            break
+        line.append(each)
+        wanted = source.generation
+    return line
+
+
+def _saved_in(
+    copy: QuarantinedCopy, steps: Sequence[Ancestor], listed: Sequence[ListedSnapshot]
+) -> SnapshotName | None:
+    """Return the source snapshot that carried the copy's whole raft log into the newest generation, if there is one."""
+    if any(each.undone and each.name.generation == copy.generation for each in listed):
+        return None
+    sound = {each.name for each in listed if each.sound}
+    backed_up = {name.generation for name in sound}
+    for step in steps:
+        manifest = step.manifest
+        if manifest is None or step.source is None or manifest.sha256 != step.source.sha256:
+            continue
+        if manifest.name in sound and step.generation in backed_up and _contains(manifest, copy):
+            return manifest.name
+    return None
+
+
+def _contains(manifest: Manifest, copy: QuarantinedCopy) -> bool:
+    """Return whether the copy's raft log is the beginning of the snapshot's. Winning a recovery is not enough.
+
+    Only one leader writes the entries of a term. So a log with an entry of the copy's last term, at its last index or
+    later, has all of the copy. If that term is too old to be listed, both logs must be committed up to that index.
+
+    A snapshot that is no rescue must equal the copy: if it is ahead of every volume, they may have been rolled back.
+    """
+    if (manifest.name.generation, manifest.cluster_id) != (copy.generation, copy.cluster_id):
+        return False
+    own = copy.position
+    if manifest.rescued is None:
+        return (manifest.end, manifest.name.revision) == (own.end, copy.revision)
+    log = manifest.rescued.position
+    ends = (*log.ends, log.end)
+    same_leader = any(each.term == own.last_term and each.index >= own.last_index for each in ends)
+    both_committed = own.last_term < ends[0].term and own.last_index <= min(own.committed_index, log.committed_index)
+    return (same_leader or both_committed) and manifest.name.revision >= copy.revision

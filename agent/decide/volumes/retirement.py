@@ -1,0 +1,93 @@
+"""Retires a kept volume whose instance is terminated, when a quorum answers and the volume is not worth waiting for.
+
+A volume without a voter is retired at once. One with a voter is retired if a quorum of the others is in sync, and:
+
+- the voter was stalled, and has not worked since, so the volume may hang; or
+- a learner is there to take the voter's place; or
+- the fleet has all its instances, and none of them can take the volume (its zone is down, or no longer used); or
+- it has found no instance for `timing.volume_wait` since that termination.
+
+The member is removed only afterwards. An instance that takes the volume over at the same moment appends to the same
+ledger, so either the member starts there or the volume is retired, but never both.
+"""
+
+from __future__ import annotations
+
+from datetime import timedelta
+
+from agent.decide.membership.removal import is_responsible_for
+from agent.decide.situation import Situation, do
+from agent.model.aws.fleet import TERMINATED_LISTED_FOR, Fleet
+from agent.model.bucket.generation import GenerationRecord
+from agent.model.bucket.kept_volumes import Ledger, VolumeEntry
+from agent.model.decision.actions import Decision, RetireVolume
+from agent.model.etcd.cluster import Member, Membership, MemberStatus, quorum_of
+from agent.model.known import Unknown
+
+RECORDED_WITHIN = timedelta(seconds=20)
+"""An agent starts after its disk is mounted. If it has not appended to the ledger after this time, it has another."""
+
+
+def retire_volume(s: Situation) -> Decision | None:
+    """Retire a terminated instance's kept volume that has no voter, or that no other instance is about to take."""
+    membership, ledger, record, formed = s.o.membership, s.o.volumes, s.record, s.memory.bucket.formed
+    if isinstance(membership, Unknown) or isinstance(ledger, Unknown) or record is None or formed is None:
+        return None
+    if formed.cluster_id != membership.cluster_id or not s.may_try(RetireVolume):
+        return None
+    for entry in ledger:
+        why = None if entry.retired else _why_to_retire(s, entry, ledger, record, membership)
+        if why is not None:
+            return do(RetireVolume(entry.retirement(why, s.o.wall)), f"{entry.volume} in {entry.zone}: {why}")
+    return None
+
+
+def _why_to_retire(
+    s: Situation, entry: VolumeEntry, ledger: Ledger, record: GenerationRecord, membership: Membership
+) -> str | None:
+    """Return why this agent should retire the volume now, or None. The volume's instance must provably have ended."""
+    held = [each for each in membership.members if entry.holds(each, record, s.memory.bucket.formed)]
+    if entry.generation > record.generation or any(s.o.answers.answered(each.id) for each in held):
+        return None
+    is_old = entry.age_seconds >= TERMINATED_LISTED_FOR.total_seconds()
+    proof = s.proof_that_instance_ended(entry.instance, answers=False, is_old=is_old)
+    voter = next((each for each in held if not each.is_learner), None)
+    if proof is None:
+        return None
+    if voter is None:
+        blocks_joins = any(is_responsible_for(s, learner, membership) for learner in held)
+        return f"it holds no voter, and {proof}" if s.o.local_is_leader or blocks_joins else None
+    if not is_responsible_for(s, voter, membership) or not _others_have_its_writes(s, voter, membership):
+        return None
+    was_stalled = voter.id in s.memory.health.unrecovered
+    why = "its member was stalled" if was_stalled else _why_not_to_wait(s, entry, ledger, membership)
+    return None if why is None else f"{proof}, and {why}"
+
+
+def _others_have_its_writes(s: Situation, voter: Member, membership: Membership) -> bool:
+    """Return whether a quorum of the other voters has all that is committed. Unlike a removal, this needs no commit."""
+    local = s.o.local
+    if not isinstance(local, MemberStatus):
+        return False
+    others = [s.o.answers.of.get(each.id) for each in membership.voters if each != voter]
+    working = [each for each in others if isinstance(each, MemberStatus) and each.works]
+    return sum(each.committed_index >= local.committed_index for each in working) >= quorum_of(len(others))
+
+
+def _why_not_to_wait(s: Situation, entry: VolumeEntry, ledger: Ledger, members: Membership) -> str | None:
+    if any(s.o.answers.works(each.id) for each in members.learners):
+        return "a learner can take its member's place"
+    if isinstance(s.o.fleet, Fleet) and _has_no_taker(s, s.o.fleet, entry, ledger, members):
+        return f"the fleet is complete without a free instance in {entry.zone}"
+    waited = s.o.now - s.memory.ec2.ended_since.get(entry.instance, s.o.now)
+    if waited >= s.policy.volume_wait:
+        return f"no instance has taken the volume in {waited.total_seconds():.0f} s"
+    return None
+
+
+def _has_no_taker(s: Situation, fleet: Fleet, entry: VolumeEntry, ledger: Ledger, membership: Membership) -> bool:
+    """Return whether the groups launch no more instances, and each one in the volume's zone has another disk."""
+    staying = [each for each in fleet.up_with_agent if not each.terminating_or_in_warm_pool]
+    with_a_disk = {each.name for each in membership.members} | {each.instance for each in ledger}
+    with_a_disk |= {name for name, since in s.memory.cluster.agent_since.items() if s.o.now - since >= RECORDED_WITHIN}
+    return fleet.is_at_capacity and all(each.zone != entry.zone or each.id in with_a_disk for each in staying)

@@ -1,0 +1,135 @@
+"""Records this instance's use of its kept volume, and takes over the member that it finds there.
+
+    the volume has              condition                     action
+    a new identity file         -                             append to the ledger, then name the volume in that file
+    a moved member              the volume is retired         fence it
+    a moved member              a quorum answers              append to the ledger, update the peer URL, start
+    a moved member              it is the only voter          append to the ledger, start
+    a moved member              a handover needs its vote     the same; the peer URL follows once a quorum answers
+    a moved member              it cannot start for too long  remove it: this instance, or another, joins anew
+    a moved member, or a copy   no quorum answers             stay parked: a recovery may use its raft log
+    a copy                      a quorum answers, or no data  fence it
+
+EC2 attaches a volume to one instance at a time, so the member cannot also run elsewhere. The ledger's entry comes
+before etcd's start, so a recovery knows every volume that may have data.
+"""
+
+from __future__ import annotations
+
+from dataclasses import replace
+
+from agent.decide.alerts.combinations import alert_on_lockout
+from agent.decide.alerts.contradictions import alert_if_invalid, alert_if_it_blocks_recovery
+from agent.decide.alerts.settings import alert_if_settings_differ
+from agent.decide.lifecycle.hung_instances import let_group_replace
+from agent.decide.membership.removal import quorum_survives_without
+from agent.decide.membership.restart import announce_move
+from agent.decide.recovery.next_generation import describe_outage
+from agent.decide.situation import Situation, do, wait
+from agent.decide.upgrade.rules import check_restart_version
+from agent.decide.volumes.origin import has_moved, is_copy, is_from_elsewhere, own_ledger_entry, why_it_needs_no_quorum
+from agent.decide.volumes.rescue import alert_on_parked_handover
+from agent.model.bucket.generation import GenerationRecord
+from agent.model.bucket.kept_volumes import VolumeEntry, entry_of
+from agent.model.decision.actions import Decision, Outcome, RecordVolume, RemoveMember, StampIdentity, UpdatePeerUrl
+from agent.model.decision.reasons import Blocker
+from agent.model.etcd.cluster import Membership
+from agent.model.host.disk import Identity, Stage
+from agent.model.known import Unknown
+
+
+def fence_copied_or_retired(s: Situation) -> Decision | None:
+    """Fence a retired volume that has come back, and a copy that no recovery can need."""
+    identity = s.identity
+    if identity is None or identity.stage is Stage.FENCED or s.running:
+        return None
+    entry = own_ledger_entry(s)
+    if has_moved(s) and entry is not None and entry.retired:
+        return _fence(identity, f"{entry.volume} is retired: {entry.retired}")
+    if is_copy(s) and (not s.holds_data or _own_quorum(s, identity) is not None):
+        where = identity.volume or f"a volume of {identity.instance}"
+        return _fence(identity, f"this data may be an outdated copy: it was written on {where}")
+    return None
+
+
+def record_volume(s: Situation) -> Decision | None:
+    """Append to the kept volume's ledger that this instance uses it. Then name the volume in the identity file."""
+    identity, volume, ledger = s.identity, s.disk.volume, s.o.volumes
+    if identity is None or volume is None or identity.stage is Stage.FENCED or is_copy(s):
+        return None
+    if not s.holds_data and (s.terminating or has_moved(s)):
+        return None  # no member starts from this identity file
+    if isinstance(ledger, Unknown):
+        if s.running or (s.holds_data and not has_moved(s)):
+            return None  # a restart in place does not depend on S3
+        return alert_if_invalid(ledger) or wait(Blocker.UNKNOWN_FACT, f"the ledger of {volume} is {ledger}")
+    last = entry_of(ledger, volume)
+    if last is None or not _is_current(last, s, identity):
+        number = 1 if last is None else last.number + 1
+        entry = VolumeEntry(volume, number, s.me.zone, identity.generation, s.me.instance, identity.member_id, s.o.wall)
+        return do(RecordVolume(entry), f"this instance uses {volume} in generation {identity.generation}")
+    if identity.volume is None:
+        return do(StampIdentity(replace(identity, volume=volume)), f"the ledger names this instance for {volume}")
+    return None
+
+
+def _is_current(entry: VolumeEntry, s: Situation, identity: Identity) -> bool:
+    same_member = entry.member_id in (None, identity.member_id)
+    return entry.is_in_use(identity.generation) and entry.instance == s.me.instance and same_member
+
+
+def remove_stuck_moved_member(s: Situation) -> Decision | None:
+    """Remove a moved member whose etcd version or address has been refused for `volume_wait`. It blocks all joins."""
+    membership = None if s.identity is None or s.running or not has_moved(s) else _own_quorum(s, s.identity)
+    entry = None if membership is None else s.own_entry(membership)
+    if membership is None or entry is None or not quorum_survives_without(entry, membership, s.o.answers):
+        return None
+    if entry.is_unmanaged or s.o.now - s.memory.cluster.silent_since.get(entry.id, s.o.now) < s.policy.volume_wait:
+        return None
+    update = s.memory.attempts.last(UpdatePeerUrl)
+    if check_restart_version(s) is None and (update is None or update.outcome is not Outcome.REFUSED):
+        return None
+    return do(RemoveMember(entry.id), f"{entry} moved here, and could not start within timing.volume_wait")
+
+
+def take_over_member(s: Situation) -> Decision | None:
+    """Make a moved member this instance's own once a quorum has its new address. Until then it stays parked."""
+    identity = s.identity
+    if identity is None or not s.holds_data or s.running or not is_from_elsewhere(s):
+        return None
+    moved = f"this member moved here from {identity.instance} with {identity.volume}"
+    membership = _own_quorum(s, identity)
+    if membership is None:
+        # the group may launch the instance for the next volume only when this one is in service
+        return _take_over_without_quorum(s, identity, moved) or let_group_replace(s) or _stay_parked(s, moved)
+    entry = s.own_entry(membership)
+    if entry is None:
+        return _fence(identity, f"{moved} before it had a name in the member list")
+    return announce_move(s, identity, entry, moved)
+
+
+def _take_over_without_quorum(s: Situation, identity: Identity, moved: str) -> Decision | None:
+    """The newest generation must have been read: such a member may serve whether or not it has been replaced."""
+    why = why_it_needs_no_quorum(s)
+    if why is None or not has_moved(s) or not isinstance(s.o.head, GenerationRecord):
+        return None
+    return do(StampIdentity(replace(identity, instance=s.me.instance)), f"{moved}, and {why}")
+
+
+def _stay_parked(s: Situation, moved: str) -> Decision:
+    state = "this data is a copy, and never starts" if is_copy(s) else f"{moved}, and starts when a quorum answers"
+    alert = alert_if_it_blocks_recovery(s) or (alert_if_settings_differ(s) if s.without_a_cluster else None)
+    alert = alert or alert_on_lockout(s) or alert_on_parked_handover(s)
+    return alert or wait(Blocker.VOLUME, f"{state}{describe_outage(s)}")
+
+
+def _own_quorum(s: Situation, identity: Identity) -> Membership | None:
+    """Return the member list if a quorum of this data's cluster answered."""
+    membership = s.o.membership
+    if isinstance(membership, Unknown) or identity.cluster_id not in (None, membership.cluster_id):
+        return None
+    return membership
+
+
+def _fence(identity: Identity, because: str) -> Decision:
+    return do(StampIdentity(replace(identity, stage=Stage.FENCED)), because)

@@ -1,0 +1,167 @@
+"""Hands a terminating instance's kept volume over with its member, which stays in the member list.
+
+    this member   condition                                              action
+    any           the desired capacity is 0, some voters keep no volume  leave as without a kept volume
+    any           the desired capacity is 0                              stop etcd
+    any           no leader for `leaderless_grace`                       stop etcd: the volume is needed elsewhere
+    learner       -                                                      leave as without a kept volume
+    voter         fewer than three voters, or more than wanted           the same: a move would cost the quorum
+    voter         AWS reclaims this spot instance                        the same: others may have a notice too
+    voter         a standby learner can take its place                   the same: the cluster keeps all its voters
+    voter         it is stalled                                          the same: the volume may be what hangs
+    leader        -                                                      transfer leadership
+    voter         no quorum while it is down                             wait
+    voter         another voter is down, or goes first                   wait, up to REPLACEMENT_TIMEOUT
+    voter         all other voters serve                                 stop etcd
+    stopped       -                                                      request the handover
+    no data       -                                                      retire the volume
+
+A privileged unit does the handover: it stops this agent, unmounts and detaches the volume, and completes the hook. If
+the agent still runs after HANDOVER_TIMEOUT, it completes the hook itself, and the termination detaches the volume.
+"""
+
+from __future__ import annotations
+
+from datetime import timedelta
+
+from agent.decide.lifecycle.termination import (
+    AWAIT_CONFIRMATION,
+    FLEET_READ_TIME,
+    can_promote,
+    complete_terminating_hook,
+    count_voters_ahead,
+    has_time_for_replacement,
+    is_unconfirmed,
+    scales_to_zero,
+    snapshot_while_waiting,
+    standby_in_sync,
+    transfer_leadership,
+    voters_to_keep,
+)
+from agent.decide.membership.removal import count_working
+from agent.decide.situation import Situation, do, wait
+from agent.decide.volumes.origin import is_from_elsewhere, own_ledger_entry
+from agent.model.bucket.kept_volumes import SMALLEST_TO_MOVE
+from agent.model.decision.actions import (
+    Decision,
+    HandOverVolume,
+    Outcome,
+    RetireVolume,
+    StartEtcd,
+    StopEtcd,
+    StopReason,
+)
+from agent.model.decision.reasons import Blocker
+from agent.model.etcd.cluster import Member, Membership, quorum_of
+from agent.model.known import Unknown
+
+HANDOVER_TIMEOUT = timedelta(minutes=1)
+
+
+def hand_over_volume(s: Situation) -> Decision | None:
+    """Hand over a terminating instance's kept volume once etcd is stopped, or retire it if it has no data."""
+    if not s.terminating or s.running:
+        return None
+    if not s.holds_data:
+        return retire_own_volume(s)
+    last = s.memory.attempts.last(StartEtcd | StopEtcd)
+    was_stopped = last is not None and last.action == StopEtcd(StopReason.MOVE)
+    if not _keeps_its_data(s) or not (was_stopped or is_from_elsewhere(s) or _why_no_quorum_needs_it(s)):
+        return None  # after a crash etcd restarts and stops in its turn; an only voter saves its log
+    if not s.imds_reports_termination or is_unconfirmed(s):
+        return wait(Blocker.UNKNOWN_FACT, f"the handover of {s.disk.volume} waits: the termination is not confirmed")
+    asked_at = s.memory.attempts.last_at(HandOverVolume)
+    if asked_at is None:
+        return do(HandOverVolume(), f"this instance is terminating, and {s.disk.volume} moves on with its member")
+    if s.o.now - asked_at < HANDOVER_TIMEOUT and s.memory.attempts.last(HandOverVolume, Outcome.DONE):
+        return wait(Blocker.TERMINATING, f"etcd-volume-handover.service is about to detach {s.disk.volume}")
+    return complete_terminating_hook(s, f"{s.disk.volume} was not detached, and outlives this instance")
+
+
+def retire_own_volume(s: Situation) -> Decision | None:
+    """Retire this terminating instance's volume. If the ledger cannot be read now, the leader's agent does later."""
+    entry = own_ledger_entry(s)
+    if entry is None or entry.retired or entry.instance != s.me.instance or not s.imds_reports_termination:
+        return None
+    if not s.may_try(RetireVolume):
+        return None
+    why = f"{s.me.instance} left without a member"
+    return do(
+        RetireVolume(entry.retirement(why, s.o.wall)), f"this instance is terminating, and {entry.volume} has no member"
+    )
+
+
+def stop_for_move(s: Situation) -> Decision | None:
+    """Stop a terminating instance's etcd without removing its member, when its kept volume will move on."""
+    if not s.running or not s.holds_data or not s.imds_reports_termination or not _keeps_its_data(s):
+        return None
+    why = _why_no_quorum_needs_it(s)
+    membership = s.o.membership
+    if why is not None:
+        return _stop(s, why) if isinstance(membership, Unknown) else _stop_at_zero(s, membership, why)
+    if isinstance(membership, Unknown):
+        return None
+    entry = s.own_entry(membership)
+    if entry is None or entry.is_learner or _is_better_replaced(s, membership):
+        return None
+    if entry.id in s.memory.health.stalled_since(s.o.now):
+        return None
+    others = [each for each in membership.voters if each != entry]
+    if s.o.local_is_leader:
+        return snapshot_while_waiting(s, transfer_leadership(s, others))
+    reason = _reason_to_wait(s, entry, others)
+    if reason is not None:
+        return snapshot_while_waiting(s, wait(Blocker.TERMINATING, f"this member moves with its volume, {reason}"))
+    return _stop(s, "the other voters have a quorum while this member moves")
+
+
+def _stop_at_zero(s: Situation, membership: Membership, because: str) -> Decision | None:
+    """A voter without a kept volume needs a quorum until it has left, so then all voters leave in turn."""
+    if isinstance(s.o.volumes, Unknown) and has_time_for_replacement(s):
+        return wait(Blocker.UNKNOWN_FACT, f"{because}, and the ledger of kept volumes is {s.o.volumes}")
+    is_mixed = not isinstance(s.o.volumes, Unknown) and any(s.volume_of(each) is None for each in membership.voters)
+    return None if is_mixed else _stop(s, because)
+
+
+def _keeps_its_data(s: Situation) -> bool:
+    """Return whether the data outlives this instance. One that enters the warm pool takes its volume along."""
+    return s.disk.volume is not None and s.identity is not None and s.identity.volume is not None and not s.in_warm_pool
+
+
+def _why_no_quorum_needs_it(s: Situation) -> str | None:
+    since = s.memory.recovery.leaderless_since
+    if s.group_terminates and scales_to_zero(s):
+        return "the fleet scales to zero"
+    if since is not None and s.o.now - since >= s.policy.leaderless_grace:
+        return "there is no leader, and a recovery needs this volume on an instance that stays"
+    return None
+
+
+def _is_better_replaced(s: Situation, membership: Membership) -> bool:
+    voters = len(membership.voters)
+    wanted = voters_to_keep(s, membership)
+    has_successor = standby_in_sync(s, membership) is not None and can_promote(s)
+    return voters < SMALLEST_TO_MOVE or 0 < wanted < voters or has_successor or s.time_left is not None
+
+
+def _reason_to_wait(s: Situation, entry: Member, others: list[Member]) -> str | None:
+    """Return why this voter may not stop yet, or None if it may."""
+    if count_working(others, s.o.answers) < quorum_of(len(others) + 1):
+        return "once the other voters have a quorum while it is down"
+    if not has_time_for_replacement(s):
+        return None
+    away = next((each for each in others if not s.o.answers.works(each.id)), None)
+    if away is not None:
+        return f"once {away} is back"
+    if count_voters_ahead(s, entry, others):
+        return "after the other terminating voters"
+    since = s.memory.lifecycle.terminating_since or s.o.now
+    if isinstance(s.o.fleet, Unknown) or s.o.now - since < FLEET_READ_TIME:
+        return "once it is known which other instances are terminating"
+    return None
+
+
+def _stop(s: Situation, because: str) -> Decision:
+    if is_unconfirmed(s):
+        return AWAIT_CONFIRMATION
+    return do(StopEtcd(StopReason.MOVE), f"this instance is terminating: {because}")

@@ -1,0 +1,199 @@
+"""Finds where each kept volume is that a recovery waits for, and the steps that bring it back. Only for messages.
+
+    the volume is                                       step
+    on a stopped instance                               start that instance
+    on a dead instance that its group is terminating    terminate it: its hook would only time out
+    on a running member that files no report            none: the member may have a quorum that this agent cannot see
+    on another instance that files no report            none while that boots; then repair it
+    attached outside the fleet, or without its tags     repair that
+    free, and an instance boots in its zone             none
+    free, and an empty instance is in its zone          terminate that one: an instance takes a volume only at its boot
+    free otherwise                                      launch one there, unless the group is still expected to
+    deleted, broken, or missing from two answers        exclude it, once no other volume needs a step
+
+A volume that EC2 has not described counts as free once the instance that used it last has ended.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Sequence
+from dataclasses import dataclass
+from datetime import timedelta
+
+from agent.decide.recovery.loss import excluded_ids, missing_volumes
+from agent.model.aws.ebs import BUCKET_TAG, CLUSTER_TAG, VolumeState
+from agent.model.aws.fleet import UNKNOWN_FOR, UP, Fleet, FleetDescription, Instance
+from agent.model.aws.lifecycle import LifecyclePhase, phase_of
+from agent.model.bucket.generation import InitialSlot, ReportedData, fresh_reports
+from agent.model.bucket.kept_volumes import VolumeEntry
+from agent.model.decision.advice import Advice, Step, exclusion, launch, repair, start, terminate
+from agent.model.ids import InstanceId
+from agent.model.known import known_or
+from agent.model.memory import Memory
+from agent.model.observation import Observation
+from agent.model.policy import Policy
+
+DESCRIBE_EVERY = timedelta(seconds=15)
+"""How often EC2 is asked about the volumes that a recovery waits for."""
+
+ENDED_STATES = (VolumeState.DELETING, VolumeState.DELETED)
+
+
+@dataclass(frozen=True, slots=True)
+class AwaitedVolumes:
+    places: tuple[str, ...] = ()  # each volume and where it is, then the other instances that have not reported
+    advice: Advice = ()  # none: nothing is known that an operator could do for a volume
+    silent: tuple[InstanceId, ...] = ()  # the running members that have one of the volumes
+
+
+def awaited_volumes(o: Observation, memory: Memory, policy: Policy) -> AwaitedVolumes:
+    """Return the kept volumes that the recovery waits for. Steps that keep data come before any that gives some up."""
+    missing, fleet = missing_volumes(o, memory.bucket.head, policy), memory.ec2.known_fleet
+    if not missing or fleet is None:
+        return AwaitedVolumes()
+    search = _Search(o, memory, policy, fleet)
+    found = [search.place_of(each) for each in missing]
+    free = [each.entry for each in found if each.is_free]
+    lost = [each.entry.volume for each in found if each.is_lost]
+    holders = {each.entry.instance for each in found}
+    stopped = [each.id for each in search.unreported if each.state not in UP and each.id not in holders]
+    steps = (*(each.step for each in found if each.step), *search.steps_to_take(free, holders))
+    silent = tuple(each.entry.instance for each in found if each.is_silent)
+    if lost and not steps and not silent:
+        recycled = repair("restore it from there", only_if="a deleted volume is in the Recycle Bin")
+        steps = (exclusion(lost, effect="the recovery then goes on with what is left"), recycled)
+    elif steps and free:  # their zone may be lost, which EC2 does not say
+        steps = (*steps, exclusion_if_gone([each.volume for each in free]))
+    places = (*map(str, found), *(f"{each} (stopped)" for each in stopped))
+    starts = (start(*stopped),) if stopped and steps else ()
+    return AwaitedVolumes(places, (*starts, *steps), silent)
+
+
+def exclusion_if_gone(volumes: Sequence[str]) -> Step:
+    return exclusion(volumes, only_if=f"{'the volume is' if len(volumes) == 1 else 'these volumes are'} gone for good")
+
+
+def is_overdue(o: Observation, memory: Memory, policy: Policy) -> bool:
+    """Return whether the group has had its time to launch an instance for each volume."""
+    return o.now - (memory.cluster.no_quorum_since or o.now) >= policy.volume_wait
+
+
+@dataclass(frozen=True, slots=True)
+class _Place:
+    entry: VolumeEntry
+    where: str
+    step: Step | None = None
+    is_free: bool = False
+    is_lost: bool = False
+    is_silent: bool = False
+
+    def __str__(self) -> str:
+        return f"{self.entry.volume} in {self.entry.zone} ({self.where})"
+
+
+class _Search:
+    """The last known facts about the fleet, its reports and the volumes."""
+
+    def __init__(self, o: Observation, memory: Memory, policy: Policy, fleet: FleetDescription) -> None:
+        self.o, self.memory, self.policy, self.fleet = o, memory, policy, fleet
+        self.described = memory.recovery.ebs
+        fresh = fresh_reports(known_or(o.reports, ()), policy.report_max_age)
+        self.reports = {each.instance: each for each in fresh}
+        settled = {*self.reports, *excluded_ids(known_or(o.exclusions, ()), o), o.me.instance}
+        live = [each for each in fleet.instances if each.live and not each.in_warm_pool]
+        self.unreported = [each for each in live if each.id not in settled]
+
+    def place_of(self, entry: VolumeEntry) -> _Place:
+        if entry.volume not in self.described:
+            last = self.fleet.find(entry.instance)
+            has_it = last is not None and last.live and last.id not in self.reports
+            return self._on(entry, last) if last and has_it else _Place(entry, "no instance has it", is_free=True)
+        volume = self.described[entry.volume]
+        if volume is None and (entry.volume, None) not in self.memory.recovery.ebs_before.items():
+            return _Place(entry, "missing from EC2's last answer")
+        if volume is None or volume.state in ENDED_STATES:
+            return _Place(entry, "deleted", is_lost=True)
+        if volume.state is VolumeState.ERROR:
+            return _Place(entry, "EC2 reports it as failed", is_lost=True)
+        if volume.attachments:
+            return self._attached(entry, volume.attachments[0].instance)
+        if not {CLUSTER_TAG, BUCKET_TAG} <= volume.tags.keys():
+            tag = repair(f"give {entry.volume} the tags {CLUSTER_TAG} and {BUCKET_TAG} of the cluster's other volumes")
+            return _Place(entry, "it has lost its tags", tag)
+        return _Place(entry, "no instance has it", is_free=True)
+
+    def _attached(self, entry: VolumeEntry, name: InstanceId) -> _Place:
+        """EC2 takes a while to release the volume of a terminated instance, and to list a new instance."""
+        holder = self.fleet.find(name)
+        if holder is not None and holder.live:
+            return self._on(entry, holder)
+        ended_for = self.o.now - self.memory.ec2.ended_since.get(name, self.o.now)
+        if ended_for >= UNKNOWN_FOR or (holder is None and name != entry.instance and self._is_overdue):
+            detach = repair(f"detach {entry.volume} from {name}, by force only if that instance is terminated")
+            return _Place(entry, f"still attached to {name}", detach)
+        return _Place(entry, f"not yet released by {name}", is_free=True)
+
+    def _on(self, entry: VolumeEntry, holder: Instance) -> _Place:
+        is_dead = holder.healthy is False or holder.state not in UP
+        if is_dead and phase_of(holder.lifecycle) is LifecyclePhase.TERMINATING:
+            release = terminate(holder.id, effect=f"that releases {entry.volume}, with its data")
+            return _Place(entry, f"on {holder.id}, which cannot end its terminating hook", release)
+        if holder.state not in UP:
+            return _Place(entry, f"on {holder.id}, which is stopped", start(holder.id))
+        if holder.id == entry.instance and holder.id not in self.reports:
+            return _Place(entry, f"on {holder.id}, which does not report", is_silent=True)
+        step = None if self._is_booting(holder) else _repair_boot(holder, entry)
+        return _Place(entry, f"attached to {holder.id}, which does not use it yet", step)
+
+    def steps_to_take(self, free: Sequence[VolumeEntry], holders: set[InstanceId]) -> Iterator[Step]:
+        """Yield what gives each free volume an instance. An instance takes one volume."""
+        in_use = [each for each in known_or(self.o.volumes, ()) if not each.retired]
+        attached = {one.instance for each in self.described.values() if each for one in each.attachments}
+        taken = {*holders, *attached, *(each.instance for each in in_use if self._is_current(each))}
+        spare = [each for each in self.fleet.up_with_agent if not each.terminating_or_in_warm_pool]
+        spare = sorted((each for each in spare if each.id not in taken), key=lambda each: not self._may_take(each))
+        for entry in free:
+            usable = (each for each in spare if each.zone == entry.zone and self._may_take(each) | self._is_empty(each))
+            instance = next(usable, None)
+            spare = [each for each in spare if each is not instance]
+            if instance is None and (self._is_overdue or not self._group_will_launch):
+                yield launch(entry.zone, f"it takes {entry.volume}. If need be, raise the group's desired capacity")
+            elif instance is not None and self._is_empty(instance):
+                yield terminate(instance.id, effect=f"it has no data, and its replacement takes {entry.volume}")
+            elif instance is not None and not self._is_booting(instance):
+                yield _repair_boot(instance, entry)
+
+    def _is_current(self, entry: VolumeEntry) -> bool:
+        return self.memory.bucket.head is not None and entry.is_in_use(self.memory.bucket.head.generation)
+
+    def _may_take(self, instance: Instance) -> bool:
+        """An agent starts once its instance has a volume. A member on another kind of disk has been named."""
+        has_reported = any(each.report.instance == instance.id for each in known_or(self.o.reports, ()))
+        is_known = instance.id in self.memory.recovery.named_since or instance.id == self.o.me.instance
+        return not has_reported and not is_known
+
+    def _is_empty(self, instance: Instance) -> bool:
+        """One without a kept volume is no use to replace: the next one may have none either."""
+        report = self.reports.get(instance.id)
+        if report is None or report.volume is None or instance.group is None:
+            return False
+        return report.data is ReportedData.NONE and report.seat is not InitialSlot.OPEN
+
+    def _is_booting(self, instance: Instance) -> bool:
+        return self.o.wall - instance.launched_at < self.policy.volume_wait
+
+    @property
+    def _is_overdue(self) -> bool:
+        return is_overdue(self.o, self.memory, self.policy)
+
+    @property
+    def _group_will_launch(self) -> bool:
+        """A group that has launched a replacement first launches no other until that is in service."""
+        if not isinstance(self.fleet, Fleet) or not self.fleet.is_at_capacity:
+            return True
+        return not self.fleet.surplus and any(each.healthy is False for each in self.fleet.up)
+
+
+def _repair_boot(instance: Instance, entry: VolumeEntry) -> Step:
+    units = "journalctl -u etcd-kept-volume -u etcd-data-volume -u etcd-asg-agent"
+    return repair(f"fix what keeps {instance.id} from using {entry.volume}: `{units}` there says why", instance.id)

@@ -1,0 +1,1 @@
+"""The emulated AWS: moto behind a gateway, and what moto lacks."""

@@ -1,0 +1,1 @@
+"""Auto Scaling in the emulated AWS: groups, hooks, refreshes and warm pools."""

@@ -1,0 +1,1 @@
+"""IAM in the emulated AWS: which calls a role may make."""

@@ -1,0 +1,1 @@
+"""The instance metadata service of the emulated AWS."""

@@ -1,0 +1,1 @@
+"""The lab's own clients of etcd."""

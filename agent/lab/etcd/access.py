@@ -1,0 +1,116 @@
+"""Reaches a machine's etcd as its agent does: with its certificate and, if that is not enough, its password.
+
+The settings and files are read for each command, so a change of the TLS mode or a rotation needs nothing here.
+"""
+
+from __future__ import annotations
+
+import subprocess
+import sys
+from collections.abc import Mapping, Sequence
+from contextlib import closing
+from dataclasses import dataclass
+from pathlib import Path
+
+from agent.etcd.auth import Login
+from agent.etcd.channels import TlsFiles
+from agent.etcd.client import EtcdClient
+from agent.lab.etcd.members import CLIENT_PORT, Status
+from agent.model.addresses import url_of
+from agent.model.faults import Unavailable, try_read
+from agent.model.ids import ClientUrl
+from agent.model.known import Unknown
+from agent.settings.problems import SettingsError
+from agent.settings.schema import Settings
+
+PROBE = ("get", "lab", "--consistency=s")
+"""A request that needs a user if authentication is on, but no quorum."""
+REPLACED_BY = {
+    "endpoints": ("endpoints", "discovery-srv"),
+    "cacert": ("cacert",),
+    "cert": ("cert", "key"),
+    "key": ("cert", "key"),
+}
+"""For each flag that the lab gives to etcdctl, the user's flags that take its place."""
+NAMES_A_USER = ("user", "password", "auth-jwt-token", "cert", "key")
+
+
+@dataclass(frozen=True)
+class Access:
+    """What a machine's agent has for etcd's client port."""
+
+    port: int = CLIENT_PORT
+    tls: TlsFiles | None = None
+    login: Login | None = None
+    can_issue: bool = False
+    """Whether its certificate is from the cluster's authority."""
+    agent_has_tls: bool = False
+    """Whether the agent's own port uses TLS, too."""
+
+    @classmethod
+    def of(cls, folder: Path, environment: Mapping[str, str]) -> Access:
+        """Return the access of the machine in this folder. With invalid settings it is plain text."""
+        try:
+            settings = Settings.load(folder / "config.toml", environment)
+        except SettingsError:
+            return cls()
+        if settings.tls.mode == "off" and not settings.auth.user:
+            return cls(settings.etcd.client_port)
+        from agent.wiring.clients import login  # takes half a second
+        from agent.wiring.tls_files import client_tls_files
+
+        tls, can_issue = client_tls_files(settings), settings.tls.mode == "ca"
+        return cls(settings.etcd.client_port, tls, login(settings), can_issue, settings.http.tls)
+
+    def url(self, address: str) -> str:
+        return url_of("http" if self.tls is None else "https", address, self.port)
+
+    def files(self) -> dict[str, Path]:
+        """Return the TLS files by the name of their flag, which etcdctl and curl share."""
+        if self.tls is None or self.tls.cert is None or self.tls.key is None:
+            return {}
+        return {"cacert": self.tls.trusted, "cert": self.tls.cert, "key": self.tls.key}
+
+    def password(self) -> str | None:
+        """Return the login's password. If it cannot be read, say why: the command then goes on without it."""
+        try:
+            return self.login.password() if self.login else None
+        except Unavailable as error:
+            print(f"lab: no login to etcd: {error.unknown.detail}", file=sys.stderr)
+            return None
+
+    def status(self, address: str) -> Status | None:
+        """Return a member's status, or None. It uses gRPC, because the gateway takes no user from a certificate."""
+        with closing(EtcdClient(self.tls, login=self.login)) as client:
+            said = try_read(lambda: client.status(ClientUrl(self.url(address))))
+        if isinstance(said, Unknown):
+            return None
+        ids = int(said.member_id), int(said.cluster_id), int(said.leader or 0)
+        return Status(*ids, said.is_learner, said.revision, said.raft_term, said.version, said.db_size_bytes)
+
+
+def _is_given(words: Sequence[str], environment: Mapping[str, str], *flags: str) -> bool:
+    """Return whether the user has set one of these flags of etcdctl, or its variable."""
+    own = words[: words.index("--")] if "--" in words else words
+    named = {"--discovery-srv" if word == "-d" else word.partition("=")[0] for word in own}
+    return any(f"--{flag}" in named or f"ETCDCTL_{flag.upper().replace('-', '_')}" in environment for flag in flags)
+
+
+def etcdctl_command(
+    program: str, access: Access, endpoints: Sequence[str], words: Sequence[str], environment: Mapping[str, str]
+) -> tuple[list[str], dict[str, str]]:
+    """Return etcdctl's command line and environment, with the agent's values for what the user has not given.
+
+    A user's certificate names an etcd user, so it gets no password beside it.
+    """
+    ours = {"endpoints": ",".join(endpoints), **access.files()}
+    left = {name for name in ours if not _is_given(words, environment, *REPLACED_BY[name])}
+    command = [program, *(f"--{name}={value}" for name, value in ours.items() if name in left), *words]
+    if access.login is None or _is_given(words, environment, *NAMES_A_USER):
+        return command, dict(environment)
+    probe = [program, *(f"--{name}={value}" for name, value in ours.items()), *PROBE]
+    if subprocess.run(probe, env={}, stdin=subprocess.DEVNULL, capture_output=True, check=False).returncode == 0:
+        return command, dict(environment)  # a needless login would print a warning, and wait for a quorum
+    password = access.password()
+    login = {} if password is None else {"ETCDCTL_USER": access.login.user, "ETCDCTL_PASSWORD": password}
+    return command, {**environment, **login}

@@ -1,0 +1,1 @@
+"""The local processes, folders and addresses that stand in for instances."""

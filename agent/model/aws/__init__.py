@@ -1,0 +1,1 @@
+"""Values of AWS: the fleet, lifecycle states, volumes, DNS records, target groups and hazards."""

@@ -1,0 +1,107 @@
+"""The DNS records through which clients find the cluster, as Route 53 record sets."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterable
+from dataclasses import dataclass
+from datetime import timedelta
+from enum import StrEnum
+from ipaddress import IPv4Address, IPv6Address, ip_address
+
+from agent.model.addresses import Family, family_of
+from agent.model.etcd.cluster import Member, Membership
+from agent.model.ids import ClientUrl, MemberId
+
+PLAIN_SERVICE, TLS_SERVICE = "_etcd-client._tcp", "_etcd-client-ssl._tcp"
+"""The SRV records that etcd's --discovery-srv reads."""
+
+
+class RecordType(StrEnum):
+    """The record types that the agent maintains."""
+
+    A = "A"
+    AAAA = "AAAA"
+    SRV = "SRV"
+
+
+@dataclass(frozen=True, slots=True)
+class RecordSet:
+    """All values of one name and type."""
+
+    name: str  # in lower case, with a trailing dot
+    type: RecordType
+    ttl_seconds: int
+    values: frozenset[str]
+
+
+@dataclass(frozen=True, slots=True)
+class DnsNames:
+    """The DNS names that the operator wants published."""
+
+    name: str  # with a trailing dot
+    ttl: timedelta
+    services: tuple[str, ...] = (PLAIN_SERVICE,)  # both while the members answer plain text and TLS
+
+    @property
+    def watched(self) -> tuple[tuple[str, RecordType], ...]:
+        """The names and types of the record sets that are read and compared with the desired ones."""
+        srv = ((f"{each}.{self.name}", RecordType.SRV) for each in self.services)
+        return (self.name, RecordType.A), (self.name, RecordType.AAAA), *srv
+
+    def of(self, endpoints: frozenset[tuple[str, int]]) -> frozenset[RecordSet]:
+        """Return the record sets for these addresses and ports: the cluster's name, one name per host, and SRV.
+
+        A host name such as `ip-10-0-1-5.NAME` only maps to its own address, so it stays correct and is never deleted.
+        Only the cluster's name and the SRV record say which members serve.
+        """
+        seconds = int(self.ttl.total_seconds())
+        hosts = {address: f"{_label(address)}.{self.name}" for address, _ in endpoints}
+        found = {RecordSet(host, _type(address), seconds, frozenset({address})) for address, host in hosts.items()}
+        for kind in set(map(_type, hosts)):
+            found.add(RecordSet(self.name, kind, seconds, frozenset(each for each in hosts if _type(each) is kind)))
+        targets = frozenset(f"0 0 {port} {hosts[address]}" for address, port in endpoints)
+        services = {RecordSet(name, kind, seconds, targets) for name, kind in self.watched if kind is RecordType.SRV}
+        return frozenset(found | services)
+
+    def correction(
+        self, published: frozenset[RecordSet], membership: Membership, own: MemberId
+    ) -> frozenset[RecordSet]:
+        """Return the records that add this voter's address and drop former voters'. Empty if no address changes."""
+        named = {value for each in published if each.name == self.name for value in each.values}
+        endpoints = _endpoints_of(each for each in membership.voters if each.id == own)
+        endpoints |= {each for each in _endpoints_of(membership.voters) if each[0] in named}
+        wanted = self.of(endpoints)
+        there = {(each.name, each.values) for each in published}
+        differs = any(each.name == self.name and (each.name, each.values) not in there for each in wanted)
+        return wanted if differs else frozenset()
+
+
+def _type(address: str) -> RecordType:
+    return RecordType.AAAA if family_of(address) is Family.IPV6 else RecordType.A
+
+
+def _label(address: str) -> str:
+    """Return a label such as `ip-10-0-1-5`. IPv6 is written in full: characters 3 and 4 must not both be hyphens."""
+    return "ip-" + re.sub("[.:]", "-", ip_address(address).exploded)
+
+
+CLIENT_URL = re.compile(r"\w+://(?:\[([^\]]+)\]|([^\[\]:/]+)):([0-9]+)/?", re.ASCII)
+
+
+def endpoint_of(url: ClientUrl) -> tuple[str, int] | None:
+    """Return the IP address and port of a client URL, or None if its host is not an IP address."""
+    found = CLIENT_URL.fullmatch(url)
+    if found is None:
+        return None
+    in_brackets, bare, port = found.groups()
+    try:
+        address = IPv6Address(in_brackets) if in_brackets else IPv4Address(bare)
+    except ValueError:
+        return None
+    return str(address), int(port)
+
+
+def _endpoints_of(members: Iterable[Member]) -> frozenset[tuple[str, int]]:
+    """Return the IP addresses and ports of these members, skipping those without an IP address."""
+    return frozenset(filter(None, (endpoint_of(url) for each in members for url in each.client_urls[:1])))

@@ -1,0 +1,136 @@
+"""EBS volumes as EC2 describes them, and the tags by which a cluster finds its kept volumes.
+
+Tags can change and listings lag, so neither proves what a volume holds. The ledger does (`bucket.kept_volumes`).
+"""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from dataclasses import dataclass, field
+from datetime import datetime
+from enum import StrEnum
+
+from agent.model.faults import Refused
+from agent.model.ids import InstanceId, VolumeId
+from agent.model.known import UnknownReason
+
+CLUSTER_TAG = "etcd-asg-agent:cluster"
+BUCKET_TAG = "etcd-asg-agent:bucket"
+CREATED_FOR_TAG = "etcd-asg-agent:created-for"
+RETIRED_TAG = "etcd-asg-agent:retired"
+NAME_TAG = "Name"
+
+
+class VolumeState(StrEnum):
+    """EC2's `status` of a volume."""
+
+    CREATING = "creating"
+    AVAILABLE = "available"
+    IN_USE = "in-use"
+    DELETING = "deleting"
+    DELETED = "deleted"
+    ERROR = "error"
+
+
+class AttachmentState(StrEnum):
+    """EC2's `status` of an attachment."""
+
+    ATTACHING = "attaching"
+    ATTACHED = "attached"
+    DETACHING = "detaching"
+    DETACHED = "detached"
+    BUSY = "busy"  # detaching, and the instance has not released the device
+
+
+@dataclass(frozen=True, slots=True)
+class Attachment:
+    """The link between a volume and an instance."""
+
+    instance: InstanceId
+    device: str
+    state: AttachmentState = AttachmentState.ATTACHED
+    deleted_with_instance: bool = False  # DeleteOnTermination
+
+    @property
+    def is_ending(self) -> bool:
+        return self.state in (AttachmentState.DETACHING, AttachmentState.BUSY)
+
+
+@dataclass(frozen=True, slots=True)
+class VolumeSize:
+    """What a volume is billed for. A value that its type does not have is 0."""
+
+    type: str
+    gib: int
+    iops: int = 0
+    throughput_mib_s: int = 0
+
+
+@dataclass(frozen=True, slots=True)
+class EbsVolume:
+    """A volume as EC2 describes it."""
+
+    id: VolumeId
+    zone: str
+    state: VolumeState
+    size: VolumeSize
+    created_at: datetime
+    tags: Mapping[str, str] = field(default_factory=dict)
+    attachments: tuple[Attachment, ...] = ()  # without those that have ended
+    copy_of: str = ""  # the snapshot or the volume that it was created from
+    multi_attach: bool = False
+    encrypted: bool = True
+
+    @property
+    def created_for(self) -> InstanceId | None:
+        """The instance whose `volumes attach` created it. None if an operator did."""
+        return InstanceId(self.tags[CREATED_FOR_TAG]) if CREATED_FOR_TAG in self.tags else None
+
+    @property
+    def shown_retired(self) -> bool:
+        return RETIRED_TAG in self.tags
+
+    def attachment_to(self, instance: InstanceId) -> Attachment | None:
+        return next((each for each in self.attachments if each.instance == instance), None)
+
+
+@dataclass(frozen=True, slots=True)
+class Owner:
+    """The cluster that kept volumes belong to. Two clusters may have the same name in different buckets."""
+
+    cluster: str
+    bucket: str  # BUCKET/PREFIX, or BUCKET
+
+    @classmethod
+    def of(cls, cluster: str, bucket: str, prefix: str) -> Owner:
+        return cls(cluster, f"{bucket}/{prefix}" if prefix else bucket)
+
+    @property
+    def tags(self) -> dict[str, str]:
+        return {CLUSTER_TAG: self.cluster, BUCKET_TAG: self.bucket}
+
+    def owns(self, volume: EbsVolume) -> bool:
+        return self.tags.items() <= volume.tags.items()
+
+
+class VolumeRefused(Refused):
+    """EC2 refused a call because of the state of a volume or of a device name. The permissions are in order."""
+
+    def __init__(self, detail: str) -> None:
+        super().__init__(detail, UnknownReason.OURS)
+
+
+class VolumeBusy(VolumeRefused):
+    """The volume is not in the state that the call needs: it is attached, being created, or not known to EC2."""
+
+
+class DeviceTaken(VolumeRefused):
+    """The instance has another volume under this device name."""
+
+
+class TokenSpent(VolumeRefused):
+    """The client token belongs to a volume that was deleted, or that was created with other settings."""
+
+
+class OverQuota(VolumeRefused):
+    """The account, or the instance type, allows no further volume."""

@@ -1,0 +1,216 @@
+"""The fleet: the instances that have, had or may have a member, as EC2 and Auto Scaling describe them."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+from dataclasses import dataclass, field, replace
+from datetime import datetime, timedelta
+from enum import StrEnum
+
+from agent.model.aws.lifecycle import IN_WARM_POOL, TERMINATING_OR_IN_WARM_POOL, phase_of
+from agent.model.hold import Hold
+from agent.model.ids import InstanceId
+
+
+class InstanceState(StrEnum):
+    """EC2's `instance-state-name`."""
+
+    PENDING = "pending"
+    RUNNING = "running"
+    SHUTTING_DOWN = "shutting-down"
+    TERMINATED = "terminated"
+    STOPPING = "stopping"
+    STOPPED = "stopped"
+
+
+class Transition(StrEnum):
+    """The transition that a lifecycle hook pauses."""
+
+    LAUNCHING = "autoscaling:EC2_INSTANCE_LAUNCHING"
+    TERMINATING = "autoscaling:EC2_INSTANCE_TERMINATING"
+
+
+LIVE = frozenset({InstanceState.PENDING, InstanceState.RUNNING, InstanceState.STOPPING, InstanceState.STOPPED})
+"""The states from which an instance can come back with its disk."""
+
+UP = frozenset({InstanceState.PENDING, InstanceState.RUNNING})
+"""The states in which an instance's agent is expected to report."""
+
+UNKNOWN_FOR = timedelta(minutes=5)
+"""How long every answer of EC2 must lack an instance ID before that counts as evidence. EC2 is eventually consistent:
+AWS advises retrying for "up to about five minutes"."""
+
+TERMINATED_LISTED_FOR = timedelta(hours=1)
+"""How long a terminated instance stays in DescribeInstances. A younger instance may just not be visible yet."""
+
+SHUTTING_DOWN_OR_TERMINATED = frozenset({InstanceState.SHUTTING_DOWN, InstanceState.TERMINATED})
+"""The irreversible states: such an instance never runs again."""
+
+
+@dataclass(frozen=True, slots=True)
+class Instance:
+    """An instance as EC2 describes it, with its Auto Scaling state if it belongs to a group."""
+
+    id: InstanceId
+    state: InstanceState
+    launched_at: datetime
+    private_ip: str | None  # a terminated instance has none
+    zone: str  # the availability zone
+    group: str | None = None  # the Auto Scaling group's name
+    lifecycle: str | None = None  # Auto Scaling's LifecycleState, e.g. `InService`, `Pending:Wait`
+    hold: Hold | None = None  # from a tag on the instance, which pauses only its own agent
+    protected: bool | None = None  # from scale-in; None: it is in no group, or this is unknown
+    ipv6: str | None = None  # None: it has none, or EC2's answer omits it
+    outsider: bool = False  # found only by its ID: it lacks the fleet's tags and is in none of the fleet's groups
+    healthy: bool | None = None  # its group's HealthStatus; None: it is in no group, or this is unknown
+
+    @property
+    def live(self) -> bool:
+        return self.state in LIVE
+
+    @property
+    def is_on_standby(self) -> bool:
+        return self.lifecycle in ("EnteringStandby", "Standby")
+
+    @property
+    def in_warm_pool(self) -> bool:
+        """Whether it is in a warm pool or entering one. Such an instance does not join and is not counted."""
+        return phase_of(self.lifecycle) in IN_WARM_POOL
+
+    @property
+    def terminating_or_in_warm_pool(self) -> bool:
+        """Whether it is terminating or in a warm pool. Its etcd may still serve, but it is never an initial member."""
+        return phase_of(self.lifecycle) in TERMINATING_OR_IN_WARM_POOL
+
+
+def why_uncounted(unit: str, weights: Iterable[str]) -> str | None:
+    """Return why a group's desired capacity is not a number of instances, or None if it is one.
+
+    `unit` is the group's DesiredCapacityType and `weights` has every WeightedCapacity. "" means that it is not set.
+    """
+    if unit not in ("", "units"):
+        return f"its desired capacity counts {unit}, not instances (DesiredCapacityType)"
+    others = sorted(set(weights) - {"", "1"})
+    if others:
+        return f"its desired capacity counts weights, not instances (WeightedCapacity {', '.join(others)})"
+    return None
+
+
+@dataclass(frozen=True, slots=True)
+class Group:
+    """An Auto Scaling group."""
+
+    name: str
+    desired_capacity: int  # in instances, unless `uncounted`
+    hold: Hold | None = None  # from a tag on the group
+    takes_back: bool = False  # on scale-in, instances return to its warm pool with their disks
+    uncounted: str | None = None  # why the desired capacity is not a number of instances; None: it is one
+    agentless: bool = False  # it has the cluster's tags but runs no agent (`agent.decide.agentless_groups`)
+    launches: bool = True  # False: its process `Launch` is suspended
+
+
+@dataclass(frozen=True, slots=True)
+class FleetDescription:
+    """Instances and groups as EC2 and Auto Scaling describe them. Unlike a Fleet, it may be incomplete."""
+
+    instances: tuple[Instance, ...]  # sorted by ID
+    groups: tuple[Group, ...]
+    undescribed: tuple[tuple[InstanceId, str], ...] = field(default=(), kw_only=True)
+    """Instances that only Auto Scaling lists, with their lifecycle states: their zone is impaired, or EC2 lags."""
+
+    def __post_init__(self) -> None:
+        ids = [instance.id for instance in self.instances]
+        assert ids == sorted(set(ids)), "instances are unique and in order"
+
+    def find(self, instance: str) -> Instance | None:
+        return next((each for each in self.instances if each.id == instance), None)
+
+    def lifecycle_of(self, instance: str) -> str | None:
+        """Return the instance's lifecycle state, even if EC2 omits it. None if Auto Scaling does not list it."""
+        found = self.find(instance)
+        return dict(self.undescribed).get(InstanceId(instance)) if found is None else found.lifecycle
+
+    def mentions(self, instance: str) -> bool:
+        """Return whether EC2 or Auto Scaling lists the instance."""
+        return self.find(instance) is not None or self.lifecycle_of(instance) is not None
+
+    @property
+    def agent_groups(self) -> tuple[Group, ...]:
+        """The groups that run the agent. Only their capacity counts for the cluster."""
+        return tuple(each for each in self.groups if not each.agentless)
+
+    @property
+    def agentless(self) -> list[str]:
+        """The names of the groups that run no agent."""
+        return [each.name for each in self.groups if each.agentless]
+
+    @property
+    def desired_capacity(self) -> int:
+        """The total desired capacity: in instances, unless `uncounted`. 0 means no instances in any unit."""
+        return sum(group.desired_capacity for group in self.agent_groups)
+
+    @property
+    def uncounted(self) -> str | None:
+        """The first group whose desired capacity is not a number of instances, and why. None if there is none."""
+        return next((f"group {each.name}: {each.uncounted}" for each in self.agent_groups if each.uncounted), None)
+
+    @property
+    def up(self) -> tuple[Instance, ...]:
+        """The pending and running instances outside warm pools. Their agents are expected to report."""
+        return tuple(each for each in self.instances if each.state in UP and not each.in_warm_pool)
+
+    @property
+    def up_with_agent(self) -> tuple[Instance, ...]:
+        """`up` without the instances of agentless groups. For counting only, never for a proof."""
+        others = self.agentless
+        return tuple(each for each in self.up if each.group not in others)
+
+
+@dataclass(frozen=True, slots=True)
+class Fleet(FleetDescription):
+    """A complete listing: every instance found by tag or by group.
+
+    A client that cannot read every page raises Unavailable and never returns a shorter Fleet (`partial_listing`).
+    """
+
+    unheard_of: frozenset[InstanceId] = frozenset()
+    """Instances that were looked up by ID and that EC2 does not know, either no longer or not yet."""
+    ended_by_group: frozenset[InstanceId] = frozenset()
+    """Instances named in a *successful* terminate activity of their Auto Scaling group."""
+
+    def may_hold_data(self, instance: Instance) -> bool:
+        """Return whether it may hold member data: it is not terminated, and not waiting unused in a warm pool."""
+        returned = any(each.takes_back for each in self.groups if each.name == instance.group)
+        return instance.state is not InstanceState.TERMINATED and (returned or not instance.in_warm_pool)
+
+    @property
+    def is_at_capacity(self) -> bool:
+        """Whether the groups are known to have all the instances that they want, and so launch no more."""
+        return self.uncounted is None and self.desired_capacity > 0 and self.surplus >= 0
+
+    @property
+    def surplus(self) -> int:
+        """How many more instances stay than are desired."""
+        return sum(not each.terminating_or_in_warm_pool for each in self.up_with_agent) - self.desired_capacity
+
+    @property
+    def undescribed_with_data(self) -> tuple[InstanceId, ...]:
+        """The instances that only Auto Scaling lists, and that may have been members."""
+        returned = any(each.takes_back for each in self.groups)
+        return tuple(name for name, state in self.undescribed if returned or phase_of(state) not in IN_WARM_POOL)
+
+    @property
+    def live(self) -> tuple[Instance, ...]:
+        """The instances outside warm pools that can come back with their disks."""
+        return tuple(each for each in self.instances if each.live and not each.in_warm_pool)
+
+    def updated(self, news: FleetDescription) -> Fleet:
+        """Return this listing updated from a later, partial answer, which may also add instances and groups."""
+        known = (replace(each, lifecycle=news.lifecycle_of(each.id) or each.lifecycle) for each in self.instances)
+        instances = {each.id: each for each in (*known, *news.instances)}
+        groups = {each.name: each for each in (*self.groups, *news.groups)}
+        return replace(
+            self,
+            instances=tuple(instances[each] for each in sorted(instances)),
+            groups=tuple(groups[each] for each in sorted(groups)),
+        )

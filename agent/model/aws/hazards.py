@@ -1,0 +1,393 @@
+"""AWS settings that can terminate several members at once: how to detect each, its consequence, and its fix.
+
+`HAZARDS` is the table. `agent.aws.hazards` reads the settings; the doctor and the running agent show the findings.
+Only `agent.decide.lifecycle.hung_instances` decides by them. A setting that could not be read is unknown:
+neither harmful nor safe.
+"""
+
+from __future__ import annotations
+
+import json
+import shlex
+from collections.abc import Callable, Iterable, Iterator, Mapping
+from dataclasses import dataclass
+from enum import StrEnum
+
+from agent.model.known import Unknown
+
+
+class Hazard(StrEnum):
+    """A kind of harmful setting. A metric label and the name of a doctor check, so the set is fixed."""
+
+    APPLICATION_CHECK = "application-status-check"
+    BALANCER_CHECK = "load-balancer-health-check"
+    MAINTENANCE_POLICY = "maintenance-policy"
+    REFRESH = "instance-refresh"
+    REBALANCING = "capacity-rebalancing"
+    LIFETIME = "instance-lifetime"
+    LAUNCH_FIRST = "launch-before-terminate"
+    ZONAL_SHIFT = "zonal-shift"
+    CAPACITY_UNIT = "capacity-unit"
+    AGENTLESS = "group-without-agent"
+    DELETION = "deletion-protection"
+
+
+class Source(StrEnum):
+    """A source of settings. Each is read by a separate call, which can fail independently."""
+
+    GROUP = "the group's settings"
+    HOOKS = "the group's lifecycle hooks"
+    REFRESHES = "the group's instance refreshes"
+    ACCOUNT = "Auto Scaling's account settings"
+    CHECKS = "EC2's application status checks"
+
+
+# ---- what is read ---------------------------------------------------------------------------------------------------
+
+
+@dataclass(frozen=True, slots=True)
+class HealthyRange:
+    """The bounds on healthy instances during replacements, in percent of the desired capacity."""
+
+    least: int  # MinHealthyPercentage
+    most: int  # MaxHealthyPercentage
+
+    def at_once(self, desired: int) -> int:
+        """Return how many instances Auto Scaling may replace at the same time. It is at least one, if there are any."""
+        below = desired - -(-desired * self.least // 100)
+        above = desired * self.most // 100 - desired
+        return min(desired, max(1, below + above))
+
+
+DEFAULT_RANGE = HealthyRange(90, 100)
+"""Auto Scaling's default, if neither the refresh nor the group sets a range."""
+
+ADVISED = HealthyRange(100, 110)
+"""The advised range: with up to ten instances, one is launched before one is terminated."""
+
+
+@dataclass(frozen=True, slots=True)
+class Refresh:
+    """An instance refresh in progress."""
+
+    id: str
+    least: int | None = None  # MinHealthyPercentage; None: the group's maintenance policy applies
+    most: int | None = None  # MaxHealthyPercentage; None: the group's maintenance policy applies
+
+
+@dataclass(frozen=True, slots=True)
+class StatusCheck:
+    """An EC2 application status check that affects the health of current or future instances of the group."""
+
+    id: str
+    protocol: str
+    port: int
+    path: str
+    instances: tuple[str, ...] = ()  # the current instances on which it is not suppressed
+    tags: tuple[tuple[str, str], ...] = ()  # the tags (key, value) through which it also applies to future instances
+
+
+def own_tag(group: str) -> tuple[str, str]:
+    """Return the tag that Auto Scaling puts on every instance of this group, and on no other."""
+    return "aws:autoscaling:groupName", group
+
+
+@dataclass(frozen=True, slots=True)
+class GroupSettings:
+    """The settings of one Auto Scaling group."""
+
+    name: str
+    desired: int  # in instances
+    uncounted: str | None = None  # why the desired capacity is not a number of instances; None: it is one
+    unweighted: str = ""  # its mixed instances policy without the weights, in JSON; "": it has no weights
+    weighted: tuple[str, ...] = ()  # instances that still have a weight that the group no longer sets
+    health_checks: frozenset[str] = frozenset({"EC2"})  # HealthCheckType
+    policy: HealthyRange | None = None  # its instance maintenance policy; None: it has none
+    rebalances: bool = False  # capacity rebalancing is on
+    max_lifetime_s: int = 0  # the maximum instance lifetime; 0: none
+    replaces_in_a_shifted_zone: bool = False  # it replaces unhealthy instances during a zonal shift
+    deletion_protection: str = "none"
+    has_terminating_hook: bool | Unknown = True  # it has a terminating hook
+    refreshes: tuple[Refresh, ...] | Unknown = ()  # those in progress
+    checks: tuple[StatusCheck, ...] | Unknown = ()
+    agentless: bool = False  # it has the cluster's tags but runs no agent; its other settings are then ignored
+
+
+@dataclass(frozen=True, slots=True)
+class AwsSettings:
+    """All the settings that the hazards are judged by."""
+
+    groups: tuple[GroupSettings, ...]
+    launches_first: bool | Unknown = False  # the account setting `launchBeforeTerminate`
+    agent_port: int = 9379  # of the agent's HTTP server
+    agent_tls: bool = False  # the agent's HTTP server uses TLS
+
+
+# ---- what is harmful ------------------------------------------------------------------------------------------------
+
+
+@dataclass(frozen=True, slots=True)
+class HazardFinding:
+    """A harmful setting that was found."""
+
+    hazard: Hazard
+    group: str  # the Auto Scaling group's name
+    fact: str  # what is set
+    consequence: str
+    command: str  # the AWS CLI command that fixes it
+    severe: bool  # harmful by itself, without a further failure or mistake
+
+
+@dataclass(frozen=True, slots=True)
+class HazardRow:
+    """A row of the table `HAZARDS`."""
+
+    hazard: Hazard
+    reads: frozenset[Source]  # the verdict is unknown if one of these could not be read
+    consequence: str
+    facts: Callable[
+        [GroupSettings, AwsSettings], Iterable[tuple[str, str]]
+    ]  # yields (fact, command) for each harmful setting
+    severe: bool = True  # see `HazardFinding.severe`
+
+
+def found(seen: AwsSettings) -> tuple[HazardFinding, ...]:
+    """Return every harmful setting, in the order of the table."""
+    return tuple(
+        HazardFinding(row.hazard, group.name, fact, row.consequence, command, row.severe)
+        for row in HAZARDS
+        for group in seen.groups
+        if group.agentless == (row.hazard is Hazard.AGENTLESS)
+        for fact, command in row.facts(group, seen)
+    )
+
+
+def unread(seen: AwsSettings) -> Mapping[Source, Unknown]:
+    """Return the sources that could not be read, each with its first error."""
+    read: list[tuple[Source, object]] = [(Source.ACCOUNT, seen.launches_first)]
+    for group in seen.groups:
+        read += [
+            (Source.HOOKS, group.has_terminating_hook),
+            (Source.REFRESHES, group.refreshes),
+            (Source.CHECKS, group.checks),
+        ]
+    return {source: value for source, value in reversed(read) if isinstance(value, Unknown)}
+
+
+def by_reason(missing: Iterable[tuple[str, Unknown]]) -> Mapping[Unknown, str]:
+    """Return each distinct error with the names of everything that it prevented from being read."""
+    reasons = dict[Unknown, list[str]]()
+    for what, why in missing:
+        reasons.setdefault(why, []).append(what)
+    return {why: ", ".join(what) for why, what in reasons.items()}
+
+
+def verdicts(seen: AwsSettings) -> Mapping[Hazard, bool | None]:
+    """Return whether each hazard is present. None means unknown: one of its sources could not be read."""
+    missing = set(unread(seen))
+    not_found = {row.hazard: None if row.reads & missing else False for row in HAZARDS}
+    return not_found | {each.hazard: True for each in found(seen)}
+
+
+# ---- the table ------------------------------------------------------------------------------------------------------
+
+
+def _update(group: GroupSettings, *args: str) -> str:
+    return _aws("autoscaling", "update-auto-scaling-group", "--auto-scaling-group-name", group.name, *args)
+
+
+def _aws(*args: str) -> str:
+    return f"aws {shlex.join(args)}"
+
+
+def _application_checks(group: GroupSettings, seen: AwsSettings) -> Iterator[tuple[str, str]]:
+    """Yield each check that does not probe the agent's /livez. No fix edits the check: other fleets may use it."""
+    livez = ("https" if seen.agent_tls else "http", seen.agent_port, "/livez")
+    for check in () if isinstance(group.checks, Unknown) else group.checks:
+        if (check.protocol.lower(), check.port, check.path) != livez:
+            scope, command = _scope_and_fix(check, group.name)
+            yield f"application status check {check.id} ({check.protocol}, :{check.port}{check.path}) {scope}", command
+
+
+def _scope_and_fix(check: StatusCheck, group: str) -> tuple[str, str]:
+    """Return which instances the check probes, and the next command. One that can affect other fleets comes last."""
+    if own_tag(group) in check.tags:
+        return f"probes every instance of {group}, new ones included", _disassociate(check, [own_tag(group)])
+    current = f"probes {', '.join(check.instances)} of {group}"
+    suppress = _aws("ec2", "enable-application-status-check-suppression", "--instance-ids", *check.instances)
+    if not check.tags:
+        return current, suppress
+    future = f"every new instance of {group} with the tag {' or '.join(map('='.join, check.tags))}"
+    if check.instances:
+        then = "The command protects only the current instances: run `doctor` afterwards for the permanent fix"
+        return f"{current}, and {future}. {then}", suppress
+    warning = (
+        "The command also removes the check from OTHER FLEETS with that tag: associate it with them by another tag "
+        f"first, or remove the tag from {group} and its instances instead"
+    )
+    return f"will probe {future}. {warning}", _disassociate(check, check.tags)
+
+
+def _disassociate(check: StatusCheck, tags: Iterable[tuple[str, str]]) -> str:
+    """Return the command that disassociates the tags. It uses JSON: a tag may contain the CLI shorthand's , and =."""
+    targets = json.dumps([{"Key": key, "Value": value} for key, value in tags], separators=(",", ":"))
+    which = ("--application-status-check-id", check.id, "--target-tag-associations", targets)
+    return _aws("ec2", "disassociate-application-status-check", *which)
+
+
+def _balancer_checks(group: GroupSettings, _: AwsSettings) -> Iterator[tuple[str, str]]:
+    harmful = group.health_checks & {"ELB", "VPC_LATTICE"}
+    if harmful:
+        kept = ",".join(sorted(group.health_checks - harmful)) or "EC2"
+        fact = f"group {group.name} uses {' and '.join(sorted(harmful))} health checks to judge its instances"
+        yield fact, _update(group, "--health-check-type", kept)
+
+
+def _policy(group: GroupSettings, _: AwsSettings) -> Iterator[tuple[str, str]]:
+    several = 0 if group.policy is None else group.policy.at_once(group.desired)
+    if group.policy is not None and several > 1:
+        fact = f"the maintenance policy of group {group.name} ({group.policy.least} to {group.policy.most} % healthy)"
+        policy = f"MinHealthyPercentage={ADVISED.least},MaxHealthyPercentage={ADVISED.most}"
+        yield f"{fact} replaces {several} instances at once", _update(group, "--instance-maintenance-policy", policy)
+
+
+def _refreshes(group: GroupSettings, _: AwsSettings) -> Iterator[tuple[str, str]]:
+    default = group.policy or DEFAULT_RANGE
+    for refresh in () if isinstance(group.refreshes, Unknown) else group.refreshes:
+        least = default.least if refresh.least is None else refresh.least
+        most = default.most if refresh.most is None else refresh.most
+        several = HealthyRange(least, most).at_once(group.desired)
+        if several > 1 and (refresh.least, refresh.most) != (None, None):  # otherwise `_policy` reports it
+            fact = f"instance refresh {refresh.id} of group {group.name} replaces {several} instances at once"
+            yield fact, _aws("autoscaling", "cancel-instance-refresh", "--auto-scaling-group-name", group.name)
+
+
+def _without_hook(group: GroupSettings, fact: str) -> Iterator[tuple[str, str]]:
+    """Yield the fact only if no terminating hook keeps a member until the cluster can do without it."""
+    if group.has_terminating_hook is False:
+        hook = ("--lifecycle-hook-name", "terminating", "--default-result", "ABANDON", "--heartbeat-timeout", "3600")
+        where = ("--auto-scaling-group-name", group.name, *hook)
+        transition = ("--lifecycle-transition", "autoscaling:EC2_INSTANCE_TERMINATING")
+        yield (
+            f"{fact}, and group {group.name} has no terminating hook",
+            _aws("autoscaling", "put-lifecycle-hook", *where, *transition),
+        )
+
+
+def _rebalancing(group: GroupSettings, _: AwsSettings) -> Iterator[tuple[str, str]]:
+    if group.rebalances:
+        yield from _without_hook(group, "capacity rebalancing replaces spot instances that may be interrupted")
+
+
+def _lifetime(group: GroupSettings, _: AwsSettings) -> Iterator[tuple[str, str]]:
+    if group.max_lifetime_s:
+        yield from _without_hook(group, f"instances are replaced after {group.max_lifetime_s / 86400:g} days")
+
+
+def _launch_first(group: GroupSettings, seen: AwsSettings) -> Iterator[tuple[str, str]]:
+    if seen.launches_first is True and group.policy is None:
+        yield from _without_hook(group, "the account setting launchBeforeTerminate decides how instances are replaced")
+
+
+def _zonal_shift(group: GroupSettings, _: AwsSettings) -> Iterator[tuple[str, str]]:
+    if group.replaces_in_a_shifted_zone:
+        policy = "ZonalShiftEnabled=true,ImpairedZoneHealthCheckBehavior=IgnoreUnhealthy"
+        fact = f"group {group.name} has zonal shift enabled, and replaces unhealthy instances in the shifted zone"
+        yield fact, _update(group, "--availability-zone-impairment-policy", policy)
+
+
+def _capacity_unit(group: GroupSettings, _: AwsSettings) -> Iterator[tuple[str, str]]:
+    if group.uncounted is not None and group.weighted:  # the replacement gets a weight of 1
+        replace = ("--instance-id", group.weighted[0], "--no-should-decrement-desired-capacity")
+        fact = f"group {group.name}: {group.uncounted}, because {', '.join(group.weighted)} had a weight at launch"
+        yield fact, _aws("autoscaling", "terminate-instance-in-auto-scaling-group", *replace)
+    elif group.uncounted is not None:
+        unit = (
+            ("--mixed-instances-policy", group.unweighted) if group.unweighted else ("--desired-capacity-type", "units")
+        )
+        size = ("--min-size", "0", "--desired-capacity", str(group.desired))
+        yield f"group {group.name}: {group.uncounted}", _update(group, *unit, *size)
+
+
+def _agentless(group: GroupSettings, _: AwsSettings) -> Iterator[tuple[str, str]]:
+    fact = f"group {group.name} has the cluster's tags and no agent: remove a tag (KEY) from it and its instances"
+    tag = f"ResourceId={group.name},ResourceType=auto-scaling-group,Key=KEY"
+    yield fact, _aws("autoscaling", "delete-tags", "--tags", tag)
+
+
+def _deletion(group: GroupSettings, _: AwsSettings) -> Iterator[tuple[str, str]]:
+    if group.deletion_protection == "none":
+        fact = f"group {group.name} has no deletion protection"
+        yield fact, _update(group, "--deletion-protection", "prevent-all-deletion")
+
+
+_TOO_EARLY = (
+    "an old member is terminated as soon as its replacement runs, before the replacement is a voter: "
+    "a few replacements in a row cost the quorum"
+)
+
+HAZARDS = (
+    HazardRow(
+        Hazard.APPLICATION_CHECK,
+        frozenset({Source.CHECKS}),
+        "if the quorum is lost, no member passes that check: all are terminated, with their disks",
+        _application_checks,
+    ),
+    HazardRow(
+        Hazard.BALANCER_CHECK,
+        frozenset({Source.GROUP}),
+        "if the quorum is lost, no member passes the load balancer's check: all are terminated, with their disks",
+        _balancer_checks,
+    ),
+    HazardRow(
+        Hazard.MAINTENANCE_POLICY,
+        frozenset({Source.GROUP}),
+        "the next refresh, or a few unhealthy instances, can terminate several voters at once: the quorum is lost, "
+        "unless terminating hooks last until the replacements are voters",
+        _policy,
+    ),
+    HazardRow(
+        Hazard.REFRESH,
+        frozenset({Source.REFRESHES}),
+        "several voters are terminated at once: the quorum is lost, "
+        "unless terminating hooks last until the replacements are voters",
+        _refreshes,
+    ),
+    HazardRow(Hazard.REBALANCING, frozenset({Source.GROUP, Source.HOOKS}), _TOO_EARLY, _rebalancing, severe=False),
+    HazardRow(Hazard.LIFETIME, frozenset({Source.GROUP, Source.HOOKS}), _TOO_EARLY, _lifetime, severe=False),
+    HazardRow(
+        Hazard.LAUNCH_FIRST,
+        frozenset({Source.ACCOUNT, Source.HOOKS}),
+        _TOO_EARLY,
+        _launch_first,
+        severe=False,
+    ),
+    HazardRow(
+        Hazard.ZONAL_SHIFT,
+        frozenset({Source.GROUP}),
+        "while traffic is shifted away from a zone, its member is replaced in another one: "
+        "two voters share a zone, and the next outage affects both",
+        _zonal_shift,
+        severe=False,
+    ),
+    HazardRow(
+        Hazard.CAPACITY_UNIT,
+        frozenset({Source.GROUP}),
+        "if an instance counts as more than one unit, the desired number of members is unknown: "
+        "the agent forms no cluster, and keeps the current number of voters",
+        _capacity_unit,
+    ),
+    HazardRow(
+        Hazard.AGENTLESS,
+        frozenset({Source.GROUP}),
+        "a lost quorum is not recovered automatically: the agents wait for a report from each of its instances",
+        _agentless,
+    ),
+    HazardRow(
+        Hazard.DELETION,
+        frozenset({Source.GROUP}),
+        "one command deletes the group and terminates every member",
+        _deletion,
+        severe=False,
+    ),
+)

@@ -1,0 +1,479 @@
+"""The documents about a generation in the bucket: its record, claims, `formed.json`, reports and exclusions.
+
+All except reports are written once (`If-None-Match: *`) and never changed. Readers ignore unknown fields, so that a
+newer agent may add some. A missing or invalid field raises `ValueError`.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Mapping
+from dataclasses import dataclass, replace
+from datetime import datetime, timedelta
+from enum import StrEnum
+from typing import Any
+
+from agent.model.aws.location import Location, location_field
+from agent.model.bucket.snapshot import MANIFEST, SnapshotName
+from agent.model.documents import Document, dump
+from agent.model.etcd.members import LogEnd, LogPosition, MemberEntry, UnmanagedMember
+from agent.model.ids import ClusterId, GenerationNumber, InstanceId, MemberId, Nonce, PeerUrl, VolumeId
+from agent.model.limits import DOCUMENT, clipped
+
+FIRST_GENERATION = GenerationNumber(1)
+
+AGENTLESS = "groups_without_agent"
+"""A key of a record's evidence that decisions depend on: see `agent.decide.agentless_groups`."""
+
+REVISION = "revision"
+"""The other such key: the revision of a cluster that was running before its record."""
+
+PASSED_OVER = "passed_over"
+"""The key of the evidence that names the data which a recovery could not use."""
+
+ADOPTED = "adopted"
+"""The cause of a generation that was running before its record. The evidence has its `cluster_id` and `members`."""
+
+REWRITTEN = "rewritten"
+"""The cause in a record that `recover --records` wrote anew, and the key of its note in any such record's evidence."""
+
+SUPERSEDES = "supersedes"
+"""The key of the note in the evidence of a record that is filed after invalid ones."""
+
+FOREIGN = GenerationNumber(0)
+"""Agents of another account or region report under this number, which no proof reads."""
+
+ENTRIES_PER_SECOND = 1_000_000
+"""More than any etcd commits. Times the seconds since 1970, it stays below 2^53 until 2255, so floats hold it."""
+
+INDEX_STEP = 10**11
+"""From one start index to the next, if the clock does not give a higher one."""
+
+RAISED = ".raised"
+"""Follows the nonce in the document of a `raised` claim. To older agents, that is another disk's nonce."""
+
+
+@dataclass(frozen=True, slots=True)
+class Cause:
+    """Why a generation was created."""
+
+    kind: str  # `first`, `adopted`, `quorum-lost`, `operator` or `rewritten`
+    evidence: Mapping[str, Any]  # every fact that the proof used
+
+    def with_revision(self, revision: int) -> Cause:
+        return Cause(self.kind, {**self.evidence, REVISION: revision})
+
+
+@dataclass(frozen=True, slots=True)
+class SourceSnapshot:
+    """The snapshot that a generation starts from."""
+
+    manifest: str  # the manifest's key, below the cluster's prefix
+    revision: int
+    sha256: str
+    source: str  # where it came from: `survivor i-…`, `snapshot` or `operator`
+    bump_revision: int = 0  # added to every revision at the restore; the same for all initial members; 0: no bump
+
+
+@dataclass(frozen=True, slots=True)
+class GenerationRecord:
+    """`generations/N.json`: the record that creates a generation."""
+
+    generation: GenerationNumber
+    cluster: str  # the cluster's name
+    token: str  # etcd's --initial-cluster-token
+    created_by: InstanceId
+    created_at: datetime
+    agent: str  # the version of the agent that wrote it
+    nonce: Nonce  # lets the writer recognise its own record after a lost reply
+    founders: Mapping[InstanceId, PeerUrl]  # the initial members; none if adopted, or lost with an invalid record
+    cause: Cause
+    seed: SourceSnapshot | None = None  # None: the generation starts empty
+    location: Location | None = None  # None: written by an older agent, or on an operator's machine
+    filed_as: GenerationNumber | None = None
+    """The number in its key, if that is a later one: the record supersedes invalid ones, and creates no generation."""
+    least_index: int = 0  # see `start_index`; set only if the writer's clock was not past the previous record's
+
+    @property
+    def number(self) -> GenerationNumber:
+        """The number in its key."""
+        return self.filed_as or self.generation
+
+    @property
+    def successor(self) -> GenerationNumber:
+        """The number of the generation that replaces this one."""
+        return GenerationNumber(self.number + 1)
+
+    @property
+    def start_index(self) -> int:
+        """The raft index at which its source snapshot is restored. All agents must compute it in the same way.
+
+        It follows the clock, so it is also above the indexes of clusters that the bucket does not know.
+        """
+        return max(self.least_index, int(self.created_at.timestamp()) * ENTRIES_PER_SECOND)
+
+    def following(self, before: GenerationRecord) -> GenerationRecord:
+        """Return this record with a start index above that of the one before, whatever the clocks of their writers."""
+        is_above = before.seed is None or self.start_index > before.start_index
+        return self if is_above else replace(self, least_index=before.start_index + INDEX_STEP)
+
+    def claim_of(self, instance: InstanceId, nonce: Nonce) -> Claim:
+        """Return the claim that an agent writes for this initial member."""
+        return Claim(instance, nonce, raised=self.seed is not None)
+
+    @property
+    def is_adopted(self) -> bool:
+        return self.cause.kind == ADOPTED
+
+    @property
+    def serving_since(self) -> datetime:
+        """When the generation was created. For a record that was written anew: when it is first known to have run."""
+        try:
+            return Document(self.cause.evidence).within(REWRITTEN).time("serving_since")
+        except ValueError:
+            return self.created_at
+
+    @property
+    def known_revision(self) -> int:
+        """The revision at which it began, or that it had when it was adopted or recorded anew. 0: unknown."""
+        if self.seed is not None:
+            return self.seed.revision + self.seed.bump_revision
+        try:
+            return Document(self.cause.evidence).integer(REVISION)
+        except ValueError:
+            return 0
+
+    @property
+    def adopted_cluster(self) -> ClusterId | None:
+        """The ID of the cluster that this record adopts, or None if agents formed the generation."""
+        return _adoption(self.cause.evidence)[0] if self.is_adopted else None
+
+    @property
+    def adopted_members(self) -> tuple[UnmanagedMember, ...]:
+        """The members that the cluster had when this record adopted it."""
+        return _adoption(self.cause.evidence)[1] if self.is_adopted else ()
+
+    def to_json(self) -> str:
+        """Return the record as JSON, without the evidence if that would make it too large to read.
+
+        An adopted generation has no field `founders`. So release 0.1.0, which would take unmanaged members for dead
+        instances, cannot read the record, and only alerts.
+        """
+        whole = self._with_evidence(self.cause.evidence)
+        if len(whole) <= DOCUMENT.most:
+            return whole
+        needed = {key: value for key, value in self.cause.evidence.items() if key in (AGENTLESS, REVISION)}
+        return self._with_evidence({**needed, "left_out": str(DOCUMENT.exceeded())})
+
+    def _with_evidence(self, evidence: Mapping[str, Any]) -> str:
+        """Return the record as JSON, with this evidence in place of that of its cause."""
+        source = self.seed and {
+            "manifest": self.seed.manifest,
+            "revision": self.seed.revision,
+            "sha256": self.seed.sha256,
+            "source": self.seed.source,
+            "bump_revision": self.seed.bump_revision,
+        }
+        return dump(
+            generation=self.generation,
+            **({"filed_as": self.filed_as} if self.filed_as else {}),
+            cluster=self.cluster,
+            token=self.token,
+            created_by=self.created_by,
+            created_at=self.created_at.isoformat(),
+            agent=self.agent,
+            nonce=self.nonce,
+            **({} if self.is_adopted else {"founders": dict(sorted(self.founders.items()))}),
+            seed=source,
+            **({"least_index": self.least_index} if self.least_index else {}),
+            cause={"kind": self.cause.kind, "evidence": dict(evidence)},
+            **location_field(self.location),
+        )
+
+    @classmethod
+    def from_json(cls, text: str) -> GenerationRecord:
+        """Parse a record, or raise ValueError. An adopted generation has no initial members."""
+        doc = Document(text)
+        cause = doc.within("cause")
+        is_adopted = cause.name("kind") == ADOPTED
+        if is_adopted:
+            _adoption(cause.mapping("evidence"))
+        generation = GenerationNumber(doc.integer("generation", FIRST_GENERATION))
+        filed_as = None if doc.lacks("filed_as") else GenerationNumber(doc.integer("filed_as", generation + 1))
+        has_no_members = is_adopted or (filed_as is not None and not doc.mapping("founders"))
+        return cls(
+            generation=generation,
+            filed_as=filed_as,
+            cluster=doc.name("cluster"),
+            token=doc.name("token"),
+            created_by=InstanceId(doc.text("created_by")),
+            created_at=doc.time("created_at"),
+            agent=doc.text("agent"),
+            nonce=Nonce(doc.name("nonce")),
+            founders={} if has_no_members else _initial_members(doc),
+            seed=None if doc.is_null("seed") else _source_snapshot(doc.within("seed")),
+            cause=Cause(cause.name("kind"), cause.mapping("evidence") if cause.has("evidence") else {}),
+            location=Location.within(doc),
+            least_index=0 if doc.lacks("least_index") else _least_index(doc),
+        )
+
+
+def _least_index(doc: Document) -> int:
+    if (index := doc.integer("least_index")) >= 1 << 62:
+        raise doc.wrong("least_index", "a number below 2^62")
+    return index
+
+
+def _adoption(evidence: Mapping[str, Any]) -> tuple[ClusterId, tuple[UnmanagedMember, ...]]:
+    doc = Document(evidence)
+    members = map(UnmanagedMember.from_document, doc.sequence("members", Document.within))
+    return ClusterId(doc.hexadecimal("cluster_id")), tuple(members)
+
+
+def _initial_members(doc: Document) -> dict[InstanceId, PeerUrl]:
+    urls = doc.table("founders", Document.name, Document.peer_url)
+    if len(set(urls.values())) < len(urls):
+        raise doc.wrong("founders", "a different URL for each")
+    return {InstanceId(name): url for name, url in urls.items()}
+
+
+def _source_snapshot(doc: Document) -> SourceSnapshot:
+    key = doc.text("manifest")
+    name = SnapshotName.parse(key.removesuffix(MANIFEST))
+    if name is None or name.manifest_key != key:
+        raise doc.wrong("manifest", "the key of a snapshot's manifest")
+    if doc.integer("revision") != name.revision:
+        raise doc.wrong("revision", f"{name.revision}, as in the manifest's key")
+    bump = doc.integer("bump_revision") if doc.has("bump_revision") else 0
+    return SourceSnapshot(key, name.revision, doc.sha256("sha256"), doc.text("source"), bump)
+
+
+@dataclass(frozen=True, slots=True)
+class Claim:
+    """`generations/N/claims/i-….json`: an initial member's permission to start, once."""
+
+    instance: InstanceId
+    nonce: Nonce  # equals the nonce in the identity file of the one disk that may use this claim
+    raised: bool = False  # it lets the generation begin at the record's `start_index`, and no older agent can use it
+
+    def to_json(self) -> str:
+        return dump(instance=self.instance, nonce=f"{self.nonce}{RAISED}" if self.raised else self.nonce)
+
+    @classmethod
+    def from_json(cls, text: str) -> Claim:
+        doc = Document(text)
+        nonce = doc.name("nonce")
+        return cls(InstanceId(doc.name("instance")), Nonce(nonce.removesuffix(RAISED)), nonce.endswith(RAISED))
+
+
+@dataclass(frozen=True, slots=True)
+class Formed:
+    """`generations/N/formed.json`: written when a quorum first answered."""
+
+    cluster_id: ClusterId
+    voters: Mapping[MemberId, InstanceId]  # at that time; the instance ID is "" for a voter that had not started
+
+    def to_json(self) -> str:
+        voters = {str(member): name for member, name in sorted(self.voters.items())}
+        return dump(cluster_id=str(self.cluster_id), voters=voters)
+
+    @classmethod
+    def from_json(cls, text: str) -> Formed:
+        doc = Document(text)
+        voters = doc.table("voters", Document.hexadecimal, Document.text)  # a voter that never started has no name
+        return cls(
+            ClusterId(doc.hexadecimal("cluster_id")),
+            {MemberId(member): InstanceId(name) for member, name in voters.items()},
+        )
+
+
+class ReportedData(StrEnum):
+    """What the reporting instance's disk holds of the generation that the report is about."""
+
+    NONE = "none"  # nothing: any earlier data can never serve again
+    INTACT = "intact"  # a member's data
+    DAMAGED = "damaged"  # a member's data that etcd cannot start from
+
+
+class InitialSlot(StrEnum):
+    """Whether an instance without data may still start as an initial member of the generation."""
+
+    NONE = "none"  # it is not an initial member
+    OPEN = "open"  # it may, and could restore the quorum, so recovery must wait for it
+    SPENT = "spent"  # its claim is in the bucket, and this disk cannot use it
+
+
+class LeaderView(StrEnum):
+    """Whether the reporting agent sees a raft leader."""
+
+    LEADER = "leader"
+    LEADERLESS = "leaderless"  # no leader, for less than `leaderless_grace`
+    LONG_LEADERLESS = "long-leaderless"  # no leader, for at least `leaderless_grace`
+    UNKNOWN = "untold"  # unknown: its etcd runs but does not answer, because of a bad certificate or during startup
+
+
+@dataclass(frozen=True, slots=True)
+class Report:
+    """`assembly/N/i-….json`: what an agent without a working cluster reports to the others about generation N.
+
+    The content stays the same while nothing happens, so filing it again only renews its age.
+    """
+
+    instance: InstanceId
+    peer_url: PeerUrl
+    boot_id: str  # the kernel's; it changes with every boot
+    data: ReportedData
+    generation: GenerationNumber | None = None  # of its data
+    cluster_id: ClusterId | None = None  # of its data
+    member_id: MemberId | None = None  # of its data; without data, of the entry that it was about to start as
+    seat: InitialSlot = InitialSlot.NONE
+    sight: LeaderView = LeaderView.LONG_LEADERLESS
+    leaderless_since: datetime | None = None  # by the reporting instance's clock; only for display
+    running: bool = False  # its etcd runs and answers Status
+    position: LogPosition | None = None  # of its raft log; None: no data, or unknown
+    revision: int | None = None  # of its data
+    members: tuple[MemberEntry, ...] = ()  # the member list that its data has applied
+    restart_members: tuple[MemberEntry, ...] = ()  # the older list that a restart might use; empty: there is none
+    trouble: str = ""  # what is wrong with its data, or why its raft log cannot be rescued
+    etcd_version: str = ""  # installed; "": unknown. An initial member must be able to read the source snapshot
+    location: Location | None = None  # only in reports under `FOREIGN`
+    tls_mode: str = ""  # released agents report neither this nor the following fields
+    tls_also: str = ""
+    client_port: int | None = None
+    cannot_start: str = ""  # why etcd cannot start on this instance; "": no cause is known
+    awaited: tuple[
+        InstanceId, ...
+    ] = ()  # instances that may hold data and have not reported (`agent.model.memory.expected_instances`)
+    volume: VolumeId | None = None  # the kept volume that this instance has mounted
+    parked: bool = False  # its data has moved here or is a copy, and does not start unless a quorum answers
+    moved_from: PeerUrl | None = None  # the address of the instance that had its kept volume before
+    never_started: bool = False  # it has given up its claim as an initial member, and etcd never ran on that claim
+
+    def __post_init__(self) -> None:
+        object.__setattr__(self, "trouble", clipped(self.trouble))  # so that it equals what is read back
+
+    @property
+    def is_copy(self) -> bool:
+        """Whether its data was written on another volume."""
+        return self.parked and self.moved_from is None
+
+    def to_json(self) -> str:
+        """Return the report as JSON. The fields for a location, a TLS change and a kept volume appear only if set."""
+        since = self.leaderless_since
+        return dump(
+            instance=self.instance,
+            peer_url=self.peer_url,
+            boot_id=self.boot_id,
+            data=self.data.value,
+            generation=self.generation,
+            cluster_id=None if self.cluster_id is None else str(self.cluster_id),
+            member_id=None if self.member_id is None else str(self.member_id),
+            seat=self.seat.value,
+            sight=self.sight.value,
+            leaderless_since=None if since is None else since.isoformat(),
+            running=self.running,
+            position=self.position and self.position.to_document(),
+            revision=self.revision,
+            members=[each.to_document() for each in self.members],
+            restart_members=[each.to_document() for each in self.restart_members],
+            **location_field(self.location),
+            trouble=self.trouble,
+            etcd_version=self.etcd_version,
+            tls_mode=self.tls_mode,
+            **({"tls_also": self.tls_also} if self.tls_also else {}),
+            client_port=self.client_port,
+            cannot_start=self.cannot_start,
+            awaited=list(self.awaited),
+            **({"volume": self.volume} if self.volume else {}),
+            **({"parked": True} if self.parked else {}),
+            **({"moved_from": self.moved_from} if self.moved_from else {}),
+            **({"never_started": True} if self.never_started else {}),
+        )
+
+    @classmethod
+    def from_json(cls, text: str) -> Report:
+        """Parse a report, or raise ValueError. Fields that older agents do not write get their defaults."""
+        doc = Document(text)
+        return cls(
+            instance=InstanceId(doc.name("instance")),
+            peer_url=doc.peer_url("peer_url"),
+            boot_id=doc.text("boot_id"),
+            data=doc.choice("data", ReportedData),
+            generation=None
+            if doc.is_null("generation")
+            else GenerationNumber(doc.integer("generation", FIRST_GENERATION)),
+            cluster_id=None if doc.is_null("cluster_id") else ClusterId(doc.hexadecimal("cluster_id")),
+            member_id=None if doc.is_null("member_id") else MemberId(doc.hexadecimal("member_id")),
+            seat=doc.choice("seat", InitialSlot),
+            sight=doc.choice("sight", LeaderView),
+            leaderless_since=None if doc.is_null("leaderless_since") else doc.time("leaderless_since"),
+            location=Location.within(doc),
+            running=doc.flag("running"),
+            position=None if doc.is_null("position") else LogPosition.from_document(doc.within("position")),
+            revision=None if doc.is_null("revision") else doc.integer("revision"),
+            members=_entries(doc, "members"),
+            restart_members=_entries(doc, "restart_members"),
+            trouble=doc.text("trouble"),
+            etcd_version=doc.text("etcd_version") if doc.has("etcd_version") else "",
+            tls_mode=doc.text("tls_mode") if doc.has("tls_mode") else "",
+            tls_also=doc.text("tls_also") if doc.has("tls_also") else "",
+            client_port=None if doc.lacks("client_port") else doc.integer("client_port"),
+            cannot_start=doc.text("cannot_start") if doc.has("cannot_start") else "",
+            awaited=_instances(doc, "awaited") if doc.has("awaited") else (),
+            volume=None if doc.lacks("volume") else VolumeId(doc.name("volume")),
+            parked=doc.has("parked") and doc.flag("parked"),
+            moved_from=None if doc.lacks("moved_from") else doc.peer_url("moved_from"),
+            never_started=doc.has("never_started") and doc.flag("never_started"),
+        )
+
+
+def _instances(doc: Document, key: str) -> tuple[InstanceId, ...]:
+    return tuple(map(InstanceId, doc.sequence(key, Document.name)))
+
+
+def _entries(doc: Document, key: str) -> tuple[MemberEntry, ...]:
+    return tuple(map(MemberEntry.from_document, doc.sequence(key, Document.within)))
+
+
+@dataclass(frozen=True, slots=True)
+class Exclusion:
+    """`generations/N/excluded/i-….json`: the operator's statement that an instance never serves generation N again.
+
+    An exclusion applies to one loss of quorum. It expires when any raft log extends beyond `known_to`, because that
+    shows that there has been a leader since.
+    """
+
+    instance: InstanceId  # or a kept volume, or a member ID in hex for a member that is not known to have started
+    why: str
+    by: str  # the operator
+    at: datetime
+    known_to: LogEnd  # the end of the longest raft log that was known at that time
+
+    @property
+    def key(self) -> str:
+        """The key within the generation's exclusions. It differs for each loss of quorum."""
+        loss = "" if self.known_to == LogEnd(0, 0) else f"-{self.known_to.term}-{self.known_to.index}"
+        return f"{self.instance}{loss}.json"
+
+    def to_json(self) -> str:
+        end = {"term": self.known_to.term, "index": self.known_to.index}
+        return dump(instance=self.instance, why=self.why, by=self.by, at=self.at.isoformat(), **end)
+
+    @classmethod
+    def from_json(cls, text: str) -> Exclusion:
+        doc = Document(text)
+        has_end = doc.has("term") or doc.has("index")  # with neither, it expires once any raft log is reported
+        known_to = LogEnd(doc.integer("term"), doc.integer("index")) if has_end else LogEnd(0, 0)
+        return cls(InstanceId(doc.text("instance")), doc.text("why"), doc.text("by"), doc.time("at"), known_to)
+
+
+@dataclass(frozen=True, slots=True)
+class FiledReport:
+    """A report as it was read from the bucket."""
+
+    report: Report
+    age_seconds: float  # by S3's clock alone, never by an instance's
+
+
+def fresh_reports(filed: Iterable[FiledReport], max_age: timedelta) -> tuple[Report, ...]:
+    """Return the reports that are recent enough to describe the present."""
+    return tuple(each.report for each in filed if each.age_seconds <= max_age.total_seconds())

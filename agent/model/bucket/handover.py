@@ -1,0 +1,157 @@
+"""A handover: a running cluster moves from members without an agent to the fleet (`adopt`), or back (`release`).
+
+Its state is the last of the numbered entries below `generations/handover/`. Only an operator's command appends one.
+An entry is written once, so of two commands that go in opposite directions one wins.
+
+An *unmanaged* member has no agent. No agent removes it, and nothing that EC2 says about it proves anything.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Mapping
+from dataclasses import dataclass, replace
+from datetime import datetime
+from enum import StrEnum
+
+from agent.model.bucket.generation import FIRST_GENERATION, GenerationRecord
+from agent.model.documents import Document, dump
+from agent.model.etcd.cluster import Member, Membership
+from agent.model.etcd.members import MemberEntry, UnmanagedMember
+from agent.model.ids import GenerationNumber, InstanceId, MemberId, is_instance_id
+from agent.model.limits import clipped
+
+UNMANAGED = InstanceId("unmanaged")
+"""The name under which an operator excludes all unmanaged members at once."""
+
+GUARD = "handovers-need-a-newer-agent.json"
+"""A key among a generation's exclusions. Agents that know no handover cannot read it, so they prove no loss."""
+
+GUARD_TEXT = dump(
+    what="This generation has, or has had, members without an agent.",
+    why="An older agent would overlook them, and start a second cluster. This object keeps it from recovering.",
+    action="Upgrade the agent. Delete this object only if `etcd-asg-agent release status` says taken-over.",
+)
+
+
+class Direction(StrEnum):
+    """The command that began a handover."""
+
+    ADOPT = "adopt"
+    RELEASE = "release"
+
+
+class Phase(StrEnum):
+    """How far a handover has come."""
+
+    SHARED = "shared"  # both kinds of member serve, and agents join
+    TAKING_OVER = "taking-over"  # the unmanaged members are being removed: `adopt --finish`, `release --back`
+    TAKEN_OVER = "taken-over"  # every member has an agent, as in any other cluster
+    HANDING_OVER = "handing-over"  # the fleet's members are being removed: `adopt --back`, `release --finish`
+    HANDED_OVER = "handed-over"  # no member has an agent, and no agent joins
+
+
+NEXT_PHASES: Mapping[Phase | None, frozenset[Phase]] = {
+    None: frozenset({Phase.SHARED, Phase.HANDING_OVER}),
+    Phase.SHARED: frozenset({Phase.SHARED, Phase.TAKING_OVER, Phase.HANDING_OVER}),
+    Phase.TAKING_OVER: frozenset({Phase.TAKING_OVER, Phase.TAKEN_OVER}),
+    Phase.TAKEN_OVER: frozenset({Phase.SHARED}),
+    Phase.HANDING_OVER: frozenset({Phase.HANDING_OVER, Phase.HANDED_OVER, Phase.SHARED}),
+    Phase.HANDED_OVER: frozenset({Phase.SHARED}),
+}
+"""The phases that may follow each phase. None: there is no entry. A phase follows itself to name more members.
+
+Agents can join again after a removal, so handing over can be undone. No command can bring an unmanaged member back.
+"""
+
+
+@dataclass(frozen=True, slots=True)
+class Handover:
+    """`generations/handover/N.json`: one entry."""
+
+    number: int  # counted from 1
+    generation: GenerationNumber  # a later generation has no unmanaged members, so the entry does not apply to it
+    direction: Direction
+    phase: Phase
+    members: tuple[UnmanagedMember, ...]  # as a quorum last listed them, and those that `release` is about to add
+    by: str  # the operator
+    at: datetime  # by the writer's clock; only for display
+    removed: tuple[MemberId, ...] = ()  # the unmanaged members that a quorum of this generation has removed
+
+    @property
+    def is_open(self) -> bool:
+        """Whether unmanaged members may be serving."""
+        return self.phase is not Phase.TAKEN_OVER
+
+    @property
+    def bars_agents(self) -> bool:
+        """Whether no agent may add or promote a member."""
+        return self.phase in (Phase.HANDING_OVER, Phase.HANDED_OVER)
+
+    def find(self, member: Member | MemberEntry) -> UnmanagedMember | None:
+        return next((each for each in self.members if each.matches(member)), None)
+
+    @property
+    def needs_learner_slot(self) -> bool:
+        """Whether no agent may be a standby learner, because new unmanaged members join as learners."""
+        return (self.direction, self.phase) == (Direction.RELEASE, Phase.SHARED)
+
+    def name_of(self, member: Member) -> str:
+        """Return the member's name, also before its first start, or else its ID."""
+        named = self.find(member)
+        return member.name or (named and named.name) or str(member.id)
+
+    def to_json(self) -> str:
+        return dump(
+            number=self.number,
+            generation=self.generation,
+            direction=self.direction.value,
+            phase=self.phase.value,
+            members=[each.to_document() for each in self.members],
+            removed=[str(each) for each in self.removed],
+            by=clipped(self.by),
+            at=self.at.isoformat(),
+        )
+
+    @classmethod
+    def from_json(cls, text: str) -> Handover:
+        doc = Document(text)
+        return cls(
+            number=doc.integer("number", 1),
+            generation=GenerationNumber(doc.integer("generation", FIRST_GENERATION)),
+            direction=doc.choice("direction", Direction),
+            phase=doc.choice("phase", Phase),
+            members=tuple(map(UnmanagedMember.from_document, doc.sequence("members", Document.within))),
+            by=doc.text("by"),
+            at=doc.time("at"),
+            removed=tuple(map(MemberId, doc.sequence("removed", Document.hexadecimal))),
+        )
+
+
+def applying_to(record: GenerationRecord | None, last: Handover | None) -> Handover | None:
+    """Return the last entry unless this generation is known to be a later one."""
+    return None if last is None or (record is not None and record.generation > last.generation) else last
+
+
+def named_members(record: GenerationRecord | None, handover: Handover | None) -> tuple[UnmanagedMember, ...]:
+    """Return the unmanaged members that the bucket names: in the entry, or before that in an adopted record."""
+    if handover is not None:
+        return handover.members
+    return () if record is None else record.adopted_members
+
+
+def marked(membership: Membership, named: Collection[UnmanagedMember]) -> Membership:
+    """Return the member list with these members marked as unmanaged, and no others."""
+    members = (replace(each, in_handover=any(one.matches(each) for one in named)) for each in membership.members)
+    return replace(membership, members=tuple(members))
+
+
+def may_have_unmanaged_members(record: GenerationRecord, handover: Handover | None) -> bool:
+    """Return whether a handover of this generation is open. An adoption is, from its record on."""
+    return record.is_adopted if handover is None else handover.is_open
+
+
+def is_unmanaged(member: Member | MemberEntry, handover: Handover | None) -> bool:
+    """Return whether the member has no agent: the handover names it, or its name is no instance ID."""
+    return (handover is not None and handover.find(member) is not None) or (
+        member.name != "" and not is_instance_id(member.name)
+    )

@@ -1,0 +1,98 @@
+"""Kept volumes: EBS volumes that outlive their instances, and their ledger in the bucket.
+
+Each volume has numbered entries below `generations/volumes/VOLUME/`. An entry is written once, so of two agents that
+append to the same ledger one wins. Only the last entry counts. It says one of two things:
+
+- An instance uses the volume in a generation. It is written before that instance starts etcd on the volume.
+- The volume is retired: its data never starts again, and no recovery waits for it.
+"""
+
+from __future__ import annotations
+
+from dataclasses import dataclass, field, replace
+from datetime import datetime
+
+from agent.model.bucket.generation import FIRST_GENERATION, Formed, GenerationRecord
+from agent.model.bucket.member_instance import instance_of
+from agent.model.documents import Document, dump
+from agent.model.etcd.cluster import Member
+from agent.model.ids import GenerationNumber, InstanceId, MemberId, VolumeId
+
+SMALLEST_TO_MOVE = 3
+"""A cluster with fewer voters has no quorum while one of them moves, so it replaces the member instead."""
+
+GUARD = "kept-volumes-need-a-newer-agent.json"
+"""A key among a generation's exclusions. Agents that know no kept volumes cannot read it, so they prove no loss."""
+
+GUARD_TEXT = dump(
+    what="Members of this generation keep their data on volumes that outlive their instances.",
+    why="An older agent would take a terminated instance for lost data. This object keeps it from starting a recovery.",
+    action="Upgrade the agent. Delete this object only if `etcd-asg-agent volumes list` shows no volume with a member.",
+)
+
+
+@dataclass(frozen=True, slots=True)
+class VolumeEntry:
+    """`generations/volumes/vol-…/N.json`: one entry in a volume's ledger."""
+
+    volume: VolumeId
+    number: int  # counted from 1
+    zone: str
+    generation: GenerationNumber
+    instance: InstanceId  # uses the volume; in a retirement, the last instance that did
+    member_id: MemberId | None  # of the data that the instance found on the volume; None: no data, or not recorded
+    at: datetime  # by the writer's clock; only for display
+    retired: str = ""  # why the volume is retired; "": it is not
+    age_seconds: float = field(default=0.0, compare=False)  # by S3's clock, when it was read
+
+    @property
+    def key(self) -> str:
+        return f"{self.volume}/{self.number:06d}.json"
+
+    def is_in_use(self, generation: GenerationNumber) -> bool:
+        """Return whether the volume may have data of this generation that can still start."""
+        return not self.retired and self.generation == generation
+
+    def holds(self, member: Member, record: GenerationRecord, formed: Formed | None) -> bool:
+        """Return whether this member's data is on the volume. A moved member keeps its old name until it starts."""
+        matches = self.member_id == member.id or instance_of(member, record, formed) == self.instance
+        return matches and self.is_in_use(record.generation)
+
+    def retirement(self, why: str, at: datetime) -> VolumeEntry:
+        """Return the entry that follows this one and retires the volume."""
+        return replace(self, number=self.number + 1, at=at, retired=why, age_seconds=0.0)
+
+    def to_json(self) -> str:
+        return dump(
+            volume=self.volume,
+            number=self.number,
+            zone=self.zone,
+            generation=self.generation,
+            instance=self.instance,
+            member_id=None if self.member_id is None else str(self.member_id),
+            at=self.at.isoformat(),
+            retired=self.retired,
+        )
+
+    @classmethod
+    def from_json(cls, text: str) -> VolumeEntry:
+        doc = Document(text)
+        return cls(
+            volume=VolumeId(doc.name("volume")),
+            number=doc.integer("number", 1),
+            zone=doc.text("zone"),
+            generation=GenerationNumber(doc.integer("generation", FIRST_GENERATION)),
+            instance=InstanceId(doc.name("instance")),
+            member_id=None if doc.is_null("member_id") else MemberId(doc.hexadecimal("member_id")),
+            at=doc.time("at"),
+            retired=doc.text("retired"),
+        )
+
+
+Ledger = tuple[VolumeEntry, ...]
+"""The last entry of each volume, sorted by volume ID."""
+
+
+def entry_of(ledger: Ledger, volume: VolumeId | None) -> VolumeEntry | None:
+    """Return the volume's last entry, or None if it has none."""
+    return next((each for each in ledger if each.volume == volume), None)

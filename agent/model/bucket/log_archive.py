@@ -1,0 +1,291 @@
+"""The log archive: the committed raft entries of a generation, stored in the bucket as a chain of chunks.
+
+- Chunks are numbered from 1 within a generation. Each number is written once, so two agents cannot fork the chain.
+- A series is a part of the chain without a gap. A new one begins after a gap, a rollback or a change of the cluster's
+  version. Its first chunk has one entry, and only a snapshot that holds this entry can be replayed with it.
+- A replay is a snapshot plus the entries after it, applied by etcd itself.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Sequence
+from dataclasses import dataclass
+from datetime import datetime, timedelta
+from enum import StrEnum
+
+from agent.model.bucket.rollback import seconds_since_rollback
+from agent.model.bucket.snapshot import ListedSnapshot, Manifest, SnapshotName
+from agent.model.documents import Document, dump
+from agent.model.etcd.members import LogEnd
+from agent.model.etcd.versions import minor_of
+from agent.model.ids import ClientUrl, ClusterId, GenerationNumber, InstanceId
+from agent.model.known import Unknown
+
+CLEARLY_AFTER = timedelta(seconds=30)
+"""Longer than a member that serves lags behind the others."""
+
+CHUNKS_PER_CHECK = 20
+
+
+def can_be_archived(etcd_version: str) -> bool:
+    """Return whether this etcd's raft log may be stored. The log of 3.4 has passwords in plain text."""
+    return minor_of(etcd_version) != (3, 4)
+
+
+@dataclass(frozen=True, slots=True)
+class Series:
+    """What all chunks of one series have in common."""
+
+    first_chunk: int
+    first_index: int
+    cluster_id: ClusterId
+    etcd_version: str  # see `versions.version_needed`; up to release 0.2.0 always the shipper's
+    rolled_back_at: datetime | None = None
+    """When the last rollback before it was noticed. Earlier snapshots may have other entries at the same indexes."""
+
+    def continues(self, manifest: Manifest) -> bool:
+        """Return whether this series, if it reaches that far, has the entries that follow the snapshot."""
+        same_history = self.rolled_back_at is None or manifest.name.taken_at >= self.rolled_back_at
+        same_log = manifest.is_of_a_running_member and manifest.cluster_id == self.cluster_id
+        return same_history and same_log and manifest.raft_index >= self.first_index
+
+
+@dataclass(frozen=True, slots=True)
+class ChunkHeader:
+    """The description of a chunk's entries."""
+
+    generation: GenerationNumber
+    number: int
+    series: Series
+    first_index: int
+    end: LogEnd  # its last entry
+    digest: int  # of its last entry: after a rollback, term and index alone do not identify an entry
+    revision: int  # after its last entry, etcd's revision is at least this
+    at: datetime  # etcd had applied its last entry by then, on the clock of `instance`
+    instance: InstanceId  # the instance that shipped it
+
+    def __str__(self) -> str:
+        return f"chunk {self.number} of generation {self.generation}"
+
+    def to_json(self) -> str:
+        series = self.series
+        return dump(
+            generation=self.generation,
+            number=self.number,
+            series={
+                "first_chunk": series.first_chunk,
+                "first_index": series.first_index,
+                "cluster_id": str(series.cluster_id),
+                "etcd_version": series.etcd_version,
+                "rolled_back_at": series.rolled_back_at and series.rolled_back_at.isoformat(),
+            },
+            first_index=self.first_index,
+            last_index=self.end.index,
+            last_term=self.end.term,
+            digest=self.digest,
+            revision=self.revision,
+            at=self.at.isoformat(),
+            instance=self.instance,
+        )
+
+    @classmethod
+    def from_json(cls, text: str) -> ChunkHeader:
+        """Parse a header. Raise ValueError if a field is invalid, or the chunk begins before its series."""
+        doc = Document(text)
+        within = doc.within("series")
+        series = Series(
+            within.integer("first_chunk", least=1),
+            within.integer("first_index", least=1),
+            ClusterId(within.hexadecimal("cluster_id")),
+            within.name("etcd_version"),
+            None if within.is_null("rolled_back_at") else within.time("rolled_back_at"),
+        )
+        first_index = doc.integer("first_index", least=series.first_index)
+        return cls(
+            generation=GenerationNumber(doc.integer("generation", least=1)),
+            number=doc.integer("number", least=series.first_chunk),
+            series=series,
+            first_index=first_index,
+            end=LogEnd(doc.integer("last_term"), doc.integer("last_index", least=first_index)),
+            digest=doc.integer("digest"),
+            revision=doc.integer("revision"),
+            at=doc.time("at"),
+            instance=InstanceId(doc.name("instance")),
+        )
+
+
+@dataclass(frozen=True, slots=True)
+class Chunk:
+    """Consecutive raft entries, encoded as in etcd's own log."""
+
+    header: ChunkHeader
+    entries: Sequence[bytes]
+
+
+@dataclass(frozen=True, slots=True)
+class ListedChunk:
+    """A chunk as a bucket listing shows it."""
+
+    number: int
+    age_seconds: float  # by S3's clock
+
+
+@dataclass(frozen=True, slots=True)
+class UnreadEnd:
+    """A newest chunk whose header is not known. Only a search of the whole archive shows how far that reaches."""
+
+    generation: GenerationNumber
+    number: int
+
+
+@dataclass(frozen=True, slots=True)
+class ArchiveEnd:
+    """The end of a generation's archive."""
+
+    newest: ListedChunk
+    header: ChunkHeader | None  # of the newest chunk that can be read; None: no recent one can
+    has_archived: bool = False  # a later chunk is intact, but needs an S3 restore
+
+    @property
+    def last(self) -> ChunkHeader | None:
+        """The header of the last intact chunk, or None if it is not known."""
+        return None if self.has_archived else self.header
+
+    def extends(self, manifest: Manifest, listed: Iterable[ListedSnapshot]) -> bool:
+        """Return whether the archive has entries that the snapshot lacks, and that no rollback has undone.
+
+        An archive is undone if it stopped before a rollback was marked, unless its series began with that rollback. It
+        is also undone if it stopped clearly before a snapshot that is behind it, by both S3's clock and the instances'
+        clocks (see `rollback.not_undone`).
+        """
+        header, listed = self.header, tuple(listed)
+        if header is None or manifest.name.generation != header.generation or header.end <= manifest.end:
+            return False
+        age = min((each.age_seconds for each in listed if each.name == manifest.name), default=0.0)
+        later = min(timedelta(seconds=self.newest.age_seconds - age), manifest.name.taken_at - header.at)
+        undone = manifest.is_of_a_running_member and later >= CLEARLY_AFTER
+        noticed_at = header.series.rolled_back_at
+        unnoticed = (each for each in listed if noticed_at is None or each.name.taken_at >= noticed_at)
+        undone |= seconds_since_rollback(unnoticed, header.generation) < self.newest.age_seconds
+        return manifest.cluster_id == header.series.cluster_id and not undone
+
+
+@dataclass(frozen=True, slots=True)
+class Continuation:
+    """The result of a check that the bucket still has the chunks that were shipped after a snapshot."""
+
+    snapshot: SnapshotName
+    first_chunk: int  # with the entry after the snapshot's last
+    is_whole: bool
+
+
+def check_every(base: Manifest | None, end: ChunkHeader | None, interval: timedelta, now: datetime) -> timedelta | None:
+    """Return how often the agent that ships checks this snapshot and the chunks after it. None: there are none.
+
+    The checks add about a tenth to the cost of shipping. Without writes they thin out, and end with the next snapshot.
+    """
+    if end is None or base is None or not end.series.continues(base) or end.end.index <= base.raft_index:
+        return None
+    return max(CHUNKS_PER_CHECK * max(interval, timedelta(seconds=1)), (now - end.at) / 4)
+
+
+# ---- shipping -------------------------------------------------------------------------------------------------------
+
+
+@dataclass(frozen=True, slots=True)
+class CommittedEntries:
+    """Consecutive committed entries, read from the local member's raft log."""
+
+    entries: Sequence[bytes]
+    end: LogEnd
+    first_digest: int
+    last_digest: int
+
+
+@dataclass(frozen=True, slots=True)
+class NotInLog:
+    """The local raft log will never have the entry: etcd purged it, or the member received a snapshot instead."""
+
+
+@dataclass(frozen=True, slots=True)
+class SnapshotStart:
+    """The state of a running member when a snapshot of it began. The snapshot holds at least this entry."""
+
+    index: int
+    at: datetime  # wall time
+    etcd_version: str
+
+
+@dataclass(frozen=True, slots=True)
+class Assignment:
+    """The member whose raft log this agent may ship, as the last round saw it."""
+
+    generation: GenerationNumber
+    cluster_id: ClusterId
+    endpoint: ClientUrl
+    etcd_version: str
+    applied_index: int
+    turn: int  # its position in the snapshot order, which staggers takeovers
+    voters: int
+    snapshot: Manifest | None  # a recent snapshot of this generation; None: it has none yet
+    begun: SnapshotStart | None = None  # the last snapshot of this generation that this agent began, stored or not
+
+    @property
+    def start(self) -> SnapshotStart | None:
+        """Where the archive can begin without a snapshot of its own. None: no snapshot is known that it continues."""
+        stored = self.snapshot
+        if stored is None or not stored.is_of_a_running_member:
+            return self.begun
+        return SnapshotStart(stored.raft_index, stored.name.taken_at, stored.etcd_version)
+
+
+class ShippingState(StrEnum):
+    """What an agent does for the archive. A metric label, so the set is fixed."""
+
+    OFF = "off"  # `snapshots.archive_interval` is 0
+    UNSUPPORTED = "unsupported"  # a member runs etcd 3.4
+    DENIED = "denied"  # the instance role may not write chunks
+    WAITING = "waiting"  # it has no working voter, or the generation's first snapshot has not begun
+    STANDBY = "standby"  # another agent ships
+    SHIPPING = "shipping"
+    FAILING = "failing"  # the bucket, the local etcd or its raft log does not answer
+
+
+@dataclass(frozen=True, slots=True)
+class Shipping:
+    """The state of this agent's shipper."""
+
+    state: ShippingState = ShippingState.OFF
+    newest: ChunkHeader | None = None  # the newest chunk that it wrote or read; on a standby, some seconds old
+    unsaved_since: datetime | None = None
+    """Writes after this monotonic time may be missing from the archive. None: no write is known to be missing."""
+    trouble: Unknown | None = None  # why it is denied or failing
+    continuation: Continuation | None = None  # its last check of the chunks after the newest snapshot
+    saved_at: datetime | None = None  # the archive has every write from before this monotonic time
+
+    def lacks_chunks_after(self, snapshot: Manifest | Unknown | None) -> bool:
+        """Return whether the last check found that the bucket has lost chunks that a replay on this snapshot needs."""
+        last = self.continuation
+        return (
+            isinstance(snapshot, Manifest) and last is not None and last.snapshot == snapshot.name and not last.is_whole
+        )
+
+
+# ---- points in time -------------------------------------------------------------------------------------------------
+
+
+@dataclass(frozen=True, slots=True)
+class AtTime:
+    """The end of the last chunk whose entries were all applied by this time."""
+
+    time: datetime
+
+
+@dataclass(frozen=True, slots=True)
+class AtRevision:
+    """Exactly this revision."""
+
+    revision: int
+
+
+Point = AtTime | AtRevision

@@ -1,0 +1,381 @@
+"""Snapshots: their names in the bucket, their manifests, and the records of restore tests.
+
+    snapshots/000001/00000000000000123456-20261122T070000Z.db.zst   the data: etcd's own snapshot, compressed
+    snapshots/000001/00000000000000123456-20261122T070000Z.json     the manifest, written last: the commit point
+    snapshots/000001/00000000000000123456-20261122T070000Z.bad      a mark: the snapshot failed verification
+    snapshots/000001/00000000000000123456-20261122T070000Z.undone   with `.bad`: intact, but undone (see `rollback`)
+
+Data without a manifest is an incomplete upload and does not count. Names sort by generation, then by revision.
+Revisions are comparable only within a generation, because a recovery may start at a lower revision than the previous
+generation had reached.
+"""
+
+from __future__ import annotations
+
+import re
+from dataclasses import dataclass, field
+from datetime import UTC, datetime
+from enum import StrEnum
+
+from agent.model.aws.archived_objects import Archived
+from agent.model.documents import Document, dump
+from agent.model.etcd.accounts import Accounts
+from agent.model.etcd.members import LogEnd, LogPosition, MemberEntry
+from agent.model.ids import ClientUrl, ClusterId, GenerationNumber, InstanceId, MemberId
+from agent.model.known import Unknown
+from agent.model.limits import clipped
+
+STAMP = "%Y%m%dT%H%M%SZ"
+NAME = re.compile(r"snapshots/(\d{6,})/(\d{20})-(\d{8}T\d{6}Z)")
+
+IMPORTED_GENERATION = GenerationNumber(0)
+"""The generation number of imported snapshots. One belongs only to the history of a generation that starts from it."""
+
+UNKNOWN_VERSION = "unknown"
+"""The etcd version in the manifest of an import that names none. It never counts as too new or too old."""
+
+DATA, MANIFEST, BAD, UNDONE = ".db.zst", ".json", ".bad", ".undone"
+SUFFIXES = (MANIFEST, DATA, BAD, UNDONE)
+"""In the order of deletion, so that a manifest never outlives its data or its marks."""
+
+
+@dataclass(frozen=True, slots=True, order=True)
+class SnapshotName:
+    """A snapshot's name, which gives its keys in the bucket. Names sort in the order of history."""
+
+    generation: GenerationNumber
+    revision: int  # the snapshot holds at least everything up to this revision
+    taken_at: datetime  # in whole seconds, by the clock of the instance that took it
+
+    def __str__(self) -> str:
+        return f"snapshots/{self.generation:06d}/{self.revision:020d}-{self.taken_at.astimezone(UTC):{STAMP}}"
+
+    @property
+    def data_key(self) -> str:
+        return f"{self}{DATA}"
+
+    @property
+    def manifest_key(self) -> str:
+        return f"{self}{MANIFEST}"
+
+    @property
+    def bad_key(self) -> str:
+        return f"{self}{BAD}"
+
+    @property
+    def undone_key(self) -> str:
+        return f"{self}{UNDONE}"
+
+    @classmethod
+    def parse(cls, text: str) -> SnapshotName | None:
+        """Parse a key without its suffix. Return None if it is not a snapshot's name."""
+        match = NAME.fullmatch(text)
+        if match is None:
+            return None
+        try:
+            taken_at = datetime.strptime(match[3], STAMP).replace(tzinfo=UTC)
+        except ValueError:
+            return None
+        return cls(GenerationNumber(int(match[1])), int(match[2]), taken_at)
+
+
+class Origin(StrEnum):
+    """Why a snapshot was taken."""
+
+    SCHEDULE = "schedule"  # the interval has passed, or the generation has just formed
+    DEMAND = "demand"  # an operator's `snapshot take`
+    RESCUE = "rescue"  # to save a member's raft log, or the log archive, when there is no quorum
+    IMPORT = "import"  # taken elsewhere by plain etcd, and imported
+
+
+@dataclass(frozen=True, slots=True)
+class Fingerprint:
+    """etcd's summary of the keyspace at the manifest's revision. A restore test compares it again."""
+
+    key_count: int
+    hash_kv: int  # etcd's HashKV at that revision
+    compact_revision: int  # the hash depends on it
+
+    def to_document(self) -> dict[str, object]:
+        return {"key_count": self.key_count, "hash_kv": self.hash_kv, "compact_revision": self.compact_revision}
+
+    @classmethod
+    def from_document(cls, doc: Document) -> Fingerprint:
+        compacted = doc.integer("compact_revision", least=-1)  # etcd reports -1 before the first compaction
+        return cls(doc.integer("key_count"), doc.integer("hash_kv"), compacted)
+
+
+@dataclass(frozen=True, slots=True)
+class Rescued:
+    """The member whose raft log a rescue saved, and the log's position. It shows whether a new rescue is needed."""
+
+    instance: InstanceId
+    member_id: MemberId
+    position: LogPosition
+
+
+@dataclass(frozen=True, slots=True)
+class Replayed:
+    """How a snapshot was made out of the log archive."""
+
+    base: SnapshotName  # the snapshot that the entries were applied to
+    chunk: int  # the last chunk that the replay was allowed to read
+    at: datetime  # the time of the last chunk that it used
+    stopped: str = ""  # why it ended before its goal
+
+    def to_document(self) -> dict[str, object]:
+        at = self.at.isoformat()
+        stopped = self.stopped
+        return {"snapshot": str(self.base), "chunk": self.chunk, "at": at, "stopped": stopped}
+
+    @classmethod
+    def from_document(cls, doc: Document) -> Replayed:
+        return cls(_name(doc), doc.integer("chunk"), doc.time("at"), doc.text("stopped"))
+
+
+class ImportKind(StrEnum):
+    """What an operator named as the source of a recovery."""
+
+    DATA_DIRECTORY = "data-directory"
+    DATABASE = "database"  # member/snap/db, without the raft log
+    SNAPSHOT_FILE = "snapshot-file"
+    MEMBER = "member"  # a running one, by its client URL
+
+
+@dataclass(frozen=True, slots=True)
+class Imported:
+    """Where `recover` took a snapshot from. Only its plans read this: to the agents, an import has no past."""
+
+    source: str  # the path or the URL
+    kind: ImportKind
+    end: LogEnd  # the last raft entry that it has
+    generation: GenerationNumber | None = None  # None: it is of another cluster, or that is unknown
+    cluster_id: ClusterId | None = None  # None: unknown
+    unmanaged: tuple[ClientUrl, ...] = ()  # of its members without an agent; none for a snapshot file
+    drops_v2_data: bool = False  # the original has data of the v2 API, which no snapshot contains
+
+    def to_document(self) -> dict[str, object]:
+        return {
+            "source": self.source,
+            "kind": self.kind.value,
+            "term": self.end.term,
+            "index": self.end.index,
+            "generation": self.generation,
+            "cluster_id": None if self.cluster_id is None else str(self.cluster_id),
+            "unmanaged": list(self.unmanaged),
+            "drops_v2_data": self.drops_v2_data,
+        }
+
+    @classmethod
+    def from_document(cls, doc: Document) -> Imported:
+        return cls(
+            doc.text("source"),
+            doc.choice("kind", ImportKind),
+            LogEnd(doc.integer("term"), doc.integer("index")),
+            None if doc.is_null("generation") else GenerationNumber(doc.integer("generation")),
+            None if doc.is_null("cluster_id") else ClusterId(doc.hexadecimal("cluster_id")),
+            tuple(map(ClientUrl, doc.sequence("unmanaged", Document.text))),
+            doc.flag("drops_v2_data"),
+        )
+
+
+@dataclass(frozen=True, slots=True)
+class Manifest:
+    """The commit point of a snapshot: written once, after its data was uploaded and verified."""
+
+    name: SnapshotName
+    cluster: str  # the cluster's name
+    origin: Origin
+    instance: InstanceId  # the instance that took it
+    agent: str  # the version of the agent that took it
+    etcd_version: str  # see `versions.version_needed`; up to release 0.2.0 always the writer's
+    size_bytes: int  # etcd's snapshot with its trailing digest, uncompressed
+    sha256: str  # in hex, of the database without the trailing digest, which must equal it
+    stored_bytes: int  # the size of the compressed object
+    cluster_id: ClusterId | None = None  # None: unknown, as for an imported snapshot
+    member_id: MemberId | None = None  # of the member that it was taken from
+    raft_term: int = 0  # of the last applied entry, as etcd's Status reports it, regardless of later elections
+    raft_index: int = 0  # the applied index when the snapshot began: it holds at least everything up to this
+    members: tuple[MemberEntry, ...] = ()  # the member list at that time
+    fingerprint: Fingerprint | None = None  # None: not available (a member without a leader, an imported snapshot)
+    rescued: Rescued | None = None  # None: it is not a rescue
+    replayed: Replayed | None = None  # None: it is not a replay
+    imported: Imported | None = None  # None: it is no import, or it was streamed from S3 unread
+    kept_from: GenerationNumber | None = None  # `recover` has kept keys of this generation in it; None: it has not
+
+    @property
+    def is_of_a_running_member(self) -> bool:
+        """Whether the indexes in its database are those of the cluster's raft log, and not of a scratch etcd."""
+        return self.rescued is None and self.replayed is None
+
+    @property
+    def end(self) -> LogEnd:
+        """The end of the raft log that it holds. A rescue uses the original log's: its scratch etcd appends entries."""
+        return LogEnd(self.raft_term, self.raft_index) if self.rescued is None else self.rescued.position.end
+
+    def to_json(self) -> str:
+        """Return the manifest as JSON. It repeats the generation, revision and time from the snapshot's name."""
+        rescued = self.rescued and {
+            "instance": self.rescued.instance,
+            "member_id": str(self.rescued.member_id),
+            "position": self.rescued.position.to_document(),
+        }
+        return dump(
+            snapshot=str(self.name),
+            cluster=self.cluster,
+            origin=self.origin.value,
+            generation=self.name.generation,
+            revision=self.name.revision,
+            taken_at=self.name.taken_at.isoformat(),
+            instance=self.instance,
+            agent=self.agent,
+            etcd_version=self.etcd_version,
+            size_bytes=self.size_bytes,
+            sha256=self.sha256,
+            stored_bytes=self.stored_bytes,
+            cluster_id=None if self.cluster_id is None else str(self.cluster_id),
+            member_id=None if self.member_id is None else str(self.member_id),
+            raft_term=self.raft_term,
+            raft_index=self.raft_index,
+            members=[each.to_document() for each in self.members],
+            fingerprint=self.fingerprint and self.fingerprint.to_document(),
+            rescued=rescued,
+            **({} if self.replayed is None else {"replayed": self.replayed.to_document()}),
+            **({} if self.imported is None else {"imported": self.imported.to_document()}),
+            **({} if self.kept_from is None else {"kept_from": self.kept_from}),
+        )
+
+    @classmethod
+    def from_json(cls, text: str) -> Manifest:
+        """Parse a manifest. Raise ValueError if a field is invalid or contradicts the snapshot's name."""
+        doc = Document(text)
+        name = _name(doc)
+        _check_against(name, doc)
+        rescued, fingerprint = (None if doc.is_null(key) else doc.within(key) for key in ("rescued", "fingerprint"))
+        return cls(
+            name=name,
+            cluster=doc.name("cluster"),
+            origin=doc.choice("origin", Origin),
+            instance=InstanceId(doc.text("instance")),
+            agent=doc.text("agent"),
+            etcd_version=doc.text("etcd_version"),
+            size_bytes=doc.integer("size_bytes"),
+            sha256=doc.sha256("sha256"),
+            stored_bytes=doc.integer("stored_bytes"),
+            cluster_id=None if doc.is_null("cluster_id") else ClusterId(doc.hexadecimal("cluster_id")),
+            member_id=None if doc.is_null("member_id") else MemberId(doc.hexadecimal("member_id")),
+            raft_term=doc.integer("raft_term"),
+            raft_index=doc.integer("raft_index"),
+            members=tuple(map(MemberEntry.from_document, doc.sequence("members", Document.within))),
+            fingerprint=None if fingerprint is None else Fingerprint.from_document(fingerprint),
+            rescued=None if rescued is None else _rescued(rescued),
+            replayed=None if doc.lacks("replayed") else Replayed.from_document(doc.within("replayed")),
+            imported=None if doc.lacks("imported") else Imported.from_document(doc.within("imported")),
+            kept_from=None if doc.lacks("kept_from") else GenerationNumber(doc.integer("kept_from")),
+        )
+
+
+def _name(doc: Document) -> SnapshotName:
+    name = SnapshotName.parse(doc.text("snapshot"))
+    if name is None:
+        raise doc.wrong("snapshot", "a snapshot's name")
+    return name
+
+
+def _check_against(name: SnapshotName, doc: Document) -> None:
+    """Raise ValueError if a field that repeats a part of the name contradicts it."""
+    for key, found, expected in (
+        ("generation", doc.integer("generation"), name.generation),
+        ("revision", doc.integer("revision"), name.revision),
+        ("taken_at", doc.time("taken_at").replace(microsecond=0), name.taken_at),
+    ):
+        if found != expected:
+            raise doc.wrong(key, f"{expected}, as in the snapshot's name")
+
+
+def _rescued(doc: Document) -> Rescued:
+    position = LogPosition.from_document(doc.within("position"))
+    return Rescued(InstanceId(doc.text("instance")), MemberId(doc.hexadecimal("member_id")), position)
+
+
+@dataclass(frozen=True, slots=True)
+class ListedSnapshot:
+    """A snapshot as a bucket listing shows it, without reading its manifest.
+
+    A snapshot that S3 has archived counts like any other: it exists and can be restored.
+    """
+
+    name: SnapshotName
+    age_seconds: float  # of its newest object, by S3's clock alone
+    stored_bytes: int | None  # of the data object; None: there is none
+    committed: bool  # it has a manifest
+    bad: bool = False  # it is marked as bad: it failed verification, or is `undone`
+    archived: tuple[Archived, ...] = ()  # its data, its manifest or both, if S3 has archived them
+    undone: bool = False  # it is `bad` because all disks were rolled back to an earlier state
+
+    @property
+    def sound(self) -> bool:
+        return self.committed and self.stored_bytes is not None and not self.bad
+
+    @property
+    def manifest_archived(self) -> bool:
+        return any(each.key.endswith(MANIFEST) for each in self.archived)
+
+
+@dataclass(frozen=True, slots=True)
+class BackupInspection:
+    """What an inspection found in a backup, before a cluster is restored from it."""
+
+    size_bytes: int | None = None  # without free pages, if the file was read; None: unknown
+    revision: int = 0  # 0: unknown
+    users: tuple[str, ...] | Unknown | None = None  # etcd's user names; None: authentication is off
+    kms_key: str = ""  # the ARN of the key that the instance role needs for it; "": none
+    accounts: Accounts = field(default_factory=Accounts)  # meaningless if `users` is unknown
+    corrupt: bool = False  # it has a CORRUPT alarm
+
+
+class RestoreTestResult(StrEnum):
+    """The result of a restore test. A metric label, so the set is fixed."""
+
+    PASSED = "passed"
+    FAILED = "failed"  # the snapshot does not restore, or does not match its manifest
+    SKIPPED = "skipped"  # not tried, for lack of disk space or of a new enough etcd
+
+
+@dataclass(frozen=True, slots=True)
+class RestoreTestRecord:
+    """`drills/…json`: the record of a restore test, which restores a snapshot and compares it with its manifest."""
+
+    name: SnapshotName
+    instance: InstanceId  # the instance that ran the test
+    result: RestoreTestResult
+    detail: str  # what was compared, what differed, or why the test was skipped
+    duration_seconds: float
+    age_seconds: float = 0.0  # by S3's clock alone; not part of the document
+
+    @property
+    def key(self) -> str:
+        """The key in the bucket: one per snapshot and instance, so that nothing is overwritten."""
+        return f"drills/{str(self.name).removeprefix('snapshots/')}-{self.instance}.json"
+
+    def to_json(self) -> str:
+        return dump(
+            snapshot=str(self.name),
+            instance=self.instance,
+            result=self.result.value,
+            detail=clipped(self.detail),
+            duration_milliseconds=round(self.duration_seconds * 1000),
+        )
+
+    @classmethod
+    def from_json(cls, text: str) -> RestoreTestRecord:
+        doc = Document(text)
+        name = _name(doc)
+        took = doc.integer("duration_milliseconds") / 1000
+        return cls(
+            name,
+            InstanceId(doc.text("instance")),
+            doc.choice("result", RestoreTestResult),
+            clipped(doc.text("detail")),
+            took,
+        )

@@ -1,0 +1,580 @@
+"""The actions that a rule can choose. Each round carries out one, with one effect, in `agent.loop.act`."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass, field
+from datetime import timedelta
+from enum import StrEnum
+from typing import ClassVar
+
+from agent.model.aws.dns import RecordSet
+from agent.model.aws.fleet import Transition
+from agent.model.aws.location import Location
+from agent.model.bucket.generation import Claim, Formed, GenerationRecord, Report
+from agent.model.bucket.kept_volumes import VolumeEntry
+from agent.model.bucket.snapshot import SnapshotName
+from agent.model.decision.advice import Advice, Step, in_words
+from agent.model.decision.reasons import Blocker, Reason
+from agent.model.decision.tasks import Defragment, RestoreTest, TakeSnapshot, Task
+from agent.model.etcd.cluster import Alarm
+from agent.model.host.certificates import Authorities
+from agent.model.host.disk import Data, Disk, Identity, Stage
+from agent.model.ids import ClientUrl, GenerationNumber, InstanceId, MemberId, Nonce, PeerUrl
+
+
+class Outcome(StrEnum):
+    """The outcome of an action."""
+
+    DONE = "done"  # it took effect
+    REFUSED = "refused"  # it was definitely refused, and had no effect
+    MAYBE = "maybe"  # no answer: it may have taken effect, so observe again
+    STALE = "stale"  # the facts changed after the decision: decide again
+
+
+@dataclass(frozen=True, slots=True)
+class Pause:
+    """How long a rule waits before it tries an action again, and after which outcomes. A success ends other pauses."""
+
+    duration: timedelta
+    after: tuple[Outcome, ...] = tuple(Outcome)
+
+
+class ActionTraits:
+    """How the loop treats an action. The defaults are the cautious ones, and each action overrides what differs."""
+
+    __slots__ = ()
+
+    runs_on_hold: ClassVar[bool] = False
+    """Whether it goes on while the operator holds the cluster. The safety checks keep their own list."""
+    changes_member: ClassVar[bool] = True
+    """Whether it may change the state of a member. The next round then reads the facts again, due or not."""
+    pause: ClassVar[Pause | None] = None
+    """For `Situation.may_try`. Without a pause, a failed action is tried again in the next round."""
+    tracked_by_value: ClassVar[bool] = False
+    """Whether attempts with different fields are remembered separately."""
+
+    def is_held_back(self, _disk: Disk, /) -> bool:
+        """Return whether a hold suspends this action."""
+        return not self.runs_on_hold
+
+    def relies_on_voters(self) -> bool:
+        """Return whether it is safe only if other members work. The loop then probes them, and decides again."""
+        return False
+
+    def removed_member(self) -> MemberId | None:
+        """Return the member that this action removes from the cluster. The memory records that once it is done."""
+        return None
+
+
+@dataclass(frozen=True, slots=True)
+class NoAction(ActionTraits):
+    """Do nothing: no action is needed."""
+
+    runs_on_hold = True
+    changes_member = False
+
+
+@dataclass(frozen=True, slots=True)
+class Wait(ActionTraits):
+    """Do nothing yet: an action is needed, but `blocker` prevents it."""
+
+    blocker: Blocker
+
+    runs_on_hold = True
+    changes_member = False
+
+
+@dataclass(frozen=True, slots=True)
+class AlertOperator(ActionTraits):
+    """Alert the operator and change nothing: the facts contradict each other, or the setup is wrong."""
+
+    hint: str  # what the operator should do
+    reason: Reason
+    advice: Advice = ()  # the hint as values; none: the hint is a repair on this instance
+
+    runs_on_hold = True
+    changes_member = False
+
+    @classmethod
+    def advising(cls, reason: Reason, *steps: Step) -> AlertOperator:
+        return cls(in_words(steps), reason, steps)
+
+
+@dataclass(frozen=True, slots=True)
+class FileReport(ActionTraits):
+    """Write this instance's report about a generation to the bucket."""
+
+    generation: GenerationNumber
+    report: Report
+
+    runs_on_hold = True
+    changes_member = False
+
+
+@dataclass(frozen=True, slots=True)
+class CreateGeneration(ActionTraits):
+    """Write a generation record, unless one with that number exists."""
+
+    record: GenerationRecord
+
+
+@dataclass(frozen=True, slots=True)
+class WriteClaim(ActionTraits):
+    """Write an initial member's claim: its permission to start, once."""
+
+    generation: GenerationNumber
+    claim: Claim
+
+
+@dataclass(frozen=True, slots=True)
+class WriteFormed(ActionTraits):
+    """Record that a quorum of the generation answered."""
+
+    generation: GenerationNumber
+    formed: Formed
+
+    runs_on_hold = True
+
+
+@dataclass(frozen=True, slots=True)
+class WriteLocation(ActionTraits):
+    """Record the account and region of a generation whose record names none."""
+
+    generation: GenerationNumber
+    location: Location
+
+    runs_on_hold = True
+    changes_member = False
+
+
+@dataclass(frozen=True, slots=True)
+class RecordVolume(ActionTraits):
+    """Append to the ledger of this instance's kept volume that this instance uses it."""
+
+    entry: VolumeEntry
+    runs_on_hold = True
+    changes_member = False
+
+
+@dataclass(frozen=True, slots=True)
+class RetireVolume(ActionTraits):
+    """Append to a kept volume's ledger that it is retired. The volume is not deleted."""
+
+    entry: VolumeEntry
+    changes_member = False
+    pause = Pause(timedelta(seconds=30), after=(Outcome.REFUSED, Outcome.MAYBE))  # other rules act in between
+
+    def relies_on_voters(self) -> bool:
+        return True
+
+
+@dataclass(frozen=True, slots=True)
+class HandOverVolume(ActionTraits):
+    """Ask the privileged unit to unmount and detach the kept volume, and to complete the terminating hook."""
+
+    changes_member = False
+
+
+@dataclass(frozen=True, slots=True)
+class StampIdentity(ActionTraits):
+    """Replace the identity file."""
+
+    identity: Identity
+    prepare: bool = False  # also create the empty data directory
+    ends: bool = False  # fences a terminating instance's data, which a snapshot has and no generation replaced yet
+
+    def is_held_back(self, _disk: Disk, /) -> bool:
+        return self.ends or self.identity.stage not in (Stage.MEMBER, Stage.FENCED)  # forming, joining or terminating
+
+
+@dataclass(frozen=True, slots=True)
+class Launch:
+    """The parameters of one start of etcd."""
+
+    name: InstanceId  # the member's name
+    peer_url: PeerUrl
+    state: str  # etcd's --initial-cluster-state: `new` or `existing`
+    token: str  # etcd's --initial-cluster-token
+    initial_cluster: tuple[tuple[str, PeerUrl], ...]  # member names and peer URLs; etcd uses them only without data
+    compare: bool = False
+    """Whether etcd compares its data with its peers' before it serves. Off if the peers may be starting, too: each
+    would wait 5 s plus two election timeouts per peer, and compare nothing."""
+    known_at: PeerUrl | None = None  # the old peer URL that the peers still use; etcd listens on both
+
+
+@dataclass(frozen=True, slots=True)
+class StartEtcd(ActionTraits):
+    """Start etcd. The outcome is DONE when the process runs, not when it serves."""
+
+    launch: Launch
+
+    def is_held_back(self, disk: Disk, /) -> bool:
+        return disk.data is not Data.PRESENT  # the first start of an initial member or a learner
+
+
+class StopReason(StrEnum):
+    """Why etcd is stopped. Each reason has its own safety checks."""
+
+    FENCED = "fenced"  # this disk's member must not serve any more
+    RESCUE = "rescue"  # the quorum is lost, and this member's raft log becomes the source snapshot
+    LEAVE = "leave"  # the last voter is terminating, and its raft log is saved
+    MOVE = "move"  # the instance is terminating, and its kept volume moves on with the member
+    HOLD = "hold"  # `recover --at` ends the quorum before it replaces the generation
+
+
+@dataclass(frozen=True, slots=True)
+class StopEtcd(ActionTraits):
+    """Stop etcd with SIGTERM and wait for it to exit."""
+
+    why: StopReason
+
+    def is_held_back(self, _disk: Disk, /) -> bool:
+        return self.why not in (StopReason.FENCED, StopReason.HOLD)
+
+    def relies_on_voters(self) -> bool:
+        return self.why is StopReason.MOVE
+
+
+@dataclass(frozen=True, slots=True)
+class Quarantine(ActionTraits):
+    """Move the data directory and the identity file to quarantine. Nothing is deleted."""
+
+    why: str
+    may_expire: bool = False  # also note what the data holds; without that note only an operator deletes it
+
+    runs_on_hold = True
+
+
+@dataclass(frozen=True, slots=True)
+class ExpireCopies(ActionTraits):
+    """Delete these folders from the quarantine of a kept volume."""
+
+    names: tuple[str, ...]
+
+    changes_member = False
+
+
+@dataclass(frozen=True, slots=True)
+class AddLearner(ActionTraits):
+    """Add a learner with this peer URL to the member list."""
+
+    peer_url: PeerUrl
+
+
+@dataclass(frozen=True, slots=True)
+class PromoteMember(ActionTraits):
+    """Promote a learner that has caught up to a voter."""
+
+    member: MemberId
+
+    def relies_on_voters(self) -> bool:
+        return True
+
+
+@dataclass(frozen=True, slots=True)
+class RemoveMember(ActionTraits):
+    """Remove a member from the member list."""
+
+    member: MemberId
+    is_dead: bool = field(default=False, compare=False)  # it is proven not to run, so the quorum cannot need its vote
+
+    def relies_on_voters(self) -> bool:
+        return not self.is_dead
+
+    def removed_member(self) -> MemberId:
+        return self.member
+
+
+@dataclass(frozen=True, slots=True)
+class MoveLeader(ActionTraits):
+    """Transfer leadership to this voter."""
+
+    to: MemberId
+    leader: ClientUrl | None = None  # None: the local etcd leads
+
+    pause = Pause(timedelta(seconds=30))
+
+    def relies_on_voters(self) -> bool:
+        return True
+
+
+@dataclass(frozen=True, slots=True)
+class EndDowngrade(ActionTraits):
+    """Cancel etcd's downgrade: no member can join while it is enabled."""
+
+
+@dataclass(frozen=True, slots=True)
+class CompleteHook(ActionTraits):
+    """Complete this instance's lifecycle hook with CONTINUE."""
+
+    transition: Transition
+
+    changes_member = False
+    tracked_by_value = True
+
+
+@dataclass(frozen=True, slots=True)
+class LetRootBeReplaced(ActionTraits):
+    """Complete the terminating hook that precedes a root volume replacement. The member keeps its data."""
+
+    changes_member = False
+
+    def relies_on_voters(self) -> bool:
+        return True
+
+
+@dataclass(frozen=True, slots=True)
+class HeartbeatHook(ActionTraits):
+    """Keep this instance's lifecycle hook from timing out."""
+
+    transition: Transition = Transition.TERMINATING
+
+    runs_on_hold = True
+    changes_member = False
+    pause = Pause(timedelta(seconds=5), after=(Outcome.MAYBE,))  # it may have been lost; other rules act in between
+
+
+@dataclass(frozen=True, slots=True)
+class AskToBeReplaced(ActionTraits):
+    """Mark this instance unhealthy. Auto Scaling terminates it, with the usual hooks, and launches another."""
+
+    changes_member = False
+    pause = Pause(timedelta(minutes=10))  # Auto Scaling acts within minutes; a lost or reverted request is repeated
+
+    def relies_on_voters(self) -> bool:
+        return True
+
+
+@dataclass(frozen=True, slots=True)
+class MarkUnhealthy(ActionTraits):
+    """Mark the instance of another, stalled voter unhealthy, as `AskToBeReplaced` does for this one."""
+
+    member: MemberId
+    instance: InstanceId
+
+    changes_member = False
+    pause = AskToBeReplaced.pause
+
+    def relies_on_voters(self) -> bool:
+        return True
+
+
+@dataclass(frozen=True, slots=True)
+class AbandonLaunch(ActionTraits):
+    """Complete this instance's launching hook with ABANDON. Auto Scaling terminates it, and launches another."""
+
+    changes_member = False
+    pause = Pause(timedelta(seconds=20))
+
+    def relies_on_voters(self) -> bool:
+        return True
+
+
+@dataclass(frozen=True, slots=True)
+class LetGroupReplace(ActionTraits):
+    """Complete the launching hook without a member. Auto Scaling then terminates an instance that is unhealthy."""
+
+    hung: tuple[InstanceId, ...]  # the unhealthy instances that may have data
+    grace: timedelta | None  # the setting `autoscaling.hung_grace`, for the safety check
+
+    changes_member = False
+    pause = Pause(timedelta(seconds=20))
+
+    def relies_on_voters(self) -> bool:
+        return True
+
+
+@dataclass(frozen=True, slots=True)
+class ProtectFromScaleIn(ActionTraits):
+    """Set or clear this instance's scale-in protection."""
+
+    protected: bool
+
+    runs_on_hold = True
+    changes_member = False
+    pause = Pause(timedelta(minutes=1), after=(Outcome.REFUSED, Outcome.MAYBE))
+
+
+@dataclass(frozen=True, slots=True)
+class PublishRecords(ActionTraits):
+    """Write these record sets to the hosted zone atomically. Other record sets stay unchanged."""
+
+    records: frozenset[RecordSet]
+
+    runs_on_hold = True
+    changes_member = False
+    pause = Pause(timedelta(minutes=1), after=(Outcome.REFUSED,))
+
+
+@dataclass(frozen=True, slots=True)
+class RegisterTarget(ActionTraits):
+    """Register this instance with a load balancer's target group."""
+
+    group: str  # the ARN
+
+    runs_on_hold = True
+    changes_member = False
+    tracked_by_value = True
+    pause = Pause(timedelta(minutes=1))
+
+
+@dataclass(frozen=True, slots=True)
+class DeregisterTarget(ActionTraits):
+    """Deregister this instance from a load balancer's target group."""
+
+    group: str  # the ARN
+
+    runs_on_hold = True
+    changes_member = False
+    tracked_by_value = True
+    pause = Pause(timedelta(minutes=1))
+
+
+@dataclass(frozen=True, slots=True)
+class UpdatePeerUrl(ActionTraits):
+    """Update a member's peer URL after its address has changed."""
+
+    member: MemberId
+    peer_url: PeerUrl
+
+
+@dataclass(frozen=True, slots=True)
+class BeginTask(ActionTraits):
+    """Start a background task. Later rounds observe its result."""
+
+    task: Task
+
+    changes_member = False
+
+    def is_held_back(self, _disk: Disk, /) -> bool:
+        is_backup = isinstance(self.task, TakeSnapshot) and self.task.rescued is None
+        return not is_backup and not isinstance(self.task, RestoreTest)
+
+    def relies_on_voters(self) -> bool:
+        return isinstance(self.task, Defragment)
+
+
+@dataclass(frozen=True, slots=True)
+class PutInPlace(ActionTraits):
+    """Rename the data directory that was restored for this nonce to `data/`, which must be empty."""
+
+    nonce: Nonce
+
+
+@dataclass(frozen=True, slots=True)
+class MarkBad(ActionTraits):
+    """Mark a snapshot that failed verification as bad in the bucket."""
+
+    name: SnapshotName
+    why: str
+
+
+@dataclass(frozen=True, slots=True)
+class ExpireSnapshots(ActionTraits):
+    """Delete these snapshots: manifest first, then data."""
+
+    names: tuple[SnapshotName, ...]
+
+    runs_on_hold = True
+    changes_member = False
+
+
+@dataclass(frozen=True, slots=True)
+class Disarm(ActionTraits):
+    """Clear an alarm, such as one that a restore inherited from a member of an older generation."""
+
+    alarm: Alarm
+
+
+@dataclass(frozen=True, slots=True)
+class Compact(ActionTraits):
+    """Compact the history before this revision on every member. Current values stay."""
+
+    revision: int
+
+
+@dataclass(frozen=True, slots=True)
+class CreateAuthority(ActionTraits):
+    """Create the cluster's first certificate authority, unless one exists."""
+
+    changes_member = False
+
+
+@dataclass(frozen=True, slots=True)
+class IssueCertificates(ActionTraits):
+    """Create new keys and signed certificates for this instance, and replace the old ones."""
+
+    authorities: Authorities
+
+    runs_on_hold = True
+    changes_member = False
+
+
+@dataclass(frozen=True, slots=True)
+class ReloadEtcd(ActionTraits):
+    """Stop etcd so that the next round restarts it: etcd reads its trusted authorities only at startup."""
+
+    def relies_on_voters(self) -> bool:
+        return True
+
+
+Idle = NoAction | Wait | AlertOperator
+Action = (
+    Idle
+    | BeginTask
+    | PutInPlace
+    | MarkBad
+    | ExpireSnapshots
+    | Disarm
+    | Compact
+    | FileReport
+    | CreateGeneration
+    | WriteClaim
+    | WriteFormed
+    | WriteLocation
+    | RecordVolume
+    | RetireVolume
+    | HandOverVolume
+    | StampIdentity
+    | StartEtcd
+    | StopEtcd
+    | Quarantine
+    | ExpireCopies
+    | AddLearner
+    | PromoteMember
+    | RemoveMember
+    | UpdatePeerUrl
+    | MoveLeader
+    | EndDowngrade
+    | CompleteHook
+    | LetRootBeReplaced
+    | HeartbeatHook
+    | AskToBeReplaced
+    | MarkUnhealthy
+    | AbandonLaunch
+    | LetGroupReplace
+    | ProtectFromScaleIn
+    | PublishRecords
+    | CreateAuthority
+    | IssueCertificates
+    | ReloadEtcd
+    | RegisterTarget
+    | DeregisterTarget
+)
+
+
+@dataclass(frozen=True, slots=True)
+class Decision:
+    """An action, the reason for it, and the rule that chose it."""
+
+    action: Action
+    because: str  # one sentence for the operator
+    rule: str = ""  # filled in from the rule table
+
+
+@dataclass(frozen=True, slots=True)
+class Result:
+    """An outcome, with an optional one-line explanation."""
+
+    outcome: Outcome
+    detail: str = ""

@@ -1,0 +1,116 @@
+"""Tasks, which take longer than a round, and their progress. Each runs on its own thread.
+
+- One task runs at a time. A restore test is the exception: another task may run beside it.
+- A task never changes etcd's data directory or the identity file. It only reads, writes below `scratch/`, writes
+  snapshots to the bucket, and makes slow calls to etcd.
+- A separate action installs what a task has prepared, and the rules choose that action from new facts. So an agent may
+  die or be fenced during any task without harm.
+"""
+
+from __future__ import annotations
+
+from dataclasses import dataclass
+from datetime import datetime
+
+from agent.model.bucket.generation import SourceSnapshot
+from agent.model.bucket.log_archive import ChunkHeader, UnreadEnd
+from agent.model.bucket.snapshot import Manifest, Origin, Rescued, SnapshotName
+from agent.model.ids import ClientUrl, GenerationNumber, InstanceId, MemberId, Nonce, PeerUrl
+from agent.model.known import Unknown
+
+
+@dataclass(frozen=True, slots=True)
+class TakeSnapshot:
+    """Stream a snapshot of the running local etcd to the bucket, then delete the expired snapshots."""
+
+    generation: GenerationNumber
+    origin: Origin = Origin.SCHEDULE
+    rescued: Rescued | None = None  # set for a rescue without a stop: the member serves everything in its raft log
+
+
+@dataclass(frozen=True, slots=True)
+class RescueLog:
+    """Copy the data of the stopped etcd, run the copy alone on loopback with its whole raft log, and snapshot it."""
+
+    generation: GenerationNumber
+    rescued: Rescued
+
+
+@dataclass(frozen=True, slots=True)
+class ReplayArchive:
+    """Apply the log archive up to this chunk to the newest snapshot that it continues, and store the result as one."""
+
+    end: ChunkHeader | UnreadEnd
+    newest: SnapshotName  # the best snapshot at that time. If it turns out bad, another replay may give more
+
+
+@dataclass(frozen=True, slots=True)
+class FetchSource:
+    """Download a source snapshot, verify it, and store it on this disk under its digest."""
+
+    manifest: Manifest
+
+
+@dataclass(frozen=True, slots=True)
+class RestoreSource:
+    """Restore a data directory from a verified source snapshot."""
+
+    seed: SourceSnapshot
+    nonce: Nonce  # of the identity file that the directory is for
+    name: InstanceId  # the member's name
+    peer_url: PeerUrl
+    token: str  # etcd's --initial-cluster-token
+    initial_cluster: tuple[tuple[str, PeerUrl], ...]  # member names and peer URLs
+    raft_index: int = 0  # at which the raft log begins; 0: where etcd's restore tool puts it
+
+
+@dataclass(frozen=True, slots=True)
+class RestoreTest:
+    """Restore a snapshot into a scratch etcd on loopback, and compare it with its manifest."""
+
+    name: SnapshotName
+
+
+@dataclass(frozen=True, slots=True)
+class Defragment:
+    """Defragment this member's database. The member answers no requests meanwhile."""
+
+    member: MemberId
+    endpoint: ClientUrl
+
+
+Task = TakeSnapshot | RescueLog | ReplayArchive | FetchSource | RestoreSource | RestoreTest | Defragment
+
+
+@dataclass(frozen=True, slots=True)
+class NoTask:
+    """No task has run since the agent started."""
+
+
+@dataclass(frozen=True, slots=True)
+class TaskRunning:
+    """A task is running."""
+
+    task: Task
+    since: datetime
+    bytes_done: int = 0  # of the database, uncompressed
+
+
+@dataclass(frozen=True, slots=True)
+class TaskEnded:
+    """The last task and its outcome."""
+
+    task: Task
+    since: datetime  # when it started
+    at: datetime  # when it ended
+    trouble: Unknown | None = None  # why it failed; None: it succeeded
+    final: bool = False  # the data is proven unusable for every instance (`Unusable`); any other failure is retried
+    manifest: Manifest | None = None  # of the snapshot that was taken, rescued, replayed or tested
+
+
+TaskState = NoTask | TaskRunning | TaskEnded
+
+
+def blocking_task(work: TaskState) -> TaskRunning | None:
+    """Return the running task that must end before another starts. A restore test never blocks another task."""
+    return work if isinstance(work, TaskRunning) and not isinstance(work.task, RestoreTest) else None

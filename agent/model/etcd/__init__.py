@@ -1,0 +1,1 @@
+"""Values of etcd: members, their status, accounts, versions and flags."""

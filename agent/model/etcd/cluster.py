@@ -1,0 +1,191 @@
+"""What etcd reports about itself: members, their status and alarms. Also quorum arithmetic."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from dataclasses import dataclass, field, replace
+from datetime import timedelta
+from enum import StrEnum
+
+from agent.model.ids import ClientUrl, ClusterId, MemberId, PeerUrl, is_instance_id
+from agent.model.known import Unknown
+
+MOST_VOTERS = 7
+
+
+def quorum_of(voters: int) -> int:
+    """Return how many of this many voters make a quorum."""
+    return voters // 2 + 1
+
+
+def voter_target(desired_capacity: int) -> int:
+    """Return how many voters a fleet of this size should have: 1, 2, 3, 5 or 7.
+
+    An even number of voters tolerates no more failures than the odd number below it. Two is the exception, because it
+    keeps a second copy of the data. Above seven, slower writes outweigh the gain (etcd's FAQ).
+    """
+    if desired_capacity <= 2:
+        return max(1, desired_capacity)
+    return min(MOST_VOTERS, desired_capacity - (1 - desired_capacity % 2))
+
+
+@dataclass(frozen=True, slots=True)
+class Member:
+    """An entry of the member list."""
+
+    id: MemberId
+    name: str  # the instance ID; "" until the member first starts
+    peer_urls: tuple[PeerUrl, ...]
+    client_urls: tuple[ClientUrl, ...] = ()
+    is_learner: bool = False
+    in_handover: bool = field(default=False, compare=False)  # an open handover names it (`agent.model.bucket.handover`)
+
+    @property
+    def started(self) -> bool:
+        return self.name != ""
+
+    @property
+    def is_unmanaged(self) -> bool:
+        """Whether it has no agent."""
+        return self.in_handover or (self.started and not is_instance_id(self.name))
+
+    def __str__(self) -> str:
+        return f"{self.name or 'unstarted'} ({self.id})"
+
+
+class AlarmKind(StrEnum):
+    """etcd's AlarmType."""
+
+    NOSPACE = "NOSPACE"
+    CORRUPT = "CORRUPT"
+
+
+@dataclass(frozen=True, slots=True)
+class Alarm:
+    """An active alarm. A restored cluster inherits the alarms in its snapshot."""
+
+    member: MemberId  # the member that raised it
+    kind: AlarmKind
+
+
+STOP_ALARM = Alarm(MemberId(int.from_bytes(b"recover")), AlarmKind.NOSPACE)
+"""The alarm with which `recover --at` stops puts. No member has this ID, so agents disarm it unless they are held."""
+
+
+@dataclass(frozen=True, slots=True)
+class MemberStatus:
+    """One member's answer to Status. This is its local view, which may lag behind the other members."""
+
+    member_id: MemberId
+    cluster_id: ClusterId
+    version: str  # of its etcd
+    leader: MemberId | None  # None: it knows no leader
+    raft_term: int
+    committed_index: int
+    applied_index: int
+    is_learner: bool
+    db_size_bytes: int  # allocated on disk, including free pages
+    revision: int  # of the key-value store
+    errors: tuple[str, ...] = ()  # etcd's own messages, such as active alarms
+    db_size_in_use_bytes: int = 0
+    storage_version: str = ""  # the format of its data, which follows the cluster's version; "" before etcd 3.6
+    downgrade_to: str = ""  # the target of an enabled downgrade; "" without one, and before etcd 3.6
+    due_index: int = 0
+    """Not etcd's answer: an index that the cluster committed early enough for this member to have applied it."""
+
+    def with_due(self, index: int) -> MemberStatus:
+        return replace(self, due_index=max(self.due_index, index))
+
+    @property
+    def works(self) -> bool:
+        """Whether it applies what the leader commits.
+
+        A member whose disk hangs answers, names a leader and reports no error. Its own commit index stands still too.
+        """
+        return self.leader is not None and self.applied_index >= self.due_index
+
+    @property
+    def leads(self) -> bool:
+        return self.leader == self.member_id
+
+    @property
+    def refuses_puts_for_recovery(self) -> bool:
+        """Whether it has `STOP_ALARM`."""
+        return self.faults != self.errors
+
+    @property
+    def is_corrupt(self) -> bool:
+        """Whether it has a CORRUPT alarm, of whichever member. The cluster then refuses puts and deletes."""
+        return any("CORRUPT" in each for each in self.errors)
+
+    @property
+    def faults(self) -> tuple[str, ...]:
+        """Its errors without `STOP_ALARM`. etcd writes the member ID in decimal here."""
+        return tuple(each for each in self.errors if str(int(STOP_ALARM.member)) not in each)
+
+    @property
+    def sees_a_leader(self) -> bool:
+        """Whether this member is evidence of a leader. A learner is not: it names its last leader until it exits."""
+        return self.leader is not None and not self.is_learner
+
+
+@dataclass(frozen=True, slots=True)
+class MemberMetrics:
+    """Part of a member's metrics page. etcd serves that from memory, even while a hung disk blocks Status."""
+
+    applied_index: int
+    has_leader: bool
+    defragments: bool
+    sync_count: int  # of its raft log, since its start
+    sync_time: timedelta  # their total duration
+
+
+@dataclass(frozen=True, slots=True)
+class Membership:
+    """The member list, confirmed by a quorum: it was read after a linearizable read through the same member."""
+
+    cluster_id: ClusterId
+    members: tuple[Member, ...]
+    via: ClientUrl  # the endpoint that answered
+
+    @property
+    def voters(self) -> tuple[Member, ...]:
+        return tuple(member for member in self.members if not member.is_learner)
+
+    @property
+    def managed_voters(self) -> tuple[Member, ...]:
+        return tuple(member for member in self.voters if not member.is_unmanaged)
+
+    @property
+    def has_unmanaged(self) -> bool:
+        return any(member.is_unmanaged for member in self.members)
+
+    @property
+    def learners(self) -> tuple[Member, ...]:
+        return tuple(member for member in self.members if member.is_learner)
+
+    def find(self, member: MemberId | None) -> Member | None:
+        return next((each for each in self.members if each.id == member), None)
+
+    def named(self, name: str) -> tuple[Member, ...]:
+        return tuple(each for each in self.members if each.name == name)
+
+    def at(self, url: PeerUrl) -> tuple[Member, ...]:
+        return tuple(each for each in self.members if url in each.peer_urls)
+
+
+@dataclass(frozen=True, slots=True)
+class Answers:
+    """The members' answers to Status in this round. A member that did not answer is Unknown, not dead."""
+
+    of: Mapping[MemberId, MemberStatus | Unknown] = field(default_factory=dict)  # empty: the members were not asked
+
+    def answered(self, member: MemberId) -> bool:
+        return isinstance(self.of.get(member), MemberStatus)
+
+    def works(self, member: MemberId) -> bool:
+        status = self.of.get(member)
+        return isinstance(status, MemberStatus) and status.works
+
+    def with_due(self, index: int) -> Answers:
+        return Answers({id_: s if isinstance(s, Unknown) else s.with_due(index) for id_, s in self.of.items()})

@@ -1,0 +1,159 @@
+"""Which flags of `[etcd] extra` each release line of etcd refuses or ignores, and what replaces them.
+
+The agent passes flags through the environment, where etcd ignores an unknown name and only logs one line. Only flags
+that differ between the supported lines are listed; tests/contracts/test_etcd_flags.py checks them against etcd.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Mapping
+from dataclasses import dataclass
+from enum import StrEnum
+
+from agent.model.etcd.versions import Minor, dotted
+
+EXPERIMENTAL = "experimental-"
+FEATURE_GATES = "feature-gates"
+
+GATE_OF = {
+    "experimental-compact-hash-check-enabled": "CompactHashCheck",
+    "experimental-enable-lease-checkpoint": "LeaseCheckpoint",
+    "experimental-enable-lease-checkpoint-persist": "LeaseCheckpointPersist",
+    "experimental-initial-corrupt-check": "InitialCorruptCheck",
+    "experimental-stop-grpc-service-on-defrag": "StopGRPCServiceOnDefrag",
+    "experimental-txn-mode-write-with-shared-buffer": "TxnModeWriteWithSharedBuffer",
+}
+"""Flags that became feature gates in 3.6. 3.6 accepts either form, but not both; 3.7 accepts only the gate."""
+
+RENAMED_IN_3_6 = frozenset(
+    {
+        "bootstrap-defrag-threshold-megabytes",
+        "compact-hash-check-time",
+        "compaction-batch-limit",
+        "compaction-sleep-interval",
+        "corrupt-check-time",
+        "distributed-tracing-address",
+        "distributed-tracing-instance-id",
+        "distributed-tracing-sampling-rate",
+        "distributed-tracing-service-name",
+        "downgrade-check-time",
+        "enable-distributed-tracing",
+        "memory-mlock",
+        "peer-skip-client-san-verification",
+        "snapshot-catchup-entries",
+        "warning-apply-duration",
+        "watch-progress-notify-interval",
+    }
+)
+"""Flags with the prefix `experimental-` in 3.5. 3.6 accepts either name, but not both."""
+
+NEW_IN_3_6 = frozenset(
+    {
+        FEATURE_GATES,
+        "log-format",
+        "max-learners",
+        "warning-unary-request-duration",
+        "experimental-warning-unary-request-duration",
+    }
+)
+V2_API = frozenset({"enable-v2", "experimental-enable-v2v3"})
+GATES_NEW_IN_3_7 = frozenset({"FastLeaseKeepAlive", "PriorityRequest"})
+
+
+@dataclass(frozen=True, slots=True)
+class UnfitFlag:
+    """A flag that a release line of etcd refuses or ignores."""
+
+    flag: str
+    line: Minor  # the minor version
+    refused: bool  # True: etcd does not start. False: it starts without the setting
+    fix: str  # what the operator should do
+
+    def __str__(self) -> str:
+        return f"etcd {dotted(self.line)} {'refuses' if self.refused else 'ignores'} {self.flag} in [etcd] extra"
+
+
+class Effect(StrEnum):
+    """How the installed etcd treated a flag in a trial start."""
+
+    REFUSED = "refuses"
+    IGNORED = "ignores"
+    NO_ACCESS = "cannot open a file for"  # it may succeed as another user, or in etcd's own unit
+
+
+@dataclass(frozen=True, slots=True)
+class FlagVerdict:
+    """A flag that the installed etcd did not accept in a trial start (`agent.host.etcd_trial`)."""
+
+    flag: str
+    effect: Effect
+    message: str  # etcd's own
+
+    def __str__(self) -> str:
+        return f"etcd {self.effect} {self.flag}: {self.message}"
+
+
+def is_for_another_line(flag: str, extra: Mapping[str, str], line: Minor) -> bool:
+    """Return whether ignoring this flag is harmless: its replacement is set, or it disables a removed feature."""
+    known = flag in V2_API or flag in RENAMED_IN_3_6 or _is_replaced(flag, extra)
+    return known and flag not in dict(_ignored(extra, line))
+
+
+def fix_for(flag: str, extra: Mapping[str, str], line: Minor | None) -> str:
+    """Return what the operator should do about a flag that etcd does not accept."""
+    known = () if line is None else unfit_flags(extra, line)
+    return next((each.fix for each in known if each.flag == flag), "correct or remove it: see `etcd --help`")
+
+
+def unfit_flags(extra: Mapping[str, str], line: Minor) -> tuple[UnfitFlag, ...]:
+    """Return the flags that this release line refuses, then those that it ignores."""
+    refused = [UnfitFlag(flag, line, refused=True, fix=fix) for flag, fix in _refused(extra, line)]
+    ignored = [UnfitFlag(flag, line, refused=False, fix=fix) for flag, fix in _ignored(extra, line)]
+    return (*refused, *ignored)
+
+
+def gates_in(extra: Mapping[str, str]) -> frozenset[str]:
+    """Return the gate names in the operator's `feature-gates`."""
+    return frozenset(each.partition("=")[0].strip() for each in extra.get(FEATURE_GATES, "").split(","))
+
+
+def _refused(extra: Mapping[str, str], line: Minor) -> Iterator[tuple[str, str]]:
+    if line >= (3, 6) and extra.get("v2-deprecation") == "not-yet":
+        yield "v2-deprecation", 'remove it: only 3.5 accepts the value "not-yet"'
+    if line == (3, 6):
+        yield from ((flag, "remove it: its replacement is set, too") for flag in extra if _is_replaced(flag, extra))
+        for gate in sorted(gates_in(extra) & GATES_NEW_IN_3_7):
+            yield FEATURE_GATES, f"remove the gate {gate}: it is new in 3.7"
+
+
+def _ignored(extra: Mapping[str, str], line: Minor) -> Iterator[tuple[str, str]]:
+    for flag, value in extra.items():
+        if flag in V2_API:
+            if line >= (3, 6) and value not in ("", "false"):
+                yield flag, "remove it, and the data of the v2 API: `etcdutl check v2store` of 3.5 must find none"
+        elif line < (3, 6) and flag in RENAMED_IN_3_6 and EXPERIMENTAL + flag not in extra:
+            yield flag, f"rename it to {EXPERIMENTAL}{flag}"
+        elif line < (3, 6) and flag in NEW_IN_3_6:
+            yield flag, "remove it: it is new in 3.6"
+        elif line >= (3, 7) and flag.startswith(EXPERIMENTAL) and not _is_replaced(flag, extra):
+            yield flag, _replacement(flag, value)
+
+
+def _is_replaced(flag: str, extra: Mapping[str, str]) -> bool:
+    """Return whether this is an experimental flag whose newer form is also set."""
+    if flag in GATE_OF:
+        # by substring, as in etcd 3.6: LeaseCheckpointPersist collides with the flag for LeaseCheckpoint
+        return GATE_OF[flag] in extra.get(FEATURE_GATES, "")
+    return _new_name(flag) in extra
+
+
+def _new_name(flag: str) -> str | None:
+    known = flag.removeprefix(EXPERIMENTAL) in RENAMED_IN_3_6 or flag in NEW_IN_3_6
+    return flag.removeprefix(EXPERIMENTAL) if known and flag.startswith(EXPERIMENTAL) else None
+
+
+def _replacement(flag: str, value: str) -> str:
+    if flag in GATE_OF:
+        return f'replace it by {FEATURE_GATES} = "{GATE_OF[flag]}={value}", which 3.6 also accepts'
+    name = _new_name(flag)
+    return "remove it" if name is None else f"rename it to {name}, which 3.6 also accepts"

@@ -1,0 +1,62 @@
+"""The flags of `[etcd] extra` that etcd accepts, but that void one of the agent's guarantees."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Mapping
+from dataclasses import dataclass
+
+from agent.model.etcd.v2_data import REFUSED_FROM
+from agent.model.etcd.versions import Minor
+
+
+@dataclass(frozen=True, slots=True)
+class Risk:
+    """What a flag voids, and what to do about it."""
+
+    applies_to: Callable[[str], bool]  # the flag's value
+    impact: str
+    fix: str = "remove it from [etcd] extra, and restart the agent and etcd"
+    gone_from: Minor | None = None  # the line that ignores the flag
+
+
+def _is_on(value: str) -> bool:
+    return value.lower() in ("1", "t", "true")  # as in Go's ParseBool
+
+
+def _is_off(value: str) -> bool:
+    return value.lower() in ("0", "f", "false")
+
+
+_OWN_LOG = Risk(
+    bool, "under systemd the agent cannot read why etcd exits, so it replaces no member whose disk was rolled back"
+)
+
+_REVOCATIONS = Risk(
+    bool, "the agents do not notice a revoked certificate, so a member may pass as ready and restart in vain"
+)
+
+RISKS: Mapping[str, Risk] = {
+    "enable-v2": Risk(
+        _is_on,
+        "no backup has the v2 keys, and every recovery drops them",
+        "move the clients and keys of the v2 API to v3, then remove the flag: see docs/upgrade.md#v2-data",
+        gone_from=REFUSED_FROM,
+    ),
+    "unsafe-no-fsync": Risk(_is_on, "a crash of an instance can lose acknowledged writes, although its disk survives"),
+    "strict-reconfig-check": Risk(_is_off, "etcd accepts removals that together end the quorum"),
+    "tls-min-version": Risk(
+        lambda value: value == "TLS1.3",
+        "the agents cannot read which authorities a member trusts, so those cannot be rotated",
+    ),
+    "client-crl-file": _REVOCATIONS,
+    "peer-crl-file": _REVOCATIONS,
+    "log-outputs": _OWN_LOG,
+    "enable-log-rotation": _OWN_LOG,
+    "log-rotation-config-json": _OWN_LOG,
+}
+
+
+def risky_flags(extra: Mapping[str, str], line: Minor | None) -> dict[str, Risk]:
+    """Return the flags that void a guarantee on this line of etcd. None: the line is unknown."""
+    found = {flag: RISKS[flag] for flag, value in extra.items() if flag in RISKS and RISKS[flag].applies_to(value)}
+    return {flag: risk for flag, risk in found.items() if not (line and risk.gone_from and line >= risk.gone_from)}

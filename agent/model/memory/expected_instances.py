@@ -1,0 +1,106 @@
+"""The instances that a recovery waits for even if a listing omits them.
+
+An instance may hold data that no report or manifest mentions, such as a member that joined after the last snapshot.
+Then only AWS knows that it exists, and one incomplete listing must not cause its data to be abandoned. So while no
+quorum answers, the agent remembers every instance that it has seen, and asks EC2 for the omitted ones by ID. Its
+reports name those that have not reported, for agents that start later or get different listings.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Mapping
+from dataclasses import dataclass
+from datetime import datetime
+from enum import StrEnum
+
+from agent.model.aws.fleet import TERMINATED_LISTED_FOR, UNKNOWN_FOR, Fleet
+from agent.model.bucket.generation import FiledReport
+from agent.model.ids import InstanceId
+
+
+class Standing(StrEnum):
+    """What is known about an expected instance."""
+
+    DESCRIBED = "described"  # EC2 described it, to this agent or to one whose report names it
+    IN_A_GROUP = "in-a-group"  # only Auto Scaling lists it, which can go on long after EC2 has forgotten it
+    RULED_OUT = "ruled-out"  # terminated, never used, or outside the fleet; kept so that no report adds it again
+
+
+@dataclass(frozen=True, slots=True)
+class Sighting:
+    """What is known about an instance, and since when."""
+
+    standing: Standing
+    since: datetime  # when this agent first saw it with this standing
+
+
+Expected = Mapping[InstanceId, Sighting]
+
+
+def after_a_listing(expected: Expected, fleet: Fleet, now: datetime) -> Expected:
+    """Return `expected` updated from a complete listing. An omitted instance keeps its standing."""
+    standings = {
+        each.id: Standing.DESCRIBED if fleet.may_hold_data(each) and not each.outsider else Standing.RULED_OUT
+        for each in fleet.instances
+    }
+    standings |= dict.fromkeys(sorted(fleet.ended_by_group), Standing.RULED_OUT)
+    grouped = set(fleet.undescribed_with_data) - _with_standing(expected, Standing.DESCRIBED)
+    return _updated(expected, standings | dict.fromkeys(sorted(grouped), Standing.IN_A_GROUP), now)
+
+
+def after_reports(expected: Expected, reports: Iterable[FiledReport], now: datetime) -> Expected:
+    """Return `expected` plus the instances that other agents wait for."""
+    names = awaited_in(reports) - _with_standing(expected, Standing.RULED_OUT)
+    return _updated(expected, dict.fromkeys(sorted(names), Standing.DESCRIBED), now)
+
+
+def awaited_in(reports: Iterable[FiledReport]) -> set[InstanceId]:
+    """Return the instances that the last hour's reports wait for. Stale ones count: their agents may be dead."""
+    return {
+        name
+        for each in reports
+        if each.age_seconds < TERMINATED_LISTED_FOR.total_seconds()
+        for name in each.report.awaited
+    }
+
+
+def _updated(expected: Expected, standings: Mapping[InstanceId, Standing], now: datetime) -> Expected:
+    changed = {
+        name: each for name, each in standings.items() if name not in expected or expected[name].standing is not each
+    }
+    return {**expected, **{name: Sighting(each, now) for name, each in changed.items()}}
+
+
+def _with_standing(expected: Expected, standing: Standing) -> set[InstanceId]:
+    return {name for name, each in expected.items() if each.standing is standing}
+
+
+def ids_to_look_up(expected: Expected) -> set[InstanceId]:
+    """Return the instances to look up in EC2 by ID if a listing omits them."""
+    return set(expected) - _with_standing(expected, Standing.RULED_OUT)
+
+
+def awaited(expected: Expected, heard: Iterable[InstanceId]) -> tuple[InstanceId, ...]:
+    """Return the instances that a report should name: EC2 described them, and they have not reported."""
+    return tuple(sorted(_with_standing(expected, Standing.DESCRIBED).difference(heard)))
+
+
+def unlisted(expected: Expected, fleet: Fleet) -> list[InstanceId]:
+    """Return the expected instances that this listing omits."""
+    return sorted(ids_to_look_up(expected) - {each.id for each in fleet.instances})
+
+
+def missing(
+    expected: Expected, fleet: Fleet, unknown_since: Mapping[InstanceId, datetime], now: datetime
+) -> list[InstanceId]:
+    """Return the unlisted instances that may still exist.
+
+    An instance is dropped, like a member, once EC2 has not known it for five minutes. If EC2 ever described it, this
+    agent must also have known it for an hour, because a terminated instance stays listed for that long.
+    """
+
+    def is_forgotten(name: InstanceId) -> bool:
+        old = expected[name].standing is Standing.IN_A_GROUP or now - expected[name].since >= TERMINATED_LISTED_FOR
+        return old and now - unknown_since.get(name, now) >= UNKNOWN_FOR
+
+    return [name for name in unlisted(expected, fleet) if not is_forgotten(name)]

@@ -1,0 +1,1 @@
+"""What the settings must satisfy across a cluster: equal values, and features that work together."""

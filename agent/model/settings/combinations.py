@@ -1,0 +1,115 @@
+"""The pairs of features that cannot work together. All others can.
+
+Whatever begins a feature asks `clash` with the features that it finds: a command, the check of the settings, or an
+agent before it joins. A pair has no order, so it is refused whichever comes first. A step is over when its command
+ends, so it always comes second. Nothing that ends a feature is refused.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Iterable
+from dataclasses import dataclass
+from enum import Enum, auto
+
+from agent.model.bucket.generation import GenerationRecord
+from agent.model.bucket.handover import Direction, Handover, Phase, may_have_unmanaged_members
+from agent.model.etcd.cluster import MemberStatus
+
+
+class Feature(Enum):
+    NO_TLS = auto()  # tls.mode is "off"
+    TLS_CHANGE = auto()  # tls.also is set
+    OWN_AUTHORITY = auto()  # tls.mode or tls.also is "ca"
+    HTTPS = auto()  # http.tls
+    AUTH_WITHOUT_PASSWORD = auto()  # etcd's authentication is on, and an agent has no auth.user
+    HANDOVER = auto()  # open, in either direction
+    RELEASE = auto()  # a handover that `release` has begun, and that is neither going back nor done
+    DOWNGRADE = auto()  # enabled in etcd
+    OLDER_AGENT = auto()  # of release 0.1.0
+    AUTH_STEP = auto()  # `auth enable`
+    ROTATION_STEP = auto()  # `tls rotate`
+
+
+@dataclass(frozen=True, slots=True)
+class Pair:
+    features: tuple[Feature, Feature]
+    why: str
+    fix: str  # true in both orders
+
+    def __str__(self) -> str:
+        return f"{self.why}: {self.fix}"
+
+
+PAIRS = (
+    Pair(
+        (Feature.AUTH_WITHOUT_PASSWORD, Feature.NO_TLS),
+        "with authentication, an agent without a password logs in by its certificate, and plain text has none",
+        "use TLS on every instance, or give the agents a password (docs/auth.md), or do without authentication "
+        "(`etcd-asg-agent auth disable` on an instance that has TLS)",
+    ),
+    Pair(
+        (Feature.HTTPS, Feature.NO_TLS),
+        'http.tls needs a certificate, and with "off" there is none',
+        'http.tls = false, or tls.mode = "files" or "ca"',
+    ),
+    Pair(
+        (Feature.RELEASE, Feature.OWN_AUTHORITY),
+        'with tls.mode or tls.also = "ca" only agents get and renew members\' certificates, so no release can work',
+        'use "files" on every instance (docs/tls.md), or do without the release (`etcd-asg-agent release --back`)',
+    ),
+    Pair(
+        (Feature.HANDOVER, Feature.DOWNGRADE),
+        "a handover adds members, and etcd lets no member join during a downgrade",
+        "finish the one that is under way, or take it back, before the other begins",
+    ),
+    Pair(
+        (Feature.HANDOVER, Feature.OLDER_AGENT),
+        "an agent of release 0.1.0 knows no handover: it takes members without an agent for lost instances, "
+        "and joins again after its removal",
+        "install this version on all instances",
+    ),
+    Pair(
+        (Feature.AUTH_STEP, Feature.HANDOVER),
+        "nothing shows that the tools of a member without an agent can log in",
+        "finish the handover first",
+    ),
+    Pair(
+        (Feature.ROTATION_STEP, Feature.TLS_CHANGE),
+        "while tls.also is set, handshakes do not show how far a rotation is",
+        "finish the change of mode first",
+    ),
+)
+
+
+def clash(begun: Collection[Feature], found: Collection[Feature]) -> Pair | None:
+    """Return the first pair of which one feature is begun and the other is found, or None."""
+    for pair in PAIRS:
+        one, other = pair.features
+        if (one in begun and other in found) or (other in begun and one in found):
+            return pair
+    return None
+
+
+def of_tls(mode: str, also: str) -> frozenset[Feature]:
+    """Return the features of `tls.mode` and `tls.also`."""
+    return those(
+        {Feature.NO_TLS: mode == "off", Feature.TLS_CHANGE: bool(also), Feature.OWN_AUTHORITY: "ca" in (mode, also)}
+    )
+
+
+def of_handover(record: GenerationRecord | None, entry: Handover | None) -> frozenset[Feature]:
+    """Return the features of a generation, with the last entry that applies to it."""
+    is_open = record is not None and may_have_unmanaged_members(record, entry)
+    goes_on = entry is not None and entry.phase in (Phase.SHARED, Phase.HANDING_OVER)
+    releases = entry is not None and entry.direction is Direction.RELEASE
+    return those({Feature.HANDOVER: is_open, Feature.RELEASE: releases and goes_on})
+
+
+def of_members(statuses: Iterable[MemberStatus]) -> frozenset[Feature]:
+    """Return the features that the members report. A member without a leader may report a cancelled downgrade."""
+    return those({Feature.DOWNGRADE: any(each.downgrade_to and each.sees_a_leader for each in statuses)})
+
+
+def those(holds: dict[Feature, bool]) -> frozenset[Feature]:
+    """Return the features whose condition holds."""
+    return frozenset(each for each in holds if holds[each])

@@ -1,0 +1,214 @@
+"""Combines the evidence into a summary. `problems` finds what is wrong in it."""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Sequence
+from dataclasses import replace
+from datetime import datetime, timedelta
+
+from agent.model.etcd.cluster import MemberStatus, quorum_of
+from agent.model.hold import Hold, in_force
+from agent.model.known import NOT_ASKED, Unknown, UnknownReason
+from agent.summary.evidence import Evidence, Target, targets
+from agent.summary.handover import open_handover
+from agent.summary.loss import loss
+from agent.summary.problems import with_verdict
+from agent.summary.replaced_members import is_replaced
+from agent.summary.rounds import KnownMember
+from agent.summary.values import ActiveHold, AgentState, Backups, EtcdState, Health, Role, Row, Summary, Voters
+from agent.summary.views import AgentAnswer, Facts
+from agent.summary.volumes import volumes, with_volume
+
+NEWER_BY = timedelta(seconds=2)
+"""How much later than the first doubt a round must confirm the quorum to outweigh it. This covers clock skew."""
+
+CANNOT_ASK = frozenset({UnknownReason.NOT_ASKED, UnknownReason.OURS, UnknownReason.DENIED, UnknownReason.MALFORMED})
+"""Failures of a Status call that say nothing about the member."""
+
+
+def summarise(e: Evidence, before: Summary | None) -> Summary:
+    """Return the summary. `before` is the previous one, which knows since when members have been silent."""
+    answers = [_status(e, each) for each in e.roster.members]
+    statuses = [each for each in answers if isinstance(each, MemberStatus)]
+    leader = _elected(e, statuses)
+    has_leader = leader is not None
+
+    rows = tuple(_row(e, each, leader, before) for each in targets(e.roster, e.facts, e.instance))
+    kept_volumes = volumes(e, rows, serves=has_leader)
+    rows = tuple(with_volume(each, kept_volumes) for each in rows)
+    voters = [each for each in rows if each.votes]
+
+    no_quorum_since = None if has_leader else _leaderless_since(before, e.now)
+    quorum_health = Health.HEALTHY if no_quorum_since is None else _health_in_doubt(e, voters, no_quorum_since)
+
+    # Problems are found in the finished summary. `with_verdict` fills them in, and may lower the health.
+    summary = Summary(
+        at=e.now,
+        instance=e.instance,
+        health=quorum_health,
+        verdict="",
+        todo="",
+        problems=(),
+        generation=e.facts.generation.number if e.facts.generation else None,
+        members=rows,
+        members_confirmed_at=e.roster.confirmed_at,
+        ec2_read_at=e.facts.machines.read_at if e.facts.machines else None,
+        voters=_voters(voters, e.facts) if voters else None,
+        no_quorum_since=no_quorum_since,
+        backups=_backups(e, voters, statuses, before, serves=has_leader),
+        holds=_holds(e.facts),
+        hold_read_at=e.facts.hold.read_at if e.facts.hold else None,
+        volumes=kept_volumes,
+        handover=open_handover(e.facts),
+        replaced=has_leader and is_replaced(e),
+    )
+    return with_verdict(summary, e, before)
+
+
+def _leaderless_since(before: Summary | None, now: datetime) -> datetime:
+    return now if before is None or before.no_quorum_since is None else before.no_quorum_since
+
+
+def _elected(e: Evidence, statuses: Sequence[MemberStatus]) -> KnownMember | None:
+    """Return the leader that a quorum of the voters names. It may itself be silent, as during a defragmentation.
+
+    There is none if linearizable reads keep failing, and no agent's succeeded.
+    """
+    views = e.recent_views
+    if any(each.reads_fail for each in views) and not any(each.quorum for each in views):
+        return None
+    votes = Counter(each.leader for each in statuses if each.sees_a_leader)
+    return next((each for each in e.roster.members if votes[each.id] >= e.roster.quorum), None)
+
+
+def _health_in_doubt(e: Evidence, voters: Sequence[Row], since: datetime) -> Health:
+    """Return the health while too few voters answer this instance. The cause may be on this instance."""
+    if any(each.quorum and each.at >= since + NEWER_BY for each in e.views):
+        return Health.DEGRADED
+    if any(each.has_leader for each in e.tls.values()):
+        return Health.DEGRADED  # an expired certificate is no lost quorum
+    if not voters:
+        told = e.facts.generation is not None and not any(each.quorum for each in e.views)
+        return Health.NO_QUORUM if told else Health.UNKNOWN
+    unasked = [each for each in voters if each.etcd is EtcdState.UNKNOWN]
+    may_serve = unasked and len(unasked) + sum(each.works for each in voters) >= quorum_of(len(voters))
+    return Health.UNKNOWN if may_serve else Health.NO_QUORUM
+
+
+def _status(e: Evidence, member: KnownMember) -> MemberStatus | Unknown:
+    """Return the member's answer. After a replacement or a recovery, another etcd may answer at its address."""
+    found = e.statuses.get(member.client_url, NOT_ASKED)
+    if isinstance(found, Unknown):
+        return found
+    same = found.member_id == member.id and e.roster.cluster_id in (None, found.cluster_id)
+    return found if same else Unknown(UnknownReason.UNREACHABLE, "another member answers at its address")
+
+
+def _row(e: Evidence, target: Target, leader: KnownMember | None, before: Summary | None) -> Row:
+    """Return one instance's row. If it has a member, the row includes its role and the state of its etcd."""
+    row = _instance_row(e, target)
+    member = target.member
+    if member is None:
+        return row
+    role = Role.LEADER if member == leader else Role.LEARNER if member.is_learner else Role.VOTER
+    row = replace(row, member=str(member.id), role=role, unmanaged=member.is_unmanaged)
+    stalled = (at for view in e.recent_views for each, at in view.stalled_since if each == row.member)
+    row = replace(row, stalled_since=min(stalled, default=None))
+    status = _status(e, member)
+    if isinstance(status, MemberStatus):
+        return _with_status(row, status, _status(e, leader) if leader else NOT_ASKED)
+    if status.why in CANNOT_ASK:
+        return row
+    if status.why is UnknownReason.FAILED:  # it answered, but the call needs a login, and that needs a leader
+        return replace(row, etcd=EtcdState.LEADERLESS)
+    since = _silent_since(str(member.id), e, before)
+    return replace(row, etcd=EtcdState.SILENT, silent_since=since, started=member.started)
+
+
+def _instance_row(e: Evidence, target: Target) -> Row:
+    """Return a row without a member: only what EC2 and the instance's agent report."""
+    agent = e.agents.get(target.instance, AgentAnswer(AgentState.UNKNOWN))
+    machine = target.machine
+    return Row(
+        target.instance,
+        Role.NONE,
+        zone=machine.zone if machine else None,
+        ec2=machine.state if machine else None,
+        terminating=machine is not None and machine.terminating,
+        quota_bytes=agent.view.quota_bytes if agent.view else None,
+        agent=agent.state,
+        agent_version=agent.view.version if agent.view else None,
+        activity=agent.view.activity if agent.view else None,
+        page=agent.page,
+        volume=agent.view.volume if agent.view else None,
+    )
+
+
+def _with_status(row: Row, status: MemberStatus, leader: MemberStatus | Unknown) -> Row:
+    alarms = tuple(kind for kind in ("NOSPACE", "CORRUPT") if any(kind in each for each in status.faults))
+    behind = None if isinstance(leader, Unknown) else max(0, leader.applied_index - status.applied_index)
+    return replace(
+        row,
+        etcd=EtcdState.LEADERLESS if status.leader is None else EtcdState.ANSWERS,
+        behind=behind,
+        stalled_since=None if behind == 0 and not status.leads else row.stalled_since,
+        db_bytes=status.db_size_bytes,
+        alarms=(*alarms, "RECOVER") if status.refuses_puts_for_recovery else alarms,
+        etcd_version=status.version,
+    )
+
+
+def _silent_since(member: str, e: Evidence, before: Summary | None) -> datetime:
+    """Return the earliest time at which any agent found the member silent, without an answer since."""
+    known = [at for view in e.views for each, at in view.silent_since if each == member]
+    known += [
+        row.silent_since for row in (before.members if before else ()) if row.member == member and row.silent_since
+    ]
+    return min([*known, e.now])
+
+
+def _voters(voters: Sequence[Row], facts: Facts) -> Voters:
+    """Count the voters, and work out how many of them and which zones may fail without a loss of quorum."""
+    working = [each for each in voters if each.works]
+    quorum = quorum_of(len(voters))
+    zones = sorted({each.zone or "" for each in working})
+    may_fail = [zone for zone in zones if sum(each.zone != zone for each in working) >= quorum]
+    known = "" not in zones
+    return Voters(
+        wanted=facts.groups.voters_wanted if facts.groups else None,
+        present=len(voters),
+        answering=sum(each.etcd in (EtcdState.ANSWERS, EtcdState.LEADERLESS) for each in voters),
+        may_fail=max(0, len(working) - quorum),
+        zones_that_may_fail=tuple(may_fail) if known else None,
+        zones_that_must_not_fail=tuple(each for each in zones if each not in may_fail) if known else None,
+        unmanaged=sum(each.unmanaged for each in voters),
+    )
+
+
+def _backups(
+    e: Evidence, voters: Sequence[Row], statuses: Sequence[MemberStatus], before: Summary | None, *, serves: bool
+) -> Backups:
+    """A listing counts only if it is known to be about the newest generation."""
+    facts, snapshots = e.facts, e.facts.snapshots
+    if snapshots is not None and (facts.generation is None or snapshots.generation != facts.generation.number):
+        snapshots = None
+    newest = snapshots.newest if snapshots else None
+    revision = max((each.revision for each in statuses), default=None)
+    unsaved = None if newest is None or revision is None else max(0, revision - newest.revision)
+    earlier = None if before is None else before.backups.log_archive
+    lost = loss(e, {each.instance for each in voters if each.works}, statuses if serves else (), snapshots, earlier)
+    return Backups(snapshots, unsaved, facts.restore_test, lost.seconds, lost.archive, lost.is_protected)
+
+
+def _holds(facts: Facts) -> tuple[ActiveHold, ...] | None:
+    """Return the holds in the bucket and in tags. If none is known and one source was never read, return None."""
+    in_bucket = facts.hold.hold if facts.hold else None
+    on_instances = [each.hold for each in facts.machines.listed if each.expected] if facts.machines else []
+    on_groups = (*facts.groups.holds, *facts.groups.for_adoption) if facts.groups else ()
+    has_generation = bool(facts.generation and facts.generation.number)
+    read = filter(None, (in_bucket, *on_groups, *on_instances))
+    found = tuple(
+        each for each in read if in_force(Hold(each.who, each.why, each.since), has_generation=has_generation)
+    )
+    return found if found or None not in (facts.hold, facts.groups, facts.machines) else None

@@ -1,0 +1,42 @@
+"""Reads from a generation's record which acknowledged writes its recovery can have lost."""
+
+from __future__ import annotations
+
+from contextlib import suppress
+
+from agent.decide.recovery.source import source_snapshot_of
+from agent.model.bucket.generation import GenerationRecord, ReportedData
+
+EMPTY_DIGEST = "f6fc8ab6357abf85003a56c5c62683fc0d7b8be6a3ac371f05e11f43bb853268"
+"""Of the snapshot that `agent.etcd.files.empty_database` makes."""
+
+
+def had_every_volume(record: GenerationRecord) -> bool:
+    """Return whether the agents recovered with each voter's usable raft log, on its kept volume.
+
+    The source is then the longest log, or a snapshot that has all of it. A copy does not count: the ledger does not
+    name its volume. The evidence has no fixed format, so nothing is assumed.
+    """
+    evidence = record.cause.evidence
+    with suppress(KeyError, TypeError, AttributeError):
+        voters = {each["id"] for each in evidence["members"] if not each["is_learner"]}
+        kept = (each for each in evidence["reports"].values() if each.get("volume") in evidence["volumes"])
+        intact = (each for each in kept if each["data"] == ReportedData.INTACT and each["position"])
+        usable = {each["member_id"] for each in intact if not each.get("trouble")}
+        return record.cause.kind == "quorum-lost" and bool(voters) and voters <= usable
+    return False
+
+
+def wholly_lost(record: GenerationRecord) -> int:
+    """Return the lost generation if the agents recovered from a snapshot that is older than all of it, and else 0.
+
+    Numbers are skipped after an invalid record. Released agents skip none, and do not name the lost generation.
+    """
+    source, named = source_snapshot_of(record), record.cause.evidence.get("generation")
+    lost = named if type(named) is int and named < record.generation else record.generation - 1
+    return lost if record.cause.kind == "quorum-lost" and source is not None and source.generation < lost else 0
+
+
+def began_empty(record: GenerationRecord) -> bool:
+    """Return whether the generation began without keys. `recover --from empty` may restore an empty snapshot."""
+    return not record.is_adopted if record.seed is None else record.seed.sha256 == EMPTY_DIGEST

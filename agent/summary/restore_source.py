@@ -1,0 +1,43 @@
+"""Works out what a recovery from the bucket alone would restore. It asks the rules that choose a recovery's source."""
+
+from __future__ import annotations
+
+from collections.abc import Collection
+from datetime import timedelta
+
+from agent.decide.recovery.replay import archive_beyond
+from agent.decide.recovery.source import best_snapshot, source_snapshot_of
+from agent.model.bucket.generation import ADOPTED, REWRITTEN, GenerationRecord
+from agent.model.bucket.log_archive import ArchiveEnd, ChunkHeader
+from agent.model.bucket.snapshot import ListedSnapshot, Manifest
+from agent.model.known import Unknown
+from agent.model.observation import Observation
+from agent.summary.views import Restorable
+
+
+def restorable_in(o: Observation, head: GenerationRecord | None) -> Restorable | None:
+    """Return what this round has read of the generation's own backups, or None if it has not read all of that.
+
+    A time counts only as far as S3's clock agrees: the instance that named it may be ahead.
+    """
+    newest, archive = o.manifest, o.log_archive
+    if head is None or not isinstance(newest, Manifest) or isinstance(archive, Unknown):
+        return None
+    if isinstance(o.snapshots, Unknown) or newest.name.generation != head.generation:
+        return None
+    age = max((each.age_seconds for each in o.snapshots if each.name == newest.name), default=0.0)
+    named = newest.name.taken_at if newest.replayed is None else newest.replayed.at
+    until = None if newest.rescued else min(named, o.wall - timedelta(seconds=age))  # a rescued log may be old
+    end = archive_beyond(o, newest, ())
+    if not isinstance(archive, ArchiveEnd) or not isinstance(end, ChunkHeader) or not end.series.continues(newest):
+        return Restorable(o.wall, head.generation, until)
+    stored_at = o.wall - timedelta(seconds=archive.newest.age_seconds)
+    return Restorable(o.wall, head.generation, until, min(end.at, stored_at), end.number)
+
+
+def lacks_start(head: GenerationRecord, listed: Collection[ListedSnapshot]) -> bool:
+    """Return whether the generation had data when its record was written, and no snapshot is known to have that."""
+    best = best_snapshot(head, listed)
+    if best is not None and best.generation == head.generation:
+        return False
+    return head.cause.kind in (ADOPTED, REWRITTEN) or (head.seed is not None and best != source_snapshot_of(head))

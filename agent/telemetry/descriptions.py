@@ -1,0 +1,108 @@
+"""Converts a round to the plain values that `/status`, `plan --json` and the log show."""
+
+from __future__ import annotations
+
+from dataclasses import fields
+from typing import Any
+
+from agent.decide.hold import current_hold
+from agent.decide.recovery.loss import Lost, NotProven
+from agent.model.aws.hazards import AwsSettings, found, unread
+from agent.model.decision import plain_names
+from agent.model.decision.actions import Action, Decision
+from agent.model.decision.names import external_name, runbook_entry
+from agent.model.decision.tasks import TaskEnded, TaskRunning, TaskState
+from agent.model.known import Unknown, UnknownReason
+from agent.model.observation import Observation
+from agent.model.round import Round
+from agent.telemetry.json_values import plain, without_secrets
+from agent.telemetry.recovery import verdict
+
+TASK_OUTCOMES = ("done", "failed", "refused")
+"""A `failed` task may succeed when it is retried. A `refused` task will not."""
+
+
+def evidence(o: Observation) -> dict[str, Any]:
+    """Return the facts that were read in this round. An Unknown appears with its reason."""
+    found = {each.name: getattr(o, each.name) for each in fields(o) if each.name != "nonce"}
+    asked = {name: v for name, v in found.items() if not isinstance(v, Unknown) or v.why is not UnknownReason.NOT_ASKED}
+    shown = {name: {"unknown": plain(v)} if isinstance(v, Unknown) else plain(v) for name, v in asked.items()}
+    return {**shown, "now": plain(o.wall), "work": work(o.work)}
+
+
+def work(state: TaskState) -> dict[str, Any]:
+    """Return the state of the task runner: idle, a running task with its progress, or an ended task with its result."""
+    match state:
+        case TaskRunning():
+            return {"state": "working", "task": external_name(state.task), **_fields(state)}
+        case TaskEnded():
+            return {"state": "ended", "task": external_name(state.task), "outcome": outcome(state), **_fields(state)}
+        case _:
+            return {"state": "idle"}
+
+
+def outcome(ended: TaskEnded) -> str:
+    """Return one of TASK_OUTCOMES."""
+    if ended.trouble is None:
+        return "done"
+    return "refused" if ended.final else "failed"
+
+
+def _fields(state: TaskRunning | TaskEnded) -> dict[str, Any]:
+    found = plain(state)
+    assert isinstance(found, dict)
+    return {"details": found.pop("task"), **found}
+
+
+def decision(decided: Decision) -> dict[str, Any]:
+    """Return a decision with the external name of its action and its runbook entry."""
+    return {
+        "action": external_name(decided.action),
+        "details": plain(decided.action),
+        "rule": decided.rule,
+        "because": decided.because,
+        "runbook": runbook(decided.action),
+    }
+
+
+def runbook(action: Action) -> str | None:
+    """Return the runbook entry of a wait or an operator alert, or None for other actions."""
+    entry = runbook_entry(action)
+    return None if entry is None else f"docs/operate.md#{entry}"
+
+
+def status_line(round_: Round) -> str:
+    """Return the round's decision as systemd's status line."""
+    decided = round_.decision
+    return without_secrets(f"{plain_names.activity(external_name(decided.action))}: {decided.because}")
+
+
+def hold(round_: Round) -> Any:
+    """Return the last known hold, or None if there is none."""
+    found = current_hold(round_.observation, round_.memory)
+    return {"unknown": plain(found)} if isinstance(found, Unknown) else plain(found)
+
+
+def hazards(seen: AwsSettings | Unknown) -> dict[str, Any]:
+    """Return the harmful AWS settings that the last check found, and the settings that it could not read."""
+    if isinstance(seen, Unknown):
+        return {"found": [], "unknown": {"settings": plain(seen)}}
+    return {"found": plain(found(seen)), "unknown": plain(unread(seen))}
+
+
+def round_status(round_: Round, proof: Lost | NotProven | None) -> dict[str, Any]:
+    """Return a round's observation, decision, safety checks and outcome. Without a quorum, add the recovery state."""
+    since = round_.observation.dated(round_.memory.cluster.no_quorum_since)
+    recovery = {} if proof is None else {"recovery": {"since": plain(since), **verdict(proof)}}
+    return {
+        "instance": round_.observation.me.instance,
+        "at": plain(round_.observation.wall),
+        "hold": hold(round_),
+        "decision": decision(round_.decision),
+        "decided": decision(round_.decided),
+        "objections": list(round_.objections),
+        "outcome": str(round_.result.outcome),
+        "detail": round_.result.detail,
+        **recovery,
+        "observation": evidence(round_.observation),
+    }

@@ -1,0 +1,66 @@
+"""Finds out whether this instance and a member trust each other's certificates, by a mutual TLS handshake.
+
+gRPC reports every failed handshake as an unavailable server, like a member that is down. Only the first must keep an
+instance from joining. No request is sent.
+"""
+
+from __future__ import annotations
+
+import re
+import socket
+import ssl
+from collections.abc import Mapping, Sequence
+from datetime import timedelta
+
+from agent.etcd.channels import TlsFiles, host_and_port
+from agent.model.faults import Unavailable
+from agent.model.ids import ClientUrl
+from agent.model.known import UnknownReason
+from agent.model.settings.shared_settings import is_tls
+from agent.tls.handshake import read_handshake
+
+UNKNOWN_ISSUER = (2, 18, 19, 20, 21)
+"""OpenSSL's verification errors for a certificate that leads to no trusted authority. An expired one is not meant."""
+
+REJECTED = ("TLSV1_ALERT_UNKNOWN_CA", "SSLV3_ALERT_BAD_CERTIFICATE")
+"""The alerts with which Go rejects a client's certificate. Older releases send only the second."""
+
+OWN_AUTHORITY = re.compile(rb" etcd clients \d{6} [0-9a-f]{8}")
+"""The end of the name that `agent.tls.authorities` gives to an authority."""
+
+
+class MutualHandshakes:
+    """`agent.interfaces.Handshakes` with the agent's client certificate."""
+
+    def __init__(self, files: TlsFiles, within: timedelta) -> None:
+        self._files, self._within = files, within
+
+    def distrust(self, endpoints: Sequence[ClientUrl]) -> Mapping[ClientUrl, str]:
+        context = self._files.context()
+        context.check_hostname = False
+        context.maximum_version = ssl.TLSVersion.TLSv1_2  # in 1.3 the server rejects a client after the handshake
+        return {each: why for each in endpoints if (why := self._distrust_at(each, context))}
+
+    def any_trusts_both(self, endpoints: Sequence[ClientUrl]) -> bool:
+        return any(self._trusts_both(each) for each in endpoints if is_tls(each))
+
+    def _trusts_both(self, endpoint: ClientUrl) -> bool:
+        try:
+            subjects = read_handshake(*host_and_port(endpoint), self._within).authorities
+        except Unavailable as trouble:
+            if trouble.unknown.why is UnknownReason.MALFORMED:
+                return False  # without TLS 1.2, which the mode `ca` needs
+            raise
+        return {OWN_AUTHORITY.search(each) is None for each in subjects} == {True, False}
+
+    def _distrust_at(self, endpoint: ClientUrl, context: ssl.SSLContext) -> str:
+        try:
+            with socket.create_connection(host_and_port(endpoint), self._within.total_seconds()) as connection:
+                context.wrap_socket(connection).close()
+        except ssl.SSLCertVerificationError as error:
+            if error.verify_code in UNKNOWN_ISSUER:
+                return "presents a certificate of an authority that this instance does not trust"
+        except OSError as error:
+            if isinstance(error, ssl.SSLError) and error.reason in REJECTED:
+                return "does not accept this instance's certificate"
+        return ""

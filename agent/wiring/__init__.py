@@ -1,0 +1,1 @@
+"""Builds clients from the settings, for the daemon and for the commands."""

@@ -1,0 +1,83 @@
+"""Adapts EC2's listing so that each instance has the one address at which this agent reaches its etcd.
+
+All later code reads that address from `Instance.private_ip`. EC2 itself puts the IPv4 address there, or none in an
+IPv6-only subnet. Before the first generation, the instance's address of the other family is probed too: an etcd that
+listens there prevents a second cluster from being formed.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Collection, Mapping, Sequence
+from dataclasses import replace
+from typing import TypeVar
+
+from agent.aws.ec2 import Ec2Cloud
+from agent.aws.session import Aws
+from agent.etcd.client import EtcdClient
+from agent.model.addresses import Family, preferred_address, url_of
+from agent.model.aws.dns import endpoint_of
+from agent.model.aws.fleet import Fleet, FleetDescription
+from agent.model.aws.partial_listing import NoListing
+from agent.model.ids import ClientUrl, InstanceId
+
+Listing = TypeVar("Listing", bound=FleetDescription)
+
+
+class AddressedCloud(Ec2Cloud):
+    """`agent.interfaces.Cloud` for an agent whose own address is in `family`."""
+
+    def __init__(
+        self,
+        aws: Aws,
+        me: InstanceId | None,
+        family: Family,
+        tags: Sequence[tuple[str, str]] = (),
+        hooks: Collection[str] = (),
+    ) -> None:
+        super().__init__(aws, me, tags, hooks)
+        self._family = family
+        self.others: Mapping[str, str] = {}
+        """Each instance's address of the other family, keyed by the address at which it is reached."""
+
+    def fleet(self, also: frozenset[InstanceId], desired_capacity_too: bool) -> Fleet:
+        try:
+            found = super().fleet(also, desired_capacity_too)
+        except NoListing as error:
+            incomplete = error.unknown
+            self.others = {**self.others, **self._other_addresses(incomplete.described)}
+            raise NoListing(incomplete.why, incomplete.detail, addressed(incomplete.described, self._family)) from error
+        self.others = self._other_addresses(found)
+        return addressed(found, self._family)
+
+    def _other_addresses(self, listing: FleetDescription) -> dict[str, str]:
+        other = Family.IPV4 if self._family is Family.IPV6 else Family.IPV6
+        both = zip(addressed(listing, self._family).instances, addressed(listing, other).instances, strict=True)
+        return {
+            one.private_ip: two.private_ip
+            for one, two in both
+            if one.private_ip and two.private_ip and one.private_ip != two.private_ip
+        }
+
+
+class EtcdAtAnyAddress(EtcdClient):
+    """An `EtcdClient` that looks for listeners at both addresses of each instance."""
+
+    others: Callable[[], Mapping[str, str]] = dict
+
+    def listening(self, endpoints: Sequence[ClientUrl]) -> frozenset[ClientUrl]:
+        also = {url: each for each in endpoints if (url := url_at_other_address(each, self.others())) is not None}
+        return frozenset(also.get(each, each) for each in super().listening([*endpoints, *also]))
+
+
+def url_at_other_address(url: ClientUrl, others: Mapping[str, str]) -> ClientUrl | None:
+    """Return the same URL with the instance's other address, or None if it has only one."""
+    found = endpoint_of(url)
+    if found is None or found[0] not in others:
+        return None
+    return ClientUrl(url_of(url.partition("://")[0], others[found[0]], found[1]))
+
+
+def addressed(listing: Listing, family: Family) -> Listing:
+    """Return the listing with each `private_ip` set to the address that an agent in `family` uses."""
+    found = ((each, preferred_address(each.private_ip, each.ipv6, family)) for each in listing.instances)
+    return replace(listing, instances=tuple(replace(each, private_ip=address) for each, address in found))

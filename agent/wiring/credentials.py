@@ -1,0 +1,43 @@
+"""Reads the credentials that the settings name, for `/auth` and for the command `auth`."""
+
+from __future__ import annotations
+
+from agent.model.etcd.credentials import AgentAuth, Credentials
+from agent.model.faults import Unavailable
+from agent.model.limits import PEM_FILE
+from agent.settings.schema import Settings
+from agent.summary.views import AgentView
+from agent.system import bounded_reads
+from agent.system.clock import SystemClock
+from agent.wiring.clients import login
+from agent.wiring.tls_files import client_tls_files
+
+
+def credentials_of(settings: Settings) -> Credentials:
+    """Return the users of the certificate and of the password, as their files are now."""
+    certificate_user, login_user, problem = None, None, ""
+    files = client_tls_files(settings)
+    password = login(settings)
+    if files is not None and files.cert is not None:
+        from agent.tls.signing import common_name_of  # late, because the signing library costs memory
+
+        try:
+            bounded_reads.checked(files.cert, PEM_FILE)
+            certificate_user = common_name_of(files.cert.read_bytes())
+        except (OSError, ValueError) as error:
+            problem = f"its certificate {files.cert} cannot be read: {error}"
+    if password is not None:
+        try:
+            password.password()
+            login_user = password.user
+        except Unavailable as fault:
+            problem = str(fault)
+    return Credentials(certificate_user, login_user, problem)
+
+
+def agent_auth(settings: Settings, view: AgentView | None) -> AgentAuth | None:
+    """Return the answer to `/auth`, or None before the first round has ended."""
+    if view is None:
+        return None
+    quorum_at = view.at if view.quorum and not view.stuck else None
+    return AgentAuth(view.instance, credentials_of(settings), SystemClock().wall(), quorum_at)

@@ -1,0 +1,120 @@
+"""Reads other agents' `/status`: their settings, if their etcd cannot be reached, and whether they will restart it.
+
+It needs only fields that released agents also serve. The response is not authenticated, because an instance with the
+wrong `tls.mode` cannot verify it. No secret is sent, and a response can only cause an alert, or decide on a wait.
+"""
+
+from __future__ import annotations
+
+import http.client
+import socket
+import ssl
+import threading
+from collections.abc import Sequence
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import closing, suppress
+from datetime import datetime, timedelta
+from urllib.parse import urlsplit
+
+from agent.etcd.listeners import accepting
+from agent.interfaces import Clock
+from agent.model.addresses import url_of
+from agent.model.aws.fleet import Instance
+from agent.model.documents import Document
+from agent.model.faults import Unavailable
+from agent.model.ids import ClientUrl, InstanceId
+from agent.model.known import UnknownReason
+from agent.model.limits import DOCUMENT
+from agent.model.settings.shared_settings import ServingMember, SharedSettings
+
+MAX_INSTANCES = 8
+DEADLINE = timedelta(seconds=1)
+
+
+class HttpAgents:
+    """`agent.interfaces.OtherAgents` on this agent's own port number. Reads `/status` at most once per `interval`."""
+
+    def __init__(self, port: int, clock: Clock, interval: timedelta, deadline: timedelta = DEADLINE) -> None:
+        self._deadline = deadline
+        self._port = port
+        self._clock = clock
+        self._interval = interval
+        self._last: tuple[datetime, tuple[ServingMember, ...]] | None = None
+
+    def listening(self, instances: Sequence[Instance]) -> frozenset[InstanceId]:
+        addresses = {each.private_ip: each.id for each in instances if each.private_ip}
+        urls = {ClientUrl(url_of("http", ip, self._port)): name for ip, name in addresses.items()}
+        return frozenset(urls[each] for each in accepting(list(urls), self._deadline))
+
+    def serving(self, instances: Sequence[Instance]) -> tuple[ServingMember, ...]:
+        if self._last is None or self._clock.now() - self._last[0] >= self._interval:
+            oldest = sorted(instances, key=lambda each: each.launched_at)[:MAX_INSTANCES]
+            with ThreadPoolExecutor(MAX_INSTANCES) as pool:
+                found = tuple(filter(None, pool.map(self._query, oldest)))
+            self._last = (self._clock.now(), found)
+        return self._last[1]
+
+    def _query(self, instance: Instance) -> ServingMember | None:
+        """Read one agent's settings."""
+        with suppress(Unavailable, ValueError):
+            if instance.private_ip and (status := self._read(instance.private_ip)).text("instance") == instance.id:
+                return ServingMember(instance.id, _settings(status))
+        return None
+
+    def reload_due(self, address: str) -> bool:
+        """An agent whose status lacks the field has not ended a round yet, or is older and does not watch bundles."""
+        tls = self._read(address).value.get("tls")
+        return isinstance(tls, dict) and tls.get("reload_due") is True
+
+    def _read(self, address: str) -> Document:
+        """Read one agent's status. Try HTTP and then HTTPS, because `http.tls` may differ with `tls.mode`."""
+        for tls in (False, True):
+            try:
+                return Document(_status(address, self._port, self._deadline, tls=tls))
+            except (TimeoutError, ConnectionRefusedError, ValueError):
+                break
+            except (OSError, http.client.HTTPException):
+                continue
+        raise Unavailable(UnknownReason.UNREACHABLE, f"its agent gives no status on port {self._port}")
+
+
+def _settings(status: Document) -> SharedSettings:
+    """Extract the settings. Raise ValueError unless the agent has a member and its last round read the member list."""
+    seen = status.within("observation")
+    url = urlsplit(seen.within("membership").text("via"))
+    identity = seen.within("disk").within("identity")
+    mode = "ca" if "issued" in seen.value else "files" if url.scheme == "https" else "off"
+    also = ""
+    if status.has("tls"):
+        mode, also = status.within("tls").text("mode"), status.within("tls").text("also")
+    return SharedSettings((mode,), url.port, identity.text("cluster"), also)
+
+
+def _status(host: str, port: int, within: timedelta, *, tls: bool) -> str:
+    """Return the body of an agent's `/status`, cut to the size limit. Its TLS certificate is not verified."""
+    seconds = within.total_seconds()
+    with (
+        socket.create_connection((host, port), seconds) as raw,
+        closing(http.client.HTTPConnection(host, port)) as connection,
+    ):
+        deadline = threading.Timer(seconds, _shut_down, (raw,))  # a socket timeout does not stop a trickling response
+        deadline.start()
+        try:
+            connection.sock = _unverified().wrap_socket(raw.dup()) if tls else raw.dup()
+            connection.request("GET", "/status")
+            with connection.getresponse() as answer:
+                return answer.read(DOCUMENT.most).decode()
+        finally:
+            deadline.cancel()
+
+
+def _shut_down(connection: socket.socket) -> None:
+    with suppress(OSError):
+        connection.shutdown(socket.SHUT_RDWR)
+
+
+def _unverified() -> ssl.SSLContext:
+    context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
+    context.check_hostname = False
+    context.verify_mode = ssl.CERT_NONE
+    return context

@@ -1,0 +1,168 @@
+"""The client of the agents' HTTP port: reads the local agent's `/status`, and the other agents' `/view`."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import suppress
+from dataclasses import replace
+from datetime import timedelta
+from http import HTTPStatus
+from ipaddress import ip_address
+from pathlib import Path
+from typing import Any
+
+import msgspec
+import urllib3
+
+from agent.model.addresses import url_of
+from agent.model.aws.fleet import Fleet, Instance
+from agent.model.documents import Document, load
+from agent.model.etcd.credentials import AgentAuth
+from agent.model.etcd.v2_data import FilesCheck
+from agent.model.faults import Refused, Unavailable
+from agent.model.ids import InstanceId
+from agent.model.known import UnknownReason
+from agent.model.limits import AGENT_STATUS, DOCUMENT, PEM_FILE, Limit
+from agent.settings.schema import Settings
+from agent.summary.values import AgentState
+from agent.summary.views import AgentAnswer, AgentView, has_valid_times
+from agent.system import bounded_reads
+from agent.system.clock import SystemClock
+from agent.system.http_request import fetch
+from agent.system.terminal import one_line
+
+TIMEOUT_SECONDS = 5.0
+FRESH_TIMEOUT_SECONDS = 9.0
+"""The agent first asks the members, and some may not answer."""
+VIEW_TIMEOUT_SECONDS = 2.0
+FILES_SECONDS, FILES_POLL = 60.0, timedelta(milliseconds=250)
+
+_WITHOUT_VIEW = {HTTPStatus.NOT_FOUND: AgentState.OLDER, HTTPStatus.SERVICE_UNAVAILABLE: AgentState.STARTING}
+_FAILURES = (urllib3.exceptions.HTTPError, OSError, ValueError)
+
+
+def read_agent_status(settings: Settings, *, fresh: bool = False) -> dict[str, Any]:
+    """Return the local agent's `/status`, with a new summary if `fresh`. Raise Unavailable without a valid response."""
+    host = settings.http.listen.host
+    url = _url(settings, {"0.0.0.0": "127.0.0.1", "::": "::1"}.get(host, host)) + "/status"
+    query, seconds = ("?fresh", FRESH_TIMEOUT_SECONDS) if fresh else ("", TIMEOUT_SECONDS)
+    try:
+        found = load(_get(settings, url + query, AGENT_STATUS, seconds)[1], AGENT_STATUS)
+        return Document({"/status": found}).mapping("/status")
+    except _FAILURES as error:
+        hint = "is it running? See `systemctl status etcd-asg-agent` and `journalctl -u etcd-asg-agent`"
+        raise Unavailable(UnknownReason.UNREACHABLE, f"the agent does not answer at {url} ({error}); {hint}") from error
+
+
+def agent_states(settings: Settings, fleet: Fleet) -> dict[InstanceId, AgentState]:
+    """Return the state of the agent on each instance that is up and stays."""
+
+    def state(instance: Instance) -> AgentState:
+        return ask_for_view(settings, instance.private_ip).state if instance.private_ip else AgentState.UNKNOWN
+
+    staying = [each for each in fleet.up_with_agent if not each.terminating_or_in_warm_pool]
+    with ThreadPoolExecutor() as pool:
+        return dict(zip((each.id for each in staying), pool.map(state, staying), strict=True))
+
+
+def ask_for_view(
+    settings: Settings, address: str, seconds: float = VIEW_TIMEOUT_SECONDS, *, own_address: str | None = None
+) -> AgentAnswer:
+    """Ask the agent at this IP address for its view. It is assumed to have the same `[http]` settings as this one."""
+    host = settings.http.listen.host
+    is_local_only = host in ("127.0.0.1", "::1", "localhost")
+    if is_local_only and address != own_address:
+        return AgentAnswer(AgentState.UNKNOWN)  # its port would refuse the connection although the agent runs
+    try:
+        url = _url(settings, host if is_local_only else str(ip_address(address)))
+        code, body = _get(settings, f"{url}/view", DOCUMENT, seconds)
+        if code in _WITHOUT_VIEW:
+            return AgentAnswer(_WITHOUT_VIEW[HTTPStatus(code)], page=f"{url}/")
+        view = msgspec.convert(load(body), AgentView)
+    except _FAILURES as error:
+        return AgentAnswer(state_after(error))
+    if not has_valid_times(view):
+        return AgentAnswer(AgentState.UNKNOWN)
+    return AgentAnswer(AgentState.STUCK if view.stuck else AgentState.RUNNING, view, f"{url}/")
+
+
+def ask_for_auth(settings: Settings, instance: str, address: str) -> AgentAuth:
+    """Ask the agent of this instance for its credentials. Raise Unavailable, with the fix."""
+    url = f"{_url(settings, address)}/auth"
+    try:
+        code, body = _get(settings, url, DOCUMENT, TIMEOUT_SECONDS)
+        if code in _WITHOUT_VIEW:
+            fix = "is too old: upgrade it" if code == HTTPStatus.NOT_FOUND else "is starting: wait"
+            raise Unavailable(UnknownReason.FAILED, f"it {fix}")
+        said = msgspec.convert(load(body), AgentAuth)
+    except _FAILURES as error:
+        fix = "start the agent, and let the instances reach each other at http.listen"
+        raise Unavailable(UnknownReason.UNREACHABLE, f"no answer at {url} ({type(error).__name__}): {fix}") from error
+    if said.instance != instance or not has_valid_times(said):
+        raise Unavailable(UnknownReason.MALFORMED, f"{url} is not the answer of this agent: see `status`")
+    return said
+
+
+def ask_for_files(settings: Settings, instance: str, address: str, within: float = FILES_SECONDS) -> FilesCheck:
+    """Have the agent of this instance check its etcd's files, and wait for the result. A failure is its `trouble`."""
+    url, clock = f"{_url(settings, address)}/files", SystemClock()
+    deadline = clock.elapsed() + within
+    try:
+        while (answer := _get(settings, url, DOCUMENT, TIMEOUT_SECONDS))[0] == HTTPStatus.SERVICE_UNAVAILABLE:
+            if clock.elapsed() >= deadline:
+                return FilesCheck(instance, trouble=f"its agent had no result after {within:g} s")
+            clock.sleep(FILES_POLL)
+        if answer[0] == HTTPStatus.NOT_FOUND:
+            return FilesCheck(instance, trouble="its agent is too old for that")
+        said = msgspec.convert(load(answer[1]), FilesCheck)
+    except _FAILURES as error:
+        return FilesCheck(instance, trouble=f"no answer at {url} ({type(error).__name__})")
+    if said.instance != instance:
+        return FilesCheck(instance, trouble=f"another agent answers at {url}")
+    return replace(said, trouble=one_line(said.trouble))
+
+
+def state_after(error: BaseException) -> AgentState:
+    """Return the state of an agent that did not answer. Only a refused connection shows that it is down."""
+    if isinstance(error, ConnectionRefusedError):
+        return AgentState.DOWN
+    return AgentState.UNKNOWN if error.__cause__ is None else state_after(error.__cause__)
+
+
+def _url(settings: Settings, host: str) -> str:
+    return url_of("http" if _authority(settings) is None else "https", host, settings.http.listen.port)
+
+
+def _authority(settings: Settings) -> Path | None:
+    """Return the file of the CA that signs the agents' certificates, or None if they serve plain HTTP."""
+    if not settings.http.tls:
+        return None
+    from agent.wiring.tls_files import server_tls_files  # late, because it loads every client
+
+    files = server_tls_files(settings)
+    return None if files is None else files.ca
+
+
+def _get(settings: Settings, url: str, limit: Limit, seconds: float) -> tuple[int, bytes]:
+    """Verify only the CA: an operator's certificate need not name the address."""
+    ca = _authority(settings)
+    if ca is not None:
+        bounded_reads.checked(ca, PEM_FILE)
+    trust: dict[str, Any] = {} if ca is None else {"ca_certs": str(ca), "assert_hostname": False}
+    with urllib3.PoolManager(**trust) as pool:
+        return fetch(pool, url, limit, seconds)
+
+
+def refuse_if_agent_is_busy(settings: Settings) -> None:
+    """Raise Refused if the local agent is running a task, because tasks share one scratch directory."""
+    with suppress(Unavailable):  # no agent is running
+        refuse_if_busy(read_agent_status(settings))
+
+
+def refuse_if_busy(status: Mapping[str, Any]) -> None:
+    """Raise Refused if the status shows a running task."""
+    work = (status.get("observation") or {}).get("work") or {}
+    if work.get("state") == "working":
+        message = f"the agent on this instance is busy with {work.get('task')}: wait until `status` shows no work"
+        raise Refused(message, UnknownReason.FAILED)

@@ -1,0 +1,53 @@
+"""Chooses the TLS files of etcd and of its clients from the settings. The signing library is imported late."""
+
+from __future__ import annotations
+
+from dataclasses import replace
+
+from agent.etcd.channels import TlsFiles
+from agent.host.etcd_launch import ServerTls
+from agent.settings.schema import Settings
+from agent.tls.certificates import OperatorsAuthorities
+
+
+def operators_authorities(settings: Settings) -> OperatorsAuthorities | None:
+    """Return the authorities of the mode `files`, if they are trusted beside the cluster's own."""
+    tls = settings.tls
+    if not tls.uses("ca") or tls.ca is None or tls.peer_ca is None:
+        return None
+    from agent.tls.certificates import OperatorsAuthorities
+
+    return OperatorsAuthorities(tls.ca, tls.peer_ca)
+
+
+def client_tls_files(settings: Settings) -> TlsFiles | None:
+    """Return the files with which the agent connects to etcd's client port, or None without TLS."""
+    server = server_tls_files(settings)
+    if server is None:
+        return None
+    if settings.tls.mode == "ca":
+        from agent.tls.certificates import client_tls
+
+        return replace(client_tls(settings.etcd.data_root), ca=server.ca)
+    return TlsFiles(server.ca, server.cert, server.key, first_ca=settings.tls.ca if settings.tls.also == "ca" else None)
+
+
+def server_tls_files(settings: Settings) -> ServerTls | None:
+    """Return etcd's certificate files, or None if etcd serves only plain HTTP."""
+    files = _files_of_mode(settings)
+    if files is None or operators_authorities(settings) is None:
+        return files
+    from agent.tls.certificates import trusting_both
+
+    return trusting_both(files, settings.etcd.data_root)
+
+
+def _files_of_mode(settings: Settings) -> ServerTls | None:
+    tls = settings.tls
+    if tls.mode == "ca":
+        from agent.tls.certificates import server_tls
+
+        return server_tls(settings.etcd.data_root)
+    files = (tls.ca, tls.cert, tls.key, tls.peer_ca, tls.peer_cert, tls.peer_key)
+    given = [each for each in files if each is not None]
+    return ServerTls(*given) if tls.mode == "files" and len(given) == len(files) else None
