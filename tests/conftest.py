@@ -5,12 +5,12 @@ import os
 import shutil
 import signal
 from collections.abc import Generator, Iterator
-from pathlib import Path
 
 import pytest
 from hypothesis import settings
 from hypothesis.database import DirectoryBasedExampleDatabase
 
+from tests.kit.checkout import ROOT
 from tests.pages import Blocks, blocks_to_run
 
 pytest_plugins = ["tests.suites.plugin"]
@@ -20,12 +20,12 @@ settings.register_profile(
     "ours",
     deadline=None,
     print_blob=True,
-    database=DirectoryBasedExampleDatabase(Path(__file__).parent.parent / ".cache" / "hypothesis"),
+    database=DirectoryBasedExampleDatabase(ROOT / ".cache" / "hypothesis"),
 )
 settings.load_profile("ours")
 
 # moto's own catalogue has over a thousand images, and each DescribeImages takes seconds to list them.
-os.environ["MOTO_AMIS_PATH"] = str(Path(__file__).with_name("moto_images.json"))
+os.environ["MOTO_AMIS_PATH"] = str(ROOT / "tests/moto_images.json")
 
 # A command that finds no agent asks IMDS. Outside a lab, that must be a closed port on this machine.
 os.environ["AWS_EC2_METADATA_SERVICE_ENDPOINT"] = "http://127.0.0.1:1"

@@ -11,7 +11,9 @@ from pathlib import Path
 
 import pytest
 
-BUILDS = Path(__file__).resolve().parent / "etcd_builds"
+from tests.kit.checkout import ROOT
+
+BUILDS = ROOT / "tests" / "etcd_builds"
 
 LINES = tuple(sorted(each.parent.name for each in BUILDS.glob("*/go.mod")))
 """Oldest first, such as `3.6`."""

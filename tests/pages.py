@@ -17,8 +17,8 @@ import pytest
 from markdown_it.token import Token
 
 from agent.telemetry.runbook_source import parse
+from tests.kit.checkout import ROOT
 
-ROOT = Path(__file__).resolve().parents[1]
 PAGES = {
     **{name: ROOT / name for name in ("README.md", "CONTRIBUTING.md", "tests/README.md")},
     **{path.name: path for path in sorted((ROOT / "docs").glob("*.md"))},

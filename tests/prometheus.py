@@ -20,9 +20,9 @@ import yaml  # type: ignore[import-untyped]
 
 from agent.lab.aws.foundation import OPERATOR
 from agent.lab.client import Lab
+from tests.kit.checkout import ROOT
 from tests.lab.harness import wait_until
 
-ROOT = Path(__file__).resolve().parents[1]
 PAGE = (ROOT / "docs" / "monitoring.md").read_text(encoding="utf-8")
 PORT = 9090
 

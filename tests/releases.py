@@ -11,7 +11,9 @@ from pathlib import Path
 
 import pytest
 
-CHECKOUT = Path(__file__).resolve().parents[1]
+from tests.kit.checkout import ROOT
+
+CHECKOUT = ROOT
 
 
 @dataclass(frozen=True)

@@ -6,11 +6,11 @@ tests/decide/test_table.py fails if the page differs from the table in the code.
 from __future__ import annotations
 
 import textwrap
-from pathlib import Path
 
 from agent.decide import RULES
+from tests.kit.checkout import ROOT
 
-PAGE = Path(__file__).parent.parent / "docs" / "how-it-decides.md"
+PAGE = ROOT / "docs" / "how-it-decides.md"
 BEGIN, END = "<!-- rules: written by python -m tests.render_docs -->", "<!-- end of rules -->"
 
 

@@ -7,12 +7,12 @@ from __future__ import annotations
 
 import json
 from dataclasses import replace
-from pathlib import Path
 
 from agent.aws.permissions import Scope, policy
 from agent.model.aws.ebs import Owner
+from tests.kit.checkout import ROOT
 
-MODULE = Path(__file__).parent.parent / "terraform-example" / "modules" / "etcd-cluster"
+MODULE = ROOT / "terraform-example" / "modules" / "etcd-cluster"
 TEMPLATE = MODULE / "iam-policy.json.tftpl"
 AUTHORITY = MODULE / "iam-policy-authority.json.tftpl"
 VOLUMES = MODULE / "iam-policy-volumes.json.tftpl"

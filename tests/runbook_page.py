@@ -3,9 +3,10 @@
 from __future__ import annotations
 
 import re
-from pathlib import Path
 
-PAGE = Path(__file__).parent.parent / "docs" / "operate.md"
+from tests.kit.checkout import ROOT
+
+PAGE = ROOT / "docs" / "operate.md"
 HEADING = re.compile(r"^### (\S+)\n", re.MULTILINE)
 
 

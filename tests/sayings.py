@@ -6,7 +6,9 @@ import ast
 from collections.abc import Iterator
 from pathlib import Path
 
-AGENT = Path(__file__).resolve().parents[1] / "agent"
+from tests.kit.checkout import ROOT
+
+AGENT = ROOT / "agent"
 PLACEHOLDER = "…"
 BLOCKER_VARIABLES = ("said", "last_report")  # locals of loss.py that hold part of a blocker's text
 LEVELS = frozenset({"warning", "error", "exception", "critical"})

@@ -21,8 +21,9 @@ import pytest
 
 from agent.lab.client import Lab
 from agent.lab.spec import OPERATOR_KEY, REGION
+from tests.kit.checkout import ROOT
 
-EXAMPLE = Path(__file__).parents[1] / "terraform-example"
+EXAMPLE = ROOT / "terraform-example"
 MIRROR = Path(os.environ.get("TERRAFORM_MIRROR", EXAMPLE.parent / ".cache/tools/terraform/plugins"))
 
 

@@ -31,10 +31,9 @@ from tests.aws_check import prices
 from tests.aws_check.cluster import Cluster
 from tests.aws_check.place import NotHere, Place, look
 from tests.aws_check.report import Report, without_accounts
+from tests.kit.checkout import ROOT
 from tests.lab.harness import wait_until
 from tests.terraform import Terraform, TerraformFailed, copied_to
-
-ROOT = Path(__file__).resolve().parents[2]
 
 SIZE = 3
 WRITES = 20

@@ -27,8 +27,9 @@ from pathlib import Path
 from tests import etcd_versions
 from tests.bench import forming, idle, keys, moving, recovering, replacing, replaying, shipping, snapshotting
 from tests.bench.report import Table, write_section
+from tests.kit.checkout import ROOT
 
-DOCUMENT = Path(__file__).resolve().parents[2] / "docs" / "benchmarks.md"
+DOCUMENT = ROOT / "docs" / "benchmarks.md"
 
 
 def main() -> int:

@@ -33,9 +33,10 @@ from agent.model.bucket.snapshot import Manifest, Origin, SnapshotName
 from tests.bench import sink
 from tests.bench.processes import open_bytes, peak_mb, timed
 from tests.bench.report import Table, spread
-from tests.bench.resident import BUCKET, CLUSTER, FIRST, ME, ROOT
+from tests.bench.resident import BUCKET, CLUSTER, FIRST, ME
 from tests.contracts.etcd_cluster import PATIENCE_S, Server, running
 from tests.etcd_versions import EtcdVersion
+from tests.kit.checkout import ROOT
 
 COMMANDS = ("space", "growth", "prefix", "export", "diff")
 VALUE_BYTES, WRITES_PER_TXN, IN_FLIGHT = 1000, 200, 4

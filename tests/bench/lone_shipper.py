@@ -33,8 +33,8 @@ from agent.model.limits import DOCUMENT, Limit
 from agent.model.policy import Policy
 from agent.system import heap
 from agent.system.clock import SystemClock
+from tests.kit.checkout import ROOT
 
-ROOT = Path(__file__).resolve().parents[2]
 BUCKET, PREFIX, CLUSTER = "bench", "etcd", "c1"
 
 Usage = Counter[str]

@@ -36,8 +36,8 @@ from agent.system.clock import SystemClock
 from agent.tasks.context import TaskContext
 from agent.tasks.dispatch import Tasks
 from tests.bench.processes import peak_mb
+from tests.kit.checkout import ROOT
 
-ROOT = Path(__file__).resolve().parents[2]
 BUCKET, CLUSTER, ME = "bench", "c1", InstanceId("i-0a")
 FIRST = GenerationNumber(1)
 

@@ -24,8 +24,8 @@ from tests.bench.report import Table, spread
 from tests.bench.resident import BUCKET, Resident
 from tests.contracts.etcd_cluster import Cluster, Server, _free_block, running
 from tests.etcd_versions import EtcdVersion
+from tests.kit.checkout import ROOT
 
-ROOT = Path(__file__).resolve().parents[2]
 Value = Callable[[], bytes]
 
 

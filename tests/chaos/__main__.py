@@ -16,14 +16,13 @@ import sys
 import time
 from collections.abc import Iterator
 from itertools import count
-from pathlib import Path
 
 from tests.chaos import combined, report, runner
 from tests.chaos.case import Case
 from tests.chaos.cases import CASES
+from tests.kit.checkout import ROOT
 from tests.suites import results
 
-ROOT = Path(__file__).resolve().parents[2]
 FOLDER = ROOT / ".cache" / "chaos"
 
 

@@ -20,8 +20,8 @@ from tests.chaos.cases import CASES
 from tests.chaos.checker import Loss
 from tests.chaos.history import Compacted, Event
 from tests.chaos.runner import Result
+from tests.kit.checkout import ROOT
 
-ROOT = Path(__file__).resolve().parents[2]
 KEPT, RESULTS = Path(__file__).with_name("seen.jsonl"), Path(__file__).with_name("results.md")
 DOCUMENT, PLOT = ROOT / "docs" / "chaos.md", ROOT / "docs" / "chaos.svg"
 LONGEST_CAUSE = 200

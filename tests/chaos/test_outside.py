@@ -35,6 +35,7 @@ from tests.chaos.examples import (
 )
 from tests.chaos.history import Compacted, Event, History, Listing, Watched, Write, keep
 from tests.chaos.planted import PLANTED, findings
+from tests.kit.checkout import ROOT
 
 
 def listed(at_s: float, revision: int, *writes: Write, lineage: int = A) -> Listing:
@@ -172,7 +173,6 @@ def test_an_unreadable_ledger_is_no_pass(last_line: str, tmp_path: Path) -> None
 
 def test_missing_go_is_a_failure(tmp_path: Path) -> None:
     command = [sys.executable, "-c", "from tests.chaos import outside; outside.binary()"]
-    root = Path(__file__).parents[2]
-    done = subprocess.run(command, cwd=root, env={"PATH": str(tmp_path)}, capture_output=True, text=True, check=False)
+    done = subprocess.run(command, cwd=ROOT, env={"PATH": str(tmp_path)}, capture_output=True, text=True, check=False)
     assert done.returncode == 1
     assert "install Go" in done.stderr.splitlines()[-1]

@@ -13,7 +13,7 @@ from pathlib import Path
 import pytest
 
 from agent.system.child_process import attached
-from tests.pages import ROOT
+from tests.kit.checkout import ROOT
 
 TOOLS = ROOT / ".cache" / "tools"
 CONTAINED = ("unshare", "--mount", "--ipc", "--pid", "--kill-child", "--mount-proc")

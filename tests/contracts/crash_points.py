@@ -13,6 +13,8 @@ import sys
 from collections.abc import Iterator
 from pathlib import Path
 
+from tests.kit.checkout import ROOT
+
 EVENTS = "('open', 'os.rename', 'os.mkdir', 'os.chmod', 'os.chown', 'os.remove', 'os.truncate', 'fcntl.flock', 'subprocess.Popen')"  # noqa: E501
 
 PRELUDE = """
@@ -39,7 +41,7 @@ def deaths(body: str, root: Path) -> Iterator[int]:
     for effects in itertools.count():
         done = subprocess.run(
             [sys.executable, "-c", script, str(effects), str(root)],
-            cwd=Path(__file__).parents[2],
+            cwd=ROOT,
             env={**os.environ, "PYTHONPATH": "."},
             capture_output=True,
             text=True,

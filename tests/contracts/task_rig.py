@@ -35,8 +35,8 @@ from agent.tasks.context import TaskContext
 from agent.tasks.dispatch import Tasks
 from agent.tasks.replay import ArchiveTasks
 from tests.contracts.aws_stand_in import REAL, REGION
+from tests.kit.checkout import ROOT
 
-ROOT = Path(__file__).resolve().parents[2]
 NO_ETCD = ClientUrl("http://127.0.0.1:9")
 GENERATION = GenerationNumber(1)
 ME = InstanceId("i-0a")

@@ -46,6 +46,7 @@ from tests.contracts.etcd_files import put, restart_on
 from tests.contracts.test_many_endpoints import ports
 from tests.contracts.tls_material import Authority, Pair
 from tests.etcd_versions import EtcdVersion
+from tests.kit.checkout import ROOT
 
 pytestmark = pytest.mark.etcd
 
@@ -54,7 +55,6 @@ DEADLINES = Deadlines(
 )
 SLACK_S = 10
 """Seconds that a busy machine may add to a deadline."""
-ROOT = Path(__file__).resolve().parents[2]
 
 
 @dataclass

@@ -29,19 +29,20 @@ from agent.telemetry.json_values import plain
 from agent.tls.authorities import LONGEST_CHAIN
 from agent.wiring.status_client import read_agent_status
 from tests.contracts.aws_stand_in import PATIENT, answering, unavailable
+from tests.kit.checkout import ROOT
 
 DEEP_JSON = b"[" * 25_000 + b"]" * 25_000
 OK = b"HTTP/1.0 200 OK\r\n"
 
 
 def test_the_reference_names_exactly_the_limits_of_the_code() -> None:
-    page = (Path(__file__).resolve().parents[2] / "docs" / "limits.md").read_text(encoding="utf-8")
+    page = (ROOT / "docs" / "limits.md").read_text(encoding="utf-8")
     declared = {each.what: str(each) for each in vars(limits).values() if isinstance(each, limits.Limit)}
     assert dict(re.findall(r"^\| ([^|]+) \| (\d+ \w+) \|", page, re.MULTILINE)) == declared
 
 
 def test_the_reference_names_the_bounds_of_give_back_and_of_a_bundle() -> None:
-    page = (Path(__file__).resolve().parents[2] / "docs" / "limits.md").read_text(encoding="utf-8")
+    page = (ROOT / "docs" / "limits.md").read_text(encoding="utf-8")
     assert f"later writes for at most {MOST_SECONDS} seconds" in page
     assert f"outlasts at most {LONGEST_CHAIN} [rotations" in page
 

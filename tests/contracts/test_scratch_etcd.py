@@ -41,10 +41,10 @@ from tests.contracts.etcd_files import (
     serving,
 )
 from tests.etcd_versions import EtcdVersion
+from tests.kit.checkout import ROOT
 
 pytestmark = pytest.mark.etcd
 
-ROOT = Path(__file__).resolve().parents[2]
 
 NEWEST = pytest.param(etcd_versions.LINES[-1], marks=pytest.mark.every_line)
 newest_only = pytest.mark.parametrize("line", [NEWEST], indirect=True, scope="module")

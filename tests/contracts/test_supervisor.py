@@ -27,6 +27,7 @@ from agent.system.clock import SystemClock
 from tests.contracts.crash_points import deaths
 from tests.contracts.etcd_calls import unavailable
 from tests.contracts.etcd_cluster import wait_until
+from tests.kit.checkout import ROOT
 
 PATIENT = timedelta(seconds=10)
 ETCD = f"""#!{sys.executable} -SE
@@ -257,7 +258,7 @@ def knows(supervisor: ProcessSupervisor) -> bool:
 def test_an_etcd_outlives_a_killed_agent(root: Path) -> None:
     script = START.replace("GO:", "") + "import os, signal; os.kill(os.getpid(), signal.SIGKILL)"
     done = subprocess.run([sys.executable, "-c", f"root = {str(root)!r}\n{script}"], check=False, env={
-        **os.environ, "PYTHONPATH": "."}, cwd=Path(__file__).parents[2])  # fmt: skip
+        **os.environ, "PYTHONPATH": "."}, cwd=ROOT)  # fmt: skip
     assert done.returncode == -signal.SIGKILL
     wait_until_it_runs(root)
     assert agent(root).state() == EtcdRunning(started(root)[0])

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from dataclasses import replace
 from itertools import product
-from pathlib import Path
 from types import SimpleNamespace
 
 import pytest
@@ -35,6 +34,7 @@ from tests.decide.examples import A as LOCAL
 from tests.decide.handover_examples import OWN, Scene, handover
 from tests.decide.kept_examples import an_arrived_volume
 from tests.decide.test_upgrade_plan import V6, V7, cluster
+from tests.kit.checkout import ROOT
 
 LOCKED_OUT = LoginRefused("Status at http://10.0.0.1:2379: etcdserver: user name is empty").unknown
 
@@ -46,7 +46,7 @@ def test_the_table_has_no_order_and_refuses_nothing_else() -> None:
 
 
 def test_the_manual_lists_as_many_pairs() -> None:
-    page = (Path(__file__).parents[2] / "docs" / "limits.md").read_text()
+    page = (ROOT / "docs" / "limits.md").read_text()
     section = page.partition("## Features that exclude each other")[2].partition("\n## ")[0]
     assert section.count("\n| ") - 1 == len(PAIRS)
 

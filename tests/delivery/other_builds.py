@@ -15,9 +15,9 @@ import sys
 import tempfile
 from pathlib import Path
 
+from tests.kit.checkout import ROOT
 from tests.releases import RELEASES
 
-ROOT = Path(__file__).parents[2]
 NEXT_VERSION = "999.0.0"
 NEW_DEFAULT = "# a line that the next version adds"
 

@@ -20,9 +20,10 @@ from pathlib import Path
 from tests import etcd_versions
 from tests.delivery.booted import Booted, booted, copied
 from tests.delivery.releases import Releases
+from tests.kit.checkout import ROOT
 from tests.pages import blocks_to_run
 
-PACKER = Path(__file__).parents[2] / "packer"
+PACKER = ROOT / "packer"
 NAME = "etcd-asg-agent-image"
 SSH_PORT = 2222
 MIRROR = "srv/etcd-releases"

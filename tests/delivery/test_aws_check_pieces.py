@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from ipaddress import IPv4Address, IPv4Network
-from pathlib import Path
 from typing import Any
 
 import pytest
@@ -11,9 +10,10 @@ import pytest
 from tests.aws_check import prices
 from tests.aws_check.place import NotHere, look, seen_as
 from tests.aws_check.report import Report, without_accounts
+from tests.kit.checkout import ROOT
 
 VPC = [IPv4Network("10.0.0.0/16"), IPv4Network("10.8.0.0/16")]
-PAGE = Path(__file__).parents[2] / "docs" / "aws-quickstart.md"
+PAGE = ROOT / "docs" / "aws-quickstart.md"
 
 
 @pytest.mark.parametrize(("source", "block"), [("10.8.1.2", "10.8.1.2/32"), ("127.0.0.1", "127.0.0.1/32")])

@@ -15,8 +15,9 @@ import pytest
 
 from tests import etcd_versions
 from tests.delivery.account import assert_nothing_left, strict_account
+from tests.kit.checkout import ROOT
 from tests.lab.harness import running_lab
-from tests.pages import ROOT, Blocks, aws_cli, runs
+from tests.pages import Blocks, aws_cli, runs
 from tests.terraform import EXAMPLE, emulated, network_of
 
 pytestmark = [pytest.mark.delivery, pytest.mark.timeout(3000)]

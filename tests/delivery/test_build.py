@@ -5,11 +5,11 @@ import re
 import shutil
 import subprocess
 import tomllib
-from pathlib import Path
 
 import pytest
 
-ROOT = Path(__file__).parents[2]
+from tests.kit.checkout import ROOT
+
 LOCKS = ("requirements.lock", "requirements-dev.lock")
 
 

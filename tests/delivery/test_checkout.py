@@ -14,7 +14,8 @@ import pytest
 
 from agent.lab.client import clean_up
 from tests import etcd_versions
-from tests.pages import ROOT, Blocks, runs
+from tests.kit.checkout import ROOT
+from tests.pages import Blocks, runs
 
 pytestmark = [pytest.mark.etcd, pytest.mark.long, pytest.mark.timeout(3000)]
 

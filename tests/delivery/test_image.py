@@ -22,14 +22,15 @@ from agent.lab.spec import IMDS_PORT, REGION
 from tests import etcd_versions
 from tests.delivery.booted import Booted, booted, copied, group_of_one
 from tests.delivery.test_systemd import AGENT, ETCD, TO_THE_LAB, configure, serves
+from tests.kit.checkout import ROOT
 from tests.lab.harness import wait_until
 from tests.pages import Blocks, runs
 
-CACHE = Path(__file__).parents[2] / ".cache" / "delivery"
+CACHE = ROOT / ".cache" / "delivery"
 VOLUME, MOUNT = "etcd-data-volume.service", "var-lib-etcd.mount"
 RUNS = ("first", "second", "anew")
 NAME = "/dev/xvdb"
-USER_DATA = Path(__file__).parents[2] / "terraform-example/modules/etcd-cluster/user-data.sh.tftpl"
+USER_DATA = ROOT / "terraform-example/modules/etcd-cluster/user-data.sh.tftpl"
 
 pytestmark = [
     pytest.mark.delivery,
@@ -110,7 +111,7 @@ def bare(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Path]:
     ],
 )
 def test_its_self_check_fails_the_build(bare: Path, path: str, text: str, said: str) -> None:
-    shutil.copy(Path(__file__).parents[2] / "packer/image/check", bare / "root/check")
+    shutil.copy(ROOT / "packer/image/check", bare / "root/check")
     planted = bare / path
     kept = planted.read_bytes() if planted.exists() else None
     made = [each for each in planted.parents if not each.exists()]

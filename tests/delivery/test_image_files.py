@@ -17,8 +17,8 @@ from agent.settings.loading import DEFAULT_PATH
 from packer.image import data_volume, manifest, volume_handover
 from packer.image.data_volume import EDGE, MIB, SAMPLE, STRIDE, GivenUp, NotBlank, Signature
 from tests.delivery.test_units import DEFAULTS, unit
+from tests.kit.checkout import ROOT
 
-ROOT = Path(__file__).parents[2]
 PACKER = ROOT / "packer"
 IMAGE = PACKER / "image"
 UNITS = IMAGE / "root/etc/systemd/system"

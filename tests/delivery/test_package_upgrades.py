@@ -12,9 +12,10 @@ import pytest
 
 from tests.delivery.booted import copied
 from tests.delivery.other_builds import NEW_DEFAULT, NEXT_VERSION
+from tests.kit.checkout import ROOT
 from tests.releases import RELEASES, Release, each_release
 
-CACHE = Path(__file__).parents[2] / ".cache" / "delivery"
+CACHE = ROOT / ".cache" / "delivery"
 SETTINGS = "etc/etcd-asg-agent/config.toml"
 EDITED = '\ufeff[cluster]\r\nname = "prod"\r\n[storage]\r\nbucket = "acme"\r\n'.encode("utf-16-le")
 

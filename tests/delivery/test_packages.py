@@ -14,9 +14,9 @@ import pytest
 
 from agent import __version__
 from agent.cli.completion import all_parsers
+from tests.kit.checkout import ROOT
 from tests.releases import RELEASES
 
-ROOT = Path(__file__).resolve().parents[2]
 PACKAGE = ROOT / "packer" / "package"
 BUILT = ROOT / ".cache" / "delivery"
 MAN_PAGE = "usr/share/man/man1/etcd-asg-agent.1.gz"

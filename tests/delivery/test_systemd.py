@@ -21,10 +21,11 @@ from agent.lab.spec import IMDS_PORT, REGION
 from agent.lab.toml import render
 from tests import etcd_versions
 from tests.delivery.booted import Booted, booted, copied, group_of_one, install
+from tests.kit.checkout import ROOT
 from tests.lab.harness import stays, wait_until
 from tests.pages import Block, Blocks, runs
 
-CACHE = Path(__file__).parents[2] / ".cache" / "delivery"
+CACHE = ROOT / ".cache" / "delivery"
 AGENT, ETCD = "etcd-asg-agent.service", "etcd.service"
 TO_THE_LAB = """\
 [Service]

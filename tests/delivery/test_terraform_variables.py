@@ -5,7 +5,9 @@ from __future__ import annotations
 import re
 from pathlib import Path
 
-EXAMPLE = Path(__file__).parents[2] / "terraform-example"
+from tests.kit.checkout import ROOT
+
+EXAMPLE = ROOT / "terraform-example"
 MODULE = EXAMPLE / "modules" / "etcd-cluster"
 BLOCK = re.compile(r'^variable "(\w+)" \{\n(.*?)^\}$', re.MULTILINE | re.DOTALL)
 ARGUMENT = re.compile(r"^  (type|default) *= (.*?)(?=^  \w|^\n|\Z)", re.MULTILINE | re.DOTALL)

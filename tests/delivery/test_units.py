@@ -13,8 +13,9 @@ import pytest
 from agent.daemon.run import SLOWEST_ROUND_SECONDS, slowest_round
 from agent.host import supervisor_systemd
 from agent.settings.schema import DECLARED, Settings
+from tests.kit.checkout import ROOT
 
-UNITS = Path(__file__).parents[2] / "systemd"
+UNITS = ROOT / "systemd"
 ETCD, AGENT = "etcd.service", "etcd-asg-agent.service"
 USER = "etcd"
 DEFAULTS = Settings.load(None, flags={"cluster.name": "prod", "storage.bucket": "acme"})

@@ -12,8 +12,8 @@ import pytest
 
 from agent.cli.doctor.looking.installation import LIBRARIES
 from agent.cli.main import main
+from tests.kit.checkout import ROOT
 
-ROOT = Path(__file__).parents[2]
 SHIPPED = ROOT / "tests" / "settings" / "released_config.toml"
 
 

@@ -25,9 +25,10 @@ from agent.cli.doctor.looking.known import known
 from agent.model.known import Unknown, UnknownReason
 from agent.settings.schema import Problem
 from tests.doctor.levels import levels, not_ok
+from tests.kit.checkout import ROOT
 
-SHIPPED = Path(__file__).parents[2] / "systemd"
-ROOT = Path("/var/lib/etcd")
+SHIPPED = ROOT / "systemd"
+DATA_ROOT = Path("/var/lib/etcd")
 DENIED = Unknown(UnknownReason.OURS, "may not be read")
 
 
@@ -53,13 +54,13 @@ GOOD = Installation(
 )
 
 
-def bad(seen: Installation, *, root: Path = ROOT, by_systemd: bool = True) -> dict[str, Level]:
+def bad(seen: Installation, *, root: Path = DATA_ROOT, by_systemd: bool = True) -> dict[str, Level]:
     return not_ok(judge(seen, root, by_systemd=by_systemd))
 
 
 def test_the_shipped_files_pass() -> None:
     assert bad(GOOD) == {}
-    assert {each.check for each in judge(GOOD, ROOT, by_systemd=True)} == {
+    assert {each.check for each in judge(GOOD, DATA_ROOT, by_systemd=True)} == {
         "libraries", "code", "command", "settings-file", "agent-unit", "etcd-unit", "file-limits", "user", "polkit"
     }  # fmt: skip
 
@@ -135,7 +136,7 @@ def test_an_image_may_lack_what_user_data_sets() -> None:
 
 
 def folder(*names: str) -> FileInfo:
-    return entry(str(ROOT), 0o700, is_folder=True, names=names)
+    return entry(str(DATA_ROOT), 0o700, is_folder=True, names=names)
 
 
 @pytest.mark.parametrize(
@@ -146,13 +147,13 @@ def folder(*names: str) -> FileInfo:
         (folder("lost+found"), Level.OK),
         (folder("identity.json"), Level.FAILURE),
         (folder("data", "lost+found"), Level.FAILURE),
-        (entry(str(ROOT), 0o644), Level.FAILURE),
+        (entry(str(DATA_ROOT), 0o644), Level.FAILURE),
         (DENIED, Level.UNKNOWN),
         (replace(folder(), names=DENIED), Level.UNKNOWN),
     ],
 )
 def test_nothing_is_baked_into_an_images_data_root(root: FileInfo | Unknown | None, level: Level) -> None:
-    assert levels(judge_image_data_root(root, ROOT)) == [level]
+    assert levels(judge_image_data_root(root, DATA_ROOT)) == [level]
 
 
 # ---- reading --------------------------------------------------------------------------------------------------------

@@ -29,6 +29,7 @@ from agent.model.ids import InstanceId, PeerUrl, VolumeId
 from agent.model.known import Unknown, UnknownReason
 from agent.model.observation import Me
 from tests.doctor.levels import levels
+from tests.kit.checkout import ROOT
 
 FAILED = Unknown(UnknownReason.THROTTLED, "slow down")
 ME = Me(InstanceId("i-1"), "10.0.1.1", PeerUrl("http://10.0.1.1:2380"), "boot", "zone-a")
@@ -54,7 +55,7 @@ def test_units(changed: dict[str, Any], level: Level) -> None:
 
 
 def test_the_image_has_the_units_that_doctor_looks_for(tmp_path: Path) -> None:
-    image = Path(__file__).parents[2] / "packer/image/root/etc/systemd/system"
+    image = ROOT / "packer/image/root/etc/systemd/system"
     assert all((image / name).is_file() for name in UNITS)
     assert looking.units(SearchPaths(units=(tmp_path,))) == dict.fromkeys(UNITS)
 

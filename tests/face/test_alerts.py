@@ -5,7 +5,6 @@ from __future__ import annotations
 import re
 import subprocess
 from itertools import product
-from pathlib import Path
 from typing import Any
 
 import pytest
@@ -16,11 +15,11 @@ from agent.model.decision.reasons import Blocker, Reason
 from agent.model.known import UnknownReason
 from agent.telemetry.gauges import SUMMARY_GAUGES
 from agent.telemetry.metrics import Metrics
+from tests.kit.checkout import ROOT
 from tests.prometheus import PAGE as MONITORING
 from tests.prometheus import needs, program
 from tests.runbook_page import PAGE, entries
 
-ROOT = Path(__file__).resolve().parents[2]
 ALERTS = ROOT / "docs" / "alerts.yaml"
 ALARMS = ROOT / "terraform-example" / "modules" / "etcd-cluster" / "alarms.tf"
 GROUP: list[dict[str, Any]] = yaml.safe_load(ALERTS.read_text(encoding="utf-8"))["groups"][0]["rules"]

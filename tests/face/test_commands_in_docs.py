@@ -17,7 +17,8 @@ from botocore import xform_name
 
 from agent.cli.main import COMMANDS, parser_for
 from tests import etcd_versions
-from tests.pages import NOT_RUN, ROOT, all_blocks, blocks_to_run, tokens
+from tests.kit.checkout import ROOT
+from tests.pages import NOT_RUN, all_blocks, blocks_to_run, tokens
 
 # ---- blocks ---------------------------------------------------------------------------------------------------------
 

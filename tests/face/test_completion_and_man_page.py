@@ -14,10 +14,10 @@ from pathlib import Path
 import pytest
 
 from agent.cli.completion import all_parsers
+from tests.kit.checkout import ROOT
 
 pytestmark = pytest.mark.slow
 
-ROOT = Path(__file__).parents[2]
 WITHOUT_THE_LABS_LIBRARIES = (
     "import sys; sys.modules.update(moto=None, flask=None, werkzeug=None);"
     "from agent.cli.main import main; sys.exit(main())"

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import re
-from pathlib import Path
 
 import pytest
 from prometheus_client.parser import text_string_to_metric_families
@@ -12,9 +11,10 @@ from agent.cli.main import COMMANDS, main
 from agent.settings.printing import example
 from agent.settings.schema import DECLARED
 from agent.telemetry.metrics import Metrics
+from tests.kit.checkout import ROOT
 from tests.sayings import PLACEHOLDER, recovery_blockers
 
-DOCS = Path(__file__).resolve().parents[2] / "docs"
+DOCS = ROOT / "docs"
 PAGES = {
     name: (DOCS / f"{name}.md").read_text(encoding="utf-8")
     for name in ("operate", "everyday", "backups", "recovery", "troubles", "upgrade")

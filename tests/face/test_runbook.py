@@ -10,9 +10,9 @@ import pytest
 from agent.model.decision.reasons import Blocker, Reason
 from agent.model.known import UnknownReason
 from tests import sayings
+from tests.kit.checkout import ROOT
 from tests.runbook_page import PAGE, entries
 
-ROOT = Path(__file__).resolve().parents[2]
 TEXT = PAGE.read_text(encoding="utf-8")
 ENTRIES = entries(TEXT)
 

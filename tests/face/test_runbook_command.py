@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import ast
 import re
-from pathlib import Path
 
 import pytest
 
@@ -12,8 +11,8 @@ from agent.cli.main import main
 from agent.cli.runbook import names
 from agent.model.decision.reasons import Blocker, Reason
 from agent.model.known import UnknownReason
+from tests.kit.checkout import ROOT
 
-ROOT = Path(__file__).parents[2]
 ALERTS = (ROOT / "docs/alerts.yaml").read_text()
 Capture = pytest.CaptureFixture[str]
 

@@ -7,7 +7,7 @@ import re
 from agent.aws.permissions import PERMISSIONS
 from agent.model.decision.reasons import Reason
 from agent.settings.schema import DECLARED
-from tests.pages import ROOT
+from tests.kit.checkout import ROOT
 
 PAGE = (ROOT / "docs" / "security.md").read_text(encoding="utf-8")
 MODULE = "".join(path.read_text(encoding="utf-8") for path in (ROOT / "terraform-example").rglob("*.tf"))

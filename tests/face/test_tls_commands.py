@@ -30,9 +30,10 @@ from agent.settings.schema import Settings, Tls
 from agent.tls.authorities import Keys, chain_to
 from agent.tls.signing import AUTHORITY_LIFE, CertificateSpec, new_authority
 from agent.wiring.iam_scope import iam_scope
+from tests.kit.checkout import ROOT
 
 NOW = datetime(2026, 1, 1, tzinfo=UTC)
-DOCS = Path(__file__).parents[2] / "docs"
+DOCS = ROOT / "docs"
 ONE, BOTH, ISSUING, TWO = Authorities((1,), 1), Authorities((1, 2), 1), Authorities((1, 2), 2), Authorities((2,), 2)
 GIVEN = ("--set", "cluster.name=prod", "--set", "storage.bucket=acme-etcd")
 

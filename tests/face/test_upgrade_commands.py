@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import json
 from dataclasses import dataclass, field
-from pathlib import Path
 
 import pytest
 
@@ -20,8 +19,9 @@ from agent.model.ids import ClientUrl
 from agent.model.known import UnknownReason
 from tests import etcd_versions
 from tests.decide.test_upgrade_plan import V5, V6, V7, cluster
+from tests.kit.checkout import ROOT
 
-PAGE = Path(__file__).parents[2] / "docs" / "upgrade.md"
+PAGE = ROOT / "docs" / "upgrade.md"
 STEADY = cluster(V7, V7, storage_version="3.7.0")
 ENABLED = cluster(V7, V7, storage_version="3.7.0", downgrade_to="3.6.0")
 CONVERTED = cluster(V7, V7, storage_version="3.6.0", downgrade_to="3.6.0")

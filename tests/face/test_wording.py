@@ -3,9 +3,9 @@
 from __future__ import annotations
 
 import re
-from pathlib import Path
 
-ROOT = Path(__file__).resolve().parents[2]
+from tests.kit.checkout import ROOT
+
 PERSON_WORDS = re.compile("whoever|nobody|somebody|whom|everybody", re.IGNORECASE)
 CHECKED = ("agent/**/*.py", "agent/**/*.proto", "docs/*", "*.md", "tests/README.md")
 

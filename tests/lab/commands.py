@@ -8,7 +8,7 @@ import subprocess
 import sys
 
 from agent.system.child_process import attached
-from tests.pages import ROOT
+from tests.kit.checkout import ROOT
 
 
 def start(*words, env=None, stdin=subprocess.DEVNULL, **options):

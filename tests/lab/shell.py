@@ -9,7 +9,8 @@ import sys
 from collections.abc import Sequence
 
 from agent.lab.client import Lab
-from tests.pages import ROOT, Block, aws_cli
+from tests.kit.checkout import ROOT
+from tests.pages import Block, aws_cli
 
 
 def type_on(lab: Lab, name: str, block: Block, *, first: str = "", answers: Sequence[str] = (), code: int = 0) -> str:

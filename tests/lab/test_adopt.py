@@ -14,6 +14,7 @@ from agent.lab.aws.foundation import IMAGE
 from agent.lab.client import Instance, Lab
 from agent.lab.etcd import members
 from tests import etcd_versions
+from tests.kit.checkout import ROOT
 from tests.lab.cluster_bucket import fill
 from tests.lab.evidence import identity, quarantined
 from tests.lab.handing_over import GRACE_S, SETTINGS, WITHIN_S, Scene, Scenes, Security, scenes, serving
@@ -31,7 +32,7 @@ from tests.lab.losing import (
 )
 from tests.lab.mixed_fleet import Versions, runs_this_checkout
 from tests.lab.shell import type_on
-from tests.pages import ROOT, Blocks, runs
+from tests.pages import Blocks, runs
 from tests.releases import CHECKOUT, Release, each_release
 
 __all__ = ["scenes"]

@@ -19,6 +19,7 @@ import pytest
 
 from agent.lab.client import Instance, Lab
 from agent.lab.spec import LabSpec
+from tests.kit.checkout import ROOT
 from tests.lab import commands
 from tests.lab.conftest import MakeLab
 from tests.lab.evidence import events
@@ -42,8 +43,6 @@ from tests.lab.watching import SETTINGS, checked_lab, wait_idle
 from tests.pages import Blocks, runs
 
 pytestmark = [pytest.mark.lab, pytest.mark.timeout(400)]
-
-ROOT = Path(__file__).resolve().parents[2]
 
 
 @pytest.fixture(scope="module")

@@ -27,11 +27,11 @@ from agent.lab.machines.network import table_name
 from agent.lab.spec import LabError
 from tests.delivery.releases import fake_etcd
 from tests.etcd_versions import LINES, of_line
+from tests.kit.checkout import ROOT
 from tests.lab.harness import wait_until
 
 pytestmark = [pytest.mark.lab, pytest.mark.timeout(400)]
 
-ROOT = Path(__file__).resolve().parents[2]
 CHAPTERS = (
     "an emulated AWS is up",
     "three agents are running",

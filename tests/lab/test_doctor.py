@@ -12,7 +12,6 @@ import socket
 from argparse import SUPPRESS, ArgumentParser
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import contextmanager
-from pathlib import Path
 from typing import Any
 
 import pytest
@@ -23,6 +22,7 @@ from agent.cli.doctor.looking.aws import ATTEMPTS
 from agent.lab.client import Instance, Lab
 from agent.lab.spec import LabSpec
 from agent.model.aws.hazards import Hazard
+from tests.kit.checkout import ROOT
 from tests.lab import commands
 from tests.lab.conftest import MakeLab
 from tests.lab.group import a_target_group, newest_refresh
@@ -34,7 +34,6 @@ from tests.lab.watching import sample
 
 pytestmark = [pytest.mark.lab, pytest.mark.long, pytest.mark.timeout(240)]
 
-ROOT = Path(__file__).parents[2]
 HERE = {"disk-latency", "etcd-fsync", "etcd-files", "filesystem", "command"}
 """Checks whose result depends on the test machine."""
 

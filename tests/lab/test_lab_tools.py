@@ -11,6 +11,7 @@ import pytest
 from agent.lab.client import Lab
 from tests import etcd_versions
 from tests.chaos.certificates import Certificates
+from tests.kit.checkout import ROOT
 from tests.lab import commands, group
 from tests.lab.conftest import MakeLab
 from tests.lab.harness import all_ready, wait_until, wait_whole
@@ -19,7 +20,7 @@ from tests.lab.shell import type_on
 from tests.lab.test_auth_switch import SETTINGS, switch_on, wait_settled, with_password
 from tests.lab.test_own_authority import all_members, by_operator, issue
 from tests.lab.test_tls_change import CA, CA_AND_OFF, OFF, grow, launch, started, wait_serving
-from tests.pages import ROOT, Block
+from tests.pages import Block
 
 pytestmark = [pytest.mark.lab, pytest.mark.long, pytest.mark.timeout(900)]
 

@@ -12,10 +12,11 @@ import pytest
 
 from agent.lab.client import Lab
 from agent.lab.etcd import members
+from tests.kit.checkout import ROOT
 from tests.lab.conftest import MakeLab
 from tests.lab.harness import a_follower, all_ready, fetch, in_background, stop_agent, wait_until
 from tests.lab.losing import PACE, TIMING_UNDER_LOAD, on_machine
-from tests.prometheus import ROOT, Prometheus, block, needs, scraping
+from tests.prometheus import Prometheus, block, needs, scraping
 
 pytestmark = [pytest.mark.lab, needs("prometheus")]
 

@@ -14,7 +14,7 @@ from dataclasses import dataclass
 from functools import cache
 from pathlib import Path
 
-REPOSITORY = Path(__file__).resolve().parents[2]
+from tests.kit.checkout import ROOT
 
 
 class StaleMutant(Exception):
@@ -37,8 +37,8 @@ class Definition:
 @cache
 def modules() -> dict[Path, str]:
     """Return the text of each of the agent's modules."""
-    paths = sorted((REPOSITORY / "agent").rglob("*.py"))
-    return {path.relative_to(REPOSITORY): path.read_text(encoding="utf-8") for path in paths}
+    paths = sorted((ROOT / "agent").rglob("*.py"))
+    return {path.relative_to(ROOT): path.read_text(encoding="utf-8") for path in paths}
 
 
 @cache
@@ -103,15 +103,15 @@ def _undefined_names(text: str) -> set[str]:
 @cache
 def _test_functions() -> dict[str, list[str]]:
     found = defaultdict(list)
-    for path in sorted((REPOSITORY / "tests").rglob("test_*.py")):
+    for path in sorted((ROOT / "tests").rglob("test_*.py")):
         for name in re.findall(r"^def (test_\w+)", path.read_text(encoding="utf-8"), re.MULTILINE):
-            found[name].append(f"{path.relative_to(REPOSITORY)}::{name}")
+            found[name].append(f"{path.relative_to(ROOT)}::{name}")
     return dict(found)
 
 
 def find_test(name: str) -> str:
     """Return pytest's argument for a file, a `file::function`, or the name of a test function outside of a class."""
-    if (REPOSITORY / name).is_file():
+    if (ROOT / name).is_file():
         return name
     found = [each for each in _test_functions().get(name.rpartition("::")[2], ()) if each.endswith(name)]
     if not found:

@@ -13,8 +13,8 @@ from dataclasses import dataclass
 from pathlib import Path
 from tempfile import TemporaryDirectory
 
+from tests.kit.checkout import ROOT
 from tests.mutants.mutant import Mutant
-from tests.mutants.source import REPOSITORY
 
 TIMEOUT_SECONDS = 1800
 
@@ -56,9 +56,9 @@ def run_control(tests: Sequence[str], times: int) -> Verdict:
 
 def _copy_repository(root: Path) -> None:
     for name in ("agent", "packer", "tests"):
-        shutil.copytree(REPOSITORY / name, root / name, ignore=shutil.ignore_patterns("__pycache__"))
-    shutil.copy(REPOSITORY / "pyproject.toml", root)
-    binaries = REPOSITORY / ".cache" / "etcd"
+        shutil.copytree(ROOT / name, root / name, ignore=shutil.ignore_patterns("__pycache__"))
+    shutil.copy(ROOT / "pyproject.toml", root)
+    binaries = ROOT / ".cache" / "etcd"
     if binaries.exists():
         (root / ".cache").mkdir()
         (root / ".cache" / "etcd").symlink_to(binaries)

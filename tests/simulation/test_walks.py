@@ -6,10 +6,10 @@ import os
 import subprocess
 import sys
 from itertools import combinations
-from pathlib import Path
 
 import pytest
 
+from tests.kit.checkout import ROOT
 from tests.selection import only
 from tests.simulation.features import Feature, features_of, may_be_combined, table_of_pairs
 from tests.simulation.machines import Broken
@@ -18,7 +18,6 @@ from tests.simulation.seeds import LONG, PARTS, Ended, Trial, play, shrink, tria
 from tests.simulation.walk import FAULTS, Step, Walk
 
 LAST_LINES = 60
-ROOT = Path(__file__).resolve().parents[2]
 
 
 @pytest.mark.parametrize("seed", only(every_seed(32), 0, 1, 4, 8))

@@ -12,7 +12,8 @@ import subprocess
 import sys
 from pathlib import Path
 
-from tests.suites.results import ROOT, Results, this_commit
+from tests.kit.checkout import ROOT
+from tests.suites.results import Results, this_commit
 from tests.suites.standing import Standing, is_outdated, report, standing_of
 
 SUITES = {

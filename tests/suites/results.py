@@ -16,7 +16,8 @@ from dataclasses import asdict, dataclass
 from enum import StrEnum
 from pathlib import Path
 
-ROOT = Path(__file__).resolve().parents[2]
+from tests.kit.checkout import ROOT
+
 HELP = "keep each case's result in this file, and leave out the cases that it has: for `make everything`"
 
 

@@ -6,8 +6,9 @@ import sys
 
 import pytest
 
+from tests.kit.checkout import ROOT
 from tests.suites.__main__ import SUITES
-from tests.suites.results import ROOT, Results
+from tests.suites.results import Results
 
 pytestmark = pytest.mark.slow
 

@@ -8,7 +8,8 @@ import sys
 
 import pytest
 
-from tests.suites.results import ROOT, Results
+from tests.kit.checkout import ROOT
+from tests.suites.results import Results
 from tests.suites.shards import Shard
 
 pytestmark = pytest.mark.slow

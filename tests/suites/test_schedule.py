@@ -5,8 +5,8 @@ import subprocess
 
 import yaml
 
+from tests.kit.checkout import ROOT
 from tests.suites.__main__ import SUITES
-from tests.suites.results import ROOT
 
 
 def test_the_night_runs_each_suite_and_each_shard():

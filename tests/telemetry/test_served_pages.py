@@ -10,8 +10,9 @@ from pathlib import Path
 import pytest
 
 from agent.telemetry.runbook import _page, served_page
+from tests.kit.checkout import ROOT
 
-DOCS = Path(__file__).parents[2] / "docs"
+DOCS = ROOT / "docs"
 ROUTES = ["/runbook", *(f"/docs/{path.stem}" for path in sorted(DOCS.glob("*.md")))]
 
 

@@ -13,7 +13,6 @@ import time
 from collections.abc import Iterator
 from contextlib import suppress
 from itertools import cycle
-from pathlib import Path
 
 from agent.lab.client import Instance, Lab
 from agent.lab.machines import sweep
@@ -25,12 +24,13 @@ from tests.chaos.bad_day.troubles import PATIENCE_S, TROUBLES, Day
 from tests.chaos.clients import Crowd
 from tests.chaos.runner import PACE
 from tests.chaos.scene import Scene
+from tests.kit.checkout import ROOT
 from tests.lab.harness import Writer, agent_status, is_whole, metrics, wait_whole
 from tests.lab.losing import TIMING_UNDER_LOAD
 from tests.lab.watching import CALM, assert_no_traceback
 from tests.suites import results
 
-FOLDER = Path(__file__).resolve().parents[3] / ".cache" / "bad-day"
+FOLDER = ROOT / ".cache" / "bad-day"
 SETTINGS = {
     "etcd": CALM["etcd"],
     "timing": {

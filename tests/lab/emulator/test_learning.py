@@ -26,8 +26,9 @@ from agent.lab.binaries import beside
 from agent.lab.client import Lab, clean_up
 from agent.lab.commands.place import Place
 from agent.lab.machines import processes
+from tests.kit.checkout import ROOT
 from tests.lab.harness import member_list, the_leader, wait_until, wait_whole
-from tests.pages import ROOT, Blocks, runs
+from tests.pages import Blocks, runs
 
 pytestmark = [pytest.mark.lab, pytest.mark.long, pytest.mark.timeout(400)]
 

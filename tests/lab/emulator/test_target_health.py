@@ -10,7 +10,7 @@ import pytest
 from agent.lab.aws.target_health import Rules, State, Target, chosen, cut_off, matches
 from agent.lab.routing.endpoints import ATTRIBUTES, HEALTH_CHECK, with_certificate_names
 from agent.lab.spec import LabSpec
-from tests.pages import ROOT
+from tests.kit.checkout import ROOT
 
 RULES = Rules(
     healthy_threshold=3,
