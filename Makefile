@@ -25,7 +25,7 @@ export PATH := $(CURDIR)/.cache/go/bin:$(CURDIR)/.cache/tools/terraform/bin:$(CU
 
 PLANS := $(basename $(wildcard agent/cli/*/plan agent/cli/*/plan.py))
 PURE := agent.model agent.decide agent.safety agent.loop.facts agent.cli.snapshot.points $(subst /,.,$(PLANS))
-LOGIC := tests/model tests/decide tests/telemetry tests/summary
+LOGIC := tests/model tests/decide tests/safety tests/telemetry tests/summary $(wildcard tests/cli/*/plan tests/cli/*/test_plan.py)
 comma := ,
 PROGRESS := tests/progress
 STEP = @printf '\n== %s\n' "$(1)"
@@ -145,13 +145,14 @@ long-contracts: setup etcd ## the long contracts, and the others on the lines th
 .PHONY: long-lab
 long-lab: setup etcd distribution-etcd awscli promtool ## the long lab tests, LABS=2 at a time; with ETCD_LINE=3.7, all that run on that line
 	@export LAB_ENFORCES_IAM=1 PATH=$$PATH:$(CURDIR)/$(AWSCLI)/bin; code=0; \
-		$(LONG) -n $(LABS) tests/lab tests/chaos -m "$(LONG_LAB) and not alone" || code=$$?; \
-		[ $$code -le 1 ] && $(LONG) -n 1 tests/lab tests/chaos -m "$(LONG_LAB) and alone" && exit $$code
+		$(LONG) -n $(LABS) tests/end_to_end tests/lab tests/chaos -m "$(LONG_LAB) and not alone" || code=$$?; \
+		[ $$code -le 1 ] && $(LONG) -n 1 tests/end_to_end tests/lab tests/chaos -m "$(LONG_LAB) and alone" && exit $$code
 
 .PHONY: quick
 quick: setup ## in under a minute: ruff, the layers, and the tests of the decision logic, settings and commands
 	@$(MAKE) lint
-	@$(BIN)/python -m pytest -q -n 2 -m "not (lab or etcd or long or slow)" $(LOGIC) tests/settings tests/face tests/mutants
+	@$(BIN)/python -m pytest -q -n 2 -m "not (lab or etcd or long or slow)" $(filter-out tests/cli/%,$(LOGIC)) \
+		tests/settings tests/cli tests/daemon tests/manual tests/mutants
 
 .PHONY: unit
 unit: setup ## only the tests that need no etcd

@@ -4,7 +4,7 @@
 # share a job, give their targets a label that tells them apart, and add it to every `by (job)` and `on (job)` below.
 #
 # A gauge is NaN while its fact is unknown, and NaN fails the comparisons below. Only EtcdAgentCannotTell alerts on failed reads.
-# Page on `critical`. `cloudwatch` names the equivalent alarm in terraform-example/. tests/face/test_alerts.py checks that the
+# Page on `critical`. `cloudwatch` names the equivalent alarm in terraform-example/. tests/manual/test_alerts.py checks that the
 # two match, and that the agent exposes every metric used here.
 groups:
   - name: etcd-asg-agent

@@ -11,9 +11,9 @@ from hypothesis import settings
 from hypothesis.database import DirectoryBasedExampleDatabase
 
 from tests.kit.checkout import ROOT
-from tests.pages import Blocks, blocks_to_run
+from tests.kit.manual.pages import Blocks, blocks_to_run
 
-pytest_plugins = ["tests.suites.plugin"]
+pytest_plugins = ["tests.kit.fixtures", "tests.suites.plugin"]
 
 # Examples have no deadline, which a busy machine would miss. The database makes failed examples run first next time.
 settings.register_profile(
@@ -25,7 +25,7 @@ settings.register_profile(
 settings.load_profile("ours")
 
 # moto's own catalogue has over a thousand images, and each DescribeImages takes seconds to list them.
-os.environ["MOTO_AMIS_PATH"] = str(ROOT / "tests/moto_images.json")
+os.environ["MOTO_AMIS_PATH"] = str(ROOT / "tests/kit/aws/moto_images.json")
 
 # A command that finds no agent asks IMDS. Outside a lab, that must be a closed port on this machine.
 os.environ["AWS_EC2_METADATA_SERVICE_ENDPOINT"] = "http://127.0.0.1:1"
@@ -58,14 +58,6 @@ def no_logs_of_etcd_are_left(tmp_path_factory: pytest.TempPathFactory) -> Iterat
     yield
     for log in list(tmp_path_factory.getbasetemp().glob("**/wal")):
         shutil.rmtree(log, ignore_errors=True)
-
-
-@pytest.fixture(scope="session")
-def moto_port() -> Iterator[int]:
-    from tests.contracts.aws_stand_in import running_moto
-
-    with running_moto() as port:
-        yield port
 
 
 @pytest.fixture

@@ -7,7 +7,7 @@ client certificate. The order of checks is therefore: etcd's own message, a loca
 - An unrecognized error is `Unavailable`. Only a definite refusal is `Refused`.
 
 etcd's texts are from api/v3rpc/rpctypes/error.go (the same in 3.4, 3.5 and 3.6). gRPC's texts were found by experiment
-with grpcio 1.85. `tests/contracts/test_etcd.py` provokes them.
+with grpcio 1.85. `tests/etcd/test_client.py` provokes them.
 """
 
 from __future__ import annotations

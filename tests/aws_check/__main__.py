@@ -26,14 +26,14 @@ import boto3
 from botocore.exceptions import BotoCoreError, ClientError
 
 from agent import __version__
-from tests import etcd_versions
 from tests.aws_check import prices
 from tests.aws_check.cluster import Cluster
 from tests.aws_check.place import NotHere, Place, look
 from tests.aws_check.report import Report, without_accounts
 from tests.kit.checkout import ROOT
-from tests.lab.harness import wait_until
-from tests.terraform import Terraform, TerraformFailed, copied_to
+from tests.kit.etcd import versions
+from tests.kit.lab.harness import wait_until
+from tests.kit.terraform import Terraform, TerraformFailed, copied_to
 
 SIZE = 3
 WRITES = 20
@@ -137,7 +137,7 @@ def run(aws: Aws, place: Place, args: argparse.Namespace) -> int:
             "date": f"{datetime.now(UTC):%Y-%m-%d %H:%M} UTC",
             "region": aws.region + (" (emulated)" if aws.endpoint else ""),
             "agent": __version__,
-            "etcdctl": str(etcd_versions.default()),
+            "etcdctl": str(versions.default()),
         }
     )
     for number in SIGNALS:
@@ -199,7 +199,7 @@ def live(terraform: Terraform, aws: Aws, name: str, report: Report) -> None:
         groups=tuple(outputs["groups"]),
         ec2=aws.client("ec2"),
         autoscaling=aws.client("autoscaling"),
-        etcdctl=etcd_versions.default().etcdctl,
+        etcdctl=versions.default().etcdctl,
         certificates=folder / "client",
     )
     step("issue a client's certificate", lambda: issue(folder, outputs["config_toml"], aws.environment))

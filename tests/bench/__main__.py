@@ -24,17 +24,17 @@ from collections.abc import Callable
 from datetime import UTC, datetime
 from pathlib import Path
 
-from tests import etcd_versions
 from tests.bench import forming, idle, keys, moving, recovering, replacing, replaying, shipping, snapshotting
 from tests.bench.report import Table, write_section
 from tests.kit.checkout import ROOT
+from tests.kit.etcd import versions
 
 DOCUMENT = ROOT / "docs" / "benchmarks.md"
 
 
 def main() -> int:
     """Run what was named, print the tables and keep them in the document."""
-    etcd = etcd_versions.default()
+    etcd = versions.default()
     rounds = int(os.environ.get("BENCH_ROUNDS", "10"))
     idle_s = float(os.environ.get("BENCH_IDLE_S", "660"))
     sizes_mb = [int(size) for size in os.environ.get("BENCH_SIZES_MB", "0,107").split(",")]

@@ -13,7 +13,7 @@ from typing import TypeVar
 from agent.etcd.client import EtcdClient
 from agent.lab.etcd import members
 from agent.model.faults import Refused, Unavailable
-from tests.contracts.etcd_cluster import Cluster, Server, _free_block
+from tests.kit.etcd.cluster import Cluster, Server, _free_block
 
 T = TypeVar("T")
 

@@ -26,7 +26,7 @@ from agent.lab.client import Lab
 from agent.lab.spec import LabSpec
 from tests.bench import bare, least_agent, processes
 from tests.bench.report import Table, spread
-from tests.etcd_versions import EtcdVersion
+from tests.kit.etcd.versions import EtcdVersion
 
 LEAST_AGENT = (sys.executable, least_agent.__file__, "{config}")
 

@@ -11,7 +11,7 @@ from agent.lab.client import Lab
 from agent.lab.spec import LabSpec
 from tests.bench import bare, processes
 from tests.bench.report import Table
-from tests.etcd_versions import EtcdVersion
+from tests.kit.etcd.versions import EtcdVersion
 
 SETTLING_S = 60.0
 """After forming, the first looks at everything are over by then."""

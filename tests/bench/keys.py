@@ -34,9 +34,9 @@ from tests.bench import sink
 from tests.bench.processes import open_bytes, peak_mb, timed
 from tests.bench.report import Table, spread
 from tests.bench.resident import BUCKET, CLUSTER, FIRST, ME
-from tests.contracts.etcd_cluster import PATIENCE_S, Server, running
-from tests.etcd_versions import EtcdVersion
 from tests.kit.checkout import ROOT
+from tests.kit.etcd.cluster import PATIENCE_S, Server, running
+from tests.kit.etcd.versions import EtcdVersion
 
 COMMANDS = ("space", "growth", "prefix", "export", "diff")
 VALUE_BYTES, WRITES_PER_TXN, IN_FLIGHT = 1000, 200, 4

@@ -20,11 +20,11 @@ from agent.lab.etcd.ledger import Ledger
 from agent.lab.spec import LabSpec
 from tests.bench import bare
 from tests.bench.report import Table, spread
-from tests.etcd_versions import EtcdVersion
-from tests.lab.evidence import member_id
-from tests.lab.harness import a_follower, member_list, wait_until
-from tests.lab.keeping import no_launches, volumes, wait_newcomer, wait_settled
-from tests.lab.losing import keys
+from tests.kit.etcd.versions import EtcdVersion
+from tests.kit.lab.evidence import member_id
+from tests.kit.lab.harness import a_follower, member_list, wait_until
+from tests.kit.lab.kept_volumes import no_launches, volumes, wait_newcomer, wait_settled
+from tests.kit.lab.recovery import keys
 
 PATIENCE_S = 600.0
 STEADY_S = 6.0

@@ -25,8 +25,8 @@ from agent.model.bucket.snapshot import MANIFEST, SnapshotName
 from tests.bench import bare, processes, sink
 from tests.bench.report import Table, spread
 from tests.bench.snapshotting import Bench, _aws, restore_by_hand, save_by_hand
-from tests.contracts.etcd_cluster import Cluster, Server
-from tests.etcd_versions import EtcdVersion
+from tests.kit.etcd.cluster import Cluster, Server
+from tests.kit.etcd.versions import EtcdVersion
 
 GRACE = timedelta(seconds=10)
 INTERVAL = timedelta(seconds=10)

@@ -21,8 +21,8 @@ from agent.lab.etcd.ledger import Ledger
 from agent.lab.spec import LabSpec
 from tests.bench import bare, processes
 from tests.bench.report import Table, spread
-from tests.contracts.etcd_cluster import Cluster
-from tests.etcd_versions import EtcdVersion
+from tests.kit.etcd.cluster import Cluster
+from tests.kit.etcd.versions import EtcdVersion
 
 PATIENCE_S = 120.0
 

@@ -43,8 +43,8 @@ from tests.bench import bare, load, processes, sink
 from tests.bench.recovering import PATIENCE_S
 from tests.bench.report import Table, spread
 from tests.bench.shipping import assignment
-from tests.contracts.etcd_cluster import wait_until
-from tests.etcd_versions import EtcdVersion
+from tests.kit.etcd.cluster import wait_until
+from tests.kit.etcd.versions import EtcdVersion
 
 ENTRIES_PER_CHUNK = 1000
 SPEC = LabSpec()

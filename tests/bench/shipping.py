@@ -23,9 +23,9 @@ from tests.bench import load, lone_shipper, processes, sink
 from tests.bench.lone_shipper import LoneShipper, Usage
 from tests.bench.report import Table
 from tests.bench.resident import running as resident
-from tests.contracts.etcd_calls import by_leadership
-from tests.contracts.etcd_cluster import Server, running, wait_until
-from tests.etcd_versions import EtcdVersion
+from tests.kit.etcd.calls import by_leadership
+from tests.kit.etcd.cluster import Server, running, wait_until
+from tests.kit.etcd.versions import EtcdVersion
 
 ROUND_S = Policy(lone_shipper.CLUSTER).loop_interval.total_seconds()
 WARM_UP_S = 4.0

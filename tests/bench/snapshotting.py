@@ -22,9 +22,9 @@ from tests.bench import bare, resident, sink
 from tests.bench.processes import timed
 from tests.bench.report import Table, spread
 from tests.bench.resident import BUCKET, Resident
-from tests.contracts.etcd_cluster import Cluster, Server, _free_block, running
-from tests.etcd_versions import EtcdVersion
 from tests.kit.checkout import ROOT
+from tests.kit.etcd.cluster import Cluster, Server, _free_block, running
+from tests.kit.etcd.versions import EtcdVersion
 
 Value = Callable[[], bytes]
 

@@ -13,7 +13,7 @@ from pathlib import Path
 from agent.lab.client import Instance
 from tests.chaos.case import Case, with_one_disk
 from tests.chaos.scene import Scene
-from tests.lab.harness import agent_status
+from tests.kit.lab.harness import agent_status
 
 HOUR = 3600
 NEAR_S = 30

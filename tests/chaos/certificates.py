@@ -13,10 +13,10 @@ from pathlib import Path
 
 from agent.lab.client import Lab
 from agent.lab.etcd.members import ClientTls
-from tests.contracts.tls_material import Authority, Pair
-from tests.lab.harness import wait_until
-from tests.lab.losing import on_machine
-from tests.lab.test_no_loss import Keys, addresses_in
+from tests.end_to_end.test_no_loss import Keys, addresses_in
+from tests.kit.lab.harness import wait_until
+from tests.kit.lab.recovery import on_machine
+from tests.kit.tls_material import Authority, Pair
 
 HOUR = timedelta(hours=1)
 

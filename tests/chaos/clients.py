@@ -24,7 +24,7 @@ from agent.lab.client import Lab
 from agent.lab.etcd.members import ClientTls, connection
 from agent.lab.spec import LabError
 from tests.chaos.history import Held, Holding, Listing, Outcome, Read, Write
-from tests.lab.harness import wait_until
+from tests.kit.lab.harness import wait_until
 
 LEDGER = "ledger/"
 REGISTERS = tuple(f"register/{number}" for number in range(4))

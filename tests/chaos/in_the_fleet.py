@@ -5,8 +5,7 @@ from __future__ import annotations
 from tests.chaos.case import Case, Next, with_one_disk, without_disks
 from tests.chaos.checker import Loss
 from tests.chaos.scene import Scene
-from tests.lab.losing import wait_snapshot
-from tests.lab.test_rescuers_die import (
+from tests.end_to_end.test_rescuers_die import (
     ABOUT_TO_RECORD,
     COMMITTED,
     RECORDED,
@@ -15,6 +14,7 @@ from tests.lab.test_rescuers_die import (
     die_at,
     kill_agent,
 )
+from tests.kit.lab.recovery import wait_snapshot
 
 
 def slow_replacement(scene: Scene) -> None:

@@ -14,8 +14,8 @@ from agent.lab.client import Instance
 from agent.lab.etcd import members
 from tests.chaos.case import Case, with_one_disk, without_disks
 from tests.chaos.scene import Scene
-from tests.lab.harness import statuses, wait_whole
-from tests.lab.losing import manifests
+from tests.kit.lab.harness import statuses, wait_whole
+from tests.kit.lab.recovery import manifests
 
 # ---- etcd-cloud-operator's eight -------------------------------------------------------------------------------------
 

@@ -21,7 +21,7 @@ from tests.chaos.certificates import HOUR
 from tests.chaos.clients import PATIENCE_S, REGISTERS, read_over
 from tests.chaos.history import Outcome
 from tests.chaos.scene import Scene
-from tests.lab.harness import ready
+from tests.kit.lab.harness import ready
 
 LAST = timedelta(seconds=4)
 """The validity of the last ones: long enough for every agent to take them up."""

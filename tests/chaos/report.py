@@ -13,7 +13,6 @@ from datetime import UTC, datetime
 from itertools import product
 from pathlib import Path
 
-from tests import etcd_versions
 from tests.chaos import combined
 from tests.chaos.case import Case, Next
 from tests.chaos.cases import CASES
@@ -21,6 +20,7 @@ from tests.chaos.checker import Loss
 from tests.chaos.history import Compacted, Event
 from tests.chaos.runner import Result
 from tests.kit.checkout import ROOT
+from tests.kit.etcd import versions
 
 KEPT, RESULTS = Path(__file__).with_name("seen.jsonl"), Path(__file__).with_name("results.md")
 DOCUMENT, PLOT = ROOT / "docs" / "chaos.md", ROOT / "docs" / "chaos.svg"
@@ -71,7 +71,7 @@ def note(result: Result) -> None:
         round(result.lost_s, 1),
         round(result.unavailable_s, 1),
         result.new_generations,
-        str(etcd_versions.default()),
+        str(versions.default()),
         f"{datetime.now(UTC):%Y-%m-%d}",
         outside_judge=result.history is not None,
         events=result.received(Event),

@@ -20,7 +20,6 @@ from botocore.exceptions import ClientError
 
 from agent.lab.client import Lab
 from agent.lab.spec import LabError, LabSpec, Pace
-from tests import etcd_versions
 from tests.chaos import outside
 from tests.chaos.case import Case, Next, Tls
 from tests.chaos.certificates import Certificates, issued
@@ -29,9 +28,11 @@ from tests.chaos.clients import Crowd, holding
 from tests.chaos.history import Compacted, Event, History, Watched, Write, keep
 from tests.chaos.scene import Scene
 from tests.chaos.watchers import Watchers
-from tests.lab.evidence import quarantined
-from tests.lab.harness import statuses, wait_until, wait_whole
-from tests.lab.losing import (
+from tests.kit.etcd import versions
+from tests.kit.lab.evidence import quarantined
+from tests.kit.lab.harness import statuses, wait_until, wait_whole
+from tests.kit.lab.observation import assert_no_traceback
+from tests.kit.lab.recovery import (
     QUICK,
     document,
     formed_key,
@@ -41,8 +42,7 @@ from tests.lab.losing import (
     set_aside,
     wait_snapshot,
 )
-from tests.lab.stored_chunks import read_chunks, written_in
-from tests.lab.watching import assert_no_traceback
+from tests.kit.lab.stored_chunks import read_chunks, written_in
 
 PACE = Pace(pending_s=0.2, boot_s=0.5, replacement_s=0.5, agent_restart_s=0.5)
 
@@ -103,7 +103,7 @@ def _scene(case: Case, folder: Path, seed: int) -> Iterator[Scene]:
         settings = laid_over(settings, Certificates.settings(files))
     spec = LabSpec(
         instances=0 if case.tls is Tls.FILES else case.size,
-        etcd=str(etcd_versions.default().etcd),
+        etcd=str(versions.default().etcd),
         settings=settings,
         launch_hook_s=case.hook_s,
         terminate_hook_s=case.hook_s,

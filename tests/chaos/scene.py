@@ -19,8 +19,8 @@ from agent.lab.client import Instance, Lab
 from agent.lab.spec import LabError
 from tests.chaos.certificates import Certificates
 from tests.chaos.clients import Crowd
-from tests.lab.harness import is_whole, leader, wait_until
-from tests.lab.losing import generations, head, manifests
+from tests.kit.lab.harness import is_whole, leader, wait_until
+from tests.kit.lab.recovery import generations, head, manifests
 
 
 @dataclass

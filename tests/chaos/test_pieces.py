@@ -22,7 +22,7 @@ from tests.chaos.checker import Loss
 from tests.chaos.clients import REGISTERS, read_over
 from tests.chaos.history import Outcome
 from tests.chaos.report import Row
-from tests.contracts.tls_material import Authority, Pair
+from tests.kit.tls_material import Authority, Pair
 
 ROW = Row("kill-leader", 1, True, 500, 0, 0.0, 1.5, 0, "3.5.30", "2026-01-02")
 

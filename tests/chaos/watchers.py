@@ -21,7 +21,7 @@ from typing import Any, Self
 from agent.lab.etcd.members import connection
 from tests.chaos.clients import PATIENCE_S, Crowd, decoded, ledger_range, listing
 from tests.chaos.history import Compacted, Event, Holding, Watched
-from tests.lab.harness import wait_until
+from tests.kit.lab.harness import wait_until
 
 RECONNECT_AFTER_S = 0.2
 CATCH_UP_TIMEOUT_S = 30.0

@@ -9,12 +9,12 @@ from datetime import UTC, datetime, timedelta
 from agent.lab.client import Instance
 from tests.clients.lab_site import DRAIN_S, SET_UP, WITHIN_S
 from tests.clients.scene import Scene
-from tests.etcd_versions import LINES, default_line, pinned
-from tests.lab import group
-from tests.lab.harness import wait_until
-from tests.lab.test_own_authority import all_members, by_operator
-from tests.lab.test_upgrading import IMAGES, roll_out
-from tests.pages import blocks_to_run
+from tests.end_to_end.test_etcd_upgrade import IMAGES, roll_out
+from tests.end_to_end.test_own_authority import all_members, by_operator
+from tests.kit.etcd.versions import LINES, default_line, pinned
+from tests.kit.lab import group
+from tests.kit.lab.harness import wait_until
+from tests.kit.manual.pages import blocks_to_run
 
 NEWER_LINE = max(default_line(), LINES[1])
 OLDER_LINE = LINES[LINES.index(NEWER_LINE) - 1]

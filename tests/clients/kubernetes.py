@@ -16,7 +16,7 @@ from cryptography.hazmat.primitives.asymmetric import ec
 
 from tests.clients.probes import NotWritten, repeating
 from tests.clients.programs import Program, installed
-from tests.lab.harness import wait_until
+from tests.kit.lab.harness import wait_until
 
 TOKEN = "lab"
 TIMEOUT_S = 60

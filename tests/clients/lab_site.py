@@ -17,12 +17,12 @@ import yaml
 
 from agent.lab.client import Lab
 from agent.lab.spec import ZONE_ID, LabSpec, Pace
-from tests.etcd_versions import of_line
-from tests.lab.harness import running_lab, summary_of, wait_until
-from tests.lab.namespace import network_of_its_own
-from tests.lab.shell import type_on
-from tests.lab.test_upgrading import images
-from tests.pages import Block, Blocks, tokens
+from tests.end_to_end.test_etcd_upgrade import images
+from tests.kit.etcd.versions import of_line
+from tests.kit.lab.harness import running_lab, summary_of, wait_until
+from tests.kit.lab.namespace import network_of_its_own
+from tests.kit.lab.shell import type_on
+from tests.kit.manual.pages import Block, Blocks, tokens
 
 SET_UP = ("kubernetes.md#set-up", "patroni.md#set-up")
 ON_THE_PAGES = "prod.example.internal"

@@ -14,7 +14,7 @@ from pathlib import Path
 
 from tests.clients.probes import NotWritten
 from tests.clients.programs import AS_NOBODY, TOOLS, Program, installed
-from tests.lab.harness import wait_until
+from tests.kit.lab.harness import wait_until
 
 PACKAGES = TOOLS / "patroni"
 WITHIN_S = 240

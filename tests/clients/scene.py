@@ -16,8 +16,8 @@ from tests.clients.lab_site import BALANCER_NAME, DNS_NAME, WITHIN_S, Site
 from tests.clients.patroni import Cluster, patroni_cluster
 from tests.clients.probes import Probe, longest_pause_s, repeating
 from tests.clients.programs import Program
-from tests.lab.archiving import wait_in_archive
-from tests.lab.harness import wait_until
+from tests.kit.lab.harness import wait_until
+from tests.kit.lab.log_archive import wait_in_archive
 
 ROUTES = {"balancer": BALANCER_NAME, "DNS": DNS_NAME}
 NO_FAILSAFE = "Patroni, no failsafe"

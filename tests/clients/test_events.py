@@ -12,9 +12,9 @@ from tests.clients import kubernetes
 from tests.clients.events import EVENTS, Event, back_in_time
 from tests.clients.lab_site import SET_UP, Site, prepared_site
 from tests.clients.scene import NO_FAILSAFE, WATCHED, Scene, all_clients
-from tests.lab.harness import wait_until
-from tests.lab.losing import generations
-from tests.pages import runs
+from tests.kit.lab.harness import wait_until
+from tests.kit.lab.recovery import generations
+from tests.kit.manual.pages import runs
 
 pytestmark = [pytest.mark.clients, pytest.mark.root, pytest.mark.timeout(1800)]
 

@@ -12,10 +12,10 @@ import pytest
 from tests.clients import kubernetes
 from tests.clients.kubernetes import ApiError, ApiServer
 from tests.clients.lab_site import SET_UP, Site, prepared_site
-from tests.etcd_versions import default_line
-from tests.lab.harness import wait_until
-from tests.lab.shell import type_on
-from tests.pages import runs
+from tests.kit.etcd.versions import default_line
+from tests.kit.lab.harness import wait_until
+from tests.kit.lab.shell import type_on
+from tests.kit.manual.pages import runs
 
 pytestmark = [pytest.mark.clients, pytest.mark.root, pytest.mark.timeout(1800)]
 

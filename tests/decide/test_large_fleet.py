@@ -15,7 +15,7 @@ from agent.loop.facts import Reads, facts_to_read
 from agent.model.decision.actions import FileReport
 from agent.model.ids import InstanceId
 from agent.model.known import NOT_ASKED
-from tests.decide.examples import (
+from tests.kit.examples.cluster import (
     NOW,
     THROTTLED,
     TIMEOUT,

@@ -4,7 +4,7 @@ from dataclasses import replace
 
 from agent.decide.last_known_members import last_known_members
 from agent.model.known import NOT_ASKED
-from tests.decide.examples import (
+from tests.kit.examples.cluster import (
     CLUSTER,
     OTHER_CLUSTER,
     POSITION,

@@ -6,7 +6,7 @@ from agent.decide.no_action import do_nothing
 from agent.decide.table import build_situation
 from agent.model.aws.fleet import InstanceState
 from agent.model.decision.actions import NoAction
-from tests.decide.examples import (
+from tests.kit.examples.cluster import (
     A_MINUTE_AGO,
     LONG_AGO,
     MEMBERS,

@@ -18,7 +18,7 @@ from agent.model.faults import Unavailable
 from agent.model.host.disk import Data, Disk, EtcdStopped, Stage
 from agent.model.ids import InstanceId
 from agent.model.known import NOT_ASKED, Unknown, UnknownReason
-from tests.decide.examples import (
+from tests.kit.examples.cluster import (
     LONG_AGO,
     NOW,
     TIMEOUT,
@@ -47,7 +47,7 @@ from tests.decide.examples import (
     status,
     voter,
 )
-from tests.memories import memory_with
+from tests.kit.examples.memories import memory_with
 
 
 def asked(example: Example, seconds_ago: float | None = 0.0) -> frozenset[Reads]:

@@ -10,7 +10,7 @@ from agent.decide.no_action import do_nothing
 from agent.decide.table import build_situation
 from agent.model.decision.actions import Wait
 from agent.model.decision.reasons import Blocker
-from tests.decide.examples import A, B, a_new_instance, membership, voter
+from tests.kit.examples.cluster import A, B, a_new_instance, membership, voter
 from tests.render_docs import PAGE, rendered
 
 

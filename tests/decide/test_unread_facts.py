@@ -8,7 +8,7 @@ from agent.model.decision.actions import AddLearner, AlertOperator, RemoveMember
 from agent.model.decision.reasons import Blocker, Reason
 from agent.model.host.disk import Stage, StartFailure, StartFailureKind
 from agent.model.known import Unknown, UnknownReason
-from tests.decide.examples import (
+from tests.kit.examples.cluster import (
     NOW,
     TIMEOUT,
     D,

@@ -13,7 +13,7 @@ from agent.model.hold import Hold
 from agent.model.known import NOT_ASKED, Unknown, UnknownReason
 from agent.model.memory.ec2 import Ec2Memory
 from agent.model.memory.outages import FailedReads, OutageMemory
-from tests.decide.examples import (
+from tests.kit.examples.cluster import (
     NOW,
     TIMEOUT,
     A,

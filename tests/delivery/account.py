@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from agent.lab.client import Lab
 from agent.lab.spec import LabSpec
-from tests import etcd_versions
-from tests.lab.losing import PACE, QUICK
+from tests.kit.etcd import versions
+from tests.kit.lab.recovery import PACE, QUICK
 
 
 def assert_nothing_left(lab: Lab) -> None:
@@ -22,7 +22,7 @@ def strict_account() -> LabSpec:
     return LabSpec(
         instances=0,
         cluster="other",
-        etcd=str(etcd_versions.default().etcd),
+        etcd=str(versions.default().etcd),
         settings=QUICK | {"timing": QUICK["timing"] | {"drain": "0s"}},
         pace=PACE,
         enforces_iam=True,

@@ -19,8 +19,8 @@ from typing import Any
 
 from agent.lab.client import Lab
 from agent.lab.spec import LabSpec
-from tests import etcd_versions
-from tests.lab.harness import running_lab, wait_until
+from tests.kit.etcd import versions
+from tests.kit.lab.harness import running_lab, wait_until
 
 CGROUPS = ("/sys/fs/cgroup", "/sys/fs/cgroup/unified", "/sys/fs/cgroup/systemd")
 """Where processes are grouped: cgroup 2 alone, or beside version 1."""
@@ -174,7 +174,7 @@ def install(root: Path, package: Path, *binaries: Path) -> None:
 def group_of_one(folder: Path) -> Iterator[Lab]:
     """An emulated AWS with one instance, whose machine is the caller's to boot."""
     idle = (sys.executable, "-c", "import signal; signal.pause()")
-    spec = LabSpec(instances=1, agent_command=idle, etcd=str(etcd_versions.default().etcd))
+    spec = LabSpec(instances=1, agent_command=idle, etcd=str(versions.default().etcd))
     with running_lab(spec, folder) as lab:
         wait_until(lambda: [one for one in lab.instances() if one.agent_starts], 20, "an instance")
         yield lab

@@ -16,7 +16,7 @@ import tempfile
 from pathlib import Path
 
 from tests.kit.checkout import ROOT
-from tests.releases import RELEASES
+from tests.kit.releases import RELEASES
 
 NEXT_VERSION = "999.0.0"
 NEW_DEFAULT = "# a line that the next version adds"

@@ -17,11 +17,11 @@ import shutil
 import subprocess
 from pathlib import Path
 
-from tests import etcd_versions
 from tests.delivery.booted import Booted, booted, copied
 from tests.delivery.releases import Releases
 from tests.kit.checkout import ROOT
-from tests.pages import blocks_to_run
+from tests.kit.etcd import versions
+from tests.kit.manual.pages import blocks_to_run
 
 PACKER = ROOT / "packer"
 NAME = "etcd-asg-agent-image"
@@ -66,7 +66,7 @@ class ImageBuilder:
         shutil.copytree(cache / "one", here / "dist/packages")
         subprocess.run(["ssh-keygen", "-q", "-t", "ed25519", "-N", "", "-f", self.key], check=True)
         (here / "packer/etcd.pkr.hcl").write_text(template(self.key))
-        etcd = etcd_versions.default()
+        etcd = versions.default()
         self.releases = Releases(here / "releases")
         checksum = self.releases.pack(str(etcd), etcd.folder)
         self.from_release = f"--etcd {etcd} --sha256 {checksum} --etcd-mirror file:///{MIRROR}"

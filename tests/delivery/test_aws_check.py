@@ -18,8 +18,8 @@ from agent.lab.client import Lab
 from agent.lab.spec import ACCOUNT, REGION, LabSpec
 from tests.delivery.account import assert_nothing_left, strict_account
 from tests.kit.checkout import ROOT
-from tests.lab.harness import running_lab, wait_until
-from tests.terraform import EXAMPLE, copied_to, emulated, network_of
+from tests.kit.lab.harness import running_lab, wait_until
+from tests.kit.terraform import EXAMPLE, copied_to, emulated, network_of
 
 pytestmark = [pytest.mark.delivery, pytest.mark.timeout(3000)]
 

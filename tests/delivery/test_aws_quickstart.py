@@ -13,12 +13,12 @@ from pathlib import Path
 
 import pytest
 
-from tests import etcd_versions
 from tests.delivery.account import assert_nothing_left, strict_account
 from tests.kit.checkout import ROOT
-from tests.lab.harness import running_lab
-from tests.pages import Blocks, aws_cli, runs
-from tests.terraform import EXAMPLE, emulated, network_of
+from tests.kit.etcd import versions
+from tests.kit.lab.harness import running_lab
+from tests.kit.manual.pages import Blocks, aws_cli, runs
+from tests.kit.terraform import EXAMPLE, emulated, network_of
 
 pytestmark = [pytest.mark.delivery, pytest.mark.timeout(3000)]
 
@@ -54,7 +54,7 @@ def test_every_command_of_the_page(blocks: Blocks, tmp_path: Path) -> None:
     shutil.copytree(EXAMPLE, checkout / EXAMPLE.name, ignore=shutil.ignore_patterns(".terraform*", "*.tf[sv]*"))
     (checkout / ".venv").symlink_to(ROOT / ".venv")
     (checkout / ".cache").mkdir()
-    (checkout / ".cache" / "etcd").symlink_to(etcd_versions.versions_dir())
+    (checkout / ".cache" / "etcd").symlink_to(versions.versions_dir())
     tools.mkdir()
     (tools / "aws").symlink_to(aws_cli())
 

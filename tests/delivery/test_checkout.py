@@ -13,9 +13,9 @@ from pathlib import Path
 import pytest
 
 from agent.lab.client import clean_up
-from tests import etcd_versions
 from tests.kit.checkout import ROOT
-from tests.pages import Blocks, runs
+from tests.kit.etcd import versions
+from tests.kit.manual.pages import Blocks, runs
 
 pytestmark = [pytest.mark.etcd, pytest.mark.long, pytest.mark.timeout(3000)]
 
@@ -44,7 +44,7 @@ def clone(tmp_path_factory: pytest.TempPathFactory) -> Path:
     """The last commit. It has nothing installed but the etcd binaries, which can take long to build."""
     folder = tmp_path_factory.mktemp("checkout") / "clone"
     subprocess.run(["git", "clone", "--quiet", ROOT, folder], check=True)
-    shutil.copytree(etcd_versions.versions_dir(), folder / ".cache/etcd", symlinks=True)
+    shutil.copytree(versions.versions_dir(), folder / ".cache/etcd", symlinks=True)
     return folder
 
 

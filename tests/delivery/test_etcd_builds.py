@@ -10,7 +10,7 @@ import pytest
 
 from agent.model.etcd import versions
 from tests.delivery.releases import Releases, fake_etcd
-from tests.etcd_versions import BUILDS, LINES, PRODUCTION_LINE, pinned
+from tests.kit.etcd.versions import BUILDS, LINES, PRODUCTION_LINE, pinned
 
 LINE = LINES[-1]
 VERSION = pinned(LINE)

@@ -19,12 +19,12 @@ import pytest
 from agent.lab.aws.foundation import client
 from agent.lab.client import Lab
 from agent.lab.spec import IMDS_PORT, REGION
-from tests import etcd_versions
 from tests.delivery.booted import Booted, booted, copied, group_of_one
 from tests.delivery.test_systemd import AGENT, ETCD, TO_THE_LAB, configure, serves
 from tests.kit.checkout import ROOT
-from tests.lab.harness import wait_until
-from tests.pages import Blocks, runs
+from tests.kit.etcd import versions
+from tests.kit.lab.harness import wait_until
+from tests.kit.manual.pages import Blocks, runs
 
 CACHE = ROOT / ".cache" / "delivery"
 VOLUME, MOUNT = "etcd-data-volume.service", "var-lib-etcd.mount"
@@ -62,7 +62,7 @@ def test_its_self_check_ran_last_and_passed() -> None:
 
 
 def test_etcd_comes_from_a_release_or_from_debian() -> None:
-    assert (CACHE / "image/usr/local/bin/etcd").read_bytes() == etcd_versions.default().etcd.read_bytes()
+    assert (CACHE / "image/usr/local/bin/etcd").read_bytes() == versions.default().etcd.read_bytes()
     said = (CACHE / "image.debian.log").read_text()
     assert "WARNING: etcd 3.5.16 is below the minimum" in said
     assert "etcd 3.5.16 is in /usr/local/bin" in said

@@ -9,7 +9,7 @@ import pytest
 
 from agent.model.etcd.versions import LINES, fatal_bug, number_of
 from tests.delivery.releases import ARCH, Releases, fake_etcd
-from tests.etcd_versions import INSTALLER, PRODUCTION_LINE
+from tests.kit.etcd.versions import INSTALLER, PRODUCTION_LINE
 
 CHECKSUMS = re.findall(r"^(\S+) (amd64|arm64) ([0-9a-f]{64})$", INSTALLER.read_text(), re.MULTILINE)
 

@@ -9,12 +9,12 @@ import json
 import shutil
 from pathlib import Path
 
-from tests import etcd_versions
 from tests.delivery import test_systemd
 from tests.delivery.booted import booted, copied, group_of_one
 from tests.delivery.test_systemd import CACHE, configure, serves, type_on
-from tests.lab.harness import wait_until
-from tests.pages import Blocks, runs
+from tests.kit.etcd import versions
+from tests.kit.lab.harness import wait_until
+from tests.kit.manual.pages import Blocks, runs
 
 pytestmark = test_systemd.pytestmark
 
@@ -24,7 +24,7 @@ def test_a_bare_debian_becomes_a_member(blocks: Blocks, tmp_path: Path) -> None:
     installs, prints_policy, starts, shows_logs = blocks
     root = copied(CACHE / "downloaded", tmp_path / "root")
     shutil.copytree(CACHE / "one", root / "root/dist/packages")
-    shutil.copytree(etcd_versions.default().folder, root / "root/etcd")
+    shutil.copytree(versions.default().folder, root / "root/etcd")
     (root / "etc/apt/apt.conf.d/yes").write_text('APT::Get::Assume-Yes "true";\n')
     with group_of_one(tmp_path / "lab") as lab, booted(root, "etcd-asg-agent-install") as machine:
         (instance,) = lab.instances()

@@ -14,7 +14,7 @@ from packer.image.data_volume import LABEL
 from tests.delivery import test_data_volume
 from tests.delivery.nitro import Disk, disk_in
 from tests.delivery.test_data_volume import ID, Done, ext4, prepare
-from tests.lab.harness import stays
+from tests.kit.lab.harness import stays
 
 pytestmark = test_data_volume.pytestmark
 

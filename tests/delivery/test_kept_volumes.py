@@ -25,17 +25,17 @@ from agent.lab.client import Instance, Lab
 from agent.lab.spec import IMDS_PORT, REGION, LabSpec
 from agent.lab.toml import render
 from packer.image.data_volume import LABEL
-from tests import etcd_versions
 from tests.delivery import test_image
 from tests.delivery.booted import Booted, booted, layered
 from tests.delivery.nitro import Disk, disk_in, watched
 from tests.delivery.test_data_volume import ext4
 from tests.delivery.test_image import CACHE, IN_A_CONTAINER, MOUNT, USER_DATA, VOLUME, identity_on
 from tests.delivery.test_systemd import AGENT, ETCD, TO_THE_LAB, serves
-from tests.lab import keeping
-from tests.lab.harness import in_background, running_lab, wait_until
-from tests.lab.losing import PACE, QUICK
-from tests.pages import Blocks, runs
+from tests.kit.etcd import versions
+from tests.kit.lab import kept_volumes
+from tests.kit.lab.harness import in_background, running_lab, wait_until
+from tests.kit.lab.recovery import PACE, QUICK
+from tests.kit.manual.pages import Blocks, runs
 
 pytestmark = test_image.pytestmark
 
@@ -67,7 +67,7 @@ class Site:
         return wait_until(lambda: [each for each in self.lab.instances() if each.agent_starts], 60, "an instance")[0]
 
     def volumes(self) -> list[Mapping[str, Any]]:
-        return list(keeping.volumes(self.lab).values())
+        return list(kept_volumes.volumes(self.lab).values())
 
     def attached_to(self, instance: Instance) -> str:
         """Return the ID of the kept volume that the instance has, or nothing."""
@@ -136,7 +136,7 @@ def site(tmp_path: Path) -> Iterator[Site]:
     spec = LabSpec(
         instances=1,
         agent_command=(sys.executable, "-c", "import signal; signal.pause()"),
-        etcd=str(etcd_versions.default().etcd),
+        etcd=str(versions.default().etcd),
         settings=QUICK,
         pace=PACE,
         terminate_hook_s=3600,

@@ -13,7 +13,7 @@ import pytest
 from tests.delivery.booted import copied
 from tests.delivery.other_builds import NEW_DEFAULT, NEXT_VERSION
 from tests.kit.checkout import ROOT
-from tests.releases import RELEASES, Release, each_release
+from tests.kit.releases import RELEASES, Release, each_release
 
 CACHE = ROOT / ".cache" / "delivery"
 SETTINGS = "etc/etcd-asg-agent/config.toml"

@@ -15,7 +15,7 @@ import pytest
 from agent import __version__
 from agent.cli.completion import all_parsers
 from tests.kit.checkout import ROOT
-from tests.releases import RELEASES
+from tests.kit.releases import RELEASES
 
 PACKAGE = ROOT / "packer" / "package"
 BUILT = ROOT / ".cache" / "delivery"

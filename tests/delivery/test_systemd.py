@@ -19,11 +19,11 @@ import pytest
 from agent.lab.client import Instance, Lab
 from agent.lab.spec import IMDS_PORT, REGION
 from agent.lab.toml import render
-from tests import etcd_versions
 from tests.delivery.booted import Booted, booted, copied, group_of_one, install
 from tests.kit.checkout import ROOT
-from tests.lab.harness import stays, wait_until
-from tests.pages import Block, Blocks, runs
+from tests.kit.etcd import versions
+from tests.kit.lab.harness import stays, wait_until
+from tests.kit.manual.pages import Block, Blocks, runs
 
 CACHE = ROOT / ".cache" / "delivery"
 AGENT, ETCD = "etcd-asg-agent.service", "etcd.service"
@@ -72,7 +72,7 @@ def package() -> Path:
 def image(lab: Lab, instance: Instance, package: Path, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Path]:
     """The tree with the package and etcd in it, and with what user data would write on this instance."""
     root = copied(CACHE / "tree", tmp_path_factory.mktemp("image") / "root")
-    install(root, package, *etcd_versions.default().folder.iterdir())
+    install(root, package, *versions.default().folder.iterdir())
     configure(root, lab, instance)
     yield root
     shutil.rmtree(root)

@@ -9,18 +9,18 @@ from pathlib import Path
 import pytest
 
 from agent.lab import old_cluster
-from tests import etcd_versions
 from tests.delivery.account import strict_account
-from tests.lab.handing_over import Scene
-from tests.lab.harness import running_lab, wait_until
-from tests.lab.test_permissions import denials
-from tests.terraform import example_in, network_of
+from tests.end_to_end.test_permissions import denials
+from tests.kit.etcd import versions
+from tests.kit.lab.handover import Scene
+from tests.kit.lab.harness import running_lab, wait_until
+from tests.kit.terraform import example_in, network_of
 
 pytestmark = [pytest.mark.delivery, pytest.mark.timeout(1800)]
 
 
 def test_apply_returns_while_the_group_waits_and_the_group_then_adopts(tmp_path: Path) -> None:
-    terraform, etcd = example_in(tmp_path), str(etcd_versions.default().etcd)
+    terraform, etcd = example_in(tmp_path), str(versions.default().etcd)
     with running_lab(strict_account(), tmp_path / "lab") as lab, ExitStack() as stack:
         old_cluster.start(lab, old_cluster.names(3), etcd)
         variables = network_of(lab) | {"name": "prod", "load_balancer": False, "adopt": True}

@@ -11,11 +11,11 @@ import pytest
 from agent.lab.client import Lab
 from agent.lab.spec import REGION
 from tests.delivery.account import assert_nothing_left, strict_account
-from tests.lab import keeping
-from tests.lab.harness import running_lab, wait_until, wait_whole
-from tests.lab.test_permissions import denials
-from tests.pages import Blocks, aws_cli, runs
-from tests.terraform import TerraformFailed, example_in, network_of
+from tests.end_to_end.test_permissions import denials
+from tests.kit.lab import kept_volumes as keeping
+from tests.kit.lab.harness import running_lab, wait_until, wait_whole
+from tests.kit.manual.pages import Blocks, aws_cli, runs
+from tests.kit.terraform import TerraformFailed, example_in, network_of
 
 pytestmark = [pytest.mark.delivery, pytest.mark.timeout(3000)]
 

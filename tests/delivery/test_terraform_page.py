@@ -10,9 +10,9 @@ import pytest
 
 from agent.lab.spec import REGION
 from tests.delivery.account import strict_account
-from tests.lab.harness import running_lab
-from tests.pages import Block, Blocks, aws_cli, runs
-from tests.terraform import TerraformFailed, example_in, network_of
+from tests.kit.lab.harness import running_lab
+from tests.kit.manual.pages import Block, Blocks, aws_cli, runs
+from tests.kit.terraform import TerraformFailed, example_in, network_of
 
 pytestmark = [pytest.mark.delivery, pytest.mark.timeout(3000)]
 

@@ -12,9 +12,9 @@ from pathlib import Path
 import pytest
 
 from agent.lab.spec import LabSpec
-from tests import etcd_versions
-from tests.lab.harness import running_lab
-from tests.terraform import example_in, network_of
+from tests.kit.etcd import versions
+from tests.kit.lab.harness import running_lab
+from tests.kit.terraform import example_in, network_of
 
 pytestmark = [pytest.mark.delivery, pytest.mark.timeout(1800)]
 
@@ -23,7 +23,7 @@ STATE = Path(__file__).with_name("released_module.json")
 
 def test_nothing_that_exists_is_replaced(tmp_path: Path) -> None:
     terraform = example_in(tmp_path)
-    spec = LabSpec(instances=0, etcd=str(etcd_versions.default().etcd))
+    spec = LabSpec(instances=0, etcd=str(versions.default().etcd))
     with running_lab(spec, tmp_path / "lab") as lab:
         variables = network_of(lab)
         given = {"name": "prod", "client_cidr_blocks": ["10.0.0.0/8"], "force_destroy": True}

@@ -10,8 +10,8 @@ import pytest
 from agent.model.hold import Hold, from_tag, released
 from agent.model.known import NOT_ASKED
 from agent.model.memory import remember_hold
-from tests.decide.examples import NOW, TIMEOUT, a_healthy_three
-from tests.memories import memory_with
+from tests.kit.examples.cluster import NOW, TIMEOUT, a_healthy_three
+from tests.kit.examples.memories import memory_with
 
 HOLD = Hold("anna@bastion", "we move the volumes", datetime(2026, 11, 22, 7, tzinfo=UTC))
 

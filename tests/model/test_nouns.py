@@ -14,7 +14,7 @@ from agent.model.host.disk import EtcdStopped
 from agent.model.ids import InstanceId
 from agent.model.known import NOT_ASKED, Unknown, UnknownReason
 from agent.model.policy import Policy
-from tests.decide.examples import (
+from tests.kit.examples.cluster import (
     MEMBERS,
     SILENT,
     THROTTLED,

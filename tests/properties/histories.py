@@ -37,8 +37,8 @@ from agent.model.etcd.members import LogEnd, LogPosition, MemberEntry
 from agent.model.ids import ClusterId, InstanceId, MemberId, Nonce, PeerUrl
 from agent.model.observation import Me, Observation
 from agent.model.policy import Policy
-from tests.decide.examples import Example
-from tests.memories import memory_with
+from tests.kit.examples.cluster import Example
+from tests.kit.examples.memories import memory_with
 from tests.properties.raft import (
     Kind,
     Log,

@@ -81,7 +81,7 @@ from agent.model.known import Unknown, UnknownReason
 from agent.model.memory import Memory
 from agent.model.observation import BucketSound, Observation
 from agent.model.policy import Policy
-from tests.decide.examples import Example
+from tests.kit.examples.cluster import Example
 
 ENDED = (InstanceState.SHUTTING_DOWN, InstanceState.TERMINATED)
 

@@ -40,8 +40,8 @@ from agent.model.decision.actions import (
 from agent.model.etcd.cluster import Member
 from agent.model.known import NOT_ASKED
 from agent.model.memory import remember, remember_result
-from tests.decide.examples import NOW, Example
-from tests.decide.handover_examples import handover
+from tests.kit.examples.cluster import NOW, Example
+from tests.kit.examples.handover import handover
 from tests.properties.oracle import handover_is_respected, is_sound
 from tests.properties.wild import FIELDS, POLICY, member, situations
 

@@ -25,7 +25,7 @@ from agent.model.bucket.generation import InitialSlot, Report, ReportedData
 from agent.model.etcd.members import LogPosition
 from agent.model.ids import InstanceId, MemberId, PeerUrl
 from agent.model.known import Unknown
-from tests.decide.examples import Example
+from tests.kit.examples.cluster import Example
 from tests.properties.histories import EPOCH, History, Machine
 from tests.properties.raft import (
     Kind,

@@ -1,6 +1,6 @@
 """Random but well-typed observations and memories, from few values so that coincidences are common.
 
-A quarter are entirely random. The rest are named examples (tests/decide/examples.py) with some random fields.
+A quarter are entirely random. The rest are named examples (tests/kit/examples/cluster.py) with some random fields.
 Every fact may be unknown, for any reason.
 """
 
@@ -56,10 +56,10 @@ from agent.model.memory import remember
 from agent.model.memory.cluster import Progress
 from agent.model.observation import BucketSound, BucketUnsound, Me, Observation
 from agent.model.policy import Policy
-from tests.decide import examples as told
-from tests.decide.archive_examples import header
-from tests.decide.examples import IPS, LONG_AGO, MEMBERS, NONCE, NOW, OLD_NONCE, Example, a_certificate, local_tls
-from tests.memories import memory_with
+from tests.kit.examples import cluster as told
+from tests.kit.examples.cluster import IPS, LONG_AGO, MEMBERS, NONCE, NOW, OLD_NONCE, Example, a_certificate, local_tls
+from tests.kit.examples.log_archive import header
+from tests.kit.examples.memories import memory_with
 
 NAMES = DnsNames("etcd.internal.", timedelta(seconds=30))
 GROUPS = ("clients", "operators")

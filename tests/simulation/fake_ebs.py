@@ -39,7 +39,7 @@ from agent.model.bucket.kept_volumes import Ledger, VolumeEntry
 from agent.model.faults import CallError, Unavailable
 from agent.model.ids import GenerationNumber, InstanceId, MemberId, Nonce, VolumeId
 from agent.model.known import UnknownReason
-from tests.decide.examples import A, record
+from tests.kit.examples.cluster import A, record
 
 START = datetime(2026, 1, 1, tzinfo=UTC)
 ZONE, OWNER, SIZE = "eu-west-1a", Owner("prod", "acme/etcd"), VolumeSize("gp3", 20, 3000, 125)

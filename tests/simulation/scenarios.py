@@ -18,7 +18,7 @@ from agent.model.faults import Unavailable
 from agent.model.ids import InstanceId, MemberId
 from agent.model.known import UnknownReason
 from agent.model.policy import Policy
-from tests.selection import only
+from tests.kit.selection import only
 from tests.simulation.agents import Agent
 from tests.simulation.fake_archive import SimChunks, SimDatabase, StoredChunk, replayer
 from tests.simulation.fake_bucket import listing, manifest_of

@@ -21,8 +21,8 @@ from tests.simulation import claims
 from tests.simulation.archive_faults import ArchiveFaults
 from tests.simulation.auth_faults import AuthFaults
 from tests.simulation.command_faults import OperatorFaults
-from tests.simulation.ending import comes_to_an_end
 from tests.simulation.features import HANDOVERS, Feature, features_of
+from tests.simulation.final_state import comes_to_an_end
 from tests.simulation.group_faults import HookFaults, HungFaults, WithoutHooks
 from tests.simulation.handover_faults import HandoverFaults
 from tests.simulation.kept import KeptMixedSim, KeptSim

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from tests.selection import crash_points, only
+from tests.kit.selection import crash_points, only
 from tests.simulation.scenarios import DEATHS, Begin, Death, seeds, the_agent_alone, will_die
 from tests.simulation.sim import Sim
 

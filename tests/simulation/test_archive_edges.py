@@ -22,7 +22,7 @@ from agent.model.faults import Refused, Unusable
 from agent.model.ids import GenerationNumber, InstanceId
 from agent.model.known import UnknownReason
 from agent.model.policy import Policy
-from tests.decide.examples import CLUSTER, manifest
+from tests.kit.examples.cluster import CLUSTER, manifest
 from tests.simulation.archive_scenarios import archived, series_of, the_shipper
 from tests.simulation.fake_archive import HARMS, Harm, SimChunks, SimDatabase, StoredChunk
 from tests.simulation.fake_bucket import listing

@@ -6,7 +6,7 @@ from collections.abc import Callable
 
 import pytest
 
-from tests.selection import only
+from tests.kit.selection import only
 from tests.simulation.archive_scenarios import all_are_lost, archived, the_shipper, writes_in_the_archive
 from tests.simulation.scenarios import Begin, recovers, seeds, snapshots
 from tests.simulation.sim import Sim

@@ -12,8 +12,8 @@ from agent.cli.recover.records import read_plan
 from agent.model.bucket.handover import Phase
 from agent.model.decision.reasons import Reason
 from agent.model.faults import Refused
-from tests.selection import only
-from tests.simulation.emptied import Rewriter
+from tests.kit.selection import only
+from tests.simulation.emptied_bucket import Rewriter
 from tests.simulation.handovers import PROOF, check_outcome, ready_for
 from tests.simulation.kept import KeptSim
 from tests.simulation.machines import Crash

@@ -10,7 +10,7 @@ import pytest
 
 from agent.model.bucket.generation import Cause, SourceSnapshot
 from agent.model.bucket.snapshot import Manifest
-from tests.selection import only
+from tests.kit.selection import only
 from tests.simulation import quarantine_promises
 from tests.simulation.features import Feature
 from tests.simulation.kept import KeptSim

@@ -6,7 +6,7 @@ import pytest
 
 from agent.model.decision.reasons import Reason
 from agent.model.ids import InstanceId
-from tests.selection import only
+from tests.kit.selection import only
 from tests.simulation.kept import KeptSim
 from tests.simulation.scenarios import (
     Begin,

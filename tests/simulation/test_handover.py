@@ -12,7 +12,7 @@ import pytest
 from agent.cli.adopt.plan.values import Await, Refusal
 from agent.model.bucket.handover import Phase
 from agent.model.ids import InstanceId
-from tests.selection import only
+from tests.kit.selection import only
 from tests.simulation.conftest import LAST_LINES
 from tests.simulation.fake_services import LATEST
 from tests.simulation.features import Feature

@@ -9,7 +9,7 @@ import pytest
 from agent.model.aws.fleet import Transition
 from agent.model.faults import CallError, Refused, Unavailable
 from agent.model.known import UnknownReason
-from tests.selection import only
+from tests.kit.selection import only
 from tests.simulation.fake_services import SimCloud
 from tests.simulation.scenarios import (
     Begin,

@@ -6,7 +6,7 @@ import pytest
 
 from agent.model.bucket.handover import Phase
 from agent.model.decision.reasons import Reason
-from tests.selection import only
+from tests.kit.selection import only
 from tests.simulation.handovers import PROOF, check_outcome, ready_for
 from tests.simulation.kept import VOLUME_WAIT, KeptMixedSim
 from tests.simulation.scenarios import alert_of, lose, recovers, replace_the_lost, seeds

@@ -8,7 +8,7 @@ import pytest
 
 from agent.model.decision.reasons import Reason
 from agent.model.ids import InstanceId
-from tests.selection import only
+from tests.kit.selection import only
 from tests.simulation.conftest import LAST_LINES
 from tests.simulation.features import Feature
 from tests.simulation.kept import VOLUME_WAIT, KeptSim

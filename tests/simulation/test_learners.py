@@ -7,7 +7,7 @@ from datetime import timedelta
 import pytest
 
 from agent.model.ids import InstanceId
-from tests.selection import only
+from tests.kit.selection import only
 from tests.simulation.scenarios import Begin, members, seeds, settled, whole
 from tests.simulation.sim import Sim
 

@@ -18,10 +18,10 @@ from agent.model.faults import Refused
 from agent.model.known import Unknown
 from agent.model.observation import OPERATOR, Observation
 from agent.summary.lost_writes import wholly_lost
-from tests.selection import only
+from tests.kit.selection import only
 from tests.simulation import operators
-from tests.simulation.emptied import Rewriter
-from tests.simulation.ending import follows_status
+from tests.simulation.emptied_bucket import Rewriter
+from tests.simulation.final_state import follows_status
 from tests.simulation.handovers import PROOF, check_outcome, ready_for
 from tests.simulation.kept import KeptMixedSim, KeptSim
 from tests.simulation.scenarios import (

@@ -7,7 +7,7 @@ from collections.abc import Callable
 import pytest
 
 from agent.model.ids import InstanceId, MemberId, PeerUrl
-from tests.selection import crash_points, only
+from tests.kit.selection import crash_points, only
 from tests.simulation.scenarios import Begin, alert_of, lose, members, seeds, settled
 from tests.simulation.sim import Sim
 

@@ -7,7 +7,7 @@ import pytest
 from agent.model.decision.advice import Do, Step
 from agent.model.decision.reasons import Reason
 from agent.model.ids import InstanceId
-from tests.decide.advice import brief
+from tests.kit.examples.advice import brief
 from tests.simulation.kept import VOLUME_WAIT, KeptSim
 from tests.simulation.scenarios import alert_of
 

@@ -8,7 +8,7 @@ import pytest
 
 from agent.model.host.disk import StartFailure, StartFailureKind
 from agent.model.ids import InstanceId
-from tests.selection import crossed, only
+from tests.kit.selection import crossed, only
 from tests.simulation.machines import Machine
 from tests.simulation.scenarios import Begin, backed_up, lose, recovers, replace_the_lost, seeds, whole
 from tests.simulation.sim import Sim

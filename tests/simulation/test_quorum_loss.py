@@ -9,7 +9,7 @@ from datetime import timedelta
 import pytest
 
 from agent.model.ids import InstanceId
-from tests.selection import only
+from tests.kit.selection import only
 from tests.simulation.scenarios import AN_HOUR, RECOVERY, Begin, seeds, set_faults, untouched, whole
 from tests.simulation.sim import Sim
 

@@ -17,7 +17,7 @@ from agent.model.bucket.snapshot import BackupInspection
 from agent.model.decision.reasons import Reason
 from agent.model.faults import Refused
 from tests.simulation.commands import run_command, type_command
-from tests.simulation.emptied import Rewriter
+from tests.simulation.emptied_bucket import Rewriter
 from tests.simulation.kept import KeptSim
 from tests.simulation.scenarios import alert_of
 from tests.simulation.sim import Sim

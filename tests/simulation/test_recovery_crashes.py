@@ -8,7 +8,7 @@ from functools import partial
 import pytest
 
 from agent.model.ids import InstanceId
-from tests.selection import only
+from tests.kit.selection import only
 from tests.simulation.scenarios import (
     TIMES,
     Begin,

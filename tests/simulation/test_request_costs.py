@@ -6,7 +6,7 @@ from datetime import timedelta
 
 import pytest
 
-from tests.selection import only
+from tests.kit.selection import only
 from tests.simulation.scenarios import AN_HOUR, Begin, calls_during, set_faults, settled
 from tests.simulation.sim import Sim
 

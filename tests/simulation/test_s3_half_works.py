@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from tests.selection import only
+from tests.kit.selection import only
 from tests.simulation.fake_services import Faults
 from tests.simulation.scenarios import Begin, backed_up, lose, recovers, replace_the_lost, set_faults, source
 from tests.simulation.sim import Sim

@@ -19,7 +19,7 @@ from agent.model.observation import FACTS
 from agent.telemetry import descriptions
 from agent.telemetry.json_values import plain
 from agent.telemetry.page import page
-from tests.face.internals import internals_in
+from tests.kit.internal_names import internals_in
 from tests.simulation.agents import Agent
 from tests.simulation.kept import KeptSim
 from tests.simulation.sim import Sim

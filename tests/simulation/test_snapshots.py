@@ -8,7 +8,7 @@ from agent.model.bucket.snapshot import RestoreTestRecord, RestoreTestResult
 from agent.model.decision.actions import Wait
 from agent.model.decision.reasons import Blocker, Reason
 from agent.model.ids import InstanceId, MemberId
-from tests.selection import only
+from tests.kit.selection import only
 from tests.simulation.fake_bucket import manifest_of
 from tests.simulation.scenarios import (
     RECOVERY,

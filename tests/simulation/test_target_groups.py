@@ -7,7 +7,7 @@ import random
 import pytest
 
 from agent.model.ids import InstanceId
-from tests.simulation.ending import comes_to_an_end
+from tests.simulation.final_state import comes_to_an_end
 from tests.simulation.scenarios import (
     Begin,
     calls_during,

@@ -12,7 +12,7 @@ from agent.model.decision.tasks import TaskEnded
 from agent.model.faults import Refused
 from agent.model.host.disk import StartFailure, StartFailureKind
 from agent.model.ids import InstanceId
-from tests.selection import crash_points, crossed, only
+from tests.kit.selection import crash_points, crossed, only
 from tests.simulation.logs import acknowledged
 from tests.simulation.scenarios import (
     AN_HOUR,

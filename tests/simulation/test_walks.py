@@ -10,7 +10,7 @@ from itertools import combinations
 import pytest
 
 from tests.kit.checkout import ROOT
-from tests.selection import only
+from tests.kit.selection import only
 from tests.simulation.features import Feature, features_of, may_be_combined, table_of_pairs
 from tests.simulation.machines import Broken
 from tests.simulation.scenarios import Begin, every_seed, whole

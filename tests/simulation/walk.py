@@ -21,7 +21,7 @@ from agent.model.aws.lifecycle import LifecyclePhase, phase_of
 from agent.model.etcd.cluster import STOP_ALARM, Alarm, AlarmKind
 from agent.model.host.disk import StartFailure, StartFailureKind
 from agent.model.ids import InstanceId
-from tests.memories import memory_with
+from tests.kit.examples.memories import memory_with
 from tests.simulation import rollbacks
 from tests.simulation.agents import Agent
 from tests.simulation.fake_services import SETTLED, Faults

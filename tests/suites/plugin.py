@@ -6,7 +6,7 @@ from collections.abc import Generator
 
 import pytest
 
-from tests import etcd_versions
+from tests.kit.etcd import versions
 from tests.suites import results
 from tests.suites.results import Results
 from tests.suites.shards import Shard
@@ -27,7 +27,7 @@ def pytest_configure(config: pytest.Config) -> None:
 def pytest_itemcollected(item: pytest.Item) -> None:
     """Mark the lab tests that run the etcd of ETCD_LINE. The others would do the same on every line."""
     parameters = item.callspec.params if hasattr(item, "callspec") else {}
-    has_line = "release" in parameters or any(each in etcd_versions.LINES for each in parameters.values())
+    has_line = "release" in parameters or any(each in versions.LINES for each in parameters.values())
     if "etcd_binary" in item.fixturenames and not has_line and not item.get_closest_marker("names_its_etcd"):
         item.add_marker(pytest.mark.follows_line)
 
@@ -71,8 +71,8 @@ class Suite:
 
 
 def _case(name: str) -> str:
-    line = etcd_versions.default_line()
-    return name if line == etcd_versions.PRODUCTION_LINE else f"{name} with ETCD_LINE={line}"
+    line = versions.default_line()
+    return name if line == versions.PRODUCTION_LINE else f"{name} with ETCD_LINE={line}"
 
 
 def _unit(item: pytest.Item) -> str:

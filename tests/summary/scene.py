@@ -30,8 +30,8 @@ from agent.summary.values import AgentState, Summary
 from agent.summary.views import AgentAnswer, AgentView
 from agent.telemetry.json_values import plain
 from agent.telemetry.recovery import judge
-from tests.decide import examples as ex
-from tests.decide.examples import NOW, A, B, C, Example
+from tests.kit.examples import cluster as ex
+from tests.kit.examples.cluster import NOW, A, B, C, Example
 
 T = TypeVar("T")
 NO_ANSWER = Unavailable(UnknownReason.TIMEOUT, "no answer")

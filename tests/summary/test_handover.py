@@ -25,8 +25,8 @@ from agent.summary.values import AgentState, Health, Summary
 from agent.telemetry.gauges import SUMMARY_GAUGES, Value
 from agent.telemetry.json_values import plain
 from agent.telemetry.runbook import served_page
-from tests.decide import examples as ex
-from tests.decide.examples import NOW, A, B, C
+from tests.kit.examples import cluster as ex
+from tests.kit.examples.cluster import NOW, A, B, C
 from tests.summary.scene import IDLE, Scene
 
 RECORD = replace(ex.record(A), founders={}, cause=Cause(ADOPTED, {}))

@@ -26,10 +26,10 @@ from agent.summary.values import Summary, VolumeState
 from agent.telemetry.json_values import plain
 from agent.telemetry.metrics import Metrics
 from agent.telemetry.page import page
-from tests.decide import examples as ex
-from tests.decide import kept_examples as kept
-from tests.decide.examples import NOW, A, B, C, D, E, Example
-from tests.decide.kept_examples import ENDED, VOLUMES
+from tests.kit.examples import cluster as ex
+from tests.kit.examples import kept_volumes as kept
+from tests.kit.examples.cluster import NOW, A, B, C, D, E, Example
+from tests.kit.examples.kept_volumes import ENDED, VOLUMES
 from tests.summary.scene import IDLE, Scene
 
 ON_A, ON_B = "vol-0000000a in zone-a: on i-a", "vol-0000000b in zone-b: on i-b"

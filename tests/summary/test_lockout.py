@@ -6,8 +6,8 @@ import pytest
 
 from agent.decide.table import decide
 from agent.model.settings.lockout import LoginRefused
-from tests.decide import examples as ex
-from tests.decide.examples import A, B, C
+from tests.kit.examples import cluster as ex
+from tests.kit.examples.cluster import A, B, C
 from tests.summary.scene import Scene
 
 WRONG = LoginRefused("Authenticate as 'root': etcdserver: authentication failed").unknown

@@ -22,9 +22,9 @@ from agent.summary.values import AgentState, Health
 from agent.summary.views import AgentView
 from agent.telemetry.gauges import SUMMARY_GAUGES
 from agent.telemetry.json_values import plain
-from tests.decide import examples as ex
-from tests.decide.archive_examples import SERIES, header
-from tests.decide.examples import A, B, C
+from tests.kit.examples import cluster as ex
+from tests.kit.examples.cluster import A, B, C
+from tests.kit.examples.log_archive import SERIES, header
 from tests.summary.scene import STATEMENTS, Scene
 
 SNAPSHOT_AGE = 300

@@ -10,8 +10,8 @@ import pytest
 from agent.model.known import Unknown, UnknownReason
 from agent.model.memory.outages import FailedReads, OutageMemory
 from agent.summary.values import Health
-from tests.decide import examples as ex
-from tests.decide.examples import NOW, TIMEOUT, A, B, C, D, Example
+from tests.kit.examples import cluster as ex
+from tests.kit.examples.cluster import NOW, TIMEOUT, A, B, C, D, Example
 from tests.summary.scene import Scene
 
 

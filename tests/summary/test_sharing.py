@@ -16,9 +16,9 @@ from agent.summary.changes import merged
 from agent.summary.evidence import MAX_ROWS
 from agent.summary.values import AgentState, Health, Summary
 from agent.summary.views import BucketHold, Facts
-from tests.decide import examples as ex
-from tests.decide.examples import NOW, A, B, C, D
-from tests.decide.handover_examples import RELEASE, handover
+from tests.kit.examples import cluster as ex
+from tests.kit.examples.cluster import NOW, A, B, C, D
+from tests.kit.examples.handover import RELEASE, handover
 from tests.summary.scene import NO_ANSWER, Scene
 
 

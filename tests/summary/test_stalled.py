@@ -11,8 +11,8 @@ from agent.model.memory.health import Standstill
 from agent.summary.values import Health
 from agent.telemetry.gauges import CLUSTER_GAUGES
 from agent.telemetry.metrics import Metrics
-from tests.decide import examples as ex
-from tests.decide.examples import MEMBERS, A, B, C
+from tests.kit.examples import cluster as ex
+from tests.kit.examples.cluster import MEMBERS, A, B, C
 
 
 def stalls(scene, name=C):

@@ -12,8 +12,8 @@ from agent.model.known import Unknown, UnknownReason
 from agent.summary.values import AgentState, Health
 from agent.summary.wording import impact
 from agent.telemetry.tls import TlsWarnings
-from tests.decide import examples as ex
-from tests.decide.examples import MEMBERS, A, B, C, a_certificate, local_tls
+from tests.kit.examples import cluster as ex
+from tests.kit.examples.cluster import MEMBERS, A, B, C, a_certificate, local_tls
 from tests.summary.scene import Scene
 
 DAY = timedelta(days=1)

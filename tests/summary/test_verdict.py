@@ -22,9 +22,9 @@ from agent.summary import members, problems, quorum, tls
 from agent.summary.values import AgentState, EtcdState, Health, Role
 from agent.summary.wording import cells
 from agent.telemetry.runbook import served_page
-from tests.decide import examples as ex
-from tests.decide.examples import NOW, A, B, C, D
-from tests.decide.hung_examples import two_hang
+from tests.kit.examples import cluster as ex
+from tests.kit.examples.cluster import NOW, A, B, C, D
+from tests.kit.examples.hung_instances import two_hang
 from tests.summary.scene import NO_ANSWER, Scene
 
 ALERT = Decision(AlertOperator("free some space", Reason.DISK_FULL), "the disk is full", "heal")

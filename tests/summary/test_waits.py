@@ -16,8 +16,8 @@ from agent.model.known import Unknown, UnknownReason
 from agent.summary.document import summary_in
 from agent.summary.values import AgentState, Summary
 from agent.telemetry.json_values import plain
-from tests.decide import examples as ex
-from tests.decide.examples import NOW, A, B, C, D
+from tests.kit.examples import cluster as ex
+from tests.kit.examples.cluster import NOW, A, B, C, D
 from tests.summary.scene import Scene
 
 LIMIT = timedelta(minutes=10)

@@ -12,7 +12,7 @@ from agent.model.containment import Where, attempt
 from agent.telemetry.exceptions import AGAIN_AFTER_SECONDS, RepeatFilter, log_exception
 from agent.telemetry.metrics import Metrics
 from agent.telemetry.reporter import Reporter
-from tests.decide import examples
+from tests.kit.examples import cluster
 from tests.telemetry.test_reporter import POLICY, round_of, value
 
 ODD: Any = "of the wrong type"
@@ -53,7 +53,7 @@ def test_a_warning_that_comes_with_each_call_is_logged_once(metrics: Metrics, lo
 
 
 def test_an_exception_in_a_gauge_loses_only_that_gauge(metrics: Metrics, caplog: pytest.LogCaptureFixture) -> None:
-    played = round_of(replace(examples.a_healthy_three().o, spot=ODD, last_drill=None))
+    played = round_of(replace(cluster.a_healthy_three().o, spot=ODD, last_drill=None))
     Reporter(POLICY, metrics, log_exception).report_round(played)
     assert caplog.messages.count("unexpected exception") == 1
     assert value(metrics, "drill_last_timestamp_seconds") == 0
@@ -68,7 +68,7 @@ def test_an_exception_in_a_request_metric_does_not_reach_the_client(metrics: Met
 
 
 def test_a_round_without_an_observation_ends_readiness_and_a_failed_rule_does_not(metrics: Metrics) -> None:
-    reporter, example = Reporter(POLICY, metrics), examples.a_healthy_three(examples.B)
+    reporter, example = Reporter(POLICY, metrics), cluster.a_healthy_three(cluster.B)
     for _ in range(2):
         reporter.report_round(replace(round_of(example.o), memory=example.memory, failed=True))
         assert reporter.ready()[0]

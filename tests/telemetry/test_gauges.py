@@ -15,26 +15,26 @@ from agent.model.hold import Hold
 from agent.model.host.tls import Port, Refusal
 from agent.telemetry.metrics import Metrics
 from agent.telemetry.reporter import Reporter
-from tests.decide import examples
-from tests.decide.examples import NOW, TIMEOUT, A, B, C, Example, a_snapshot, snapshot_name
-from tests.memories import memory_with
+from tests.kit.examples import cluster
+from tests.kit.examples.cluster import NOW, TIMEOUT, A, B, C, Example, a_snapshot, snapshot_name
+from tests.kit.examples.memories import memory_with
 from tests.telemetry.test_reporter import HEALTHY, POLICY, round_of
 
-VOTER, LEARNER = examples.a_healthy_three(B), examples.a_learner()
-LEADER = examples.a_healthy_three(A)
-CUT_OFF = VOTER.seeing(local=examples.status(B, leader=None))
+VOTER, LEARNER = cluster.a_healthy_three(B), cluster.a_learner()
+LEADER = cluster.a_healthy_three(A)
+CUT_OFF = VOTER.seeing(local=cluster.status(B, leader=None))
 UNREAD = replace(VOTER, o=HEALTHY, memory=memory_with())
 LISTED = UNREAD.remembering(
-    head=examples.record(A),
+    head=cluster.record(A),
     snapshots=(a_snapshot(), a_snapshot(snapshot_name(900), bad=True), a_snapshot(snapshot_name(950), committed=False)),
     snapshots_read_at=NOW,
 )
 FAILED_TEST = RestoreTestRecord(snapshot_name(), A, RestoreTestResult.FAILED, "differs", 2.5, age_seconds=60)
 WEEK, YEAR = NOW + timedelta(days=7), NOW + timedelta(days=365)
-TRUSTED = examples.a_certificate(left=YEAR - NOW, is_authority=True, is_needed=False)
-ISSUED = UNREAD.seeing(tls=examples.local_tls(examples.a_certificate(Port.PEER, WEEK - NOW), TRUSTED))
-LASTING = UNREAD.seeing(tls=examples.local_tls(examples.a_certificate(left=2 * (YEAR - NOW)), TRUSTED))
-REFUSED = VOTER.seeing(local=TIMEOUT, leader_seen=True, tls=examples.local_tls(client_refusal=Refusal("expired")))
+TRUSTED = cluster.a_certificate(left=YEAR - NOW, is_authority=True, is_needed=False)
+ISSUED = UNREAD.seeing(tls=cluster.local_tls(cluster.a_certificate(Port.PEER, WEEK - NOW), TRUSTED))
+LASTING = UNREAD.seeing(tls=cluster.local_tls(cluster.a_certificate(left=2 * (YEAR - NOW)), TRUSTED))
+REFUSED = VOTER.seeing(local=TIMEOUT, leader_seen=True, tls=cluster.local_tls(client_refusal=Refusal("expired")))
 
 
 def seeing(fact: str, *values: Any) -> list[Example]:
@@ -44,10 +44,10 @@ def seeing(fact: str, *values: Any) -> list[Example]:
 SPOT = seeing("spot", SpotNotice(SpotAction.STOP, NOW), TIMEOUT, None)
 RESTORE_TESTS = seeing("last_drill", TIMEOUT, None, FAILED_TEST, TIMEOUT)
 LISTINGS = [UNREAD, LISTED, UNREAD, LISTED.remembering(snapshots=())]
-ONE_SILENT = [LEADER, LEADER.seeing(answers=examples.answers(A, B, silent=(C,))), UNREAD]
+ONE_SILENT = [LEADER, LEADER.seeing(answers=cluster.answers(A, B, silent=(C,))), UNREAD]
 
 CASES: dict[str, tuple[list[Example], list[float]]] = {
-    "generation": ([VOTER, UNREAD, examples.a_new_instance()], [1, nan, 0]),
+    "generation": ([VOTER, UNREAD, cluster.a_new_instance()], [1, nan, 0]),
     "member": ([VOTER, UNREAD], [1, nan]),
     "learner": ([VOTER, LEARNER, UNREAD], [0, 1, nan]),
     "leader": ([VOTER, LEADER, UNREAD], [0, 1, nan]),
@@ -69,8 +69,8 @@ CASES: dict[str, tuple[list[Example], list[float]]] = {
     ),
     "authority_expires_soon": (
         [
-            UNREAD.seeing(tls=examples.local_tls(examples.a_certificate(left=timedelta(days=1), is_authority=True))),
-            VOTER.seeing(tls=examples.local_tls()),
+            UNREAD.seeing(tls=cluster.local_tls(cluster.a_certificate(left=timedelta(days=1), is_authority=True))),
+            VOTER.seeing(tls=cluster.local_tls()),
             UNREAD,
         ],
         [1, 0, nan],

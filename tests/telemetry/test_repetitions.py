@@ -31,7 +31,7 @@ from agent.model.ids import MemberId
 from agent.model.known import Unknown, UnknownReason
 from agent.telemetry.metrics import Metrics
 from agent.telemetry.reporter import Reporter
-from tests.memories import memory_with
+from tests.kit.examples.memories import memory_with
 from tests.telemetry.test_reporter import HEALTHY, NOW, POLICY, THROTTLED, round_of
 
 REST, TIMEOUT, DENIED = NoAction(), Unknown(UnknownReason.TIMEOUT), Unknown(UnknownReason.DENIED)

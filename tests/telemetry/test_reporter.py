@@ -21,8 +21,8 @@ from agent.model.policy import Policy
 from agent.model.round import Round
 from agent.telemetry.metrics import Metrics
 from agent.telemetry.reporter import Reporter
-from tests.decide import examples
-from tests.memories import memory_with
+from tests.kit.examples import cluster
+from tests.kit.examples.memories import memory_with
 
 ME = Me(InstanceId("i-a"), "10.0.0.1", PeerUrl("http://10.0.0.1:2380"), "boot")
 POLICY = Policy(cluster="prod")
@@ -112,7 +112,7 @@ def test_a_task_is_shown_while_it_runs_and_logged_once_when_it_ends(
 ) -> None:
     task, late = TakeSnapshot(FIRST_GENERATION), NOW + timedelta(seconds=5)
     failed = TaskEnded(task, NOW, late, Unknown(UnknownReason.THROTTLED, "slow down"))
-    done = replace(failed, at=late + timedelta(seconds=5), trouble=None, manifest=examples.manifest())
+    done = replace(failed, at=late + timedelta(seconds=5), trouble=None, manifest=cluster.manifest())
     with caplog.at_level(logging.INFO):
         reporter.report_round(round_of(replace(HEALTHY, work=TaskRunning(task, NOW, 7))))
         assert value(metrics, "task", task="TakeSnapshot") == 1
@@ -124,21 +124,21 @@ def test_a_task_is_shown_while_it_runs_and_logged_once_when_it_ends(
     ends = [each for each in caplog.records if each.message == "task ended"]
     assert [each.levelname for each in ends] == ["WARNING", "INFO"]
     assert vars(ends[0])["facts"]["detail"] == "slow down"
-    assert vars(ends[1])["facts"]["snapshot"] == str(examples.snapshot_name())
+    assert vars(ends[1])["facts"]["snapshot"] == str(cluster.snapshot_name())
 
 
 def lost(*reports: Report) -> Round:
-    example = examples.a_lost_three()
-    o = example.o if not reports else replace(example.o, reports=examples.fresh(*reports))
+    example = cluster.a_lost_three()
+    o = example.o if not reports else replace(example.o, reports=cluster.fresh(*reports))
     return replace(round_of(o), memory=example.memory)
 
 
 def test_recovery_is_logged_when_its_blockers_grow_and_when_the_loss_is_proven(
     reporter: Reporter, metrics: Metrics, caplog: pytest.LogCaptureFixture
 ) -> None:
-    d, e = examples.empty_report(examples.D), examples.empty_report(examples.E)
-    a = examples.data_report(examples.A, examples.B, examples.C)
-    quorum = examples.a_healthy_three()
+    d, e = cluster.empty_report(cluster.D), cluster.empty_report(cluster.E)
+    a = cluster.data_report(cluster.A, cluster.B, cluster.C)
+    quorum = cluster.a_healthy_three()
     with caplog.at_level(logging.INFO):
         for played in (lost(a, d), lost(a), lost(a), lost(a, d), lost(a, d, e), lost(a, d, e)):
             reporter.report_round(played)
@@ -155,10 +155,10 @@ def test_recovery_is_logged_when_its_blockers_grow_and_when_the_loss_is_proven(
 def test_recovery_waits_is_logged_after_the_grace_and_once_for_each_instance_and_outage(
     reporter: Reporter, caplog: pytest.LogCaptureFixture
 ) -> None:
-    d, e = examples.empty_report(examples.D), examples.empty_report(examples.E)
-    a = examples.data_report(examples.A, examples.B, examples.C)
+    d, e = cluster.empty_report(cluster.D), cluster.empty_report(cluster.E)
+    a = cluster.data_report(cluster.A, cluster.B, cluster.C)
     early = replace(lost(a), memory=memory_with(lost(a).memory, no_quorum_since=lost(a).observation.now))
-    another = replace(early, memory=memory_with(early.memory, no_quorum_since=examples.LONG_AGO))
+    another = replace(early, memory=memory_with(early.memory, no_quorum_since=cluster.LONG_AGO))
     lines = []
     for played in (early, lost(a, d), lost(a, e), lost(a), another):
         reporter.report_round(played)
@@ -167,13 +167,13 @@ def test_recovery_waits_is_logged_after_the_grace_and_once_for_each_instance_and
 
 
 def test_the_status_names_what_recovery_waits_for(reporter: Reporter) -> None:
-    a = examples.data_report(examples.A, examples.B, examples.C)
+    a = cluster.data_report(cluster.A, cluster.B, cluster.C)
     reporter.report_round(lost(a))
     recovery = reporter.status()["recovery"]
     assert recovery["proven_lost"] is False
-    assert [each["who"] for each in recovery["blockers"]] == [examples.D, examples.E]
+    assert [each["who"] for each in recovery["blockers"]] == [cluster.D, cluster.E]
     assert recovery["since"] is not None
-    other = memory_with(lost().memory, head=examples.next_record())
+    other = memory_with(lost().memory, head=cluster.next_record())
     reporter.report_round(
         replace(round_of(replace(HEALTHY, work=TaskRunning(TakeSnapshot(FIRST_GENERATION), NOW, 7))), memory=other)
     )
@@ -183,7 +183,7 @@ def test_the_status_names_what_recovery_waits_for(reporter: Reporter) -> None:
 
 
 def test_the_last_proof_stands_through_rounds_without_a_fleet_read(reporter: Reporter, metrics: Metrics) -> None:
-    a = examples.data_report(examples.A, examples.B, examples.C)
+    a = cluster.data_report(cluster.A, cluster.B, cluster.C)
     reporter.report_round(lost(a))
     halfway = lost(a)
     reporter.report_round(replace(halfway, observation=replace(halfway.observation, fleet=NOT_ASKED)))
@@ -203,29 +203,29 @@ def test_a_hold_is_logged_when_it_begins_and_ends(reporter: Reporter, caplog: py
 # ---- /readyz ---------------------------------------------------------------------------------------------------------
 
 
-def ready(reporter: Reporter, example: examples.Example) -> bool:
+def ready(reporter: Reporter, example: cluster.Example) -> bool:
     reporter.report_round(replace(round_of(example.o), memory=example.memory))
     return reporter.ready()[0]
 
 
 def test_a_voter_through_which_a_quorum_answered_is_ready(reporter: Reporter) -> None:
-    assert ready(reporter, examples.a_healthy_three(examples.B))
-    assert not ready(reporter, examples.a_learner())
-    assert not ready(reporter, examples.a_healthy_three(examples.B).seeing(membership=examples.TIMEOUT))
-    assert not ready(reporter, examples.a_stopped_member())
+    assert ready(reporter, cluster.a_healthy_three(cluster.B))
+    assert not ready(reporter, cluster.a_learner())
+    assert not ready(reporter, cluster.a_healthy_three(cluster.B).seeing(membership=cluster.TIMEOUT))
+    assert not ready(reporter, cluster.a_stopped_member())
 
 
 def test_a_quorum_that_answers_only_through_another_member_is_not_enough(reporter: Reporter) -> None:
     """The local etcd is cut off from its peers, and the agent reads the member list through another member."""
-    through_a = examples.a_healthy_three(examples.A).o.membership
-    cut_off = examples.a_healthy_three(examples.B).seeing(
-        local=examples.status(examples.B, leader=None), membership=through_a
+    through_a = cluster.a_healthy_three(cluster.A).o.membership
+    cut_off = cluster.a_healthy_three(cluster.B).seeing(
+        local=cluster.status(cluster.B, leader=None), membership=through_a
     )
     assert not ready(reporter, cut_off)
 
 
 def test_a_terminating_instance_is_not_ready_from_the_first_round(reporter: Reporter) -> None:
-    terminating = examples.a_healthy_three(examples.B).seeing(lifecycle_target="Terminated")
+    terminating = cluster.a_healthy_three(cluster.B).seeing(lifecycle_target="Terminated")
     assert not ready(reporter, terminating.remembering(group_terminates_since=NOW))
 
 

@@ -10,7 +10,7 @@ import pytest
 from agent.model.bucket.log_archive import Shipping, ShippingState
 from agent.model.known import Unknown, UnknownReason
 from agent.telemetry.shipping import NEWS, ShippingLog
-from tests.decide.examples import NOW
+from tests.kit.examples.cluster import NOW
 
 SHIPS, STANDS_BY = Shipping(ShippingState.SHIPPING), Shipping(ShippingState.STANDBY)
 FAILS = Shipping(ShippingState.FAILING, trouble=Unknown(UnknownReason.TIMEOUT))

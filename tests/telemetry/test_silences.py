@@ -14,7 +14,19 @@ from agent.model.round import Round
 from agent.telemetry.decisions import Decisions
 from agent.telemetry.log import JsonLines
 from agent.telemetry.outages import Outages
-from tests.decide.examples import SILENT, A, B, C, D, Example, a_healthy_three, answers, membership, unstarted, voter
+from tests.kit.examples.cluster import (
+    SILENT,
+    A,
+    B,
+    C,
+    D,
+    Example,
+    a_healthy_three,
+    answers,
+    membership,
+    unstarted,
+    voter,
+)
 
 BEGINS, ENDS = "a member is silent", "a member answers again"
 C_SILENT = answers(A, B, silent=(C,))

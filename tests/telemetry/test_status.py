@@ -12,7 +12,7 @@ from agent.model.ids import MemberId
 from agent.telemetry.metrics import Metrics
 from agent.telemetry.reporter import Reporter
 from agent.telemetry.status import CannotListen, Pulse, Sources, StatusServer
-from tests.decide.examples import a_healthy_three
+from tests.kit.examples.cluster import a_healthy_three
 from tests.telemetry.test_reporter import POLICY, round_of
 
 STATUS: Mapping[str, object] = {

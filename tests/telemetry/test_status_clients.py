@@ -12,7 +12,7 @@ import pytest
 
 from agent.model.limits import HTTP_CONNECTIONS, HTTP_REQUEST, HTTP_TIME
 from agent.telemetry.status import ServerFiles, Sources, StatusServer
-from tests.contracts.tls_material import Authority
+from tests.kit.tls_material import Authority
 
 pytestmark = pytest.mark.slow
 

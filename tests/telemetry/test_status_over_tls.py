@@ -10,7 +10,7 @@ import pytest
 
 from agent.telemetry.metrics import Metrics
 from agent.telemetry.status import ServerFiles, Sources, StatusServer
-from tests.contracts.tls_material import Authority, Pair
+from tests.kit.tls_material import Authority, Pair
 
 
 def serving(files: Pair) -> StatusServer:

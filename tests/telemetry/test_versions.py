@@ -7,8 +7,8 @@ from typing import Any
 
 from agent.cli.status.command import status_lines
 from agent.telemetry.versions import version_notes
-from tests.decide import examples as told
-from tests.memories import memory_with
+from tests.kit.examples import cluster as told
+from tests.kit.examples.memories import memory_with
 from tests.telemetry.test_reporter import HEALTHY, POLICY, round_of
 
 

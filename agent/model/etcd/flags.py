@@ -1,7 +1,7 @@
 """Which flags of `[etcd] extra` each release line of etcd refuses or ignores, and what replaces them.
 
 The agent passes flags through the environment, where etcd ignores an unknown name and only logs one line. Only flags
-that differ between the supported lines are listed; tests/contracts/test_etcd_flags.py checks them against etcd.
+that differ between the supported lines are listed; tests/etcd/test_flags.py checks them against etcd.
 """
 
 from __future__ import annotations

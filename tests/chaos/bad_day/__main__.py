@@ -17,7 +17,6 @@ from itertools import cycle
 from agent.lab.client import Instance, Lab
 from agent.lab.machines import sweep
 from agent.lab.spec import LabError, LabSpec
-from tests import etcd_versions
 from tests.chaos.bad_day import judge, measuring
 from tests.chaos.bad_day.judge import Figures, Usage
 from tests.chaos.bad_day.troubles import PATIENCE_S, TROUBLES, Day
@@ -25,9 +24,10 @@ from tests.chaos.clients import Crowd
 from tests.chaos.runner import PACE
 from tests.chaos.scene import Scene
 from tests.kit.checkout import ROOT
-from tests.lab.harness import Writer, agent_status, is_whole, metrics, wait_whole
-from tests.lab.losing import TIMING_UNDER_LOAD
-from tests.lab.watching import CALM, assert_no_traceback
+from tests.kit.etcd import versions
+from tests.kit.lab.harness import Writer, agent_status, is_whole, metrics, wait_whole
+from tests.kit.lab.observation import CALM, assert_no_traceback
+from tests.kit.lab.recovery import TIMING_UNDER_LOAD
 from tests.suites import results
 
 FOLDER = ROOT / ".cache" / "bad-day"
@@ -58,9 +58,7 @@ def main() -> int:
         with suppress(LabError):
             sys.exit(f"a bad day is already running in {FOLDER} (process {Lab.attach(FOLDER).pid})")
     shutil.rmtree(FOLDER, ignore_errors=True)
-    lab = Lab.start(
-        LabSpec(etcd=str(etcd_versions.default().etcd), settings=SETTINGS, pace=PACE), FOLDER, lifeline=True
-    )
+    lab = Lab.start(LabSpec(etcd=str(versions.default().etcd), settings=SETTINGS, pace=PACE), FOLDER, lifeline=True)
     seen: list[Figures] = []
     failures: list[str] = []
     try:

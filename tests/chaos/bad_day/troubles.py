@@ -17,8 +17,8 @@ from agent.lab.client import Instance
 from agent.lab.etcd import members
 from tests.chaos import network
 from tests.chaos.scene import Scene
-from tests.lab.harness import HTTP_PORT, agent_status, leader
-from tests.lab.losing import head, on_machine, record_key, root
+from tests.kit.lab.harness import HTTP_PORT, agent_status, leader
+from tests.kit.lab.recovery import head, on_machine, record_key, root
 
 PATIENCE_S = 300.0
 """For every wait. It ends what hangs, and nothing that is only slow on a busy machine."""

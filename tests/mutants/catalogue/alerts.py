@@ -6,13 +6,13 @@ MUTANTS = (
     Mutant(
         "a-claim-that-makes-no-sense-is-waited-for",
         "An initial member never starts because its claim is malformed, and there is no alert.",
-        "tests/decide/test_contradictions.py",
+        "tests/decide/alerts/test_contradictions.py",
         replaces("alert_on_invalid_record", "alert_if_invalid(s.o.formed, s.o.claim)", "None"),
     ),
     Mutant(
         "a-garbled-record-is-forgotten",
         "The alert for a malformed record lasts one round in a hundred, so it never fires.",
-        "tests/decide/test_contradictions.py",
+        "tests/decide/alerts/test_contradictions.py",
         replaces("keep_invalid_record_alert", "alert_if_invalid(...)", "alert_if_invalid()"),
     ),
     Mutant(
@@ -63,7 +63,7 @@ MUTANTS = (
     Mutant(
         "no-check-of-a-start-without-a-record",
         "A mistake in the rule could start a replaced generation while the bucket is empty.",
-        "tests/decide/test_missing_records.py",
+        "tests/decide/records/test_missing_generation.py",
         replaces("is_not_superseded", "o.other_clusters == {}", "True"),
     ),
     Mutant(
@@ -75,7 +75,7 @@ MUTANTS = (
     Mutant(
         "our-own-word-for-our-cluster",
         "An etcd of another cluster serves clients, because its ID is compared only with its own disk.",
-        "tests/decide/test_contradictions.py",
+        "tests/decide/alerts/test_contradictions.py",
         replaces("alert_on_wrong_cluster_id", "... == formed.cluster_id", "... == identity.cluster_id"),
     ),
     Mutant(
@@ -87,13 +87,13 @@ MUTANTS = (
     Mutant(
         "an-etcd-that-loses-writes-is-started",
         "A version that loses writes raises the alert only once it runs, and may have lost some.",
-        "tests/decide/test_contradictions.py",
+        "tests/decide/alerts/test_contradictions.py",
         replaces("alert_on_corrupting_version", "isinstance(..., str)", "s.running"),
     ),
     Mutant(
         "settings-are-not-compared",
         "A new instance with another TLS mode reports only that no quorum answers.",
-        "tests/decide/test_settings.py",
+        "tests/decide/alerts/test_settings.py",
         never("alert_on_wrong_settings", "without_a_cluster"),
     ),
 )

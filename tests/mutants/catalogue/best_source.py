@@ -15,13 +15,13 @@ MUTANTS = (
     Mutant(
         "any-refusal-is-proof",
         "A task that fails without evidence makes the recovery give up its source.",
-        "tests/contracts/test_task_runner.py",
+        "tests/tasks/test_runner.py",
         replaces("ThreadTaskRunner._outcome", "Unusable", "Refused"),
     ),
     Mutant(
         "a-minority-has-every-write",
         "Chunks that cannot be read are not searched, because a member survives.",
-        "tests/decide/test_replaying.py",
+        "tests/decide/recovery/test_replay.py",
         returns("has_every_write", "best_survivor(with_data) is not None"),
     ),
     Mutant(
@@ -45,7 +45,7 @@ MUTANTS = (
     Mutant(
         "a-shorter-log-takes-a-turn",
         "A rescue that takes long makes the recovery use a shorter log.",
-        "tests/decide/test_recovering.py",
+        "tests/decide/recovery/test_next_generation.py",
         replaces("best_survivors", "logs[each.instance].end == ...", "True"),
     ),
     Mutant(
@@ -114,7 +114,7 @@ MUTANTS = (
     Mutant(
         "snapshots-are-not-compared",
         "No safety check rejects a source that is behind a sound snapshot.",
-        "tests/decide/test_safety_checks.py",
+        "tests/safety/test_checks.py",
         returns("_no_snapshot_is_ahead", "True"),
     ),
 )

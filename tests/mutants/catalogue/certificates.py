@@ -59,13 +59,13 @@ MUTANTS = (
     Mutant(
         "a-lost-authority-is-missed-too-late",
         "There is no alert when certificates are about to expire and no new ones can be issued.",
-        "tests/decide/test_certificates.py",
+        "tests/decide/upkeep/test_certificates.py",
         never("alert_on_missing_authority", "is_nearly_expired"),
     ),
     Mutant(
         "a-lost-authority-is-forgotten",
         "The alert about a lost authority ends when the certificates expire and the cluster stops.",
-        "tests/decide/test_certificates.py",
+        "tests/decide/upkeep/test_certificates.py",
         returns("alert_on_missing_authority_without_quorum", "None"),
     ),
     Mutant(
@@ -78,20 +78,20 @@ MUTANTS = (
     Mutant(
         "a-change-of-mode-replaces-a-lost-authority",
         "The parameter is deleted during a change of mode, and an agent creates an authority in its place.",
-        "tests/decide/test_tls_change.py",
+        "tests/decide/upkeep/test_certificates_mode_change.py",
         replaces("_without_an_authority", "any(...)", "False"),
         always("_check_create_authority", "trusting.get(...)"),
     ),
     Mutant(
         "a-step-to-tls-is-skipped",
         "An instance that requires TLS joins members without certificates, and the refresh goes on.",
-        "tests/decide/test_tls_change.py",
+        "tests/decide/upkeep/test_certificates_mode_change.py",
         never("_conflict_of_urls", "s.me.peer_url"),
     ),
     Mutant(
         "a-moved-member-skips-a-step",
         "A member on a kept volume starts with settings that another member cannot reach.",
-        "tests/decide/test_tls_change.py",
+        "tests/decide/upkeep/test_certificates_mode_change.py",
         replaces("alert_on_skipped_tls_step", "is_about_to_join(...)", "not s.holds_data"),
     ),
     Mutant(
@@ -109,7 +109,7 @@ MUTANTS = (
     Mutant(
         "a-new-name-waits-for-the-renewal",
         "The load balancer gets a new name, and for days its clients reject the members' certificates.",
-        "tests/decide/test_certificates.py",
+        "tests/decide/upkeep/test_certificates.py",
         never("_why_issue", "issued.names != ..."),
     ),
     Mutant(
@@ -123,7 +123,7 @@ MUTANTS = (
     Mutant(
         "a-refused-certificate-is-asked-for-in-every-round",
         "Parameter Store denies access, and the agent does nothing but retry.",
-        "tests/decide/test_certificates.py",
+        "tests/decide/upkeep/test_certificates.py",
         never("issue_certificates", "_failed_recently"),
     ),
     Mutant(

@@ -26,7 +26,7 @@ MUTANTS = (
     Mutant(
         "every-agent-writes-dns",
         "All agents write the records, each from its own view, so the records keep changing.",
-        "tests/decide/test_dns.py",
+        "tests/decide/clients/test_dns.py",
         always("publish_dns_records", "local_is_leader"),
     ),
     Mutant(
@@ -58,31 +58,31 @@ MUTANTS = (
     Mutant(
         "a-silent-member-is-a-target",
         "An instance is registered because the others answer, although its own etcd does not.",
-        "tests/decide/test_target_groups.py",
+        "tests/decide/clients/test_target_groups.py",
         replaces("register", "why_not_ready(...) is not None", "isinstance(s.o.membership, Unknown)"),
     ),
     Mutant(
         "a-fenced-member-gets-clients",
         "A member of a replaced generation passes `/readyz` until its agent has stopped it.",
-        "tests/decide/test_readiness.py",
+        "tests/decide/clients/test_readiness.py",
         never("why_to_avoid", "FENCED"),
     ),
     Mutant(
         "etcd-overrules-a-termination",
         "A terminating member passes `/readyz` because its etcd still serves, so no client moves before it leaves.",
-        "tests/telemetry/test_readiness_watch.py",
+        "tests/daemon/test_readiness_watch.py",
         never("why_to_avoid", "terminating_since"),
     ),
     Mutant(
         "a-termination-waits-for-a-balancer",
         "A deregistration that keeps failing delays the termination of an instance.",
-        "tests/decide/test_target_groups.py",
+        "tests/decide/clients/test_target_groups.py",
         always("target_groups.deregister", "may_try"),
     ),
     Mutant(
         "a-member-leaves-before-draining",
         "A member removes itself in the round that announces its termination, while clients still use it.",
-        "tests/decide/test_draining.py",
+        "tests/decide/lifecycle/test_drain.py",
         replaces("drain_clients", "draining_for and ...", "..."),
     ),
 )

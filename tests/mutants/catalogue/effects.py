@@ -31,13 +31,13 @@ MUTANTS = (
     Mutant(
         "voters-are-added-directly",
         "A new member with an empty raft log counts for the quorum. Only a real etcd shows this.",
-        "tests/contracts/test_etcd.py::test_the_life_of_a_learner",
+        "tests/etcd/test_client.py::test_the_life_of_a_learner",
         sets("EtcdClient.add_learner", "isLearner", "False"),
     ),
     Mutant(
         "no-safety-checks",
         "The safety checks are off, so a mistake in a rule is carried out.",
-        "tests/decide/test_safety_checks.py",
+        "tests/safety/test_checks.py",
         returns("_check_action", "()"),
     ),
 )

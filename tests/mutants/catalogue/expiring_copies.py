@@ -2,7 +2,7 @@
 
 from tests.mutants.mutant import Mutant, returns, sets, skips
 
-VALUES = "tests/decide/test_expiring_copies.py"
+VALUES = "tests/decide/volumes/test_copy_expiry.py"
 
 MUTANTS = (
     Mutant(

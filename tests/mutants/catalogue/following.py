@@ -2,7 +2,7 @@
 
 from tests.mutants.mutant import Mutant, returns
 
-TESTS = "tests/decide/test_following.py"
+TESTS = "tests/cli/recover/plan/test_agents.py"
 
 MUTANTS = (
     Mutant(

@@ -6,26 +6,26 @@ MUTANTS = (
     Mutant(
         "claims-are-spent-without-need",
         "An initial member spends the claims of others until no quorum can start.",
-        "tests/decide/test_start_index.py",
+        "tests/decide/formation/test_start_index.py",
         sets("check_claim_of_another", "fewer_than_half_of_the_claims_are_raised", "True"),
     ),
     Mutant(
         "raised-beside-a-plain-quorum",
         "One raised claim raises the index. Two older agents elect a leader, and the third member's data diverges.",
-        "tests/decide/test_start_index.py",
+        "tests/decide/formation/test_start_index.py",
         replaces("index_to_restore_at", "len(record.founders) - raised < quorum", "raised > 0"),
         sets("check_restore", "at_least_half_of_the_claims_are_raised", "True"),
     ),
     Mutant(
         "older-agents-use-a-raised-claim",
         "An older agent restores at the plain index on a claim that the others count as raised.",
-        "tests/decide/test_start_index.py",
+        "tests/decide/formation/test_start_index.py",
         returns("RAISED", "''"),
     ),
     Mutant(
         "spent-claim-starts-after-an-upgrade",
         "A member starts on a claim that an older agent has reported as spent, while the others prove a loss.",
-        "tests/decide/test_start_index.py",
+        "tests/decide/formation/test_start_index.py",
         returns("was_reported_as_spent", "False"),
         returns("check_own_report", "()"),
     ),
@@ -93,7 +93,7 @@ MUTANTS = (
     Mutant(
         "a-majority-forms-a-cluster-at-once",
         "The grace period is skipped, so a slow boot gives a smaller first cluster.",
-        "tests/simulation/test_forming.py",
+        "tests/simulation/test_formation.py",
         returns("_reports_needed", "quorum_of(fleet.desired_capacity)"),
     ),
     Mutant(
@@ -177,7 +177,7 @@ MUTANTS = (
     Mutant(
         "only-initial-members-write-formed",
         "The last initial member's volume moves to another instance, and no instance joins any more.",
-        "tests/decide/test_settling.py",
+        "tests/decide/membership/test_running_member.py",
         replaces("write_formed", "record is None", "record is None or s.me.instance not in record.founders"),
     ),
     Mutant(

@@ -2,8 +2,8 @@
 
 from tests.mutants.mutant import Mutant, always, never, replaces, returns, sets, skips
 
-RULES = "tests/decide/test_handover.py"
-STEPS = "tests/decide/test_handover_steps.py"
+RULES = "tests/decide/membership/test_handover.py"
+STEPS = "tests/cli/adopt/plan/test_steps.py"
 
 ADOPTION = "test_an_adoption_ends_with_the_fleets_voters_and_no_old_process"
 RELEASE = "test_a_release_finds_room_for_its_members"
@@ -19,7 +19,7 @@ AGENTS = (
     Mutant(
         "a-saved-member-need-not-stop",
         "`recover` starts a second cluster beside the member that it took the data from.",
-        "tests/decide/test_imports.py",
+        "tests/cli/recover/plan/test_imports.py",
         replaces("_answering_unmanaged", "source.still_running", "()"),
     ),
     Mutant(
@@ -31,7 +31,7 @@ AGENTS = (
     Mutant(
         "a-member-that-waits-for-its-quorum-counts-as-stopped",
         "The old members regain their quorum beside the next generation.",
-        "tests/decide/test_imports.py",
+        "tests/cli/recover/plan/test_imports.py",
         replaces("_answering_unmanaged", "facts.unmanaged_up", "()"),
     ),
     Mutant(

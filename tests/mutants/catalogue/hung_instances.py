@@ -2,7 +2,7 @@
 
 from tests.mutants.mutant import Mutant, always, never, replaces, returns, sets
 
-VALUES = "tests/decide/test_hung.py"
+VALUES = "tests/decide/lifecycle/test_hung_instances.py"
 
 MUTANTS = (
     Mutant(

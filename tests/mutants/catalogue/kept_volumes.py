@@ -2,7 +2,7 @@
 
 from tests.mutants.mutant import Mutant, always, never, replaces, returns, sets
 
-VALUES = "tests/decide/test_kept_volumes.py"
+VALUES = "tests/decide/volumes/test_kept_volumes.py"
 SIMULATED = "tests/simulation/test_kept_volumes.py"
 
 MUTANTS = (
@@ -31,7 +31,7 @@ MUTANTS = (
     Mutant(
         "a-handover-starts-every-moved-member",
         "Moved members that are a majority start, cannot find each other, and block the recovery as possible votes.",
-        "tests/decide/test_kept_handover.py",
+        "tests/decide/volumes/test_takeover_in_handover.py",
         never("why_it_needs_no_quorum", "quorum_of"),
         sets("check_volume_in_identity", "no_proof_of_loss_relies_on_its_parking", "True"),
     ),
@@ -47,14 +47,14 @@ MUTANTS = (
     Mutant(
         "an-undescribed-volume-counts-as-deleted",
         "After a failed read of EC2, status advises to give up a volume that has acknowledged writes.",
-        "tests/decide/test_awaited_volumes.py",
+        "tests/decide/volumes/test_whereabouts.py",
         replaces("_Search.place_of", "self.described[entry.volume]", "self.described.get(entry.volume)"),
         never("_Search.place_of", "entry.volume not in self.described"),
     ),
     Mutant(
         "an-instance-with-data-is-in-a-volumes-way",
         "Status advises to terminate an instance that has a member's data, and says that it has none.",
-        "tests/decide/test_awaited_volumes.py",
+        "tests/decide/volumes/test_whereabouts.py",
         replaces("_Search._is_empty", "report.data is ReportedData.NONE", "True"),
     ),
     Mutant(

@@ -13,13 +13,13 @@ MUTANTS = (
     Mutant(
         "a-foreign-disk-starts",
         "Copied disks run a second cluster in another region.",
-        "tests/decide/test_location.py",
+        "tests/decide/alerts/test_location.py",
         replaces("alert_on_foreign_bucket", "s.terminating and not s.holds_data", "s.terminating or s.holds_data"),
     ),
     Mutant(
         "a-shared-bucket-alerts-for-ever",
         "The alert about a shared bucket goes on after the copy has stopped using it.",
-        "tests/decide/test_location.py",
+        "tests/decide/alerts/test_location.py",
         replaces(
             "alert_on_shared_bucket", "foreign_agents(...)", "[each.report for each in s.memory.bucket.foreign_reports]"
         ),

@@ -2,13 +2,13 @@
 
 from tests.mutants.mutant import Mutant, replaces, returns, skips
 
-COMMAND = "tests/face/test_recover_locks.py"
+COMMAND = "tests/cli/recover/locks/test_steps.py"
 
 MUTANTS = (
     Mutant(
         "only-leased-keys-are-locks",
         "Patroni's old `sync` key returns, and names the former primary as a candidate.",
-        "tests/decide/test_locks.py",
+        "tests/cli/recover/plan/test_locks.py",
         returns("Layout.whole", "()"),
     ),
     Mutant(

@@ -3,7 +3,7 @@
 from tests.mutants.mutant import Mutant, always, never, replaces, returns, sets
 
 EDGES = "tests/simulation/test_archive_edges.py"
-REPLAYING, SHIPPING = "tests/decide/test_replaying.py", "tests/decide/test_shipping.py"
+REPLAYING, SHIPPING = "tests/decide/recovery/test_replay.py", "tests/decide/upkeep/test_shipping.py"
 UNCHECKED = sets("check_best_source", "the_log_archive_has_no_more_than_the_source", "True")
 
 MUTANTS = (

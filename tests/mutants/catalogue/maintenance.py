@@ -27,13 +27,13 @@ MUTANTS = (
     Mutant(
         "defragmented-all-day",
         "A database that fragments again at once keeps its member blocked.",
-        "tests/decide/test_maintenance.py",
+        "tests/decide/upkeep/test_maintenance.py",
         replaces("defragment", "... < MIN_DEFRAGMENT_INTERVAL", "s.o.now < last"),
     ),
     Mutant(
         "history-goes-nowhere",
         "Compaction discards history that no snapshot has.",
-        "tests/decide/test_maintenance.py",
+        "tests/decide/upkeep/test_maintenance.py",
         replaces("_make_room", "min(..., *...)", "min(each.revision for each in statuses.values())"),
         sets("_check_compact", "a_sound_snapshot_has_this_revision", "True"),
     ),
@@ -46,7 +46,7 @@ MUTANTS = (
     Mutant(
         "disarmed-while-full",
         "The alarm is cleared and raised again for ever, without an alert.",
-        "tests/decide/test_maintenance.py",
+        "tests/decide/upkeep/test_maintenance.py",
         replaces("_make_room", "ROOM", "9"),
     ),
     Mutant(
@@ -58,7 +58,7 @@ MUTANTS = (
     Mutant(
         "a-members-own-alarm-is-disarmed",
         "A member whose database is full accepts writes until its disk is full too.",
-        "tests/decide/test_settling.py",
+        "tests/decide/membership/test_running_member.py",
         always("clear_inherited_alarm", "find(...) is None"),
         sets("_check_disarm", "the_alarmed_member_is_gone_or_space_was_freed", "True"),
     ),

@@ -21,7 +21,7 @@ MUTANTS = (
     Mutant(
         "a-voter-asks-for-a-vote",
         "While a voter is missing, the others keep asking for their own promotion and do nothing else.",
-        "tests/simulation/test_protecting.py",
+        "tests/simulation/test_scale_in_protection.py",
         replaces("promote_local_learner", "not entry.is_learner", "s.terminating"),
         returns("why_not_serving", "None"),
         returns("_check_promote", "()"),
@@ -43,7 +43,7 @@ MUTANTS = (
     Mutant(
         "a-hung-learner-is-promoted",
         "A learner that answers but applies nothing gets a vote.",
-        "tests/decide/test_serving.py",
+        "tests/decide/membership/test_learner_health.py",
         sets("_check_promote", "the_learner_applies_what_is_committed", "True"),
     ),
     Mutant(
@@ -70,7 +70,7 @@ MUTANTS = (
     Mutant(
         "a-late-initial-member-counts-as-removed",
         "An initial member's restored data is quarantined, because the member list lacks its name so far.",
-        "tests/decide/test_fencing.py",
+        "tests/decide/membership/test_fencing.py",
         never("fence_removed_member", "_has_unstarted_slot"),
     ),
     Mutant(
@@ -82,26 +82,26 @@ MUTANTS = (
     Mutant(
         "a-removed-leader-is-stopped-at-once",
         "A removed leader is stopped before the others learn that its removal is committed.",
-        "tests/decide/test_fencing.py",
+        "tests/decide/membership/test_fencing.py",
         replaces("_missed_its_removal", "s.o.now - since >= EXIT_GRACE", "s.o.now >= since"),
         replaces("_had_time_to_exit", "o.now - ... >= timedelta(seconds=30)", "o.now >= ..."),
     ),
     Mutant(
         "data-without-an-identity-counts-as-empty",
         "The safety check lets a rule treat data without an identity file as an empty disk.",
-        "tests/decide/test_safety_checks.py",
+        "tests/safety/test_checks.py",
         replaces("_check_stamp_identity", "... is not Data.PRESENT", "before is None"),
     ),
     Mutant(
         "a-start-before-a-look",
         "An etcd of an old generation starts, because this round did not read the newest generation.",
-        "tests/decide/test_restarting.py",
+        "tests/decide/membership/test_restart.py",
         replaces("wait_for_generation_read", "running", "s.running or s.identity is not None"),
     ),
     Mutant(
         "no-back-off",
         "An etcd that cannot run is started every second, for days.",
-        "tests/decide/test_restarting.py",
+        "tests/decide/membership/test_restart.py",
         replaces("back_off", "timedelta(0)", "s.policy.restart_backoff_max / 2"),
     ),
     Mutant(
@@ -113,7 +113,7 @@ MUTANTS = (
     Mutant(
         "a-healthy-cluster-waits",
         "Agents of a healthy cluster report that they wait, so operators overlook a real wait.",
-        "tests/decide/test_settling.py",
+        "tests/decide/membership/test_running_member.py",
         replaces("do_nothing", "NoAction()", "Wait(Blocker.UNKNOWN_FACT)"),
     ),
 )

@@ -2,7 +2,11 @@
 
 from tests.mutants.mutant import Mutant, never, replaces, returns, sets, skips
 
-AGENTS, COMMAND, PLAN = "tests/decide/test_stopping.py", "tests/face/test_recover_at.py", "tests/decide/test_points.py"
+AGENTS, COMMAND, PLAN = (
+    "tests/decide/recovery/test_write_stop.py",
+    "tests/cli/recover/test_write_stop.py",
+    "tests/cli/recover/plan/test_points.py",
+)
 
 MUTANTS = (
     Mutant(

@@ -31,13 +31,13 @@ MUTANTS = (
     Mutant(
         "a-rollback-revives-an-exclusion",
         "After a rollback of the disks, a member that serves again counts as excluded.",
-        "tests/decide/test_rollback.py",
+        "tests/decide/recovery/test_source_after_rollback.py",
         replaces("excluded_ids", "max_age", "inf"),
     ),
     Mutant(
         "the-safety-check-takes-a-revived-exclusion",
         "Only the rule knows that a rollback ends an exclusion. The safety check does not.",
-        "tests/decide/test_rollback.py",
+        "tests/decide/recovery/test_source_after_rollback.py",
         never("generation_checks._excluded", "undone"),
     ),
     Mutant(
@@ -158,20 +158,20 @@ MUTANTS = (
     Mutant(
         "what-cannot-be-told-is-leaderless",
         "The local etcd cannot be read because a certificate expired, which is reported as a lost leader.",
-        "tests/decide/test_reporting.py",
+        "tests/decide/recovery/test_reports.py",
         never("reports._leader_view", "holds_data", "running"),
         replaces("reports._leader_view", "LeaderView.UNKNOWN", "LeaderView.LONG_LEADERLESS"),
     ),
     Mutant(
         "the-grace-is-over-at-once",
         "An election of two seconds is reported as a lost quorum.",
-        "tests/decide/test_reporting.py",
+        "tests/decide/recovery/test_reports.py",
         always("reports._leader_view", "leaderless_grace"),
     ),
     Mutant(
         "a-lost-answer-is-a-lost-quorum",
         "One election or one late reply makes all agents write reports to the bucket.",
-        "tests/decide/test_reporting.py",
+        "tests/decide/recovery/test_reports.py",
         replaces("file_report", "without_a_cluster", "isinstance(s.o.membership, Unknown)"),
     ),
     Mutant(
@@ -183,13 +183,13 @@ MUTANTS = (
     Mutant(
         "no-round-has-every-fact",
         "No round reads both the reports and the fleet, so a loss is never proven.",
-        "tests/model/test_memory.py",
+        "tests/model/memory/test_update.py",
         returns("PollingMemory._with_unused_fleet_due", "self"),
     ),
     Mutant(
         "refused-members-count",
         "A voter that etcd refused raises the quorum, so two of three disks count as a lost cluster.",
-        "tests/contracts/test_etcd_wal.py",
+        "tests/etcd/files/test_wal.py",
         always("Log.valid_changes", "_is_valid"),
     ),
     Mutant(

@@ -24,44 +24,44 @@ MUTANTS = (
     Mutant(
         "a-skipped-generation-can-still-start",
         "An agent that can read the invalid record starts its generation beside the one that goes on.",
-        "tests/decide/test_invalid_records.py",
+        "tests/cli/recover/plan/records/test_invalid_records.py",
         returns("claims_to_spend", "()"),
     ),
     Mutant(
         "an-invalid-record-is-skipped-although-it-ran",
         "The replaced generation goes on, and its successor's writes are lost.",
-        "tests/decide/test_invalid_records.py",
+        "tests/cli/recover/plan/records/test_invalid_records.py",
         returns("_doubts", "iter(())"),
     ),
     Mutant(
         "an-unseen-volume-does-not-count",
         "An older generation is recorded while the newest one's volume is attached nowhere.",
-        "tests/decide/test_records_from_disks.py",
+        "tests/cli/recover/plan/records/test_without_quorum.py",
         returns("_unseen", "None"),
     ),
     Mutant(
         "a-member-named-like-an-instance-has-an-agent",
         "No handover is recorded, and the agents recover beside an old quorum in another account.",
-        "tests/decide/test_records_from_disks.py",
+        "tests/cli/recover/plan/records/test_without_quorum.py",
         returns("outside_members", "()"),
     ),
     Mutant(
         "a-later-generations-snapshot-is-overlooked",
         "A generation whose record is lost begins again from older data.",
-        "tests/decide/test_records_from_disks.py",
+        "tests/cli/recover/plan/records/test_without_quorum.py",
         sets("_check_successor", "no_later_generation_has_run", "True"),
     ),
     Mutant(
         "an-empty-log-is-a-survivor",
         "An empty raft log counts as a source, so the next generation starts without data.",
-        "tests/decide/test_recovering.py",
+        "tests/decide/recovery/test_next_generation.py",
         always("best_survivors", "last_index"),
         always("check_best_source", "last_index"),
     ),
     Mutant(
         "a-rescue-counts-as-committed",
         "The uncommitted tail of a rescued raft log is restored over acknowledged writes.",
-        "tests/decide/test_recovering.py",
+        "tests/decide/recovery/test_next_generation.py",
         always("holds_all_of", "covers"),
     ),
     Mutant(
@@ -112,7 +112,7 @@ MUTANTS = (
     Mutant(
         "data-moves-under-its-rescue",
         "Fenced data is moved to quarantine while a rescue still copies it.",
-        "tests/decide/test_recovering.py",
+        "tests/decide/recovery/test_next_generation.py",
         replaces("await_log_rescue", "not isinstance(..., RescueLog)", "s.identity.stage is Stage.FENCED"),
     ),
     Mutant(
@@ -131,19 +131,19 @@ MUTANTS = (
     Mutant(
         "revisions-of-two-generations-are-compared",
         "A generation began at a lower revision, so its predecessor's snapshot seems newer than its own.",
-        "tests/decide/test_source.py",
+        "tests/decide/recovery/test_source.py",
         sets("best_snapshot", "key", "lambda each: each.name.revision"),
     ),
     Mutant(
         "an-abandoned-import-is-restored",
         "A file that an operator imported and then abandoned is restored once all snapshots are gone.",
-        "tests/face/test_recover.py",
+        "tests/cli/recover/test_command.py",
         always("is_in_history", "IMPORTED_GENERATION"),
     ),
     Mutant(
         "what-the-fenced-wrote-on-is-our-past",
         "A replaced generation kept writing for a moment, and its snapshot replaces the new one's data.",
-        "tests/decide/test_recovering.py tests/decide/test_source.py",
+        "tests/decide/recovery/test_next_generation.py tests/decide/recovery/test_source.py",
         replaces("is_in_history", "name <= source", "name.generation <= source.generation"),
     ),
     Mutant(
@@ -155,7 +155,7 @@ MUTANTS = (
     Mutant(
         "a-copy-is-not-waited-for",
         "Copying a raft log takes longer than the proof is remembered, and its etcd is started again.",
-        "tests/decide/test_recovering.py",
+        "tests/decide/recovery/test_next_generation.py",
         replaces("await_log_rescue", "not isinstance(..., RescueLog)", "s.holds_data"),
     ),
     Mutant(
@@ -168,7 +168,7 @@ MUTANTS = (
     Mutant(
         "a-survivor-stops-beside-a-quorum",
         "The safety check lets an outdated proof stop a member of a cluster that has its quorum back.",
-        "tests/decide/test_safety_checks.py",
+        "tests/safety/test_checks.py",
         sets("check_stop_for_rescue", "no_quorum_answered", "True"),
     ),
     Mutant(
@@ -195,7 +195,7 @@ MUTANTS = (
     Mutant(
         "an-initial-member-cannot-start",
         "An instance that cannot start etcd becomes an initial member, so the next generation has no quorum.",
-        "tests/decide/test_settings.py",
+        "tests/decide/alerts/test_settings.py",
         replaces("next_generation._create", "able_to_start(...)", "present"),
     ),
     Mutant(
@@ -207,13 +207,13 @@ MUTANTS = (
     Mutant(
         "a-full-disk-is-waited-for",
         "A full disk stops the recovery without an alert.",
-        "tests/decide/test_stuck_tasks.py",
+        "tests/decide/recovery/test_stuck_tasks.py",
         returns("alert_if_stuck", "None"),
     ),
     Mutant(
         "a-first-failure-alerts",
         "The operator is paged for a killed etcd, although the retry succeeds seconds later.",
-        "tests/decide/test_replaying.py",
+        "tests/decide/recovery/test_replay.py",
         replaces("alert_if_stuck", "tasks.awaits_retry", "False"),
     ),
 )

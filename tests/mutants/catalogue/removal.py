@@ -6,7 +6,7 @@ MUTANTS = (
     Mutant(
         "removal-without-a-quorum",
         "A removal is requested although too few of the remaining voters answer. etcd would refuse it.",
-        "tests/decide/test_removing.py",
+        "tests/decide/membership/test_removal.py",
         always("remove_terminated_member", "quorum_survives_without"),
         sets("_check_remove_member", "a_quorum_of_the_remaining_voters_works", "True"),
     ),
@@ -36,7 +36,7 @@ MUTANTS = (
     Mutant(
         "removed-by-name-only",
         "A voter that answers is removed, because it runs on another instance than it is named after.",
-        "tests/decide/test_removing.py",
+        "tests/decide/membership/test_removal.py",
         never("Situation.proof_that_instance_ended", "answers"),
         replaces("_has_ended", "not silent or o.me.instance not in states", "o.me.instance not in states"),
     ),

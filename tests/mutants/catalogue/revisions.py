@@ -2,7 +2,7 @@
 
 from tests.mutants.mutant import Mutant, replaces, returns
 
-TESTS = "tests/decide/test_revisions.py"
+TESTS = "tests/decide/recovery/test_revisions.py"
 
 MUTANTS = (
     Mutant(

@@ -6,13 +6,13 @@ MUTANTS = (
     Mutant(
         "a-group-is-left-out-without-need",
         "A zone that boots late is left out, and the cluster keeps fewer voters than it should.",
-        "tests/decide/test_agentless.py",
+        "tests/decide/test_agentless_groups.py",
         replaces("_cannot_form", "... < quorum_of(...)", "... > 0"),
     ),
     Mutant(
         "late-groups-stay-left-out",
         "One late group has joined with a standby learner, and the other late groups never count.",
-        "tests/decide/test_agentless.py",
+        "tests/decide/test_agentless_groups.py",
         always("with_agentless_groups", "isdisjoint"),
     ),
     Mutant(

@@ -48,19 +48,19 @@ MUTANTS = (
     Mutant(
         "uploads-that-broke-off-count",
         "Data without a manifest counts as the newest snapshot, which delays the next one.",
-        "tests/decide/test_snapshots.py",
+        "tests/decide/upkeep/test_snapshots.py",
         replaces("_sound_snapshots", "not_undone(...)", "..."),
     ),
     Mutant(
         "a-failed-snapshot-is-tried-again-at-once",
         "The bucket refuses an upload, and gets the whole database again in every round.",
-        "tests/decide/test_snapshots.py",
+        "tests/decide/upkeep/test_snapshots.py",
         always("take_snapshot", "task_is_due"),
     ),
     Mutant(
         "a-restart-runs-a-restore-test",
         "Every start of an agent downloads the whole database for a restore test.",
-        "tests/decide/test_snapshots.py",
+        "tests/decide/upkeep/test_snapshots.py",
         replaces("run_restore_test", "... < every", "... < s.policy.snapshot_interval"),
     ),
     Mutant(
@@ -74,13 +74,13 @@ MUTANTS = (
     Mutant(
         "old-snapshots-go-while-no-new-ones-come",
         "Uploads fail for weeks, and the last snapshots expire.",
-        "tests/decide/test_snapshots.py",
+        "tests/decide/upkeep/test_snapshots.py",
         never("expire_snapshots", "_is_due"),
     ),
     Mutant(
         "an-archived-snapshot-is-passed-over",
         "Recovery takes an older snapshot without asking, and later writes are lost.",
-        "tests/decide/test_archiving.py",
+        "tests/decide/recovery/test_archived_snapshot.py",
         replaces(
             "best_snapshot",
             "(each for each in not_undone(listed) if ...)",
@@ -90,31 +90,31 @@ MUTANTS = (
     Mutant(
         "an-archived-manifest-is-not-waited-for",
         "Recovery waits without telling the operator that the manifest is archived.",
-        "tests/decide/test_archiving.py",
+        "tests/decide/recovery/test_archived_snapshot.py",
         never("snapshot_to_restore", "manifest_archived"),
     ),
     Mutant(
         "an-archived-snapshot-is-as-good-as-a-new-one",
         "An idle cluster that loses its disks waits hours for S3 to restore its snapshot.",
-        "tests/decide/test_archiving.py",
+        "tests/decide/recovery/test_archived_snapshot.py",
         never("is_up_to_date", "archived"),
     ),
     Mutant(
         "only-archived-snapshots-are-kept",
         "The last snapshot that is readable at once is deleted, because newer archived ones exist.",
-        "tests/model/test_retention.py",
+        "tests/model/bucket/test_retention.py",
         replaces("kept_for", "readable is not None", "readable is None"),
     ),
     Mutant(
         "a-rollback-waits-for-the-interval",
         "No snapshot follows a rollback of the disks, so a recovery soon after restores the undone state.",
-        "tests/decide/test_rollback.py",
+        "tests/decide/recovery/test_source_after_rollback.py",
         never("looks_rolled_back", "lacks_revisions", "is_ahead"),
     ),
     Mutant(
         "one-clock-undoes-a-snapshot",
         "A slow upload or a copied bucket looks like a rollback, and an older state wins.",
-        "tests/decide/test_rollback.py",
+        "tests/decide/recovery/test_source_after_rollback.py",
         replaces("_undoes", "min", "max"),
     ),
 )

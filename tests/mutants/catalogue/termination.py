@@ -6,7 +6,7 @@ MUTANTS = (
     Mutant(
         "a-terminating-voter-costs-the-quorum",
         "A voter removes itself while another is down, and the remaining one cannot write.",
-        "tests/decide/test_terminating.py",
+        "tests/decide/lifecycle/test_termination.py",
         replaces(
             "_next_leave_step",
             "not quorum_survives_without(...)",
@@ -17,14 +17,14 @@ MUTANTS = (
     Mutant(
         "the-last-voter-removes-itself",
         "The only voter removes itself although the group still wants an instance.",
-        "tests/decide/test_terminating.py",
+        "tests/decide/lifecycle/test_termination.py",
         replaces("_next_leave_step", "_leave_as_only_voter(...)", "do(RemoveMember(entry.id), 'leaving')"),
         sets("_check_remove_member", "a_quorum_of_the_remaining_voters_works", "True"),
     ),
     Mutant(
         "a-rescue-is-not-waited-for",
         "The last voter's disk is fenced before its data is in the bucket.",
-        "tests/simulation/test_going_to_zero.py",
+        "tests/simulation/test_scale_to_zero.py",
         always("fence_saved_disk", "_is_saved"),
         sets("_check_fence_before_termination", "all_local_data_is_in_a_snapshot", "True"),
     ),
@@ -65,7 +65,7 @@ MUTANTS = (
     Mutant(
         "other-terminations-are-not-checked",
         "Two voters start terminating at the same moment, and one transfers leadership to the other.",
-        "tests/decide/test_terminating.py",
+        "tests/decide/lifecycle/test_termination.py",
         replaces("transfer_leadership", "_deadline_is_near(...)", "s.terminating"),
         times=MANY,
     ),
@@ -84,14 +84,14 @@ MUTANTS = (
     Mutant(
         "stopped-is-taken",
         "A spot instance that AWS only stops removes its member.",
-        "tests/decide/test_terminating.py",
+        "tests/decide/lifecycle/test_termination.py",
         always("Situation.terminating", "is_termination"),
         always("_is_reclaimed", "SpotAction.TERMINATE"),
     ),
     Mutant(
         "two-that-are-stopped-play-ball",
         "Two voters that AWS is about to stop keep transferring leadership to each other.",
-        "tests/decide/test_terminating.py",
+        "tests/decide/lifecycle/test_termination.py",
         replaces("transfer_leadership_before_stop", "... < LONGEST_NOTICE", "s.terminating"),
     ),
     Mutant(
@@ -116,7 +116,7 @@ MUTANTS = (
     Mutant(
         "two-count-on-each-other",
         "Two of three voters leave at once, because each expects the other to stay.",
-        "tests/decide/test_terminating.py",
+        "tests/decide/lifecycle/test_termination.py",
         replaces("_next_leave_step", "... - count_voters_ahead(...)", "..."),
     ),
     Mutant(
@@ -134,7 +134,7 @@ MUTANTS = (
     Mutant(
         "the-only-voter-stops-too-soon",
         "The only voter stops while it is being replaced, so clients wait until its raft log is restored.",
-        "tests/decide/test_terminating.py",
+        "tests/decide/lifecycle/test_termination.py",
         replaces("_leave_as_only_voter", "not scales_to_zero(...)", "False"),
         replaces("_check_stop_last_voter", "isinstance(o.fleet, Fleet) and ...", "True"),
     ),
@@ -153,7 +153,7 @@ MUTANTS = (
     Mutant(
         "an-unused-entry-stays",
         "An instance terminates before its etcd ever started, and its entry blocks joins for two minutes.",
-        "tests/decide/test_terminating.py",
+        "tests/decide/lifecycle/test_termination.py",
         never("leave", "_remove_unstarted_learner"),
     ),
 )

@@ -1,0 +1,477 @@
+"""The EC2 and Auto Scaling client against moto: what only AWS's API can show. The rest is in `test_parity_cloud`."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from datetime import UTC, datetime, timedelta
+from typing import Any
+
+import pytest
+
+from agent.aws.ec2 import Ec2Cloud, _group
+from agent.aws.ec2_instances import GROUP_TAG
+from agent.aws.session import Aws
+from agent.interfaces import Cloud
+from agent.model.addresses import Family
+from agent.model.aws.fleet import Group, Transition
+from agent.model.aws.partial_listing import NoListing
+from agent.model.faults import Refused, Unavailable
+from agent.model.hold import HOLD_TAG
+from agent.model.ids import InstanceId
+from agent.model.known import UnknownReason
+from agent.wiring.addressed_cloud import AddressedCloud
+from tests.kit.aws.moto_fleet import (
+    ACTIVITIES,
+    COMPLETE,
+    GROUPS,
+    HEARTBEAT,
+    HOOKS,
+    INSTANCES,
+    LISTING,
+    NO_IDS,
+    UNKNOWN_ID,
+    MotoFleet,
+    calls,
+    described,
+    ids,
+)
+from tests.kit.aws.moto_server import DROP, HANG, REGION, Gateway, asg_error, closed_port, ec2_error, unavailable
+
+TERMINATING = Transition.TERMINATING
+UNKNOWN_IDS = frozenset({UNKNOWN_ID})
+IPV6 = "<ipv6Address>2001:db8::5</ipv6Address>"
+
+
+@pytest.fixture(scope="module")
+def aws(gateway: Gateway) -> Aws:
+    return calls.aws()
+
+
+@pytest.fixture
+def moto(aws: Aws, gateway: Gateway) -> MotoFleet:
+    return MotoFleet(aws, gateway)
+
+
+@pytest.fixture
+def cloud(moto: MotoFleet) -> Cloud:
+    """The client of the only instance of a group that has a hook for each transition."""
+    (me,) = moto.group(1)
+    for transition in Transition:
+        moto.add_hook(transition.name.lower(), transition)
+    return moto.cloud(me)
+
+
+# ---- discovery
+
+
+def test_an_instance_has_its_address_zone_and_launch_time(moto: MotoFleet) -> None:
+    (me,) = moto.group(1)
+    cloud = moto.cloud(me)
+    (found,) = cloud.fleet(NO_IDS, True).instances
+    assert (str(found.private_ip)[:4], found.ipv6, found.zone) == ("172.", None, f"{REGION}a")
+    assert found.launched_at.tzinfo is UTC
+    assert datetime.now(UTC) - found.launched_at < timedelta(minutes=5)
+    moto.gateway.spoil(f"{INSTANCES}&Version=2016-11-15&", 200, described([me], more=IPV6))  # older ones lack IPv6
+    assert cloud.fleet(NO_IDS, True).instances[0].ipv6 == "2001:db8::5"
+
+
+def test_a_partial_answer_has_addresses_of_the_family_in_use(moto: MotoFleet) -> None:
+    me, other = moto.group(2)
+    cloud = AddressedCloud(moto.aws, me, Family.IPV6, (("etcd-cluster", moto.tag),))
+    moto.gateway.spoil(LISTING, 503, ec2_error("Unavailable"), times=1000)
+    moto.gateway.spoil(INSTANCES, 200, described([me, other], more=IPV6), times=1000)
+    with pytest.raises(NoListing) as caught:
+        cloud.fleet(NO_IDS, True)
+    found = caught.value.unknown.described
+    assert {each.id: each.private_ip for each in found.instances} == dict.fromkeys((me, other), "2001:db8::5")
+    assert cloud.others == {"2001:db8::5": "10.0.0.1"}
+
+
+def test_a_tag_puts_a_group_or_an_instance_on_hold(moto: MotoFleet) -> None:
+    me, other = moto.group(2)
+    tag = {
+        "ResourceId": moto.names[0],
+        "ResourceType": "auto-scaling-group",
+        "PropagateAtLaunch": False,
+        "Key": HOLD_TAG,
+    }
+    moto.asg.create_or_update_tags(Tags=[{**tag, "Value": "we move the volumes"}])
+    moto.ec2.create_tags(Resources=[other], Tags=[{"Key": HOLD_TAG, "Value": "its disk is odd"}])
+    fleet = moto.cloud(me).fleet(NO_IDS, True)
+    assert [each.hold and each.hold.why for each in fleet.groups] == ["we move the volumes"]
+    assert [each.hold and each.hold.why for each in fleet.instances] == [None, "its disk is odd"]
+    moto.asg.delete_tags(Tags=[tag])
+    moto.ec2.create_tags(Resources=[other], Tags=[{"Key": HOLD_TAG, "Value": "off"}])
+    fleet = moto.cloud(me).fleet(NO_IDS, True)
+    assert (fleet.groups[0].hold, [each.hold for each in fleet.instances]) == (None, [None, None])
+
+
+def test_tags_beyond_the_tenth_are_compared_locally(moto: MotoFleet) -> None:
+    """With more than ten filters, EC2 finds nothing and reports no error."""
+    found, others = moto.group(2, tags=False), moto.group(1, tags=False)
+    tags = [(f"tag{number}", moto.tag) for number in range(12)]
+    *shared, last = ({"Key": key, "Value": value} for key, value in tags)
+    moto.ec2.create_tags(Resources=found + others, Tags=shared)
+    moto.ec2.create_tags(Resources=found, Tags=[last])
+    for name in moto.names:
+        group = {"ResourceId": name, "ResourceType": "auto-scaling-group", "PropagateAtLaunch": False}
+        moto.asg.create_or_update_tags(Tags=[{**each, **group} for each in shared])
+    fleet = Ec2Cloud(moto.aws, found[0], tags).fleet(NO_IDS, True)
+    assert (ids(fleet), fleet.groups) == (found, (Group(moto.names[0], 2),))
+    assert [request.count("tag%3A") for request in moto.gateway.requests("Filter")] == [10, 10]
+
+
+def test_without_tags_the_fleet_is_this_instances_group(moto: MotoFleet) -> None:
+    mine, _ = moto.group(2, tags=False), moto.group(2, tags=False)
+    fleet = moto.cloud(mine[0], tags=False).fleet(NO_IDS, True)
+    assert (ids(fleet), fleet.groups) == (mine, (Group(moto.names[0], 2),))
+    with pytest.raises(Refused, match=r"set discovery\.tags"):
+        moto.cloud(moto.instance_without_a_group(), tags=False).fleet(NO_IDS, True)
+
+
+ONE, TWO = {"WeightedCapacity": "1"}, {"WeightedCapacity": "2"}
+COUNTED: dict[str, tuple[dict[str, Any], str | None]] = {
+    "the default": ({}, None),
+    "units": ({"DesiredCapacityType": "units"}, None),
+    "vCPUs": ({"DesiredCapacityType": "vcpu"}, "vcpu, not instances (DesiredCapacityType)"),
+    "an instance with a weight": ({"Instances": [TWO, ONE]}, "weights, not instances (WeightedCapacity 2)"),
+    "instances that weigh one": ({"Instances": [ONE]}, None),
+    "an unused weight": ({"Instances": [ONE], "MixedInstancesPolicy": {"LaunchTemplate": {"Overrides": [TWO]}}}, None),
+}
+
+
+@pytest.mark.parametrize("case", COUNTED)
+def test_a_group_says_what_its_desired_capacity_counts(case: str) -> None:
+    raw, unit = COUNTED[case]
+    why = unit and f"its desired capacity counts {unit}"
+    assert _group("a", {"DesiredCapacity": 6, **raw}) == Group("a", 6, uncounted=why)
+
+
+def test_an_untagged_group_is_found_by_its_instances_even_terminated_ones(moto: MotoFleet) -> None:
+    """Without the second group, the fleet would seem to shrink."""
+    me, other = moto.group(1, tags=False) + moto.group(1, tags=False)
+    moto.ec2.create_tags(Resources=[me, other], Tags=moto.tags)
+    fleet = moto.cloud(me).fleet(NO_IDS, True)
+    assert {each.id: each.lifecycle for each in fleet.instances} == {me: "InService", other: "InService"}
+    assert fleet.groups == tuple(Group(name, 1) for name in moto.names)
+    moto.terminate(other)
+    assert [group.name for group in moto.cloud(me).fleet(NO_IDS, True).groups] == moto.names
+
+
+def test_a_tagged_group_counts_with_untagged_instances_or_none(moto: MotoFleet) -> None:
+    found = moto.fleet_of(2, 0)
+    moto.ec2.delete_tags(Resources=[found[1]], Tags=[{"Key": "etcd-cluster"}])
+    fleet = moto.cloud(found[0]).fleet(NO_IDS, True)
+    assert (ids(fleet), fleet.groups) == (found, (Group(moto.names[0], 2), Group(moto.names[1], 0)))
+
+
+def test_a_member_from_another_group_is_found_but_its_group_never_counts(moto: MotoFleet) -> None:
+    (me, _), elsewhere = moto.group(2), frozenset(moto.group(1, tags=False))
+    cloud, groups = moto.cloud(me), (Group(moto.names[0], 2),)
+    fleet = cloud.fleet(elsewhere, True)
+    assert (fleet.groups, fleet.unheard_of, elsewhere - set(ids(fleet))) == (groups, NO_IDS, NO_IDS)
+    moto.impair_the_zone_of(UNKNOWN_ID)
+    for _round in range(2):
+        with pytest.raises(NoListing) as caught:
+            cloud.fleet(elsewhere, True)
+        assert caught.value.unknown.described.groups == groups
+
+
+def test_an_agent_that_starts_in_an_impaired_zone_finds_its_group_without_tags(moto: MotoFleet) -> None:
+    (me,), elsewhere = moto.group(1, tags=False), frozenset(moto.group(1, tags=False))
+    cloud = moto.cloud(me, tags=False)
+    moto.impair_the_zone_of(me)
+    with pytest.raises(NoListing) as caught:
+        cloud.fleet(elsewhere, True)
+    assert caught.value.unknown.described.groups == (Group(moto.names[0], 1),)
+    cloud.complete_hook(TERMINATING)
+    assert moto.gateway.requests(f"{HOOKS}.*{moto.names[0]}") == moto.gateway.heard[-1:]
+
+
+@pytest.mark.parametrize("tags", [True, False])
+def test_an_outsider_has_neither_the_tags_nor_the_group(moto: MotoFleet, tags: bool) -> None:
+    (me, grouped, tagged), (other,) = moto.group(3), moto.group(1, tags=False)
+    moto.ec2.delete_tags(Resources=[grouped], Tags=[{"Key": "etcd-cluster"}, {"Key": GROUP_TAG}])
+    moto.asg.detach_instances(
+        AutoScalingGroupName=moto.names[0], InstanceIds=[tagged], ShouldDecrementDesiredCapacity=True
+    )
+    moto.ec2.create_tags(Resources=[tagged], Tags=moto.tags)
+    moto.ec2.delete_tags(Resources=[tagged], Tags=[{"Key": GROUP_TAG}])
+    cloud = moto.cloud(me, tags)
+    cloud.fleet(NO_IDS, False)
+    moto.list_once([me])
+    found = cloud.fleet(frozenset({grouped, tagged, other}), False).instances
+    assert {each.id: each.outsider for each in found} == {me: False, grouped: False, tagged: not tags, other: True}
+
+
+def test_an_instance_in_the_warm_pool_is_not_up(moto: MotoFleet, cloud: Cloud) -> None:
+    reuse = {"ReuseOnScaleIn": True}
+    moto.asg.put_warm_pool(AutoScalingGroupName=moto.names[0], PoolState="Stopped", InstanceReusePolicy=reuse)
+    warm = moto.instance_without_a_group()
+    moto.ec2.create_tags(Resources=[warm], Tags=moto.tags)
+    member = f"<member><InstanceId>{warm}</InstanceId><LifecycleState>Warmed:Running</LifecycleState></member>"
+    moto.answer("DescribeWarmPool", f"<Instances>{member}</Instances>")
+    fleet = cloud.fleet(NO_IDS, True)
+    assert [each.id for each in fleet.instances if each.in_warm_pool] == [warm]
+    assert warm not in [each.id for each in fleet.up]
+    assert [each.takes_back for each in fleet.groups] == [True]
+
+
+def test_every_page_is_read(moto: MotoFleet) -> None:
+    found = moto.group(3)
+    cloud = moto.cloud(found[0])
+    moto.list_once(found[:1], token="next")
+    moto.gateway.spoil("NextToken=next", 500, ec2_error("InternalError"))
+    with pytest.raises(Unavailable):
+        cloud.fleet(NO_IDS, False)
+    moto.list_once(found[:1], token="next")
+    moto.gateway.spoil("NextToken=next", 200, described(found[1:], "stopped"))
+    assert [each.state.value for each in cloud.fleet(NO_IDS, False).instances] == ["running", "stopped", "stopped"]
+
+
+# ---- costs
+
+
+@pytest.mark.parametrize("tags", [True, False])
+def test_groups_are_read_only_on_request_or_after_a_change(moto: MotoFleet, tags: bool) -> None:
+    found = frozenset(moto.group(2, tags=tags))
+    cloud = moto.cloud(min(found), tags=tags)
+    assert cloud.fleet(found, False).desired_capacity == 2
+    calls.clear()
+    cloud.fleet(found, False)
+    assert calls.take() == [INSTANCES]
+    cloud.fleet(found, True)
+    assert calls.take() == [INSTANCES, GROUPS]
+    moto.asg.set_desired_capacity(AutoScalingGroupName=moto.names[0], DesiredCapacity=3)
+    fleet = cloud.fleet(NO_IDS, False)
+    assert calls.take() == [INSTANCES, GROUPS]
+    assert (fleet.desired_capacity, {each.lifecycle for each in fleet.instances}) == (3, {"InService"})
+
+
+def test_a_failed_read_of_the_groups_is_repeated(moto: MotoFleet, cloud: Cloud) -> None:
+    moto.gateway.spoil(GROUPS, 400, asg_error("Throttling"))
+    with pytest.raises(Unavailable):
+        cloud.fleet(NO_IDS, False)
+    assert cloud.fleet(NO_IDS, False).desired_capacity == 1
+
+
+def test_no_call_is_made_in_vain(cloud: Cloud) -> None:
+    found = cloud.fleet(frozenset(map(InstanceId, ["etcd1", "", "i-", "i-xyz", f"{UNKNOWN_ID},i-1"])), False)
+    assert calls.take() == [INSTANCES, GROUPS]
+    cloud.set_unhealthy(found.instances[0].id)
+    assert calls.take() == ["SetInstanceHealth"]
+
+
+# ---- proof of termination
+
+TERMINATED = f"Terminating EC2 instance: {UNKNOWN_ID}"
+
+
+@pytest.mark.parametrize(
+    ("description", "status", "proves"),
+    [
+        (TERMINATED, "Successful", True),
+        (f"{TERMINATED} - Waiting for ELB", "Successful", True),
+        *((TERMINATED, each, False) for each in ("InProgress", "Failed", "Cancelled", "MidTerminatingLifecycleAction")),
+        (f"Launching a new EC2 instance: {UNKNOWN_ID}", "Successful", False),
+        ("Terminating EC2 instance: i-0fedcba9876543210", "Successful", False),
+        (f"{TERMINATED}0", "Successful", False),
+    ],
+)
+def test_only_a_successful_termination_is_proof(
+    moto: MotoFleet, cloud: Cloud, description: str, status: str, proves: bool
+) -> None:
+    moto.activity(description, status)
+    for first in (True, False):
+        fleet = cloud.fleet(UNKNOWN_IDS, False)
+        assert (fleet.unheard_of, fleet.ended_by_group) == (UNKNOWN_IDS, UNKNOWN_IDS if proves else NO_IDS)
+        assert (ACTIVITIES in calls.take()) == (first or not proves), "a proof is not read again"
+
+
+def test_unreadable_activities_prove_nothing(moto: MotoFleet, cloud: Cloud) -> None:
+    moto.gateway.spoil(ACTIVITIES, 500)
+    fleet = cloud.fleet(UNKNOWN_IDS, False)
+    assert (fleet.unheard_of, fleet.ended_by_group) == (UNKNOWN_IDS, NO_IDS)
+
+
+# ---- failures
+
+
+@pytest.mark.parametrize("body", [b"", b"<html>hello</html>", b"hello", b"<DescribeInstancesResponse/>"])
+def test_garbage_is_not_an_empty_fleet(moto: MotoFleet, cloud: Cloud, body: bytes) -> None:
+    moto.gateway.spoil(INSTANCES, 200, body)
+    with unavailable(UnknownReason.MALFORMED):
+        cloud.fleet(NO_IDS, False)
+
+
+def test_an_implausible_listing_is_malformed(moto: MotoFleet, cloud: Cloud) -> None:
+    for listed, state, complaint in (
+        ([], "running", "does not contain this instance"),
+        ([UNKNOWN_ID], "frozen", "frozen"),
+    ):
+        moto.list_once(listed, state)
+        with unavailable(UnknownReason.MALFORMED, complaint):
+            cloud.fleet(NO_IDS, False)
+
+
+def test_an_answer_without_this_instances_group_is_malformed(moto: MotoFleet, cloud: Cloud) -> None:
+    """Read as "no groups", it would keep a learner from ever being promoted."""
+    moto.answer(GROUPS, "<AutoScalingGroups/>", times=2)
+    with unavailable(UnknownReason.MALFORMED, "lacks this instance's group"):
+        cloud.fleet(NO_IDS, True)
+    moto.gateway.spoil(GROUPS, 200, b"<html>welcome</html>")
+    with unavailable(UnknownReason.MALFORMED):
+        cloud.fleet(NO_IDS, True)
+
+
+FAULTS: dict[str, tuple[int | str, str, UnknownReason]] = {
+    "500": (500, "InternalError", UnknownReason.FAILED),
+    "503": (503, "Unavailable", UnknownReason.FAILED),
+    "500 in HTML": (500, "", UnknownReason.MALFORMED),
+    "throttled": (503, "RequestLimitExceeded", UnknownReason.THROTTLED),
+    "hang": (HANG, "", UnknownReason.TIMEOUT),
+    "drop": (DROP, "", UnknownReason.UNREACHABLE),
+    "bad credentials": (401, "AuthFailure", UnknownReason.OURS),
+    "expired": (400, "RequestExpired", UnknownReason.OURS),
+}
+
+
+@pytest.mark.parametrize("fault", FAULTS)
+@pytest.mark.parametrize("operation", [INSTANCES, GROUPS])
+def test_a_failed_call_is_unavailable_with_its_reason(moto: MotoFleet, operation: str, fault: str) -> None:
+    status, code, why = FAULTS[fault]
+    if status == HANG:
+        moto.aws = calls.aws(timedelta(seconds=2))
+    cloud = moto.cloud(moto.group(1)[0])
+    error = asg_error if operation == GROUPS else ec2_error
+    moto.gateway.spoil(operation, status, error(code) if code else b"<!doctype html><p>oops", times=3)
+    with unavailable(why):
+        cloud.fleet(NO_IDS, True)
+
+
+@pytest.mark.parametrize(
+    ("operation", "error", "sid", "service"),
+    [
+        (INSTANCES, ec2_error("UnauthorizedOperation"), "SeeInstances", "ec2"),
+        (GROUPS, asg_error("AccessDenied"), "SeeGroups", "autoscaling"),
+        (ACTIVITIES, asg_error("AccessDenied"), "SeeGroups", "autoscaling"),
+    ],
+    ids=[INSTANCES, GROUPS, ACTIVITIES],
+)
+def test_a_denied_read_names_the_statement(
+    moto: MotoFleet, cloud: Cloud, operation: str, error: bytes, sid: str, service: str
+) -> None:
+    moto.gateway.spoil(operation, 403, error)
+    statement = rf'\{{"Sid":"{sid}","Effect":"Allow","Action":"{service}:{operation}","Resource":"\*"\}}'
+    with pytest.raises(Refused, match=f"^.*was denied.*add {statement} to the instance role.*$"):
+        cloud.fleet(UNKNOWN_IDS, True)
+
+
+def test_a_denied_change_names_the_statement(moto: MotoFleet, cloud: Cloud) -> None:
+    changes: tuple[tuple[str, Callable[[], None]], ...] = (
+        (HOOKS, lambda: cloud.complete_hook(TERMINATING)),
+        (COMPLETE, lambda: cloud.complete_hook(TERMINATING)),
+        ("SetInstanceProtection", lambda: cloud.protect(True)),
+        ("SetInstanceHealth", lambda: cloud.set_unhealthy(UNKNOWN_ID)),
+    )
+    for operation, change in changes:
+        moto.gateway.spoil(operation, 403, asg_error("AccessDenied"))
+        with pytest.raises(Refused, match=f'"Action":"autoscaling:{operation}"'):
+            change()
+
+
+def test_a_closed_port_and_missing_credentials_are_told_apart(
+    gateway: Gateway, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    with closed_port() as address:
+        monkeypatch.setenv("AWS_ENDPOINT_URL", f"http://{address}")
+        with unavailable(UnknownReason.UNREACHABLE):
+            Ec2Cloud(Aws(REGION), UNKNOWN_ID, (("k", "v"),)).fleet(NO_IDS, False)
+        monkeypatch.delenv("AWS_ACCESS_KEY_ID")
+        monkeypatch.delenv("AWS_SECRET_ACCESS_KEY")
+        with unavailable(UnknownReason.OURS):
+            Ec2Cloud(Aws(REGION), UNKNOWN_ID, (("k", "v"),)).fleet(NO_IDS, False)
+
+
+# ---- lifecycle hooks and scale-in protection
+
+
+@pytest.mark.parametrize("transition", Transition)
+def test_the_hook_of_one_transition_is_completed(moto: MotoFleet, cloud: Cloud, transition: Transition) -> None:
+    moto.answer(COMPLETE, matching=f"LifecycleHookName={transition.name.lower()}&.*CONTINUE")
+    cloud.complete_hook(transition)
+    assert calls.take() == [INSTANCES, HOOKS, COMPLETE]
+
+
+def test_only_the_launching_hook_is_abandoned(moto: MotoFleet, cloud: Cloud) -> None:
+    moto.answer(COMPLETE, matching="LifecycleHookName=launching&.*ABANDON")
+    cloud.abandon_launch()
+    assert calls.take() == [INSTANCES, HOOKS, COMPLETE]
+
+
+def test_further_heartbeats_are_one_call_each_until_one_fails(moto: MotoFleet, cloud: Cloud) -> None:
+    moto.gateway.spoil(HEARTBEAT, 500, skip=2)
+    moto.answer(HEARTBEAT, matching="LifecycleHookName=terminating", times=3)
+    cloud.heartbeat_hook(TERMINATING)
+    cloud.heartbeat_hook(TERMINATING)
+    with pytest.raises(Unavailable):
+        cloud.heartbeat_hook(TERMINATING)
+    cloud.heartbeat_hook(TERMINATING)
+    assert calls.take() == [INSTANCES, HOOKS, *[HEARTBEAT] * 3, INSTANCES, HOOKS, HEARTBEAT]
+
+
+def test_a_hook_that_is_not_configured_is_left_alone(moto: MotoFleet, cloud: Cloud) -> None:
+    """For example a log shipper's, which is still at work after the member has left."""
+    moto.add_hook("logs")
+    cloud = moto.cloud(ids(cloud.fleet(NO_IDS, False))[0], hooks=("launching", "terminating"))
+    for operation in (COMPLETE, HEARTBEAT):
+        moto.answer(operation, matching="LifecycleHookName=terminating")
+    cloud.complete_hook(TERMINATING)
+    cloud.heartbeat_hook(TERMINATING)
+    assert [each for each in calls.take() if each not in (INSTANCES, HOOKS)] == [COMPLETE, HEARTBEAT]
+
+
+def test_a_misspelt_name_of_a_hook_is_refused(moto: MotoFleet, cloud: Cloud) -> None:
+    """Otherwise the hook is neither extended nor completed, and each attempt counts as done."""
+    (me,) = ids(cloud.fleet(NO_IDS, False))
+    for names, transition in (
+        (("terminatign",), TERMINATING),
+        (("launching", "terminatign"), TERMINATING),
+        (("lauching", "terminating"), Transition.LAUNCHING),
+    ):
+        for call in (moto.cloud(me, hooks=names).heartbeat_hook, moto.cloud(me, hooks=names).complete_hook):
+            with pytest.raises(Refused, match=r"waits for .*, and has no .*: correct autoscaling\.hooks"):
+                call(transition)
+
+
+def test_a_hook_that_is_over_is_no_error(moto: MotoFleet, cloud: Cloud) -> None:
+    over = asg_error("ValidationError", "No active Lifecycle Action found with instance ID i-0")
+    moto.gateway.spoil(f"{COMPLETE}|{HEARTBEAT}", 400, over, times=2)
+    cloud.complete_hook(TERMINATING)
+    cloud.heartbeat_hook(TERMINATING)
+
+
+def test_without_a_hook_or_a_group_there_is_nothing_to_complete(moto: MotoFleet) -> None:
+    for me in (*moto.group(1), moto.instance_without_a_group()):
+        cloud = moto.cloud(me)
+        cloud.complete_hook(TERMINATING)
+        with pytest.raises(Refused, match="no terminating hook that waits"):
+            cloud.heartbeat_hook(TERMINATING)
+        with pytest.raises(Refused, match="no launching hook that waits"):
+            cloud.abandon_launch()
+        assert not {COMPLETE, HEARTBEAT} & set(calls.take())
+
+
+def test_a_hook_is_unknown_without_a_list_of_hooks_or_this_instance(moto: MotoFleet, cloud: Cloud) -> None:
+    moto.answer(HOOKS)
+    with pytest.raises(Unavailable, match="is this AWS"):
+        cloud.complete_hook(TERMINATING)
+    with pytest.raises(Unavailable, match="does not know this instance"):
+        moto.cloud(UNKNOWN_ID).complete_hook(TERMINATING)
+
+
+def test_protection_takes_two_calls_and_needs_a_group(moto: MotoFleet, cloud: Cloud) -> None:
+    cloud.protect(True)
+    assert calls.take() == [INSTANCES, "SetInstanceProtection"]
+    with pytest.raises(Refused, match="no Auto Scaling group"):
+        moto.cloud(moto.instance_without_a_group()).protect(True)

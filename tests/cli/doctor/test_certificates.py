@@ -1,0 +1,125 @@
+"""The doctor's checks of TLS files, by a handshake in memory, and of the password file."""
+
+from __future__ import annotations
+
+from datetime import UTC, datetime, timedelta
+from pathlib import Path
+
+import pytest
+
+from agent.cli.doctor.finding import Level
+from agent.cli.doctor.judging.certificates import Handshake, Pair, judge, judge_change, judge_password
+from agent.cli.doctor.judging.installation import Account, FileInfo
+from agent.cli.doctor.looking.certificates import pairs, try_handshake
+from agent.model.faults import Refused
+from agent.model.known import Unknown, UnknownReason
+from tests.kit.finding_levels import levels
+from tests.kit.tls_material import Authority
+
+ADDRESS = "10.0.1.5"
+
+
+@pytest.fixture
+def authority(tmp_path: Path) -> Authority:
+    return Authority(tmp_path, "ours")
+
+
+def test_a_valid_pair_completes_the_handshake(authority: Authority) -> None:
+    pair = authority.issue("member", (ADDRESS,))
+    found = try_handshake(pair.cert, pair.key, authority.cert, ADDRESS)
+    assert (found.refused, found.names) == ("", (ADDRESS,))
+    assert found.valid_until is not None
+    assert timedelta(0) < found.valid_until - datetime.now(UTC) < timedelta(hours=1)
+
+
+def test_a_wrong_address_expiry_or_issuer_is_refused(authority: Authority, tmp_path: Path) -> None:
+    elsewhere = authority.issue("elsewhere", ("10.0.1.6",))
+    assert "IP address mismatch" in try_handshake(elsewhere.cert, elsewhere.key, authority.cert, ADDRESS).refused
+    over = authority.issue("over", (ADDRESS,), valid=timedelta(minutes=-5))
+    assert "expired" in try_handshake(over.cert, over.key, authority.cert, ADDRESS).refused
+    foreign = Authority(tmp_path, "theirs").issue("foreign", (ADDRESS,))
+    assert "issuer" in try_handshake(foreign.cert, foreign.key, authority.cert, ADDRESS).refused
+
+
+def test_files_that_do_not_belong_together_are_refused(authority: Authority, tmp_path: Path) -> None:
+    one, other = authority.issue("one", (ADDRESS,)), authority.issue("other", (ADDRESS,))
+    with pytest.raises(Refused, match="cannot be loaded together"):
+        try_handshake(one.cert, other.key, authority.cert, ADDRESS)
+    with pytest.raises(FileNotFoundError):
+        try_handshake(tmp_path / "none.pem", one.key, authority.cert, ADDRESS)
+
+
+def test_both_pairs_of_the_settings_are_tried(authority: Authority, tmp_path: Path) -> None:
+    good, bad = authority.issue("good", (ADDRESS,)), authority.issue("bad", ("10.0.1.6",))
+    files = {
+        "clients": (good.cert, good.key, authority.cert),
+        "peers": (bad.cert, bad.key, authority.cert),
+        "not named": (None, None, None),
+    }
+    clients, peers = (each.handshake for each in pairs(files, ADDRESS))
+    assert isinstance(clients, Handshake)
+    assert isinstance(peers, Handshake)
+    assert (clients.refused == "", peers.refused == "") == (True, False)
+
+    gone = {**files, "clients": (tmp_path / "none.pem", good.key, authority.cert)}
+    said = list(judge("files", pairs(gone, ADDRESS), None, datetime.now(UTC)))
+    assert [each.level for each in said if each.check == "tls"] == [Level.FAILURE, Level.FAILURE]
+    assert "No such file" in said[0].found
+
+
+# ---- judged ---------------------------------------------------------------------------------------------------------
+
+NOON = datetime(2026, 11, 25, 12, tzinfo=UTC)
+
+
+def pair(days_left: float, of_days: float = 365, key_mode: int = 0o600, owner_id: int = 998) -> Pair:
+    until = NOON + timedelta(days=days_left)
+    shaken = Handshake("", until - timedelta(days=of_days), until, (ADDRESS,))
+    return Pair("tls.cert", shaken, FileInfo(Path("/etc/etcd/key.pem"), "etcd", owner_id, key_mode))
+
+
+DENIED, ABSENT = Unknown(UnknownReason.DENIED, "may not"), Unknown(UnknownReason.OURS, "no such file")
+PAIRS = {
+    "valid": (pair(60), [Level.OK, Level.OK]),
+    "expires soon": (pair(13), [Level.WARNING, Level.OK]),
+    "short-lived, half used": (pair(0.5, of_days=1), [Level.OK, Level.OK]),
+    "short-lived, expires soon": (pair(0.1, of_days=1), [Level.WARNING, Level.OK]),
+    "a world-readable key": (pair(60, key_mode=0o644), [Level.OK, Level.WARNING]),
+    "a key that only root can read": (pair(60, owner_id=0), [Level.OK, Level.FAILURE]),
+    "root's key, readable by the group": (pair(60, owner_id=0, key_mode=0o640), [Level.OK, Level.OK]),
+    "unknown validity": (Pair("tls.cert", Handshake(""), None), [Level.UNKNOWN]),
+    "unreadable files": (Pair("tls.cert", DENIED, DENIED), [Level.UNKNOWN]),
+    "missing files": (Pair("tls.peer_cert", ABSENT, None), [Level.FAILURE]),
+}
+
+
+@pytest.mark.parametrize(("given", "expected"), PAIRS.values(), ids=PAIRS)
+def test_certificate_and_key(given: Pair, expected: list[Level]) -> None:
+    assert levels(judge("files", [given], Account("etcd", 998), NOON)) == expected
+
+
+PASSWORD = Path("/etc/etcd/password")
+
+
+@pytest.mark.parametrize(
+    ("file", "level"),
+    [
+        (FileInfo(PASSWORD, "etcd", 998, 0o600), Level.OK),
+        (FileInfo(PASSWORD, "etcd", 998, 0o640), Level.FAILURE),
+        (FileInfo(PASSWORD, "root", 0, 0o600), Level.FAILURE),
+        (None, Level.FAILURE),
+        (DENIED, Level.UNKNOWN),
+    ],
+)
+def test_only_the_agent_may_read_the_password(file: FileInfo | Unknown | None, level: Level) -> None:
+    assert levels(judge_password(file, PASSWORD, Account("etcd", 998))) == [level]
+
+
+def test_disabled_tls_is_mentioned() -> None:
+    (found,) = judge("off", (), None, NOON)
+    assert found.level is Level.OK
+    assert "unencrypted" in found.found
+
+
+def test_an_unfinished_change_of_mode_is_a_warning() -> None:
+    assert [each.level for also in ("", "off", "files") for each in judge_change(also)] == [Level.WARNING] * 2

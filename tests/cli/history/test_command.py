@@ -1,0 +1,194 @@
+"""`history`: its lines, and the command against moto with and without an agent's file."""
+
+from __future__ import annotations
+
+import json
+from dataclasses import replace
+from datetime import datetime, timedelta
+from pathlib import Path
+from typing import Any
+
+import pytest
+
+from agent.cli.history import timeline
+from agent.cli.history.timeline import Entry
+from agent.host import history_file, identity_file
+from agent.model.bucket.generation import Cause
+from agent.model.bucket.snapshot import RestoreTestRecord, RestoreTestResult
+from agent.model.change import Change
+from tests.cli import test_on_an_operators_machine as operator
+from tests.cli.test_on_an_operators_machine import BUCKET, Desk, client
+from tests.kit.aws.moto_server import Gateway, s3_error
+from tests.kit.examples.cluster import NOW, A, B, a_snapshot, identity, manifest, next_record, record, snapshot_name
+
+pytestmark = pytest.mark.slow
+
+gateway, desk = operator.gateway, operator.desk
+Capture = pytest.CaptureFixture[str]
+
+
+def minute(number: int) -> datetime:
+    return NOW + timedelta(minutes=number)
+
+
+def test_a_generation_shows_its_cause_and_source() -> None:
+    assert timeline.of_generation(record(A, B)).text == (
+        "generation 1 was created as the first cluster, empty; initial members i-a, i-b"
+    )
+    rescued = replace(next_record(manifest(), "survivor i-a"), cause=Cause("quorum-lost", {}))
+    assert "2 was created after the quorum was lost, from the raft log of survivor i-a at revision 800;" in (
+        timeline.of_generation(rescued).text
+    )
+    by_hand = replace(next_record(manifest(), "operator"), cause=Cause("operator", {"by": "anna", "why": "bad deploy"}))
+    assert f"by `recover` (anna: bad deploy), from {snapshot_name()} at" in timeline.of_generation(by_hand).text
+    imported = replace(by_hand, cause=Cause("operator", {"from": "/mnt/old"}))
+    assert f"from /mnt/old, imported as {snapshot_name()}, at" in timeline.of_generation(imported).text
+    assert "imported" not in timeline.of_generation(replace(by_hand, cause=Cause("operator", {"from": "latest"}))).text
+    assert "with cause new-kind" in timeline.of_generation(replace(record(A), cause=Cause("new-kind", {}))).text
+
+
+@pytest.mark.parametrize(
+    ("evidence", "text"),
+    [
+        ({"replayed_until": "2026-01-01T13:00:00+01:00"}, "replayed the log archive up to 2026-01-01 12:00:00 UTC"),
+        (
+            {"replayed_until": 5, "stopped": "damage"},
+            "replayed the log archive up to 5, and ENDED EARLY, so later writes are lost: damage",
+        ),
+        ({"stopped": "damage"}, "COULD NOT REPLAY the log archive: damage"),
+        ({"off": True}, "did not read the log archive, which was off"),
+        ({"chunk": 40, "stopped": ""}, None),
+        ("another format", None),
+    ],
+)
+def test_a_replay_has_a_line_of_its_own(evidence: object, text: str | None) -> None:
+    recovered = replace(next_record(manifest()), cause=Cause("quorum-lost", {"log_archive": evidence}))
+    expected = [] if text is None else [f"the recovery into generation 2 {text}"]
+    assert [each.text for each in timeline.of_replay(recovered)] == expected
+
+
+@pytest.mark.parametrize(("evidence", "lines"), [(["a: damaged", "b: bad"], 1), ([], 0), ("another format", 0)])
+def test_what_a_recovery_passed_over_has_a_line_of_its_own(evidence: object, lines: int) -> None:
+    recovered = replace(next_record(manifest()), cause=Cause("quorum-lost", {"passed_over": evidence}))
+    text = "the recovery into generation 2 PASSED OVER what may have had later writes: a: damaged; b: bad"
+    assert [each.text for each in timeline.of_replay(recovered)] == [text] * lines
+
+
+def test_only_a_sound_snapshot_and_a_passed_test_are_routine() -> None:
+    odd: list[dict[str, Any]] = [
+        {"bad": True},
+        {"bad": True, "undone": True},
+        {"stored_bytes": None},
+        {"committed": False},
+    ]
+    listed = [a_snapshot(), a_snapshot(snapshot_name(generation=0)), *(a_snapshot(**each) for each in odd)]
+    assert [(each.routine, each.text.partition(": ")[0]) for each in timeline.of_snapshots(listed)] == [
+        (True, "snapshot taken at revision 800 of generation 1"),
+        (False, "snapshot made from a file or a point in time, at revision 800"),
+        (False, "snapshot taken at revision 800 of generation 1, later marked as bad"),
+        (False, "snapshot taken at revision 800 of generation 1, later marked as undone"),
+        (False, "snapshot taken at revision 800 of generation 1, but its data is missing"),
+    ]
+    tests = [
+        timeline.of_restore_test(RestoreTestRecord(snapshot_name(), A, each, "why", 1, 60), NOW)
+        for each in RestoreTestResult
+    ]
+    assert [(each.at, each.routine) for each in tests] == [(minute(-1), routine) for routine in (True, False, False)]
+
+
+def test_routine_entries_between_two_others_take_two_lines_at_most() -> None:
+    entries = [Entry(minute(n), "snapshot" if n % 10 else "restore test", str(n), routine=True) for n in range(100)]
+    entries[98] = Entry(minute(98), "leader", "moved")
+    assert [(each.text, each.count) for each in timeline.folded(entries)] == [
+        ("90 (and 9 more since 2026-01-01 12:00:00)", 10),
+        ("97 (and 87 more since 2026-01-01 12:01:00)", 88),
+        ("moved", 1),
+        ("99", 1),
+    ]
+
+
+class Machine:
+    """A machine with its own data root, and a bucket with a generation, three snapshots and a failed restore test."""
+
+    def __init__(self, desk: Desk, root: Path, capsys: Capture) -> None:
+        self.desk, self.root, self._capsys = desk, root, capsys
+        desk.generation(A)
+        names = [desk.snapshot(10 * number, minute=number) for number in (1, 2, 3)]
+        desk.side.bucket.record_restore_test(RestoreTestRecord(names[0], A, RestoreTestResult.FAILED, "no\nmatch", 1))
+
+    def with_an_agent(self) -> None:
+        history_file.write(self.root, [Change(minute(4), "generation", "seen"), Change(minute(5), B, "is silent")])
+
+    def run(self, *words: str) -> tuple[int, str, str]:
+        code = self.desk.run("history", *words, "--set", f"etcd.data_root={self.root}")
+        return (code, *self._capsys.readouterr())
+
+    def subjects(self, *words: str) -> list[str]:
+        code, out, _ = self.run("--json", *words)
+        assert code == 0
+        return [each["subject"] for each in json.loads(out)["changes"]]
+
+
+@pytest.fixture
+def machine(desk: Desk, tmp_path: Path, capsys: Capture) -> Machine:
+    return Machine(desk, tmp_path, capsys)
+
+
+def test_an_operators_machine_shows_the_buckets_part_and_says_so(machine: Machine) -> None:
+    code, out, err = machine.run()
+    _, generation, snapshots, test = out.splitlines()
+    assert code == 0
+    assert "  generation 1 was created as the first cluster" in generation
+    assert snapshots == (
+        "2026-01-01 12:03:00  snapshot taken at revision 30 of generation 1 (and 2 more since 2026-01-01 12:01:00)"
+    )
+    assert test.endswith(r": no\nmatch")
+    assert "not shown: changes of members, leader and hold: " in err
+    assert "run this on an instance" in err
+
+
+def test_an_instance_shows_one_timeline_that_can_be_narrowed(machine: Machine) -> None:
+    machine.with_an_agent()
+    assert machine.run()[2] == ""
+    assert machine.subjects() == ["generation", "snapshot", B, "restore test"]
+    assert machine.subjects("--all").count("snapshot") == 3
+    assert machine.subjects("-n", "2") == [B, "restore test"]
+    assert machine.run("-n", "1")[1].startswith("Older lines are left out (3)")
+    for since in ("2026-01-01T12:05", "2026-01-01 13:05:00+01:00"):
+        assert machine.subjects("--since", since) == [B, "restore test"]
+    assert machine.subjects("--since", "1h") == ["restore test"]
+    assert machine.run("--since", "8000-01-01")[:2] == (0, "No change is recorded.\n")
+
+
+def test_without_the_bucket_the_file_stands_in(machine: Machine, gateway: Gateway) -> None:
+    gateway.spoil("GET", 403, s3_error("AccessDenied"), times=100)
+    code, out, err = machine.run()
+    assert (code, out, err.count("not shown: ")) == (1, "", 4)
+    machine.with_an_agent()
+    assert machine.subjects() == ["generation", B]
+    unread = json.loads(machine.run("--json")[1])["unread"]
+    assert [(each["what"], each["why"]) for each in unread] == [
+        (each, "denied") for each in ("generations", "snapshots", "restore tests")
+    ]
+
+
+def test_a_damaged_object_or_file_hides_nothing_else(machine: Machine) -> None:
+    for key in ("generations/000002.json", "drills/odd.json"):
+        client("s3").put_object(Bucket=BUCKET, Key=f"etcd/{machine.desk.cluster}/{key}", Body=b"{")
+    (machine.root / "history.json").write_text("[")
+    assert machine.subjects() == ["generation", "snapshot", "restore test"]
+    assert all(each in machine.run()[2] for each in ("000002.json", "odd.json", "history.json is damaged"))
+
+
+def test_the_file_of_another_cluster_is_left_out(machine: Machine) -> None:
+    machine.with_an_agent()
+    (machine.root / "identity.json").write_text(identity_file.to_json(replace(identity(A), cluster="other")))
+    assert B not in machine.subjects()
+    assert "belongs to cluster other" in machine.run()[2]
+
+
+@pytest.mark.parametrize("words", ["-n=0", "-n=x", "--since=yesterday", "--since=5", "--since=0001-01-01T00:00+05:00"])
+def test_a_wrong_option_is_a_usage_error(desk: Desk, capsys: Capture, words: str) -> None:
+    with pytest.raises(SystemExit, match="2"):
+        desk.run("history", words)
+    assert words.partition("=")[2] in capsys.readouterr().err

@@ -1,0 +1,128 @@
+"""`recover` replaces a living cluster only if the agents would follow, and they do under a CORRUPT alarm."""
+
+from __future__ import annotations
+
+from dataclasses import replace
+
+import pytest
+
+from agent.cli.recover.plan.choice import FromNothing, FromPoint, FromSnapshot, Refusal, Source, plan_recovery
+from agent.cli.recover.plan.report import AgentCondition, Obstacle, RecoveryReport
+from agent.model.hold import Hold
+from agent.model.host.disk import Data, Disk, EtcdStopped, Stage
+from agent.model.known import NOT_ASKED, Unknown, UnknownReason
+from tests.kit.examples.cluster import (
+    OTHER_CLUSTER,
+    SILENT,
+    A,
+    B,
+    C,
+    Example,
+    a_healthy_three,
+    a_snapshot,
+    for_each,
+    identity,
+    manifest,
+    record,
+    snapshot_name,
+    status,
+)
+from tests.kit.examples.points import POINT, living, seeing_too
+
+ALARM = ("memberID:12 alarm:CORRUPT ",)
+NEW, OLD = AgentCondition(always_fences=True), AgentCondition()
+DOWN = AgentCondition(Obstacle("the agent does not run", "start it"))
+CANNOT_START = replace(NEW, obstacle=Obstacle("TLS fails", "replace those files", fences=True))
+AT = FromPoint(POINT)
+
+
+def with_agents(*agents: AgentCondition | Unknown, **changes: object) -> RecoveryReport:
+    answers = {each: replace(status(each), **changes) for each in (A, B, C)}
+    return replace(living(), answers=answers, agents=dict(zip((A, B, C), agents, strict=True)))
+
+
+def refusal(report: RecoveryReport, source: Source = AT) -> str:
+    found = plan_recovery(report, source, (), None)
+    assert isinstance(found, Refusal), found
+    return found.why
+
+
+def warnings(report: RecoveryReport) -> str:
+    found = plan_recovery(report, AT, (), None)
+    assert not isinstance(found, Refusal), found
+    return "\n".join(found.warnings)
+
+
+@pytest.mark.parametrize("source", [AT, FromSnapshot(manifest()), FromNothing()])
+@pytest.mark.parametrize("others", [OLD, SILENT])
+def test_a_corrupt_cluster_is_refused_unless_most_agents_are_known_to_follow(
+    source: Source, others: AgentCondition | Unknown
+) -> None:
+    why = refusal(with_agents(NEW, others, others, errors=ALARM), source)
+    assert why.startswith(f"nothing was changed, because the agents would not stop the old cluster: on {B}, {C}, ")
+    assert "`etcdctl alarm disarm`" in why
+
+
+def test_a_corrupt_cluster_is_replaced_if_they_do() -> None:
+    said = warnings(with_agents(NEW, NEW, OLD, errors=ALARM))
+    assert f"on {C}, an older agent does nothing under a CORRUPT alarm" in said
+    assert "from before the members' data diverged" in said
+
+
+def test_agents_that_do_not_run_are_named() -> None:
+    assert f"on {A}, {B}, the agent does not run (start it)" in refusal(with_agents(DOWN, DOWN, NEW))
+    assert f"on {A}, the agent does not run (start it)" in warnings(with_agents(DOWN, OLD, NEW))
+    assert "does not run" in refusal(seeing_too(with_agents(DOWN, DOWN, NEW), membership=SILENT), FromNothing())
+
+
+@pytest.mark.parametrize("formed", [None, Unknown(UnknownReason.MALFORMED)])
+def test_the_agents_count_also_if_the_cluster_id_is_not_recorded(formed: Unknown | None) -> None:
+    assert "does not run" in refusal(seeing_too(with_agents(DOWN, DOWN, NEW), formed=formed), FromNothing())
+
+
+def test_another_cluster_id_counts_only_if_a_later_generation_has_lost_its_record() -> None:
+    report = with_agents(DOWN, DOWN, NEW, cluster_id=OTHER_CLUSTER)
+    assert not isinstance(plan_recovery(report, FromNothing(), (), None), Refusal)
+    later = replace(report, listed=(a_snapshot(snapshot_name(generation=2)),))
+    assert "does not run" in refusal(later, FromNothing())
+
+
+def test_a_generation_that_could_not_start_is_refused() -> None:
+    assert "would not start the next generation" in refusal(with_agents(DOWN, CANNOT_START, NEW))
+    assert "would not start the next" in refusal(with_agents(NEW, NEW, NEW, version="3.5.2"))
+    assert "would not stop the old" in refusal(with_agents(OLD, OLD, OLD, version="3.5.2"))
+
+
+def test_a_cluster_without_a_leader_is_never_refused_for_its_agents() -> None:
+    assert "does not run" in warnings(seeing_too(with_agents(DOWN, DOWN, DOWN, leader=None), membership=SILENT))
+
+
+def test_agents_that_cannot_be_asked_only_give_a_warning() -> None:
+    assert f"the agents of {B}, {C} cannot be asked" in warnings(with_agents(NEW, SILENT, SILENT))
+    assert "agents of" not in warnings(with_agents(NEW, OLD, OLD))
+
+
+@pytest.mark.parametrize(("value", "holds"), [("true", True), ("adopt", False)])
+def test_a_tag_that_holds_the_next_generation_is_named(value: str, holds: bool) -> None:
+    fleet = living().fleet
+    tagged = replace(fleet, groups=tuple(replace(each, hold=Hold("a tag", value)) for each in fleet.groups))
+    assert ("once this tag is removed" in warnings(replace(living(), fleet=tagged))) is holds
+
+
+NEXT = record(A, B, C, generation=2)
+CORRUPT = a_healthy_three().seeing(local=replace(status(A), errors=ALARM))
+
+
+@for_each(alarm=CORRUPT, version=a_healthy_three().seeing(etcd_version="3.5.2"))
+def test_an_alert_on_corruption_does_not_keep_a_replaced_member_serving(example: Example) -> None:
+    assert example.rule.startswith("corrupt")
+    assert example.remembering(head=NEXT).seeing(head=NOT_ASKED).rule.startswith("corrupt")
+    example = example.seeing(head=NEXT).remembering(head=NEXT, formed=None)
+    assert example.rule == "fence-older-generation"
+    example = example.seeing(disk=Disk(identity(A, Stage.FENCED), Data.PRESENT), head=NOT_ASKED)
+    assert example.rule == "stop-fenced"
+    assert example.seeing(process=EtcdStopped()).rule == "quarantine-fenced"
+
+
+def test_a_removed_member_is_left_alone_under_the_alarm() -> None:
+    assert CORRUPT.seeing(disk=Disk(identity(A, Stage.FENCED), Data.PRESENT)).rule == "corruption"

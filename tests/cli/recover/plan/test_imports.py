@@ -1,0 +1,191 @@
+"""The plans for imported data: whose it is, what it lacks, and when members without an agent forbid the record."""
+
+from __future__ import annotations
+
+from dataclasses import replace
+
+import pytest
+
+from agent.cli.recover.plan.choice import FromSnapshot, FromSurvivor, RecoveryPlan, Refusal, plan_recovery
+from agent.cli.recover.plan.imports import generation_of
+from agent.cli.recover.plan.report import RecoveryReport
+from agent.model.bucket.handover import Phase
+from agent.model.bucket.snapshot import Imported, ImportKind, Manifest, Origin
+from agent.model.etcd.members import LogEnd
+from agent.model.host.disk import Identity, Stage
+from agent.model.ids import ClientUrl, ClusterId, GenerationNumber, InstanceId, MemberId, Nonce
+from tests.decide.membership.test_handover import EXCLUDED, OLD, during, handover
+from tests.kit.examples.cluster import (
+    CLUSTER,
+    MEMBERS,
+    A,
+    B,
+    a_lost_three,
+    a_snapshot,
+    all_terminated,
+    manifest,
+    peer,
+    snapshot_name,
+    status,
+)
+from tests.kit.examples.points import living, seeing_too, with_archive
+from tests.kit.examples.recovery import recovery_report_of
+
+FIRST, OTHER = GenerationNumber(1), ClusterId(0xBAD)
+URL, OTHER_URL = OLD[0].client_urls[0], OLD[1].client_urls[0]
+
+SURVIVOR = with_archive(recovery_report_of(a_lost_three(A)))
+"""A has revision 900 and index 1000, the log archive 890 and 1000, and the snapshot 800 and 850."""
+NO_DATA = recovery_report_of(all_terminated())
+IN_HANDOVER = recovery_report_of(during(handover(Phase.SHARED, *OLD), all_terminated()))
+ANSWERING = replace(
+    IN_HANDOVER,
+    answers={InstanceId(URL): status(A, None), InstanceId(OTHER_URL): replace(status(B, None), revision=905)},
+)
+
+
+def an_import(revision: int = 900, index: int = 1000, kind: ImportKind = ImportKind.DATA_DIRECTORY, **more) -> Manifest:
+    imported = replace(Imported("/mnt/old", kind, LogEnd(7, index), FIRST, CLUSTER), **more)
+    name = snapshot_name(revision, generation=0, minutes_ago=0)
+    return manifest(name, origin=Origin.IMPORT, cluster_id=None, members=(), etcd_version="3.5", imported=imported)
+
+
+OF_A_MEMBER = an_import(kind=ImportKind.MEMBER, source=URL, unmanaged=(URL,))
+
+
+def planned(report: RecoveryReport, found: Manifest, *exclude) -> RecoveryPlan | Refusal:
+    return plan_recovery(report, FromSnapshot(found, is_stored=False), exclude, True)
+
+
+def why(result: RecoveryPlan | Refusal) -> str:
+    assert isinstance(result, Refusal)
+    return result.why
+
+
+def test_a_manifest_keeps_the_origin_of_an_import() -> None:
+    for each in (OF_A_MEMBER, an_import(generation=None, cluster_id=None, drops_v2_data=True)):
+        assert Manifest.from_json(each.to_json()) == each
+
+
+def identity(generation: int, cluster: str = "prod") -> Identity:
+    return Identity(cluster, A, GenerationNumber(generation), Stage.FENCED, Nonce("n"), peer(A))
+
+
+@pytest.mark.parametrize(
+    ("cluster", "members", "beside", "generation"),
+    [
+        (CLUSTER, (), None, 1),
+        (None, (MEMBERS[B],), None, 1),
+        (None, (MemberId(1),), None, None),
+        (OTHER, (MEMBERS[B],), None, None),
+        (OTHER, (), identity(1), None),
+        (OTHER, (), identity(7), 7),
+        (OTHER, (), identity(7, "staging"), None),
+    ],
+)
+def test_whose_data_it_is(cluster, members, beside, generation) -> None:
+    assert generation_of(SURVIVOR, cluster, members, beside) == generation
+
+
+def test_without_records_only_the_identity_file_names_the_generation() -> None:
+    assert generation_of(replace(NO_DATA, head=None), CLUSTER, (), identity(7)) == 7
+    assert generation_of(seeing_too(NO_DATA, manifest=None), None, (MEMBERS[A],), None) == 1
+
+
+def test_the_best_data_gets_no_warning() -> None:
+    plan = planned(SURVIVOR, an_import())
+    assert (plan.generation, plan.warnings) == (2, ())
+    assert "the data directory /mnt/old, with its whole raft log (revision 900, term 7," in plan.consequences[0]
+
+
+def test_each_source_that_has_more_is_named_with_its_command() -> None:
+    survivor, archive, snapshot = planned(SURVIVOR, an_import(790, 840)).warnings
+    assert (
+        survivor == f"{A} has at least 110 later revisions, which are LOST: `recover --from survivor` would keep them"
+    )
+    assert "the log archive has at least 100 later revisions, which are LOST: `recover --at" in archive
+    assert f"has at least 10 later revisions, which are LOST: `recover --from {manifest().name}`" in snapshot
+    assert snapshot.endswith(f"would keep them, but lose later ones that {A} has")
+
+
+def test_a_longer_log_counts_although_its_writes_are_not_applied() -> None:
+    assert f"{A} has later raft entries, to term 7, index 1000" in planned(SURVIVOR, an_import(900, 999)).warnings[0]
+
+
+def test_a_running_member_counts() -> None:
+    assert f"the running member {A} has at least 5 later" in " ".join(planned(living(), an_import(895)).warnings)
+
+
+def test_v2_data_is_not_dropped_in_silence() -> None:
+    (warning,) = planned(SURVIVOR, an_import(drops_v2_data=True)).warnings
+    assert "v2 API IS LEFT OUT" in warning
+
+
+def test_a_bare_database_lacks_the_end_of_the_log() -> None:
+    (warning,) = planned(SURVIVOR, an_import(kind=ImportKind.DATABASE)).warnings
+    assert "lacks the end of the raft log" in warning
+
+
+@pytest.mark.parametrize(("generation", "whose"), [(None, "another cluster"), (7, "generation 7")])
+def test_other_data_replaces_everything_whatever_its_revision(generation: int | None, whose: str) -> None:
+    (warning,) = planned(SURVIVOR, an_import(5000, 5000, generation=generation)).warnings
+    assert whose in warning
+    assert warning.endswith(f"it replaces ALL of generation 1, which {A} has to revision 900 or later")
+
+
+def test_an_empty_bucket_has_nothing_to_compare() -> None:
+    plan = planned(replace(seeing_too(NO_DATA, manifest=None), head=None, listed=()), an_import(generation=None))
+    assert (plan.generation, plan.warnings) == (1, ())
+
+
+def test_without_records_a_disk_with_data_is_still_named() -> None:
+    assert f"{A} reports data" in " ".join(planned(replace(SURVIVOR, head=None), an_import(generation=None)).warnings)
+
+
+def test_without_a_known_source_there_is_no_comparison() -> None:
+    assert planned(seeing_too(NO_DATA, manifest=None), an_import(5)).warnings == ()
+
+
+def test_a_living_cluster_is_not_replaced_from_data_of_a_newer_etcd() -> None:
+    assert "cannot start" in why(planned(living(), replace(an_import(), etcd_version="3.6")))
+
+
+# ---- members without an agent ----------------------------------------------------------------------------------------
+
+
+@pytest.mark.parametrize("exclude", [(), (EXCLUDED,)])
+def test_a_member_that_runs_is_only_saved(exclude: tuple) -> None:
+    plan = planned(ANSWERING, OF_A_MEMBER, *exclude)
+    assert (plan.initial_members, plan.idle) == ({}, False)
+    assert plan.stop_first.endswith(f"`etcd-asg-agent recover --from {OF_A_MEMBER.name} --exclude unmanaged`")
+    assert f"at least 5 later revisions, which are LOST: `recover --from {OTHER_URL}`" in plan.warnings[0]
+
+
+@pytest.mark.parametrize("report", [NO_DATA, IN_HANDOVER], ids=["another cluster's", "in a handover"])
+def test_the_record_waits_until_the_saved_member_is_stopped_and_excluded(report: RecoveryReport) -> None:
+    report, source = replace(report, listed=(a_snapshot(OF_A_MEMBER.name),)), FromSnapshot(OF_A_MEMBER)
+    assert f"answer at {URL}" in why(plan_recovery(report, replace(source, still_running=(URL,)), (EXCLUDED,), True))
+    assert "add --exclude unmanaged" in why(plan_recovery(report, source, (), True))
+    assert plan_recovery(report, source, (EXCLUDED,), True).initial_members
+
+
+def test_a_member_that_only_accepts_connections_is_not_stopped() -> None:
+    restarted = replace(IN_HANDOVER, unmanaged_up=frozenset({ClientUrl(URL)}))
+    assert f"answer at {URL}" in why(planned(restarted, an_import(), EXCLUDED))
+    assert f"answer at {URL}" in why(plan_recovery(restarted, FromSurvivor(), (EXCLUDED,), True))
+
+
+def test_no_refusal_advises_to_stop_them_without_saving_the_best() -> None:
+    for source, exclude in ((FromSurvivor(), ()), (FromSurvivor(), (EXCLUDED,)), (FromSnapshot(manifest()), ())):
+        assert f"`recover --from {OTHER_URL}` saves them" in why(plan_recovery(ANSWERING, source, exclude, True))
+
+
+@pytest.mark.parametrize("source", [FromSurvivor(), FromSnapshot(manifest())])
+def test_their_exclusion_says_what_it_may_lose_and_what_was_saved(source) -> None:
+    empty, foreign = replace(an_import(0), imported=None), an_import(5000, generation=None)
+    report = replace(IN_HANDOVER, imports=(empty, OF_A_MEMBER, foreign))
+    lost, saved = plan_recovery(report, source, (EXCLUDED,), True).warnings
+    assert f"({OLD[0].name}, " in lost
+    assert "ACKNOWLEDGED WRITES" in lost
+    assert "`recover --from PATH --exclude unmanaged` keeps them" in lost
+    assert f"`recover --from {OF_A_MEMBER.name} --exclude unmanaged`" in saved

@@ -1,0 +1,216 @@
+"""Manual recovery and the log archive: plans for a point in time, gaps, and what the other plans say of the archive."""
+
+from __future__ import annotations
+
+from dataclasses import replace
+from datetime import timedelta
+from typing import Any
+
+import pytest
+
+from agent.cli.recover.plan.choice import (
+    FromPoint,
+    FromSnapshot,
+    FromUrl,
+    RecoveryPlan,
+    Refusal,
+    Source,
+    describe_outlook,
+    plan_recovery,
+)
+from agent.cli.recover.plan.report import RecoveryReport
+from agent.cli.snapshot.points import gap_warnings
+from agent.model.bucket.log_archive import AtTime, ChunkHeader
+from agent.model.bucket.snapshot import Manifest, Replayed
+from agent.model.etcd.members import LogEnd
+from agent.model.ids import InstanceId
+from tests.kit.examples.cluster import (
+    NOW,
+    OTHER_CLUSTER,
+    SILENT,
+    TIMEOUT,
+    A,
+    B,
+    C,
+    a_lost_three,
+    a_snapshot,
+    all_terminated,
+    formed,
+    manifest,
+    membership,
+    record,
+    seed,
+    snapshot_name,
+    status,
+    voter,
+)
+from tests.kit.examples.points import LAST, OF_THE_POINT, POINT, SERIES, living, seeing_too, with_archive
+from tests.kit.examples.recovery import recovery_report_of
+
+LOST = with_archive(recovery_report_of(all_terminated()))
+AT = FromPoint(POINT)
+
+
+def planned(report: RecoveryReport, source: Source = AT) -> RecoveryPlan:
+    plan = plan_recovery(report, source, (), None)
+    assert isinstance(plan, RecoveryPlan), plan
+    return plan
+
+
+def said(report: RecoveryReport, source: Source = AT) -> str:
+    plan = plan_recovery(report, source, (), None)
+    return plan.why if isinstance(plan, Refusal) else "\n".join((*plan.consequences, *plan.warnings))
+
+
+# ---- a point in time -------------------------------------------------------------------------------------------------
+
+
+def test_a_living_cluster_is_stopped_first() -> None:
+    plan = planned(living())
+    assert (plan.generation, plan.stops, plan.bump_revision) == (2, living().o.membership, 900 - 820 + 10**9)
+    assert plan.risk
+    text = said(living(), FromPoint(replace(POINT, keys=(5, 7), warnings=("a gap",))))
+    for part in (
+        "that is revision 820 of generation 1, as of 2026-01-01 11:57:00 UTC",
+        "UNDONE: at least 80 revisions (up to 900) of generation 1, written in the 0:03:00 until now",
+        "there were 5 keys then, and there are 7 now",
+        "`hold off` brings the cluster back",
+        "if its agents are too old or down, the cluster refuses puts, but takes deletes",
+        "a gap",
+    ):
+        assert part in text
+    assert "a single voter refuses puts" in said(seeing_too(living(), membership=membership(voter(A))))
+    assert planned(living(), FromSnapshot(manifest())).stops is None
+
+
+@pytest.mark.parametrize(
+    "changes", [{"membership": SILENT}, {"formed": None}, {"formed": replace(formed(A), cluster_id=OTHER_CLUSTER)}]
+)
+def test_only_a_quorum_of_the_newest_generation_can_be_stopped(changes: dict[str, Any]) -> None:
+    report = seeing_too(living(), **changes)
+    assert (planned(report).stops, bool(planned(report).risk)) == (None, True)
+    assert "writes cannot be stopped from here" in said(report)
+
+
+def test_a_lost_cluster_is_undone_up_to_the_end_of_its_archive() -> None:
+    assert (planned(LOST).stops, planned(LOST).risk, planned(LOST).warnings) == (None, "", ())
+    assert "70 revisions (up to 890) of generation 1, written in the 0:02:40 until the log archive ends" in said(LOST)
+    assert "UNDONE: no known revision of generation 1\n" in said(seeing_too(LOST, log_archive=None))
+
+
+def test_a_living_cluster_whose_last_writes_cannot_be_archived_is_refused() -> None:
+    off = replace(living(), policy=replace(living().policy, archive_interval=timedelta(0)))
+    for report in (off, with_archive(living(), None), seeing_too(living(), log_archive=TIMEOUT)):
+        assert "would be lost for good" in said(report)
+    planned(replace(LOST, policy=off.policy))
+
+
+def test_a_point_that_needs_a_newer_etcd_than_an_instances_is_refused() -> None:
+    newer = FromPoint(replace(POINT, etcd_version="3.6.0"))
+    for report in (living(), LOST, replace(LOST, filed=())):
+        assert "needs etcd 3.6.0, and an instance has 3.5.30" in said(report, newer)
+
+
+def running(version: str, *instances: InstanceId) -> RecoveryReport:
+    changed = {each: replace(status(each), version=version) for each in instances}
+    return replace(living(), answers={**living().answers, **changed})
+
+
+@pytest.mark.parametrize("stored", [OF_THE_POINT, manifest()], ids=["a point", "a snapshot from before a downgrade"])
+def test_a_snapshot_that_no_quorum_can_read_replaces_no_living_cluster(stored: Manifest) -> None:
+    def saying(report: RecoveryReport) -> str:
+        listing = replace(report, listed=(*report.listed, a_snapshot(stored.name)))
+        return said(listing, FromSnapshot(replace(stored, etcd_version="3.6.0")))
+
+    warning = f"{C} has etcd 3.5.30, and needs 3.6.0 or later to read this snapshot"
+    for report in (living(), running("3.6.0", A), replace(living(), answers={})):
+        assert saying(report).startswith("refusing to replace the cluster")
+        assert warning in saying(report)
+        assert f"the s3:// URL of {stored.name.data_key}" in saying(report)
+    assert warning in saying(running("3.6.0", A, B)).splitlines()
+    assert "to read this snapshot" not in saying(running("3.6.0", A, B, C))
+    assert saying(LOST).startswith("generation 2 begins")
+    assert "needs 3.6.0 or later" in saying(LOST)
+
+
+@pytest.mark.parametrize("source", [AT, FromSnapshot(manifest()), FromUrl("s3://b/k")])
+def test_revisions_are_raised_only_if_every_initial_member_can(source: Source) -> None:
+    assert planned(living(), source).bump_revision
+    assert not planned(running("3.5.9", C), source).bump_revision
+
+
+def test_a_living_cluster_whose_archive_continues_no_snapshot_is_refused() -> None:
+    after_a_gap = replace(LAST, series=replace(SERIES, first_index=manifest().raft_index + 1))
+    for report in (with_archive(living(), after_a_gap), seeing_too(living(), manifest=TIMEOUT)):
+        assert "could not be reached again: run `snapshot take`" in said(report)
+    planned(with_archive(LOST, after_a_gap))
+
+
+def test_a_point_belongs_to_its_own_generation() -> None:
+    """Its snapshot is stored under generation 0."""
+    head = replace(record(A, B, C, generation=3), seed=seed(manifest(), bump=2 * 10**9))
+    report = seeing_too(living(), head=head, earlier_records=(record(A, B, C, generation=2),))
+    report = replace(report, head=head, listed=(*living().listed, a_snapshot(OF_THE_POINT.name)))
+    for source in (AT, FromPoint(POINT, OF_THE_POINT), FromSnapshot(OF_THE_POINT)):
+        assert planned(report, source).bump_revision == 800 - 820 + 3 * 10**9
+    assert "every later write of generation 1, and all of the generations up to 3" in said(report)
+    assert "a replay of the log archive, as of 2026-01-01 11:57:00 UTC" in said(report, FromSnapshot(OF_THE_POINT))
+    assert planned(replace(report, answers={}), FromPoint(replace(POINT, etcd_version="3.5.9"))).bump_revision == 0
+    stored = replace(living(), listed=report.listed)
+    assert "not in the history" not in said(stored, FromSnapshot(OF_THE_POINT))
+    assert "not in the bucket any more" in said(living(), FromPoint(POINT, OF_THE_POINT))
+
+
+# ---- gaps ------------------------------------------------------------------------------------------------------------
+
+USED = replace(LAST, at=NOW - timedelta(minutes=10))
+SOON, LATE = (replace(LAST, number=51, at=NOW + timedelta(seconds=each)) for each in (1, 600))
+ANEW = replace(SOON, series=replace(SERIES, first_chunk=51))
+BETWEEN = snapshot_name(895, minutes_ago=4)
+
+
+def gaps(following: ChunkHeader | None, revision: int = 895, minutes_ago: float = 4, *, damaged: bool = False) -> str:
+    listed = [a_snapshot(snapshot_name(revision, minutes_ago=minutes_ago))]
+    return "\n".join(gap_warnings(AtTime(NOW), USED, 890, following, listed, damaged=damaged))
+
+
+def test_a_pause_alone_is_no_gap() -> None:
+    assert [gaps(LATE, revision=890), gaps(None, revision=890), gaps(LATE, minutes_ago=-1), gaps(SOON)] == [""] * 4
+
+
+def test_a_new_series_or_a_damaged_chunk_after_the_point_may_hide_writes() -> None:
+    assert "has a gap until 2026-01-01 12:00:01 UTC" in gaps(ANEW, revision=890)
+    assert "damaged" in gaps(None, revision=890, damaged=True)
+
+
+@pytest.mark.parametrize("following", [None, LATE, ANEW])
+def test_a_snapshot_in_the_gap_is_offered(following: ChunkHeader | None) -> None:
+    assert f"`recover --from {BETWEEN}` is nearer" in gaps(following)
+
+
+# ---- the other plans -------------------------------------------------------------------------------------------------
+
+
+def replays(report: RecoveryReport) -> bool:
+    return "the agents replay the log archive" in describe_outlook(report)[0]
+
+
+def test_the_outlook_names_the_archive_only_if_the_agents_would_replay_it() -> None:
+    assert "replay the log archive to 2026-01-01 11:59:40 UTC (at least revision 890)" in describe_outlook(LOST)[0]
+    survivor = recovery_report_of(a_lost_three(A))
+    assert replays(with_archive(survivor, replace(LAST, end=LogEnd(7, 1001))))
+    assert not replays(with_archive(survivor))
+    assert not replays(replace(LOST, policy=replace(LOST.policy, archive_interval=timedelta(0))))
+    assert not replays(seeing_too(LOST, manifest=manifest(raft_index=1000)))
+    assert not replays(seeing_too(LOST, manifest=manifest(replayed=Replayed(POINT.base, 50, NOW, "damaged"))))
+
+
+def test_an_unreadable_archive_is_not_taken_for_none() -> None:
+    report = seeing_too(LOST, log_archive=TIMEOUT)
+    assert "the log archive may have later writes" in describe_outlook(report)[-1]
+    assert "the log archive may have later writes" in said(report, FromSnapshot(manifest()))
+
+
+def test_a_snapshot_that_the_archive_extends_comes_with_the_way_to_keep_more() -> None:
+    assert "`recover --at 2026-01-01T11:59:40.000000Z` would keep it" in said(LOST, FromSnapshot(manifest()))
+    assert "log archive" not in said(LOST, FromSnapshot(manifest(raft_index=1000)))

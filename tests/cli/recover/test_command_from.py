@@ -1,0 +1,100 @@
+"""`recover --from` with a source outside the bucket: what is stored when, and what is written."""
+
+from __future__ import annotations
+
+import argparse
+import json
+from dataclasses import dataclass, field, replace
+from pathlib import Path
+
+import pytest
+
+from agent.cli.recover.command import access_of_the_agents
+from agent.cli.recover.sources import OpenedSource
+from agent.cli.shared.settings_arguments import load_settings
+from agent.model.bucket.handover import UNMANAGED
+from agent.model.bucket.snapshot import BackupInspection, Manifest
+from agent.model.faults import Refused
+from tests.cli.recover.plan.test_imports import ANSWERING, IN_HANDOVER, OF_A_MEMBER, URL, an_import
+from tests.cli.recover.test_command import ALIVE, CERTAIN, NAME, NO_DATA, Desk, typing
+
+
+@dataclass
+class OneSource:
+    """A machine with one source. Each look at its members returns the next of `running`."""
+
+    desk: Desk
+    manifest: Manifest
+    contents: BackupInspection = field(default_factory=lambda: BackupInspection(4096, 900))
+    running: list[tuple[str, ...]] = field(default_factory=list)
+
+    def open(self, text: str, report: object) -> OpenedSource:
+        return OpenedSource(replace(self.manifest, sha256=""), self.contents, self._store, Path("copy"))
+
+    def _store(self) -> Manifest:
+        self.desk.store.commit(self.manifest)
+        self.desk.bucket.manifests[self.manifest.name] = self.manifest
+        return self.manifest
+
+    def still_running(self, imported: object) -> tuple[str, ...]:
+        return self.running.pop(0) if self.running else ()
+
+
+def test_nothing_is_stored_before_the_confirmation() -> None:
+    desk = Desk([NO_DATA])
+    sources = OneSource(desk, an_import())
+    assert desk.recover(source="/mnt/old", sources=sources, dry_run=True) == 0
+    assert desk.recover(typing("no"), source="/mnt/old", sources=sources) == 1
+    assert (desk.store.committed, desk.bucket.written) == ([], [])
+    assert desk.recover(source="/mnt/old", sources=sources) == 0
+    assert (desk.record.seed.sha256, desk.store.read) == (an_import().sha256, [an_import().name])
+    assert desk.record.cause.evidence["from"] == "/mnt/old"
+
+
+@pytest.mark.parametrize("source", ["latest", str(NAME), NAME.data_key])
+def test_a_name_in_the_bucket_comes_before_a_file_of_that_name(source: str) -> None:
+    desk = Desk([NO_DATA])
+    desk.recover(source=source, sources=OneSource(desk, an_import()))
+    assert desk.record.seed.manifest == NAME.manifest_key
+
+
+def test_it_is_checked_like_any_backup() -> None:
+    desk = Desk([ALIVE])
+    sources = OneSource(desk, an_import(), BackupInspection(4096, 900, users=("root",)))
+    with pytest.raises(Refused, match="has authentication on"):
+        desk.recover(CERTAIN, source="/mnt/old", sources=sources)
+    assert (desk.store.committed, desk.bucket.written) == ([], [])
+
+
+@pytest.mark.parametrize("on_an_instance", [True, False])
+def test_a_login_for_the_command_is_not_taken_for_the_agents(tmp_path: Path, on_an_instance: bool) -> None:
+    config, password = tmp_path / "agent.toml", tmp_path / "password"
+    config.write_text('[cluster]\nname = "prod"\n[storage]\nbucket = "backups"\n')
+    password.write_text("secret")
+    args = argparse.Namespace(config=config, settings=["auth.user=root", f"auth.password_file={password}"])
+    assert access_of_the_agents(args, load_settings(args), on_an_instance=on_an_instance).logs_in is not on_an_instance
+
+
+def test_a_running_member_is_saved_and_the_printed_command_recovers(capsys: pytest.CaptureFixture[str]) -> None:
+    desk = Desk([ANSWERING, IN_HANDOVER])
+    sources = OneSource(desk, OF_A_MEMBER)
+    assert desk.recover(source=URL, sources=sources, as_json=True) == 1
+    said = json.loads(capsys.readouterr().out)
+    assert (said["wrote"], said["plan"]["only_saves"]) == ([OF_A_MEMBER.name.manifest_key], True)
+    assert f"recover --from {OF_A_MEMBER.name} --exclude unmanaged" in said["said"]
+    assert desk.bucket.written == []
+    assert desk.recover(CERTAIN, source=str(OF_A_MEMBER.name), exclude=(UNMANAGED,), sources=sources) == 0
+    assert desk.record.seed.manifest == OF_A_MEMBER.name.manifest_key
+
+
+def test_a_member_that_starts_during_the_confirmation_stops_the_record() -> None:
+    desk = Desk([NO_DATA])
+    sources = OneSource(desk, OF_A_MEMBER, running=[(), (URL,)])
+    with pytest.raises(Refused, match=f"things changed meanwhile: members without an agent answer at {URL}"):
+        desk.recover(CERTAIN, source=URL, exclude=(UNMANAGED,), sources=sources)
+    assert desk.bucket.written == []
+
+
+def test_without_a_source_it_says_how_to_save_the_old_members_writes() -> None:
+    with pytest.raises(Refused, match=r"FIRST save the writes .* `recover --from http"):
+        Desk([ANSWERING]).recover(dry_run=True)

@@ -1,0 +1,90 @@
+"""What `volumes list` says about each volume, what it costs, and which ones `volumes delete` accepts."""
+
+from __future__ import annotations
+
+import pytest
+
+from agent.cli.volumes.inventory import Inventory, Item, dollars_a_month
+from agent.cli.volumes.plan.attachment import Records
+from agent.model.aws.ebs import EbsVolume, VolumeSize, VolumeState
+from agent.model.aws.fleet import InstanceState
+from tests.cli.volumes.plan.test_attachment import (
+    ATTACHING,
+    BUSY,
+    ME,
+    OLD,
+    OWNER,
+    YOUNGER,
+    W,
+    entry,
+    instance,
+    on,
+    records,
+    volume,
+)
+
+USED, RETIRED, NONE = records(entry()), records(entry(retired="it found no instance")), records()
+INSTANCES = {OLD: instance(OLD), ME: instance(ME), YOUNGER: instance(YOUNGER, state=InstanceState.TERMINATED)}
+
+
+def item(ledger: Records, *volumes: EbsVolume) -> Item:
+    return Inventory(OWNER, volumes, ledger, INSTANCES).items()[0]
+
+
+@pytest.mark.parametrize(
+    ("found", "use", "detail"),
+    [
+        (item(USED, on(OLD)), "in-use", "generation 2, member 7"),
+        (item(USED, on(OLD, tags={})), "in-use", "it lacks the cluster's tags"),
+        (item(USED, on(OLD, BUSY)), "moving", "waits to be detached from i-1"),
+        (item(USED, on(YOUNGER)), "moving", "waits to be detached from i-3"),
+        (item(USED, volume()), "moving", "waits for an instance in eu-west-1a"),
+        (item(USED, on(ME, ATTACHING)), "moving", "waits to be attached to i-2"),
+        (item(USED, on(ME)), "moving", "waits for the agent on i-2"),
+        (item(USED, volume(state=VolumeState.ERROR)), "moving", "no instance takes it"),
+        (item(records(entry(instance=YOUNGER))), "moving", "waits for EC2 to list it"),
+        (item(RETIRED), "retired", "it found no instance"),
+        (item(NONE, volume()), "unused", "created for i-1"),
+        (item(NONE, volume(created_for=None, copy_of="snap-1")), "unused", "provided by an operator, from snap-1"),
+        (item(NONE, volume(multi_attach=True)), "unused", "Multi-Attach, so no instance takes it"),
+    ],
+)
+def test_what_a_volume_is_for(found: Item, use: str, detail: str) -> None:
+    assert (found.use, found.detail[-len(detail) :]) == (use, detail)
+
+
+@pytest.mark.parametrize(
+    ("found", "because"),
+    [
+        (item(RETIRED, volume()), None),
+        (item(NONE, volume(created_for=YOUNGER)), None),
+        (item(NONE, volume(created_for=None)), None),
+        (item(NONE, volume(state=VolumeState.ERROR)), None),
+        (item(NONE, volume(), on(OLD, name=W)), None),
+        (item(NONE, volume()), "i-1 is about to attach it"),
+        (item(USED, volume()), "the ledger has it in use in generation 2"),
+        (item(records(entry(generation=1)), volume()), "the ledger has it in use in generation 1"),
+        (item(RETIRED), "EC2 does not list it"),
+        (item(RETIRED, volume(tags={})), "it lacks the cluster's tags"),
+        (item(RETIRED, on(YOUNGER)), "it is attached to i-3"),
+        (item(NONE, volume(state=VolumeState.CREATING)), "it is in the state creating"),
+        (item(records(newest=None), volume(created_for=YOUNGER)), "the bucket has no generation"),
+    ],
+)
+def test_which_volumes_may_be_deleted(found: Item, because: str | None) -> None:
+    assert (found.keep_because and found.keep_because.partition(",")[0]) == because
+
+
+@pytest.mark.parametrize(
+    ("size", "dollars"),
+    [
+        (VolumeSize("gp3", 20, 3000, 125), 1.6),
+        (VolumeSize("gp3", 100, 4000, 225), 8 + 5 + 4),
+        (VolumeSize("gp2", 100, 300), 10),
+        (VolumeSize("io1", 100, 1000), 12.5 + 65),
+        (VolumeSize("io2", 1000, 70_000, 4000), 125 + 2080 + 1472 + 192),
+        (VolumeSize("st1", 500), None),
+    ],
+)
+def test_the_cost_of_a_month(size: VolumeSize, dollars: float | None) -> None:
+    assert dollars_a_month(size) == dollars

@@ -1,0 +1,344 @@
+"""A launching instance lets its group terminate hung instances: when, when not, and what it says meanwhile."""
+
+from __future__ import annotations
+
+from dataclasses import replace
+from datetime import timedelta
+
+import pytest
+
+from agent.model.aws.fleet import InstanceState
+from agent.model.aws.hazards import Refresh, StatusCheck
+from agent.model.bucket.generation import InitialSlot, LeaderView
+from agent.model.decision.actions import (
+    AbandonLaunch,
+    AddLearner,
+    AlertOperator,
+    AskToBeReplaced,
+    BeginTask,
+    LetGroupReplace,
+    Outcome,
+    StampIdentity,
+    Wait,
+)
+from agent.model.decision.reasons import Blocker, Reason
+from agent.model.decision.tasks import FetchSource
+from agent.model.hold import Hold
+from agent.model.host.disk import Data, Disk, StartFailure, StartFailureKind
+from agent.model.known import NOT_ASKED, Unknown, UnknownReason
+from agent.model.memory.hung import HungMemory
+from agent.model.settings.shared_settings import ServingMember, SharedSettings
+from tests.kit.examples.advice import orders
+from tests.kit.examples.cluster import (
+    NOW,
+    OTHER_CLUSTER,
+    TIMEOUT,
+    A,
+    B,
+    C,
+    D,
+    E,
+    Example,
+    a_broken_member,
+    a_snapshot,
+    answers,
+    data_report,
+    empty_report,
+    for_each,
+    formed,
+    fresh,
+    learner,
+    manifest,
+)
+from tests.kit.examples.hung_instances import GRACE, SINCE, all_hang, listing, one_hangs, reporting, settings, two_hang
+from tests.kit.examples.kept_volumes import ENDED, VOLUMES, after, first_use, ledger, parked_report, with_two_parked
+from tests.kit.examples.log_archive import ending_with, header, replay_of
+from tests.kit.examples.recovery import excluded
+
+RULE = "let-group-replace"
+BOTH = LetGroupReplace((B, C), GRACE)
+DENIED = Unknown(UnknownReason.DENIED, "add SeeHazards")
+HOLD = Hold("alice", "a look", NOW)
+READYZ = StatusCheck("asc-1", "http", 9379, "/readyz", instances=(A,))
+
+TWO = two_hang()
+KEPT = TWO.seeing(volumes=ledger(), reports=fresh(data_report(A, B, C, volume=VOLUMES[A]), empty_report(D)))
+KEPT = KEPT.with_policy(hung_grace=None)
+VERIFIED = all_hang().seeing(disk=Disk(None, Data.ABSENT, seeds=frozenset({manifest().sha256})))
+
+
+def with_reports(*others: object, age_seconds: float = 1.0) -> Example:
+    return TWO.seeing(reports=(*TWO.o.reports, *fresh(*others, age_seconds=age_seconds)))
+
+
+def is_prevented(example: Example, action: LetGroupReplace = BOTH) -> bool:
+    """Return whether the rule does not choose the action, and the safety checks would reject it."""
+    action = replace(action, grace=example.policy.hung_grace)
+    return not isinstance(reporting(example).decided.action, LetGroupReplace) and bool(example.checks_against(action))
+
+
+class TestAfterTheGrace:
+    @for_each(
+        a_member_survives=TWO,
+        a_check_asks_only_for_the_agent=TWO.seeing(aws_settings=settings(checks=(replace(READYZ, path="/livez"),))),
+        the_survivor_is_in_no_group=listing(TWO, A, group=None, lifecycle=None, healthy=None),
+        an_empty_instance_is_unhealthy_too=listing(with_reports(empty_report(E)), E, healthy=False),
+        another_silent_instance_is_terminating=listing(TWO, E, lifecycle="Terminating:Wait"),
+        another_is_shutting_down=listing(TWO, E, state=InstanceState.SHUTTING_DOWN),
+        another_is_excluded=listing(TWO, E).seeing(exclusions=(excluded(E),)),
+        they_reported_before_the_grace=with_reports(data_report(B, A, C), age_seconds=400),
+        the_survivor_ships_its_last_entries=TWO.seeing(log_archive=ending_with(header(instance=A))),
+    )
+    def test_the_hook_is_completed(self, example: Example) -> None:
+        assert reporting(example).action == BOTH
+
+    def test_kept_volumes_need_no_setting_and_no_other_source(self) -> None:
+        assert KEPT.action == LetGroupReplace((B, C), None)
+        alone = all_hang().seeing(volumes=ledger(), snapshots=(), manifest=None).with_policy(hung_grace=None)
+        assert alone.action == LetGroupReplace((A, B, C), None)
+
+    def test_a_snapshot_that_is_the_only_source_is_verified_first(self) -> None:
+        assert all_hang().action == BeginTask(FetchSource(manifest()))
+        assert all_hang().checks_against(LetGroupReplace((A, B, C), GRACE))
+        assert VERIFIED.action == LetGroupReplace((A, B, C), GRACE)
+
+    @for_each(
+        before_the_alert=all_hang().with_policy(hung_grace=None),
+        before_the_alert_on_a_danger=all_hang().seeing(aws_settings=settings(checks=(READYZ,))),
+        before_the_countdown=all_hang().remembering(unhealthy_since={}),
+    )
+    def test_no_termination_is_advised_or_announced_on_an_unverified_snapshot(self, example: Example) -> None:
+        assert example.action == BeginTask(FetchSource(manifest()))
+        assert "writes that the bucket lacks are lost" in str(example.seeing(disk=VERIFIED.o.disk).checked)
+
+    def test_a_refresh_is_harmless_without_a_survivor(self) -> None:
+        assert VERIFIED.seeing(aws_settings=settings(refreshes=(Refresh("r"),))).action_as(LetGroupReplace)
+
+    def test_a_replayed_snapshot_is_no_sign_of_life(self) -> None:
+        replayed = replay_of(header())
+        assert TWO.seeing(manifest=replayed, snapshots=(a_snapshot(replayed.name),)).action == BOTH
+
+    def test_it_is_not_repeated_at_once(self) -> None:
+        assert after(TWO, BOTH).action == Wait(Blocker.QUORUM)
+
+
+class TestCountdown:
+    def test_it_says_when_and_what_may_be_lost(self) -> None:
+        early = {"unhealthy_since": {B: SINCE, C: NOW - timedelta(seconds=100)}}
+        waiting = TWO.remembering(**early)
+        assert waiting.action == Wait(Blocker.HUNG_INSTANCES)
+        assert waiting.checked.because.startswith(f"in 200 s {D} lets its group terminate {B} and {C}")
+        assert f"writes that neither {A} nor the bucket has are lost" in waiting.checked.because
+        assert is_prevented(waiting)
+        assert "writes that the bucket lacks are lost" in VERIFIED.remembering(**early).checked.because
+        assert "kept volumes" in KEPT.remembering(**early).checked.because
+        assert is_prevented(KEPT.remembering(**early))
+
+    @for_each(
+        a_report=with_reports(data_report(B, A, C), age_seconds=120),
+        a_chunk=TWO.seeing(log_archive=ending_with(header())),
+        a_damaged_chunk=TWO.seeing(log_archive=replace(ending_with(header()), header=None)),
+        a_snapshot=TWO.seeing(snapshots=(a_snapshot(age_seconds=120),)),
+    )
+    def test_a_sign_of_life_restarts_it(self, example: Example) -> None:
+        assert reporting(example).checked.because.startswith("in 180 s")
+
+    def test_it_goes_on_between_two_listings_but_ends_only_with_one(self) -> None:
+        between = TWO.seeing(fleet=NOT_ASKED, aws_settings=NOT_ASKED).remembering(aws_settings=settings())
+        assert between.checked.because.startswith("in 0 s")
+        assert is_prevented(between)
+
+    def test_the_memory_counts_from_the_first_listing_until_a_leader_is_seen(self) -> None:
+        first = HungMemory().after(TWO.o)
+        assert first == HungMemory({B: NOW, C: NOW}, settings())
+        later = replace(TWO.o, now=NOW + GRACE, aws_settings=NOT_ASKED)
+        assert first.after(later) == first.after(replace(later, fleet=TIMEOUT)) == first
+        assert first.after(listing(TWO, B, healthy=True).o).unhealthy_since == {C: NOW}
+        assert first.after(replace(later, leader_seen=True)) == first.after(one_hangs().o) == HungMemory({}, settings())
+
+    @for_each(in_the_bucket=TWO.seeing(hold=HOLD), as_a_tag=listing(TWO, B, hold=HOLD))
+    def test_it_begins_anew_after_a_hold(self, example: Example) -> None:
+        released = TWO.remembering(unhealthy_since=example.after_round().memory.hung.unhealthy_since).after_round()
+        assert reporting(released).checked.because.startswith("in 300 s")
+
+
+class TestGuards:
+    def test_the_lapsed_tag_of_an_adoption_is_no_hold(self) -> None:
+        assert listing(TWO, B, hold=Hold("a tag", "adopt")).action == BOTH
+
+    @for_each(
+        by_default=TWO.with_policy(hung_grace=None),
+        switched_off_with_kept_volumes=KEPT.with_policy(hung_grace=timedelta(0)),
+        one_volume_is_not_kept=KEPT.seeing(volumes=(first_use(A), first_use(B))),
+        one_volume_is_retired=KEPT.seeing(volumes=ledger(first_use(C, retired="by a test"))),
+        a_load_balancer_checks_health=TWO.seeing(aws_settings=settings(health_checks=frozenset({"EC2", "ELB"}))),
+        an_application_check_needs_a_quorum=TWO.seeing(aws_settings=settings(checks=(READYZ,))),
+        the_survivor_is_unhealthy=listing(TWO, A, healthy=False),
+        the_survivors_health_is_unknown=listing(TWO, A, healthy=None),
+        a_refresh_runs=TWO.seeing(aws_settings=settings(refreshes=(Refresh("r"),))),
+        the_role_may_not_see_refreshes=TWO.seeing(aws_settings=settings(refreshes=DENIED)),
+        a_hung_instance_has_a_hold_tag=listing(TWO, B, hold=HOLD),
+        the_group_would_scale_in=TWO.seeing(
+            fleet=replace(TWO.o.fleet, groups=(replace(TWO.o.fleet.groups[0], desired_capacity=1),))
+        ),
+    )
+    def test_the_alert_names_the_deadlock_and_the_command(self, example: Example) -> None:
+        alert = example.action_as(AlertOperator)
+        assert alert.reason is Reason.HUNG_INSTANCES
+        assert f"`aws ec2 terminate-instances --instance-ids {B} {C}`" in alert.hint
+        loss = "" if example.o.volumes == KEPT.o.volumes else ", with loss"
+        assert orders(example) == [f"repair {B} {C}", f"or terminate {B} {C}{loss}"]
+        assert example.checked.because.startswith("deadlock: ")
+        assert is_prevented(example)
+
+    @for_each(
+        there_is_no_snapshot=all_hang().seeing(snapshots=(), manifest=None),
+        it_is_from_a_newer_etcd=VERIFIED.seeing(manifest=manifest(etcd_version="3.6.1")),
+    )
+    def test_without_a_source_no_termination_is_advised(self, example: Example) -> None:
+        assert "terminate-instances" not in example.action_as(AlertOperator).hint
+        assert is_prevented(example, LetGroupReplace((A, B, C), GRACE))
+
+    @for_each(
+        the_settings=TWO.seeing(aws_settings=TIMEOUT),
+        the_refreshes=TWO.seeing(aws_settings=settings(refreshes=TIMEOUT)),
+        the_checks=TWO.seeing(aws_settings=settings(checks=TIMEOUT)),
+        the_log_archive=TWO.seeing(log_archive=TIMEOUT),
+        the_snapshots=TWO.seeing(snapshots=TIMEOUT),
+        the_manifest=VERIFIED.seeing(manifest=TIMEOUT),
+        the_etcd_version=VERIFIED.seeing(etcd_version=TIMEOUT),
+    )
+    def test_it_waits_for_an_unknown_fact(self, example: Example) -> None:
+        assert (reporting(example).rule, reporting(example).action) == (RULE, Wait(Blocker.UNKNOWN_FACT))
+
+    @pytest.mark.parametrize("fact", ["fleet", "head", "reports", "volumes", "hold", "aws_settings"])
+    def test_a_failed_read_permits_nothing(self, fact: str) -> None:
+        assert is_prevented(TWO.seeing(**{fact: TIMEOUT}))
+
+    @for_each(
+        on_hold=TWO.seeing(hold=HOLD),
+        the_groups_were_read_earlier=TWO.remembering(groups_read_at=SINCE),
+        the_hook_does_not_wait=listing(TWO, D, lifecycle="InService"),
+        a_silent_instance_is_healthy=listing(TWO, C, healthy=True),
+        its_health_is_unknown=listing(TWO, C, healthy=None),
+        a_third_is_silent=listing(TWO, E),
+        one_of_them_reports=with_reports(data_report(B, A, C)),
+        another_sees_a_leader=listing(with_reports(empty_report(E, sight=LeaderView.LEADER)), E),
+        another_may_still_start=TWO.seeing(reports=fresh(data_report(A, B, C), empty_report(D, seat=InitialSlot.OPEN))),
+    )
+    def test_something_else_blocks_the_recovery(self, example: Example) -> None:
+        assert is_prevented(example)
+
+    def test_survivors_that_could_elect_a_leader_are_no_deadlock(self) -> None:
+        assert is_prevented(listing(with_reports(data_report(B, A, C)), B, healthy=True), LetGroupReplace((C,), GRACE))
+
+    @for_each(
+        in_standby=listing(TWO, C, lifecycle="Standby"),
+        this_instance_is_in_service=listing(TWO, D, lifecycle="InService"),
+        retained=listing(TWO, C, lifecycle="Terminating:Retained"),
+        in_other_groups=listing(listing(TWO, B, group="other"), C, group="other"),
+        an_agent_has_a_quorum=TWO.seeing(serving=(ServingMember(B, SharedSettings(("off",), 2379, "prod", "")),)),
+    )
+    def test_this_launch_would_not_help(self, example: Example) -> None:
+        assert reporting(example).rule != RULE
+
+
+class TestEmptyInstancesInTheWay:
+    """B and C are terminated. D has B's volume. E has asked for its replacement, which would take C's."""
+
+    reports = data_report(A, B, C, volume=VOLUMES[A]), parked_report(B, D), empty_report(E)
+    parked = with_two_parked(*reports).seeing(fleet=TWO.o.fleet, aws_settings=settings(), hold=None)
+    parked = parked.seeing(volumes=(*parked.o.volumes[:2], first_use(C))).remembering(groups_read_at=NOW)
+    parked = reporting(listing(listing(listing(parked, B, state=ENDED), C, state=ENDED), E, healthy=False))
+
+    @pytest.mark.parametrize("grace", [None, timedelta(0)])
+    def test_the_hook_is_completed_without_a_grace(self, grace: timedelta | None) -> None:
+        assert self.parked.with_policy(hung_grace=grace).action == LetGroupReplace((), grace)
+
+    def test_the_guards_apply(self) -> None:
+        assert is_prevented(listing(self.parked, A, healthy=False), LetGroupReplace((), None))
+
+
+class TestWithAQuorum:
+    def test_a_silent_voter_that_keeps_its_replacement_out_needs_no_grace(self) -> None:
+        assert one_hangs().action == LetGroupReplace((C,), None)
+
+    @for_each(
+        it_answers=one_hangs().seeing(answers=answers(A, B, C)),
+        a_second_voter_is_silent=one_hangs().seeing(answers=answers(A, silent=(B, C))),
+        a_working_voter_is_unhealthy_too=listing(one_hangs(), B, healthy=False),
+        a_refresh_runs=one_hangs().seeing(aws_settings=settings(refreshes=(Refresh("r"),))),
+        the_settings_are_unknown=one_hangs().seeing(aws_settings=TIMEOUT),
+        on_hold=one_hangs().seeing(hold=HOLD),
+    )
+    def test_the_hook_waits(self, example: Example) -> None:
+        assert is_prevented(example, LetGroupReplace((C,), None))
+
+    def test_an_unhealthy_instance_without_a_voter_keeps_no_instance_out(self) -> None:
+        assert listing(listing(one_hangs(), C, healthy=True), E, healthy=False).rule == "join"
+
+    def test_the_quorum_must_be_this_clusters(self) -> None:
+        assert one_hangs().remembering(formed=replace(formed(A, B, C), cluster_id=OTHER_CLUSTER)).rule != RULE
+
+
+class TestRefusedJoin:
+    """C hangs beside a quorum, a refresh forbids the completion, and etcd has refused D's learner for minutes."""
+
+    add = AddLearner(one_hangs().o.me.peer_url)
+    stamp = listing(one_hangs(), C, healthy=True).action_as(StampIdentity)
+    ready = one_hangs().seeing(disk=Disk(stamp.identity, Data.EMPTY), aws_settings=settings(refreshes=(Refresh("r"),)))
+    trying = after(ready, stamp, seconds=600)
+    refused = after(trying, add, outcome=Outcome.REFUSED)
+    with_a_standby = replace(ready.o.membership, members=(*ready.o.membership.members, learner(E)))
+
+    @for_each(
+        a_refresh_runs=refused,
+        a_load_balancer_checks=refused.seeing(aws_settings=settings(health_checks=frozenset({"EC2", "ELB"}))),
+        the_role_may_not_read=refused.seeing(aws_settings=DENIED),
+        a_working_voter_is_not_listed_as_healthy=listing(refused.seeing(aws_settings=settings()), B, healthy=None),
+        between_two_listings=refused.after_round().seeing(fleet=NOT_ASKED, aws_settings=NOT_ASKED),
+        after_a_restart=after(ready, add, outcome=Outcome.REFUSED).remembering(launching_since=SINCE),
+        a_standby_has_the_slot=trying.seeing(membership=with_a_standby),
+    )
+    def test_the_alert_names_the_deadlock_and_the_command(self, example: Example) -> None:
+        alert = example.action_as(AlertOperator)
+        assert alert.reason is Reason.HUNG_INSTANCES
+        assert f"`aws ec2 terminate-instances --instance-ids {C}`" in alert.hint
+        assert "; no agent ends it, because " in example.checked.because
+
+    @for_each(
+        it_has_not_tried=trying,
+        the_reply_was_lost=after(trying, add, outcome=Outcome.MAYBE),
+        the_refusals_have_just_begun=after(after(ready, stamp, seconds=10), add, outcome=Outcome.REFUSED),
+        the_next_try_is_due=after(trying, add, seconds=300, outcome=Outcome.REFUSED),
+        the_voter_answers=refused.seeing(answers=answers(A, B, C)),
+        the_settings_timed_out=refused.seeing(aws_settings=TIMEOUT),
+    )
+    def test_it_tries_to_join(self, example: Example) -> None:
+        assert example.action == self.add
+
+    def test_another_learner_gets_a_minute(self) -> None:
+        example = after(self.ready, self.stamp, seconds=59).seeing(membership=self.with_a_standby)
+        assert example.action == Wait(Blocker.LEARNER_SLOT)
+
+    def test_the_hook_is_completed_when_the_danger_is_over(self) -> None:
+        assert self.refused.seeing(aws_settings=settings()).action == LetGroupReplace((C,), None)
+
+
+class TestOwnReplacement:
+    unfit = a_broken_member().seeing(obstacle=StartFailure(StartFailureKind.DISK, "read-only"))
+    unfit = unfit.with_policy(replace_unhealthy=True)
+
+    def test_the_call_depends_on_the_lifecycle_state(self) -> None:
+        assert self.unfit.remembering(lifecycle_state="InService").action == AskToBeReplaced()
+        waiting = self.unfit.remembering(lifecycle_state="Pending:Wait")
+        assert waiting.action == AbandonLaunch()
+        assert after(waiting, AbandonLaunch()).rule != "ask-replacement"
+        assert self.unfit.remembering(lifecycle_state="Pending:Proceed").rule != "ask-replacement"
+
+    @for_each(
+        in_service=unfit.remembering(lifecycle_state="InService"),
+        without_a_quorum=unfit.remembering(lifecycle_state="Pending:Wait").seeing(membership=TIMEOUT),
+    )
+    def test_no_other_launch_is_abandoned(self, example: Example) -> None:
+        assert example.checks_against(AbandonLaunch())

@@ -1,0 +1,67 @@
+"""The operator's steps for a proof of loss that no report can complete."""
+
+from __future__ import annotations
+
+from dataclasses import replace
+
+import pytest
+
+from agent.decide.recovery.loss import judge_loss
+from agent.decide.recovery.operator_steps import way_out
+from agent.model.bucket.generation import LeaderView, Report, ReportedData
+from agent.model.etcd.members import MemberEntry
+from tests.kit.examples import cluster as ex
+from tests.kit.examples.cluster import A, B, C, D
+
+ENDED = ex.instance(C, ex.InstanceState.TERMINATED)
+
+
+def steps(*reports: Report) -> list[tuple[str, str, bool]]:
+    listing = ex.fleet(*(ex.instance(each.instance) for each in reports), ENDED)
+    o, memory, policy = ex.a_lost_three(A).seeing(fleet=listing, reports=ex.fresh(*reports)).values
+    found = way_out(judge_loss(o, memory, policy), o, policy)
+    assert all(each.may_lose_writes for each in found if each.command)
+    return [(each.do, " ".join(each.command[1:] or each.instances), bool(each.only_if)) for each in found]
+
+
+def test_a_member_that_never_started_is_excluded_by_its_id() -> None:
+    learner = MemberEntry(ex.voter(D).id, "", (ex.peer(D),), is_learner=True)
+    survivor = replace(ex.data_report(A, B, C), members=(ex.entry(A), ex.entry(B), ex.entry(C), learner))
+    assert steps(survivor, ex.empty_report(B)) == [("run", f"recover --exclude {learner.id}", False)]
+
+
+def test_damaged_data_that_cannot_be_repaired_is_excluded_with_its_volume() -> None:
+    damaged = ex.data_report(B, A, C, data=ReportedData.DAMAGED, volume="vol-b")
+    assert steps(ex.data_report(A, B, C), damaged) == [
+        ("repair", B, False),
+        ("run", "recover --exclude i-b --exclude vol-b", True),
+    ]
+
+
+def test_voters_that_elect_no_leader_are_checked_before_the_shortest_log_is_excluded() -> None:
+    longest = ex.data_report(A, B, C)
+    shorter = ex.data_report(B, A, C, position=replace(longest.position, last_index=longest.position.last_index - 1))
+    assert steps(longest, shorter) == [("repair", "i-a i-b", False), ("run", "recover --exclude i-b", True)]
+
+
+@pytest.mark.parametrize("position", [None, replace(ex.data_report(B).position, pending_changes=True)])
+@pytest.mark.parametrize("other", [ex.data_report(A, B, C), ex.empty_report(A)])
+def test_a_log_that_is_not_known_is_repaired_and_not_taken_for_the_shortest(position: object, other: Report) -> None:
+    found = steps(other, ex.data_report(B, A, C, position=position))
+    assert found == [("repair", B, False), ("run", "recover --exclude i-b", True)]
+
+
+def test_nothing_is_advised_while_a_blocker_may_end_by_itself() -> None:
+    assert steps(ex.data_report(A, B, C), ex.data_report(B, A, C, sight=LeaderView.LEADERLESS)) == []
+
+
+def test_an_etcd_that_answers_nothing_is_named() -> None:
+    assert steps(ex.data_report(A, B, C), ex.data_report(B, A, C, sight=LeaderView.UNKNOWN)) == [("repair", B, False)]
+
+
+def test_a_proof_from_an_earlier_round_excludes_no_instance_whose_report_is_not_read_now() -> None:
+    listing = ex.fleet(ex.instance(A), ex.instance(B), ENDED)
+    reports = ex.fresh(ex.data_report(A, B, C), ex.data_report(B, A, C))
+    o, memory, policy = ex.a_lost_three(A).seeing(fleet=listing, reports=reports).values
+    proof = judge_loss(o, memory, policy)
+    assert [way_out(proof, replace(o, reports=each), policy) for each in (ex.TIMEOUT, reports[:1])] == [(), ()]

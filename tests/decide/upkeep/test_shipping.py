@@ -1,0 +1,157 @@
+"""Which member's raft log an agent may ship, and the snapshot that a new series of the log archive needs."""
+
+from __future__ import annotations
+
+from dataclasses import replace
+from datetime import timedelta
+
+import pytest
+
+from agent.decide.polling import IDLE_CHECK_EVERY, snapshots_every
+from agent.decide.upkeep.shipping import assignment, with_begun_snapshot
+from agent.loop.facts import Reads, facts_to_read
+from agent.model.aws.location import Location
+from agent.model.bucket.log_archive import Assignment, Continuation, Series, Shipping, ShippingState, SnapshotStart
+from agent.model.decision.actions import NoAction
+from agent.model.host.disk import Data, Disk, Stage
+from agent.model.ids import GenerationNumber
+from agent.model.known import NOT_ASKED
+from tests.decide.upkeep.test_snapshots import TAKE, newest
+from tests.kit.examples.cluster import (
+    CLUSTER,
+    NOW,
+    OTHER_CLUSTER,
+    SILENT,
+    TIMEOUT,
+    A,
+    B,
+    C,
+    Example,
+    a_fenced_member,
+    a_healthy_three,
+    a_learner,
+    a_stopped_member,
+    client,
+    for_each,
+    identity,
+    manifest,
+    me,
+    record,
+    snapshot_name,
+    status,
+)
+from tests.kit.examples.log_archive import SERIES, header, replay_of
+
+HEALTHY = a_healthy_three(C)
+OF_C = Assignment(record(A).generation, CLUSTER, client(C), "3.5.30", 1000, turn=1, voters=3, snapshot=manifest())
+
+
+def test_a_working_voter_is_assigned() -> None:
+    assert assignment(*HEALTHY.values, None) == OF_C
+    older = HEALTHY.remembering(manifest=manifest(snapshot_name(generation=0)))
+    assert assignment(*older.values, None) == replace(OF_C, snapshot=None)
+
+
+def test_the_archive_may_begin_with_a_snapshot_that_is_not_stored_yet() -> None:
+    job = replace(OF_C, snapshot=None)
+    assert [with_begun_snapshot(job, NoAction(), HEALTHY.o), with_begun_snapshot(None, TAKE, HEALTHY.o)] == [job, None]
+    begun = with_begun_snapshot(job, TAKE, HEALTHY.o)
+    assert begun is not None
+    assert (job.start, begun.start) == (None, SnapshotStart(1000, NOW, "3.5.30"))
+    assert assignment(*HEALTHY.remembering(manifest=None).values, begun) == begun
+    assert assignment(*HEALTHY.values, replace(begun, generation=GenerationNumber(0))) == OF_C
+    assert OF_C.start == SnapshotStart(850, manifest().name.taken_at, "3.5.30")
+
+
+def test_a_voter_goes_on_without_a_quorum_and_does_not_begin_without_one() -> None:
+    alone = HEALTHY.seeing(local=replace(status(C, leader=None), applied_index=1005), membership=SILENT)
+    assert assignment(*alone.values, OF_C) == replace(OF_C, applied_index=1005)
+    assert assignment(*alone.values, None) is None
+    assert assignment(*a_learner().values, None) is None
+
+
+@for_each(disk=HEALTHY.seeing(disk=TIMEOUT), etcd=HEALTHY.seeing(local=TIMEOUT))
+def test_a_failed_read_changes_nothing(example: Example) -> None:
+    assert [assignment(*example.values, before) for before in (OF_C, None)] == [OF_C, None]
+
+
+@for_each(
+    fenced=a_fenced_member(C, running=True),
+    about_to_be_fenced=HEALTHY.remembering(head=record(A, B, generation=2)),
+    stopped=a_stopped_member(C),
+    restored_by_hand=HEALTHY.seeing(disk=Disk(replace(identity(C), cluster_id=OTHER_CLUSTER), Data.PRESENT)),
+    joining=HEALTHY.seeing(disk=Disk(identity(C, Stage.JOINING), Data.PRESENT)),
+    in_another_region=HEALTHY.seeing(
+        me=replace(me(C), location=Location("1", "eu-west-1")), location=Location("1", "us-east-1")
+    ),
+)
+def test_no_other_data_is_shipped(example: Example) -> None:
+    assert assignment(*example.values, OF_C) is None
+
+
+def shipping(series: Series, state: ShippingState = ShippingState.SHIPPING) -> Example:
+    """A's turn for a snapshot is minutes away. The newest is one minute old, and ends at index 850."""
+    example = newest(1, seen_by=A).seeing(shipping=Shipping(state, header(series=series)))
+    return example.remembering(manifest=example.o.manifest)
+
+
+AFTER_A_GAP = replace(SERIES, first_chunk=40, first_index=851)
+
+
+@for_each(
+    a_gap=shipping(AFTER_A_GAP),
+    a_rollback=shipping(replace(SERIES, rolled_back_at=NOW)),
+    only_a_replay=shipping(SERIES).seeing(manifest=replay_of(header(900))).remembering(manifest=replay_of(header(900))),
+)
+def test_a_new_series_gets_a_snapshot_at_once(example: Example) -> None:
+    assert (example.action, "log archive" in example.checked.because) == (TAKE, True)
+    assert Reads.SNAPSHOTS in facts_to_read(replace(example.o, snapshots=NOT_ASKED), example.memory, example.policy)
+
+
+@for_each(
+    continued=shipping(replace(AFTER_A_GAP, first_index=850)),
+    a_standby=shipping(AFTER_A_GAP, ShippingState.STANDBY),
+    its_clock_is_before_the_rollback=shipping(replace(SERIES, rolled_back_at=NOW + timedelta(minutes=1))),
+)
+def test_no_snapshot_out_of_turn(example: Example) -> None:
+    assert example.action == NoAction()
+
+
+# ---- chunks that have left the bucket
+
+SHIPS = shipping(SERIES).seeing(shipping=Shipping(ShippingState.SHIPPING, header(at=NOW)))
+NEWEST = snapshot_name(minutes_ago=1)
+
+
+@pytest.mark.parametrize(
+    ("found", "action"),
+    [
+        (Continuation(NEWEST, 3, is_whole=False), TAKE),
+        (Continuation(NEWEST, 3, is_whole=True), NoAction()),
+        (Continuation(snapshot_name(minutes_ago=9), 3, is_whole=False), NoAction()),
+    ],
+    ids=["missing", "whole", "missing before the newest snapshot"],
+)
+def test_missing_chunks_bring_a_snapshot_at_once(found: Continuation, action: object) -> None:
+    example = SHIPS.seeing(shipping=replace(SHIPS.o.shipping, continuation=found))
+    assert (example.action, "missing from the bucket" in example.checked.because) == (action, action == TAKE)
+
+
+def test_the_agent_that_ships_checks_its_chunks_and_their_snapshot() -> None:
+    assert snapshots_every(*SHIPS.values) == timedelta(seconds=20)
+    assert snapshots_every(*SHIPS.with_policy(archive_interval=timedelta(seconds=10)).values) == timedelta(seconds=200)
+    idle = SHIPS.seeing(shipping=Shipping(ShippingState.SHIPPING, header(at=NOW - timedelta(minutes=4))))
+    assert snapshots_every(*idle.values) == timedelta(minutes=1)
+
+
+@for_each(
+    a_standby=shipping(SERIES, ShippingState.STANDBY),
+    the_snapshot_has_all=SHIPS.seeing(shipping=Shipping(ShippingState.SHIPPING, header(850))),
+)
+def test_no_other_check_costs_a_request(example: Example) -> None:
+    assert snapshots_every(*example.values) in (None, IDLE_CHECK_EVERY)
+
+
+def test_a_late_initial_member_reads_its_generations_snapshot_soon() -> None:
+    late = SHIPS.remembering(manifest=manifest(snapshot_name(generation=0)))
+    assert snapshots_every(*late.values) <= late.policy.patient_interval < snapshots_every(*SHIPS.values)

@@ -1,0 +1,199 @@
+"""An older copy in a kept volume's quarantine expires only on proof. The rule and its safety check each demand it."""
+
+from __future__ import annotations
+
+from dataclasses import replace
+from datetime import timedelta
+from typing import Any
+
+import pytest
+
+from agent.decide.polling import copies_every
+from agent.loop.facts import Reads, facts_to_read
+from agent.model.aws.fleet import Group
+from agent.model.bucket.snapshot import Manifest, Rescued
+from agent.model.decision.actions import ExpireCopies, Quarantine
+from agent.model.etcd.members import LogEnd, LogPosition
+from agent.model.hold import Hold
+from agent.model.host.disk import Data, Disk, Stage
+from agent.model.host.quarantine import Ancestor, QuarantinedCopy
+from agent.model.ids import ClusterId, GenerationNumber, VolumeId
+from agent.model.known import NOT_ASKED
+from tests.decide.membership.test_fencing import fenced
+from tests.kit.examples.cluster import (
+    MEMBERS,
+    NOW,
+    OTHER_CLUSTER,
+    TIMEOUT,
+    A,
+    B,
+    C,
+    Example,
+    a_healthy_three,
+    a_snapshot,
+    for_each,
+    formed,
+    identity,
+    manifest,
+    record,
+    seed,
+    snapshot_name,
+    status,
+)
+
+VOLUME, OTHER_VOLUME = VolumeId("vol-1"), VolumeId("vol-2")
+FIRST_CLUSTER, SECOND_CLUSTER = ClusterId(0xF1), ClusterId(0xF2)
+LONGEST = LogPosition(7, 1000, 998, ends=(LogEnd(3, 500), LogEnd(4, 700), LogEnd(7, 1000)))
+
+OLD = QuarantinedCopy("20260101T07-g1", VOLUME, GenerationNumber(1), FIRST_CLUSTER, LONGEST, 800)
+NEW = QuarantinedCopy("20260102T07-g2", VOLUME, GenerationNumber(2), SECOND_CLUSTER, LONGEST, 850)
+OF_FIRST = manifest(snapshot_name(800, 1), cluster_id=FIRST_CLUSTER, rescued=Rescued(B, MEMBERS[B], LONGEST))
+OF_SECOND = manifest(snapshot_name(850, 2), cluster_id=SECOND_CLUSTER, rescued=Rescued(B, MEMBERS[B], LONGEST))
+OWN = manifest(snapshot_name(900, 3, minutes_ago=1), raft_index=1000)
+SECOND = Ancestor(GenerationNumber(2), "quorum-lost", seed(OF_FIRST), OF_FIRST)
+THIRD = Ancestor(GenerationNumber(3), "quorum-lost", seed(OF_SECOND), OF_SECOND)
+EXPIRY = ExpireCopies((OLD.name,))
+DISK = Disk(replace(identity(A, generation=3), volume=VOLUME), Data.PRESENT, volume=VOLUME, noted_copies=2)
+
+
+def listing(**changed: dict[str, Any]) -> tuple[Any, ...]:
+    stored = {"first": OF_FIRST, "second": OF_SECOND, "own": OWN}
+    return tuple(a_snapshot(each.name, **changed.get(key, {})) for key, each in stored.items())
+
+
+def after_two_nights() -> Example:
+    head = record(A, B, C, generation=3)
+    example = a_healthy_three().remembering(head=head, formed=formed(A, B, C), snapshots=listing(), manifest=OWN)
+    facts = {"snapshots": listing(), "manifest": OWN, "copies": (OLD, NEW), "ancestry": (THIRD, SECOND)}
+    return example.seeing(disk=DISK, head=head, hold=None, **facts)
+
+
+READY = after_two_nights()
+
+
+def with_copy(**changes: Any) -> Example:
+    return READY.seeing(copies=(replace(OLD, **changes), NEW))
+
+
+def with_log(term: int, index: int, committed: int) -> Example:
+    return with_copy(position=LogPosition(term, index, committed))
+
+
+def with_source(source: Manifest) -> Example:
+    return READY.seeing(ancestry=(THIRD, replace(SECOND, manifest=source)))
+
+
+def scheduled(term: int = 7, index: int = 1000) -> Example:
+    return with_source(replace(OF_FIRST, rescued=None, raft_term=term, raft_index=index))
+
+
+@for_each(
+    the_rescued_log=READY,
+    a_follower_that_lagged=with_log(7, 990, 985),
+    a_member_that_stopped_in_an_earlier_term=with_log(4, 700, 690),
+    a_log_within_the_rescued_raft_snapshot=with_log(3, 400, 390),
+    a_committed_log_before_all_known_terms=with_log(2, 100, 100),
+    a_snapshot_of_the_idle_cluster=scheduled(),
+    a_standby_learner=READY.seeing(local=replace(status(A, leader=B), is_learner=True)),
+)
+def test_an_older_copy_expires_once_the_newest_generation_has_its_whole_log(example: Example) -> None:
+    assert example.action == EXPIRY
+    assert f"{OF_FIRST.name} has the whole raft log of {OLD.name}" in example.checked.because
+
+
+HOLD = Hold("an operator", "", NOW)
+UNDONE = a_snapshot(snapshot_name(820, 1), bad=True, undone=True)
+FROM_BEFORE = replace(THIRD, source=seed(manifest(snapshot_name(700, 1))), manifest=None)
+
+
+@for_each(
+    a_longer_log=with_log(7, 1001, 998),
+    a_tail_that_another_leader_replaced=with_log(4, 701, 700),
+    a_term_that_the_rescued_log_lacks=with_log(5, 710, 700),
+    a_committed_entry_that_the_rescued_log_lacks=with_log(5, 710, 710),
+    a_later_term=with_log(8, 900, 890),
+    an_uncommitted_tail_before_all_known_terms=with_log(2, 100, 99),
+    a_higher_revision=with_copy(revision=801),
+    another_cluster=with_copy(cluster_id=OTHER_CLUSTER),
+    another_volume=with_copy(volume=OTHER_VOLUME),
+    a_generation_outside_the_history=with_copy(generation=0),
+    a_snapshot_behind_the_copy=scheduled(index=999),
+    a_snapshot_ahead_of_the_copy=scheduled(index=1001),
+    a_snapshot_of_a_later_term=scheduled(term=8),
+    a_snapshot_of_another_revision=scheduled().seeing(copies=(replace(OLD, revision=799), NEW)),
+    another_snapshot_under_that_name=with_source(replace(OF_FIRST, sha256="f" * 64)),
+    the_manifest_is_gone=READY.seeing(ancestry=(THIRD, replace(SECOND, manifest=None))),
+    the_source_is_bad=READY.seeing(snapshots=listing(first={"bad": True})),
+    the_source_has_no_data=READY.seeing(snapshots=listing(first={"stored_bytes": None})),
+    the_next_generation_has_no_snapshot=READY.seeing(snapshots=listing(second={"bad": True})),
+    the_newest_generation_has_no_snapshot=READY.seeing(snapshots=listing()[:2], manifest=OF_SECOND),
+    its_snapshot_is_of_another_cluster=READY.seeing(manifest=replace(OWN, cluster_id=OTHER_CLUSTER)),
+    a_rollback=READY.seeing(snapshots=(*listing(), UNDONE)),
+    an_operator_replaced_its_generation=READY.seeing(ancestry=(THIRD, replace(SECOND, cause="operator"))),
+    an_operator_replaced_a_later_one=READY.seeing(ancestry=(replace(THIRD, cause="operator"), SECOND)),
+    a_later_recovery_went_further_back=READY.seeing(ancestry=(FROM_BEFORE, SECOND)),
+    a_later_generation_began_empty=READY.seeing(ancestry=(replace(THIRD, source=None), SECOND)),
+    a_record_is_missing=READY.seeing(ancestry=(SECOND,)),
+    the_only_copy=READY.seeing(copies=(OLD,)),
+    the_newest_by_name=READY.seeing(copies=(OLD, replace(NEW, name="2025", cluster_id=OTHER_CLUSTER))),
+    the_newest_by_generation=READY.seeing(copies=(OLD, replace(NEW, generation=0))),
+    it_has_changed=READY.seeing(copies=(NEW,)),
+    a_disk_that_is_not_kept=READY.seeing(disk=replace(DISK, volume=None)),
+    a_disk_of_an_older_generation=READY.seeing(disk=replace(DISK, identity=replace(DISK.identity, generation=2))),
+    a_hold=READY.seeing(hold=HOLD),
+    a_hold_tag=READY.seeing(fleet=replace(READY.o.fleet, groups=(Group("group", 3, hold=HOLD),))),
+    **{
+        f"unknown_{fact}": READY.seeing(**{fact: TIMEOUT})
+        for fact in ("copies", "ancestry", "snapshots", "manifest", "head", "membership", "hold", "fleet")
+    },
+)
+def test_in_doubt_a_copy_stays(example: Example) -> None:
+    assert not isinstance(example.action, ExpireCopies)
+    assert example.decided.rule != "expire-copies"
+    assert example.checks_against(EXPIRY)
+
+
+def test_the_setting_keeps_every_copy() -> None:
+    off = READY.with_policy(expire_quarantine=False)
+    assert not isinstance(off.decided.action, ExpireCopies)
+    assert copies_every(*off.values) is None
+
+
+def test_the_newest_copy_stays_although_it_is_in_a_snapshot() -> None:
+    assert READY.checks_against(ExpireCopies((OLD.name, NEW.name))) == ("cannot confirm that a later copy stays",)
+
+
+def test_the_facts_are_read_together_and_ever_more_rarely() -> None:
+    needed = {Reads.COPIES, Reads.HEAD, Reads.SNAPSHOTS, Reads.HOLD, Reads.FLEET}
+    just_read = READY.seeing(copies=NOT_ASKED).after_round()
+    assert facts_to_read(*just_read.values) >= needed
+    stable_for = (timedelta(0), timedelta(minutes=10), timedelta(days=1))
+    pauses = [copies_every(*READY.remembering(members_since=NOW - each).values) for each in stable_for]
+    assert pauses == [timedelta(seconds=5), timedelta(minutes=5), timedelta(hours=1)]
+
+
+@for_each(
+    one_copy=READY.seeing(disk=replace(DISK, noted_copies=1)),
+    no_leader=READY.seeing(local=status(A, leader=None)),
+    an_emptied_bucket=READY.seeing(head=None).after_round().seeing(head=NOT_ASKED),
+)
+def test_nothing_is_read_while_nothing_can_expire(example: Example) -> None:
+    assert copies_every(*example.values) is None
+
+
+@pytest.mark.parametrize(
+    ("written_on", "mounted", "exits", "may_expire"),
+    [
+        (VOLUME, VOLUME, 0, True),
+        (VOLUME, VOLUME, 8, False),
+        (OTHER_VOLUME, VOLUME, 0, False),
+        (VOLUME, None, 0, False),
+        (None, None, 0, False),
+    ],
+)
+def test_only_sound_data_on_its_own_kept_volume_may_ever_expire(
+    written_on: VolumeId | None, mounted: VolumeId | None, exits: int, may_expire: bool
+) -> None:
+    disk = Disk(replace(identity(A, Stage.FENCED), volume=written_on), Data.PRESENT, volume=mounted)
+    example = fenced(running=False).seeing(disk=disk).remembering(quick_exits=exits)
+    assert example.action_as(Quarantine).may_expire is may_expire

@@ -1,0 +1,136 @@
+"""Where a kept volume is that the recovery waits for, and the step that brings it back."""
+
+from __future__ import annotations
+
+from dataclasses import replace
+from datetime import timedelta
+from typing import Any
+
+import pytest
+
+from agent.decide.volumes.whereabouts import AwaitedVolumes, awaited_volumes
+from agent.model.aws.ebs import Attachment, EbsVolume, Owner, VolumeSize, VolumeState
+from agent.model.aws.fleet import Group, Instance, InstanceState
+from agent.model.bucket.generation import InitialSlot, Report, ReportedData
+from agent.model.decision.actions import AlertOperator, Wait
+from agent.model.decision.reasons import Blocker
+from agent.model.ids import InstanceId
+from tests.decide.volumes.test_kept_volumes import having_reported
+from tests.kit.examples.advice import brief, orders
+from tests.kit.examples.cluster import NOW, TIMEOUT, A, B, C, D, E, Example, data_report, fleet, fresh, instance, me
+from tests.kit.examples.kept_volumes import (
+    ENDED,
+    VOLUMES,
+    in_zone_of,
+    ledger,
+    parked_report,
+    taken_over,
+    with_two_parked,
+)
+
+LONG_AGO, STOPPED = NOW - timedelta(hours=1), InstanceState.STOPPED
+FREE = EbsVolume(VOLUMES[C], "zone-c", VolumeState.AVAILABLE, VolumeSize("gp3", 20), NOW, Owner("prod", "acme").tags)
+EMPTY = Report(E, me(E).peer_url, "boot", ReportedData.NONE, volume=VOLUMES[E])
+OLD, NEW = (replace(in_zone_of(C, E), launched_at=each) for each in (LONG_AGO, NOW))
+EXCLUDE = f"run recover --exclude {VOLUMES[C]}, with loss"
+LAUNCH = ["launch zone-c", f"or {EXCLUDE}"]
+
+
+def on(name: str) -> EbsVolume:
+    return replace(FREE, state=VolumeState.IN_USE, attachments=(Attachment(InstanceId(name), "/dev/sdf"),))
+
+
+def without_c(*instances: Instance, ebs: Any = ..., reports: tuple[Report, ...] = (), late: bool = True) -> Example:
+    """A has its data, D has B's volume, and no instance reports C's. `instances` are added, or replace those."""
+    listed = {each.id: each for each in (instance(A), instance(B, ENDED), instance(C, ENDED), instance(D), *instances)}
+    listing = replace(fleet(*listed.values()), groups=(Group("etcd", 3),))
+    filed = fresh(data_report(A, B, C, volume=VOLUMES[A]), parked_report(B, D), *reports)
+    example = with_two_parked().seeing(fleet=listing, reports=filed, volumes=ledger(taken_over(B, D)))
+    return example.remembering(
+        fleet=listing,
+        ebs={} if ebs is ... else {VOLUMES[C]: ebs},
+        ebs_before={} if ebs is ... else {VOLUMES[C]: ebs},
+        no_quorum_since=LONG_AGO if late else NOW - timedelta(minutes=1),
+        named_since={},
+        ended_since={C: NOW},
+    )
+
+
+def found(example: Example) -> AwaitedVolumes:
+    return awaited_volumes(*example.values)
+
+
+CASES = {
+    "stopped": (without_c(instance(C, STOPPED)), [f"start {C}"]),
+    "stopped, says EC2": (without_c(instance(C, STOPPED), ebs=on(C), late=False), [f"start {C}"]),
+    "running": (without_c(instance(C), ebs=on(C)), []),
+    "terminating": (without_c(replace(instance(C), lifecycle="Terminating:Wait")), []),
+    "hung in its hook": (
+        without_c(replace(instance(C), lifecycle="Terminating:Wait", healthy=False)),
+        [f"terminate {C}"],
+    ),
+    "detached from a stopped instance": (without_c(instance(C, STOPPED), ebs=FREE), LAUNCH),
+    "the group is short": (without_c(ebs=FREE, late=False), []),
+    "the group stays short": (without_c(ebs=FREE), LAUNCH),
+    "the group is full": (without_c(in_zone_of(A, E), late=False), LAUNCH),
+    "the group will replace one": (without_c(replace(in_zone_of(A, E), healthy=False), late=False), []),
+    "it has launched that replacement": (
+        without_c(replace(in_zone_of(A, E), healthy=False), replace(instance(A), id="i-f"), late=False),
+        LAUNCH,
+    ),
+    "an instance boots": (without_c(NEW), []),
+    "an instance does not finish its boot": (without_c(OLD), [f"repair {E}", f"or {EXCLUDE}"]),
+    "it is being mounted": (without_c(NEW, ebs=on(E)), []),
+    "it cannot be mounted": (without_c(OLD, ebs=on(E)), [f"repair {E}"]),
+    "an empty instance": (without_c(OLD, reports=(EMPTY,)), [f"terminate {E}", f"or {EXCLUDE}"]),
+    "an instance with data": (without_c(OLD, reports=(replace(EMPTY, data=ReportedData.DAMAGED),)), LAUNCH),
+    "an initial member": (without_c(OLD, reports=(replace(EMPTY, seat=InitialSlot.OPEN),)), LAUNCH),
+    "an instance that keeps no volume": (without_c(OLD, reports=(replace(EMPTY, volume=None),)), LAUNCH),
+    "deleted": (without_c(OLD, ebs=None, reports=(EMPTY,), late=False), [EXCLUDE, "or repair"]),
+    "failed": (without_c(ebs=replace(FREE, state=VolumeState.ERROR)), [EXCLUDE, "or repair"]),
+    "without its tags": (without_c(OLD, ebs=replace(FREE, tags={}), reports=(EMPTY,)), ["repair"]),
+    "being released": (without_c(NEW, ebs=on(C)), []),
+    "not released": (without_c(NEW, ebs=on(C)).remembering(ended_since={C: LONG_AGO}), ["repair"]),
+    "outside the fleet": (without_c(ebs=on("i-elsewhere")), ["repair"]),
+    "another instance is stopped": (without_c(replace(in_zone_of(A, E), state=STOPPED)), [f"start {E}", *LAUNCH]),
+    "EC2 was never read": (without_c().remembering(fleet=None), []),
+}
+
+
+@pytest.mark.parametrize(("example", "steps"), CASES.values(), ids=CASES)
+def test_the_step_fits_the_place(example: Example, steps: list[str]) -> None:
+    assert brief(found(example).advice) == steps
+
+
+def test_a_failed_read_is_no_deletion() -> None:
+    example = without_c(ebs=None).seeing(ebs=TIMEOUT).after_round()
+    assert example.memory.recovery.ebs == {}
+    assert brief(found(example).advice) == LAUNCH
+
+
+@pytest.mark.parametrize("before", [..., FREE])
+def test_a_volume_counts_as_deleted_once_two_answers_in_a_row_lack_it(before: Any) -> None:
+    once = without_c(OLD, ebs=before, reports=(EMPTY,)).seeing(ebs={VOLUMES[C]: None}).after_round()
+    assert found(once).advice == ()
+    assert brief(found(once.after_round()).advice) == [EXCLUDE, "or repair"]
+
+
+def beside_a(state: InstanceState, **choices: Any) -> Example:
+    example = without_c(instance(A, state), **choices)
+    return example.seeing(reports=fresh(parked_report(B, D)))
+
+
+def test_no_exclusion_is_advised_while_an_instance_with_data_may_return() -> None:
+    assert brief(found(beside_a(STOPPED, ebs=None)).advice) == [f"start {A}"]
+    assert found(beside_a(InstanceState.RUNNING, ebs=None)).advice == ()
+
+
+def test_the_alert_names_every_blocker() -> None:
+    example = having_reported(beside_a(InstanceState.RUNNING, ebs=FREE))
+    assert orders(example) == [LAUNCH[0], f"repair {A}", LAUNCH[1]]
+    assert f"(on {A}, which does not report), {VOLUMES[C]} in zone-c (no instance has it)" in example.checked.because
+
+
+def test_the_alert_ends_once_an_instance_boots() -> None:
+    assert isinstance(having_reported(without_c()).action, AlertOperator)
+    assert having_reported(without_c(NEW)).action == Wait(Blocker.VOLUME)

@@ -1,0 +1,14 @@
+"""The fixtures of the tests that run the real agent in a lab."""
+
+import pytest
+
+from tests.kit.lab.fixtures import etcd_binary, fleet, lab, make_lab, shared_three, three
+
+__all__ = ["etcd_binary", "fleet", "lab", "make_lab", "shared_three", "three"]
+
+pytest.register_assert_rewrite("tests.kit.lab.whole_life")
+
+
+def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
+    """Run the whole lives first: at the end of a parallel run they would leave the other workers idle for minutes."""
+    items.sort(key=lambda item: item.path.name != "test_whole_life.py")

@@ -1,0 +1,79 @@
+"""Agents of each release and of this checkout run one cluster together, and read each other's stored data."""
+
+from __future__ import annotations
+
+from pathlib import Path
+
+import pytest
+
+from tests.end_to_end.test_agent_restarts import CALM
+from tests.kit.lab.fixtures import MakeLab
+from tests.kit.lab.harness import (
+    Writer,
+    etcd_processes,
+    summary_of,
+    the_leader,
+    tracebacks,
+    wait_removed,
+    wait_until,
+    wait_whole,
+)
+from tests.kit.lab.mixed_fleet import Versions, runs_this_checkout
+from tests.kit.lab.recovery import QUICK, terminate_together, wait_recovered, wait_snapshot
+from tests.kit.releases import CHECKOUT, Release, each_release
+
+pytestmark = [pytest.mark.lab, pytest.mark.long, pytest.mark.timeout(900), each_release()]
+
+
+@pytest.fixture
+def versions(release: Release, tmp_path: Path) -> Versions:
+    return Versions(release, tmp_path)
+
+
+def test_upgrade_and_downgrade_one_member_at_a_time_under_load(make_lab: MakeLab, versions: Versions) -> None:
+    lab = make_lab(**versions.lab, settings=CALM)
+    members = wait_whole(lab, 3, 120)
+    processes = etcd_processes(lab)
+    with Writer(lab, timeout_s=10.0) as writer:
+        for code in (CHECKOUT, versions.released):
+            for instance in lab.instances():
+                versions.switch(lab, instance, code)
+    assert (wait_whole(lab, 3), etcd_processes(lab)) == (members, processes)
+    assert writer.failed == []
+    writer.assert_nothing_lost()
+    assert tracebacks(lab.folder.rglob("agent.log")) == []
+
+
+@pytest.mark.parametrize("survivor_is_new", [True, False], ids=["new survivor", "old survivor"])
+def test_a_mixed_fleet_replaces_a_member_and_recovers(
+    make_lab: MakeLab, release: Release, versions: Versions, survivor_is_new: bool
+) -> None:
+    lab = make_lab(**versions.lab, settings=QUICK)
+    wait_whole(lab, 3, 120)
+    survivor = the_leader(lab)
+    if survivor_is_new:
+        versions.switch(lab, survivor, CHECKOUT)
+    else:
+        versions.set_default(CHECKOUT)
+    with Writer(lab, timeout_s=10.0) as writer:
+        replaced = next(each for each in lab.instances() if each.id != survivor.id)
+        terminate_together(lab, replaced)
+        wait_removed(lab, replaced)
+        wait_whole(lab, 3, 120)
+    wait_snapshot(lab, 1)
+    assert writer.acknowledged
+    new = next(filter(runs_this_checkout, lab.instances()))
+    released = "running" if release.shares_its_view else "older"
+
+    def is_summarised() -> bool:
+        summary = summary_of(new)
+        agents = sorted(each["agent"] for each in summary.get("members", ()))
+        return agents == [released, released, "running"] and summary["health"] == "healthy"
+
+    wait_until(is_summarised, 120, "the new agent to show the older ones in a healthy cluster")
+    terminate_together(lab, *(each for each in lab.instances() if each.id != survivor.id))
+    assert survivor.id in wait_recovered(lab, 2)["founders"]
+    for each in lab.instances():
+        assert runs_this_checkout(each) == ((each.id == survivor.id) == survivor_is_new)
+    writer.assert_nothing_lost()
+    assert tracebacks(lab.folder.rglob("agent.log")) == []

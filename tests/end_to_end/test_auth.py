@@ -1,0 +1,206 @@
+"""The agent does all its work with etcd's authentication on, by password or by certificate."""
+
+from __future__ import annotations
+
+import subprocess
+import time
+from collections.abc import Iterator
+from contextlib import contextmanager
+from pathlib import Path
+from typing import Any
+
+import pytest
+
+from agent.lab.client import Lab
+from agent.lab.etcd import members
+from tests.end_to_end.test_no_loss import Keys
+from tests.kit.etcd import versions
+from tests.kit.etcd.versions import EtcdVersion
+from tests.kit.lab.cluster_bucket import delete_and_compact, fill
+from tests.kit.lab.fixtures import MakeLab
+from tests.kit.lab.harness import (
+    Writer,
+    all_ready,
+    etcd_processes,
+    statuses,
+    stays,
+    voters,
+    wait_removed,
+    wait_until,
+    wait_whole,
+)
+from tests.kit.lab.observation import sample
+from tests.kit.lab.recovery import (
+    PACE,
+    QUICK,
+    TIMING_UNDER_LOAD,
+    document,
+    head,
+    keys,
+    manifests,
+    no_new_generation,
+    terminate_together,
+    wait_formed,
+    wait_recovered,
+    wait_snapshot,
+)
+
+pytestmark = [pytest.mark.lab, pytest.mark.long, pytest.mark.timeout(580)]
+
+PASSWORD = "a:b=c!"
+
+ONE_SNAPSHOT = {**QUICK["snapshots"], "interval": "1h"}
+"""One snapshot a generation. A later one could hold a survivor's whole log, and would be restored in its place."""
+
+
+@pytest.fixture(params=versions.LINES)
+def version(request: pytest.FixtureRequest) -> EtcdVersion:
+    return versions.of_line(request.param)
+
+
+@pytest.fixture
+def password_file(tmp_path: Path) -> Path:
+    path = tmp_path / "password"
+    path.write_text(PASSWORD)
+    path.chmod(0o600)
+    return path
+
+
+def turn_on(lab: Lab, version: EtcdVersion) -> None:
+    """Turn authentication on with etcdctl."""
+    command = [str(version.etcdctl), f"--endpoints=http://{lab.addresses()[0]}:2379"]
+    for words, said in (
+        (["user", "add", "root", "--interactive=false"], PASSWORD),
+        (["user", "grant-role", "root", "root"], ""),
+        (["auth", "enable"], ""),
+    ):
+        subprocess.run([*command, *words], input=said, text=True, check=True, capture_output=True)
+
+
+@contextmanager
+def guarded(make_lab: MakeLab, version: EtcdVersion, password_file: Path, **settings: Any) -> Iterator[Lab]:
+    """Yield three voters with authentication on. The test's requests are made as root during the block."""
+    known = {"auth": {"user": "root", "password_file": str(password_file)}}
+    lab = make_lab(etcd=str(version.etcd), settings={**QUICK, **known, **settings}, pace=PACE)
+    wait_whole(lab, 3)
+    turn_on(lab, version)
+    assert members.put(lab.addresses()[0], "user", "none") is None, "an unauthenticated write succeeded"
+    with members.as_user("root", PASSWORD):
+        wait_until(lambda: members.put(lab.addresses()[0], "user", "root"), 60, "a write as root")
+        yield lab
+        assert all(PASSWORD not in path.read_text() for path in lab.folder.rglob("agent.log"))
+
+
+def test_replacement_snapshots_restore_tests_and_defragmentation_work(
+    make_lab: MakeLab, version: EtcdVersion, password_file: Path
+) -> None:
+    settings = {
+        "snapshots": {**QUICK["snapshots"], "drill_interval": "1m"},
+        "maintenance": {"after": "2s", "defragment_size": "16MiB"},
+    }
+    with guarded(make_lab, version, password_file, **settings) as lab:
+        with Writer(lab) as writer:
+            time.sleep(1)
+            gone = lab.instances()[0]
+            lab.terminate(gone.id)
+            wait_removed(lab, gone)
+            wait_whole(lab, 3)
+            for each in lab.instances():
+                lab.kill_etcd(each.id)  # which invalidates its tokens
+                wait_until(lambda: len(statuses(lab)) == 3, 60, "etcd to serve again")
+                wait_whole(lab, 3)
+            taken = len(manifests(lab, 1))
+            wait_until(lambda: len(manifests(lab, 1)) > taken, 60, "another snapshot")
+        writer.assert_nothing_lost()
+        assert manifests(lab, 1)[-1]["fingerprint"] is not None
+        wait_until(lambda: keys(lab, "drills/"), 120, "a restore test")
+        tested = document(lab, keys(lab, "drills/")[-1])
+        assert tested["result"] == "passed"
+        assert "HashKV" in tested["detail"], "the restore test's etcd takes the same password"
+        fill(lab.addresses()[0], 40)
+        delete_and_compact(lab.addresses()[0], "bulk/")
+        with Writer(lab, prefix="more/"):  # without writes, etcd does not update its size in use
+            wait_until(lambda: sample(lab, "tasks_total", task="Defragment", outcome="done"), 120, "a defragmenting")
+        assert head(lab) == 1
+
+
+def test_recovery_restores_the_users(make_lab: MakeLab, version: EtcdVersion, password_file: Path) -> None:
+    with guarded(make_lab, version, password_file, snapshots=ONE_SNAPSHOT, timing=TIMING_UNDER_LOAD) as lab:
+        wait_snapshot(lab, 1)
+        with Writer(lab) as writer:
+            wait_until(lambda: len(writer.acknowledged) >= 20, 60, "some writes")
+        survivor, *others = lab.instances()
+        wait_until(lambda: members.get_prefix(survivor.address, writer.prefix), 60, "the survivor to have them all")
+        terminate_together(lab, *others)
+        lab.kill_agent(survivor.id)  # its tokens are lost, and without a leader no member issues another
+        record = wait_formed(lab, 2, 120)
+        assert record["seed"]["source"] == f"survivor {survivor.id}"
+        wait_recovered(lab, 2)
+        writer.assert_nothing_lost()
+        wait_snapshot(lab, 2)
+        for each in lab.instances():
+            lab.wipe(each.id)
+        record = wait_formed(lab, 3, 120)
+        assert record["seed"]["source"] == "snapshot"
+        wait_recovered(lab, 3)
+        writer.assert_nothing_lost()
+        address = lab.addresses()[0]
+    assert members.put(address, "user", "none") is None, "authentication is still on"
+
+
+def test_a_wrong_password_is_not_taken_for_a_lost_quorum(
+    make_lab: MakeLab, version: EtcdVersion, password_file: Path
+) -> None:
+    """A failed rotation gives it to every agent at once. etcd keeps serving, and no member is removed."""
+    with guarded(make_lab, version, password_file) as lab:
+        before = voters(lab)
+        pids = etcd_processes(lab)
+        password_file.write_text("another")
+        with Writer(lab) as writer, no_new_generation(lab):
+            for each in lab.instances():
+                lab.kill_agent(each.id)
+            stays(lambda: voters(lab) == before, 20, "the same voters")
+        writer.assert_nothing_lost()
+        assert etcd_processes(lab) == pids
+        password_file.write_text(PASSWORD)
+        wait_until(lambda: manifests(lab, 1), 60, "a snapshot")
+        taken = len(manifests(lab, 1))
+        members.put(lab.addresses()[0], "more", "to take")
+        wait_until(lambda: len(manifests(lab, 1)) > taken, 60, "another snapshot")
+
+
+# ---- by certificate --------------------------------------------------------------------------------------------------
+
+
+def test_a_certificate_named_root_needs_no_password(make_lab: MakeLab, version: EtcdVersion, tmp_path: Path) -> None:
+    """Covers a replacement, a restart, and recovery from a surviving member's log and from a snapshot."""
+    folder = tmp_path / "tls"
+    folder.mkdir()
+    settings = {**Keys.settings(folder), "snapshots": ONE_SNAPSHOT, "timing": TIMING_UNDER_LOAD}
+    lab = make_lab(instances=0, etcd=str(version.etcd), settings=settings, pace=PACE)
+    tls = Keys(lab, folder, "root")
+    tls.make()
+    lab.scale(3)
+    wait_until(lambda: all_ready(lab), 60, "three members that serve over TLS")
+    for words in (["user", "add", "root", "--no-password"], ["user", "grant-role", "root", "root"], ["auth", "enable"]):
+        done = tls.etcdctl(*words)
+        assert done.returncode == 0, done.stderr
+    wait_until(lambda: tls.etcdctl("put", "first", "it").returncode == 0, 60, "a write")
+    gone = lab.instances()[0]
+    lab.terminate(gone.id)
+    wait_until(lambda: gone.id not in {each.id for each in lab.instances()} and all_ready(lab), 90, "its replacement")
+    one, survivor, other = lab.instances()
+    lab.kill_etcd(one.id)
+    wait_until(lambda: all_ready(lab), 60, "etcd to serve again")
+    wait_until(lambda: tls.etcdctl("put", "second", "it").returncode == 0, 60, "a write")
+    terminate_together(lab, one, other)
+    assert wait_formed(lab, 2, 90)["seed"]["source"] == f"survivor {survivor.id}"
+    wait_until(lambda: all_ready(lab), 90, "the second generation")
+    wait_until(lambda: manifests(lab, 2), 60, "a snapshot of it")
+    for each in lab.instances():
+        lab.wipe(each.id)
+    assert wait_formed(lab, 3, 120)["seed"]["source"] == "snapshot"
+    wait_until(lambda: all_ready(lab), 90, "the third generation")
+    found = tls.etcdctl("get", "", "--prefix", "--print-value-only").stdout.split()
+    assert found == ["it", "it"]
+    assert "Authentication Status: true" in tls.etcdctl("auth", "status").stdout

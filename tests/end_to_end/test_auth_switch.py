@@ -1,0 +1,157 @@
+"""`auth enable` under write load, by password and by certificate, and the commands of docs/auth.md."""
+
+from __future__ import annotations
+
+import json
+import re
+import subprocess
+from collections.abc import Callable, Sized
+from dataclasses import replace
+from pathlib import Path
+from typing import Any
+
+import pytest
+
+from agent.lab.client import Instance, Lab
+from agent.lab.etcd import members
+from tests.end_to_end.test_own_authority import Load, issue
+from tests.kit.lab.fixtures import MakeLab
+from tests.kit.lab.harness import Writer, all_ready, fetch, ready, stop_agent, wait_until
+from tests.kit.lab.observation import CALM, PATIENT_S, runs_a_task
+from tests.kit.lab.recovery import PACE, on_machine, wait_snapshot
+from tests.kit.lab.shell import type_on
+from tests.kit.manual.pages import Blocks, runs
+
+pytestmark = [pytest.mark.lab, pytest.mark.timeout(580)]
+
+SETTINGS: dict[str, dict[str, Any]] = {
+    **CALM,
+    # On a busy machine, one late answer would be a reason to refuse.
+    "timing": {**CALM["timing"], "etcd_status_timeout": "10s", "etcd_read_timeout": "10s"},
+    "snapshots": {"drill_interval": "0s"},
+}
+
+
+def with_password(folder: Path) -> dict[str, dict[str, Any]]:
+    for name in ("secret", "another"):
+        (folder / name).touch(0o600)
+        (folder / name).write_text(name)
+    return {**SETTINGS, "auth": {"user": "root", "password_file": str(folder / "secret")}}
+
+
+def auth(lab: Lab, *words: str) -> subprocess.CompletedProcess[str]:
+    return on_machine(lab, lab.instances()[0], "auth", *words)
+
+
+def wait_settled(lab: Lab, size: int = 3) -> None:
+    wait_until(lambda: len(lab.instances()) == size and all(map(ready, lab.instances())), 120, "ready instances")
+    wait_until(lambda: all(map(has_quorum, lab.instances())), 60, "a quorum for each agent")
+
+
+def has_quorum(instance: Instance) -> bool:
+    code, body = fetch(instance, "/auth") or (0, "")
+    return code == 200 and json.loads(body)["quorum_at"] is not None
+
+
+def is_on(lab: Lab) -> bool:
+    done = auth(lab, "status", "--json")
+    assert done.returncode == 0, done.stderr
+    return bool(json.loads(done.stdout)["enabled"])
+
+
+def switch_on(lab: Lab) -> None:
+    done = auth(lab, "enable", "--yes")
+    assert done.returncode == 0, done.stdout + done.stderr
+
+
+def replace_one(lab: Lab) -> None:
+    gone = lab.instances()[0]
+    lab.terminate(gone.id)
+    wait_until(lambda: gone.id not in {each.id for each in lab.instances()} and all_ready(lab), 180, "its replacement")
+
+
+def wait_writes(acknowledged: Callable[[], Sized]) -> None:
+    before = len(acknowledged())
+    wait_until(lambda: len(acknowledged()) >= before + 5, 60, "more writes")
+
+
+def restart_with(lab: Lab, instance: Instance, config: str) -> None:
+    stop_agent(lab, instance)
+    (instance.folder / "config.toml").write_text(config)
+    lab.start_agent(instance.id)
+    wait_settled(lab)
+
+
+@pytest.mark.long
+def test_by_password_once_every_agent_has_the_right_one(make_lab: MakeLab, tmp_path: Path) -> None:
+    lab = make_lab(settings=with_password(tmp_path), pace=PACE)
+    wait_settled(lab)
+    odd = lab.instances()[-1]
+    config, secret = (odd.folder / "config.toml").read_text(), str(tmp_path / "secret")
+    with members.as_user("root", "secret"), Writer(lab, timeout_s=PATIENT_S) as writer:
+        restart_with(lab, odd, re.sub(r'(?m)^"(user|password_file)" = .*$', "", config))
+        missing = auth(lab, "enable", "--yes")
+        assert missing.returncode == 1
+        assert f"problem: {odd.id}: it has neither a certificate nor a password" in missing.stdout
+        assert not is_on(lab)
+
+        restart_with(lab, odd, config.replace(secret, str(tmp_path / "another")))
+        wrong = auth(lab, "enable", "--yes", "--timeout", "10s")
+        assert wrong.returncode == 1
+        assert odd.id in wrong.stderr
+        assert "Switched authentication off again." in wrong.stdout
+        assert not is_on(lab)
+
+        (tmp_path / "another").write_text("secret")
+        wait_settled(lab)
+        switch_on(lab)
+        wait_writes(lambda: writer.acknowledged)
+        replace_one(lab)
+        wait_writes(lambda: writer.acknowledged)
+        writer.stop()
+        writer.assert_nothing_lost()
+    assert members.put(lab.addresses()[0], "key", "without a user") is None
+    assert is_on(lab)
+
+
+@pytest.mark.long
+def test_by_certificate(make_lab: MakeLab, tmp_path: Path) -> None:
+    lab = make_lab(settings={**SETTINGS, "tls": {"mode": "ca"}}, pace=PACE)
+    wait_settled(lab)
+    app, unauthorized = issue(lab, tmp_path / "app"), issue(lab, tmp_path / "unauthorized", "unauthorized")
+    for words in (
+        "role add app",
+        "role grant-permission app --prefix readwrite load/",
+        "user add app --no-password",
+        "user grant-role app app",
+    ):
+        done = unauthorized.etcdctl(*words.split(), "--dial-timeout=20s", "--command-timeout=20s")
+        assert done.returncode == 0, done.stderr
+    with Load(app) as load:
+        switch_on(lab)
+        wait_writes(lambda: load.acknowledged)
+        replace_one(lab)
+        wait_writes(lambda: load.acknowledged)
+    stored = wait_until(lambda: app.etcdctl("get", "load/", "--prefix", "--keys-only").stdout, 60, "the keys")
+    assert set(load.acknowledged) <= set(stored.split())
+    wait_until(lambda: "permission denied" in unauthorized.etcdctl("put", "load/x", "y").stderr, 60, "a rejection")
+
+
+@runs("auth.md")
+def test_the_page_switches_it_on_and_off(make_lab: MakeLab, blocks: Blocks, tmp_path: Path) -> None:
+    adds_users, switches_on, switches_off = blocks
+    lab = make_lab(instances=1, settings=with_password(tmp_path), pace=PACE)
+    wait_settled(lab, 1)
+    (instance,) = lab.instances()
+    wait_snapshot(lab, 1)
+    wait_until(lambda: not runs_a_task(instance), 30, "the first snapshot is done: `snapshot take` refuses before that")
+    (instance.folder / "app-password").write_text("of-app\n")
+    type_on(lab, instance.id, adds_users)
+    unasked = type_on(lab, instance.id, replace(switches_on, script="etcd-asg-agent auth enable"), code=1)
+    assert "pass --yes" in unasked
+    assert "users: app (app)" in type_on(lab, instance.id, switches_on, answers=["enable"])
+    assert members.put(instance.address, "/app/key", "without a user") is None
+    with members.as_user("app", "of-app"):
+        assert members.put(instance.address, "/app/key", "as app", 60)
+    type_on(lab, instance.id, switches_off, answers=["disable"])
+    assert members.put(instance.address, "/app/key", "without a user", 60)

@@ -1,0 +1,469 @@
+"""`doctor` beside a running agent and etcd: a healthy instance passes, and a fault is the only thing reported.
+
+Each test breaks one thing and restores it. Checks that depend on this machine's load are ignored.
+"""
+
+from __future__ import annotations
+
+import json
+import os
+import shlex
+import socket
+from argparse import SUPPRESS, ArgumentParser
+from collections.abc import Callable, Iterator, Mapping, Sequence
+from contextlib import contextmanager
+from typing import Any
+
+import pytest
+from botocore import xform_name
+
+from agent.aws.permissions import PERMISSIONS, Feature
+from agent.cli.doctor.looking.aws import ATTEMPTS
+from agent.lab.client import Instance, Lab
+from agent.lab.spec import LabSpec
+from agent.model.aws.hazards import Hazard
+from tests.end_to_end.test_permissions import Policy
+from tests.kit.checkout import ROOT
+from tests.kit.lab import commands
+from tests.kit.lab.fixtures import MakeLab
+from tests.kit.lab.group import a_target_group, newest_refresh
+from tests.kit.lab.harness import AS_OPERATOR, agent_status, running_lab, wait_until, wait_whole
+from tests.kit.lab.kept_volumes import wait_settled
+from tests.kit.lab.observation import sample
+from tests.kit.lab.recovery import environment_of, keys, on_machine
+
+pytestmark = [pytest.mark.lab, pytest.mark.long, pytest.mark.timeout(240)]
+
+HERE = {"disk-latency", "etcd-fsync", "etcd-files", "filesystem", "command"}
+"""Checks whose result depends on the test machine."""
+
+
+@pytest.fixture(scope="module")
+def lab(tmp_path_factory: pytest.TempPathFactory, etcd_binary: str) -> Iterator[Lab]:
+    """Three voters, IAM in force, and a bucket as `terraform-example/` makes it."""
+    spec = LabSpec(etcd=etcd_binary, enforces_iam=True)
+    with running_lab(spec, tmp_path_factory.mktemp("doctor") / "lab") as lab:
+        state, s3 = lab.status(), lab.aws("s3")
+        s3.put_bucket_versioning(Bucket=state["bucket"], VersioningConfiguration={"Status": "Enabled"})
+        block_public_access(lab)
+        wait_whole(lab, 3)
+        wait_until(lambda: sample(lab, "tasks_total", task="Drill", outcome="done"), 60, "the first restore test")
+        for each in lab.instances():
+            each.disk.chmod(0o700)  # as StateDirectoryMode= does
+        protect(lab)
+        yield lab
+
+
+def protect(lab: Lab) -> None:
+    """Protect the group against deletion, as docs/terraform.md advises."""
+    for name in lab.status()["groups"]:
+        lab.aws("autoscaling").update_auto_scaling_group(
+            AutoScalingGroupName=name, DeletionProtection="prevent-all-deletion"
+        )
+
+
+def block_public_access(lab: Lab) -> None:
+    on = dict.fromkeys(("BlockPublicAcls", "IgnorePublicAcls", "BlockPublicPolicy", "RestrictPublicBuckets"), True)
+    lab.aws("s3").put_public_access_block(Bucket=lab.status()["bucket"], PublicAccessBlockConfiguration=on)
+
+
+@pytest.fixture
+def instance(lab: Lab) -> Instance:
+    return lab.instances()[0]
+
+
+def environment(instance: Instance) -> dict[str, str]:
+    return environment_of(instance) | {"PYTHONPATH": str(ROOT)}
+
+
+def doctor(
+    instance: Instance, *words: str, code: int = 0, env: Mapping[str, str] | None = None
+) -> dict[str, dict[str, Any]]:
+    """Run `doctor` and return all findings by check."""
+    config, variables = instance.folder / "config.toml", environment(instance) | dict(env or {})
+    done = commands.run("doctor", "--json", "--config", config, *words, env=variables, timeout=100)
+    assert done.stdout, done.stderr
+    said = json.loads(done.stdout)
+    failed = {each["check"] for each in said["findings"] if each["level"] == "failure"}
+    assert (done.returncode, said["ok"]) == (bool(failed), not failed), done.stdout + done.stderr
+    assert bool(failed - {"disk-latency", "etcd-fsync"}) == code, done.stdout  # these depend on the test machine
+    return {each["check"]: each for each in said["findings"]}
+
+
+def problems(found: Mapping[str, Mapping[str, Any]]) -> dict[str, str]:
+    """Return the levels of warnings and failures, except those in HERE."""
+    wrong = {check: each["level"] for check, each in found.items() if each["level"] not in ("ok", "unknown")}
+    return {check: level for check, level in wrong.items() if check not in HERE}
+
+
+def names(instance: Instance) -> set[str]:
+    """Return the paths in the data root, except etcd's own."""
+    return {str(each) for each in instance.disk.rglob("*") if "data" not in each.relative_to(instance.disk).parts}
+
+
+# ---- a healthy instance ---------------------------------------------------------------------------------------------
+
+
+def test_a_healthy_instance_passes_and_nothing_is_changed(lab: Lab, instance: Instance) -> None:
+    before, since, etcd = names(instance), lab.last_call(), instance.etcd_pids
+    found = doctor(instance)
+    expect(found)
+    unknown = {check for check, each in found.items() if each["level"] == "unknown"}
+    assert unknown <= {
+        "agent-unit",  # no systemd here
+        "clock-service",  # nor a time service
+        "bucket-versioning", "bucket-encryption", "bucket-public-access",  # the role may not look
+        "permissions-untried",
+    } | HERE  # fmt: skip
+    assert "fdatasync" in found["disk-latency"]["found"]
+    assert "AnswerHooks" in found["permissions"]["found"]
+    assert "etcd listens" in found["etcd-ports"]["found"]
+    assert instance.id in found["agent-port"]["found"]
+
+    assert names(instance) == before
+    assert lab.instance(instance.id).etcd_pids == etcd
+    tried = [each for each in lab.calls(since) if "doctor-cannot-land" in each["resource"]]
+    assert {each["operation"] for each in tried} >= {"PutObject", "AbortMultipartUpload", "CompleteLifecycleAction"}
+    assert all(each["status"] >= 400 for each in tried), "none of them lands"
+    probes = [
+        each
+        for each in lab.calls(since)
+        if each["resource"].endswith("probe.json") and each["operation"] == "PutObject"
+    ]
+    assert [each["status"] for each in probes] == [412]
+
+
+def test_an_administrator_sees_the_buckets_rules_too(lab: Lab, instance: Instance) -> None:
+    found = doctor(instance, env=AS_OPERATOR)
+    assert set(problems(found)) <= {"bucket-encryption"}, "the emulated S3 has none by default"
+    assert found["bucket-versioning"]["level"] == found["bucket-public-access"]["level"] == "ok"
+
+
+# ---- faults ---------------------------------------------------------------------------------------------------------
+
+
+def expect(found: Mapping[str, Mapping[str, Any]], **levels: str) -> None:
+    assert problems(found) == {check.replace("_", "-"): level for check, level in levels.items()}, found
+
+
+@pytest.fixture(scope="module")
+def options(lab: Lab) -> tuple[str, ...]:
+    """Settings for the doctor under which it needs every statement that it can try."""
+    groups = f'load_balancer.target_groups=["{a_target_group(lab)}"]'
+    return ("--set", "autoscaling.protect_voters=true", "--set", "tls.mode=ca", "--set", groups)
+
+
+def printed(instance: Instance, options: Sequence[str]) -> list[dict[str, Any]]:
+    """Return the statements that `iam-policy` prints with these options."""
+    said = commands.run("iam-policy", "--config", instance.folder / "config.toml", *options, env=environment(instance))
+    said.check_returncode()
+    statements: list[dict[str, Any]] = json.loads(said.stdout)["Statement"]
+    return statements
+
+
+@contextmanager
+def with_policy(lab: Lab, statements: list[dict[str, Any]]) -> Iterator[None]:
+    policy = Policy(lab)
+    before = policy.statements()
+    policy.put(statements)
+    try:
+        yield
+    finally:
+        policy.put(before)
+
+
+OF_VOLUMES = [each.sid for each in PERMISSIONS if each.only is Feature.KEPT_VOLUMES and each.sid in ATTEMPTS]
+ORDINARY = [sid for sid in ATTEMPTS if sid not in OF_VOLUMES]
+"""The trials that an instance without a kept volume can make."""
+
+
+def allowed(found: Mapping[str, Mapping[str, Any]]) -> set[str]:
+    return set(found["permissions"]["found"].removeprefix("allowed: ").split(", "))
+
+
+def test_the_printed_policy_allows_every_trial(lab: Lab, instance: Instance, options: tuple[str, ...]) -> None:
+    with with_policy(lab, printed(instance, options)):
+        found = doctor(instance, *options)
+    assert set(ORDINARY) <= allowed(found)
+    expect(found)
+
+
+@pytest.mark.parametrize("sid", ORDINARY)
+def test_a_missing_statement_is_named(sid: str, lab: Lab, instance: Instance, options: tuple[str, ...]) -> None:
+    left = [each for each in printed(instance, options) if each["Sid"] != sid]
+    of_the_image = sid == "SeeVolumes"
+    with with_policy(lab, left):
+        found = doctor(instance, *options, code=0 if of_the_image else 1)
+    wrong = problems(found)
+    assert wrong.pop(f"permission-{sid}") == ("warning" if of_the_image else "failure")
+    assert f'"Sid":"{sid}"' in found[f"permission-{sid}"]["found"]
+    assert set(wrong) <= {"discovery"}, "without instances or groups there is no fleet"
+
+
+def test_the_statements_for_a_kept_volume_are_tried_and_a_missing_one_is_named(make_lab: MakeLab) -> None:
+    lab = make_lab(instances=1, enforces_iam=True, kept_volumes=True)
+    wait_settled(lab, 1)
+    instance, statements = lab.instances()[0], Policy(lab).statements()
+    assert set(OF_VOLUMES) <= allowed(doctor(instance))
+    for sid in OF_VOLUMES:
+        with with_policy(lab, [each for each in statements if each["Sid"] != sid]):
+            found = doctor(instance, code=1)
+        assert found[f"permission-{sid}"]["level"] == "failure"
+        assert sid in found[f"permission-{sid}"]["found"]
+
+
+def test_a_lifecycle_rule_that_expires_records_fails(lab: Lab, instance: Instance) -> None:
+    bucket, s3 = lab.status()["bucket"], lab.aws("s3")
+    rule = {"ID": "tidy-up", "Status": "Enabled", "Filter": {"Prefix": ""}, "Expiration": {"Days": 30}}
+    s3.put_bucket_lifecycle_configuration(Bucket=bucket, LifecycleConfiguration={"Rules": [rule]})
+    s3.put_bucket_versioning(Bucket=bucket, VersioningConfiguration={"Status": "Suspended"})
+    s3.delete_public_access_block(Bucket=bucket)
+    try:
+        found = doctor(instance, code=1, env=AS_OPERATOR)
+    finally:
+        s3.delete_bucket_lifecycle(Bucket=bucket)
+        s3.put_bucket_versioning(Bucket=bucket, VersioningConfiguration={"Status": "Enabled"})
+        block_public_access(lab)
+    levels = {check: each["level"] for check, each in found.items()}
+    assert levels["bucket-lifecycle"] == "failure"
+    assert "tidy-up" in found["bucket-lifecycle"]["found"]
+    assert (levels["bucket-versioning"], levels["bucket-public-access"]) == ("warning", "warning")
+
+
+def test_a_missing_bucket_fails(instance: Instance) -> None:
+    found = doctor(instance, "--set", "storage.bucket=no-such-bucket", code=1, env=AS_OPERATOR)
+    assert problems(found)["bucket"] == "failure"
+    assert "there is no such bucket" in found["bucket"]["found"]
+
+
+def test_a_store_that_ignores_preconditions_fails(lab: Lab, instance: Instance) -> None:
+    lab.change(honours_preconditions=False)
+    since = lab.last_call()
+    try:
+        found = doctor(instance, code=1)
+    finally:
+        lab.change(honours_preconditions=True)
+    expect(found, bucket_preconditions="failure")
+    assert not [
+        each
+        for each in lab.calls(since)
+        if "doctor-cannot-land" in each["resource"] and each["operation"] == "PutObject"
+    ]
+
+
+@contextmanager
+def listener(address: str) -> Iterator[int]:
+    with socket.create_server((address, 0)) as server:
+        yield server.getsockname()[1]
+
+
+def test_a_port_in_use_fails(instance: Instance) -> None:
+    with listener(instance.address) as port:
+        expect(doctor(instance, "--set", f"etcd.metrics_port={port}", code=1), etcd_ports="failure")
+        found = doctor(instance, "--set", f"http.listen={instance.address}:{port}", code=1)
+        expect(found, agent_port="failure")
+        assert str(os.getpid()) in found["agent-port"]["found"]
+
+
+def test_a_data_root_that_others_can_read_warns(instance: Instance) -> None:
+    instance.disk.chmod(0o755)
+    try:
+        expect(doctor(instance), data_root="warning")
+    finally:
+        instance.disk.chmod(0o700)
+
+
+def test_a_failing_imds_fails(lab: Lab, instance: Instance) -> None:
+    """The role's credentials come from IMDS too."""
+    lab.imds_fault(instance.id, "error")
+    try:
+        found = doctor(instance, code=1)
+    finally:
+        lab.imds_fault(instance.id, None)
+    assert problems(found)["imds"] == "failure"
+    assert "permissions" not in found, "no permission is reported as allowed"
+
+
+# ---- settings in AWS that end several members at once ---------------------------------------------------------------
+
+
+def hook(lab: Lab, *, there: bool) -> None:
+    """Create or delete a terminating hook like the Terraform module's."""
+    groups, which = lab.aws("autoscaling"), {"AutoScalingGroupName": "lab", "LifecycleHookName": "terminating"}
+    if there:
+        groups.put_lifecycle_hook(**which, LifecycleTransition="autoscaling:EC2_INSTANCE_TERMINATING")
+    elif groups.describe_lifecycle_hooks(AutoScalingGroupName="lab")["LifecycleHooks"]:
+        groups.delete_lifecycle_hook(**which)
+
+
+def group(**settings: Any) -> Callable[[Lab], None]:
+    def change(lab: Lab) -> None:
+        lab.aws("autoscaling").update_auto_scaling_group(AutoScalingGroupName="lab", **settings)
+
+    return change
+
+
+def a_status_check(lab: Lab, tag: str = "aws:autoscaling:groupName") -> None:
+    ec2 = lab.aws("ec2")
+    made = ec2.create_application_status_check(Protocol="http", Port=9379, Path="/readyz")["ApplicationStatusCheck"]
+    ec2.associate_application_status_check(
+        ApplicationStatusCheckId=made["ApplicationStatusCheckId"],
+        TargetTagAssociations=[{"Key": tag, "Value": "lab"}],
+    )
+
+
+def a_refresh(lab: Lab) -> None:
+    """Start a refresh that would replace all instances at once, but waits, because they are protected."""
+    protect_instances(lab, on=True)
+    preferences = {"MinHealthyPercentage": 0, "MaxHealthyPercentage": 100}
+    lab.aws("autoscaling").start_instance_refresh(AutoScalingGroupName="lab", Preferences=preferences)
+
+
+def protect_instances(lab: Lab, *, on: bool) -> None:
+    every = [each.id for each in lab.instances()]
+    lab.aws("autoscaling").set_instance_protection(
+        AutoScalingGroupName="lab", InstanceIds=every, ProtectedFromScaleIn=on
+    )
+
+
+def end_refresh(lab: Lab) -> None:
+    if "EndTime" in newest_refresh(lab):
+        protect_instances(lab, on=False)
+
+
+def launching_first(value: str) -> Callable[[Lab], None]:
+    def change(lab: Lab) -> None:
+        lab.aws("autoscaling").put_account_setting(Name="launchBeforeTerminate", Value=value)
+
+    return change
+
+
+def weighted(lab: Lab) -> None:
+    """Give the instance type a weight. The lab's group keeps counting instances."""
+    groups = lab.aws("autoscaling")
+    (found,) = groups.describe_auto_scaling_groups(AutoScalingGroupNames=["lab"])["AutoScalingGroups"]
+    which = {name: found["LaunchTemplate"][name] for name in ("LaunchTemplateId", "Version")}
+    types = [{"InstanceType": "t3.micro", "WeightedCapacity": "2"}]
+    policy = {"LaunchTemplate": {"LaunchTemplateSpecification": which, "Overrides": types}}
+    groups.update_auto_scaling_group(AutoScalingGroupName="lab", MixedInstancesPolicy=policy)
+
+
+SHIFTED = {"ZonalShiftEnabled": True, "ImpairedZoneHealthCheckBehavior": "ReplaceUnhealthy"}
+SEVERAL = {"MinHealthyPercentage": 0, "MaxHealthyPercentage": 100}
+NO_POLICY = {"MinHealthyPercentage": -1, "MaxHealthyPercentage": -1}
+HARMFUL: Mapping[Hazard, tuple[str, Callable[[Lab], None], Callable[[Lab], None]]] = {
+    Hazard.APPLICATION_CHECK: ("failure", a_status_check, lambda _: None),
+    Hazard.BALANCER_CHECK: ("failure", group(HealthCheckType="ELB"), lambda _: None),
+    Hazard.MAINTENANCE_POLICY: (
+        "failure", group(InstanceMaintenancePolicy=SEVERAL), group(InstanceMaintenancePolicy=NO_POLICY)
+    ),
+    Hazard.REFRESH: ("failure", a_refresh, end_refresh),
+    Hazard.REBALANCING: ("warning", group(CapacityRebalance=True), group(CapacityRebalance=False)),
+    Hazard.LIFETIME: ("warning", group(MaxInstanceLifetime=86400), group(MaxInstanceLifetime=0)),
+    Hazard.LAUNCH_FIRST: ("warning", launching_first("enabled"), launching_first("disabled")),
+    Hazard.ZONAL_SHIFT: ("warning", group(AvailabilityZoneImpairmentPolicy=SHIFTED), lambda _: None),
+    Hazard.CAPACITY_UNIT: ("failure", weighted, lambda _: None),
+    Hazard.DELETION: ("warning", group(DeletionProtection="none"), lambda _: None),
+}  # fmt: skip
+"""For each hazard: its level, how to cause it, and how to clean up for the next test."""
+
+
+def run_as_written(lab: Lab, command: str) -> None:
+    """Run a printed `aws` command through the SDK, which checks every parameter's name and type."""
+    _, service, operation, *words = shlex.split(command)
+    client = lab.aws(service)
+    method = operation.replace("-", "_")
+    known = client.meta.service_model.operation_model(client.meta.method_to_api_mapping[method]).input_shape.members
+    flags = ArgumentParser(allow_abbrev=False, argument_default=SUPPRESS)
+    for name, shape in known.items():
+        flag = f"--{xform_name(name, '-')}"
+        if shape.type_name == "list" and shape.member.type_name == "string":
+            flags.add_argument(flag, dest=name, nargs="+")
+        else:
+            flags.add_argument(flag, dest=name, type=READ.get(shape.type_name, str))
+    getattr(client, method)(**vars(flags.parse_args(words)))
+
+
+def structure(value: str) -> Any:
+    """Parse JSON or the shorthand of the AWS CLI."""
+    if value.startswith("{"):
+        return json.loads(value)
+    fields = dict(each.split("=") for each in value.split(","))
+    return {key: json.loads(each) if each.isdigit() or each == "true" else each for key, each in fields.items()}
+
+
+READ: Mapping[str, Callable[[str], Any]] = {"structure": structure, "integer": int, "list": json.loads}
+
+
+def test_every_hazard_has_a_case() -> None:
+    assert list(HARMFUL) == [each for each in Hazard if each is not Hazard.AGENTLESS], "only an agent finds that one"
+
+
+@pytest.mark.parametrize("hazard", HARMFUL)
+def test_a_harmful_setting_is_named_alone(hazard: Hazard, lab: Lab, instance: Instance) -> None:
+    """The printed fix is run. If it does not work, the next case reports two hazards."""
+    level, harm, tidy = HARMFUL[hazard]
+    hook(lab, there=False)
+    harm(lab)
+    try:
+        found = doctor(instance, code=1 if level == "failure" else 0)
+        expect(found, **{hazard.value: level})
+        run_as_written(lab, found[hazard.value]["fix"])
+    finally:
+        tidy(lab)
+
+
+def test_a_status_check_by_a_shared_tag_is_named_until_replacements_are_safe(lab: Lab, instance: Instance) -> None:
+    lab.aws("ec2").create_tags(Resources=[instance.id], Tags=[{"Key": "team", "Value": "lab"}])
+    a_status_check(lab, "team")
+    for command in ("enable-application-status-check-suppression", "disassociate-application-status-check"):
+        fix = doctor(instance, code=1)[Hazard.APPLICATION_CHECK]["fix"]
+        run_as_written(lab, fix)
+        assert command in fix
+    assert Hazard.APPLICATION_CHECK not in doctor(instance, code=0)
+
+
+@pytest.mark.timeout(400)
+def test_the_agents_status_shows_a_hazard(lab: Lab, instance: Instance) -> None:
+    """The agent checks a minute after its start, and then once an hour."""
+    group(HealthCheckType="ELB")(lab)
+    lab.kill_agent(instance.id)
+    try:
+        wait_until(lambda: "load-balancer-health-check" in hazards(instance), 240, "the first check")
+    finally:
+        group(HealthCheckType="EC2")(lab)
+    found = hazards(instance)
+    assert list(found) == ["load-balancer-health-check"]
+    said = on_machine(lab, instance, "status")
+    said.check_returncode()
+    assert found["load-balancer-health-check"] in said.stdout
+
+
+def hazards(instance: Instance) -> dict[str, str]:
+    """Return the harmful settings that the agent there has found, each with its command."""
+    seen = (agent_status(instance) or {}).get("hazards", {})
+    return {each["hazard"]: each["command"] for each in seen.get("found", ())}
+
+
+def test_the_printed_fixes_removed_all_hazards(instance: Instance) -> None:
+    found = doctor(instance)
+    expect(found)
+    assert found["hazards"]["level"] == "ok"
+
+
+# ---- TLS ------------------------------------------------------------------------------------------------------------
+
+
+def test_certificates_of_the_agents_own_authority_are_checked(make_lab: MakeLab) -> None:
+    """With the agent's own port over TLS, too."""
+    lab = make_lab(instances=1, enforces_iam=True, settings={"tls": {"mode": "ca"}, "http": {"tls": True}})
+    wait_until(lambda: "generations/000001/formed.json" in keys(lab, "generations/"), 60, "a cluster")
+    instance = lab.instances()[0]
+    instance.disk.chmod(0o700)
+    protect(lab)
+    found = doctor(instance)
+    expect(found, capacity="warning")
+    assert (found["tls"]["level"], found["tls-key"]["level"]) == ("ok", "ok")
+    assert instance.address in found["tls"]["found"]
+    assert instance.id in found["agent-port"]["found"]
+    assert "ReadAuthority" in found["permissions"]["found"]

@@ -1,0 +1,300 @@
+"""Upgrades and downgrades through etcd 3.5, 3.6 and 3.7: by an instance refresh, and in place.
+
+As on AWS, an instance's etcd comes from its image, or from a binary that was installed on it later.
+"""
+
+from __future__ import annotations
+
+import http.client
+import json
+import os
+import signal
+import time
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager
+from functools import partial
+from pathlib import Path
+
+import pytest
+
+from agent.host import version_note
+from agent.lab.client import Instance, Lab
+from agent.lab.etcd import members
+from tests.end_to_end.test_auth import PASSWORD, turn_on
+from tests.kit.etcd.versions import LINES, of_line, pinned
+from tests.kit.lab import group
+from tests.kit.lab.evidence import contents
+from tests.kit.lab.fixtures import MakeLab
+from tests.kit.lab.harness import (
+    Writer,
+    agent_status,
+    alert_of,
+    member_list,
+    statuses,
+    stays,
+    wait_until,
+    wait_whole,
+)
+from tests.kit.lab.observation import Watch
+from tests.kit.lab.recovery import PACE, QUICK, head, manifests, on_machine, wait_formed, wait_recorded, wait_snapshot
+
+pytestmark = [pytest.mark.lab, pytest.mark.names_its_etcd, pytest.mark.timeout(900)]
+
+IMAGES = {line: f"ami-{line.replace('.', ''):0>17}" for line in (*LINES, "3.6.2")}
+FRESH_FOR_LONG = ("--set", "snapshots.interval=5m")
+"""With the lab's interval of seconds, a snapshot may grow old between two commands."""
+
+Roll = Callable[[str], None]
+"""Gives every member the etcd of this line."""
+
+
+def images() -> dict[str, str]:
+    return {IMAGES[line]: str(of_line(line).etcd) for line in LINES}
+
+
+def upgradable(make_lab: MakeLab, line: str, **wanted: object) -> Lab:
+    """Return a lab of three instances on this line, whose group can get the image of any line."""
+    lab = make_lab(**{"etcd": str(of_line(line).etcd), "images": images(), "settings": QUICK, "pace": PACE, **wanted})
+    wait_whole(lab, 3)
+    wait_recorded(lab)
+    return lab
+
+
+def roll_out(lab: Lab, image: str) -> None:
+    """Create a version of the launch template with this image."""
+    lab.aws("ec2").create_launch_template_version(
+        LaunchTemplateName="lab", LaunchTemplateData={"ImageId": image, "InstanceType": "t3.micro"}
+    )
+
+
+def terminate_and_wait(lab: Lab, instance: Instance, *, smaller: bool) -> None:
+    lab.aws("autoscaling").terminate_instance_in_auto_scaling_group(
+        InstanceId=instance.id, ShouldDecrementDesiredCapacity=smaller
+    )
+    wait_until(lambda: instance.id not in {each.id for each in lab.instances()}, 60, f"{instance.id} to be gone")
+
+
+def launched_since(lab: Lab, known: set[str]) -> list[Instance]:
+    return [each for each in lab.instances() if each.id not in known]
+
+
+def refresh(lab: Lab, line: str) -> None:
+    """Give the group the image of this line, and refresh it as the Terraform module does."""
+    roll_out(lab, IMAGES[line])
+    group.refresh(lab, SkipMatching=True)
+    wait_whole(lab, 3)
+
+
+def versions(lab: Lab) -> list[str]:
+    return sorted(status.version for status in statuses(lab).values())
+
+
+def cluster_version(instance: Instance) -> str:
+    connection = http.client.HTTPConnection(instance.address, 2379, timeout=2)
+    try:
+        connection.request("GET", "/version")
+        said = json.loads(connection.getresponse().read())
+        return str(said["etcdcluster"])
+    except (OSError, http.client.HTTPException):
+        return "no answer"
+    finally:
+        connection.close()
+
+
+def install(folder: Path, line: str) -> Path:
+    """Link an etcd and its tools into a folder that all machines of a lab share. Returns the etcd."""
+    folder.mkdir(exist_ok=True)
+    for tool in ("etcdctl", "etcdutl", "etcd"):
+        (folder / "new").symlink_to(of_line(line).folder / tool)
+        (folder / "new").replace(folder / tool)
+    return folder / "etcd"
+
+
+def stop_etcd(lab: Lab, instance: Instance) -> None:
+    """As `systemctl stop etcd` does. Its agent starts the installed one."""
+    (pid,) = wait_until(lambda: pids if len(pids := lab.instance(instance.id).etcd_pids) == 1 else None, 30, "one etcd")
+    os.kill(pid, signal.SIGTERM)
+
+
+def in_place(lab: Lab, folder: Path, line: str) -> None:
+    install(folder, line)
+    for done, each in enumerate(lab.instances(), start=1):
+        assert versions(lab).count(pinned(line)) < done, "a running etcd is left alone"
+        stop_etcd(lab, each)
+        wait_until(lambda done=done: versions(lab).count(pinned(line)) == done, 60, f"etcd {line} on {each.id}")  # type: ignore[misc]
+        wait_whole(lab, 3)
+
+
+def upgrade(lab: Lab, *words: str) -> str:
+    """Run `upgrade`, which must succeed, and return its output."""
+    done = on_machine(lab, lab.instances()[0], "upgrade", *words)
+    assert done.returncode == 0, done.stdout + done.stderr
+    return done.stdout
+
+
+def wait_ready(lab: Lab, line: str) -> None:
+    """Wait until `upgrade plan` passes. The snapshot by the running version takes a moment."""
+    plan = partial(on_machine, lab, lab.instances()[0], "upgrade", "plan", "--to", line)
+    wait_until(lambda: plan().returncode == 0, 60, f"a clear way to {line}")
+
+
+def notes(instance: Instance) -> list[str] | None:
+    return (agent_status(instance) or {}).get("version_notes")
+
+
+def step_forward(lab: Lab, roll: Roll, line: str) -> None:
+    roll(line)
+    wait_until(lambda: {cluster_version(each) for each in lab.instances()} == {f"{line}.0"}, 30, "the new version")
+    wait_until(lambda: {version_note.read(each.disk) for each in lab.instances()} == {pinned(line)}, 30, "its note")
+
+
+def step_back(lab: Lab, roll: Roll, line: str) -> None:
+    wait_ready(lab, line)
+    assert f"Roll out etcd {line} now" in upgrade(lab, "back", "--to", line, "--no-wait", *FRESH_FOR_LONG)
+    wait_until(lambda: all("a downgrade to" in str(notes(each)) for each in lab.instances()), 30, "status to say so")
+    roll(line)
+    assert f"for etcd {line}." in upgrade(lab, "back", "--to", line)
+    wait_until(lambda: all(notes(each) == [] for each in lab.instances()), 30, "the warning to end")
+
+
+def there_and_back(lab: Lab, roll: Roll) -> None:
+    step_forward(lab, roll, "3.6")
+    step_forward(lab, roll, "3.7")
+    step_back(lab, roll, "3.6")
+    step_back(lab, roll, "3.5")
+    assert head(lab) == 1
+
+
+@contextmanager
+def written_to(lab: Lab, *, quiet: bool) -> Iterator[None]:
+    """Under write load or, for a quiet cluster, after a few writes. No acknowledged write may be lost."""
+    with Writer(lab) as writer:
+        wait_until(lambda: writer.acknowledged, 30, "a write")
+        if not quiet:
+            yield
+    if quiet:
+        yield
+    writer.assert_nothing_lost()
+
+
+@pytest.mark.parametrize(
+    "quiet", [pytest.param(True, id="quiet"), pytest.param(False, id="load", marks=pytest.mark.long)]
+)
+def test_in_place_from_3_5_to_3_7_and_back(make_lab: MakeLab, tmp_path: Path, quiet: bool) -> None:
+    """The log of the quiet cluster still holds the v2 requests of 3.5 when 3.7 replays it."""
+    folder = tmp_path / "installed"
+    lab = upgradable(make_lab, "3.5", etcd=str(install(folder, "3.5")))
+    before = {each.id for each in wait_until(lambda: member_list(lab), 30, "the members")}
+    early = on_machine(lab, lab.instances()[0], "upgrade", "plan", "--to", "3.7.1")
+    assert early.returncode == 1
+    assert "From etcd 3.5 to 3.7.1 in 2 steps" in early.stdout
+    assert "this instance's raft log holds" in early.stdout
+    with written_to(lab, quiet=quiet):
+        there_and_back(lab, partial(in_place, lab, folder))
+    assert {each.id for each in wait_until(lambda: member_list(lab), 30, "the members")} == before
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("quiet", [True, False], ids=["quiet", "load"])
+def test_by_instance_refresh_from_3_5_to_3_7_and_back(make_lab: MakeLab, quiet: bool) -> None:
+    lab = upgradable(make_lab, "3.5", launch_hook_s=120, terminate_hook_s=120)
+    with Watch(lab) as watch, written_to(lab, quiet=quiet):
+        there_and_back(lab, partial(refresh, lab))
+    assert min(len(seen.voters) for seen in watch.seen) >= 3
+
+
+@pytest.mark.long
+def test_a_cluster_whose_members_were_all_replaced_goes_there_and_back(make_lab: MakeLab, tmp_path: Path) -> None:
+    """Every voter was promoted from a learner, which older patches of 3.5 forgot. At the end all disks are lost."""
+    folder = tmp_path / "installed"
+    lab = upgradable(make_lab, "3.5", etcd=str(install(folder, "3.5")), terminate_hook_s=120)
+    first = lab.instances()
+    with Writer(lab) as writer:
+        lab.scale(5)
+        wait_whole(lab, 5)
+        for size, each in zip((4, 3, 3), first, strict=True):
+            terminate_and_wait(lab, each, smaller=len(lab.instances()) > size)
+        wait_whole(lab, 3)
+        there_and_back(lab, partial(in_place, lab, folder))
+    last = max(write.revision or 0 for write in writer.ledger)
+    wait_until(lambda: manifests(lab, 1)[-1]["revision"] >= last, 60, "a snapshot of all that was written")
+    for each in lab.instances():
+        lab.wipe(each.id)
+    wait_formed(lab, 2, timeout_s=120)
+    wait_whole(lab, 3)
+    writer.assert_nothing_lost()
+
+
+@pytest.mark.long
+def test_an_image_with_3_6_2_or_two_steps_ahead_changes_nothing_and_is_named(make_lab: MakeLab, tmp_path: Path) -> None:
+    """The 3.6.2 is a script that prints its version and records any other call: the agent must never start it."""
+    bad, started = tmp_path / "etcd", tmp_path / "started"
+    bad.write_text(f'#!/bin/sh\n[ "$1" = --version ] && echo "etcd Version: 3.6.2" || touch {started}\n')
+    bad.chmod(0o755)
+    lab = upgradable(make_lab, "3.5", images={**images(), IMAGES["3.6.2"]: str(bad)}, launch_hook_s=300)
+    before = set(wait_until(lambda: member_list(lab), 30, "the members"))
+    for size, image, named in ((4, "3.6.2", "etcd 3.6.2 must not be used"), (5, "3.7", "install etcd 3.6 first")):
+        known = {each.id for each in lab.instances()}
+        roll_out(lab, IMAGES[image])
+        lab.scale(size)
+        (new,) = wait_until(partial(launched_since, lab, known), 30, "one more instance")
+        assert named in wait_until(partial(alert_of, new), 60, "an alert")
+        stays(lambda new=new: lab.instance(new.id).lifecycle != "InService", 2, "the launching hook waits")  # type: ignore[misc]
+        assert not (new.disk / "identity.json").exists()
+    assert set(wait_until(lambda: member_list(lab), 30, "the members")) == before
+    assert not started.exists()
+
+
+@pytest.mark.long
+def test_after_a_cancelled_downgrade_the_older_etcd_is_not_started(make_lab: MakeLab, tmp_path: Path) -> None:
+    folder = tmp_path / "installed"
+    lab = upgradable(make_lab, "3.6", etcd=str(install(folder, "3.6")))
+    wait_snapshot(lab, 1)
+    one = lab.instances()[0]
+    wait_until(lambda: cluster_version(one) == "3.6.0", 30, "the cluster's version")
+    upgrade(lab, "back", "--to", "3.5", "--no-wait", *FRESH_FOR_LONG)
+    assert "No downgrade is enabled now" in upgrade(lab, "back", "--cancel")
+    wait_until(lambda: cluster_version(one) == "3.6.0", 30, "the version to rise again")
+    with written_to(lab, quiet=False):
+        install(folder, "3.5")
+        stop_etcd(lab, one)
+        wait_until(lambda: "cannot be downgraded" in alert_of(one), 60, "an alert")
+        before = contents(one.disk / "data")
+        assert before
+        stays(lambda: not lab.instance(one.id).etcd_pids, 5, "an older etcd is not started")
+        assert contents(one.disk / "data") == before, "the data is as it was"
+        install(folder, "3.6")
+        wait_whole(lab, 3)
+
+
+@pytest.mark.long
+def test_a_fleet_that_is_half_upgraded_snapshots_and_recovers(make_lab: MakeLab) -> None:
+    """All disks are lost. The backups have the cluster's version, so every instance becomes an initial member."""
+    old, new = pinned("3.6"), pinned("3.7")
+    lab = upgradable(make_lab, "3.6")
+    roll_out(lab, IMAGES["3.7"])
+    first = lab.instances()[0]
+    terminate_and_wait(lab, first, smaller=False)
+    wait_whole(lab, 3)
+    assert versions(lab) == [old, old, new]
+    with Writer(lab) as writer:
+        time.sleep(3)
+    last = max(write.revision or 0 for write in writer.ledger)
+    wait_until(lambda: manifests(lab, 1)[-1]["revision"] >= last, 60, "a snapshot of all that was written")
+    assert manifests(lab, 1)[-1]["etcd_version"].startswith("3.6.")
+    for each in lab.instances():
+        lab.wipe(each.id)
+    assert set(wait_formed(lab, 2, timeout_s=120)["founders"]) == {each.id for each in lab.instances()}
+    wait_whole(lab, 3, timeout_s=120)
+    writer.assert_nothing_lost()
+
+
+@pytest.mark.long
+def test_a_step_back_with_authentication_on(make_lab: MakeLab, tmp_path: Path) -> None:
+    (password := tmp_path / "password").write_text(PASSWORD)
+    password.chmod(0o600)
+    settings = {**QUICK, "auth": {"user": "root", "password_file": str(password)}}
+    lab = upgradable(make_lab, "3.6", settings=settings, launch_hook_s=120, terminate_hook_s=120)
+    turn_on(lab, of_line("3.6"))
+    with members.as_user("root", PASSWORD), written_to(lab, quiet=False):
+        step_back(lab, partial(refresh, lab), "3.5")

@@ -1,0 +1,95 @@
+"""Instances hang, in a group with the Terraform module's maintenance policy and hooks."""
+
+from __future__ import annotations
+
+import shlex
+from typing import Any
+
+import pytest
+
+from agent.lab.client import Instance, Lab
+from tests.kit.lab.fixtures import MakeLab
+from tests.kit.lab.harness import summary_of, wait_until, wait_whole
+from tests.kit.lab.kept_volumes import assert_nothing_lost, kept_lab, settings
+from tests.kit.lab.recovery import generations, roles, under_load, wait_formed
+
+pytestmark = [pytest.mark.lab, pytest.mark.long, pytest.mark.timeout(900)]
+
+WITHIN_S = 600.0
+
+
+def a_lab(make_lab: MakeLab, *, kept: bool, grace: str) -> Lab:
+    chosen: dict[str, Any] = {**settings(), "autoscaling": {"hung_grace": grace}}
+    if kept:
+        return kept_lab(make_lab, settings=chosen, launches_first=True, launch_hook_s=600, terminate_hook_s=30)
+    lab = make_lab(settings=chosen, enforces_iam=True, launches_first=True, launch_hook_s=600, terminate_hook_s=30)
+    wait_until(lambda: [each.lifecycle for each in lab.instances()] == ["InService"] * 3, WITHIN_S, "three launches")
+    return lab
+
+
+def hang_the_followers(lab: Lab) -> tuple[Instance, list[str]]:
+    """Return the survivor and the hung instances. The leader survives, so its log has every acknowledged write."""
+    three = roles(lab)
+    return three.leader, sorted(lab.hang(each.id) for each in (three.one, three.other))
+
+
+def advice_with(words: str, survivor: Instance) -> str:
+    def advice() -> str | None:
+        said = " ".join(summary_of(survivor).get(each, "") for each in ("verdict", "todo"))
+        return said if words in said else None
+
+    return wait_until(advice, WITHIN_S, f"status to say {words!r}", every_s=0.5)
+
+
+def writes_return(lab: Lab, hung: list[str]) -> None:
+    wait_formed(lab, 2, WITHIN_S)
+    wait_until(lambda: len(lab.instances()) == 3, WITHIN_S, "the group to have three instances")
+    wait_whole(lab, 3, WITHIN_S)
+    assert generations(lab) == [1, 2]
+    assert not {*hung} & {each.id for each in lab.instances()}
+    with under_load(lab) as load:
+        load.grows()
+
+
+@pytest.mark.parametrize("kept", [False, True], ids=["plain", "kept"])
+def test_writes_return_without_an_operator(make_lab: MakeLab, kept: bool) -> None:
+    lab = a_lab(make_lab, kept=kept, grace="5s")
+    with under_load(lab) as load:
+        load.grows()
+        _, hung = hang_the_followers(lab)
+    writes_return(lab, hung)
+    assert_nothing_lost(lab, load)
+
+
+def test_status_counts_down_and_says_what_may_be_lost(make_lab: MakeLab) -> None:
+    lab = a_lab(make_lab, kept=False, grace="45m")
+    survivor, hung = hang_the_followers(lab)
+    countdown = advice_with(f" lets its group terminate {' and '.join(hung)}", survivor)
+    assert f"writes that neither {survivor.id} nor the bucket has are lost" in countdown
+
+
+def test_without_the_grace_status_names_the_deadlock_and_the_command_that_ends_it(make_lab: MakeLab) -> None:
+    lab = a_lab(make_lab, kept=False, grace="auto")
+    survivor, hung = hang_the_followers(lab)
+    command = shlex.split(advice_with("terminate-instances", survivor).split("`")[1])
+    assert command == ["aws", "ec2", "terminate-instances", "--instance-ids", *hung]
+    assert sorted(each.lifecycle for each in lab.instances()) == [*["InService"] * 3, "Pending:Wait"]
+    lab.aws("ec2").terminate_instances(InstanceIds=command[4:])
+    writes_return(lab, hung)
+
+
+def test_one_hung_instance_is_replaced_without_a_grace(make_lab: MakeLab) -> None:
+    lab = a_lab(make_lab, kept=False, grace="auto")
+    hung = lab.hang(roles(lab).one.id)
+    wait_until(lambda: hung not in {each.id for each in lab.instances()}, WITHIN_S, "its termination")
+    wait_whole(lab, 3, WITHIN_S)
+    assert generations(lab) == [1]
+
+
+def test_a_launching_instance_makes_way_for_a_kept_volume(make_lab: MakeLab) -> None:
+    lab = a_lab(make_lab, kept=True, grace="0s")
+    survivor, hung = hang_the_followers(lab)
+    advice_with("terminate-instances", survivor)
+    (in_the_way,) = [each.id for each in lab.instances() if each.lifecycle == "Pending:Wait"]
+    lab.aws("ec2").terminate_instances(InstanceIds=hung)
+    writes_return(lab, [*hung, in_the_way])

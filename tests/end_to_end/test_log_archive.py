@@ -1,0 +1,342 @@
+"""The log archive end to end: which source a recovery takes, and what happens when a part of it fails."""
+
+from __future__ import annotations
+
+import signal
+import time
+from pathlib import Path
+
+import pytest
+
+from agent.lab.client import Instance, Lab
+from agent.lab.etcd import members
+from agent.lab.machines import processes
+from tests.end_to_end.test_auth import PASSWORD, turn_on
+from tests.end_to_end.test_etcd_upgrade import in_place, install, step_forward
+from tests.end_to_end.test_no_loss import Keys
+from tests.end_to_end.test_permissions import KEY
+from tests.kit.etcd import versions as etcd_versions
+from tests.kit.lab.cluster_bucket import ClusterBucket
+from tests.kit.lab.evidence import Document, events
+from tests.kit.lab.fixtures import MakeLab
+from tests.kit.lab.harness import metrics, statuses, tracebacks, wait_until, wait_whole
+from tests.kit.lab.log_archive import (
+    CHUNK_UPLOADS,
+    SETTINGS,
+    SLOW_DOWN,
+    SteadyLoad,
+    archiving_lab,
+    kill_at_once,
+    source_of,
+    with_snapshots,
+    write_and_archive,
+)
+from tests.kit.lab.mixed_fleet import Versions, runs_this_checkout
+from tests.kit.lab.recovery import (
+    PACE,
+    QUICK,
+    keys,
+    manifests,
+    record_key,
+    report,
+    roles,
+    root,
+    scratch_pids,
+    wait_recovered,
+    wait_snapshot,
+)
+from tests.kit.lab.stored_chunks import chunk_keys, gaps, read_chunks, wait_in_archive, written_in
+from tests.kit.releases import CHECKOUT, Release, each_release
+
+pytestmark = [pytest.mark.lab, pytest.mark.timeout(600)]
+
+
+def lose_all(lab: Lab) -> Document:
+    """Lose every disk of generation 1. Return the record of generation 2, which must come from a replay."""
+    kill_at_once(lab, *lab.instances())
+    return wait_replayed(lab)
+
+
+def wait_replayed(lab: Lab) -> Document:
+    record = wait_recovered(lab, 2)
+    assert record["seed"]["source"] == "snapshot"
+    assert source_of(lab, record).get("replayed"), "the source is not a replay"
+    return record
+
+
+def test_the_writes_after_the_last_snapshot_outlive_all_disks(make_lab: MakeLab) -> None:
+    lab = archiving_lab(make_lab, settings={**QUICK, "snapshots": SETTINGS["snapshots"]})
+    load = write_and_archive(lab)
+    assert manifests(lab, 1)[-1]["revision"] < min(load.acknowledged).revision
+    lose_all(lab)
+    assert load.missing() == []
+
+
+# ---- with a survivor -------------------------------------------------------------------------------------------------
+
+
+@pytest.mark.long
+def test_the_archive_wins_against_a_survivor_with_a_shorter_log(make_lab: MakeLab) -> None:
+    lab = archiving_lab(make_lab)
+    three = roles(lab)
+    early = write_and_archive(lab)
+    lab.stop(three.one.id)
+    wait_until(lambda: not lab.instance(three.one.id).powered, 60, "the survivor to stop")
+    late = write_and_archive(lab)
+    kill_at_once(lab, three.leader, three.other)
+    lab.start_again(three.one.id)
+    assert three.one.id in wait_replayed(lab)["founders"]
+    assert early.missing() == late.missing() == []
+
+
+@pytest.mark.long
+def test_a_survivor_with_a_longer_log_wins_against_the_archive(make_lab: MakeLab) -> None:
+    lab = archiving_lab(make_lab)
+    three = roles(lab)
+    early = write_and_archive(lab)
+    with lab.injecting(**CHUNK_UPLOADS, **SLOW_DOWN):
+        with SteadyLoad(lab, 50) as late:
+            late.grows(50)
+        assert members.get_prefix(three.one.address, late.prefix), "this read makes the survivor catch up"
+        kill_at_once(lab, three.leader, three.other)
+        record = wait_recovered(lab, 2)
+    assert record["seed"]["source"] == f"survivor {three.one.id}"
+    assert not any(each.get("replayed") for each in manifests(lab, 1))
+    assert early.missing() == late.missing() == []
+
+
+# ---- other versions --------------------------------------------------------------------------------------------------
+
+
+@pytest.mark.long
+@each_release(archives=True)
+@pytest.mark.parametrize("new_replays", [True, False], ids=["new replays", "old replays"])
+def test_each_agent_continues_and_replays_the_archive_of_the_other(
+    release: Release, new_replays: bool, make_lab: MakeLab, tmp_path: Path
+) -> None:
+    versions = Versions(release, tmp_path)
+    first, second = (versions.released, CHECKOUT) if new_replays else (CHECKOUT, versions.released)
+    versions.set_default(first)
+    lab = archiving_lab(make_lab, **versions.lab)
+    early = write_and_archive(lab)
+    for each in lab.instances():
+        versions.switch(lab, each, second)
+    late = write_and_archive(lab)
+    assert gaps(read_chunks(lab, 1)) == []
+    assert manifests(lab, 1)[-1]["revision"] < min(early.acknowledged).revision
+    versions.set_default(second)
+    lose_all(lab)
+    assert {runs_this_checkout(each) for each in lab.instances()} == {new_replays}
+    assert early.missing() == late.missing() == []
+    assert tracebacks(lab.folder.rglob("agent.log")) == []
+
+
+@pytest.mark.long
+@each_release(archives=False)
+def test_released_agents_ignore_the_archive_and_start_from_a_replayed_snapshot(
+    release: Release, make_lab: MakeLab, tmp_path: Path
+) -> None:
+    versions = Versions(release, tmp_path)
+    settings = with_snapshots(interval="10s")
+    lab = make_lab(**versions.lab, settings=settings, pace=PACE)
+    wait_whole(lab, 3, 120)
+    new = roles(lab).leader  # the last in turn for snapshots
+    versions.switch(lab, new, CHECKOUT)
+    with SteadyLoad(lab, 50) as early:
+        begun = wait_in_archive(lab, 1)
+
+        def is_anchored_by_an_old_agent() -> bool:
+            return any(it["instance"] != new.id and it["raft_index"] > begun.indexes.stop for it in manifests(lab, 1))
+
+        wait_until(is_anchored_by_an_old_agent, 120, "a snapshot by an old agent", 1)
+        no_snapshots = lab.fault(service="s3", operation="PutObject", match="snapshots/", **SLOW_DOWN)
+    late = write_and_archive(lab)
+    assert gaps(read_chunks(lab, 1)) == []
+    assert {each["caller"] for each in lab.calls() if "/log/" in each["resource"]} == {new.id, "operator"}
+
+    versions.set_default(CHECKOUT)
+    kill_at_once(lab, *lab.instances())
+    with lab.injecting(service="s3", operation="PutObject", match=record_key(2), **SLOW_DOWN):
+        lab.clear_faults(no_snapshots)
+        wait_until(lambda: manifests(lab, 1)[-1].get("replayed"), 120, "a replay by a new agent", 1)
+        versions.set_default(versions.released)
+        kill_at_once(lab, *lab.instances())
+    wait_replayed(lab)
+    assert not any(map(runs_this_checkout, lab.instances()))
+    assert early.missing() == late.missing() == []
+    assert tracebacks(lab.folder.rglob("agent.log")) == []
+
+
+@pytest.mark.long
+def test_a_new_minor_version_begins_a_series_with_a_snapshot(make_lab: MakeLab, tmp_path: Path) -> None:
+    """The upgrade ends on the lab's line, or begins on it if that is the oldest."""
+    place = max(1, etcd_versions.LINES.index("{}.{}".format(*etcd_versions.default().number)))
+    old, new = etcd_versions.LINES[place - 1 : place + 1]
+    folder = tmp_path / "installed"
+    lab = archiving_lab(make_lab, etcd=str(install(folder, old)))
+    with SteadyLoad(lab, 50) as during:
+        during.grows()
+        step_forward(lab, lambda line: in_place(lab, folder, line), new)
+        during.grows()
+        series = wait_in_archive(lab, 1, during.revision).header["series"]
+        wait_until(lambda: manifests(lab, 1)[-1]["raft_index"] >= series["first_index"], 60, "the series' snapshot")
+    assert series["first_chunk"] > 1
+    assert series["etcd_version"] == manifests(lab, 1)[-1]["etcd_version"] == etcd_versions.pinned(new)
+    after = write_and_archive(lab)
+    report(f"from etcd {old} to {new}: {len(gaps(read_chunks(lab, 1)))} new series")
+    lose_all(lab)
+    assert during.missing() == after.missing() == []
+
+
+# ---- authentication and encryption -----------------------------------------------------------------------------------
+
+
+def etcdctl(lab: Lab, *words: str) -> str:
+    done = lab.etcdctl(*words)
+    assert done.returncode == 0, done.stderr
+    return done.stdout
+
+
+@pytest.mark.long
+def test_a_replay_brings_back_authentication_and_its_users(make_lab: MakeLab, tmp_path: Path) -> None:
+    """The only snapshot is from before authentication was turned on. No chunk shows a password."""
+    password_file = tmp_path / "password"
+    password_file.write_text(PASSWORD)
+    password_file.chmod(0o600)
+    lab = archiving_lab(make_lab, settings={**SETTINGS, "auth": {"user": "root", "password_file": str(password_file)}})
+    turn_on(lab, etcd_versions.default())
+    as_root, as_app = f"--user=root:{PASSWORD}", "--user=app:the app's secret"
+    etcdctl(lab, as_root, "user", "add", as_app.removeprefix("--user="))
+    etcdctl(lab, as_root, "role", "add", "app")
+    etcdctl(lab, as_root, "role", "grant-permission", "app", "readwrite", "app/", "--prefix")
+    etcdctl(lab, as_root, "user", "grant-role", "app", "app")
+    assert lab.etcdctl(as_app, "put", "forbidden", "it").returncode != 0
+    etcdctl(lab, as_app, "put", "app/key", "it")
+    with members.as_user("root", PASSWORD):
+        wait_in_archive(lab, 1, max(each.revision for each in statuses(lab).values()))
+        lose_all(lab)
+    assert etcdctl(lab, as_root, "get", "", "--prefix").split() == ["app/key", "it"]
+    assert etcdctl(lab, as_app, "get", "app/key").split() == ["app/key", "it"]
+    assert lab.etcdctl("--user=", "get", "app/key").returncode != 0
+    assert not any(b"secret" in each.plain or PASSWORD.encode() in each.plain for each in read_chunks(lab, 1))
+
+
+@pytest.mark.long
+def test_the_archive_works_with_mutual_tls(make_lab: MakeLab, tmp_path: Path) -> None:
+    folder = tmp_path / "tls"
+    folder.mkdir()
+    lab = make_lab(instances=0, settings={**SETTINGS, "tls": Keys.settings(folder)["tls"]}, pace=PACE)
+    Keys(lab, folder).make()
+    lab.tls = members.ClientTls(folder / "ca.pem", folder / "here.pem", folder / "here.key")
+    lab.scale(3)
+    wait_whole(lab, 3, 120)
+    wait_in_archive(lab, 1)
+    etcdctl(lab, "put", "key", "it")
+    wait_in_archive(lab, 1, max(each.revision for each in statuses(lab).values()))
+    lose_all(lab)
+    assert etcdctl(lab, "get", "key").split() == ["key", "it"]
+
+
+@pytest.mark.long
+def test_chunks_and_replays_are_encrypted_like_snapshots(make_lab: MakeLab) -> None:
+    lab = archiving_lab(make_lab, settings={**SETTINGS, "storage": {"kms_key_id": KEY}})
+    write_and_archive(lab)
+    lose_all(lab)
+    bucket, prefix = root(lab)
+    for key in (*chunk_keys(lab, 1), *keys(lab, "snapshots/000001/")):
+        found = lab.aws("s3").head_object(Bucket=bucket, Key=prefix + key)
+        assert (found["ServerSideEncryption"], found["SSEKMSKeyId"]) == ("aws:kms", KEY), key
+
+
+# ---- faults ----------------------------------------------------------------------------------------------------------
+
+AWS_TIMEOUT_S = 30
+
+
+def rounds_of(instance: Instance) -> tuple[float, float]:
+    """Return the number of the agent's rounds, and the seconds that they took."""
+    found = wait_until(lambda: metrics(instance), 60, "the agent's metrics")
+    return found["etcd_asg_agent_loop_seconds_count"], found["etcd_asg_agent_loop_seconds_sum"]
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("fault", [{"hang": True}, SLOW_DOWN], ids=["hanging", "failing"])
+def test_a_broken_archive_delays_nothing_else_and_catches_up(make_lab: MakeLab, fault: Document) -> None:
+    """All rounds together take less time than one request that hangs."""
+    settings = with_snapshots(interval="10s")
+    settings["timing"] = {**settings["timing"], "aws_read_timeout": f"{AWS_TIMEOUT_S}s", "loop_interval": "1s"}
+    lab = archiving_lab(make_lab, settings=settings)
+    instances = lab.instances()
+    with SteadyLoad(lab) as load:
+        load.grows()
+        with lab.injecting(service="s3", match="/log/", **fault) as fault_id:
+            began, before = time.monotonic(), [rounds_of(each) for each in instances]
+            wait_snapshot(lab, 1, after=len(manifests(lab, 1)) + 1)
+            for each, (count, seconds) in zip(instances, before, strict=True):
+                wait_until(lambda: rounds_of(each)[0] >= count + 15, 120, "15 rounds", 1)  # noqa: B023
+                now = rounds_of(each)
+                report(f"{each.id}: {now[0] - count:.0f} rounds took {now[1] - seconds:.2f} s")
+                assert now[1] - seconds < AWS_TIMEOUT_S
+            load.grows()
+            ended = time.monotonic()
+        wait_in_archive(lab, 1, load.revision)
+        caught_up_s = time.monotonic() - ended
+    report(
+        f"{load.rate(began, ended):.0f} writes a second during {ended - began:.0f} s of the fault;"
+        f" the archive caught up {caught_up_s:.1f} s after it"
+    )
+    wait_in_archive(lab, 1, load.revision)
+    assert any(each["fault"] == fault_id for each in lab.calls())
+    chunks = read_chunks(lab, 1)
+    assert gaps(chunks) == []
+    assert {each.key for each in load.acknowledged} <= written_in(chunks)
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("harm", ["damaged", "missing"])
+def test_a_bad_chunk_ends_the_replay_at_the_state_before_it(make_lab: MakeLab, harm: str) -> None:
+    lab = archiving_lab(make_lab)
+    load = write_and_archive(lab, chunks=4)
+    chunks, bucket = read_chunks(lab, 1), ClusterBucket(lab)
+    bad = [each for each in chunks if each.written][2]
+    if harm == "damaged":
+        body = bucket.body(bad.key)
+        bucket.put(bad.key, body[:-1] + bytes([body[-1] ^ 1]))
+    else:
+        lab.aws("s3").delete_object(Bucket=bucket.bucket, Key=bucket.root + bad.key)
+    record = lose_all(lab)
+    kept = written_in(chunks[: chunks.index(bad)])
+    assert load.missing() == sorted(each for each in load.acknowledged if each.key not in kept)
+    why = f"{bad.key} is {harm}"
+    assert why in source_of(lab, record)["replayed"]["stopped"]
+    assert why in str(record["cause"])
+    warnings = [line["message"] for each in lab.instances() for line in events(each) if line["level"] == "warning"]
+    assert any(why in each for each in warnings)
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("victim", ["agent", "instance"])
+def test_a_replay_is_done_again_if_its_agent_dies(make_lab: MakeLab, victim: str) -> None:
+    """The agent dies while its scratch etcd runs. No replay can end before that, as uploads fail."""
+    lab = archiving_lab(make_lab)
+    load = write_and_archive(lab, chunks=2)
+    with lab.injecting(service="s3", operation="PutObject", match="snapshots/", **SLOW_DOWN):
+        kill_at_once(lab, *lab.instances())
+        wait_until(lambda: len(lab.addresses()) == 3, 60, "three new instances")
+        ids = [each.id for each in lab.instances()]
+        scratch = wait_until(
+            lambda: next((it for it in processes.marked(ids) if it.name == processes.ETCD_IN_SCRATCH), None),
+            180,
+            "a scratch etcd",
+            0.03,
+        )
+        processes.send(scratch.pid, signal.SIGSTOP)
+        if victim == "agent":
+            lab.kill_agent(scratch.instance)
+        else:
+            kill_at_once(lab, lab.instance(scratch.instance))
+        processes.send(scratch.pid, signal.SIGCONT)
+    wait_replayed(lab)
+    assert load.missing() == []
+    wait_until(lambda: not any(map(scratch_pids, lab.instances())), 60, "every scratch etcd to end")
+    wait_until(lambda: not any(any(it.disk.glob("scratch/replay*/*")) for it in lab.instances()), 60, "no copy left")

@@ -1,0 +1,178 @@
+"""Clients with a password go on after recoveries and upgrades, and their tokens stay out of the bucket."""
+
+from __future__ import annotations
+
+from pathlib import Path
+
+import pytest
+
+from agent.lab.client import Instance, Lab
+from agent.lab.etcd import members
+from tests.end_to_end.test_auth import ONE_SNAPSHOT, PASSWORD, guarded, password_file
+from tests.end_to_end.test_own_authority import Client
+from tests.end_to_end.test_points_in_time import recover
+from tests.kit.etcd import versions as etcd_versions
+from tests.kit.lab import group
+from tests.kit.lab.all_features import APP, PATIENT, SETTINGS, Cluster, succeeds
+from tests.kit.lab.fixtures import MakeLab
+from tests.kit.lab.harness import all_ready, stop_agent, tracebacks, wait_until, wait_whole
+from tests.kit.lab.mixed_fleet import Versions, runs_this_checkout
+from tests.kit.lab.recovery import (
+    PACE,
+    QUICK,
+    TIMING_UNDER_LOAD,
+    document,
+    formed_key,
+    hash_kv,
+    keys,
+    terminate_together,
+    wait_formed,
+    wait_recovered,
+    wait_snapshot,
+)
+from tests.kit.lab.stored_chunks import read_chunks, wait_in_archive
+from tests.kit.lab.token_client import REJECTED, TokenClient
+from tests.kit.releases import CHECKOUT, Release, each_release
+
+pytestmark = [pytest.mark.lab, pytest.mark.long, pytest.mark.timeout(900)]
+
+__all__ = ["password_file"]
+
+RAISED = 10**15
+
+
+def applied_indexes(lab: Lab) -> list[int]:
+    said = (members.ask(each, "/v3/maintenance/status", {}, 30) for each in lab.addresses())
+    return [int(each["raftAppliedIndex"]) for each in said]
+
+
+def test_every_earlier_token_is_rejected_after_each_kind_of_recovery(make_lab: MakeLab, password_file: Path) -> None:
+    with guarded(
+        make_lab, etcd_versions.default(), password_file, snapshots=ONE_SNAPSHOT, timing=TIMING_UNDER_LOAD
+    ) as lab:
+        client = TokenClient(lab, "root", PASSWORD)
+
+        def log_in_late(generation: int) -> int:
+            """Log in at an index that a plain restore does not reach by itself. Return the archived revision."""
+            wait_snapshot(lab, generation)
+            address = lab.addresses()[0]
+            revisions = [members.put(address, "filler", "x", 30) for _ in range(100)]
+            assert client.log_in(address) == client.put(address, "key", client.tokens[-1]) == ""
+            wait_in_archive(lab, generation, revisions[-1] + 1)
+            secret = client.tokens[-1].partition(".")[0].encode()
+            assert not any(secret in each.plain for each in read_chunks(lab, generation))
+            return revisions[-1]
+
+        def assert_rejected(generation: int) -> None:
+            wait_formed(lab, generation, 120)
+            wait_recovered(lab, generation)
+            assert {client.put(each, "key", token) for each in lab.addresses() for token in client.tokens} == {REJECTED}
+
+        point = log_in_late(1)
+        terminate_together(lab, *lab.instances()[1:])
+        assert_rejected(2)
+        log_in_late(2)
+        for each in lab.instances():
+            lab.wipe(each.id)
+        assert_rejected(3)
+        log_in_late(3)
+        recover(lab, "--at", str(point))
+        assert_rejected(4)
+
+
+@each_release()
+@pytest.mark.parametrize("old_agents", [1, 2])
+def test_the_index_is_raised_unless_older_agents_are_a_quorum(
+    make_lab: MakeLab, release: Release, tmp_path: Path, old_agents: int
+) -> None:
+    versions = Versions(release, tmp_path)
+    lab = make_lab(**versions.lab, settings=QUICK, pace=PACE)
+    wait_whole(lab, 3, 120)
+    for each in lab.instances()[old_agents:]:
+        versions.switch(lab, each, CHECKOUT)
+    wait_snapshot(lab, 1)
+    lose_all_data(lab)
+    wait_formed(lab, 2, 120)
+    wait_recovered(lab, 2)
+    assert [each > RAISED for each in applied_indexes(lab)] == [old_agents == 1] * 3
+    assert_same_data(lab)
+
+
+@each_release()
+def test_an_older_agent_that_takes_over_a_raised_claim_joins_as_a_new_member(
+    make_lab: MakeLab, release: Release, tmp_path: Path
+) -> None:
+    versions = Versions(release, tmp_path)
+    versions.set_default(CHECKOUT)
+    lab = make_lab(**versions.lab, settings=QUICK, pace=PACE)
+    wait_whole(lab, 3, 120)
+    wait_snapshot(lab, 1)
+    late = lab.instances()[0]
+    with lab.injecting(operation="GetObject", match=".db.zst", caller=late.id, status=500, code="InternalError"):
+        lose_all_data(lab)
+        wait_until(lambda: keys(lab, f"generations/000002/claims/{late.id}"), 120, "its claim")
+        stop_agent(lab, late)
+    versions.start(lab, late, versions.released)
+    wait_formed(lab, 2, 120)
+    wait_recovered(lab, 2)
+    assert member_id(late) not in {int(each, 16) for each in document(lab, formed_key(2))["voters"]}
+    assert min(applied_indexes(lab)) > RAISED
+    assert_same_data(lab)
+
+
+def member_id(instance: Instance) -> int:
+    return wait_until(lambda: members.status(instance.address), 60, "its status").member_id
+
+
+def lose_all_data(lab: Lab) -> None:
+    for each in lab.instances():
+        lab.wipe(each.id)
+
+
+def assert_same_data(lab: Lab) -> None:
+    revision = wait_until(lambda: members.put(lab.addresses()[0], "after", "x"), 60, "a write")
+    for each in lab.addresses():
+        wait_until(lambda each=each: members.get_prefix(each, "after"), 60, "the write on every member")
+    assert len(hash_kv(lab, revision)) == 1
+    assert tracebacks(lab.folder.rglob("agent.log")) == []
+
+
+@each_release(archives=True)
+def test_a_released_cluster_with_authentication_is_upgraded_and_no_client_is_locked_out(
+    make_lab: MakeLab, release: Release, tmp_path: Path
+) -> None:
+    versions = Versions(release, tmp_path)
+    lab = make_lab(**versions.lab, settings=SETTINGS, pace=PACE, launch_hook_s=600, terminate_hook_s=600)
+    wait_until(lambda: all_ready(lab), 120, "three members")
+    first = lab.instances()[0]
+    for name in ("root", "app", "no-user"):
+        versions.command(first, "tls", "issue", "--client", name, "--out", str(tmp_path / name))
+    cluster = Cluster(lab, Client(lab, tmp_path / "root", "root"), Client(lab, tmp_path / "app"))
+    for words in (*APP, "user add web:secret", "user grant-role web app"):
+        succeeds(cluster.root, *words.split())
+    versions.command(first, "auth", "enable", "--yes")
+    web = TokenClient(lab, "web", "secret", tmp_path / "no-user" / "no-user.crt")
+
+    def all_clients_write() -> None:
+        web.wait_writes()
+        wait_until(lambda: cluster.write(*PATIENT), 120, "a write by certificate")
+
+    with web.writing(), cluster.under_load():
+        for each in lab.instances():
+            versions.switch(lab, each, CHECKOUT)
+            web.wait_writes()
+            assert cluster.write(*PATIENT)
+        assert (web.errors, len(web.tokens)) == ([], 1), "an upgrade in place keeps every token"
+
+        versions.set_default(CHECKOUT)
+        group.refresh(lab)
+        assert all(map(runs_this_checkout, lab.instances()))
+        all_clients_write()
+        written = {*web.acknowledged, *cluster.acknowledged}
+        assert written <= set(succeeds(cluster.app, "get", "app/", "--prefix", "--keys-only").split())
+
+        terminate_together(lab, *lab.instances()[1:])
+        wait_formed(lab, 2, 180)
+        all_clients_write()
+    assert [each for each in web.errors if "permission denied" in each or "user name is empty" in each] == []
+    assert tracebacks(lab.folder.rglob("agent.log")) == []

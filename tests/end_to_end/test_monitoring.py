@@ -1,0 +1,177 @@
+"""Prometheus discovers and scrapes a lab as docs/monitoring.md says, and answers every query of docs/dashboard.json."""
+
+from __future__ import annotations
+
+import json
+import re
+from collections.abc import Iterator
+from pathlib import Path
+from typing import Any
+
+import pytest
+
+from agent.lab.client import Lab
+from agent.lab.etcd import members
+from tests.kit.checkout import ROOT
+from tests.kit.lab.fixtures import MakeLab
+from tests.kit.lab.harness import a_follower, all_ready, fetch, in_background, stop_agent, wait_until
+from tests.kit.lab.recovery import PACE, TIMING_UNDER_LOAD, on_machine
+from tests.kit.prometheus import Prometheus, block, needs, scraping
+
+pytestmark = [pytest.mark.lab, needs("prometheus")]
+
+SETTINGS: dict[str, dict[str, Any]] = {"timing": TIMING_UNDER_LOAD, "snapshots": {"interval": "10s"}}
+TEXT = (ROOT / "docs" / "dashboard.json").read_text(encoding="utf-8")
+DASHBOARD = json.loads(re.sub(r"\$cluster|\$\{cluster\}", "lab", TEXT).replace("$__rate_interval", "1m"))
+PANELS = {panel["title"]: panel for panel in DASHBOARD["panels"] if panel["type"] != "row"}
+QUERIES: list[str] = [target["expr"] for panel in PANELS.values() for target in panel["targets"]]
+
+
+@pytest.fixture
+def lab(make_lab: MakeLab) -> Lab:
+    return make_lab(settings=SETTINGS, pace=PACE)
+
+
+@pytest.fixture
+def prometheus(lab: Lab, tmp_path: Path) -> Iterator[Prometheus]:
+    with scraping(lab, block("scrape_configs"), tmp_path) as running:
+        wait_until(lambda: all_ready(lab), 120, "three ready members")
+        yield running
+
+
+def shown(value: float, mappings: list[dict[str, Any]]) -> str:
+    """Return a value as Grafana's value mappings turn it into text."""
+    words = {key: to["text"] for each in mappings if each["type"] == "value" for key, to in each["options"].items()}
+    return str(words.get(f"{value:g}", f"{value:g}"))
+
+
+def stat(prometheus: Prometheus, title: str) -> str:
+    panel = PANELS[title]
+    values = (value for each in panel["targets"] for value in prometheus.query(each["expr"]).values())
+    return " ".join(shown(value, panel["fieldConfig"]["defaults"]["mappings"]) for value in values)
+
+
+def table(prometheus: Prometheus, title: str) -> dict[str, dict[str, str]]:
+    """Return a table's rows by instance, merged, renamed and mapped as its panel says."""
+    panel = PANELS[title]
+    columns = panel["transformations"][-1]["options"]["renameByName"]
+    mappings = {
+        override["matcher"]["options"]: each["value"]
+        for override in panel["fieldConfig"]["overrides"]
+        for each in override["properties"]
+        if each["id"] == "mappings"
+    }
+    rows: dict[str, dict[str, str]] = {}
+    for target in panel["targets"]:
+        field = f"Value #{target['refId']}"
+        for each in prometheus.get("query", query=target["expr"])["result"]:
+            cells = {**each["metric"], field: shown(float(each["value"][1]), mappings.get(columns.get(field), []))}
+            rows.setdefault(cells["instance"], {}).update({columns[k]: v for k, v in cells.items() if k in columns})
+    return rows
+
+
+def wait_stats(prometheus: Prometheus, wanted: dict[str, str]) -> None:
+    for title, text in wanted.items():
+        wait_until(lambda: stat(prometheus, title) == text, 120, f"{title}: {text}", 0.5)  # noqa: B023 - called at once
+
+
+def wait_column(prometheus: Prometheus, title: str, column: str, wanted: dict[str, str]) -> None:
+    def is_shown() -> bool:
+        return {instance: row.get(column) for instance, row in table(prometheus, title).items()} == wanted
+
+    wait_until(is_shown, 120, f"{column}: {wanted}", 0.5)
+
+
+@pytest.mark.long
+def test_every_panel_has_data_and_shows_a_healthy_cluster(lab: Lab, prometheus: Prometheus) -> None:
+    # A query with a fallback has data even if one of its metrics is misspelled, so each selector is queried too.
+    selectors = {selector for each in QUERIES for selector in re.findall(r"\w+\{[^}]*\}", each)}
+    address = lab.addresses()[0]
+    with in_background(lambda: members.put(address, "key", "value"), 0.5):
+        for query in (*QUERIES, *selectors):
+            wait_until(lambda: prometheus.query(query), 120, f"data for {query}", 0.5)  # noqa: B023 - called at once
+
+    metric, label = re.findall(r"\w+", DASHBOARD["templating"]["list"][1]["query"].removeprefix("label_values"))
+    assert prometheus.get(f"label/{label}/values", **{"match[]": metric}) == ["lab"]
+    wait_stats(
+        prometheus,
+        {
+            "Verdict": "Healthy",
+            "Voters": "3 3 3",
+            "May still fail": "1",
+            "Loss of a zone": "tolerated",
+            "Hold": "off",
+            "Unsaved writes": "none",
+            "Generation": "1",
+            "Agents down": "0",
+            "Need an operator": "0",
+        },
+    )
+    wait_column(prometheus, "Members", "Zone", {each.id: each.zone for each in lab.instances()})
+    pages = {each.id: f"http://{each.address}:9379" for each in lab.instances()}
+    wait_column(prometheus, "What each agent does", "Page", pages)
+
+    def is_complete() -> bool:
+        rows = table(prometheus, "Members")
+        columns = PANELS["Members"]["transformations"][-1]["options"]["renameByName"]
+        roles = sorted(row.get("Role", "") for row in rows.values())
+        return roles == ["follower", "follower", "leader"] and all(len(row) == len(columns) for row in rows.values())
+
+    wait_until(is_complete, 120, "a leader and two followers, with every column", 0.5)
+
+    # Prometheus has the operator's keys, with which the lab itself only creates resources.
+    called = {
+        f"ec2:{each['operation']}"
+        for each in lab.counters()
+        if each["caller"] == "operator" and each["service"] == "ec2"
+    }
+    assert {each for each in called if ":Describe" in each} == set(block("Action")["Action"])
+
+
+@pytest.mark.long
+@pytest.mark.timeout(600)
+def test_dashboard_and_alerts_follow_the_failures(lab: Lab, prometheus: Prometheus) -> None:
+    victim = a_follower(lab)
+    one, other = (each for each in lab.instances() if each.id != victim.id)
+
+    def alerts() -> dict[str, str]:
+        found = (each for each in prometheus.get("alerts")["alerts"] if each["labels"]["alertname"] == "EtcdAgentDown")
+        return {each["labels"]["instance"]: each["annotations"]["runbook_url"] for each in found}
+
+    wait_stats(prometheus, {"Verdict": "Healthy"})
+    stop_agent(lab, victim)
+    wait_column(prometheus, "What each agent does", "Agent", {victim.id: "down", one.id: "up", other.id: "up"})
+    wait_stats(prometheus, {"Agents down": "1", "Voters": "3 3 3"})
+    links = {f"http://{each.address}:9379/runbook#etcdagentdown": each for each in (one, other)}
+    linked = wait_until(lambda: links.get(alerts().get(victim.id, "")), 120, "an alert that links to another agent")
+    _, runbook = wait_until(lambda: fetch(linked, "/runbook"), 60, "the runbook")
+    assert 'id="etcdagentdown"' in runbook
+
+    lab.stop(victim.id)
+    wait_until(lambda: not alerts(), 120, "discovery to drop the stopped instance")
+    wait_stats(prometheus, {"Verdict": "Degraded", "Voters": "3 3 2", "May still fail": "0"})
+    wait_stats(prometheus, {"Loss of a zone": "not tolerated"})
+
+    assert on_machine(lab, one, "hold", "on", "--why", "a test").returncode == 0
+    wait_stats(prometheus, {"Hold": "on hold"})
+
+    lab.freeze(other.id)
+    wait_stats(prometheus, {"Verdict": "No quorum"})
+    wait_column(prometheus, "Members", "Role", {one.id: "sees no leader", other.id: "silent"})
+    lab.thaw(other.id)
+
+
+@pytest.mark.long
+def test_agents_are_scraped_over_tls(make_lab: MakeLab, tmp_path: Path) -> None:
+    lab = make_lab(instances=1, settings={**SETTINGS, "tls": {"mode": "ca"}, "http": {"tls": True}}, pace=PACE)
+    lab.wait_agents(within_s=120)
+    (instance,) = lab.instances()
+    (tmp_path / "ca.crt").write_text(
+        wait_until(lambda: on_machine(lab, instance, "tls", "bundle").stdout, 120, "a CA", 1)
+    )
+    configuration = block("scrape_configs")
+    configuration["scrape_configs"][0] |= block("tls_config")
+    configuration["global"] |= block("external_labels")["global"]
+    with scraping(lab, configuration, tmp_path) as prometheus:
+        wait_until(lambda: prometheus.query("up", by="job") == {"lab": 1, "lab-etcd": 1}, 120, "both targets", 0.5)
+        wait_column(prometheus, "What each agent does", "Page", {instance.id: f"https://{instance.address}:9379"})

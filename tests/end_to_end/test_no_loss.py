@@ -1,0 +1,281 @@
+"""A quorum that may come back is waited for: the agents name the missing instances and create no generation.
+
+The tests wait longer than a real recovery takes with these settings (test_recovery.py).
+"""
+
+from __future__ import annotations
+
+import http.client
+import json
+import shutil
+import subprocess
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager
+from dataclasses import dataclass
+from datetime import UTC, datetime, timedelta
+from pathlib import Path
+
+import pytest
+
+from agent.lab.client import Instance, Lab
+from agent.lab.spec import LabSpec
+from tests.kit.lab.evidence import Document, events
+from tests.kit.lab.harness import (
+    agent_status,
+    all_ready,
+    cluster_ids,
+    etcd_processes,
+    print_logs,
+    wait_until,
+    wait_whole,
+)
+from tests.kit.lab.observation import checked_lab
+from tests.kit.lab.recovery import (
+    GRACE_S,
+    PACE,
+    QUICK,
+    Load,
+    assert_no_recovery,
+    document,
+    generations,
+    on_machine,
+    roles,
+    root,
+    under_load,
+)
+from tests.kit.tls_material import Authority
+
+pytestmark = [pytest.mark.lab, pytest.mark.timeout(400)]
+
+LONG_ENOUGH_S = 4 * GRACE_S
+"""With these settings a real loss has its next generation within two to three graces."""
+
+
+@contextmanager
+def comes_back(lab: Lab) -> Iterator[Load]:
+    """Write during the block. Afterwards it must be the same cluster, with every acknowledged write."""
+    before, (cluster,) = generations(lab), cluster_ids(lab)
+    with under_load(lab) as load:
+        load.grows()
+        yield load
+        wait_whole(lab, 3)
+        load.grows()
+    assert generations(lab) == before
+    assert cluster_ids(lab) == {cluster}
+    assert [load.missing(address) for address in lab.addresses()] == [[], [], []]
+
+
+def blockers(lab: Lab, instance: Instance) -> set[str]:
+    """Return the instances that block recovery, according to `plan --json`."""
+    said = on_machine(lab, instance, "plan", "--json")
+    assert said.returncode == 0, said.stderr
+    return instances_in(json.loads(said.stdout).get("recovery"))
+
+
+def blockers_of_agent(instance: Instance) -> set[str]:
+    """Return the instances that block recovery, according to the running agent."""
+    return instances_in((agent_status(instance) or {}).get("recovery"))
+
+
+def instances_in(recovery: Document | None) -> set[str]:
+    """Return the instance ID with which each blocker begins."""
+    return {each["who"].partition(" ")[0] for each in (recovery or {}).get("blockers", ())}
+
+
+def waits_for(lab: Lab, survivor: Instance, *others: Instance) -> None:
+    """Assert that no generation is created, and that status, log and `plan` name the other instances."""
+    names = {each.id for each in others}
+    wait_until(lambda: names <= blockers_of_agent(survivor), 30, f"an agent waits for {names}")
+    assert_no_recovery(lab, LONG_ENOUGH_S)
+    assert names <= blockers_of_agent(survivor)
+    status = agent_status(survivor)
+    assert status is not None
+    assert status["recovery"]["since"]
+    assert not status["recovery"]["proven_lost"]
+    waiting = [str(each) for each in events(survivor) if each["message"] in ("waiting", "recovery waits")]
+    assert any(all(name in because for name in names) for because in waiting), "its log does not name them"
+    assert names <= blockers(lab, survivor)
+
+
+def test_two_stopped_instances_are_waited_for(three: Lab) -> None:
+    chosen = roles(three)
+    gone = (chosen.leader, chosen.other)
+    with comes_back(three):
+        for each in gone:
+            three.stop(each.id)
+        waits_for(three, chosen.one, *gone)
+        for each in gone:
+            three.start_again(each.id)
+
+
+@pytest.mark.long
+@pytest.mark.root
+def test_two_isolated_instances_are_waited_for(three: Lab) -> None:
+    """The isolated agents reach neither EC2 nor the third member. No etcd is restarted."""
+    if three.status()["cannot_isolate"]:
+        pytest.skip(three.status()["cannot_isolate"])
+    chosen = roles(three)
+    gone = (chosen.leader, chosen.other)
+    pids = etcd_processes(three)
+    with comes_back(three):
+        for each in gone:
+            three.isolate(each.id)
+        waits_for(three, chosen.one, *gone)
+        for each in gone:
+            three.heal(each.id)
+    assert etcd_processes(three) == pids, "an etcd was restarted"
+
+
+# ---- the agents' own keys --------------------------------------------------------------------------------------------
+
+
+@dataclass(frozen=True)
+class Keys:
+    """TLS files that all machines of a lab share, and ways to break them.
+
+    etcd reads its CA once, at its start. It reads certificates for every connection.
+    """
+
+    lab: Lab
+    folder: Path
+    name: str = "server"  # the certificates' common name, which etcd takes as the user
+
+    @classmethod
+    def settings(cls, folder: Path) -> dict[str, dict[str, str]]:
+        names = {"ca": "ca.pem", "cert": "here.pem", "key": "here.key"}
+        peers = {f"peer_{name}": str(folder / f"peer-{file}") for name, file in names.items()}
+        return {
+            **QUICK,
+            "tls": {"mode": "files", **{name: str(folder / file) for name, file in names.items()}, **peers},
+        }
+
+    def make(self) -> None:
+        """Write a CA and a certificate that is valid for every machine."""
+        addresses = addresses_in(self.lab)
+        good = Authority(self.folder, "good")
+        pair = good.issue(self.name, addresses)
+        for prefix in ("", "peer-", "kept-"):
+            self._put(good.cert, f"{prefix}ca.pem")
+            self._put(pair.cert, f"{prefix}here.pem")
+            self._put(pair.key, f"{prefix}here.key")
+        old = good.issue("old", addresses, timedelta(minutes=-5))
+        self._put(old.cert, "old.pem")
+        self._put(old.key, "old.key")
+        Authority(self.folder, "other")
+
+    def _put(self, source: Path, name: str) -> None:
+        """Replace a file atomically."""
+        beside = self.folder / f"{name}.new"
+        shutil.copy(source, beside)
+        beside.replace(self.folder / name)
+
+    def another_authority(self) -> None:
+        self._put(self.folder / "other.pem", "ca.pem")
+
+    def expired(self) -> None:
+        self._put(self.folder / "old.key", "here.key")
+        self._put(self.folder / "old.pem", "here.pem")
+
+    def restore_files(self) -> None:
+        for name in ("ca.pem", "here.pem", "here.key"):
+            self._put(self.folder / f"kept-{name}", name)
+
+    def etcdctl(self, *words: str) -> subprocess.CompletedProcess[str]:
+        """Run etcdctl with its own valid files."""
+        endpoints = ",".join(f"https://{address}:2379" for address in self.lab.addresses())
+        files = [f"--{flag}={self.folder / f'kept-{name}'}" for flag, name in FILES.items()]
+        etcdctl = Path(self.lab.status()["etcd"]).with_name("etcdctl")
+        command = [str(etcdctl), f"--endpoints={endpoints}", *files, *words]
+        return subprocess.run(command, capture_output=True, text=True, check=False, timeout=30)
+
+
+def addresses_in(lab: Lab) -> tuple[str, ...]:
+    """Return every address that a machine of this lab may have, and the one that Linux dials from."""
+    block = lab.endpoint.split(".")[1]
+    machines = (f"127.{block}.{zone}.{number}" for zone in (1, 2, 3) for number in range(10, 20))
+    return ("127.0.0.1", *machines)
+
+
+FILES = {"cacert": "ca.pem", "cert": "here.pem", "key": "here.key"}
+
+
+@pytest.fixture(scope="module")
+def shared_keys(tmp_path_factory: pytest.TempPathFactory, etcd_binary: str) -> Iterator[Keys]:
+    folder = tmp_path_factory.mktemp("tls")
+    spec = LabSpec(instances=0, etcd=etcd_binary, settings=Keys.settings(folder), pace=PACE)
+    with checked_lab(spec, folder / "lab") as lab:
+        found = Keys(lab, folder)
+        found.make()
+        lab.scale(3)
+        yield found
+
+
+@pytest.fixture
+def tls(shared_keys: Keys) -> Iterator[Keys]:
+    """Three voters with TLS. Their files are restored after each test."""
+    wait_until(lambda: all_ready(shared_keys.lab), 60, "three members that serve over TLS")
+    yield shared_keys
+    shared_keys.restore_files()
+    print_logs(shared_keys.lab.folder)
+
+
+def cannot_see_its_etcd(instance: Instance) -> bool:
+    observation = (agent_status(instance) or {}).get("observation", {})
+    return "unknown" in observation.get("local", {}) and "unknown" in observation.get("membership", {})
+
+
+def sees_a_leader(instance: Instance) -> bool:
+    """Read etcd's metrics, on the port that needs no certificate."""
+    connection = http.client.HTTPConnection(instance.address, 2381, timeout=2)
+    try:
+        connection.request("GET", "/metrics")
+        return b"\netcd_server_has_leader 1\n" in connection.getresponse().read()
+    finally:
+        connection.close()
+
+
+def sights(lab: Lab, since: datetime) -> set[str]:
+    """Return what the reports written since then say about a leader."""
+    bucket, prefix = root(lab)
+    listed = lab.aws("s3").list_objects_v2(Bucket=bucket, Prefix=f"{prefix}assembly/").get("Contents", ())
+    fresh = [each["Key"].removeprefix(prefix) for each in listed if each["LastModified"] > since]
+    return {document(lab, key)["sight"] for key in fresh}
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("spoil", [Keys.another_authority, Keys.expired], ids=["another-authority", "expired"])
+def test_agents_with_unusable_certificates_change_nothing(spoil: Callable[[Keys], None], tls: Keys) -> None:
+    """All agents are affected, and are then restarted so that none remembers the healthy cluster."""
+    lab = tls.lab
+    assert tls.etcdctl("put", "before", "it").returncode == 0
+    before = etcd_as_it_is(tls)
+    spoiled = datetime.now(UTC)
+    spoil(tls)
+    wait_until(lambda: all(map(cannot_see_its_etcd, lab.instances())), 30, "no agent can speak to its etcd")
+    for each in lab.instances():
+        lab.kill_agent(each.id)
+    wait_until(lambda: all(map(cannot_see_its_etcd, lab.instances())), 30, "no new agent can either")
+    seen: set[str] = set()
+
+    def as_before() -> bool:
+        seen.update(sights(lab, spoiled))
+        return all(map(sees_a_leader, lab.instances()))
+
+    assert_no_recovery(lab, 2.5 * GRACE_S, also=as_before)
+    if spoil is Keys.another_authority:  # only the agents have the wrong CA, so other clients are served
+        assert tls.etcdctl("put", "meanwhile", "it").returncode == 0
+    assert seen, "no report was written"
+    assert seen <= {"leader", "untold"}, "an agent took its own failure for a loss of the quorum"
+    tls.restore_files()
+    wait_until(lambda: all_ready(lab), 40, "three members that serve, as their agents see it")
+    assert etcd_as_it_is(tls) == before
+    assert tls.etcdctl("get", "before", "--print-value-only").stdout.strip() == "it"
+
+
+def etcd_as_it_is(tls: Keys) -> tuple[dict[str, tuple[int, ...]], set[tuple[int, int]]]:
+    """Return the etcd processes, and the cluster ID and member ID of each member that answers."""
+    said = tls.etcdctl("endpoint", "status", "--write-out=json")
+    assert said.returncode == 0, said.stderr
+    headers = [each["Status"]["header"] for each in json.loads(said.stdout)]
+    pids = etcd_processes(tls.lab)
+    return pids, {(each["cluster_id"], each["member_id"]) for each in headers}

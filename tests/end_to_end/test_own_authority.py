@@ -1,0 +1,355 @@
+"""`tls.mode = "ca"` under load: forming, joining, renewal, rotation and recovery with mutual TLS.
+
+Clients have only the files of `tls issue`. What a member trusts and presents is read from its handshakes.
+"""
+
+from __future__ import annotations
+
+import json
+import re
+import socket
+import ssl
+import stat
+import subprocess
+import threading
+import time
+from collections.abc import Iterator
+from contextlib import contextmanager
+from dataclasses import dataclass, field
+from datetime import timedelta
+from pathlib import Path
+from typing import Any, Self
+
+import pytest
+
+from agent.lab.aws.foundation import OPERATOR
+from agent.lab.client import Instance, Lab
+from agent.lab.spec import LabSpec
+from agent.tls.handshake import read_handshake
+from agent.tls.signing import common_name_of, issuer_of
+from tests.end_to_end.test_permissions import denials
+from tests.kit.etcd.versions import LINES, of_line
+from tests.kit.lab.evidence import events
+from tests.kit.lab.fixtures import MakeLab
+from tests.kit.lab.harness import all_ready, etcd_processes, fetch, in_background, metrics, stays, wait_until
+from tests.kit.lab.observation import checked_lab
+from tests.kit.lab.recovery import PACE, QUICK, TIMING_UNDER_LOAD, generations, keys, on_machine, wait_snapshot
+
+pytestmark = [pytest.mark.lab, pytest.mark.long, pytest.mark.timeout(400)]
+
+LIFE_S = 60
+"""Renewed after 40 s."""
+
+SETTINGS: dict[str, dict[str, Any]] = {
+    **QUICK,
+    "timing": TIMING_UNDER_LOAD,
+    "tls": {"mode": "ca", "life": f"{LIFE_S}s"},
+}
+PRIVATE = re.compile(rb"PRIVATE KEY-----(?:\\n|\s)*([A-Za-z0-9+/]{40})")
+
+
+# ---- a client with a certificate -------------------------------------------------------------------------------------
+
+
+@dataclass(frozen=True)
+class Client:
+    """An application: etcdctl with the files of one `tls issue`."""
+
+    lab: Lab
+    folder: Path
+    name: str = "app"
+
+    def etcdctl(self, *words: str, files: bool = True, port: int = 2379) -> subprocess.CompletedProcess[str]:
+        endpoints = ",".join(f"https://{address}:{port}" for address in self.lab.addresses())
+        mine = [f"--cert={self.folder / self.name}.crt", f"--key={self.folder / self.name}.key"] if files else []
+        etcdctl = Path(self.lab.status()["etcd"]).with_name("etcdctl")
+        command = [str(etcdctl), f"--endpoints={endpoints}", f"--cacert={self.folder / 'ca.crt'}", *mine]
+        limits = ["--dial-timeout=1s", "--command-timeout=3s"]
+        return subprocess.run(
+            [*command, *limits, *words], capture_output=True, text=True, check=False, timeout=30, start_new_session=True
+        )  # see `commands` for why it has a session
+
+    def voters(self) -> list[str]:
+        found = self.etcdctl("member", "list", "--write-out=json")
+        members = json.loads(found.stdout)["members"] if found.returncode == 0 else []
+        return [each.get("name", "") for each in members if not each.get("isLearner")]
+
+
+def issue(lab: Lab, folder: Path, name: str = "app", *flags: str) -> Client:
+    """Issue a client certificate with `tls issue`."""
+    done = on_machine(lab, lab.instances()[0], "tls", "issue", "--client", name, "--out", str(folder), *flags)
+    assert done.returncode == 0, done.stderr
+    return Client(lab, folder, name)
+
+
+@dataclass
+class Load:
+    """Writes continuously through etcdctl, each key once."""
+
+    client: Client
+    acknowledged: list[str] = field(default_factory=list)
+    longest_gap_s: float = 0.0
+    _stop: threading.Event = field(default_factory=threading.Event)
+
+    def __enter__(self) -> Self:
+        self._thread = threading.Thread(target=self._write, daemon=True)
+        self._thread.start()
+        wait_until(lambda: self.acknowledged, 20, "the first write")
+        return self
+
+    def __exit__(self, *_: object) -> None:
+        self._stop.set()
+        self._thread.join(30)
+
+    def _write(self) -> None:
+        number, last = 0, time.monotonic()
+        while not self._stop.is_set():
+            number += 1
+            if self.client.etcdctl("put", f"load/{number:06d}", "x").returncode == 0:
+                now = time.monotonic()
+                self.longest_gap_s = max(self.longest_gap_s, now - last)
+                last = now
+                self.acknowledged.append(f"load/{number:06d}")
+
+    def assert_nothing_lost(self, client: Client) -> None:
+        found = set(client.etcdctl("get", "load/", "--prefix", "--keys-only").stdout.split())
+        assert set(self.acknowledged) <= found
+
+
+# ---- readers --------------------------------------------------------------------------------------------------------
+
+
+def tls_status(lab: Lab) -> dict[str, Any]:
+    done = on_machine(lab, lab.instances()[0], "tls", "status", "--json")
+    assert done.returncode == 0, done.stderr
+    found: dict[str, Any] = json.loads(done.stdout)
+    return found
+
+
+def all_members(lab: Lab, **wanted: list[int]) -> bool:
+    members = tls_status(lab)["members"]
+    return len(members) == 3 and all(each.get(name) == value for each in members for name, value in wanted.items())
+
+
+def shown(instance: Instance) -> bytes:
+    return read_handshake(instance.address, 2379, timedelta(seconds=2)).certificate
+
+
+def rotate(lab: Lab) -> subprocess.CompletedProcess[str]:
+    return on_machine(lab, lab.instances()[0], "tls", "rotate")
+
+
+def key_files(lab: Lab) -> list[Path]:
+    return [each for machine in lab.instances() for each in (machine.disk / "tls").glob("*/*.key")]
+
+
+def assert_no_key_was_written_down(lab: Lab, *more: Path) -> None:
+    """Assert that the key files are readable only by their owner, and that no log contains a key."""
+    files = key_files(lab)
+    assert files
+    assert {stat.S_IMODE(each.stat().st_mode) for each in files} == {0o600}
+    secrets = [PRIVATE.search(each.read_bytes()) for each in files]
+    written = [*lab.folder.glob("**/*.log"), *lab.folder.glob("**/*.env"), *lab.folder.glob("*.json"), *more]
+    text = b"".join(each.read_bytes() for each in written if each.is_file())
+    assert text
+    assert b"PRIVATE KEY" not in text
+    for secret in secrets:
+        assert secret is not None
+        assert secret[1] not in text
+
+
+@pytest.fixture(scope="module", params=LINES)
+def etcd_binary(request: pytest.FixtureRequest) -> str:
+    """Every test here runs on each line: the agent reads from etcd's handshakes what it trusts and shows."""
+    return str(of_line(request.param).etcd)
+
+
+@pytest.fixture(scope="module")
+def own_three(tmp_path_factory: pytest.TempPathFactory, etcd_binary: str) -> Iterator[Lab]:
+    spec = LabSpec(etcd=etcd_binary, settings=SETTINGS, pace=PACE, enforces_iam=True)
+    with checked_lab(spec, tmp_path_factory.mktemp("own") / "lab") as lab:
+        wait_until(lambda: all_ready(lab), 60, "three members with certificates of their own")
+        yield lab
+
+
+@pytest.fixture
+def three(own_three: Lab) -> Lab:
+    wait_until(lambda: all_ready(own_three), 60, "three members that serve")
+    return own_three
+
+
+# ---- forming and access ---------------------------------------------------------------------------------------------
+
+
+def test_three_agents_at_once_make_one_authority_and_form_with_it(three: Lab) -> None:
+    made = [each for each in three.calls() if each["operation"] == "PutParameter"]
+    assert [each["status"] for each in made].count(200) == 1
+    parameters = three.aws("ssm").get_parameters_by_path(Path="/etcd-asg-agent/lab", Recursive=True)["Parameters"]
+    assert [each["Name"] for each in parameters] == ["/etcd-asg-agent/lab/000001/authority"]
+    assert parameters[0]["Type"] == "SecureString"
+    assert len(json.dumps(parameters[0]["Value"])) < 4096, "a standard parameter"
+    assert denials(three) == []
+    assert len({shown(each) for each in three.instances()}) == 3, "each has its own"
+
+
+@pytest.mark.parametrize("flags", [(), ("--no-common-name",)], ids=["named", "nameless"])
+def test_each_port_refuses_a_client_without_the_right_certificate(
+    three: Lab, tmp_path: Path, flags: tuple[str, ...]
+) -> None:
+    client = issue(three, tmp_path / "client", "app", *flags)
+    assert bool(common_name_of((client.folder / "app.crt").read_bytes())) == (not flags)
+    assert client.etcdctl("put", "a", "b").returncode == 0
+    assert stat.S_IMODE((client.folder / "app.key").stat().st_mode) == 0o600
+    assert client.etcdctl("get", "a", files=False).returncode != 0, "a client without a certificate"
+    address = three.instances()[0].address
+    context = ssl.create_default_context()
+    context.check_hostname, context.verify_mode = False, ssl.CERT_NONE
+    for files in (False, True):
+        if files:
+            context.load_cert_chain(client.folder / "app.crt", client.folder / "app.key")
+        for port in (2379, 2380):
+            answered = asked(context, address, port)
+            assert answered == (files and port == 2379), f"port {port}, with a client's certificate: {files}"
+
+
+def asked(context: ssl.SSLContext, address: str, port: int) -> bool:
+    """Return whether etcd answers a request."""
+    try:
+        with socket.create_connection((address, port), timeout=3) as plain, context.wrap_socket(plain) as secured:
+            secured.sendall(b"GET /version HTTP/1.1\r\nHost: x\r\nConnection: close\r\n\r\n")
+            return b"etcdserver" in secured.recv(4096)
+    except OSError:
+        return False
+
+
+# ---- renewal and joining --------------------------------------------------------------------------------------------
+
+
+def test_certificates_are_renewed_in_place_before_they_end_under_load(three: Lab, tmp_path: Path) -> None:
+    client = issue(three, tmp_path / "client")
+    before, pids = {each.id: shown(each) for each in three.instances()}, etcd_processes(three)
+    with Load(client) as load:
+        wait_until(lambda: all(shown(each) != before[each.id] for each in three.instances()), LIFE_S, "new ones")
+        stays(
+            lambda: not any("expired at" in str(fetch(each, "/readyz")) for each in three.instances()),
+            LIFE_S / 2,
+            "past the end of those before",
+        )
+        wait_until(lambda: all_ready(three), 60, "three members that serve with the new ones")
+    assert etcd_processes(three) == pids, "no etcd was restarted for that"
+    load.assert_nothing_lost(client)
+    assert load.longest_gap_s < 3
+    for each in three.instances():
+        until = (metrics(each) or {})["etcd_asg_agent_certificate_expiry_timestamp_seconds"]
+        assert until == pytest.approx(issuer_of(shown(each))[1].timestamp(), abs=1)
+        assert until > time.time() + LIFE_S / 6
+    assert_no_key_was_written_down(three)
+
+
+def test_a_replacement_joins_with_certificates_of_its_own(three: Lab, tmp_path: Path) -> None:
+    client = issue(three, tmp_path / "client")
+    with Load(client) as load:
+        gone = three.instances()[0].id
+        three.terminate(gone)
+        wait_until(lambda: all_ready(three) and gone not in client.voters(), 90, "the replacement to serve")
+        wait_until(lambda: len(client.voters()) == 3, 30, "three voters")
+    load.assert_nothing_lost(client)
+
+
+# ---- rotation -------------------------------------------------------------------------------------------------------
+
+
+def test_the_authority_is_rotated_under_load_with_no_more_than_one_member_away(
+    make_lab: MakeLab, tmp_path: Path
+) -> None:
+    """Two rolling restarts; the old client's certificate is refused in the end, and the new one's is not."""
+    three = make_lab(settings=SETTINGS, pace=PACE, enforces_iam=True)
+    wait_until(lambda: all_ready(three), 60, "three members with certificates of their own")
+    old, started = issue(three, tmp_path / "old"), etcd_processes(three)
+    refused = rotate(three)
+    assert refused.returncode == 1, "the instances' role may not rotate"
+    assert '"Sid":"CreateAuthority"' not in refused.stderr
+    first = by_operator(three, "tls", "rotate")
+    assert "create authority" in first.stdout, first.stderr
+    assert "needs no restart" in first.stdout
+    too_early = by_operator(three, "tls", "rotate")
+    assert too_early.returncode == 1
+    assert "nothing was changed" in too_early.stderr
+
+    with Load(old) as load:
+        with at_most_one_etcd_is_down(three):
+            wait_until(lambda: all_members(three, trusts=[1, 2], shows=[1]), 150, "all to trust both")
+        assert all(started[name] != pids for name, pids in etcd_processes(three).items()), "each was restarted"
+
+        assert by_operator(three, "tls", "rotate").returncode == 0
+        before = etcd_processes(three)
+        wait_until(lambda: all_members(three, trusts=[1, 2], shows=[2]), 60, "the new one to issue")
+        new = issue(three, tmp_path / "new")
+        assert new.etcdctl("put", "by", "the new one").returncode == 0
+        assert etcd_processes(three) == before, "issuing needs no restart"
+    load.assert_nothing_lost(new)
+    first_gap = load.longest_gap_s
+
+    assert by_operator(three, "tls", "rotate").returncode == 0
+    with Load(new) as load, at_most_one_etcd_is_down(three):
+        wait_until(lambda: all_members(three, trusts=[2], shows=[2]), 150, "the old one to be dropped")
+    load.assert_nothing_lost(new)
+    assert old.etcdctl("get", "by").returncode != 0
+    assert new.etcdctl("get", "by").stdout.split("\n")[1] == "the new one"
+    (new.folder / "ca.crt").write_bytes((old.folder / "ca.crt").read_bytes())
+    assert new.etcdctl("get", "by").returncode == 0, "a client that has read only the first bundle"
+    assert_no_key_was_written_down(three)
+    assert max(first_gap, load.longest_gap_s) < 5
+    done = by_operator(three, "tls", "status")
+    assert "create authority 3" in done.stdout
+
+
+def by_operator(lab: Lab, *words: str) -> subprocess.CompletedProcess[str]:
+    """Run a command on an instance with an operator's credentials."""
+    return on_machine(
+        lab, lab.instances()[0], *words, environment={name.upper(): value for name, value in OPERATOR.items()}
+    )
+
+
+@contextmanager
+def at_most_one_etcd_is_down(lab: Lab) -> Iterator[None]:
+    down: list[int] = []
+    with in_background(lambda: down.append(sum(not each.etcd_pids for each in lab.instances())), 0.1):
+        yield
+    assert max(down, default=0) <= 1
+
+
+# ---- the agent's own port --------------------------------------------------------------------------------------------
+
+
+def test_the_agents_own_port_over_tls(make_lab: MakeLab, tmp_path: Path) -> None:
+    lab = make_lab(instances=1, settings={**SETTINGS, "http": {"tls": True}}, pace=PACE)
+    wait_until(lambda: lab.instances()[0].agent_pid, 20, "an agent")
+    said = wait_until(lambda: on_machine(lab, lab.instances()[0], "status").stdout, 60, "its status over TLS")
+    assert lab.instances()[0].id in said
+    client, address = issue(lab, tmp_path / "client"), lab.instances()[0].address
+    context = ssl.create_default_context(cafile=str(client.folder / "ca.crt"))
+    plain = socket.create_connection((address, 9379), timeout=3)
+    with plain, context.wrap_socket(plain, server_hostname=address) as secured:
+        secured.sendall(b"GET /livez HTTP/1.0\r\n\r\n")
+        assert b"200 OK" in secured.recv(4096)
+    assert metrics(lab.instances()[0]) is None, "plain HTTP is not served"
+
+
+# ---- recovery -------------------------------------------------------------------------------------------------------
+
+
+def test_a_lost_majority_is_recovered_with_certificates_of_the_same_authority(three: Lab, tmp_path: Path) -> None:
+    client = issue(three, tmp_path / "client")
+    with Load(client) as load:
+        wait_until(lambda: len(load.acknowledged) > 20, 30, "some writes")
+    generation = max(generations(three))
+    wait_snapshot(three, generation)
+    for each in three.instances()[:2]:
+        three.terminate(each.id)
+    wait_until(
+        lambda: f"generations/{generation + 1:06d}/formed.json" in keys(three, "generations/"), 120, "a recovery"
+    )
+    wait_until(lambda: all_ready(three), 60, "three members again")
+    load.assert_nothing_lost(client)
+    assert {word for each in three.instances() for word in re.findall("denied", json.dumps(events(each)))} == set()

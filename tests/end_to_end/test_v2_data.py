@@ -1,0 +1,90 @@
+"""A 3.5 cluster has forgotten keys of the v2 API, on which 3.6 exits. They are named, and no voter is harmed."""
+
+from __future__ import annotations
+
+import http.client
+from pathlib import Path
+
+import pytest
+
+from agent.lab import old_cluster
+from agent.lab.client import Lab
+from tests.end_to_end.test_etcd_upgrade import install, stop_etcd
+from tests.kit.etcd.versions import of_line
+from tests.kit.lab.evidence import quarantined
+from tests.kit.lab.fixtures import MakeLab
+from tests.kit.lab.harness import a_follower, agent_status, alert_of, summary_of, wait_until, wait_whole
+from tests.kit.lab.recovery import PACE, QUICK, on_machine, wait_recorded
+
+pytestmark = [pytest.mark.lab, pytest.mark.long, pytest.mark.names_its_etcd, pytest.mark.timeout(400)]
+
+
+def request(address: str, method: str, path: str, body: str | None = None) -> bytes | None:
+    """Return the body of a successful answer of etcd."""
+    connection = http.client.HTTPConnection(address, 2379, timeout=5)
+    try:
+        connection.request(method, path, body)
+        answer = connection.getresponse()
+        return answer.read() if answer.status < 300 else None
+    except (OSError, http.client.HTTPException):
+        return None
+    finally:
+        connection.close()
+
+
+def put_v2(address: str) -> None:
+    wait_until(lambda: request(address, "PUT", "/v2/keys/old/key?value=v"), 60, "a v2 key")
+
+
+def turn_the_api_off(lab: Lab) -> None:
+    """Reboot each instance without the flag. Only etcd's files then show that the API was used."""
+    lab.change(settings=QUICK)
+    for each in lab.instances():
+        lab.reboot(each.id)
+        wait_until(lambda old=each: lab.instance(old.id).etcd_pids not in ((), old.etcd_pids), 60, "another etcd")
+        wait_whole(lab, 3)
+        assert not request(each.address, "GET", "/v2/keys/old/key")
+
+
+def test_every_member_is_checked_before_the_upgrade_and_keeps_its_data(make_lab: MakeLab, tmp_path: Path) -> None:
+    settings = QUICK | {"etcd": QUICK["etcd"] | {"extra": {"enable-v2": "true"}}}
+    lab = make_lab(etcd=str(install(tmp_path / "bin", "3.5")), settings=settings, pace=PACE)
+    before = wait_whole(lab, 3, 120)
+    wait_recorded(lab)
+    victim = a_follower(lab)
+    put_v2(victim.address)
+    wait_until(lambda: "no backup has the v2 keys" in summary_of(victim).get("verdict", ""), 60, "a warning")
+
+    turn_the_api_off(lab)
+    plan = on_machine(lab, victim, "upgrade", "plan", "--to", "3.6")
+    assert plan.returncode == 1
+    for each in lab.instances():
+        assert f"{each.id} has requests of v2 clients" in plan.stdout
+
+    install(tmp_path / "bin", "3.6")
+    stop_etcd(lab, victim)
+    wait_until(lambda: "exits on data of the v2 API" in alert_of(victim), 60, "an alert")
+    install(tmp_path / "bin", "3.5")
+    assert wait_whole(lab, 3) == before
+    assert not quarantined(victim)
+
+
+def test_an_adoption_names_the_cause_and_leaves_the_old_member_alone(make_lab: MakeLab) -> None:
+    settings = QUICK | {"snapshots": {"interval": "5m"}}  # the adoption's snapshot stays fresh enough for an upgrade
+    lab = make_lab(etcd=str(of_line("3.6").etcd), instances=2, hold=old_cluster.HOLD, settings=settings, pace=PACE)
+    aged = ["--enable-v2", "--snapshot-count=5", "--experimental-snapshot-catchup-entries=1"]
+    (old,) = old_cluster.start(lab, ["old-1"], str(of_line("3.5").etcd), flags=aged)
+    for _ in range(20):
+        put_v2(old.address)
+    wait_until(lambda: len([each for each in lab.instances() if agent_status(each)]) == 2, 60, "the agents")
+
+    done = on_machine(lab, lab.instances()[0], "adopt", f"http://{old.address}:2379", "--yes")
+    assert done.returncode == 1
+    assert "it met data of the v2 API: etcd said:" in done.stderr, done.stdout + done.stderr
+
+    def only_the_old_member() -> bool:
+        listed = request(old.address, "POST", "/v3/cluster/member/list", "{}") or b""
+        return listed.count(b'"ID"') == 1 and all("kept crashing" in alert_of(each) for each in lab.instances())
+
+    wait_until(only_the_old_member, 90, "each learner to be removed")
+    assert request(old.address, "POST", "/v3/kv/put", '{"key": "aw==", "value": "dg=="}')

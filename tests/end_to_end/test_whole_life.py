@@ -1,0 +1,45 @@
+"""A cluster's whole life on each line of etcd.
+
+A life takes minutes, so `make test` runs one: on the image's line, with all refusals of AWS and a load balancer.
+"""
+
+from __future__ import annotations
+
+from dataclasses import replace
+from pathlib import Path
+
+import pytest
+
+from agent.model.addresses import Family
+from tests.end_to_end.test_ipv6 import ipv4_connections, live_at
+from tests.end_to_end.test_strict_aws import strict_lab, wait_voters_are_the_targets
+from tests.kit.etcd.versions import LINES, PRODUCTION_LINE, of_line
+from tests.kit.lab.namespace import network_of_its_own
+from tests.kit.lab.observation import checked_lab
+from tests.kit.lab.whole_life import SPEC, live_a_whole_life
+
+pytestmark = [pytest.mark.lab, pytest.mark.timeout(1500)]
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("line", LINES)
+def test_in_a_plain_lab(line: str, tmp_path: Path) -> None:
+    with checked_lab(replace(SPEC, etcd=str(of_line(line).etcd)), tmp_path / "lab") as lab:
+        live_a_whole_life(lab)
+
+
+@pytest.mark.parametrize("line", [PRODUCTION_LINE])
+def test_on_a_strict_aws(line: str, tmp_path: Path) -> None:
+    with strict_lab(str(of_line(line).etcd), tmp_path / "lab", drain="1s") as (lab, targets):
+        live_a_whole_life(lab)
+        wait_voters_are_the_targets(lab, targets)
+
+
+@pytest.mark.long
+@pytest.mark.root
+@pytest.mark.parametrize("line", LINES[-1:])
+def test_on_ipv6_alone(line: str, tmp_path: Path) -> None:
+    spec = replace(SPEC, etcd=str(of_line(line).etcd), network="ipv6")
+    with network_of_its_own(), checked_lab(spec, tmp_path / "lab") as lab:
+        live_at(lab, Family.IPV6)
+        assert not [each for one in lab.instances() for each in ipv4_connections(one)]

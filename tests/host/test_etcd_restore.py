@@ -1,0 +1,175 @@
+"""Restoring snapshots with etcd's own tools, and copying a stopped member's files."""
+
+from __future__ import annotations
+
+import filecmp
+import os
+import shutil
+from contextlib import closing
+from dataclasses import dataclass
+from pathlib import Path
+
+import pytest
+
+from agent.etcd.client import EtcdClient, HashKv
+from agent.etcd.files.empty_database import empty_snapshot
+from agent.host.etcd_restore import can_bump_revisions, copy_data_dir, restore, restore_tool
+from agent.host.scratch_etcd import scratch_etcd
+from agent.model.faults import Refused, Unavailable
+from agent.model.ids import PeerUrl
+from agent.model.known import UnknownReason
+from tests.kit.etcd.cluster import running
+from tests.kit.etcd.files import a_tool_that, put
+from tests.kit.etcd.versions import EtcdVersion
+
+pytestmark = pytest.mark.etcd
+
+INITIAL_MEMBERS = tuple((name, PeerUrl(f"http://127.0.0.1:{port}")) for name, port in (("a", 9), ("b", 10), ("c", 11)))
+BUMP = 1000
+
+
+@dataclass(frozen=True)
+class Taken:
+    """A snapshot file with etcd's trailer, and the state of its keys."""
+
+    path: Path
+    revision: int
+    keys: int
+    hash: HashKv
+
+
+@pytest.fixture(scope="module")
+def taken(version: EtcdVersion, tmp_path_factory: pytest.TempPathFactory) -> Taken:
+    path = tmp_path_factory.mktemp("taken") / "snapshot.db"
+    with running(version.etcd, path.parent, 1) as cluster, closing(EtcdClient()) as etcd:
+        endpoint = cluster.servers[0].client_url
+        put(endpoint, [f"k{number}" for number in range(50)])
+        path.write_bytes(b"".join(etcd.snapshot(endpoint)))
+        return Taken(path, 51, etcd.count_keys(endpoint, 51), etcd.hash_kv(endpoint, 51))
+
+
+def restored(version: EtcdVersion, snapshot: Path, into: Path, bump: int = 0) -> Path:
+    restore(
+        restore_tool(version.etcd),
+        snapshot,
+        into,
+        name="a",
+        peer_url=dict(INITIAL_MEMBERS)["a"],
+        token="prod-000002-x",
+        initial_cluster=INITIAL_MEMBERS,
+        bump_revision=bump,
+    )
+    return into
+
+
+@pytest.mark.parametrize("with_trailer", [True, False])
+@pytest.mark.every_line
+def test_what_is_restored_is_what_was_taken_with_and_without_the_trailer(
+    version: EtcdVersion, taken: Taken, etcd: EtcdClient, tmp_path: Path, with_trailer: bool
+) -> None:
+    snapshot = tmp_path / "snapshot.db"
+    content = taken.path.read_bytes()
+    snapshot.write_bytes(content if with_trailer else content[:-32])
+    data = restored(version, snapshot, tmp_path / "data")
+    with scratch_etcd(version.etcd, data, "a", force_new_cluster=True) as endpoint:
+        assert etcd.hash_kv(endpoint, taken.revision) == taken.hash
+        assert etcd.count_keys(endpoint, taken.revision) == taken.keys == 50
+        assert [each.name for each in etcd.local_member_list(endpoint)] == ["a"]
+
+
+@pytest.mark.every_line
+def test_after_a_bump_old_revisions_are_compacted(
+    version: EtcdVersion, taken: Taken, etcd: EtcdClient, tmp_path: Path
+) -> None:
+    data = restored(version, taken.path, tmp_path / "data", bump=BUMP)
+    with (
+        scratch_etcd(version.etcd, data, "a", force_new_cluster=True) as endpoint,
+        pytest.raises(Refused, match="has been compacted"),
+    ):
+        etcd.count_keys(endpoint, taken.revision)
+
+
+@pytest.mark.every_line
+def test_the_empty_snapshot_gives_an_etcd_without_keys_at_the_bumped_revision(
+    version: EtcdVersion, etcd: EtcdClient, tmp_path: Path
+) -> None:
+    snapshot = tmp_path / "snapshot.db"
+    snapshot.write_bytes(b"".join(empty_snapshot()))
+    for times in (1, 2):  # a snapshot of that etcd is bumped from there
+        data = restored(version, snapshot, tmp_path / f"data-{times}", bump=BUMP)
+        with scratch_etcd(version.etcd, data, "a", force_new_cluster=True) as endpoint:
+            assert (etcd.status(endpoint).revision, etcd.count_keys(endpoint, 0)) == (times * BUMP, 0)
+            snapshot.write_bytes(b"".join(etcd.snapshot(endpoint)))
+            put(endpoint, ["k"])
+            assert etcd.count_keys(endpoint, times * BUMP + 1) == 1
+
+
+@pytest.mark.every_line
+def test_support_for_a_bump_is_read_from_the_tools_help(version: EtcdVersion, tmp_path: Path) -> None:
+    assert can_bump_revisions(restore_tool(version.etcd))
+    assert not can_bump_revisions(a_tool_that("etcdctl", "echo --skip-hash-check", tmp_path))
+
+
+def test_nothing_is_restored_over_anything(version: EtcdVersion, taken: Taken, tmp_path: Path) -> None:
+    (tmp_path / "data").mkdir()
+    with pytest.raises(Refused, match="already exists"):
+        restored(version, taken.path, tmp_path / "data")
+    assert list((tmp_path / "data").iterdir()) == []
+
+
+def test_a_file_that_is_no_snapshot_is_refused_with_the_tools_message(version: EtcdVersion, tmp_path: Path) -> None:
+    (tmp_path / "garbage.db").write_bytes(os.urandom(100_000))
+    with pytest.raises(Refused, match=r"snapshot restore failed \(\d+\): .*failed to open database") as raised:
+        restored(version, tmp_path / "garbage.db", tmp_path / "data")
+    assert raised.value.unknown.why is UnknownReason.FAILED
+    assert not (tmp_path / "data").exists()
+
+
+@pytest.mark.parametrize("end", ["kill -9 $$", "echo 'Error: write db: no space left on device'; exit 1"])
+def test_a_killed_tool_or_a_full_disk_is_not_blamed_on_the_snapshot(tmp_path: Path, end: str) -> None:
+    tool, url, snapshot = a_tool_that("etcdutl", end, tmp_path), PeerUrl("http://127.0.0.1:9"), tmp_path / "snapshot.db"
+    snapshot.touch()
+    with pytest.raises(Unavailable, match="snapshot restore failed"):
+        restore(tool, snapshot, tmp_path / "data", name="x", peer_url=url, token="t", initial_cluster=(("x", url),))
+
+
+def test_the_tool_is_found_beside_etcd_or_beside_its_link_target(
+    version: EtcdVersion, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setenv("PATH", str(tmp_path / "empty"))
+    (tmp_path / "etcd").symlink_to(version.etcd)
+    assert restore_tool(tmp_path / "etcd").samefile(version.etcdutl)
+    assert restore_tool(version.etcd) == version.etcdutl
+    lonely = Path(shutil.copy(version.etcd, tmp_path / "lonely"))
+    with pytest.raises(Refused, match="install it"):
+        restore_tool(lonely)
+    (tmp_path / "etcdctl").symlink_to(version.etcdctl)
+    assert restore_tool(lonely) == tmp_path / "etcdctl", "etcd 3.4 has no etcdutl"
+
+
+# ---- copies ---------------------------------------------------------------------------------------------------------
+
+
+def test_a_copy_is_the_same_and_shares_no_file(version: EtcdVersion, taken: Taken, tmp_path: Path) -> None:
+    data = restored(version, taken.path, tmp_path / "data")
+    (data / "member" / "wal" / "0.tmp").write_bytes(b"x" * 1000)
+    copy_data_dir(data, tmp_path / "copy")
+    files = [path.relative_to(data) for path in data.rglob("*") if path.is_file() and path.suffix != ".tmp"]
+    assert sorted(files) == sorted(
+        path.relative_to(tmp_path / "copy") for path in (tmp_path / "copy").rglob("*") if path.is_file()
+    )
+    for name in files:
+        assert filecmp.cmp(data / name, tmp_path / "copy" / name, shallow=False)
+        assert not (data / name).samefile(tmp_path / "copy" / name)
+    with pytest.raises(Refused, match="already exists"):
+        copy_data_dir(data, tmp_path / "copy")
+
+
+def test_without_room_nothing_is_copied(tmp_path: Path) -> None:
+    (tmp_path / "data" / "member").mkdir(parents=True)
+    with (tmp_path / "data" / "member" / "db").open("wb") as file:
+        file.truncate(10 << 40)  # a hole of 10 TiB
+    with pytest.raises(Refused, match=r"MB are free on .* takes \d+ MB") as raised:
+        copy_data_dir(tmp_path / "data", tmp_path / "copy")
+    assert raised.value.unknown.why is UnknownReason.OURS
+    assert not (tmp_path / "copy").exists()

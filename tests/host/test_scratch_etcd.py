@@ -1,0 +1,370 @@
+"""The scratch etcd, and the preparation of a copied log so that it is served to its last entry."""
+
+from __future__ import annotations
+
+import os
+import signal
+import subprocess
+import sys
+import time
+from dataclasses import replace
+from datetime import timedelta
+from pathlib import Path
+
+import pytest
+
+from agent.etcd.client import EtcdClient
+from agent.etcd.files import wal
+from agent.etcd.files.inspection import SegmentCache, inspect_files, read_files
+from agent.etcd.files.records import ENTRY, ChangeKind
+from agent.etcd.files.rescue_copy import _append, mark_committed, prepare
+from agent.etcd.library import etcdrpc
+from agent.etcd.protobuf_fields import encode_ints, encode_varint
+from agent.host.etcd_restore import copy_data_dir
+from agent.host.scratch_etcd import scratch_etcd
+from agent.model.faults import Refused, Unavailable, Unusable
+from tests.kit.checkout import ROOT
+from tests.kit.etcd import versions
+from tests.kit.etcd.calls import by_leadership, confirmed
+from tests.kit.etcd.cluster import Server, running, wait_until
+from tests.kit.etcd.files import (
+    a_tool_that,
+    await_cluster_version,
+    boot,
+    client_of,
+    copied,
+    corrupt_log,
+    end,
+    inspected,
+    keys,
+    processes_with,
+    put,
+    serving,
+)
+from tests.kit.etcd.versions import EtcdVersion
+
+pytestmark = pytest.mark.etcd
+
+
+NEWEST = pytest.param(versions.LINES[-1], marks=pytest.mark.every_line)
+newest_only = pytest.mark.parametrize("line", [NEWEST], indirect=True, scope="module")
+"""For behaviour that does not depend on the version of etcd."""
+
+
+@pytest.fixture(scope="module")
+def stopped(version: EtcdVersion, tmp_path_factory: pytest.TempPathFactory) -> Path:
+    """The data directory of one of three members after SIGTERM. Tests must not change it."""
+    with running(version.etcd, tmp_path_factory.mktemp("stopped"), 3) as cluster:
+        put(cluster.servers[0].client_url, [f"k{number}" for number in range(30)])
+        for server in cluster.servers:
+            end(server)
+    return cluster.servers[0].data
+
+
+@pytest.fixture
+def copy(stopped: Path, tmp_path: Path) -> Path:
+    return copied(stopped, tmp_path / "copy")
+
+
+def marked_log(copy: Path) -> wal.Log:
+    """The log as it reads after `mark_committed`."""
+    mark_committed(copy)
+    return read_files(copy, SegmentCache())[0]
+
+
+# ---- the log of a surviving member ----------------------------------------------------------------------------------
+
+
+def test_not_one_write_is_lost_that_the_survivors_disk_holds(version: EtcdVersion, tmp_path: Path) -> None:
+    """The leader dies at the last acknowledgement, before the only other member with the entry learns of the commit.
+
+    etcd alone would discard that entry.
+    """
+    original, acknowledged = follower_with_an_unmarked_commit(version, tmp_path)
+    plain, marked = tmp_path / "plain", tmp_path / "marked"
+    for copy in (plain, marked):
+        copy_data_dir(original, copy)
+    prepare(marked, str(version))
+    with serving(version, plain) as endpoint:
+        assert len(acknowledged - keys(endpoint)) == 1, "etcd has become better: is mark_committed still needed?"
+    with serving(version, marked) as endpoint:
+        assert acknowledged - keys(endpoint) == set()
+
+
+def test_running_members_accept_a_plain_copy_and_reject_a_prepared_one(version: EtcdVersion, tmp_path: Path) -> None:
+    """Without `--force-new-cluster`, which closes the same connections once the log is replayed."""
+    with running(version.etcd, tmp_path, 3) as cluster:
+        stopped, *others = cluster.servers
+        end(stopped)
+        wait_until(lambda: all(each.healthy() for each in others), "the others do not serve")
+        put(others[0].client_url, ["later"])
+        prepared = cluster.new_server()
+        copy_data_dir(stopped.data, prepared.data)
+        prepare(prepared.data, str(version))
+        prepared.start([prepared])
+        wait_until(lambda: all("cluster ID mismatch" in each.log.read_text() for each in others), "not rejected")
+        prepared.kill()
+        assert wal.read(prepared.data).last_index == wal.read(stopped.data).last_index
+        plain = copied(stopped.data, tmp_path / "plain")
+        with serving(version, plain, alone=False) as endpoint:
+            assert keys(endpoint) == {b"later"}
+
+
+def follower_with_an_unmarked_commit(version: EtcdVersion, folder: Path) -> tuple[Path, set[bytes]]:
+    """A follower's data, whose last entry was acknowledged and is not marked as committed; and the acknowledged keys.
+
+    The follower may learn of the commit before it is killed. The long batch interval keeps that off its disk.
+    """
+    with running(version.etcd, folder, 3, ETCD_BACKEND_BATCH_INTERVAL="1h") as cluster:
+        leader, survivor, behind = by_leadership(cluster)
+        behind.freeze()
+        acknowledged = killed_at_the_last_acknowledgement(leader, survivor, [f"k{number:02d}" for number in range(40)])
+    found = inspected(survivor.data)
+    assert found.position.last_index > found.position.committed_index
+    return survivor.data, acknowledged
+
+
+def killed_at_the_last_acknowledgement(leader: Server, survivor: Server, names: list[str]) -> set[bytes]:
+    client = client_of(leader.client_url)
+    for name in names:
+        client.kvstub.Put(etcdrpc.PutRequest(key=name.encode(), value=b"v"), timeout=20)
+    for server in (leader, survivor):
+        assert server.process is not None
+        os.kill(server.process.pid, signal.SIGKILL)
+    leader.kill()
+    survivor.kill()
+    client.close()
+    return {name.encode() for name in names}
+
+
+def test_marking_writes_one_record_that_etcd_reads_and_is_idempotent(version: EtcdVersion, copy: Path) -> None:
+    before = wal.read(copy)
+    _append(before.end, ENTRY, an_entry(before.last_index + 1, before.last_term, b""))
+    marked = marked_log(copy)
+    assert marked.state == replace(before.state, commit=before.last_index + 1)
+    assert marked_log(copy) == marked
+    raft = boot(version.etcd, copy).raft
+    assert raft["commit"] == raft["lastindex"] == marked.last_index
+
+
+def test_marking_removes_a_torn_record(version: EtcdVersion, copy: Path) -> None:
+    log = wal.read(copy)
+    with log.end.path.open("r+b") as file:
+        file.seek(log.end.offset)
+        file.write((5000).to_bytes(8, "little") + b"\x08\x02\x10" + b"y" * 4000)
+    assert wal.read(copy).torn
+    marked = marked_log(copy)
+    assert not marked.torn
+    assert marked.last_index == log.last_index
+    assert boot(version.etcd, copy).raft["lastindex"] == log.last_index
+
+
+def test_a_members_own_removal_is_not_declared_committed(version: EtcdVersion, copy: Path, etcd: EtcdClient) -> None:
+    """It would stop itself, and serve nothing at all."""
+    log = wal.read(copy)
+    removal = encode_ints(7, ChangeKind.REMOVE, log.member_id)
+    _append(log.end, ENTRY, an_entry(log.last_index + 1, log.last_term, removal, kind=1))
+    later = an_entry(log.last_index + 2, log.last_term + 1, b"")
+    _append(wal.read(copy).end, ENTRY, later)
+    found = inspected(copy)
+    assert (found.position.last_term, found.position.last_index) == (log.last_term, log.last_index)
+    assert wal.read(copy).last_term == log.last_term + 1
+    assert marked_log(copy).state.commit == log.last_index
+    with serving(version, copy) as endpoint:
+        assert len(keys(endpoint)) == 30
+
+
+@pytest.mark.parametrize("snapshot_count", ["100000", "10"], ids=["by its log", "by a snapshot"])
+def test_a_learners_log_is_served_whole_too(
+    version: EtcdVersion, tmp_path: Path, etcd: EtcdClient, snapshot_count: str
+) -> None:
+    """Without a promotion etcd exits, because a forced new cluster would have no voter."""
+    with running(version.etcd, tmp_path, 1, ETCD_SNAPSHOT_COUNT=snapshot_count) as cluster:
+        (server,), newcomer = cluster.servers, cluster.new_server()
+        await_cluster_version(server, version)
+        put(server.client_url, [f"k{number}" for number in range(20)])
+        etcd.add_learner(server.client_url, newcomer.peer_url)
+        cluster.join(newcomer)
+        put(server.client_url, [f"l{number}" for number in range(20)])
+        revision = etcd.status(server.client_url).revision
+        wait_until(
+            lambda: confirmed(lambda: etcd.status(newcomer.client_url).revision == revision), "the learner is behind"
+        )
+        server.kill()
+        end(newcomer)
+    plain, marked = copied(newcomer.data, tmp_path / "plain"), copied(newcomer.data, tmp_path / "marked")
+    with pytest.raises(Refused, match="removed all voters"), serving(version, plain):
+        pytest.fail("etcd has become better: is the promotion still needed?")
+    assert marked_log(marked) == marked_log(marked)
+    prepare(marked, str(version))
+    with serving(version, marked) as endpoint:
+        assert len(keys(endpoint)) == 40
+
+
+def an_entry(index: int, term: int, data: bytes, kind: int = 0) -> bytes:
+    payload = b"\x22" + encode_varint(len(data)) + data if data else b""
+    return b"\x08" + bytes([kind]) + b"\x10" + encode_varint(term) + b"\x18" + encode_varint(index) + payload
+
+
+# ---- raft's member list ---------------------------------------------------------------------------------------------
+
+
+@newest_only
+def test_a_membership_change_counts_only_once_it_is_committed(copy: Path) -> None:
+    log, whole = wal.read(copy), inspected(copy)
+    other = next(each for each in whole.members if each.id != log.member_id)
+    removal = encode_ints(7, ChangeKind.REMOVE, other.id)
+    _append(log.end, ENTRY, an_entry(log.last_index + 1, log.last_term, removal, kind=1))
+    proposed = inspected(copy)
+    assert proposed.members == whole.members
+    assert proposed.restart_members == ()
+    marked_log(copy)
+    committed = inspected(copy)
+    assert other not in committed.members
+    assert len(committed.members) == 2
+
+
+@newest_only
+def test_an_entry_replaces_what_came_after_its_index_and_a_gap_is_damage(copy: Path) -> None:
+    log = wal.read(copy)
+    added = encode_ints(7, ChangeKind.ADD_LEARNER, 0xABC)
+    for index, term, kind, data in ((1, 0, 1, added), (2, 0, 0, b"a"), (1, 3, 0, b"b")):
+        entry = an_entry(log.last_index + index, log.last_term + term, data, kind)
+        _append(wal.read(copy).end, ENTRY, entry)
+    found = wal.read(copy)
+    assert (found.last_index, found.last_term) == (log.last_index + 1, log.last_term + 3)
+    assert found.changes == log.changes
+    _append(found.end, ENTRY, an_entry(found.last_index + 3, 9, b""))
+    assert "are missing" in str(inspect_files(copy))
+
+
+# ---- the process ----------------------------------------------------------------------------------------------------
+
+
+def test_it_serves_alone_inherits_no_environment_and_exits_afterwards(
+    version: EtcdVersion, copy: Path, etcd: EtcdClient
+) -> None:
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setenv("AWS_SECRET_ACCESS_KEY", "secret")
+        patch.setenv("ETCD_INITIAL_CLUSTER_TOKEN", "ours")
+        with serving(version, copy) as endpoint:
+            (process,) = processes_of(copy)
+            environment = Path(f"/proc/{process}/environ").read_bytes()
+            assert b"secret" not in environment
+            assert b"ETCD_INITIAL_CLUSTER_TOKEN" not in environment
+            assert len(etcd.membership(endpoint).members) == 1
+            assert endpoint.startswith("http://127.0.0.1:")
+    assert processes_of(copy) == []
+    found = inspected(copy)
+    assert len(found.members) == 1
+
+
+def processes_of(data: Path) -> list[int]:
+    return processes_with(f"ETCD_DATA_DIR={data}\0")
+
+
+@newest_only
+def test_an_etcd_that_exits_by_itself_is_refused_with_its_last_message(version: EtcdVersion, copy: Path) -> None:
+    corrupt_log(copy)
+    with pytest.raises(Refused, match=r"etcd ended \(\d+\): .*crc mismatch"), serving(version, copy):
+        pytest.fail("it serves")
+    assert processes_of(copy) == []
+
+
+@pytest.mark.parametrize(
+    "end",
+    [
+        "kill -9 $$",
+        "echo 'listen tcp 127.0.0.1:2379: bind: address already in use'; exit 1",
+        """echo '{"level":"fatal","msg":"cannot write","error":"wal/0.tmp: no space left on device"}'; exit 1""",
+        "echo 'fatal error: runtime: out of memory'; exit 2",
+        "echo 'fatal error: newosproc'; echo; echo 'goroutine 1 [running]:'; exit 2",
+    ],
+    ids=["killed", "a taken port", "a full disk", "no memory", "no threads"],
+)
+def test_an_exit_that_is_unrelated_to_the_data_is_transient(tmp_path: Path, end: str) -> None:
+    data = tmp_path / "data"
+    data.mkdir()
+    with (
+        pytest.raises(Unavailable, match="etcd ended"),
+        scratch_etcd(a_tool_that("etcd", end, tmp_path), data, "x", force_new_cluster=True),
+    ):
+        pytest.fail("it serves")
+
+
+def test_an_etcd_that_cannot_map_its_database_is_no_fault_of_the_data(version: EtcdVersion, copy: Path) -> None:
+    """Only etcd's log has the cause. The panic that follows says "failed to open database"."""
+    small = a_tool_that("etcd", f"ulimit -v 4000000; exec {version.etcd}", copy.parent)
+    with (
+        pytest.raises((Unavailable, Refused), match="cannot allocate memory") as raised,
+        scratch_etcd(small, copy, "x", force_new_cluster=True),
+    ):
+        pytest.fail("it serves")
+    assert isinstance(raised.value, Unavailable)
+
+
+@pytest.mark.parametrize("end", ["exit 1", "echo 'panic: nil pointer'; exit 2", "echo 'panic: crc mismatch'; exit 2"])
+def test_an_exit_on_a_copy_is_no_proof_against_the_original(tmp_path: Path, end: str) -> None:
+    data = tmp_path / "data"
+    data.mkdir()
+    with (
+        pytest.raises(Refused, match="etcd ended") as raised,
+        scratch_etcd(a_tool_that("etcd", end, tmp_path), data, "x", force_new_cluster=True),
+    ):
+        pytest.fail("it serves")
+    assert not isinstance(raised.value, Unusable)
+
+
+@newest_only
+def test_one_that_is_killed_while_it_serves_has_not_closed_its_files(version: EtcdVersion, copy: Path) -> None:
+    """The entries that it replayed last are not yet in the database that a rescue takes."""
+    with pytest.raises(Unavailable, match=r"etcd ended \(-9\) without closing its files"), serving(version, copy):
+        os.kill(processes_of(copy)[0], signal.SIGKILL)
+
+
+@newest_only
+def test_one_that_does_not_serve_in_time_is_unavailable_and_gone(version: EtcdVersion, copy: Path) -> None:
+    with (
+        pytest.raises(Unavailable, match="did not serve within 2 s"),
+        scratch_etcd(version.etcd, copy, "x", force_new_cluster=False, deadline=timedelta(seconds=2)),
+    ):
+        pytest.fail("it serves")
+    assert processes_of(copy) == []
+
+
+def test_without_a_binary_it_is_refused(tmp_path: Path) -> None:
+    with (
+        pytest.raises(Refused, match="not on PATH"),
+        scratch_etcd(tmp_path / "none", tmp_path / "data", "x", force_new_cluster=True),
+    ):
+        pytest.fail("it serves")
+
+
+AGENT = """
+import sys, time
+from pathlib import Path
+from agent.host.scratch_etcd import scratch_etcd
+with scratch_etcd(sys.argv[1], Path(sys.argv[2]), "x", force_new_cluster=True):
+    print("up", flush=True)
+    time.sleep(60)
+"""
+
+
+@newest_only
+def test_it_does_not_outlive_an_agent_that_is_killed(version: EtcdVersion, copy: Path) -> None:
+    command = [sys.executable, "-c", AGENT, str(version.etcd), str(copy)]
+    with subprocess.Popen(command, cwd=ROOT, stdout=subprocess.PIPE) as agent:
+        assert agent.stdout is not None
+        assert agent.stdout.readline() == b"up\n"
+        assert len(processes_of(copy)) == 1
+        agent.kill()
+    wait_until(lambda: processes_of(copy) == [], "etcd still runs")
+
+
+@newest_only
+def test_an_error_in_the_block_is_raised_and_etcd_exits(version: EtcdVersion, copy: Path) -> None:
+    started = time.monotonic()
+    with pytest.raises(KeyError), serving(version, copy) as endpoint:
+        raise KeyError(endpoint)
+    assert processes_of(copy) == []
+    assert time.monotonic() - started < 60

@@ -1,0 +1,89 @@
+"""The real shipper and the real replay, on real etcd and the S3 that the environment names. A test makes the steps."""
+
+from __future__ import annotations
+
+import itertools
+from dataclasses import replace
+from datetime import timedelta
+from pathlib import Path
+
+from agent.archive.search import archive_end
+from agent.archive.shipper import Shipper
+from agent.etcd.files.btree import Tree
+from agent.etcd.files.tail import LogTail
+from agent.model.bucket.log_archive import Assignment, ChunkHeader
+from agent.model.bucket.snapshot import Manifest
+from agent.model.decision.tasks import ReplayArchive
+from agent.model.ids import InstanceId
+from agent.system.clock import SystemClock
+from tests.kit.etcd.cluster import Server, wait_until
+from tests.kit.task_rig import GENERATION, Placement, TaskRig
+
+names = (f"archive-{number}" for number in itertools.count(1))
+
+OF_THE_CLUSTER = (b"members", b"members_removed", b"meta", b"cluster")
+"""The buckets of etcd's database that a restore replaces."""
+
+
+class ArchiveRig(TaskRig):
+    """The tasks and the shipper of one member's agent."""
+
+    def __init__(self, server: Server, root: Path, cluster: str = "") -> None:
+        super().__init__(
+            Placement(root, cluster or next(names), server.binary, server.client_url, InstanceId(server.name))
+        )
+        root.mkdir(exist_ok=True)
+        self.server = server
+        self.shipper = Shipper(
+            self.where.instance, timedelta(seconds=1), self.chunks, self.etcd, LogTail(server.data), SystemClock()
+        )
+
+    def assign(self, snapshot: Manifest | None = None) -> None:
+        """Tell the shipper what a round would."""
+        status = self.etcd.status(self.server.client_url)
+        self.shipper.assignment = Assignment(
+            GENERATION, status.cluster_id, self.server.client_url, status.version, status.applied_index, 0, 1, snapshot
+        )
+
+    def begin(self) -> Manifest:
+        """Take a snapshot, and begin the archive there."""
+        manifest = self.take()
+        self.ship(manifest)
+        return manifest
+
+    def ship(self, snapshot: Manifest | None = None) -> ChunkHeader:
+        """Make steps until the archive has all that the cluster has committed, and return its last header."""
+        self.etcd.membership(self.server.client_url)
+        self.assign(snapshot)
+        assert self.shipper.assignment is not None
+        applied = self.shipper.assignment.applied_index
+
+        def has_all() -> bool:
+            self.shipper.step()
+            state = self.shipper.state()
+            assert state.trouble is None, state
+            return state.newest is not None and state.newest.end.index >= applied
+
+        wait_until(has_all, "the archive stays behind")
+        return self.end
+
+    def replay(self, end: ChunkHeader) -> Manifest | None:
+        return self.run(ReplayArchive(end, max(each.name for each in self.store.listed())))
+
+    @property
+    def end(self) -> ChunkHeader:
+        found = archive_end(self.chunks, GENERATION)
+        assert found is not None
+        assert found.header is not None
+        return found.header
+
+    def with_stages_of(self, stage_bytes: int) -> None:
+        self.archive = replace(self.archive, etcd=replace(self.archive.etcd, stage_bytes=stage_bytes))
+
+
+def data_in(database: Path) -> dict[bytes, dict[bytes, bytes]]:
+    """Return every key and value that etcd stores about keys, leases, users, roles and alarms, as bytes."""
+    with database.open("rb", buffering=0) as file:
+        opened = Tree(file.fileno())
+        found = {name: dict(opened.pairs(each)) for name, each in opened.buckets().items()}
+    return {name: pairs for name, pairs in found.items() if name not in OF_THE_CLUSTER}

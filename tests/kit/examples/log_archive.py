@@ -1,0 +1,39 @@
+"""Chunks and ends of the log archive, for the examples of `examples.py`."""
+
+from __future__ import annotations
+
+from dataclasses import replace
+from datetime import timedelta
+from typing import Any
+
+from agent.model.bucket.log_archive import ArchiveEnd, ChunkHeader, ListedChunk, Series
+from agent.model.bucket.snapshot import Manifest, Origin, Replayed
+from agent.model.etcd.members import LogEnd
+from agent.model.ids import GenerationNumber
+from tests.kit.examples.cluster import CLUSTER, NOW, B, D, manifest, snapshot_name
+
+SERIES = Series(first_chunk=1, first_index=10, cluster_id=CLUSTER, etcd_version="3.5.30")
+
+
+def header(index: int = 1200, term: int = 7, **changes: Any) -> ChunkHeader:
+    """Return the header of chunk 40, which B shipped two minutes ago."""
+    at = NOW - timedelta(minutes=2)
+    found = ChunkHeader(GenerationNumber(1), 40, SERIES, index - 9, LogEnd(term, index), 1, index - 100, at, B)
+    return replace(found, **changes)
+
+
+def ending_with(last: ChunkHeader) -> ArchiveEnd:
+    return ArchiveEnd(ListedChunk(last.number, (NOW - last.at).total_seconds()), last)
+
+
+def replay_of(last: ChunkHeader, index: int | None = None, stopped: str = "") -> Manifest:
+    """Return the manifest of D's replay up to this chunk, which reached `index`."""
+    index = index or last.end.index
+    return manifest(
+        snapshot_name(index - 50, minutes_ago=0),
+        origin=Origin.RESCUE,
+        instance=D,
+        raft_term=last.end.term,
+        raft_index=index,
+        replayed=Replayed(snapshot_name(), last.number, last.at, stopped),
+    )

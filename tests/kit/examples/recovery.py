@@ -1,0 +1,64 @@
+"""Recovery reports for tests, as `recover` would read them."""
+
+from __future__ import annotations
+
+from dataclasses import replace
+from typing import Any
+
+from agent.cli.recover.plan.report import RecoveryReport
+from agent.model.aws.fleet import Fleet, InstanceState
+from agent.model.bucket.generation import Exclusion, Report
+from agent.model.ids import InstanceId
+from agent.model.policy import Policy
+from tests.kit.examples.cluster import (
+    NOW,
+    POSITION,
+    A,
+    B,
+    C,
+    Example,
+    a_lost_three,
+    data_report,
+    fleet,
+    fresh,
+    instance,
+    peer,
+)
+from tests.kit.examples.memories import memory_with
+
+
+def recovery_report_of(example: Example, **changes: Any) -> RecoveryReport:
+    """Return the recovery report that the command line would read in this example."""
+    o = example.o
+    assert isinstance(o.fleet, Fleet)
+    assert isinstance(o.reports, tuple)
+    assert isinstance(o.snapshots, tuple)
+    assert isinstance(o.exclusions, tuple)
+    head = example.memory.bucket.head
+    found = RecoveryReport(
+        o=replace(o, head=head),
+        memory=memory_with(head=head, formed=example.memory.bucket.formed),
+        policy=Policy(cluster="prod"),
+        head=head,
+        fleet=o.fleet,
+        filed=o.reports,
+        listed=o.snapshots,
+        exclusions=o.exclusions,
+        peer_urls={each.id: peer(each.id) for each in o.fleet.up},
+    )
+    return replace(found, **changes)
+
+
+def seeing(*reports: Report, within: Fleet | None = None, age_seconds: float = 1.0, **changes: Any) -> RecoveryReport:
+    """Return the recovery report of a lost cluster with these reports, in the fleet `within`."""
+    example = a_lost_three(A).seeing(reports=fresh(*reports, age_seconds=age_seconds))
+    return recovery_report_of(example if within is None else example.seeing(fleet=within), **changes)
+
+
+def two_of_three_unknown() -> RecoveryReport:
+    """A reports, B runs without reporting, and C is stopped."""
+    return seeing(data_report(A, B, C), within=fleet(instance(A), instance(B), instance(C, InstanceState.STOPPED)))
+
+
+def excluded(name: InstanceId) -> Exclusion:
+    return Exclusion(name, "gone", "alice", NOW, POSITION.end)

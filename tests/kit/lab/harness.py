@@ -1,0 +1,400 @@
+"""The basis of all lab tests: waits, readers of etcd and the agents, and a writer that records every write.
+
+Every wait has a time limit and names what it waits for. A failed read returns None, never an empty answer.
+"""
+
+from __future__ import annotations
+
+import http.client
+import itertools
+import json
+import os
+import random
+import sys
+import threading
+import time
+from collections import deque
+from collections.abc import Callable, Iterable, Iterator
+from contextlib import contextmanager
+from dataclasses import dataclass, field, replace
+from pathlib import Path
+from typing import Any, Self, TypeVar
+
+from agent.lab.client import Instance, Lab
+from agent.lab.etcd import members
+from agent.lab.etcd.members import Member, Status
+from agent.lab.machines import sweep, volume_units
+from agent.lab.spec import IMDS_PORT, OPERATOR_KEY, ROLE, LabSpec
+from tests.kit.etcd.cluster import PATIENCE_S
+
+T = TypeVar("T")
+
+HTTP_PORT = 9379
+LOG_LINES_SHOWN = 25
+AS_OPERATOR = {"AWS_ACCESS_KEY_ID": OPERATOR_KEY, "AWS_SECRET_ACCESS_KEY": "lab"}
+"""The environment in which a command may do everything, and appears as "operator" in the call log."""
+
+
+# ---- waiting ---------------------------------------------------------------------------------------------------------
+
+
+def wait_until(predicate: Callable[[], T | None], timeout_s: float, what: str, every_s: float = 0.1) -> T:
+    """Return the first true answer of `predicate`. Fails the test, naming `what`, if there is none in time."""
+    timeout_s = max(timeout_s, PATIENCE_S)
+    deadline = time.monotonic() + timeout_s
+    while True:
+        answer = predicate()
+        if answer:
+            return answer
+        if time.monotonic() > deadline:
+            raise AssertionError(f"not within {timeout_s:g} s: {what} (last answer: {answer!r})")
+        time.sleep(every_s)
+
+
+def stays(predicate: Callable[[], object], for_s: float, what: str, every_s: float = 0.2) -> None:
+    """Fail as soon as `predicate` is false within `for_s`."""
+    deadline = time.monotonic() + for_s
+    while time.monotonic() < deadline:
+        answer = predicate()
+        assert answer, f"did not stay so for {for_s:g} s: {what}"
+        time.sleep(every_s)
+
+
+@contextmanager
+def in_background(step: Callable[[], object], every_s: float) -> Iterator[None]:
+    """Call `step` repeatedly on another thread during the block."""
+    stop = threading.Event()
+
+    def repeat() -> None:
+        while not stop.wait(every_s):
+            step()
+
+    thread = threading.Thread(target=repeat, daemon=True)
+    thread.start()
+    try:
+        yield
+    finally:
+        stop.set()
+        thread.join(30)
+
+
+# ---- a lab for the length of a block ---------------------------------------------------------------------------------
+
+
+@contextmanager
+def running_lab(spec: LabSpec, folder: Path) -> Iterator[Lab]:
+    """Run a lab during the block. Its files are kept for debugging.
+
+    The lab also ends if this process is killed. With LAB_ENFORCES_IAM=1 it enforces the policy that `iam-policy`
+    prints. An agent survives an unexpected exception, so a traceback in its log fails the block.
+    """
+    enforces_iam = spec.enforces_iam or os.environ.get("LAB_ENFORCES_IAM") == "1"
+    lab = Lab.start(replace(spec, enforces_iam=enforces_iam), folder, lifeline=True)
+    try:
+        yield lab
+        machines = lab.folder / sweep.MACHINES
+        assert "mounted twice" not in (lab.folder / sweep.LOG).read_text(errors="replace"), "a volume was mounted twice"
+        found = tracebacks([*machines.glob("*/agent.log"), *machines.glob(f"*/{volume_units.LOG}")])
+        stand_in = spec.agent_command != LabSpec().agent_command
+        assert stand_in or not found, f"an agent met an unexpected exception: {found[0]}"
+    finally:
+        try:
+            print_logs(lab.folder)
+        finally:
+            lab.down(keep_files=True)
+
+
+def tracebacks(logs: Iterable[Path]) -> list[str]:
+    """Return the lines of these logs that hold or begin a traceback."""
+    texts = {log: log.read_text(errors="replace") for log in logs if log.exists()}
+    return [f"{log}: {line[:4000]}" for log, text in texts.items() for line in text.splitlines() if "Traceback" in line]
+
+
+def print_logs(folder: Path) -> None:
+    """Print the end of every log of a lab; pytest shows it with a test that failed."""
+    logs = (log for name in ("agent.log", volume_units.LOG) for log in (folder / sweep.MACHINES).glob(f"*/{name}"))
+    for log in (folder / sweep.LOG, *sorted(logs)):
+        if log.exists():
+            with log.open(errors="replace") as lines:
+                last = deque(lines, LOG_LINES_SHOWN)
+            sys.stdout.write(f"---- {log.relative_to(folder)}\n{''.join(last)}\n")
+
+
+# ---- the cluster, as etcd reports it --------------------------------------------------------------------------------
+
+
+def endpoints(lab: Lab) -> tuple[str, ...]:
+    """Return the addresses of the machines that have power, and of the servers whose etcd runs."""
+    state = lab.status()
+    running = [each for each in state["instances"] if each["powered"]]
+    return tuple(each["address"] for each in (*running, *(each for each in state["servers"] if each["running"])))
+
+
+def statuses(lab: Lab) -> dict[str, Status]:
+    """Return the status of each etcd that answers, by instance ID."""
+    powered = [each for each in lab.instances() if each.powered]
+    found = {each.id: members.status(each.address, tls=lab.tls) for each in powered}
+    return {instance_id: status for instance_id, status in found.items() if status is not None}
+
+
+def member_list(lab: Lab) -> tuple[Member, ...] | None:
+    """Return the member list of the first member that answers, or None."""
+    for address in lab.addresses():
+        found = members.member_list(address, tls=lab.tls)
+        if found is not None:
+            return found
+    return None
+
+
+def voters(lab: Lab) -> set[str] | None:
+    """Return the names of the started voters, which are their instances' IDs."""
+    found = member_list(lab)
+    return None if found is None else {member.name for member in found if member.started and not member.is_learner}
+
+
+def leader(lab: Lab) -> Instance | None:
+    leading = {instance_id for instance_id, status in statuses(lab).items() if status.role == "leader"}
+    return next((instance for instance in lab.instances() if instance.id in leading), None)
+
+
+def the_leader(lab: Lab) -> Instance:
+    return wait_until(lambda: leader(lab), 60, "a leader")
+
+
+def a_follower(lab: Lab) -> Instance:
+    """Return a voter that does not lead."""
+    leading, voting = the_leader(lab), wait_until(lambda: voters(lab), 60, "the voters")
+    return next(each for each in lab.instances() if each.id in voting and each.id != leading.id)
+
+
+def wait_removed(lab: Lab, instance: Instance, timeout_s: float = 60.0) -> None:
+    wait_until(lambda: instance.id not in (voters(lab) or {instance.id}), timeout_s, f"the removal of {instance.id}")
+
+
+def is_whole(lab: Lab, size: int) -> bool:
+    """Return whether the cluster has exactly `size` members, and each is a voter that answers."""
+    found = member_list(lab)
+    if found is None or len(found) != size or any(member.is_learner or not member.started for member in found):
+        return False
+    answering = statuses(lab)
+    names = {member.name for member in found}
+    return names == set(answering) and len({status.cluster_id for status in answering.values()}) == 1
+
+
+def wait_whole(lab: Lab, size: int, timeout_s: float = 60.0) -> tuple[Member, ...]:
+    """Wait for exactly `size` voters that answer, and return them."""
+    wait_until(lambda: is_whole(lab, size), timeout_s, f"{size} healthy voters")
+    found = member_list(lab)
+    assert found is not None
+    return found
+
+
+def etcd_processes(lab: Lab) -> dict[str, tuple[int, ...]]:
+    """Return the process IDs of etcd, by instance."""
+    return {each.id: each.etcd_pids for each in lab.instances()}
+
+
+def cluster_ids(lab: Lab) -> set[int]:
+    """Return the cluster IDs of all members that answer."""
+    return {status.cluster_id for status in statuses(lab).values()}
+
+
+# ---- the agents' HTTP port ------------------------------------------------------------------------------------------
+
+
+def fetch(instance: Instance, path: str, timeout_s: float = 5.0) -> tuple[int, str] | None:
+    """Return the status and body of a path on an agent's port, or None if it does not answer."""
+    connection = http.client.HTTPConnection(instance.address, HTTP_PORT, timeout=timeout_s)
+    try:
+        connection.request("GET", path, headers={"Accept": "application/json"})
+        answer = connection.getresponse()
+        return answer.status, answer.read().decode()
+    except (OSError, http.client.HTTPException):
+        return None
+    finally:
+        connection.close()
+
+
+def agent_status(instance: Instance) -> dict[str, Any] | None:
+    """Return the agent's /status, or None if it does not answer."""
+    said = fetch(instance, "/status")
+    if said is None or said[0] != http.client.OK:
+        return None
+    status: dict[str, Any] = json.loads(said[1])
+    return status
+
+
+def summary_of(instance: Instance) -> dict[str, Any]:
+    """Return a new summary from an instance's agent. It is empty if the agent has none, or does not answer."""
+    answer = fetch(instance, "/status?fresh", 30)
+    return {} if answer is None else json.loads(answer[1]).get("summary") or {}
+
+
+def decision_of(instance: Instance) -> dict[str, Any]:
+    """Return the agent's last decision; empty if it does not answer or has made none."""
+    return (agent_status(instance) or {}).get("decision") or {}
+
+
+def alert_of(instance: Instance) -> str:
+    """Return the reason and the hint of the agent's alert; empty if it raises none."""
+    decision = decision_of(instance)
+    return f"{decision['because']}; {decision['details']['hint']}" if decision.get("action") == "CallHuman" else ""
+
+
+def metrics(instance: Instance) -> dict[str, float] | None:
+    """Return the samples of /metrics by name with labels, or None if the agent does not answer."""
+    said = fetch(instance, "/metrics")
+    if said is None or said[0] != http.client.OK:
+        return None
+    lines = (line for line in said[1].splitlines() if line and not line.startswith("#"))
+    return {name: float(value) for name, _, value in (line.rpartition(" ") for line in lines)}
+
+
+def passes_readyz(instance: Instance) -> bool:
+    said = fetch(instance, "/readyz")
+    return said is not None and said[0] == http.client.OK
+
+
+def ready(instance: Instance) -> bool:
+    """Return whether /readyz passes, and the agent's last round also reached a quorum through its own etcd."""
+    members = (agent_status(instance) or {}).get("observation", {}).get("membership")
+    return isinstance(members, dict) and instance.address in members.get("via", "") and passes_readyz(instance)
+
+
+def all_ready(lab: Lab) -> bool:
+    return len(lab.instances()) == 3 and all(ready(each) for each in lab.instances())
+
+
+def stop_agent(lab: Lab, instance: Instance) -> None:
+    """Stop the agent and wait for it to exit, as `systemctl stop` does."""
+    lab.stop_agent(instance.id)
+    wait_until(lambda: lab.instance(instance.id).agent_pid is None, 60, "the agent to exit")
+
+
+# ---- the instance metadata service -----------------------------------------------------------------------------------
+
+TTL = {"X-aws-ec2-metadata-token-ttl-seconds": "60"}
+
+
+def ask_imds(
+    instance: Instance, method: str, path: str, headers: dict[str, str] | None = None, timeout_s: float = 5.0
+) -> tuple[int, str]:
+    """Send one request to an instance's IMDS. Socket errors are raised."""
+    connection = http.client.HTTPConnection(instance.address, IMDS_PORT, timeout=timeout_s)
+    try:
+        connection.request(method, path, headers=headers or {})
+        answer = connection.getresponse()
+        return answer.status, answer.read().decode()
+    finally:
+        connection.close()
+
+
+def read_imds(instance: Instance, path: str) -> tuple[int, str]:
+    """Return the status and content of a path below /latest/, requested with a token."""
+    _, token = ask_imds(instance, "PUT", "/latest/api/token", TTL)
+    return ask_imds(instance, "GET", f"/latest/{path}", {"X-aws-ec2-metadata-token": token})
+
+
+def role_keys(instance: Instance) -> dict[str, str]:
+    """Return the keys of an instance's role, as boto3 takes them."""
+    _, text = read_imds(instance, f"meta-data/iam/security-credentials/{ROLE}")
+    keys: dict[str, str] = json.loads(text)
+    return {
+        "aws_access_key_id": keys["AccessKeyId"],
+        "aws_secret_access_key": keys["SecretAccessKey"],
+        "aws_session_token": keys["Token"],
+    }
+
+
+# ---- a writer that records ------------------------------------------------------------------------------------------
+
+
+@dataclass(frozen=True)
+class Write:
+    """One attempt. `revision` is None if it was not acknowledged: it may or may not have been applied."""
+
+    key: str
+    value: str
+    address: str
+    at: float
+    took_s: float
+    revision: int | None
+    term: int = 0
+    """The raft term at the acknowledgement. Every change of leader begins a new one."""
+
+
+@dataclass
+class Writer:
+    """Writes continuously through random members and records each attempt."""
+
+    lab: Lab
+    prefix: str = "ledger/"
+    pause_s: float = 0.02
+    timeout_s: float = 2.0
+    through: tuple[str, ...] = ()
+    """The addresses to write through; every machine and server that runs, if none are given."""
+    ledger: list[Write] = field(default_factory=list)
+    _stop: threading.Event = field(default_factory=threading.Event, repr=False)
+    _thread: threading.Thread | None = field(default=None, repr=False)
+
+    def __enter__(self) -> Self:
+        self._thread = threading.Thread(target=self._run, name="writer", daemon=True)
+        self._thread.start()
+        return self
+
+    def __exit__(self, *_: object) -> None:
+        self.stop()
+
+    def stop(self) -> None:
+        self._stop.set()
+        if self._thread is not None:
+            self._thread.join(self.timeout_s + 5)
+
+    def _run(self) -> None:
+        addresses = self.through
+        for number in itertools.count():
+            if self._stop.wait(self.pause_s):
+                return
+            if not self.through and (number % 10 == 0 or not addresses):
+                addresses = endpoints(self.lab)
+            if addresses:
+                self.ledger.append(self._write(number, random.choice(addresses)))
+
+    def _write(self, number: int, address: str) -> Write:
+        key, value = f"{self.prefix}{number:08d}", f"{number}-{random.getrandbits(64):x}"
+        began = time.monotonic()
+        revision, term = members.acknowledged(address, key, value, self.timeout_s, self.lab.tls) or (None, 0)
+        return Write(key, value, address, began, time.monotonic() - began, revision, term)
+
+    @property
+    def acknowledged(self) -> list[Write]:
+        return [write for write in self.ledger if write.revision is not None]
+
+    @property
+    def failed(self) -> list[Write]:
+        return [write for write in self.ledger if write.revision is None]
+
+    def longest_gap_s(self) -> float:
+        """Return the longest time without an acknowledgement, between the first and the last."""
+        ends = [write.at + write.took_s for write in self.acknowledged]
+        return max((later - earlier for earlier, later in itertools.pairwise(ends)), default=0.0)
+
+    def handovers_s(self) -> list[float]:
+        """The time without an acknowledgement at each change of the leader, whether it was handed over or lost."""
+        return [
+            round(later.at + later.took_s - earlier.at - earlier.took_s, 2)
+            for earlier, later in itertools.pairwise(self.acknowledged)
+            if later.term != earlier.term
+        ]
+
+    def missing(self) -> list[Write]:
+        """Return the acknowledged writes that the cluster no longer has. Fails if no member answers."""
+        for address in self.lab.addresses():
+            held = members.get_prefix(address, self.prefix, tls=self.lab.tls)
+            if held is not None:
+                return [write for write in self.acknowledged if held.get(write.key) != write.value]
+        raise AssertionError("no member answers: what it holds cannot be known")
+
+    def assert_nothing_lost(self) -> None:
+        missing = self.missing()
+        assert not missing, f"{len(missing)} of {len(self.acknowledged)} acknowledged writes are gone: {missing[:3]}"

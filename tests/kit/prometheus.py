@@ -1,0 +1,86 @@
+"""Runs a real Prometheus on a lab, with the configuration that docs/monitoring.md shows."""
+
+from __future__ import annotations
+
+import http.client
+import json
+import re
+import shutil
+import subprocess
+import sys
+from collections.abc import Iterator
+from contextlib import contextmanager
+from dataclasses import dataclass
+from pathlib import Path
+from typing import Any
+from urllib.parse import urlencode, urlsplit
+
+import pytest
+import yaml  # type: ignore[import-untyped]
+
+from agent.lab.aws.foundation import OPERATOR
+from agent.lab.client import Lab
+from tests.kit.checkout import ROOT
+from tests.kit.lab.harness import wait_until
+
+PAGE = (ROOT / "docs" / "monitoring.md").read_text(encoding="utf-8")
+PORT = 9090
+
+
+def program(name: str) -> str:
+    """Return the path of `prometheus` or `promtool`; empty if neither the system nor `make promtool` has it."""
+    return shutil.which(name) or shutil.which(ROOT / ".cache" / "promtool" / "usr" / "bin" / name) or ""
+
+
+def needs(name: str) -> pytest.MarkDecorator:
+    return pytest.mark.skipif(not program(name), reason=f"no {name}: `make promtool` fetches it")
+
+
+def block(key: str) -> Any:
+    """Return the page's only block of YAML or JSON that has this key, parsed."""
+    (found,) = (each for each in re.findall(r"^```\w+\n(.*?)^```$", PAGE, re.MULTILINE | re.DOTALL) if key in each)
+    return yaml.safe_load(found)
+
+
+@dataclass(frozen=True)
+class Prometheus:
+    host: str
+
+    def get(self, path: str, **parameters: str) -> Any:
+        """Return the data of a call to the API. An invalid query fails the test."""
+        connection = http.client.HTTPConnection(self.host, PORT, timeout=60)
+        try:
+            connection.request("GET", f"/api/v1/{path}?{urlencode(parameters)}")
+            answer = json.load(connection.getresponse())
+        finally:
+            connection.close()
+        assert answer["status"] == "success", (parameters, answer)
+        return answer["data"]
+
+    def query(self, expression: str, by: str = "instance") -> dict[str, float]:
+        """Return the values that are not NaN, by the value of one label."""
+        found = self.get("query", query=expression)["result"]
+        return {each["metric"].get(by, ""): float(each["value"][1]) for each in found if each["value"][1] != "NaN"}
+
+
+@contextmanager
+def scraping(lab: Lab, configuration: Any, folder: Path) -> Iterator[Prometheus]:
+    """Run Prometheus during the block. Only EC2's endpoint and the intervals differ from `configuration`."""
+    configuration["global"] |= {"scrape_interval": "2s", "evaluation_interval": "2s"}
+    for job in configuration["scrape_configs"]:
+        job["ec2_sd_configs"][0] |= {"endpoint": lab.endpoint, "refresh_interval": "3s"}
+    (folder / "prometheus.yml").write_text(yaml.safe_dump(configuration))
+    shutil.copy(ROOT / "docs" / "alerts.yaml", folder)
+    host, log = str(urlsplit(lab.endpoint).hostname), folder / "prometheus.log"  # each lab has its own addresses
+    flags = ["--config.file=prometheus.yml", "--storage.tsdb.path=data", f"--web.listen-address={host}:{PORT}"]
+    keys = {name.upper(): value for name, value in OPERATOR.items()} | {"AWS_EC2_METADATA_DISABLED": "true"}
+    with log.open("w") as output:
+        process = subprocess.Popen([program("prometheus"), *flags], cwd=folder, env=keys, stderr=output)
+    try:
+        wait_until(lambda: "Server is ready" in log.read_text() or process.poll(), 60, "Prometheus to start")
+        assert process.poll() is None
+        yield Prometheus(host)
+    finally:
+        process.kill()
+        process.wait()
+        sys.stdout.write(log.read_text())  # pytest shows it with a test that failed

@@ -1,0 +1,134 @@
+"""The agent's tasks, wired to a folder and to the S3 that the environment names.
+
+As a script it runs the pickled `DoomedTask` on stdin, in a process that can be killed.
+"""
+
+from __future__ import annotations
+
+import os
+import pickle
+import signal
+import subprocess
+import sys
+import threading
+import time
+from collections.abc import Callable
+from contextlib import suppress
+from dataclasses import dataclass
+from datetime import timedelta
+from pathlib import Path
+
+from agent.aws.objects import Objects
+from agent.aws.session import Aws
+from agent.bucket.chunk_store import S3ChunkStore
+from agent.bucket.client import S3Bucket
+from agent.bucket.snapshot_store import SnapshotStore
+from agent.etcd.client import EtcdClient
+from agent.host.disk import DataRoot
+from agent.host.scratch_database import ReplayEtcd
+from agent.model.bucket.snapshot import Manifest, Origin
+from agent.model.decision.tasks import Task
+from agent.model.ids import ClientUrl, GenerationNumber, InstanceId
+from agent.model.policy import Policy
+from agent.system.clock import SystemClock
+from agent.tasks.context import TaskContext
+from agent.tasks.dispatch import Tasks
+from agent.tasks.replay import ArchiveTasks
+from tests.kit.aws.moto_server import REAL, REGION
+from tests.kit.checkout import ROOT
+
+NO_ETCD = ClientUrl("http://127.0.0.1:9")
+GENERATION = GenerationNumber(1)
+ME = InstanceId("i-0a")
+
+
+@dataclass(frozen=True)
+class Placement:
+    """The settings of one agent."""
+
+    root: Path
+    cluster: str
+    binary: Path
+    endpoint: ClientUrl = NO_ETCD
+    instance: InstanceId = ME
+
+
+class TaskRig:
+    """The tasks and every client that they use."""
+
+    def __init__(self, where: Placement) -> None:
+        aws = Aws(REGION, timedelta(seconds=5), timedelta(seconds=20))
+        self.where = where
+        self.called: list[str] = []  # finished etcd calls
+        self.etcd = EtcdClient(on_call=lambda method, _result, _seconds: self.called.append(method))
+        self.root = DataRoot(where.root, SystemClock(), "b1")
+        self.bucket = S3Bucket(aws, REAL, "etcd", where.cluster, "")
+        self.store = SnapshotStore(aws, REAL, "etcd", where.cluster, "")
+        place = TaskContext(where.cluster, where.instance, "0", where.endpoint, str(where.binary))
+        self.chunks = S3ChunkStore(Objects(aws, REAL, "etcd", where.cluster))
+        self.archive = ArchiveTasks(
+            Policy(where.cluster),
+            where.instance,
+            SystemClock(),
+            self.store,
+            self.chunks,
+            self.bucket.manifest,
+            self.bucket.generations,
+            ReplayEtcd(str(where.binary)),
+            self.root.scratch,
+        )
+        self.tasks = Tasks(place, SystemClock(), self.bucket, self.store, self.etcd, self.root, self.archive)
+
+    def take(self, on_bytes: Callable[[int], None] = lambda _: None) -> Manifest:
+        """Take a snapshot on demand."""
+        return self.tasks.take(GENERATION, Origin.DEMAND, None, on_bytes)
+
+    def run(self, task: Task) -> Manifest | None:
+        return self.tasks.run(task, lambda _: None)
+
+    @property
+    def left_in_scratch(self) -> list[str]:
+        return sorted(str(path.relative_to(self.root.scratch)) for path in self.root.scratch.rglob("*"))
+
+
+def a_child_runs(_: Path) -> bool:
+    return any(path.read_text() for path in Path("/proc/self/task").glob("*/children"))
+
+
+def etcd_serves(root: Path) -> bool:
+    return any(b"serving" in log.read_bytes() for log in root.glob("scratch/*/data.log"))
+
+
+def never(_: Path) -> bool:
+    return False
+
+
+@dataclass(frozen=True)
+class DoomedTask:
+    """A task, and the condition at which its process kills itself."""
+
+    where: Placement
+    task: Task
+    moment: Callable[[Path], bool] = never
+
+    def start(self) -> subprocess.Popen[bytes]:
+        command = [sys.executable, "-m", "tests.kit.task_rig", str(self.where.root)]
+        process = subprocess.Popen(command, cwd=ROOT, env={**os.environ, "PYTHONPATH": "."}, stdin=subprocess.PIPE)
+        assert process.stdin is not None
+        process.stdin.write(pickle.dumps(self))
+        process.stdin.close()
+        return process
+
+
+def _die_at(moment: Callable[[Path], bool], root: Path) -> None:
+    while True:
+        with suppress(OSError):  # a thread or a file has just disappeared
+            if moment(root):
+                os.kill(os.getpid(), signal.SIGKILL)
+        time.sleep(0.001)
+
+
+if __name__ == "__main__":
+    doomed: DoomedTask = pickle.load(sys.stdin.buffer)  # noqa: S301 - from the test itself
+    threading.Thread(target=_die_at, args=(doomed.moment, doomed.where.root), daemon=True).start()
+    TaskRig(doomed.where).run(doomed.task)

@@ -1,0 +1,317 @@
+"""The lab as a newcomer uses it: `lab up`, what it suggests, `lab on`, and the runbook's programs on an instance."""
+
+from __future__ import annotations
+
+import json
+import os
+import re
+import select
+import shlex
+import shutil
+import signal
+import socket
+import ssl
+import subprocess
+import sys
+import urllib.error
+import urllib.request
+from collections.abc import Iterator
+from contextlib import contextmanager, suppress
+from dataclasses import dataclass
+from pathlib import Path
+
+import pytest
+
+from agent.lab.binaries import beside
+from agent.lab.client import Lab, clean_up
+from agent.lab.commands.place import Place
+from agent.lab.machines import processes
+from tests.kit.checkout import ROOT
+from tests.kit.lab.harness import member_list, the_leader, wait_until, wait_whole
+from tests.kit.manual.pages import Blocks, runs
+
+pytestmark = [pytest.mark.lab, pytest.mark.long, pytest.mark.timeout(400)]
+
+LAB = (sys.executable, "-m", "agent.cli", "lab")
+
+
+@dataclass(frozen=True)
+class Up:
+    """A lab that the command line started, and what that printed."""
+
+    lab: Lab
+    said: str
+
+
+@contextmanager
+def started(folder: Path, *arguments: str) -> Iterator[Up]:
+    try:
+        done = run(*LAB, "up", "--state-dir", str(folder), *arguments)
+        assert done.returncode == 0, done.stderr
+        yield Up(Lab.attach(folder), done.stdout)
+    finally:
+        clean_up(folder)
+
+
+@pytest.fixture(scope="module")
+def up(tmp_path_factory: pytest.TempPathFactory, etcd_binary: str) -> Iterator[Up]:
+    folder = tmp_path_factory.mktemp("learning") / "my lab"
+    with started(folder, "--etcd", etcd_binary, "--set", "maintenance.nospace=true") as found:
+        yield found
+
+
+@pytest.fixture
+def lab(up: Up) -> Lab:
+    wait_whole(up.lab, 3)
+    wait_until(lambda: all(each.agent_listens() for each in up.lab.instances()), 60, "three agents")
+    return up.lab
+
+
+def run(*command: str, script: str = "") -> subprocess.CompletedProcess[str]:
+    return subprocess.run(command, input=script, capture_output=True, text=True, timeout=200, check=False)
+
+
+def on(lab: Lab, name: str, *words: str, script: str = "") -> subprocess.CompletedProcess[str]:
+    return run(*LAB, "on", name, *words, "--state-dir", str(lab.folder), script=script)
+
+
+def page(lab: Lab, path: str = "") -> tuple[int, str]:
+    try:
+        with urllib.request.build_opener(urllib.request.ProxyHandler({})).open(lab.page + path, timeout=60) as answer:
+            return answer.status, answer.read().decode()
+    except urllib.error.HTTPError as error:
+        with error:
+            return error.code, error.read().decode()
+
+
+def served_by(lab: Lab) -> str:
+    """Return the instance whose agent serves the lab's page, or nothing."""
+    status, text = page(lab, "status")
+    return str(json.loads(text).get("instance", "")) if status == 200 else ""
+
+
+def test_the_three_things_to_try_work_as_printed_and_the_page_outlives_its_instance(up: Up, lab: Lab) -> None:
+    assert f"The cluster's page: {lab.page}\n" in up.said
+    look, stop, terminate = up.said.partition("Three things to try:\n")[2].splitlines()
+    wait_until(lambda: run("bash", "-c", look).returncode == 0, 60, look)
+
+    lost = run("bash", "-c", stop).stdout.removeprefix("stopped ").strip()
+    assert lab.instance(lost).state == "stopped"
+    wait_until(lambda: lost in page(lab)[1], 60, "the lost member on the page")
+    refused = on(lab, lost, "status")
+    assert (refused.returncode, refused.stdout) == (1, "")
+    assert f"`lab start {lost}`" in refused.stderr
+
+    assert run("bash", "-c", terminate).stdout == f"terminated {lost}\n"
+    assert lost not in {each.name for each in wait_whole(lab, 3)}
+
+    serving = wait_until(lambda: served_by(lab), 60, "an agent's page")
+    lab.freeze(serving)
+    try:
+        wait_until(lambda: served_by(lab) not in ("", serving), 60, "another agent")
+    finally:
+        lab.thaw(serving)
+
+
+def test_the_printed_endpoint_works_with_the_printed_certificate(tmp_path: Path, etcd_binary: str) -> None:
+    with started(tmp_path / "lab", "--etcd", etcd_binary, "--instances", "1", "--set", "tls.mode=ca") as up:
+        (url,) = re.findall(r"The clients' endpoint: (\S+)", up.said)
+        (issue,) = re.findall(r"needs a certificate: (.+)", up.said)
+        issued = run("bash", "-c", f"cd {tmp_path} && {issue}")
+        assert issued.returncode == 0, issued.stderr
+        files = [f"--cacert={tmp_path}/me/ca.crt", f"--cert={tmp_path}/me/me.crt", f"--key={tmp_path}/me/me.key"]
+        put = run(
+            beside(etcd_binary, "etcdctl"), f"--endpoints={url}", "--command-timeout=60s", *files, "put", "a", "b"
+        )
+        assert put.stdout == "OK\n", put.stderr
+
+        context, balancer = ssl.create_default_context(cafile=tmp_path / "me/ca.crt"), up.lab.balancer()
+        context.load_cert_chain(tmp_path / "me/me.crt", tmp_path / "me/me.key")
+        with socket.create_connection((balancer.address, 2379), 60) as connection:
+            context.wrap_socket(connection, server_hostname=balancer.name).close()
+        assert f"endpoint: {url} (targets: 1 " in run(*LAB, "status", "--state-dir", str(up.lab.folder)).stdout
+
+
+def test_a_command_runs_with_the_instances_settings_and_keeps_its_exit_code(lab: Lab) -> None:
+    chosen = lab.instances()[1]
+    shown = json.loads(on(lab, chosen.id[-9:], "config", "show", "--json").stdout)
+    assert shown["etcd.data_root"]["value"] == str(chosen.disk)
+    assert shown["maintenance.nospace"]["value"] is True
+    assert on(lab, "any", "config", "check", "--set", "no.such=1").returncode == 2
+    wait_until(lambda: on(lab, "leader", "etcdctl", "put", "key", script="from stdin").stdout == "OK\n", 60, "a put")
+    assert "from stdin" in wait_until(lambda: on(lab, "follower", "etcdctl", "get", "key").stdout, 60, "a get")
+
+
+def test_etcdctl_takes_its_flags_before_its_command_too(lab: Lab) -> None:
+    words = ("--write-out", "json", "--command-timeout=20s", "member", "list")
+    done = run(*LAB, "etcdctl", "--state-dir", str(lab.folder), *words)
+    assert done.returncode == 0, done.stderr
+    assert json.loads(done.stdout)["members"]
+
+
+@runs("lab.md")
+def test_the_page_on_the_lab_runs_as_it_is_written(blocks: Blocks, tmp_path: Path, etcd_binary: str) -> None:
+    """Each block has to leave three voters."""
+    environment = os.environ | {
+        "LAB_STATE_DIR": str(tmp_path / "lab"),
+        "PATH": os.pathsep.join((str(Path(sys.executable).parent), str(Path(etcd_binary).parent), os.environ["PATH"])),
+    }
+    try:
+        for block in blocks:
+            subprocess.run(["bash", "-ec", block.script], env=environment, timeout=200, check=True)
+            wait_whole(Lab.attach(tmp_path / "lab"), 3)
+    finally:
+        clean_up(tmp_path / "lab")
+
+
+def test_the_page_on_the_lab_names_every_verb() -> None:
+    verbs = re.findall(r"^    ([a-z-]+)", run(*LAB, "--help").stdout, re.MULTILINE)
+    text = (ROOT / "docs" / "lab.md").read_text()
+    assert "kill-etcd" in verbs
+    assert [verb for verb in verbs if not re.search(rf"`{verb}[ `]", text)] == []
+
+
+def test_a_script_starts_an_instance_anew_with_the_runbooks_words(lab: Lab) -> None:
+    chosen = lab.instance("follower")
+    before = {each.name: each.id for each in wait_whole(lab, 3)}
+    script = """set -eu
+        systemctl stop etcd-asg-agent etcd
+        systemctl is-active etcd-asg-agent etcd || echo "code $?"
+        install -d -o etcd -g etcd -m 0700 /var/lib/etcd/quarantine/by-hand
+        mv /var/lib/etcd/data /var/lib/etcd/identity.json /var/lib/etcd/quarantine/by-hand/
+        sudo systemctl start etcd-asg-agent
+        journalctl -u etcd-asg-agent --since -1h -o cat | grep -c '^agent started'
+        journalctl -u etcd-asg-agent -p emerg
+        exit 7
+    """
+    done = on(lab, chosen.id, script=script)
+    starts = chosen.agent_starts + 1
+    assert done.returncode == 7, done.stderr
+    assert re.fullmatch(rf"inactive\ninactive\ncode 3\n({starts - 1}|{starts})\n-- No entries --\n", done.stdout)
+    assert (chosen.disk / "quarantine/by-hand/data/member").is_dir()
+    wait_until(
+        lambda: any(each.name == chosen.id and each.id != before[chosen.id] for each in member_list(lab) or ()),
+        60,
+        "a new member",
+    )
+
+
+@pytest.mark.parametrize(
+    ("words", "advice"),
+    [
+        ("systemctl start etcd", "only the agent starts etcd"),
+        ("systemctl stop sshd", "the lab has no unit sshd"),
+        ("journalctl --since soon", "soon is not like -1h"),
+        ("dmesg", "no kernel of its own"),
+    ],
+)
+def test_a_program_that_cannot_do_it_here_says_so(lab: Lab, words: str, advice: str) -> None:
+    done = on(lab, "any", *words.split())
+    assert done.returncode != 0
+    assert advice in done.stderr
+    assert "Traceback" not in done.stderr
+
+
+@pytest.mark.skipif(not (shutil.which("aws") and shutil.which("curl")), reason="needs the AWS CLI and curl")
+def test_aws_and_curl_reach_the_lab(lab: Lab) -> None:
+    script = "aws autoscaling describe-auto-scaling-groups --output text; curl -s http://localhost:9379/status"
+    chosen = lab.instances()[2]
+    groups, _, status = on(lab, chosen.id, script=script).stdout.partition("{")
+    assert all(each.id in groups for each in lab.instances())
+    assert json.loads("{" + status)["instance"] == chosen.id
+
+
+class Terminal:
+    """`lab on` at a pseudo-terminal."""
+
+    def __init__(self, lab: Lab, *words: str) -> None:
+        self._ours, theirs = os.openpty()
+        self.process = subprocess.Popen(
+            ["setsid", "--ctty", "env", "--default-signal=INT", *LAB, "on", "--state-dir", str(lab.folder), *words],
+            stdin=theirs, stdout=theirs, stderr=theirs, env=os.environ | {"TERM": "xterm"},
+        )  # fmt: skip
+        os.close(theirs)
+        self.shown = ""
+
+    def type(self, keys: str) -> None:
+        os.write(self._ours, keys.encode())
+
+    def _read(self) -> str:
+        with suppress(OSError):  # all processes have closed it
+            while select.select([self._ours], [], [], 0)[0]:
+                self.shown += os.read(self._ours, 65536).decode(errors="replace")
+        return self.shown
+
+    def expect(self, text: str) -> None:
+        wait_until(lambda: text in self._read(), 60, f"{text!r} on the terminal")
+
+    def end(self) -> int:
+        wait_until(lambda: (self._read(), self.process.poll())[1] is not None, 60, "the exit")
+        assert "Traceback" not in self._read()
+        os.close(self._ours)
+        return self.process.returncode
+
+
+def test_ctrl_c_ends_a_command_cleanly(lab: Lab) -> None:
+    terminal = Terminal(lab, "any", "journalctl", "-u", "etcd", "-f")
+    terminal.expect("etcd: ")
+    terminal.type("\x03")
+    assert terminal.end() == 130
+
+
+@pytest.mark.parametrize(("number", "code"), [(signal.SIGINT, 130), (signal.SIGTERM, 143)])
+def test_a_signal_reaches_the_command_without_a_terminal(lab: Lab, number: signal.Signals, code: int) -> None:
+    command = ["env", "--default-signal=INT", *LAB, "on", "--state-dir", str(lab.folder), "any", "journalctl", "-f"]
+    with subprocess.Popen(command, stdin=subprocess.DEVNULL, stdout=subprocess.PIPE) as process:
+        assert process.stdout is not None
+        process.stdout.readline()
+        process.send_signal(number)
+        process.communicate(timeout=60)
+    assert process.returncode == code
+
+
+def test_a_shell_uses_the_labs_paths_and_ends_when_its_instance_loses_power(lab: Lab) -> None:
+    chosen = lab.instance("follower")
+    terminal = Terminal(lab, chosen.id)
+    terminal.expect(f"You are on {chosen.id}")
+    terminal.type("ls /var/lib/etcd\r")
+    terminal.expect("identity.json")
+    terminal.type("etcd-asg-agent lab reboot $LAB_INSTANCE\r")
+    assert terminal.end() == 255
+    assert f"{chosen.id} lost power" in terminal.shown
+    wait_until(lambda: lab.instance(chosen.id).agent_starts > chosen.agent_starts, 60, "the next boot")
+    assert "bash" not in {each.name for each in processes.marked([chosen.id])}
+
+
+def test_the_page_says_so_when_no_agent_answers(lab: Lab) -> None:
+    for each in lab.instances():
+        lab.freeze(each.id)
+    try:
+        status, text = page(lab)
+    finally:
+        for each in lab.instances():
+            lab.thaw(each.id)
+    assert status == 503
+    assert 'http-equiv="refresh"' in text
+    the_leader(lab)
+
+
+def test_roles_and_the_page_work_with_tls(tmp_path: Path, etcd_binary: str) -> None:
+    settings = ("--set", "tls.mode=ca", "--set", "http.tls=true")
+    with started(tmp_path / "lab", "--etcd", etcd_binary, "--instances", "1", *settings) as up:
+        wait_until(lambda: on(up.lab, "leader", "status").returncode == 0, 60, "the leader's status")
+        assert page(up.lab)[0] == 200
+
+
+def test_up_names_an_agent_that_exited(tmp_path: Path, etcd_binary: str) -> None:
+    with started(tmp_path / "lab", "--etcd", etcd_binary, "--instances", "1", "--set", "log.level=loud") as up:
+        assert "exited with code 2: `lab logs i-" in up.said
+
+
+def test_only_whole_paths_and_addresses_are_translated() -> None:
+    place = Place(Path("/var/lib/etcd/my lab"), "i-1", "2001:db8::1", "etcd", "/")
+    typed = "du /var/lib/etcd/* /var/lib/etcd-other /x/var/lib/etcd http://localhost:9379/ localhost:93790"
+    assert shlex.split(place.translate(typed))[1:] == [
+        "/var/lib/etcd/my lab/machines/i-1/disk/*",
+        *("/var/lib/etcd-other", "/x/var/lib/etcd", "http://[2001:db8::1]:9379/", "localhost:93790"),
+    ]

@@ -1,0 +1,145 @@
+"""docs/alerts.yaml uses only exposed metrics, links to the runbook, and matches the CloudWatch alarms."""
+
+from __future__ import annotations
+
+import re
+import subprocess
+from itertools import product
+from typing import Any
+
+import pytest
+import yaml  # type: ignore[import-untyped]
+from prometheus_client.parser import text_string_to_metric_families
+
+from agent.model.decision.reasons import Blocker, Reason
+from agent.model.known import UnknownReason
+from agent.telemetry.gauges import SUMMARY_GAUGES
+from agent.telemetry.metrics import Metrics
+from tests.kit.checkout import ROOT
+from tests.kit.manual.runbook_page import PAGE, entries
+from tests.kit.prometheus import PAGE as MONITORING
+from tests.kit.prometheus import needs, program
+
+ALERTS = ROOT / "docs" / "alerts.yaml"
+ALARMS = ROOT / "terraform-example" / "modules" / "etcd-cluster" / "alarms.tf"
+GROUP: list[dict[str, Any]] = yaml.safe_load(ALERTS.read_text(encoding="utf-8"))["groups"][0]["rules"]
+RULES = [each for each in GROUP if "alert" in each]
+HEADINGS = {heading.lower() for heading in entries(PAGE.read_text(encoding="utf-8"))}
+
+LABEL = r"\{\{ \$labels\.(\w+) \}\}"
+
+every_rule = pytest.mark.parametrize("rule", RULES, ids=lambda rule: rule["alert"])
+
+
+def exposed() -> dict[str, dict[str, set[str]]]:
+    """Return each metric's labels and their values, after one event for the metrics that start without a series."""
+    metrics = Metrics(version="0", rules=[], blockers=[each.value for each in Blocker])
+    for why in UnknownReason:
+        metrics.unknown_read("s3", why.value)
+        metrics.aws_call("s3", "GetObject", why.value, 0.1)
+    for row in SUMMARY_GAUGES:
+        metrics.set_gauge(row, {"i-a": 1} if () in row.labels.values() else None)
+    found: dict[str, dict[str, set[str]]] = {}
+    for family in text_string_to_metric_families(metrics.exposition()[0].decode()):
+        for sample in family.samples:
+            labels = found.setdefault(sample.name, {})
+            for label, value in sample.labels.items():
+                labels.setdefault(label, set()).add(value)
+    return found
+
+
+@every_rule
+def test_rule_uses_only_exposed_metrics_and_labels(rule: dict[str, Any]) -> None:
+    there, expression = exposed(), str(rule["expr"])
+    named = re.findall(r"(etcd_asg_agent_\w+)(?:\{([^}]*)\})?", expression)
+    assert named
+    for name, matchers in named:
+        assert name in there
+        for label, operator, wanted in re.findall(r'(\w+)(=~|!~|!=|=)"([^"]*)"', matchers):
+            values = wanted.split("|") if "~" in operator else [wanted]
+            assert set(values) <= there[name][label], (name, label, values)
+
+
+@every_rule
+def test_rule_is_complete(rule: dict[str, Any]) -> None:
+    assert rule["labels"]["severity"] in ("critical", "warning")
+    assert rule["annotations"]["summary"].endswith(".")
+    assert re.fullmatch(r"(?:\d+[smh])?", rule.get("for", ""))
+
+
+@every_rule
+def test_rule_links_to_a_runbook_entry(rule: dict[str, Any]) -> None:
+    assert rule["alert"].lower() in HEADINGS, "the runbook needs an entry with the alert's name"
+    page, _, anchor = rule["annotations"]["runbook"].partition("#")
+    assert page == "docs/operate.md"
+    for each in anchors(anchor, str(rule["expr"])):
+        assert each in HEADINGS, each
+
+
+@every_rule
+def test_runbook_url_has_the_common_address_and_the_same_entry(rule: dict[str, Any]) -> None:
+    """promtool expands the address in a few rules, so all must have the same."""
+    address = RULES[0]["annotations"]["runbook_url"].partition("#")[0]
+    assert rule["annotations"]["runbook_url"] == rule["annotations"]["runbook"].replace("docs/operate.md", address)
+
+
+def test_the_monitoring_page_lists_the_critical_alerts() -> None:
+    rows = re.findall(r"^\|.*", MONITORING, re.MULTILINE)
+    listed = {alert for row in rows for alert in re.findall(r"`(Etcd\w+)`", row)}
+    assert listed == {rule["alert"] for rule in RULES if rule["labels"]["severity"] == "critical"}
+
+
+def test_the_monitoring_page_lists_only_exposed_metrics() -> None:
+    listed = re.findall(r"`(\w+)(?:\{(\w+)\})?`(?=.* \| )", MONITORING.partition("## Useful metrics")[2])
+    there = exposed()
+    assert listed
+    for name, label in listed:
+        assert set(there[f"etcd_asg_agent_{name}"]) == {label} - {""}
+
+
+def anchors(template: str, expression: str) -> list[str]:
+    """Expand the template for every possible value of its labels."""
+    why = [each.value for each in UnknownReason if each is not UnknownReason.NOT_ASKED]
+    reasons = [each.value for each in (Blocker if "blocked" in expression else Reason)]
+    values = {"reason": reasons, "ignorance": why, "result": ["denied", "ours"]}
+    labels = re.findall(LABEL, template)
+    chosen = product(*(values[each] for each in labels))
+    return [re.sub(LABEL, "{}", template).format(*each) for each in chosen]
+
+
+def test_runbook_and_rules_have_the_same_alerts() -> None:
+    described = {each for each in entries(PAGE.read_text(encoding="utf-8")) if each.startswith("Etcd")}
+    assert described == {rule["alert"] for rule in RULES}
+    assert len(described) == len(RULES), "duplicate alert name"
+
+
+def test_every_wait_has_an_alert() -> None:
+    """The alert for a hold uses its own metric."""
+    waited = re.findall(r'etcd_asg_agent_blocked\{reason=~?"([^"]*)"\}', ALERTS.read_text(encoding="utf-8"))
+    named = [reason for each in waited for reason in each.split("|")]
+    assert sorted(named) == sorted(each.value for each in Blocker if each is not Blocker.HOLD)
+
+
+def test_cloudwatch_alarms_have_the_same_delay_and_entry() -> None:
+    alarms = re.findall(
+        r"^    ([a-z-]+) = \{\n(.*?)^    \}", ALARMS.read_text(encoding="utf-8"), re.MULTILINE | re.DOTALL
+    )
+    minutes = {name: int(re.findall(r"minutes += (\d+)", body)[0]) for name, body in alarms}
+    entry = {name: re.findall(r"docs/operate\.md#[a-z-]+", body) for name, body in alarms}
+    ours = {each["annotations"]["cloudwatch"]: each for each in RULES if "cloudwatch" in each["annotations"]}
+    assert set(ours) == set(minutes)
+    for name, rule in ours.items():
+        assert rule["for"] == f"{minutes[name]}m"
+        assert entry[name] == [f"docs/operate.md#{rule['alert'].lower()}"]
+
+
+@pytest.mark.slow
+@needs("promtool")
+@pytest.mark.parametrize(
+    "words", [("check", "rules", "docs/alerts.yaml"), ("test", "rules", "tests/manual/alerts.promtool.yaml")]
+)
+def test_promtool_accepts_the_rules(words: tuple[str, ...]) -> None:
+    done = subprocess.run(
+        [program("promtool"), *words], cwd=ROOT, capture_output=True, text=True, check=False, timeout=280
+    )
+    assert done.returncode == 0, done.stdout + done.stderr

@@ -1,0 +1,83 @@
+"""docs/operate.md has an entry for every alert, wait, unknown fact and warning."""
+
+from __future__ import annotations
+
+import re
+from pathlib import Path
+
+import pytest
+
+from agent.model.decision.reasons import Blocker, Reason
+from agent.model.known import UnknownReason
+from tests.kit.checkout import ROOT
+from tests.kit.manual import messages
+from tests.kit.manual.runbook_page import PAGE, entries
+
+TEXT = PAGE.read_text(encoding="utf-8")
+ENTRIES = entries(TEXT)
+
+
+@pytest.mark.parametrize("reason", list(Reason), ids=str)
+def test_every_operator_alert_has_a_complete_entry(reason: Reason) -> None:
+    entry = ENTRIES[reason.value]
+    for part in ("**Means**", "**Look**", "**Do**", "**Never**"):
+        assert part in entry, part
+
+
+@pytest.mark.parametrize("blocker", list(Blocker), ids=str)
+def test_every_wait_has_an_entry(blocker: Blocker) -> None:
+    entry = ENTRIES[f"waiting-{blocker}"]
+    for part in ("**Means**", "**Lasts**", "**Do**"):
+        assert part in entry, part
+
+
+@pytest.mark.parametrize("why", [each for each in UnknownReason if each is not UnknownReason.NOT_ASKED], ids=str)
+def test_every_unknown_reason_has_an_entry(why: UnknownReason) -> None:
+    assert "**Do**" in ENTRIES[f"unknown-{why}"]
+
+
+def test_every_logged_warning_and_error_is_explained() -> None:
+    table = TEXT.partition("## Warnings and errors in the log")[2]
+    first_cells = re.findall(r"^\| (.+?) \|", table, re.MULTILINE)
+    explained = set(re.findall(r"`([^`]+)`", " ".join(first_cells)))
+    missing = messages.log_messages() - explained
+    assert not missing
+
+
+def test_no_entry_is_obsolete() -> None:
+    known = (
+        {each.value for each in Reason}
+        | {f"waiting-{each}" for each in Blocker}
+        | {f"unknown-{each}" for each in UnknownReason}
+    )
+    lower = {each for each in ENTRIES if each == each.lower()}
+    assert lower <= known, lower - known
+
+
+@pytest.mark.parametrize("page", sorted((ROOT / "docs").glob("*.md")), ids=lambda page: page.name)
+def test_links_within_the_docs_resolve(page: Path) -> None:
+    for target, anchor in re.findall(r"\]\((?!https?:)([^)#\s]*)(?:#([^)\s]+))?\)", page.read_text(encoding="utf-8")):
+        file = (page.parent / target) if target else page
+        assert file.exists(), target
+        if anchor:
+            assert anchor in anchors_of(file), f"{target}#{anchor}"
+
+
+def test_links_from_programs_resolve() -> None:
+    """Skips anchors that end in an interpolated value."""
+    folders = ("agent", "packer", "systemd", "terraform-example", "tests/aws_check")
+    files = [
+        each for folder in folders for each in (ROOT / folder).rglob("*") if each.suffix in (".py", ".tf", ".toml")
+    ]
+    texts = [each.read_text(encoding="utf-8") for each in files]
+    named = {found for text in texts for found in re.findall(r"(docs/[\w-]+\.md)#([\w-]+\w)(?![\w{-])", text)}
+    assert ("docs/operate.md", "etcdquorumendangered") in named
+    assert {f"{page}#{anchor}" for page, anchor in named if anchor not in anchors_of(ROOT / page)} == set()
+
+
+def anchors_of(page: Path) -> set[str]:
+    """Return the page's explicit anchors, and those that GitHub derives from its headings."""
+    text = page.read_text(encoding="utf-8")
+    headings = re.findall(r"^#+ (.*)$", text, re.MULTILINE)
+    derived = {re.sub(r"[^\w\- ]", "", heading.lower()).strip().replace(" ", "-") for heading in headings}
+    return derived | set(re.findall(r'<a id="([^"]+)">', text))

@@ -1,0 +1,42 @@
+"""The tags of kept volumes, and the proof that one never held data."""
+
+from __future__ import annotations
+
+import pytest
+
+from agent.cli.volumes.plan.freshness import why_kept_is_not_new
+from agent.model.aws.ebs import RETIRED_TAG, EbsVolume, Owner, VolumeBusy
+from agent.model.bucket.kept_volumes import Ledger
+from agent.model.known import UnknownReason
+from tests.cli.volumes.plan.test_attachment import OWNER, W, entry, volume
+
+
+def test_the_bucket_tag_has_the_prefix_if_there_is_one() -> None:
+    assert (Owner.of("prod", "acme", "etcd").bucket, Owner.of("prod", "acme", "").bucket) == ("acme/etcd", "acme")
+
+
+def test_the_retired_tag() -> None:
+    assert (volume().shown_retired, volume(tags={RETIRED_TAG: "true"}).shown_retired) == (False, True)
+
+
+def test_a_refusal_about_a_volume_is_no_denial() -> None:
+    assert VolumeBusy("VolumeInUse").unknown.why is not UnknownReason.DENIED
+
+
+def test_a_created_volume_without_an_entry_is_new() -> None:
+    assert why_kept_is_not_new(volume(), OWNER, (entry(W),)) is None
+
+
+@pytest.mark.parametrize(
+    ("found", "ledger", "reason"),
+    [
+        (volume(tags={**volume().tags, **Owner("prod", "other").tags}), (), "do not name the cluster"),
+        (volume(created_for=None), (), "did not create it"),
+        (volume(copy_of="snap-1"), (), "created from snap-1"),
+        (volume(multi_attach=True), (), "Multi-Attach"),
+        (volume(), (entry(),), "i-1 used it in generation 2"),
+        (volume(), (entry(retired="gone"),), "i-1 used it in generation 2"),
+    ],
+)
+def test_any_other_may_hold_data(found: EbsVolume, ledger: Ledger, reason: str) -> None:
+    assert reason in (why_kept_is_not_new(found, OWNER, ledger) or "")

@@ -1,0 +1,79 @@
+"""Which flags each line of etcd refuses or ignores."""
+
+from __future__ import annotations
+
+import pytest
+
+from agent.model.etcd.flags import Effect, FlagVerdict, fix_for, is_for_another_line, unfit_flags
+from agent.model.etcd.risky_flags import risky_flags
+from agent.model.etcd.versions import LINES
+
+CASES = [
+    ({"snapshot-count": "5000"}, "takes takes takes"),
+    ({"v2-deprecation": "not-yet"}, "takes refuses refuses"),
+    ({"v2-deprecation": "write-only"}, "takes takes takes"),
+    ({"enable-v2": "true"}, "takes ignores ignores"),
+    ({"experimental-initial-corrupt-check": "true"}, "takes takes ignores"),
+    ({"experimental-corrupt-check-time": "1h"}, "takes takes ignores"),
+    ({"corrupt-check-time": "1h"}, "ignores takes takes"),
+    ({"corrupt-check-time": "1h", "experimental-corrupt-check-time": "1h"}, "takes refuses takes"),
+    ({"feature-gates": "LeaseCheckpoint=true"}, "ignores takes takes"),
+    ({"feature-gates": "PriorityRequest=true"}, "ignores refuses takes"),
+    (
+        {"feature-gates": "LeaseCheckpoint=true", "experimental-enable-lease-checkpoint": "true"},
+        "ignores refuses takes",
+    ),
+]
+"""Flags, and what 3.5, 3.6 and 3.7 do with them. tests/etcd/test_flags.py starts real etcds with them."""
+
+
+@pytest.mark.parametrize(("extra", "expected"), CASES, ids=str)
+def test_what_each_line_does(extra: dict[str, str], expected: str) -> None:
+    found = [unfit_flags(extra, line.minor) for line in LINES]
+    assert [str(each[0]).split()[2] if each else "takes" for each in found] == expected.split()
+
+
+@pytest.mark.parametrize(
+    ("flag", "fix"),
+    [
+        ("experimental-memory-mlock", "rename it to memory-mlock,"),
+        ("experimental-enable-lease-checkpoint", 'replace it by feature-gates = "LeaseCheckpoint=true"'),
+        ("experimental-never-existed", "remove it"),
+    ],
+)
+def test_the_fix_names_the_replacement(flag: str, fix: str) -> None:
+    (unfit,) = unfit_flags({flag: "true"}, (3, 7))
+    assert unfit.fix.startswith(fix)
+
+
+def test_an_ignored_flag_is_no_mistake_beside_its_other_form() -> None:
+    both = {"memory-mlock": "true", "experimental-memory-mlock": "true"}
+    assert is_for_another_line("memory-mlock", both, (3, 5))
+    assert is_for_another_line("experimental-memory-mlock", both, (3, 7))
+    assert not is_for_another_line("memory-mlock", {"memory-mlock": "true"}, (3, 5))
+    assert not is_for_another_line("mlock", {"mlock": "true"}, (3, 5))
+
+
+def test_a_verdict_has_etcds_message_and_the_tables_fix() -> None:
+    assert str(FlagVerdict("cors", Effect.REFUSED, "invalid value")) == "etcd refuses cors: invalid value"
+    assert fix_for("memory-mlock", {"memory-mlock": "true"}, (3, 5)) == "rename it to experimental-memory-mlock"
+    assert "etcd --help" in fix_for("cors", {"cors": "%"}, None)
+
+
+@pytest.mark.parametrize(
+    ("flag", "risky", "harmless"),
+    [
+        ("enable-v2", "True", "false"),
+        ("unsafe-no-fsync", "1", "0"),
+        ("strict-reconfig-check", "f", "true"),
+        ("tls-min-version", "TLS1.3", "TLS1.2"),
+    ],
+)
+def test_a_flag_is_risky_by_its_value(flag: str, risky: str, harmless: str) -> None:
+    assert list(risky_flags({flag: risky, "snapshot-count": "1"}, (3, 5))) == [flag]
+    assert not risky_flags({flag: harmless}, (3, 5))
+
+
+def test_the_v2_api_is_no_risk_on_a_line_that_lacks_it() -> None:
+    assert not risky_flags({"enable-v2": "true"}, (3, 6))
+    assert risky_flags({"enable-v2": "true"}, None)

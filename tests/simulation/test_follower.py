@@ -1,0 +1,91 @@
+"""Outages that an operator ends by following `status`. The random walks meet these in any combination."""
+
+from __future__ import annotations
+
+import pytest
+
+from tests.simulation.final_state import follows_status
+from tests.simulation.scenarios import Begin, backed_up, lose, replace_the_lost, seeds
+from tests.simulation.sim import Sim
+
+
+def a_majority_is_stopped(sim: Sim) -> None:
+    for each in sim.live()[:2]:
+        sim.stop(each)
+
+
+def a_voter_ends_on_hold(sim: Sim) -> None:
+    sim.hold()
+    lose(sim, sim.live()[0])
+    replace_the_lost(sim)
+
+
+def the_survivors_agent_is_stopped(sim: Sim) -> None:
+    survivor, *others = sim.live()
+    sim.stop_agent(survivor)
+    lose(sim, *others)
+    replace_the_lost(sim)
+
+
+def a_replacement_is_cut_off(sim: Sim) -> None:
+    lose(sim, sim.live()[0])
+    sim.isolate(*replace_the_lost(sim))
+
+
+def all_addresses_change(sim: Sim) -> None:
+    for number, each in enumerate(sim.live()):
+        sim.reboot(each, ip=f"10.9.0.{number + 1}")
+
+
+def one_of_two_survivors_is_damaged(sim: Sim) -> None:
+    damaged, lost, _ = sim.live()
+    sim.damage(damaged)
+    lose(sim, lost)
+    replace_the_lost(sim)
+
+
+def one_of_two_survivors_keeps_crashing(sim: Sim) -> None:
+    crashes, lost, _ = sim.live()
+    sim.damage(crashes, visibly=False)
+    sim.machines[crashes].data.bad_page = False  # etcd then says that it has lost entries
+    lose(sim, lost)
+    replace_the_lost(sim)
+
+
+def a_majority_ends(sim: Sim) -> None:
+    lose(sim, *sim.live()[:2])
+    replace_the_lost(sim, within=120)
+
+
+OUTAGES = {
+    a_majority_is_stopped: {"start"},
+    a_voter_ends_on_hold: {"run"},
+    the_survivors_agent_is_stopped: {"run"},
+    a_replacement_is_cut_off: {"repair"},
+    all_addresses_change: {"run"},
+    one_of_two_survivors_is_damaged: {"run"},
+    one_of_two_survivors_keeps_crashing: {"run"},
+    a_majority_ends: set(),
+}
+"""Each with the kinds of step that end it."""
+
+
+@pytest.mark.parametrize("seed", seeds(4))
+@pytest.mark.parametrize("outage", OUTAGES, ids=lambda each: each.__name__)
+def test_following_status_ends_the_outage(begin: Begin, outage, seed: int) -> None:
+    sim = backed_up(begin, seed, has_status=True)
+    outage(sim)
+    sim.run(60)
+    taken = {each.removeprefix("advice: ") for each in follows_status(sim) if each.startswith("advice: ")} - {"wait"}
+    assert sim.whole()
+    assert taken == OUTAGES[outage]
+
+
+def test_a_step_that_loses_writes_says_so(begin: Begin) -> None:
+    sim = backed_up(begin, 0, 1, has_status=True)
+    sim.run(30)
+    sim.stop(*sim.live())
+    sim.launch()
+    sim.run(60)
+    assert "advice: terminate" in follows_status(sim, beyond_repair=1)
+    assert sim.acknowledged() - sim.kept()

@@ -1,0 +1,284 @@
+"""`status` and the page over real sockets, with the thread that refreshes the summary."""
+
+from __future__ import annotations
+
+import json
+import os
+import pty
+import signal
+import socket
+import subprocess
+import sys
+import threading
+from argparse import Namespace
+from collections.abc import Iterator
+from concurrent.futures import Future
+from contextlib import contextmanager
+from dataclasses import replace
+from http.server import BaseHTTPRequestHandler, HTTPServer
+from pathlib import Path
+from queue import Queue
+
+import pytest
+import urllib3
+
+from agent.cli.main import main
+from agent.cli.shared.settings_arguments import load_settings
+from agent.daemon.summary_watch import SummaryWatch
+from agent.host import history_file
+from agent.model.containment import reraise
+from agent.model.hold import Hold
+from agent.model.known import Unknown, UnknownReason
+from agent.settings.schema import Settings
+from agent.summary.values import AgentState, Summary
+from agent.summary.views import AgentAnswer
+from agent.telemetry.gauges import SUMMARY_GAUGES, Value
+from agent.telemetry.json_values import plain
+from agent.telemetry.status import Sources, StatusServer
+from agent.wiring.status_client import ask_for_view
+from tests.kit.examples.cluster import NOW, A, B, C
+from tests.kit.lab.harness import wait_until
+from tests.summary.scene import NO_ANSWER, Scene
+
+NOTHING = Sources(lambda _: (b"", ""), lambda: (True, "it beats"), lambda: (True, "it serves"), dict)
+ROUND = {"instance": B, "decision": {"action": "Rest", "rule": "rest", "because": "all is well"}}
+
+SCREEN = """\
+Degraded: i-c is stopped, silent since 12:01:00 UTC (4 min).
+Start i-c. If it is beyond repair, terminate i-c: the group then replaces it.
+Clients are served, but one more failed voter costs the quorum.
+More: etcd-asg-agent runbook EtcdMemberMissing
+
+instance  zone    EC2      role    behind  database          etcd          agent
+i-a       zone-a  running  leader  -       976 KiB of 2 GiB  3.5.30        0
+i-b       zone-b  running  voter   0       976 KiB of 2 GiB  3.5.30        0
+i-c       zone-c  stopped  voter   ?       ?                 silent 4 min  ?
+Last known members, confirmed 4 min ago. EC2 was read 4 min ago.
+
+            voters  3 wanted, 3 present, 2 answering, 2 needed (generation 1)
+             zones  losing zone-a or zone-b costs the quorum
+         snapshots  newest 8 min ago, 9 KiB; 1 kept (read 4 min ago)
+       log archive  off: snapshots.archive_interval is 0
+           at risk  the writes of the last 9 min would be lost if all disks were lost now
+      restore test  none yet (read 4 min ago)
+              hold  none (read 4 min ago)
+          instance  i-b
+          decision  no action is needed
+           because  all is well
+      last changes  09:00:00 UTC  generation 1 was created as the first cluster
+"""
+
+
+@contextmanager
+def serving(scene: Scene) -> Iterator[int]:
+    """Serve B's summary, made anew for each request. Yield the port."""
+    sources = replace(NOTHING, status=lambda: {"cluster": "prod", "summary": scene.summary(), **ROUND})
+    with StatusServer("127.0.0.1", 0, sources) as server:
+        yield server.port
+
+
+def status(port: int, *words: str) -> list[str]:
+    settings = ("cluster.name=prod", "storage.bucket=acme", f"http.listen=127.0.0.1:{port}")
+    return ["status", "--config=/dev/null", *(f"--set={each}" for each in settings), *words]
+
+
+def get(port: int, target: str, **headers: str) -> str:
+    with urllib3.PoolManager() as pool:
+        return pool.request("GET", f"http://127.0.0.1:{port}{target}", headers=headers, timeout=60).data.decode()
+
+
+def test_the_screen_with_a_stopped_member_and_old_facts(scene: Scene, capsys: pytest.CaptureFixture[str]) -> None:
+    scene.loses(C)
+    scene.summary()
+    scene.passes(240)
+    scene.aws_error = NO_ANSWER
+    with serving(scene) as port:
+        assert main(status(port)) == 0
+    assert capsys.readouterr().out == SCREEN
+
+
+def test_only_check_turns_the_health_into_an_exit_code(scene: Scene) -> None:
+    def codes() -> list[int]:
+        return [main(status(port, *words)) for words in ([], ["--json"], ["--check"], ["--check", "--json"])]
+
+    with serving(scene) as port:
+        assert codes() == [0, 0, 0, 0]
+        scene.loses(C)
+        assert codes() == [0, 0, 3, 3]
+        scene.loses(A)
+        assert codes() == [0, 0, 4, 4]
+        scene.answers = dict.fromkeys((A, B, C), Unknown(UnknownReason.OURS))
+        assert codes() == [0, 0, 1, 1]
+
+
+def test_an_older_agent_is_shown_without_a_verdict(capsys: pytest.CaptureFixture[str]) -> None:
+    with StatusServer("127.0.0.1", 0, replace(NOTHING, status=lambda: ROUND)) as server:
+        assert (main(status(server.port)), main(status(server.port, "--check"))) == (0, 1)
+    lines = capsys.readouterr().out.splitlines()
+    assert lines[0].startswith("Unknown: the running agent is older")
+    assert "           because  all is well" in lines
+
+
+def test_foreign_text_is_escaped_in_the_terminal_and_the_page(scene: Scene, capsys: pytest.CaptureFixture[str]) -> None:
+    scene.held = Hold("<b>anna\x1b[2J\nHealthy", "`<script>`\udc80", NOW)
+    with serving(scene) as port:
+        main(status(port))
+        page = get(port, "/")
+    assert capsys.readouterr().out.startswith(r"Healthy, but on hold by <b>anna\x1b[2J\nHealthy since")
+    assert "&lt;b&gt;anna" in page
+    assert "<b>" not in page
+    assert "<script" not in page
+
+
+def on_a_terminal(words: list[str], until: bytes, times: int = 1, **environment: str) -> tuple[bytes, int]:
+    """Run the command until it has printed `until` so many times. Press Ctrl-C if it watches."""
+    ours, theirs = pty.openpty()
+    env = {**os.environ, "TERM": "xterm", "NO_COLOR": "", **environment}
+    with subprocess.Popen([sys.executable, "-m", "agent.cli", *words], stdout=theirs, env=env) as child:
+        os.close(theirs)
+        printed = b""
+        try:
+            while printed.count(until) < times:
+                printed += os.read(ours, 4096)
+        finally:
+            if "--watch" in words:
+                child.send_signal(signal.SIGINT)
+    os.close(ours)
+    return printed, child.returncode
+
+
+@pytest.mark.parametrize(
+    ("environment", "coloured"), [({}, True), ({"NO_COLOR": "1"}, False), ({"TERM": "dumb"}, False)]
+)
+def test_colour(scene: Scene, environment: dict[str, str], coloured: bool) -> None:
+    with serving(scene) as port:
+        printed, _ = on_a_terminal(status(port), b"last changes", 1, **environment)
+    assert printed.startswith(b"\x1b[32mHealthy" if coloured else b"Healthy")
+    assert (b"\x1b" in printed) is coloured
+
+
+def test_watch_redraws_until_it_is_interrupted(scene: Scene) -> None:
+    with serving(scene) as port:
+        printed, code = on_a_terminal(status(port, "--watch"), b"last changes", 2)
+    assert printed.count(b"\x1b[H\x1b[J\x1b[32mHealthy") >= 2
+    assert code == 130
+
+
+def test_an_operator_waits_for_the_refresh_and_holds_up_no_other_request() -> None:
+    requests, refreshed, state = threading.Semaphore(0), Future[None](), {"summary": "old"}
+
+    def refresh() -> Future[None]:
+        requests.release()
+        return refreshed
+
+    with (
+        StatusServer("127.0.0.1", 0, replace(NOTHING, status=lambda: state, refresh=refresh)) as server,
+        socket.create_connection(("127.0.0.1", server.port), 60) as command,
+        socket.create_connection(("127.0.0.1", server.port), 60) as browser,
+    ):
+        command.sendall(b"GET /status?fresh HTTP/1.0\r\n\r\n")
+        browser.sendall(b"GET / HTTP/1.0\r\nAccept: text/html,*/*\r\n\r\n")
+        assert [requests.acquire(timeout=60) for _ in range(2)] == [True, True]
+        assert ["old" in get(server.port, each) for each in ("/status", "/")] == [True, True]
+        state["summary"] = "new"
+        refreshed.set_result(None)
+        for each in (command, browser):
+            with each.makefile("rb") as answer:
+                assert b"new" in answer.read()
+
+
+def test_the_watch_refreshes_on_request_and_stores_the_history(scene: Scene, tmp_path: Path) -> None:
+    published = threading.Event()
+    watch = SummaryWatch(scene.agents[B], tmp_path, lambda _: published.set(), reraise)
+    with watch.running(scene.witnesses):
+        requested = watch.request()
+        assert requested is not None
+        assert published.wait(60)
+        requested.result(60)
+        stored = wait_until(lambda: history_file.read(tmp_path) or None, 60, "the history to be stored")
+    assert scene.aws_calls["hold"] == 1
+    assert stored == scene.agents[B].history
+
+
+def test_a_refresh_that_fails_withdraws_the_summary(scene: Scene, tmp_path: Path) -> None:
+    def broken(_address: str) -> AgentAnswer:
+        raise KeyError("a bug")
+
+    published = Queue[Summary | None]()
+    watch = SummaryWatch(scene.agents[B], tmp_path, published.put, lambda _, error: scene.exceptions.append(error))
+    with watch.running(replace(scene.witnesses, agent=broken)):
+        watch.request()
+        assert published.get(timeout=60) is None
+
+
+def test_gauges_are_unknown_where_the_summary_is(scene: Scene) -> None:
+    def gauges() -> list[Value]:
+        summary = scene.summary()
+        return [row.value(summary) for row in SUMMARY_GAUGES]
+
+    scene.states[C] = AgentState.DOWN
+    assert gauges() == [{"degraded": 1}, 3, 3, 3, {}, True, 1, 300, {"off": 1}, {}, 0, None]
+    scene.states[C], scene.answers[C] = AgentState.UNKNOWN, Unknown(UnknownReason.OURS)
+    assert gauges() == [{"degraded": 1}, 3, 3, None, {}, False, None, 300, {"off": 1}, {}, 0, None]
+
+
+def listening_at(address: str, port: int) -> Settings:
+    given = ["cluster.name=prod", "storage.bucket=acme", f"http.listen={address}:{port}"]
+    return load_settings(Namespace(config=Path(os.devnull), settings=given))
+
+
+@contextmanager
+def answering(code: int, body: bytes) -> Iterator[int]:
+    class Handler(BaseHTTPRequestHandler):
+        def do_GET(self) -> None:
+            self.send_response(code)
+            self.end_headers()
+            self.wfile.write(body)
+
+    with HTTPServer(("127.0.0.1", 0), Handler) as server:
+        thread = threading.Thread(target=server.handle_request)
+        thread.start()
+        yield server.server_port
+        thread.join()
+
+
+def test_a_view_arrives_as_it_was_sent(scene: Scene) -> None:
+    scene.summary()
+    with StatusServer("127.0.0.1", 0, replace(NOTHING, view=scene.agents[B].view)) as server:
+        answer = ask_for_view(listening_at("0.0.0.0", server.port), "127.0.0.1", 60)
+    assert (answer.state, answer.view) == (AgentState.RUNNING, scene.agents[B].view())
+
+
+@pytest.mark.parametrize(
+    ("code", "change", "state"),
+    [
+        (404, {}, AgentState.OLDER),
+        (503, {}, AgentState.STARTING),
+        (200, {"stuck": True}, AgentState.STUCK),
+        (200, {"a_field_of_a_later_version": 1}, AgentState.RUNNING),
+        (200, {"quota_bytes": 10**400}, AgentState.UNKNOWN),
+        (200, {"at": "2026-01-01T12:00:00"}, AgentState.UNKNOWN),
+        (200, {"silent_since": [["c", "0001-01-01T00:00:00+05:00"]]}, AgentState.UNKNOWN),
+        (200, {"changes": [{"at": "2026-01-01T12:00:00", "subject": "", "text": ""}]}, AgentState.UNKNOWN),
+        (200, {"facts": []}, AgentState.UNKNOWN),
+    ],
+)
+def test_other_answers(scene: Scene, code: int, change: dict[str, object], state: AgentState) -> None:
+    view = plain(scene.agents[B].view())
+    assert isinstance(view, dict)
+    with answering(code, json.dumps(view | change).encode()) as port:
+        assert ask_for_view(listening_at("0.0.0.0", port), "127.0.0.1", 60).state is state
+
+
+def test_an_agent_that_listens_on_loopback_is_asked_from_its_own_instance(scene: Scene) -> None:
+    with StatusServer("127.0.0.1", 0, replace(NOTHING, view=scene.agents[B].view)) as server:
+        answer = ask_for_view(listening_at("127.0.0.1", server.port), "127.0.0.2", 60, own_address="127.0.0.2")
+    assert answer.state is AgentState.RUNNING
+
+
+def test_a_closed_port_means_down_unless_agents_listen_on_loopback() -> None:
+    with socket.socket() as closed:
+        closed.bind(("127.0.0.1", 0))
+        port = closed.getsockname()[1]
+        assert ask_for_view(listening_at("0.0.0.0", port), "127.0.0.1", 60).state is AgentState.DOWN
+        assert ask_for_view(listening_at("127.0.0.1", port), "127.0.0.1", 60).state is AgentState.UNKNOWN

@@ -1,0 +1,175 @@
+"""etcd's HTTP gateway with the cluster's authority: which certificates it takes, as which user, and its metrics."""
+
+from __future__ import annotations
+
+import base64
+import http.client
+import json
+import ssl
+import subprocess
+from collections.abc import Iterator
+from contextlib import closing, contextmanager
+from dataclasses import dataclass, replace
+from datetime import UTC, datetime, timedelta
+from pathlib import Path
+
+import pytest
+
+from agent.cli.auth.clients import read_usage
+from agent.cli.shared.traffic import Usage
+from agent.cli.tls.command import Handshakes, check_member, issue_client, missing_chains
+from agent.etcd.channels import TlsFiles
+from agent.etcd.client import Deadlines, EtcdClient
+from agent.tls.authorities import Keys, chain_to
+from agent.tls.signing import CertificateSpec, issue, new_authority
+from tests.kit.etcd.cluster import PATIENCE_S, Server, ServerTls, running
+from tests.kit.etcd.versions import EtcdVersion
+from tests.kit.tls_material import Pair
+
+pytestmark = pytest.mark.etcd
+
+NOW, LIFE, LONG = datetime.now(UTC), timedelta(days=1), timedelta(seconds=PATIENCE_S)
+KEY = {"key": base64.b64encode(b"/service/leader").decode()}
+
+
+def authority(number: int) -> Keys:
+    return Keys(new_authority(f"peers {number}", NOW), new_authority(f"clients {number}", NOW))
+
+
+@dataclass
+class Member:
+    """One etcd that trusts only `keys`."""
+
+    server: Server
+    version: EtcdVersion
+    keys: Keys
+
+    def files(self, name: str, *, has_common_name: bool = True) -> TlsFiles:
+        out = self.server.folder / name
+        wanted = CertificateSpec(name, has_common_name=has_common_name)
+        if not out.exists():
+            issue_client(self.keys, self.keys.clients.certificate, wanted, out, NOW, LIFE)
+        return TlsFiles(out / "ca.crt", out / f"{name}.crt", out / f"{name}.key")
+
+    def etcdctl(self, *words: str, files: TlsFiles | None = None) -> None:
+        tls = files or self.files("root")
+        flags = [
+            f"--endpoints={self.server.client_url}",
+            f"--cacert={tls.ca}",
+            f"--cert={tls.cert}",
+            f"--key={tls.key}",
+        ]
+        limits = [f"--dial-timeout={PATIENCE_S}s", f"--command-timeout={PATIENCE_S}s"]
+        subprocess.run([self.version.etcdctl, *flags, *limits, *words], check=True, capture_output=True)
+
+    @contextmanager
+    def request(self, files: TlsFiles, path: str, body: object, **headers: str) -> Iterator[http.client.HTTPResponse]:
+        """Like Patroni, it sends no Accept header."""
+        link = http.client.HTTPSConnection(self.server.address, 2379, timeout=PATIENCE_S, context=files.context())
+        with closing(link):
+            link.request("POST", f"/v3/{path}", json.dumps(body), headers)
+            yield link.getresponse()
+
+    def post(self, files: TlsFiles, path: str, body: object, **headers: str) -> tuple[int, str]:
+        with self.request(files, path, body, **headers) as answer:
+            return answer.status, answer.read().decode()
+
+    def authenticate(self) -> None:
+        for words in (
+            "user add root --no-password",
+            "user grant-role root root",
+            "role add patroni",
+            "role grant-permission patroni --prefix readwrite /service/",
+            "user add patroni:secret",
+            "user grant-role patroni patroni",
+            "auth enable",
+        ):
+            self.etcdctl(*words.split())
+
+
+@contextmanager
+def member(version: EtcdVersion, folder: Path, keys: Keys, common_name: str = "i-0abc") -> Iterator[Member]:
+    def served(addresses: tuple[str, ...]) -> ServerTls:
+        pair = issue(CertificateSpec(common_name, addresses, server=True), keys.clients, NOW, LIFE)
+        texts = {"crt": pair.certificate + "".join(keys.chain), "key": pair.key, "ca": keys.clients.certificate}
+        for name, text in texts.items():
+            (folder / name).write_text(text)
+        return ServerTls(Pair(folder / "crt", folder / "key"), folder / "ca")
+
+    with running(version.etcd, folder, 1, served) as cluster:
+        yield Member(cluster.servers[0], version, keys)
+
+
+def test_only_a_certificate_without_a_common_name_passes_and_it_needs_a_password(
+    version: EtcdVersion, tmp_path: Path
+) -> None:
+    with member(version, tmp_path, authority(1)) as etcd:
+        etcd.authenticate()
+        login = {"name": "patroni", "password": "secret"}
+        status, text = etcd.post(etcd.files("named"), "auth/authenticate", login)
+        assert (status, "CommonName" in text) == (400, True)
+        nameless = etcd.files("patroni", has_common_name=False)
+        assert etcd.post(nameless, "kv/range", KEY)[0] == 403
+        with pytest.raises(subprocess.CalledProcessError):
+            etcd.etcdctl("get", "/service/leader", files=nameless)
+        token = json.loads(etcd.post(nameless, "auth/authenticate", login)[1])["token"]
+        assert etcd.post(nameless, "kv/put", KEY, authorization=token)[0] == 200
+
+
+def test_a_request_without_a_token_acts_as_the_server_certificate(version: EtcdVersion, tmp_path: Path) -> None:
+    """This is why `auth` warns of a `tls.cert` that names a user."""
+    with member(version, tmp_path, authority(1), common_name="root") as etcd:
+        etcd.authenticate()
+        assert etcd.post(etcd.files("any", has_common_name=False), "auth/user/list", {})[0] == 200
+
+
+def test_after_rotations_every_earlier_bundle_verifies_the_member_but_no_earlier_certificate_passes(
+    version: EtcdVersion, tmp_path: Path
+) -> None:
+    line = [authority(1)]
+    for new in map(authority, (2, 3)):
+        line.append(replace(new, chain=chain_to(line[-1], new, NOW)))
+    with member(version, tmp_path, line[-1]) as etcd:
+        for number, keys in enumerate(line):
+            bundle = tmp_path / f"bundle-{number}"
+            bundle.write_text(keys.clients.certificate)
+            files = replace(etcd.files("app"), ca=bundle)
+            etcd.etcdctl("put", "by", "Go", files=files)
+            assert etcd.post(files, "kv/put", KEY)[0] == 200
+            with closing(EtcdClient(files, Deadlines(status=LONG, read=LONG, change=LONG))) as agent:
+                assert agent.membership(etcd.server.client_url).members
+        retired = replace(replace(etcd, keys=line[1]).files("retired"), ca=tmp_path / "ca")
+        with pytest.raises((ssl.SSLError, ConnectionError)):
+            etcd.post(retired, "kv/put", KEY)
+
+
+@pytest.mark.parametrize(("has_chain", "presents_it"), [(True, True), (True, False), (False, False)])
+def test_the_handshake_shows_a_member_that_omits_the_chain(
+    version: EtcdVersion, tmp_path: Path, has_chain: bool, presents_it: bool
+) -> None:
+    bare = authority(2)
+    keys = replace(bare, chain=chain_to(authority(1), bare, NOW)) if has_chain else bare
+    with member(version, tmp_path, keys if presents_it else bare) as etcd:
+        with closing(EtcdClient(etcd.files("app"), Deadlines(status=LONG, read=LONG, change=LONG))) as agent:
+            (listed,) = agent.membership(etcd.server.client_url).members
+        found = check_member(listed, 2380, {2: keys}, LONG)
+    assert isinstance(found, Handshakes)
+    assert bool(missing_chains([found])) is (has_chain and not presents_it)
+
+
+def test_the_metrics_tell_the_gateway_from_go_clients_and_from_the_agent(version: EtcdVersion, tmp_path: Path) -> None:
+    with member(version, tmp_path, authority(1)) as etcd:
+        files, url = etcd.files("app"), etcd.server.client_url
+        with closing(EtcdClient(files, Deadlines(status=LONG, read=LONG, change=LONG))) as agent:
+            members = agent.membership(url)
+            agent.statuses([url])
+            assert not agent.authenticates(url)
+            assert b"".join(agent.snapshot(url))
+        assert read_usage(members, files, LONG) == {"m1": Usage()}
+        etcd.etcdctl("put", "by", "Go")
+        assert read_usage(members, files, LONG) == {"m1": Usage(go_requests=1)}
+        etcd.post(files, "kv/put", KEY)
+        with etcd.request(files, "watch", {"create_request": KEY}) as watch:
+            assert b"created" in watch.readline()
+            found = read_usage(members, files, LONG)
+        assert found == {"m1": Usage(watch_streams=1, go_requests=1, other_requests=2)}

@@ -1,0 +1,135 @@
+"""The probe of new connections: what it reads from the TLS files, and its handshakes with real etcd."""
+
+from __future__ import annotations
+
+import shutil
+import socket
+from collections.abc import Iterator
+from datetime import UTC, datetime, timedelta
+from pathlib import Path
+
+import pytest
+
+from agent.etcd.channels import TlsFiles
+from agent.host.etcd_authorities import VARIABLE, mark
+from agent.host.etcd_launch import ServerTls
+from agent.model.faults import Unavailable
+from agent.model.host.disk import EtcdRunning
+from agent.model.host.tls import Port
+from agent.model.ids import ClientUrl
+from agent.model.known import NOT_ASKED
+from agent.tls.probe import HandshakeProbe
+from tests.etcd.test_client import Secured, secured
+from tests.kit.etcd.versions import EtcdVersion
+from tests.kit.tls_material import Authority, Pair
+
+HOUR, MINUTE = timedelta(hours=1), timedelta(minutes=1)
+NOWHERE = ClientUrl("https://127.0.0.1:1")
+
+
+def files(ca: Path, pair: Pair) -> ServerTls:
+    return ServerTls(ca, pair.cert, pair.key, ca, pair.cert, pair.key)
+
+
+def probe(tls: ServerTls, within: timedelta = MINUTE, *, operators_bundles: bool = True) -> HandshakeProbe:
+    agent = TlsFiles(tls.ca, tls.cert, tls.key)
+    return HandshakeProbe(tls, agent, within, self_issued=False, operators_bundles=operators_bundles)
+
+
+def joined(path: Path, *parts: Path) -> Path:
+    path.write_text("".join(each.read_text() for each in parts))
+    return path
+
+
+def test_only_the_authorities_above_a_certificate_are_needed(tmp_path: Path) -> None:
+    (tmp_path / "other").mkdir()
+    root, namesake = Authority(tmp_path, "root"), Authority(tmp_path / "other", "root", valid=9 * HOUR)
+    between = Authority(tmp_path, "between", valid=-MINUTE, issuer=root)
+    pair = between.issue("member")
+    joined(pair.cert, pair.cert, between.cert, pair.key)
+    found = probe(files(joined(tmp_path / "bundle", namesake.cert, root.cert), pair)).files()
+    of_peers = [each for each in found.certificates if each.port is Port.PEER]
+    assert [(each.name.partition(" in ")[0], each.is_needed) for each in of_peers] == [
+        ("the peer certificate", True),
+        ("the authority CN=between", True),
+        ("the authority CN=root", False),
+        ("the authority CN=root", True),
+    ]
+    why = found.why_invalid(datetime.now(UTC), Port.CLIENT, authorities_too=True)
+    assert why.startswith(f"the authority CN=between in {pair.cert} exp")
+    assert not found.unusable
+
+
+@pytest.mark.parametrize(
+    ("text", "why"),
+    [
+        (None, "cannot be read"),
+        ("", "no certificate"),
+        ("-----BEGIN CERTIFICATE-----\nAAAA\n-----END CERTIFICATE-----\n", "a damaged certificate"),
+        ("-----BEGIN X509 CRL-----\nAAAA\n-----END X509 CRL-----\n", "etcd accepts only certificates"),
+    ],
+)
+def test_a_bad_bundle_is_named_and_hides_no_other_file(tmp_path: Path, text: str | None, why: str) -> None:
+    authority, bundle = Authority(tmp_path, "ca"), tmp_path / "bundle"
+    if text is not None:
+        bundle.write_text(text)
+    asking = probe(files(bundle, authority.issue("member")))
+    assert why in asking.files().unusable
+    assert len(asking.files().certificates) == 2
+    assert "do not load" in str(asking.refusal(NOWHERE, Port.CLIENT))
+    shutil.copy(authority.cert, bundle)
+    assert not asking.files().unusable
+
+
+def test_a_bundle_changes_with_its_certificates_and_not_with_its_text(tmp_path: Path) -> None:
+    one, two = Authority(tmp_path, "one"), Authority(tmp_path, "two")
+    tls = files(joined(tmp_path / "bundle", one.cert, two.cert), one.issue("member"))
+    started, asking = EtcdRunning(1, authorities=mark(tls)[VARIABLE]), probe(tls)
+    tls.ca.write_text(f"# ours\n{two.cert.read_text()}{one.cert.read_text() * 2}".replace("\n", "\r\n"))
+    assert asking.bundles_changed(started, NOWHERE) is False
+    joined(tls.ca, one.cert, Authority(tmp_path, "two").cert)
+    assert asking.bundles_changed(started, NOWHERE) is True
+    assert probe(tls, operators_bundles=False).bundles_changed(started, NOWHERE) == NOT_ASKED
+
+
+def test_a_server_that_is_silent_or_down_refuses_nothing(tmp_path: Path) -> None:
+    authority = Authority(tmp_path, "ca")
+    asking = probe(files(authority.cert, authority.issue("member")), timedelta(milliseconds=50))
+    with socket.create_server(("127.0.0.1", 0)) as silent:
+        for url in (NOWHERE, f"https://127.0.0.1:{silent.getsockname()[1]}"):
+            with pytest.raises(Unavailable):
+                asking.refusal(url, Port.CLIENT)
+    assert asking.refusal("http://127.0.0.1:1", Port.PEER) is None
+
+
+@pytest.fixture(scope="module")
+def etcd(version: EtcdVersion, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Secured]:
+    yield from secured(version.etcd, tmp_path_factory.mktemp("probed"), asks_for_certificates=True)
+
+
+@pytest.mark.etcd
+@pytest.mark.every_line
+def test_a_handshake_tells_which_side_refuses(etcd: Secured) -> None:
+    def refusals(trusted: Authority, pair: Pair) -> set[bool | None]:
+        """With TLS 1.3, etcd's alert races with the end of the connection."""
+        asking = probe(files(trusted.cert, pair))
+        found = (asking.refusal(etcd.endpoint, Port.CLIENT) for _ in range(50))
+        return {each and each.by_etcd for each in found}
+
+    ours, other = etcd.ca, etcd.other_ca
+    assert refusals(ours, ours.issue("valid")) == {None}
+    assert refusals(ours, ours.issue("expired", valid=-MINUTE)) == {True}
+    assert refusals(ours, other.issue("foreign")) == {True}
+    assert refusals(other, ours.issue("valid")) == {False}
+
+
+@pytest.mark.etcd
+@pytest.mark.every_line
+def test_an_etcd_that_an_older_agent_started_is_judged_by_names_once(etcd: Secured, tmp_path: Path) -> None:
+    tls, unmarked = files(joined(tmp_path / "bundle", etcd.ca.cert), etcd.ca.issue("member")), EtcdRunning(1)
+    asking = probe(tls)
+    assert asking.bundles_changed(unmarked, etcd.endpoint) is False
+    joined(tls.ca, etcd.ca.cert, Authority(tmp_path, "ca").cert)
+    assert asking.bundles_changed(unmarked, etcd.endpoint) is True
+    joined(tls.ca, etcd.ca.cert, etcd.other_ca.cert)
+    assert probe(tls).bundles_changed(unmarked, etcd.endpoint) is True

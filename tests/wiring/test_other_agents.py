@@ -1,0 +1,100 @@
+"""Reading another agent's settings from its `/status`, over loopback."""
+
+from __future__ import annotations
+
+import json
+import socket
+import ssl
+import threading
+from collections.abc import Iterable, Iterator
+from contextlib import contextmanager, suppress
+from dataclasses import replace
+from datetime import timedelta
+from http.server import BaseHTTPRequestHandler, HTTPServer
+from pathlib import Path
+from typing import Any
+
+import pytest
+
+from agent.model.faults import Unavailable
+from agent.model.settings.shared_settings import SharedSettings
+from agent.system.clock import SystemClock
+from agent.telemetry.descriptions import evidence
+from agent.wiring.other_agents import HttpAgents
+from tests.kit.examples.cluster import SILENT, A, B, a_healthy_three, instance
+from tests.kit.tls_material import Authority
+
+
+def status(name: str = A, **seen: Any) -> bytes:
+    return json.dumps({"instance": name, "observation": evidence(a_healthy_three().seeing(**seen).o)}).encode()
+
+
+def read(body: Iterable[bytes], tls: ssl.SSLContext | None = None, seconds: float = 30) -> list[SharedSettings]:
+    with serving(body, tls, seconds) as agents:
+        return [each.settings for each in agents.serving([replace(instance(A), private_ip="127.0.0.1")])]
+
+
+@contextmanager
+def serving(body: Iterable[bytes], tls: ssl.SSLContext | None = None, seconds: float = 30) -> Iterator[HttpAgents]:
+    class Handler(BaseHTTPRequestHandler):
+        def do_GET(self) -> None:
+            self.wfile.write(b"HTTP/1.0 200 OK\r\n\r\n")
+            with suppress(OSError):
+                self.wfile.writelines(body)
+
+    with HTTPServer(("127.0.0.1", 0), Handler) as server:
+        if tls is not None:
+            server.socket = tls.wrap_socket(server.socket, server_side=True)
+        threading.Thread(target=server.serve_forever, args=(0.01,)).start()
+        try:
+            yield HttpAgents(server.server_port, SystemClock(), timedelta(0), timedelta(seconds=seconds))
+        finally:
+            server.shutdown()
+
+
+def test_the_settings_of_a_serving_member_are_read() -> None:
+    assert read([status()]) == [SharedSettings(("off",), 2379, "prod")]
+
+
+def test_a_step_of_a_change_is_read() -> None:
+    body = json.dumps(json.loads(status(issued=SILENT)) | {"tls": {"mode": "files", "also": "ca"}}).encode()
+    assert read([body]) == [SharedSettings(("files",), 2379, "prod", "ca")]
+
+
+def test_settings_are_read_over_tls(tmp_path: Path) -> None:
+    pair, context = Authority(tmp_path, "ca").issue("member"), ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
+    context.load_cert_chain(pair.cert, pair.key)
+    assert read([status(issued=SILENT)], context) == [SharedSettings(("ca",), 2379, "prod")]
+
+
+@pytest.mark.parametrize(
+    "body",
+    [status(membership=SILENT), status(B), b"<html>", b"[" * 100_000],
+    ids=["no-quorum", "other", "html", "deep"],
+)
+def test_other_answers_are_ignored(body: bytes) -> None:
+    assert read([body]) == []
+
+
+def test_an_answer_that_never_ends_is_cut_off() -> None:
+    assert read((b" " for _ in iter(lambda: threading.Event().wait(0.05), True)), seconds=1) == []
+
+
+def test_an_agent_is_found_by_its_port() -> None:
+    fleet = [replace(instance(A), private_ip="127.0.0.1"), replace(instance(B), private_ip="127.0.0.2")]
+    with socket.create_server(("127.0.0.1", 0)) as server, socket.socket() as closed:
+        closed.bind(("127.0.0.2", server.getsockname()[1]))
+        assert HttpAgents(server.getsockname()[1], SystemClock(), timedelta(0)).listening(fleet) == {A}
+
+
+def test_only_an_agent_that_says_so_is_going_to_restart_its_etcd() -> None:
+    for tls, due in (
+        ({"reload_due": True}, True),
+        ({"reload_due": False}, False),
+        ({"mode": "files"}, False),
+        (None, False),
+    ):
+        with serving([json.dumps({"tls": tls}).encode()]) as agents:
+            assert agents.reload_due("127.0.0.1") is due
+    with serving([b"no status"]) as agents, pytest.raises(Unavailable):
+        agents.reload_due("127.0.0.1")
