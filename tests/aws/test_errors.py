@@ -9,7 +9,7 @@ import pytest
 from botocore.exceptions import ClientError
 
 from agent.aws.errors import ApiCall, translate_error
-from agent.cli.doctor.judging.permissions import Trial, judge
+from agent.cli.doctor.permissions import Trial, judge
 from agent.model.faults import Refused
 from agent.system.clock import SystemClock
 

@@ -18,7 +18,7 @@ import pytest
 from botocore import xform_name
 
 from agent.aws.permissions import PERMISSIONS, Feature
-from agent.cli.doctor.looking.aws import ATTEMPTS
+from agent.cli.doctor.permissions import ATTEMPTS
 from agent.lab.client import Instance, Lab
 from agent.lab.spec import LabSpec
 from agent.model.aws.hazards import Hazard

@@ -10,9 +10,9 @@ from agent.cli.adopt.checks import access, cluster, group, members, versions
 from agent.cli.adopt.checks import probe as probing
 from agent.cli.adopt.checks import settings as compared
 from agent.cli.adopt.checks.facts import ClusterFacts, probe_entry
+from agent.cli.doctor import disk
 from agent.cli.doctor.finding import Finding, exit_code
-from agent.cli.doctor.looking import disk
-from agent.cli.doctor.looking.known import known
+from agent.cli.doctor.known import known
 from agent.etcd.channels import TlsFiles
 from agent.etcd.client import EtcdClient
 from agent.host.client import EtcdBinary

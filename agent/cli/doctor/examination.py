@@ -13,10 +13,10 @@ from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING
 
+from agent.cli.doctor import installation
+from agent.cli.doctor.file_info import Account, entry
 from agent.cli.doctor.finding import Finding, unknown
-from agent.cli.doctor.judging import installation
-from agent.cli.doctor.looking import installation as looking
-from agent.cli.doctor.looking.known import known
+from agent.cli.doctor.known import known
 from agent.model.addresses import url_of
 from agent.model.faults import Refused
 from agent.model.host.disk import EtcdProcess, EtcdRunning
@@ -39,7 +39,7 @@ def examine_image(settings: Settings, settings_file: Path, missing: Sequence[Pro
     """Run the checks that need no AWS, IMDS or running service."""
     data_root = settings.etcd.data_root
     yield from installation.judge_image_settings(missing)
-    facts = looking.installation(settings_file, data_root)
+    facts = installation.installation(settings_file, data_root)
     yield from _versions(settings, facts)
     yield from installation.judge(facts, data_root, by_systemd=settings.etcd.supervisor == "systemd")
     yield from installation.judge_image_data_root(facts.data_root, data_root)
@@ -49,13 +49,13 @@ def examine_image(settings: Settings, settings_file: Path, missing: Sequence[Pro
 
 def examine_instance(settings: Settings, settings_file: Path) -> Iterator[Finding]:
     """Run all checks of an instance. This is safe while the agent and etcd are running."""
-    from agent.cli.doctor.looking import disk
+    from agent.cli.doctor import disk
     from agent.system.clock import SystemClock
     from agent.wiring.clients import NullCounter, metadata, supervisor
 
     disk.lower_priority()
     clock = SystemClock()
-    facts = looking.installation(settings_file, settings.etcd.data_root)
+    facts = installation.installation(settings_file, settings.etcd.data_root)
     imds = known(lambda: metadata(settings, NullCounter()))
     me = imds if isinstance(imds, Unknown) else known(imds.me)
     etcd = known(supervisor(settings, clock).state)
@@ -76,8 +76,8 @@ def _versions(settings: Settings, facts: installation.Installation) -> Iterator[
         why = "not checked: the agent's libraries cannot be imported"
         yield unknown("etcd-version", why, "etcd may be missing, or lose data", "fix the libraries first")
         return
-    from agent.cli.doctor.judging import versions
-    from agent.cli.doctor.looking import versions as looking_at_versions
+    from agent.cli.doctor import versions
+    from agent.cli.doctor import versions as looking_at_versions
 
     wants_bump = settings.snapshots.bump_revision > 0
     installed = looking_at_versions.versions(settings.etcd.binary, wants_bump=wants_bump)
@@ -100,13 +100,13 @@ def _installed(settings: Settings, facts: installation.Installation) -> Iterator
 
 def _disk(
     settings: Settings,
-    account: installation.Account | None,
+    account: Account | None,
     etcd: EtcdProcess | Unknown,
     me: Me | Unknown,
     clock: SystemClock,
 ) -> Iterator[Finding]:
-    from agent.cli.doctor.judging import disk as judging
-    from agent.cli.doctor.looking import disk
+    from agent.cli.doctor import disk
+    from agent.cli.doctor import disk as judging
 
     metrics = url_of("http", _address(me), settings.etcd.metrics_port) if isinstance(etcd, EtcdRunning) else None
     facts = disk.disk(settings.etcd.data_root, clock, metrics)
@@ -115,15 +115,15 @@ def _disk(
 
 
 def _kept_units() -> Iterator[Finding]:
-    from agent.cli.doctor.judging import kept_volumes as judging
-    from agent.cli.doctor.looking import kept_volumes
+    from agent.cli.doctor import kept_volumes
+    from agent.cli.doctor import kept_volumes as judging
 
     yield from judging.judge_units(kept_volumes.units())
 
 
 def _kept_disk(settings: Settings) -> Iterator[Finding]:
-    from agent.cli.doctor.judging import kept_volumes as judging
-    from agent.cli.doctor.looking import kept_volumes
+    from agent.cli.doctor import kept_volumes
+    from agent.cli.doctor import kept_volumes as judging
 
     if settings.etcd.supervisor == "systemd" or SYSTEMD_RUN_DIR.exists():
         yield from _kept_units()
@@ -142,8 +142,8 @@ def _named_volume(settings: Settings) -> VolumeId | Unknown:
 
 def _ports(settings: Settings, etcd: EtcdProcess | Unknown, me: Me | Unknown) -> Iterator[Finding]:
     """Find the processes that listen on the ports of etcd and the agent, and judge them."""
-    from agent.cli.doctor.judging import ports as judging
-    from agent.cli.doctor.looking import ports
+    from agent.cli.doctor import ports
+    from agent.cli.doctor import ports as judging
 
     by_use = {
         "client": settings.etcd.client_port,
@@ -181,18 +181,16 @@ def _address(me: Me | Unknown) -> str:
     return "127.0.0.1" if isinstance(me, Unknown) else me.private_ip
 
 
-def _tls(
-    settings: Settings, account: installation.Account | None, me: Me | Unknown, clock: SystemClock
-) -> Iterator[Finding]:
-    from agent.cli.doctor.judging import certificates as judging
-    from agent.cli.doctor.looking import certificates
+def _tls(settings: Settings, account: Account | None, me: Me | Unknown, clock: SystemClock) -> Iterator[Finding]:
+    from agent.cli.doctor import certificates
+    from agent.cli.doctor import certificates as judging
 
     pairs = certificates.pairs(_tls_files(settings), _address(me))
     yield from judging.judge(settings.tls.mode, pairs, account, clock.wall())
     yield from judging.judge_change(settings.tls.also)
     password = settings.auth.password_file
     if password is not None:
-        yield from judging.judge_password(known(lambda: looking.entry(password)), password, account)
+        yield from judging.judge_password(known(lambda: entry(password)), password, account)
 
 
 def _tls_files(settings: Settings) -> Mapping[str, tuple[Path | None, Path | None, Path | None]]:
@@ -206,7 +204,7 @@ def _tls_files(settings: Settings) -> Mapping[str, tuple[Path | None, Path | Non
     from agent.tls.certificates import server_tls
 
     issued = server_tls(settings.etcd.data_root)
-    if known(lambda: looking.entry(issued.cert)) is None:
+    if known(lambda: entry(issued.cert)) is None:
         return {}
     return {
         str(issued.cert): (issued.cert, issued.key, issued.ca),
@@ -215,7 +213,7 @@ def _tls_files(settings: Settings) -> Mapping[str, tuple[Path | None, Path | Non
 
 
 def _log_archive(settings: Settings) -> Iterator[Finding]:
-    from agent.cli.doctor.judging import log_archive
+    from agent.cli.doctor import log_archive
     from agent.host.client import EtcdBinary
     from agent.summary.document import summary_in
     from agent.wiring.status_client import read_agent_status
@@ -231,8 +229,8 @@ def _log_archive(settings: Settings) -> Iterator[Finding]:
 
 
 def _clock_and_aws(settings: Settings, imds: Imds | Unknown, me: Me | Unknown, clock: SystemClock) -> Iterator[Finding]:
-    from agent.cli.doctor.judging import clock as time
-    from agent.cli.doctor.looking import clock as looking_at_clocks
+    from agent.cli.doctor import clock as looking_at_clocks
+    from agent.cli.doctor import clock as time
 
     region = known(lambda: _region(imds))
     if isinstance(region, Unknown):
@@ -257,8 +255,7 @@ def _aws(settings: Settings, region: str, imds: Imds | Unknown, me: Me | Unknown
     """Run the checks that call AWS: discovery, the groups' hazards, the bucket, kept volumes and permissions."""
     from agent.aws.hazards import look
     from agent.aws.objects import Objects
-    from agent.cli.doctor.judging import bucket, discovery, hazards, permissions
-    from agent.cli.doctor.looking import aws as looking_at_aws
+    from agent.cli.doctor import bucket, discovery, hazards, permissions
     from agent.model.observation import OPERATOR
     from agent.wiring.clients import NullCounter, aws_session, cloud_client
     from agent.wiring.iam_scope import iam_scope
@@ -275,7 +272,7 @@ def _aws(settings: Settings, region: str, imds: Imds | Unknown, me: Me | Unknown
         if instance_id or tags
         else Unknown(UnknownReason.OURS, "no instance ID and no tags")
     )
-    found = looking_at_aws.discovery(imds, me, tags, cloud, settings.etcd.peer_port)
+    found = discovery.discovery(imds, me, tags, cloud, settings.etcd.peer_port)
     yield from discovery.judge(found)
     groups = found.groups
     if groups:
@@ -283,21 +280,21 @@ def _aws(settings: Settings, region: str, imds: Imds | Unknown, me: Me | Unknown
         yield from hazards.judge(known(lambda: look(aws, groups, listen.port, agent_tls=settings.http.tls)))
 
     objects = Objects(aws, storage.bucket, storage.prefix, settings.cluster.name, storage.kms_key_id)
-    rules = looking_at_aws.bucket(objects)
+    rules = bucket.bucket(objects)
     yield from bucket.judge(rules)
     scope = iam_scope(settings)
-    context = looking_at_aws.TrialContext(
+    context = permissions.TrialContext(
         aws, objects, found.own_group, instance_id or "", rules.precondition, scope.parameters, scope.target_groups
     )
     if settings.volumes.kept:
         context = replace(context, volume=known_or(_named_volume(settings), ""))
         yield from _kept_in_aws(settings, aws, me)
-    yield from permissions.judge(looking_at_aws.trials(context, scope))
+    yield from permissions.judge(permissions.trials(context, scope))
 
 
 def _kept_in_aws(settings: Settings, aws: Aws, me: Me | Unknown) -> Iterator[Finding]:
     """Without a volume's ID or IMDS there is no volume to check, and other findings say why."""
-    from agent.cli.doctor.judging import kept_volumes
+    from agent.cli.doctor import kept_volumes
     from agent.cli.volumes.listing import operators_volumes
     from agent.wiring.clients import ebs_client
 

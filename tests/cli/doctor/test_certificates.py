@@ -7,10 +7,9 @@ from pathlib import Path
 
 import pytest
 
+from agent.cli.doctor.certificates import Handshake, Pair, judge, judge_change, judge_password, pairs, try_handshake
+from agent.cli.doctor.file_info import Account, FileInfo
 from agent.cli.doctor.finding import Level
-from agent.cli.doctor.judging.certificates import Handshake, Pair, judge, judge_change, judge_password
-from agent.cli.doctor.judging.installation import Account, FileInfo
-from agent.cli.doctor.looking.certificates import pairs, try_handshake
 from agent.model.faults import Refused
 from agent.model.known import Unknown, UnknownReason
 from tests.kit.finding_levels import levels

@@ -10,7 +10,7 @@ from pathlib import Path
 
 import pytest
 
-from agent.cli.doctor.looking.installation import LIBRARIES
+from agent.cli.doctor.installation import LIBRARIES
 from agent.cli.main import main
 from tests.kit.checkout import ROOT
 
@@ -75,7 +75,7 @@ def test_a_daemon_that_cannot_be_imported_is_a_finding_although_its_libraries_ca
 
 def test_every_check_is_in_the_docs() -> None:
     """Scripts and runbooks rely on the names of the checks."""
-    source = "".join(each.read_text() for each in (ROOT / "agent" / "doctor").rglob("*.py"))
+    source = "".join(each.read_text() for each in (ROOT / "agent" / "cli" / "doctor").glob("*.py"))
     named = set(re.findall(r'check(?:, \w+)? = "([a-z0-9-]+)"', source))
     named |= set(re.findall(r'(?:ok|warning|failure|unknown)\(\s*"([a-z0-9-]+)"', source))
     page = (ROOT / "docs" / "doctor.md").read_text()

@@ -8,20 +8,18 @@ from typing import Any
 
 import pytest
 
+from agent.cli.doctor import installation
+from agent.cli.doctor.file_info import Account, FileInfo
 from agent.cli.doctor.finding import Level
-from agent.cli.doctor.judging.installation import (
+from agent.cli.doctor.installation import (
     AGENT,
     ETCD,
-    Account,
-    FileInfo,
     Installation,
     judge,
     judge_image_data_root,
     judge_image_settings,
 )
-from agent.cli.doctor.judging.units import Unit, values
-from agent.cli.doctor.looking import installation as looking
-from agent.cli.doctor.looking.known import known
+from agent.cli.doctor.units import SearchPaths, Unit
 from agent.model.known import Unknown, UnknownReason
 from agent.settings.schema import Problem
 from tests.kit.checkout import ROOT
@@ -159,46 +157,12 @@ def test_nothing_is_baked_into_an_images_data_root(root: FileInfo | Unknown | No
 # ---- reading --------------------------------------------------------------------------------------------------------
 
 
-def test_units_are_read_as_systemd_reads_them(tmp_path: Path) -> None:
-    ours, vendors = tmp_path / "etc", tmp_path / "usr"
-    for each in (ours / "etcd.service.d", ours / "multi-user.target.wants", vendors / "etcd.service.d"):
-        each.mkdir(parents=True)
-    (vendors / "etcd.service").write_text("[Service]\nRestart=no\nEnvironmentFile=/a\n")
-    (vendors / "etcd.service.d/10.conf").write_text("[Service]\nRestart=always\n")
-    (ours / "etcd.service.d/10.conf").write_text(
-        "[Service]\nEnvironmentFile=\nEnvironmentFile=/b \\\n/c\n# Restart=x\n"
-    )
-    found = looking.unit("etcd.service", (ours, vendors))
-    assert found is not None
-    assert (found.path, found.wanted, found.masked) == (vendors / "etcd.service", False, False)
-    assert (values(found, "Restart"), values(found, "EnvironmentFile")) == (["no"], ["/b  /c"])
-
-    (ours / "multi-user.target.wants/etcd.service").symlink_to(vendors / "etcd.service")
-    enabled = looking.unit("etcd.service", (ours, vendors))
-    assert enabled is not None
-    assert enabled.wanted
-    (ours / "etcd.service").symlink_to("/dev/null")
-    masked = looking.unit("etcd.service", (ours, vendors))
-    assert masked is not None
-    assert masked.masked
-    assert looking.unit("other.service", (ours, vendors)) is None
-
-
 def test_a_machine_without_an_installation_is_read(tmp_path: Path) -> None:
-    seen = looking.installation(
-        tmp_path / "none.toml", tmp_path, looking.SearchPaths((tmp_path / "u",), (tmp_path / "r",), (tmp_path / "p",))
+    seen = installation.installation(
+        tmp_path / "none.toml", tmp_path, SearchPaths((tmp_path / "u",), (tmp_path / "r",), (tmp_path / "p",))
     )
     assert seen.units == {AGENT: None, ETCD: None}
     assert (seen.settings_file, seen.polkit_rules, seen.polkit_daemon) == (None, (), False)
     assert seen.broken_imports == {}, "what the agent imports is what the project depends on"
     assert isinstance(seen.data_root, FileInfo)
     assert seen.data_root.is_folder
-
-
-def test_a_failed_read_keeps_its_reason() -> None:
-    def denied() -> int:
-        raise PermissionError(13, "Permission denied", "/etc/x")
-
-    assert known(denied) == Unknown(
-        UnknownReason.DENIED, "/etc/x: Permission denied: check the owner and mode of the folder"
-    )

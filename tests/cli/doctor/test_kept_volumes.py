@@ -10,8 +10,9 @@ from typing import Any
 
 import pytest
 
+from agent.cli.doctor import kept_volumes
 from agent.cli.doctor.finding import Level
-from agent.cli.doctor.judging.kept_volumes import (
+from agent.cli.doctor.kept_volumes import (
     ATTACH_UNITS,
     HANDOVER_UNITS,
     judge_mount,
@@ -19,10 +20,8 @@ from agent.cli.doctor.judging.kept_volumes import (
     judge_places,
     judge_units,
 )
-from agent.cli.doctor.judging.units import Unit
-from agent.cli.doctor.looking import kept_volumes as looking
-from agent.cli.doctor.looking.installation import SearchPaths
-from agent.cli.doctor.looking.known import known
+from agent.cli.doctor.known import known
+from agent.cli.doctor.units import SearchPaths, Unit
 from agent.cli.volumes.inventory import Item, Use
 from agent.model.aws.ebs import Attachment, EbsVolume, Owner, VolumeSize, VolumeState
 from agent.model.ids import InstanceId, PeerUrl, VolumeId
@@ -57,7 +56,7 @@ def test_units(changed: dict[str, Any], level: Level) -> None:
 def test_the_image_has_the_units_that_doctor_looks_for(tmp_path: Path) -> None:
     image = ROOT / "packer/image/root/etc/systemd/system"
     assert all((image / name).is_file() for name in UNITS)
-    assert looking.units(SearchPaths(units=(tmp_path,))) == dict.fromkeys(UNITS)
+    assert kept_volumes.units(SearchPaths(units=(tmp_path,))) == dict.fromkeys(UNITS)
 
 
 @pytest.mark.parametrize(
@@ -79,10 +78,10 @@ def test_the_volume_is_read_from_the_serial_number_of_the_disk(tmp_path: Path, o
     (tmp_path / "nvme1n1/nvme1n1p1").mkdir(parents=True)
     (tmp_path / "nvme1n1/nvme1n1p1/partition").touch()
     (tmp_path / f"{os.major(number)}:{os.minor(number)}").symlink_to(on)
-    assert isinstance(known(lambda: looking.volume_under(tmp_path, tmp_path)), Unknown)
+    assert isinstance(known(lambda: kept_volumes.volume_under(tmp_path, tmp_path)), Unknown)
     serial.parent.mkdir()
     serial.write_text("vol0000000a         \n")
-    assert looking.volume_under(tmp_path, tmp_path) == NAMED
+    assert kept_volumes.volume_under(tmp_path, tmp_path) == NAMED
 
 
 @pytest.mark.parametrize(

@@ -7,7 +7,7 @@ from datetime import timedelta
 import pytest
 
 from agent.cli.doctor.finding import Level
-from agent.cli.doctor.judging.log_archive import judge
+from agent.cli.doctor.log_archive import judge
 from agent.model.bucket.log_archive import ShippingState as State
 from agent.summary.values import LogArchive
 from tests.kit.examples.cluster import NOW

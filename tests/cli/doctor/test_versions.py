@@ -7,7 +7,7 @@ from dataclasses import replace
 import pytest
 
 from agent.cli.doctor.finding import Finding, Level
-from agent.cli.doctor.judging.versions import Installed, judge, judge_flags
+from agent.cli.doctor.versions import Installed, judge, judge_flags
 from agent.model.etcd.flags import Effect, FlagVerdict
 from agent.model.known import Unknown, UnknownReason
 

@@ -10,7 +10,7 @@ from typing import TypeVar
 
 from agent.cli.adopt.checks import pages
 from agent.cli.adopt.checks.facts import LOCAL_HOSTS, ClusterFacts, OldMember, candidate_urls, host_of, listed
-from agent.cli.doctor.looking.known import known
+from agent.cli.doctor.known import known
 from agent.etcd.channels import TlsFiles
 from agent.etcd.client import EtcdClient
 from agent.model.etcd.cluster import Member, Membership, MemberStatus

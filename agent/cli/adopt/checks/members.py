@@ -7,8 +7,8 @@ from collections.abc import Iterator
 
 from agent.cli.adopt.checks.access import ROOT
 from agent.cli.adopt.checks.facts import ClusterFacts, listed, probe_entry
+from agent.cli.doctor.disk import size_text
 from agent.cli.doctor.finding import Finding, failure, ok, unknown, warning
-from agent.cli.doctor.judging.disk import size_text
 from agent.host.start_failures import MIN_FREE_BYTES
 from agent.model.etcd.cluster import MOST_VOTERS, Membership, MemberStatus
 from agent.model.ids import PeerUrl

@@ -24,7 +24,7 @@ from tenacity import Retrying, retry_if_exception_type, stop_after_delay, wait_f
 
 from agent.cli.adopt.checks.access import Probed
 from agent.cli.adopt.checks.facts import probe_entry
-from agent.cli.doctor.looking.known import known
+from agent.cli.doctor.known import known
 from agent.etcd.channels import TlsFiles, host_and_port
 from agent.etcd.client import EtcdClient
 from agent.model.addresses import canonical_address

@@ -1,11 +1,11 @@
-"""Checks for the AWS settings of `agent.model.aws.hazards`, which can terminate several members at once. Pure."""
+"""Checks for the AWS settings of `agent.model.aws.hazards`, which can terminate several members at once."""
 
 from __future__ import annotations
 
 from collections.abc import Iterator
 
 from agent.cli.doctor.finding import Finding, Level, ok, unknown
-from agent.cli.doctor.judging.permissions import remedy_for
+from agent.cli.doctor.permissions import remedy_for
 from agent.model.aws.hazards import AwsSettings, by_reason, found, unread
 from agent.model.known import Unknown, UnknownReason
 

@@ -1,13 +1,24 @@
-"""Checks what the package and the image install: command, libraries, units, user, polkit rule and file modes. Pure."""
+"""Checks what the package and the image install: command, libraries, units, user, polkit rule and file modes.
+
+No third-party library is imported at the top: a library that cannot be imported must become a finding.
+"""
 
 from __future__ import annotations
 
+import importlib
+import platform
+import pwd
+import shutil
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass
+from functools import partial
 from pathlib import Path
 
+import agent
+from agent.cli.doctor.file_info import Account, FileInfo, entry, existing_entry
 from agent.cli.doctor.finding import Finding, failure, ok, unknown, warning
-from agent.cli.doctor.judging.units import Unit, values
+from agent.cli.doctor.known import known
+from agent.cli.doctor.units import SearchPaths, Unit, texts, unit, values
 from agent.model.known import Unknown
 from agent.settings.schema import Problem
 
@@ -16,29 +27,15 @@ REINSTALL = "install the package again (docs/install.md)"
 MIN_OPEN_FILES = 65536
 """The limit in etcd's own unit file. Each client and peer connection takes a file descriptor."""
 
-
-@dataclass(frozen=True, slots=True)
-class FileInfo:
-    """The owner and mode of a file or directory."""
-
-    path: Path
-    owner: str
-    owner_id: int
-    mode: int
-    """The permission bits only."""
-    is_folder: bool = False
-    names: tuple[str, ...] | Unknown = ()
-    """The contents of a directory."""
-    device: int = 0
-
-    def __str__(self) -> str:
-        return f"{self.path} ({self.owner}, {self.mode:04o})"
-
-
-@dataclass(frozen=True, slots=True)
-class Account:
-    name: str
-    user_id: int
+LIBRARIES = {
+    "etcd3": "agent.etcd.library",  # imports etcd3 and gRPC the way the agent needs them
+    **{
+        each: each
+        for each in ("boto3", "google_crc32c", "grpc", "prometheus_client", "tenacity", "urllib3", "zstandard")
+    },
+    "agent.daemon.run": "agent.daemon.run",  # needs further libraries, and parts of Python that a build may lack
+}
+"""The agent's libraries, each with the module to import as a test."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -60,6 +57,49 @@ class Installation:
     """The text of each rule file that polkit would read."""
     settings_file: FileInfo | Unknown | None
     data_root: FileInfo | Unknown | None
+
+
+# ---- reading ---------------------------------------------------------------------------------------------------------
+
+
+def installation(settings_file: Path, data_root: Path, places: SearchPaths | None = None) -> Installation:
+    places = places or SearchPaths()
+    units = {name: known(partial(unit, name, places.units)) for name in (AGENT, ETCD)}
+    return Installation(
+        python=platform.python_version(),
+        broken_imports=_broken_imports(),
+        code=known(lambda: existing_entry(Path(agent.__file__).parent)),
+        command=None if (command := shutil.which("etcd-asg-agent")) is None else Path(command),
+        units=units,
+        account=_account(units),
+        polkit_daemon=any(each.exists() for each in places.polkit_daemons),
+        polkit_rules=known(lambda: tuple(texts(places.rules, ".rules").values())),
+        settings_file=known(lambda: entry(settings_file)),
+        data_root=known(lambda: entry(data_root)),
+    )
+
+
+def _broken_imports() -> Mapping[str, str]:
+    broken = {}
+    for name, module in LIBRARIES.items():
+        try:
+            importlib.import_module(module)
+        except Exception as error:  # noqa: BLE001 - an incompatible library can raise anything
+            broken[name] = f"{type(error).__name__}: {error}"
+    return broken
+
+
+def _account(units: Mapping[str, Unit | Unknown | None]) -> Account | None:
+    """Return the user of the agent's unit, else that of etcd's unit, else `etcd`. None if it does not exist."""
+    named = [each for unit in units.values() if isinstance(unit, Unit) for each in values(unit, "User")[-1:]]
+    try:
+        found = pwd.getpwnam(named[0] if named else "etcd")
+    except KeyError:
+        return None
+    return Account(found.pw_name, found.pw_uid)
+
+
+# ---- checking: pure --------------------------------------------------------------------------------------------------
 
 
 def judge(facts: Installation, data_root: Path, *, by_systemd: bool) -> Iterator[Finding]:

@@ -1,13 +1,18 @@
-"""Checks that the agent can discover this instance and its peers: IMDS, tags, groups and peer ports. Pure."""
+"""Checks that the agent can discover this instance and its peers: IMDS, tags, groups and peer ports."""
 
 from __future__ import annotations
 
+import socket
 from collections.abc import Iterator, Mapping
+from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass
 from enum import StrEnum
 
+from agent.aws.ec2 import Ec2Cloud
+from agent.aws.imds import Imds
 from agent.cli.doctor.finding import Finding, failure, ok, unknown, warning
-from agent.cli.doctor.judging.permissions import remedy_for
+from agent.cli.doctor.known import known
+from agent.cli.doctor.permissions import remedy_for
 from agent.model.aws.fleet import Fleet, Group
 from agent.model.aws.partial_listing import Unlisted
 from agent.model.etcd.cluster import voter_target
@@ -16,6 +21,8 @@ from agent.model.known import Unknown, UnknownReason
 from agent.model.observation import Me
 
 IMDS_OPTIONS = "aws ec2 modify-instance-metadata-options (or the launch template's metadata_options)"
+PEER_TIMEOUT_SECONDS = 2.0
+PARALLEL_CONNECTS = 8
 
 
 class Reachability(StrEnum):
@@ -50,6 +57,46 @@ class DiscoveryFacts:
             return ""
         instance = self.fleet.find(self.me.instance)
         return (instance.group or "") if instance else ""
+
+
+# ---- reading ---------------------------------------------------------------------------------------------------------
+
+
+def discovery(
+    imds: Imds | Unknown, me: Me | Unknown, tags: tuple[tuple[str, str], ...], cloud: Ec2Cloud | Unknown, peer_port: int
+) -> DiscoveryFacts:
+    fleet = cloud if isinstance(cloud, Unknown) else known(lambda: cloud.fleet(frozenset(), desired_capacity_too=True))
+    return DiscoveryFacts(
+        me=me,
+        metadata_tags=imds if isinstance(imds, Unknown) else known(imds.tags),
+        needs_token=imds if isinstance(imds, Unknown) else known(imds.needs_token),
+        tags=tags,
+        fleet=fleet,
+        peers={} if isinstance(fleet, Unknown) else _reach_peers(fleet, me, peer_port),
+    )
+
+
+def _reach_peers(fleet: Fleet, me: Me | Unknown, port: int) -> Mapping[str, Reachability]:
+    own_id = None if isinstance(me, Unknown) else me.instance
+    others = {each.id: each.private_ip for each in fleet.up if each.private_ip and each.id != own_id}
+    if not others:
+        return {}
+    with ThreadPoolExecutor(PARALLEL_CONNECTS, "peers") as pool:
+        return dict(zip(others, pool.map(lambda address: reach(address, port), others.values()), strict=True))
+
+
+def reach(address: str, port: int) -> Reachability:
+    """Open a TCP connection and close it without sending anything."""
+    try:
+        socket.create_connection((address, port), PEER_TIMEOUT_SECONDS).close()
+    except ConnectionRefusedError:
+        return Reachability.REFUSES
+    except OSError:
+        return Reachability.SILENT
+    return Reachability.LISTENS
+
+
+# ---- checking: pure --------------------------------------------------------------------------------------------------
 
 
 def judge(facts: DiscoveryFacts) -> Iterator[Finding]:

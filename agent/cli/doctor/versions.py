@@ -1,4 +1,4 @@
-"""Checks the versions of the installed etcd and of its restore tool. Pure.
+"""Checks the versions of the installed etcd and of its restore tool.
 
 `KNOWN_BUGS` comes from etcd's changelogs and only informs the operator.
 The agent acts only on `agent.model.etcd.versions`.
@@ -6,14 +6,28 @@ The agent acts only on `agent.model.etcd.versions`.
 
 from __future__ import annotations
 
+import os
+import re
+import subprocess
 from collections.abc import Iterator, Mapping
 from dataclasses import dataclass
+from pathlib import Path
 
 from agent.cli.doctor.finding import Finding, failure, ok, unknown, warning
+from agent.cli.doctor.known import known
+from agent.host.client import EtcdBinary
+from agent.host.etcd_restore import can_bump_revisions, restore_tool
+from agent.host.etcd_trial import try_flags
 from agent.model.etcd.flags import Effect, FlagVerdict, fix_for
 from agent.model.etcd.risky_flags import risky_flags
 from agent.model.etcd.versions import LINES, Number, advice_on, fatal_bug, minor_of, number_of, what_to_install
+from agent.model.faults import Refused
 from agent.model.known import Unknown, UnknownReason
+from agent.system import durable_files
+from agent.system.programs import run_program
+
+TOOL_VERSION = re.compile(r"^(?:etcdutl|etcdctl) version: (\S+)", re.MULTILINE)
+TOOL_TIMEOUT_SECONDS = 10
 
 
 @dataclass(frozen=True, slots=True)
@@ -26,15 +40,6 @@ class KnownBug:
 
     def has(self, version: Number) -> bool:
         return any(version[:2] == fixed[:2] and version < fixed for fixed in self.fixed_in)
-
-
-KNOWN_BUGS = (
-    KnownBug(((3, 5, 5), (3, 4, 21)), "a cluster of one may lose a write that it acknowledged"),
-    KnownBug(((3, 5, 6), (3, 4, 22)), "a crash during a defragmentation may leave members with different data"),
-    KnownBug(((3, 5, 23), (3, 4, 38), (3, 6, 5)), "a defragmentation while a member catches up may corrupt its data"),
-    KnownBug(((3, 5, 28), (3, 6, 9)), "etcd's own authentication can be bypassed (CVE-2026-33413, CVE-2026-33343)"),
-)
-"""Bugs that endanger data or the cluster, except those that `advice_on` reports or the agent works around."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -50,6 +55,50 @@ class Installed:
     """Whether the tool can bump revisions."""
     wants_bump: bool
     """Whether snapshots.bump_revision is above 0."""
+
+
+KNOWN_BUGS = (
+    KnownBug(((3, 5, 5), (3, 4, 21)), "a cluster of one may lose a write that it acknowledged"),
+    KnownBug(((3, 5, 6), (3, 4, 22)), "a crash during a defragmentation may leave members with different data"),
+    KnownBug(((3, 5, 23), (3, 4, 38), (3, 6, 5)), "a defragmentation while a member catches up may corrupt its data"),
+    KnownBug(((3, 5, 28), (3, 6, 9)), "etcd's own authentication can be bypassed (CVE-2026-33413, CVE-2026-33343)"),
+)
+"""Bugs that endanger data or the cluster, except those that `advice_on` reports or the agent works around."""
+
+
+# ---- reading ---------------------------------------------------------------------------------------------------------
+
+
+def versions(binary: str, *, wants_bump: bool) -> Installed:
+    tool = known(lambda: restore_tool(binary))
+    return Installed(
+        etcd=known(EtcdBinary(binary).version),
+        tool=tool if isinstance(tool, Unknown) else str(tool),
+        tool_version=tool if isinstance(tool, Unknown) else known(lambda: _tool_version(tool)),
+        bumps=tool if isinstance(tool, Unknown) else known(lambda: can_bump_revisions(tool)),
+        wants_bump=wants_bump,
+    )
+
+
+def flags(binary: str, version: str | Unknown, extra: Mapping[str, str]) -> tuple[FlagVerdict, ...] | Unknown:
+    return version if isinstance(version, Unknown) else known(lambda: try_flags(binary, version, extra))
+
+
+def _tool_version(tool: Path) -> str:
+    with durable_files.refusing(f"running {tool} version"):
+        try:
+            done = run_program(
+                [tool, "version"], TOOL_TIMEOUT_SECONDS, {"PATH": os.environ.get("PATH", ""), "ETCDCTL_API": "3"}
+            )
+        except subprocess.TimeoutExpired as error:
+            raise Refused(f"{tool} version timed out", UnknownReason.TIMEOUT) from error
+    match = TOOL_VERSION.search(done.stdout)
+    if match is None:
+        raise Refused(f"{tool} version printed no version", UnknownReason.MALFORMED)
+    return match[1]
+
+
+# ---- checking: pure --------------------------------------------------------------------------------------------------
 
 
 def judge(installed: Installed) -> Iterator[Finding]:

@@ -1,4 +1,4 @@
-"""Checks that the bucket keeps the cluster's records and snapshots, and keeps them private. Pure."""
+"""Checks that the bucket keeps the cluster's records and snapshots, and keeps them private."""
 
 from __future__ import annotations
 
@@ -8,11 +8,15 @@ from enum import StrEnum
 from typing import Any
 
 from agent.aws.bucket_lifecycle import RuleEffect, expiring_rule, rule_for_backups
+from agent.aws.errors import AlreadyExists, NotFound, NotSupported
+from agent.aws.objects import Objects
 from agent.cli.doctor.finding import Finding, failure, ok, unknown, warning
+from agent.cli.doctor.known import known
 from agent.model.known import Unknown, UnknownReason
 
 ASK_AN_ADMINISTRATOR = "run doctor with an administrator's credentials: the agent's role does not need this permission"
 PUBLIC_ACCESS_BLOCKS = ("BlockPublicAcls", "IgnorePublicAcls", "BlockPublicPolicy", "RestrictPublicBuckets")
+PROBE = "probe.json"
 
 
 class Precondition(StrEnum):
@@ -36,6 +40,65 @@ class BucketFacts:
     encryption: Sequence[str] | Unknown
     """The algorithms of the bucket's default encryption."""
     blocks: Mapping[str, bool] | Unknown
+
+
+# ---- reading ---------------------------------------------------------------------------------------------------------
+
+
+def bucket(objects: Objects) -> BucketFacts:
+    return BucketFacts(
+        bucket=objects.bucket,
+        root=objects.root,
+        precondition=known(lambda: precondition(objects)),
+        lifecycle=known(lambda: lifecycle_rules(objects)),
+        versioning=known(lambda: str(_bucket_setting(objects, "GetBucketVersioning").get("Status", ""))),
+        encryption=known(lambda: tuple(_algorithms(objects))),
+        blocks=known(lambda: _blocks(objects)),
+    )
+
+
+def precondition(objects: Objects) -> Precondition:
+    """Test conditional writes: put the probe's own bytes with `If-None-Match: *`, which must fail."""
+    found = objects.get(PROBE)
+    if found is None:
+        return Precondition.UNTRIED
+    try:
+        objects.put(PROBE, found["Body"].decode(errors="replace"), once=True)
+    except AlreadyExists:
+        return Precondition.HONOURED
+    except NotSupported:
+        return Precondition.IGNORED
+    return Precondition.IGNORED
+
+
+def lifecycle_rules(objects: Objects) -> list[Mapping[str, Any]]:
+    try:
+        return list(_bucket_setting(objects, "GetBucketLifecycleConfiguration").get("Rules", ()))
+    except NotFound:
+        return []
+
+
+def _algorithms(objects: Objects) -> Iterator[str]:
+    try:
+        found = _bucket_setting(objects, "GetBucketEncryption")
+    except NotFound:
+        return
+    for rule in found.get("ServerSideEncryptionConfiguration", {}).get("Rules", ()):
+        yield str(rule.get("ApplyServerSideEncryptionByDefault", {}).get("SSEAlgorithm", "an unnamed algorithm"))
+
+
+def _blocks(objects: Objects) -> Mapping[str, bool]:
+    try:
+        return dict(_bucket_setting(objects, "GetPublicAccessBlock").get("PublicAccessBlockConfiguration", {}))
+    except NotFound:
+        return {}
+
+
+def _bucket_setting(objects: Objects, operation: str) -> Mapping[str, Any]:
+    return objects.aws.call(objects.bucket_request(operation), Bucket=objects.bucket)
+
+
+# ---- checking: pure --------------------------------------------------------------------------------------------------
 
 
 def judge(facts: BucketFacts) -> Iterator[Finding]:

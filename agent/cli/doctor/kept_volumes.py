@@ -1,22 +1,52 @@
-"""Checks kept volumes: the units, the mounted disk, this instance's volume in EC2, and where the others are. Pure."""
+"""Checks kept volumes: the units, the mounted disk, this instance's volume in EC2, and where the others are."""
 
 from __future__ import annotations
 
+import os
+import re
 from collections.abc import Iterator, Mapping, Sequence
+from functools import partial
 from pathlib import Path
 
 from agent.cli.doctor.finding import Finding, failure, ok, unknown, warning
-from agent.cli.doctor.judging.units import Unit
+from agent.cli.doctor.known import known
+from agent.cli.doctor.units import SearchPaths, Unit, unit
 from agent.cli.volumes.inventory import Item, Use
 from agent.model.aws.ebs import Attachment, EbsVolume, Owner
+from agent.model.faults import Refused
 from agent.model.ids import VolumeId
-from agent.model.known import Unknown
+from agent.model.known import Unknown, UnknownReason
 from agent.model.observation import Me
 
 ATTACH_UNITS = ("etcd-kept-volume.service", "etcd-data-volume.service")
 HANDOVER_UNITS = ("etcd-volume-handover.path", "etcd-volume-handover.service")
 LIST = "`etcd-asg-agent volumes list`"
 REPLACE = "terminate this instance while the others have a quorum"
+
+DEVICES = Path("/sys/dev/block")
+
+
+# ---- reading ---------------------------------------------------------------------------------------------------------
+
+
+def units(places: SearchPaths | None = None) -> dict[str, Unit | Unknown | None]:
+    folders = (places or SearchPaths()).units
+    return {name: known(partial(unit, name, folders)) for name in (*ATTACH_UNITS, *HANDOVER_UNITS)}
+
+
+def volume_under(path: Path, devices: Path = DEVICES) -> VolumeId:
+    """Return the volume that has this path. On Nitro, a disk's serial number is its ID without the hyphen."""
+    number = path.stat().st_dev
+    device = (devices / f"{os.major(number)}:{os.minor(number)}").resolve()
+    serial = (device.parent if (device / "partition").exists() else device) / "device" / "serial"
+    text = serial.read_text(errors="replace").strip() if serial.exists() else ""
+    found = re.fullmatch(r"vol-?([0-9a-f]{8,17})", text)
+    if found is None:
+        raise Refused(f"the disk that has {path} shows no volume ID", UnknownReason.OURS)
+    return VolumeId(f"vol-{found[1]}")
+
+
+# ---- checking: pure --------------------------------------------------------------------------------------------------
 
 
 def judge_units(units: Mapping[str, Unit | Unknown | None]) -> Iterator[Finding]:

@@ -1,20 +1,36 @@
-"""Checks that the TLS files match each other and this instance, and do not expire soon. Pure.
+"""Checks that the TLS files match each other and this instance, and do not expire soon.
 
 Each pair must work as a server and as a client certificate: peers connect with the pair that they listen with, and the
 agent connects to etcd with the client pair. Connections use IP addresses, so the certificate must name the address.
+
+etcd's peers do the same: one certificate serves both sides, and must be valid for this instance's address.
+Nothing is sent over the network, and no key leaves this process.
 """
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Sequence
+import ssl
+from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass
-from datetime import datetime
+from datetime import UTC, datetime
+from functools import partial
 from pathlib import Path
+from typing import Any
 
+from agent.cli.doctor.file_info import Account, FileInfo, entry
 from agent.cli.doctor.finding import Finding, failure, ok, unknown, warning
-from agent.cli.doctor.judging.installation import Account, FileInfo
+from agent.cli.doctor.known import known
+from agent.model.faults import Refused
 from agent.model.host.tls import warning_begins
 from agent.model.known import Unknown, UnknownReason
+from agent.model.limits import PEM_FILE
+from agent.system import bounded_reads
+
+MAX_STEPS = 20
+"""More steps than any handshake needs."""
+
+Files = tuple[Path | None, Path | None, Path | None]
+"""A certificate, its key, and the certificate authority that verifies the other side."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -34,6 +50,80 @@ class Pair:
     settings: str
     handshake: Handshake | Unknown
     key: FileInfo | Unknown | None
+
+
+# ---- reading ---------------------------------------------------------------------------------------------------------
+
+
+def pairs(files: Mapping[str, Files], address: str) -> tuple[Pair, ...]:
+    """Test each pair for which all three files are configured."""
+    found = []
+    for settings, (cert, key, authority) in files.items():
+        if cert is not None and key is not None and authority is not None:
+            result = known(partial(try_handshake, cert, key, authority, address))
+            found.append(Pair(settings, result, known(partial(entry, key))))
+    return tuple(found)
+
+
+def try_handshake(cert: Path, key: Path, authority: Path, address: str) -> Handshake:
+    """Run the pair's handshake with itself. Raise Refused if the files cannot be loaded together."""
+    server, client = _context(ssl.PROTOCOL_TLS_SERVER), _context(ssl.PROTOCOL_TLS_CLIENT)
+    client.hostname_checks_common_name = False  # Go ignores the common name
+    server.verify_mode = ssl.CERT_REQUIRED
+    for context in (server, client):
+        _load(context, cert, key, authority)
+    to_server, to_client = ssl.MemoryBIO(), ssl.MemoryBIO()
+    server_end = server.wrap_bio(to_server, to_client, server_side=True)
+    client_end = client.wrap_bio(to_client, to_server, server_hostname=address)
+    try:
+        _run_handshake(client_end, server_end)
+    except ssl.SSLCertVerificationError as error:
+        return Handshake(error.verify_message)
+    except ssl.SSLError as error:
+        return Handshake(error.reason or str(error))
+    return _from_certificate(client_end.getpeercert() or {})
+
+
+def _context(protocol: int) -> ssl.SSLContext:
+    context = ssl.SSLContext(protocol)
+    context.minimum_version = ssl.TLSVersion.TLSv1_2
+    return context
+
+
+def _load(context: ssl.SSLContext, cert: Path, key: Path, authority: Path) -> None:
+    for path in (cert, key, authority):
+        bounded_reads.checked(path, PEM_FILE)
+    try:
+        context.load_cert_chain(cert, key, password=lambda: b"")  # etcd does not support encrypted keys either
+        context.load_verify_locations(authority)
+    except ssl.SSLError as error:
+        why = error.reason or str(error)
+        raise Refused(f"{cert}, {key} and {authority} cannot be loaded together: {why}", UnknownReason.OURS) from error
+
+
+def _run_handshake(client_end: ssl.SSLObject, server_end: ssl.SSLObject) -> None:
+    waiting = {client_end, server_end}
+    for _ in range(MAX_STEPS):
+        for side in tuple(waiting):
+            try:
+                side.do_handshake()
+                waiting.discard(side)
+            except ssl.SSLWantReadError:
+                continue
+        if not waiting:
+            return
+    raise ssl.SSLError("the handshake did not finish")
+
+
+def _from_certificate(certificate: dict[str, Any]) -> Handshake:
+    def moment(name: str) -> datetime:
+        return datetime.fromtimestamp(ssl.cert_time_to_seconds(certificate[name]), UTC)
+
+    names = tuple(f"{value}" for _, value in certificate.get("subjectAltName", ()))
+    return Handshake("", moment("notBefore"), moment("notAfter"), names)
+
+
+# ---- checking: pure --------------------------------------------------------------------------------------------------
 
 
 def judge(mode: str, pairs: Sequence[Pair], account: Account | None, now: datetime) -> Iterator[Finding]:

@@ -1,4 +1,4 @@
-"""Reads from AWS what the agent would discover, what its role allows, and how the bucket is configured.
+"""Checks which IAM statements are in force, as far as calls without side effects can show it.
 
 Nothing is changed. A write permission is tested only with a call that has no effect even if it is allowed:
 - A PUT to an unused key, with `If-Match` and an ETag that no object has. S3 answers 404 or 412 (AWS, "Conditional
@@ -13,77 +13,44 @@ Other statements are reported as untried.
 
 from __future__ import annotations
 
-import socket
-from collections.abc import Callable, Iterator, Mapping
-from concurrent.futures import ThreadPoolExecutor
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass
-from typing import Any
+from enum import StrEnum
 
 from agent.aws.ebs import described
-from agent.aws.ec2 import Ec2Cloud
 from agent.aws.errors import AlreadyExists, ApiCall, NotFound, NotSupported
-from agent.aws.imds import Imds
 from agent.aws.objects import Objects
 from agent.aws.permissions import IMAGE_CALLS, PERMISSIONS, Permission, Scope
 from agent.aws.session import Aws
-from agent.cli.doctor.judging.bucket import BucketFacts, Precondition
-from agent.cli.doctor.judging.discovery import DiscoveryFacts, Reachability
-from agent.cli.doctor.judging.permissions import Outcome, Trial
-from agent.cli.doctor.looking.known import known
+from agent.cli.doctor.bucket import PROBE, Precondition, lifecycle_rules
+from agent.cli.doctor.finding import Finding, failure, ok, unknown, warning
 from agent.model.aws.ebs import RETIRED_TAG, EbsVolume, VolumeRefused
-from agent.model.aws.fleet import Fleet
-from agent.model.faults import CallError, Refused
+from agent.model.faults import ROLE_CANNOT_HELP, CallError, Refused
 from agent.model.known import Unknown, UnknownReason
-from agent.model.observation import Me
 
 NO_ETAG = '"00000000000000000000000000000000"'
 UNUSED_NAME = "doctor-cannot-land"
 """The name of a key, a hook and an upload that do not exist."""
 NO_INSTANCE = "i-00000000000000000"
-PEER_TIMEOUT_SECONDS = 2.0
-PARALLEL_CONNECTS = 8
-PROBE = "probe.json"
+
+CONTINUE = {"LifecycleActionResult": "CONTINUE"}
 
 
-# ---- discovery ------------------------------------------------------------------------------------------------------
+class Outcome(StrEnum):
+    ALLOWED = "allowed"
+    UNTRIED = "untried"  # no harmless call is available
 
 
-def discovery(
-    imds: Imds | Unknown, me: Me | Unknown, tags: tuple[tuple[str, str], ...], cloud: Ec2Cloud | Unknown, peer_port: int
-) -> DiscoveryFacts:
-    fleet = cloud if isinstance(cloud, Unknown) else known(lambda: cloud.fleet(frozenset(), desired_capacity_too=True))
-    return DiscoveryFacts(
-        me=me,
-        metadata_tags=imds if isinstance(imds, Unknown) else known(imds.tags),
-        needs_token=imds if isinstance(imds, Unknown) else known(imds.needs_token),
-        tags=tags,
-        fleet=fleet,
-        peers={} if isinstance(fleet, Unknown) else _peers(fleet, me, peer_port),
-    )
+@dataclass(frozen=True, slots=True)
+class Trial:
+    """A statement of `agent.aws.permissions.PERMISSIONS`, and the result of a harmless call that needs it."""
 
-
-def _peers(fleet: Fleet, me: Me | Unknown, port: int) -> Mapping[str, Reachability]:
-    own_id = None if isinstance(me, Unknown) else me.instance
-    others = {each.id: each.private_ip for each in fleet.up if each.private_ip and each.id != own_id}
-    if not others:
-        return {}
-    with ThreadPoolExecutor(PARALLEL_CONNECTS, "peers") as pool:
-        return dict(zip(others, pool.map(lambda address: reach(address, port), others.values()), strict=True))
-
-
-def reach(address: str, port: int) -> Reachability:
-    """Open a TCP connection and close it without sending anything."""
-    try:
-        socket.create_connection((address, port), PEER_TIMEOUT_SECONDS).close()
-    except ConnectionRefusedError:
-        return Reachability.REFUSES
-    except OSError:
-        return Reachability.SILENT
-    return Reachability.LISTENS
-
-
-# ---- permissions ----------------------------------------------------------------------------------------------------
+    sid: str
+    what_for: str
+    outcome: Outcome | Unknown
+    image_only: bool = False
+    """Whether only programs of the image need the statement. Older images do not have them."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -100,6 +67,9 @@ class TrialContext:
     target_groups: tuple[str, ...] = ()
     volume: str = ""
     """This instance's kept volume, or empty if it has none."""
+
+
+# ---- reading ---------------------------------------------------------------------------------------------------------
 
 
 def trials(context: TrialContext, scope: Scope) -> tuple[Trial, ...]:
@@ -165,9 +135,6 @@ def _hooks(context: TrialContext) -> Outcome:
     return Outcome.ALLOWED
 
 
-CONTINUE = {"LifecycleActionResult": "CONTINUE"}
-
-
 def _protection(context: TrialContext) -> Outcome:
     if not context.group:
         return Outcome.UNTRIED
@@ -178,7 +145,7 @@ def _protection(context: TrialContext) -> Outcome:
 
 
 def _lifecycle(context: TrialContext) -> Outcome:
-    _rules(context.objects)
+    lifecycle_rules(context.objects)
     return Outcome.ALLOWED
 
 
@@ -318,57 +285,38 @@ other services.
 """
 
 
-# ---- the bucket -----------------------------------------------------------------------------------------------------
+# ---- checking: pure --------------------------------------------------------------------------------------------------
 
 
-def bucket(objects: Objects) -> BucketFacts:
-    return BucketFacts(
-        bucket=objects.bucket,
-        root=objects.root,
-        precondition=known(lambda: precondition(objects)),
-        lifecycle=known(lambda: _rules(objects)),
-        versioning=known(lambda: str(_bucket_setting(objects, "GetBucketVersioning").get("Status", ""))),
-        encryption=known(lambda: tuple(_algorithms(objects))),
-        blocks=known(lambda: _blocks(objects)),
-    )
+def remedy_for(denied: Unknown) -> str:
+    """Return the fix for a call that AWS denied."""
+    if ROLE_CANNOT_HELP in denied.detail:
+        return "change the policy that the finding names, or meet its condition (docs/security.md)"
+    return "add the statement to the instance role: `etcd-asg-agent iam-policy` prints all of them"
 
 
-def precondition(objects: Objects) -> Precondition:
-    """Test conditional writes: put the probe's own bytes with `If-None-Match: *`, which must fail."""
-    found = objects.get(PROBE)
-    if found is None:
-        return Precondition.UNTRIED
-    try:
-        objects.put(PROBE, found["Body"].decode(errors="replace"), once=True)
-    except AlreadyExists:
-        return Precondition.HONOURED
-    except NotSupported:
-        return Precondition.IGNORED
-    return Precondition.IGNORED
-
-
-def _rules(objects: Objects) -> list[Mapping[str, Any]]:
-    try:
-        return list(_bucket_setting(objects, "GetBucketLifecycleConfiguration").get("Rules", ()))
-    except NotFound:
-        return []
-
-
-def _algorithms(objects: Objects) -> Iterator[str]:
-    try:
-        found = _bucket_setting(objects, "GetBucketEncryption")
-    except NotFound:
-        return
-    for rule in found.get("ServerSideEncryptionConfiguration", {}).get("Rules", ()):
-        yield str(rule.get("ApplyServerSideEncryptionByDefault", {}).get("SSEAlgorithm", "an unnamed algorithm"))
-
-
-def _blocks(objects: Objects) -> Mapping[str, bool]:
-    try:
-        return dict(_bucket_setting(objects, "GetPublicAccessBlock").get("PublicAccessBlockConfiguration", {}))
-    except NotFound:
-        return {}
-
-
-def _bucket_setting(objects: Objects, operation: str) -> Mapping[str, Any]:
-    return objects.aws.call(objects.bucket_request(operation), Bucket=objects.bucket)
+def judge(trials: Sequence[Trial]) -> Iterator[Finding]:
+    """Yield one finding for each denied statement, and one each for all allowed, unanswered and untried ones."""
+    allowed = [each.sid for each in trials if each.outcome is Outcome.ALLOWED]
+    if allowed:
+        yield ok("permissions", f"allowed: {', '.join(allowed)}")
+    unknowns = [(each, each.outcome) for each in trials if isinstance(each.outcome, Unknown)]
+    for trial, why in unknowns:
+        if why.why is UnknownReason.DENIED:
+            fix = remedy_for(why)
+            if trial.image_only:
+                impact = f"instances of an image that needs it do not start etcd: {trial.what_for}"
+                yield warning(f"permission-{trial.sid}", why.detail, impact, fix)
+            else:
+                impact = f"the agent lacks the permission for: {trial.what_for}"
+                yield failure(f"permission-{trial.sid}", why.detail, impact, fix)
+    unanswered = [(trial, why) for trial, why in unknowns if why.why is not UnknownReason.DENIED]
+    if unanswered:
+        found = f"no answer about {', '.join(trial.sid for trial, _ in unanswered)}: {unanswered[0][1].detail}"
+        impact = "a missing permission shows only in the agent's log, when it is needed"
+        yield unknown("permissions-unknown", found, impact, "fix the error and run doctor again")
+    untried = [each.sid for each in trials if each.outcome is Outcome.UNTRIED]
+    if untried:
+        found = f"cannot be tested without side effects, or before the agent's first start: {', '.join(untried)}"
+        impact = "the agent's log names a missing statement only when it is needed"
+        yield unknown("permissions-untried", found, impact, "compare the role with `etcd-asg-agent iam-policy`")

@@ -1,0 +1,60 @@
+"""The owner and mode of a file, and the user that should own it."""
+
+from __future__ import annotations
+
+import os
+import pwd
+import stat
+from dataclasses import dataclass
+from pathlib import Path
+
+from agent.cli.doctor.known import known
+from agent.model.known import Unknown
+
+
+@dataclass(frozen=True, slots=True)
+class FileInfo:
+    """The owner and mode of a file or directory."""
+
+    path: Path
+    owner: str
+    owner_id: int
+    mode: int
+    """The permission bits only."""
+    is_folder: bool = False
+    names: tuple[str, ...] | Unknown = ()
+    """The contents of a directory."""
+    device: int = 0
+
+    def __str__(self) -> str:
+        return f"{self.path} ({self.owner}, {self.mode:04o})"
+
+
+@dataclass(frozen=True, slots=True)
+class Account:
+    name: str
+    user_id: int
+
+
+def entry(path: Path) -> FileInfo | None:
+    """Return the owner and mode of `path`, or None if it does not exist. Raise OSError for other errors."""
+    try:
+        return existing_entry(path)
+    except FileNotFoundError:
+        return None
+
+
+def existing_entry(path: Path) -> FileInfo:
+    found = path.stat()
+    folder = stat.S_ISDIR(found.st_mode)
+    names: tuple[str, ...] | Unknown = ()
+    if folder:
+        names = known(lambda: tuple(sorted(os.listdir(path))))  # noqa: PTH208 - only the names are needed
+    return FileInfo(path, _owner(found.st_uid), found.st_uid, stat.S_IMODE(found.st_mode), folder, names, found.st_dev)
+
+
+def _owner(user_id: int) -> str:
+    try:
+        return pwd.getpwuid(user_id).pw_name
+    except KeyError:
+        return str(user_id)

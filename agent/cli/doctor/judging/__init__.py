@@ -1,1 +1,0 @@
-"""Turns the facts that `looking` has read into findings. Pure."""

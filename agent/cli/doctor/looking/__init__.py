@@ -1,1 +1,0 @@
-"""Reads facts about this machine, AWS and the other instances. Each read can fail independently."""

@@ -1,0 +1,116 @@
+"""Reads a systemd unit with its drop-ins. Parses only as much of systemd.syntax(7) as the checks need."""
+
+from __future__ import annotations
+
+import os
+import shutil
+import subprocess
+from collections.abc import Iterator
+from dataclasses import dataclass
+from pathlib import Path
+
+from agent.cli.doctor.known import known
+from agent.model.faults import Refused
+from agent.model.known import Unknown, UnknownReason
+from agent.system.programs import run_program
+
+VERIFY_TIMEOUT_SECONDS = 30
+
+
+@dataclass(frozen=True, slots=True)
+class SearchPaths:
+    """The search paths of systemd and polkit, highest priority first: systemd.unit(5), polkit(8)."""
+
+    units: tuple[Path, ...] = (
+        Path("/etc/systemd/system"),
+        Path("/run/systemd/system"),
+        Path("/usr/local/lib/systemd/system"),
+        Path("/usr/lib/systemd/system"),
+        Path("/lib/systemd/system"),
+    )
+    rules: tuple[Path, ...] = (
+        Path("/etc/polkit-1/rules.d"),
+        Path("/run/polkit-1/rules.d"),
+        Path("/usr/local/share/polkit-1/rules.d"),
+        Path("/usr/share/polkit-1/rules.d"),
+    )
+    polkit_daemons: tuple[Path, ...] = (
+        Path("/usr/lib/polkit-1/polkitd"),
+        Path("/usr/libexec/polkitd"),
+        Path("/usr/lib/policykit-1/polkitd"),
+    )
+
+
+@dataclass(frozen=True, slots=True)
+class Unit:
+    """A unit file. `text` includes its drop-ins, in systemd's order."""
+
+    path: Path
+    text: str
+    wanted: bool = False
+    """Whether the unit is enabled, that is, a target wants it."""
+    masked: bool = False
+    complaints: tuple[str, ...] | Unknown = ()
+    """The messages of `systemd-analyze verify` about this unit."""
+
+
+def values(unit: Unit, key: str) -> list[str]:
+    """Return the values assigned to `key`, in order. An empty assignment resets the list."""
+    found: list[str] = []
+    for line in unit.text.replace("\\\n", " ").splitlines():
+        name, equals, value = line.partition("=")
+        if not equals or name.strip() != key or line.lstrip().startswith(("#", ";")):
+            continue
+        found = [*found, value.strip()] if value.strip() else []
+    return found
+
+
+def unit(name: str, folders: tuple[Path, ...]) -> Unit | None:
+    """Load a unit and its drop-ins as systemd would. Return None if the unit does not exist."""
+    path = next((folder / name for folder in folders if os.path.lexists(folder / name)), None)
+    if path is None:
+        return None
+    if path.resolve() == Path("/dev/null") or not (text := path.read_text(errors="replace")):
+        return Unit(path, "", masked=True)
+    drop_ins = texts(tuple(folder / f"{name}.d" for folder in folders), ".conf")
+    whole = "\n".join([text, *(drop_ins[each] for each in sorted(drop_ins))])
+    return Unit(path, whole, wanted=_is_enabled(name, folders), complaints=known(lambda: _verify_messages(name, path)))
+
+
+def texts(folders: tuple[Path, ...], suffix: str) -> dict[str, str]:
+    """Return the text of each file by name. A file in an earlier directory hides its namesakes in later ones."""
+    found: dict[str, str] = {}
+    for folder in folders:
+        for path in _files(folder, suffix):
+            if path.name not in found:
+                found[path.name] = path.read_text(errors="replace")
+    return found
+
+
+def _files(folder: Path, suffix: str) -> Iterator[Path]:
+    try:
+        names = sorted(os.listdir(folder))  # noqa: PTH208 - glob() silently skips an unreadable directory
+    except (FileNotFoundError, NotADirectoryError):
+        return
+    yield from (folder / name for name in names if name.endswith(suffix))
+
+
+def _is_enabled(name: str, folders: tuple[Path, ...]) -> bool:
+    return any(
+        os.path.lexists(each / name)
+        for folder in folders
+        for kind in ("wants", "requires", "upholds")
+        for each in folder.glob(f"*.{kind}")
+    )
+
+
+def _verify_messages(name: str, path: Path) -> tuple[str, ...]:
+    """Return the messages of `systemd-analyze verify` about this unit and its drop-ins, not about other units."""
+    analyze = shutil.which("systemd-analyze")
+    if analyze is None:
+        raise Refused("systemd-analyze is not installed", UnknownReason.OURS)
+    try:
+        done = run_program([analyze, "verify", "--man=no", str(path)], VERIFY_TIMEOUT_SECONDS)
+    except subprocess.TimeoutExpired as error:
+        raise Refused("systemd-analyze verify timed out", UnknownReason.TIMEOUT) from error
+    return tuple(line.strip() for line in done.stderr.splitlines() if f"/{name}" in line or line.startswith(f"{name}:"))

@@ -1,0 +1,108 @@
+"""The doctor's checks of IMDS, the fleet and the peers."""
+
+from __future__ import annotations
+
+import socket
+from dataclasses import replace
+from datetime import UTC, datetime
+
+import pytest
+
+from agent.cli.doctor import discovery
+from agent.cli.doctor.discovery import DiscoveryFacts, Reachability
+from agent.cli.doctor.finding import Level
+from agent.model.aws.fleet import Fleet, Group, Instance, InstanceState
+from agent.model.aws.partial_listing import Unlisted
+from agent.model.ids import InstanceId, PeerUrl
+from agent.model.known import Unknown, UnknownReason
+from agent.model.observation import Me
+from tests.kit.finding_levels import not_ok
+
+DENIED = Unknown(UnknownReason.DENIED, 'was denied: add {"Sid":"SeeHazards"} to the instance role')
+THROTTLED = Unknown(UnknownReason.THROTTLED, "slow down")
+
+
+def instance(number: int, group: str | None = "etcd") -> Instance:
+    return Instance(
+        InstanceId(f"i-{number:08x}"),
+        InstanceState.RUNNING,
+        datetime(2026, 11, 25, tzinfo=UTC),
+        f"10.0.1.{number}",
+        "eu-west-1a",
+        group,
+        "InService",
+    )
+
+
+ME = Me(InstanceId("i-00000001"), "10.0.1.1", PeerUrl("http://10.0.1.1:2380"), "boot", "eu-west-1a")
+FLEET = Fleet((instance(1), instance(2), instance(3)), (Group("etcd", 3),))
+SEEN = DiscoveryFacts(
+    me=ME,
+    metadata_tags=("etcd-cluster",),
+    needs_token=True,
+    tags=(("etcd-cluster", "prod"),),
+    fleet=FLEET,
+    peers={"i-00000002": Reachability.LISTENS, "i-00000003": Reachability.REFUSES},
+)
+
+UNLISTED = Unlisted(UnknownReason.FAILED, "EC2 cannot list instances (a zone may be impaired)")
+NO_ADDRESS = Unknown(UnknownReason.OURS, "this instance has no private IPv6 address, but etcd needs one")
+
+
+def of(desired: int) -> DiscoveryFacts:
+    return replace(SEEN, fleet=replace(FLEET, groups=(Group("etcd", desired),)))
+
+
+@pytest.mark.parametrize(
+    ("seen", "expected"),
+    [
+        (SEEN, {}),
+        (replace(SEEN, metadata_tags=None, peers={}), {}),
+        (replace(SEEN, me=THROTTLED), {"imds": Level.FAILURE}),
+        (replace(SEEN, needs_token=False), {"imds-v2": Level.WARNING}),
+        (replace(SEEN, needs_token=THROTTLED, metadata_tags=THROTTLED), {
+            "imds-v2": Level.UNKNOWN, "metadata-tags": Level.UNKNOWN,
+        }),
+        (replace(SEEN, fleet=DENIED), {"discovery": Level.FAILURE}),
+        (replace(SEEN, fleet=Unknown(UnknownReason.MALFORMED, "not in it")), {"discovery": Level.FAILURE}),
+        (replace(SEEN, fleet=THROTTLED), {"discovery": Level.UNKNOWN}),
+        (replace(SEEN, fleet=UNLISTED), {"discovery": Level.UNKNOWN}),
+        (replace(SEEN, fleet=replace(FLEET, instances=(instance(1, None),))), {"group": Level.WARNING}),
+        (replace(SEEN, peers={"i-00000002": Reachability.SILENT}), {"peers": Level.WARNING}),
+        (of(1), {"capacity": Level.WARNING}),
+        (of(2), {"capacity": Level.WARNING}),
+        (of(4), {}),
+        (of(0), {}),
+        (of(5), {}),
+        (replace(SEEN, fleet=replace(FLEET, groups=(Group("etcd", 2, uncounted="it counts weights"),))), {}),
+    ],
+)  # fmt: skip
+def test_discovery(seen: DiscoveryFacts, expected: dict[str, Level]) -> None:
+    assert not_ok(discovery.judge(seen)) == expected
+
+
+def test_weighted_capacity_and_a_partial_listing_are_explained() -> None:
+    weighted = replace(FLEET, groups=(Group("etcd", 6, uncounted="its desired capacity counts weights"),))
+    found = {each.check: each for each in discovery.judge(replace(SEEN, fleet=weighted))}
+    assert "etcd (6 desired, not in instances)" in found["discovery"].found
+    assert "capacity" not in found
+    found = {each.check: each for each in discovery.judge(replace(SEEN, fleet=UNLISTED))}
+    assert "dead members that EC2 describes are replaced" in found["discovery"].consequence
+
+
+def test_a_missing_address_is_not_blamed_on_imds() -> None:
+    fixes = [next(iter(discovery.judge(replace(SEEN, me=why)))).fix for why in (THROTTLED, NO_ADDRESS)]
+    assert ["http_endpoint" in each for each in fixes] == [True, False]
+    assert "docs/network.md" in fixes[1]
+
+
+def test_the_own_group_needs_imds_and_the_fleet() -> None:
+    assert SEEN.own_group == "etcd"
+    assert replace(SEEN, fleet=DENIED).own_group == replace(SEEN, me=DENIED).own_group == ""
+
+
+def test_a_peer_listens_refuses_or_is_silent() -> None:
+    with socket.create_server(("127.0.0.1", 0)) as server:
+        port = server.getsockname()[1]
+        assert discovery.reach("127.0.0.1", port) is Reachability.LISTENS
+    assert discovery.reach("127.0.0.1", port) is Reachability.REFUSES

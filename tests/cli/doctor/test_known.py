@@ -1,0 +1,15 @@
+"""How the doctor turns a failed read into an unknown fact."""
+
+from __future__ import annotations
+
+from agent.cli.doctor.known import known
+from agent.model.known import Unknown, UnknownReason
+
+
+def test_a_failed_read_keeps_its_reason() -> None:
+    def denied() -> int:
+        raise PermissionError(13, "Permission denied", "/etc/x")
+
+    assert known(denied) == Unknown(
+        UnknownReason.DENIED, "/etc/x: Permission denied: check the owner and mode of the folder"
+    )
