@@ -21,8 +21,9 @@ from agent.cli.main import parser_for
 from agent.cli.recover import command as recover
 from agent.cli.recover.plan.source_checks import Access
 from agent.cli.shared.exit_codes import EXIT_FAILED, EXIT_INTERRUPTED
-from agent.cli.snapshot import command as snapshot
+from agent.cli.snapshot.creation import local_voter, take, take_at
 from agent.cli.snapshot.point_replay import replay_to
+from agent.cli.snapshot.verification import restore_test
 from agent.cli.switchover import command as switchover
 from agent.cli.upgrade import command as upgrade
 from agent.model.faults import CallError
@@ -150,15 +151,15 @@ def _upgrade_back(shell: Shell, args: Namespace) -> int:
 def _snapshot_take(shell: Shell, args: Namespace) -> int:
     if args.at is not None:
         with replay_to(ArchiveTasks(shell), args.at) as replayed:
-            return snapshot.take_at(replayed, as_json=args.json)
+            return take_at(replayed, as_json=args.json)
     if shell.on is None:
         raise Broken("`snapshot take` needs an instance")
-    generation, _ = snapshot.local_voter(SimpleNamespace(clients=shell.clients, policy=shell.policy, me=shell.tools.me))
-    return snapshot.take(SnapshotTasks(shell), generation, 1, as_json=args.json)
+    generation, _ = local_voter(SimpleNamespace(clients=shell.clients, policy=shell.policy, me=shell.tools.me))
+    return take(SnapshotTasks(shell), generation, 1, as_json=args.json)
 
 
 def _snapshot_drill(shell: Shell, args: Namespace) -> int:
-    return snapshot.restore_test(shell.tools.bucket, SnapshotTasks(shell), args.name, shell.name, as_json=args.json)
+    return restore_test(shell.tools.bucket, SnapshotTasks(shell), args.name, shell.name, as_json=args.json)
 
 
 COMMANDS: dict[tuple[str, ...], Callable[[Shell, Namespace], int]] = {

@@ -7,10 +7,11 @@ from functools import partial
 
 import pytest
 
-from agent.cli.recover.command import Operator, _confirmed
+from agent.cli.recover.command import _confirmed
 from agent.cli.recover.plan.choice import FromSnapshot, plan_recovery
 from agent.cli.recover.reading import read_recovery_report
 from agent.cli.recover.records import recover_records
+from agent.cli.recover.request import Operator
 from agent.loop.observe import _unless_record_is_outdated
 from agent.model.bucket.generation import Claim, GenerationRecord
 from agent.model.decision.reasons import Reason

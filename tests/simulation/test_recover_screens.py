@@ -11,8 +11,9 @@ from types import SimpleNamespace
 
 import pytest
 
-from agent.cli.recover.command import Operator, Request, recover
+from agent.cli.recover.procedure import recover
 from agent.cli.recover.reading import read_recovery_report
+from agent.cli.recover.request import Operator, Request
 from agent.model.bucket.snapshot import BackupInspection
 from agent.model.decision.reasons import Reason
 from agent.model.faults import Refused

@@ -5,8 +5,8 @@ from __future__ import annotations
 from collections.abc import Iterator
 
 from agent.cli.recover.plan.report import Liveness, RecoveryReport, liveness_of, without_fresh_report
+from agent.cli.shared.output import age
 from agent.cli.shared.snapshot_names import latest
-from agent.cli.snapshot.command import age
 from agent.cli.snapshot.points import reach_of
 from agent.decide.recovery import archived_snapshot
 from agent.decide.recovery.loss import NotProven, one_for_each

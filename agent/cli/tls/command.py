@@ -10,29 +10,39 @@ import argparse
 import json
 import re
 import sys
-from collections.abc import Callable, Collection, Mapping, Sequence
-from dataclasses import dataclass
+from collections.abc import Callable, Mapping, Sequence
 from datetime import datetime, timedelta
 from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
-from urllib.parse import urlsplit
 
 from agent.cli.shared.settings_arguments import add_settings_arguments, load_settings
 from agent.cli.shared.whoami import whoami
+from agent.cli.tls.handshakes import check_members
+from agent.cli.tls.steps import (
+    ONLY_PLAIN,
+    Handshakes,
+    Unchecked,
+    change_step,
+    gateway_risks,
+    missing_chains,
+    next_step,
+    numbers_text,
+    refuse_nameless,
+    refused_steps,
+)
 from agent.model.bucket.handover import applying_to
-from agent.model.etcd.cluster import Member, Membership
-from agent.model.faults import CallError, Refused, Unavailable, try_read
+from agent.model.etcd.cluster import Membership
+from agent.model.faults import Refused, Unavailable, try_read
 from agent.model.host.certificates import Authorities, IssuedCertificates
 from agent.model.known import Unknown, UnknownReason
 from agent.model.memory.polling import PollingMemory
 from agent.model.settings.combinations import Feature, clash, of_handover, of_tls, those
-from agent.model.settings.shared_settings import is_tls
 from agent.settings.kinds import Duration, InvalidValue
 from agent.system.clock import SystemClock
 
 if TYPE_CHECKING:
-    from agent.settings.schema import Settings, Tls
+    from agent.settings.schema import Settings
     from agent.tls.authorities import AuthorityStore, Keys
     from agent.tls.signing import CertificateSpec
 
@@ -40,8 +50,6 @@ if TYPE_CHECKING:
 EXIT_USAGE = 2
 LIFETIME = Duration(timedelta(minutes=1), timedelta(days=366))
 CLIENT_NAME = re.compile(r"[A-Za-z0-9][A-Za-z0-9._@-]{0,62}")
-HANDSHAKE_TIMEOUT = timedelta(seconds=3)
-ONLY_PLAIN = "answers only plain text"
 
 DESCRIPTION = """\
 With tls.mode = "ca", each agent issues its instance's certificates from an authority in Parameter Store. These commands
@@ -61,16 +69,6 @@ NO_COMMON_NAME_HELP = (
     "with a CN. NAME then only names the files"
 )
 NAMES_NO_USER = "The certificate names no user. With authentication on, the client logs in with a password."
-GATEWAY_WITH_FILES = (
-    'at a member with tls.mode = "files", any certificate without a common name, such as Patroni\'s, can act as the '
-    "common name of tls.cert through etcd's HTTP gateway, with no password. That name may have the role root "
-    "(docs/tls.md#change-the-mode)"
-)
-ISSUE_LATER = 'Issue it once all members run with tls.mode = "ca"; tls.also = "files" may still be set'
-OMITS_CHAIN = (
-    "{name} presents no chain to the earlier authorities, as with an agent of release 0.2.0. A client that has not "
-    "read the new bundle rejects it: restart that client with the bundle, or upgrade the agent by an instance refresh"
-)
 ENDS_WITH_ROTATION = (
     "A rotation has begun, and its last step shuts this certificate out. Issue another after the next `tls rotate`."
 )
@@ -111,51 +109,6 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
     rotate.add_argument("--dry-run", action="store_true", help="only show the next step and whether it is safe")
     init = verb("init", _init, "create the authority for a cluster that has none or has lost it")
     init.add_argument("--number", type=int, metavar="N", help=NUMBER_HELP)
-
-
-# ---- rotation ----------------------------------------------------------------------------------------------------
-
-
-@dataclass(frozen=True, slots=True)
-class Handshakes:
-    """What a member's TLS handshakes show. Authority 0 stands for any that Parameter Store does not list as trusted."""
-
-    name: str
-    trusts: frozenset[int]
-    shows: frozenset[int]  # the issuers of its certificates on both ports
-    expires_at: datetime
-    answers_plain: bool = False  # beside TLS
-    omits_chain: bool = False  # its issuer has a chain, and the client port does not present it
-
-
-@dataclass(frozen=True, slots=True)
-class Unchecked:
-    """A member that could not be checked, and the reason."""
-
-    name: str
-    why: str
-    answers_plain: bool = False
-
-
-def next_step(authorities: Authorities, members: Sequence[Handshakes | Unchecked]) -> tuple[int, str, tuple[str, ...]]:
-    """Return the authority number and step to write next (see `agent.tls.authorities`), and what blocks the step."""
-    old, new = authorities.trusted[0], authorities.trusted[-1]
-    both = frozenset(authorities.trusted)
-    unchecked = [f"{each.name}: {each.why}" for each in members if isinstance(each, Unchecked)]
-    seen = [each for each in members if isinstance(each, Handshakes)]
-    if old == new:
-        waits = [f"{each.name} still trusts {_numbers(each.trusts)}" for each in seen if each.trusts != both]
-        waits += [f"{each.name} shows a certificate of {_numbers(each.shows)}" for each in seen if each.shows != both]
-        return new + 1, "authority", (*unchecked, *waits)
-    if authorities.issuer != new:
-        waits = [f"{each.name} still trusts {_numbers(each.trusts)}" for each in seen if each.trusts != both]
-        return new, "issues", (*unchecked, *waits)
-    waits = [f"{each.name} shows a certificate of {_numbers(each.shows)}" for each in seen if each.shows != {new}]
-    return new, "alone", (*unchecked, *waits)
-
-
-def _numbers(found: frozenset[int]) -> str:
-    return " and ".join("another authority" if each == 0 else str(each) for each in sorted(found)) or "no authority"
 
 
 STEP_TEXT = {
@@ -199,121 +152,9 @@ def _print_clients_need(when: str, step: str | None, authorities: Authorities, k
         print(f"{when}, {clients_need(step, number, keys[number], SystemClock().wall())}")
 
 
-def missing_chains(members: Sequence[Handshakes | Unchecked]) -> list[str]:
-    """Return a warning for each member that a client with an earlier bundle rejects."""
-    return [OMITS_CHAIN.format(name=each.name) for each in members if isinstance(each, Handshakes) and each.omits_chain]
-
-
 def _print_warnings(warnings: Sequence[str]) -> None:
     for each in warnings:
         print(f"warning: {each}")
-
-
-def _check_members(membership: Membership, peer_port: int, keys: Mapping[int, Keys]) -> list[Handshakes | Unchecked]:
-    """Check every member with a handshake on its client port and its peer port."""
-    return [check_member(each, peer_port, keys, HANDSHAKE_TIMEOUT) for each in membership.members]
-
-
-def check_member(member: Member, peer_port: int, keys: Mapping[int, Keys], within: timedelta) -> Handshakes | Unchecked:
-    """Return the authorities that the member trusts on both ports, and those that issued its certificates.
-
-    The number 0 stands for an authority that is not in `keys`. It counts as trusted if either port trusts it.
-    """
-    from agent.tls.handshake import read_handshake
-    from agent.tls.signing import issuer_of, subject_of
-
-    peers = {subject_of(each.peers.certificate): number for number, each in keys.items()}
-    clients = {subject_of(each.clients.certificate): number for number, each in keys.items()}
-    name = member.name or str(member)
-    plain = not all(map(is_tls, member.client_urls))
-    url = urlsplit(next(filter(is_tls, member.client_urls), ""))
-    if url.hostname is None or url.port is None:
-        return Unchecked(name, ONLY_PLAIN if plain else "was never started", plain)
-    try:
-        client = peer = read_handshake(url.hostname, url.port, within)
-        if any(map(is_tls, member.peer_urls)):
-            peer = read_handshake(url.hostname, peer_port, within)
-        else:
-            peers = clients  # only the client port has a handshake
-    except CallError as trouble:
-        return Unchecked(name, str(trouble), plain)
-    (client_issuer, client_end), (peer_issuer, peer_end) = issuer_of(client.certificate), issuer_of(peer.certificate)
-    at_client = frozenset(clients.get(each, 0) for each in client.authorities)
-    at_peer = frozenset(peers.get(each, 0) for each in peer.authorities)
-    trusts = (at_client & at_peer) | ((at_client | at_peer) & {0})
-    shows = frozenset({clients.get(client_issuer, 0), peers.get(peer_issuer, 0)})
-    chain_due = client_issuer in clients and bool(keys[clients[client_issuer]].chain_at(SystemClock().wall()))
-    return Handshakes(name, trusts, shows, min(client_end, peer_end), plain, chain_due and not client.has_chain)
-
-
-# ---- a change of mode --------------------------------------------------------------------------------------------
-
-
-def change_step(mode: str, also: str, members: Sequence[Handshakes | Unchecked]) -> tuple[str, tuple[str, ...]] | None:
-    """Return the step that follows these settings, and what blocks it. None: no change is under way."""
-    if not also:
-        plain = tuple(f"{each.name} still answers plain text" for each in members if each.answers_plain)
-        return ("finish the instance refresh, which closes plain text", plain) if plain else None
-    behind = (each for each in members if isinstance(each, Unchecked) or _settings_shown(each) != (mode, also))
-    waits = (
-        f"{each.name}: {each.why}" if isinstance(each, Unchecked) else f"{each.name} has other TLS settings"
-        for each in behind
-    )
-    return CHANGE_TEXT[also], tuple(waits)
-
-
-def refused_steps(mode: str, also: str, in_use: Collection[Feature] | Unknown) -> tuple[str, ...]:
-    """Return each end of this change of mode that cannot work with the features in use, and why."""
-    if isinstance(in_use, Unknown):
-        return (f"not checked, because authentication or a release could not be read ({in_use.detail})",)
-    pairs = {end: clash(of_tls(end, ""), in_use) for end in (mode, also)}
-    return tuple(f'tls.mode = "{end}", because {pair}' for end, pair in pairs.items() if pair is not None)
-
-
-def gateway_risks(tls: Tls) -> list[str]:
-    """Return a warning if a member may present `tls.cert`. During a change, other members may have the other mode."""
-    return [GATEWAY_WITH_FILES] if tls.uses("files") else []
-
-
-def refuse_nameless(tls: Tls, members: Callable[[], Sequence[Handshakes | Unchecked]]) -> None:
-    """Raise Refused if a certificate without a common name could act as `tls.cert`.
-
-    A client of the gateway needs one before the last step from `files` to `ca`. So the handshakes can lift the refusal.
-    """
-    for risk in gateway_risks(tls):
-        if tls.mode == "files":
-            waits = ['this instance has tls.mode = "files"']
-        else:
-            waits = [
-                f"{each.name}: {each.why}" if isinstance(each, Unchecked) else f"{each.name} presents tls.cert"
-                for each in members()
-                if isinstance(each, Unchecked) or 0 in each.shows
-            ]
-        if waits:
-            raise Refused(f"nothing was written ({'; '.join(waits)}): {risk}. {ISSUE_LATER}", UnknownReason.OURS)
-
-
-def _settings_shown(member: Handshakes) -> tuple[str, str]:
-    """Return the `tls.mode` and `tls.also` that explain a member's handshakes."""
-    mode = "files" if 0 in member.shows else "ca"
-    if member.answers_plain:
-        return mode, "off"
-    trusts_both = 0 in member.trusts and len(member.trusts) > 1
-    other_mode = "ca" if mode == "files" else "files"
-    return mode, other_mode if trusts_both else ""
-
-
-CHANGE_TEXT = {
-    "off": "once all clients use TLS, remove tls.also and refresh the instances; this last step closes plain text "
-    '(the other way: also set tls.mode = "off")',
-    "ca": 'give clients the bundle (tls bundle), set tls.mode = "ca" and tls.also = "files", and refresh the instances '
-    "(the other way: remove tls.also)",
-    "files": "once all clients have certificates of `tls issue`, remove tls.also and the files' settings, and refresh "
-    'the instances (the other way: tls.mode = "files", tls.also = "ca")',
-}
-
-
-# ---- the verbs ---------------------------------------------------------------------------------------------------
 
 
 def _status(args: argparse.Namespace) -> int:
@@ -322,7 +163,7 @@ def _status(args: argparse.Namespace) -> int:
     tls = settings.tls
     authorities, keys = _read(_store(settings)) if tls.uses("ca") else (None, {})
     membership = _membership(settings)
-    members = _check_members(membership, settings.etcd.peer_port, keys)
+    members = check_members(membership, settings.etcd.peer_port, keys)
     change = change_step(tls.mode, tls.also, members)
     refused = refused_steps(tls.mode, tls.also, try_read(partial(_in_use, settings, membership))) if tls.also else ()
     warnings = [*gateway_risks(tls), *missing_chains(members)]
@@ -359,7 +200,9 @@ def _print_step(step: str, waits: Sequence[str]) -> None:
 def _line(member: Handshakes | Unchecked, *, numbered: bool) -> str:
     if isinstance(member, Unchecked):
         return f"{member.name}  {member.why if member.why == ONLY_PLAIN else f'cannot be checked: {member.why}'}"
-    shown = f"trusts {_numbers(member.trusts)}; shows {_numbers(member.shows)}" if numbered else "has a certificate"
+    shown = (
+        f"trusts {numbers_text(member.trusts)}; shows {numbers_text(member.shows)}" if numbered else "has a certificate"
+    )
     plain = "; still answers plain text" if member.answers_plain else ""
     return f"{member.name}  {shown}, until {member.expires_at:%Y-%m-%dT%H:%M:%SZ}{plain}"
 
@@ -451,7 +294,7 @@ def _rotate(args: argparse.Namespace) -> int:
         raise Refused(f"nothing was changed: {pair}", UnknownReason.OURS)
     store = _store(settings)
     authorities, keys = _read(store)
-    members = _check_members(_membership(settings), settings.etcd.peer_port, keys)
+    members = check_members(_membership(settings), settings.etcd.peer_port, keys)
     number, step, waits = next_step(authorities, members)
     print(f"{authorities}\nnext step: {STEP_TEXT[step].format(number)}")
     _print_warnings(missing_chains(members))
@@ -508,9 +351,6 @@ def first_unused(issued: IssuedCertificates | None, wanted: int | None) -> int:
     return wanted or last + 1
 
 
-# ---- shared by the verbs ------------------------------------------------------------------------------------------
-
-
 def _settings(args: argparse.Namespace, *, needs_authority: bool = True) -> Settings:
     settings = load_settings(args)
     if settings.tls.mode == "off" or (needs_authority and not settings.tls.uses("ca")):
@@ -551,7 +391,7 @@ def _membership(settings: Settings) -> Membership:
 
 def _handshakes(settings: Settings) -> list[Handshakes | Unchecked]:
     _, keys = _read(_store(settings))
-    return _check_members(_membership(settings), settings.etcd.peer_port, keys)
+    return check_members(_membership(settings), settings.etcd.peer_port, keys)
 
 
 def _in_use(settings: Settings, membership: Membership) -> frozenset[Feature]:

@@ -16,8 +16,9 @@ from typing import TYPE_CHECKING, Protocol
 from urllib.parse import urlsplit
 
 from agent.cli.recover.reading import RecoveryClients, read_recovery_report
+from agent.cli.shared.output import age
 from agent.cli.shared.settings_arguments import add_settings_arguments, load_settings
-from agent.cli.snapshot.command import Verifier, age
+from agent.cli.snapshot.clients import Verifier
 from agent.cli.upgrade.plan import (
     Downgrade,
     Running,

@@ -9,8 +9,8 @@ from typing import Any, NamedTuple
 import pytest
 
 from agent.cli.give_back.undone_past import last_revisions
-from agent.cli.recover.command import Rewind
 from agent.cli.recover.plan.locks import Keep
+from agent.cli.recover.request import Rewind
 from agent.cli.recover.write_stop import WriteStopper
 from agent.cli.snapshot.point_replay import ReplayedPoint
 from agent.model.bucket.generation import Cause, GenerationRecord

@@ -10,8 +10,9 @@ from typing import Any
 import pytest
 
 from agent.cli import main as cli
-from agent.cli.recover.command import Operator, Request, recover
 from agent.cli.recover.plan.report import RecoveryReport
+from agent.cli.recover.procedure import recover
+from agent.cli.recover.request import Operator, Request
 from agent.cli.shared.snapshot_names import latest
 from agent.model.aws.archived_objects import Archived
 from agent.model.bucket.generation import Exclusion, GenerationRecord

@@ -12,8 +12,8 @@ from typing import Any
 import pytest
 
 from agent.cli.history import timeline
-from agent.cli.recover.command import Operator, Rewind
 from agent.cli.recover.plan.report import RecoveryReport
+from agent.cli.recover.request import Operator, Rewind
 from agent.cli.recover.write_stop import REASON, WriteStopper
 from agent.cli.snapshot.point_replay import ReplayedPoint
 from agent.model.bucket.generation import GenerationRecord

@@ -10,8 +10,12 @@ from typing import Any
 import pytest
 
 from agent.cli import main as cli
+from agent.cli.shared.output import age
 from agent.cli.shared.snapshot_names import latest, resolve_name
-from agent.cli.snapshot.command import age, prune, restore_test, show_list, take, verify
+from agent.cli.snapshot.creation import take
+from agent.cli.snapshot.expiry import prune
+from agent.cli.snapshot.listing import show_list
+from agent.cli.snapshot.verification import restore_test, verify
 from agent.model.aws.archived_objects import Archived
 from agent.model.bucket.log_archive import ListedChunk
 from agent.model.bucket.snapshot import (

@@ -13,16 +13,8 @@ from cryptography.hazmat.primitives import hashes, serialization
 
 from agent.aws.permissions import policy
 from agent.cli.main import main
-from agent.cli.tls.command import (
-    Handshakes,
-    Unchecked,
-    change_step,
-    clients_need,
-    first_unused,
-    issue_client,
-    next_step,
-    refuse_nameless,
-)
+from agent.cli.tls.command import clients_need, first_unused, issue_client
+from agent.cli.tls.steps import Handshakes, Unchecked, change_step, next_step, refuse_nameless
 from agent.lab.aws.iam.policies import Request, allowed
 from agent.model.faults import Refused
 from agent.model.host.certificates import Authorities, IssuedCertificates

@@ -9,7 +9,7 @@ from types import SimpleNamespace
 import pytest
 
 from agent.cli.adopt.plan.values import Goal, Refusal, Step
-from agent.cli.tls.command import refused_steps
+from agent.cli.tls.steps import refused_steps
 from agent.cli.upgrade.plan import plan
 from agent.decide.alerts.combinations import alert_on_refused_pair
 from agent.decide.table import build_situation

@@ -19,7 +19,7 @@ MUTANTS = (
         "a-returned-disk-is-excluded-unseen",
         "An instance comes back with the best raft log while the operator confirms, and its data is left out.",
         "test_an_instance_that_returns_with_data_meanwhile_is_not_excluded",
-        replaces("recover.command._unchanged", "fresh.left_out - plan.left_out", "frozenset()"),
+        replaces("procedure._unchanged", "fresh.left_out - plan.left_out", "frozenset()"),
     ),
     Mutant(
         "a-skipped-generation-can-still-start",

@@ -12,10 +12,10 @@ from typing import Any
 import pytest
 
 from agent.cli import main as cli
-from agent.cli.recover.command import Operator
 from agent.cli.recover.locks.steps import QUESTION_IN_DOUBT, LockReader, Merged, keep_of
 from agent.cli.recover.plan.locks import Comparison, Keep
 from agent.cli.recover.plan.report import RecoveryReport
+from agent.cli.recover.request import Operator
 from agent.cli.recover.write_stop import REASON, WriteStopper
 from agent.model.bucket.generation import Cause, GenerationRecord, SourceSnapshot
 from agent.model.bucket.log_archive import ChunkHeader

@@ -1,0 +1,67 @@
+"""`snapshot prune`: deletes the snapshots and chunks that the retention settings do not keep."""
+
+from __future__ import annotations
+
+import sys
+from collections.abc import Sequence
+
+from agent.archive.expiry import expired_chunks
+from agent.cli.shared.output import print_json
+from agent.cli.snapshot.clients import SnapshotBucket
+from agent.interfaces import ChunkStore
+from agent.model.bucket.generation import GenerationRecord
+from agent.model.bucket.retention import expired, kept_for
+from agent.model.bucket.snapshot import ListedSnapshot
+from agent.model.faults import Refused, Unavailable
+from agent.model.known import UnknownReason
+from agent.model.policy import Policy
+from agent.system.terminal import one_line
+
+
+def prune(
+    bucket: SnapshotBucket, policy: Policy, *, chunks: ChunkStore | None = None, dry_run: bool, as_json: bool
+) -> int:
+    """Delete the snapshots that the retention settings do not keep, and print why the others are kept."""
+    head = bucket.head(None)
+    listed = bucket.snapshots()
+    if head is None:
+        raise Refused("there is no generation in the bucket, so any snapshot may be needed: nothing was deleted")
+    to_delete = expired(listed, head, policy)
+    to_keep = kept_for(listed, head, policy)
+    if not dry_run and to_delete:
+        bucket.expire(to_delete)
+    left = [each for each in listed if each.name not in to_delete]
+    count = None if chunks is None else _prune_chunks(bucket, chunks, left, head, policy, dry_run=dry_run)
+    if as_json:
+        kept = {str(name): why for name, why in sorted(to_keep.items(), reverse=True)}
+        print_json(dry_run=dry_run, expired=[str(name) for name in to_delete], kept=kept, expired_chunks=count)
+        return 0
+    names = {each.name for each in listed}
+    for name in sorted(names, reverse=True):
+        print(f"{'delete' if name in to_delete else 'keep':<6}  {name}  {to_keep.get(name, 'expired')}")
+    print(f"{len(to_delete)} {'would be deleted' if dry_run else 'deleted'}, {len(names) - len(to_delete)} kept.")
+    if count is not None:
+        print(f"{count} chunks of the log archive {'would be deleted' if dry_run else 'deleted'}.")
+    return 0
+
+
+def _prune_chunks(
+    bucket: SnapshotBucket,
+    chunks: ChunkStore,
+    left: Sequence[ListedSnapshot],
+    head: GenerationRecord,
+    policy: Policy,
+    *,
+    dry_run: bool,
+) -> int | None:
+    """Return how many chunks have expired, or None if they are denied: credentials may cover only the snapshots."""
+    try:
+        found = list(expired_chunks(chunks, left, bucket.manifest, head.generation, policy))
+        for each in () if dry_run else found:
+            chunks.delete(each.generation, each.numbers)
+    except (Refused, Unavailable) as trouble:
+        if trouble.unknown.why is not UnknownReason.DENIED:
+            raise
+        print(one_line(f"warning: the log archive was not pruned: {trouble}"), file=sys.stderr)
+        return None
+    return sum(len(each.numbers) for each in found)

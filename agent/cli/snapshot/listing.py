@@ -1,0 +1,157 @@
+"""`snapshot list`: the snapshots with their states, and the periods that the log archive can replay."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Iterator, Sequence
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import suppress
+from dataclasses import asdict
+from datetime import timedelta
+from typing import Any
+
+from agent.cli.shared.output import age, print_json
+from agent.cli.shared.snapshot_names import latest
+from agent.cli.snapshot.clients import SnapshotBucket
+from agent.cli.snapshot.points import in_utc
+from agent.cli.snapshot.reach import Period, periods
+from agent.decide.recovery import archived_snapshot
+from agent.decide.recovery.source import source_snapshot_of
+from agent.interfaces import ChunkStore
+from agent.model.bucket.generation import GenerationRecord
+from agent.model.bucket.snapshot import ListedSnapshot, Manifest, SnapshotName
+from agent.model.etcd.versions import is_newer_minor
+from agent.model.faults import CallError, Refused, Unavailable
+from agent.model.known import Unknown
+from agent.system.layout import table
+from agent.system.terminal import one_line
+
+PARALLEL_READS = 8
+
+
+def show_list(bucket: SnapshotBucket, installed: str = "", *, chunks: ChunkStore | None = None, as_json: bool) -> int:
+    """Print all snapshots, newest first. `installed` is the local etcd version, or "" if unknown."""
+    head = bucket.head(None)
+    listed = bucket.snapshots()
+    best = latest(head, listed)
+    too_new = "" if best is None else _too_new(bucket, best, installed)
+    manifests = _readable_manifests(bucket, listed)
+    rows = [
+        _row(bucket, head, each, each.name == best, too_new) | {"replayed": _replayed(manifests.get(each.name))}
+        for each in sorted(listed, key=lambda each: each.name, reverse=True)
+    ]
+    usable = [manifests[each.name] for each in listed if each.sound and not each.archived and each.name in manifests]
+    reach = None if chunks is None else _periods(chunks, usable)
+    if as_json:
+        points = [_period_as_json(each) for each in reach] if isinstance(reach, list) else None
+        print_json(head=None if head is None else head.generation, snapshots=rows, points_in_time=points)
+        return 0
+    if not rows:
+        print("There are no snapshots in the bucket.")
+        return 0
+    print(f"the newest generation is {head.generation if head else 'none'}; newest snapshots first")
+    for line in table([("name", "age", "size", "state", "note"), *map(_cells, rows)]):
+        print(line)
+    if (awaited := archived_snapshot.find(best, listed)) is not None:
+        print(f"\nA recovery would wait for the newest: {archived_snapshot.what_to_do(awaited)}")
+    if reach is not None:
+        print("", *_period_lines(reach), sep="\n")
+    return 0
+
+
+def _readable_manifests(bucket: SnapshotBucket, listed: Iterable[ListedSnapshot]) -> dict[SnapshotName, Manifest]:
+    def read(name: SnapshotName) -> Manifest | None:
+        with suppress(CallError):  # `verify` tells of that
+            return bucket.manifest(name)
+        return None
+
+    names = [each.name for each in listed if each.committed and not each.manifest_archived]
+    with ThreadPoolExecutor(PARALLEL_READS) as pool:
+        return {each.name: each for each in pool.map(read, names) if each is not None}
+
+
+def _replayed(manifest: Manifest | None) -> dict[str, object] | None:
+    if manifest is None or manifest.replayed is None:
+        return None
+    return manifest.replayed.to_document() | {"generation": manifest.replayed.base.generation}
+
+
+def _periods(chunks: ChunkStore, usable: Sequence[Manifest]) -> list[Period] | Unknown:
+    try:
+        return list(periods(chunks, usable))
+    except (Refused, Unavailable) as trouble:
+        return trouble.unknown
+
+
+def _period_as_json(period: Period) -> dict[str, Any]:
+    return asdict(period) | {"since": period.since.isoformat(), "until": period.until.isoformat()}
+
+
+def _period_lines(reach: list[Period] | Unknown) -> Iterator[str]:
+    if isinstance(reach, Unknown):
+        yield one_line(f"points in time for --at: {reach}")
+        return
+    yield f"points in time for --at:{'' if reach else ' none, because the log archive continues no snapshot'}"
+    for each in reach:
+        since, until = (in_utc(time + timedelta(microseconds=999_999)) for time in (each.since, each.until))
+        revisions = f"revisions {each.first_revision} to {each.last_revision}"
+        yield f"  generation {each.generation}: from {since} to {until}, {revisions}"
+
+
+def _too_new(bucket: SnapshotBucket, name: SnapshotName, installed: str) -> str:
+    """Return why the installed etcd cannot restore the snapshot, or "" if it can or that is unknown."""
+    try:
+        manifest = bucket.manifest(name) if installed else None
+    except CallError:
+        return ""
+    if manifest is None or not is_newer_minor(manifest.etcd_version, installed):
+        return ""
+    return (
+        f"from etcd {manifest.etcd_version}, which the installed {installed} cannot read: a recovery needs a newer etcd"
+    )
+
+
+def _row(
+    bucket: SnapshotBucket, head: GenerationRecord | None, snapshot: ListedSnapshot, is_best: bool, too_new: str
+) -> dict[str, Any]:
+    """Return one entry of `snapshot list --json`. The table is made from the same entries.
+
+    `is_best` marks the snapshot that a recovery would choose. `too_new` says why the installed etcd cannot read it.
+    """
+    state, why_unsound = _state(bucket, snapshot)
+    problem = too_new if is_best else why_unsound
+    return {
+        "name": str(snapshot.name),
+        "generation": snapshot.name.generation,
+        "revision": snapshot.name.revision,
+        "taken_at": snapshot.name.taken_at.isoformat(),
+        "age_seconds": snapshot.age_seconds,
+        "stored_bytes": snapshot.stored_bytes,
+        "state": state,
+        "why": problem or archived_snapshot.state_of(snapshot),
+        "undone": snapshot.undone,
+        "seed_of_head": head is not None and source_snapshot_of(head) == snapshot.name,
+        "recovery_would_use": is_best and not too_new and not snapshot.archived,
+        "archived": [asdict(each) | {"restore_command": each.restore_command} for each in snapshot.archived],
+    }
+
+
+def _state(bucket: SnapshotBucket, each: ListedSnapshot) -> tuple[str, str]:
+    """Return the snapshot's state, and the reason if it is not sound."""
+    if each.bad:
+        return "bad", bucket.why_bad(each.name) or "no reason given"
+    if each.stored_bytes is None:
+        return "unfinished", "it has no data"
+    return ("sound", "") if each.committed else ("unfinished", "it has no manifest: still uploading, or interrupted")
+
+
+def _cells(row: dict[str, Any]) -> Iterable[str]:
+    notes = {"recovery_would_use": "recovery would use this", "seed_of_head": "source of the newest generation"}
+    stored, replayed = row["stored_bytes"], row["replayed"]
+    made = [f"replay of generation {replayed['generation']} as of {replayed['at'][:19]}Z"] if replayed else []
+    return (
+        row["name"],
+        age(row["age_seconds"]),
+        "-" if stored is None else f"{stored / 1e6:.1f} MB",
+        f"{row['state']}: {row['why']}" if row["why"] else row["state"],
+        ", ".join([*(text for key, text in notes.items() if row[key]), *made]),
+    )

@@ -1,0 +1,77 @@
+"""`snapshot verify` and `snapshot drill`: check that a snapshot is whole, and that etcd restores it."""
+
+from __future__ import annotations
+
+import sys
+from typing import Any
+
+from agent.cli.shared.exit_codes import EXIT_FAILED
+from agent.cli.shared.output import print_json
+from agent.cli.shared.progress import progress
+from agent.cli.shared.snapshot_names import resolve_name
+from agent.cli.snapshot.clients import SnapshotBucket, SnapshotTasks, Verifier
+from agent.model.bucket.snapshot import RestoreTestResult, SnapshotName
+from agent.model.faults import CallError, Refused, Unavailable
+from agent.model.ids import InstanceId
+from agent.model.known import UnknownReason
+from agent.system.terminal import one_line
+
+
+def verify(bucket: SnapshotBucket, verifier: Verifier, which: str | None, *, mark: bool, as_json: bool) -> int:
+    """Download and check one snapshot, or all that have a manifest if `which` is None."""
+    head = bucket.head(None)
+    listed = bucket.snapshots()
+    every = [each.name for each in listed if each.committed]
+    names = sorted(every, reverse=True) if which is None else [resolve_name(which, head, listed)]
+    results = []
+    for name in names:
+        results.append(_verify_one(bucket, verifier, name, mark=mark))
+        if not as_json:
+            print(_result_line(results[-1]))
+    if as_json:
+        print_json(snapshots=results)
+    elif not names:
+        print("There are no snapshots in the bucket.")
+    return 0 if all(each["state"] == "sound" for each in results) else EXIT_FAILED
+
+
+def _verify_one(bucket: SnapshotBucket, verifier: Verifier, name: SnapshotName, *, mark: bool) -> dict[str, Any]:
+    """Return the result for one snapshot: `sound`, `bad` (corrupt) or `unread` (unknown, and never marked)."""
+    result: dict[str, Any] = {"name": str(name), "marked": False}
+    manifest = None
+    try:
+        manifest = bucket.manifest(name)
+        if manifest is None:
+            return result | {"state": "unread", "why": "it has no manifest"}
+        with progress(str(name), manifest.size_bytes, sys.stderr) as on_bytes:
+            verifier.verify(manifest, on_bytes)
+    except CallError as trouble:
+        final = (Refused, Unavailable) if manifest is None else Refused  # unavailable data is not proven bad
+        bad = isinstance(trouble, final) and trouble.unknown.why is UnknownReason.MALFORMED
+        if bad and mark:
+            bucket.mark_bad(name, str(trouble))
+        return result | {"state": "bad" if bad else "unread", "why": str(trouble), "marked": bad and mark}
+    return result | {"state": "sound", "why": "", "size_bytes": manifest.size_bytes, "sha256": manifest.sha256}
+
+
+def _result_line(result: dict[str, Any]) -> str:
+    if result["state"] == "sound":
+        return f"sound   {result['name']}  {result['size_bytes'] / 1e6:.1f} MB  sha256 {result['sha256']}"
+    marked = " (marked)" if result["marked"] else ""
+    return f"{result['state']:<6}  {result['name']}  {result['why']}{marked}"
+
+
+def restore_test(bucket: SnapshotBucket, tasks: SnapshotTasks, which: str, me: InstanceId, *, as_json: bool) -> int:
+    """Run a restore test and print the result that it recorded in the bucket."""
+    name = resolve_name(which, bucket.head(None), bucket.snapshots())
+    manifest = bucket.manifest(name)
+    with progress("fetching the snapshot", 0 if manifest is None else manifest.size_bytes, sys.stderr) as on_bytes:
+        tasks.restore_test(name, on_bytes)
+    record = bucket.last_restore_test()
+    if record is None or (record.name, record.instance) != (name, me):
+        raise Unavailable(UnknownReason.FAILED, f"the restore test of {name} ran, but its result is not in the bucket")
+    if as_json:
+        print(record.to_json(), end="")
+    else:
+        print(f"{record.result.value}  {name}  in {record.duration_seconds:.1f} s: {one_line(record.detail)}")
+    return 0 if record.result is RestoreTestResult.PASSED else EXIT_FAILED

@@ -1,0 +1,141 @@
+"""Chooses the next step of a rotation or of a change of mode from what the members' handshakes show. Pure."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Collection, Sequence
+from dataclasses import dataclass
+from datetime import datetime
+from typing import TYPE_CHECKING
+
+from agent.model.faults import Refused
+from agent.model.host.certificates import Authorities
+from agent.model.known import Unknown, UnknownReason
+from agent.model.settings.combinations import Feature, clash, of_tls
+
+if TYPE_CHECKING:
+    from agent.settings.schema import Tls
+
+ONLY_PLAIN = "answers only plain text"
+GATEWAY_WITH_FILES = (
+    'at a member with tls.mode = "files", any certificate without a common name, such as Patroni\'s, can act as the '
+    "common name of tls.cert through etcd's HTTP gateway, with no password. That name may have the role root "
+    "(docs/tls.md#change-the-mode)"
+)
+ISSUE_LATER = 'Issue it once all members run with tls.mode = "ca"; tls.also = "files" may still be set'
+OMITS_CHAIN = (
+    "{name} presents no chain to the earlier authorities, as with an agent of release 0.2.0. A client that has not "
+    "read the new bundle rejects it: restart that client with the bundle, or upgrade the agent by an instance refresh"
+)
+
+
+@dataclass(frozen=True, slots=True)
+class Handshakes:
+    """What a member's TLS handshakes show. Authority 0 stands for any that Parameter Store does not list as trusted."""
+
+    name: str
+    trusts: frozenset[int]
+    shows: frozenset[int]  # the issuers of its certificates on both ports
+    expires_at: datetime
+    answers_plain: bool = False  # beside TLS
+    omits_chain: bool = False  # its issuer has a chain, and the client port does not present it
+
+
+@dataclass(frozen=True, slots=True)
+class Unchecked:
+    """A member that could not be checked, and the reason."""
+
+    name: str
+    why: str
+    answers_plain: bool = False
+
+
+def next_step(authorities: Authorities, members: Sequence[Handshakes | Unchecked]) -> tuple[int, str, tuple[str, ...]]:
+    """Return the authority number and step to write next (see `agent.tls.authorities`), and what blocks the step."""
+    old, new = authorities.trusted[0], authorities.trusted[-1]
+    both = frozenset(authorities.trusted)
+    unchecked = [f"{each.name}: {each.why}" for each in members if isinstance(each, Unchecked)]
+    seen = [each for each in members if isinstance(each, Handshakes)]
+    if old == new:
+        waits = [f"{each.name} still trusts {numbers_text(each.trusts)}" for each in seen if each.trusts != both]
+        waits += [
+            f"{each.name} shows a certificate of {numbers_text(each.shows)}" for each in seen if each.shows != both
+        ]
+        return new + 1, "authority", (*unchecked, *waits)
+    if authorities.issuer != new:
+        waits = [f"{each.name} still trusts {numbers_text(each.trusts)}" for each in seen if each.trusts != both]
+        return new, "issues", (*unchecked, *waits)
+    waits = [f"{each.name} shows a certificate of {numbers_text(each.shows)}" for each in seen if each.shows != {new}]
+    return new, "alone", (*unchecked, *waits)
+
+
+def numbers_text(found: frozenset[int]) -> str:
+    return " and ".join("another authority" if each == 0 else str(each) for each in sorted(found)) or "no authority"
+
+
+def missing_chains(members: Sequence[Handshakes | Unchecked]) -> list[str]:
+    """Return a warning for each member that a client with an earlier bundle rejects."""
+    return [OMITS_CHAIN.format(name=each.name) for each in members if isinstance(each, Handshakes) and each.omits_chain]
+
+
+def change_step(mode: str, also: str, members: Sequence[Handshakes | Unchecked]) -> tuple[str, tuple[str, ...]] | None:
+    """Return the step that follows these settings, and what blocks it. None: no change is under way."""
+    if not also:
+        plain = tuple(f"{each.name} still answers plain text" for each in members if each.answers_plain)
+        return ("finish the instance refresh, which closes plain text", plain) if plain else None
+    behind = (each for each in members if isinstance(each, Unchecked) or _settings_shown(each) != (mode, also))
+    waits = (
+        f"{each.name}: {each.why}" if isinstance(each, Unchecked) else f"{each.name} has other TLS settings"
+        for each in behind
+    )
+    return CHANGE_TEXT[also], tuple(waits)
+
+
+def refused_steps(mode: str, also: str, in_use: Collection[Feature] | Unknown) -> tuple[str, ...]:
+    """Return each end of this change of mode that cannot work with the features in use, and why."""
+    if isinstance(in_use, Unknown):
+        return (f"not checked, because authentication or a release could not be read ({in_use.detail})",)
+    pairs = {end: clash(of_tls(end, ""), in_use) for end in (mode, also)}
+    return tuple(f'tls.mode = "{end}", because {pair}' for end, pair in pairs.items() if pair is not None)
+
+
+def gateway_risks(tls: Tls) -> list[str]:
+    """Return a warning if a member may present `tls.cert`. During a change, other members may have the other mode."""
+    return [GATEWAY_WITH_FILES] if tls.uses("files") else []
+
+
+def refuse_nameless(tls: Tls, members: Callable[[], Sequence[Handshakes | Unchecked]]) -> None:
+    """Raise Refused if a certificate without a common name could act as `tls.cert`.
+
+    A client of the gateway needs one before the last step from `files` to `ca`. So the handshakes can lift the refusal.
+    """
+    for risk in gateway_risks(tls):
+        if tls.mode == "files":
+            waits = ['this instance has tls.mode = "files"']
+        else:
+            waits = [
+                f"{each.name}: {each.why}" if isinstance(each, Unchecked) else f"{each.name} presents tls.cert"
+                for each in members()
+                if isinstance(each, Unchecked) or 0 in each.shows
+            ]
+        if waits:
+            raise Refused(f"nothing was written ({'; '.join(waits)}): {risk}. {ISSUE_LATER}", UnknownReason.OURS)
+
+
+def _settings_shown(member: Handshakes) -> tuple[str, str]:
+    """Return the `tls.mode` and `tls.also` that explain a member's handshakes."""
+    mode = "files" if 0 in member.shows else "ca"
+    if member.answers_plain:
+        return mode, "off"
+    trusts_both = 0 in member.trusts and len(member.trusts) > 1
+    other_mode = "ca" if mode == "files" else "files"
+    return mode, other_mode if trusts_both else ""
+
+
+CHANGE_TEXT = {
+    "off": "once all clients use TLS, remove tls.also and refresh the instances; this last step closes plain text "
+    '(the other way: also set tls.mode = "off")',
+    "ca": 'give clients the bundle (tls bundle), set tls.mode = "ca" and tls.also = "files", and refresh the instances '
+    "(the other way: remove tls.also)",
+    "files": "once all clients have certificates of `tls issue`, remove tls.also and the files' settings, and refresh "
+    'the instances (the other way: tls.mode = "files", tls.also = "ca")',
+}
