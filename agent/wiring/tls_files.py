@@ -3,11 +3,14 @@
 from __future__ import annotations
 
 from dataclasses import replace
+from typing import TYPE_CHECKING
 
 from agent.etcd.channels import TlsFiles
 from agent.host.etcd_launch import ServerTls
 from agent.settings.schema import Settings
-from agent.tls.certificates import OperatorsAuthorities
+
+if TYPE_CHECKING:
+    from agent.tls.certificates import OperatorsAuthorities
 
 
 def operators_authorities(settings: Settings) -> OperatorsAuthorities | None:

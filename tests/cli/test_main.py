@@ -206,7 +206,7 @@ def test_status_loads_no_rules_and_no_clients() -> None:
         words = ["status", "--config", os.devnull, *(f"--set={each}" for each in sets)]
         loaded, output = loaded_by(f"sys.exit(main({words}))")
     assert "i-0abc" in output
-    assert packages(loaded) <= {*FAST_PACKAGES, "daemon", "summary"}
+    assert packages(loaded) <= {*FAST_PACKAGES, "summary", "wiring"}
     assert not loaded & {
         *SLOW_LIBRARIES,
         "agent.wiring.clients",

@@ -20,7 +20,7 @@ from tests.kit.etcd import versions
 def pytest_itemcollected(item: pytest.Item) -> None:
     line = item.callspec.params.get("line") if hasattr(item, "callspec") else None
     is_another_line = line in versions.LINES and line != versions.PRODUCTION_LINE
-    if is_another_line and item.get_closest_marker("etcd") and not item.get_closest_marker("every_line"):
+    if is_another_line and not item.get_closest_marker("lab") and not item.get_closest_marker("every_line"):
         item.add_marker(pytest.mark.long)
 
 

@@ -21,8 +21,9 @@ def recovery_blockers() -> set[str]:
 
 
 def log_messages() -> set[str]:
-    """Return the warnings and errors that the agent logs, without those of the lab and doctor."""
-    paths = (path for path in AGENT.rglob("*.py") if not {"lab", "doctor"} & set(path.relative_to(AGENT).parts))
+    """Return the warnings and errors that the agent logs. The lab's are left out, and findings are no log lines."""
+    others = (AGENT / "lab", AGENT / "cli/doctor", AGENT / "cli/adopt/checks", AGENT / "cli/adopt/preflight.py")
+    paths = (path for path in AGENT.rglob("*.py") if not any(map(path.is_relative_to, others)))
     return {each for path in paths for each in _Module(path).logged()}
 
 
