@@ -31,9 +31,10 @@ from tests.delivery.nitro import Disk, disk_in, watched
 from tests.delivery.test_data_volume import ext4
 from tests.delivery.test_image import CACHE, IN_A_CONTAINER, MOUNT, USER_DATA, VOLUME, identity_on
 from tests.delivery.test_systemd import AGENT, ETCD, TO_THE_LAB, serves
+from tests.kit.background import in_background
 from tests.kit.etcd import versions
 from tests.kit.lab import kept_volumes
-from tests.kit.lab.harness import in_background, running_lab, wait_until
+from tests.kit.lab.harness import running_lab, wait_until
 from tests.kit.lab.recovery import PACE, QUICK
 from tests.kit.manual.pages import Blocks, runs
 

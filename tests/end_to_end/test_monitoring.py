@@ -12,9 +12,10 @@ import pytest
 
 from agent.lab.client import Lab
 from agent.lab.etcd import members
+from tests.kit.background import in_background
 from tests.kit.checkout import ROOT
 from tests.kit.lab.fixtures import MakeLab
-from tests.kit.lab.harness import a_follower, all_ready, fetch, in_background, stop_agent, wait_until
+from tests.kit.lab.harness import a_follower, all_ready, fetch, stop_agent, wait_until
 from tests.kit.lab.recovery import PACE, TIMING_UNDER_LOAD, on_machine
 from tests.kit.prometheus import Prometheus, block, needs, scraping
 

@@ -28,10 +28,11 @@ from agent.lab.spec import LabSpec
 from agent.tls.handshake import read_handshake
 from agent.tls.signing import common_name_of, issuer_of
 from tests.end_to_end.test_permissions import denials
+from tests.kit.background import in_background
 from tests.kit.etcd.versions import LINES, of_line
 from tests.kit.lab.evidence import events
 from tests.kit.lab.fixtures import MakeLab
-from tests.kit.lab.harness import all_ready, etcd_processes, fetch, in_background, metrics, stays, wait_until
+from tests.kit.lab.harness import all_ready, etcd_processes, fetch, metrics, stays, wait_until
 from tests.kit.lab.observation import checked_lab
 from tests.kit.lab.recovery import PACE, QUICK, TIMING_UNDER_LOAD, generations, keys, on_machine, wait_snapshot
 

@@ -21,11 +21,12 @@ import pytest
 from agent.lab.client import Instance, Lab
 from agent.lab.etcd import members
 from tests.end_to_end.test_auth import PASSWORD, guarded, turn_on
+from tests.kit.background import in_background
 from tests.kit.etcd import versions as etcd_versions
 from tests.kit.lab import commands
 from tests.kit.lab.evidence import etcd_pids
 from tests.kit.lab.fixtures import MakeLab
-from tests.kit.lab.harness import in_background, leader, statuses, stays, stop_agent, the_leader, wait_until, wait_whole
+from tests.kit.lab.harness import leader, statuses, stays, stop_agent, the_leader, wait_until, wait_whole
 from tests.kit.lab.mixed_fleet import Versions
 from tests.kit.lab.recovery import (
     PACE,

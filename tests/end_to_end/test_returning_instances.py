@@ -16,6 +16,7 @@ from agent.lab.etcd import members
 from agent.lab.etcd.ledger import Ledger
 from agent.lab.etcd.members import Member
 from agent.lab.spec import Pace
+from tests.kit.background import in_background
 from tests.kit.lab.evidence import (
     actions,
     assert_one_cluster,
@@ -31,7 +32,6 @@ from tests.kit.lab.harness import (
     a_follower,
     cluster_ids,
     decision_of,
-    in_background,
     member_list,
     stop_agent,
     the_leader,

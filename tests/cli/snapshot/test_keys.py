@@ -19,10 +19,10 @@ from agent.etcd.client import EtcdClient
 from agent.etcd.files import bolt, btree
 from agent.etcd.files.largest_prefix import largest_prefix_in
 from agent.host.etcd_restore import restore, restore_tool
+from tests.kit.background import in_background
 from tests.kit.etcd.cluster import raise_alarm, wait_until
 from tests.kit.etcd.versions import EtcdVersion
 from tests.kit.keys_rig import ODD, KeysRig, encoded
-from tests.kit.lab.harness import in_background
 
 pytestmark = pytest.mark.etcd
 

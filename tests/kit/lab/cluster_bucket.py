@@ -27,8 +27,9 @@ from agent.lab.client import Lab
 from agent.lab.etcd import members
 from agent.model.bucket.snapshot import BAD, DATA, MANIFEST, Manifest, SnapshotName
 from agent.model.ids import GenerationNumber
+from tests.kit.background import in_background
 from tests.kit.lab.evidence import events
-from tests.kit.lab.harness import in_background, leader, member_list
+from tests.kit.lab.harness import leader, member_list
 
 Document = dict[str, Any]
 SUFFIXES = (DATA, MANIFEST, BAD)

@@ -25,8 +25,9 @@ from agent.lab.etcd.members import ClientTls, Member, Status
 from agent.lab.machines.machine import own_group
 from agent.lab.spec import ZONES
 from tests.end_to_end.test_no_loss import Keys, addresses_in
+from tests.kit.background import in_background
 from tests.kit.lab import commands
-from tests.kit.lab.harness import endpoints, in_background, wait_until
+from tests.kit.lab.harness import endpoints, wait_until
 from tests.kit.lab.observation import CALM
 from tests.kit.lab.recovery import PACE, QUICK, TIMING_UNDER_LOAD, Load, report, under_load
 from tests.kit.manual.pages import Block

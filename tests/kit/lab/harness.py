@@ -60,24 +60,6 @@ def stays(predicate: Callable[[], object], for_s: float, what: str, every_s: flo
         time.sleep(every_s)
 
 
-@contextmanager
-def in_background(step: Callable[[], object], every_s: float) -> Iterator[None]:
-    """Call `step` repeatedly on another thread during the block."""
-    stop = threading.Event()
-
-    def repeat() -> None:
-        while not stop.wait(every_s):
-            step()
-
-    thread = threading.Thread(target=repeat, daemon=True)
-    thread.start()
-    try:
-        yield
-    finally:
-        stop.set()
-        thread.join(30)
-
-
 # ---- a lab for the length of a block ---------------------------------------------------------------------------------
 
 

@@ -19,11 +19,11 @@ from agent.lab.client import Instance, Lab
 from agent.lab.etcd import members
 from agent.lab.machines import sweep
 from agent.lab.spec import LabSpec
+from tests.kit.background import in_background
 from tests.kit.lab.evidence import events
 from tests.kit.lab.harness import (
     agent_status,
     etcd_processes,
-    in_background,
     member_list,
     metrics,
     running_lab,

@@ -12,7 +12,8 @@ import grpc
 
 from agent.etcd.library import etcdrpc
 from agent.lab.client import Lab
-from tests.kit.lab.harness import in_background, wait_until
+from tests.kit.background import in_background
+from tests.kit.lab.harness import wait_until
 
 REJECTED = "etcdserver: invalid auth token"
 HANGS = "no answer"
