@@ -14,8 +14,9 @@ from pathlib import Path
 from cryptography.hazmat.primitives import serialization
 from cryptography.hazmat.primitives.asymmetric import ec
 
-from tests.clients.probes import NotWritten, repeating
+from tests.clients.probes import NotWritten
 from tests.clients.programs import Program, installed
+from tests.kit.background import in_background
 from tests.kit.lab.harness import wait_until
 
 TOKEN = "lab"
@@ -129,7 +130,7 @@ def controllers(server: ApiServer) -> Iterator[Program]:
         f"--controllers={','.join(CONTROLLERS)}",
     ]  # fmt: skip
     program = Program("controllers", command, server.program.folder, server.program.resolver, {})
-    with program.running(), repeating(program.start, RESTART_S):
+    with program.running(), in_background(program.start, RESTART_S):
         yield program
 
 

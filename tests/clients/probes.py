@@ -1,15 +1,14 @@
-"""Repeats a write as an application would, and measures the time in which none was acknowledged."""
+"""Repeats a write as an application would, and measures the time in which none was acknowledged.
+
+The write goes to Kubernetes or PostgreSQL, not to etcd. Load on etcd comes from `tests.kit.load`.
+"""
 
 from __future__ import annotations
 
 import itertools
-import threading
 import time
 from collections.abc import Callable, Iterator, Mapping, Sequence
-from contextlib import contextmanager
 from dataclasses import dataclass, field
-
-PAUSE_S = 0.25
 
 
 class NotWritten(Exception):
@@ -54,26 +53,3 @@ def table(pauses_s: Mapping[str, Mapping[str, float]]) -> str:
     rows = [[event, *(f"{row[each]:.0f}" for each in clients)] for event, row in pauses_s.items()]
     head, *body = (f"| {' | '.join(cells)} |" for cells in (["event", *clients], *rows))
     return "\n".join([head, "|---|" + "--:|" * len(clients), *body])
-
-
-@contextmanager
-def repeating(step: Callable[[], object], every_s: float = PAUSE_S) -> Iterator[None]:
-    """Repeat a step on a thread during the block. An exception in it fails the block."""
-    stop, errors = threading.Event(), []
-
-    def repeat() -> None:
-        try:
-            while not stop.wait(every_s):
-                step()
-        except Exception as error:  # noqa: BLE001 - raised again below
-            errors.append(error)
-
-    thread = threading.Thread(target=repeat, daemon=True)
-    thread.start()
-    try:
-        yield
-    finally:
-        stop.set()
-        thread.join(10)
-    if errors:
-        raise errors[0]

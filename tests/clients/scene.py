@@ -14,11 +14,13 @@ from tests.clients import kubernetes
 from tests.clients.kubernetes import KINDS, Application
 from tests.clients.lab_site import BALANCER_NAME, DNS_NAME, WITHIN_S, Site
 from tests.clients.patroni import Cluster, patroni_cluster
-from tests.clients.probes import Probe, longest_pause_s, repeating
+from tests.clients.probes import Probe, longest_pause_s
 from tests.clients.programs import Program
+from tests.kit.background import in_background
 from tests.kit.lab.harness import wait_until
 from tests.kit.lab.log_archive import wait_in_archive
 
+PAUSE_S = 0.25
 ROUTES = {"balancer": BALANCER_NAME, "DNS": DNS_NAME}
 NO_FAILSAFE = "Patroni, no failsafe"
 WATCHED = ("configmaps", "secrets")
@@ -78,9 +80,9 @@ class Scene:
     def writing(self) -> Iterator[None]:
         with ExitStack() as stack:
             for probe in self.probes.values():
-                stack.enter_context(repeating(probe.attempt))
+                stack.enter_context(in_background(probe.attempt, PAUSE_S))
             for database in self.databases.values():
-                stack.enter_context(repeating(database.observe))
+                stack.enter_context(in_background(database.observe, PAUSE_S))
             yield
 
 
@@ -98,7 +100,7 @@ def all_clients(site: Site) -> Iterator[Scene]:
             scene.applications[f"API server, {route}"] = application = Application(server)
             programs.callback(application.stop_following)
             for kind in WATCHED:
-                watches.enter_context(repeating(partial(application.follow, kind)))
+                watches.enter_context(in_background(partial(application.follow, kind), PAUSE_S))
             scene.controllers = scene.controllers or programs.enter_context(kubernetes.controllers(server))
         kubernetes.wait_for_controllers(server)
         for database in scene.databases.values():

@@ -9,12 +9,15 @@ from contextlib import contextmanager
 
 @contextmanager
 def in_background(step: Callable[[], object], every_s: float) -> Iterator[None]:
-    """Call `step` repeatedly on another thread during the block."""
-    stop = threading.Event()
+    """Call `step` repeatedly on another thread during the block. An exception ends the calls, and fails the block."""
+    stop, errors = threading.Event(), list[Exception]()
 
     def repeat() -> None:
-        while not stop.wait(every_s):
-            step()
+        try:
+            while not stop.wait(every_s):
+                step()
+        except Exception as error:  # noqa: BLE001 - raised again below
+            errors.append(error)
 
     thread = threading.Thread(target=repeat, daemon=True)
     thread.start()
@@ -23,3 +26,5 @@ def in_background(step: Callable[[], object], every_s: float) -> Iterator[None]:
     finally:
         stop.set()
         thread.join(30)
+        if errors:
+            raise errors[0]
