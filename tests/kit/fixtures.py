@@ -19,8 +19,8 @@ from tests.kit.etcd import versions
 
 def pytest_itemcollected(item: pytest.Item) -> None:
     line = item.callspec.params.get("line") if hasattr(item, "callspec") else None
-    is_another_line = line in versions.LINES and line != versions.PRODUCTION_LINE
-    if is_another_line and not item.get_closest_marker("lab") and not item.get_closest_marker("every_line"):
+    is_from_the_fixture = f"etcd-{line}" in item.name  # other tests have a parameter of that name too
+    if is_from_the_fixture and line != versions.PRODUCTION_LINE and not item.get_closest_marker("every_line"):
         item.add_marker(pytest.mark.long)
 
 

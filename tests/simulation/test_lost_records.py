@@ -7,7 +7,7 @@ from functools import partial
 
 import pytest
 
-from agent.cli.recover.command import _confirmed
+from agent.cli.recover.confirmation import is_confirmed
 from agent.cli.recover.plan.choice import FromSnapshot, plan_recovery
 from agent.cli.recover.reading import read_recovery_report
 from agent.cli.recover.records import recover_records
@@ -169,7 +169,7 @@ def test_yes_alone_does_not_exclude_members_that_serve_out_of_reach() -> None:
     sim.isolate(*hidden)
     sim.empty_bucket()
     sim.run(NOTICED)
-    confirmed = partial(_confirmed, operator=Operator("ops", None, yes=True), cluster="prod")
+    confirmed = partial(is_confirmed, operator=Operator("ops", None, yes=True), cluster="prod")
     with pytest.raises(Refused, match="--replace-living-cluster"):
         recover_records(Rewriter(sim).record_clients(), "ops", "a test", confirmed, hidden)
     assert not any(key.startswith("generations/") for key in sim.objects)
