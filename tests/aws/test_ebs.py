@@ -1,4 +1,4 @@
-"""The EBS client and the `volumes` commands against moto and a fake IMDS, and the note for the next boot."""
+"""The EBS client and the `volumes` commands against moto and the lab's IMDS, and the note for the next boot."""
 
 from __future__ import annotations
 
@@ -6,7 +6,6 @@ import io
 import json
 import re
 import stat
-from collections.abc import Iterator
 from dataclasses import replace
 from datetime import UTC, datetime
 from pathlib import Path
@@ -26,8 +25,8 @@ from agent.model.bucket.kept_volumes import VolumeEntry
 from agent.model.faults import Refused, Unavailable
 from agent.model.ids import GenerationNumber, InstanceId, MemberId, VolumeId
 from agent.model.known import UnknownReason
-from tests.aws.test_imds import DOCUMENT, IDENTITY, STATE, FakeImds, _handler
-from tests.kit.aws.moto_server import DROP, REAL, REGION, Gateway, client, ec2_error, serving, unavailable
+from tests.kit.aws.imds_server import DOCUMENT, IDENTITY, STATE, LabImds
+from tests.kit.aws.moto_server import DROP, REAL, REGION, Gateway, client, ec2_error, unavailable
 from tests.kit.examples.cluster import A, record
 
 ZONE, SIZE = f"{REGION}a", VolumeSize("gp3", 20, 3000, 125)
@@ -37,7 +36,7 @@ ONE = GenerationNumber(1)
 class Cluster:
     """A cluster with one generation, and one instance on which commands run."""
 
-    def __init__(self, gateway: Gateway, imds: FakeImds, folder: Path, capsys: pytest.CaptureFixture[str]) -> None:
+    def __init__(self, gateway: Gateway, imds: LabImds, folder: Path, capsys: pytest.CaptureFixture[str]) -> None:
         self.gateway, self.imds, self.folder, self._capsys = gateway, imds, folder, capsys
         name, self.ec2 = f"c{uuid4().hex[:12]}", client("ec2")
         self.ebs, self.bucket = (
@@ -86,16 +85,14 @@ class Cluster:
 
 @pytest.fixture
 def cluster(
-    gateway: Gateway, tmp_path: Path, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
-) -> Iterator[Cluster]:
+    gateway: Gateway, imds: LabImds, tmp_path: Path, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
+) -> Cluster:
     gateway.clear()
-    imds = FakeImds()
-    with serving(imds.gateway, _handler(imds)):
-        monkeypatch.setenv("AWS_EC2_METADATA_SERVICE_ENDPOINT", imds.gateway.url)
-        monkeypatch.delenv("AWS_EC2_METADATA_DISABLED")
-        monkeypatch.setenv("AWS_REGION", REGION)
-        monkeypatch.setenv("STATE_DIRECTORY", str(tmp_path))
-        yield Cluster(gateway, imds, tmp_path, capsys)
+    monkeypatch.setenv("AWS_EC2_METADATA_SERVICE_ENDPOINT", imds.gateway.url)
+    monkeypatch.delenv("AWS_EC2_METADATA_DISABLED")
+    monkeypatch.setenv("AWS_REGION", REGION)
+    monkeypatch.setenv("STATE_DIRECTORY", str(tmp_path))
+    return Cluster(gateway, imds, tmp_path, capsys)
 
 
 # ---- the client ------------------------------------------------------------------------------------------------------

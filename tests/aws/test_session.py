@@ -17,17 +17,16 @@ from agent.aws.session import Aws
 from agent.bucket.snapshot_store import SnapshotStore
 from agent.model.faults import Refused
 from agent.model.known import UnknownReason
-from tests.aws import test_imds
 from tests.kit.aws.bucket_contents import CLUSTER, NAME, manifest
+from tests.kit.aws.imds_server import LabImds
 from tests.kit.aws.moto_server import REAL, REGION, Gateway, tcp_server, unavailable, use_endpoint
 from tests.kit.tls_material import Authority
 
-imds = test_imds.imds
-ROLES = "/latest/meta-data/iam/security-credentials/"
+ROLE = "meta-data/iam/security-credentials/etcd"
 
 
 def test_credentials_are_looked_for_until_there_are_some(
-    gateway: Gateway, imds: test_imds.FakeImds, monkeypatch: pytest.MonkeyPatch
+    gateway: Gateway, imds: LabImds, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """At the first boot the role can be minutes late, and a boto3 client looks for credentials only once."""
     monkeypatch.setenv("AWS_EC2_METADATA_SERVICE_ENDPOINT", imds.gateway.url)
@@ -44,7 +43,7 @@ def test_credentials_are_looked_for_until_there_are_some(
             request()
     until = datetime.now(UTC) + timedelta(hours=6)
     found = {"AccessKeyId": "AKIALATE", "SecretAccessKey": "late", "Token": "late", "Expiration": f"{until:%FT%TZ}"}
-    imds.texts |= {ROLES: "etcd", f"{ROLES}etcd": json.dumps(found)}
+    imds.texts[ROLE] = json.dumps(found)
     assert objects.get("x") is None
     with pytest.raises(Refused, match="its data is missing"):
         store.verify(manifest())

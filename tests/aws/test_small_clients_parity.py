@@ -13,13 +13,12 @@ from agent.aws.session import Aws
 from agent.interfaces import Metadata
 from agent.model.aws.spot import SpotAction, SpotNotice
 from agent.model.faults import Refused, Unavailable
-from tests.aws import test_imds
 from tests.aws.test_elbv2 import new_group, new_instance
 from tests.aws.test_route53 import NAMES, new_zone
+from tests.kit.aws.imds_server import SPOT, STATE, LabImds
 from tests.kit.aws.moto_server import PATIENT, REGION, Gateway, asg_error
 from tests.kit.parity import a_world_of
 
-imds = test_imds.imds
 FAULTS = pytest.mark.parametrize(("fault", "error"), [("deny", Refused), ("go_down", Unavailable)])
 
 
@@ -105,22 +104,22 @@ def test_a_denial_is_refused_and_an_outage_is_unknown(backend: Backend, fault: s
 
 
 class RealInstance:
-    def __init__(self, fake: test_imds.FakeImds) -> None:
-        self._fake = fake
-        self.client: Metadata = fake.client()
-        fake.texts[test_imds.STATE] = "InService"
+    def __init__(self, imds: LabImds) -> None:
+        self._imds = imds
+        self.client: Metadata = imds.client()
+        imds.texts[STATE] = "InService"
 
     def terminate(self) -> None:
-        self._fake.texts[test_imds.STATE] = "Terminated"
+        self._imds.texts[STATE] = "Terminated"
 
     def reclaim(self, at: datetime) -> None:
-        self._fake.texts[test_imds.SPOT] = f'{{"action": "terminate", "time": "{at:%Y-%m-%dT%H:%M:%SZ}"}}'
+        self._imds.texts[SPOT] = f'{{"action": "terminate", "time": "{at:%Y-%m-%dT%H:%M:%SZ}"}}'
 
     def deny(self) -> None:
-        self._fake.gateway.spoil("GET", 403, times=9)
+        self._imds.gateway.spoil("GET", 403, times=9)
 
     def go_down(self) -> None:
-        self._fake.gateway.spoil(".", 503, times=9)
+        self._imds.gateway.spoil(".", 503, times=9)
 
 
 class SimulatedInstance:

@@ -1,4 +1,4 @@
-"""What the tests of clients run against: an etcd of each line, and moto's S3.
+"""What the tests of clients run against: an etcd of each line, moto's S3, and the lab's IMDS.
 
 A test that uses `line` or `version` runs on the production line in `make test`, and on the others in `make long`.
 With the mark `every_line` it runs on all lines in `make test`: for formats, flags and answers that differ by line.
@@ -59,6 +59,14 @@ def gateway(moto_port: int):
         s3 = client("s3")
         s3.create_bucket(Bucket=REAL, CreateBucketConfiguration={"LocationConstraint": REGION})
         yield gateway
+
+
+@pytest.fixture
+def imds():
+    from tests.kit.aws.imds_server import lab_imds
+
+    with lab_imds() as imds:
+        yield imds
 
 
 @pytest.fixture

@@ -134,6 +134,7 @@ def _handler(gateway: Gateway, upstream: int) -> type[BaseHTTPRequestHandler]:
 
     class Handler(BaseHTTPRequestHandler):
         protocol_version = "HTTP/1.1"
+        disable_nagle_algorithm = True  # else each body waits 40 ms for the acknowledgement of its headers
 
         def handle(self) -> None:
             """A client may reset its connection at any time. The traceback would land in a later test's stderr."""
@@ -197,20 +198,27 @@ def _handler(gateway: Gateway, upstream: int) -> type[BaseHTTPRequestHandler]:
 
 
 @contextlib.contextmanager
-def serving(gateway: Gateway, handler: type[BaseHTTPRequestHandler]) -> Iterator[None]:
-    """Serve with this handler on a free port of 127.0.0.1, and set `gateway.port`."""
-    server = ThreadingHTTPServer(("127.0.0.1", 0), handler)
-    server.daemon_threads = True
-    gateway.port = server.server_address[1]
-    thread = threading.Thread(target=server.serve_forever, kwargs={"poll_interval": 0.05}, daemon=True)
+def running(server: ThreadingHTTPServer) -> Iterator[int]:
+    """Let the server answer on a thread, and yield its port."""
+    thread = threading.Thread(target=server.serve_forever, kwargs={"poll_interval": 0.02}, daemon=True)
     thread.start()
     try:
-        yield
+        yield server.server_port
     finally:
-        gateway.over.set()
         server.shutdown()
         server.server_close()
         thread.join()
+
+
+@contextlib.contextmanager
+def gateway_to(upstream: int) -> Iterator[Gateway]:
+    """Yield a gateway on a free port of 127.0.0.1, which passes requests on to this port."""
+    gateway = Gateway(0)
+    with running(ThreadingHTTPServer(("127.0.0.1", 0), _handler(gateway, upstream))) as gateway.port:
+        try:
+            yield gateway
+        finally:
+            gateway.over.set()
 
 
 @contextlib.contextmanager
@@ -289,8 +297,7 @@ def moto_behind_a_gateway(port: int) -> Iterator[Gateway]:
     with contextlib.closing(http.client.HTTPConnection("127.0.0.1", port, timeout=60)) as connection:
         connection.request("POST", "/moto-api/reset")
         assert connection.getresponse().status == http.client.OK
-    gateway = Gateway(0)
-    with pytest.MonkeyPatch.context() as patch, serving(gateway, _handler(gateway, port)):
+    with pytest.MonkeyPatch.context() as patch, gateway_to(port) as gateway:
         use_endpoint(patch, gateway.url)
         yield gateway
 

@@ -87,7 +87,7 @@ class _Handler(http.server.BaseHTTPRequestHandler):
     server_version = "EC2ws"
     sys_version = ""
     timeout = IDLE_S
-    server: _Server
+    server: ImdsServer
 
     def do_PUT(self) -> None:
         """Issue a token."""
@@ -144,15 +144,17 @@ class _Handler(http.server.BaseHTTPRequestHandler):
         """Do nothing: IMDS requests are not logged."""
 
 
-class _Server(http.server.ThreadingHTTPServer):
+class ImdsServer(http.server.ThreadingHTTPServer):
+    """One instance's IMDS, on the address in its metadata."""
+
     daemon_threads = True
     block_on_close = False
     timeout = 0
 
-    def __init__(self, metadata: Metadata) -> None:
+    def __init__(self, metadata: Metadata, port: int = IMDS_PORT) -> None:
         self.metadata = metadata
         self.address_family = socket.AF_INET6 if ":" in metadata.address else socket.AF_INET
-        super().__init__((metadata.address, IMDS_PORT), _Handler)
+        super().__init__((metadata.address, port), _Handler)
 
     def handle_error(self, request: object, client_address: object) -> None:
         """Ignore errors, such as a client that disconnects."""
@@ -163,7 +165,7 @@ class ImdsListener:
 
     def __init__(self) -> None:
         self._lock = threading.Lock()
-        self._servers: dict[str, _Server] = {}
+        self._servers: dict[str, ImdsServer] = {}
         self._selector = selectors.DefaultSelector()
         self._wake, self._woken = socket.socketpair()
         self._woken.setblocking(False)
@@ -174,7 +176,7 @@ class ImdsListener:
         """Start listening on an instance's address. Idempotent."""
         with self._lock:
             if metadata.address not in self._servers:
-                server = _Server(metadata)
+                server = ImdsServer(metadata)
                 self._servers[metadata.address] = server
                 self._selector.register(server.socket, selectors.EVENT_READ, server)
         self._wake.send(b"!")
@@ -196,7 +198,7 @@ class ImdsListener:
                 else:
                     self._accept(key.data)
 
-    def _accept(self, server: _Server) -> None:
+    def _accept(self, server: ImdsServer) -> None:
         with self._lock:
             if self._servers.get(server.metadata.address) is server:
                 server.handle_request()
