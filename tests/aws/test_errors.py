@@ -9,7 +9,7 @@ import pytest
 from botocore.exceptions import ClientError
 
 from agent.aws.errors import ApiCall, translate_error
-from agent.cli.doctor.permissions import Trial, judge
+from agent.cli.doctor.permissions import Trial, check
 from agent.model.faults import Refused
 from agent.system.clock import SystemClock
 
@@ -22,7 +22,7 @@ def advice(ending: str, operation: str = "PutObject") -> str:
     error = ClientError({"Error": {"Code": "AccessDenied", "Message": message}}, operation)
     refused = translate_error(error, ApiCall("s3", operation))
     assert isinstance(refused, Refused)
-    return f"{refused} {list(judge([Trial('Any', 'anything', refused.unknown)]))}"
+    return f"{refused} {list(check([Trial('Any', 'anything', refused.unknown)]))}"
 
 
 @pytest.mark.parametrize("ending", ["with an explicit deny in a {}", "because no {} allows the s3:PutObject action"])

@@ -45,7 +45,7 @@ class BucketFacts:
 # ---- reading ---------------------------------------------------------------------------------------------------------
 
 
-def bucket(objects: Objects) -> BucketFacts:
+def read(objects: Objects) -> BucketFacts:
     return BucketFacts(
         bucket=objects.bucket,
         root=objects.root,
@@ -101,7 +101,7 @@ def _bucket_setting(objects: Objects, operation: str) -> Mapping[str, Any]:
 # ---- checking: pure --------------------------------------------------------------------------------------------------
 
 
-def judge(facts: BucketFacts) -> Iterator[Finding]:
+def check(facts: BucketFacts) -> Iterator[Finding]:
     """Check the bucket. If a configuration error makes it unusable, report only that."""
     if isinstance(facts.precondition, Unknown) and facts.precondition.why is UnknownReason.OURS:
         impact = "the agent cannot form or join a cluster, and saves no snapshots"

@@ -3,7 +3,7 @@
 Each pair must work as a server and as a client certificate: peers connect with the pair that they listen with, and the
 agent connects to etcd with the client pair. Connections use IP addresses, so the certificate must name the address.
 
-etcd's peers do the same: one certificate serves both sides, and must be valid for this instance's address.
+So each pair performs a mutual TLS handshake with itself, in memory.
 Nothing is sent over the network, and no key leaves this process.
 """
 
@@ -20,10 +20,12 @@ from typing import Any
 from agent.cli.doctor.file_info import Account, FileInfo, entry
 from agent.cli.doctor.finding import Finding, failure, ok, unknown, warning
 from agent.cli.doctor.known import known
+from agent.cli.doctor.machine import Machine
 from agent.model.faults import Refused
 from agent.model.host.tls import warning_begins
 from agent.model.known import Unknown, UnknownReason
 from agent.model.limits import PEM_FILE
+from agent.settings.schema import Settings
 from agent.system import bounded_reads
 
 MAX_STEPS = 20
@@ -52,10 +54,20 @@ class Pair:
     key: FileInfo | Unknown | None
 
 
+def examine(machine: Machine) -> Iterator[Finding]:
+    """Check the certificates, a change of mode that is under way, and the password file."""
+    settings, account = machine.settings, machine.account
+    yield from check(settings.tls.mode, read(_files(settings), machine.address), account, machine.clock.wall())
+    yield from check_change(settings.tls.also)
+    password = settings.auth.password_file
+    if password is not None:
+        yield from check_password(known(lambda: entry(password)), password, account)
+
+
 # ---- reading ---------------------------------------------------------------------------------------------------------
 
 
-def pairs(files: Mapping[str, Files], address: str) -> tuple[Pair, ...]:
+def read(files: Mapping[str, Files], address: str) -> tuple[Pair, ...]:
     """Test each pair for which all three files are configured."""
     found = []
     for settings, (cert, key, authority) in files.items():
@@ -63,6 +75,25 @@ def pairs(files: Mapping[str, Files], address: str) -> tuple[Pair, ...]:
             result = known(partial(try_handshake, cert, key, authority, address))
             found.append(Pair(settings, result, known(partial(entry, key))))
     return tuple(found)
+
+
+def _files(settings: Settings) -> Mapping[str, Files]:
+    """Return the files of each pair under its label. In mode `ca` there are none until they are issued."""
+    tls = settings.tls
+    if tls.mode != "ca":
+        return {
+            "tls.cert with tls.key and tls.ca": (tls.cert, tls.key, tls.ca),
+            "tls.peer_cert with tls.peer_key and tls.peer_ca": (tls.peer_cert, tls.peer_key, tls.peer_ca),
+        }
+    from agent.tls.certificates import server_tls  # only this mode needs the library cryptography
+
+    issued = server_tls(settings.etcd.data_root)
+    if known(lambda: entry(issued.cert)) is None:
+        return {}
+    return {
+        str(issued.cert): (issued.cert, issued.key, issued.ca),
+        str(issued.peer_cert): (issued.peer_cert, issued.peer_key, issued.peer_ca),
+    }
 
 
 def try_handshake(cert: Path, key: Path, authority: Path, address: str) -> Handshake:
@@ -126,7 +157,7 @@ def _from_certificate(certificate: dict[str, Any]) -> Handshake:
 # ---- checking: pure --------------------------------------------------------------------------------------------------
 
 
-def judge(mode: str, pairs: Sequence[Pair], account: Account | None, now: datetime) -> Iterator[Finding]:
+def check(mode: str, pairs: Sequence[Pair], account: Account | None, now: datetime) -> Iterator[Finding]:
     """Check the client and peer `pairs`. There are none if tls.mode is `off`."""
     if mode == "off":
         summary = "off: traffic is unencrypted, and any client that reaches etcd's ports can read and write"
@@ -141,7 +172,7 @@ def judge(mode: str, pairs: Sequence[Pair], account: Account | None, now: dateti
         yield from _key(each, account)
 
 
-def judge_change(also: str) -> Iterator[Finding]:
+def check_change(also: str) -> Iterator[Finding]:
     """Warn while `tls.also` is set: a change of mode that is left half done protects less than either mode seems to."""
     if also:
         impact = (
@@ -194,7 +225,7 @@ def _key(pair: Pair, account: Account | None) -> Iterator[Finding]:
         yield ok(check, str(key))
 
 
-def judge_password(file: FileInfo | Unknown | None, path: Path, account: Account | None) -> Iterator[Finding]:
+def check_password(file: FileInfo | Unknown | None, path: Path, account: Account | None) -> Iterator[Finding]:
     """Check auth.password_file. `agent.etcd.auth` refuses a file that other users can read."""
     check, impact = "auth-password", "if etcd's authentication is enabled, etcd rejects the agent's requests"
     fix = f"write the password to {path}, with mode 0600 and owned by the agent's user"

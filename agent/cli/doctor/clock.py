@@ -22,6 +22,8 @@ from botocore.exceptions import BotoCoreError, ClientError
 
 from agent.aws.errors import ApiCall, translate_error
 from agent.cli.doctor.finding import Finding, failure, ok, unknown, warning
+from agent.cli.doctor.known import known
+from agent.cli.doctor.machine import Machine
 from agent.model.faults import Refused, Unavailable
 from agent.model.known import Unknown, UnknownReason
 
@@ -62,7 +64,18 @@ class TimeService:
     """The maximum error of the clock, as the service estimates it."""
 
 
+def examine(machine: Machine, region: str | Unknown) -> Iterator[Finding]:
+    return check(*read(machine, region))
+
+
 # ---- reading ---------------------------------------------------------------------------------------------------------
+
+
+def read(machine: Machine, region: str | Unknown) -> tuple[ClockComparison | Unknown, TimeService | Unknown]:
+    """Compare the clock with S3's, which needs the region, and ask the time service."""
+    bucket, now = machine.settings.storage.bucket, machine.clock.wall
+    comparison = region if isinstance(region, Unknown) else known(lambda: compare_with_s3(bucket, region, now))
+    return comparison, known(time_service)
 
 
 def compare_with_s3(bucket: str, region: str, now: Callable[[], datetime]) -> ClockComparison:
@@ -134,7 +147,7 @@ def _output_of(command: list[str]) -> str:
 # ---- checking: pure --------------------------------------------------------------------------------------------------
 
 
-def judge(comparison: ClockComparison | Unknown, service: TimeService | Unknown) -> Iterator[Finding]:
+def check(comparison: ClockComparison | Unknown, service: TimeService | Unknown) -> Iterator[Finding]:
     yield from _against_aws(comparison)
     yield from _service(service)
 

@@ -8,17 +8,18 @@ from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass
 from enum import StrEnum
 
-from agent.aws.ec2 import Ec2Cloud
-from agent.aws.imds import Imds
+from agent.aws.session import Aws
 from agent.cli.doctor.finding import Finding, failure, ok, unknown, warning
 from agent.cli.doctor.known import known
+from agent.cli.doctor.machine import Machine
 from agent.cli.doctor.permissions import remedy_for
 from agent.model.aws.fleet import Fleet, Group
 from agent.model.aws.partial_listing import Unlisted
 from agent.model.etcd.cluster import voter_target
 from agent.model.faults import ROLE_CANNOT_HELP
 from agent.model.known import Unknown, UnknownReason
-from agent.model.observation import Me
+from agent.model.observation import OPERATOR, Me
+from agent.wiring.clients import cloud_client
 
 IMDS_OPTIONS = "aws ec2 modify-instance-metadata-options (or the launch template's metadata_options)"
 PEER_TIMEOUT_SECONDS = 2.0
@@ -62,17 +63,23 @@ class DiscoveryFacts:
 # ---- reading ---------------------------------------------------------------------------------------------------------
 
 
-def discovery(
-    imds: Imds | Unknown, me: Me | Unknown, tags: tuple[tuple[str, str], ...], cloud: Ec2Cloud | Unknown, peer_port: int
-) -> DiscoveryFacts:
-    fleet = cloud if isinstance(cloud, Unknown) else known(lambda: cloud.fleet(frozenset(), desired_capacity_too=True))
+def read(machine: Machine, aws: Aws) -> DiscoveryFacts:
+    """Discover the fleet as the agent would, and connect to the peer port of each other instance."""
+    settings, imds, me = machine.settings, machine.imds, machine.me
+    tags = settings.discovery.tags
+    fleet: Fleet | Unknown
+    if tags or not isinstance(me, Unknown):
+        cloud = cloud_client(settings, aws, OPERATOR if isinstance(me, Unknown) else me)
+        fleet = known(lambda: cloud.fleet(frozenset(), desired_capacity_too=True))
+    else:
+        fleet = Unknown(UnknownReason.OURS, "no instance ID and no tags")
     return DiscoveryFacts(
         me=me,
         metadata_tags=imds if isinstance(imds, Unknown) else known(imds.tags),
         needs_token=imds if isinstance(imds, Unknown) else known(imds.needs_token),
         tags=tags,
         fleet=fleet,
-        peers={} if isinstance(fleet, Unknown) else _reach_peers(fleet, me, peer_port),
+        peers={} if isinstance(fleet, Unknown) else _reach_peers(fleet, me, settings.etcd.peer_port),
     )
 
 
@@ -99,7 +106,7 @@ def reach(address: str, port: int) -> Reachability:
 # ---- checking: pure --------------------------------------------------------------------------------------------------
 
 
-def judge(facts: DiscoveryFacts) -> Iterator[Finding]:
+def check(facts: DiscoveryFacts) -> Iterator[Finding]:
     yield from _imds(facts)
     yield from _fleet(facts)
     yield from _peers(facts)

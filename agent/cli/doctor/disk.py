@@ -22,9 +22,12 @@ from pathlib import Path
 from agent.cli.doctor.file_info import Account, FileInfo, entry
 from agent.cli.doctor.finding import Finding, failure, ok, unknown, warning
 from agent.cli.doctor.known import known
+from agent.cli.doctor.machine import Machine
 from agent.etcd.metrics import sync_histogram
 from agent.host.start_failures import MIN_FREE_BYTES
+from agent.model.addresses import url_of
 from agent.model.faults import Refused
+from agent.model.host.disk import EtcdRunning
 from agent.model.known import Unknown, UnknownReason
 from agent.system.clock import SystemClock
 
@@ -93,18 +96,25 @@ class DiskFacts:
     """None if etcd is not running."""
 
 
+def examine(machine: Machine) -> Iterator[Finding]:
+    etcd = machine.settings.etcd
+    return check(read(machine), machine.account, etcd.quota_backend_bytes, timedelta(milliseconds=etcd.heartbeat_ms))
+
+
 # ---- reading ---------------------------------------------------------------------------------------------------------
 
 
-def disk(root: Path, clock: SystemClock, metrics_url: str | None) -> DiskFacts:
-    """Read and measure the data root. `metrics_url` is None if etcd is not running."""
+def read(machine: Machine) -> DiskFacts:
+    """Read and measure the data root."""
+    root = machine.settings.etcd.data_root
+    metrics_url = url_of("http", machine.address, machine.settings.etcd.metrics_port)
     return DiskFacts(
         root=root,
         entry=known(lambda: entry(root)),
         parts=known(lambda: _parts(root)),
         filesystem=known(lambda: filesystem(root, MOUNTS.read_text(errors="replace"))),
-        syncs=known(lambda: syncs(root, clock)),
-        etcd_syncs=None if metrics_url is None else known(lambda: _etcd_syncs(metrics_url)),
+        syncs=known(lambda: syncs(root, machine.clock)),
+        etcd_syncs=known(lambda: _etcd_syncs(metrics_url)) if isinstance(machine.etcd, EtcdRunning) else None,
     )
 
 
@@ -177,7 +187,7 @@ def lower_priority() -> None:
 # ---- checking: pure --------------------------------------------------------------------------------------------------
 
 
-def judge(facts: DiskFacts, account: Account | None, quota_bytes: int, heartbeat: timedelta) -> Iterator[Finding]:
+def check(facts: DiskFacts, account: Account | None, quota_bytes: int, heartbeat: timedelta) -> Iterator[Finding]:
     if facts.entry is None:
         found = f"{facts.root} does not exist yet; the first start creates it"
         yield ok("data-root", found)

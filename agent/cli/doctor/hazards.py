@@ -4,15 +4,35 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
+from agent.aws.hazards import look
+from agent.aws.session import Aws
 from agent.cli.doctor.finding import Finding, Level, ok, unknown
+from agent.cli.doctor.known import known
+from agent.cli.doctor.machine import Machine
 from agent.cli.doctor.permissions import remedy_for
+from agent.model.aws.fleet import Group
 from agent.model.aws.hazards import AwsSettings, by_reason, found, unread
 from agent.model.known import Unknown, UnknownReason
+from agent.settings.schema import Settings
 
 OVERLOOKED = "a setting that endangers the quorum may go unnoticed"
 
 
-def judge(seen: AwsSettings | Unknown) -> Iterator[Finding]:
+def examine(machine: Machine, aws: Aws, groups: tuple[Group, ...]) -> Iterator[Finding]:
+    return check(read(machine.settings, aws, groups))
+
+
+# ---- reading ---------------------------------------------------------------------------------------------------------
+
+
+def read(settings: Settings, aws: Aws, groups: tuple[Group, ...]) -> AwsSettings | Unknown:
+    return known(lambda: look(aws, groups, settings.http.listen.port, agent_tls=settings.http.tls))
+
+
+# ---- checking: pure --------------------------------------------------------------------------------------------------
+
+
+def check(seen: AwsSettings | Unknown) -> Iterator[Finding]:
     """Yield one finding for each harmful setting, with the hazard's name as the check."""
     if isinstance(seen, Unknown):
         yield _unread("AWS's settings", seen)

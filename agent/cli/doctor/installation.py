@@ -18,9 +18,9 @@ import agent
 from agent.cli.doctor.file_info import Account, FileInfo, entry, existing_entry
 from agent.cli.doctor.finding import Finding, failure, ok, unknown, warning
 from agent.cli.doctor.known import known
-from agent.cli.doctor.units import SearchPaths, Unit, texts, unit, values
+from agent.cli.doctor.units import SearchPaths, Unit, has_systemd, texts, unit, values
 from agent.model.known import Unknown
-from agent.settings.schema import Problem
+from agent.settings.schema import Problem, Settings
 
 AGENT, ETCD = "etcd-asg-agent.service", "etcd.service"
 REINSTALL = "install the package again (docs/install.md)"
@@ -59,10 +59,17 @@ class Installation:
     data_root: FileInfo | Unknown | None
 
 
+def examine(settings: Settings, facts: Installation) -> Iterator[Finding]:
+    """Check an instance. The caller reads the facts, because other subjects need them too."""
+    if has_systemd(settings):
+        return check(facts, settings.etcd.data_root, by_systemd=settings.etcd.supervisor == "systemd")
+    return check_without_systemd(facts)
+
+
 # ---- reading ---------------------------------------------------------------------------------------------------------
 
 
-def installation(settings_file: Path, data_root: Path, places: SearchPaths | None = None) -> Installation:
+def read(settings_file: Path, data_root: Path, places: SearchPaths | None = None) -> Installation:
     places = places or SearchPaths()
     units = {name: known(partial(unit, name, places.units)) for name in (AGENT, ETCD)}
     return Installation(
@@ -102,7 +109,7 @@ def _account(units: Mapping[str, Unit | Unknown | None]) -> Account | None:
 # ---- checking: pure --------------------------------------------------------------------------------------------------
 
 
-def judge(facts: Installation, data_root: Path, *, by_systemd: bool) -> Iterator[Finding]:
+def check(facts: Installation, data_root: Path, *, by_systemd: bool) -> Iterator[Finding]:
     """Run the checks that images and instances share. `by_systemd` is whether etcd.supervisor is "systemd"."""
     yield from _code(facts)
     yield from _settings_file(facts.settings_file)
@@ -115,7 +122,7 @@ def judge(facts: Installation, data_root: Path, *, by_systemd: bool) -> Iterator
     yield from _polkit(facts)
 
 
-def judge_without_systemd(facts: Installation) -> Iterator[Finding]:
+def check_without_systemd(facts: Installation) -> Iterator[Finding]:
     """Check a machine without systemd, where etcd is the agent's child and the agent's launcher is unknown."""
     yield from _code(facts)
     yield from _settings_file(facts.settings_file)
@@ -123,13 +130,13 @@ def judge_without_systemd(facts: Installation) -> Iterator[Finding]:
     yield unknown("agent-unit", "systemd does not run here", impact, "check the program that starts the agent")
 
 
-def judge_image_settings(missing: Sequence[Problem]) -> Iterator[Finding]:
+def check_image_settings(missing: Sequence[Problem]) -> Iterator[Finding]:
     """Accept the settings of an image, which may lack the keys that user data sets."""
     names = ", ".join(each.key for each in missing)
     yield ok("settings", f"valid; each cluster's user data must set: {names}" if names else "valid")
 
 
-def judge_image_data_root(root: FileInfo | Unknown | None, path: Path) -> Iterator[Finding]:
+def check_image_data_root(root: FileInfo | Unknown | None, path: Path) -> Iterator[Finding]:
     """Check that the data root of an image is empty."""
     check = "data-root"
     impact = "every instance of this image would treat the contents as its own member's data"

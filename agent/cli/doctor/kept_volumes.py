@@ -8,15 +8,21 @@ from collections.abc import Iterator, Mapping, Sequence
 from functools import partial
 from pathlib import Path
 
+from agent.aws.session import Aws
 from agent.cli.doctor.finding import Finding, failure, ok, unknown, warning
 from agent.cli.doctor.known import known
-from agent.cli.doctor.units import SearchPaths, Unit, unit
+from agent.cli.doctor.machine import Machine
+from agent.cli.doctor.units import SearchPaths, Unit, has_systemd, unit
 from agent.cli.volumes.inventory import Item, Use
+from agent.cli.volumes.listing import operators_volumes
+from agent.host import kept_volume
 from agent.model.aws.ebs import Attachment, EbsVolume, Owner
 from agent.model.faults import Refused
 from agent.model.ids import VolumeId
 from agent.model.known import Unknown, UnknownReason
 from agent.model.observation import Me
+from agent.settings.schema import Settings
+from agent.wiring.clients import ebs_client
 
 ATTACH_UNITS = ("etcd-kept-volume.service", "etcd-data-volume.service")
 HANDOVER_UNITS = ("etcd-volume-handover.path", "etcd-volume-handover.service")
@@ -26,12 +32,42 @@ REPLACE = "terminate this instance while the others have a quorum"
 DEVICES = Path("/sys/dev/block")
 
 
+def examine_image() -> Iterator[Finding]:
+    return check_units(read_units())
+
+
+def examine(machine: Machine) -> Iterator[Finding]:
+    """Check the units and the mounted disk, which needs no AWS."""
+    settings, root = machine.settings, machine.settings.etcd.data_root
+    if has_systemd(settings):
+        yield from check_units(read_units())
+    else:
+        impact, fix = "not checked: what attaches and detaches the volume", "check the program that starts the agent"
+        yield unknown("kept-units", "systemd does not run here", impact, fix)
+    yield from check_mount(named_volume(settings), known(lambda: volume_under(root)), root)
+
+
+def examine_in_aws(machine: Machine, aws: Aws) -> Iterator[Finding]:
+    """Without a volume's ID or IMDS there is no volume to check, and other findings say why."""
+    settings, me = machine.settings, machine.me
+    ebs = ebs_client(settings, aws)
+    named = named_volume(settings)
+    if not isinstance(named, Unknown) and not isinstance(me, Unknown):
+        yield from check_own(named, known(partial(ebs.attached_to, me.instance)), me, ebs.owner)
+    yield from check_places(known(lambda: operators_volumes(settings).inventory().items()))
+
+
 # ---- reading ---------------------------------------------------------------------------------------------------------
 
 
-def units(places: SearchPaths | None = None) -> dict[str, Unit | Unknown | None]:
+def read_units(places: SearchPaths | None = None) -> dict[str, Unit | Unknown | None]:
     folders = (places or SearchPaths()).units
     return {name: known(partial(unit, name, folders)) for name in (*ATTACH_UNITS, *HANDOVER_UNITS)}
+
+
+def named_volume(settings: Settings) -> VolumeId | Unknown:
+    """Return the volume that the ID file names."""
+    return known(lambda: kept_volume.attached(settings.volumes.id_file))
 
 
 def volume_under(path: Path, devices: Path = DEVICES) -> VolumeId:
@@ -49,7 +85,7 @@ def volume_under(path: Path, devices: Path = DEVICES) -> VolumeId:
 # ---- checking: pure --------------------------------------------------------------------------------------------------
 
 
-def judge_units(units: Mapping[str, Unit | Unknown | None]) -> Iterator[Finding]:
+def check_units(units: Mapping[str, Unit | Unknown | None]) -> Iterator[Finding]:
     check, fix = "kept-units", "use an image that has them (docs/image.md)"
     lacking = [name for name, unit in units.items() if unit is None or (isinstance(unit, Unit) and unit.masked)]
     unread = [unit for unit in units.values() if isinstance(unit, Unknown)]
@@ -64,7 +100,7 @@ def judge_units(units: Mapping[str, Unit | Unknown | None]) -> Iterator[Finding]
         yield ok(check, f"installed: {', '.join(units)}")
 
 
-def judge_mount(named: VolumeId | Unknown, mounted: VolumeId | Unknown, root: Path) -> Iterator[Finding]:
+def check_mount(named: VolumeId | Unknown, mounted: VolumeId | Unknown, root: Path) -> Iterator[Finding]:
     """Compare the volume that the ID file names with the disk that has the data root."""
     check, impact = "kept-mount", "the ledger may name a volume that does not have this member's data"
     if isinstance(named, Unknown):
@@ -77,7 +113,7 @@ def judge_mount(named: VolumeId | Unknown, mounted: VolumeId | Unknown, root: Pa
         yield ok(check, f"{root} is on {named}")
 
 
-def judge_own(named: VolumeId, attached: Sequence[EbsVolume] | Unknown, me: Me, owner: Owner) -> Iterator[Finding]:
+def check_own(named: VolumeId, attached: Sequence[EbsVolume] | Unknown, me: Me, owner: Owner) -> Iterator[Finding]:
     """Check this instance's volume. `attached` has all volumes of the instance."""
     check, impact = "kept-volume", "it may not outlive this instance, or not move to the next"
     if isinstance(attached, Unknown):
@@ -121,7 +157,7 @@ def _problems(volume: EbsVolume, attachment: Attachment, me: Me, owner: Owner) -
         yield warning(check, f"{volume.id} is not encrypted", impact, fix)
 
 
-def judge_places(items: Sequence[Item] | Unknown) -> Iterator[Finding]:
+def check_places(items: Sequence[Item] | Unknown) -> Iterator[Finding]:
     """Say where each volume of the cluster is. A retired volume that was deleted is left out."""
     check = "kept-volumes"
     if isinstance(items, Unknown):

@@ -10,15 +10,38 @@ from collections.abc import Iterator
 from datetime import timedelta
 
 from agent.cli.doctor.finding import Finding, ok, warning
+from agent.cli.doctor.known import known
+from agent.cli.doctor.machine import Machine
+from agent.host.client import EtcdBinary
 from agent.model.bucket.log_archive import ShippingState, can_be_archived
 from agent.model.known import Unknown
+from agent.settings.schema import Settings
+from agent.summary.document import summary_in
 from agent.summary.values import LogArchive
+from agent.wiring.status_client import read_agent_status
 
 CHECK = "log-archive"
 IMPACT = "if all disks are lost, so are the writes since the newest snapshot"
 
 
-def judge(interval: timedelta, etcd_version: str | Unknown, archive: LogArchive | None) -> Iterator[Finding]:
+def examine(machine: Machine) -> Iterator[Finding]:
+    return check(machine.settings.snapshots.archive_interval, *read(machine.settings))
+
+
+# ---- reading ---------------------------------------------------------------------------------------------------------
+
+
+def read(settings: Settings) -> tuple[str | Unknown, LogArchive | None]:
+    """Return the version of the installed etcd, and the state of the archive as the local agent reports it."""
+    status = known(lambda: read_agent_status(settings, fresh=True))
+    summary = None if isinstance(status, Unknown) else summary_in(status)
+    return known(EtcdBinary(settings.etcd.binary).version), None if summary is None else summary.backups.log_archive
+
+
+# ---- checking: pure --------------------------------------------------------------------------------------------------
+
+
+def check(interval: timedelta, etcd_version: str | Unknown, archive: LogArchive | None) -> Iterator[Finding]:
     """`archive` is None if no agent reports on it. The finding `permissions-untried` then names its statements."""
     state = None if archive is None else archive.state
     if not interval:

@@ -25,9 +25,12 @@ from agent.aws.permissions import IMAGE_CALLS, PERMISSIONS, Permission, Scope
 from agent.aws.session import Aws
 from agent.cli.doctor.bucket import PROBE, Precondition, lifecycle_rules
 from agent.cli.doctor.finding import Finding, failure, ok, unknown, warning
+from agent.cli.doctor.kept_volumes import named_volume
+from agent.cli.doctor.machine import Machine
 from agent.model.aws.ebs import RETIRED_TAG, EbsVolume, VolumeRefused
 from agent.model.faults import ROLE_CANNOT_HELP, CallError, Refused
-from agent.model.known import Unknown, UnknownReason
+from agent.model.known import Unknown, UnknownReason, known_or
+from agent.wiring.iam_scope import iam_scope
 
 NO_ETAG = '"00000000000000000000000000000000"'
 UNUSED_NAME = "doctor-cannot-land"
@@ -69,10 +72,21 @@ class TrialContext:
     """This instance's kept volume, or empty if it has none."""
 
 
+def examine(machine: Machine, objects: Objects, group: str, precondition: Precondition | Unknown) -> Iterator[Finding]:
+    """`group` is this instance's Auto Scaling group, or empty. `precondition` is what the bucket's test found."""
+    settings, scope = machine.settings, iam_scope(machine.settings)
+    instance = "" if isinstance(machine.me, Unknown) else machine.me.instance
+    volume = known_or(named_volume(settings), "") if settings.volumes.kept else ""
+    context = TrialContext(
+        objects.aws, objects, group, instance, precondition, scope.parameters, scope.target_groups, volume
+    )
+    return check(read(context, scope))
+
+
 # ---- reading ---------------------------------------------------------------------------------------------------------
 
 
-def trials(context: TrialContext, scope: Scope) -> tuple[Trial, ...]:
+def read(context: TrialContext, scope: Scope) -> tuple[Trial, ...]:
     """Try each statement that this configuration needs, except those that only the hazard checks use."""
     needs = [each for each in PERMISSIONS if scope.has(each.only) and not each.informational]
     return tuple(
@@ -154,7 +168,7 @@ def _list(context: TrialContext) -> Outcome:
     return Outcome.ALLOWED
 
 
-def _read(context: TrialContext) -> Outcome:
+def _read_probe(context: TrialContext) -> Outcome:
     context.objects.get(PROBE)
     return Outcome.ALLOWED
 
@@ -163,7 +177,7 @@ def _write_once(context: TrialContext) -> Outcome | Unknown:
     """Derive the outcome from the precondition test, which reads the probe and writes it under this statement."""
     if isinstance(context.precondition, Unknown):
         try:
-            _read(context)
+            _read_probe(context)
         except Refused:
             return Outcome.UNTRIED
         return context.precondition
@@ -263,7 +277,7 @@ ATTEMPTS: Mapping[str, Callable[[TrialContext], Outcome | Unknown]] = {
     "AnswerHooks": _hooks,
     "ReadLifecycleRules": _lifecycle,
     "ListObjects": _list,
-    "ReadObjects": _read,
+    "ReadObjects": _read_probe,
     "WriteOnce": _write_once,
     "WriteReports": _write_below("assembly/"),
     "WriteSnapshots": _write_below("snapshots/"),
@@ -295,7 +309,7 @@ def remedy_for(denied: Unknown) -> str:
     return "add the statement to the instance role: `etcd-asg-agent iam-policy` prints all of them"
 
 
-def judge(trials: Sequence[Trial]) -> Iterator[Finding]:
+def check(trials: Sequence[Trial]) -> Iterator[Finding]:
     """Yield one finding for each denied statement, and one each for all allowed, unanswered and untried ones."""
     allowed = [each.sid for each in trials if each.outcome is Outcome.ALLOWED]
     if allowed:

@@ -1,4 +1,7 @@
-"""Checks that the ports of etcd and the agent are free or held by the expected process."""
+"""Checks that the ports of etcd and the agent are free or held by the expected process.
+
+The listening sockets and their processes are read from /proc (proc(5)).
+"""
 
 from __future__ import annotations
 
@@ -10,12 +13,15 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from agent.cli.doctor.finding import Finding, failure, ok, unknown, warning
+from agent.cli.doctor.installation import MIN_OPEN_FILES
+from agent.cli.doctor.known import known
+from agent.cli.doctor.machine import Machine
 from agent.model.faults import Refused
 from agent.model.host.disk import EtcdProcess, EtcdRunning
 from agent.model.known import Unknown, UnknownReason
+from agent.settings.schema import Settings
 from agent.system import durable_files, sockets
-
-MIN_OPEN_FILES = 65536
+from agent.wiring.status_client import read_agent_status
 
 PROC = Path("/proc")
 FILES = re.compile(r"^Max open files\s+(\d+|unlimited)", re.MULTILINE)
@@ -61,7 +67,40 @@ class Listening:
     inode: str
 
 
+def examine(machine: Machine) -> Iterator[Finding]:
+    return check(read(machine))
+
+
 # ---- reading ---------------------------------------------------------------------------------------------------------
+
+
+def read(machine: Machine) -> PortFacts:
+    """Find the processes that listen on the ports of etcd and the agent. No connection is opened to etcd's ports."""
+    settings, etcd, me = machine.settings, machine.etcd, machine.me
+    by_use = {
+        "client": settings.etcd.client_port,
+        "peer": settings.etcd.peer_port,
+        "metrics": settings.etcd.metrics_port,
+    }
+    listen = settings.http.listen
+    addresses = frozenset({machine.address, machine.address if listen.host in sockets.ANY else listen.host})
+    return PortFacts(
+        ports=by_use,
+        agent_port=listen.port,
+        listeners=known(lambda: listeners(addresses, frozenset({*by_use.values(), listen.port}))),
+        etcd=etcd,
+        agent=known(lambda: _agent_instance(settings)),
+        me=me if isinstance(me, Unknown) else me.instance,
+        etcd_files=known(lambda: open_files_limit(etcd.pid)) if isinstance(etcd, EtcdRunning) else None,
+    )
+
+
+def _agent_instance(settings: Settings) -> str:
+    """Return the instance ID that the running agent reports. It is empty until the first round has ended."""
+    status = read_agent_status(settings)
+    if "decision" not in status:
+        raise Refused("the response is not an agent's status", UnknownReason.MALFORMED)
+    return str(status.get("instance") or "")
 
 
 def listeners(addresses: frozenset[str], ports: frozenset[int]) -> Mapping[int, tuple[Listener, ...]]:
@@ -115,7 +154,7 @@ def open_files_limit(pid: int) -> int:
 # ---- checking: pure --------------------------------------------------------------------------------------------------
 
 
-def judge(facts: PortFacts) -> Iterator[Finding]:
+def check(facts: PortFacts) -> Iterator[Finding]:
     if isinstance(facts.listeners, Unknown):
         impact = "another process on these ports would keep etcd or the agent from starting"
         yield unknown("ports", facts.listeners, impact, "check with `ss -ltnp`")

@@ -12,9 +12,12 @@ from pathlib import Path
 from agent.cli.doctor.known import known
 from agent.model.faults import Refused
 from agent.model.known import Unknown, UnknownReason
+from agent.settings.schema import Settings
 from agent.system.programs import run_program
 
 VERIFY_TIMEOUT_SECONDS = 30
+SYSTEMD_RUN_DIR = Path("/run/systemd/system")
+"""A directory that exists if systemd is PID 1: sd_booted(3)."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -63,6 +66,11 @@ def values(unit: Unit, key: str) -> list[str]:
             continue
         found = [*found, value.strip()] if value.strip() else []
     return found
+
+
+def has_systemd(settings: Settings) -> bool:
+    """Return whether the units matter here: systemd runs, or the settings rely on it."""
+    return settings.etcd.supervisor == "systemd" or SYSTEMD_RUN_DIR.exists()
 
 
 def unit(name: str, folders: tuple[Path, ...]) -> Unit | None:

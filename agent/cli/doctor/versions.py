@@ -23,6 +23,7 @@ from agent.model.etcd.risky_flags import risky_flags
 from agent.model.etcd.versions import LINES, Number, advice_on, fatal_bug, minor_of, number_of, what_to_install
 from agent.model.faults import Refused
 from agent.model.known import Unknown, UnknownReason
+from agent.settings.schema import Settings
 from agent.system import durable_files
 from agent.system.programs import run_program
 
@@ -66,10 +67,19 @@ KNOWN_BUGS = (
 """Bugs that endanger data or the cluster, except those that `advice_on` reports or the agent works around."""
 
 
+def examine(settings: Settings) -> Iterator[Finding]:
+    """Check the versions, and whether etcd accepts the flags of `[etcd] extra`."""
+    binary = settings.etcd.binary
+    installed = read(binary, wants_bump=settings.snapshots.bump_revision > 0)
+    yield from check(installed)
+    if extra := dict(settings.etcd.extra):
+        yield from check_flags(installed.etcd, extra, read_flags(binary, installed.etcd, extra))
+
+
 # ---- reading ---------------------------------------------------------------------------------------------------------
 
 
-def versions(binary: str, *, wants_bump: bool) -> Installed:
+def read(binary: str, *, wants_bump: bool) -> Installed:
     tool = known(lambda: restore_tool(binary))
     return Installed(
         etcd=known(EtcdBinary(binary).version),
@@ -80,7 +90,7 @@ def versions(binary: str, *, wants_bump: bool) -> Installed:
     )
 
 
-def flags(binary: str, version: str | Unknown, extra: Mapping[str, str]) -> tuple[FlagVerdict, ...] | Unknown:
+def read_flags(binary: str, version: str | Unknown, extra: Mapping[str, str]) -> tuple[FlagVerdict, ...] | Unknown:
     return version if isinstance(version, Unknown) else known(lambda: try_flags(binary, version, extra))
 
 
@@ -101,12 +111,12 @@ def _tool_version(tool: Path) -> str:
 # ---- checking: pure --------------------------------------------------------------------------------------------------
 
 
-def judge(installed: Installed) -> Iterator[Finding]:
+def check(installed: Installed) -> Iterator[Finding]:
     yield from _etcd(installed.etcd)
     yield from _tool(installed)
 
 
-def judge_flags(
+def check_flags(
     version: str | Unknown, extra: Mapping[str, str], verdicts: tuple[FlagVerdict, ...] | Unknown
 ) -> Iterator[Finding]:
     """Yield one finding for each flag of `[etcd] extra` that the installed etcd did not accept, or that is risky."""

@@ -83,12 +83,12 @@ NO_BUCKET = Unknown(UnknownReason.OURS, "there is no such bucket")
     ],
 )
 def test_bucket_settings(seen: BucketFacts, expected: dict[str, Level]) -> None:
-    assert not_ok(bucket.judge(seen)) == expected
+    assert not_ok(bucket.check(seen)) == expected
 
 
 def test_an_archiving_rule_does_not_hide_a_deleting_rule() -> None:
     rules = [of_snapshots(Transitions=to("GLACIER")), of_snapshots(Expiration={"Days": 14})]
-    (found,) = (each for each in bucket.judge(replace(BUCKET, lifecycle=rules)) if each.level is Level.WARNING)
+    (found,) = (each for each in bucket.check(replace(BUCKET, lifecycle=rules)) if each.level is Level.WARNING)
     assert " deletes " in found.found
 
 
@@ -119,6 +119,6 @@ def test_without_a_probe_nothing_is_written() -> None:
 
 
 def test_missing_bucket_settings_are_empty() -> None:
-    seen = bucket.bucket(Objects(failing(NotFound("404")), "acme", "etcd", "prod"))
+    seen = bucket.read(Objects(failing(NotFound("404")), "acme", "etcd", "prod"))
     assert (seen.lifecycle, seen.encryption, seen.blocks) == ([], (), {})
     assert isinstance(seen.versioning, Unknown)

@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from agent.cli.doctor.certificates import Handshake, Pair, judge, judge_change, judge_password, pairs, try_handshake
+from agent.cli.doctor.certificates import Handshake, Pair, check, check_change, check_password, read, try_handshake
 from agent.cli.doctor.file_info import Account, FileInfo
 from agent.cli.doctor.finding import Level
 from agent.model.faults import Refused
@@ -55,13 +55,13 @@ def test_both_pairs_of_the_settings_are_tried(authority: Authority, tmp_path: Pa
         "peers": (bad.cert, bad.key, authority.cert),
         "not named": (None, None, None),
     }
-    clients, peers = (each.handshake for each in pairs(files, ADDRESS))
+    clients, peers = (each.handshake for each in read(files, ADDRESS))
     assert isinstance(clients, Handshake)
     assert isinstance(peers, Handshake)
     assert (clients.refused == "", peers.refused == "") == (True, False)
 
     gone = {**files, "clients": (tmp_path / "none.pem", good.key, authority.cert)}
-    said = list(judge("files", pairs(gone, ADDRESS), None, datetime.now(UTC)))
+    said = list(check("files", read(gone, ADDRESS), None, datetime.now(UTC)))
     assert [each.level for each in said if each.check == "tls"] == [Level.FAILURE, Level.FAILURE]
     assert "No such file" in said[0].found
 
@@ -94,7 +94,7 @@ PAIRS = {
 
 @pytest.mark.parametrize(("given", "expected"), PAIRS.values(), ids=PAIRS)
 def test_certificate_and_key(given: Pair, expected: list[Level]) -> None:
-    assert levels(judge("files", [given], Account("etcd", 998), NOON)) == expected
+    assert levels(check("files", [given], Account("etcd", 998), NOON)) == expected
 
 
 PASSWORD = Path("/etc/etcd/password")
@@ -111,14 +111,14 @@ PASSWORD = Path("/etc/etcd/password")
     ],
 )
 def test_only_the_agent_may_read_the_password(file: FileInfo | Unknown | None, level: Level) -> None:
-    assert levels(judge_password(file, PASSWORD, Account("etcd", 998))) == [level]
+    assert levels(check_password(file, PASSWORD, Account("etcd", 998))) == [level]
 
 
 def test_disabled_tls_is_mentioned() -> None:
-    (found,) = judge("off", (), None, NOON)
+    (found,) = check("off", (), None, NOON)
     assert found.level is Level.OK
     assert "unencrypted" in found.found
 
 
 def test_an_unfinished_change_of_mode_is_a_warning() -> None:
-    assert [each.level for also in ("", "off", "files") for each in judge_change(also)] == [Level.WARNING] * 2
+    assert [each.level for also in ("", "off", "files") for each in check_change(also)] == [Level.WARNING] * 2

@@ -40,7 +40,7 @@ def ahead(seconds: float) -> ClockComparison:
     ],
 )
 def test_only_a_certain_clock_offset_counts(seconds: float, level: Level) -> None:
-    assert {each.check: each.level for each in clock.judge(ahead(seconds), SYNCHRONISED)}["clock"] is level
+    assert {each.check: each.level for each in clock.check(ahead(seconds), SYNCHRONISED)}["clock"] is level
 
 
 def test_the_bounds_allow_for_rounding_and_the_round_trip() -> None:
@@ -48,10 +48,10 @@ def test_the_bounds_allow_for_rounding_and_the_round_trip() -> None:
 
 
 def test_the_time_service() -> None:
-    assert not_ok(clock.judge(ahead(0), SYNCHRONISED)) == {}
+    assert not_ok(clock.check(ahead(0), SYNCHRONISED)) == {}
     drifting = replace(SYNCHRONISED, synchronised=False)
-    assert not_ok(clock.judge(ahead(0), drifting)) == {"clock-service": Level.WARNING}
-    assert not_ok(clock.judge(DENIED, DENIED)) == {"clock": Level.UNKNOWN, "clock-service": Level.UNKNOWN}
+    assert not_ok(clock.check(ahead(0), drifting)) == {"clock-service": Level.WARNING}
+    assert not_ok(clock.check(DENIED, DENIED)) == {"clock": Level.UNKNOWN, "clock-service": Level.UNKNOWN}
 
 
 def test_chronys_report_is_parsed() -> None:

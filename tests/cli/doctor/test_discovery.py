@@ -78,20 +78,20 @@ def of(desired: int) -> DiscoveryFacts:
     ],
 )  # fmt: skip
 def test_discovery(seen: DiscoveryFacts, expected: dict[str, Level]) -> None:
-    assert not_ok(discovery.judge(seen)) == expected
+    assert not_ok(discovery.check(seen)) == expected
 
 
 def test_weighted_capacity_and_a_partial_listing_are_explained() -> None:
     weighted = replace(FLEET, groups=(Group("etcd", 6, uncounted="its desired capacity counts weights"),))
-    found = {each.check: each for each in discovery.judge(replace(SEEN, fleet=weighted))}
+    found = {each.check: each for each in discovery.check(replace(SEEN, fleet=weighted))}
     assert "etcd (6 desired, not in instances)" in found["discovery"].found
     assert "capacity" not in found
-    found = {each.check: each for each in discovery.judge(replace(SEEN, fleet=UNLISTED))}
+    found = {each.check: each for each in discovery.check(replace(SEEN, fleet=UNLISTED))}
     assert "dead members that EC2 describes are replaced" in found["discovery"].consequence
 
 
 def test_a_missing_address_is_not_blamed_on_imds() -> None:
-    fixes = [next(iter(discovery.judge(replace(SEEN, me=why)))).fix for why in (THROTTLED, NO_ADDRESS)]
+    fixes = [next(iter(discovery.check(replace(SEEN, me=why)))).fix for why in (THROTTLED, NO_ADDRESS)]
     assert ["http_endpoint" in each for each in fixes] == [True, False]
     assert "docs/network.md" in fixes[1]
 

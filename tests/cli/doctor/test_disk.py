@@ -41,7 +41,7 @@ DISK = DiskFacts(
 
 
 def of_disk(seen: DiskFacts) -> list[Finding]:
-    return list(disk.judge(seen, ETCD, 2 * GIB, timedelta(milliseconds=100)))
+    return list(disk.check(seen, ETCD, 2 * GIB, timedelta(milliseconds=100)))
 
 
 def on(**changed: Any) -> DiskFacts:

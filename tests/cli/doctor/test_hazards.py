@@ -32,14 +32,14 @@ GROUP = GroupSettings("etcd", 3, deletion_protection="prevent-all-deletion")
     ],
 )
 def test_only_a_severe_hazard_fails(seen: AwsSettings | Unknown, expected: dict[str, Level]) -> None:
-    assert {each.check: each.level for each in hazards.judge(seen)} == expected
+    assert {each.check: each.level for each in hazards.check(seen)} == expected
 
 
 def test_several_denied_reads_are_one_finding_that_names_the_statement() -> None:
-    (denied,) = hazards.judge(AwsSettings((replace(GROUP, checks=DENIED, refreshes=DENIED),), launches_first=DENIED))
+    (denied,) = hazards.check(AwsSettings((replace(GROUP, checks=DENIED, refreshes=DENIED),), launches_first=DENIED))
     assert "SeeHazards" in denied.found
     assert "iam-policy" in denied.fix
     for each in ("Auto Scaling's account settings", "the group's instance refreshes", "application status checks"):
         assert each in denied.found
-    (throttled,) = hazards.judge(THROTTLED)
+    (throttled,) = hazards.check(THROTTLED)
     assert "iam-policy" not in throttled.fix

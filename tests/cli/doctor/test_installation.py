@@ -15,9 +15,9 @@ from agent.cli.doctor.installation import (
     AGENT,
     ETCD,
     Installation,
-    judge,
-    judge_image_data_root,
-    judge_image_settings,
+    check,
+    check_image_data_root,
+    check_image_settings,
 )
 from agent.cli.doctor.units import SearchPaths, Unit
 from agent.model.known import Unknown, UnknownReason
@@ -53,12 +53,12 @@ GOOD = Installation(
 
 
 def bad(seen: Installation, *, root: Path = DATA_ROOT, by_systemd: bool = True) -> dict[str, Level]:
-    return not_ok(judge(seen, root, by_systemd=by_systemd))
+    return not_ok(check(seen, root, by_systemd=by_systemd))
 
 
 def test_the_shipped_files_pass() -> None:
     assert bad(GOOD) == {}
-    assert {each.check for each in judge(GOOD, DATA_ROOT, by_systemd=True)} == {
+    assert {each.check for each in check(GOOD, DATA_ROOT, by_systemd=True)} == {
         "libraries", "code", "command", "settings-file", "agent-unit", "etcd-unit", "file-limits", "user", "polkit"
     }  # fmt: skip
 
@@ -102,9 +102,9 @@ DEFECTS = {
 }
 
 
-@pytest.mark.parametrize(("seen", "check", "level"), DEFECTS.values(), ids=DEFECTS)
-def test_one_defect_is_one_finding(seen: Installation, check: str, level: Level) -> None:
-    assert bad(seen) == {check: level}
+@pytest.mark.parametrize(("seen", "name", "level"), DEFECTS.values(), ids=DEFECTS)
+def test_one_defect_is_one_finding(seen: Installation, name: str, level: Level) -> None:
+    assert bad(seen) == {name: level}
 
 
 def test_another_data_root_takes_drop_ins() -> None:
@@ -128,7 +128,7 @@ def test_without_systemd_etcd_needs_no_unit() -> None:
 
 def test_an_image_may_lack_what_user_data_sets() -> None:
     missing = Problem("storage.bucket", "required", "nothing", "a bucket's name")
-    found = [*judge_image_settings((missing,)), *judge_image_settings(())]
+    found = [*check_image_settings((missing,)), *check_image_settings(())]
     assert levels(found) == [Level.OK, Level.OK]
     assert "storage.bucket" in found[0].found
 
@@ -151,14 +151,14 @@ def folder(*names: str) -> FileInfo:
     ],
 )
 def test_nothing_is_baked_into_an_images_data_root(root: FileInfo | Unknown | None, level: Level) -> None:
-    assert levels(judge_image_data_root(root, DATA_ROOT)) == [level]
+    assert levels(check_image_data_root(root, DATA_ROOT)) == [level]
 
 
 # ---- reading --------------------------------------------------------------------------------------------------------
 
 
 def test_a_machine_without_an_installation_is_read(tmp_path: Path) -> None:
-    seen = installation.installation(
+    seen = installation.read(
         tmp_path / "none.toml", tmp_path, SearchPaths((tmp_path / "u",), (tmp_path / "r",), (tmp_path / "p",))
     )
     assert seen.units == {AGENT: None, ETCD: None}

@@ -15,10 +15,10 @@ from agent.cli.doctor.finding import Level
 from agent.cli.doctor.kept_volumes import (
     ATTACH_UNITS,
     HANDOVER_UNITS,
-    judge_mount,
-    judge_own,
-    judge_places,
-    judge_units,
+    check_mount,
+    check_own,
+    check_places,
+    check_units,
 )
 from agent.cli.doctor.known import known
 from agent.cli.doctor.units import SearchPaths, Unit
@@ -50,13 +50,13 @@ UNITS = {name: Unit(Path(name), "[Unit]") for name in (*ATTACH_UNITS, *HANDOVER_
     ],
 )
 def test_units(changed: dict[str, Any], level: Level) -> None:
-    assert levels(judge_units({**UNITS, **changed})) == [level]
+    assert levels(check_units({**UNITS, **changed})) == [level]
 
 
 def test_the_image_has_the_units_that_doctor_looks_for(tmp_path: Path) -> None:
     image = ROOT / "packer/image/root/etc/systemd/system"
     assert all((image / name).is_file() for name in UNITS)
-    assert kept_volumes.units(SearchPaths(units=(tmp_path,))) == dict.fromkeys(UNITS)
+    assert kept_volumes.read_units(SearchPaths(units=(tmp_path,))) == dict.fromkeys(UNITS)
 
 
 @pytest.mark.parametrize(
@@ -69,7 +69,7 @@ def test_the_image_has_the_units_that_doctor_looks_for(tmp_path: Path) -> None:
     ],
 )
 def test_the_id_file_names_the_mounted_disk(named: Any, mounted: Any, level: Level) -> None:
-    assert levels(judge_mount(named, mounted, Path("/var/lib/etcd"))) == [level]
+    assert levels(check_mount(named, mounted, Path("/var/lib/etcd"))) == [level]
 
 
 @pytest.mark.parametrize("on", ["nvme1n1", "nvme1n1/nvme1n1p1"])
@@ -100,18 +100,18 @@ def test_the_own_volume(changes: dict[str, Any], level: Level, text: str) -> Non
     root = replace(
         VOLUME, id=OTHER, tags={}, attachments=(Attachment(ME.instance, "/dev/xvda", deleted_with_instance=True),)
     )
-    (found,) = judge_own(NAMED, [root, replace(VOLUME, **changes)], ME, OWNER)
+    (found,) = check_own(NAMED, [root, replace(VOLUME, **changes)], ME, OWNER)
     assert found.level is level
     assert text in found.found
 
 
 def test_a_second_volume_of_the_cluster_is_named() -> None:
-    (found,) = judge_own(NAMED, [VOLUME, replace(VOLUME, id=OTHER)], ME, OWNER)
+    (found,) = check_own(NAMED, [VOLUME, replace(VOLUME, id=OTHER)], ME, OWNER)
     assert (found.level, found.found) == (Level.WARNING, f"further volumes of the cluster are attached: {OTHER}")
 
 
 def test_a_failed_read_is_unknown() -> None:
-    assert levels([*judge_own(NAMED, FAILED, ME, OWNER), *judge_places(FAILED)]) == [Level.UNKNOWN] * 2
+    assert levels([*check_own(NAMED, FAILED, ME, OWNER), *check_places(FAILED)]) == [Level.UNKNOWN] * 2
 
 
 def test_each_volume_has_its_place_and_the_retired_ones_their_cost() -> None:
@@ -119,7 +119,7 @@ def test_each_volume_has_its_place_and_the_retired_ones_their_cost() -> None:
         return Item(VolumeId(name), "zone-a", use, detail, volume, None, None)
 
     free = replace(VOLUME, attachments=())
-    found = judge_places(
+    found = check_places(
         [
             item("vol-1", Use.IN_USE, "generation 1", VOLUME),
             item("vol-2", Use.MOVING, "waits for an instance in zone-a", free),

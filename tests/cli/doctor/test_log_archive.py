@@ -7,7 +7,7 @@ from datetime import timedelta
 import pytest
 
 from agent.cli.doctor.finding import Level
-from agent.cli.doctor.log_archive import judge
+from agent.cli.doctor.log_archive import check
 from agent.model.bucket.log_archive import ShippingState as State
 from agent.summary.values import LogArchive
 from tests.kit.examples.cluster import NOW
@@ -27,11 +27,11 @@ from tests.kit.examples.cluster import NOW
     ],
 )
 def test_finding(seconds: int, version: str, archive: LogArchive | None, level: Level, text: str) -> None:
-    (found,) = judge(timedelta(seconds=seconds), version, archive)
+    (found,) = check(timedelta(seconds=seconds), version, archive)
     assert found.level is level
     assert text in f"{found.found} {found.fix}"
 
 
 @pytest.mark.parametrize("archive", [None, LogArchive(State.WAITING)])
 def test_nothing_is_claimed_before_an_agent_has_tried(archive: LogArchive | None) -> None:
-    assert list(judge(timedelta(seconds=1), "3.6.11", archive)) == []
+    assert list(check(timedelta(seconds=1), "3.6.11", archive)) == []

@@ -34,7 +34,7 @@ def test_a_denial_fails_and_untried_statements_are_listed() -> None:
         Trial("UseKey", "encryption", Outcome.UNTRIED),
         Trial("SeeVolumes", "a new volume", DENIED, image_only=True),
     ]
-    found = list(permissions.judge(trials))
+    found = list(permissions.check(trials))
     assert not_ok(found) == {
         "permission-WriteSnapshots": Level.FAILURE,
         "permission-SeeVolumes": Level.WARNING,
@@ -99,7 +99,7 @@ def tried(aws: FakeAws, precondition: Precondition | Unknown = Precondition.HONO
     context = permissions.TrialContext(
         aws, objects, "etcd", "i-00000001", precondition, EVERYTHING.parameters, EVERYTHING.target_groups, "vol-kept"
     )
-    return {each.sid: each.outcome for each in permissions.trials(context, EVERYTHING)}
+    return {each.sid: each.outcome for each in permissions.read(context, EVERYTHING)}
 
 
 def test_every_statement_is_tried_or_listed_as_untried() -> None:

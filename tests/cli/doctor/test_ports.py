@@ -53,7 +53,7 @@ IDLE = PortFacts(PORTS, 9379, {}, EtcdStopped(), agent=Unknown(UnknownReason.UNR
     ],
 )
 def test_ports(seen: PortFacts, expected: dict[str, Level]) -> None:
-    assert not_ok(ports.judge(seen)) == expected
+    assert not_ok(ports.check(seen)) == expected
 
 
 def test_a_listener_is_found_by_its_socket() -> None:

@@ -6,8 +6,9 @@ from dataclasses import replace
 
 import pytest
 
+from agent.cli.doctor import versions
 from agent.cli.doctor.finding import Finding, Level
-from agent.cli.doctor.versions import Installed, judge, judge_flags
+from agent.cli.doctor.versions import Installed
 from agent.model.etcd.flags import Effect, FlagVerdict
 from agent.model.known import Unknown, UnknownReason
 
@@ -15,11 +16,11 @@ GOOD = Installed("3.6.18", "/usr/local/bin/etcdutl", "3.6.18", bumps=True, wants
 
 
 def found(installed: Installed, check: str) -> Finding:
-    return next(each for each in judge(installed) if each.check == check)
+    return next(each for each in versions.check(installed) if each.check == check)
 
 
 def test_the_advised_release_passes() -> None:
-    assert [each.level for each in judge(GOOD)] == [Level.OK, Level.OK]
+    assert [each.level for each in versions.check(GOOD)] == [Level.OK, Level.OK]
 
 
 @pytest.mark.parametrize(
@@ -73,14 +74,14 @@ def test_the_advice_stays_within_the_line(version: str, line: str) -> None:
 def test_a_refused_flag_fails_and_an_ignored_one_warns() -> None:
     extra = {"experimental-memory-mlock": "true"}
     verdicts = tuple(FlagVerdict("experimental-memory-mlock", each, "etcd's message") for each in Effect)
-    findings = list(judge_flags("3.7.5", extra, verdicts))
+    findings = list(versions.check_flags("3.7.5", extra, verdicts))
     assert [each.level for each in findings] == [Level.FAILURE, Level.WARNING, Level.WARNING]
     assert "rename it to memory-mlock" in findings[1].fix
     missing = Unknown(UnknownReason.OURS, "there is no etcd")
-    assert [each.level for each in judge_flags(missing, extra, missing)] == [Level.UNKNOWN]
+    assert [each.level for each in versions.check_flags(missing, extra, missing)] == [Level.UNKNOWN]
 
 
 def test_a_flag_that_voids_a_guarantee_warns_although_etcd_accepts_it() -> None:
-    (finding,) = judge_flags("3.5.37", {"enable-v2": "true", "snapshot-count": "5"}, ())
+    (finding,) = versions.check_flags("3.5.37", {"enable-v2": "true", "snapshot-count": "5"}, ())
     assert finding.level is Level.WARNING
     assert "no backup has the v2 keys" in finding.consequence
