@@ -11,7 +11,6 @@ from urllib.parse import urlsplit
 
 from agent.cli.plan import plan_round
 from agent.cli.shared.settings_arguments import add_settings_arguments, load_settings
-from agent.decide.last_known_members import last_known_members
 from agent.decide.shared.unmanaged import current_handover
 from agent.model.bucket.handover import Handover, is_unmanaged
 from agent.model.etcd.cluster import Member, Membership, MemberStatus
@@ -21,6 +20,7 @@ from agent.model.host.disk import Data, Disk
 from agent.model.ids import ClientUrl, ClusterId, MemberId
 from agent.model.known import NOT_ASKED, Unknown
 from agent.model.observation import Observation
+from agent.summary.last_known_members import last_known_members
 from agent.system.layout import table
 from agent.system.terminal import one_line
 from agent.wiring.clients import Wired, wire

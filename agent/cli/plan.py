@@ -11,7 +11,7 @@ from typing import Any
 
 from agent.cli.shared.settings_arguments import add_settings_arguments, load_settings
 from agent.decide import decide
-from agent.decide.hold import current_hold
+from agent.decide.shared.hold import current_hold
 from agent.loop.facts import Reads
 from agent.loop.rounds import plan
 from agent.model.bucket.generation import GenerationRecord

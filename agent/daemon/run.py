@@ -30,7 +30,7 @@ from agent.daemon.summariser import Summariser
 from agent.daemon.summary_watch import SummaryWatch
 from agent.daemon.witnesses import witnesses
 from agent.decide import RULES
-from agent.decide.hold import HOLD
+from agent.decide.shared.hold import HOLD
 from agent.etcd.health import own_readiness
 from agent.host import history_file, version_note
 from agent.host.client import check_files

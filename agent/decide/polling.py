@@ -13,14 +13,14 @@ from datetime import datetime, timedelta
 
 from agent.decide.alerts.location import foreign_agents
 from agent.decide.clients.dns import unchecked_for
-from agent.decide.large_fleet import is_far_back_in_queue, min_fleet_interval
 from agent.decide.lifecycle.drain import LEAVE_NOW_BELOW
 from agent.decide.lifecycle.scale_in_protection import may_be_protected
 from agent.decide.membership.promotion import has_no_room, voters_wanted
-from agent.decide.records.missing_generation import lacks_own_generation
 from agent.decide.recovery.next_generation import STAY_DOWN
 from agent.decide.shared.failover import has_unresponsive_member
-from agent.decide.upgrade.rules import changes_version
+from agent.decide.shared.large_fleet import is_far_back_in_queue, min_fleet_interval
+from agent.decide.shared.missing_generation import lacks_own_generation
+from agent.decide.upgrade.installed_version import changes_version
 from agent.decide.upkeep.snapshots import (
     archive_needs_snapshot,
     is_too_new,

@@ -8,30 +8,26 @@ from dataclasses import dataclass, replace
 from agent.decide import no_action
 from agent.decide.alerts import combinations, contradictions, copied_disk, location, settings
 from agent.decide.clients import dns, target_groups
-from agent.decide.formation import first_generation, first_start
-from agent.decide.hold import first_allowed, may_start_unread, reason_to_pause
-from agent.decide.lifecycle import drain, hung_instances, root_replacement, scale_in_protection, termination
-from agent.decide.lifecycle.state import only_reboots
-from agent.decide.membership import (
-    crash_loop,
-    failed_disk,
-    failed_join,
-    fencing,
-    join,
-    promotion,
-    removal,
-    restart,
-    running_member,
-    sick_disks,
+from agent.decide.failures import crash_loop, failed_disk, slow_disk
+from agent.decide.formation import first_generation
+from agent.decide.lifecycle import (
+    drain,
+    empty_volume,
+    hung_instances,
+    root_replacement,
+    scale_in_protection,
+    termination,
 )
+from agent.decide.lifecycle.state import only_reboots
+from agent.decide.membership import failed_join, fencing, first_start, join, promotion, removal, restart, running_member
 from agent.decide.membership.handover import stay_out
-from agent.decide.records.restart import restart_without_record
+from agent.decide.membership.restart_without_record import restart_without_record
 from agent.decide.recovery import next_generation, replay, reports, write_stop
+from agent.decide.shared.hold import first_allowed, may_start_unread, reason_to_pause
 from agent.decide.situation import Situation, wait
-from agent.decide.upgrade import rules as upgrade
+from agent.decide.upgrade import installed_version as upgrade
 from agent.decide.upkeep import certificates, maintenance, snapshots
-from agent.decide.volumes import copy_expiry, empty_volume, retirement, takeover
-from agent.decide.volumes import termination as handing_over
+from agent.decide.volumes import copy_expiry, departure, retirement, takeover
 from agent.model.decision.actions import Decision
 from agent.model.decision.reasons import Blocker
 from agent.model.known import Unknown
@@ -82,7 +78,7 @@ RULES: tuple[Rule, ...] = (
     Rule(RECOVER_RULE, next_generation.recover),
     Rule("replay-early", replay.replay_early),
     Rule("stay-down", next_generation.stay_down),
-    Rule("hand-over-volume", handing_over.hand_over_volume),
+    Rule("hand-over-volume", departure.hand_over_volume),
     Rule("record-volume", takeover.record_volume),
     Rule("check-copied-disk", copied_disk.check_copied_disk),
     Rule("save-last-log", termination.save_last_voter_log),
@@ -111,10 +107,10 @@ RULES: tuple[Rule, ...] = (
     Rule("deregister", target_groups.deregister),
     Rule("drain", drain.drain_clients),
     Rule("replace-root", root_replacement.allow_root_replacement),
-    Rule("stop-for-move", handing_over.stop_for_move),
+    Rule("stop-for-move", departure.stop_for_move),
     Rule("leave", termination.leave),
     Rule("step-aside", termination.transfer_leadership_before_stop),
-    Rule("move-lead", sick_disks.move_lead_from_sick_disk),
+    Rule("move-lead", slow_disk.move_lead_from_sick_disk),
     Rule("give-up-seat", next_generation.give_up_initial_slot),
     Rule("check-settings", settings.alert_on_wrong_settings),
     Rule("stay-out", stay_out),
@@ -135,7 +131,7 @@ RULES: tuple[Rule, ...] = (
     Rule("name-failed-join", failed_join.alert_on_failed_join),
     Rule("check-version", upgrade.check_join_version),
     Rule("join", join.join),
-    Rule("replace-stalled", sick_disks.replace_stalled_voter),
+    Rule("replace-stalled", slow_disk.replace_stalled_voter),
     Rule("take-snapshot", snapshots.take_snapshot),
     Rule("expire-snapshots", snapshots.expire_snapshots),
     Rule("drill", snapshots.run_restore_test),

@@ -16,7 +16,7 @@
 - Everything is on one filesystem, so every move is a rename.
 - Quarantine renames the data first, then the identity file, and syncs each rename so that a power cut keeps the order.
   A crash in between leaves an identity without data. If it is `fenced`, the next agent completes the quarantine.
-  Otherwise it counts as a lost disk and never starts again (see `agent.decide.formation.first_start`). The other order
+  Otherwise it counts as a lost disk and never starts again (see `agent.decide.membership.first_start`). The other order
   would leave data without an identity, which needs an operator.
 """
 

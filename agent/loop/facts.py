@@ -14,7 +14,7 @@ from enum import StrEnum
 from functools import partial
 
 from agent.decide import polling
-from agent.decide.large_fleet import is_far_back_in_queue
+from agent.decide.shared.large_fleet import is_far_back_in_queue
 from agent.decide.upkeep.snapshots import snapshot_turn
 from agent.interfaces import Clients
 from agent.model.bucket.generation import FOREIGN

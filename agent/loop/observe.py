@@ -11,19 +11,19 @@ from functools import partial
 
 from agent.archive.search import archive_end
 from agent.decide.alerts.settings import is_about_to_join
-from agent.decide.formation.unused_generation import may_begin_empty
-from agent.decide.large_fleet import REPORTS_SKIPPED, is_far_back_in_queue
 from agent.decide.lifecycle.hung_instances import group_awaits_launch
 from agent.decide.polling import is_due, keeps_failing, long_without_a_leader, may_be_last_voter, needs_every_status
-from agent.decide.records.missing_generation import lacks_own_generation
 from agent.decide.recovery.loss import missing_volumes
 from agent.decide.recovery.revisions import generations_without_snapshot
 from agent.decide.recovery.source import manifest_wanted, unrecorded
+from agent.decide.recovery.unused_generation import may_begin_empty
+from agent.decide.recovery.volume_whereabouts import DESCRIBE_EVERY
 from agent.decide.shared.failover import has_unhealthy_member, polls_other_members
+from agent.decide.shared.large_fleet import REPORTS_SKIPPED, is_far_back_in_queue
+from agent.decide.shared.missing_generation import lacks_own_generation
 from agent.decide.shared.unmanaged import current_handover
 from agent.decide.situation import knows_kept_volumes
-from agent.decide.upgrade.rules import changes_version, meets_v2_data, needs_snapshot_listing
-from agent.decide.volumes.whereabouts import DESCRIBE_EVERY
+from agent.decide.upgrade.installed_version import changes_version, meets_v2_data, needs_snapshot_listing
 from agent.interfaces import Clients
 from agent.loop.ancestry import with_copies
 from agent.loop.facts import Reads, facts_to_read, with_polled_facts

@@ -6,9 +6,9 @@ from collections.abc import Mapping, Sequence
 from functools import partial
 from urllib.parse import urlsplit
 
-from agent.decide.large_fleet import is_far_back_in_queue
 from agent.decide.polling import metrics_wanted
-from agent.decide.records.missing_generation import lacks_own_generation
+from agent.decide.shared.large_fleet import is_far_back_in_queue
+from agent.decide.shared.missing_generation import lacks_own_generation
 from agent.decide.shared.unmanaged import current_handover, unmanaged_urls
 from agent.interfaces import Clients
 from agent.model.aws.fleet import Fleet

@@ -12,7 +12,7 @@ from datetime import timedelta
 from functools import partial
 
 from agent.decide import decide
-from agent.decide.agentless_groups import with_agentless_groups
+from agent.decide.formation.agentless_groups import with_agentless_groups
 from agent.decide.lifecycle.state import end_is_outdated, must_read_own_group, with_lifecycle_from_group
 from agent.decide.polling import growing_interval, waiting_interval
 from agent.decide.recovery.next_generation import proof_needs_fresh_listing

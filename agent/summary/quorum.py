@@ -7,7 +7,7 @@ from dataclasses import replace
 from datetime import datetime, timedelta
 
 from agent.decide.lifecycle.hung_instances import GRACE_WITH_KEPT_VOLUMES
-from agent.decide.volumes.whereabouts import exclusion_if_gone
+from agent.decide.recovery.volume_whereabouts import exclusion_if_gone
 from agent.model.aws.fleet import InstanceState
 from agent.model.decision.advice import Advice, Do, repair, run, terminate
 from agent.model.decision.reasons import Reason

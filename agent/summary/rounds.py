@@ -6,14 +6,13 @@ from collections.abc import Collection
 from dataclasses import dataclass, replace
 from datetime import datetime, timedelta
 
-from agent.decide.last_known_members import last_known_members
 from agent.decide.membership.promotion import voters_wanted
 from agent.decide.recovery.loss import Lost, NotProven, excluded_ids, missing_volumes
 from agent.decide.recovery.operator_steps import way_out
 from agent.decide.recovery.source import unrecorded
+from agent.decide.recovery.volume_whereabouts import awaited_volumes
 from agent.decide.upkeep.certificates import other_minor_installed, why_restart_would_fail
 from agent.decide.upkeep.snapshots import newest_snapshot
-from agent.decide.volumes.whereabouts import awaited_volumes
 from agent.model.aws.dns import endpoint_of
 from agent.model.aws.fleet import FleetDescription
 from agent.model.aws.partial_listing import described
@@ -38,6 +37,7 @@ from agent.model.memory.local_etcd import CRASH_LOOP_EXITS
 from agent.model.observation import Observation
 from agent.model.policy import Policy
 from agent.model.round import Round
+from agent.summary.last_known_members import last_known_members
 from agent.summary.lost_writes import began_empty, had_every_volume, wholly_lost
 from agent.summary.outages import outages_in
 from agent.summary.replays import passed_over_in, replay_in

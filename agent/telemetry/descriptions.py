@@ -5,8 +5,8 @@ from __future__ import annotations
 from dataclasses import fields
 from typing import Any
 
-from agent.decide.hold import current_hold
 from agent.decide.recovery.loss import Lost, NotProven
+from agent.decide.shared.hold import current_hold
 from agent.model.aws.hazards import AwsSettings, found, unread
 from agent.model.decision import plain_names
 from agent.model.decision.actions import Action, Decision

@@ -13,7 +13,7 @@ from datetime import datetime
 from enum import Enum
 from typing import get_args
 
-from agent.decide.hold import current_hold
+from agent.decide.shared.hold import current_hold
 from agent.decide.upkeep.snapshots import newest_snapshot
 from agent.model.aws.spot import SpotAction
 from agent.model.bucket.log_archive import ShippingState

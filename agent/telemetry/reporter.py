@@ -8,8 +8,8 @@ from functools import partial
 from typing import Any
 
 from agent.decide.clients.readiness import why_not_ready, why_to_avoid
-from agent.decide.hold import current_hold
 from agent.decide.recovery.loss import Lost, NotProven
+from agent.decide.shared.hold import current_hold
 from agent.model.aws.fleet import Group
 from agent.model.aws.hazards import AwsSettings, HazardFinding, by_reason, found, unread, verdicts
 from agent.model.bucket.generation import GenerationRecord, fresh_reports

@@ -8,7 +8,7 @@ from typing import Any
 
 import pytest
 
-from agent.decide.agentless_groups import agentless_groups_in, with_agentless_groups
+from agent.decide.formation.agentless_groups import agentless_groups_in, with_agentless_groups
 from agent.decide.formation.first_generation import record_of
 from agent.decide.recovery.loss import NotProven, judge_loss
 from agent.model.aws.fleet import Fleet, Group, InstanceState

@@ -9,8 +9,8 @@ from typing import Any
 
 import pytest
 
-from agent.decide.large_fleet import REPORTS_SKIPPED, min_fleet_interval, queue_position
 from agent.decide.polling import waiting_interval
+from agent.decide.shared.large_fleet import REPORTS_SKIPPED, min_fleet_interval, queue_position
 from agent.loop.facts import Reads, facts_to_read
 from agent.model.decision.actions import FileReport
 from agent.model.ids import InstanceId

@@ -2,8 +2,8 @@
 
 from dataclasses import replace
 
-from agent.decide.last_known_members import last_known_members
 from agent.model.known import NOT_ASKED
+from agent.summary.last_known_members import last_known_members
 from tests.kit.examples.cluster import (
     CLUSTER,
     OTHER_CLUSTER,

@@ -11,7 +11,7 @@ from urllib.parse import urlsplit
 
 import pytest
 
-from agent.decide.membership.crash_loop import CRASH_LOOP
+from agent.decide.failures.crash_loop import CRASH_LOOP
 from agent.lab.client import Instance, Lab
 from agent.lab.etcd.ledger import Ledger
 from tests.kit.etcd.versions import LINES, of_line

@@ -11,7 +11,7 @@ from hypothesis import HealthCheck, Phase, event, find, given, settings
 from hypothesis import strategies as st
 
 from agent.decide import RULES
-from agent.decide.hold import HOLD
+from agent.decide.shared.hold import HOLD
 from agent.decide.shared.unmanaged import with_unmanaged_members
 from agent.decide.table import LOCAL_STATE_UNKNOWN
 from agent.loop.facts import facts_to_read

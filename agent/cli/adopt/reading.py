@@ -7,7 +7,7 @@ from dataclasses import dataclass, replace
 from functools import partial
 
 from agent.cli.adopt.plan.values import Alert, Facts
-from agent.decide.agentless_groups import with_agentless_groups
+from agent.decide.formation.agentless_groups import with_agentless_groups
 from agent.decide.shared.unmanaged import unmanaged_urls
 from agent.decide.upkeep.snapshots import last_snapshot_age
 from agent.interfaces import Bucket, Clock, Cloud, Etcd

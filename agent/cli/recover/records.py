@@ -1,6 +1,6 @@
 """`etcd-asg-agent recover --records`, and plain `recover` when the agents lack a record: writes the records anew.
 
-    the newest record is   a quorum       `agent.decide.records` makes the plan in
+    the newest record is   a quorum       `plan.records` makes the plan in
     invalid                any            `superseding`
     missing                answers        `rewriting`
     missing                does not       `from_disks`; also if only voters without an agent answer

@@ -8,9 +8,9 @@ from __future__ import annotations
 
 import re
 
-from agent.decide.records.missing_generation import MISSING_RECORDS_ADVICE, lacks_own_generation, why_not_to_start
+from agent.decide.recovery.volume_whereabouts import awaited_volumes, is_overdue
+from agent.decide.shared.missing_generation import MISSING_RECORDS_ADVICE, lacks_own_generation, why_not_to_start
 from agent.decide.situation import Situation, do
-from agent.decide.volumes.whereabouts import awaited_volumes, is_overdue
 from agent.model.bucket.generation import GenerationRecord
 from agent.model.decision.actions import AlertOperator, Decision
 from agent.model.decision.advice import Advice, repair, run

@@ -20,8 +20,8 @@ from dataclasses import replace
 from agent.decide.alerts.contradictions import alert_if_invalid
 from agent.decide.alerts.location import ec2_knows_a_member
 from agent.decide.recovery.loss import sign_of_life
+from agent.decide.shared.data_origin import is_from_elsewhere
 from agent.decide.situation import Situation, do, wait
-from agent.decide.volumes.origin import is_from_elsewhere
 from agent.model.aws.fleet import UNKNOWN_FOR, UP, Fleet, InstanceState
 from agent.model.bucket.generation import Report, ReportedData, fresh_reports
 from agent.model.decision.actions import AlertOperator, Decision, StampIdentity

@@ -9,9 +9,9 @@ from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
 
-from agent.decide.agentless_groups import agentless_groups_in
+from agent.decide.formation.agentless_groups import agentless_groups_in
 from agent.decide.formation.initial_members import able_to_start, why_left_out
-from agent.decide.records.missing_generation import MISSING_RECORDS_ADVICE
+from agent.decide.shared.missing_generation import MISSING_RECORDS_ADVICE
 from agent.decide.situation import Situation, do, wait
 from agent.model.aws.fleet import Fleet, Instance
 from agent.model.bucket.generation import (

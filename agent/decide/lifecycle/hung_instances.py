@@ -32,16 +32,16 @@ from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, replace
 from datetime import datetime, timedelta
 
-from agent.decide.hold import reason_to_pause
+from agent.decide.lifecycle.empty_volume import make_way_for_volume
 from agent.decide.membership.join import join
 from agent.decide.membership.removal import quorum_survives_without
 from agent.decide.recovery.backup_versions import version_in_file
 from agent.decide.recovery.loss import Lost, judge_loss, missing_volumes
 from agent.decide.recovery.next_generation import fetch_snapshot, snapshot_to_restore, with_last_known_facts
 from agent.decide.recovery.source import best_survivor
+from agent.decide.shared.hold import reason_to_pause
 from agent.decide.situation import Situation, do, wait
-from agent.decide.upgrade.rules import check_join_version
-from agent.decide.volumes.empty_volume import make_way_for_volume
+from agent.decide.upgrade.installed_version import check_join_version
 from agent.model.aws.fleet import Fleet, Instance, InstanceState
 from agent.model.aws.hazards import AwsSettings, Hazard, found
 from agent.model.aws.lifecycle import LifecyclePhase, phase_of

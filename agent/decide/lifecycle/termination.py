@@ -53,7 +53,6 @@ from dataclasses import replace
 from datetime import datetime, timedelta
 
 from agent.decide.alerts.settings import alert_on_skipped_tls_step, alert_on_wrong_settings
-from agent.decide.hold import current_hold
 from agent.decide.lifecycle.drain import LEAVE_NOW_BELOW
 from agent.decide.membership.failed_join import alert_on_failed_join
 from agent.decide.membership.handover import why_not_join
@@ -61,10 +60,11 @@ from agent.decide.membership.learner_health import why_not_serving
 from agent.decide.membership.promotion import has_enough_voters, may_promote, voters_wanted
 from agent.decide.membership.removal import quorum_survives_without
 from agent.decide.recovery.stuck_tasks import alert_if_stuck
+from agent.decide.shared.data_origin import is_only_voter
+from agent.decide.shared.hold import current_hold
 from agent.decide.situation import Situation, do, wait
-from agent.decide.upgrade.rules import check_join_version
+from agent.decide.upgrade.installed_version import check_join_version
 from agent.decide.upkeep.snapshots import take_snapshot
-from agent.decide.volumes.origin import is_only_voter
 from agent.model.aws.fleet import FleetDescription, Transition
 from agent.model.aws.lifecycle import IN_WARM_POOL, TERMINATING_OR_IN_WARM_POOL, LifecyclePhase, awaits_a_hook, phase_of
 from agent.model.aws.spot import LONGEST_NOTICE, SpotNotice

@@ -13,10 +13,10 @@ from __future__ import annotations
 from dataclasses import replace
 from datetime import timedelta
 
-from agent.decide.hold import reason_to_pause
 from agent.decide.lifecycle.termination import hook_is_due, scales_to_zero
+from agent.decide.shared.hold import reason_to_pause
 from agent.decide.situation import Situation, do
-from agent.decide.volumes.termination import retire_own_volume
+from agent.decide.volumes.departure import retire_own_volume
 from agent.model.aws.fleet import Transition
 from agent.model.bucket.generation import GenerationRecord
 from agent.model.decision.actions import (

@@ -9,8 +9,8 @@ from __future__ import annotations
 from dataclasses import replace
 from datetime import timedelta
 
+from agent.decide.shared.data_origin import is_from_elsewhere
 from agent.decide.situation import Situation, do, wait
-from agent.decide.volumes.origin import is_from_elsewhere
 from agent.model.decision.actions import Decision, Launch, StampIdentity, StartEtcd, UpdatePeerUrl
 from agent.model.decision.reasons import Blocker
 from agent.model.etcd.cluster import Member

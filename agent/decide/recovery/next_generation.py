@@ -30,11 +30,8 @@ from agent.decide.alerts.contradictions import alert_if_it_blocks_recovery
 from agent.decide.alerts.settings import etcd_refuses_flags
 from agent.decide.formation.first_generation import choose_initial_members, new_record, reporting_instances
 from agent.decide.formation.initial_members import able_to_start, why_left_out
-from agent.decide.formation.start_index import waits_in_vain, was_reported_as_spent
-from agent.decide.formation.unused_generation import never_served
-from agent.decide.hold import current_hold
-from agent.decide.large_fleet import min_fleet_interval
 from agent.decide.lifecycle.termination import hook_is_due, pending_hook
+from agent.decide.membership.start_index import waits_in_vain, was_reported_as_spent
 from agent.decide.recovery import archived_snapshot, turns, unused_data
 from agent.decide.recovery.backup_versions import stands_in_for, version_to_recover
 from agent.decide.recovery.loss import Lost, NotProven, judge_loss, one_for_each
@@ -49,8 +46,11 @@ from agent.decide.recovery.source import (
     what_to_do_about,
 )
 from agent.decide.recovery.stuck_tasks import alert_if_stuck, describe_progress
+from agent.decide.recovery.unused_generation import never_served
+from agent.decide.recovery.volume_rescue import alert_on_older_agent, alert_on_unrescued_volume
+from agent.decide.shared.hold import current_hold
+from agent.decide.shared.large_fleet import min_fleet_interval
 from agent.decide.situation import Situation, do, wait
-from agent.decide.volumes.rescue import alert_on_older_agent, alert_on_unrescued_volume
 from agent.model.bucket.generation import (
     PASSED_OVER,
     Cause,

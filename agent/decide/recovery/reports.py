@@ -11,12 +11,12 @@ from __future__ import annotations
 from collections.abc import Sequence
 from dataclasses import replace
 
-from agent.decide.formation.start_index import was_reported_as_spent
-from agent.decide.formation.unused_generation import has_withdrawn
-from agent.decide.large_fleet import REPORTS_SKIPPED
-from agent.decide.records.missing_generation import lacks_own_generation
+from agent.decide.membership.start_index import was_reported_as_spent
+from agent.decide.recovery.unused_generation import has_withdrawn
+from agent.decide.shared.data_origin import has_moved, is_from_elsewhere, is_parked
+from agent.decide.shared.large_fleet import REPORTS_SKIPPED
+from agent.decide.shared.missing_generation import lacks_own_generation
 from agent.decide.situation import Situation, do
-from agent.decide.volumes.origin import has_moved, is_from_elsewhere, is_parked
 from agent.model.bucket.generation import (
     FIRST_GENERATION,
     Claim,

@@ -6,7 +6,7 @@ last, and its agent ships that entry to the log archive. When the hold ends, etc
 
 from __future__ import annotations
 
-from agent.decide.hold import current_hold
+from agent.decide.shared.hold import current_hold
 from agent.decide.situation import Situation, do, wait
 from agent.model.decision.actions import Decision, StopEtcd, StopReason
 from agent.model.decision.reasons import Blocker

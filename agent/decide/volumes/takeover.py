@@ -25,10 +25,16 @@ from agent.decide.lifecycle.hung_instances import let_group_replace
 from agent.decide.membership.removal import quorum_survives_without
 from agent.decide.membership.restart import announce_move
 from agent.decide.recovery.next_generation import describe_outage
+from agent.decide.recovery.volume_rescue import alert_on_parked_handover
+from agent.decide.shared.data_origin import (
+    has_moved,
+    is_copy,
+    is_from_elsewhere,
+    own_ledger_entry,
+    why_it_needs_no_quorum,
+)
 from agent.decide.situation import Situation, do, wait
-from agent.decide.upgrade.rules import check_restart_version
-from agent.decide.volumes.origin import has_moved, is_copy, is_from_elsewhere, own_ledger_entry, why_it_needs_no_quorum
-from agent.decide.volumes.rescue import alert_on_parked_handover
+from agent.decide.upgrade.installed_version import check_restart_version
 from agent.model.bucket.generation import GenerationRecord
 from agent.model.bucket.kept_volumes import VolumeEntry, entry_of
 from agent.model.decision.actions import Decision, Outcome, RecordVolume, RemoveMember, StampIdentity, UpdatePeerUrl

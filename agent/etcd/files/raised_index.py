@@ -1,7 +1,7 @@
 """Raises the raft index of a freshly restored directory, so that the login tokens of earlier clusters do not hang.
 
 The result looks like a follower that has received raft's snapshot at that index: the raft log, the .snap file and the
-database all name it. `agent.decide.formation.start_index` says when an initial member may do this.
+database all name it. `agent.decide.membership.start_index` says when an initial member may do this.
 
 Never use it on a directory that etcd has run on.
 """

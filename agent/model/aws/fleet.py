@@ -105,7 +105,7 @@ class Group:
     hold: Hold | None = None  # from a tag on the group
     takes_back: bool = False  # on scale-in, instances return to its warm pool with their disks
     uncounted: str | None = None  # why the desired capacity is not a number of instances; None: it is one
-    agentless: bool = False  # it has the cluster's tags but runs no agent (`agent.decide.agentless_groups`)
+    agentless: bool = False  # it has the cluster's tags but runs no agent (`agent.decide.formation.agentless_groups`)
     launches: bool = True  # False: its process `Launch` is suspended
 
 

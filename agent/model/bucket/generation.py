@@ -22,7 +22,7 @@ from agent.model.limits import DOCUMENT, clipped
 FIRST_GENERATION = GenerationNumber(1)
 
 AGENTLESS = "groups_without_agent"
-"""A key of a record's evidence that decisions depend on: see `agent.decide.agentless_groups`."""
+"""A key of a record's evidence that decisions depend on: see `agent.decide.formation.agentless_groups`."""
 
 REVISION = "revision"
 """The other such key: the revision of a cluster that was running before its record."""

@@ -17,7 +17,7 @@ from enum import StrEnum
 from agent.model.ids import ClusterId, GenerationNumber, InstanceId, MemberId, Nonce, PeerUrl, VolumeId
 
 BROKEN_SUFFIX = "broken"
-"""The suffix of a quarantine folder with data on which etcd kept exiting (`agent.decide.membership.crash_loop`)."""
+"""The suffix of a quarantine folder with data on which etcd kept exiting (`agent.decide.failures.crash_loop`)."""
 
 
 class Data(StrEnum):

@@ -8,8 +8,8 @@ from typing import Any
 
 import pytest
 
+from agent.decide.failures.crash_loop import CRASH_LOOP, RECENT_QUARANTINE
 from agent.decide.lifecycle.termination import COMPLETE_EVERY
-from agent.decide.membership.crash_loop import CRASH_LOOP, RECENT_QUARANTINE
 from agent.decide.polling import keeps_failing
 from agent.model.aws.fleet import Transition
 from agent.model.decision.actions import (

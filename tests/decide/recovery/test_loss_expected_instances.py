@@ -8,8 +8,8 @@ from typing import Any
 
 import pytest
 
-from agent.decide.large_fleet import REPORTS_SKIPPED
 from agent.decide.recovery.loss import Lost, NotProven, judge_loss
+from agent.decide.shared.large_fleet import REPORTS_SKIPPED
 from agent.model.aws.fleet import Fleet, Group, Instance, InstanceState
 from agent.model.bucket.generation import Exclusion, Report
 from agent.model.decision.actions import CreateGeneration, FileReport, StopEtcd, StopReason, Wait

@@ -7,7 +7,7 @@ from typing import Any
 
 import pytest
 
-from agent.decide.upgrade.rules import changes_version, meets_v2_data, needs_snapshot_listing
+from agent.decide.upgrade.installed_version import changes_version, meets_v2_data, needs_snapshot_listing
 from agent.loop.facts import Reads, facts_to_read
 from agent.model.decision.actions import (
     AddLearner,

@@ -8,7 +8,7 @@ from datetime import timedelta
 import pytest
 
 from agent.decide.recovery.loss import Lost, NotProven, judge_loss, missing_volumes
-from agent.decide.volumes.rescue import alert_on_unrescued_volume
+from agent.decide.recovery.volume_rescue import alert_on_unrescued_volume
 from agent.loop.facts import Reads, facts_to_read
 from agent.model.aws.fleet import Transition
 from agent.model.bucket.generation import Exclusion, Report

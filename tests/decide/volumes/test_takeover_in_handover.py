@@ -6,8 +6,8 @@ from dataclasses import replace
 
 import pytest
 
+from agent.decide.shared.data_origin import is_parked
 from agent.decide.table import build_situation
-from agent.decide.volumes.origin import is_parked
 from agent.model.bucket.generation import Exclusion, Report, ReportedData
 from agent.model.bucket.handover import UNMANAGED, Phase
 from agent.model.decision.actions import AlertOperator, StampIdentity, Wait

@@ -8,7 +8,7 @@ from typing import Any
 
 import pytest
 
-from agent.decide.volumes.whereabouts import AwaitedVolumes, awaited_volumes
+from agent.decide.recovery.volume_whereabouts import AwaitedVolumes, awaited_volumes
 from agent.model.aws.ebs import Attachment, EbsVolume, Owner, VolumeSize, VolumeState
 from agent.model.aws.fleet import Group, Instance, InstanceState
 from agent.model.bucket.generation import InitialSlot, Report, ReportedData

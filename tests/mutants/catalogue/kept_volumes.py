@@ -61,7 +61,7 @@ MUTANTS = (
         "a-copy-passes-for-the-original",
         "A volume from an older EBS snapshot votes as a member that has forgotten its log.",
         VALUES,
-        returns("origin.is_copy", "False"),
+        returns("data_origin.is_copy", "False"),
     ),
     Mutant(
         "a-retired-volume-returns",

@@ -37,7 +37,7 @@ MUTANTS = (
         "a-version-is-skipped",
         "etcd 3.7 starts on data of 3.5, which is an untested upgrade.",
         "test_a_member_is_upgraded_in_place_and_one_that_skips_a_version_is_not_started",
-        never("rules._too_new", "next_minor"),
+        never("installed_version._too_new", "next_minor"),
     ),
     Mutant(
         "any-version-is-an-initial-member",

@@ -37,7 +37,7 @@ from agent.decide.recovery.source import (
     unrecorded,
     what_to_do_about,
 )
-from agent.decide.volumes.rescue import alert_on_unrescued_volume
+from agent.decide.recovery.volume_rescue import alert_on_unrescued_volume
 from agent.model.bucket.generation import FIRST_GENERATION, Exclusion
 from agent.model.bucket.handover import UNMANAGED
 from agent.model.bucket.log_archive import ArchiveEnd, ChunkHeader, UnreadEnd

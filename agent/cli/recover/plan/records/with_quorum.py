@@ -203,7 +203,7 @@ def new_record(
 
 
 def groups_without_an_agent(facts: RecoveryReport, membership: Membership) -> list[str]:
-    """Return the groups with instances of which none is a member or has reported (`agent.decide.agentless_groups`)."""
+    """Return the groups with instances of which none is a member or has reported (`agent.decide.formation.agentless_groups`)."""
     agents = {*(each.name for each in membership.members), *(each.report.instance for each in facts.filed)}
     with_agent = {each.group for each in facts.fleet.instances if each.id in agents}
     return sorted({each.group for each in facts.fleet.up if each.group and each.group not in with_agent})

@@ -13,13 +13,13 @@ from __future__ import annotations
 
 from datetime import timedelta
 
-from agent.decide.hold import reason_to_pause
+from agent.decide.failures.crash_loop import ALERTS, alert_to_replace, removable_entry
 from agent.decide.lifecycle.replacement import have_instance_replaced
 from agent.decide.lifecycle.termination import hook_is_due, pending_hook
-from agent.decide.membership.crash_loop import ALERTS, alert_to_replace, removable_entry
+from agent.decide.shared.data_origin import has_moved, is_copy, own_ledger_entry
+from agent.decide.shared.hold import reason_to_pause
 from agent.decide.situation import Situation, do
-from agent.decide.volumes.origin import has_moved, is_copy, own_ledger_entry
-from agent.decide.volumes.termination import retire_own_volume
+from agent.decide.volumes.departure import retire_own_volume
 from agent.model.decision.actions import CompleteHook, Decision, RemoveMember
 from agent.model.decision.reasons import Reason
 from agent.model.etcd.cluster import Member

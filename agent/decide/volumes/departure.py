@@ -39,8 +39,8 @@ from agent.decide.lifecycle.termination import (
     voters_to_keep,
 )
 from agent.decide.membership.removal import count_working
+from agent.decide.shared.data_origin import is_from_elsewhere, own_ledger_entry
 from agent.decide.situation import Situation, do, wait
-from agent.decide.volumes.origin import is_from_elsewhere, own_ledger_entry
 from agent.model.bucket.kept_volumes import SMALLEST_TO_MOVE
 from agent.model.decision.actions import (
     Decision,

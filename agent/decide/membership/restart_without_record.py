@@ -6,10 +6,10 @@ from dataclasses import replace
 
 from agent.decide.alerts.contradictions import alert_on_corrupting_version, alert_on_corruption
 from agent.decide.membership.restart import back_off, restart_in_place, wait_for_generation_read
-from agent.decide.records.missing_generation import lacks_own_generation, why_not_to_start
 from agent.decide.recovery.write_stop import stay_stopped
+from agent.decide.shared.missing_generation import lacks_own_generation, why_not_to_start
 from agent.decide.situation import Situation
-from agent.decide.upgrade.rules import check_restart_version
+from agent.decide.upgrade.installed_version import check_restart_version
 from agent.decide.upkeep.certificates import await_certificates
 from agent.model.decision.actions import Decision
 from agent.model.etcd.cluster import Membership

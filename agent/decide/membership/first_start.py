@@ -17,7 +17,7 @@ that has forgotten its vote and its log.
 
 from __future__ import annotations
 
-from agent.decide.formation.start_index import index_to_restore_at, was_reported_as_spent
+from agent.decide.membership.start_index import index_to_restore_at, was_reported_as_spent
 from agent.decide.recovery import archived_snapshot
 from agent.decide.recovery.backup_versions import version_in_file
 from agent.decide.recovery.next_generation import describe_outage
