@@ -1,16 +1,20 @@
-"""Reading the AWS settings that can be hazards: every page, only the fleet's, and unknown where a call is denied."""
+"""Reading the AWS settings that can be hazards: every page, only the fleet's, and unknown where a call is denied.
+
+moto lacks most of these calls and fields, so the gateway gives the answers.
+"""
 
 from __future__ import annotations
 
 import json
-from collections.abc import Callable, Mapping
+from collections.abc import Mapping
+from dataclasses import dataclass
 from typing import Any
 
 import pytest
 
-from agent.aws.errors import ApiCall, NotSupported
 from agent.aws.hazards import NOT_PERMITTED, look
 from agent.aws.session import Aws
+from agent.lab.aws.answers import error_body
 from agent.model.aws.fleet import Group
 from agent.model.aws.hazards import (
     AwsSettings,
@@ -22,11 +26,15 @@ from agent.model.aws.hazards import (
     found,
     unread,
 )
-from agent.model.faults import Refused, Unavailable
+from agent.model.faults import Unavailable
 from agent.model.known import Unknown, UnknownReason
-from agent.model.limits import DOCUMENT, Limit
+from tests.kit.aws.moto_server import PATIENT, REGION, Gateway, answer_of
 
-Answers = Mapping[str, Mapping[str, Any] | Exception | Callable[[Mapping[str, Any]], Mapping[str, Any]]]
+Error = tuple[int, str]
+"""An HTTP status, and a code of AWS."""
+Answers = Mapping[str, Mapping[str, Any] | Error]
+
+DENIED = (403, "AccessDenied")
 
 ETCD = Group("etcd", 3)
 INSTANCES = [{"InstanceId": "i-00000001"}, {"InstanceId": "i-00000002"}]
@@ -46,35 +54,45 @@ QUIET: Answers = {
 }
 
 
-class CannedAws(Aws):
-    """Answers each operation with a value, an error or a function of the parameters."""
+@dataclass
+class Account:
+    gateway: Gateway
+    aws: Aws
 
-    def __init__(self, answers: Answers) -> None:
-        super().__init__("eu-west-1")
-        self.answers = answers
-        self.heard: list[str] = []
-
-    def call(self, request: ApiCall, limit: Limit = DOCUMENT, /, **parameters: Any) -> Mapping[str, Any]:
-        self.heard.append(request.operation)
-        answer = self.answers[request.operation]
-        if isinstance(answer, Exception):
-            raise answer
-        return answer(parameters) if callable(answer) else answer
-
-
-def seen(**answers: Any) -> AwsSettings:
-    return look(CannedAws({**QUIET, **answers}), [ETCD], 9379, agent_tls=False)
+    def seen(self, group: Group = ETCD, **answers: Mapping[str, Any] | Error) -> AwsSettings:
+        """Return what the agent reads if each operation has this answer, or else the one in `QUIET`."""
+        before = list(self.gateway.faults)
+        for operation, answer in {**QUIET, **answers}.items():
+            service = "ec2" if operation.startswith(("DescribeApplication", "DescribeInstances")) else "autoscaling"
+            if isinstance(answer, tuple):
+                self.gateway.spoil(f"Action={operation}&", answer[0], error_body(service, *answer), times=99)
+            else:
+                self.gateway.spoil(f"Action={operation}&", 200, answer_of(service, operation, answer), times=99)
+        try:
+            return look(self.aws, [group], 9379, agent_tls=False)
+        finally:
+            self.gateway.faults[:] = before
 
 
-def test_a_group_without_hazards_costs_five_calls() -> None:
-    aws = CannedAws(QUIET)
-    quiet = look(aws, [ETCD], 9379, agent_tls=False)
+@pytest.fixture(scope="module")
+def aws(gateway: Gateway) -> Aws:
+    return Aws(REGION, PATIENT, PATIENT)
+
+
+@pytest.fixture
+def account(gateway: Gateway, aws: Aws) -> Account:
+    gateway.clear()
+    return Account(gateway, aws)
+
+
+def test_a_group_without_hazards_costs_five_calls(account: Account) -> None:
+    quiet = account.seen()
     assert quiet == AwsSettings((GroupSettings("etcd", 3, deletion_protection="prevent-all-deletion"),))
     assert (found(quiet), unread(quiet)) == ((), {})
-    assert len(aws.heard) == 5
+    assert len(account.gateway.heard) == 5
 
 
-def test_a_groups_settings_are_read_as_auto_scaling_writes_them() -> None:
+def test_a_groups_settings_are_read_as_auto_scaling_writes_them(account: Account) -> None:
     group = {
         **GROUP,
         "HealthCheckType": "EC2, ELB",
@@ -91,7 +109,7 @@ def test_a_groups_settings_are_read_as_auto_scaling_writes_them() -> None:
         {"InstanceRefreshId": "new", "Status": "InProgress", "Preferences": {"MinHealthyPercentage": 0}},
         {"InstanceRefreshId": "old", "Status": "Successful", "Preferences": {"MinHealthyPercentage": 0}},
     ]
-    (read,) = seen(
+    (read,) = account.seen(
         DescribeAutoScalingGroups={"AutoScalingGroups": [group]},
         DescribeLifecycleHooks={"LifecycleHooks": [{"LifecycleTransition": "autoscaling:EC2_INSTANCE_LAUNCHING"}]},
         DescribeInstanceRefreshes={"InstanceRefreshes": refreshes},
@@ -110,24 +128,22 @@ def test_a_groups_settings_are_read_as_auto_scaling_writes_them() -> None:
     )
 
 
-def test_a_group_that_names_no_deletion_protection_has_none() -> None:
+def test_a_group_that_names_no_deletion_protection_has_none(account: Account) -> None:
     group = {name: value for name, value in GROUP.items() if name != "DeletionProtection"}
-    (alone,) = found(seen(DescribeAutoScalingGroups={"AutoScalingGroups": [group]}))
+    (alone,) = found(account.seen(DescribeAutoScalingGroups={"AutoScalingGroups": [group]}))
     assert alone.hazard is Hazard.DELETION
 
 
-def test_a_cleared_policy_is_none() -> None:
+def test_a_cleared_policy_is_none(account: Account) -> None:
     group = {**GROUP, "InstanceMaintenancePolicy": {"MinHealthyPercentage": -1, "MaxHealthyPercentage": -1}}
-    assert seen(DescribeAutoScalingGroups={"AutoScalingGroups": [group]}).groups[0].policy is None
+    assert account.seen(DescribeAutoScalingGroups={"AutoScalingGroups": [group]}).groups[0].policy is None
 
 
-def test_the_account_setting_may_be_on_a_later_page() -> None:
-    def pages(parameters: Mapping[str, Any]) -> Mapping[str, Any]:
-        if "NextToken" in parameters:
-            return {"Settings": [{"Name": "launchBeforeTerminate", "Value": "enabled"}]}
-        return {"Settings": [{"Name": "another", "Value": "enabled"}], "NextToken": "more"}
-
-    assert seen(DescribeAccountSettings=pages).launches_first is True
+def test_the_account_setting_may_be_on_a_later_page(account: Account) -> None:
+    first = {"Settings": [{"Name": "another", "Value": "enabled"}], "NextToken": "more"}
+    second = {"Settings": [{"Name": "launchBeforeTerminate", "Value": "enabled"}]}
+    account.gateway.spoil("NextToken=more", 200, answer_of("autoscaling", "DescribeAccountSettings", second))
+    assert account.seen(DescribeAccountSettings=first).launches_first is True
 
 
 CHECKED: Answers = {
@@ -146,7 +162,7 @@ CHECKED: Answers = {
 }
 
 
-def concerned(association: Mapping[str, str], **suppressed: str) -> tuple[StatusCheck, ...] | Unknown:
+def concerned(account: Account, association: Mapping[str, str], **suppressed: str) -> tuple[StatusCheck, ...] | Unknown:
     """Return the checks that count for the group's instances if both checks have this association."""
     associations = [{"ApplicationStatusCheckId": each, **association} for each in ("asc-1", "asc-2")]
     told = [{"InstanceId": f"i-{each}", "ApplicationStatus": {"Status": said}} for each, said in suppressed.items()]
@@ -155,7 +171,7 @@ def concerned(association: Mapping[str, str], **suppressed: str) -> tuple[Status
         "DescribeApplicationStatusCheckAssociations": {"Associations": associations},
         "DescribeApplicationStatus": {"ApplicationStatuses": {"Instances": told}},
     }
-    return seen(**answers).groups[0].checks
+    return account.seen(**answers).groups[0].checks
 
 
 @pytest.mark.parametrize(
@@ -168,29 +184,29 @@ def concerned(association: Mapping[str, str], **suppressed: str) -> tuple[Status
     ],
 )
 def test_a_check_counts_for_instances_by_a_tag_or_an_id(
-    association: dict[str, str], instances: tuple[str, ...]
+    account: Account, association: dict[str, str], instances: tuple[str, ...]
 ) -> None:
     tags = ((association["Key"], association["Value"]),) if "Key" in association else ()
     found = StatusCheck("asc-1", "http", 80, "/", instances, tags)
-    assert concerned(association) == ((found,) if instances else ())
+    assert concerned(account, association) == ((found,) if instances else ())
 
 
-def test_a_check_does_not_count_for_a_suppressed_instance() -> None:
+def test_a_check_does_not_count_for_a_suppressed_instance(account: Account) -> None:
     by_id = {"Value": "i-00000002"}
-    assert concerned(by_id, **{"00000002": "impaired"}) == concerned(by_id)
-    assert concerned(by_id, **{"00000002": "suppressed"}) == ()
+    assert concerned(account, by_id, **{"00000002": "impaired"}) == concerned(account, by_id)
+    assert concerned(account, by_id, **{"00000002": "suppressed"}) == ()
 
 
-def test_a_check_by_a_tag_counts_for_replacements_although_it_is_suppressed() -> None:
-    checks = concerned({"Key": "team", "Value": "db"}, **{"00000001": "suppressed"})
+def test_a_check_by_a_tag_counts_for_replacements_although_it_is_suppressed(account: Account) -> None:
+    checks = concerned(account, {"Key": "team", "Value": "db"}, **{"00000001": "suppressed"})
     assert checks == (StatusCheck("asc-1", "http", 80, "/", (), (("team", "db"),)),)
 
 
 @pytest.mark.parametrize(("key", "counts"), [("aws:autoscaling:groupName", True), ("passed-on", True), ("kept", False)])
-def test_a_check_counts_by_a_tag_that_only_future_instances_have(key: str, counts: bool) -> None:
+def test_a_check_counts_by_a_tag_that_only_future_instances_have(account: Account, key: str, counts: bool) -> None:
     tags = [{"Key": each, "Value": "etcd", "PropagateAtLaunch": each != "kept"} for each in ("passed-on", "kept")]
     association = {"ApplicationStatusCheckId": "asc-1", "Key": key, "Value": "etcd"}
-    read = seen(
+    read = account.seen(
         **CHECKED,
         DescribeAutoScalingGroups={"AutoScalingGroups": [{**GROUP, "Instances": [], "Tags": tags}]},
         DescribeApplicationStatusCheckAssociations={"Associations": [association]},
@@ -198,45 +214,43 @@ def test_a_check_counts_by_a_tag_that_only_future_instances_have(key: str, count
     assert [each.hazard for each in found(read)] == ([Hazard.APPLICATION_CHECK] if counts else [])
 
 
-def test_checks_are_unknown_if_suppression_cannot_be_read() -> None:
+def test_checks_are_unknown_if_suppression_cannot_be_read(account: Account) -> None:
     associations = {"Associations": [{"ApplicationStatusCheckId": "asc-1", "Value": "i-00000002"}]}
     answers = {**CHECKED, "DescribeApplicationStatusCheckAssociations": associations}
-    denied = Refused("ec2:DescribeApplicationStatus on * was denied: add …")
-    for error, said in (
-        (denied, NOT_PERMITTED),
-        (Unavailable(UnknownReason.TIMEOUT, "3 s"), Unknown(UnknownReason.TIMEOUT, "3 s")),
-    ):
-        assert seen(**answers, DescribeApplicationStatus=error).groups[0].checks == said
+    assert account.seen(**answers, DescribeApplicationStatus=DENIED).groups[0].checks == NOT_PERMITTED
+    throttled = account.seen(**answers, DescribeApplicationStatus=(503, "RequestLimitExceeded")).groups[0].checks
+    assert (throttled.why, "RequestLimitExceeded" in throttled.detail) == (UnknownReason.THROTTLED, True)
 
 
-def test_what_the_role_does_not_allow_is_unknown_and_the_rest_is_read() -> None:
-    denied = Refused("ec2:DescribeApplicationStatusChecks on * was denied: add …")
-    read = seen(DescribeApplicationStatusChecks=denied, DescribeAccountSettings=denied)
+def test_what_the_role_does_not_allow_is_unknown_and_the_rest_is_read(account: Account) -> None:
+    read = account.seen(DescribeApplicationStatusChecks=DENIED, DescribeAccountSettings=DENIED)
     assert read.groups[0].checks == read.launches_first == NOT_PERMITTED
     assert read.groups[0].refreshes == ()
 
 
-@pytest.mark.parametrize("error", [NotSupported("501"), Refused("InvalidAction: not valid", UnknownReason.OURS)])
-def test_a_region_without_the_feature_has_no_hazard_of_it(error: Refused) -> None:
-    read = seen(DescribeApplicationStatusChecks=error, DescribeAccountSettings=error, DescribeInstanceRefreshes=error)
+@pytest.mark.parametrize("error", [(501, "NotImplemented"), (400, "InvalidAction")])
+def test_a_region_without_the_feature_has_no_hazard_of_it(account: Account, error: Error) -> None:
+    read = account.seen(
+        DescribeApplicationStatusChecks=error, DescribeAccountSettings=error, DescribeInstanceRefreshes=error
+    )
     assert unread(read) == {}
 
 
-def test_an_incomplete_answer_is_unknown() -> None:
+def test_an_incomplete_answer_is_unknown(account: Account) -> None:
     with pytest.raises(Unavailable, match="does not list group etcd"):
-        seen(DescribeAutoScalingGroups={"AutoScalingGroups": []})
-    assert isinstance(seen(DescribeLifecycleHooks={}).groups[0].has_terminating_hook, Unknown)
+        account.seen(DescribeAutoScalingGroups={"AutoScalingGroups": []})
+    assert isinstance(account.seen(DescribeLifecycleHooks={}).groups[0].has_terminating_hook, Unknown)
 
 
-def test_a_group_that_counts_weights_comes_with_an_unweighted_policy() -> None:
+def test_a_group_that_counts_weights_comes_with_an_unweighted_policy(account: Account) -> None:
     types = [{"InstanceType": "m7g.large", "WeightedCapacity": "2"}, {"InstanceType": "m6g.large"}]
     which = {"LaunchTemplateId": "lt-1", "LaunchTemplateName": "etcd", "Version": "3"}
     policy = {"LaunchTemplate": {"LaunchTemplateSpecification": which, "Overrides": types}}
     raw = {**GROUP, "DesiredCapacity": 4, "MixedInstancesPolicy": policy}
-    aws = CannedAws({**QUIET, "DescribeAutoScalingGroups": {"AutoScalingGroups": [raw]}})
     said = "its desired capacity counts weights, not instances (WeightedCapacity 2)"
     still_counted, read = (
-        look(aws, [Group("etcd", 4, uncounted=each)], 9379, agent_tls=False).groups[0] for each in (None, said)
+        account.seen(Group("etcd", 4, uncounted=each), DescribeAutoScalingGroups={"AutoScalingGroups": [raw]}).groups[0]
+        for each in (None, said)
     )
     assert (still_counted.desired, still_counted.uncounted) == (4, said), "no instance with a weight is launched yet"
     assert (read.desired, read.uncounted) == (2, said)
@@ -248,8 +262,10 @@ def test_a_group_that_counts_weights_comes_with_an_unweighted_policy() -> None:
 
 
 @pytest.mark.parametrize(("unit", "kept"), [("units", ("i-2",)), ("vcpu", ())])
-def test_instances_that_keep_a_weight_are_named_where_the_group_gives_none(unit: str, kept: tuple[str, ...]) -> None:
+def test_instances_that_keep_a_weight_are_named_where_the_group_gives_none(
+    account: Account, unit: str, kept: tuple[str, ...]
+) -> None:
     instances = [{"InstanceId": "i-1", "WeightedCapacity": "1"}, {"InstanceId": "i-2", "WeightedCapacity": "2"}]
     group = {**GROUP, "DesiredCapacityType": unit, "Instances": instances}
-    (read,) = seen(DescribeAutoScalingGroups={"AutoScalingGroups": [group]}).groups
+    (read,) = account.seen(DescribeAutoScalingGroups={"AutoScalingGroups": [group]}).groups
     assert (read.weighted, read.unweighted) == (kept, "")

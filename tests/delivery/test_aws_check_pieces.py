@@ -3,13 +3,13 @@
 from __future__ import annotations
 
 from ipaddress import IPv4Address, IPv4Network
-from typing import Any
 
 import pytest
 
 from tests.aws_check import prices
 from tests.aws_check.place import NotHere, look, seen_as
 from tests.aws_check.report import Report, without_accounts
+from tests.kit.aws.moto_server import client
 from tests.kit.checkout import ROOT
 
 VPC = [IPv4Network("10.0.0.0/16"), IPv4Network("10.8.0.0/16")]
@@ -26,19 +26,14 @@ def test_a_machine_outside_the_vpc_gets_a_hint() -> None:
         seen_as(IPv4Address("192.168.1.5"), VPC)
 
 
-class Ec2:
-    """With one subnet, which has IPv6 addresses only."""
-
-    def describe_images(self, **_: Any) -> Any:
-        return {"Images": [{}]}
-
-    def describe_subnets(self, **_: Any) -> Any:
-        return {"Subnets": [{"VpcId": "vpc-1", "AvailabilityZone": "a", "SubnetId": "subnet-1", "Ipv6Native": True}]}
-
-
+@pytest.mark.usefixtures("gateway")
 def test_subnets_without_ipv4_are_refused_before_anything_is_made() -> None:
+    ec2 = client("ec2")
+    vpc = ec2.create_vpc(CidrBlock="10.0.0.0/16", AmazonProvidedIpv6CidrBlock=True)["Vpc"]
+    block = vpc["Ipv6CidrBlockAssociationSet"][0]["Ipv6CidrBlock"].replace("/56", "/64")
+    subnet = ec2.create_subnet(VpcId=vpc["VpcId"], Ipv6Native=True, Ipv6CidrBlock=block)["Subnet"]
     with pytest.raises(NotHere, match="no IPv4"):
-        look(Ec2(), ["subnet-1"], "ami-1", "10.0.0.0/8")
+        look(ec2, [subnet["SubnetId"]], ec2.describe_images()["Images"][0]["ImageId"], "10.0.0.0/8")
 
 
 @pytest.mark.parametrize(

@@ -19,6 +19,7 @@ from datetime import timedelta
 from functools import cache
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from typing import Any
+from xml.sax.saxutils import escape
 
 import boto3
 import pytest
@@ -55,6 +56,25 @@ def asg_error(code: str, message: str = "said the test") -> bytes:
 
 def asg_answer(operation: str, result: str = "") -> bytes:
     return f"<{operation}Response><{operation}Result>{result}</{operation}Result></{operation}Response>".encode()
+
+
+def answer_of(service: str, operation: str, values: Mapping[str, Any]) -> bytes:
+    """Return the answer of EC2 or Auto Scaling that boto3 reads as `values`. Raise for a field that AWS lacks."""
+    inner = _xml(client(service).meta.service_model.operation_model(operation).output_shape, values)
+    if service == "ec2":
+        return f"<{operation}Response>{inner}</{operation}Response>".encode()
+    return asg_answer(operation, inner)
+
+
+def _xml(shape: Any, value: Any) -> str:
+    if shape.type_name == "structure":
+        parts = [(name, shape.members[name], each) for name, each in value.items()]
+    elif shape.type_name == "list":
+        parts = [("member", shape.member, each) for each in value]
+    else:
+        return str(value).lower() if shape.type_name == "boolean" else escape(str(value))
+    tagged = ((part.serialization.get("name", name), _xml(part, each)) for name, part, each in parts)
+    return "".join(f"<{tag}>{text}</{tag}>" for tag, text in tagged)
 
 
 @contextlib.contextmanager
