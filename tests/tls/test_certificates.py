@@ -2,27 +2,29 @@
 
 from __future__ import annotations
 
-import itertools
 import json
+import os
 import socket
 import ssl
 import stat
 from collections.abc import Iterator
 from contextlib import contextmanager
-from dataclasses import dataclass, field, replace
+from dataclasses import dataclass, field
 from datetime import UTC, datetime, timedelta
+from functools import cache
 from pathlib import Path
-from typing import cast
+from uuid import uuid4
 
 import pytest
 from cryptography import x509
 from cryptography.hazmat.primitives import serialization
 from cryptography.x509.oid import ExtendedKeyUsageOID, NameOID
 
+from agent.aws.session import Aws
 from agent.model.faults import Refused, Unavailable
 from agent.model.host.certificates import UNKNOWN_AUTHORITY, Authorities
 from agent.model.ids import ClientUrl, Nonce
-from agent.tls.authorities import AuthorityStore, Keys, chain_to
+from agent.tls.authorities import ISSUES, AuthorityStore, Keys, chain_to
 from agent.tls.certificates import (
     CertifiedInstance,
     InstanceCertificates,
@@ -35,28 +37,26 @@ from agent.tls.files import read_files
 from agent.tls.handshake import read_handshake
 from agent.tls.mutual_handshakes import MutualHandshakes
 from agent.tls.signing import AUTHORITY_LIFE, CertificateSpec, expiry_of, issue, new_authority, subject_of
-from tests.kit.aws.moto_server import answering, tcp_server
+from tests.kit.aws.moto_server import PATIENT, REGION, Gateway, answering, tcp_server
 from tests.kit.tls_material import Authority
 
 NOW = datetime.now(UTC).replace(microsecond=0)
 LIFE = timedelta(days=1)
 FIRST, BOTH, SECOND = Authorities((1,), 1), Authorities((1, 2), 1), Authorities((2,), 2)
-MARKS = itertools.count(1)
 
 
-def authority(number: int) -> Keys:
-    """Return new keys. As in production, each authority has a unique name."""
-    return Keys(*(new_authority(f"{kind} {number} {next(MARKS)}", NOW) for kind in ("peers", "clients")))
+@cache
+def aws_at(endpoint: str) -> Aws:
+    return Aws(REGION, PATIENT, PATIENT)
 
 
-@dataclass
-class FakeStore:
-    """The keys that Parameter Store would hold."""
-
-    held: dict[int, Keys] = field(default_factory=lambda: {number: authority(number) for number in (1, 2)})
-
-    def keys(self, numbers: tuple[int, ...]) -> dict[int, Keys]:
-        return {number: self.held[number] for number in numbers}
+def two_authorities() -> AuthorityStore:
+    """Return a new path in moto's Parameter Store, with the authorities 1 and 2."""
+    aws = aws_at(os.environ["AWS_ENDPOINT_URL"])
+    store = AuthorityStore(aws, f"/etcd-asg-agent/{uuid4().hex}", "", "s3://acme-etcd/etcd/prod", lambda: NOW)
+    for number in (1, 2):
+        store.create(number, "i-a")
+    return store
 
 
 @dataclass
@@ -64,16 +64,18 @@ class Instance:
     """An instance's folder, clock and authorities."""
 
     root: Path
-    store: FakeStore = field(default_factory=FakeStore)
+    store: AuthorityStore = field(default_factory=two_authorities)
     now: datetime = NOW
     issues: int = 0
     also: OperatorsAuthorities | None = None
 
     def client(self) -> InstanceCertificates:
-        store = cast("AuthorityStore", self.store)
         here = CertifiedInstance("i-0abc", "127.0.0.1", ("etcd.example.internal",))
         within = timedelta(seconds=10)
-        return InstanceCertificates(self.root, store, here, LIFE, lambda: self.now, self.nonce, within, self.also)
+        return InstanceCertificates(self.root, self.store, here, LIFE, lambda: self.now, self.nonce, within, self.also)
+
+    def keys(self, number: int) -> Keys:
+        return self.store.keys([number])[number]
 
     def nonce(self) -> Nonce:
         self.issues += 1
@@ -84,7 +86,7 @@ class Instance:
 
 
 @pytest.fixture
-def instance(tmp_path: Path) -> Instance:
+def instance(gateway: Gateway, tmp_path: Path) -> Instance:
     return Instance(tmp_path)
 
 
@@ -123,11 +125,12 @@ def test_the_server_presents_the_chain_until_the_old_authority_ends_and_that_end
     instance: Instance,
 ) -> None:
     began = NOW - AUTHORITY_LIFE + LIFE
-    old, new = Keys(new_authority("peers", began), new_authority("clients", began)), instance.store.held[2]
-    instance.store.held[2] = replace(new, chain=chain_to(old, new, NOW))
+    old, new = Keys(new_authority("peers", began), new_authority("clients", began)), instance.keys(2)
+    chain = chain_to(old, new, NOW)
+    instance.store.record_step(2, ISSUES, "ops", chain)
     tls = server_tls(instance.root)
     instance.client().issue(SECOND)
-    assert tls.cert.read_text().endswith(instance.store.held[2].chain[0])
+    assert tls.cert.read_text().endswith(chain[0])
     found = read_files(tls, tls.cert, self_issued=True).certificates
     assert all(each.warn_from > NOW for each in found)
     instance.now += 2 * LIFE
@@ -186,7 +189,7 @@ def test_an_unreadable_disk_is_refused(instance: Instance) -> None:
 def test_another_authority_of_the_same_number_is_refused(instance: Instance) -> None:
     instance.client().issue(FIRST)
     before = (instance.root / "tls" / "current").readlink()
-    instance.store = FakeStore()
+    instance.store = two_authorities()
     with pytest.raises(Refused, match="certificate authority 1 was replaced by another"):
         instance.client().issue(FIRST)
     assert (instance.root / "tls" / "current").readlink() == before
@@ -243,7 +246,7 @@ def flight(certificate: bytes, authorities: list[bytes]) -> bytes:
 @contextmanager
 def server_that_trusts(instance: Instance, *numbers: int) -> Iterator[ClientUrl]:
     certificate = instance.pem("server.crt").public_bytes(serialization.Encoding.DER)
-    subjects = [subject_of(instance.store.held[number].clients.certificate) for number in numbers]
+    subjects = [subject_of(instance.keys(number).clients.certificate) for number in numbers]
     with answering([flight(certificate, subjects)]) as address:
         yield ClientUrl(f"https://{address}")
 
@@ -264,7 +267,7 @@ def test_an_answer_without_a_certificate_is_unavailable(answer: bytes) -> None:
 
 
 def test_a_clients_certificate_is_for_any_address() -> None:
-    keys = authority(1)
+    keys = Keys(new_authority("peers", NOW), new_authority("clients", NOW))
     pair = issue(CertificateSpec("app"), keys.clients, NOW, LIFE)
     assert expiry_of(pair.certificate) == NOW + LIFE
     with pytest.raises(x509.ExtensionNotFound):
@@ -286,7 +289,7 @@ def with_operators_authorities(instance: Instance) -> OperatorsAuthorities:
 def test_each_port_trusts_both_of_its_authorities_and_only_during_the_change(instance: Instance) -> None:
     also = with_operators_authorities(instance)
     instance.client().issue(FIRST)
-    own, keys = server_tls(instance.root), instance.store.held[1]
+    own, keys = server_tls(instance.root), instance.keys(1)
     both = trusting_both(own, instance.root)
     assert both.ca.read_text() == keys.clients.certificate + also.clients.read_text()
     assert both.peer_ca.read_text() == keys.peers.certificate + also.peers.read_text()
@@ -312,9 +315,7 @@ def test_the_operators_authority_is_no_reason_to_restart_until_the_change_is_ove
     operators = subject_of(with_operators_authorities(instance).clients.read_text())
     instance.client().issue(FIRST)
     certificate = instance.pem("server.crt").public_bytes(serialization.Encoding.DER)
-    with answering(
-        [flight(certificate, [operators, subject_of(instance.store.held[1].clients.certificate)])]
-    ) as address:
+    with answering([flight(certificate, [operators, subject_of(instance.keys(1).clients.certificate)])]) as address:
         tls, plain = ClientUrl(f"https://{address}"), ClientUrl(f"http://{address}")
         assert instance.client().trusted_by([tls, plain]) == {tls: frozenset({1}), plain: frozenset()}
         instance.also = None

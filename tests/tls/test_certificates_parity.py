@@ -57,7 +57,10 @@ Backend = Real | Simulated
 
 @pytest.fixture(params=["real", "simulated"])
 def backend(request: pytest.FixtureRequest, tmp_path: Path) -> Backend:
-    return Real(tmp_path) if request.param == "real" else Simulated()
+    if request.param == "simulated":
+        return Simulated()
+    request.getfixturevalue("gateway")
+    return Real(tmp_path)
 
 
 def test_the_newest_set_is_described(backend: Backend) -> None:
