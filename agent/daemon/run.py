@@ -63,8 +63,9 @@ from agent.telemetry.outages import outage_kind
 from agent.telemetry.repeats import Repeats
 from agent.telemetry.reporter import Reporter
 from agent.telemetry.status import CannotListen, Pulse, ServerFiles, Sources, StatusServer, Verdict
-from agent.wiring.clients import Wired, running_etcd_address, wire
+from agent.wiring.clients import Wired, wire
 from agent.wiring.credentials import agent_auth
+from agent.wiring.local_etcd import running_etcd_address
 from agent.wiring.tls_files import server_tls_files
 
 log = logging.getLogger("agent.daemon")

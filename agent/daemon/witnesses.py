@@ -14,7 +14,8 @@ from agent.summary.values import AgentState
 from agent.summary.views import AgentAnswer
 from agent.system.clock import SystemClock
 from agent.system.routes import bind_address, routes
-from agent.wiring.clients import NullCounter, Wired, _etcd, cloud_client
+from agent.wiring.call_counter import NullCounter
+from agent.wiring.clients import Wired, _etcd, cloud_client
 from agent.wiring.iam_scope import iam_scope
 from agent.wiring.status_client import ask_for_view
 

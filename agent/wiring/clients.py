@@ -7,8 +7,7 @@ import threading
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass
 from pathlib import Path
-from typing import TYPE_CHECKING, Protocol
-from urllib.parse import urlsplit
+from typing import TYPE_CHECKING
 
 from botocore.exceptions import BotoCoreError
 
@@ -22,26 +21,18 @@ from agent.aws.objects import Objects
 from agent.aws.proxies import imds_without_proxy
 from agent.aws.retries import Retries
 from agent.aws.route53 import Route53
-from agent.aws.session import Aws, OnCall
+from agent.aws.session import Aws
 from agent.bucket.chunk_store import S3ChunkStore
 from agent.bucket.client import S3Bucket
 from agent.bucket.snapshot_store import SnapshotStore
-from agent.etcd.auth import Login
 from agent.etcd.client import Deadlines, EtcdClient
 from agent.etcd.files.tail import LogTail
-from agent.host import etcd_log
-from agent.host.client import InstanceHost, with_environment
+from agent.host.client import InstanceHost
 from agent.host.disk import DataRoot
-from agent.host.etcd_launch import EtcdSettings
 from agent.host.etcd_restore import can_bump_revisions, restore_tool
-from agent.host.scratch_database import ReplayEtcd
-from agent.host.supervisor import Supervisor
-from agent.host.supervisor_process import ProcessSupervisor
-from agent.host.supervisor_systemd import SystemdSupervisor
 from agent.interfaces import Clients, LogArchive, TlsProbe
 from agent.model.addresses import Family, family_of, url_of, wanted
 from agent.model.faults import CallError, Refused
-from agent.model.host.disk import Data, EtcdRunning
 from agent.model.ids import InstanceId, PeerUrl
 from agent.model.known import UnknownReason
 from agent.model.observation import OPERATOR, Me
@@ -57,43 +48,16 @@ from agent.tasks.replay import ArchiveTasks
 from agent.tasks.runner import ThreadTaskRunner
 from agent.tls.mutual_handshakes import MutualHandshakes
 from agent.wiring.addressed_cloud import AddressedCloud, EtcdAtAnyAddress
+from agent.wiring.call_counter import CallCounter, NullCounter, count_refusals_separately
+from agent.wiring.credentials import login
 from agent.wiring.iam_scope import volume_owner
+from agent.wiring.local_etcd import etcd_may_be_running, etcd_settings, peer_url_on_disk, replay_etcd, supervisor
 from agent.wiring.other_agents import HttpAgents
 from agent.wiring.tls_files import client_tls_files, operators_authorities, server_tls_files
 
 if TYPE_CHECKING:
     from agent.tls.authorities import AuthorityStore
     from agent.tls.certificates import InstanceCertificates
-
-
-class CallCounter(Protocol):
-    """A receiver of the result and duration of every call to AWS and etcd."""
-
-    def aws_call(self, service: str, operation: str, result: str, seconds: float) -> None: ...
-
-    def etcd_call(self, method: str, result: str, seconds: float) -> None: ...
-
-
-class NullCounter:
-    """A `CallCounter` that discards everything, for commands that run once."""
-
-    def aws_call(self, service: str, operation: str, result: str, seconds: float) -> None:
-        pass
-
-    def etcd_call(self, method: str, result: str, seconds: float) -> None:
-        pass
-
-
-def count_refusals_separately(on_call: OnCall) -> OnCall:
-    """Wrap `on_call` so that it counts refused calls under a separate result.
-
-    A role that lacks the statements of a later release, such as SeeHazards, must not trigger the alert on denied calls.
-    """
-
-    def count(service: str, operation: str, result: str, seconds: float) -> None:
-        on_call(service, operation, "could-not-look" if result in ("denied", "ours") else result, seconds)
-
-    return count
 
 
 @dataclass(frozen=True, slots=True)
@@ -146,36 +110,9 @@ def metadata(settings: Settings, counter: CallCounter) -> Imds:
         settings.etcd.peer_port,
         on_call=counter.aws_call,
         wanted=lambda: wanted(
-            settings.etcd.address_family, _peer_url_on_disk(settings), lambda: _etcd_may_be_running(settings)
+            settings.etcd.address_family, peer_url_on_disk(settings), lambda: etcd_may_be_running(settings)
         ),
     )
-
-
-def _etcd_may_be_running(settings: Settings) -> bool:
-    """Return whether the local etcd is running or its state is unknown."""
-    try:
-        return isinstance(supervisor(settings, SystemClock()).state(), EtcdRunning)
-    except CallError:
-        return True
-
-
-def running_etcd_address(settings: Settings) -> str | None:
-    """Return the address on which the local etcd listens, without IMDS. None if it is stopped or that is unknown."""
-    try:
-        state = supervisor(settings, SystemClock()).state()
-    except CallError:
-        return None
-    urls = with_environment(state).peer_urls if isinstance(state, EtcdRunning) else ()
-    return urlsplit(urls[0]).hostname if urls else None
-
-
-def _peer_url_on_disk(settings: Settings) -> PeerUrl | None:
-    """Return the peer URL of the local data. An unreadable disk gives None: the agent must start to report it."""
-    try:
-        found = DataRoot(settings.etcd.data_root, SystemClock(), boot_id="").read()
-    except CallError:
-        return None
-    return found.identity.peer_url if found.identity is not None and found.data is Data.PRESENT else None
 
 
 def wire(settings: Settings, counter: CallCounter | None = None, stop: threading.Event | None = None) -> Wired:
@@ -239,12 +176,6 @@ def ebs_client(settings: Settings, aws: Aws) -> Ebs:
 def chunk_store(settings: Settings, aws: Aws) -> S3ChunkStore:
     storage = settings.storage
     return S3ChunkStore(Objects(aws, storage.bucket, storage.prefix, settings.cluster.name, storage.kms_key_id))
-
-
-def replay_etcd(settings: Settings) -> ReplayEtcd:
-    etcd = settings.etcd
-    flags = (("heartbeat-interval", str(etcd.heartbeat_ms)), ("election-timeout", str(etcd.election_ms)))
-    return ReplayEtcd(etcd.binary, flags)
 
 
 def archive_tasks(
@@ -405,39 +336,6 @@ def _etcd(settings: Settings, counter: CallCounter) -> EtcdAtAnyAddress:
     timing = settings.timing
     deadlines = Deadlines(timing.etcd_status_timeout, timing.etcd_read_timeout, timing.etcd_membership_timeout)
     return EtcdAtAnyAddress(client_tls_files(settings), deadlines, counter.etcd_call, login(settings))
-
-
-def login(settings: Settings) -> Login | None:
-    """Return the agent's login to etcd, or None if it has no password."""
-    auth = settings.auth
-    return Login(auth.user, auth.password_file) if auth.password_file is not None else None
-
-
-def supervisor(settings: Settings, clock: SystemClock) -> Supervisor:
-    """Return the supervisor that runs the local etcd."""
-    etcd = settings.etcd
-    if etcd.supervisor == "process":
-        return ProcessSupervisor(etcd.binary, etcd.data_root, etcd.data_root / etcd_log.NAME, clock)
-    return SystemdSupervisor(etcd.data_root, clock, etcd.binary)
-
-
-def etcd_settings(settings: Settings, private_ip: str, data_dir: Path) -> EtcdSettings:
-    """Return the settings of an etcd at this address."""
-    etcd = settings.etcd
-    return EtcdSettings(
-        data_dir=data_dir,
-        private_ip=private_ip,
-        client_port=etcd.client_port,
-        metrics_port=etcd.metrics_port,
-        peer_port=etcd.peer_port,
-        quota_backend_bytes=etcd.quota_backend_bytes,
-        auto_compaction_retention=etcd.auto_compaction_retention,
-        heartbeat_ms=etcd.heartbeat_ms,
-        election_ms=etcd.election_ms,
-        tls=server_tls_files(settings),
-        also_plain=settings.tls.also == "off",
-        extra=etcd.extra,
-    )
 
 
 def _host(settings: Settings, me: Me, disk: DataRoot, clock: SystemClock) -> InstanceHost:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from agent.etcd.auth import Login
 from agent.model.etcd.credentials import AgentAuth, Credentials
 from agent.model.faults import Unavailable
 from agent.model.limits import PEM_FILE
@@ -9,7 +10,6 @@ from agent.settings.schema import Settings
 from agent.summary.views import AgentView
 from agent.system import bounded_reads
 from agent.system.clock import SystemClock
-from agent.wiring.clients import login
 from agent.wiring.tls_files import client_tls_files
 
 
@@ -41,3 +41,9 @@ def agent_auth(settings: Settings, view: AgentView | None) -> AgentAuth | None:
         return None
     quorum_at = view.at if view.quorum and not view.stuck else None
     return AgentAuth(view.instance, credentials_of(settings), SystemClock().wall(), quorum_at)
+
+
+def login(settings: Settings) -> Login | None:
+    """Return the agent's login to etcd, or None if it has no password."""
+    auth = settings.auth
+    return Login(auth.user, auth.password_file) if auth.password_file is not None else None

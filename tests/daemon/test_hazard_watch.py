@@ -19,7 +19,7 @@ from agent.system.clock import SystemClock
 from agent.telemetry.json_values import plain
 from agent.telemetry.metrics import Metrics
 from agent.telemetry.reporter import Reporter
-from agent.wiring.clients import count_refusals_separately
+from agent.wiring.call_counter import count_refusals_separately
 from tests.kit.examples.memories import memory_with
 from tests.telemetry.test_reporter import HEALTHY, POLICY, round_of, value
 

@@ -11,8 +11,8 @@ from agent.model.decision.actions import Launch
 from agent.model.ids import InstanceId, PeerUrl
 from agent.settings.policy import policy
 from agent.settings.schema import Settings
-from agent.wiring.clients import etcd_settings
 from agent.wiring.iam_scope import iam_scope
+from agent.wiring.local_etcd import etcd_settings
 
 GIVEN = """[cluster]
 name = "prod"

@@ -23,7 +23,8 @@ from agent.model.ids import ClientUrl, MemberId
 from agent.model.known import Unknown
 from agent.model.observation import OPERATOR
 from agent.settings.schema import Settings
-from agent.wiring.clients import OperatorClients, login
+from agent.wiring.clients import OperatorClients
+from agent.wiring.credentials import login
 from agent.wiring.status_client import agent_states
 from agent.wiring.tls_files import client_tls_files, server_tls_files
 

@@ -30,7 +30,8 @@ from agent.model.known import Unknown
 from agent.model.settings.combinations import Feature, clash, of_tls
 from agent.settings.schema import Settings
 from agent.summary.values import AgentState
-from agent.wiring.clients import etcd_settings, operator_clients
+from agent.wiring.clients import operator_clients
+from agent.wiring.local_etcd import etcd_settings
 from agent.wiring.status_client import agent_states
 from agent.wiring.tls_files import client_tls_files
 

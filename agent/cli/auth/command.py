@@ -29,8 +29,8 @@ from agent.model.known import Unknown, UnknownReason
 from agent.settings.schema import Settings
 from agent.system.terminal import one_line
 from agent.telemetry.json_values import plain
-from agent.wiring.clients import login, operator_clients
-from agent.wiring.credentials import credentials_of
+from agent.wiring.clients import operator_clients
+from agent.wiring.credentials import credentials_of, login
 from agent.wiring.status_client import ask_for_auth
 from agent.wiring.tls_files import client_tls_files
 

@@ -69,7 +69,8 @@ def _aws(machine: Machine, region: str | Unknown) -> Iterator[Finding]:
     """Run the checks that call AWS: discovery, the groups' hazards, the bucket, kept volumes and permissions."""
     from agent.aws.objects import Objects
     from agent.cli.doctor import bucket, discovery, hazards, kept_volumes, permissions
-    from agent.wiring.clients import NullCounter, aws_session
+    from agent.wiring.call_counter import NullCounter
+    from agent.wiring.clients import aws_session
 
     settings, storage = machine.settings, machine.settings.storage
     aws = region if isinstance(region, Unknown) else known(lambda: aws_session(settings, region, NullCounter()))

@@ -13,7 +13,9 @@ from agent.model.known import Unknown, UnknownReason
 from agent.model.observation import Me
 from agent.settings.schema import Settings
 from agent.system.clock import SystemClock
-from agent.wiring.clients import NullCounter, metadata, supervisor
+from agent.wiring.call_counter import NullCounter
+from agent.wiring.clients import metadata
+from agent.wiring.local_etcd import supervisor
 
 
 @dataclass(frozen=True, slots=True)

@@ -43,7 +43,7 @@ from agent.summary.wording import counted
 from agent.system import signals
 from agent.system.clock import SystemClock
 from agent.system.quoting import abridged, quoted
-from agent.wiring.clients import login
+from agent.wiring.credentials import login
 from agent.wiring.tls_files import client_tls_files
 
 DESCRIPTION = """\

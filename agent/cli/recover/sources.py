@@ -46,7 +46,9 @@ from agent.model.faults import CallError, Refused
 from agent.model.ids import ClientUrl, InstanceId
 from agent.model.known import UnknownReason
 from agent.model.limits import clipped
-from agent.wiring.clients import OperatorClients, login, replay_etcd
+from agent.wiring.clients import OperatorClients
+from agent.wiring.credentials import login
+from agent.wiring.local_etcd import replay_etcd
 
 if TYPE_CHECKING:
     from agent.bucket.snapshot_store import SnapshotStore

@@ -10,7 +10,8 @@ from agent.bucket.client import S3Bucket
 from agent.cli.volumes.clients import read_records
 from agent.cli.volumes.inventory import Inventory
 from agent.settings.schema import Settings
-from agent.wiring.clients import NullCounter, _bucket, _region, aws_session, ebs_client
+from agent.wiring.call_counter import NullCounter
+from agent.wiring.clients import _bucket, _region, aws_session, ebs_client
 
 
 @dataclass(frozen=True, slots=True)

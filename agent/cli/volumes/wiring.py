@@ -16,7 +16,8 @@ from agent.model.aws.ebs import VolumeSize
 from agent.model.faults import Unavailable
 from agent.settings.schema import Settings
 from agent.system.clock import SystemClock
-from agent.wiring.clients import NullCounter, _bucket, aws_session, cloud_client, ebs_client
+from agent.wiring.call_counter import NullCounter
+from agent.wiring.clients import _bucket, aws_session, cloud_client, ebs_client
 from agent.wiring.iam_scope import volume_owner
 
 IMDS_WAIT = timedelta(minutes=1)

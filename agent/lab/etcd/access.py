@@ -56,7 +56,7 @@ class Access:
             return cls()
         if settings.tls.mode == "off" and not settings.auth.user:
             return cls(settings.etcd.client_port)
-        from agent.wiring.clients import login  # takes half a second
+        from agent.wiring.credentials import login  # takes half a second
         from agent.wiring.tls_files import client_tls_files
 
         tls, can_issue = client_tls_files(settings), settings.tls.mode == "ca"

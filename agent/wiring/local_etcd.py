@@ -1,0 +1,81 @@
+"""Derives from the settings how etcd runs on this machine, and at which address."""
+
+from __future__ import annotations
+
+from pathlib import Path
+from urllib.parse import urlsplit
+
+from agent.host import etcd_log
+from agent.host.client import with_environment
+from agent.host.disk import DataRoot
+from agent.host.etcd_launch import EtcdSettings
+from agent.host.scratch_database import ReplayEtcd
+from agent.host.supervisor import Supervisor
+from agent.host.supervisor_process import ProcessSupervisor
+from agent.host.supervisor_systemd import SystemdSupervisor
+from agent.model.faults import CallError
+from agent.model.host.disk import Data, EtcdRunning
+from agent.model.ids import PeerUrl
+from agent.settings.schema import Settings
+from agent.system.clock import SystemClock
+from agent.wiring.tls_files import server_tls_files
+
+
+def etcd_may_be_running(settings: Settings) -> bool:
+    """Return whether the local etcd is running or its state is unknown."""
+    try:
+        return isinstance(supervisor(settings, SystemClock()).state(), EtcdRunning)
+    except CallError:
+        return True
+
+
+def running_etcd_address(settings: Settings) -> str | None:
+    """Return the address on which the local etcd listens, without IMDS. None if it is stopped or that is unknown."""
+    try:
+        state = supervisor(settings, SystemClock()).state()
+    except CallError:
+        return None
+    urls = with_environment(state).peer_urls if isinstance(state, EtcdRunning) else ()
+    return urlsplit(urls[0]).hostname if urls else None
+
+
+def peer_url_on_disk(settings: Settings) -> PeerUrl | None:
+    """Return the peer URL of the local data. An unreadable disk gives None: the agent must start to report it."""
+    try:
+        found = DataRoot(settings.etcd.data_root, SystemClock(), boot_id="").read()
+    except CallError:
+        return None
+    return found.identity.peer_url if found.identity is not None and found.data is Data.PRESENT else None
+
+
+def replay_etcd(settings: Settings) -> ReplayEtcd:
+    etcd = settings.etcd
+    flags = (("heartbeat-interval", str(etcd.heartbeat_ms)), ("election-timeout", str(etcd.election_ms)))
+    return ReplayEtcd(etcd.binary, flags)
+
+
+def supervisor(settings: Settings, clock: SystemClock) -> Supervisor:
+    """Return the supervisor that runs the local etcd."""
+    etcd = settings.etcd
+    if etcd.supervisor == "process":
+        return ProcessSupervisor(etcd.binary, etcd.data_root, etcd.data_root / etcd_log.NAME, clock)
+    return SystemdSupervisor(etcd.data_root, clock, etcd.binary)
+
+
+def etcd_settings(settings: Settings, private_ip: str, data_dir: Path) -> EtcdSettings:
+    """Return the settings of an etcd at this address."""
+    etcd = settings.etcd
+    return EtcdSettings(
+        data_dir=data_dir,
+        private_ip=private_ip,
+        client_port=etcd.client_port,
+        metrics_port=etcd.metrics_port,
+        peer_port=etcd.peer_port,
+        quota_backend_bytes=etcd.quota_backend_bytes,
+        auto_compaction_retention=etcd.auto_compaction_retention,
+        heartbeat_ms=etcd.heartbeat_ms,
+        election_ms=etcd.election_ms,
+        tls=server_tls_files(settings),
+        also_plain=settings.tls.also == "off",
+        extra=etcd.extra,
+    )
