@@ -60,9 +60,9 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
 
 def _hold(args: argparse.Namespace) -> int:
     from agent.system.clock import SystemClock
-    from agent.wiring.clients import bucket_only
+    from agent.wiring.clients import Wiring
 
-    return hold_with(args, lambda: bucket_only(load_settings(args)).bucket, args.who or whoami(), SystemClock())
+    return hold_with(args, lambda: Wiring(load_settings(args)).bucket, args.who or whoami(), SystemClock())
 
 
 def hold_with(args: argparse.Namespace, connect: Callable[[], HoldStore], who: str, clock: Clock) -> int:

@@ -23,7 +23,7 @@ from agent.model.observation import Observation
 from agent.summary.last_known_members import last_known_members
 from agent.system.layout import table
 from agent.system.terminal import one_line
-from agent.wiring.clients import Wired, wire
+from agent.wiring.instance import InstanceWiring, wire
 
 DESCRIPTION = """Reads the member list through a quorum and asks each member for its status. A member that does not
 answer is shown as silent, which does not mean that it is dead. Without a quorum, it shows the last known list with its
@@ -42,42 +42,47 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
 
 def show_members(args: argparse.Namespace) -> int:
     """Print a quorum's member list. Without a quorum, print the last known list and raise Unavailable."""
-    wired = wire(load_settings(args))
-    planned = plan_round(wired)
+    wiring = wire(load_settings(args))
+    planned = plan_round(wiring)
     o = planned.observation
     handover = current_handover(planned.observation, planned.memory)
     if isinstance(found := o.membership, Membership):
-        urls = {each.id: url for each in found.members if (url := wired.policy.client_url_of(each))}
-        rows = _rows(wired, found.members, urls, handover)
+        urls = {each.id: url for each in found.members if (url := wiring.policy.client_url_of(each))}
+        rows = _rows(wiring, found.members, urls, handover)
         _print(found.cluster_id, found.via, rows, confirmed=True, as_json=args.json)
         return 0
-    last = last_known_members(_with_local_lists(wired, o))
+    last = last_known_members(_with_local_lists(wiring, o))
     if last is None:
         raise Unavailable(found.why, f"no quorum answers, so the member list is unknown: {found.cause}")
     hosts = {each.id: urlsplit(url).hostname for each in last.members for url in each.peer_urls[:1]}
-    urls = {id_: wired.policy.client_url(host) for id_, host in hosts.items() if host}
-    _print(last.cluster_id, last.source, _rows(wired, last.members, urls, handover), confirmed=False, as_json=args.json)
+    urls = {id_: wiring.policy.client_url(host) for id_, host in hosts.items() if host}
+    _print(
+        last.cluster_id, last.source, _rows(wiring, last.members, urls, handover), confirmed=False, as_json=args.json
+    )
     raise Unavailable(found.why, f"no quorum answers, so this list may be outdated ({found.cause}); see `status`")
 
 
-def _with_local_lists(wired: Wired, o: Observation) -> Observation:
+def _with_local_lists(wiring: InstanceWiring, o: Observation) -> Observation:
     """Add this instance's own lists. A round reads them only for a recovery, which needs the bucket."""
     if o.own_list == NOT_ASKED and isinstance(o.local, MemberStatus):
-        endpoint = wired.policy.client_url(o.me.private_ip)
-        o = replace(o, own_list=try_read(lambda: wired.clients.etcd.local_member_list(endpoint)))
+        endpoint = wiring.policy.client_url(o.me.private_ip)
+        o = replace(o, own_list=try_read(lambda: wiring.clients.etcd.local_member_list(endpoint)))
     has_data = isinstance(o.disk, Disk) and o.disk.data is Data.PRESENT
     if o.survey == NOT_ASKED and isinstance(o.own_list, Unknown) and has_data:
-        o = replace(o, survey=try_read(wired.clients.host.inspect_data))
+        o = replace(o, survey=try_read(wiring.clients.host.inspect_data))
     return o
 
 
 def _rows(
-    wired: Wired, members: Sequence[Member | MemberEntry], urls: Mapping[MemberId, ClientUrl], handover: Handover | None
+    wiring: InstanceWiring,
+    members: Sequence[Member | MemberEntry],
+    urls: Mapping[MemberId, ClientUrl],
+    handover: Handover | None,
 ) -> list[dict[str, Any]]:
     """An unmanaged member is asked where it has answered, and not where it advertises."""
     named = handover.members if handover is not None else ()
     urls = {**urls, **{each.id: each.client_url for each in named if each.id is not None and each.client_url}}
-    statuses = wired.clients.etcd.statuses(sorted(set(urls.values())))
+    statuses = wiring.clients.etcd.statuses(sorted(set(urls.values())))
     return [
         _row(each, statuses.get(urls[each.id]) if each.id in urls else None)
         | {"unmanaged": is_unmanaged(each, handover)}

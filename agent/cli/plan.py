@@ -37,7 +37,7 @@ from agent.system.layout import labelled
 from agent.telemetry import descriptions
 from agent.telemetry.json_values import plain
 from agent.telemetry.recovery import judge, report_line, verdict
-from agent.wiring.clients import Wired, wire
+from agent.wiring.instance import InstanceWiring, wire
 
 A_DAY = timedelta(days=1)
 
@@ -57,14 +57,14 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
 
 
 def show_plan(args: argparse.Namespace) -> int:
-    wired = wire(load_settings(args))
-    planned = plan_round(wired)
+    wiring = wire(load_settings(args))
+    planned = plan_round(wiring)
     if args.json:
-        status = descriptions.round_status(planned, judge(planned, wired.policy))
-        volumes = kept_volumes(planned, wired.policy)
+        status = descriptions.round_status(planned, judge(planned, wiring.policy))
+        volumes = kept_volumes(planned, wiring.policy)
         print(json.dumps(status if volumes is None else {**status, "volumes": plain(volumes)}, indent=2))
         return 0
-    for line in plan_lines(planned, wired.policy, verbose=args.verbose):
+    for line in plan_lines(planned, wiring.policy, verbose=args.verbose):
         print(line)
     return 0
 
@@ -125,12 +125,12 @@ def _evidence_lines(o: Observation, name: str, value: Any, policy: Policy) -> li
     return [value if isinstance(value, str) else json.dumps(value)]
 
 
-def plan_round(wired: Wired) -> Round:
+def plan_round(wiring: InstanceWiring) -> Round:
     """Plan a round. Without a quorum, plan again as if it had been lost long ago, so that recovery is evaluated."""
-    now = wired.clients.clock.now()
+    now = wiring.clients.clock.now()
     asked_at: dict[str, datetime] = {Reads.BUCKET: now + A_DAY}  # skip the bucket check, which writes a probe
     polling = PollingMemory(as_of=now - A_DAY, asked_at=asked_at)  # a follower's check of the other members is due
-    first = plan(wired.clients, wired.me, Memory(polling=polling), wired.policy)
+    first = plan(wiring.clients, wiring.me, Memory(polling=polling), wiring.policy)
     o = first.observation
     if not isinstance(o.membership, Unknown) or not isinstance(o.head, GenerationRecord):
         return first
@@ -142,8 +142,8 @@ def plan_round(wired: Wired) -> Round:
     )
     backdated = replace(first.memory, polling=replace(first.memory.polling, asked_at=asked_at), ec2=ec2)
     backdated = _with_outage(backdated, no_quorum_since=long_ago, leaderless_since=None)
-    second = plan(wired.clients, wired.me, backdated, wired.policy)
-    return with_reported_leader_loss(second, backdated, wired.policy)
+    second = plan(wiring.clients, wiring.me, backdated, wiring.policy)
+    return with_reported_leader_loss(second, backdated, wiring.policy)
 
 
 def _with_outage(memory: Memory, no_quorum_since: datetime | None, leaderless_since: datetime | None) -> Memory:

@@ -63,8 +63,8 @@ from agent.telemetry.outages import outage_kind
 from agent.telemetry.repeats import Repeats
 from agent.telemetry.reporter import Reporter
 from agent.telemetry.status import CannotListen, Pulse, ServerFiles, Sources, StatusServer, Verdict
-from agent.wiring.clients import Wired, wire
 from agent.wiring.credentials import agent_auth
+from agent.wiring.instance import InstanceWiring, wire
 from agent.wiring.local_etcd import running_etcd_address
 from agent.wiring.tls_files import server_tls_files
 
@@ -194,12 +194,12 @@ class _Startup:
 
 def _run_loop(startup: _Startup, reporter: Reporter, watch: SummaryWatch, readiness: ReadinessWatch) -> int:
     """Build the clients, check the bucket and run rounds until the agent is stopped. Return the exit code."""
-    wired = _wire_when_possible(startup, reporter)
-    if wired is None:
+    wiring = _wire_when_possible(startup, reporter)
+    if wiring is None:
         return 0
-    startup.log_fields["instance"] = wired.me.instance
-    readiness.address = wired.me.private_ip
-    verdict = _check_bucket(wired)
+    startup.log_fields["instance"] = wiring.me.instance
+    readiness.address = wiring.me.private_ip
+    verdict = _check_bucket(wiring)
     if isinstance(verdict, BucketUnsound):
         log.error("cannot start", extra=facts(because=verdict.why, hint=verdict.hint))
         return EXIT_REFUSED
@@ -217,14 +217,14 @@ def _run_loop(startup: _Startup, reporter: Reporter, watch: SummaryWatch, readin
         reporter.report_round(outcome)
         watch.note(outcome, reporter.proof)
 
-    assert wired.clients.hazards is not None, "the wiring always creates it"
-    hazards = HazardWatch(reporter.groups, wired.clients.hazards.look, reporter.looked, startup.clock)
+    assert wiring.clients.hazards is not None, "the wiring always creates it"
+    hazards = HazardWatch(reporter.groups, wiring.clients.hazards.look, reporter.looked, startup.clock)
     threading.Thread(target=hazards.run, args=(startup.stop.is_set,), name="lookout", daemon=True).start()
-    with watch.running(witnesses(startup.settings, wired, log_exception)), shipping(wired.shipper, log_exception):
+    with watch.running(witnesses(wiring, log_exception)), shipping(wiring.shipper, log_exception):
         loop(
-            wired.clients,
-            wired.policy,
-            wired.me,
+            wiring.clients,
+            wiring.policy,
+            wiring.me,
             on_round,
             startup.stop.is_set,
             Memory(bucket=BucketMemory(verdict)),
@@ -236,7 +236,7 @@ def _run_loop(startup: _Startup, reporter: Reporter, watch: SummaryWatch, readin
     return 0
 
 
-def _wire_when_possible(startup: _Startup, reporter: Reporter) -> Wired | None:
+def _wire_when_possible(startup: _Startup, reporter: Reporter) -> InstanceWiring | None:
     """Build the clients, retrying for as long as IMDS is unavailable. Return None if the agent is stopped first.
 
     A waiting agent reports itself to systemd as ready, so that units ordered after it do not wait for IMDS.
@@ -267,10 +267,10 @@ def _log_waiting(trouble: CallError) -> None:
         log.warning("waiting for the instance metadata service", extra=facts(because=str(trouble)))
 
 
-def _check_bucket(wired: Wired) -> BucketVerdict | None:
+def _check_bucket(wiring: InstanceWiring) -> BucketVerdict | None:
     """Return whether the bucket supports the protocol, or None if it does not answer. The loop then checks later."""
     try:
-        return for_reading(wired.clients, log_exception).bucket.verdict()
+        return for_reading(wiring.clients, log_exception).bucket.verdict()
     except CallError as trouble:
         log.warning("the bucket cannot be checked yet", extra=facts(because=str(trouble)))
         return None

@@ -1,4 +1,4 @@
-"""Reads the credentials that the settings name, for `/auth` and for the command `auth`."""
+"""Reads the credentials that the settings name, for etcd's clients, for `/auth` and for the command `auth`."""
 
 from __future__ import annotations
 

@@ -13,6 +13,7 @@ from agent.host.scratch_database import ReplayEtcd
 from agent.host.supervisor import Supervisor
 from agent.host.supervisor_process import ProcessSupervisor
 from agent.host.supervisor_systemd import SystemdSupervisor
+from agent.model.addresses import RequiredFamily, wanted
 from agent.model.faults import CallError
 from agent.model.host.disk import Data, EtcdRunning
 from agent.model.ids import PeerUrl
@@ -21,7 +22,12 @@ from agent.system.clock import SystemClock
 from agent.wiring.tls_files import server_tls_files
 
 
-def etcd_may_be_running(settings: Settings) -> bool:
+def required_family(settings: Settings) -> RequiredFamily:
+    """Return the address family that the local etcd must use, by the settings and by its data."""
+    return wanted(settings.etcd.address_family, _peer_url_on_disk(settings), lambda: _etcd_may_be_running(settings))
+
+
+def _etcd_may_be_running(settings: Settings) -> bool:
     """Return whether the local etcd is running or its state is unknown."""
     try:
         return isinstance(supervisor(settings, SystemClock()).state(), EtcdRunning)
@@ -39,7 +45,7 @@ def running_etcd_address(settings: Settings) -> str | None:
     return urlsplit(urls[0]).hostname if urls else None
 
 
-def peer_url_on_disk(settings: Settings) -> PeerUrl | None:
+def _peer_url_on_disk(settings: Settings) -> PeerUrl | None:
     """Return the peer URL of the local data. An unreadable disk gives None: the agent must start to report it."""
     try:
         found = DataRoot(settings.etcd.data_root, SystemClock(), boot_id="").read()

@@ -27,7 +27,7 @@ from agent.model.bucket.generation import GenerationRecord, Report, ReportedData
 from agent.model.bucket.snapshot import Manifest, Origin, SnapshotName
 from agent.model.ids import GenerationNumber, InstanceId, PeerUrl
 from agent.settings.schema import Settings
-from agent.wiring.clients import BucketClients, bucket_only
+from agent.wiring.clients import Wiring
 from tests.kit.aws.moto_server import Gateway, moto_behind_a_gateway
 from tests.kit.etcd import versions
 from tests.kit.etcd.files import put
@@ -67,8 +67,8 @@ class Desk:
         )
 
     @property
-    def side(self) -> BucketClients:
-        return bucket_only(Settings.load(self.config))
+    def side(self) -> Wiring:
+        return Wiring(Settings.load(self.config))
 
     def run(self, *words: str) -> int:
         return cli.main([*words, "--config", str(self.config)])

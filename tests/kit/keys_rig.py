@@ -25,7 +25,7 @@ from agent.etcd.client import EtcdClient
 from agent.model.bucket.snapshot import Manifest, Origin, SnapshotName
 from agent.model.ids import GenerationNumber, InstanceId
 from agent.settings.schema import Settings
-from agent.wiring.clients import bucket_only
+from agent.wiring.clients import Wiring
 from tests.kit.aws.moto_server import REAL, REGION
 from tests.kit.etcd.cluster import Server, running, wait_until
 from tests.kit.etcd.versions import EtcdVersion
@@ -119,7 +119,7 @@ class KeysRig:
     def store(self, revision: int, pieces: Iterable[bytes]) -> str:
         settings = Settings.load(self.config)
         name = SnapshotName(GenerationNumber(self.generation), revision, FIRST_DAY + timedelta(days=next(self.days)))
-        store = bucket_only(settings).store
+        store = Wiring(settings).store
         sent = store.upload(name, pieces)
         facts = (name, settings.cluster.name, Origin.DEMAND, InstanceId("i-0a"), "0", "3.6.0")
         store.commit(Manifest(*facts, sent.size_bytes, sent.sha256, sent.stored_bytes))

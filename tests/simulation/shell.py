@@ -66,7 +66,7 @@ class CommandFaults(Faults):
 
 
 class Shell(Agent):
-    """`tools` stands for `OperatorClients`. On an instance, a service that fails for its agent fails here too."""
+    """`tools` stands for `Wiring`. On an instance, a service that fails for its agent fails here too."""
 
     def __init__(self, sim: Sim, on: InstanceId | None = None, faults: CommandFaults | None = None) -> None:
         self.on, self.slept = on, timedelta(0)

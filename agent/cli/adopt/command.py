@@ -27,7 +27,7 @@ from agent.settings.kinds import duration_text
 from agent.settings.schema import Settings
 from agent.summary.wording import size
 from agent.system.layout import table
-from agent.wiring.clients import OperatorClients, operator_clients
+from agent.wiring.clients import Wiring
 from agent.wiring.tls_files import client_tls_files
 
 DESCRIPTION = """\
@@ -65,8 +65,8 @@ def _adopt(parser: argparse.ArgumentParser, args: argparse.Namespace) -> int:
     handover.check_usage(parser, args)
     check_tls_arguments(parser, args)
     settings = load_settings(args)
-    operator = operator_clients(settings)
-    clients = handover.handover_clients(settings, operator)
+    operator = Wiring(settings).require_discovery()
+    clients = handover.handover_clients(operator)
     if args.targets == [handover.STATUS]:
         tls = client_tls_files(settings)
         return handover_status.show(read_facts(clients), Direction.ADOPT, tls, args.via, as_json=args.json)
@@ -102,7 +102,7 @@ def _refuse_another_cluster(clients: HandoverClients, record: GenerationRecord, 
 
 def _begin(
     settings: Settings,
-    operator: OperatorClients,
+    operator: Wiring,
     record: GenerationRecord | None,
     endpoints: Sequence[ClientUrl],
     args: argparse.Namespace,
@@ -121,7 +121,7 @@ def _begin(
         print(*finding.lines(each for each in old.findings if each not in before), sep="\n")
         _refuse_failures(old)
     assert old.membership is not None, "without a member list a check fails"
-    clients = handover.handover_clients(settings, operator)
+    clients = handover.handover_clients(operator)
     urls = list(old.client_urls.values())
     if record is None:
         revision = max((each.revision for each in old.statuses.values()), default=0)

@@ -34,7 +34,7 @@ from agent.settings.schema import Settings
 from agent.system.terminal import one_line
 from agent.tasks.context import TaskContext
 from agent.tasks.snapshot import SnapshotTasks
-from agent.wiring.clients import OperatorClients
+from agent.wiring.clients import Wiring
 from agent.wiring.status_client import ask_for_view
 from agent.wiring.tls_files import client_tls_files
 
@@ -94,7 +94,9 @@ def request_of(args: argparse.Namespace, direction: Direction, newcomers: Iterab
     return Request(direction, goal, whoami(), tuple(newcomers), args.one_zone)
 
 
-def handover_clients(settings: Settings, clients: OperatorClients) -> HandoverClients:
+def handover_clients(clients: Wiring) -> HandoverClients:
+    settings = clients.settings
+
     def store_snapshot(generation: GenerationNumber, endpoint: ClientUrl) -> None:
         etcd, clock = settings.etcd, clients.clock
         context = TaskContext(settings.cluster.name, clients.me.instance, __version__, endpoint, etcd.binary)

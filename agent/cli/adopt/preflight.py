@@ -23,7 +23,7 @@ from agent.model.ids import ClientUrl, MemberId
 from agent.model.known import Unknown
 from agent.model.observation import OPERATOR
 from agent.settings.schema import Settings
-from agent.wiring.clients import OperatorClients
+from agent.wiring.clients import Wiring
 from agent.wiring.credentials import login
 from agent.wiring.status_client import agent_states
 from agent.wiring.tls_files import client_tls_files, server_tls_files
@@ -43,7 +43,7 @@ class OldCluster:
 
 
 def examine_old_cluster(
-    settings: Settings, clients: OperatorClients, endpoints: Sequence[ClientUrl], tls: TlsFiles | None, *, probe: bool
+    settings: Settings, clients: Wiring, endpoints: Sequence[ClientUrl], tls: TlsFiles | None, *, probe: bool
 ) -> OldCluster:
     """Run all checks. `tls` reads the cluster where the settings' certificates fail. Only `probe` writes to etcd."""
     assert endpoints, "without an endpoint there is nothing to examine"
@@ -76,9 +76,7 @@ def examine_old_cluster(
     return OldCluster(tuple(found), membership, urls, statuses, None if isinstance(fleet, Unknown) else fleet)
 
 
-def _read(
-    settings: Settings, clients: OperatorClients, endpoints: Sequence[ClientUrl], tls: TlsFiles | None
-) -> ClusterFacts:
+def _read(settings: Settings, clients: Wiring, endpoints: Sequence[ClientUrl], tls: TlsFiles | None) -> ClusterFacts:
     agents = cluster.Reader(clients.etcd, client_tls_files(settings))
     with closing(EtcdClient(tls, login=login(settings))) as etcd:
         return cluster.read(endpoints, agents, None if tls is None else cluster.Reader(etcd, tls), _peer_tls(settings))
@@ -89,9 +87,7 @@ def _peer_tls(settings: Settings) -> TlsFiles | None:
     return None if files is None else TlsFiles(files.peer_ca, files.peer_cert, files.peer_key)
 
 
-def _fit(
-    settings: Settings, clients: OperatorClients, facts: ClusterFacts, membership: Membership
-) -> Iterator[Finding]:
+def _fit(settings: Settings, clients: Wiring, facts: ClusterFacts, membership: Membership) -> Iterator[Finding]:
     """Check that a member on this instance could join."""
     etcd = settings.etcd
     free_bytes = known(lambda: disk.filesystem(etcd.data_root, "").free_bytes)
@@ -103,7 +99,7 @@ def _fit(
     yield from access.judge_peer_ports(facts)
 
 
-def _group(settings: Settings, clients: OperatorClients, fleet: Fleet) -> group.GroupFacts:
+def _group(settings: Settings, clients: Wiring, fleet: Fleet) -> group.GroupFacts:
     bucket = clients.bucket
     has_generation = isinstance(known(lambda: bucket.head(None)), GenerationRecord)
     return group.GroupFacts(
@@ -117,7 +113,7 @@ def _group(settings: Settings, clients: OperatorClients, fleet: Fleet) -> group.
 
 
 def _probe(
-    settings: Settings, clients: OperatorClients, membership: Membership, urls: Mapping[MemberId, ClientUrl]
+    settings: Settings, clients: Wiring, membership: Membership, urls: Mapping[MemberId, ClientUrl]
 ) -> access.Probed:
     skipped = any(
         flag.endswith("peer-skip-client-san-verification") and value == "true" for flag, value in settings.etcd.extra

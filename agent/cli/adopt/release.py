@@ -30,7 +30,7 @@ from agent.model.known import Unknown
 from agent.model.settings.combinations import Feature, clash, of_tls
 from agent.settings.schema import Settings
 from agent.summary.values import AgentState
-from agent.wiring.clients import operator_clients
+from agent.wiring.clients import Wiring
 from agent.wiring.local_etcd import etcd_settings
 from agent.wiring.status_client import agent_states
 from agent.wiring.tls_files import client_tls_files
@@ -78,8 +78,8 @@ def _release(parser: argparse.ArgumentParser, args: argparse.Namespace) -> int:
         parser.error("each member needs its own name and its own URL")
     settings = load_settings(args)
     _refuse_unfit_urls(newcomers, settings)
-    operator = operator_clients(settings)
-    clients = handover.handover_clients(settings, operator)
+    operator = Wiring(settings).require_discovery()
+    clients = handover.handover_clients(operator)
     request = handover.request_of(args, Direction.RELEASE, newcomers)
     if args.targets == [handover.STATUS]:
         tls = client_tls_files(settings)

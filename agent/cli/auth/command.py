@@ -29,7 +29,7 @@ from agent.model.known import Unknown, UnknownReason
 from agent.settings.schema import Settings
 from agent.system.terminal import one_line
 from agent.telemetry.json_values import plain
-from agent.wiring.clients import operator_clients
+from agent.wiring.clients import Wiring
 from agent.wiring.credentials import credentials_of, login
 from agent.wiring.status_client import ask_for_auth
 from agent.wiring.tls_files import client_tls_files
@@ -100,7 +100,7 @@ def _disable(args: argparse.Namespace) -> int:
 
 def _switch(settings: Settings) -> AuthSwitch:
     """Build the switch for the running instances that have an agent, as EC2 lists them."""
-    clients = operator_clients(settings)
+    clients = Wiring(settings).require_discovery()
     fleet = clients.cloud.fleet(frozenset(), desired_capacity_too=False)
     addresses = {str(each.id): each.private_ip for each in fleet.up_with_agent if each.private_ip}
 

@@ -8,7 +8,6 @@ from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass
 from enum import StrEnum
 
-from agent.aws.session import Aws
 from agent.cli.doctor.finding import Finding, failure, ok, unknown, warning
 from agent.cli.doctor.known import known
 from agent.cli.doctor.machine import Machine
@@ -19,7 +18,7 @@ from agent.model.etcd.cluster import voter_target
 from agent.model.faults import ROLE_CANNOT_HELP
 from agent.model.known import Unknown, UnknownReason
 from agent.model.observation import OPERATOR, Me
-from agent.wiring.clients import cloud_client
+from agent.wiring.clients import Wiring
 
 IMDS_OPTIONS = "aws ec2 modify-instance-metadata-options (or the launch template's metadata_options)"
 PEER_TIMEOUT_SECONDS = 2.0
@@ -63,13 +62,13 @@ class DiscoveryFacts:
 # ---- reading ---------------------------------------------------------------------------------------------------------
 
 
-def read(machine: Machine, aws: Aws) -> DiscoveryFacts:
+def read(machine: Machine, clients: Wiring) -> DiscoveryFacts:
     """Discover the fleet as the agent would, and connect to the peer port of each other instance."""
     settings, imds, me = machine.settings, machine.imds, machine.me
     tags = settings.discovery.tags
     fleet: Fleet | Unknown
     if tags or not isinstance(me, Unknown):
-        cloud = cloud_client(settings, aws, OPERATOR if isinstance(me, Unknown) else me)
+        cloud = clients.new_cloud(OPERATOR if isinstance(me, Unknown) else me)
         fleet = known(lambda: cloud.fleet(frozenset(), desired_capacity_too=True))
     else:
         fleet = Unknown(UnknownReason.OURS, "no instance ID and no tags")

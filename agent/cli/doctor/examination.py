@@ -13,7 +13,7 @@ from typing import TYPE_CHECKING
 from agent.cli.doctor import installation
 from agent.cli.doctor.finding import Finding, unknown
 from agent.cli.doctor.known import known
-from agent.model.known import Unknown
+from agent.model.known import Unknown, known_or
 from agent.settings.schema import Problem, Settings
 
 if TYPE_CHECKING:
@@ -69,16 +69,16 @@ def _aws(machine: Machine, region: str | Unknown) -> Iterator[Finding]:
     """Run the checks that call AWS: discovery, the groups' hazards, the bucket, kept volumes and permissions."""
     from agent.aws.objects import Objects
     from agent.cli.doctor import bucket, discovery, hazards, kept_volumes, permissions
-    from agent.wiring.call_counter import NullCounter
-    from agent.wiring.clients import aws_session
+    from agent.wiring.clients import Wiring
 
     settings, storage = machine.settings, machine.settings.storage
-    aws = region if isinstance(region, Unknown) else known(lambda: aws_session(settings, region, NullCounter()))
+    clients = Wiring(settings, region=known_or(region, ""))
+    aws = region if isinstance(region, Unknown) else known(lambda: clients.aws)
     if isinstance(aws, Unknown):
         fix = "set AWS_REGION, or fix IMDS" if isinstance(region, Unknown) else "fix the agent's environment"
         yield unknown("aws", aws, "fleet, permissions and bucket were not checked", fix)
         return
-    discovered = discovery.read(machine, aws)
+    discovered = discovery.read(machine, clients)
     yield from discovery.check(discovered)
     if discovered.groups:
         yield from hazards.examine(machine, aws, discovered.groups)
@@ -86,5 +86,5 @@ def _aws(machine: Machine, region: str | Unknown) -> Iterator[Finding]:
     bucket_facts = bucket.read(objects)
     yield from bucket.check(bucket_facts)
     if settings.volumes.kept:
-        yield from kept_volumes.examine_in_aws(machine, aws)
+        yield from kept_volumes.examine_in_aws(machine, clients)
     yield from permissions.examine(machine, objects, discovered.own_group, bucket_facts.precondition)

@@ -8,13 +8,12 @@ from collections.abc import Iterator, Mapping, Sequence
 from functools import partial
 from pathlib import Path
 
-from agent.aws.session import Aws
 from agent.cli.doctor.finding import Finding, failure, ok, unknown, warning
 from agent.cli.doctor.known import known
 from agent.cli.doctor.machine import Machine
 from agent.cli.doctor.units import SearchPaths, Unit, has_systemd, unit
 from agent.cli.volumes.inventory import Item, Use
-from agent.cli.volumes.listing import operators_volumes
+from agent.cli.volumes.listing import read_inventory
 from agent.host import kept_volume
 from agent.model.aws.ebs import Attachment, EbsVolume, Owner
 from agent.model.faults import Refused
@@ -22,7 +21,7 @@ from agent.model.ids import VolumeId
 from agent.model.known import Unknown, UnknownReason
 from agent.model.observation import Me
 from agent.settings.schema import Settings
-from agent.wiring.clients import ebs_client
+from agent.wiring.clients import Wiring
 
 ATTACH_UNITS = ("etcd-kept-volume.service", "etcd-data-volume.service")
 HANDOVER_UNITS = ("etcd-volume-handover.path", "etcd-volume-handover.service")
@@ -47,14 +46,12 @@ def examine(machine: Machine) -> Iterator[Finding]:
     yield from check_mount(named_volume(settings), known(lambda: volume_under(root)), root)
 
 
-def examine_in_aws(machine: Machine, aws: Aws) -> Iterator[Finding]:
+def examine_in_aws(machine: Machine, clients: Wiring) -> Iterator[Finding]:
     """Without a volume's ID or IMDS there is no volume to check, and other findings say why."""
-    settings, me = machine.settings, machine.me
-    ebs = ebs_client(settings, aws)
-    named = named_volume(settings)
+    me, ebs, named = machine.me, clients.ebs, named_volume(machine.settings)
     if not isinstance(named, Unknown) and not isinstance(me, Unknown):
         yield from check_own(named, known(partial(ebs.attached_to, me.instance)), me, ebs.owner)
-    yield from check_places(known(lambda: operators_volumes(settings).inventory().items()))
+    yield from check_places(known(lambda: read_inventory(clients).items()))
 
 
 # ---- reading ---------------------------------------------------------------------------------------------------------

@@ -13,8 +13,7 @@ from agent.model.known import Unknown, UnknownReason
 from agent.model.observation import Me
 from agent.settings.schema import Settings
 from agent.system.clock import SystemClock
-from agent.wiring.call_counter import NullCounter
-from agent.wiring.clients import metadata
+from agent.wiring.clients import Wiring
 from agent.wiring.local_etcd import supervisor
 
 
@@ -38,7 +37,7 @@ class Machine:
 
 def read_machine(settings: Settings, units_account: Account | None) -> Machine:
     clock = SystemClock()
-    imds = known(lambda: metadata(settings, NullCounter()))
+    imds = known(lambda: Wiring(settings).imds)
     me = imds if isinstance(imds, Unknown) else known(imds.me)
     etcd = known(supervisor(settings, clock).state)
     return Machine(settings, clock, imds, me, etcd, units_account if settings.etcd.supervisor == "systemd" else None)

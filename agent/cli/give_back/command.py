@@ -43,6 +43,7 @@ from agent.summary.wording import counted
 from agent.system import signals
 from agent.system.clock import SystemClock
 from agent.system.quoting import abridged, quoted
+from agent.wiring.clients import Wiring
 from agent.wiring.credentials import login
 from agent.wiring.tls_files import client_tls_files
 
@@ -144,11 +145,12 @@ def _give_back(parser: argparse.ArgumentParser, args: argparse.Namespace, elapse
     check_tls_arguments(parser, args)
     selection = _selection(parser, args)
     settings = load_settings(args)
-    past = Past(settings)
+    clients = Wiring(settings)
+    past = Past(clients)
     with ExitStack() as stack:
         tls = tls_files(args) or client_tls_files(settings)
         etcd = stack.enter_context(closing(KeyClient(tls, login=login(settings))))
-        find = partial(find_target, etcd, args.endpoint, selection.prefixes[0], settings, past.snapshots.bucket)
+        find = partial(find_target, etcd, args.endpoint, selection.prefixes[0], clients)
         found = stack.enter_context(_source(past, selection, args.source, find()))  # it fails before any download
         index = stack.enter_context(found.copy.index(found.revision, selection.has))
         notes = found.notes + _without_keys(index, selection)

@@ -21,9 +21,8 @@ from agent.model.bucket.rollback import not_undone
 from agent.model.bucket.snapshot import IMPORTED_GENERATION, Manifest
 from agent.model.faults import CallError
 from agent.model.ids import GenerationNumber
-from agent.settings.schema import Settings
 from agent.system.terminal import one_line
-from agent.wiring.clients import operators_archive_tasks
+from agent.wiring.clients import Wiring
 
 if TYPE_CHECKING:
     from agent.archive.replay import Replay, Replayer
@@ -72,9 +71,9 @@ class Copy:
 class Past:
     """The bucket's snapshots and log archive. A replay also needs etcd and its restore tool on this machine."""
 
-    def __init__(self, settings: Settings) -> None:
-        self._settings = settings
-        self.snapshots = Snapshots(settings)
+    def __init__(self, clients: Wiring) -> None:
+        self._clients = clients
+        self.snapshots = Snapshots(clients)
         self._warned_of: set[int] = set()
 
     @cached_property
@@ -140,8 +139,8 @@ class Past:
     ) -> Iterator[Copy]:
         """The replay's folder is deleted at once, and the open file keeps the result."""
         with ExitStack() as stack:
-            with interrupted_by_signals(), scratch_directory(self._settings.etcd.data_root) as folder:
-                tasks = operators_archive_tasks(self._settings, folder)
+            with interrupted_by_signals(), scratch_directory(self._clients.settings.etcd.data_root) as folder:
+                tasks = self._clients.archive_tasks(folder)
                 with tasks.replayer(on_bytes=lambda _: None) as replayer:
                     replay = run(tasks, replayer)
                     with scratch.refusing():

@@ -7,14 +7,12 @@ from dataclasses import dataclass
 from functools import partial
 
 from agent.cli.give_back.key_client import KeyClient
-from agent.interfaces import Bucket
 from agent.model.etcd.cluster import AlarmKind
 from agent.model.faults import Refused, Unavailable, try_read
 from agent.model.ids import ClientUrl, ClusterId
 from agent.model.known import Unknown, UnknownReason
-from agent.settings.schema import Settings
 from agent.summary.wording import size
-from agent.wiring.clients import operator_clients
+from agent.wiring.clients import Wiring
 
 PAGE_OVERHEAD = 2
 """Keys take up to about this many times their size in the database's pages."""
@@ -51,20 +49,18 @@ class Target:
         return found
 
 
-def find_target(
-    etcd: KeyClient, named: Sequence[ClientUrl], prefix: bytes, settings: Settings, bucket: Bucket
-) -> Target:
+def find_target(etcd: KeyClient, named: Sequence[ClientUrl], prefix: bytes, clients: Wiring) -> Target:
     """Return the first endpoint that serves the prefix. One that EC2 lists must be of the newest generation."""
-    head = bucket.head(None)
-    formed = None if head is None else bucket.formed(head.generation)
+    head = clients.bucket.head(None)
+    formed = None if head is None else clients.bucket.formed(head.generation)
     failures, is_local = [], False
-    for endpoint in named or _listed_by_ec2(etcd, settings):
+    for endpoint in named or _listed_by_ec2(etcd, clients):
         found = try_read(partial(etcd.position, endpoint, prefix))
         if isinstance(found, Unknown):
             is_local |= found.why is UnknownReason.OURS
             failures.append(found.detail)
         elif (is_own := formed is not None and found[0] == formed.cluster_id) or named:
-            return Target(etcd, endpoint, *found, settings.etcd.quota_backend_bytes, is_own)
+            return Target(etcd, endpoint, *found, clients.settings.etcd.quota_backend_bytes, is_own)
         else:
             failures.append(f"the bucket does not show that {endpoint} belongs to the newest generation")
     why = failures[0] if failures else "EC2 lists no running instance"
@@ -72,9 +68,8 @@ def find_target(
     raise Unavailable(UnknownReason.FAILED, f"nothing was changed: {why}; {hint}")
 
 
-def _listed_by_ec2(etcd: KeyClient, settings: Settings) -> list[ClientUrl]:
+def _listed_by_ec2(etcd: KeyClient, clients: Wiring) -> list[ClientUrl]:
     """Return the client URLs of the fleet's instances, first those that answer."""
-    clients = operator_clients(settings)
     fleet = clients.cloud.fleet(frozenset(), desired_capacity_too=False)
     urls = sorted({url for each in fleet.up if each.private_ip for url in clients.policy.client_urls(each.private_ip)})
     answers = etcd.statuses(urls)

@@ -27,7 +27,7 @@ from agent.system.clock import SystemClock
 from agent.system.layout import table
 from agent.system.terminal import one_line
 from agent.telemetry.json_values import plain
-from agent.wiring.clients import bucket_only
+from agent.wiring.clients import Wiring
 
 DEFAULT_LINES = 30
 RESTORE_TESTS = 200
@@ -100,7 +100,7 @@ def show_history(args: argparse.Namespace) -> int:
     """Print the newest entries and name the sources that were not read. Fail only if none was read."""
     settings = load_settings(args)
     local = _local_changes(settings.etcd.data_root, settings.cluster.name)
-    history = _read(try_read(lambda: bucket_only(settings).bucket), local)
+    history = _read(try_read(lambda: Wiring(settings).bucket), local)
     entries = sorted((e for e in history.entries if args.since is None or e.at >= args.since), key=lambda e: e.at)
     entries = entries if args.all else timeline.folded(entries)
     most = args.lines or (len(entries) if args.since or args.all else DEFAULT_LINES)

@@ -20,7 +20,7 @@ from agent.model.faults import Refused
 from agent.system.terminal import one_line
 
 if TYPE_CHECKING:
-    from agent.settings.schema import Settings
+    from agent.wiring.clients import Wiring
 
 NAME_HELP = "a name from `snapshot list`, or `latest`; NAME@REVISION reads an earlier revision in its history"
 
@@ -54,10 +54,7 @@ def key_bytes(text: str, args: argparse.Namespace) -> bytes:
 class Snapshots:
     """The bucket's snapshots, listed once. It needs nothing but read access to the bucket."""
 
-    def __init__(self, settings: Settings) -> None:
-        from agent.wiring.clients import bucket_only
-
-        clients = bucket_only(settings)
+    def __init__(self, clients: Wiring) -> None:
         self.bucket, self.chunks, self._store = clients.bucket, clients.chunks, clients.store
         self.head, self.listed = self.bucket.head(None), self.bucket.snapshots()
 

@@ -42,7 +42,7 @@ if TYPE_CHECKING:
     from agent.model.bucket.log_archive import Point
     from agent.settings.schema import Settings
     from agent.summary.views import AgentAnswer
-    from agent.wiring.clients import OperatorClients
+    from agent.wiring.clients import Wiring
 
 
 DESCRIPTION = """\
@@ -134,27 +134,27 @@ def _recover(parser: argparse.ArgumentParser, args: argparse.Namespace) -> int:
     from agent.cli.recover.replaced_cluster import AccountReader
     from agent.cli.recover.sources import sources_with
     from agent.cli.snapshot.point_replay import replay_with
-    from agent.wiring.clients import operator_clients
+    from agent.wiring.clients import Wiring
     from agent.wiring.status_client import ask_for_view
 
     check_tls_arguments(parser, args)
     settings = load_settings(args)
-    clients = operator_clients(settings)
+    clients = Wiring(settings).require_discovery()
     database = settings.etcd.data_root / "data" / "member" / "snap" / "db"
     here = ThisMachine(
         access=access_of_the_agents(args, settings, on_an_instance=clients.me is not OPERATOR),
         keeps_volumes=settings.volumes.kept,
         ask_agent=partial(ask_for_view, settings, own_address=clients.me.private_ip),
         read_replaced=AccountReader(database, clients.etcd.snapshot, clients.store.inspect),
-        replay=partial(replay_with, settings),
-        sources=lambda: sources_with(settings, clients, tls_files(args)),
-        databases=partial(databases_with, settings, clients.etcd.snapshot),
+        replay=partial(replay_with, clients),
+        sources=lambda: sources_with(clients, tls_files(args)),
+        databases=partial(databases_with, clients),
     )
     return recover_with(args, clients, here, whoami(), prompt if sys.stdin.isatty() else None)
 
 
 def recover_with(
-    args: argparse.Namespace, clients: OperatorClients, here: ThisMachine, who: str, asks: Callable[[str], str] | None
+    args: argparse.Namespace, clients: Wiring, here: ThisMachine, who: str, asks: Callable[[str], str] | None
 ) -> int:
     """Build the request from the arguments, and run `recover`."""
     from agent.cli.recover.reading import read_recovery_report

@@ -83,7 +83,7 @@ class EtcdReader(Protocol):
 
 
 class RecoveryClients(Protocol):
-    """The clients that are read. Implemented by `agent.wiring.clients.OperatorClients`."""
+    """The clients that are read. Implemented by `agent.wiring.clients.Wiring`."""
 
     @property
     def bucket(self) -> RecoveryBucket: ...

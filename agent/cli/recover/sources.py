@@ -46,7 +46,7 @@ from agent.model.faults import CallError, Refused
 from agent.model.ids import ClientUrl, InstanceId
 from agent.model.known import UnknownReason
 from agent.model.limits import clipped
-from agent.wiring.clients import OperatorClients
+from agent.wiring.clients import Wiring
 from agent.wiring.credentials import login
 from agent.wiring.local_etcd import replay_etcd
 
@@ -56,7 +56,6 @@ if TYPE_CHECKING:
     from agent.cli.recover.plan.report import RecoveryReport
     from agent.etcd.channels import TlsFiles
     from agent.host.scratch_database import ReplayEtcd
-    from agent.settings.schema import Settings
 
 ROOM_CHECK_BYTES = 64 << 20
 
@@ -218,8 +217,9 @@ class Sources:
 
 
 @contextmanager
-def sources_with(settings: Settings, clients: OperatorClients, tls: TlsFiles | None) -> Iterator[Sources]:
+def sources_with(clients: Wiring, tls: TlsFiles | None) -> Iterator[Sources]:
     """Provide the sources of this machine. `tls` replaces the settings' certificates for a member's URL."""
+    settings = clients.settings
     with interrupted_by_signals(), ExitStack() as connections, ExitStack() as files:
         etcd = connections.enter_context(closing(EtcdClient(tls, login=login(settings)))) if tls else clients.etcd
         yield Sources(settings.etcd.data_root, replay_etcd(settings), etcd, clients.store, clients.me.instance, files)

@@ -85,52 +85,54 @@ def _add_options(verb: str, parser: argparse.ArgumentParser) -> None:
 
 def _list(args: argparse.Namespace) -> int:
     from agent.host.client import EtcdBinary
-    from agent.wiring.clients import bucket_only
+    from agent.wiring.clients import Wiring
 
     settings = load_settings(args)
     installed = ""
     with suppress(CallError):  # an operator's machine may have no etcd
         installed = EtcdBinary(settings.etcd.binary).version()
-    clients = bucket_only(settings)
+    clients = Wiring(settings)
     return show_list(clients.bucket, installed, chunks=clients.chunks, as_json=args.json)
 
 
 def _verify(args: argparse.Namespace) -> int:
-    from agent.wiring.clients import bucket_only
+    from agent.wiring.clients import Wiring
 
-    clients = bucket_only(load_settings(args))
+    clients = Wiring(load_settings(args))
     name = None if args.all else args.name
     return verify(clients.bucket, clients.store, name, mark=args.mark, as_json=args.json)
 
 
 def _prune(args: argparse.Namespace) -> int:
-    from agent.wiring.clients import bucket_only
+    from agent.wiring.clients import Wiring
 
-    clients = bucket_only(load_settings(args))
+    clients = Wiring(load_settings(args))
     return prune(clients.bucket, clients.policy, chunks=clients.chunks, dry_run=args.dry_run, as_json=args.json)
 
 
 def _take(args: argparse.Namespace) -> int:
     from agent.cli.snapshot.point_replay import replay_with
-    from agent.wiring.clients import wire
+    from agent.wiring.clients import Wiring
+    from agent.wiring.instance import wire
     from agent.wiring.status_client import refuse_if_agent_is_busy
 
     settings = load_settings(args)
     if args.at is not None:
-        with replay_with(settings, args.at) as replayed:
+        with replay_with(Wiring(settings), args.at) as replayed:
             return take_at(replayed, as_json=args.json)
-    wired = wire(settings)
-    generation, status = local_voter(wired)
+    wiring = wire(settings)
+    generation, status = local_voter(wiring)
     refuse_if_agent_is_busy(settings)
-    return take(wired.tasks, generation, status.db_size_bytes, as_json=args.json)
+    return take(wiring.tasks, generation, status.db_size_bytes, as_json=args.json)
 
 
 def _restore_test(args: argparse.Namespace) -> int:
-    from agent.wiring.clients import bucket_only, wire
+    from agent.wiring.clients import Wiring
+    from agent.wiring.instance import wire
     from agent.wiring.status_client import refuse_if_agent_is_busy
 
     settings = load_settings(args)
-    clients = bucket_only(settings)
-    wired = wire(settings)
+    bucket = Wiring(settings).bucket
+    wiring = wire(settings)
     refuse_if_agent_is_busy(settings)
-    return restore_test(clients.bucket, wired.tasks, args.name, wired.me.instance, as_json=args.json)
+    return restore_test(bucket, wiring.tasks, args.name, wiring.me.instance, as_json=args.json)

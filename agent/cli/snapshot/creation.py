@@ -17,18 +17,18 @@ from agent.system.terminal import one_line
 
 if TYPE_CHECKING:
     from agent.cli.snapshot.point_replay import ReplayedPoint
-    from agent.wiring.clients import Wired
+    from agent.wiring.instance import InstanceWiring
 
 RESCUE_HINT = "the agents save the data of surviving members; `etcd-asg-agent plan` shows what they wait for"
 
 
-def local_voter(wired: Wired) -> tuple[GenerationNumber, MemberStatus]:
+def local_voter(wiring: InstanceWiring) -> tuple[GenerationNumber, MemberStatus]:
     """Return the generation and status of the local etcd. Raise Refused unless it is a voter of a working cluster.
 
     Data with another cluster ID was restored manually. It belongs to no generation, so no agent restores it on its own.
     """
-    clients = wired.clients
-    disk = wired.clients.host.disk()
+    clients = wiring.clients
+    disk = wiring.clients.host.disk()
     assert isinstance(disk, Disk)
     if disk.identity is None:
         raise Refused("this instance has no member: take the snapshot on another instance")
@@ -37,7 +37,7 @@ def local_voter(wired: Wired) -> tuple[GenerationNumber, MemberStatus]:
     if head is None or head.generation != generation:
         newest = "none" if head is None else head.generation
         raise Refused(f"this disk has generation {generation}, but the newest is {newest}: see `plan`")
-    endpoint = wired.policy.client_url(wired.me.private_ip)
+    endpoint = wiring.policy.client_url(wiring.me.private_ip)
     status = clients.etcd.status(endpoint)
     if status.leader is None:
         raise Refused(f"the local etcd has no leader: {RESCUE_HINT}")

@@ -58,12 +58,18 @@ def add_verbs(verbs: argparse._SubParsersAction[argparse.ArgumentParser]) -> Non
         verb.set_defaults(command=command)
 
 
+def _snapshots(args: argparse.Namespace) -> Snapshots:
+    from agent.wiring.clients import Wiring
+
+    return Snapshots(Wiring(load_settings(args)))
+
+
 def _get(args: argparse.Namespace) -> int:
     """Print one key of a snapshot. If it is absent, raise Refused with the reason."""
     key = key_bytes(args.key, args)
     if args.raw and sys.stdout.isatty():
         raise Refused("a terminal would interpret the bytes: redirect --raw to a file or a pipe, or leave it out")
-    snapshots = Snapshots(load_settings(args))
+    snapshots = _snapshots(args)
     with snapshots.open(args.source, key.__eq__) as index:
         entry = next(index.entries(), None)
         if entry is None or entry.deleted:
@@ -113,7 +119,7 @@ def _facts(pair: KeyValue, index: KeyIndex) -> dict[str, str]:
 
 def _export(args: argparse.Namespace) -> int:
     prefix = key_bytes(args.prefix, args)
-    with Snapshots(load_settings(args)).open(args.source, starting_with(prefix)) as index:
+    with _snapshots(args).open(args.source, starting_with(prefix)) as index:
         count = 0
         for pair in index.pairs():
             print(json.dumps(_pair_as_json(pair)))
@@ -125,7 +131,7 @@ def _export(args: argparse.Namespace) -> int:
 def _diff(args: argparse.Namespace) -> int:
     """Print each key that was added, changed or deleted between two snapshots, then the counts."""
     wanted = starting_with(key_bytes(args.prefix, args))
-    snapshots = Snapshots(load_settings(args))
+    snapshots = _snapshots(args)
     snapshots.resolve(args.second)  # a wrong name should not cost a download
     counts = Counter[Kind]()
     with snapshots.open(args.first, wanted) as first, snapshots.open(args.second, wanted) as second:

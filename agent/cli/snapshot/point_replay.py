@@ -27,8 +27,8 @@ from agent.system import durable_files
 if TYPE_CHECKING:
     from agent.archive.replay import Replay, Replayer
     from agent.host.scratch_database import ScratchDatabase
-    from agent.settings.schema import Settings
     from agent.tasks.replay import ArchiveTasks
+    from agent.wiring.clients import Wiring
 
 
 @dataclass(frozen=True, slots=True)
@@ -42,14 +42,12 @@ class ReplayedPoint:
 
 
 @contextmanager
-def replay_with(settings: Settings, point: Point) -> Iterator[ReplayedPoint]:
+def replay_with(clients: Wiring, point: Point) -> Iterator[ReplayedPoint]:
     """Replay on this machine. It needs the bucket, etcd and its restore tool, and no running member."""
-    from agent.wiring.clients import operators_archive_tasks
-
     with (
         interrupted_by_signals(),
-        scratch_directory(settings.etcd.data_root) as scratch,
-        replay_to(operators_archive_tasks(settings, scratch), point) as replayed,
+        scratch_directory(clients.settings.etcd.data_root) as scratch,
+        replay_to(clients.archive_tasks(scratch), point) as replayed,
     ):
         yield replayed
 

@@ -72,8 +72,10 @@ def _separator(text: str) -> bytes:
 def _space(args: argparse.Namespace) -> int:
     """Print the report on one snapshot, with the growth since an earlier one if there is one."""
     prefix = key_bytes(args.prefix, args)
+    from agent.wiring.clients import Wiring
+
     settings = load_settings(args)
-    snapshots = Snapshots(settings)
+    snapshots = Snapshots(Wiring(settings))
     source = Source(args.snapshot)
     since = _earlier(snapshots, snapshots.resolve(source), args.since)
     with ExitStack() as stack:

@@ -13,20 +13,20 @@ from agent.settings.schema import Settings
 from agent.summary.values import AgentState
 from agent.telemetry.json_values import plain
 from agent.telemetry.recovery import judge
-from agent.wiring.clients import wire
+from agent.wiring.instance import wire
 
 
 def status_without_agent(settings: Settings, state: AgentState) -> dict[str, Any]:
     """Read what the agent would, and change nothing. Raise Unavailable if IMDS does not answer."""
-    wired = wire(settings)
+    wiring = wire(settings)
     history = known_or(history_file.read(settings.etcd.data_root), ())
-    summariser = Summariser(wired.policy, lambda: state, history)
-    planned = plan_round(wired)
-    summariser.note(planned, judge(planned, wired.policy), carried_out=False)
-    summary = summariser.refresh(witnesses(settings, wired), watched=True)
+    summariser = Summariser(wiring.policy, lambda: state, history)
+    planned = plan_round(wiring)
+    summariser.note(planned, judge(planned, wiring.policy), carried_out=False)
+    summary = summariser.refresh(witnesses(wiring), watched=True)
     return {
-        "cluster": wired.policy.cluster,
-        "instance": wired.me.instance,
+        "cluster": wiring.policy.cluster,
+        "instance": wiring.me.instance,
         "agent_down": True,
         "summary": plain(summary),
     }

@@ -26,7 +26,7 @@ from agent.settings.kinds import Address
 from agent.settings.schema import Settings
 from agent.system.terminal import one_line
 from agent.telemetry.json_values import plain
-from agent.wiring.clients import OperatorClients, operator_clients
+from agent.wiring.clients import Wiring
 from agent.wiring.status_client import read_agent_status
 
 CHECKS = 20
@@ -65,13 +65,13 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
 
 def _switchover(args: argparse.Namespace) -> int:
     settings = load_settings(args)
-    clients = operator_clients(settings)
+    clients = Wiring(settings).require_discovery()
     return switchover_with(args, clients, partial(_with_spot_notice, settings, clients.me.instance))
 
 
 def switchover_with(
     args: argparse.Namespace,
-    clients: OperatorClients,
+    clients: Wiring,
     with_spot_notice: Callable[[Sequence[Member]], frozenset[MemberId]],
 ) -> int:
     """Transfer the leadership and print the result. A hold is reported, but does not prevent the transfer."""
@@ -91,7 +91,7 @@ def switchover_with(
     return 0
 
 
-def _read_fleet(clients: OperatorClients) -> FleetDescription | None:
+def _read_fleet(clients: Wiring) -> FleetDescription | None:
     """Return the instances that EC2 describes, if any. Warn unless the listing is complete."""
     listing = try_read(lambda: clients.cloud.fleet(frozenset(), desired_capacity_too=True))
     if isinstance(listing, Unknown):
@@ -99,7 +99,7 @@ def _read_fleet(clients: OperatorClients) -> FleetDescription | None:
     return described(listing)
 
 
-def _client_urls(clients: OperatorClients, fleet: FleetDescription | None) -> list[ClientUrl]:
+def _client_urls(clients: Wiring, fleet: FleetDescription | None) -> list[ClientUrl]:
     """Return where etcd may answer, on this instance or another. URLs with the configured scheme come first."""
     addresses = [clients.me.private_ip, *(each.private_ip for each in (fleet.up if fleet else ()))]
     urls = {url for each in addresses if each for url in clients.policy.client_urls(each)}
@@ -191,7 +191,7 @@ def _with_spot_notice(settings: Settings, me: str, voters: Sequence[Member]) -> 
         return frozenset(each.id for each, found in zip(voters, pool.map(has_notice, voters), strict=True) if found)
 
 
-def _read_hold(clients: OperatorClients, fleet: FleetDescription | None) -> Hold | Unknown | None:
+def _read_hold(clients: Wiring, fleet: FleetDescription | None) -> Hold | Unknown | None:
     """Return the hold in a group's tag, or else the one in the bucket."""
     tagged = in_force(*(each.hold for each in (fleet.groups if fleet else ())), has_generation=True)
     return tagged[0] if tagged else try_read(clients.bucket.hold)

@@ -360,9 +360,9 @@ def _settings(args: argparse.Namespace, *, needs_authority: bool = True) -> Sett
 
 
 def _store(settings: Settings) -> AuthorityStore:
-    from agent.wiring.clients import operators_authority_store
+    from agent.wiring.clients import Wiring
 
-    return operators_authority_store(settings)
+    return Wiring(settings).authorities
 
 
 def _read(store: AuthorityStore) -> tuple[Authorities, dict[int, Keys]]:
@@ -377,12 +377,12 @@ def _membership(settings: Settings) -> Membership:
     """Return the member list, read through a quorum."""
     from agent.loop.rounds import plan
     from agent.model.memory import Memory
-    from agent.wiring.clients import wire
+    from agent.wiring.instance import wire
 
-    wired = wire(settings)
-    tomorrow = wired.clients.clock.wall() + timedelta(days=1)
+    wiring = wire(settings)
+    tomorrow = wiring.clients.clock.wall() + timedelta(days=1)
     found = plan(
-        wired.clients, wired.me, Memory(polling=PollingMemory(asked_at={"bucket": tomorrow})), wired.policy
+        wiring.clients, wiring.me, Memory(polling=PollingMemory(asked_at={"bucket": tomorrow})), wiring.policy
     ).observation.membership
     if isinstance(found, Unknown):
         raise Unavailable(found.why, f"no quorum answers, so the member list is unknown: {found}")
@@ -396,9 +396,9 @@ def _handshakes(settings: Settings) -> list[Handshakes | Unchecked]:
 
 def _in_use(settings: Settings, membership: Membership) -> frozenset[Feature]:
     """Return the features that limit the choice of `tls.mode`. Raise a CallError if they cannot be read."""
-    from agent.wiring.clients import operator_clients
+    from agent.wiring.clients import Wiring
 
-    clients = operator_clients(settings)
+    clients = Wiring(settings).require_discovery()
     record = clients.bucket.head(None)
     needs_certificate = not settings.auth.user and clients.etcd.authenticates(membership.via)
     own = those({Feature.AUTH_WITHOUT_PASSWORD: needs_certificate, Feature.HTTPS: settings.http.tls})

@@ -55,7 +55,7 @@ from agent.summary.wording import PEER_TLS_FAILS, TLS_FAILS
 from agent.telemetry.json_values import plain
 
 if TYPE_CHECKING:
-    from agent.wiring.clients import OperatorClients
+    from agent.wiring.clients import Wiring
 
 EXIT_FAILED = 1
 
@@ -95,10 +95,10 @@ def _version(text: str) -> str:
 
 def _plan(args: argparse.Namespace) -> int:
     from agent.host.client import v2_requests_in
-    from agent.wiring.clients import operator_clients
+    from agent.wiring.clients import Wiring
 
     settings = load_settings(args)
-    clients = operator_clients(settings)
+    clients = Wiring(settings).require_discovery()
     cluster = replace(probed(read_cluster(clients), clients.etcd), tls_problems=_tls_problems(settings))
     if panics_on_v2_requests(args.to):  # reading the raft log takes seconds for each segment
         requests = try_read(partial(v2_requests_in, settings.etcd.data_root / "data"))
@@ -139,13 +139,13 @@ def _check_files(settings: Settings, cluster: Running) -> dict[str, FilesCheck]:
 
 
 def _back(args: argparse.Namespace) -> int:
-    from agent.wiring.clients import operator_clients
+    from agent.wiring.clients import Wiring
 
     settings = load_settings(args)
-    return back_with(args, operator_clients(settings), _tls_problems(settings))
+    return back_with(args, Wiring(settings).require_discovery(), _tls_problems(settings))
 
 
-def back_with(args: argparse.Namespace, clients: OperatorClients, tls_problems: tuple[Problem, ...]) -> int:
+def back_with(args: argparse.Namespace, clients: Wiring, tls_problems: tuple[Problem, ...]) -> int:
     """Begin, follow or cancel a downgrade."""
     pause = partial(clients.clock.sleep, clients.policy.patient_interval)
     driver = Downgrader(

@@ -132,9 +132,10 @@ def _detach(args: argparse.Namespace) -> int:
 
 def _list(args: argparse.Namespace) -> int:
     from agent.cli.volumes.inventory import PRICE_BASIS, Use
-    from agent.cli.volumes.listing import operators_volumes
+    from agent.cli.volumes.listing import read_inventory
+    from agent.wiring.clients import Wiring
 
-    found = operators_volumes(load_settings(args)).inventory().items()
+    found = read_inventory(Wiring(load_settings(args))).items()
     total, retired = _cost(found), _cost([each for each in found if each.use is Use.RETIRED])
     if args.json:
         costs = {"usd_per_month": total, "retired_usd_per_month": retired, "price_basis": PRICE_BASIS}
@@ -148,15 +149,16 @@ def _list(args: argparse.Namespace) -> int:
 
 
 def _delete(args: argparse.Namespace) -> int:
-    from agent.cli.volumes.listing import operators_volumes
+    from agent.cli.volumes.listing import read_inventory
+    from agent.wiring.clients import Wiring
 
-    clients = operators_volumes(load_settings(args))
+    clients = Wiring(load_settings(args))
     names = list(dict.fromkeys(args.volumes))
-    selected = _deletable(clients.inventory().items(), names, "nothing was deleted")
+    selected = _deletable(read_inventory(clients).items(), names, "nothing was deleted")
     if not args.yes and not _confirmed(selected):
         raise Refused("nothing was deleted: type `delete` on a terminal, or pass --yes")
     for name in names:  # an instance may have used a volume since the last read
-        _deletable(clients.inventory().items(), [name], "it was not deleted")
+        _deletable(read_inventory(clients).items(), [name], "it was not deleted")
         clients.ebs.delete(name)
         print(f"deleted {name}")
     return 0

@@ -86,13 +86,13 @@ def _new_volume(args: argparse.Namespace) -> int:
 
 
 def _why_kept_is_not_new(args: argparse.Namespace, instance: InstanceId) -> str | None:
-    from agent.cli.volumes.listing import operators_volumes
     from agent.cli.volumes.plan.freshness import why_kept_is_not_new
+    from agent.wiring.clients import Wiring
 
     settings = load_settings(args)
     if not settings.volumes.kept:
         return "it is a kept volume, and volumes.kept is not set"
-    clients = operators_volumes(settings)
+    clients = Wiring(settings)
     volume = next((each for each in clients.ebs.attached_to(instance) if each.id == args.volume), None)
     if volume is None:
         raise Unavailable(UnknownReason.MALFORMED, f"EC2 does not list {args.volume} as attached to {instance}")

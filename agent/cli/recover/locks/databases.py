@@ -29,8 +29,8 @@ if TYPE_CHECKING:
     from agent.model.bucket.log_archive import ChunkHeader
     from agent.model.etcd.key_state import KeyStates
     from agent.model.ids import ClientUrl, GenerationNumber
-    from agent.settings.schema import Settings
     from agent.tasks.replay import ArchiveTasks
+    from agent.wiring.clients import Wiring
 
 WHAT = "a database whose locks are compared"
 
@@ -163,9 +163,7 @@ def _is_wanted(keys: set[bytes], prefixes: tuple[bytes, ...], key: bytes) -> boo
 
 
 @contextmanager
-def databases_with(settings: Settings, snapshot: Callable[[ClientUrl], Iterable[bytes]]) -> Iterator[Databases]:
+def databases_with(clients: Wiring) -> Iterator[Databases]:
     """Provide the databases of this machine."""
-    from agent.wiring.clients import operators_archive_tasks
-
-    with scratch_directory(settings.etcd.data_root) as scratch:
-        yield Databases(operators_archive_tasks(settings, scratch), snapshot)
+    with scratch_directory(clients.settings.etcd.data_root) as scratch:
+        yield Databases(clients.archive_tasks(scratch), clients.etcd.snapshot)

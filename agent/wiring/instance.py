@@ -1,0 +1,171 @@
+"""Builds the clients that exist only on an instance, for the daemon and for commands that see what it sees.
+
+The loop and the rules get only `Clients` and `Policy`.
+"""
+
+from __future__ import annotations
+
+import os
+import threading
+from functools import cached_property
+from typing import TYPE_CHECKING
+
+from agent import __version__
+from agent.archive.shipper import Shipper
+from agent.aws.elbv2 import Elbv2
+from agent.aws.hazards import AwsHazards
+from agent.aws.objects import Objects
+from agent.aws.route53 import Route53
+from agent.aws.session import Aws
+from agent.bucket.chunk_store import S3ChunkStore
+from agent.etcd.files.tail import LogTail
+from agent.host.client import InstanceHost
+from agent.host.disk import DataRoot
+from agent.interfaces import Clients, LogArchive, TlsProbe
+from agent.model.addresses import family_of
+from agent.model.observation import Me
+from agent.settings.schema import Settings
+from agent.system.clock import SystemClock
+from agent.system.root_volume import is_on_root_volume
+from agent.tasks.context import TaskContext
+from agent.tasks.dispatch import Tasks
+from agent.tasks.runner import ThreadTaskRunner
+from agent.tls.mutual_handshakes import MutualHandshakes
+from agent.wiring import local_etcd
+from agent.wiring.addressed_cloud import AddressedCloud
+from agent.wiring.call_counter import CallCounter, count_refusals_separately
+from agent.wiring.clients import Wiring
+from agent.wiring.other_agents import HttpAgents
+from agent.wiring.tls_files import client_tls_files, operators_authorities, server_tls_files
+
+if TYPE_CHECKING:
+    from agent.tls.certificates import InstanceCertificates
+
+
+def wire(settings: Settings, counter: CallCounter | None = None, stop: threading.Event | None = None) -> InstanceWiring:
+    """Build all clients of an agent now, so that no thread builds one. Raise Unavailable if IMDS does not answer."""
+    wiring = InstanceWiring(settings, counter, stop)
+    _ = wiring.clients
+    return wiring
+
+
+class InstanceWiring(Wiring):
+    """The wiring of an agent. IMDS must identify the instance, which decides the region and the fleet."""
+
+    def __init__(
+        self, settings: Settings, counter: CallCounter | None = None, stop: threading.Event | None = None
+    ) -> None:
+        super().__init__(settings, counter)
+        self._stop = stop
+
+    @cached_property
+    def me(self) -> Me:
+        return self.imds.me()
+
+    @cached_property
+    def aws(self) -> Aws:
+        family = family_of(self.me.private_ip)
+        return self._new_session(os.environ.get("AWS_REGION") or self._own_region(), family)
+
+    def _own_region(self) -> str:
+        return self.imds.region()
+
+    @cached_property
+    def cloud(self) -> AddressedCloud:
+        return self.new_cloud(self.me)
+
+    @cached_property
+    def clients(self) -> Clients:
+        """The clients of a round. Building them also builds `tasks` and `shipper`."""
+        settings, aws = self.settings, self.aws
+        target_groups = settings.load_balancer.target_groups
+        tls = client_tls_files(settings)
+        return Clients(
+            clock=SystemClock(self._stop),
+            metadata=self.imds,
+            cloud=self.cloud,
+            bucket=self.bucket,
+            etcd=self.etcd,
+            host=self._host(),
+            task_runner=ThreadTaskRunner(self.tasks.run, self.clock),
+            dns=Route53(aws, settings.dns.zone_id) if settings.dns.zone_id else None,
+            certificates=self._certificates(),
+            targets=Elbv2(aws, self.me.instance, target_groups) if target_groups else None,
+            agents=HttpAgents(settings.http.listen.port, self.clock, self.policy.patient_trouble_interval),
+            archive=None if self.shipper is None else LogArchive(self.chunks, self.shipper),
+            volume_tags=self.ebs if settings.volumes.kept else None,
+            handshakes=None if tls is None else MutualHandshakes(tls, settings.timing.etcd_status_timeout),
+            hazards=self._hazards(),
+            tls=_tls_probe(settings),
+        )
+
+    @cached_property
+    def tasks(self) -> Tasks:
+        settings, me, disk = self.settings, self.me, self._disk
+        endpoint = self.policy.client_url(me.private_ip)
+        context = TaskContext(
+            settings.cluster.name, me.instance, __version__, endpoint, settings.etcd.binary, self.policy.quota_bytes
+        )
+        replays = self.archive_tasks(disk.scratch, self._background_chunks) if self.policy.archive_interval else None
+        return Tasks(context, self.clock, self.bucket, self.store, self.etcd, disk, replays)
+
+    @cached_property
+    def shipper(self) -> Shipper | None:
+        """The shipper of the log archive, or None if the archive is off."""
+        interval = self.policy.archive_interval
+        if not interval:
+            return None
+        log = LogTail(self._disk.data)
+        return Shipper(self.me.instance, interval, self._background_chunks, self.etcd, log, self.clock)
+
+    @cached_property
+    def _background_chunks(self) -> S3ChunkStore:
+        """The chunks for the shipper and for replays, with their own retries, so that they cannot use up the loop's."""
+        aws = self.aws.with_on_call(count_refusals_separately(self._counter.aws_call), self._new_retries())
+        return S3ChunkStore(Objects(aws, *self._place))
+
+    @cached_property
+    def _disk(self) -> DataRoot:
+        root, volumes = self.settings.etcd.data_root, self.settings.volumes
+        id_file = volumes.id_file if volumes.kept else None
+        return DataRoot(root, self.clock, self.me.boot_id, is_on_root_volume(root), id_file)
+
+    def _host(self) -> InstanceHost:
+        settings = self.settings
+        local = local_etcd.etcd_settings(settings, self.me.private_ip, self._disk.data)
+        supervisor = local_etcd.supervisor(settings, self.clock)
+        return InstanceHost(self._disk, supervisor, settings.etcd.binary, local, settings.timing.etcd_stop_timeout)
+
+    def _hazards(self) -> AwsHazards:
+        """Return the client for the AWS settings that can terminate several members at once."""
+        aws = self.aws.with_on_call(count_refusals_separately(self._counter.aws_call))
+        return AwsHazards(aws, self.settings.http.listen.port, self.settings.http.tls)
+
+    def _certificates(self) -> InstanceCertificates | None:
+        """Return the client that issues this instance's certificates, or None unless a TLS mode is `ca`."""
+        settings = self.settings
+        if not settings.tls.uses("ca"):
+            return None
+        from agent.tls.certificates import CertifiedInstance, InstanceCertificates
+
+        return InstanceCertificates(
+            settings.etcd.data_root,
+            self.authorities,
+            CertifiedInstance(self.me.instance, self.me.private_ip, self.policy.certificate_names),
+            settings.tls.life,
+            self.clock.wall,
+            self.clock.nonce,
+            settings.timing.etcd_status_timeout,
+            operators_authorities(settings),
+        )
+
+
+def _tls_probe(settings: Settings) -> TlsProbe | None:
+    """Return the probe of new connections, or None without TLS."""
+    etcd, agent = server_tls_files(settings), client_tls_files(settings)
+    if etcd is None or agent is None:
+        return None
+    from agent.tls.probe import HandshakeProbe
+
+    tls, within = settings.tls, settings.timing.etcd_status_timeout
+    return HandshakeProbe(etcd, agent, within, self_issued=tls.mode == "ca", operators_bundles=tls.uses("files"))
