@@ -44,7 +44,7 @@ MUTANTS = (
         "After etcd.peer_port changes, the member list names ports on which no etcd listens yet.",
         "test_a_new_port_is_told_of_when_etcd_restarts_and_not_when_its_agent_does",
         always("correct_own_address", "s.me.peer_url in ..."),
-        sets("_check_update_peer_url", "the_local_etcd_does_not_listen_elsewhere", "True"),
+        sets("check_update_peer_url", "the_local_etcd_does_not_listen_elsewhere", "True"),
     ),
     Mutant(
         "a-new-port-is-a-move",
@@ -57,6 +57,6 @@ MUTANTS = (
         "A learner's address is updated in the member list, which makes etcd turn it into a voter.",
         "test_a_standby_that_moves_gets_no_vote_by_it",
         replaces("announce_move", "is_learner", "not entry.started"),
-        never("_check_update_peer_url", "is_learner"),
+        never("check_update_peer_url", "is_learner"),
     ),
 )

@@ -114,7 +114,7 @@ MUTANTS = (
     Mutant(
         "snapshots-are-not-compared",
         "No safety check rejects a source that is behind a sound snapshot.",
-        "tests/safety/test_checks.py",
+        "tests/safety/recovery/test_source.py",
         returns("_no_snapshot_is_ahead", "True"),
     ),
 )

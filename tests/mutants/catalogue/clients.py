@@ -21,7 +21,7 @@ MUTANTS = (
         "DNS sends clients to a learner, which serves no reads.",
         "test_a_learner_is_not_published",
         replaces("dns._endpoints", "remaining_voters(...)", "membership.members"),
-        sets("_check_publish_records", "every_address_belongs_to_a_voter", "True"),
+        sets("check_publish_records", "every_address_belongs_to_a_voter", "True"),
     ),
     Mutant(
         "every-agent-writes-dns",
@@ -46,7 +46,7 @@ MUTANTS = (
         "All instances terminate at once and deregister, so clients find no target while all still serve.",
         "test_all_that_leave_at_once_stay_targets_until_others_serve",
         replaces("deregister", "_has_another_healthy_target(...)", "s.me.instance in each.registered"),
-        sets("_check_target_change", "another_target_is_healthy", "True"),
+        sets("check_target_change", "another_target_is_healthy", "True"),
     ),
     Mutant(
         "spot-targets-are-deregistered-first",

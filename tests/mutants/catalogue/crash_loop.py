@@ -69,7 +69,7 @@ MUTANTS = (
         "A damaged member removes itself while another is down, and the cluster loses its quorum.",
         "tests/decide/membership/test_crash_loop.py",
         always("removable_entry", "quorum_survives_without"),
-        returns("_has_quorum_without", "True"),
+        returns("has_quorum_without", "True"),
     ),
     Mutant(
         "another-clusters-list-completes-the-hook",
@@ -89,14 +89,14 @@ MUTANTS = (
         "An instance whose disk refuses writes has itself terminated, although the quorum may need its data.",
         "tests/decide/membership/test_failed_disk.py",
         always("give_up_on_refused_writes", "_is_unneeded"),
-        returns("_is_failed_and_superfluous", "True"),
+        returns("is_failed_and_superfluous", "True"),
     ),
     Mutant(
         "a-disk-that-others-need-is-terminated",
         "Auto Scaling terminates an instance whose data the others need for a quorum.",
         "test_a_disk_that_fails_is_kept_while_the_others_may_need_it",
         never("request_replacement", "removable_entry(...) is None"),
-        sets("_check_replacement", "a_quorum_of_the_other_voters_works", "True"),
+        sets("check_replacement", "a_quorum_of_the_other_voters_works", "True"),
     ),
     Mutant(
         "a-full-disk-raises-no-alert",

@@ -39,10 +39,10 @@ MUTANTS = (
             "s.identity is None or not _is_disk_prepared(s, s.identity, record)",
         ),
         replaces("start_initial_member", "not _may_start(...)", "s.o.claim is not None and not _may_start(...)"),
-        never("_check_start_new", "o.claim is None"),
-        sets("_check_start_new", "the_claim_belongs_to_this_disk", "True"),
-        never("_check_put_in_place", "o.claim is None"),
-        sets("_check_put_in_place", "the_claim_belongs_to_this_disk", "True"),
+        never("check_start_new", "o.claim is None"),
+        sets("check_start_new", "the_claim_belongs_to_this_disk", "True"),
+        never("check_put_in_place", "o.claim is None"),
+        sets("check_put_in_place", "the_claim_belongs_to_this_disk", "True"),
         times=MANY,
     ),
     Mutant(
@@ -51,8 +51,8 @@ MUTANTS = (
         WALKS,
         replaces("start_initial_member", "s.o.claim is None", "s.o.claim is None or s.identity is None"),
         always("_may_start", "nonce"),
-        sets("_check_start_new", "the_claim_belongs_to_this_disk", "True"),
-        sets("_check_put_in_place", "the_claim_belongs_to_this_disk", "True"),
+        sets("check_start_new", "the_claim_belongs_to_this_disk", "True"),
+        sets("check_put_in_place", "the_claim_belongs_to_this_disk", "True"),
         times=MANY,
     ),
     Mutant(
@@ -74,7 +74,7 @@ MUTANTS = (
             "    )\n"
             "    return do(StampIdentity(fresh, prepare=True), 'then the identity')",
         ),
-        replaces("_check_action", "_check_claim(...)", "()"),
+        replaces("_check_action", "check_claim(...)", "()"),
         times=MANY,
     ),
     Mutant(
@@ -82,7 +82,7 @@ MUTANTS = (
         "No initial member recognizes its own claim, so the cluster never forms.",
         "test_three_agents_started_in_any_order_form_one_cluster",
         replaces("_claim_the_start", "identity.nonce", "s.o.nonce"),
-        always("_check_claim", "claim.nonce"),
+        always("check_claim", "claim.nonce"),
     ),
     Mutant(
         "one-agent-forms-a-cluster-alone",
@@ -119,21 +119,21 @@ MUTANTS = (
         "The bucket was emptied, and new instances form a second cluster beside the old data.",
         "test_old_data_on_one_disk_keeps_the_others_from_forming",
         never("form_first_generation", "with_data"),
-        sets("_check_first", "no_instance_reports_data", "True"),
+        sets("check_first", "no_instance_reports_data", "True"),
     ),
     Mutant(
         "forming-beside-snapshots",
         "The records were deleted, and an empty cluster forms although snapshots exist.",
         "test_snapshots_without_a_record_alert_and_no_cluster_forms",
         skips("form_first_generation", "s.o.snapshots", "RECORDS_MISSING"),
-        sets("_check_first", "there_are_no_snapshots", "True"),
+        sets("check_first", "there_are_no_snapshots", "True"),
     ),
     Mutant(
         "forming-beside-an-etcd",
         "New instances whose settings name another prefix form a second cluster.",
         "test_newcomers_with_another_prefix_found_nothing_beside_a_living_cluster",
         skips("form_first_generation", "CLUSTER_ELSEWHERE"),
-        sets("_check_first", "no_etcd_runs_in_the_fleet", "True"),
+        sets("check_first", "no_etcd_runs_in_the_fleet", "True"),
     ),
     Mutant(
         "an-unsound-bucket-arbitrates",

@@ -14,7 +14,7 @@ MUTANTS = (
         "Actions that a hold forbids are carried out.",
         "test_nothing_is_done_while_held_and_all_of_it_when_released",
         returns("first_allowed", "next(decisions)"),
-        sets("_check_hold", "the_cluster_is_not_on_hold", "True"),
+        sets("check_hold", "the_cluster_is_not_on_hold", "True"),
     ),
     Mutant(
         "an-unread-hold-is-none",

@@ -51,7 +51,7 @@ MUTANTS = (
         "The group destroys a disk that the quorum needs.",
         VALUES,
         never("_end_silent_members", "quorum_survives_without"),
-        returns("_check_quorum_remains", "()"),
+        returns("check_quorum_remains", "()"),
     ),
     Mutant(
         "a-launching-instance-marks-itself-unhealthy",

@@ -11,7 +11,7 @@ MUTANTS = (
         "The first volume to be attached begins the next generation, without the writes that only the others have.",
         SIMULATED,
         returns("_volume_blockers", "iter(())"),
-        sets("_check_loss", "every_kept_volume_is_reported", "True"),
+        sets("check_loss", "every_kept_volume_is_reported", "True"),
     ),
     Mutant(
         "parked-members-count-as-votes",
@@ -88,7 +88,7 @@ MUTANTS = (
         "The data of a majority survives, and one of its disks is fenced.",
         VALUES,
         always("_why_to_retire", "_others_have_its_writes"),
-        sets("_check_retire", "a_quorum_of_the_remaining_voters_is_in_sync", "True"),
+        sets("check_retire", "a_quorum_of_the_remaining_voters_is_in_sync", "True"),
     ),
     Mutant(
         "a-moved-member-is-removed-at-once",
@@ -113,14 +113,14 @@ MUTANTS = (
         "An instance refresh costs the quorum, and the cluster needs a recovery.",
         SIMULATED,
         never("stop_for_move", "reason"),
-        sets("_check_stop_for_move", "no_quorum_depends_on_this_member", "True"),
+        sets("check_stop_for_move", "no_quorum_depends_on_this_member", "True"),
     ),
     Mutant(
         "a-volume-is-handed-over-under-a-running-etcd",
         "The handover does not wait for the leadership transfer or the other voters.",
         VALUES,
         never("hand_over_volume", "s.running"),
-        sets("_check_handover", "etcd_has_stopped", "True"),
+        sets("check_handover", "etcd_has_stopped", "True"),
     ),
     Mutant(
         "instances-make-way-for-ever",

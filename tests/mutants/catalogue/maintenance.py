@@ -9,14 +9,14 @@ MUTANTS = (
         "test_defragmentation_waits_while_a_member_is_down_or_the_cluster_is_held",
         replaces("maintenance._reason_to_wait", "if away: ...", "if len(away) > 1: return 'two members are down'"),
         replaces("_leader_last", "voters", "(each for each in membership.voters if each.id in statuses)"),
-        sets("_check_defragment", "every_member_works", "True"),
+        sets("check_defragment", "every_member_works", "True"),
     ),
     Mutant(
         "a-standby-is-defragmented",
         "etcd refuses to defragment a learner, hour after hour, and a full learner keeps the alarm raised.",
         "test_a_standby_is_left_as_it_is",
         replaces("_leader_last", "voters", "membership.members"),
-        sets("_check_defragment", "the_member_is_a_voter", "True"),
+        sets("check_defragment", "the_member_is_a_voter", "True"),
     ),
     Mutant(
         "the-leader-goes-first",
@@ -35,7 +35,7 @@ MUTANTS = (
         "Compaction discards history that no snapshot has.",
         "tests/decide/upkeep/test_maintenance.py",
         replaces("_make_room", "min(..., *...)", "min(each.revision for each in statuses.values())"),
-        sets("_check_compact", "a_sound_snapshot_has_this_revision", "True"),
+        sets("check_compact", "a_sound_snapshot_has_this_revision", "True"),
     ),
     Mutant(
         "room-is-made-unasked",
@@ -60,6 +60,6 @@ MUTANTS = (
         "A member whose database is full accepts writes until its disk is full too.",
         "tests/decide/membership/test_running_member.py",
         always("clear_inherited_alarm", "find(...) is None"),
-        sets("_check_disarm", "the_alarmed_member_is_gone_or_space_was_freed", "True"),
+        sets("check_disarm", "the_alarmed_member_is_gone_or_space_was_freed", "True"),
     ),
 )

@@ -10,7 +10,7 @@ MUTANTS = (
         replaces("_join", "_remove_stale_entry(...)", "None"),
         never("join._add", "started"),
         skips("_start_joined", "_remove_own"),
-        always("_check_start_existing", 'entry.name == ""'),
+        always("check_start_existing", 'entry.name == ""'),
     ),
     Mutant(
         "standbys-vote",
@@ -24,27 +24,27 @@ MUTANTS = (
         "tests/simulation/test_scale_in_protection.py",
         replaces("promote_local_learner", "not entry.is_learner", "s.terminating"),
         returns("why_not_serving", "None"),
-        returns("_check_promote", "()"),
+        returns("check_promote", "()"),
     ),
     Mutant(
         "a-running-process-is-promoted",
         "A learner that crashes on what it receives gets a vote, and the only other voter loses its quorum.",
         "test_a_learner_that_crashes_on_what_it_receives_does_not_cost_an_only_voter_its_quorum",
         returns("why_not_serving", "None"),
-        returns("_check_promote", "()"),
+        returns("check_promote", "()"),
     ),
     Mutant(
         "a-learner-is-promoted-between-two-crashes",
         "A learner that answers for seconds after each start gets a vote.",
         "test_a_standby_that_serves_only_between_its_crashes_gets_no_vote",
         never("why_not_serving", "STABLE_AFTER"),
-        sets("_check_promote", "the_learner_has_not_just_failed", "True"),
+        sets("check_promote", "the_learner_has_not_just_failed", "True"),
     ),
     Mutant(
         "a-hung-learner-is-promoted",
         "A learner that answers but applies nothing gets a vote.",
         "tests/decide/membership/test_learner_health.py",
-        sets("_check_promote", "the_learner_applies_what_is_committed", "True"),
+        sets("check_promote", "the_learner_applies_what_is_committed", "True"),
     ),
     Mutant(
         "only-its-own-agent-promotes",
@@ -65,7 +65,7 @@ MUTANTS = (
         "Fenced data is quarantined before its etcd has stopped.",
         "test_fencing_survives_the_death_of_the_agent_at_any_step",
         replaces("stop_fenced_etcd", "not s.running", "s.running"),
-        sets("_check_stop_or_quarantine", "etcd_has_stopped", "True"),
+        sets("check_stop_or_quarantine", "etcd_has_stopped", "True"),
     ),
     Mutant(
         "a-late-initial-member-counts-as-removed",
@@ -89,8 +89,8 @@ MUTANTS = (
     Mutant(
         "data-without-an-identity-counts-as-empty",
         "The safety check lets a rule treat data without an identity file as an empty disk.",
-        "tests/safety/test_checks.py",
-        replaces("_check_stamp_identity", "... is not Data.PRESENT", "before is None"),
+        "tests/safety/membership/test_fencing.py",
+        replaces("check_stamp_identity", "... is not Data.PRESENT", "before is None"),
     ),
     Mutant(
         "a-start-before-a-look",

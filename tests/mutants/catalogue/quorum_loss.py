@@ -16,7 +16,7 @@ MUTANTS = (
             "    verdict = Lost(tuple(each for each in here if each.position), {})",
         ),
         replaces(
-            "_check_loss",
+            "check_loss",
             "if not isinstance(o.fleet, Fleet) or ... or ...: ...",
             "return () if isinstance(o.fleet, Fleet) else ('the fleet is unknown',)",
         ),
@@ -26,7 +26,7 @@ MUTANTS = (
         "An excluded instance came back. At the next loss, recovery does not wait for its disk.",
         "test_an_excluded_member_that_returns_counts_again",
         always("excluded_ids", "known_to"),
-        always("generation_checks._excluded", "known_to"),
+        always("safety.recovery.loss._excluded", "known_to"),
     ),
     Mutant(
         "a-rollback-revives-an-exclusion",
@@ -38,7 +38,7 @@ MUTANTS = (
         "the-safety-check-takes-a-revived-exclusion",
         "Only the rule knows that a rollback ends an exclusion. The safety check does not.",
         "tests/decide/recovery/test_source_after_rollback.py",
-        never("generation_checks._excluded", "undone"),
+        never("safety.recovery.loss._excluded", "undone"),
     ),
     Mutant(
         "the-silent-are-not-waited-for",
@@ -46,8 +46,8 @@ MUTANTS = (
         "test_a_quorum_that_may_come_back_is_waited_for",
         never("_report_blockers", "instance.id not in facts.fresh"),
         replaces("_why_instance_unaccounted", "if report is None: ...", "if report is None: return None"),
-        sets("_check_loss", "every_live_instance_has_reported", "True"),
-        sets("_check_loss", "every_member_is_accounted_for", "True"),
+        sets("check_loss", "every_live_instance_has_reported", "True"),
+        sets("check_loss", "every_member_is_accounted_for", "True"),
     ),
     Mutant(
         "the-stopped-are-not-waited-for",
@@ -60,7 +60,7 @@ MUTANTS = (
             "instance = facts.fleet.find(...)\n"
             "if instance is not None and instance.state is InstanceState.STOPPED: return None",
         ),
-        replaces("_check_loss", "... is InstanceState.TERMINATED", "... is not InstanceState.RUNNING"),
+        replaces("check_loss", "... is InstanceState.TERMINATED", "... is not InstanceState.RUNNING"),
     ),
     Mutant(
         "the-unlisted-are-not-waited-for",
@@ -68,7 +68,7 @@ MUTANTS = (
         "test_a_quorum_that_may_come_back_is_waited_for",
         always("_Facts.termination", "ended_by_group"),
         replaces(
-            "_check_loss",
+            "check_loss",
             "name in gone or name in reports",
             "name in gone or name in reports or name not in alive",
         ),
@@ -78,7 +78,7 @@ MUTANTS = (
         "One listing lacks a stopped member, and an older snapshot replaces its writes.",
         "test_a_recovery_waits_for_an_instance_that_drops_out_of_the_listing",
         returns("ids_to_look_up", "set()"),
-        replaces("_missing_from_listing", "earlier | ...", "..."),
+        replaces("missing_from_listing", "earlier | ...", "..."),
     ),
     Mutant(
         "a-missing-instance-is-not-passed-on",
@@ -92,8 +92,8 @@ MUTANTS = (
         "test_a_shutting_down_instance_delays_a_recovery",
         replaces("_Facts.termination", "... is InstanceState.TERMINATED", "not instance.live"),
         returns("Fleet.may_hold_data", "instance.live and not instance.in_warm_pool"),
-        replaces("_current_reports", "... is InstanceState.TERMINATED", "not each.live"),
-        replaces("_check_loss", "... is InstanceState.TERMINATED", "not each.live"),
+        replaces("current_reports", "... is InstanceState.TERMINATED", "not each.live"),
+        replaces("check_loss", "... is InstanceState.TERMINATED", "not each.live"),
     ),
     Mutant(
         "reports-never-age",
@@ -107,14 +107,14 @@ MUTANTS = (
         "A cluster counts as lost although a majority has its data and is only partitioned.",
         "test_a_quorum_that_may_come_back_is_waited_for",
         returns("_quorum_blockers", "iter(())"),
-        sets("_check_loss", "no_member_list_still_has_a_quorum", "True"),
+        sets("check_loss", "no_member_list_still_has_a_quorum", "True"),
     ),
     Mutant(
         "open-slots-are-not-waited-for",
         "A slow initial member starts, and completes the quorum that was declared lost.",
         "test_initial_members_that_have_not_started_yet_are_waited_for",
         never("_why_instance_unaccounted", "InitialSlot.OPEN"),
-        sets("_check_loss", "no_initial_member_may_still_start", "True"),
+        sets("check_loss", "no_initial_member_may_still_start", "True"),
     ),
     Mutant(
         "an-initial-member-denies-its-slot",
@@ -127,7 +127,7 @@ MUTANTS = (
         "Recovery ignores damaged data that an operator could repair and that would complete a quorum.",
         "test_damaged_data_of_a_quorum_may_be_repaired_and_is_waited_for",
         replaces("_Facts.with_data", "... is not ReportedData.NONE", "... is ReportedData.INTACT"),
-        replaces("_reports_with_data", "... is not ReportedData.NONE", "... is ReportedData.INTACT"),
+        replaces("reports_with_data", "... is not ReportedData.NONE", "... is ReportedData.INTACT"),
     ),
     Mutant(
         "reports-from-before-an-end-count",

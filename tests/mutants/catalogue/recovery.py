@@ -49,7 +49,7 @@ MUTANTS = (
         "a-later-generations-snapshot-is-overlooked",
         "A generation whose record is lost begins again from older data.",
         "tests/cli/recover/plan/records/test_without_quorum.py",
-        sets("_check_successor", "no_later_generation_has_run", "True"),
+        sets("check_successor", "no_later_generation_has_run", "True"),
     ),
     Mutant(
         "an-empty-log-is-a-survivor",
@@ -168,7 +168,7 @@ MUTANTS = (
     Mutant(
         "a-survivor-stops-beside-a-quorum",
         "The safety check lets an outdated proof stop a member of a cluster that has its quorum back.",
-        "tests/safety/test_checks.py",
+        "tests/safety/recovery/test_loss.py",
         sets("check_stop_for_rescue", "no_quorum_answered", "True"),
     ),
     Mutant(
@@ -176,14 +176,14 @@ MUTANTS = (
         "The next generation is created from a snapshot that no agent has read and that cannot be restored.",
         "test_a_bad_newest_snapshot_is_marked_and_the_next_best_is_restored",
         never("next_generation._restore", "seeds"),
-        sets("_check_successor", "the_source_snapshot_was_verified", "True"),
+        sets("check_successor", "the_source_snapshot_was_verified", "True"),
     ),
     Mutant(
         "empty-where-there-was-something",
         "Nothing is left to restore from, and an empty cluster forms instead of an alert.",
         "test_a_lost_cluster_without_snapshots_only_alerts",
         returns("never_served", "True"),
-        sets("_check_successor", "no_data_is_replaced_by_an_empty_cluster", "True"),
+        sets("check_successor", "no_data_is_replaced_by_an_empty_cluster", "True"),
     ),
     Mutant(
         "empty-although-a-quorum-has-started",

@@ -8,14 +8,14 @@ MUTANTS = (
         "A removal is requested although too few of the remaining voters answer. etcd would refuse it.",
         "tests/decide/membership/test_removal.py",
         always("remove_terminated_member", "quorum_survives_without"),
-        sets("_check_remove_member", "a_quorum_of_the_remaining_voters_works", "True"),
+        sets("check_remove_member", "a_quorum_of_the_remaining_voters_works", "True"),
     ),
     Mutant(
         "unlisted-is-gone",
         "One partial EC2 listing removes a voter that is only unreachable.",
         "test_the_stopped_the_unreachable_and_the_unlisted_stay_members",
         always("Situation.proof_that_instance_ended", "ended_by_group"),
-        always("_has_ended", "ended_by_group"),
+        always("has_ended", "ended_by_group"),
     ),
     Mutant(
         "stopped-is-gone",
@@ -27,7 +27,7 @@ MUTANTS = (
             "... is not InstanceState.RUNNING",
         ),
         replaces(
-            "_has_ended",
+            "has_ended",
             "... in (InstanceState.SHUTTING_DOWN, InstanceState.TERMINATED)",
             "... is not InstanceState.RUNNING",
         ),
@@ -38,14 +38,14 @@ MUTANTS = (
         "A voter that answers is removed, because it runs on another instance than it is named after.",
         "tests/decide/membership/test_removal.py",
         never("Situation.proof_that_instance_ended", "answers"),
-        replaces("_has_ended", "not silent or o.me.instance not in states", "o.me.instance not in states"),
+        replaces("has_ended", "not silent or o.me.instance not in states", "o.me.instance not in states"),
     ),
     Mutant(
         "ec2-of-another-account-is-believed",
         "With credentials of another account, every silent voter is removed after an hour.",
         "test_an_ec2_that_does_not_know_ourselves_proves_nothing_of_others",
         never("Situation.proof_that_instance_ended", "find(self.me.instance)"),
-        never("_has_ended", "o.me.instance"),
+        never("has_ended", "o.me.instance"),
     ),
     Mutant(
         "not-found-is-gone-at-once",
@@ -53,7 +53,7 @@ MUTANTS = (
         "test_an_instance_that_ec2_forgot_too_soon_is_not_proven_gone",
         always("Situation.proof_that_instance_ended", "UNKNOWN_FOR"),
         always("Situation.proof_that_instance_ended", "is_old"),
-        replaces("_has_ended", "name in long_unknown(...) and ...", "name in o.fleet.unheard_of"),
+        replaces("has_ended", "name in long_unknown(...) and ...", "name in o.fleet.unheard_of"),
     ),
     Mutant(
         "silence-of-ec2-counts",

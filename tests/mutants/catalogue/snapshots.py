@@ -69,7 +69,7 @@ MUTANTS = (
         "test_retention_deletes_only_behind_newer_ones",
         replaces("_always_kept", "values()", "sorted(sound)[-1:]"),
         never("_always_kept", "source is not None"),
-        sets("_check_expire_snapshots", "the_current_source_snapshot_remains", "True"),
+        sets("check_expire_snapshots", "the_current_source_snapshot_remains", "True"),
     ),
     Mutant(
         "old-snapshots-go-while-no-new-ones-come",

@@ -12,14 +12,14 @@ MUTANTS = (
             "not quorum_survives_without(...)",
             "not quorum_survives_without(...) and not s.terminating",
         ),
-        sets("_check_remove_member", "a_quorum_of_the_remaining_voters_works", "True"),
+        sets("check_remove_member", "a_quorum_of_the_remaining_voters_works", "True"),
     ),
     Mutant(
         "the-last-voter-removes-itself",
         "The only voter removes itself although the group still wants an instance.",
         "tests/decide/lifecycle/test_termination.py",
         replaces("_next_leave_step", "_leave_as_only_voter(...)", "do(RemoveMember(entry.id), 'leaving')"),
-        sets("_check_remove_member", "a_quorum_of_the_remaining_voters_works", "True"),
+        sets("check_remove_member", "a_quorum_of_the_remaining_voters_works", "True"),
     ),
     Mutant(
         "a-rescue-is-not-waited-for",
@@ -86,7 +86,7 @@ MUTANTS = (
         "A spot instance that AWS only stops removes its member.",
         "tests/decide/lifecycle/test_termination.py",
         always("Situation.terminating", "is_termination"),
-        always("_is_reclaimed", "SpotAction.TERMINATE"),
+        always("is_reclaimed", "SpotAction.TERMINATE"),
     ),
     Mutant(
         "two-that-are-stopped-play-ball",
@@ -99,7 +99,7 @@ MUTANTS = (
         "A leader that AWS is about to stop picks itself as the next leader, and writes wait for an election.",
         "test_a_spot_stop_transfers_leadership_and_keeps_the_member",
         always("transfer_leadership_before_stop", "member_id"),
-        always("_check_move_leader", "entry.id != leader"),
+        always("check_move_leader", "entry.id != leader"),
     ),
     Mutant(
         "terminating-voters-leave-at-once",
@@ -136,7 +136,7 @@ MUTANTS = (
         "The only voter stops while it is being replaced, so clients wait until its raft log is restored.",
         "tests/decide/lifecycle/test_termination.py",
         replaces("_leave_as_only_voter", "not scales_to_zero(...)", "False"),
-        replaces("_check_stop_last_voter", "isinstance(o.fleet, Fleet) and ...", "True"),
+        replaces("check_stop_last_voter", "isinstance(o.fleet, Fleet) and ...", "True"),
     ),
     Mutant(
         "only-spot-instances-save-their-log",

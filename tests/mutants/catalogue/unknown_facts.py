@@ -65,7 +65,7 @@ MUTANTS = (
             "if not fleet.instances: return 'not listed'",
         ),
         replaces(
-            "_has_ended",
+            "has_ended",
             "if ... or o.me.instance not in states: ...",
             "if ... or o.me.instance not in states: return not states and silent",
         ),

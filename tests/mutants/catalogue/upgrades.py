@@ -8,14 +8,14 @@ MUTANTS = (
         "etcd 3.4 writes to the data of etcd 3.5 before it exits.",
         "test_an_older_binary_is_not_started_on_newer_data",
         replaces("_first", "problems", "(each for each in problems if each.kind is not Reason.DOWNGRADE)"),
-        sets("_check_start_existing", "the_data_is_not_from_a_newer_etcd", "True"),
+        sets("check_start_existing", "the_data_is_not_from_a_newer_etcd", "True"),
     ),
     Mutant(
         "an-older-etcd-joins",
         "An entry that can never start stays in the member list, and blocks other joins.",
         "test_an_older_image_joins_nothing_and_leaves_no_entry",
         replaces("_first", "problems", "(each for each in problems if each.kind is not Reason.DOWNGRADE)"),
-        sets("_check_add_learner", "not_all_voters_run_a_newer_etcd", "True"),
+        sets("check_add_learner", "not_all_voters_run_a_newer_etcd", "True"),
     ),
     Mutant(
         "no-way-back",
@@ -44,7 +44,7 @@ MUTANTS = (
         "Initial members that cannot read the source snapshot keep the others from a quorum.",
         "test_the_manifest_decides_if_an_instance_has_its_version",
         never("next_generation._create", "is_newer_minor"),
-        sets("_check_successor", "initial_members_can_read_the_source", "True"),
+        sets("check_successor", "initial_members_can_read_the_source", "True"),
     ),
     Mutant(
         "a-shorter-log-stands-in-for-a-newer-rescue",
@@ -87,7 +87,7 @@ MUTANTS = (
         "a-downgrade-may-end-too-early",
         "The safety check lets a downgrade end before the new entry holds the cluster's version down.",
         "tests/decide/upgrade/test_rules.py",
-        sets("_check_end_downgrade", "this_member_is_unstarted", "True"),
+        sets("check_end_downgrade", "this_member_is_unstarted", "True"),
     ),
     Mutant(
         "a-reboot-skips-the-version-check",

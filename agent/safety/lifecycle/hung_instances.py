@@ -1,7 +1,4 @@
-"""Safety checks for a launching hook that is ended without a member: the group then terminates an instance.
-
-Like those in `agent.safety.checks`, they follow from the guarantees and share no code with the rules.
-"""
+"""Safety checks for a launching hook that is ended without a member: the group then terminates an instance."""
 
 from __future__ import annotations
 
@@ -14,13 +11,15 @@ from agent.model.bucket.snapshot import Manifest
 from agent.model.decision.actions import LetGroupReplace
 from agent.model.etcd.cluster import Membership
 from agent.model.host.disk import Disk
+from agent.model.ids import InstanceId
 from agent.model.known import Unknown, known_or
 from agent.model.memory import Memory
 from agent.model.observation import Observation
 from agent.safety.failing import failing
-from agent.safety.generation_checks import RECENT_SECONDS, is_new_enough
-from agent.safety.handover_checks import tag_holds
-from agent.safety.health_checks import applies_commits
+from agent.safety.handover import tag_holds
+from agent.safety.recovery.loss import RECENT_SECONDS
+from agent.safety.recovery.next_generation import is_new_enough
+from agent.safety.shared.members import applies_commits, has_quorum_without
 
 
 def check_let_group_replace(action: LetGroupReplace, o: Observation, memory: Memory) -> tuple[str, ...]:
@@ -48,6 +47,15 @@ def check_let_group_replace(action: LetGroupReplace, o: Observation, memory: Mem
         no_health_check_needs_a_quorum=_checks_only_the_instance(settings, fleet),
         the_group_has_no_healthy_instance_to_spare=_wants_every_healthy_instance(fleet, o),
     )
+
+
+def check_quorum_remains(instances: tuple[InstanceId, ...], o: Observation) -> tuple[str, ...]:
+    """Require that a quorum, if one answers, does without the members on these instances."""
+    members = o.membership
+    if not isinstance(members, Membership):
+        return ()
+    ending = [each for each in members.members if each.name in instances]
+    return failing(the_other_voters_are_a_quorum=all(has_quorum_without(each, members, o) for each in ending))
 
 
 def _recent_reports(action: LetGroupReplace, fleet: Fleet, o: Observation) -> list[Report]:

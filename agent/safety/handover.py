@@ -1,4 +1,4 @@
-"""Safety checks for a cluster that has members without an agent. They share no code with the rules."""
+"""Safety checks for a cluster that has members without an agent."""
 
 from __future__ import annotations
 

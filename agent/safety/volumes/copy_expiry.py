@@ -1,4 +1,4 @@
-"""The safety check for the only deletion of a member's data. It shares no code with the rule."""
+"""The safety check for the only deletion of a member's data: a quarantined copy on a kept volume."""
 
 from __future__ import annotations
 

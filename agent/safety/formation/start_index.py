@@ -1,4 +1,4 @@
-"""The safety checks of a restore's raft index. They share no code with the rule that chooses it."""
+"""Safety checks for the raft index at which initial members restore."""
 
 from __future__ import annotations
 

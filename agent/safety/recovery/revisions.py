@@ -1,4 +1,4 @@
-"""The safety check that a new generation repeats no revision. It shares no code with the rule that bumps them."""
+"""The safety check that a new generation repeats no revision."""
 
 from __future__ import annotations
 

@@ -1,23 +1,32 @@
-"""Safety checks about members that run, and may not work. They share no code with the rules."""
+"""Safety checks for moving the leadership, and for marking the instance of a hung member unhealthy."""
 
 from __future__ import annotations
 
 from datetime import timedelta
 
-from agent.model.decision.actions import MarkUnhealthy
+from agent.model.aws.spot import SpotNotice
+from agent.model.decision.actions import MarkUnhealthy, MoveLeader
 from agent.model.etcd.cluster import Membership, MemberStatus
 from agent.model.ids import MemberId
 from agent.model.memory import Memory
 from agent.model.observation import Observation
 from agent.safety.failing import failing
-from agent.safety.handover_checks import has_an_agent
+from agent.safety.handover import has_an_agent
+from agent.safety.shared.instances import is_terminating
+from agent.safety.shared.members import applies_commits, listed_member
 
 
-def applies_commits(member: MemberId, o: Observation) -> bool:
-    """Return whether the member has a leader, and has applied the highest index that is due of any member."""
-    statuses = {id_: each for id_, each in o.answers.of.items() if isinstance(each, MemberStatus)}
-    due = max((each.due_index for each in statuses.values()), default=0)
-    return member in statuses and statuses[member].leader is not None and statuses[member].applied_index >= due
+def check_move_leader(action: MoveLeader, o: Observation, memory: Memory) -> tuple[str, ...]:
+    entry = listed_member(action.to, o)
+    leader = o.local.leader if isinstance(o.local, MemberStatus) else None
+    stops = action.leader is None and (is_terminating(o) or isinstance(o.spot, SpotNotice))
+    return failing(
+        the_leader_is_about_to_stop_or_has_a_sick_disk=stops or has_sick_disk(leader, memory),
+        the_new_leader_is_another_voter_that_works=entry is not None
+        and not entry.is_learner
+        and entry.id != leader
+        and applies_commits(entry.id, o),
+    )
 
 
 def has_sick_disk(member: MemberId | None, memory: Memory) -> bool:

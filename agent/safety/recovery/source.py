@@ -1,7 +1,7 @@
 """The safety check of a recovery's source: a better one is passed over only on proof, and the record names it.
 
-It shares no code with the rules. The proof against a raft log is its report's `trouble`, against a snapshot its
-listing, and against the log archive a replay that ended. An operator's exclusion removes a report before this check.
+The proof against a raft log is its report's `trouble`, against a snapshot its listing, and against the log archive a
+replay that ended. An operator's exclusion removes a report before this check.
 """
 
 from __future__ import annotations

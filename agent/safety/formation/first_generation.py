@@ -1,0 +1,39 @@
+"""The safety check for the first generation: nothing shows that a cluster exists or has existed."""
+
+from __future__ import annotations
+
+from agent.model.aws.fleet import Fleet, InstanceState
+from agent.model.aws.partial_listing import Unlisted
+from agent.model.bucket.generation import FiledReport, GenerationRecord, ReportedData
+from agent.model.host.disk import Data, Disk
+from agent.model.known import Unknown
+from agent.model.memory import Memory
+from agent.model.observation import Observation
+from agent.safety.failing import failing
+from agent.safety.shared.instances import missing_from_listing
+
+
+def check_first(record: GenerationRecord, o: Observation, memory: Memory) -> tuple[str, ...]:
+    fleet = memory.ec2.fleet if isinstance(o.fleet, Unknown) else o.fleet
+    assert not isinstance(o.reports, Unknown)
+    return failing(
+        there_is_no_generation=record.generation == 1 and record.seed is None,
+        there_are_no_snapshots=o.snapshots == (),
+        the_desired_capacity_is_known=fleet is None or not any(each.uncounted for each in fleet.agent_groups),
+        ec2_lists_the_whole_fleet=not isinstance(o.fleet, Unlisted) and memory.ec2.described is None,
+        the_listing_is_complete=fleet is None or not missing_from_listing(fleet, o, memory),
+        no_instance_reports_data=not any(_holds_data(each, fleet) for each in o.reports),
+        no_etcd_runs_in_the_fleet=o.listening == frozenset(),
+        this_disk_has_no_data=isinstance(o.disk, Disk) and o.disk.data is not Data.PRESENT,
+    )
+
+
+def _holds_data(filed: FiledReport, fleet: Fleet | None) -> bool:
+    """Return whether the report has data that can come back. Terminated and silent unlisted instances have none."""
+    if filed.report.data is ReportedData.NONE:
+        return False
+    states = {each.id: each.state for each in fleet.instances} if fleet is not None else {}
+    state = states.get(filed.report.instance)
+    if state is None:
+        return fleet is None or filed.age_seconds < 60 or filed.report.instance in dict(fleet.undescribed)
+    return state not in (InstanceState.SHUTTING_DOWN, InstanceState.TERMINATED)

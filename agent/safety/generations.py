@@ -1,0 +1,23 @@
+"""The safety check for writing a generation record: the first, or the successor of a lost one."""
+
+from __future__ import annotations
+
+from agent.model.bucket.generation import GenerationRecord
+from agent.model.known import Unknown
+from agent.model.memory import Memory
+from agent.model.observation import BucketSound, Observation
+from agent.safety.failing import failing
+from agent.safety.formation.first_generation import check_first
+from agent.safety.recovery.next_generation import check_successor
+
+
+def check_create_generation(record: GenerationRecord, o: Observation, memory: Memory) -> tuple[str, ...]:
+    if isinstance(o.reports, Unknown):
+        return ("the reports are unknown",)
+    reported = {each.report.instance: each.report.peer_url for each in o.reports}
+    always = failing(
+        the_bucket_honours_preconditions=isinstance(o.bucket, BucketSound),
+        there_is_an_initial_member=len(record.founders) > 0,
+        every_initial_member_has_reported=all(reported.get(name) == url for name, url in record.founders.items()),
+    )
+    return always + (check_first(record, o, memory) if o.head is None else check_successor(record, o, memory))

@@ -1,0 +1,133 @@
+"""Safety checks for a hold: which actions it suspends, and which members it stops."""
+
+from __future__ import annotations
+
+from agent.model.aws.partial_listing import Unlisted
+from agent.model.bucket.generation import GenerationRecord
+from agent.model.decision.actions import (
+    Action,
+    AlertOperator,
+    BeginTask,
+    DeregisterTarget,
+    ExpireSnapshots,
+    FileReport,
+    HeartbeatHook,
+    IssueCertificates,
+    NoAction,
+    ProtectFromScaleIn,
+    PublishRecords,
+    PutInPlace,
+    Quarantine,
+    RecordVolume,
+    RegisterTarget,
+    StampIdentity,
+    StartEtcd,
+    StopEtcd,
+    StopReason,
+    Wait,
+    WriteClaim,
+    WriteFormed,
+    WriteLocation,
+)
+from agent.model.decision.tasks import FetchSource, RestoreSource, RestoreTest, TakeSnapshot
+from agent.model.etcd.cluster import MemberStatus
+from agent.model.hold import Hold
+from agent.model.host.disk import Data, Disk, Stage
+from agent.model.known import Unknown
+from agent.model.memory import Memory
+from agent.model.observation import Observation
+from agent.safety.failing import failing
+from agent.safety.handover import tag_holds
+
+ALLOWED_ON_HOLD = (
+    NoAction,
+    Wait,
+    AlertOperator,
+    FileReport,
+    HeartbeatHook,
+    WriteFormed,
+    WriteLocation,
+    RecordVolume,
+    ExpireSnapshots,
+    Quarantine,
+    ProtectFromScaleIn,
+    PublishRecords,
+    IssueCertificates,
+    RegisterTarget,
+    DeregisterTarget,
+)
+"""The actions that are allowed during a hold."""
+
+
+def check_hold(action: Action, o: Observation, memory: Memory) -> tuple[str, ...]:
+    """During a hold, allow only actions that observe, preserve or fence. This round's read counts, or else the last.
+
+    A terminating instance need not have read its tags: it must be able to leave while EC2 does not answer.
+    """
+    if isinstance(action, ALLOWED_ON_HOLD) or _preserves_state(action, o):
+        return ()
+    hold = memory.bucket.hold if isinstance(o.hold, Unknown) else o.hold
+    hold_tags = _hold_tags(o, memory)
+    terminating = memory.lifecycle.terminating_since is not None
+    return failing(
+        the_hold_state_is_known=not isinstance(hold, Unknown),
+        the_cluster_is_not_on_hold=not isinstance(hold, Hold),
+        no_hold_tag_is_set=not any(tag_holds(each, o, memory) for each in hold_tags or ()),
+        tags_were_read_unless_terminating=hold_tags is not None or terminating or _is_first_start(action, o),
+    )
+
+
+def _is_first_start(action: Action, o: Observation) -> bool:
+    """Return whether this is a step in the start of an initial member, which another agent chose outside a hold."""
+    if not isinstance(o.head, GenerationRecord) or o.head.cause.kind not in ("first", "quorum-lost"):
+        return False
+    match action:
+        case StampIdentity(identity=identity):
+            is_step = identity.stage is Stage.STARTING
+        case StartEtcd(launch=launch):
+            is_step = launch.state == "new"
+        case _:
+            task = action.task if isinstance(action, BeginTask) else None
+            is_step = isinstance(action, WriteClaim | PutInPlace) or isinstance(task, FetchSource | RestoreSource)
+    return is_step and o.me.instance in o.head.founders
+
+
+def _hold_tags(o: Observation, memory: Memory) -> list[Hold | None] | None:
+    """Return the hold tags of the groups and of this instance, or None if EC2 has never answered."""
+    listed = memory.ec2.fleet if isinstance(o.fleet, Unknown) else o.fleet
+    described_by_id = o.fleet.described if isinstance(o.fleet, Unlisted) else memory.ec2.described
+    fleets = [each for each in (listed, described_by_id) if each is not None]
+    if not fleets:
+        return None
+    on_groups = [group.hold for fleet in fleets for group in fleet.groups]
+    on_this_instance = [each.hold for fleet in fleets for each in fleet.instances if each.id == o.me.instance]
+    return on_groups + on_this_instance
+
+
+def _preserves_state(action: Action, o: Observation) -> bool:
+    match action:
+        case StartEtcd():
+            return isinstance(o.disk, Disk) and o.disk.data is Data.PRESENT
+        case StampIdentity(identity=identity, ends=ends):
+            return not ends and identity.stage in (Stage.MEMBER, Stage.FENCED)
+        case StopEtcd(why=why):
+            return why in (StopReason.FENCED, StopReason.HOLD)
+        case BeginTask(task=task):
+            return isinstance(task, RestoreTest) or (isinstance(task, TakeSnapshot) and task.rescued is None)
+        case _:
+            return False
+
+
+def check_stop_follower(o: Observation, memory: Memory) -> tuple[str, ...]:
+    """Never stop the leader: it would hand over its leadership, and no member would be left to ship the last entry."""
+    return failing(
+        a_hold_stops_this_generation=is_stopped_by_a_hold(o, memory),
+        the_member_follows_another_leader=isinstance(o.local, MemberStatus)
+        and o.local.leader not in (None, o.local.member_id),
+    )
+
+
+def is_stopped_by_a_hold(o: Observation, memory: Memory) -> bool:
+    hold = memory.bucket.hold if isinstance(o.hold, Unknown) else o.hold
+    identity = o.disk.identity if isinstance(o.disk, Disk) else None
+    return isinstance(hold, Hold) and identity is not None and hold.stops_generation == identity.generation

@@ -1,0 +1,1 @@
+"""Safety checks for lifecycle hooks, termination and hung instances."""

@@ -1,0 +1,1 @@
+"""Safety checks for joining, promoting, restarting, fencing and removing members."""

@@ -1,0 +1,95 @@
+"""Safety checks for writing the identity file, for fencing its data, and for what follows a fence."""
+
+from __future__ import annotations
+
+from datetime import timedelta
+
+from agent.model.bucket.generation import GenerationRecord
+from agent.model.decision.actions import Action, StampIdentity, StopEtcd
+from agent.model.etcd.cluster import Membership, MemberStatus
+from agent.model.host.disk import NEXT_STAGES, Data, Disk, EtcdStopped, Identity, Stage
+from agent.model.memory import Memory
+from agent.model.observation import Observation
+from agent.safety.failing import failing
+from agent.safety.shared.instances import is_reclaimed, is_terminating
+from agent.safety.shared.local_data import is_saved
+from agent.safety.volumes.takeover import check_volume_in_identity, is_retired_or_unneeded_copy
+
+
+def check_stamp_identity(action: StampIdentity, o: Observation, memory: Memory) -> tuple[str, ...]:
+    """Allow a justified fence, or a next stage that keeps the nonce, generation and volume of existing data."""
+    if not isinstance(o.disk, Disk):
+        return ("the disk is unknown",)
+    identity = action.identity
+    if identity.stage is Stage.FENCED:
+        if action.ends:
+            return _check_fence_before_termination(o)
+        return () if is_retired_or_unneeded_copy(o) else _check_fence(o.disk.identity, o, memory)
+    before = o.disk.identity
+    same_identity = before is not None and (identity.nonce, identity.generation) == (before.nonce, before.generation)
+    return check_volume_in_identity(identity, o, memory) or failing(
+        existing_data_keeps_its_identity=same_identity or o.disk.data is not Data.PRESENT,
+        this_stage_may_follow_the_current_one=identity.stage in NEXT_STAGES[None if before is None else before.stage],
+        the_generation_is_the_newest_or_unchanged=memory.bucket.head is None
+        or identity.generation == memory.bucket.head.generation
+        or (before is not None and before.generation == identity.generation),
+    )
+
+
+def _check_fence(before: Identity | None, o: Observation, memory: Memory) -> tuple[str, ...]:
+    """Fence only data of an older generation, or of a member that the cluster has removed or can do without."""
+    if before is None:
+        return ("there is no identity file to fence",)
+    newer = isinstance(o.head, GenerationRecord) and o.head.generation > before.generation
+    terminating = is_terminating(o) or is_reclaimed(o)
+    is_removed = before.member_id in memory.cluster.removed
+    left = terminating and is_removed and (isinstance(o.process, EtcdStopped) or _had_time_to_exit(o, memory))
+    unneeded = _is_unneeded_by_quorum(before, o, memory)
+    return failing(a_newer_generation_or_a_quorum_has_replaced_this_member=newer or left or unneeded)
+
+
+def _is_unneeded_by_quorum(identity: Identity, o: Observation, memory: Memory) -> bool:
+    """Return whether a quorum answers, and this disk's member is unlisted or a learner, or the disk may be a copy."""
+    if not isinstance(o.membership, Membership):
+        return False
+    if identity.member_id is None:
+        entries = [each for each in o.membership.members if each.name == identity.instance]
+    else:
+        entries = [each for each in o.membership.members if each.id == identity.member_id]
+    absent = not entries and identity.cluster_id in (None, o.membership.cluster_id)
+    if not isinstance(o.process, EtcdStopped):
+        return absent and _is_left_without_leader(o, memory)
+    learner = bool(entries) and all(each.is_learner for each in entries)
+    answers = any(isinstance(o.answers.of.get(each.id), MemberStatus) for each in entries)
+    copy = identity.instance != o.me.instance and (answers or is_terminating(o) or is_reclaimed(o))
+    return absent or learner or copy
+
+
+def _is_left_without_leader(o: Observation, memory: Memory) -> bool:
+    """Return whether the local etcd is no voter that follows a leader's log, and the member list is 30 s old."""
+    local = o.local if isinstance(o.local, MemberStatus) and not o.local.is_learner else None
+    follows = local is not None and local.leader is not None and local.applied_index >= memory.health.due_index
+    return not follows and _had_time_to_exit(o, memory)
+
+
+def _had_time_to_exit(o: Observation, memory: Memory) -> bool:
+    """Return whether the member list is 30 s old. A removed etcd that still runs then will not exit by itself."""
+    return o.now - (memory.cluster.members_since or o.now) >= timedelta(seconds=30)
+
+
+def _check_fence_before_termination(o: Observation) -> tuple[str, ...]:
+    """Fence a member that was not replaced only if its instance is terminating and a snapshot has all its data."""
+    return failing(
+        this_instance_is_terminating=is_terminating(o) or is_reclaimed(o),
+        etcd_has_stopped=isinstance(o.process, EtcdStopped),
+        all_local_data_is_in_a_snapshot=is_saved(o),
+    )
+
+
+def check_stop_or_quarantine(action: Action, o: Observation) -> tuple[str, ...]:
+    """Stop or quarantine only fenced data, and never move data while etcd runs."""
+    identity = o.disk.identity if isinstance(o.disk, Disk) else None
+    stopped = isinstance(o.process, EtcdStopped) or isinstance(action, StopEtcd)
+    return failing(
+        the_identity_file_is_fenced=identity is not None and identity.stage is Stage.FENCED, etcd_has_stopped=stopped
+    )

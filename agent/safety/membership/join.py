@@ -1,0 +1,39 @@
+"""Safety checks for adding a learner and for promoting it."""
+
+from __future__ import annotations
+
+from datetime import timedelta
+
+from agent.model.etcd.cluster import Membership
+from agent.model.host.disk import Data, Disk, Stage
+from agent.model.ids import MemberId
+from agent.model.memory import Memory
+from agent.model.observation import Observation
+from agent.safety.failing import failing
+from agent.safety.shared.members import applies_commits, listed_member
+from agent.safety.upgrade import all_voters_are_newer
+
+
+def check_add_learner(o: Observation) -> tuple[str, ...]:
+    if not isinstance(o.membership, Membership) or not isinstance(o.disk, Disk):
+        return ("no quorum returned a member list in this round, or the disk is unknown",)
+    identity = o.disk.identity
+    return failing(
+        the_peer_url_is_unused=all(o.me.peer_url not in each.peer_urls for each in o.membership.members),
+        the_identity_file_says_adding=identity is not None and identity.stage is Stage.ADDING,
+        the_disk_has_no_data=o.disk.data is Data.EMPTY,
+        no_other_learner_exists=not any(each.is_learner for each in o.membership.members),
+        not_all_voters_run_a_newer_etcd=not all_voters_are_newer(o),
+    )
+
+
+def check_promote(member: MemberId, o: Observation, memory: Memory) -> tuple[str, ...]:
+    """Require a learner that applies what is committed, and has not just failed."""
+    entry = listed_member(member, o)
+    track = memory.cluster.tracks.get(member)
+    failed_at = None if track is None else track.failed_at
+    return failing(
+        a_quorum_lists_the_member_as_a_learner=entry is not None and entry.is_learner,
+        the_learner_applies_what_is_committed=applies_commits(member, o),
+        the_learner_has_not_just_failed=failed_at is None or o.now - failed_at >= timedelta(seconds=30),
+    )

@@ -1,0 +1,1 @@
+"""Safety checks for the proof of loss and the next generation."""

@@ -1,0 +1,97 @@
+"""The safety check of the proof that a quorum is lost for good, and of stopping a member to rescue its log."""
+
+from __future__ import annotations
+
+from agent.model.aws.fleet import Fleet, InstanceState
+from agent.model.bucket.generation import (
+    Exclusion,
+    FiledReport,
+    GenerationRecord,
+    InitialSlot,
+    LeaderView,
+    Report,
+    ReportedData,
+)
+from agent.model.ids import InstanceId
+from agent.model.known import Unknown
+from agent.model.memory import Memory
+from agent.model.observation import Observation
+from agent.safety.failing import failing
+from agent.safety.handover import absent_unmanaged_members, no_unmanaged_member_may_serve
+from agent.safety.shared.instances import long_unknown, missing_from_listing
+
+RECENT_SECONDS = 60.0
+
+
+def check_stop_for_rescue(o: Observation, memory: Memory) -> tuple[str, ...]:
+    reported = [each for each in reports_with_data(o) if each.instance == o.me.instance]
+    return check_loss(o, memory) + failing(
+        no_quorum_answered=isinstance(o.membership, Unknown), this_instance_has_reported_its_data=len(reported) == 1
+    )
+
+
+def check_loss(o: Observation, memory: Memory) -> tuple[str, ...]:
+    """Require that every instance has reported, none sees a leader, and no member list has a quorum with data."""
+    if not isinstance(o.fleet, Fleet) or isinstance(o.reports, Unknown) or isinstance(o.exclusions, Unknown):
+        return ("the fleet, the reports or the exclusions are unknown",)
+    reports = {each.instance: each for each in current_reports(o)}
+    excluded = _excluded(o.exclusions, o.reports, o)
+    gone = {each.id for each in o.fleet.instances if each.state is InstanceState.TERMINATED}
+    pools = {each.name for each in o.fleet.groups if each.takes_back}
+    in_warm_pool = {each.id for each in o.fleet.instances if each.in_warm_pool and each.group not in pools}
+    alive = [each.id for each in o.fleet.instances if each.id not in gone | in_warm_pool]
+    gone |= o.fleet.ended_by_group | long_unknown(o, memory) | excluded
+    with_data = {each.member_id for each in reports_with_data(o)}
+    may_vote = {each.member_id for each in reports_with_data(o) if not each.parked}
+    lists = [members for each in reports_with_data(o) for members in (each.members, each.restart_members)]
+    voters = [[each.id for each in members if not each.is_learner] for members in lists if members]
+    entries = [each for members in lists for each in members]
+    accounted = with_data | absent_unmanaged_members(entries, excluded, o, memory)
+    named = {each.name for each in entries if each.id not in accounted and each.name}
+    may_start = [each.instance for each in reports.values() if each.seat is InitialSlot.OPEN]
+    return failing(
+        the_cluster_is_in_this_account_and_region=isinstance(o.location, Unknown)
+        or len({o.location, o.me.location} - {None}) < 2,
+        every_live_instance_has_reported=all(each in reports or each in excluded for each in alive),
+        no_member_sees_a_leader=all(each.sight is LeaderView.LONG_LEADERLESS for each in reports.values()),
+        every_member_is_accounted_for=all(name in gone or name in reports for name in named),
+        the_listing_is_complete=missing_from_listing(o.fleet, o, memory) <= gone | set(reports),
+        every_kept_volume_is_reported=_has_every_volume(o, {*excluded, *(each.volume for each in reports.values())}),
+        no_member_without_an_agent_may_serve=no_unmanaged_member_may_serve(excluded, o, memory),
+        no_initial_member_may_still_start=not may_start,
+        no_member_list_still_has_a_quorum=all(2 * len(may_vote.intersection(each)) <= len(each) for each in voters),
+    )
+
+
+def _has_every_volume(o: Observation, accounted: set[str | None]) -> bool:
+    if isinstance(o.volumes, Unknown) or not isinstance(o.head, GenerationRecord):
+        return False
+    in_use = [each for each in o.volumes if not each.retired and each.generation == o.head.generation]
+    return all(each.volume in accounted for each in in_use)
+
+
+def current_reports(o: Observation) -> list[Report]:
+    """Return the recent reports of instances that are neither terminated nor excluded."""
+    if not isinstance(o.fleet, Fleet) or isinstance(o.reports, Unknown) or isinstance(o.exclusions, Unknown):
+        return []
+    ended = {each.id for each in o.fleet.instances if each.state is InstanceState.TERMINATED}
+    ended |= o.fleet.ended_by_group | _excluded(o.exclusions, o.reports, o)
+    recent = [each.report for each in o.reports if each.age_seconds <= RECENT_SECONDS]
+    return [each for each in recent if each.instance not in ended]
+
+
+def reports_with_data(o: Observation) -> list[Report]:
+    return [each for each in current_reports(o) if each.data is not ReportedData.NONE]
+
+
+def _excluded(exclusions: tuple[Exclusion, ...], filed: tuple[FiledReport, ...], o: Observation) -> set[InstanceId]:
+    """Return the excluded instances. An exclusion ends if a raft log has grown since, or the disks were rolled back."""
+    if isinstance(o.snapshots, Unknown):
+        return set()
+    for mark in o.snapshots:
+        if mark.undone and isinstance(o.head, GenerationRecord) and mark.name.generation == o.head.generation:
+            filed = tuple(each for each in filed if each.age_seconds <= mark.age_seconds)
+            exclusions = tuple(each for each in exclusions if (o.wall - each.at).total_seconds() <= mark.age_seconds)
+    positions = [each.report.position for each in filed if each.report.position is not None]
+    longest = max(((each.last_term, each.last_index) for each in positions), default=(0, 0))
+    return {each.instance for each in exclusions if (each.known_to.term, each.known_to.index) >= longest}

@@ -1,0 +1,1 @@
+"""What the safety checks of several subjects ask."""

@@ -1,0 +1,70 @@
+"""What several safety checks ask about instances: which are terminating, and which have ended."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+from datetime import timedelta
+
+from agent.model.aws.fleet import Fleet, InstanceState
+from agent.model.aws.partial_listing import Unlisted
+from agent.model.aws.spot import SpotAction, SpotNotice
+from agent.model.ids import InstanceId
+from agent.model.memory import Memory
+from agent.model.memory.expected_instances import Standing
+from agent.model.observation import Observation
+
+
+def is_terminating(o: Observation) -> bool:
+    """Return whether Auto Scaling says in this round that it terminates this instance or moves it to a warm pool."""
+    return isinstance(o.lifecycle_target, str) and o.lifecycle_target.split(":")[0] in ("Terminated", "Warmed")
+
+
+def is_reclaimed(o: Observation) -> bool:
+    """Return whether EC2 says in this round that it terminates this spot instance."""
+    return isinstance(o.spot, SpotNotice) and o.spot.action == SpotAction.TERMINATE
+
+
+def is_replacing_root(o: Observation, memory: Memory) -> bool:
+    seen = o.fleet if isinstance(o.fleet, Fleet) else memory.ec2.fleet or memory.ec2.described
+    return seen is not None and (seen.lifecycle_of(o.me.instance) or "").startswith("ReplacingRootVolume")
+
+
+def has_ended(name: InstanceId, o: Observation, memory: Memory, *, silent: bool, aged: bool) -> bool:
+    """Return whether the instance is shutting down, or is terminated while its member is `silent`.
+
+    An instance that EC2 has long not known counts as terminated only if the entry that names it is `aged`.
+    """
+    if isinstance(o.fleet, Unlisted) and name:
+        reported = [each.state for each in o.fleet.described.instances if each.id == name]
+        return reported == [InstanceState.SHUTTING_DOWN] or (silent and reported == [InstanceState.TERMINATED])
+    if not isinstance(o.fleet, Fleet) or not name:
+        return False
+    states = {each.id: each.state for each in o.fleet.instances}
+    if states.get(name) is InstanceState.SHUTTING_DOWN:
+        return True
+    if not silent or o.me.instance not in states:
+        return False  # the member answers, or EC2 describes another account
+    if name in states:
+        return states[name] in (InstanceState.SHUTTING_DOWN, InstanceState.TERMINATED)
+    forgotten = name in long_unknown(o, memory) and aged
+    return name in o.fleet.ended_by_group or forgotten
+
+
+def long_unknown(o: Observation, memory: Memory) -> set[InstanceId]:
+    """Return the instances that EC2 has not known for five minutes, with an answer in each of those minutes."""
+    return _unknown_for_five_minutes(o.fleet.unheard_of, o, memory) if isinstance(o.fleet, Fleet) else set()
+
+
+def missing_from_listing(fleet: Fleet, o: Observation, memory: Memory) -> set[InstanceId]:
+    """Return the expected instances that the listing lacks, until EC2 has not known them for five minutes."""
+    earlier = {name for name, each in memory.recovery.expected.items() if each.standing is not Standing.RULED_OUT}
+    grouped = {name for name, state in fleet.undescribed if not state.startswith("Warmed:")}
+    lacking = (earlier | grouped) - {each.id for each in fleet.instances}
+    return lacking - _unknown_for_five_minutes(lacking, o, memory)
+
+
+def _unknown_for_five_minutes(names: Iterable[InstanceId], o: Observation, memory: Memory) -> set[InstanceId]:
+    ages = [(o.now - at) / timedelta(minutes=1) for at in memory.ec2.listed_at]
+    answered = all(any(minute <= age <= minute + 1 for age in ages) for minute in range(5))
+    unknown = names if answered else ()
+    return {name for name in unknown if o.now - memory.ec2.ended_since.get(name, o.now) >= timedelta(minutes=5)}

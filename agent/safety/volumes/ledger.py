@@ -1,0 +1,53 @@
+"""The safety check for an entry in the ledger of kept volumes, and what other checks ask of the ledger."""
+
+from __future__ import annotations
+
+from agent.model.bucket.kept_volumes import VolumeEntry
+from agent.model.etcd.cluster import Member
+from agent.model.host.disk import Data, Disk
+from agent.model.ids import InstanceId
+from agent.model.known import Unknown
+from agent.model.memory import Memory
+from agent.model.observation import Observation
+from agent.safety.failing import failing
+
+
+def check_record_volume(entry: VolumeEntry, o: Observation) -> tuple[str, ...]:
+    """Never put a retired volume to use again while it has another instance's member on it."""
+    if not isinstance(o.disk, Disk) or o.disk.identity is None or isinstance(o.volumes, Unknown):
+        return ("the disk or the ledger is unknown, or there is no identity file",)
+    identity = o.disk.identity
+    last = last_entries(o).get(entry.volume)
+    return failing(
+        the_entry_names_this_volume_and_instance=(entry.volume, entry.instance) == (o.disk.volume, o.me.instance),
+        the_entry_follows_the_last_one=entry.number == (1 if last is None else last.number + 1),
+        the_entry_has_the_generation_of_the_disk=entry.generation == identity.generation and not entry.retired,
+        no_retired_data_returns=last is None or not last.retired or identity.instance == o.me.instance,
+    )
+
+
+def last_entries(o: Observation) -> dict[str | None, VolumeEntry]:
+    return {} if isinstance(o.volumes, Unknown) else {each.volume: each for each in o.volumes}
+
+
+def previous_entry(entry: VolumeEntry, o: Observation) -> VolumeEntry | None:
+    """Return the ledger's last entry, as read in this round, if this one follows it."""
+    last = last_entries(o).get(entry.volume)
+    return last if last is not None and last.number + 1 == entry.number else None
+
+
+def is_recorded(o: Observation) -> bool:
+    """Return whether this round's ledger says that this instance uses its volume, in the disk's generation."""
+    disk = o.disk if isinstance(o.disk, Disk) else Disk(None, Data.ABSENT)
+    last = last_entries(o).get(disk.volume)
+    if last is None or disk.identity is None:
+        return False
+    return not last.retired and (last.instance, last.generation) == (o.me.instance, disk.identity.generation)
+
+
+def is_on_kept_volume(member: Member, instance: InstanceId, o: Observation, memory: Memory) -> bool:
+    """Return whether the last read of the ledger has a volume in use for this member or its instance."""
+    ledger = memory.bucket.volumes if isinstance(o.volumes, Unknown) else o.volumes
+    head = memory.bucket.head
+    in_use = [each for each in ledger if not each.retired and head is not None and each.generation == head.generation]
+    return any(each.member_id == member.id or (each.instance == instance and bool(member.name)) for each in in_use)

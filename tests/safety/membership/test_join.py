@@ -1,0 +1,53 @@
+"""The safety checks reject an unsafe join or promotion, whatever rule chooses it."""
+
+from __future__ import annotations
+
+from agent.model.decision.actions import (
+    AddLearner,
+    PromoteMember,
+)
+from agent.model.host.disk import Data, Disk, Stage
+from tests.kit.examples.cluster import (
+    MEMBERS,
+    TIMEOUT,
+    A,
+    B,
+    D,
+    E,
+    Example,
+    a_learner,
+    a_new_instance,
+    for_each,
+    identity,
+    learner,
+    membership,
+    peer,
+    unstarted,
+    voter,
+)
+from tests.kit.examples.safety import is_rejected
+
+
+class TestAdding:
+    ready = a_new_instance().seeing(disk=Disk(identity(D, Stage.ADDING), Data.EMPTY))
+
+    def test_allowed_with_a_prepared_disk(self) -> None:
+        assert not is_rejected(AddLearner(peer(D)), self.ready)
+
+    @for_each(
+        no_member_list=ready.seeing(membership=TIMEOUT),
+        disk_unknown=ready.seeing(disk=TIMEOUT),
+        no_identity_file=ready.seeing(disk=Disk(None, Data.EMPTY)),
+        data_present=ready.seeing(disk=Disk(identity(D, Stage.ADDING), Data.PRESENT)),
+        already_added=ready.seeing(membership=membership(voter(A), voter(B), unstarted(D))),
+        another_learner=ready.seeing(membership=membership(voter(A), learner(E))),
+    )
+    def test_rejected(self, example: Example) -> None:
+        assert is_rejected(AddLearner(peer(D)), example)
+
+
+def test_only_a_listed_learner_is_promoted() -> None:
+    assert not is_rejected(PromoteMember(MEMBERS[D]), a_learner())
+    assert is_rejected(PromoteMember(MEMBERS[B]), a_learner())
+    assert is_rejected(PromoteMember(MEMBERS[E]), a_learner())
+    assert is_rejected(PromoteMember(MEMBERS[D]), a_learner().seeing(membership=TIMEOUT))
