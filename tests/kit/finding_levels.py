@@ -1,8 +1,10 @@
-"""Reduces the doctor's findings to their levels."""
+"""Reduces the findings of `doctor` and `adopt` to their levels."""
 
 from collections.abc import Iterable
 
 from agent.cli.doctor.finding import Finding, Level
+
+OK, WARNING, FAILURE, UNKNOWN = Level.OK, Level.WARNING, Level.FAILURE, Level.UNKNOWN
 
 
 def levels(findings: Iterable[Finding]) -> list[Level]:
@@ -12,3 +14,10 @@ def levels(findings: Iterable[Finding]) -> list[Level]:
 def not_ok(findings: Iterable[Finding]) -> dict[str, Level]:
     """Return the level of each check that did not pass."""
     return {each.check: each.level for each in findings if each.level is not Level.OK}
+
+
+def says(findings: Iterable[Finding], level: Level, words: str = "") -> None:
+    """Assert that the worst finding has this level, and these words."""
+    worst = min(findings, key=lambda each: list(Level).index(each.level))
+    assert worst.level is level, worst
+    assert words in f"{worst.found} / {worst.consequence} / {worst.fix}"

@@ -6,10 +6,10 @@ from collections.abc import Iterator, Mapping, Sequence
 from contextlib import closing
 from dataclasses import dataclass, replace
 
-from agent.cli.adopt.checks import access, cluster, group, members, versions
+from agent.cli.adopt.checks import access, database, group, members, old_cluster, versions
 from agent.cli.adopt.checks import probe as probing
 from agent.cli.adopt.checks import settings as compared
-from agent.cli.adopt.checks.facts import ClusterFacts, probe_entry
+from agent.cli.adopt.checks.old_cluster import ClusterFacts, probe_entry
 from agent.cli.doctor import disk
 from agent.cli.doctor.finding import Finding, exit_code
 from agent.cli.doctor.known import known
@@ -66,9 +66,9 @@ def examine_old_cluster(
         if membership is not None:
             found += [*group.judge_overlap(group_facts, facts.members), *_fit(settings, clients, facts, membership)]
             if probe and exit_code(found) == 0:
-                found += access.judge_probe(facts, me.peer_url, _probe(settings, clients, membership, urls))
+                found += probing.judge_probe(facts, me.peer_url, _probe(settings, clients, membership, urls))
             else:
-                found.append(access.not_probed(me.peer_url, asked=probe))
+                found.append(probing.not_probed(me.peer_url, asked=probe))
     if membership is not None:
         leftover = probe_entry(membership, me.peer_url)
         membership = replace(membership, members=tuple(each for each in membership.members if each != leftover))
@@ -77,9 +77,11 @@ def examine_old_cluster(
 
 
 def _read(settings: Settings, clients: Wiring, endpoints: Sequence[ClientUrl], tls: TlsFiles | None) -> ClusterFacts:
-    agents = cluster.Reader(clients.etcd, client_tls_files(settings))
+    agents = old_cluster.Reader(clients.etcd, client_tls_files(settings))
     with closing(EtcdClient(tls, login=login(settings))) as etcd:
-        return cluster.read(endpoints, agents, None if tls is None else cluster.Reader(etcd, tls), _peer_tls(settings))
+        return old_cluster.read(
+            endpoints, agents, None if tls is None else old_cluster.Reader(etcd, tls), _peer_tls(settings)
+        )
 
 
 def _peer_tls(settings: Settings) -> TlsFiles | None:
@@ -92,7 +94,7 @@ def _fit(settings: Settings, clients: Wiring, facts: ClusterFacts, membership: M
     etcd = settings.etcd
     free_bytes = known(lambda: disk.filesystem(etcd.data_root, "").free_bytes)
     yield from versions.judge(known(EtcdBinary(etcd.binary).version), facts.statuses, clients.policy)
-    yield from members.judge_database(facts, etcd.quota_backend_bytes, free_bytes)
+    yield from database.judge_database(facts, etcd.quota_backend_bytes, free_bytes)
     yield from access.judge_transport(facts, clients.me.peer_url, has_certificates=settings.tls.mode != "off")
     yield from access.judge_authentication(facts)
     yield from access.judge_client_ports(facts, membership)
@@ -114,7 +116,7 @@ def _group(settings: Settings, clients: Wiring, fleet: Fleet) -> group.GroupFact
 
 def _probe(
     settings: Settings, clients: Wiring, membership: Membership, urls: Mapping[MemberId, ClientUrl]
-) -> access.Probed:
+) -> probing.Probed:
     skipped = any(
         flag.endswith("peer-skip-client-san-verification") and value == "true" for flag, value in settings.etcd.extra
     )

@@ -2,31 +2,17 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Mapping
-from dataclasses import dataclass, field
+from collections.abc import Iterator
 
-from agent.cli.adopt.checks.facts import LOCAL_HOSTS, ClusterFacts, OldMember, listed, own_urls
+from agent.cli.adopt.checks.old_cluster import LOCAL_HOSTS, ClusterFacts, OldMember, listed, own_urls
 from agent.cli.doctor.finding import Finding, failure, ok, unknown, warning
 from agent.model.etcd.cluster import Membership
-from agent.model.ids import MemberId, PeerUrl
+from agent.model.ids import PeerUrl
 from agent.model.known import Unknown, UnknownReason
 from agent.model.settings.shared_settings import is_tls
 
 OLD_AUTHORITY = 'set tls.mode = "files", with certificates of the old cluster\'s authority'
 ROOT = "give the agents the role root: a login in [auth], or the common name of tls.cert (docs/auth.md)"
-
-
-@dataclass(frozen=True, slots=True)
-class Probed:
-    """What happened while a learner was listed at this instance's peer URL."""
-
-    connected: frozenset[MemberId] = frozenset()
-    rejected: Mapping[str, str] = field(default_factory=dict)
-    """Why TLS failed, by the address that the connection came from."""
-    failure: Unknown | None = None
-    """Why the probe could not listen, or could not add its learner."""
-    left_behind: Unknown | None = None
-    """Why its learner may still be listed."""
 
 
 def judge_transport(facts: ClusterFacts, own_peer_url: PeerUrl, *, has_certificates: bool) -> Iterator[Finding]:
@@ -114,34 +100,3 @@ def _peer_fault(member: OldMember) -> Finding | None:
             " --peer-auto-tls has no authority, and --peer-cert-allowed-cn must allow the group's name"
         )
     return failure(check, f"{entry}: {member.peer_failure.detail}", impact, fix)
-
-
-def judge_probe(facts: ClusterFacts, own_peer_url: PeerUrl, probed: Probed) -> Iterator[Finding]:
-    """Check that every old member connected to the probe's learner, and that the learner was removed."""
-    check, impact = "probe", "a member of the group could not catch up, or would be cut off by an election"
-    not_connected = [each for each in facts.members if each.entry.id not in probed.connected]
-    if probed.left_behind is not None:
-        found = f"the probe's learner at {own_peer_url} may still be listed: {probed.left_behind.detail}"
-        yield failure(check, found, "etcd adds no other learner meanwhile", "run the command again to remove it")
-    if probed.failure is not None:
-        found = f"the probe failed: {probed.failure.detail}"
-        yield failure(check, found, "a member of the group would fail likewise", "remove that cause, and try again")
-    elif not_connected and probed.rejected:
-        reasons = "; ".join(f"from {address}: {why}" for address, why in sorted(probed.rejected.items()))
-        found = f"{listed(each.entry for each in not_connected)} did not get through TLS at {own_peer_url} ({reasons})"
-        fix = (
-            "each side must trust the other's peer certificate, "
-            "which must allow server and client use and name its address"
-        )
-        yield failure(check, found, impact, fix)
-    elif not_connected:
-        found = f"{listed(each.entry for each in not_connected)} did not connect to {own_peer_url}"
-        yield failure(check, found, impact, "allow that port from the old members in the group's security group")
-    else:
-        yield ok(check, f"every old member connects to {own_peer_url}")
-
-
-def not_probed(own_peer_url: PeerUrl, *, asked: bool) -> Finding:
-    fix = "fix the failures first" if asked else "add --probe, which lists a learner there for a moment"
-    found = f"not checked: whether the old members can connect to {own_peer_url}"
-    return unknown("probe", found, "a member of the group may never catch up", fix)

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 
-from agent.cli.adopt.checks.facts import OldMember, listed
+from agent.cli.adopt.checks.old_cluster import OldMember, listed
 from agent.cli.doctor.finding import Finding, failure, ok, unknown, warning
 from agent.model.aws.fleet import Fleet
 from agent.model.hold import HOLD_TAG, UNTIL_ADOPTED, Hold, in_force

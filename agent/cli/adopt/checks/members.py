@@ -1,4 +1,4 @@
-"""Checks the old cluster's member list, its health and the size of its database. Pure."""
+"""Checks the given endpoints, the old cluster's member list and its health. Pure."""
 
 from __future__ import annotations
 
@@ -6,19 +6,12 @@ from collections import Counter
 from collections.abc import Iterator
 
 from agent.cli.adopt.checks.access import ROOT
-from agent.cli.adopt.checks.facts import ClusterFacts, listed, probe_entry
-from agent.cli.doctor.disk import size_text
-from agent.cli.doctor.finding import Finding, failure, ok, unknown, warning
-from agent.host.start_failures import MIN_FREE_BYTES
+from agent.cli.adopt.checks.old_cluster import ClusterFacts, listed, probe_entry
+from agent.cli.doctor.finding import Finding, failure, ok, warning
 from agent.model.etcd.cluster import MOST_VOTERS, Membership, MemberStatus
 from agent.model.ids import PeerUrl
 from agent.model.known import Unknown, UnknownReason
 from agent.model.settings.combinations import Feature, clash, of_members
-
-FULL_PERCENT = 90
-"""A database that fills this much of the group's quota could reach it during the adoption."""
-TRANSFER_BYTES_PER_SECOND = 100 << 20
-"""A little less than a gp3 volume writes at its default throughput."""
 
 
 def judge_endpoints(facts: ClusterFacts) -> Iterator[Finding]:
@@ -95,26 +88,3 @@ def _faults(facts: ClusterFacts) -> Iterator[Finding]:
     if pair := clash({Feature.HANDOVER}, of_members(statuses)):
         found = f"a downgrade to {max(each.downgrade_to for each in statuses)} is enabled"
         yield failure(check, found, pair.why, "finish it, or `etcdctl downgrade cancel`")
-
-
-def judge_database(facts: ClusterFacts, quota_bytes: int, free_bytes: int | Unknown) -> Iterator[Finding]:
-    """Check the largest database: a new member gets the whole file of the leader, which can be any member."""
-    check = "database"
-    size = max((each.db_size_bytes for each in facts.statuses.values()), default=None)
-    if size is None:
-        return
-    found = f"{size_text(size)} of the group's quota of {size_text(quota_bytes)}"
-    shrink = "or compact and defragment the old members"
-    if size * 100 >= quota_bytes * FULL_PERCENT:
-        impact = "the first member that reaches its quota stops the writes of the whole cluster"
-        yield failure(check, found, impact, f"raise etcd.quota_backend_bytes, {shrink}")
-    elif isinstance(free_bytes, Unknown):
-        yield unknown(check, f"{found}; free space: {free_bytes.detail}", "it may not fit", "run this as root")
-    elif free_bytes < 2 * size + MIN_FREE_BYTES:
-        finding = failure if free_bytes < size + MIN_FREE_BYTES else warning
-        impact = "a member needs room for the database and the raft log, and for a second copy when it defragments"
-        yield finding(check, f"{found}; {size_text(free_bytes)} are free here", impact, f"use larger volumes, {shrink}")
-    else:
-        seconds = -(-size // TRANSFER_BYTES_PER_SECOND)
-        speed = f"about {seconds} s for each new member at {size_text(TRANSFER_BYTES_PER_SECOND)}/s"
-        yield ok(check, f"{found}; {size_text(free_bytes)} are free here; the transfer takes {speed}")

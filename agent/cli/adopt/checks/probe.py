@@ -15,15 +15,16 @@ import socket
 import socketserver
 import ssl
 import threading
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import contextmanager, suppress
+from dataclasses import dataclass, field
 from datetime import timedelta
 from functools import partial
 
 from tenacity import Retrying, retry_if_exception_type, stop_after_delay, wait_fixed
 
-from agent.cli.adopt.checks.access import Probed
-from agent.cli.adopt.checks.facts import probe_entry
+from agent.cli.adopt.checks.old_cluster import ClusterFacts, listed, probe_entry
+from agent.cli.doctor.finding import Finding, failure, ok, unknown
 from agent.cli.doctor.known import known
 from agent.etcd.channels import TlsFiles, host_and_port
 from agent.etcd.client import EtcdClient
@@ -31,7 +32,7 @@ from agent.model.addresses import canonical_address
 from agent.model.etcd.cluster import Membership
 from agent.model.faults import CallError, Unavailable
 from agent.model.ids import ClientUrl, MemberId, PeerUrl
-from agent.model.known import UnknownReason
+from agent.model.known import Unknown, UnknownReason
 from agent.model.limits import HTTP_REQUEST
 from agent.system.durable_files import explained
 from agent.system.sockets import resolve
@@ -42,6 +43,22 @@ CHANGE_WAIT = timedelta(seconds=30)
 """For a change of the member list. etcd refuses one for 5 s after a member has connected."""
 REQUEST_SECONDS = 5.0
 SENDER = re.compile(rb"\r\nX-Server-From: ([0-9a-f]{1,16})\r\n", re.IGNORECASE)
+
+
+@dataclass(frozen=True, slots=True)
+class Probed:
+    """What happened while a learner was listed at this instance's peer URL."""
+
+    connected: frozenset[MemberId] = frozenset()
+    rejected: Mapping[str, str] = field(default_factory=dict)
+    """Why TLS failed, by the address that the connection came from."""
+    failure: Unknown | None = None
+    """Why the probe could not listen, or could not add its learner."""
+    left_behind: Unknown | None = None
+    """Why its learner may still be listed."""
+
+
+# ---- reading ---------------------------------------------------------------------------------------------------------
 
 
 def probe(
@@ -161,3 +178,37 @@ def _listening(peer_url: PeerUrl, tls: TlsFiles | None, checks_addresses: bool) 
             yield port
         finally:
             port.shutdown()
+
+
+# ---- checking: pure --------------------------------------------------------------------------------------------------
+
+
+def judge_probe(facts: ClusterFacts, own_peer_url: PeerUrl, probed: Probed) -> Iterator[Finding]:
+    """Check that every old member connected to the probe's learner, and that the learner was removed."""
+    check, impact = "probe", "a member of the group could not catch up, or would be cut off by an election"
+    not_connected = [each for each in facts.members if each.entry.id not in probed.connected]
+    if probed.left_behind is not None:
+        found = f"the probe's learner at {own_peer_url} may still be listed: {probed.left_behind.detail}"
+        yield failure(check, found, "etcd adds no other learner meanwhile", "run the command again to remove it")
+    if probed.failure is not None:
+        found = f"the probe failed: {probed.failure.detail}"
+        yield failure(check, found, "a member of the group would fail likewise", "remove that cause, and try again")
+    elif not_connected and probed.rejected:
+        reasons = "; ".join(f"from {address}: {why}" for address, why in sorted(probed.rejected.items()))
+        found = f"{listed(each.entry for each in not_connected)} did not get through TLS at {own_peer_url} ({reasons})"
+        fix = (
+            "each side must trust the other's peer certificate, "
+            "which must allow server and client use and name its address"
+        )
+        yield failure(check, found, impact, fix)
+    elif not_connected:
+        found = f"{listed(each.entry for each in not_connected)} did not connect to {own_peer_url}"
+        yield failure(check, found, impact, "allow that port from the old members in the group's security group")
+    else:
+        yield ok(check, f"every old member connects to {own_peer_url}")
+
+
+def not_probed(own_peer_url: PeerUrl, *, asked: bool) -> Finding:
+    fix = "fix the failures first" if asked else "add --probe, which lists a learner there for a moment"
+    found = f"not checked: whether the old members can connect to {own_peer_url}"
+    return unknown("probe", found, "a member of the group may never catch up", fix)

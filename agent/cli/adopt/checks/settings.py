@@ -12,7 +12,7 @@ from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from datetime import timedelta
 
-from agent.cli.adopt.checks.facts import OldMember, listed
+from agent.cli.adopt.checks.old_cluster import OldMember, listed
 from agent.cli.doctor.finding import Finding, ok, unknown, warning
 from agent.model.known import Unknown
 from agent.settings.schema import Etcd

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Mapping
 
-from agent.cli.adopt.checks.facts import listed
+from agent.cli.adopt.checks.old_cluster import listed
 from agent.cli.doctor.finding import Finding, failure, ok, warning
 from agent.decide.upgrade import checks
 from agent.model.etcd.cluster import MemberStatus

@@ -1,0 +1,39 @@
+"""Checks that the old cluster's database fits the group's quota and this instance's disk."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+
+from agent.cli.adopt.checks.old_cluster import ClusterFacts
+from agent.cli.doctor.disk import size_text
+from agent.cli.doctor.finding import Finding, failure, ok, unknown, warning
+from agent.host.start_failures import MIN_FREE_BYTES
+from agent.model.known import Unknown
+
+FULL_PERCENT = 90
+"""A database that fills this much of the group's quota could reach it during the adoption."""
+TRANSFER_BYTES_PER_SECOND = 100 << 20
+"""A little less than a gp3 volume writes at its default throughput."""
+
+
+def judge_database(facts: ClusterFacts, quota_bytes: int, free_bytes: int | Unknown) -> Iterator[Finding]:
+    """Check the largest database: a new member gets the whole file of the leader, which can be any member."""
+    check = "database"
+    size = max((each.db_size_bytes for each in facts.statuses.values()), default=None)
+    if size is None:
+        return
+    found = f"{size_text(size)} of the group's quota of {size_text(quota_bytes)}"
+    shrink = "or compact and defragment the old members"
+    if size * 100 >= quota_bytes * FULL_PERCENT:
+        impact = "the first member that reaches its quota stops the writes of the whole cluster"
+        yield failure(check, found, impact, f"raise etcd.quota_backend_bytes, {shrink}")
+    elif isinstance(free_bytes, Unknown):
+        yield unknown(check, f"{found}; free space: {free_bytes.detail}", "it may not fit", "run this as root")
+    elif free_bytes < 2 * size + MIN_FREE_BYTES:
+        finding = failure if free_bytes < size + MIN_FREE_BYTES else warning
+        impact = "a member needs room for the database and the raft log, and for a second copy when it defragments"
+        yield finding(check, f"{found}; {size_text(free_bytes)} are free here", impact, f"use larger volumes, {shrink}")
+    else:
+        seconds = -(-size // TRANSFER_BYTES_PER_SECOND)
+        speed = f"about {seconds} s for each new member at {size_text(TRANSFER_BYTES_PER_SECOND)}/s"
+        yield ok(check, f"{found}; {size_text(free_bytes)} are free here; the transfer takes {speed}")
