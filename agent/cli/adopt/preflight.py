@@ -10,14 +10,11 @@ from agent.cli.adopt.checks import access, database, group, members, old_cluster
 from agent.cli.adopt.checks import probe as probing
 from agent.cli.adopt.checks import settings as compared
 from agent.cli.adopt.checks.old_cluster import ClusterFacts, probe_entry
-from agent.cli.doctor import disk
 from agent.cli.doctor.finding import Finding, exit_code
 from agent.cli.doctor.known import known
 from agent.etcd.channels import TlsFiles
 from agent.etcd.client import EtcdClient
-from agent.host.client import EtcdBinary
 from agent.model.aws.fleet import Fleet
-from agent.model.bucket.generation import GenerationRecord
 from agent.model.etcd.cluster import Membership, MemberStatus
 from agent.model.ids import ClientUrl, MemberId
 from agent.model.known import Unknown
@@ -25,8 +22,7 @@ from agent.model.observation import OPERATOR
 from agent.settings.schema import Settings
 from agent.wiring.clients import Wiring
 from agent.wiring.credentials import login
-from agent.wiring.status_client import agent_states
-from agent.wiring.tls_files import client_tls_files, server_tls_files
+from agent.wiring.tls_files import client_tls_files
 
 
 @dataclass(frozen=True, slots=True)
@@ -53,20 +49,20 @@ def examine_old_cluster(
     misplaced = group.misplaced(None if me is OPERATOR else me.instance, fleet)
     membership = None if isinstance(facts.membership, Unknown) else facts.membership
     urls = {each.entry.id: each.url for each in facts.members if not isinstance(each.url, Unknown)}
-    found = list(members.judge_endpoints(facts))
+    found = list(members.check_endpoints(facts))
     if membership is not None:
-        found += [*members.judge_list(membership, me.peer_url), *members.judge_health(facts)]
-        found += compared.judge(facts.members, settings.etcd)
+        found += [*members.check_list(membership, me.peer_url), *members.check_health(facts)]
+        found += compared.check(facts.members, settings.etcd)
     if misplaced is not None:
         found.append(misplaced)
     else:
         assert isinstance(fleet, Fleet)
-        group_facts = _group(settings, clients, fleet)
-        found += group.judge(group_facts)
+        group_facts = group.read(clients, fleet)
+        found += group.check(group_facts)
         if membership is not None:
-            found += [*group.judge_overlap(group_facts, facts.members), *_fit(settings, clients, facts, membership)]
+            found += [*group.check_overlap(group_facts, facts.members), *_fit(settings, clients, facts, membership)]
             if probe and exit_code(found) == 0:
-                found += probing.judge_probe(facts, me.peer_url, _probe(settings, clients, membership, urls))
+                found += probing.examine(clients, facts, membership, list(urls.values()))
             else:
                 found.append(probing.not_probed(me.peer_url, asked=probe))
     if membership is not None:
@@ -79,47 +75,15 @@ def examine_old_cluster(
 def _read(settings: Settings, clients: Wiring, endpoints: Sequence[ClientUrl], tls: TlsFiles | None) -> ClusterFacts:
     agents = old_cluster.Reader(clients.etcd, client_tls_files(settings))
     with closing(EtcdClient(tls, login=login(settings))) as etcd:
-        return old_cluster.read(
-            endpoints, agents, None if tls is None else old_cluster.Reader(etcd, tls), _peer_tls(settings)
-        )
-
-
-def _peer_tls(settings: Settings) -> TlsFiles | None:
-    files = server_tls_files(settings)
-    return None if files is None else TlsFiles(files.peer_ca, files.peer_cert, files.peer_key)
+        operator = None if tls is None else old_cluster.Reader(etcd, tls)
+        return old_cluster.read(endpoints, agents, operator, old_cluster.peer_tls_files(settings))
 
 
 def _fit(settings: Settings, clients: Wiring, facts: ClusterFacts, membership: Membership) -> Iterator[Finding]:
     """Check that a member on this instance could join."""
-    etcd = settings.etcd
-    free_bytes = known(lambda: disk.filesystem(etcd.data_root, "").free_bytes)
-    yield from versions.judge(known(EtcdBinary(etcd.binary).version), facts.statuses, clients.policy)
-    yield from database.judge_database(facts, etcd.quota_backend_bytes, free_bytes)
-    yield from access.judge_transport(facts, clients.me.peer_url, has_certificates=settings.tls.mode != "off")
-    yield from access.judge_authentication(facts)
-    yield from access.judge_client_ports(facts, membership)
-    yield from access.judge_peer_ports(facts)
-
-
-def _group(settings: Settings, clients: Wiring, fleet: Fleet) -> group.GroupFacts:
-    bucket = clients.bucket
-    has_generation = isinstance(known(lambda: bucket.head(None)), GenerationRecord)
-    return group.GroupFacts(
-        fleet,
-        agent_states(settings, fleet),
-        known(bucket.hold),
-        has_generation,
-        known(bucket.verdict),
-        clients.cloud.others,
-    )
-
-
-def _probe(
-    settings: Settings, clients: Wiring, membership: Membership, urls: Mapping[MemberId, ClientUrl]
-) -> probing.Probed:
-    skipped = any(
-        flag.endswith("peer-skip-client-san-verification") and value == "true" for flag, value in settings.etcd.extra
-    )
-    peer_url = clients.me.peer_url
-    tls = _peer_tls(settings)
-    return probing.probe(clients.etcd, list(urls.values()), membership, peer_url, tls, checks_addresses=not skipped)
+    yield from versions.examine(settings, facts, clients.policy)
+    yield from database.examine(settings, facts)
+    yield from access.check_transport(facts, clients.me.peer_url, has_certificates=settings.tls.mode != "off")
+    yield from access.check_authentication(facts)
+    yield from access.check_client_ports(facts, membership)
+    yield from access.check_peer_ports(facts)

@@ -15,7 +15,7 @@ OLD_AUTHORITY = 'set tls.mode = "files", with certificates of the old cluster\'s
 ROOT = "give the agents the role root: a login in [auth], or the common name of tls.cert (docs/auth.md)"
 
 
-def judge_transport(facts: ClusterFacts, own_peer_url: PeerUrl, *, has_certificates: bool) -> Iterator[Finding]:
+def check_transport(facts: ClusterFacts, own_peer_url: PeerUrl, *, has_certificates: bool) -> Iterator[Finding]:
     """Compare the use of TLS. A group with certificates and a plain peer URL has `tls.also = "off"`."""
     peers = {is_tls(url) for each in facts.members for url in each.entry.peer_urls}
     clients = {is_tls(url) for each in facts.members for url in each.entry.client_urls}
@@ -42,7 +42,7 @@ def _kind(tls: set[bool]) -> str:
     return " and ".join("TLS" if each else "plain text" for each in sorted(tls))
 
 
-def judge_authentication(facts: ClusterFacts) -> Iterator[Finding]:
+def check_authentication(facts: ClusterFacts) -> Iterator[Finding]:
     check, why = "authentication", facts.root_failure
     if why is None and isinstance(facts.authenticates, Unknown):
         yield ok(check, "the agents may make the calls that need the role root")
@@ -57,7 +57,7 @@ def judge_authentication(facts: ClusterFacts) -> Iterator[Finding]:
         yield failure(check, found, "the agents can neither add members nor take snapshots", fix)
 
 
-def judge_client_ports(facts: ClusterFacts, membership: Membership) -> Iterator[Finding]:
+def check_client_ports(facts: ClusterFacts, membership: Membership) -> Iterator[Finding]:
     """A member that answers no credentials at all is reported by the check of health."""
     check = "client-ports"
     for each in facts.members:
@@ -76,7 +76,7 @@ def judge_client_ports(facts: ClusterFacts, membership: Membership) -> Iterator[
         yield ok(check, f"the agents reach {listed(urls)}")
 
 
-def judge_peer_ports(facts: ClusterFacts) -> Iterator[Finding]:
+def check_peer_ports(facts: ClusterFacts) -> Iterator[Finding]:
     found = [fault for each in facts.members if (fault := _peer_fault(each))]
     urls = listed(url for each in facts.members for url in each.entry.peer_urls)
     yield from found or [ok("peer-ports", f"this instance reaches {urls}")]

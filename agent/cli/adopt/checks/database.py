@@ -5,10 +5,12 @@ from __future__ import annotations
 from collections.abc import Iterator
 
 from agent.cli.adopt.checks.old_cluster import ClusterFacts
-from agent.cli.doctor.disk import size_text
+from agent.cli.doctor.disk import filesystem, size_text
 from agent.cli.doctor.finding import Finding, failure, ok, unknown, warning
+from agent.cli.doctor.known import known
 from agent.host.start_failures import MIN_FREE_BYTES
 from agent.model.known import Unknown
+from agent.settings.schema import Settings
 
 FULL_PERCENT = 90
 """A database that fills this much of the group's quota could reach it during the adoption."""
@@ -16,7 +18,22 @@ TRANSFER_BYTES_PER_SECOND = 100 << 20
 """A little less than a gp3 volume writes at its default throughput."""
 
 
-def judge_database(facts: ClusterFacts, quota_bytes: int, free_bytes: int | Unknown) -> Iterator[Finding]:
+def examine(settings: Settings, facts: ClusterFacts) -> Iterator[Finding]:
+    return check(facts, settings.etcd.quota_backend_bytes, read(settings))
+
+
+# ---- reading ---------------------------------------------------------------------------------------------------------
+
+
+def read(settings: Settings) -> int | Unknown:
+    """Return the free bytes of the data root's filesystem."""
+    return known(lambda: filesystem(settings.etcd.data_root, "").free_bytes)
+
+
+# ---- checking: pure --------------------------------------------------------------------------------------------------
+
+
+def check(facts: ClusterFacts, quota_bytes: int, free_bytes: int | Unknown) -> Iterator[Finding]:
     """Check the largest database: a new member gets the whole file of the leader, which can be any member."""
     check = "database"
     size = max((each.db_size_bytes for each in facts.statuses.values()), default=None)

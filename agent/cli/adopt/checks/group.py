@@ -1,4 +1,4 @@
-"""Checks that the group is ready to adopt: on hold, with running agents, and apart from the old members. Pure."""
+"""Checks that the group is ready to adopt: on hold, with running agents, and apart from the old members."""
 
 from __future__ import annotations
 
@@ -7,13 +7,17 @@ from dataclasses import dataclass, field
 
 from agent.cli.adopt.checks.old_cluster import OldMember, listed
 from agent.cli.doctor.finding import Finding, failure, ok, unknown, warning
+from agent.cli.doctor.known import known
 from agent.model.aws.fleet import Fleet
+from agent.model.bucket.generation import GenerationRecord
 from agent.model.hold import HOLD_TAG, UNTIL_ADOPTED, Hold, in_force
 from agent.model.ids import InstanceId
 from agent.model.known import Unknown
 from agent.model.observation import BucketUnsound, BucketVerdict
 from agent.model.settings.combinations import Feature, clash
 from agent.summary.values import AgentState
+from agent.wiring.clients import Wiring
+from agent.wiring.status_client import agent_states
 
 ANSWERING = (AgentState.RUNNING, AgentState.STARTING)
 
@@ -33,6 +37,25 @@ class GroupFacts:
     """The second address of each dual-stack instance, by its first."""
 
 
+# ---- reading ---------------------------------------------------------------------------------------------------------
+
+
+def read(clients: Wiring, fleet: Fleet) -> GroupFacts:
+    bucket = clients.bucket
+    has_generation = isinstance(known(lambda: bucket.head(None)), GenerationRecord)
+    return GroupFacts(
+        fleet,
+        agent_states(clients.settings, fleet),
+        known(bucket.hold),
+        has_generation,
+        known(bucket.verdict),
+        clients.cloud.others,
+    )
+
+
+# ---- checking: pure --------------------------------------------------------------------------------------------------
+
+
 def misplaced(instance: InstanceId | None, fleet: Fleet | Unknown) -> Finding | None:
     """Return why the group cannot be checked from here. `instance` is None if IMDS does not answer."""
     impact = "the network, the disk and the group's etcd cannot be checked"
@@ -44,7 +67,7 @@ def misplaced(instance: InstanceId | None, fleet: Fleet | Unknown) -> Finding | 
     return None
 
 
-def judge(facts: GroupFacts) -> Iterator[Finding]:
+def check(facts: GroupFacts) -> Iterator[Finding]:
     yield from _hold(facts)
     yield from _agents(facts.agents)
     yield _capacity(facts)
@@ -114,7 +137,7 @@ def _bucket(verdict: BucketVerdict | Unknown) -> Finding:
     return ok(check, "it honours conditional writes, and no lifecycle rule is known to expire the records")
 
 
-def judge_overlap(facts: GroupFacts, members: Sequence[OldMember]) -> Iterator[Finding]:
+def check_overlap(facts: GroupFacts, members: Sequence[OldMember]) -> Iterator[Finding]:
     """An old member's instance that has the discovery tags is part of the fleet, so this finds it too."""
     check = "overlap"
     found = list[str]()

@@ -14,7 +14,7 @@ from agent.model.known import Unknown, UnknownReason
 from agent.model.settings.combinations import Feature, clash, of_members
 
 
-def judge_endpoints(facts: ClusterFacts) -> Iterator[Finding]:
+def check_endpoints(facts: ClusterFacts) -> Iterator[Finding]:
     """Check that all given endpoints answer for one cluster, and that it has a quorum."""
     silent = {url: each for url, each in facts.given.items() if isinstance(each, Unknown)}
     clusters = {url: each.cluster_id for url, each in facts.given.items() if isinstance(each, MemberStatus)}
@@ -37,7 +37,7 @@ def judge_endpoints(facts: ClusterFacts) -> Iterator[Finding]:
         yield ok("endpoints", f"{listed(clusters)}: cluster {next(iter(clusters.values()))}, with a quorum")
 
 
-def judge_list(membership: Membership, own_peer_url: PeerUrl) -> Iterator[Finding]:
+def check_list(membership: Membership, own_peer_url: PeerUrl) -> Iterator[Finding]:
     """Check that every member is a started voter with its own name, and that there is room for another voter."""
     check = "members"
     leftover = probe_entry(membership, own_peer_url)
@@ -65,7 +65,7 @@ def judge_list(membership: Membership, own_peer_url: PeerUrl) -> Iterator[Findin
         yield ok(check, f"voters: {listed(voters)}")
 
 
-def judge_health(facts: ClusterFacts) -> Iterator[Finding]:
+def check_health(facts: ClusterFacts) -> Iterator[Finding]:
     found = list(_faults(facts))
     yield from found or [ok("health", "every member has a leader and has caught up; no alarm")]
 

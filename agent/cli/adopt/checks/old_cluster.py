@@ -20,7 +20,9 @@ from agent.model.addresses import canonical_address, url_of
 from agent.model.etcd.cluster import Member, Membership, MemberStatus
 from agent.model.ids import ClientUrl, PeerUrl
 from agent.model.known import NOT_ASKED, Unknown, UnknownReason
+from agent.settings.schema import Settings
 from agent.system.sockets import resolve
+from agent.wiring.tls_files import server_tls_files
 
 T = TypeVar("T")
 
@@ -140,6 +142,12 @@ def read(
         return ClusterFacts(given, membership, members)
     authenticates, root = _twice(lambda: agents.etcd.authenticates(url)), _twice(lambda: agents.etcd.require_root(url))
     return ClusterFacts(given, membership, members, authenticates, root)
+
+
+def peer_tls_files(settings: Settings) -> TlsFiles | None:
+    """Return the files with which this instance's member would talk to its peers."""
+    files = server_tls_files(settings)
+    return None if files is None else TlsFiles(files.peer_ca, files.peer_cert, files.peer_key)
 
 
 def _twice(call: Callable[[], T]) -> T | Unknown:

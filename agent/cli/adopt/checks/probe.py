@@ -23,7 +23,7 @@ from functools import partial
 
 from tenacity import Retrying, retry_if_exception_type, stop_after_delay, wait_fixed
 
-from agent.cli.adopt.checks.old_cluster import ClusterFacts, listed, probe_entry
+from agent.cli.adopt.checks.old_cluster import ClusterFacts, listed, peer_tls_files, probe_entry
 from agent.cli.doctor.finding import Finding, failure, ok, unknown
 from agent.cli.doctor.known import known
 from agent.etcd.channels import TlsFiles, host_and_port
@@ -36,6 +36,7 @@ from agent.model.known import Unknown, UnknownReason
 from agent.model.limits import HTTP_REQUEST
 from agent.system.durable_files import explained
 from agent.system.sockets import resolve
+from agent.wiring.clients import Wiring
 
 WAIT = timedelta(seconds=15)
 """For the members to connect. Each dials ten times a second."""
@@ -56,6 +57,18 @@ class Probed:
     """Why the probe could not listen, or could not add its learner."""
     left_behind: Unknown | None = None
     """Why its learner may still be listed."""
+
+
+def examine(
+    clients: Wiring, facts: ClusterFacts, membership: Membership, urls: Sequence[ClientUrl]
+) -> Iterator[Finding]:
+    """Run the probe, which changes the member list through `urls`, and check what it saw."""
+    settings = clients.settings
+    skipped = any(
+        flag.endswith("peer-skip-client-san-verification") and value == "true" for flag, value in settings.etcd.extra
+    )
+    peer_url, tls = clients.me.peer_url, peer_tls_files(settings)
+    return check(facts, peer_url, probe(clients.etcd, urls, membership, peer_url, tls, checks_addresses=not skipped))
 
 
 # ---- reading ---------------------------------------------------------------------------------------------------------
@@ -183,7 +196,7 @@ def _listening(peer_url: PeerUrl, tls: TlsFiles | None, checks_addresses: bool) 
 # ---- checking: pure --------------------------------------------------------------------------------------------------
 
 
-def judge_probe(facts: ClusterFacts, own_peer_url: PeerUrl, probed: Probed) -> Iterator[Finding]:
+def check(facts: ClusterFacts, own_peer_url: PeerUrl, probed: Probed) -> Iterator[Finding]:
     """Check that every old member connected to the probe's learner, and that the learner was removed."""
     check, impact = "probe", "a member of the group could not catch up, or would be cut off by an election"
     not_connected = [each for each in facts.members if each.entry.id not in probed.connected]

@@ -34,7 +34,7 @@ class Compared:
     read: Callable[[Mapping[str, str]], str | None] | None = None  # None: the flag's value, as it is
 
 
-def judge(members: Sequence[OldMember], etcd: Etcd) -> Iterator[Finding]:
+def check(members: Sequence[OldMember], etcd: Etcd) -> Iterator[Finding]:
     """Warn of each setting that differs and of the v2 API, then list the unrevealed and the equal settings."""
     flags = {each.name: _revealed(each) for each in members}
     same, unread = list[str](), list[str]()

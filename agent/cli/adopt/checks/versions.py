@@ -1,22 +1,40 @@
-"""Checks that the group's etcd can join the old members, by the checks that its agents will make. Pure."""
+"""Checks that the group's etcd can join the old members, by the checks that its agents will make."""
 
 from __future__ import annotations
 
 from collections.abc import Iterator, Mapping
 
-from agent.cli.adopt.checks.old_cluster import listed
+from agent.cli.adopt.checks.old_cluster import ClusterFacts, listed
 from agent.cli.doctor.finding import Finding, failure, ok, warning
+from agent.cli.doctor.known import known
 from agent.decide.upgrade import checks
+from agent.host.client import EtcdBinary
 from agent.model.etcd.cluster import MemberStatus
 from agent.model.etcd.versions import LINES, Minor, advice_on, dotted, fatal_bug, minor_of, next_minor, what_to_install
 from agent.model.known import Unknown
 from agent.model.policy import Policy
+from agent.settings.schema import Settings
 
 CHECK = "versions"
 CANNOT_JOIN = "the agents do not join"
 
 
-def judge(installed: str | Unknown, members: Mapping[str, MemberStatus], policy: Policy) -> Iterator[Finding]:
+def examine(settings: Settings, facts: ClusterFacts, policy: Policy) -> Iterator[Finding]:
+    return check(read(settings), facts.statuses, policy)
+
+
+# ---- reading ---------------------------------------------------------------------------------------------------------
+
+
+def read(settings: Settings) -> str | Unknown:
+    """Return the version of this instance's etcd."""
+    return known(EtcdBinary(settings.etcd.binary).version)
+
+
+# ---- checking: pure --------------------------------------------------------------------------------------------------
+
+
+def check(installed: str | Unknown, members: Mapping[str, MemberStatus], policy: Policy) -> Iterator[Finding]:
     """Yield what keeps the installed etcd from joining, or else one warning or ok. Yield nothing without members."""
     if not members:
         return

@@ -35,7 +35,7 @@ HERE_WITH_TLS = PeerUrl(HERE.replace("http:", "https:"))
 )
 def test_tls(member: OldMember, group_has: str, level: Level, words: str) -> None:
     here = HERE_WITH_TLS if group_has == "tls" else HERE
-    says(access.judge_transport(cluster(member), here, has_certificates=group_has != "off"), level, words)
+    says(access.check_transport(cluster(member), here, has_certificates=group_has != "off"), level, words)
 
 
 @pytest.mark.parametrize(
@@ -50,7 +50,7 @@ def test_tls(member: OldMember, group_has: str, level: Level, words: str) -> Non
     ],
 )
 def test_authentication(changes: dict[str, Any], level: Level, words: str) -> None:
-    says(access.judge_authentication(replace(with_third(), **changes)), level, words)
+    says(access.check_authentication(replace(with_third(), **changes)), level, words)
 
 
 @pytest.mark.parametrize(
@@ -63,7 +63,7 @@ def test_authentication(changes: dict[str, Any], level: Level, words: str) -> No
 )
 def test_client_ports(changes: dict[str, Any], level: Level, words: str) -> None:
     facts = with_third(**changes)
-    says(access.judge_client_ports(facts, list_of(*(each.entry for each in facts.members))), level, words)
+    says(access.check_client_ports(facts, list_of(*(each.entry for each in facts.members))), level, words)
 
 
 @pytest.mark.parametrize(
@@ -77,4 +77,4 @@ def test_client_ports(changes: dict[str, Any], level: Level, words: str) -> None
     ],
 )
 def test_peer_ports(changes: dict[str, Any], level: Level, words: str) -> None:
-    says(access.judge_peer_ports(with_third(**changes)), level, words)
+    says(access.check_peer_ports(with_third(**changes)), level, words)

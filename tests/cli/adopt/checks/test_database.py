@@ -24,4 +24,4 @@ from tests.kit.finding_levels import FAILURE, OK, UNKNOWN, WARNING, says
     ],
 )
 def test_the_largest_database_must_fit(size: int, free: int | Unknown, level: Level, words: str) -> None:
-    says(database.judge_database(with_third(status=answer(db_size_bytes=size)), 2 * GIB, free), level, words)
+    says(database.check(with_third(status=answer(db_size_bytes=size)), 2 * GIB, free), level, words)

@@ -51,16 +51,16 @@ READY = group.GroupFacts(tagged()["fleet"], RUNNING, None, has_generation=False,
     ],
 )
 def test_the_group(changes: dict[str, Any], level: Level, words: str) -> None:
-    says(group.judge(replace(READY, **changes)), level, words)
+    says(group.check(replace(READY, **changes)), level, words)
 
 
 def test_an_old_member_is_no_instance_of_the_fleet() -> None:
     at_b = replace(old(1), addresses={"etcd-1": frozenset({IPS[B]})})
-    says(group.judge_overlap(READY, [old(1)]), OK)
-    says(group.judge_overlap(READY, [at_b]), FAILURE, f"{IPS[B]} of the fleet's instance {B}")
-    says(group.judge_overlap(replace(READY, other_addresses={IPS[C]: "10.9.0.1"}), [old(1)]), FAILURE, C)
-    says(group.judge_overlap(READY, [replace(old(3), entry=third_entry(name=C))]), FAILURE, "named after")
-    says(group.judge_overlap(replace(READY, fleet=fleet(instance(B, InstanceState.TERMINATED))), [at_b]), OK)
+    says(group.check_overlap(READY, [old(1)]), OK)
+    says(group.check_overlap(READY, [at_b]), FAILURE, f"{IPS[B]} of the fleet's instance {B}")
+    says(group.check_overlap(replace(READY, other_addresses={IPS[C]: "10.9.0.1"}), [old(1)]), FAILURE, C)
+    says(group.check_overlap(READY, [replace(old(3), entry=third_entry(name=C))]), FAILURE, "named after")
+    says(group.check_overlap(replace(READY, fleet=fleet(instance(B, InstanceState.TERMINATED))), [at_b]), OK)
 
 
 def test_only_an_instance_of_the_group_can_check_it() -> None:

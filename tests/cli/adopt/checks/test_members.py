@@ -32,7 +32,7 @@ SECOND = ClientUrl("http://10.9.0.2:2379")
     ],
 )
 def test_endpoints(changes: dict[str, Any], level: Level, words: str) -> None:
-    says(members.judge_endpoints(replace(with_third(), **changes)), level, words)
+    says(members.check_endpoints(replace(with_third(), **changes)), level, words)
 
 
 @pytest.mark.parametrize(
@@ -48,12 +48,12 @@ def test_endpoints(changes: dict[str, Any], level: Level, words: str) -> None:
     ],
 )
 def test_the_member_list(third: Member, level: Level, words: str) -> None:
-    says(members.judge_list(list_of(old(1).entry, old(2).entry, third), HERE), level, words)
+    says(members.check_list(list_of(old(1).entry, old(2).entry, third), HERE), level, words)
 
 
 @pytest.mark.parametrize(("voters", "level"), [(1, OK), (6, OK), (7, FAILURE)])
 def test_one_more_voter_must_fit(voters: int, level: Level) -> None:
-    says(members.judge_list(list_of(*(old(number + 1).entry for number in range(voters))), HERE), level)
+    says(members.check_list(list_of(*(old(number + 1).entry for number in range(voters))), HERE), level)
 
 
 @pytest.mark.parametrize(
@@ -67,4 +67,4 @@ def test_one_more_voter_must_fit(voters: int, level: Level) -> None:
     ],
 )
 def test_health(changes: dict[str, Any], level: Level, words: str) -> None:
-    says(members.judge_health(with_third(**changes)), level, words)
+    says(members.check_health(with_third(**changes)), level, words)

@@ -60,7 +60,7 @@ def test_one_endpoint_reveals_all_members_and_nothing_is_written(version: EtcdVe
 def test_a_setting_in_the_environment_is_unknown_but_for_the_quota(three: Cluster, agents: Reader) -> None:
     facts = read(urls(three)[:1], agents, None, None)
     assert sorted(str(each.url) for each in facts.members) == urls(three)
-    found = {each.level: each.found for each in settings.judge(facts.members, Etcd())}
+    found = {each.level: each.found for each in settings.check(facts.members, Etcd())}
     assert "quota-backend-bytes is 123456789 on m" in found[Level.WARNING]
     assert "max-txn-ops 128" in found[Level.UNKNOWN]
 
@@ -72,7 +72,7 @@ def test_endpoints_of_two_clusters_are_not_read_further(
     with running(version.etcd, tmp_path, 1) as other:
         facts = read([urls(three)[0], *urls(other)], agents, None, None)
     assert isinstance(facts.membership, Unknown)
-    (found,) = failures(members.judge_endpoints(facts))
+    (found,) = failures(members.check_endpoints(facts))
     assert found.count("is in cluster") == 2
 
 
@@ -84,10 +84,10 @@ def test_a_dead_member_and_an_alarm_are_named(version: EtcdVersion, tmp_path: Pa
         cluster.kill(dead)
         raise_alarm(alive, agents.etcd.status(alive).member_id, "NOSPACE")
         facts = read([alive], agents, None, None)
-    silent, alarm = failures(members.judge_health(facts))
+    silent, alarm = failures(members.check_health(facts))
     assert silent.startswith(f"{dead.name} (")
     assert "NOSPACE" in alarm
-    (peer,) = failures(access.judge_peer_ports(facts))
+    (peer,) = failures(access.check_peer_ports(facts))
     assert f"{dead.peer_url}/members accepts no connection" in peer
 
 
@@ -109,8 +109,8 @@ def test_a_login_has_the_role_root_or_fails(version: EtcdVersion, tmp_path: Path
         with reader() as anonymous:
             without = read([url], anonymous, None, None)
     assert (with_root.authenticates, with_root.root_failure) == (True, None)
-    assert failures([*access.judge_authentication(with_app), *access.judge_client_ports(with_app, listed(with_app))])
-    (refusal,) = members.judge_endpoints(without)
+    assert failures([*access.check_authentication(with_app), *access.check_client_ports(with_app, listed(with_app))])
+    (refusal,) = members.check_endpoints(without)
     assert "[auth]" in refusal.fix
 
 

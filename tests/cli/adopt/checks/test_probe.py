@@ -12,7 +12,7 @@ import pytest
 
 from agent.cli.adopt.checks import members
 from agent.cli.adopt.checks.old_cluster import Reader, read
-from agent.cli.adopt.checks.probe import Probed, judge_probe, probe
+from agent.cli.adopt.checks.probe import Probed, check, probe
 from agent.cli.doctor.finding import Level
 from agent.model.etcd.cluster import Member
 from agent.model.ids import MemberId, PeerUrl
@@ -40,7 +40,7 @@ TWO, ALL = frozenset(map(MemberId, (1, 2))), frozenset(map(MemberId, (1, 2, 3)))
     ],
 )
 def test_the_probe(probed: Probed, level: Level, words: str) -> None:
-    says(judge_probe(with_third(), HERE, probed), level, words)
+    says(check(with_third(), HERE, probed), level, words)
 
 
 def here(cluster: Cluster, scheme: str = "http") -> PeerUrl:
@@ -63,7 +63,7 @@ def test_the_learner_of_a_killed_probe_is_removed(three: Cluster, agents: Reader
     add_when_settled(agents.etcd, url, PeerUrl(f"http://{three.block}.101:2380"))
     (leftover,) = agents.etcd.membership(url).learners
     facts = read([url], agents, None, None)
-    assert not failures([*members.judge_list(listed(facts), leftover.peer_urls[0]), *members.judge_health(facts)])
+    assert not failures([*members.check_list(listed(facts), leftover.peer_urls[0]), *members.check_health(facts)])
     probed = probe(agents.etcd, urls(three), listed(facts), leftover.peer_urls[0], None, wait=PATIENCE)
     assert len(probed.connected) == 3
     assert agents.etcd.membership(url) == before

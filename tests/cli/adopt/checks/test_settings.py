@@ -38,12 +38,12 @@ SAME = (
 )
 def test_only_what_a_member_reveals_is_compared(command: str, level: Level, words: str) -> None:
     member = replace(old(1), command_line=command.split(), quota_bytes=2 * GIB)
-    says(settings.judge([member], Etcd()), level, words)
+    says(settings.check([member], Etcd()), level, words)
 
 
 def test_the_groups_own_settings_are_compared() -> None:
     member = replace(old(1), command_line=f"{SAME} --max-txn-ops=500".split(), quota_bytes=GIB)
     ours = Etcd(quota_backend_bytes=GIB, extra=(("max-txn-ops", "500"),))
-    says(settings.judge([member], ours), OK, "max-txn-ops 500")
-    says(settings.judge([member], replace(ours, auto_compaction_retention=timedelta(0))), WARNING, "off in the group")
-    says(settings.judge([member, old(2)], ours), UNKNOWN, "max-txn-ops 500")
+    says(settings.check([member], ours), OK, "max-txn-ops 500")
+    says(settings.check([member], replace(ours, auto_compaction_retention=timedelta(0))), WARNING, "off in the group")
+    says(settings.check([member, old(2)], ours), UNKNOWN, "max-txn-ops 500")

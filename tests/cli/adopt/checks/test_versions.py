@@ -32,4 +32,4 @@ from tests.kit.finding_levels import FAILURE, OK, WARNING, says
 )
 def test_versions(running: list[str], installed: str | Unknown, level: Level, words: str) -> None:
     statuses = {version: answer(version=version) for version in running}
-    says(versions.judge(installed, statuses, Policy("prod")), level, words)
+    says(versions.check(installed, statuses, Policy("prod")), level, words)
