@@ -39,8 +39,7 @@ from tests.kit.aws.bucket_contents import (
     report,
 )
 from tests.kit.aws.moto_server import PATIENT, REAL, REGION, Gateway, s3_error, unavailable
-from tests.simulation.promises import Promises
-from tests.simulation.sim import Sim
+from tests.kit.parity import a_world_of
 
 FORMED = Formed(ClusterId(0xABC), {MemberId(0x1): A, MemberId(0x2): B})
 HERE = Location("111111111111", "eu-west-1")
@@ -68,22 +67,11 @@ class Real:
         self._gateway.spoil(".", 403, s3_error("AccessDenied"), times=1000)
 
 
-class AnythingGoes(Promises):
-    """Allows the writes that no agent may make."""
-
-    def at_effect(self, *_: object) -> None: ...
-
-    def at_creation(self, *_: object) -> None: ...
-
-    def at_expiry(self, *_: object) -> None: ...
-
-
 class Simulated:
     root = f"etcd/{CLUSTER}/"
 
     def __init__(self) -> None:
-        self._sim = Sim(0, 2, interleave=0.0)
-        self._sim.promises = AnythingGoes(self._sim)
+        self._sim = a_world_of(2)
         one, other = (agent for _, agent in sorted(self._sim.agents.items()))
         self._faults = one.faults
         self.bucket, self.another = one.clients.bucket, other.clients.bucket
@@ -344,6 +332,7 @@ def test_marking_and_expiry_are_idempotent_and_affect_one_snapshot(backend: Back
         backend.place(key)
     bucket.mark_bad(NAME, "its digest differs")
     backend.another.mark_bad(NAME, "again")
+    assert (bucket.why_bad(NAME), bucket.why_bad(LATER)) == ("its digest differs", None)
     assert [(each.bad, each.sound) for each in bucket.snapshots()] == [(True, False), (False, True)]
     for _ in range(2):
         bucket.expire([NAME])

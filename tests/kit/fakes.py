@@ -1,4 +1,4 @@
-"""Fakes of the bucket, the snapshot store and the snapshot task. They answer with given values and record writes."""
+"""Fakes of the bucket and the snapshot store. They answer with given values and record writes."""
 
 from __future__ import annotations
 
@@ -16,7 +16,6 @@ from agent.model.bucket.snapshot import (
     BackupInspection,
     ListedSnapshot,
     Manifest,
-    Origin,
     RestoreTestRecord,
     SnapshotName,
 )
@@ -139,20 +138,3 @@ class FakeStore:
 
     def commit(self, manifest: Manifest) -> None:
         self.committed.append(manifest)
-
-
-@dataclass
-class FakeSnapshotTask:
-    """A snapshot task that returns the given manifest."""
-
-    manifest: Manifest
-    asked: list[object] = field(default_factory=list)
-
-    def take(self, generation: GenerationNumber, origin: Origin, rescued: None, on_bytes: OnBytes) -> Manifest:
-        self.asked.append((generation, origin))
-        on_bytes(1)
-        return self.manifest
-
-    def restore_test(self, name: SnapshotName, on_bytes: OnBytes) -> Manifest | None:
-        self.asked.append(name)
-        return self.manifest

@@ -6,6 +6,7 @@ from collections.abc import Callable
 from datetime import timedelta
 
 from agent.model.decision.tasks import TaskRunning
+from tests.simulation.command_promises import CommandPromises
 from tests.simulation.promises import Promises
 from tests.simulation.sim import Sim
 
@@ -14,6 +15,10 @@ class AnythingGoes(Promises):
     """No invariants: parity tests make calls that no agent may make."""
 
     def at_effect(self, *_: object) -> None: ...
+
+    def at_creation(self, *_: object) -> None: ...
+
+    def at_expiry(self, *_: object) -> None: ...
 
     def at_publishing(self, *_: object) -> None: ...
 
@@ -30,11 +35,15 @@ class AnythingGoes(Promises):
     def may_be_set_aside(self, *_: object) -> None: ...
 
 
+class AnyOrderGoes(CommandPromises):
+    def at_order(self, *_: object) -> None: ...
+
+
 def a_world_of(
     size: int, *, groups: int = 1, etcd: str = "3.5.30", target_groups: tuple[str, ...] = (), certified: bool = False
 ) -> Sim:
     sim = Sim(0, size, groups=groups, interleave=0.0, image=etcd, target_groups=target_groups, certified=certified)
-    sim.promises = AnythingGoes(sim)
+    sim.promises, sim.command_promises = AnythingGoes(sim), AnyOrderGoes(sim)
     return sim
 
 

@@ -274,6 +274,9 @@ class SimBucket(Fake):
 
         self.write(effect)
 
+    def why_bad(self, name: SnapshotName) -> str | None:
+        return self._get(name.bad_key)
+
     def expire(self, names: Sequence[SnapshotName]) -> None:
         def effect() -> None:
             self.sim.promises.at_expiry(names)

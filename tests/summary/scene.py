@@ -1,4 +1,4 @@
-"""Real summarisers that ask each other through JSON, with fakes of etcd and AWS and a clock that a test advances."""
+"""Real summarisers that ask each other through JSON, with a fake etcd, the simulation's AWS and a manual clock."""
 
 from __future__ import annotations
 
@@ -6,22 +6,18 @@ import json
 from collections import Counter
 from collections.abc import Sequence
 from dataclasses import replace
-from datetime import timedelta
-from typing import Any, TypeVar, cast
+from datetime import datetime, timedelta
+from typing import Any, cast
 
 import msgspec
 
 from agent.aws.permissions import Feature, Scope, statements_for
 from agent.daemon.summariser import Summariser, Witnesses
-from agent.model.aws.fleet import Fleet, InstanceState
-from agent.model.bucket.generation import GenerationRecord
-from agent.model.bucket.handover import Handover
-from agent.model.bucket.kept_volumes import Ledger
-from agent.model.bucket.snapshot import ListedSnapshot, RestoreTestRecord
+from agent.model.aws.fleet import InstanceState
+from agent.model.bucket.snapshot import ListedSnapshot
 from agent.model.decision.actions import Decision, NoAction, Outcome, Result
 from agent.model.etcd.cluster import Answers, Membership, MemberStatus
 from agent.model.faults import Unavailable
-from agent.model.hold import Hold
 from agent.model.ids import ClientUrl, InstanceId
 from agent.model.known import NOT_ASKED, Unknown, UnknownReason
 from agent.model.memory import remember
@@ -30,10 +26,11 @@ from agent.summary.values import AgentState, Summary
 from agent.summary.views import AgentAnswer, AgentView
 from agent.telemetry.json_values import plain
 from agent.telemetry.recovery import judge
+from tests.kit.aws.simulated_aws import SimulatedAws
 from tests.kit.examples import cluster as ex
 from tests.kit.examples.cluster import NOW, A, B, C, Example
+from tests.simulation.fake_bucket import listing
 
-T = TypeVar("T")
 NO_ANSWER = Unavailable(UnknownReason.TIMEOUT, "no answer")
 STATEMENTS = statements_for(Feature.LOG_ARCHIVE, Scope("acme", "etcd/prod/"))
 IDLE = Decision(NoAction(), "all is well", "rest")
@@ -41,27 +38,36 @@ DONE = Result(Outcome.DONE)
 
 
 class Scene:
-    """A healthy cluster of A, B and C that A leads. A test changes the attributes."""
+    """A healthy cluster of A, B and C that A leads. A test changes the attributes, and puts values into `aws`."""
 
     def __init__(self, *, first_rounds: bool = True) -> None:
-        self.now = NOW
         self.answers: dict[InstanceId, MemberStatus | Unknown] = {each: ex.status(each) for each in (A, B, C)}
         self.listing = ex.fleet(*map(ex.instance, (A, B, C)))
-        self.listed: tuple[ListedSnapshot, ...] = (ex.a_snapshot(),)
+        self.aws = SimulatedAws(ex.a_snapshot())
         self.confirmed: Membership | None = None  # the answer to a read of the member list
-        self.ledger: Ledger = ()
-        self.held: Hold | None = None
-        self.entry: Handover | None = None
         self.unmanaged: dict[ClientUrl, MemberStatus | Unknown] = {}  # the answers of members outside the fleet
-        self.tested: RestoreTestRecord | None = None
         self.samples: list[tuple[bytes, float] | None] = []  # the results of the next samples of a database
-        self.aws_error: Exception | None = None
         self.exceptions: list[Exception] = []
-        self.aws_calls = Counter[str]()
         self.agents: dict[InstanceId, Summariser] = {}
         self.states: dict[InstanceId, AgentState] = {}  # of agents that are not simply running
         for each in (A, B, C) if first_rounds else ():
             self.plays(ex.a_healthy_three(each).seeing(hold=None, snapshots=self.listed))
+
+    @property
+    def now(self) -> datetime:
+        return self.aws.sim.now
+
+    @property
+    def listed(self) -> tuple[ListedSnapshot, ...]:
+        return listing(self.aws.sim, self.aws.sim.objects)
+
+    @property
+    def aws_calls(self) -> Counter[str]:
+        return Counter(name for name, *_ in (*self.aws.bucket.method_calls, *self.aws.cloud.method_calls))
+
+    def has_snapshots(self, *listed: ListedSnapshot) -> None:
+        self.aws.sim.empty_bucket("snapshots/")
+        self.aws.put(*listed)
 
     def plays(self, example: Example, decision: Decision = IDLE, result: Result = DONE) -> bool:
         """Give the example's agent a round at the present time. Return whether it shows news."""
@@ -78,7 +84,7 @@ class Scene:
         return self.plays(ex.a_healthy_three(name).seeing(**facts), decision)
 
     def passes(self, seconds: float) -> None:
-        self.now += timedelta(seconds=seconds)
+        self.aws.sim.skip(seconds)
 
     def loses(self, name: InstanceId, state: InstanceState = InstanceState.STOPPED) -> None:
         self.answers[name], self.states[name] = ex.SILENT, AgentState.UNKNOWN
@@ -100,8 +106,9 @@ class Scene:
 
     @property
     def witnesses(self) -> Witnesses:
-        fake = cast("Any", self)
-        ask = Witnesses(fake, fake, fake, self._agent, lambda: self.now, lambda _, e: self.exceptions.append(e), 60)
+        self.aws.put(self.listing)
+        clients = cast("Any", self), self.aws.bucket, self.aws.cloud
+        ask = Witnesses(*clients, self._agent, lambda: self.now, lambda _, e: self.exceptions.append(e), 60)
         return replace(ask, archive_statements=STATEMENTS, largest_prefix=lambda: self.samples.pop(0))
 
     def _agent(self, address: str) -> AgentAnswer:
@@ -120,30 +127,3 @@ class Scene:
         if self.confirmed is None:
             raise NO_ANSWER
         return self.confirmed
-
-    def fleet(self, _also: object, _groups: bool) -> Fleet:
-        return self._from_aws("fleet", self.listing)
-
-    def hold(self) -> Hold | None:
-        return self._from_aws("hold", self.held)
-
-    def head(self, after: GenerationRecord) -> GenerationRecord:
-        return self._from_aws("head", after)
-
-    def handover(self) -> Handover | None:
-        return self._from_aws("handover", self.entry)
-
-    def snapshots(self) -> tuple[ListedSnapshot, ...]:
-        return self._from_aws("snapshots", self.listed)
-
-    def volumes(self) -> Ledger:
-        return self._from_aws("volumes", self.ledger)
-
-    def last_restore_test(self) -> RestoreTestRecord | None:
-        return self._from_aws("restore test", self.tested)
-
-    def _from_aws(self, call: str, answer: T) -> T:
-        self.aws_calls[call] += 1
-        if self.aws_error is not None:
-            raise self.aws_error
-        return answer

@@ -83,7 +83,7 @@ def test_an_absurd_wait_makes_a_view_invalid() -> None:
 
 def test_an_older_agents_copy_of_a_fact_erases_nothing(scene: Scene) -> None:
     scene.passes(20)
-    scene.held = Hold("an operator", "", NOW, stops_generation=1)
+    scene.aws.put(Hold("an operator", "", NOW, stops_generation=1))
     scene.summary(B)
     view = scene.agents[B].view()
     stripped = replace(view.facts.hold, hold=replace(view.facts.hold.hold, stops_writes=False))

@@ -67,7 +67,8 @@ def scene_with(
 ) -> Scene:
     """Return an adopted cluster of these members. The group has the tag that held it before."""
     scene = Scene(first_rounds=False)
-    scene.entry, scene.listing = last, replace(scene.listing, groups=(Group("group", 3, hold=TAG),))
+    scene.aws.put(*filter(None, [last]))
+    scene.listing = replace(scene.listing, groups=(Group("group", 3, hold=TAG),))
     leader = ex.MEMBERS[joined[0]] if joined else next((each.id for each in others), None)
     scene.unmanaged = {url(each): replace(ex.status(A), member_id=each.id, leader=leader) for each in others}
     members = (*map(ex.voter, joined), *others)
@@ -197,7 +198,7 @@ def test_an_adopted_record_without_an_entry_needs_adopt_again() -> None:
     s = scene.summary()
     assert (s.health, s.todo) == (Health.UNKNOWN, "If `adopt` no longer runs, run `etcd-asg-agent adopt`.")
     assert s.holds == ()
-    scene.held = Hold("anna", "wait", NOW)
+    scene.aws.put(Hold("anna", "wait", NOW))
     scene.passes(2)
     assert [each.what for each in scene.summary().problems[1:]] == ["on hold by anna"]
 
@@ -205,7 +206,7 @@ def test_an_adopted_record_without_an_entry_needs_adopt_again() -> None:
 def test_a_cluster_that_is_handed_over_is_no_outage() -> None:
     scene = scene_with(entry(Phase.HANDING_OVER, Direction.RELEASE))
     scene.summary()
-    scene.entry = replace(entry(Phase.HANDED_OVER, Direction.RELEASE), at=NOW + timedelta(hours=2))
+    scene.aws.put(replace(entry(Phase.HANDED_OVER, Direction.RELEASE), at=NOW + timedelta(hours=2)))
     scene.answers.clear()
     scene.unmanaged.clear()
     scene.passes(2 * 3600)

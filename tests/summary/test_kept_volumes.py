@@ -42,7 +42,7 @@ RETIRED = "1 retired; `etcd-asg-agent volumes list` shows those that still cost 
 def three() -> Scene:
     """A healthy cluster on kept volumes, a minute after its last round."""
     scene = Scene(first_rounds=False)
-    scene.ledger = kept.ledger()
+    scene.aws.put(*kept.ledger())
     for each in (A, B, C):
         scene.plays(kept.a_kept_three(each).seeing(hold=None, snapshots=scene.listed))
     scene.passes(60)
@@ -74,7 +74,7 @@ def test_healthy(three: Scene) -> None:
 
 
 def test_a_voter_on_the_launch_templates_volume_is_at_risk_with_its_instance(three: Scene) -> None:
-    three.ledger = kept.ledger()[:2]
+    three.aws.sim.empty_bucket(f"generations/volumes/{VOLUMES[C]}")
     assert lines(three.summary(), "at risk")[0].endswith("if all disks were lost now")
 
 
@@ -104,7 +104,7 @@ def test_the_member_of_a_terminated_instance_is_moving(three: Scene) -> None:
 
 def test_on_hold_nothing_is_promised(three: Scene) -> None:
     three.loses(C, ENDED)
-    three.held = Hold("anna", "", NOW)
+    three.aws.put(Hold("anna", "", NOW))
     assert (
         three.summary().todo
         == "If the hold is no longer needed, run `etcd-asg-agent hold off`: the agents repair nothing on hold."
@@ -117,7 +117,7 @@ def test_on_hold_nothing_is_promised(three: Scene) -> None:
 def test_a_member_moves_before_and_long_after_ec2_reports_its_termination(three: Scene, listed: Any) -> None:
     three.loses(C)
     three.listing = ex.fleet(ex.instance(A), ex.instance(B), *listed)
-    three.ledger = kept.ledger(kept.first_use(C, age_seconds=3600))
+    three.aws.put(kept.first_use(C, age_seconds=3600))
     assert lines(three.summary())[2] == WAITS
 
 
@@ -134,7 +134,7 @@ def test_a_volume_arrives(three: Scene, told_by: str) -> None:
     three.passes(20)
     launches(three, D, C)
     if told_by == "ledger":
-        three.ledger = kept.ledger(kept.taken_over(C, D))
+        three.aws.put(kept.taken_over(C, D))
     else:
         three.plays(ex.a_new_instance(D).seeing(disk=kept.disk_of(C), fleet=three.listing))
         three.summary()  # finds the instance, whose agent the next summary asks
@@ -148,7 +148,7 @@ def test_a_retired_volume_leaves_its_member_to_be_removed(three: Scene) -> None:
     three.loses(C, ENDED)
     three.summary()
     three.passes(20)
-    three.ledger = kept.ledger(kept.first_use(C).retirement("no instance took it", NOW))
+    three.aws.put(kept.first_use(C).retirement("no instance took it", NOW))
     s = three.summary()
     assert s.todo.startswith("Wait: the agents will remove the member of i-c")
     assert lines(s) == [ON_A, ON_B, RETIRED]
@@ -156,14 +156,14 @@ def test_a_retired_volume_leaves_its_member_to_be_removed(three: Scene) -> None:
 
 
 def test_a_volume_without_a_voter_or_an_instance_is_no_problem(three: Scene) -> None:
-    three.ledger = kept.ledger(kept.first_use(D, age_seconds=3600))
+    three.aws.put(kept.first_use(D, age_seconds=3600))
     s = three.summary()
     assert lines(s)[3] == "vol-0000000d in zone-d: has no voter's data since i-d ended, and will be retired"
     assert not s.problems
 
 
 def test_an_instance_that_is_newer_than_the_listing_has_not_ended(three: Scene) -> None:
-    three.ledger = kept.ledger(kept.first_use(D))
+    three.aws.put(kept.first_use(D))
     assert lines(three.summary())[3] == "vol-0000000d in zone-d: on i-d"
 
 
@@ -173,7 +173,7 @@ def test_the_gauge_counts_the_volumes_by_state(three: Scene) -> None:
         return [str(metrics.registry.get_sample_value(name, {"state": each.value})) for each in VolumeState]
 
     three.loses(C, ENDED)
-    three.ledger = kept.ledger(kept.first_use(E, retired="it holds no voter"))
+    three.aws.put(kept.first_use(E, retired="it holds no voter"))
     metrics = Metrics(version="0", rules=[], blockers=[])
     metrics.set_summary(three.summary())
     assert values() == ["2.0", "1.0", "0.0", "1.0"]
@@ -193,8 +193,9 @@ def without_quorum(*others: Example, c_state: Any = ENDED, **seen: Any) -> Summa
     newcomers = [kept.in_zone_of(B, D), *(kept.in_zone_of(C, E) for _ in others[:1])]
     scene.listing = ex.fleet(ex.instance(A), ex.instance(B, ENDED), ex.instance(C, c_state), *newcomers)
     scene.answers = {A: ex.status(A, leader=None)}
-    scene.ledger = kept.ledger(kept.taken_over(B, D))
-    shared = {"fleet": scene.listing, "volumes": scene.ledger, "reports": ex.fresh(SURVIVOR, kept.parked_report(B, D))}
+    ledger = kept.ledger(kept.taken_over(B, D))
+    scene.aws.put(*ledger)
+    shared = {"fleet": scene.listing, "volumes": ledger, "reports": ex.fresh(SURVIVOR, kept.parked_report(B, D))}
     for each in (ex.a_lost_three(A).seeing(disk=kept.disk_of(A)), kept.with_two_parked(), *others):
         scene.plays(each.seeing(**{**shared, **seen}).remembering(fleet=scene.listing))
     return scene.summary(A)

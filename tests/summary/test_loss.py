@@ -157,7 +157,7 @@ def test_a_series_that_continues_no_sound_snapshot_saves_nothing(scene: Scene) -
     all_report(scene, State.SHIPPING, replace(COMPLETE, series=replace(SERIES, first_index=900)))
     assert found(scene) == (SNAPSHOT_AGE, State.WAITING)
     assert line(scene, "log archive") == "waiting: it continues no snapshot yet"
-    scene.listed = (ex.a_snapshot(bad=True), ex.a_snapshot(ex.snapshot_name(700)))
+    scene.has_snapshots(ex.a_snapshot(bad=True), ex.a_snapshot(ex.snapshot_name(700)))
     all_report(scene, State.SHIPPING, COMPLETE, snapshots=scene.listed)
     assert found(scene)[1] is State.WAITING
 
@@ -240,7 +240,7 @@ def test_only_the_leader_shows_that_nothing_would_be_lost(scene: Scene) -> None:
 
 
 def test_without_a_snapshot_the_whole_generation_is_at_risk(scene: Scene) -> None:
-    scene.listed = ()
+    scene.has_snapshots()
     all_report(scene, State.WAITING, snapshots=())
     assert found(scene) == (3 * 3600 + 60, State.WAITING)
 

@@ -38,7 +38,7 @@ from agent.telemetry.status import Sources, StatusServer
 from agent.wiring.status_client import ask_for_view
 from tests.kit.examples.cluster import NOW, A, B, C
 from tests.kit.lab.harness import wait_until
-from tests.summary.scene import NO_ANSWER, Scene
+from tests.summary.scene import Scene
 
 NOTHING = Sources(lambda _: (b"", ""), lambda: (True, "it beats"), lambda: (True, "it serves"), dict)
 ROUND = {"instance": B, "decision": {"action": "Rest", "rule": "rest", "because": "all is well"}}
@@ -57,7 +57,7 @@ Last known members, confirmed 4 min ago. EC2 was read 4 min ago.
 
             voters  3 wanted, 3 present, 2 answering, 2 needed (generation 1)
              zones  losing zone-a or zone-b costs the quorum
-         snapshots  newest 8 min ago, 9 KiB; 1 kept (read 4 min ago)
+         snapshots  newest 9 min ago, 1 byte; 1 kept (read 4 min ago)
        log archive  off: snapshots.archive_interval is 0
            at risk  the writes of the last 9 min would be lost if all disks were lost now
       restore test  none yet (read 4 min ago)
@@ -91,7 +91,7 @@ def test_the_screen_with_a_stopped_member_and_old_facts(scene: Scene, capsys: py
     scene.loses(C)
     scene.summary()
     scene.passes(240)
-    scene.aws_error = NO_ANSWER
+    scene.aws.faults.down = {"s3", "ec2"}
     with serving(scene) as port:
         assert main(status(port)) == 0
     assert capsys.readouterr().out == SCREEN
@@ -120,7 +120,7 @@ def test_an_older_agent_is_shown_without_a_verdict(capsys: pytest.CaptureFixture
 
 
 def test_foreign_text_is_escaped_in_the_terminal_and_the_page(scene: Scene, capsys: pytest.CaptureFixture[str]) -> None:
-    scene.held = Hold("<b>anna\x1b[2J\nHealthy", "`<script>`\udc80", NOW)
+    scene.aws.put(Hold("<b>anna\x1b[2J\nHealthy", "`<script>`\udc80", NOW))
     with serving(scene) as port:
         main(status(port))
         page = get(port, "/")

@@ -19,7 +19,7 @@ from agent.summary.views import BucketHold, Facts
 from tests.kit.examples import cluster as ex
 from tests.kit.examples.cluster import NOW, A, B, C, D
 from tests.kit.examples.handover import RELEASE, handover
-from tests.summary.scene import NO_ANSWER, Scene
+from tests.summary.scene import Scene
 
 
 def common(s: Summary) -> Summary:
@@ -61,12 +61,19 @@ def test_the_largest_prefix_is_sampled_seldom_and_only_where_the_database_is_nea
 
 
 def test_many_looks_cost_few_calls_even_if_aws_fails(scene: Scene) -> None:
-    scene.aws_error = NO_ANSWER
+    scene.aws.faults.down = {"s3", "ec2"}
     for _ in range(30):
         scene.summary()
         scene.passes(0.5)
     s = scene.summary(watched=False)
-    assert scene.aws_calls == {"hold": 15, "head": 15, "fleet": 1, "snapshots": 1, "restore test": 1, "handover": 1}
+    assert scene.aws_calls == {
+        "hold": 15,
+        "head": 15,
+        "fleet": 1,
+        "snapshots": 1,
+        "last_restore_test": 1,
+        "handover": 1,
+    }
     assert (s.health, s.ec2_read_at) == (Health.HEALTHY, NOW), "the older facts stand, with their time"
 
 
@@ -82,7 +89,7 @@ def test_the_leader_checks_a_capacity_that_may_have_fallen(scene: Scene) -> None
 def test_a_hold_reaches_the_other_agents_and_their_loops_once(scene: Scene) -> None:
     scene.summary(B)
     assert not scene.agents[B].outdated()
-    scene.held = Hold("anna", "moving", NOW)
+    scene.aws.put(Hold("anna", "moving", NOW))
     scene.passes(1)
     scene.summary(B)
     assert scene.summary(C, watched=False).holds
@@ -91,7 +98,7 @@ def test_a_hold_reaches_the_other_agents_and_their_loops_once(scene: Scene) -> N
 
 def test_a_release_reaches_the_loop_of_an_agent_whose_status_is_asked(scene: Scene) -> None:
     scene.summary(B)
-    scene.entry = handover(Phase.SHARED, direction=RELEASE)
+    scene.aws.put(handover(Phase.SHARED, direction=RELEASE))
     scene.passes(15)
     scene.summary(B)
     assert [scene.agents[B].outdated() for _ in range(2)] == [{Reads.HOLD}, set()]
@@ -101,7 +108,7 @@ def test_a_deleted_snapshot_reaches_the_other_agents_and_their_loops_once(scene:
     scene.passes(15)
     scene.summary(B)
     assert not scene.agents[B].outdated()
-    scene.listed = ()
+    scene.has_snapshots()
     scene.passes(15)
     scene.summary(B)
     assert scene.summary(C, watched=False).backups.protected is False
@@ -205,13 +212,16 @@ def test_an_agent_whose_clock_is_ahead_hides_no_hold(scene: Scene) -> None:
     scene.passes(50)
     scene.quiet_round(A, hold=None)
     scene.passes(-50)
-    scene.held = Hold("anna", "moving", NOW)
+    scene.aws.put(Hold("anna", "moving", NOW))
     assert scene.summary().holds
 
 
 def test_a_bug_in_one_read_does_not_freeze_the_summary(scene: Scene) -> None:
-    scene.aws_error = KeyError("a bug")
+    bug, bucket = KeyError("a bug"), scene.aws.bucket
+    for read in (scene.aws.cloud.fleet, bucket.hold, bucket.head, bucket.snapshots, bucket.handover):
+        read.side_effect = bug
+    bucket.last_restore_test.side_effect = bug
     scene.summary()
     scene.loses(C)
     assert scene.summary(watched=False).health is Health.DEGRADED
-    assert scene.exceptions == [scene.aws_error] * 6
+    assert scene.exceptions == [bug] * 6

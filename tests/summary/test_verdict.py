@@ -25,7 +25,7 @@ from agent.telemetry.runbook import served_page
 from tests.kit.examples import cluster as ex
 from tests.kit.examples.cluster import NOW, A, B, C, D
 from tests.kit.examples.hung_instances import two_hang
-from tests.summary.scene import NO_ANSWER, Scene
+from tests.summary.scene import Scene
 
 ALERT = Decision(AlertOperator("free some space", Reason.DISK_FULL), "the disk is full", "heal")
 JUST_NOW = "since 12:01:00 UTC (0 s)"
@@ -111,7 +111,7 @@ def test_another_agents_alert_comes_first_and_outlasts_its_reports(scene: Scene)
 
 
 def test_a_hold_is_stated_and_changes_the_advice_but_does_not_degrade(scene: Scene) -> None:
-    scene.held = Hold("anna", "moving", NOW)
+    scene.aws.put(Hold("anna", "moving", NOW))
     s = scene.summary()
     assert (s.health, s.verdict) == (Health.HEALTHY, "Healthy, but on hold by anna since 12:00:00 UTC (60 s).")
     scene.loses(C, InstanceState.TERMINATED)
@@ -121,7 +121,7 @@ def test_a_hold_is_stated_and_changes_the_advice_but_does_not_degrade(scene: Sce
 
 
 def test_on_hold_the_advice_is_not_to_terminate(scene: Scene) -> None:
-    scene.held = Hold("anna", "moving", NOW)
+    scene.aws.put(Hold("anna", "moving", NOW))
     scene.loses(C)
     assert scene.summary().todo == "Start i-c."
     scene.loses(A)
@@ -150,7 +150,7 @@ def test_an_unread_formed_json_does_not_undo_the_forming(scene: Scene) -> None:
 
 
 def test_aws_that_stays_unread_degrades(scene: Scene) -> None:
-    scene.aws_error = NO_ANSWER
+    scene.aws.faults.down = {"s3", "ec2"}
     scene.passes(900)
     assert [each.what for each in scene.summary().problems] == ["EC2 has not been read", "the bucket has not been read"]
 
@@ -163,7 +163,7 @@ def test_an_instance_that_the_others_do_not_list_shows_its_own_alert(scene: Scen
 
 def test_a_hold_that_was_never_read_is_unknown() -> None:
     scene = Scene(first_rounds=False)
-    scene.aws_error = NO_ANSWER
+    scene.aws.faults.down = {"s3", "ec2"}
     scene.plays(ex.a_healthy_three(B))
     assert scene.summary().holds is None
 
@@ -243,9 +243,9 @@ def test_members_removed_since_the_last_round_do_not_cost_the_quorum(scene: Scen
 def test_an_instance_that_reaches_nothing_does_not_advise_terminating_the_others(scene: Scene) -> None:
     for each in (A, C):
         scene.loses(each, InstanceState.RUNNING)
-    scene.aws_error = NO_ANSWER
+    scene.aws.faults.down = {"s3", "ec2"}
     assert scene.summary().todo.startswith("Ask another instance first")
-    scene.aws_error = None
+    scene.aws.faults.down.clear()
     scene.passes(20)
     assert scene.summary().todo.startswith("Bring back i-a and i-c:")
 
@@ -306,7 +306,7 @@ def test_a_skipped_number_is_no_lost_generation(scene: Scene, lost: int, said: b
 def test_a_recovery_is_stated_for_an_hour(scene: Scene, minutes: int, verdict: str) -> None:
     head = replace(ex.record(A, B, C, generation=2), created_at=NOW - timedelta(minutes=minutes))
     head = replace(head, seed=ex.seed(ex.manifest()))
-    scene.listed = (ex.a_snapshot(ex.snapshot_name(generation=2)),)
+    scene.has_snapshots(ex.a_snapshot(ex.snapshot_name(generation=2)))
     scene.quiet_round(B, head=head)
     assert scene.summary().verdict.startswith(verdict)
 
@@ -380,24 +380,24 @@ def test_members_that_were_never_asked_are_not_called_silent() -> None:
 
 
 def test_a_failed_restore_test(scene: Scene) -> None:
-    scene.tested = RestoreTestRecord(ex.snapshot_name(), B, RestoreTestResult.FAILED, "", 1.0)
+    scene.aws.put(RestoreTestRecord(ex.snapshot_name(), B, RestoreTestResult.FAILED, "", 1.0))
     assert scene.summary().verdict == "Degraded: the last restore test failed."
 
 
 def test_a_generation_without_a_snapshot(scene: Scene) -> None:
-    scene.listed = ()
+    scene.has_snapshots()
     assert scene.summary().verdict == "Degraded: generation 1 has had no snapshot since 09:00:00 UTC (3 h)."
 
 
 def test_a_stray_snapshot_is_named_before_it_stops_a_recovery(scene: Scene) -> None:
     stray = ex.a_snapshot(ex.snapshot_name(generation=7), committed=False)
-    scene.listed = (ex.a_snapshot(), stray)
+    scene.has_snapshots(ex.a_snapshot(), stray)
     assert scene.summary().verdict.startswith(f"Degraded: {stray.name} is of a later generation")
 
 
 @pytest.mark.parametrize(("minutes", "health"), [(1, Health.HEALTHY), (90, Health.DEGRADED)])
 def test_an_old_snapshot_matters_only_with_old_unsaved_writes(scene: Scene, minutes: int, health: Health) -> None:
-    scene.listed = (ex.a_snapshot(ex.snapshot_name(minutes_ago=120)),)
+    scene.has_snapshots(ex.a_snapshot(ex.snapshot_name(minutes_ago=120)))
     scene.plays(ex.a_healthy_three(B).remembering(behind_since=NOW - timedelta(minutes=minutes)))
     assert scene.summary().health is health
 

@@ -82,9 +82,9 @@ def test_no_launch_is_awaited_while_a_stopped_instance_without_a_member_fills_th
 
 def test_the_time_on_hold_does_not_count(waiting: Scene) -> None:
     waiting.summary()
-    waiting.held = Hold("an operator", "", NOW)
+    waiting.aws.put(Hold("an operator", "", NOW))
     assert goes_on(waiting, 900).advice[0].command == ("etcd-asg-agent", "hold", "off")
-    waiting.held = None
+    waiting.aws.sim.release()
     assert goes_on(waiting, 30).advice[0].until == waiting.now + LIMIT
 
 
@@ -160,7 +160,7 @@ def test_no_launch_is_awaited_from_a_group_that_has_suspended_them(waiting: Scen
     waiting.listing = replace(waiting.listing, groups=(replace(group, launches=False),))
     resume = f"aws autoscaling resume-processes --auto-scaling-group-name {group.name} --scaling-processes Launch"
     assert waiting.summary().todo == f"Run `{resume}`: it needs an operator's credentials."
-    waiting.held = Hold("an operator", "the launch template is broken", NOW)
+    waiting.aws.put(Hold("an operator", "the launch template is broken", NOW))
     assert all(each.only_if for each in goes_on(waiting, 30).advice)
 
 
@@ -185,7 +185,7 @@ def test_a_subject_keeps_its_time_only_through_a_short_pause(waiting: Scene, pau
 
 
 def test_another_problem_hides_no_failing_step(waiting: Scene) -> None:
-    waiting.held = Hold("an operator", "", NOW)
+    waiting.aws.put(Hold("an operator", "", NOW))
     fails(waiting, REMOVES, DENIED, DENIED, DENIED)
     s = waiting.summary()
     assert s.advice[0].command == ("etcd-asg-agent", "hold", "off")
@@ -193,7 +193,7 @@ def test_another_problem_hides_no_failing_step(waiting: Scene) -> None:
 
 
 def test_the_hold_of_a_command_that_may_still_run_is_not_simply_ended(waiting: Scene) -> None:
-    waiting.held = Hold("an operator", "", NOW, stops_generation=1)
+    waiting.aws.put(Hold("an operator", "", NOW, stops_generation=1))
     assert waiting.summary().todo.startswith("If `recover --at` no longer runs, run `etcd-asg-agent hold off`")
 
 
