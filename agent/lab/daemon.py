@@ -48,7 +48,8 @@ from werkzeug.serving import make_server
 
 from agent.lab.addresses import Block, claim_block
 from agent.lab.aws import foundation, refusals
-from agent.lab.aws.autoscaling import attached_targets, groups, hazards
+from agent.lab.aws.autoscaling import api as autoscaling_api
+from agent.lab.aws.autoscaling import attached_targets, hazards, lifecycle
 from agent.lab.aws.calls import Call
 from agent.lab.aws.ec2 import launch_volumes
 from agent.lab.aws.ec2.ebs import Ebs
@@ -102,7 +103,7 @@ class Cloud:
     def __init__(
         self, folder: Path, spec: LabSpec, block: Block, listener: socket.socket, down: threading.Event
     ) -> None:
-        groups.install()
+        autoscaling_api.install()
         self.endpoints = Endpoints(block, lambda: self.spec)
         targets.install(
             lambda: self.pace if "slow-targets" in refusals.read(self.spec.refusals) else None, self.endpoints.health_in
@@ -121,7 +122,7 @@ class Cloud:
         devices = Devices(self.folders, self.ebs.attached_to)
         self.fleet = Fleet(block, with_certificate_names(spec), folder, self.endpoint, devices)
         self._has_kept_volumes = spec.kept_volumes
-        self.groups = cast("groups.Backend", autoscaling_backends[ACCOUNT][REGION])
+        self.groups = cast("autoscaling_api.Backend", autoscaling_backends[ACCOUNT][REGION])
         self.keys = metadata.RoleKeys(sts_backends[ACCOUNT]["aws"])
         self.transitions = StateTransitions()
         self.iam: Any = iam_backends[ACCOUNT]["aws"]
@@ -206,7 +207,7 @@ class Cloud:
         down = frozenset(each.id for each in subnets if refusals.is_zone_down(each.availability_zone, on))
         for group in self.groups.groups:
             group.unit, group.subnets_down = capacity.unit(on), down
-            groups.settle(group, now, self.pace, self._assign_address)
+            lifecycle.settle(group, now, self.pace, self._assign_address)
             attached_targets.settle(group, elbv2_backends[ACCOUNT][REGION])
         self.transitions.settle(self.ec2, now, self.pace)
         before = set(self.fleet.machines)
@@ -402,7 +403,7 @@ class Cloud:
                 launch_volumes.replace_root(self.ec2, instance_id)
                 self.fleet.act(instance_id, "wipe" if data_too else "reboot", time.monotonic())
 
-            groups.begin_replacing_root(*found, target, replace_it)
+            lifecycle.begin_replacing_root(*found, target, replace_it)
 
     def on_server(self, name: str, verb: str, wanted: dict[str, Any]) -> None:
         """Add a server outside the group, or apply a verb to it."""

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from typing import Any
 
-from agent.lab.aws.autoscaling.groups import Group
+from agent.lab.aws.autoscaling.group import Group
 
 REGISTERED_IN = frozenset({"Pending:Proceed", "InService"})
 

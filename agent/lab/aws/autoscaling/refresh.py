@@ -2,22 +2,20 @@
 
 A refresh replaces the instances that the group had at its start, in batches, oldest first. The next batch begins when
 the old instances of the last one have left the group, and all others are in service, healthy and warmed up.
-This module chooses; `agent.lab.aws.autoscaling.groups` launches and terminates, so the lifecycle hooks run as usual.
+This module chooses; `lifecycle` launches and terminates, so the lifecycle hooks run as usual.
 """
 
 from __future__ import annotations
 
 from collections.abc import Callable, Mapping
-from dataclasses import dataclass, field
+from dataclasses import dataclass
 from datetime import UTC, datetime
 from math import ceil
-from typing import TYPE_CHECKING, Any
-from uuid import uuid4
+from typing import Any
 
 from moto.autoscaling.exceptions import AutoscalingClientError, ValidationError
 
-if TYPE_CHECKING:
-    from agent.lab.aws.autoscaling.groups import Group, Member
+from agent.lab.aws.autoscaling.group import Group, Member, Refresh
 
 ACTIVE = frozenset({"Pending", "InProgress", "Cancelling"})
 CHOICES = {
@@ -45,31 +43,6 @@ def room(wanted: int, least: int | None, most: int | None) -> Room:
     if below or above:
         return Room(below, above)
     return Room(1, 0) if most is None else Room(0, 1)
-
-
-@dataclass(eq=False)
-class Refresh:
-    """One refresh. moto reads its attributes for DescribeInstanceRefreshes."""
-
-    auto_scaling_group_name: str
-    preferences: dict[str, Any]
-    desired_configuration: Mapping[str, Any] | None
-    former_template: Mapping[str, Any] | None
-    """The group's launch template before a desired configuration replaced it."""
-    old: list[Member]
-    """The instances that it is to replace, also those that are gone."""
-    started_at: float
-    progress_at: float
-    """When it chose its last batch. Both are monotonic seconds."""
-    batch: list[Member] = field(default_factory=list)
-    status: str = "Pending"
-    status_reason: str | None = None
-    instances_to_update: int = 0
-    percentage_complete: int = 0
-    strategy: str = "Rolling"
-    instance_refresh_id: str = field(default_factory=lambda: str(uuid4()))
-    start_time: datetime = field(default_factory=lambda: datetime.now(UTC))
-    end_time: datetime | None = None
 
 
 def active(group: Group) -> Refresh | None:

@@ -6,10 +6,8 @@ A pool is created, resized and deleted through the AWS API. Instances do not ret
 from __future__ import annotations
 
 from collections.abc import Callable, Sequence
-from typing import TYPE_CHECKING
 
-if TYPE_CHECKING:
-    from agent.lab.aws.autoscaling.groups import Group, Member
+from agent.lab.aws.autoscaling.group import Group, Member
 
 STOPPED = "Warmed:Stopped"
 READY = frozenset({STOPPED, "Warmed:Running"})

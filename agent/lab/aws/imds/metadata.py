@@ -10,7 +10,7 @@ from dataclasses import dataclass, field
 from datetime import UTC, datetime, timedelta
 from typing import Any
 
-from agent.lab.aws.autoscaling.groups import Member
+from agent.lab.aws.autoscaling.group import Member
 from agent.lab.spec import ACCOUNT, REGION, ROLE
 
 KEY_LIFETIME = timedelta(hours=6)
