@@ -1,18 +1,45 @@
-"""Reads values from a TOML file, the environment and flags, and collects every problem on the way."""
+"""Reads values from a TOML file, the environment and flags, and collects every problem on the way.
+
+`load` returns valid settings or raises `SettingsError` with all problems. It raises nothing else.
+"""
 
 import difflib
 import reprlib
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field
 from pathlib import Path
+from types import MappingProxyType
 from typing import Any
 
 from agent.settings import toml as settings_toml
 from agent.settings.declaration import ENVIRONMENT_PREFIX, Declaration
 from agent.settings.kinds import InvalidValue
-from agent.settings.problems import Problem
+from agent.settings.problems import Problem, SettingsError
+from agent.settings.schema import DECLARED, SECTIONS, Settings
+from agent.settings.validation import conflicts
 
 DEFAULT_PATH = Path("/etc/etcd-asg-agent/config.toml")
+
+
+def load(
+    path: Path | None, env: Mapping[str, str] = MappingProxyType({}), flags: Mapping[str, str] = MappingProxyType({})
+) -> Settings:
+    """Read the file, then the environment, then `flags` (dotted key to text). The last value for a key wins.
+
+    Only the file at the default path may be missing. Raise SettingsError with all problems.
+    """
+    loader = Loader(DECLARED)
+    if path is not None:
+        loader.file(path)
+    loader.environment(env)
+    loader.flags(flags)
+    loader.missing()
+    sections: dict[str, Any] = {name: kind(**loader.section(name)) for name, kind in SECTIONS.items()}
+    settings = Settings(**sections, origins=MappingProxyType(loader.origins()))
+    problems = [*loader.problems, *(p for p in conflicts(settings) if p.key not in loader.failed_keys)]
+    if problems:
+        raise SettingsError(tuple(dict.fromkeys(problems)))
+    return settings
 
 
 @dataclass(slots=True)

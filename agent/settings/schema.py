@@ -3,7 +3,6 @@
 - `config show`, `config check`, the example file and all error messages are derived from these declarations.
 - To add a setting, add a field to its section. If a rule reads it, also add a field of the same name to
   `agent.model.policy.Policy`.
-- `Settings.load` returns valid settings or raises `SettingsError` with all problems. It raises nothing else.
 - No setting is a secret: AWS credentials come from the instance role or the SDK's usual sources.
 """
 
@@ -12,7 +11,6 @@ from dataclasses import dataclass, field
 from datetime import timedelta
 from pathlib import Path
 from types import MappingProxyType
-from typing import Any, Self
 
 from agent.settings.declaration import Declaration, declarations, required, setting
 from agent.settings.kinds import (
@@ -30,9 +28,7 @@ from agent.settings.kinds import (
     Text,
     TextList,
 )
-from agent.settings.loading import DEFAULT_PATH, Loader
 from agent.settings.problems import Problem, SettingsError
-from agent.settings.validation import conflicts
 
 __all__ = ["DECLARED", "SECTIONS", "Problem", "Settings", "SettingsError", "Timing"]
 
@@ -560,30 +556,6 @@ class Settings:
     log: Log = field(default_factory=Log)
     auth: Auth = field(default_factory=Auth)
     origins: Mapping[str, str] = field(default_factory=lambda: MappingProxyType({}), compare=False, repr=False)
-
-    @classmethod
-    def load(
-        cls,
-        path: Path | None = DEFAULT_PATH,
-        env: Mapping[str, str] = MappingProxyType({}),
-        flags: Mapping[str, str] = MappingProxyType({}),
-    ) -> Self:
-        """Read the file, then the environment, then `flags` (dotted key to text). The last value for a key wins.
-
-        Only the file at the default path may be missing. Raise SettingsError with all problems.
-        """
-        loader = Loader(DECLARED)
-        if path is not None:
-            loader.file(path)
-        loader.environment(env)
-        loader.flags(flags)
-        loader.missing()
-        sections: dict[str, Any] = {name: kind(**loader.section(name)) for name, kind in SECTIONS.items()}
-        settings = cls(**sections, origins=MappingProxyType(loader.origins()))
-        problems = [*loader.problems, *(p for p in conflicts(settings) if p.key not in loader.failed_keys)]
-        if problems:
-            raise SettingsError(tuple(dict.fromkeys(problems)))
-        return settings
 
     @property
     def scheme(self) -> str:

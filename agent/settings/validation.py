@@ -5,13 +5,10 @@ from __future__ import annotations
 import re
 from collections.abc import Iterator
 from datetime import timedelta
-from typing import TYPE_CHECKING
 
 from agent.model.settings.combinations import Feature, clash, of_tls
 from agent.settings.problems import Problem
-
-if TYPE_CHECKING:
-    from agent.settings.schema import Settings
+from agent.settings.schema import Settings
 
 
 def conflicts(s: Settings) -> Iterator[Problem]:

@@ -26,7 +26,7 @@ from agent.host.scratch_etcd import scratch_etcd
 from agent.model.bucket.generation import GenerationRecord, Report, ReportedData
 from agent.model.bucket.snapshot import Manifest, Origin, SnapshotName
 from agent.model.ids import GenerationNumber, InstanceId, PeerUrl
-from agent.settings.schema import Settings
+from agent.settings import loading
 from agent.wiring.clients import Wiring
 from tests.kit.aws.moto_server import Gateway, moto_behind_a_gateway
 from tests.kit.etcd import versions
@@ -68,7 +68,7 @@ class Desk:
 
     @property
     def side(self) -> Wiring:
-        return Wiring(Settings.load(self.config))
+        return Wiring(loading.load(self.config))
 
     def run(self, *words: str) -> int:
         return cli.main([*words, "--config", str(self.config)])

@@ -9,6 +9,7 @@ from string import Template
 
 from agent.aws.bucket_lifecycle import expiring_rule
 from agent.aws.permissions import policy
+from agent.settings import loading
 from agent.settings.schema import Settings
 from agent.wiring.iam_scope import iam_scope
 from tests.render_policy import (
@@ -50,7 +51,7 @@ def settings_with(folder: Path, *conditions: str, **given: str) -> Settings:
     template = Template((MODULE / "config.toml.tftpl").read_text()).safe_substitute(given)
     optional = dict(re.findall(r"%\{ if (.*?) ~\}\n(.*?)%\{ endif ~\}", template, re.DOTALL))
     (folder / "config.toml").write_text(filled(template + "".join(optional[each] for each in conditions)))
-    return Settings.load(folder / "config.toml")
+    return loading.load(folder / "config.toml")
 
 
 def test_the_template_matches_the_permission_table() -> None:
@@ -60,7 +61,7 @@ def test_the_template_matches_the_permission_table() -> None:
 def test_the_roles_policy_equals_iam_policy(tmp_path: Path) -> None:
     config = tmp_path / "config.toml"
     config.write_text(filled((MODULE / "config.toml.tftpl").read_text()))
-    settings = Settings.load(config)
+    settings = loading.load(config)
     assert json.loads(filled(TEMPLATE.read_text())) == policy(iam_scope(settings))
     assert dict(settings.discovery.tags) == {"etcd-cluster": "prod"}
 

@@ -12,13 +12,14 @@ import pytest
 
 from agent.daemon.run import SLOWEST_ROUND_SECONDS, slowest_round
 from agent.host import supervisor_systemd
-from agent.settings.schema import DECLARED, Settings
+from agent.settings import loading
+from agent.settings.schema import DECLARED
 from tests.kit.checkout import ROOT
 
 UNITS = ROOT / "systemd"
 ETCD, AGENT = "etcd.service", "etcd-asg-agent.service"
 USER = "etcd"
-DEFAULTS = Settings.load(None, flags={"cluster.name": "prod", "storage.bucket": "acme"})
+DEFAULTS = loading.load(None, flags={"cluster.name": "prod", "storage.bucket": "acme"})
 
 
 def unit(name: str | Path) -> configparser.ConfigParser:

@@ -15,7 +15,7 @@ from agent.host.etcd_trial import try_flags
 from agent.host.start_failures import FlagTrials
 from agent.model.etcd.flags import Effect
 from agent.model.faults import Unavailable
-from agent.settings.schema import Settings
+from agent.settings import loading
 from tests.cli.test_config import arguments
 from tests.kit.etcd.versions import default, of_line
 from tests.kit.tls_material import Authority
@@ -75,7 +75,7 @@ def test_without_etcd_config_check_says_so(tmp_path: Path, capsys: pytest.Captur
 
 def test_the_doctor_asks_etcd(tmp_path: Path) -> None:
     path = config(tmp_path, default().etcd, {"max-txn-ops": "many"})
-    found = next(each for each in examine_image(Settings.load(path), path, ()) if each.check == "etcd-flags")
+    found = next(each for each in examine_image(loading.load(path), path, ()) if each.check == "etcd-flags")
     assert found.level is Level.FAILURE
 
 

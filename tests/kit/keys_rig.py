@@ -24,7 +24,7 @@ from agent.cli.main import main
 from agent.etcd.client import EtcdClient
 from agent.model.bucket.snapshot import Manifest, Origin, SnapshotName
 from agent.model.ids import GenerationNumber, InstanceId
-from agent.settings.schema import Settings
+from agent.settings import loading
 from agent.wiring.clients import Wiring
 from tests.kit.aws.moto_server import REAL, REGION
 from tests.kit.etcd.cluster import Server, running, wait_until
@@ -117,7 +117,7 @@ class KeysRig:
             return self.store(etcd.status(url).revision, etcd.snapshot(url))
 
     def store(self, revision: int, pieces: Iterable[bytes]) -> str:
-        settings = Settings.load(self.config)
+        settings = loading.load(self.config)
         name = SnapshotName(GenerationNumber(self.generation), revision, FIRST_DAY + timedelta(days=next(self.days)))
         store = Wiring(settings).store
         sent = store.upload(name, pieces)

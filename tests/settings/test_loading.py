@@ -12,18 +12,19 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from agent.model.policy import Policy
+from agent.settings import loading
 from agent.settings.declaration import ENVIRONMENT_PREFIX
 from agent.settings.kinds import Address, Duration, duration_text
 from agent.settings.policy import policy
 from agent.settings.printing import example
 from agent.settings.problems import SettingsError
-from agent.settings.schema import DECLARED, SECTIONS, Settings
+from agent.settings.schema import DECLARED, SECTIONS
 
 MINIMUM = {"cluster.name": "prod", "storage.bucket": "acme-etcd"}
 
 
 def test_two_settings_are_enough() -> None:
-    settings = Settings.load(None, flags=MINIMUM)
+    settings = loading.load(None, flags=MINIMUM)
     assert settings.etcd.data_root == Path("/var/lib/etcd")
     assert settings.timing.loop_interval == timedelta(seconds=3)
     assert settings.http.listen == Address("0.0.0.0", 9379)
@@ -35,7 +36,7 @@ def test_later_sources_win(tmp_path: Path) -> None:
     path = tmp_path / "c.toml"
     path.write_text('[cluster]\nname="file"\n[storage]\nbucket="file"\n[log]\nlevel="debug"\n')
     env = {f"{ENVIRONMENT_PREFIX}CLUSTER__NAME": "env", f"{ENVIRONMENT_PREFIX}STORAGE__BUCKET": "env"}
-    settings = Settings.load(path, env, {"storage.bucket": "flag"})
+    settings = loading.load(path, env, {"storage.bucket": "flag"})
     assert (settings.log.level, settings.cluster.name, settings.storage.bucket) == ("debug", "env", "flag")
     assert settings.origins["log.level"] == str(path)
     assert settings.origins["cluster.name"] == f"environment {ENVIRONMENT_PREFIX}CLUSTER__NAME"
@@ -60,7 +61,7 @@ TAGS = (("etcd-cluster", "prod"), ("team", "a b"))
     ],
 )
 def test_values_from_the_environment(key: str, text: str, value: object) -> None:
-    assert attrgetter(key)(Settings.load(None, {_variable(key): text}, MINIMUM)) == value
+    assert attrgetter(key)(loading.load(None, {_variable(key): text}, MINIMUM)) == value
 
 
 def _variable(key: str) -> str:
@@ -103,11 +104,11 @@ def _assignments(config: str) -> set[tuple[str, str]]:
 def test_the_example_loads_with_and_without_its_commented_lines(tmp_path: Path) -> None:
     path = tmp_path / "c.toml"
     path.write_text(example())
-    plain = Settings.load(path)
+    plain = loading.load(path)
     path.write_text(
         "\n".join(line.removeprefix("#") if "# " not in line[:2] else line for line in example().splitlines())
     )
-    assert Settings.load(path) == plain
+    assert loading.load(path) == plain
 
 
 def test_every_setting_is_documented_in_one_line() -> None:
@@ -138,7 +139,7 @@ def test_defaults_equal_those_of_the_policy() -> None:
 
 def test_a_setting_reaches_the_policy_field_of_the_same_name() -> None:
     flags = {"timing.drain": "7s", "snapshots.keep_daily": "3", "maintenance.nospace": "true", "etcd.client_port": "99"}
-    found = policy(Settings.load(None, flags={**MINIMUM, **flags}))
+    found = policy(loading.load(None, flags={**MINIMUM, **flags}))
     assert (found.drain, found.keep_daily, found.nospace, found.client_port) == (timedelta(seconds=7), 3, True, 99)
 
 
@@ -159,7 +160,7 @@ _values = st.recursive(
 
 def _load(path: Path | None, env: dict[str, str], flags: dict[str, str]) -> None:
     try:
-        Settings.load(path, env, flags)
+        loading.load(path, env, flags)
     except SettingsError as error:
         problems = error.problems
     else:

@@ -6,9 +6,9 @@ from pathlib import Path
 
 import pytest
 
+from agent.settings import loading
 from agent.settings.declaration import ENVIRONMENT_PREFIX
 from agent.settings.problems import Problem, SettingsError
-from agent.settings.schema import Settings
 
 GOOD = """
 [cluster]
@@ -25,7 +25,7 @@ def refused(
     path: Path | None, env: dict[str, str] | None = None, flags: dict[str, str] | None = None
 ) -> tuple[Problem, ...]:
     with pytest.raises(SettingsError) as raised:
-        Settings.load(path, env or {}, flags or {})
+        loading.load(path, env or {}, flags or {})
     return raised.value.problems
 
 
@@ -161,7 +161,7 @@ INVALID_NAMES = {
 
 @pytest.mark.parametrize(("key", "name"), [(key, name) for key, names in VALID_NAMES.items() for name in names])
 def test_valid_names(key: str, name: str) -> None:
-    assert attrgetter(key)(Settings.load(None, flags=REQUIRED | {key: name})) == name
+    assert attrgetter(key)(loading.load(None, flags=REQUIRED | {key: name})) == name
 
 
 @pytest.mark.parametrize(("key", "name"), [(key, name) for key, names in INVALID_NAMES.items() for name in names])

@@ -9,6 +9,7 @@ import pytest
 from agent.host.etcd_launch import etcd_environment
 from agent.model.decision.actions import Launch
 from agent.model.ids import InstanceId, PeerUrl
+from agent.settings import loading
 from agent.settings.policy import policy
 from agent.settings.schema import Settings
 from agent.wiring.iam_scope import iam_scope
@@ -30,7 +31,7 @@ PLAIN, TLS, ISSUED = "http://10.0.0.1:2379", "https://10.0.0.1:2379", "/var/lib/
 def settings_at(folder: Path, mode: str, also: str) -> Settings:
     config = folder / "config.toml"
     config.write_text(f'{GIVEN}mode = "{mode}"\nalso = "{also}"\n{FILES if "files" in (mode, also) else ""}')
-    return Settings.load(config)
+    return loading.load(config)
 
 
 @pytest.mark.parametrize(

@@ -9,9 +9,9 @@ import pytest
 from agent.etcd.auth import Login
 from agent.model.faults import Unavailable
 from agent.model.limits import PASSWORD
+from agent.settings import loading
 from agent.settings.printing import example
 from agent.settings.problems import SettingsError
-from agent.settings.schema import Settings
 from packer.image.data_volume import asked_for
 
 ENCODINGS = ["utf-8", "utf-16-le", "utf-16-be"]
@@ -27,14 +27,14 @@ def saved(folder: Path, text: str, encoding: str) -> Path:
 
 @pytest.mark.parametrize("encoding", [*ENCODINGS, "utf-32-le"])
 def test_settings(encoding: str, tmp_path: Path) -> None:
-    assert Settings.load(saved(tmp_path, example(), encoding), {}, {}).cluster.name == "prod"
+    assert loading.load(saved(tmp_path, example(), encoding), {}, {}).cluster.name == "prod"
 
 
 def test_settings_that_are_cut_off_within_a_character(tmp_path: Path) -> None:
     path = saved(tmp_path, example(), "utf-16-le")
     path.write_bytes(path.read_bytes()[:-1])
     with pytest.raises(SettingsError, match="expected a TOML file in UTF-8"):
-        Settings.load(path, {}, {})
+        loading.load(path, {}, {})
 
 
 @pytest.mark.parametrize("encoding", ENCODINGS)

@@ -23,7 +23,8 @@ from agent.host.disk import DataRoot
 from agent.model import limits
 from agent.model.faults import Unavailable
 from agent.model.known import UnknownReason
-from agent.settings.schema import Settings, SettingsError
+from agent.settings import loading
+from agent.settings.schema import SettingsError
 from agent.system.clock import SystemClock
 from agent.telemetry.json_values import plain
 from agent.tls.authorities import LONGEST_CHAIN
@@ -49,7 +50,7 @@ def test_the_reference_names_the_bounds_of_give_back_and_of_a_bundle() -> None:
 
 def status_at(address: str) -> object:
     flags = {"cluster.name": "prod", "storage.bucket": "acme", "http.listen": address}
-    return read_agent_status(Settings.load(Path(os.devnull), {}, flags))
+    return read_agent_status(loading.load(Path(os.devnull), {}, flags))
 
 
 READERS: dict[limits.Limit, Callable[[str], object]] = {
@@ -105,7 +106,7 @@ def test_settings_over_a_limit_are_one_problem(tmp_path: Path, case: str) -> Non
     text, limit = SETTINGS[case]
     (tmp_path / "config.toml").write_text(text)
     with pytest.raises(SettingsError) as raised:
-        Settings.load(tmp_path / "config.toml", {}, {})
+        loading.load(tmp_path / "config.toml", {}, {})
     assert [each.got for each in raised.value.problems] == [str(limit.exceeded())]
 
 

@@ -9,6 +9,7 @@ import sys
 from pathlib import Path
 
 from agent.cli.shared.exit_codes import EXIT_BAD_SETTINGS
+from agent.settings import loading
 from agent.settings.loading import DEFAULT_PATH
 from agent.settings.problems import Problem, SettingsError
 from agent.settings.schema import Settings
@@ -38,7 +39,7 @@ def load_settings(args: argparse.Namespace) -> Settings:
         if not equals
     )
     try:
-        settings = Settings.load(args.config, os.environ, {key: value for key, equals, value in pairs if equals})
+        settings = loading.load(args.config, os.environ, {key: value for key, equals, value in pairs if equals})
     except SettingsError as error:
         raise SettingsError(malformed + error.problems) from None
     if malformed:

@@ -20,8 +20,8 @@ from agent.model.addresses import url_of
 from agent.model.faults import Unavailable, try_read
 from agent.model.ids import ClientUrl
 from agent.model.known import Unknown
+from agent.settings import loading
 from agent.settings.problems import SettingsError
-from agent.settings.schema import Settings
 
 PROBE = ("get", "lab", "--consistency=s")
 """A request that needs a user if authentication is on, but no quorum."""
@@ -51,7 +51,7 @@ class Access:
     def of(cls, folder: Path, environment: Mapping[str, str]) -> Access:
         """Return the access of the machine in this folder. With invalid settings it is plain text."""
         try:
-            settings = Settings.load(folder / "config.toml", environment)
+            settings = loading.load(folder / "config.toml", environment)
         except SettingsError:
             return cls()
         if settings.tls.mode == "off" and not settings.auth.user:

@@ -27,7 +27,7 @@ from agent.model.faults import Refused, Unavailable
 from agent.model.ids import MemberId, PeerUrl
 from agent.model.known import Unknown
 from agent.model.policy import Policy
-from agent.settings.schema import Settings
+from agent.settings import loading
 from tests.kit.examples.cluster import NOW, SILENT, a_snapshot, membership
 from tests.kit.examples.handover import ADOPT, OLD, OWN, RELEASE, Scene, handover, sharing, static
 
@@ -63,7 +63,7 @@ def test_a_mistake_in_the_arguments_is_explained(words: str, said: str, capsys: 
 
 
 def flags_for(peer_url: str) -> list[str]:
-    settings = Settings.load(None, {}, {"cluster.name": "prod", "storage.bucket": "acme", "etcd.election_ms": "2000"})
+    settings = loading.load(None, {}, {"cluster.name": "prod", "storage.bucket": "acme", "etcd.election_ms": "2000"})
     learner = static(4, name="", peer_urls=(PeerUrl(peer_url),), is_learner=True)
     return etcd_flags(settings, "new", learner, membership(OLD[0], learner))
 

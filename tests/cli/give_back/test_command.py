@@ -26,7 +26,7 @@ from agent.cli.keys.download import Snapshots, Source, starting_with
 from agent.interfaces import Clock
 from agent.model.faults import Unavailable
 from agent.model.known import UnknownReason
-from agent.settings.schema import Settings
+from agent.settings import loading
 from agent.wiring.clients import Wiring
 from tests.kit.etcd.calls import enable_auth, etcdctl
 from tests.kit.etcd.cluster import PATIENCE_S, wait_until
@@ -178,7 +178,7 @@ class StepClock:
 @contextmanager
 def writer_for(keys: KeysRig, late: threading.Event | None = None) -> Iterator[tuple[Writer, Callable[[], Comparison]]]:
     """Provide the parts of `give-back`, for a test that acts between them. The watch shows no event before `late`."""
-    url, snapshots = keys.server.client_url, Snapshots(Wiring(Settings.load(keys.config)))
+    url, snapshots = keys.server.client_url, Snapshots(Wiring(loading.load(keys.config)))
 
     def delayed(events: Iterator[list[Event]]) -> Iterator[list[Event]]:
         for each in events:

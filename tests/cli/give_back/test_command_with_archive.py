@@ -16,7 +16,7 @@ from agent.cli.give_back.newer_warning import MOST_SECONDS, NewerCheck, Selectio
 from agent.cli.give_back.source import Past
 from agent.cli.keys.download import Source
 from agent.cli.main import parser_for
-from agent.settings.schema import Settings
+from agent.settings import loading
 from tests.cli.give_back.test_command import asked
 from tests.cli.give_back.test_undone_past import recovered_at
 from tests.kit.archive_rig import ArchiveRig
@@ -62,7 +62,7 @@ class Rig:
 
     def recovered_to(self, revision: int) -> None:
         """Write the record of `recover --at`."""
-        settings = Settings.load(self.keys.config)
+        settings = loading.load(self.keys.config)
         record = replace(recovered_at(2, 1, revision).record, cluster=settings.cluster.name)
         assert Past(settings).snapshots.bucket.create_generation(record)
 
@@ -79,7 +79,7 @@ class Rig:
 def rig(keys: KeysRig, tmp_path: Path) -> Rig:
     with keys.config.open("a") as config:
         config.write(f'[etcd]\nbinary = "{keys.server.binary}"\ndata_root = "{tmp_path}/absent"\n')
-    return Rig(keys, ArchiveRig(keys.server, tmp_path / "root", Settings.load(keys.config).cluster.name))
+    return Rig(keys, ArchiveRig(keys.server, tmp_path / "root", loading.load(keys.config).cluster.name))
 
 
 @pytest.mark.parametrize("snapshots", [0, pytest.param(3, marks=pytest.mark.long)])
@@ -338,7 +338,7 @@ def test_loading_the_source_does_not_use_up_the_time_of_the_check(rig: Rig) -> N
         asked_for.extend(keys if len(asked_for) < 200 else ())
         return [None] * len(keys)
 
-    past, selection = Past(Settings.load(rig.keys.config)), Selection([b"/a/"])
+    past, selection = Past(loading.load(rig.keys.config)), Selection([b"/a/"])
     with (
         past.named(Source(str(source))) as (copy, _),
         copy.index(None, selection.has) as index,
@@ -352,7 +352,7 @@ def test_a_record_that_cannot_be_read_is_warned_of_once(rig: Rig) -> None:
     rig.keys.put(SHOP)
     rig.keys.generation = 3
     name = rig.keys.snapshot()
-    settings = Settings.load(rig.keys.config)
+    settings = loading.load(rig.keys.config)
     record = replace(next_record(), generation=3, cluster=settings.cluster.name)
     assert Past(settings).snapshots.bucket.create_generation(record)
     assert rig.checked("--namespace=shop", f"--from={name}").out.count("warning: the record of generation 2 ") == 1

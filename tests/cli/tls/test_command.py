@@ -18,7 +18,8 @@ from agent.cli.tls.steps import Handshakes, Unchecked, change_step, next_step, r
 from agent.lab.aws.iam.policies import Request, allowed
 from agent.model.faults import Refused
 from agent.model.host.certificates import Authorities, IssuedCertificates
-from agent.settings.schema import Settings, Tls
+from agent.settings import loading
+from agent.settings.schema import Tls
 from agent.tls.authorities import Keys, chain_to
 from agent.tls.signing import AUTHORITY_LIFE, CertificateSpec, new_authority
 from agent.wiring.iam_scope import iam_scope
@@ -179,7 +180,7 @@ def may_the_role_make(number: int, folder: Path) -> bool:
     config.write_text('[cluster]\nname = "prod"\n[storage]\nbucket = "acme-etcd"\n[tls]\nmode = "ca"\n')
     arn = f"arn:aws:ssm:eu-west-1:123456789012:parameter/etcd-asg-agent/prod/{number:06d}/authority"
     asked = Request("ssm:PutParameter", arn, {"ssm:overwrite": ["false"]})
-    return allowed(asked, policy(iam_scope(Settings.load(config)))["Statement"])
+    return allowed(asked, policy(iam_scope(loading.load(config)))["Statement"])
 
 
 @pytest.mark.parametrize(("page", "entry"), [("operate.md", "### no-authority"), ("tls.md", "**Keep people from")])

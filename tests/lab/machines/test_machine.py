@@ -49,11 +49,11 @@ def test_the_agent_gets_what_an_instance_has_and_nothing_else(machine: Instance)
 
 
 def test_the_settings_are_valid_and_its_own(machine: Instance) -> None:
-    from agent.settings.schema import Settings
+    from agent.settings import loading
 
     raw = tomllib.loads((machine.folder / "config.toml").read_text())
     assert raw["http"]["listen"] == f"{machine.address}:9379"
-    assert Settings.load(machine.folder / "config.toml").etcd.data_root == machine.disk
+    assert loading.load(machine.folder / "config.toml").etcd.data_root == machine.disk
 
 
 def test_settings_can_be_overridden_from_the_next_boot_on(cloud: Lab, machine: Instance) -> None:
