@@ -25,8 +25,7 @@ from typing import TYPE_CHECKING, Any
 from urllib.parse import urlsplit
 
 import agent
-from agent.lab.aws import refusals
-from agent.lab.aws.refusals import capacity
+from agent.lab import capacity_units, refusals
 from agent.lab.binaries import beside
 from agent.lab.etcd import members
 from agent.lab.etcd.members import ClientTls
@@ -478,7 +477,7 @@ class Lab:
     def change(self, **wanted: Any) -> None:
         """Change the lab's `pace`, `settings`, `environment`, `agent_command`, `honours_preconditions` or `refusals`.
 
-        `refusals` replaces the list of enabled refusals (see `agent.lab.aws.refusals`).
+        `refusals` replaces the list of enabled refusals (see `agent.lab.refusals`).
         `kept_volumes` adds a version to the launch template, so it applies to the instances that are launched later.
         """
         self._call("POST", "/lab/change", wanted)
@@ -564,7 +563,7 @@ class Lab:
 
     def _instances_wanted(self) -> int:
         status = self.status()
-        counted = capacity.unit(refusals.read(status["refusals"]))
+        counted = capacity_units.unit(refusals.read(status["refusals"]))
         return sum(map(counted.instances, status["groups"].values()))
 
     # ---- the control API ----

@@ -46,8 +46,9 @@ from moto.s3.models import s3_backends
 from moto.sts.models import sts_backends
 from werkzeug.serving import make_server
 
+from agent.lab import capacity_units, refusals
 from agent.lab.addresses import Block, claim_block
-from agent.lab.aws import foundation, refusals
+from agent.lab.aws import foundation
 from agent.lab.aws.autoscaling import api as autoscaling_api
 from agent.lab.aws.autoscaling import attached_targets, hazards, lifecycle
 from agent.lab.aws.calls import Call
@@ -60,7 +61,7 @@ from agent.lab.aws.iam import enforcement
 from agent.lab.aws.iam.enforcement import Backends, Enforcement, role_in
 from agent.lab.aws.imds import interruptions, metadata
 from agent.lab.aws.imds.server import ImdsFault, Leaves
-from agent.lab.aws.refusals import archives, capacity, targets
+from agent.lab.aws.refusals import archives, targets
 from agent.lab.aws.refusals import ec2 as ec2_refusals
 from agent.lab.control import Control
 from agent.lab.machines import processes, sweep
@@ -206,7 +207,7 @@ class Cloud:
         subnets = self.ec2.describe_subnets() if "zone-down" in on else ()
         down = frozenset(each.id for each in subnets if refusals.is_zone_down(each.availability_zone, on))
         for group in self.groups.groups:
-            group.unit, group.subnets_down = capacity.unit(on), down
+            group.unit, group.subnets_down = capacity_units.unit(on), down
             lifecycle.settle(group, now, self.pace, self._assign_address)
             attached_targets.settle(group, elbv2_backends[ACCOUNT][REGION])
         self.transitions.settle(self.ec2, now, self.pace)

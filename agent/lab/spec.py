@@ -11,7 +11,7 @@ from collections.abc import Mapping
 from dataclasses import asdict, dataclass, field, replace
 from typing import Any
 
-from agent.lab.aws import refusals
+from agent.lab import refusals
 
 REGION = "eu-west-1"
 ZONES = ("a", "b", "c")
@@ -118,7 +118,7 @@ class LabSpec:
     network: str = "ipv4"
     """The addresses that subnets give to instances: `ipv4`, `dual` (both families) or `ipv6`."""
     refusals: tuple[str, ...] = ()
-    """The names of the `agent.lab.aws.refusals` that are enabled from the start."""
+    """The names of the `agent.lab.refusals` that are enabled from the start."""
     page: tuple[str, int] | None = None
     """Where the status page is served. None: port 9379 beside the emulated AWS."""
     balancer: bool = False

@@ -11,8 +11,8 @@ from typing import Any
 
 import pytest
 
-from agent.lab.aws.refusals import ALWAYS
 from agent.lab.client import Instance, Lab
+from agent.lab.refusals import ALWAYS
 from tests.kit.lab.group import a_target_group, is_gone, terminate_in_group
 from tests.kit.lab.harness import Writer, voters, wait_until, wait_whole
 from tests.kit.lab.observation import checked_lab

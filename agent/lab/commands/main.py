@@ -18,7 +18,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING
 
 from agent.lab.addresses import PROBED_PORTS
-from agent.lab.aws.refusals import help_text
+from agent.lab.refusals import help_text
 from agent.lab.spec import CLOUD_PORT, IMDS_PORT, STATE_DIR_VARIABLE, LabError, LabSpec, Pace
 from agent.system.layout import table
 

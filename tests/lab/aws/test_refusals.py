@@ -8,7 +8,7 @@ import boto3
 import pytest
 from botocore.exceptions import ClientError
 
-from agent.lab.aws import refusals
+from agent.lab import refusals
 from agent.lab.aws.foundation import OPERATOR
 from agent.lab.client import Instance, Lab
 from agent.lab.spec import REGION, LabError, LabSpec

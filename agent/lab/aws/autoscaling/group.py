@@ -14,7 +14,7 @@ from moto.core.types import Base64EncodedString
 from moto.ec2.exceptions import InvalidLaunchTemplateVersionNotFound
 from moto.ec2.utils import parse_user_data
 
-from agent.lab.aws.refusals.capacity import INSTANCES, Unit
+from agent.lab.capacity_units import INSTANCES, Unit
 
 ACTIVITIES_KEPT = 200
 

@@ -1,7 +1,7 @@
 """EBS as AWS documents it: volumes and attachments pass through their states, and EC2 refuses what moto accepts.
 
 moto stores the volumes and implements the protocol. `install` replaces its handlers. The delays are in `Pace`, and the
-faults are switches of `agent.lab.aws.refusals`. A volume's data is in `agent.lab.aws.ec2.volume_folders`.
+faults are switches of `agent.lab.refusals`. A volume's data is in `agent.lab.aws.ec2.volume_folders`.
 
 The caller holds the cloud's lock. Times are monotonic seconds.
 """
@@ -23,7 +23,7 @@ from moto.ec2.responses.elastic_block_store import ElasticBlockStore
 from moto.ec2.utils import generic_filter
 from werkzeug.exceptions import ServiceUnavailable
 
-from agent.lab.aws import refusals
+from agent.lab import refusals
 from agent.lab.aws.answers import error_body
 from agent.lab.aws.ec2 import launch_volumes
 from agent.lab.aws.ec2.volume_folders import VolumeFolders
