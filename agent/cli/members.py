@@ -11,7 +11,7 @@ from urllib.parse import urlsplit
 
 from agent.cli.plan import plan_round
 from agent.cli.shared.settings_arguments import add_settings_arguments, load_settings
-from agent.decide.shared.unmanaged import current_handover
+from agent.decide.situation import current_handover
 from agent.model.bucket.handover import Handover, is_unmanaged
 from agent.model.etcd.cluster import Member, Membership, MemberStatus
 from agent.model.etcd.members import MemberEntry

@@ -2,7 +2,8 @@
 
 from __future__ import annotations
 
-from agent.decide.alerts.contradictions import INVALID_RECORD_ADVICE, alert_if_invalid
+from agent.decide.alerts.contradictions import INVALID_RECORD_ADVICE
+from agent.decide.shared.invalid_objects import alert_if_invalid
 from agent.decide.situation import Situation, do
 from agent.model.bucket.member_instance import instance_of
 from agent.model.decision.actions import Decision, NoAction, Wait

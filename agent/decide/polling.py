@@ -15,11 +15,11 @@ from agent.decide.alerts.location import foreign_agents
 from agent.decide.clients.dns import unchecked_for
 from agent.decide.lifecycle.drain import LEAVE_NOW_BELOW
 from agent.decide.lifecycle.scale_in_protection import may_be_protected
-from agent.decide.membership.promotion import has_no_room, voters_wanted
 from agent.decide.recovery.next_generation import STAY_DOWN
 from agent.decide.shared.failover import has_unresponsive_member
 from agent.decide.shared.large_fleet import is_far_back_in_queue, min_fleet_interval
 from agent.decide.shared.missing_generation import lacks_own_generation
+from agent.decide.shared.voters import is_standby
 from agent.decide.upgrade.installed_version import changes_version
 from agent.decide.upkeep.snapshots import (
     archive_needs_snapshot,
@@ -411,16 +411,6 @@ def _interval_if_unresponsive(memory: Memory, o: Observation, policy: Policy) ->
 
 def _trouble_interval(since: datetime | None, o: Observation, policy: Policy) -> timedelta:
     return growing_interval(since, o.now, policy.trouble_interval, policy.patient_trouble_interval)
-
-
-def is_standby(o: Observation, memory: Memory) -> bool:
-    """Return whether the local etcd is a learner in a cluster that last had a quorum and all the voters it needs."""
-    if not isinstance(o.local, MemberStatus) or not o.local.is_learner or o.local.leader is None:
-        return False
-    if memory.cluster.membership is None or memory.ec2.fleet is None or memory.cluster.no_quorum_since is not None:
-        return False
-    membership = memory.cluster.membership
-    return has_no_room(membership) or len(membership.managed_voters) >= voters_wanted(membership, memory.ec2.fleet)
 
 
 def _restarts_in_place(o: Observation) -> bool:

@@ -9,7 +9,6 @@ from __future__ import annotations
 from dataclasses import dataclass
 from datetime import timedelta
 
-from agent.decide.shared.unmanaged import current_handover
 from agent.model.aws.fleet import (
     SHUTTING_DOWN_OR_TERMINATED,
     TERMINATED_LISTED_FOR,
@@ -21,7 +20,7 @@ from agent.model.aws.fleet import (
 from agent.model.aws.partial_listing import described
 from agent.model.aws.spot import LONGEST_NOTICE, SpotNotice
 from agent.model.bucket.generation import GenerationRecord
-from agent.model.bucket.handover import Handover, may_have_unmanaged_members
+from agent.model.bucket.handover import Handover, applying_to, may_have_unmanaged_members
 from agent.model.bucket.kept_volumes import VolumeEntry
 from agent.model.bucket.member_instance import instance_of
 from agent.model.decision.actions import Action, Decision, Wait
@@ -242,6 +241,11 @@ class Situation:
         if name in fleet.unheard_of and unknown_for >= UNKNOWN_FOR and is_old:
             return f"EC2 has not known {name} for minutes, and the member is older than an hour"
         return None
+
+
+def current_handover(o: Observation, memory: Memory) -> Handover | None:
+    """Return the last known entry, if it applies to the newest generation."""
+    return applying_to(known_or(o.head, memory.bucket.head), known_or(o.handover, memory.bucket.handover))
 
 
 def knows_kept_volumes(o: Observation, memory: Memory) -> bool:

@@ -13,19 +13,31 @@ from agent.decide.formation import first_generation
 from agent.decide.lifecycle import (
     drain,
     empty_volume,
+    heartbeat,
     hung_instances,
+    launch,
     root_replacement,
     scale_in_protection,
     termination,
 )
 from agent.decide.lifecycle.state import only_reboots
-from agent.decide.membership import failed_join, fencing, first_start, join, promotion, removal, restart, running_member
-from agent.decide.membership.handover import stay_out
+from agent.decide.membership import (
+    failed_join,
+    fencing,
+    first_start,
+    handover,
+    initial_slot,
+    join,
+    promotion,
+    removal,
+    restart,
+    running_member,
+)
 from agent.decide.membership.restart_without_record import restart_without_record
-from agent.decide.recovery import next_generation, replay, reports, write_stop
+from agent.decide.recovery import next_generation, outage, replay, reports, write_stop
 from agent.decide.shared.hold import first_allowed, may_start_unread, reason_to_pause
 from agent.decide.situation import Situation, wait
-from agent.decide.upgrade import installed_version as upgrade
+from agent.decide.upgrade import installed_version
 from agent.decide.upkeep import certificates, maintenance, snapshots
 from agent.decide.volumes import copy_expiry, departure, retirement, takeover
 from agent.model.decision.actions import Decision
@@ -50,7 +62,7 @@ class Rule:
 
 
 RULES: tuple[Rule, ...] = (
-    Rule("keep-hook", termination.send_hook_heartbeat),
+    Rule("keep-hook", heartbeat.send_hook_heartbeat),
     Rule("issue-certificates", certificates.issue_certificates),
     Rule("unsound-bucket", contradictions.alert_on_unsafe_bucket),
     Rule("garbled-record", contradictions.alert_on_invalid_record),
@@ -74,7 +86,7 @@ RULES: tuple[Rule, ...] = (
     Rule("stop-follower", write_stop.stop_follower),
     Rule("stay-stopped", write_stop.stay_stopped),
     Rule("leave-saved", termination.fence_saved_disk),
-    Rule("leave-removed", fencing.fence_after_removal),
+    Rule("leave-removed", termination.fence_after_removal),
     Rule(RECOVER_RULE, next_generation.recover),
     Rule("replay-early", replay.replay_early),
     Rule("stay-down", next_generation.stay_down),
@@ -90,7 +102,7 @@ RULES: tuple[Rule, ...] = (
     Rule("name-crash", crash_loop.alert_on_crashes),
     Rule("back-off", restart.back_off),
     Rule("give-up-move", takeover.remove_stuck_moved_member),
-    Rule("check-upgrade", upgrade.check_restart_version),
+    Rule("check-upgrade", installed_version.check_restart_version),
     Rule("await-certificates", certificates.await_certificates),
     Rule("check-tls-step", settings.alert_on_skipped_tls_step),
     Rule("check-combination", combinations.alert_on_refused_pair),
@@ -111,11 +123,11 @@ RULES: tuple[Rule, ...] = (
     Rule("leave", termination.leave),
     Rule("step-aside", termination.transfer_leadership_before_stop),
     Rule("move-lead", slow_disk.move_lead_from_sick_disk),
-    Rule("give-up-seat", next_generation.give_up_initial_slot),
+    Rule("give-up-seat", initial_slot.give_up_initial_slot),
     Rule("check-settings", settings.alert_on_wrong_settings),
-    Rule("stay-out", stay_out),
+    Rule("stay-out", handover.stay_out),
     Rule("take-first-snapshot", snapshots.take_first_snapshot),
-    Rule("arrive", termination.complete_launch),
+    Rule("arrive", launch.complete_launch),
     Rule("reload-authorities", certificates.reload_authorities),
     Rule("expire-copies", copy_expiry.expire_copies),  # before the rule with which a standby learner rests
     Rule("promote-myself", promotion.promote_local_learner),
@@ -123,13 +135,13 @@ RULES: tuple[Rule, ...] = (
     Rule("miss-authority-blind", certificates.alert_on_missing_authority_without_quorum),
     Rule("let-group-replace", hung_instances.let_group_replace),
     Rule("locked-out", combinations.alert_on_lockout),
-    Rule("wait-for-quorum", next_generation.wait_for_quorum),
-    Rule("check-first-version", upgrade.check_initial_version),
+    Rule("wait-for-quorum", outage.wait_for_quorum),
+    Rule("check-first-version", installed_version.check_initial_version),
     Rule("found", first_generation.form_first_generation),
     Rule(FIRST_START_RULE, first_start.start_initial_member),
     Rule("make-way-for-volume", empty_volume.make_way_for_volume),
     Rule("name-failed-join", failed_join.alert_on_failed_join),
-    Rule("check-version", upgrade.check_join_version),
+    Rule("check-version", installed_version.check_join_version),
     Rule("join", join.join),
     Rule("replace-stalled", slow_disk.replace_stalled_voter),
     Rule("take-snapshot", snapshots.take_snapshot),

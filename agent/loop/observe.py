@@ -21,8 +21,7 @@ from agent.decide.recovery.volume_whereabouts import DESCRIBE_EVERY
 from agent.decide.shared.failover import has_unhealthy_member, polls_other_members
 from agent.decide.shared.large_fleet import REPORTS_SKIPPED, is_far_back_in_queue
 from agent.decide.shared.missing_generation import lacks_own_generation
-from agent.decide.shared.unmanaged import current_handover
-from agent.decide.situation import knows_kept_volumes
+from agent.decide.situation import current_handover, knows_kept_volumes
 from agent.decide.upgrade.installed_version import changes_version, meets_v2_data, needs_snapshot_listing
 from agent.interfaces import Clients
 from agent.loop.ancestry import with_copies

@@ -9,7 +9,8 @@ from urllib.parse import urlsplit
 from agent.decide.polling import metrics_wanted
 from agent.decide.shared.large_fleet import is_far_back_in_queue
 from agent.decide.shared.missing_generation import lacks_own_generation
-from agent.decide.shared.unmanaged import current_handover, unmanaged_urls
+from agent.decide.shared.unmanaged import unmanaged_urls
+from agent.decide.situation import current_handover
 from agent.interfaces import Clients
 from agent.model.aws.fleet import Fleet
 from agent.model.aws.partial_listing import described

@@ -6,11 +6,11 @@ from collections.abc import Collection
 from dataclasses import dataclass, replace
 from datetime import datetime, timedelta
 
-from agent.decide.membership.promotion import voters_wanted
 from agent.decide.recovery.loss import Lost, NotProven, excluded_ids, missing_volumes
 from agent.decide.recovery.operator_steps import way_out
 from agent.decide.recovery.source import unrecorded
 from agent.decide.recovery.volume_whereabouts import awaited_volumes
+from agent.decide.shared.voters import voters_wanted
 from agent.decide.upkeep.certificates import other_minor_installed, why_restart_would_fail
 from agent.decide.upkeep.snapshots import newest_snapshot
 from agent.model.aws.dns import endpoint_of

@@ -7,7 +7,7 @@ from datetime import timedelta
 
 import pytest
 
-from agent.decide.membership.promotion import voters_wanted
+from agent.decide.shared.voters import voters_wanted
 from agent.model.aws.fleet import Fleet, FleetDescription, Group, Transition
 from agent.model.decision.actions import (
     AlertOperator,

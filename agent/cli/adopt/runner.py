@@ -8,10 +8,10 @@ from datetime import datetime, timedelta
 from typing import assert_never
 
 from agent.cli.adopt.plan.steps import next_step
+from agent.cli.adopt.plan.unmanaged import adoption
 from agent.cli.adopt.plan.values import Await, Done, Facts, Next, Refusal, Request, Step, StoreSnapshot
 from agent.cli.adopt.reading import HandoverClients, probed, read_facts
 from agent.decide.formation.first_generation import record_of
-from agent.decide.shared.unmanaged import adoption
 from agent.model.bucket.generation import FIRST_GENERATION
 from agent.model.bucket.handover import Handover
 from agent.model.decision.actions import AddLearner, MoveLeader, PromoteMember, RemoveMember, WriteFormed

@@ -1,9 +1,9 @@
 """`etcd-asg-agent recover --records`, and plain `recover` when the agents lack a record: writes the records anew.
 
     the newest record is   a quorum       `plan.records` makes the plan in
-    invalid                any            `superseding`
-    missing                answers        `rewriting`
-    missing                does not       `from_disks`; also if only voters without an agent answer
+    invalid                any            `invalid_records`
+    missing                answers        `with_quorum`
+    missing                does not       `without_quorum`; also if only voters without an agent answer
 
 No member is stopped or changed, and nothing is overwritten. A run that was interrupted can be repeated.
 """

@@ -17,6 +17,7 @@ from agent.cli.recover.plan.choice import (
     Source,
     why_a_source_is_needed,
 )
+from agent.cli.recover.plan.older_snapshot import lost_by, newest_readable
 from agent.cli.recover.plan.report import Liveness, RecoveryReport, liveness_of
 from agent.cli.recover.request import RecoveryTarget, Request, Rewind, SourceStore
 from agent.cli.shared.progress import progress
@@ -107,8 +108,8 @@ def inspect_source(store: SourceStore, source: Source) -> BackupInspection | Non
 
 
 def _older_hint(report: RecoveryReport, name: SnapshotName) -> str:
-    older = None if report.head is None else archived_snapshot.newest_readable(report.head, report.listed)
+    older = None if report.head is None else newest_readable(report.head, report.listed)
     if older is None or older.name > name:
         return ""
-    lost = archived_snapshot.lost_by(older.name, name) + suggestions.also_lost(report)
+    lost = lost_by(older.name, name) + suggestions.also_lost(report)
     return f"; or use an older one, --from {older.name}: {lost}"

@@ -25,7 +25,7 @@ from agent.cli.volumes.plan.attachment import (
     Wait,
     next_step,
 )
-from agent.decide.lifecycle.termination import LAUNCH_TIMEOUT
+from agent.decide.lifecycle.launch import LAUNCH_TIMEOUT
 from agent.model.aws.ebs import DeviceTaken, EbsVolume, OverQuota, TokenSpent, VolumeBusy, VolumeSize
 from agent.model.aws.fleet import Transition
 from agent.model.bucket.kept_volumes import entry_of

@@ -8,21 +8,20 @@ from __future__ import annotations
 
 import re
 
-from agent.decide.recovery.volume_whereabouts import awaited_volumes, is_overdue
+from agent.decide.shared.invalid_objects import INVALID_OBJECT_ADVICE, alert_if_invalid
 from agent.decide.shared.missing_generation import MISSING_RECORDS_ADVICE, lacks_own_generation, why_not_to_start
 from agent.decide.situation import Situation, do
 from agent.model.bucket.generation import GenerationRecord
 from agent.model.decision.actions import AlertOperator, Decision
-from agent.model.decision.advice import Advice, repair, run
+from agent.model.decision.advice import repair, run
 from agent.model.decision.reasons import Reason
 from agent.model.etcd.cluster import MemberStatus
 from agent.model.etcd.versions import CORRUPTING_VERSIONS, what_to_install
 from agent.model.host.disk import Stage
 from agent.model.ids import MemberId
-from agent.model.known import Unknown, UnknownReason
+from agent.model.known import Unknown
 from agent.model.observation import BucketUnsound
 
-INVALID_OBJECT_ADVICE = (repair("restore the object's first version, or upgrade the agent if a newer one wrote it"),)
 INVALID_RECORD_ADVICE = (
     *INVALID_OBJECT_ADVICE,
     run("etcd-asg-agent recover", effect="it supersedes an invalid record", only_if="neither is possible"),
@@ -39,30 +38,6 @@ def alert_on_unsafe_bucket(s: Situation) -> Decision | None:
 def alert_on_invalid_record(s: Situation) -> Decision | None:
     """Alert when a record in the bucket cannot be parsed. A newer agent or another program may have written it."""
     return alert_if_invalid(s.o.head, advice=INVALID_RECORD_ADVICE) or alert_if_invalid(s.o.formed, s.o.claim)
-
-
-def alert_if_it_blocks_recovery(s: Situation) -> Decision | None:
-    """Return the alert for a document or a volume that the proof of a loss lacks. It replaces a wait, not an action."""
-    if not s.without_a_cluster:
-        return None
-    return alert_if_invalid(s.o.reports, s.o.exclusions, s.o.location, s.o.volumes) or _alert_on_missing_volumes(s)
-
-
-def _alert_on_missing_volumes(s: Situation) -> Decision | None:
-    found = awaited_volumes(s.o, s.memory, s.policy)
-    if not found.advice or not is_overdue(s.o, s.memory, s.policy):
-        return None
-    silent = [repair(f"bring back {each} and its agent", each) for each in found.silent]
-    steps = sorted((*found.advice, *silent), key=lambda each: bool(each.only_if))
-    why = f"no quorum answers, and the recovery waits for {', '.join(found.places)}"
-    return do(AlertOperator.advising(Reason.VOLUME_MISSING, *steps), why)
-
-
-def alert_if_invalid(*documents: object, advice: Advice = INVALID_OBJECT_ADVICE) -> Decision | None:
-    for what in documents:
-        if isinstance(what, Unknown) and what.why is UnknownReason.MALFORMED:
-            return do(AlertOperator.advising(Reason.MALFORMED_RECORD, *advice), what.detail)
-    return None
 
 
 def alert_on_missing_identity(s: Situation) -> Decision | None:

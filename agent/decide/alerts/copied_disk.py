@@ -17,10 +17,10 @@ from __future__ import annotations
 
 from dataclasses import replace
 
-from agent.decide.alerts.contradictions import alert_if_invalid
 from agent.decide.alerts.location import ec2_knows_a_member
 from agent.decide.recovery.loss import sign_of_life
 from agent.decide.shared.data_origin import is_from_elsewhere
+from agent.decide.shared.invalid_objects import alert_if_invalid
 from agent.decide.situation import Situation, do, wait
 from agent.model.aws.fleet import UNKNOWN_FOR, UP, Fleet, InstanceState
 from agent.model.bucket.generation import Report, ReportedData, fresh_reports

@@ -19,8 +19,8 @@ from __future__ import annotations
 
 from datetime import timedelta
 
-from agent.decide.membership.promotion import remaining_voters
 from agent.decide.shared.failover import STAND_IN_AFTER
+from agent.decide.shared.voters import remaining_voters
 from agent.decide.situation import Situation, do
 from agent.decide.upkeep.snapshots import snapshot_turn
 from agent.model.aws.dns import DnsNames, RecordSet, endpoint_of

@@ -29,7 +29,7 @@ from __future__ import annotations
 from datetime import timedelta
 
 from agent.decide.clients.readiness import why_not_ready
-from agent.decide.polling import is_standby
+from agent.decide.shared.voters import is_standby
 from agent.decide.situation import Situation, do
 from agent.model.aws.targets import TargetGroup
 from agent.model.decision.actions import Decision, DeregisterTarget, RegisterTarget

@@ -15,11 +15,11 @@ from datetime import timedelta
 
 from agent.decide.failures.crash_loop import ALERTS, alert_to_replace, removable_entry
 from agent.decide.lifecycle.replacement import have_instance_replaced
-from agent.decide.lifecycle.termination import hook_is_due, pending_hook
-from agent.decide.shared.data_origin import has_moved, is_copy, own_ledger_entry
+from agent.decide.shared.data_origin import has_moved, is_copy
 from agent.decide.shared.hold import reason_to_pause
+from agent.decide.shared.hooks import hook_is_due, pending_hook
+from agent.decide.shared.volume_ledger import own_ledger_entry, retire_own_volume
 from agent.decide.situation import Situation, do
-from agent.decide.volumes.departure import retire_own_volume
 from agent.model.decision.actions import CompleteHook, Decision, RemoveMember
 from agent.model.decision.reasons import Reason
 from agent.model.etcd.cluster import Member

@@ -1,1 +1,1 @@
-"""Rules that form the first cluster, and start the initial members of each generation."""
+"""Rules that form the first cluster, and the choice of initial members for the record of any generation."""

@@ -1,1 +1,1 @@
-"""Rules that follow Auto Scaling: termination, root volume replacement and scale-in protection."""
+"""Rules that follow Auto Scaling: launch, termination, replacement of instances and scale-in protection."""

@@ -37,7 +37,8 @@ from agent.decide.membership.join import join
 from agent.decide.membership.removal import quorum_survives_without
 from agent.decide.recovery.backup_versions import version_in_file
 from agent.decide.recovery.loss import Lost, judge_loss, missing_volumes
-from agent.decide.recovery.next_generation import fetch_snapshot, snapshot_to_restore, with_last_known_facts
+from agent.decide.recovery.next_generation import fetch_snapshot, snapshot_to_restore
+from agent.decide.recovery.outage import with_last_known_facts
 from agent.decide.recovery.source import best_survivor
 from agent.decide.shared.hold import reason_to_pause
 from agent.decide.situation import Situation, do, wait

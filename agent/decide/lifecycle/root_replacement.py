@@ -1,10 +1,10 @@
 """Handles a root volume replacement: the member stays in the cluster, and is down only while the instance reboots.
 
 An instance refresh with the strategy ReplaceRootVolume does this after the terminating hook. The instance ID, address
-and all other volumes stay. If etcd's data is on the root volume, this is an ordinary termination (see `terminating`).
+and all other volumes stay. If etcd's data is on the root volume, this is an ordinary termination (see `termination`).
 
     this member        condition                                          action
-    any                AWS reclaims this spot instance                    none: it leaves for good (see `terminating`)
+    any                AWS reclaims this spot instance                    none: it leaves for good (see `termination`)
     any                the volume of the data is unknown                  wait, and keep the hook alive
     any                no quorum                                          none: recovery and heartbeats continue
     leader             a remaining voter works                            transfer leadership
@@ -32,8 +32,8 @@ from agent.decide.lifecycle.termination import (
     is_about_to_reboot,
     snapshot_while_waiting,
     voters_to_keep,
-    was_just_completed,
 )
+from agent.decide.shared.hooks import was_just_completed
 from agent.decide.situation import Situation, do, wait
 from agent.model.aws.fleet import Fleet, Transition
 from agent.model.aws.lifecycle import LifecyclePhase, awaits_a_hook, phase_of

@@ -19,7 +19,7 @@ from __future__ import annotations
 
 from datetime import timedelta
 
-from agent.decide.membership.promotion import remaining_voters, voters_wanted
+from agent.decide.shared.voters import remaining_voters, voters_wanted
 from agent.decide.situation import Situation, do
 from agent.model.aws.fleet import Fleet
 from agent.model.decision.actions import Decision, ProtectFromScaleIn

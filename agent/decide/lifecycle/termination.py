@@ -1,4 +1,4 @@
-"""Takes the member of a terminating instance out of the cluster without losing data, and handles lifecycle hooks.
+"""Takes the member of a terminating instance out of the cluster without losing data, then completes its hook.
 
 An instance counts as terminating in three cases. A stopped agent or a reboot is not one of them.
 - Auto Scaling terminates it: `autoscaling/target-lifecycle-state` in IMDS is `Terminated`, and a hook delays the end.
@@ -52,30 +52,27 @@ from __future__ import annotations
 from dataclasses import replace
 from datetime import datetime, timedelta
 
-from agent.decide.alerts.settings import alert_on_skipped_tls_step, alert_on_wrong_settings
 from agent.decide.lifecycle.drain import LEAVE_NOW_BELOW
-from agent.decide.membership.failed_join import alert_on_failed_join
-from agent.decide.membership.handover import why_not_join
+from agent.decide.lifecycle.heartbeat import ANSWERED
+from agent.decide.membership.fencing import EXIT_GRACE
 from agent.decide.membership.learner_health import why_not_serving
-from agent.decide.membership.promotion import has_enough_voters, may_promote, voters_wanted
+from agent.decide.membership.promotion import may_promote
 from agent.decide.membership.removal import quorum_survives_without
 from agent.decide.recovery.stuck_tasks import alert_if_stuck
 from agent.decide.shared.data_origin import is_only_voter
-from agent.decide.shared.hold import current_hold
+from agent.decide.shared.hooks import hook_is_due, pending_hook
+from agent.decide.shared.voters import voters_wanted
 from agent.decide.situation import Situation, do, wait
-from agent.decide.upgrade.installed_version import check_join_version
 from agent.decide.upkeep.snapshots import take_snapshot
-from agent.model.aws.fleet import FleetDescription, Transition
-from agent.model.aws.lifecycle import IN_WARM_POOL, TERMINATING_OR_IN_WARM_POOL, LifecyclePhase, awaits_a_hook, phase_of
+from agent.model.aws.fleet import FleetDescription
+from agent.model.aws.lifecycle import TERMINATING_OR_IN_WARM_POOL, LifecyclePhase, phase_of
 from agent.model.aws.spot import LONGEST_NOTICE, SpotNotice
 from agent.model.bucket.snapshot import Manifest, Rescued
 from agent.model.decision.actions import (
-    Action,
     BeginTask,
     CompleteHook,
     Decision,
     HeartbeatHook,
-    LetRootBeReplaced,
     MoveLeader,
     Outcome,
     PromoteMember,
@@ -91,15 +88,6 @@ from agent.model.etcd.cluster import MOST_VOTERS, Member, Membership, MemberStat
 from agent.model.etcd.members import DataInspection
 from agent.model.host.disk import Stage
 from agent.model.known import Unknown
-
-HEARTBEAT_EVERY = timedelta(seconds=15)
-"""Auto Scaling's shortest heartbeat timeout is 30 s (PutLifecycleHook), and one heartbeat may be lost."""
-
-FIRST_HEARTBEAT = timedelta(seconds=1)
-"""A restarted agent does not know when the last heartbeat was sent, nor how long it will run itself."""
-
-LAUNCH_TIMEOUT = timedelta(hours=1)
-"""How long a launching hook is kept alive without progress. After that the instance is suspect, and is replaced."""
 
 PROMOTION_TIMEOUT = timedelta(seconds=30)
 """How long to retry a standby learner's promotion, which etcd may refuse. A spot notice allows two minutes in all."""
@@ -126,73 +114,6 @@ AWAIT_CONFIRMATION = wait(
     Blocker.UNKNOWN_FACT, "IMDS reports a termination, but the Auto Scaling group has not confirmed it"
 )
 
-ANSWERED = (Outcome.DONE, Outcome.REFUSED)
-"""A heartbeat after a refused one would be refused, too, so it waits the full interval."""
-
-COMPLETE_EVERY = timedelta(seconds=20)
-"""How often a hook is completed again. IMDS reports a termination before the hook waits, and until then it cannot be
-completed. Like the heartbeat interval, this is below Auto Scaling's shortest timeout."""
-
-LAUNCHED = frozenset({"InService", "Pending:Proceed"})
-"""Lifecycle states past the launching hook. For each such instance the group may terminate another one."""
-
-
-def send_hook_heartbeat(s: Situation) -> Decision | None:
-    """Send a heartbeat for the lifecycle hook while this instance is still terminating or launching."""
-    since = s.memory.lifecycle.group_terminates_since
-    sent_at = s.memory.attempts.last_at(HeartbeatHook, *ANSWERED)
-    if since is None:
-        return _heartbeat_launching_hook(s)
-    hook = pending_hook(s)
-    if (_completed_at(s, hook) or since) > since:
-        return None
-    due = since + FIRST_HEARTBEAT if sent_at is None or sent_at < since else sent_at + HEARTBEAT_EVERY
-    if s.o.now < due or not s.may_try(HeartbeatHook):
-        return None
-    return do(HeartbeatHook(hook), f"this instance has been terminating since {since:%X}, and is not done")
-
-
-def _heartbeat_launching_hook(s: Situation) -> Decision | None:
-    """Keep the launching hook alive during a delay that a replacement instance would run into as well."""
-    sent_at = s.memory.attempts.last_at(HeartbeatHook, *ANSWERED)
-    if (
-        s.memory.lifecycle.launching_since is None
-        or was_just_completed(s, Transition.LAUNCHING)
-        or not s.may_try(HeartbeatHook)
-    ):
-        return None
-    why = _why_launch_is_delayed(s)
-    if why is None or (sent_at is not None and s.o.now - sent_at < HEARTBEAT_EVERY):
-        return None
-    return do(HeartbeatHook(Transition.LAUNCHING), f"this instance is still launching: {why}")
-
-
-def _why_launch_is_delayed(s: Situation) -> str | None:
-    """Return why the launch is delayed. None: it is about to complete, or another instance may do better."""
-    hold = current_hold(s.o, s.memory)
-    since = s.memory.etcd.unsettled_since
-    if hold is not None:
-        return f"{hold}"
-    if (kept_out := why_not_join(s)) is not None:
-        return kept_out
-    if (alert_on_wrong_settings(s) or alert_on_skipped_tls_step(s)) is not None:
-        return "its settings do not fit"  # a hook that times out with CONTINUE would have a member terminated
-    if s.policy.tls_also and s.o.issued is None:
-        return "the TLS mode changes, and it has no certificates yet"
-    if isinstance(s.o.membership, Unknown):
-        return "no quorum answers" if since is None or s.o.now - since < LAUNCH_TIMEOUT else None
-    if not s.running and _blocking_learners(s, s.o.membership) and complete_launch(s) is None:
-        return "another instance joins first"
-    if s.running and not _launch_hangs(s) and complete_launch(s) is None:
-        return "its member is catching up"
-    return None
-
-
-def _launch_hangs(s: Situation) -> bool:
-    """Return whether etcd has exited soon after its start, or the launch has taken `LAUNCH_TIMEOUT`."""
-    since = s.memory.lifecycle.launching_since
-    return s.memory.etcd.quick_exits > 0 or (since is not None and s.o.now - since >= LAUNCH_TIMEOUT)
-
 
 def fence_saved_disk(s: Situation) -> Decision | None:
     """Fence the disk of a terminating instance once all its data is in a verified snapshot, to prevent further writes.
@@ -212,6 +133,24 @@ def fence_saved_disk(s: Situation) -> Decision | None:
     if not s.imds_reports_termination:
         return wait(Blocker.UNKNOWN_FACT, f"{because}, but IMDS does not answer now to confirm that")
     return do(StampIdentity(replace(s.identity, stage=Stage.FENCED), ends=True), because)
+
+
+def fence_after_removal(s: Situation) -> Decision | None:
+    """Fence the disk of a removed member when the fleet scales to zero, even if no quorum answers any more.
+
+    The last voter may stop before a removed member's etcd has exited. If the fleet does not scale to zero, the data is
+    kept instead, because a recovery may need it.
+    """
+    identity = s.identity
+    if identity is None or identity.member_id not in s.memory.cluster.removed or identity.stage is Stage.FENCED:
+        return None
+    changes = filter(None, (s.memory.cluster.members_since, s.memory.attempts.last_at(RemoveMember)))
+    if s.running and s.o.now - max(changes, default=s.o.now) < EXIT_GRACE:
+        return None
+    if not s.imds_reports_termination or not scales_to_zero(s):
+        return None
+    because = f"member {identity.member_id} was removed, and the fleet scales to zero"
+    return do(StampIdentity(replace(identity, stage=Stage.FENCED)), because)
 
 
 def save_last_voter_log(s: Situation) -> Decision | None:
@@ -285,109 +224,11 @@ def transfer_leadership_before_stop(s: Situation) -> Decision | None:
     return do(MoveLeader(best.id), f"EC2 is about to {notice.action} this instance: leadership goes to {best}")
 
 
-def complete_launch(s: Situation) -> Decision | None:
-    """Complete the launching hook once this instance is a voter or a standby learner in sync.
-
-    This keeps an instance refresh from outrunning the quorum. Two kinds of instance do not wait for that:
-    - one that is moving to the warm pool, where it does not join;
-    - one that cannot join, because another standby learner occupies etcd's only learner slot.
-    """
-    fleet, _ = s.memory.ec2.last_described
-    membership = s.o.membership
-    state = None if fleet is None else fleet.lifecycle_of(s.me.instance)
-    if state is None or was_just_completed(s, Transition.LAUNCHING):
-        return None
-    if phase_of(state) in IN_WARM_POOL and awaits_a_hook(state) and not s.holds_data:
-        return _complete_warm_pool_hook(s, state)
-    if state != "Pending:Wait" or isinstance(membership, Unknown):
-        return None
-    if not s.running:
-        standby = _blocking_standby(s, membership)
-        if standby is None:
-            return None
-        why = f"the cluster has all its voters and the standby learner {standby}: this instance joins when one leaves"
-        return alert_on_failed_join(s) or check_join_version(s) or do(CompleteHook(Transition.LAUNCHING), why)
-    entry = s.own_entry(membership)
-    if entry is None or not isinstance(s.o.local, MemberStatus) or s.o.local.leader is None:
-        return None
-    if entry.is_learner and not (_is_in_sync(s.o.local) and _is_known_standby(s, membership)):
-        return None
-    return do(CompleteHook(Transition.LAUNCHING), f"{entry} serves")
-
-
-def _complete_warm_pool_hook(s: Situation, state: str) -> Decision | None:
-    """Complete the hook of a warm pool instance at once: it has no data."""
-    if phase_of(state) is LifecyclePhase.WARMED:
-        return do(CompleteHook(pending_hook(s)), "this instance is moving to the warm pool, and does not join yet")
-    if was_just_completed(s, Transition.TERMINATING):
-        return None
-    return do(CompleteHook(Transition.TERMINATING), "this instance is terminating in the warm pool, and has no member")
-
-
-def _blocking_learners(s: Situation, membership: Membership) -> list[Member]:
-    """Return the learners that keep this instance from joining. etcd allows one learner at a time."""
-    return [] if s.holds_data else [each for each in membership.learners if s.me.peer_url not in each.peer_urls]
-
-
-def _blocking_standby(s: Situation, membership: Membership) -> Member | None:
-    """Return the standby learner that blocks this instance indefinitely, if the launch may complete regardless.
-
-    That needs a cluster that can lose any member, because the group may terminate a voter for each completed launch.
-    So launches complete one at a time, by instance ID, and none while more instances are in service than desired.
-    """
-    fleet = s.o.fleet
-    before = _blocking_learners(s, membership)
-    if isinstance(fleet, Unknown) or not before or not has_enough_voters(membership, fleet):
-        return None
-    if not all(s.o.answers.works(each.id) for each in membership.members):
-        return None
-    up = fleet.up_with_agent
-    waiting = [each.id for each in up if each.lifecycle == "Pending:Wait" and not membership.named(each.id)]
-    in_service = [each for each in up if each.lifecycle in LAUNCHED]
-    wanted = fleet.desired_capacity if fleet.uncounted is None else len(membership.members)
-    first = waiting[:1] == [s.me.instance] and len(in_service) <= wanted
-    return before[0] if first else None
-
-
-def _is_known_standby(s: Situation, membership: Membership) -> bool:
-    """Return whether the cluster is known to have enough voters. Otherwise the hook waits for the promotion."""
-    return s.recent_listing is not None and has_enough_voters(membership, s.recent_listing)
-
-
 def complete_terminating_hook(s: Situation, because: str) -> Decision:
     if hook_is_due(s):
         return do(CompleteHook(pending_hook(s)), because)
     next_step = "Auto Scaling may terminate" if s.group_terminates else "AWS may reclaim"
     return wait(Blocker.TERMINATING, f"{because}: {next_step} it")
-
-
-def hook_is_due(s: Situation) -> bool:
-    """Return whether to complete the hook now. It may not be waiting yet, so this repeats while the instance runs."""
-    return s.group_terminates and not was_just_completed(s, pending_hook(s))
-
-
-def pending_hook(s: Situation) -> Transition:
-    """Return the lifecycle hook that Auto Scaling is waiting for.
-
-    On the way to the warm pool, that is the terminating hook for an instance that was in service, and the launching
-    hook for a new one (user guide, "Warm pool example events"). The agent completes both in turn, which is harmless for
-    a hook that is not waiting.
-    """
-    launched = s.in_warm_pool and was_just_completed(s, Transition.TERMINATING)
-    return Transition.LAUNCHING if launched else Transition.TERMINATING
-
-
-def _completed_at(s: Situation, transition: Transition) -> datetime | None:
-    """Return when this agent last completed that lifecycle hook. A root volume replacement uses the terminating one."""
-    actions: list[Action] = [CompleteHook(transition)]
-    if transition is Transition.TERMINATING:
-        actions.append(LetRootBeReplaced())
-    return max(filter(None, (s.memory.attempts.last_at(each, Outcome.DONE) for each in actions)), default=None)
-
-
-def was_just_completed(s: Situation, transition: Transition) -> bool:
-    at = _completed_at(s, transition)
-    return at is not None and s.o.now - at < COMPLETE_EVERY
 
 
 def _next_leave_step(s: Situation, entry: Member, membership: Membership) -> Decision:
@@ -576,10 +417,6 @@ def _deadline_is_near(s: Situation) -> bool:
 def _must_save_now(s: Situation) -> bool:
     """Return whether AWS reclaims this instance so soon that its data must be saved now."""
     return s.time_left is not None and s.time_left <= LAST_SAVE
-
-
-def _is_in_sync(status: MemberStatus) -> bool:
-    return status.leader is not None and status.applied_index >= status.committed_index
 
 
 def scales_to_zero(s: Situation) -> bool:

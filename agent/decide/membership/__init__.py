@@ -1,1 +1,1 @@
-"""Rules that join, promote, restart, fence and remove members."""
+"""Rules that start, join, promote, restart, fence and remove members."""

@@ -13,17 +13,16 @@ from __future__ import annotations
 from dataclasses import replace
 from datetime import timedelta
 
-from agent.decide.lifecycle.termination import hook_is_due, scales_to_zero
 from agent.decide.shared.hold import reason_to_pause
+from agent.decide.shared.hooks import hook_is_due
+from agent.decide.shared.volume_ledger import retire_own_volume
 from agent.decide.situation import Situation, do
-from agent.decide.volumes.departure import retire_own_volume
 from agent.model.aws.fleet import Transition
 from agent.model.bucket.generation import GenerationRecord
 from agent.model.decision.actions import (
     CompleteHook,
     Decision,
     Quarantine,
-    RemoveMember,
     StampIdentity,
     StopEtcd,
     StopReason,
@@ -82,24 +81,6 @@ def _has_unstarted_slot(identity: Identity, membership: Membership) -> bool:
     return identity.member_id is None and any(waiting)
 
 
-def fence_after_removal(s: Situation) -> Decision | None:
-    """Fence the disk of a removed member when the fleet scales to zero, even if no quorum answers any more.
-
-    The last voter may stop before a removed member's etcd has exited. If the fleet does not scale to zero, the data is
-    kept instead, because a recovery may need it.
-    """
-    identity = s.identity
-    if identity is None or identity.member_id not in s.memory.cluster.removed or identity.stage is Stage.FENCED:
-        return None
-    changes = filter(None, (s.memory.cluster.members_since, s.memory.attempts.last_at(RemoveMember)))
-    if s.running and s.o.now - max(changes, default=s.o.now) < EXIT_GRACE:
-        return None
-    if not s.imds_reports_termination or not scales_to_zero(s):
-        return None
-    because = f"member {identity.member_id} was removed, and the fleet scales to zero"
-    return do(StampIdentity(replace(identity, stage=Stage.FENCED)), because)
-
-
 def stop_fenced_etcd(s: Situation) -> Decision | None:
     """Stop etcd when its disk is fenced. In a hung sync it outlasts SIGKILL, and must not delay a termination."""
     if s.identity is None or s.identity.stage is not Stage.FENCED or not s.running:
@@ -114,7 +95,7 @@ def stop_fenced_etcd(s: Situation) -> Decision | None:
 
 
 def quarantine_fenced_data(s: Situation) -> Decision | None:
-    """Move the data and identity file of a fenced disk to quarantine once etcd has stopped. See also `expiring`."""
+    """Move the data and identity file of a fenced disk to quarantine once etcd has stopped. See `copy_expiry`."""
     if s.identity is None or s.identity.stage is not Stage.FENCED:
         return None
     why = f"fenced: member {s.identity.member_id or 'unknown'} of generation {s.identity.generation}"

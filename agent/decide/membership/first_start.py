@@ -17,10 +17,11 @@ that has forgotten its vote and its log.
 
 from __future__ import annotations
 
-from agent.decide.membership.start_index import index_to_restore_at, was_reported_as_spent
+from agent.decide.membership.start_index import index_to_restore_at
 from agent.decide.recovery import archived_snapshot
 from agent.decide.recovery.backup_versions import version_in_file
-from agent.decide.recovery.next_generation import describe_outage
+from agent.decide.recovery.outage import describe_outage
+from agent.decide.recovery.reports import was_reported_as_spent
 from agent.decide.recovery.source import from_snapshot, source_snapshot_of
 from agent.decide.recovery.stuck_tasks import alert_if_stuck
 from agent.decide.situation import Situation, do, wait

@@ -9,8 +9,8 @@ any other                              joins as usual
 
 from __future__ import annotations
 
-from agent.decide.alerts.contradictions import alert_if_it_blocks_recovery
-from agent.decide.membership.promotion import has_enough_voters
+from agent.decide.recovery.outage import alert_if_it_blocks_recovery
+from agent.decide.shared.voters import has_enough_voters
 from agent.decide.situation import Situation, do, wait
 from agent.model.bucket.handover import Phase
 from agent.model.decision.actions import Decision, RemoveMember

@@ -11,10 +11,9 @@ from __future__ import annotations
 
 from dataclasses import replace
 
-from agent.decide.alerts.contradictions import alert_if_it_blocks_recovery
 from agent.decide.alerts.location import ec2_knows_a_member
 from agent.decide.membership.removal import quorum_survives_without
-from agent.decide.recovery.next_generation import describe_outage
+from agent.decide.recovery.outage import alert_if_it_blocks_recovery, describe_outage
 from agent.decide.situation import Situation, do, wait
 from agent.model.bucket.generation import Claim, GenerationRecord
 from agent.model.bucket.member_instance import instance_of

@@ -1,60 +1,24 @@
 """Promotes a learner while the cluster needs more voters. Otherwise it stays a standby learner.
 
-Only a learner that serves is promoted (`serving`). etcd allows one learner at a time, so two promotions cannot
-overshoot the target together.
+Only a learner that serves is promoted (`learner_health`). etcd allows one learner at a time, so two promotions
+cannot overshoot the target together.
 """
 
 from __future__ import annotations
 
 from agent.decide.membership.learner_health import why_not_serving
 from agent.decide.shared.failover import may_stand_in
+from agent.decide.shared.voters import has_enough_voters, has_no_room, remaining_voters, voters_wanted
 from agent.decide.situation import Situation, do, wait
-from agent.model.aws.fleet import Fleet, FleetDescription
-from agent.model.aws.lifecycle import TERMINATING_OR_IN_WARM_POOL, phase_of
+from agent.model.aws.fleet import FleetDescription
 from agent.model.aws.partial_listing import described
 from agent.model.decision.actions import Decision, NoAction, PromoteMember
 from agent.model.decision.reasons import Blocker
-from agent.model.etcd.cluster import MOST_VOTERS, Member, Membership, voter_target
+from agent.model.etcd.cluster import MOST_VOTERS, Member, Membership
 from agent.model.hold import in_force
 from agent.model.host.disk import Stage
 from agent.model.known import Unknown
 from agent.model.memory.local_etcd import STABLE_AFTER
-
-
-def remaining_voters(membership: Membership, fleet: FleetDescription) -> list[Member]:
-    """Return the fleet's voters that are not terminating or moving to the warm pool. Those are replaced early."""
-    return [
-        each
-        for each in membership.managed_voters
-        if phase_of(fleet.lifecycle_of(each.name)) not in TERMINATING_OR_IN_WARM_POOL
-    ]
-
-
-def voters_wanted(membership: Membership, fleet: FleetDescription) -> int:
-    """Return the number of voters that the cluster should have.
-
-    It follows from the desired capacity. If that is neither 0 nor a number of instances, it is the largest of:
-    - the number of voters before some began to terminate;
-    - the remaining voters, rounded up to an odd number, which never tolerates fewer failures;
-    - the target for the number of instances in service, because two voters may be lost at once.
-    """
-    if fleet.uncounted is None or fleet.desired_capacity == 0:
-        return voter_target(fleet.desired_capacity)
-    voters = len(membership.managed_voters)
-    at_least = 3 if voters == 2 else voters - 1 + voters % 2  # of two, one may be terminating and a third one gone
-    impaired = () if isinstance(fleet, Fleet) else dict(fleet.undescribed).values()
-    in_service = [*(each.lifecycle for each in fleet.up_with_agent), *impaired].count("InService")
-    return max(at_least, len(remaining_voters(membership, fleet)) | 1, voter_target(in_service))
-
-
-def has_enough_voters(membership: Membership, fleet: FleetDescription) -> bool:
-    """Return whether enough voters remain, or no other fits. Any learner is then a standby learner."""
-    return has_no_room(membership) or len(remaining_voters(membership, fleet)) >= voters_wanted(membership, fleet)
-
-
-def has_no_room(membership: Membership) -> bool:
-    """Return whether an unmanaged voter has to leave before another member may vote."""
-    return len(membership.voters) >= MOST_VOTERS and membership.managed_voters != membership.voters
 
 
 def may_promote(s: Situation, learner: Member, membership: Membership) -> bool:

@@ -1,7 +1,7 @@
 """Removes dead members: one at a time, only on proof, and only if the quorum survives the removal.
 
 An instance that is unreachable, stopped or missing from a listing is no proof, nor is a throttled request. The leader's
-agent acts at once, the other agents after a delay (see `standing_in`).
+agent acts at once, the other agents after a delay (see `agent.decide.shared.failover`).
 """
 
 from __future__ import annotations

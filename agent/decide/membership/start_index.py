@@ -22,12 +22,12 @@ from __future__ import annotations
 from agent.decide.recovery.loss import written_off
 from agent.decide.situation import Situation, do, wait
 from agent.model.aws.fleet import UP
-from agent.model.bucket.generation import Claim, Formed, GenerationRecord, InitialSlot
+from agent.model.bucket.generation import Formed, GenerationRecord
 from agent.model.decision.actions import Decision, WriteClaim
 from agent.model.decision.reasons import Blocker
 from agent.model.etcd.cluster import Membership, quorum_of
 from agent.model.ids import InstanceId
-from agent.model.known import Unknown, UnknownReason
+from agent.model.known import Unknown
 
 PLAIN = 0
 """In place of an index: the one that etcd's restore tool gives."""
@@ -65,13 +65,3 @@ def waits_in_vain(s: Situation, record: GenerationRecord) -> bool:
 def _is_down(s: Situation, name: InstanceId) -> bool:
     instance = None if s.recent_fleet is None else s.recent_fleet.find(name)
     return instance is not None and instance.state not in UP
-
-
-def was_reported_as_spent(s: Situation) -> bool | Unknown:
-    """Return whether this instance's report calls its `raised` claim spent. A proof of loss may rely on that."""
-    if not isinstance(s.o.claim, Claim) or not s.o.claim.raised or isinstance(s.o.membership, Membership):
-        return False
-    own = s.o.own_report
-    if isinstance(own, Unknown):
-        return own.why is UnknownReason.MALFORMED or own  # to give the slot up is always safe
-    return own is not None and own.seat is InitialSlot.SPENT

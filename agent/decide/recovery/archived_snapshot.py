@@ -10,13 +10,9 @@ from __future__ import annotations
 import shlex
 from collections.abc import Iterable
 from dataclasses import replace
-from datetime import timedelta
 
-from agent.decide.recovery.source import history_order, is_in_history
 from agent.decide.situation import do, wait
 from agent.model.aws.archived_objects import restore_commands
-from agent.model.bucket.generation import GenerationRecord
-from agent.model.bucket.rollback import not_undone
 from agent.model.bucket.snapshot import ListedSnapshot, SnapshotName
 from agent.model.decision.actions import AlertOperator, Decision
 from agent.model.decision.advice import Do, Step
@@ -55,19 +51,3 @@ def what_to_do(archived: ListedSnapshot) -> str:
     """Tell the operator how to request the restore, or that it is in progress."""
     commands = restore_commands(archived.archived)
     return f"order its restore: {commands}" if commands else "S3 is restoring it: wait"
-
-
-def newest_readable(record: GenerationRecord, listed: Iterable[ListedSnapshot]) -> ListedSnapshot | None:
-    """Return the newest snapshot that this generation can be restored from without waiting for S3."""
-    readable = (each for each in not_undone(listed) if not each.archived and is_in_history(each.name, record))
-    return max(readable, key=history_order, default=None)
-
-
-def lost_by(older: SnapshotName, newest: SnapshotName) -> str:
-    """Describe the writes that a recovery from the older snapshot loses."""
-    between = max(timedelta(0), newest.taken_at - older.taken_at)
-    revisions = newest.revision - older.revision
-    if newest.generation == older.generation and revisions == 0:
-        return f"no key was written between {older} and {newest}"
-    count = f", {revisions} revisions" if newest.generation == older.generation and revisions > 0 else ""
-    return f"what was written in the {between} between {older} and {newest} is lost{count}"

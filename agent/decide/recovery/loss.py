@@ -60,7 +60,7 @@ from functools import cached_property
 from math import inf
 from typing import Any
 
-from agent.decide.shared.unmanaged import current_handover
+from agent.decide.situation import current_handover
 from agent.model.aws.fleet import TERMINATED_LISTED_FOR, UNKNOWN_FOR, Fleet, Instance, InstanceState
 from agent.model.bucket import rollback
 from agent.model.bucket.generation import (

@@ -3,7 +3,7 @@
 Without a proof of loss the agents wait and name the blockers. With one, the best source decides:
 
     best source                           agent        action
-    the log archive                       by turns     replay it, which gives the newest snapshot (see `replaying`)
+    the log archive                       by turns     replay it, which gives the newest snapshot (see `replay`)
     a member that has applied its log     its own      stream a snapshot from the running etcd
     a member with more in its log         its own      stop etcd, run a copy of the data alone, snapshot the copy
     the newest sound snapshot             every        fetch and verify it; the first to finish writes the record
@@ -13,7 +13,7 @@ Without a proof of loss the agents wait and name the blockers. With one, the bes
     none; no quorum ever started          any          start the next generation empty
     none; a quorum may have served        every        alert the operator
 
-- A better source is given up only on proof that no instance can use it, and the record names it (see `passed_over`).
+- A better source is given up only on proof that no instance can use it, and the record names it (see `unused_data`).
 - A snapshot wins over a surviving member if it has everything in that member's log (a member stopped for days).
 - An etcd without a leader keeps running until its rescue: it answers Status and Snapshot, but not after a restart.
 - The original data is never modified. It goes to quarantine when the agent reads the new record (see `fencing`).
@@ -26,15 +26,11 @@ from __future__ import annotations
 from dataclasses import replace
 from datetime import timedelta
 
-from agent.decide.alerts.contradictions import alert_if_it_blocks_recovery
-from agent.decide.alerts.settings import etcd_refuses_flags
 from agent.decide.formation.first_generation import choose_initial_members, new_record, reporting_instances
 from agent.decide.formation.initial_members import able_to_start, why_left_out
-from agent.decide.lifecycle.termination import hook_is_due, pending_hook
-from agent.decide.membership.start_index import waits_in_vain, was_reported_as_spent
 from agent.decide.recovery import archived_snapshot, turns, unused_data
 from agent.decide.recovery.backup_versions import stands_in_for, version_to_recover
-from agent.decide.recovery.loss import Lost, NotProven, judge_loss, one_for_each
+from agent.decide.recovery.loss import Lost, NotProven, judge_loss
 from agent.decide.recovery.replay import replay_first
 from agent.decide.recovery.revisions import NOT_RAISED, generations_without_snapshot, revision_bump
 from agent.decide.recovery.source import (
@@ -49,12 +45,12 @@ from agent.decide.recovery.stuck_tasks import alert_if_stuck, describe_progress
 from agent.decide.recovery.unused_generation import never_served
 from agent.decide.recovery.volume_rescue import alert_on_older_agent, alert_on_unrescued_volume
 from agent.decide.shared.hold import current_hold
+from agent.decide.shared.hooks import hook_is_due, pending_hook
 from agent.decide.shared.large_fleet import min_fleet_interval
 from agent.decide.situation import Situation, do, wait
 from agent.model.bucket.generation import (
     PASSED_OVER,
     Cause,
-    Claim,
     GenerationRecord,
     Report,
     SourceSnapshot,
@@ -70,10 +66,8 @@ from agent.model.decision.actions import (
     FileReport,
     MarkBad,
     Outcome,
-    StampIdentity,
     StopEtcd,
     StopReason,
-    WriteClaim,
 )
 from agent.model.decision.advice import exclusion, repair, run
 from agent.model.decision.reasons import Blocker, Reason
@@ -89,8 +83,6 @@ from agent.model.decision.tasks import (
 from agent.model.etcd.cluster import MemberStatus
 from agent.model.etcd.members import LogPosition
 from agent.model.etcd.versions import can_bump_revisions, is_newer_minor
-from agent.model.host.disk import Data, Identity, Stage
-from agent.model.host.tls import Port
 from agent.model.known import NOT_ASKED, Unknown, UnknownReason
 from agent.model.memory import Memory
 from agent.model.observation import BucketSound, Observation
@@ -395,88 +387,3 @@ def _create(
     if source is not None and s.policy.bump_revision and not source.bump_revision:
         because += f"; an etcd is older than 3.5.10, so {NOT_RAISED}"
     return do(CreateGeneration(new_record(s, number, members, cause, source)), because)
-
-
-def give_up_initial_slot(s: Situation) -> Decision | None:
-    """Spend the claim of an initial member that cannot start, such as one whose address has changed.
-
-    Until the claim is spent, the other agents must wait for this member.
-    """
-    record, identity = s.o.head, s.identity
-    if not isinstance(record, GenerationRecord) or s.running or s.holds_data or isinstance(s.o.claim, Unknown):
-        return None
-    because = _why_it_cannot_start(s, record)
-    if because is None:
-        return None
-    if s.o.claim is not None:
-        return _invalidate_claim(s.o.claim, s, because)
-    if identity is None or identity.generation != record.generation or s.disk.data is not Data.EMPTY:
-        fresh = Identity(s.policy.cluster, s.me.instance, record.generation, Stage.ADDING, s.o.nonce, s.me.peer_url)
-        return do(StampIdentity(fresh, prepare=True), because)
-    if identity.stage is not Stage.ADDING or identity.instance != s.me.instance:
-        fresh = replace(identity, instance=s.me.instance, stage=Stage.ADDING, nonce=s.o.nonce, peer_url=s.me.peer_url)
-        return do(StampIdentity(fresh), because)
-    return do(WriteClaim(record.generation, record.claim_of(s.me.instance, identity.nonce)), because)
-
-
-def _why_it_cannot_start(s: Situation, record: GenerationRecord) -> str | None:
-    """Return why this initial member cannot start. None if it can, or if this instance is not an initial member."""
-    if s.me.instance not in record.founders:
-        return None
-    if record.founders[s.me.instance] != s.me.peer_url:
-        return f"the peer URL has changed: generation {record.generation} expects {record.founders[s.me.instance]}"
-    if was_reported_as_spent(s) is True:
-        return f"this instance has reported that it does not start generation {record.generation}"
-    if waits_in_vain(s, record):
-        return f"generation {record.generation} cannot form: too many initial members are terminated or excluded"
-    return f"generation {record.generation} cannot start here: {s.o.obstacle}" if etcd_refuses_flags(s) else None
-
-
-def _invalidate_claim(claim: Claim, s: Situation, because: str) -> Decision | None:
-    """Replace the identity file that the claim was made with, so that it is unusable. etcd has never run here."""
-    identity = s.identity
-    if identity is None or (identity.stage, identity.nonce) != (Stage.STARTING, claim.nonce):
-        return None
-    fresh = replace(identity, stage=Stage.ADDING, nonce=s.o.nonce, peer_url=s.me.peer_url)
-    return do(StampIdentity(fresh), because)
-
-
-# ---- waiting --------------------------------------------------------------------------------------------------------
-
-
-def wait_for_quorum(s: Situation) -> Decision | None:
-    """Wait when the local etcd runs but no quorum has answered in this round."""
-    if not s.running or not isinstance(s.o.membership, Unknown):
-        return None
-    if s.o.has_leader_behind_tls_fault:
-        return wait(Blocker.CERTIFICATES, f"etcd has a leader, but cannot be asked: {s.o.tls_fault(Port.CLIENT)}")
-    if not isinstance(s.o.local, MemberStatus) and not s.without_a_cluster:
-        return wait(Blocker.STARTUP, f"the local etcd runs but does not answer yet: {s.o.local.cause}")
-    others = "" if s.o.membership == NOT_ASKED else f"; {s.o.membership.cause}"
-    return alert_if_it_blocks_recovery(s) or wait(
-        Blocker.QUORUM, f"no quorum answers: {_describe_local_etcd(s.o.local)}{others}{describe_outage(s)}"
-    )
-
-
-def _describe_local_etcd(local: MemberStatus | Unknown) -> str:
-    if isinstance(local, Unknown):
-        return f"the local etcd runs but does not answer ({local.cause})"
-    return "the local etcd knows no leader" if local.leader is None else f"the local etcd sees leader {local.leader}"
-
-
-def describe_outage(s: Situation) -> str:
-    """Return a message suffix: when the quorum was lost, and what blocks the proof. "" during a short outage."""
-    since = s.o.dated(s.memory.cluster.no_quorum_since)
-    if not s.without_a_cluster or since is None:
-        return ""
-    verdict = judge_loss(with_last_known_facts(s), s.memory, s.policy)
-    named = "; ".join(map(str, one_for_each(verdict))) if isinstance(verdict, NotProven) else ""
-    blockers = f"; recovery waits for {named}" if named else ""
-    return f"; this began at {since:%FT%XZ}{blockers}"
-
-
-def with_last_known_facts(s: Situation) -> Observation:
-    """Fill in the facts not read in this round from memory. Only for messages, never for a decision."""
-    fleet = s.memory.ec2.fleet if s.o.fleet == NOT_ASKED and s.memory.ec2.fleet is not None else s.o.fleet
-    head = s.memory.bucket.head if s.o.head == NOT_ASKED and s.memory.bucket.head is not None else s.o.head
-    return replace(s.o, fleet=fleet, head=head)

@@ -7,7 +7,7 @@ like any other, so a replay that stopped early loses against a longer log.
   begins while the proof only waits for `leaderless_grace`.
 - Agents take turns (`turns`). Those with the best raft log come first: they write the record if the replay gives less,
   and only the agent that replayed knows that.
-- Recovery goes on without the archive only after a replay has proven it unusable. The record says why (`passed_over`).
+- Recovery goes on without the archive only after a replay has proven it unusable. The record says why (`unused_data`).
 """
 
 from __future__ import annotations

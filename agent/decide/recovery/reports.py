@@ -11,7 +11,6 @@ from __future__ import annotations
 from collections.abc import Sequence
 from dataclasses import replace
 
-from agent.decide.membership.start_index import was_reported_as_spent
 from agent.decide.recovery.unused_generation import has_withdrawn
 from agent.decide.shared.data_origin import has_moved, is_from_elsewhere, is_parked
 from agent.decide.shared.large_fleet import REPORTS_SKIPPED
@@ -29,12 +28,12 @@ from agent.model.bucket.generation import (
     fresh_reports,
 )
 from agent.model.decision.actions import Decision, FileReport, Outcome
-from agent.model.etcd.cluster import MemberStatus
+from agent.model.etcd.cluster import Membership, MemberStatus
 from agent.model.etcd.members import Damaged, DataInspection, LogPosition, MemberEntry
 from agent.model.etcd.versions import CORRUPTING_VERSIONS
 from agent.model.host.disk import Data, Identity, Stage, StartFailure, StartFailureKind
 from agent.model.ids import GenerationNumber, InstanceId, MemberId
-from agent.model.known import NOT_ASKED, Unknown
+from agent.model.known import NOT_ASKED, Unknown, UnknownReason
 from agent.model.memory.expected_instances import awaited
 
 Entries = tuple[MemberEntry, ...]
@@ -283,3 +282,13 @@ def _voters(members: Entries) -> set[MemberId]:
 def _rescue_problem(s: Situation) -> str:
     """Return why this data cannot be rescued here, or "". The text must not change from round to round."""
     return s.o.survey.why if isinstance(s.o.survey, Damaged) else s.memory.recovery.rescue_trouble
+
+
+def was_reported_as_spent(s: Situation) -> bool | Unknown:
+    """Return whether this instance's report calls its `raised` claim spent. A proof of loss may rely on that."""
+    if not isinstance(s.o.claim, Claim) or not s.o.claim.raised or isinstance(s.o.membership, Membership):
+        return False
+    own = s.o.own_report
+    if isinstance(own, Unknown):
+        return own.why is UnknownReason.MALFORMED or own  # to give the slot up is always safe
+    return own is not None and own.seat is InitialSlot.SPENT

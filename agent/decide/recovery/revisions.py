@@ -12,9 +12,9 @@ revision of any earlier generation, whichever of them the source is from. So the
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterable
 
-from agent.model.bucket.generation import ADOPTED, FIRST_GENERATION, REWRITTEN, GenerationRecord
+from agent.model.bucket.generation import FIRST_GENERATION, GenerationRecord
 from agent.model.bucket.log_archive import ArchiveEnd
 from agent.model.bucket.snapshot import ListedSnapshot
 from agent.model.etcd.cluster import MemberStatus
@@ -44,7 +44,7 @@ def revision_bump(
     """
     if not step:
         return 0
-    listed, records = known_or(o.snapshots, ()), _records(o)
+    listed, records = known_or(o.snapshots, ()), known_records(o)
     chunk = o.log_archive.header if isinstance(o.log_archive, ArchiveEnd) else None
     known = (
         *(each.name.revision for each in listed),
@@ -59,21 +59,5 @@ def revision_bump(
     return highest - source_revision + step * (1 + untraced)
 
 
-def unknown_revisions(o: Observation, *, newest_answers: bool) -> Iterator[str]:
-    """Warn of generations that began with data of an unrecorded revision, and of which nothing else tells.
-
-    Older releases record none for an adopted cluster, and `recover` none for a file that it could not inspect.
-    """
-    told: set[int] = {each.name.generation for each in known_or(o.snapshots, ())}
-    told |= {each.report.generation or 0 for each in known_or(o.reports, ()) if each.report.revision}
-    for record in _records(o):
-        if record.seed is None:
-            is_unrecorded = record.cause.kind in (ADOPTED, REWRITTEN) and not record.known_revision
-        else:
-            is_unrecorded = not record.seed.revision and record.cause.evidence.get("from") != "empty"
-        if is_unrecorded and record.generation not in told and not (record == o.head and newest_answers):
-            yield f"the revisions of generation {record.generation} are unknown, and may be higher: {RESTART_WATCHERS}"
-
-
-def _records(o: Observation) -> list[GenerationRecord]:
+def known_records(o: Observation) -> list[GenerationRecord]:
     return [each for each in (*known_or(o.earlier_records, ()), o.head) if isinstance(each, GenerationRecord)]

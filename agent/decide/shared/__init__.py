@@ -1,1 +1,1 @@
-"""What the rules of several subjects ask. Nothing here imports a subject."""
+"""What the rules of several subjects ask. The table names nothing here, and nothing here imports a subject."""

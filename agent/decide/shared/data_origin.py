@@ -13,10 +13,9 @@ from __future__ import annotations
 
 from agent.decide.situation import Situation
 from agent.model.bucket.handover import is_unmanaged
-from agent.model.bucket.kept_volumes import VolumeEntry, entry_of
 from agent.model.etcd.cluster import quorum_of
 from agent.model.etcd.members import DataInspection
-from agent.model.known import Unknown, known_or
+from agent.model.known import Unknown
 
 
 def is_copy(s: Situation) -> bool:
@@ -36,11 +35,6 @@ def has_moved(s: Situation) -> bool:
 def is_from_elsewhere(s: Situation) -> bool:
     """Return whether the data has moved here or is a copy. Neither restarts in place."""
     return has_moved(s) or is_copy(s)
-
-
-def own_ledger_entry(s: Situation) -> VolumeEntry | None:
-    """Return this volume's last entry. None if it has none, or if this round has not read the ledger."""
-    return entry_of(known_or(s.o.volumes, ()), s.disk.volume)
 
 
 def is_only_voter(inspection: DataInspection) -> bool:

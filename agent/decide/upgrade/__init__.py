@@ -1,1 +1,1 @@
-"""Checks and plans for a change of etcd's version."""
+"""Rules and checks for a change of etcd's version."""

@@ -23,7 +23,7 @@ from __future__ import annotations
 
 from datetime import timedelta
 
-from agent.decide.membership.promotion import has_enough_voters
+from agent.decide.shared.voters import has_enough_voters
 from agent.decide.situation import Situation, do, wait
 from agent.decide.upkeep.snapshots import newest_snapshot
 from agent.model.aws.fleet import Fleet

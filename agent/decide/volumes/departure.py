@@ -39,14 +39,14 @@ from agent.decide.lifecycle.termination import (
     voters_to_keep,
 )
 from agent.decide.membership.removal import count_working
-from agent.decide.shared.data_origin import is_from_elsewhere, own_ledger_entry
+from agent.decide.shared.data_origin import is_from_elsewhere
+from agent.decide.shared.volume_ledger import retire_own_volume
 from agent.decide.situation import Situation, do, wait
 from agent.model.bucket.kept_volumes import SMALLEST_TO_MOVE
 from agent.model.decision.actions import (
     Decision,
     HandOverVolume,
     Outcome,
-    RetireVolume,
     StartEtcd,
     StopEtcd,
     StopReason,
@@ -76,19 +76,6 @@ def hand_over_volume(s: Situation) -> Decision | None:
     if s.o.now - asked_at < HANDOVER_TIMEOUT and s.memory.attempts.last(HandOverVolume, Outcome.DONE):
         return wait(Blocker.TERMINATING, f"etcd-volume-handover.service is about to detach {s.disk.volume}")
     return complete_terminating_hook(s, f"{s.disk.volume} was not detached, and outlives this instance")
-
-
-def retire_own_volume(s: Situation) -> Decision | None:
-    """Retire this terminating instance's volume. If the ledger cannot be read now, the leader's agent does later."""
-    entry = own_ledger_entry(s)
-    if entry is None or entry.retired or entry.instance != s.me.instance or not s.imds_reports_termination:
-        return None
-    if not s.may_try(RetireVolume):
-        return None
-    why = f"{s.me.instance} left without a member"
-    return do(
-        RetireVolume(entry.retirement(why, s.o.wall)), f"this instance is terminating, and {entry.volume} has no member"
-    )
 
 
 def stop_for_move(s: Situation) -> Decision | None:

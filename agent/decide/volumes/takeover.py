@@ -19,20 +19,15 @@ from __future__ import annotations
 from dataclasses import replace
 
 from agent.decide.alerts.combinations import alert_on_lockout
-from agent.decide.alerts.contradictions import alert_if_invalid, alert_if_it_blocks_recovery
 from agent.decide.alerts.settings import alert_if_settings_differ
 from agent.decide.lifecycle.hung_instances import let_group_replace
 from agent.decide.membership.removal import quorum_survives_without
 from agent.decide.membership.restart import announce_move
-from agent.decide.recovery.next_generation import describe_outage
+from agent.decide.recovery.outage import alert_if_it_blocks_recovery, describe_outage
 from agent.decide.recovery.volume_rescue import alert_on_parked_handover
-from agent.decide.shared.data_origin import (
-    has_moved,
-    is_copy,
-    is_from_elsewhere,
-    own_ledger_entry,
-    why_it_needs_no_quorum,
-)
+from agent.decide.shared.data_origin import has_moved, is_copy, is_from_elsewhere, why_it_needs_no_quorum
+from agent.decide.shared.invalid_objects import alert_if_invalid
+from agent.decide.shared.volume_ledger import own_ledger_entry
 from agent.decide.situation import Situation, do, wait
 from agent.decide.upgrade.installed_version import check_restart_version
 from agent.model.bucket.generation import GenerationRecord

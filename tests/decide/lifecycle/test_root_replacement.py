@@ -8,7 +8,9 @@ from typing import Any
 
 import pytest
 
-from agent.decide.lifecycle.termination import COMPLETE_EVERY, FLEET_READ_TIME, HEARTBEAT_EVERY, REPLACEMENT_TIMEOUT
+from agent.decide.lifecycle.heartbeat import HEARTBEAT_EVERY
+from agent.decide.lifecycle.termination import FLEET_READ_TIME, REPLACEMENT_TIMEOUT
+from agent.decide.shared.hooks import COMPLETE_EVERY
 from agent.model.aws.fleet import FleetDescription, Transition
 from agent.model.bucket.snapshot import Origin, Rescued
 from agent.model.decision.actions import (

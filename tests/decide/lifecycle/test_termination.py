@@ -9,17 +9,17 @@ from typing import Any
 import pytest
 
 from agent.decide.lifecycle.drain import LEAVE_NOW_BELOW
+from agent.decide.lifecycle.heartbeat import HEARTBEAT_EVERY
+from agent.decide.lifecycle.launch import LAUNCH_TIMEOUT
 from agent.decide.lifecycle.termination import (
-    COMPLETE_EVERY,
     CONFIRMATION_TIMEOUT,
     FLEET_READ_TIME,
-    HEARTBEAT_EVERY,
     LAST_SAVE,
-    LAUNCH_TIMEOUT,
     PROMOTION_TIME,
     PROMOTION_TIMEOUT,
     REPLACEMENT_TIMEOUT,
 )
+from agent.decide.shared.hooks import COMPLETE_EVERY
 from agent.model.aws.fleet import FleetDescription, Group, InstanceState, Transition
 from agent.model.aws.partial_listing import Unlisted
 from agent.model.aws.spot import LONGEST_NOTICE, SpotAction

@@ -9,8 +9,8 @@ from typing import Any
 import pytest
 
 from agent.decide.failures.crash_loop import CRASH_LOOP, RECENT_QUARANTINE
-from agent.decide.lifecycle.termination import COMPLETE_EVERY
 from agent.decide.polling import keeps_failing
+from agent.decide.shared.hooks import COMPLETE_EVERY
 from agent.model.aws.fleet import Transition
 from agent.model.decision.actions import (
     AlertOperator,

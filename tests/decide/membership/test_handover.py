@@ -9,9 +9,9 @@ import pytest
 
 from agent.cli.recover.plan.choice import FromNothing, FromSurvivor, RecoveryPlan, Refusal, plan_recovery
 from agent.cli.recover.plan.report import Liveness, liveness_of
-from agent.decide.polling import is_standby
 from agent.decide.recovery.loss import NotProven, judge_loss
 from agent.decide.shared.unmanaged import with_unmanaged_members
+from agent.decide.shared.voters import is_standby
 from agent.decide.upkeep.snapshots import snapshot_turn
 from agent.loop.facts import Reads, facts_to_read
 from agent.model.aws.fleet import Group, InstanceState, Transition

@@ -9,8 +9,8 @@ from typing import Any
 import pytest
 
 from agent.cli.recover.plan.choice import FromSnapshot, FromSurvivor, RecoveryPlan, Source, plan_recovery
+from agent.cli.recover.plan.older_snapshot import lost_by, newest_readable
 from agent.cli.recover.plan.report import RecoveryReport
-from agent.decide.recovery import archived_snapshot
 from agent.loop.facts import Reads, facts_to_read
 from agent.model.aws.archived_objects import Archived
 from agent.model.bucket.snapshot import ListedSnapshot
@@ -173,16 +173,16 @@ def test_an_archived_snapshot_gets_no_restore_test(moved: bool) -> None:
 
 
 def test_the_loss_from_an_older_snapshot_is_described() -> None:
-    text = archived_snapshot.lost_by(OLDER, NEWEST)
+    text = lost_by(OLDER, NEWEST)
     assert "1:00:00" in text
     assert "100 revisions" in text
-    assert "revisions" not in archived_snapshot.lost_by(OLDER, replace(NEWEST, generation=GenerationNumber(2)))
-    assert "no key was written" in archived_snapshot.lost_by(replace(OLDER, revision=NEWEST.revision), NEWEST)
+    assert "revisions" not in lost_by(OLDER, replace(NEWEST, generation=GenerationNumber(2)))
+    assert "no key was written" in lost_by(replace(OLDER, revision=NEWEST.revision), NEWEST)
 
 
 def test_the_newest_readable_snapshot_is_from_the_generations_history() -> None:
     other = a_snapshot(snapshot_name(9_000, generation=3))
-    found = archived_snapshot.newest_readable(record(A), (a_snapshot(OLDER), archived(".db.zst"), other))
+    found = newest_readable(record(A), (a_snapshot(OLDER), archived(".db.zst"), other))
     assert found is not None
     assert found.name == OLDER
 
@@ -234,6 +234,6 @@ def test_recovery_from_a_surviving_member_waits_only_if_the_snapshot_may_hold_mo
 def test_choosing_an_older_snapshot_shows_what_the_archived_one_holds() -> None:
     case = recovery_report_of(lost(archived(".db.zst")))
     text = consequences(case, FromSnapshot(manifest(OLDER)))
-    assert archived_snapshot.lost_by(OLDER, NEWEST) in text
+    assert lost_by(OLDER, NEWEST) in text
     assert "aws s3api restore-object" in text
     assert "restore-object" not in consequences(case, FromSnapshot(manifest()))

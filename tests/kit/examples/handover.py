@@ -7,8 +7,8 @@ from datetime import timedelta
 from typing import Any
 
 from agent.cli.adopt.plan.steps import next_step
+from agent.cli.adopt.plan.unmanaged import adoption
 from agent.cli.adopt.plan.values import Facts, Goal, Next, Request, Step
-from agent.decide.shared.unmanaged import adoption
 from agent.model.bucket.generation import GenerationRecord
 from agent.model.bucket.handover import Direction, Handover, Phase
 from agent.model.etcd.cluster import Member, MemberStatus

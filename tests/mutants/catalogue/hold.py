@@ -39,6 +39,6 @@ MUTANTS = (
         "a-held-launch-times-out",
         "During a hold, each new instance is terminated by its launching hook and launched again.",
         "tests/decide/test_hold.py",
-        replaces("_why_launch_is_delayed", "hold is not None", "hold is None"),
+        replaces("why_launch_is_delayed", "hold is not None", "hold is None"),
     ),
 )

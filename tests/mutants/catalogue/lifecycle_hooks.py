@@ -68,7 +68,7 @@ MUTANTS = (
         "a-slow-join-times-out",
         "A large database takes longer than the launching hook, so each new instance is terminated mid-join.",
         "tests/decide/lifecycle/test_termination.py",
-        replaces("_why_launch_is_delayed", "s.running and not _launch_hangs(s) and ...", "_launch_hangs(s)"),
+        replaces("why_launch_is_delayed", "s.running and not _launch_hangs(s) and ...", "_launch_hangs(s)"),
     ),
     Mutant(
         "a-launch-is-completed-before-the-join",

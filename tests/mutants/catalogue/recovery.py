@@ -113,7 +113,7 @@ MUTANTS = (
         "data-moves-under-its-rescue",
         "Fenced data is moved to quarantine while a rescue still copies it.",
         "tests/decide/recovery/test_next_generation.py",
-        replaces("await_log_rescue", "not isinstance(..., RescueLog)", "s.identity.stage is Stage.FENCED"),
+        replaces("await_log_rescue", "not isinstance(..., RescueLog)", "s.identity.stage.name == 'FENCED'"),
     ),
     Mutant(
         "the-oldest-snapshot",

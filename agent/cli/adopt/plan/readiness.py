@@ -17,7 +17,7 @@ from agent.cli.adopt.plan.values import (
     Step,
 )
 from agent.cli.switchover.plan import Candidates, why_unfit
-from agent.decide.membership.promotion import has_no_room, voters_wanted
+from agent.decide.shared.voters import has_no_room, voters_wanted
 from agent.model.aws.fleet import Fleet
 from agent.model.bucket.handover import Direction
 from agent.model.etcd.cluster import Member, Membership, quorum_of

@@ -28,6 +28,7 @@ from agent.cli.adopt.plan.readiness import (
     why_release_is_incomplete,
     why_voters_are_missing,
 )
+from agent.cli.adopt.plan.unmanaged import refreshed
 from agent.cli.adopt.plan.values import (
     COMMANDS,
     Await,
@@ -43,7 +44,6 @@ from agent.cli.adopt.plan.values import (
 from agent.decide.membership.learner_health import why_not_serving
 from agent.decide.membership.removal import quorum_survives_without
 from agent.decide.shared.failover import FAR_BEHIND
-from agent.decide.shared.unmanaged import refreshed
 from agent.model.bucket.generation import Formed
 from agent.model.bucket.handover import NEXT_PHASES, Direction, Handover, Phase, named_members
 from agent.model.bucket.member_instance import instance_of

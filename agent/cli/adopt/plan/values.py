@@ -7,7 +7,7 @@ from dataclasses import dataclass, field
 from datetime import datetime, timedelta
 from enum import Enum
 
-from agent.decide.shared.unmanaged import refreshed
+from agent.cli.adopt.plan.unmanaged import refreshed
 from agent.model.aws.fleet import Fleet
 from agent.model.bucket.generation import Formed, GenerationRecord
 from agent.model.bucket.handover import Direction, Handover, Phase, marked, named_members

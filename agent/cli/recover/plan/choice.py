@@ -13,6 +13,7 @@ from typing import assert_never
 
 from agent.cli.recover.plan import imports, suggestions
 from agent.cli.recover.plan.agents import following_warnings, why_agents_would_not_follow
+from agent.cli.recover.plan.older_snapshot import lost_by, newest_readable
 from agent.cli.recover.plan.points import (
     describe_undone,
     last_known_revision,
@@ -28,7 +29,7 @@ from agent.decide.formation.initial_members import left_out
 from agent.decide.recovery import archived_snapshot
 from agent.decide.recovery.loss import Lost, NotProven, member_lists_of, one_for_each
 from agent.decide.recovery.replay import archive_beyond, awaited_snapshot
-from agent.decide.recovery.revisions import NOT_RAISED, revision_bump, unknown_revisions
+from agent.decide.recovery.revisions import NOT_RAISED, RESTART_WATCHERS, known_records, revision_bump
 from agent.decide.recovery.source import (
     best_snapshot,
     best_survivor,
@@ -38,7 +39,7 @@ from agent.decide.recovery.source import (
     what_to_do_about,
 )
 from agent.decide.recovery.volume_rescue import alert_on_unrescued_volume
-from agent.model.bucket.generation import FIRST_GENERATION, Exclusion
+from agent.model.bucket.generation import ADOPTED, FIRST_GENERATION, REWRITTEN, Exclusion
 from agent.model.bucket.handover import UNMANAGED
 from agent.model.bucket.log_archive import ArchiveEnd, ChunkHeader, UnreadEnd
 from agent.model.bucket.snapshot import (
@@ -55,6 +56,7 @@ from agent.model.etcd.cluster import Membership, quorum_of
 from agent.model.etcd.versions import can_bump_revisions, is_newer_minor
 from agent.model.ids import ClientUrl, GenerationNumber, InstanceId, PeerUrl
 from agent.model.known import NOT_ASKED, Unknown, known_or
+from agent.model.observation import Observation
 
 # ---- requests and plans ----------------------------------------------------------------------------------------------
 
@@ -353,11 +355,9 @@ def _awaited_archive(facts: RecoveryReport) -> ListedSnapshot | None:
 def _alternative_to_waiting(facts: RecoveryReport) -> Iterator[str]:
     """Yield the command that restores the newest readable snapshot, and what that loses."""
     archived = None if _to_be_replayed(facts) else _awaited_archive(facts)
-    older = (
-        None if archived is None or facts.head is None else archived_snapshot.newest_readable(facts.head, facts.listed)
-    )
+    older = None if archived is None or facts.head is None else newest_readable(facts.head, facts.listed)
     if archived is not None and older is not None:
-        lost = f"{archived_snapshot.lost_by(older.name, archived.name)}{suggestions.also_lost(facts)}"
+        lost = f"{lost_by(older.name, archived.name)}{suggestions.also_lost(facts)}"
         yield f"`recover --from {older.name}` does not wait: {lost}"
 
 
@@ -619,7 +619,7 @@ def _losses(facts: RecoveryReport, source: Replacement, number: GenerationNumber
                 else archived_snapshot.find(best_snapshot(facts.head, facts.listed), facts.listed)
             )
             if newest is not None and newest.name > name:
-                lost = archived_snapshot.lost_by(name, newest.name)
+                lost = lost_by(name, newest.name)
                 yield f"{lost}; to keep it, {archived_snapshot.what_to_do(newest)}"
         case _:
             assert_never(source)
@@ -712,3 +712,19 @@ def _record_warnings(facts: RecoveryReport) -> Iterator[str]:
         yield "without --from, `recover` supersedes the invalid record and keeps the cluster's data, if it can"
     if facts.invalid:
         yield "restart agents of release 0.2.0 or older afterwards: a running one may not read past the invalid record"
+
+
+def unknown_revisions(o: Observation, *, newest_answers: bool) -> Iterator[str]:
+    """Warn of generations that began with data of an unrecorded revision, and of which nothing else tells.
+
+    Older releases record none for an adopted cluster, and `recover` none for a file that it could not inspect.
+    """
+    told: set[int] = {each.name.generation for each in known_or(o.snapshots, ())}
+    told |= {each.report.generation or 0 for each in known_or(o.reports, ()) if each.report.revision}
+    for record in known_records(o):
+        if record.seed is None:
+            is_unrecorded = record.cause.kind in (ADOPTED, REWRITTEN) and not record.known_revision
+        else:
+            is_unrecorded = not record.seed.revision and record.cause.evidence.get("from") != "empty"
+        if is_unrecorded and record.generation not in told and not (record == o.head and newest_answers):
+            yield f"the revisions of generation {record.generation} are unknown, and may be higher: {RESTART_WATCHERS}"

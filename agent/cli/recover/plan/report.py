@@ -8,7 +8,7 @@ from enum import StrEnum
 
 from agent.decide.recovery.loss import Lost, NotProven, excluded_ids, judge_loss
 from agent.decide.recovery.source import newest_unrecorded
-from agent.decide.shared.unmanaged import current_handover
+from agent.decide.situation import current_handover
 from agent.model.aws.fleet import Fleet
 from agent.model.bucket.generation import (
     Exclusion,

@@ -15,10 +15,10 @@ from __future__ import annotations
 from collections.abc import Iterator, Mapping
 from dataclasses import dataclass, replace
 
+from agent.cli.adopt.plan.unmanaged import adoption, refreshed
 from agent.cli.recover.plan.choice import Refusal
 from agent.cli.recover.plan.report import RecoveryReport
 from agent.decide.formation.first_generation import record_of
-from agent.decide.shared.unmanaged import adoption, refreshed
 from agent.model.aws.ebs import EbsVolume
 from agent.model.bucket.generation import AGENTLESS, REWRITTEN, Cause, Claim, Exclusion, Formed, GenerationRecord
 from agent.model.bucket.handover import Direction, Handover, Phase, marked
@@ -203,7 +203,7 @@ def new_record(
 
 
 def groups_without_an_agent(facts: RecoveryReport, membership: Membership) -> list[str]:
-    """Return the groups with instances of which none is a member or has reported (`agent.decide.formation.agentless_groups`)."""
+    """Return the groups with instances of which none is a member or has reported (see `agentless_groups`)."""
     agents = {*(each.name for each in membership.members), *(each.report.instance for each in facts.filed)}
     with_agent = {each.group for each in facts.fleet.instances if each.id in agents}
     return sorted({each.group for each in facts.fleet.up if each.group and each.group not in with_agent})

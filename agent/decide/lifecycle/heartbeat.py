@@ -1,0 +1,50 @@
+"""Keeps a lifecycle hook from timing out while this instance is still terminating or launching."""
+
+from __future__ import annotations
+
+from datetime import timedelta
+
+from agent.decide.lifecycle.launch import why_launch_is_delayed
+from agent.decide.shared.hooks import completed_at, pending_hook, was_just_completed
+from agent.decide.situation import Situation, do
+from agent.model.aws.fleet import Transition
+from agent.model.decision.actions import Decision, HeartbeatHook, Outcome
+
+HEARTBEAT_EVERY = timedelta(seconds=15)
+"""Auto Scaling's shortest heartbeat timeout is 30 s (PutLifecycleHook), and one heartbeat may be lost."""
+
+FIRST_HEARTBEAT = timedelta(seconds=1)
+"""A restarted agent does not know when the last heartbeat was sent, nor how long it will run itself."""
+
+ANSWERED = (Outcome.DONE, Outcome.REFUSED)
+"""A heartbeat after a refused one would be refused, too, so it waits the full interval."""
+
+
+def send_hook_heartbeat(s: Situation) -> Decision | None:
+    """Send a heartbeat for the lifecycle hook while this instance is still terminating or launching."""
+    since = s.memory.lifecycle.group_terminates_since
+    sent_at = s.memory.attempts.last_at(HeartbeatHook, *ANSWERED)
+    if since is None:
+        return _heartbeat_launching_hook(s)
+    hook = pending_hook(s)
+    if (completed_at(s, hook) or since) > since:
+        return None
+    due = since + FIRST_HEARTBEAT if sent_at is None or sent_at < since else sent_at + HEARTBEAT_EVERY
+    if s.o.now < due or not s.may_try(HeartbeatHook):
+        return None
+    return do(HeartbeatHook(hook), f"this instance has been terminating since {since:%X}, and is not done")
+
+
+def _heartbeat_launching_hook(s: Situation) -> Decision | None:
+    """Keep the launching hook alive during a delay that a replacement instance would run into as well."""
+    sent_at = s.memory.attempts.last_at(HeartbeatHook, *ANSWERED)
+    if (
+        s.memory.lifecycle.launching_since is None
+        or was_just_completed(s, Transition.LAUNCHING)
+        or not s.may_try(HeartbeatHook)
+    ):
+        return None
+    why = why_launch_is_delayed(s)
+    if why is None or (sent_at is not None and s.o.now - sent_at < HEARTBEAT_EVERY):
+        return None
+    return do(HeartbeatHook(Transition.LAUNCHING), f"this instance is still launching: {why}")

@@ -1,0 +1,125 @@
+"""Completes the launching hook once the cluster can rely on this instance, and tells why a launch is delayed."""
+
+from __future__ import annotations
+
+from datetime import timedelta
+
+from agent.decide.alerts.settings import alert_on_skipped_tls_step, alert_on_wrong_settings
+from agent.decide.membership.failed_join import alert_on_failed_join
+from agent.decide.membership.handover import why_not_join
+from agent.decide.shared.hold import current_hold
+from agent.decide.shared.hooks import pending_hook, was_just_completed
+from agent.decide.shared.voters import has_enough_voters
+from agent.decide.situation import Situation, do
+from agent.decide.upgrade.installed_version import check_join_version
+from agent.model.aws.fleet import Transition
+from agent.model.aws.lifecycle import IN_WARM_POOL, LifecyclePhase, awaits_a_hook, phase_of
+from agent.model.decision.actions import CompleteHook, Decision
+from agent.model.etcd.cluster import Member, Membership, MemberStatus
+from agent.model.known import Unknown
+
+LAUNCH_TIMEOUT = timedelta(hours=1)
+"""How long a launching hook is kept alive without progress. After that the instance is suspect, and is replaced."""
+
+LAUNCHED = frozenset({"InService", "Pending:Proceed"})
+"""Lifecycle states past the launching hook. For each such instance the group may terminate another one."""
+
+
+def complete_launch(s: Situation) -> Decision | None:
+    """Complete the launching hook once this instance is a voter or a standby learner in sync.
+
+    This keeps an instance refresh from outrunning the quorum. Two kinds of instance do not wait for that:
+    - one that is moving to the warm pool, where it does not join;
+    - one that cannot join, because another standby learner occupies etcd's only learner slot.
+    """
+    fleet, _ = s.memory.ec2.last_described
+    membership = s.o.membership
+    state = None if fleet is None else fleet.lifecycle_of(s.me.instance)
+    if state is None or was_just_completed(s, Transition.LAUNCHING):
+        return None
+    if phase_of(state) in IN_WARM_POOL and awaits_a_hook(state) and not s.holds_data:
+        return _complete_warm_pool_hook(s, state)
+    if state != "Pending:Wait" or isinstance(membership, Unknown):
+        return None
+    if not s.running:
+        standby = _blocking_standby(s, membership)
+        if standby is None:
+            return None
+        why = f"the cluster has all its voters and the standby learner {standby}: this instance joins when one leaves"
+        return alert_on_failed_join(s) or check_join_version(s) or do(CompleteHook(Transition.LAUNCHING), why)
+    entry = s.own_entry(membership)
+    if entry is None or not isinstance(s.o.local, MemberStatus) or s.o.local.leader is None:
+        return None
+    if entry.is_learner and not (_is_in_sync(s.o.local) and _is_known_standby(s, membership)):
+        return None
+    return do(CompleteHook(Transition.LAUNCHING), f"{entry} serves")
+
+
+def why_launch_is_delayed(s: Situation) -> str | None:
+    """Return why the launch is delayed. None: it is about to complete, or another instance may do better."""
+    hold = current_hold(s.o, s.memory)
+    since = s.memory.etcd.unsettled_since
+    if hold is not None:
+        return f"{hold}"
+    if (kept_out := why_not_join(s)) is not None:
+        return kept_out
+    if (alert_on_wrong_settings(s) or alert_on_skipped_tls_step(s)) is not None:
+        return "its settings do not fit"  # a hook that times out with CONTINUE would have a member terminated
+    if s.policy.tls_also and s.o.issued is None:
+        return "the TLS mode changes, and it has no certificates yet"
+    if isinstance(s.o.membership, Unknown):
+        return "no quorum answers" if since is None or s.o.now - since < LAUNCH_TIMEOUT else None
+    if not s.running and _blocking_learners(s, s.o.membership) and complete_launch(s) is None:
+        return "another instance joins first"
+    if s.running and not _launch_hangs(s) and complete_launch(s) is None:
+        return "its member is catching up"
+    return None
+
+
+def _launch_hangs(s: Situation) -> bool:
+    """Return whether etcd has exited soon after its start, or the launch has taken `LAUNCH_TIMEOUT`."""
+    since = s.memory.lifecycle.launching_since
+    return s.memory.etcd.quick_exits > 0 or (since is not None and s.o.now - since >= LAUNCH_TIMEOUT)
+
+
+def _complete_warm_pool_hook(s: Situation, state: str) -> Decision | None:
+    """Complete the hook of a warm pool instance at once: it has no data."""
+    if phase_of(state) is LifecyclePhase.WARMED:
+        return do(CompleteHook(pending_hook(s)), "this instance is moving to the warm pool, and does not join yet")
+    if was_just_completed(s, Transition.TERMINATING):
+        return None
+    return do(CompleteHook(Transition.TERMINATING), "this instance is terminating in the warm pool, and has no member")
+
+
+def _blocking_learners(s: Situation, membership: Membership) -> list[Member]:
+    """Return the learners that keep this instance from joining. etcd allows one learner at a time."""
+    return [] if s.holds_data else [each for each in membership.learners if s.me.peer_url not in each.peer_urls]
+
+
+def _blocking_standby(s: Situation, membership: Membership) -> Member | None:
+    """Return the standby learner that blocks this instance indefinitely, if the launch may complete regardless.
+
+    That needs a cluster that can lose any member, because the group may terminate a voter for each completed launch.
+    So launches complete one at a time, by instance ID, and none while more instances are in service than desired.
+    """
+    fleet = s.o.fleet
+    before = _blocking_learners(s, membership)
+    if isinstance(fleet, Unknown) or not before or not has_enough_voters(membership, fleet):
+        return None
+    if not all(s.o.answers.works(each.id) for each in membership.members):
+        return None
+    up = fleet.up_with_agent
+    waiting = [each.id for each in up if each.lifecycle == "Pending:Wait" and not membership.named(each.id)]
+    in_service = [each for each in up if each.lifecycle in LAUNCHED]
+    wanted = fleet.desired_capacity if fleet.uncounted is None else len(membership.members)
+    first = waiting[:1] == [s.me.instance] and len(in_service) <= wanted
+    return before[0] if first else None
+
+
+def _is_known_standby(s: Situation, membership: Membership) -> bool:
+    """Return whether the cluster is known to have enough voters. Otherwise the hook waits for the promotion."""
+    return s.recent_listing is not None and has_enough_voters(membership, s.recent_listing)
+
+
+def _is_in_sync(status: MemberStatus) -> bool:
+    return status.leader is not None and status.applied_index >= status.committed_index

@@ -1,0 +1,72 @@
+"""What an agent says while no quorum answers: since when, what blocks the proof of loss, and what to do about it."""
+
+from __future__ import annotations
+
+from dataclasses import replace
+
+from agent.decide.recovery.loss import NotProven, judge_loss, one_for_each
+from agent.decide.recovery.volume_whereabouts import awaited_volumes, is_overdue
+from agent.decide.shared.invalid_objects import alert_if_invalid
+from agent.decide.situation import Situation, do, wait
+from agent.model.decision.actions import AlertOperator, Decision
+from agent.model.decision.advice import repair
+from agent.model.decision.reasons import Blocker, Reason
+from agent.model.etcd.cluster import MemberStatus
+from agent.model.host.tls import Port
+from agent.model.known import NOT_ASKED, Unknown
+from agent.model.observation import Observation
+
+
+def wait_for_quorum(s: Situation) -> Decision | None:
+    """Wait when the local etcd runs but no quorum has answered in this round."""
+    if not s.running or not isinstance(s.o.membership, Unknown):
+        return None
+    if s.o.has_leader_behind_tls_fault:
+        return wait(Blocker.CERTIFICATES, f"etcd has a leader, but cannot be asked: {s.o.tls_fault(Port.CLIENT)}")
+    if not isinstance(s.o.local, MemberStatus) and not s.without_a_cluster:
+        return wait(Blocker.STARTUP, f"the local etcd runs but does not answer yet: {s.o.local.cause}")
+    others = "" if s.o.membership == NOT_ASKED else f"; {s.o.membership.cause}"
+    return alert_if_it_blocks_recovery(s) or wait(
+        Blocker.QUORUM, f"no quorum answers: {_describe_local_etcd(s.o.local)}{others}{describe_outage(s)}"
+    )
+
+
+def _describe_local_etcd(local: MemberStatus | Unknown) -> str:
+    if isinstance(local, Unknown):
+        return f"the local etcd runs but does not answer ({local.cause})"
+    return "the local etcd knows no leader" if local.leader is None else f"the local etcd sees leader {local.leader}"
+
+
+def describe_outage(s: Situation) -> str:
+    """Return a message suffix: when the quorum was lost, and what blocks the proof. "" during a short outage."""
+    since = s.o.dated(s.memory.cluster.no_quorum_since)
+    if not s.without_a_cluster or since is None:
+        return ""
+    verdict = judge_loss(with_last_known_facts(s), s.memory, s.policy)
+    named = "; ".join(map(str, one_for_each(verdict))) if isinstance(verdict, NotProven) else ""
+    blockers = f"; recovery waits for {named}" if named else ""
+    return f"; this began at {since:%FT%XZ}{blockers}"
+
+
+def with_last_known_facts(s: Situation) -> Observation:
+    """Fill in the facts not read in this round from memory. Only for messages, never for a decision."""
+    fleet = s.memory.ec2.fleet if s.o.fleet == NOT_ASKED and s.memory.ec2.fleet is not None else s.o.fleet
+    head = s.memory.bucket.head if s.o.head == NOT_ASKED and s.memory.bucket.head is not None else s.o.head
+    return replace(s.o, fleet=fleet, head=head)
+
+
+def alert_if_it_blocks_recovery(s: Situation) -> Decision | None:
+    """Return the alert for a document or a volume that the proof of a loss lacks. It replaces a wait, not an action."""
+    if not s.without_a_cluster:
+        return None
+    return alert_if_invalid(s.o.reports, s.o.exclusions, s.o.location, s.o.volumes) or _alert_on_missing_volumes(s)
+
+
+def _alert_on_missing_volumes(s: Situation) -> Decision | None:
+    found = awaited_volumes(s.o, s.memory, s.policy)
+    if not found.advice or not is_overdue(s.o, s.memory, s.policy):
+        return None
+    silent = [repair(f"bring back {each} and its agent", each) for each in found.silent]
+    steps = sorted((*found.advice, *silent), key=lambda each: bool(each.only_if))
+    why = f"no quorum answers, and the recovery waits for {', '.join(found.places)}"
+    return do(AlertOperator.advising(Reason.VOLUME_MISSING, *steps), why)

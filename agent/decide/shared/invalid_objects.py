@@ -1,0 +1,18 @@
+"""The alert for an object in the bucket that cannot be parsed."""
+
+from __future__ import annotations
+
+from agent.decide.situation import do
+from agent.model.decision.actions import AlertOperator, Decision
+from agent.model.decision.advice import Advice, repair
+from agent.model.decision.reasons import Reason
+from agent.model.known import Unknown, UnknownReason
+
+INVALID_OBJECT_ADVICE = (repair("restore the object's first version, or upgrade the agent if a newer one wrote it"),)
+
+
+def alert_if_invalid(*documents: object, advice: Advice = INVALID_OBJECT_ADVICE) -> Decision | None:
+    for what in documents:
+        if isinstance(what, Unknown) and what.why is UnknownReason.MALFORMED:
+            return do(AlertOperator.advising(Reason.MALFORMED_RECORD, *advice), what.detail)
+    return None

@@ -1,0 +1,55 @@
+"""Counts the voters that the cluster has and should have. If it has enough, a learner is a standby learner."""
+
+from __future__ import annotations
+
+from agent.model.aws.fleet import Fleet, FleetDescription
+from agent.model.aws.lifecycle import TERMINATING_OR_IN_WARM_POOL, phase_of
+from agent.model.etcd.cluster import MOST_VOTERS, Member, Membership, MemberStatus, voter_target
+from agent.model.memory import Memory
+from agent.model.observation import Observation
+
+
+def remaining_voters(membership: Membership, fleet: FleetDescription) -> list[Member]:
+    """Return the fleet's voters that are not terminating or moving to the warm pool. Those are replaced early."""
+    return [
+        each
+        for each in membership.managed_voters
+        if phase_of(fleet.lifecycle_of(each.name)) not in TERMINATING_OR_IN_WARM_POOL
+    ]
+
+
+def voters_wanted(membership: Membership, fleet: FleetDescription) -> int:
+    """Return the number of voters that the cluster should have.
+
+    It follows from the desired capacity. If that is neither 0 nor a number of instances, it is the largest of:
+    - the number of voters before some began to terminate;
+    - the remaining voters, rounded up to an odd number, which never tolerates fewer failures;
+    - the target for the number of instances in service, because two voters may be lost at once.
+    """
+    if fleet.uncounted is None or fleet.desired_capacity == 0:
+        return voter_target(fleet.desired_capacity)
+    voters = len(membership.managed_voters)
+    at_least = 3 if voters == 2 else voters - 1 + voters % 2  # of two, one may be terminating and a third one gone
+    impaired = () if isinstance(fleet, Fleet) else dict(fleet.undescribed).values()
+    in_service = [*(each.lifecycle for each in fleet.up_with_agent), *impaired].count("InService")
+    return max(at_least, len(remaining_voters(membership, fleet)) | 1, voter_target(in_service))
+
+
+def has_enough_voters(membership: Membership, fleet: FleetDescription) -> bool:
+    """Return whether enough voters remain, or no other fits. Any learner is then a standby learner."""
+    return has_no_room(membership) or len(remaining_voters(membership, fleet)) >= voters_wanted(membership, fleet)
+
+
+def has_no_room(membership: Membership) -> bool:
+    """Return whether an unmanaged voter has to leave before another member may vote."""
+    return len(membership.voters) >= MOST_VOTERS and membership.managed_voters != membership.voters
+
+
+def is_standby(o: Observation, memory: Memory) -> bool:
+    """Return whether the local etcd is a learner in a cluster that last had a quorum and all the voters it needs."""
+    if not isinstance(o.local, MemberStatus) or not o.local.is_learner or o.local.leader is None:
+        return False
+    if memory.cluster.membership is None or memory.ec2.fleet is None or memory.cluster.no_quorum_since is not None:
+        return False
+    membership = memory.cluster.membership
+    return has_no_room(membership) or len(membership.managed_voters) >= voters_wanted(membership, memory.ec2.fleet)
