@@ -93,18 +93,14 @@ def _measure(etcd: EtcdVersion, rounds: int, size_mb: int) -> list[Round]:
 
 def _round(lab: Lab, cluster: Cluster) -> Round:
     lost = random.choice(lab.instances())
-    staying = {each.id for each in lab.instances() if each.id != lost.id}
-    with Ledger(lambda: [each.address for each in lab.instances() if each.id in staying]) as ledger:
+    staying = [each.address for each in lab.instances() if each.id != lost.id]
+    with Ledger(lambda: staying) as ledger:
         removed, promoted = _by_agents(lab, lost)
     dead = random.choice(cluster.servers)
     with Ledger(lambda: [each.address for each in cluster.servers if each is not dead]) as by_hand_ledger:
         by_hand = bare.replace(cluster, EtcdClient(), dead)
     time.sleep(6)  # etcd wants its members connected for 5 s before it adds another
-    return Round(removed, promoted, by_hand, _failed(ledger), _failed(by_hand_ledger))
-
-
-def _failed(ledger: Ledger) -> int:
-    return sum(not each.acknowledged for each in ledger.attempts)
+    return Round(removed, promoted, by_hand, len(ledger.failed), len(by_hand_ledger.failed))
 
 
 def _by_agents(lab: Lab, dead: Instance) -> tuple[float, float]:

@@ -39,12 +39,13 @@ from agent.model.decision.tasks import ReplayArchive
 from agent.model.ids import ClientUrl, InstanceId
 from agent.model.policy import Policy
 from agent.system.clock import SystemClock
-from tests.bench import bare, load, processes, sink
+from tests.bench import bare, processes, sink, values
 from tests.bench.recovering import PATIENCE_S
 from tests.bench.report import Table, spread
 from tests.bench.shipping import assignment
 from tests.kit.etcd.cluster import wait_until
 from tests.kit.etcd.versions import EtcdVersion
+from tests.kit.load import KEYS, flood
 
 ENTRIES_PER_CHUNK = 1000
 SPEC = LabSpec()
@@ -146,8 +147,8 @@ def _snapshot_and_log(lab: Lab, bucket: S3Bucket, store: S3ChunkStore, chunks: i
     for each in lab.instances():
         lab.stop_agent(each.id)
     lab.wait_for("the agents to stop", lambda lab: not any(each.agent_pid for each in lab.instances()), PATIENCE_S)
-    with contextlib.closing(EtcdClient()) as etcd, load.writer(leader.address) as writer:
-        raft_log, endpoint = LogTail(leader.disk / "data"), ClientUrl(f"http://{leader.address}:2379")
+    raft_log, endpoint = LogTail(leader.disk / "data"), ClientUrl(f"http://{leader.address}:2379")
+    with contextlib.closing(EtcdClient()) as etcd, flood(endpoint) as writer:
         shipper = Shipper(InstanceId(leader.id), POLICY.archive_interval, store, etcd, raft_log, SystemClock())
         snapshot = _take_snapshot(lab, bucket)
         lab.kill_etcd("follower")  # the other two write the log sooner
@@ -161,7 +162,7 @@ def _snapshot_and_log(lab: Lab, bucket: S3Bucket, store: S3ChunkStore, chunks: i
 
         wait_until(has_all, "the archive does not reach the snapshot")
         for _ in range(chunks):
-            writer.write(ENTRIES_PER_CHUNK, load.small_json)
+            writer.write(ENTRIES_PER_CHUNK, values.small_json)
             wait_until(has_all, "the archive stays behind")
     return snapshot
 
@@ -208,7 +209,7 @@ def _table(chunks: int, taken: list[Round]) -> Table:
         how=f"Rounds: {len(taken)}. All three instances are terminated. The time runs from the last new agent's start"
         " to the first acknowledged write, with the default settings. It includes `leaderless_grace`"
         f" ({POLICY.leaderless_grace.total_seconds():.0f} s), during which the replay begins."
-        f" The writes put about 400 B of JSON into {load.KEYS:,} keys, and etcd keeps every revision.",
+        f" The writes put about 400 B of JSON into {KEYS:,} keys, and etcd keeps every revision.",
         columns=("the bucket has", "seconds", "with the log, as a ratio to this"),
         rows=(
             (

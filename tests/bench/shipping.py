@@ -19,13 +19,14 @@ from agent.model.bucket.log_archive import Assignment, ShippingState
 from agent.model.bucket.snapshot import Manifest
 from agent.model.ids import ClientUrl
 from agent.model.policy import Policy
-from tests.bench import load, lone_shipper, processes, sink
+from tests.bench import lone_shipper, processes, sink, values
 from tests.bench.lone_shipper import LoneShipper, Usage
 from tests.bench.report import Table
 from tests.bench.resident import running as resident
 from tests.kit.etcd.calls import by_leadership
 from tests.kit.etcd.cluster import Server, running, wait_until
 from tests.kit.etcd.versions import EtcdVersion
+from tests.kit.load import Flood, flood
 
 ROUND_S = Policy(lone_shipper.CLUSTER).loop_interval.total_seconds()
 WARM_UP_S = 4.0
@@ -35,20 +36,20 @@ DOLLARS_PER_1000 = {"PutObject": 0.005, "ListObjectsV2": 0.005, "GetObject": 0.0
 
 
 @dataclass(frozen=True)
-class Load:
-    """One column of the table."""
+class Column:
+    """One column of the table: the load under which it is measured."""
 
     title: str
     per_second: int
-    value: Callable[[], bytes] = load.small_json
+    value: Callable[[], bytes] = values.small_json
     most_s: float = float("inf")  # bounds the size of etcd's database
 
 
-LOADS = (
-    Load("idle", 0),
-    Load("200 writes/s", 200),
-    Load("1,000 writes/s", 1000),
-    Load("20 MB/s", 20_000_000 // load.LARGE_BYTES, load.large_random, most_s=15),
+COLUMNS = (
+    Column("idle", 0),
+    Column("200 writes/s", 200),
+    Column("1,000 writes/s", 1000),
+    Column("20 MB/s", 20_000_000 // values.LARGE_BYTES, values.large_random, most_s=15),
 )
 
 
@@ -105,7 +106,7 @@ def measure(etcd: EtcdVersion, seconds: float) -> Table:
     """One window for each load."""
     costs = []
     with _cluster(etcd) as (writer, agents):
-        for each in LOADS:
+        for each in COLUMNS:
             _cost(writer, agents, each, WARM_UP_S)
             costs.append(_cost(writer, agents, each, min(seconds, each.most_s)))
             print(f"archive, {each.title}: {costs[-1]}", flush=True)
@@ -113,7 +114,7 @@ def measure(etcd: EtcdVersion, seconds: float) -> Table:
 
 
 @contextlib.contextmanager
-def _cluster(etcd: EtcdVersion) -> Iterator[tuple[load.Writer, list[Agent]]]:
+def _cluster(etcd: EtcdVersion) -> Iterator[tuple[Flood, list[Agent]]]:
     with contextlib.ExitStack() as stack:
         folder = Path(stack.enter_context(tempfile.TemporaryDirectory(prefix="bench-")))
         environment = sink.environment(stack.enter_context(sink.running())[0])
@@ -121,8 +122,8 @@ def _cluster(etcd: EtcdVersion) -> Iterator[tuple[load.Writer, list[Agent]]]:
         with resident(leader.client_url, etcd.etcd, environment) as tasks:
             snapshot = Manifest.from_json(tasks.order("take", 1)["manifest"])
         client, agents = stack.enter_context(contextlib.closing(EtcdClient())), list[Agent]()
-        writer = stack.enter_context(load.writer(leader.address))
-        writer.write(1, load.small_json)
+        writer = stack.enter_context(flood(leader.client_url))
+        writer.write(1, values.small_json)
         for turn, server in enumerate(followers):
             process = stack.enter_context(lone_shipper.running(server.name, server.data, environment))
             agents.append(Agent(process, server, client, snapshot, turn))
@@ -130,7 +131,7 @@ def _cluster(etcd: EtcdVersion) -> Iterator[tuple[load.Writer, list[Agent]]]:
         yield writer, agents
 
 
-def _cost(writer: load.Writer, agents: list[Agent], under: Load, seconds: float) -> Cost:
+def _cost(writer: Flood, agents: list[Agent], under: Column, seconds: float) -> Cost:
     """Measure one window. On a busy machine the standby may take over: the one that ships more is the shipper."""
 
     def rounds() -> list[Usage]:
@@ -174,11 +175,11 @@ def _table(seconds: float, costs: list[Cost]) -> Table:
     return Table(
         title="Log archive: the cost of shipping",
         how=f"{seconds:.0f} s for each load, on three members. A write is about 400 B of JSON;"
-        f" 20 MB/s are random values of {load.LARGE_BYTES // 1000} kB, for at most {LOADS[-1].most_s:.0f} s."
+        f" 20 MB/s are random values of {values.LARGE_BYTES // 1000} kB, for at most {COLUMNS[-1].most_s:.0f} s."
         " CPU is that of all threads, gRPC's too. Uploads go through botocore to `tests/bench/sink.py`, without TLS."
         " Prices are $0.005 for 1,000 PUTs or listings, and $0.0004 for 1,000 GETs."
         " The figures of gardener's etcd-backup-restore (v0.44-dev, a delta snapshot each second, etcd 3.5.30) were"
         " recorded on the same kind of machine, in another run and under another load.",
-        columns=("what", *(each.title for each in LOADS), "gardener, another run and load"),
+        columns=("what", *(each.title for each in COLUMNS), "gardener, another run and load"),
         rows=tuple((what, *map(cell, costs), recorded) for what, cell, recorded in ROWS),
     )

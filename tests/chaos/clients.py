@@ -1,5 +1,8 @@
 """The clients of a chaos run: a writer and a reader at every endpoint, and the ledger of all their attempts.
 
+They record a history for the judges of linearizability, which needs more than the `Writer` of `tests.kit.load` keeps:
+reads, shared registers, and whether a failure was definite.
+
 - A client uses one address only, so that every member gets requests all the time.
 - A client never retries.
 - Only this module decides whether a failure was definite.

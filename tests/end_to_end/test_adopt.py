@@ -108,7 +108,7 @@ def test_an_adopted_cluster_replaces_and_recovers_like_any_other(scenes: Scenes)
     terminate_together(lab, *others)
     wait_formed(lab, 2, WITHIN_S)
     wait_whole(lab, 3, WITHIN_S)
-    assert traffic.load.missing(survivor.address) == []
+    assert traffic.missing(survivor.address) == []
 
 
 @long
@@ -377,7 +377,7 @@ def test_the_agents_recover_only_once_the_lost_old_members_are_excluded(scenes: 
     scene.run("recover", "--exclude", "unmanaged", "--why", "they are gone", "--yes", "--replace-living-cluster")
     wait_formed(lab, 2, WITHIN_S)
     wait_whole(lab, 3, WITHIN_S)
-    assert traffic.load.missing(lab.addresses()[0]) == []
+    assert traffic.missing(lab.addresses()[0]) == []
 
 
 def with_all_volumes_moved(scene: Scene) -> None:
@@ -418,7 +418,7 @@ def test_beside_one_old_member_status_names_a_way_that_loses_nothing(scenes: Sce
     scene.run("recover", "--exclude", "unmanaged", "--yes", "--replace-living-cluster")
     wait_formed(lab, 2, WITHIN_S)
     wait_whole(lab, 3, WITHIN_S)
-    assert traffic.load.missing(lab.addresses()[0]) == []
+    assert traffic.missing(lab.addresses()[0]) == []
 
 
 def status_on(scene: Scene) -> str:

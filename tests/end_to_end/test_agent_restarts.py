@@ -15,7 +15,8 @@ from agent.lab.client import Instance, Lab
 from agent.lab.spec import LabError, Pace
 from tests.kit.lab.evidence import actions, etcd_pids, events, log_size
 from tests.kit.lab.fixtures import MakeLab
-from tests.kit.lab.harness import Writer, agent_status, member_list, stays, wait_until, wait_whole
+from tests.kit.lab.harness import agent_status, member_list, stays, wait_until, wait_whole
+from tests.kit.load import Writer
 
 pytestmark = [pytest.mark.lab, pytest.mark.timeout(400)]
 

@@ -9,7 +9,6 @@ import pytest
 from tests.end_to_end.test_agent_restarts import CALM
 from tests.kit.lab.fixtures import MakeLab
 from tests.kit.lab.harness import (
-    Writer,
     etcd_processes,
     summary_of,
     the_leader,
@@ -20,6 +19,7 @@ from tests.kit.lab.harness import (
 )
 from tests.kit.lab.mixed_fleet import Versions, runs_this_checkout
 from tests.kit.lab.recovery import QUICK, terminate_together, wait_recovered, wait_snapshot
+from tests.kit.load import Writer
 from tests.kit.releases import CHECKOUT, Release, each_release
 
 pytestmark = [pytest.mark.lab, pytest.mark.long, pytest.mark.timeout(900), each_release()]

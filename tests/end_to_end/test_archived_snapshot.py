@@ -26,12 +26,12 @@ from tests.kit.lab.recovery import (
     manifests,
     root,
     terminate_together,
-    under_load,
     wait_all_writes_saved,
     wait_formed,
     wait_recovered,
 )
 from tests.kit.lab.shell import type_on
+from tests.kit.load import under_load
 from tests.kit.manual.pages import Block
 
 pytestmark = [pytest.mark.lab, pytest.mark.timeout(900)]
@@ -132,4 +132,4 @@ def test_the_log_archive_outlasts_glacier_if_the_operator_runs_the_printed_comma
         assert generations(lab) == [1]
         type_on(lab, lab.instances()[0].id, Block("the alert", printed(start)[-1]))
     assert "passed_over" not in wait_recovered(lab, 2)["cause"]["evidence"]
-    assert load.missing() == []
+    assert load.missing_tail() == []

@@ -19,7 +19,6 @@ from tests.kit.etcd.versions import EtcdVersion
 from tests.kit.lab.cluster_bucket import delete_and_compact, fill
 from tests.kit.lab.fixtures import MakeLab
 from tests.kit.lab.harness import (
-    Writer,
     all_ready,
     etcd_processes,
     statuses,
@@ -44,6 +43,7 @@ from tests.kit.lab.recovery import (
     wait_recovered,
     wait_snapshot,
 )
+from tests.kit.load import Writer
 
 pytestmark = [pytest.mark.lab, pytest.mark.long, pytest.mark.timeout(580)]
 
@@ -119,7 +119,7 @@ def test_replacement_snapshots_restore_tests_and_defragmentation_work(
         assert "HashKV" in tested["detail"], "the restore test's etcd takes the same password"
         fill(lab.addresses()[0], 40)
         delete_and_compact(lab.addresses()[0], "bulk/")
-        with Writer(lab, prefix="more/"):  # without writes, etcd does not update its size in use
+        with Writer(lab):  # without writes, etcd does not update its size in use
             wait_until(lambda: sample(lab, "tasks_total", task="Defragment", outcome="done"), 120, "a defragmenting")
         assert head(lab) == 1
 

@@ -14,12 +14,13 @@ import pytest
 
 from agent.lab.client import Instance, Lab
 from agent.lab.etcd import members
-from tests.end_to_end.test_own_authority import Load, issue
+from tests.end_to_end.test_own_authority import issue
 from tests.kit.lab.fixtures import MakeLab
-from tests.kit.lab.harness import Writer, all_ready, fetch, ready, stop_agent, wait_until
+from tests.kit.lab.harness import all_ready, fetch, ready, stop_agent, wait_until
 from tests.kit.lab.observation import CALM, PATIENT_S, runs_a_task
 from tests.kit.lab.recovery import PACE, on_machine, wait_snapshot
 from tests.kit.lab.shell import type_on
+from tests.kit.load import Writer
 from tests.kit.manual.pages import Blocks, runs
 
 pytestmark = [pytest.mark.lab, pytest.mark.timeout(580)]
@@ -127,13 +128,13 @@ def test_by_certificate(make_lab: MakeLab, tmp_path: Path) -> None:
     ):
         done = unauthorized.etcdctl(*words.split(), "--dial-timeout=20s", "--command-timeout=20s")
         assert done.returncode == 0, done.stderr
-    with Load(app) as load:
+    with app.writing() as load:
         switch_on(lab)
         wait_writes(lambda: load.acknowledged)
         replace_one(lab)
         wait_writes(lambda: load.acknowledged)
     stored = wait_until(lambda: app.etcdctl("get", "load/", "--prefix", "--keys-only").stdout, 60, "the keys")
-    assert set(load.acknowledged) <= set(stored.split())
+    assert {each.key for each in load.acknowledged} <= set(stored.split())
     wait_until(lambda: "permission denied" in unauthorized.etcdctl("put", "load/x", "y").stderr, 60, "a rejection")
 
 

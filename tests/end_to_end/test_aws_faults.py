@@ -16,7 +16,7 @@ import pytest
 from agent.lab.client import Lab
 from agent.lab.spec import LabSpec
 from tests.kit.lab.evidence import events
-from tests.kit.lab.harness import Writer, decision_of, fetch, metrics, passes_readyz, stays, wait_until, wait_whole
+from tests.kit.lab.harness import decision_of, fetch, metrics, passes_readyz, stays, wait_until, wait_whole
 from tests.kit.lab.observation import (
     CALM,
     PATIENT_S,
@@ -27,6 +27,7 @@ from tests.kit.lab.observation import (
     wait_idle,
     wait_settled,
 )
+from tests.kit.load import Writer
 
 pytestmark = [pytest.mark.lab, pytest.mark.timeout(400)]
 

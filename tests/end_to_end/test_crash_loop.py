@@ -12,11 +12,11 @@ import pytest
 
 from agent.etcd.files.records import ENTRY, records
 from agent.lab.client import Instance, Lab
-from agent.lab.etcd.ledger import Ledger
 from tests.kit.lab.evidence import actions, etcd_pids, log_size, member_id, quarantined
 from tests.kit.lab.fixtures import MakeLab
 from tests.kit.lab.harness import a_follower, alert_of, cluster_ids, member_list, the_leader, wait_until, wait_whole
 from tests.kit.lab.recovery import PACE, QUICK, wait_recorded
+from tests.kit.load import Writer
 
 pytestmark = [pytest.mark.lab, pytest.mark.timeout(400)]
 
@@ -78,15 +78,15 @@ def rejoins(lab: Lab, victim: Instance) -> None:
     before = wait_until(lambda: member_id(victim), 10, "the member's ID")
     cluster, since = cluster_ids(lab), log_size(victim)
     put_aside = quarantined(victim)
-    with Ledger(lab.addresses) as ledger:
-        wait_until(lambda: len(ledger.acknowledged) > 20, 20, "some writes")
+    with Writer(lab, pause_s=0.01) as writer:
+        wait_until(lambda: len(writer.acknowledged) > 20, 20, "some writes")
         crash_with(spoil_log, victim)
         wait_until(lambda: len(quarantined(victim)) > len(put_aside), 40, "the data in quarantine")
         wait_whole(lab, 3)
-        acknowledged = len(ledger.acknowledged)
-        wait_until(lambda: len(ledger.acknowledged) > acknowledged + 20, 20, "more writes")
+        acknowledged = len(writer.acknowledged)
+        wait_until(lambda: len(writer.acknowledged) > acknowledged + 20, 20, "more writes")
     for address in lab.addresses():
-        assert ledger.missing(address) == []
+        assert writer.missing(address) == []
     wait_until(lambda: member_id(victim) not in (None, before), 10, "the new member's ID")
     assert cluster_ids(lab) == cluster
     assert quarantined(victim)[-1].name.endswith("-broken")

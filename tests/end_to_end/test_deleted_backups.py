@@ -6,9 +6,10 @@ import pytest
 
 from tests.kit.lab.fixtures import MakeLab
 from tests.kit.lab.harness import summary_of, wait_until
-from tests.kit.lab.log_archive import SteadyLoad, archiving_lab, kill_at_once, write_and_archive
+from tests.kit.lab.log_archive import archiving_lab, kill_at_once, write_and_archive
 from tests.kit.lab.recovery import keys, manifests, root, wait_recovered
 from tests.kit.lab.stored_chunks import chunk_keys, wait_in_archive
+from tests.kit.load import steady_load
 
 pytestmark = [pytest.mark.lab, pytest.mark.long, pytest.mark.timeout(600)]
 
@@ -16,7 +17,7 @@ pytestmark = [pytest.mark.lab, pytest.mark.long, pytest.mark.timeout(600)]
 def test_the_writes_before_and_after_an_emptied_archive_outlive_all_disks(make_lab: MakeLab) -> None:
     lab = archiving_lab(make_lab)
     bucket, prefix = root(lab)
-    with SteadyLoad(lab, 50) as load:
+    with steady_load(lab, 50) as load:
         load.grows(100)
         wait_in_archive(lab, 1, load.revision)
         deleted = chunk_keys(lab, 1)
@@ -30,7 +31,7 @@ def test_the_writes_before_and_after_an_emptied_archive_outlive_all_disks(make_l
     late = write_and_archive(lab)
     kill_at_once(lab, *lab.instances())
     wait_recovered(lab, 2)
-    assert load.missing() == late.missing() == []
+    assert load.missing_tail() == late.missing_tail() == []
 
 
 def test_an_idle_cluster_replaces_a_snapshot_that_status_misses(make_lab: MakeLab) -> None:

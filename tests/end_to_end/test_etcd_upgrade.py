@@ -25,18 +25,10 @@ from tests.kit.etcd.versions import LINES, of_line, pinned
 from tests.kit.lab import group
 from tests.kit.lab.evidence import contents
 from tests.kit.lab.fixtures import MakeLab
-from tests.kit.lab.harness import (
-    Writer,
-    agent_status,
-    alert_of,
-    member_list,
-    statuses,
-    stays,
-    wait_until,
-    wait_whole,
-)
+from tests.kit.lab.harness import agent_status, alert_of, member_list, statuses, stays, wait_until, wait_whole
 from tests.kit.lab.observation import Watch
 from tests.kit.lab.recovery import PACE, QUICK, head, manifests, on_machine, wait_formed, wait_recorded, wait_snapshot
+from tests.kit.load import Writer
 
 pytestmark = [pytest.mark.lab, pytest.mark.names_its_etcd, pytest.mark.timeout(900)]
 
@@ -216,7 +208,7 @@ def test_a_cluster_whose_members_were_all_replaced_goes_there_and_back(make_lab:
             terminate_and_wait(lab, each, smaller=len(lab.instances()) > size)
         wait_whole(lab, 3)
         there_and_back(lab, partial(in_place, lab, folder))
-    last = max(write.revision or 0 for write in writer.ledger)
+    last = writer.revision
     wait_until(lambda: manifests(lab, 1)[-1]["revision"] >= last, 60, "a snapshot of all that was written")
     for each in lab.instances():
         lab.wipe(each.id)
@@ -279,7 +271,7 @@ def test_a_fleet_that_is_half_upgraded_snapshots_and_recovers(make_lab: MakeLab)
     assert versions(lab) == [old, old, new]
     with Writer(lab) as writer:
         time.sleep(3)
-    last = max(write.revision or 0 for write in writer.ledger)
+    last = writer.revision
     wait_until(lambda: manifests(lab, 1)[-1]["revision"] >= last, 60, "a snapshot of all that was written")
     assert manifests(lab, 1)[-1]["etcd_version"].startswith("3.6.")
     for each in lab.instances():

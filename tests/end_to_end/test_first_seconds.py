@@ -10,7 +10,7 @@ import pytest
 from agent.lab.client import Lab
 from tests.kit.lab.fixtures import MakeLab
 from tests.kit.lab.harness import alert_of, summary_of, wait_until
-from tests.kit.lab.log_archive import SETTINGS, SLOW_DOWN, SteadyLoad, kill_at_once
+from tests.kit.lab.log_archive import SETTINGS, SLOW_DOWN, kill_at_once
 from tests.kit.lab.recovery import (
     PACE,
     formed_key,
@@ -23,6 +23,7 @@ from tests.kit.lab.recovery import (
     wait_snapshot,
 )
 from tests.kit.lab.stored_chunks import chunk_keys
+from tests.kit.load import steady_load
 
 pytestmark = [pytest.mark.lab, pytest.mark.long, pytest.mark.timeout(600)]
 
@@ -54,8 +55,10 @@ def test_two_seconds_are_lost_at_most_or_the_agents_alert(
         kill_at_once(lab, *lab.instances())
     wait_record(lab, generation)
     instances = lab.instances()
-    with SteadyLoad(lab, 50) as load:
-        first_at = wait_until(lambda: min((each.at for each in load.acknowledged), default=None), 60, "a write", 0.01)
+    with steady_load(lab, 50) as load:
+        first_at = wait_until(
+            lambda: min((each.ended for each in load.acknowledged), default=None), 60, "a write", 0.01
+        )
         killed_at = kill_at_once(lab, *instances, after_s=max(0, first_at + after_s - time.monotonic()))
 
     wait_until(lambda: generation + 1 in generations(lab) or alerts(lab), 120, "a recovery or an alert", 0.5)
@@ -65,7 +68,7 @@ def test_two_seconds_are_lost_at_most_or_the_agents_alert(
         assert after_s < 6, "the first snapshot came too late"
         return
     assert wait_recovered(lab, generation + 1)["seed"] is not None
-    lost_s = max([0.0, *(killed_at - each.at for each in load.missing())])
+    lost_s = max([0.0, *(killed_at - each.ended for each in load.missing_tail())])
     report(f"lost {killed_at - first_at:.2f} s after the first write: the last {lost_s:.2f} s are missing")
     assert lost_s <= MOST_LOST_S
 
@@ -75,7 +78,7 @@ def test_a_cluster_that_served_before_formed_json_is_replaced_only_by_an_operato
     with lab.injecting(service="s3", operation="PutObject", match="formed.json", **SLOW_DOWN):
         lab.scale(3)
         wait_record(lab, 1)
-        with SteadyLoad(lab, 50) as load:
+        with steady_load(lab, 50) as load:
             load.grows(10)
             kill_at_once(lab, *lab.instances())
     wait_until(lambda: 2 in generations(lab) or alerts(lab), 120, "a recovery or an alert", 0.5)
@@ -98,7 +101,7 @@ def test_the_archive_does_not_wait_for_a_slow_snapshot_and_status_tells_when_wri
     with lab.injecting(**SNAPSHOT_UPLOADS, **SLOW_DOWN):
         lab.scale(3)
         wait_record(lab, 1)
-        with SteadyLoad(lab, 50):
+        with steady_load(lab, 50):
             wait_until(lambda: len(chunk_keys(lab, 1)) >= 3, 60, "chunks without a snapshot")
             wait_until(lambda: protected() == [False] * 3, 60, "every agent to say that writes are not protected")
     wait_until(lambda: protected() == [True] * 3, 90, "every agent to say that writes are protected")

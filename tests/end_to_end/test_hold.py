@@ -17,17 +17,7 @@ from tests.kit.lab.cluster_bucket import delete_and_compact, fill
 from tests.kit.lab.evidence import events
 from tests.kit.lab.fixtures import MakeLab
 from tests.kit.lab.group import is_gone, terminate_in_group, wait_in_service
-from tests.kit.lab.harness import (
-    Writer,
-    a_follower,
-    decision_of,
-    member_list,
-    statuses,
-    stays,
-    the_leader,
-    voters,
-    wait_until,
-)
+from tests.kit.lab.harness import a_follower, decision_of, member_list, statuses, stays, the_leader, voters, wait_until
 from tests.kit.lab.recovery import (
     PACE,
     QUICK,
@@ -41,6 +31,7 @@ from tests.kit.lab.recovery import (
     wait_recovered,
     wait_snapshot,
 )
+from tests.kit.load import Writer
 
 pytestmark = [pytest.mark.lab, pytest.mark.long, pytest.mark.timeout(420)]
 

@@ -11,7 +11,8 @@ from agent.lab.client import Instance, Lab
 from tests.kit.lab.fixtures import MakeLab
 from tests.kit.lab.harness import summary_of, wait_until, wait_whole
 from tests.kit.lab.kept_volumes import assert_nothing_lost, kept_lab, settings
-from tests.kit.lab.recovery import generations, roles, under_load, wait_formed
+from tests.kit.lab.recovery import generations, roles, wait_formed
+from tests.kit.load import under_load
 
 pytestmark = [pytest.mark.lab, pytest.mark.long, pytest.mark.timeout(900)]
 

@@ -44,11 +44,11 @@ from tests.kit.lab.recovery import (
     on_machine,
     report,
     terminate_together,
-    under_load,
     wait_formed,
     wait_snapshot,
 )
 from tests.kit.lab.shell import type_on
+from tests.kit.load import under_load
 from tests.kit.manual.pages import Block
 from tests.kit.releases import CHECKOUT, Release, each_release
 

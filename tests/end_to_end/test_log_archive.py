@@ -24,7 +24,6 @@ from tests.kit.lab.log_archive import (
     CHUNK_UPLOADS,
     SETTINGS,
     SLOW_DOWN,
-    SteadyLoad,
     archiving_lab,
     kill_at_once,
     source_of,
@@ -46,6 +45,7 @@ from tests.kit.lab.recovery import (
     wait_snapshot,
 )
 from tests.kit.lab.stored_chunks import chunk_keys, gaps, read_chunks, wait_in_archive, written_in
+from tests.kit.load import steady_load
 from tests.kit.releases import CHECKOUT, Release, each_release
 
 pytestmark = [pytest.mark.lab, pytest.mark.timeout(600)]
@@ -67,9 +67,9 @@ def wait_replayed(lab: Lab) -> Document:
 def test_the_writes_after_the_last_snapshot_outlive_all_disks(make_lab: MakeLab) -> None:
     lab = archiving_lab(make_lab, settings={**QUICK, "snapshots": SETTINGS["snapshots"]})
     load = write_and_archive(lab)
-    assert manifests(lab, 1)[-1]["revision"] < min(load.acknowledged).revision
+    assert manifests(lab, 1)[-1]["revision"] < min(each.revision for each in load.acknowledged)
     lose_all(lab)
-    assert load.missing() == []
+    assert load.missing_tail() == []
 
 
 # ---- with a survivor -------------------------------------------------------------------------------------------------
@@ -86,7 +86,7 @@ def test_the_archive_wins_against_a_survivor_with_a_shorter_log(make_lab: MakeLa
     kill_at_once(lab, three.leader, three.other)
     lab.start_again(three.one.id)
     assert three.one.id in wait_replayed(lab)["founders"]
-    assert early.missing() == late.missing() == []
+    assert early.missing_tail() == late.missing_tail() == []
 
 
 @pytest.mark.long
@@ -95,14 +95,14 @@ def test_a_survivor_with_a_longer_log_wins_against_the_archive(make_lab: MakeLab
     three = roles(lab)
     early = write_and_archive(lab)
     with lab.injecting(**CHUNK_UPLOADS, **SLOW_DOWN):
-        with SteadyLoad(lab, 50) as late:
+        with steady_load(lab, 50) as late:
             late.grows(50)
         assert members.get_prefix(three.one.address, late.prefix), "this read makes the survivor catch up"
         kill_at_once(lab, three.leader, three.other)
         record = wait_recovered(lab, 2)
     assert record["seed"]["source"] == f"survivor {three.one.id}"
     assert not any(each.get("replayed") for each in manifests(lab, 1))
-    assert early.missing() == late.missing() == []
+    assert early.missing_tail() == late.missing_tail() == []
 
 
 # ---- other versions --------------------------------------------------------------------------------------------------
@@ -123,11 +123,11 @@ def test_each_agent_continues_and_replays_the_archive_of_the_other(
         versions.switch(lab, each, second)
     late = write_and_archive(lab)
     assert gaps(read_chunks(lab, 1)) == []
-    assert manifests(lab, 1)[-1]["revision"] < min(early.acknowledged).revision
+    assert manifests(lab, 1)[-1]["revision"] < min(each.revision for each in early.acknowledged)
     versions.set_default(second)
     lose_all(lab)
     assert {runs_this_checkout(each) for each in lab.instances()} == {new_replays}
-    assert early.missing() == late.missing() == []
+    assert early.missing_tail() == late.missing_tail() == []
     assert tracebacks(lab.folder.rglob("agent.log")) == []
 
 
@@ -142,7 +142,7 @@ def test_released_agents_ignore_the_archive_and_start_from_a_replayed_snapshot(
     wait_whole(lab, 3, 120)
     new = roles(lab).leader  # the last in turn for snapshots
     versions.switch(lab, new, CHECKOUT)
-    with SteadyLoad(lab, 50) as early:
+    with steady_load(lab, 50) as early:
         begun = wait_in_archive(lab, 1)
 
         def is_anchored_by_an_old_agent() -> bool:
@@ -163,7 +163,7 @@ def test_released_agents_ignore_the_archive_and_start_from_a_replayed_snapshot(
         kill_at_once(lab, *lab.instances())
     wait_replayed(lab)
     assert not any(map(runs_this_checkout, lab.instances()))
-    assert early.missing() == late.missing() == []
+    assert early.missing_tail() == late.missing_tail() == []
     assert tracebacks(lab.folder.rglob("agent.log")) == []
 
 
@@ -174,10 +174,10 @@ def test_a_new_minor_version_begins_a_series_with_a_snapshot(make_lab: MakeLab, 
     old, new = etcd_versions.LINES[place - 1 : place + 1]
     folder = tmp_path / "installed"
     lab = archiving_lab(make_lab, etcd=str(install(folder, old)))
-    with SteadyLoad(lab, 50) as during:
-        during.grows()
+    with steady_load(lab, 50) as during:
+        during.grows(100)
         step_forward(lab, lambda line: in_place(lab, folder, line), new)
-        during.grows()
+        during.grows(100)
         series = wait_in_archive(lab, 1, during.revision).header["series"]
         wait_until(lambda: manifests(lab, 1)[-1]["raft_index"] >= series["first_index"], 60, "the series' snapshot")
     assert series["first_chunk"] > 1
@@ -185,7 +185,7 @@ def test_a_new_minor_version_begins_a_series_with_a_snapshot(make_lab: MakeLab, 
     after = write_and_archive(lab)
     report(f"from etcd {old} to {new}: {len(gaps(read_chunks(lab, 1)))} new series")
     lose_all(lab)
-    assert during.missing() == after.missing() == []
+    assert during.missing_tail() == after.missing_tail() == []
 
 
 # ---- authentication and encryption -----------------------------------------------------------------------------------
@@ -267,8 +267,8 @@ def test_a_broken_archive_delays_nothing_else_and_catches_up(make_lab: MakeLab, 
     settings["timing"] = {**settings["timing"], "aws_read_timeout": f"{AWS_TIMEOUT_S}s", "loop_interval": "1s"}
     lab = archiving_lab(make_lab, settings=settings)
     instances = lab.instances()
-    with SteadyLoad(lab) as load:
-        load.grows()
+    with steady_load(lab) as load:
+        load.grows(100)
         with lab.injecting(service="s3", match="/log/", **fault) as fault_id:
             began, before = time.monotonic(), [rounds_of(each) for each in instances]
             wait_snapshot(lab, 1, after=len(manifests(lab, 1)) + 1)
@@ -277,7 +277,7 @@ def test_a_broken_archive_delays_nothing_else_and_catches_up(make_lab: MakeLab, 
                 now = rounds_of(each)
                 report(f"{each.id}: {now[0] - count:.0f} rounds took {now[1] - seconds:.2f} s")
                 assert now[1] - seconds < AWS_TIMEOUT_S
-            load.grows()
+            load.grows(100)
             ended = time.monotonic()
         wait_in_archive(lab, 1, load.revision)
         caught_up_s = time.monotonic() - ended
@@ -306,7 +306,7 @@ def test_a_bad_chunk_ends_the_replay_at_the_state_before_it(make_lab: MakeLab, h
         lab.aws("s3").delete_object(Bucket=bucket.bucket, Key=bucket.root + bad.key)
     record = lose_all(lab)
     kept = written_in(chunks[: chunks.index(bad)])
-    assert load.missing() == sorted(each for each in load.acknowledged if each.key not in kept)
+    assert set(load.missing_tail()) == {each for each in load.acknowledged if each.key not in kept}
     why = f"{bad.key} is {harm}"
     assert why in source_of(lab, record)["replayed"]["stopped"]
     assert why in str(record["cause"])
@@ -337,6 +337,6 @@ def test_a_replay_is_done_again_if_its_agent_dies(make_lab: MakeLab, victim: str
             kill_at_once(lab, lab.instance(scratch.instance))
         processes.send(scratch.pid, signal.SIGCONT)
     wait_replayed(lab)
-    assert load.missing() == []
+    assert load.missing_tail() == []
     wait_until(lambda: not any(map(scratch_pids, lab.instances())), 60, "every scratch etcd to end")
     wait_until(lambda: not any(any(it.disk.glob("scratch/replay*/*")) for it in lab.instances()), 60, "no copy left")

@@ -25,7 +25,6 @@ from tests.kit.lab.harness import is_whole, the_leader, wait_until
 from tests.kit.lab.log_archive import (
     SETTINGS,
     SLOW_DOWN,
-    SteadyLoad,
     archiving_lab,
     encoded,
     kill_at_once,
@@ -36,6 +35,7 @@ from tests.kit.lab.log_archive import (
 from tests.kit.lab.points_in_time import MixedWrites, restored_hash, take_at
 from tests.kit.lab.recovery import manifests, report, wait_recovered
 from tests.kit.lab.stored_chunks import StoredChunk, gaps, read_chunks, stored_at, wait_in_archive, written_in
+from tests.kit.load import Writer, steady_load
 
 pytestmark = [pytest.mark.lab, pytest.mark.long, pytest.mark.timeout(3600)]
 
@@ -56,19 +56,19 @@ def test_losing_all_instances_at_once_costs_at_most_two_seconds(make_lab: MakeLa
     """Clients write from each generation's start on. It is lost 2 to 6 s after its archive has begun."""
     lab, times = archiving_lab(make_lab), int(size_of_run("ARCHIVE_LOSSES", 20))
     lost_s, rates, unprotected_s = [], [], []
-    runs: list[tuple[SteadyLoad, float]] = []
+    runs: list[tuple[Writer, float]] = []
     for generation in range(1, times + 1):
-        with SteadyLoad(lab) as load:
+        with steady_load(lab) as load:
             wait_recovered(lab, generation)
             load.grows(1)
             wait_in_archive(lab, generation)
-            unprotected_s.append(max(0, time.monotonic() - load.acknowledged[0].at))
+            unprotected_s.append(max(0, time.monotonic() - load.acknowledged[0].ended))
             killed_at = kill_at_once(lab, *lab.instances(), after_s=random.uniform(2, 6))
         runs.append((load, killed_at))
     wait_recovered(lab, times + 1)
     for number, (load, killed_at) in enumerate(runs, start=1):
-        missing = load.missing()
-        lost_s.append(max([0.0, *(killed_at - each.at for each in missing)]))
+        missing = load.missing_tail()
+        lost_s.append(max([0.0, *(killed_at - each.ended for each in missing)]))
         rates.append(load.rate(killed_at - 2, killed_at))
         report(
             f"loss {number}: {len(missing)} of {len(load.acknowledged)} writes missing, the last {lost_s[-1]:.2f} s,"
@@ -85,7 +85,7 @@ def test_losing_all_instances_at_once_costs_at_most_two_seconds(make_lab: MakeLa
 # ---- gaps ------------------------------------------------------------------------------------------------------------
 
 
-def closed_gaps(lab: Lab, load: SteadyLoad, chunks: Sequence[StoredChunk]) -> list[tuple[datetime, datetime]]:
+def closed_gaps(lab: Lab, load: Writer, chunks: Sequence[StoredChunk]) -> list[tuple[datetime, datetime]]:
     """Return when the chunk after each gap was stored, and when its snapshot was.
 
     Fails unless every acknowledged write is in a chunk, or in a gap and in that gap's snapshot.
@@ -128,7 +128,7 @@ def test_killing_the_shipper_or_the_leader_leaves_no_open_gap(make_lab: MakeLab)
     """Afterwards all disks are lost, and the archive must bring back every write."""
     lab = archiving_lab(make_lab, settings=with_snapshots(interval="5m"))
     kills: list[tuple[str, datetime, datetime]] = []  # what, when, and when chunks came again
-    with SteadyLoad(lab) as load:
+    with steady_load(lab) as load:
         began = time.monotonic()
         while time.monotonic() < began + 60 * size_of_run("ARCHIVE_MINUTES", 15):
             for what in random.sample(sorted(KILLS), len(KILLS)):
@@ -136,7 +136,7 @@ def test_killing_the_shipper_or_the_leader_leaves_no_open_gap(make_lab: MakeLab)
                 time.sleep(random.uniform(1, 12))
                 victim, since = choose(lab), datetime.now(UTC)
                 kill(lab, victim)
-                load.grows()
+                load.grows(100)
                 wait_in_archive(lab, 1, load.revision)
                 kills.append((what, since, datetime.now(UTC)))
                 wait_until(lambda: is_whole(lab, 3), 120, "three healthy voters", 1)
@@ -156,7 +156,7 @@ def test_killing_the_shipper_or_the_leader_leaves_no_open_gap(make_lab: MakeLab)
     assert max(delays_s, default=0) <= SNAPSHOT_WITHIN_S
     kill_at_once(lab, *lab.instances())
     wait_recovered(lab, 2)
-    assert load.missing() == []
+    assert load.missing_tail() == []
 
 
 def longest_pause_s(stored: Sequence[datetime], since: datetime, until: datetime) -> float:
@@ -184,9 +184,9 @@ def make_etcd_purge(lab: Lab) -> None:
 def test_a_snapshot_closes_a_gap_within_ten_seconds(make_lab: MakeLab, operation: str) -> None:
     """S3 refuses requests for chunks until etcd has purged the entries that the archive lacks."""
     lab = archiving_lab(make_lab, settings={**SETTINGS, "etcd": {"extra": {"max-wals": "1", "snapshot-count": "500"}}})
-    with SteadyLoad(lab) as load:
+    with steady_load(lab) as load:
         began = time.monotonic()
-        load.grows()
+        load.grows(100)
         wait_in_archive(lab, 1, load.revision)
         with lab.injecting(service="s3", operation=operation, match="/log/", **SLOW_DOWN):
             make_etcd_purge(lab)
@@ -204,7 +204,7 @@ def test_a_snapshot_closes_a_gap_within_ten_seconds(make_lab: MakeLab, operation
     )
     kill_at_once(lab, *lab.instances())
     wait_recovered(lab, 2)
-    assert load.missing() == after.missing() == []
+    assert load.missing_tail() == after.missing_tail() == []
     assert (snapshot_at - accepted_at).total_seconds() <= SNAPSHOT_WITHIN_S
 
 

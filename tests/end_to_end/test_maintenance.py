@@ -3,17 +3,18 @@
 from __future__ import annotations
 
 import itertools
-import threading
 import time
 from collections.abc import Iterator
-from contextlib import contextmanager
+from contextlib import ExitStack, contextmanager
 from dataclasses import dataclass, field
+from functools import partial
 from typing import Any
 
 import pytest
 
 from agent.lab.client import Lab
 from agent.lab.etcd import members
+from tests.kit.background import in_background
 from tests.kit.lab.cluster_bucket import ClusterBucket, delete_and_compact, fill
 from tests.kit.lab.evidence import events
 from tests.kit.lab.fixtures import MakeLab
@@ -28,28 +29,28 @@ TRY_S = 0.5
 
 @dataclass
 class Clients:
-    """One client for each endpoint. It tries that one first, and the next after TRY_S."""
+    """One client for each endpoint. It tries that one first, and the next after TRY_S.
+
+    Unlike a `Writer`, it retries and reads back: what counts is whether a request fails at every endpoint.
+    """
 
     addresses: tuple[str, ...]
     took_s: list[float] = field(default_factory=list)
     retried: int = 0
     failed: list[str] = field(default_factory=list)
     acknowledged: dict[str, str] = field(default_factory=dict)
-    stopping: threading.Event = field(default_factory=threading.Event)
 
-    def run(self, first: int) -> None:
-        for number in itertools.count():
-            if self.stopping.wait(0.02):
-                return
-            key, value = f"client/{first}/{number % 100}", str(number)
-            began = time.monotonic()
-            if self._ask(first, lambda address, key=key, value=value: members.put(address, key, value, TRY_S)):
-                self.acknowledged[key] = value
-            else:
-                self.failed.append(f"put {key}")
-            if self._ask(first, lambda address, key=key: members.get(address, key, TRY_S)) is None:
-                self.failed.append(f"get {key}")
-            self.took_s.append(time.monotonic() - began)
+    def step(self, first: int, numbers: Iterator[int]) -> None:
+        number = next(numbers)
+        key, value = f"client/{first}/{number % 100}", str(number)
+        began = time.monotonic()
+        if self._ask(first, lambda address: members.put(address, key, value, TRY_S)):
+            self.acknowledged[key] = value
+        else:
+            self.failed.append(f"put {key}")
+        if self._ask(first, lambda address: members.get(address, key, TRY_S)) is None:
+            self.failed.append(f"get {key}")
+        self.took_s.append(time.monotonic() - began)
 
     def _ask(self, first: int, attempt: Any) -> Any:
         for number in range(2 * len(self.addresses)):
@@ -63,15 +64,10 @@ class Clients:
 @contextmanager
 def clients(lab: Lab) -> Iterator[Clients]:
     working = Clients(lab.addresses())
-    threads = [threading.Thread(target=working.run, args=(number,)) for number in range(len(working.addresses))]
-    for each in threads:
-        each.start()
-    try:
+    with ExitStack() as stack:
+        for first in range(len(working.addresses)):
+            stack.enter_context(in_background(partial(working.step, first, itertools.count()), 0.02))
         yield working
-    finally:
-        working.stopping.set()
-        for each in threads:
-            each.join(30)
 
 
 def largest_mb(lab: Lab) -> float:

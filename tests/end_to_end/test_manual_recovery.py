@@ -27,11 +27,11 @@ from tests.kit.lab.recovery import (
     roles,
     set_aside,
     terminate_together,
-    under_load,
     wait_formed,
     wait_recovered,
     wait_snapshot,
 )
+from tests.kit.load import under_load
 
 pytestmark = [pytest.mark.lab, pytest.mark.timeout(150)]
 

@@ -13,20 +13,10 @@ import pytest
 
 from agent.decide.failures.crash_loop import CRASH_LOOP
 from agent.lab.client import Instance, Lab
-from agent.lab.etcd.ledger import Ledger
 from tests.kit.etcd.versions import LINES, of_line
 from tests.kit.lab.evidence import etcd_pids, events, log_size, member_id, quarantined
 from tests.kit.lab.fixtures import MakeLab
-from tests.kit.lab.harness import (
-    Writer,
-    a_follower,
-    alert_of,
-    decision_of,
-    metrics,
-    read_imds,
-    wait_until,
-    wait_whole,
-)
+from tests.kit.lab.harness import a_follower, alert_of, decision_of, metrics, read_imds, wait_until, wait_whole
 from tests.kit.lab.recovery import (
     PACE,
     QUICK,
@@ -39,6 +29,7 @@ from tests.kit.lab.recovery import (
     terminate_together,
     wait_formed,
 )
+from tests.kit.load import Writer
 
 pytestmark = [pytest.mark.lab, pytest.mark.long, pytest.mark.timeout(600)]
 
@@ -61,13 +52,13 @@ def test_tls_by_replacement_leaves_a_member_that_takes_writes(make_lab: MakeLab)
     wait_formed(lab, 1)
     first, second, survivor = lab.instances()
     lab.change(settings=SETTINGS | CA)
-    with Ledger(lambda: (survivor.address,)) as ledger:
-        wait_until(lambda: ledger.acknowledged, 30, "a write")
+    with Writer(lab, (survivor.address,), pause_s=0.01) as writer:
+        wait_until(lambda: writer.acknowledged, 30, "a write")
     terminate_together(lab, first, second)
     wait_formed(lab, 2, 180)
     assert list(document(lab, record_key(2))["founders"]) == [survivor.id]
-    assert ledger.missing(survivor.address) == []
-    with Ledger(lambda: (survivor.address,)) as later:
+    assert writer.missing(survivor.address) == []
+    with Writer(lab, (survivor.address,), pause_s=0.01) as later:
         wait_until(lambda: later.acknowledged, 30, "a write")
     wait_alert(wait_new(lab, first, second, survivor), f'tls.mode is "ca" here and "off" on {survivor.id}')
 
@@ -154,8 +145,8 @@ def test_a_disk_that_was_rolled_back_is_replaced_on_etcds_message(make_lab: Make
     lab.freeze(victim.id)
     shutil.copytree(victim.disk / "data", tmp_path / "older", ignore=shutil.ignore_patterns("*.tmp"))
     lab.thaw(victim.id)
-    with Ledger(lambda: (victim.address,)) as ledger:
-        wait_until(lambda: len(ledger.acknowledged) > 20, 60, "some writes")
+    with Writer(lab, (victim.address,), pause_s=0.01) as writer:
+        wait_until(lambda: len(writer.acknowledged) > 20, 60, "some writes")
     lab.freeze(victim.id)
     (victim.disk / "data").rename(tmp_path / "newer")
     (tmp_path / "older").rename(victim.disk / "data")
@@ -165,7 +156,7 @@ def test_a_disk_that_was_rolled_back_is_replaced_on_etcds_message(make_lab: Make
     assert "tocommit(" in removal["because"]
     wait_until(lambda: quarantined(victim), 60, "the data in quarantine")
     wait_whole(lab, 3, 120)
-    assert ledger.missing(victim.address) == []
+    assert writer.missing(victim.address) == []
 
 
 def test_a_mistyped_record_is_refused_and_the_members_keep_serving(make_lab: MakeLab) -> None:

@@ -9,7 +9,8 @@ from tests.kit.lab.evidence import quarantined
 from tests.kit.lab.fixtures import MakeLab
 from tests.kit.lab.harness import wait_until
 from tests.kit.lab.kept_volumes import WITHIN_S, assert_nothing_lost, kept_lab, settings, volumes, wait_settled
-from tests.kit.lab.recovery import acted, head, on_machine, under_load, wait_formed
+from tests.kit.lab.recovery import acted, head, on_machine, wait_formed
+from tests.kit.load import under_load
 
 pytestmark = [pytest.mark.lab, pytest.mark.long, pytest.mark.timeout(1200)]
 

@@ -34,15 +34,14 @@ from tests.kit.lab.recovery import (
     GRACE_S,
     PACE,
     QUICK,
-    Load,
     assert_no_recovery,
     document,
     generations,
     on_machine,
     roles,
     root,
-    under_load,
 )
+from tests.kit.load import Writer, under_load
 from tests.kit.tls_material import Authority
 
 pytestmark = [pytest.mark.lab, pytest.mark.timeout(400)]
@@ -52,7 +51,7 @@ LONG_ENOUGH_S = 4 * GRACE_S
 
 
 @contextmanager
-def comes_back(lab: Lab) -> Iterator[Load]:
+def comes_back(lab: Lab) -> Iterator[Writer]:
     """Write during the block. Afterwards it must be the same cluster, with every acknowledged write."""
     before, (cluster,) = generations(lab), cluster_ids(lab)
     with under_load(lab) as load:

@@ -11,14 +11,13 @@ import socket
 import ssl
 import stat
 import subprocess
-import threading
 import time
 from collections.abc import Iterator
 from contextlib import contextmanager
-from dataclasses import dataclass, field
+from dataclasses import dataclass
 from datetime import timedelta
 from pathlib import Path
-from typing import Any, Self
+from typing import Any
 
 import pytest
 
@@ -35,6 +34,7 @@ from tests.kit.lab.fixtures import MakeLab
 from tests.kit.lab.harness import all_ready, etcd_processes, fetch, metrics, stays, wait_until
 from tests.kit.lab.observation import checked_lab
 from tests.kit.lab.recovery import PACE, QUICK, TIMING_UNDER_LOAD, generations, keys, on_machine, wait_snapshot
+from tests.kit.load import Writer
 
 pytestmark = [pytest.mark.lab, pytest.mark.long, pytest.mark.timeout(400)]
 
@@ -70,6 +70,23 @@ class Client:
             [*command, *limits, *words], capture_output=True, text=True, check=False, timeout=30, start_new_session=True
         )  # see `commands` for why it has a session
 
+    def put(self, key: str) -> tuple[int, int] | None:
+        """Write a key for a `Writer`."""
+        done = self.etcdctl("put", key, key, "--write-out=json")
+        header = json.loads(done.stdout)["header"] if done.returncode == 0 else None
+        return None if header is None else (header["revision"], header["raft_term"])
+
+    @contextmanager
+    def writing(self) -> Iterator[Writer]:
+        """Write below load/ without a pause during the block, which begins after the first acknowledged write."""
+        with Writer(self.lab, prefix="load/", pause_s=0, put=self.put) as writer:
+            wait_until(lambda: writer.acknowledged, 20, "the first write")
+            yield writer
+
+    def assert_reads_all(self, writer: Writer) -> None:
+        found = set(self.etcdctl("get", writer.prefix, "--prefix", "--keys-only").stdout.split())
+        assert {each.key for each in writer.acknowledged} <= found
+
     def voters(self) -> list[str]:
         found = self.etcdctl("member", "list", "--write-out=json")
         members = json.loads(found.stdout)["members"] if found.returncode == 0 else []
@@ -81,40 +98,6 @@ def issue(lab: Lab, folder: Path, name: str = "app", *flags: str) -> Client:
     done = on_machine(lab, lab.instances()[0], "tls", "issue", "--client", name, "--out", str(folder), *flags)
     assert done.returncode == 0, done.stderr
     return Client(lab, folder, name)
-
-
-@dataclass
-class Load:
-    """Writes continuously through etcdctl, each key once."""
-
-    client: Client
-    acknowledged: list[str] = field(default_factory=list)
-    longest_gap_s: float = 0.0
-    _stop: threading.Event = field(default_factory=threading.Event)
-
-    def __enter__(self) -> Self:
-        self._thread = threading.Thread(target=self._write, daemon=True)
-        self._thread.start()
-        wait_until(lambda: self.acknowledged, 20, "the first write")
-        return self
-
-    def __exit__(self, *_: object) -> None:
-        self._stop.set()
-        self._thread.join(30)
-
-    def _write(self) -> None:
-        number, last = 0, time.monotonic()
-        while not self._stop.is_set():
-            number += 1
-            if self.client.etcdctl("put", f"load/{number:06d}", "x").returncode == 0:
-                now = time.monotonic()
-                self.longest_gap_s = max(self.longest_gap_s, now - last)
-                last = now
-                self.acknowledged.append(f"load/{number:06d}")
-
-    def assert_nothing_lost(self, client: Client) -> None:
-        found = set(client.etcdctl("get", "load/", "--prefix", "--keys-only").stdout.split())
-        assert set(self.acknowledged) <= found
 
 
 # ---- readers --------------------------------------------------------------------------------------------------------
@@ -229,7 +212,7 @@ def asked(context: ssl.SSLContext, address: str, port: int) -> bool:
 def test_certificates_are_renewed_in_place_before_they_end_under_load(three: Lab, tmp_path: Path) -> None:
     client = issue(three, tmp_path / "client")
     before, pids = {each.id: shown(each) for each in three.instances()}, etcd_processes(three)
-    with Load(client) as load:
+    with client.writing() as load:
         wait_until(lambda: all(shown(each) != before[each.id] for each in three.instances()), LIFE_S, "new ones")
         stays(
             lambda: not any("expired at" in str(fetch(each, "/readyz")) for each in three.instances()),
@@ -238,8 +221,8 @@ def test_certificates_are_renewed_in_place_before_they_end_under_load(three: Lab
         )
         wait_until(lambda: all_ready(three), 60, "three members that serve with the new ones")
     assert etcd_processes(three) == pids, "no etcd was restarted for that"
-    load.assert_nothing_lost(client)
-    assert load.longest_gap_s < 3
+    client.assert_reads_all(load)
+    assert load.longest_gap_s(load.began) < 3
     for each in three.instances():
         until = (metrics(each) or {})["etcd_asg_agent_certificate_expiry_timestamp_seconds"]
         assert until == pytest.approx(issuer_of(shown(each))[1].timestamp(), abs=1)
@@ -249,12 +232,12 @@ def test_certificates_are_renewed_in_place_before_they_end_under_load(three: Lab
 
 def test_a_replacement_joins_with_certificates_of_its_own(three: Lab, tmp_path: Path) -> None:
     client = issue(three, tmp_path / "client")
-    with Load(client) as load:
+    with client.writing() as load:
         gone = three.instances()[0].id
         three.terminate(gone)
         wait_until(lambda: all_ready(three) and gone not in client.voters(), 90, "the replacement to serve")
         wait_until(lambda: len(client.voters()) == 3, 30, "three voters")
-    load.assert_nothing_lost(client)
+    client.assert_reads_all(load)
 
 
 # ---- rotation -------------------------------------------------------------------------------------------------------
@@ -277,7 +260,7 @@ def test_the_authority_is_rotated_under_load_with_no_more_than_one_member_away(
     assert too_early.returncode == 1
     assert "nothing was changed" in too_early.stderr
 
-    with Load(old) as load:
+    with old.writing() as load:
         with at_most_one_etcd_is_down(three):
             wait_until(lambda: all_members(three, trusts=[1, 2], shows=[1]), 150, "all to trust both")
         assert all(started[name] != pids for name, pids in etcd_processes(three).items()), "each was restarted"
@@ -288,19 +271,19 @@ def test_the_authority_is_rotated_under_load_with_no_more_than_one_member_away(
         new = issue(three, tmp_path / "new")
         assert new.etcdctl("put", "by", "the new one").returncode == 0
         assert etcd_processes(three) == before, "issuing needs no restart"
-    load.assert_nothing_lost(new)
-    first_gap = load.longest_gap_s
+    new.assert_reads_all(load)
+    first_gap = load.longest_gap_s(load.began)
 
     assert by_operator(three, "tls", "rotate").returncode == 0
-    with Load(new) as load, at_most_one_etcd_is_down(three):
+    with new.writing() as load, at_most_one_etcd_is_down(three):
         wait_until(lambda: all_members(three, trusts=[2], shows=[2]), 150, "the old one to be dropped")
-    load.assert_nothing_lost(new)
+    new.assert_reads_all(load)
     assert old.etcdctl("get", "by").returncode != 0
     assert new.etcdctl("get", "by").stdout.split("\n")[1] == "the new one"
     (new.folder / "ca.crt").write_bytes((old.folder / "ca.crt").read_bytes())
     assert new.etcdctl("get", "by").returncode == 0, "a client that has read only the first bundle"
     assert_no_key_was_written_down(three)
-    assert max(first_gap, load.longest_gap_s) < 5
+    assert max(first_gap, load.longest_gap_s(load.began)) < 5
     done = by_operator(three, "tls", "status")
     assert "create authority 3" in done.stdout
 
@@ -342,7 +325,7 @@ def test_the_agents_own_port_over_tls(make_lab: MakeLab, tmp_path: Path) -> None
 
 def test_a_lost_majority_is_recovered_with_certificates_of_the_same_authority(three: Lab, tmp_path: Path) -> None:
     client = issue(three, tmp_path / "client")
-    with Load(client) as load:
+    with client.writing() as load:
         wait_until(lambda: len(load.acknowledged) > 20, 30, "some writes")
     generation = max(generations(three))
     wait_snapshot(three, generation)
@@ -352,5 +335,5 @@ def test_a_lost_majority_is_recovered_with_certificates_of_the_same_authority(th
         lambda: f"generations/{generation + 1:06d}/formed.json" in keys(three, "generations/"), 120, "a recovery"
     )
     wait_until(lambda: all_ready(three), 60, "three members again")
-    load.assert_nothing_lost(client)
+    client.assert_reads_all(load)
     assert {word for each in three.instances() for word in re.findall("denied", json.dumps(events(each)))} == set()

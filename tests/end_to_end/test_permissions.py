@@ -19,8 +19,9 @@ from tests.kit.lab.cluster_bucket import TWO_DAYS_LATER
 from tests.kit.lab.evidence import events
 from tests.kit.lab.fixtures import MakeLab
 from tests.kit.lab.group import a_target_group, terminate_in_group, wait_gone, wait_in_service
-from tests.kit.lab.harness import Writer, a_follower, stays, wait_until, wait_whole
+from tests.kit.lab.harness import a_follower, stays, wait_until, wait_whole
 from tests.kit.lab.recovery import PACE, QUICK, keys, on_machine, wait_snapshot
+from tests.kit.load import Writer
 
 pytestmark = [pytest.mark.lab, pytest.mark.timeout(400)]
 

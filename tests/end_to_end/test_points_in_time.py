@@ -20,6 +20,7 @@ import pytest
 
 from agent.lab.client import Instance, Lab
 from agent.lab.etcd import members
+from agent.lab.etcd.ledger import absent
 from tests.end_to_end.test_auth import PASSWORD, guarded, turn_on
 from tests.kit.background import in_background
 from tests.kit.etcd import versions as etcd_versions
@@ -39,12 +40,12 @@ from tests.kit.lab.recovery import (
     on_machine,
     roles,
     terminate_together,
-    under_load,
     wait_formed,
     wait_recovered,
     wait_snapshot,
 )
 from tests.kit.lab.shell import type_on
+from tests.kit.load import under_load
 from tests.kit.manual.pages import Blocks, runs
 from tests.kit.releases import CHECKOUT, Release, each_release
 
@@ -143,8 +144,8 @@ def test_every_write_that_the_old_members_acknowledged_is_in_their_archive(make_
     recover(lab, "--at", end_of_the_undone(result))
     assert wait_recovered(lab, 3)["seed"]["bump_revision"] > 2 * 10**9 - 10**6
     ledger = read(lab, "ledger/")
-    by_the_old = [each for each in load.acknowledged if (each.revision or 0) < bump]
-    assert [each for each in by_the_old if ledger.get(each.key) != each.value] == []
+    by_the_old = [each for each in load.acknowledged if each.revision < bump]
+    assert absent(by_the_old, ledger) == []
     assert deleted
     assert not set(deleted) & set(read(lab, "doomed/"))
     assert read(lab, "state/") == {"state/": "a mistake"}
@@ -296,9 +297,7 @@ def test_a_quorum_with_released_agents_takes_no_put_until_it_is_fenced(
     assert ("kept its quorum" in result["said"]) is not release.archives
     assert read(lab, "state/") == {"state/": "wanted"}
     end = on_machine(lab, new, "snapshot", "take", "--at", end_of_the_undone(result), "--json")
-    by_the_old = [
-        each.revision for each in load.acknowledged if each.revision and each.revision < record["seed"]["bump_revision"]
-    ]
+    by_the_old = [each.revision for each in load.acknowledged if each.revision < record["seed"]["bump_revision"]]
     assert max(by_the_old) <= json.loads(end.stdout)["revision"]
 
 

@@ -27,12 +27,13 @@ from tests.kit.lab.recovery import (
     INTERVAL_S,
     PACE,
     QUICK,
-    Load,
     account,
     acknowledged_at,
+    acknowledged_before,
     acted,
     count_keys,
     document,
+    first_write_after_s,
     formed_key,
     hash_kv,
     head,
@@ -42,13 +43,13 @@ from tests.kit.lab.recovery import (
     rescues,
     roles,
     terminate_together,
-    under_load,
     wait_all_writes_saved,
     wait_recovered,
     wait_snapshot,
     watch,
 )
 from tests.kit.lab.stored_chunks import read_chunks, wait_in_archive, written_in
+from tests.kit.load import Writer, under_load
 
 pytestmark = [pytest.mark.lab, pytest.mark.timeout(400)]
 
@@ -56,7 +57,7 @@ pytestmark = [pytest.mark.lab, pytest.mark.timeout(400)]
 # ---- two of three ----------------------------------------------------------------------------------------------------
 
 
-def lose_all_but(lab: Lab, survivor: Instance, load: Load) -> None:
+def lose_all_but(lab: Lab, survivor: Instance, load: Writer) -> None:
     """Terminate the other two members. Assert that the next generation has every write on the survivor's disk."""
     lost = head(lab)
     gone = [each for each in lab.instances() if each.id != survivor.id]
@@ -65,7 +66,7 @@ def lose_all_but(lab: Lab, survivor: Instance, load: Load) -> None:
     wait_made_of(lab, survivor, lost)
     load.grows()
     load.stop()
-    report(f"the first write was acknowledged {load.gap_s(began):.1f} s after the loss")
+    report(f"the first write was acknowledged {first_write_after_s(load, began):.1f} s after the loss")
     assert account(load, lab, survivor, lost, began).lost == ()
 
 
@@ -136,7 +137,7 @@ def keeps_an_unknown_tail(lab: Lab) -> None:
     survivor, logged, generation = three.one, log_size(three.one), head(lab)
     lab.freeze(three.other.id)
     both = (three.leader.address, survivor.address)
-    with under_load(lab, both, writers=6, pause_s=0) as load:
+    with under_load(lab, both, clients=6, pause_s=0) as load:
         load.grows(200)
         pids = [pid for each in (survivor, three.leader) for pid in etcd_pids(each.id)]
         for pid in pids:
@@ -162,7 +163,7 @@ def test_an_old_leaders_longer_log_loses_to_a_snapshot_of_a_later_term(fleet: La
     """The old leader has the only disk left. The three later writes of the other members are in a snapshot."""
     three, generation = roles(fleet), head(fleet)
     old, others = three.leader, (three.one, three.other)
-    with under_load(fleet, (old.address,), writers=30, pause_s=0, timeout_s=0.05) as lonely:
+    with under_load(fleet, (old.address,), clients=30, pause_s=0, timeout_s=0.05) as lonely:
         lonely.grows(30)
         for each in others:
             fleet.freeze(each.id)
@@ -241,7 +242,7 @@ def test_losing_all_disks_loses_only_writes_after_the_end_of_the_archive(fleet: 
         with fleet.injecting(service="s3", operation="PutObject", match="snapshots/", **SLOW_DOWN):
             before_the_fault = max(each.revision for each in statuses(fleet).values())
             load.grows()
-            wait_in_archive(fleet, generation, max(write.revision or 0 for write in load.acknowledged))
+            wait_in_archive(fleet, generation, load.revision)
             began = kill_at_once(fleet, *fleet.instances())
         record = wait_recovered(fleet, generation + 1)
         load.grows()
@@ -251,7 +252,7 @@ def test_losing_all_disks_loses_only_writes_after_the_end_of_the_archive(fleet: 
 
     streamed = [each for each in manifests(fleet, generation) if not each.get("replayed")]  # a replay is dated later
     taken_at = datetime.fromisoformat(streamed[-1]["taken_at"])
-    old = load.acknowledged_before(began)
+    old = acknowledged_before(load, began)
     missing = load.missing(fleet.addresses()[0])
     assert all(load.missing(address) == missing for address in fleet.addresses())
     assert set(missing) <= set(old), "what the new generation acknowledged is gone"
@@ -262,7 +263,7 @@ def test_losing_all_disks_loses_only_writes_after_the_end_of_the_archive(fleet: 
         streamed[-1]["revision"] <= before_the_fault < max(each.revision or 0 for each in old if each.key in archived)
     )
     assert [write for write in missing if write.key in archived] == []
-    seconds = max((began - (write.at + write.took_s) for write in missing), default=0.0)
+    seconds = max((began - write.ended for write in missing), default=0.0)
     report(f"{len(missing)} of {len(old)} writes were lost, the oldest {seconds:.1f} s before the loss")
     assert seconds <= 1.5 * INTERVAL_S
 

@@ -11,9 +11,10 @@ from agent.lab.client import Lab
 from tests.end_to_end.test_permissions import Policy, denials
 from tests.kit.lab.evidence import events
 from tests.kit.lab.fixtures import MakeLab
-from tests.kit.lab.harness import Writer, metrics, summary_of, wait_until, wait_whole
+from tests.kit.lab.harness import metrics, summary_of, wait_until, wait_whole
 from tests.kit.lab.observation import sample
 from tests.kit.lab.recovery import PACE, QUICK, document, keys, on_machine
+from tests.kit.load import Writer
 
 pytestmark = [pytest.mark.lab, pytest.mark.long, pytest.mark.timeout(600)]
 

@@ -18,7 +18,6 @@ from agent.lab.client import Instance, Lab
 from agent.lab.etcd import members
 from agent.lab.spec import LabSpec
 from tests.kit.lab.harness import (
-    Writer,
     a_follower,
     leader,
     member_list,
@@ -38,6 +37,7 @@ from tests.kit.lab.observation import (
     ec2_listings,
     wait_settled,
 )
+from tests.kit.load import Writer
 
 pytestmark = [pytest.mark.lab, pytest.mark.timeout(400)]
 

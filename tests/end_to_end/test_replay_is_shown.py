@@ -5,8 +5,9 @@ from __future__ import annotations
 import pytest
 
 from tests.kit.lab.fixtures import MakeLab
-from tests.kit.lab.harness import Writer, summary_of, wait_until, wait_whole
+from tests.kit.lab.harness import summary_of, wait_until, wait_whole
 from tests.kit.lab.recovery import PACE, QUICK, keys, on_machine, root, wait_snapshot
+from tests.kit.load import Writer
 
 pytestmark = [pytest.mark.lab, pytest.mark.long, pytest.mark.timeout(400)]
 

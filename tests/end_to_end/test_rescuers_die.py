@@ -21,6 +21,7 @@ from tests.kit.lab.recovery import (
     account,
     acted,
     document,
+    first_write_after_s,
     formed_key,
     generations,
     head,
@@ -32,10 +33,10 @@ from tests.kit.lab.recovery import (
     roles,
     scratch_pids,
     terminate_together,
-    under_load,
     wait_all_writes_saved,
     wait_recovered,
 )
+from tests.kit.load import under_load
 
 pytestmark = [pytest.mark.lab, pytest.mark.timeout(240)]
 
@@ -186,7 +187,9 @@ def test_a_rescue_goes_on_after_power_cuts_and_other_agents_finish_it(fleet: Lab
         die_at(fleet, survivor, ABOUT_TO_RECORD, lost, end_for_good)
         record = wait_recovered(fleet, lost + 1)
         load.grows()
-    report(f"five cuts and an end; the next write was acknowledged {load.gap_s(began):.1f} s after the loss")
+    report(
+        f"five cuts and an end; the next write was acknowledged {first_write_after_s(load, began):.1f} s after the loss"
+    )
     assert record["seed"]["source"] == "snapshot"
     assert survivor.id not in record["founders"]
     assert_one_source(fleet, survivor, lost + 1)

@@ -13,7 +13,6 @@ import pytest
 
 from agent.lab.client import Instance, Lab
 from agent.lab.etcd import members
-from agent.lab.etcd.ledger import Ledger
 from agent.lab.etcd.members import Member
 from agent.lab.spec import Pace
 from tests.kit.background import in_background
@@ -39,23 +38,18 @@ from tests.kit.lab.harness import (
     wait_whole,
 )
 from tests.kit.lab.recovery import wait_recorded
+from tests.kit.load import Writer
 
 pytestmark = [pytest.mark.lab, pytest.mark.timeout(400)]
 
 QUICK = Pace(pending_s=0.1, boot_s=0.2)
 
 
-def nothing_is_missing(ledger: Ledger, lab: Lab) -> None:
+def nothing_is_missing(writer: Writer, lab: Lab) -> None:
     """Assert that every member serves every acknowledged write."""
-    assert ledger.acknowledged, "nothing was ever acknowledged"
+    assert writer.acknowledged, "nothing was ever acknowledged"
     for address in lab.addresses():
-        assert ledger.missing(address) == []
-
-
-def grows(ledger: Ledger, writes: int = 20) -> None:
-    """Wait for that many further acknowledged writes."""
-    before = len(ledger.acknowledged)
-    wait_until(lambda: len(ledger.acknowledged) >= before + writes, 30, f"{writes} more acknowledged writes")
+        assert writer.missing(address) == []
 
 
 def ids(listed: tuple[Member, ...]) -> dict[str, int]:
@@ -126,12 +120,12 @@ def test_a_moved_member_updates_its_peer_url_before_etcd_starts(make_lab: MakeLa
             old = listed and [each for each in listed if f"http://{moving.address}:2380" in each.peer_urls]
             return f"etcd {pids} runs, and the list still has {old}" if pids and old else None
 
-        with Ledger(lambda staying=staying: staying) as ledger:  # type: ignore[misc]
-            grows(ledger)
+        with Writer(lab, staying, pause_s=0.01) as writer:
+            writer.grows(20)
             lab.reboot(moving.id, address_changed=True)
             with never(starts_too_soon):
                 wait_whole(lab, 3)
-            grows(ledger)
+            writer.grows(20)
         now = lab.instance(moving.id)
         assert now.address != moving.address
         listed = member_list(lab)
@@ -147,7 +141,7 @@ def test_a_moved_member_updates_its_peer_url_before_etcd_starts(make_lab: MakeLa
         stamped = identity(now)
         assert stamped is not None
         assert stamped["peer_url"] == f"http://{now.address}:2380"
-        nothing_is_missing(ledger, lab)
+        nothing_is_missing(writer, lab)
     assert_one_cluster(lab)
 
 
@@ -156,14 +150,14 @@ def test_two_members_that_move_at_once_are_listed_at_their_new_addresses(make_la
     """No quorum can update the list beforehand. They start after their grace, and the list is corrected then."""
     lab = make_lab(pace=QUICK, settings={"timing": {"address_grace": "2s"}})
     before = ids(wait_whole(lab, 3))
-    with Ledger(lab.addresses) as ledger:
-        grows(ledger)
+    with Writer(lab, pause_s=0.01) as writer:
+        writer.grows(20)
         for each in lab.instances()[:2]:
             lab.reboot(each.id, address_changed=True)
         wait_until(lambda: _addresses_true(lab), 60, "the new addresses in the member list")
         assert ids(wait_whole(lab, 3)) == before
-        grows(ledger)
-    nothing_is_missing(ledger, lab)
+        writer.grows(20)
+    nothing_is_missing(writer, lab)
     assert_one_cluster(lab)
 
 
@@ -203,8 +197,8 @@ def test_an_instance_of_an_older_generation_is_fenced_and_joins_the_new_one(make
     wait_whole(lab, 3)
     wait_recorded(lab)
     (old_cluster,) = cluster_ids(lab)
-    with Ledger(lab.addresses) as ledger:
-        grows(ledger)
+    with Writer(lab, pause_s=0.01) as writer:
+        writer.grows(20)
     late = a_follower(lab)
     lab.stop(late.id)
     wait_until(lambda: not lab.instance(late.id).powered, 15, "a stop")

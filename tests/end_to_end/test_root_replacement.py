@@ -12,8 +12,9 @@ import pytest
 from agent.lab.client import Instance, Lab
 from agent.lab.spec import LabSpec
 from agent.system.root_volume import is_on_root_volume
-from tests.kit.lab.harness import Writer, is_whole, the_leader, wait_until, wait_whole
+from tests.kit.lab.harness import is_whole, the_leader, wait_until, wait_whole
 from tests.kit.lab.observation import CALM, actions_done, checked_lab, cluster_state
+from tests.kit.load import Writer
 
 pytestmark = [pytest.mark.lab, pytest.mark.long, pytest.mark.timeout(1200)]
 

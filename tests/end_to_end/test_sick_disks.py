@@ -10,20 +10,11 @@ import pytest
 from agent.lab.etcd import members
 from tests.kit.etcd.slow_syncs import FOR_EVER, syncs_take
 from tests.kit.lab.evidence import events
-from tests.kit.lab.harness import (
-    Writer,
-    a_follower,
-    decision_of,
-    statuses,
-    stays,
-    the_leader,
-    voters,
-    wait_until,
-    wait_whole,
-)
+from tests.kit.lab.harness import a_follower, decision_of, statuses, stays, the_leader, voters, wait_until, wait_whole
 from tests.kit.lab.kept_volumes import kept_lab, no_launches
 from tests.kit.lab.observation import wait_settled
 from tests.kit.lab.recovery import PACE, QUICK, on_machine, report, wait_snapshot
+from tests.kit.load import Writer
 
 pytestmark = [pytest.mark.lab, pytest.mark.long, pytest.mark.timeout(600)]
 

@@ -28,9 +28,10 @@ from tests.kit.lab.cluster_bucket import (
     lines_about,
     peak_of,
 )
-from tests.kit.lab.harness import Writer, metrics, statuses, stays, the_leader, wait_until, wait_whole
+from tests.kit.lab.harness import metrics, statuses, stays, the_leader, wait_until, wait_whole
 from tests.kit.lab.observation import CALM, PATIENT_S, checked_lab, wait_idle
 from tests.kit.lab.recovery import count_keys, hash_kv
+from tests.kit.load import Writer
 
 pytestmark = [pytest.mark.lab, pytest.mark.timeout(400)]
 

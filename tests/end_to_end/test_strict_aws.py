@@ -14,9 +14,10 @@ import pytest
 from agent.lab.client import Instance, Lab
 from agent.lab.refusals import ALWAYS
 from tests.kit.lab.group import a_target_group, is_gone, terminate_in_group
-from tests.kit.lab.harness import Writer, voters, wait_until, wait_whole
+from tests.kit.lab.harness import voters, wait_until, wait_whole
 from tests.kit.lab.observation import checked_lab
 from tests.kit.lab.whole_life import PATIENCE_S, SETTINGS, SPEC
+from tests.kit.load import Writer
 
 pytestmark = [pytest.mark.lab, pytest.mark.timeout(1200)]
 

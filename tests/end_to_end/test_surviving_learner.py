@@ -21,14 +21,15 @@ from tests.kit.lab.recovery import (
     QUICK,
     TIMING_UNDER_LOAD,
     account,
+    first_write_after_s,
     generations,
     head,
     report,
     rescues,
     terminate_together,
-    under_load,
     wait_formed,
 )
+from tests.kit.load import under_load
 
 pytestmark = [pytest.mark.lab, pytest.mark.long, pytest.mark.timeout(240)]
 
@@ -68,7 +69,9 @@ def loses(lab: Lab, gone: list[Instance], left: list[Instance]) -> None:
         terminate_together(lab, *gone)
         record = wait_formed(lab, lost + 1)
         load.grows()
-    report(f"{len(left)} left: the first write was acknowledged {load.gap_s(began):.1f} s after the loss")
+    report(
+        f"{len(left)} left: the first write was acknowledged {first_write_after_s(load, began):.1f} s after the loss"
+    )
     three_and_a_learner(lab)
     assert generations(lab)[-1] == lost + 1
     (source,) = (each for each in left if record["seed"]["source"] == f"survivor {each.id}")

@@ -15,7 +15,7 @@ from tests.end_to_end.test_rescuers_die import COMMITTED, UPLOADED, UPLOADING, S
 from tests.kit.lab.evidence import etcd_pids, quarantined
 from tests.kit.lab.fixtures import MakeLab
 from tests.kit.lab.group import is_gone, terminate_in_group, wait_gone, wait_in_service
-from tests.kit.lab.harness import Writer, leader, member_list, stop_agent, the_leader, voters, wait_until, wait_whole
+from tests.kit.lab.harness import leader, member_list, stop_agent, the_leader, voters, wait_until, wait_whole
 from tests.kit.lab.observation import actions_done, answering_voters
 from tests.kit.lab.recovery import (
     PACE,
@@ -27,8 +27,8 @@ from tests.kit.lab.recovery import (
     report,
     roles,
     terminate_together,
-    under_load,
 )
+from tests.kit.load import Writer, under_load
 
 pytestmark = [pytest.mark.lab, pytest.mark.timeout(400)]
 

@@ -4,10 +4,7 @@ from __future__ import annotations
 
 import json
 import subprocess
-import time
-from concurrent.futures import Future, ThreadPoolExecutor
-from dataclasses import dataclass
-from itertools import count, pairwise
+from collections.abc import Sequence
 from pathlib import Path
 from typing import Any
 
@@ -16,6 +13,7 @@ import pytest
 from agent.lab import old_cluster
 from agent.lab.client import Instance, Lab
 from agent.lab.etcd import members
+from agent.lab.etcd.ledger import absent, longest_gap_s
 from agent.lab.etcd.members import ClientTls
 from agent.lab.spec import ZONES
 from tests.chaos.certificates import Certificates, issued
@@ -24,7 +22,7 @@ from tests.kit.lab import group
 from tests.kit.lab.fixtures import MakeLab
 from tests.kit.lab.group import terminate_in_group, wait_gone
 from tests.kit.lab.handover import OLD_TIMING, PASSWORD, SETTINGS, Scenes, Security, scenes
-from tests.kit.lab.harness import Write, Writer, alert_of, ready, summary_of, wait_until
+from tests.kit.lab.harness import alert_of, ready, summary_of, wait_until
 from tests.kit.lab.mixed_fleet import Versions
 from tests.kit.lab.recovery import (
     PACE,
@@ -35,6 +33,7 @@ from tests.kit.lab.recovery import (
     terminate_together,
     wait_formed,
 )
+from tests.kit.load import Writer
 from tests.kit.releases import CHECKOUT, Release, each_release
 
 __all__ = ["scenes"]
@@ -47,33 +46,21 @@ OFF, CA, CA_AND_OFF = {"mode": "off"}, {"mode": "ca"}, {"mode": "ca", "also": "o
 Tls = dict[str, str]
 
 
-@dataclass
 class Client(Writer):
-    """A writer that uses only TLS, or without `tls` only plain text."""
+    """A writer that uses only TLS, or without `tls` only plain text.
 
-    tls: ClientTls | None = None
+    Each member has a client of its own, so that one that is starting and does not answer yet causes no gap.
+    """
 
-    def _run(self) -> None:
-        """Write through all members at once, so that one that is starting and does not answer yet causes no gap."""
-        pending: dict[str, Future[None]] = {}
-        numbers, addresses = count(), self.through
-        with ThreadPoolExecutor(8) as pool:
-            for round_ in count():
-                if round_ % 10 == 0:
-                    addresses = self.lab.addresses()
-                for each in addresses:
-                    if each not in pending or pending[each].done():
-                        pending[each] = pool.submit(self._record, next(numbers), each)
-                if self._stop.wait(PAUSE_S):
-                    return
+    def __init__(self, lab: Lab, prefix: str, tls: ClientTls | None = None) -> None:
+        super().__init__(lab, prefix=prefix, clients=8, pause_s=PAUSE_S)
+        self._tls, self._read_addresses = tls, lab.addresses
 
-    def _record(self, number: int, address: str) -> None:
-        self.ledger.append(self._write(number, address))
+    def _addresses_for(self, client: int) -> Sequence[str]:
+        return super()._addresses_for(client)[client : client + 1]
 
-    def _write(self, number: int, address: str) -> Write:
-        key, began = f"{self.prefix}{number:08d}", time.monotonic()
-        revision, term = members.acknowledged(address, key, key, self.timeout_s, self.tls) or (None, 0)
-        return Write(key, key, address, began, time.monotonic() - began, revision, term)
+    def _put(self, address: str, key: str) -> tuple[int, int] | None:
+        return members.acknowledged(address, key, key, self._timeout_s, self._tls)
 
     def wait_served_by_all(self) -> None:
         since, addresses = len(self.acknowledged), set(self.lab.addresses())
@@ -145,10 +132,10 @@ def assert_all_kept(lab: Lab, reader: ClientTls | None, *clients: Client) -> Non
     """Assert that the first generation still has every acknowledged write, and print the longest gap between two."""
     held = wait_until(lambda: members.get_prefix(lab.addresses()[0], "by/", tls=reader), 60, "the keys")
     writes = [each for client in clients for each in client.acknowledged]
-    assert [each for each in writes if held.get(each.key) != each.value] == []
+    assert len(writes) > 1
+    assert absent(writes, held) == []
     assert generations(lab) == [1]
-    gap = max(later - earlier for earlier, later in pairwise(sorted(each.at + each.took_s for each in writes)))
-    print(f"{len(writes)} acknowledged writes; the longest gap is {gap:.2f} s")  # noqa: T201
+    print(f"{len(writes)} acknowledged writes; the longest gap is {longest_gap_s(writes):.2f} s")  # noqa: T201
 
 
 def answering(lab: Lab, tls: ClientTls | None) -> list[str]:
@@ -295,7 +282,7 @@ def test_a_quorum_that_is_lost_in_the_last_step_is_recovered(make_lab: MakeLab, 
         wait_formed(lab, 2, WITHIN_S)
         wait_serving(lab, 3)
     held = members.get_prefix(survivor.address, "by/", 30, tls) or {}
-    assert [each for each in secure.acknowledged if held.get(each.key) != each.value] == []
+    assert absent(secure.acknowledged, held) == []
     assert answering(lab, None) == [survivor.address]
 
 

@@ -60,9 +60,9 @@ from tests.kit.etcd.files import (
     restore_alone,
     segments,
     serving,
-    under_load,
 )
 from tests.kit.etcd.versions import EtcdVersion
+from tests.kit.load import flooding
 from tests.kit.task_rig import GENERATION, ME, NO_ETCD, DoomedTask, Placement, TaskRig, a_child_runs, etcd_serves
 
 pytestmark = pytest.mark.etcd
@@ -145,7 +145,7 @@ def test_under_load_and_compactions_a_fingerprint_is_right_or_absent(
     endpoints = [each.client_url for each in three.servers]
     rig = rig_at(tmp_path / "root", version, endpoints[2])
     taken: list[Manifest] = []
-    with under_load(endpoints):
+    with flooding(endpoints):
         for pause in (0.4, 0.01):
             with compacting(endpoints[0], pause):
                 taken.append(rig.take())

@@ -200,7 +200,7 @@ def _lose_the_majority(lab: Lab, timeline: Timeline, ledger: Ledger) -> Instance
 def _count_lost_writes(lab: Lab, timeline: Timeline, ledger: Ledger, survivor: Instance) -> int:
     """Return how many acknowledged writes are missing although the surviving member's files contain them."""
     held = _keys_on_disk(survivor)
-    missing = set(ledger.missing(_a_voter(lab).address))
+    missing = {each.key for each in ledger.missing(_a_voter(lab).address)}
     lost = missing & held
     timeline.event(
         f"{len(ledger.acknowledged)} writes were acknowledged in all; {len(missing - held)} were only on terminated "

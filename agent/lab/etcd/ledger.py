@@ -1,96 +1,150 @@
-"""A test client that writes continuously, records every attempt, and checks that the acknowledged writes are there.
+"""A client that writes continuously, records every attempt, and checks that the acknowledged writes are there.
 
 A write without a response may or may not have been applied. Only acknowledged writes can count as lost.
+The demo uses it as it is. Tests use it as `Writer` (tests/kit/load.py), which knows their lab.
 """
 
 from __future__ import annotations
 
+import math
 import threading
 import time
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Iterable, Mapping, Sequence
+from concurrent.futures import Future, ThreadPoolExecutor
+from contextlib import suppress
 from dataclasses import dataclass
-from itertools import pairwise
-from types import TracebackType
+from functools import partial
+from itertools import count, pairwise
 from typing import Self
 
 from agent.lab.etcd import members
 from agent.lab.spec import LabError
 
 PREFIX = "ledger/"
-WRITE_TIMEOUT_S = 2.0
+ADDRESSES_MAX_AGE_S = 0.5
+
+Put = Callable[[str], tuple[int, int] | None]
+"""Writes a key with itself as the value. Returns the revision and the raft term, or None without an acknowledgement."""
 
 
 @dataclass(frozen=True)
-class Attempt:
-    """One write: the member's address, its start and end in monotonic seconds, and whether it was acknowledged."""
+class Write:
+    """One attempt, with its start and end in monotonic seconds. The value is the key."""
 
     key: str
     address: str
     began: float
     ended: float
-    acknowledged: bool
+    revision: int
+    """0 if it was not acknowledged."""
+    term: int
+    """The raft term at the acknowledgement. Every change of leader begins a new one."""
+
+    @property
+    def took_s(self) -> float:
+        return self.ended - self.began
+
+
+def absent(writes: Iterable[Write], held: Mapping[str, str]) -> list[Write]:
+    """Return the writes that these keys and values do not show."""
+    return [each for each in writes if held.get(each.key) != each.key]
+
+
+def longest_gap_s(writes: Iterable[Write], since: float | None = None) -> float:
+    """Return the longest time between the ends of two writes. `since` counts as one, and earlier ones do not count."""
+    ends = sorted(each.ended for each in writes)
+    if since is not None:
+        ends = [since, *(each for each in ends if each > since)]
+    return max((later - earlier for earlier, later in pairwise(ends)), default=0.0)
 
 
 class Ledger:
-    """A context manager whose thread writes one key after another, through each member in turn."""
+    """During a `with` block, each client pauses, writes a new key through the next member in turn, and so on.
 
-    def __init__(self, addresses: Callable[[], Sequence[str]], every_s: float = 0.01) -> None:
-        self._addresses, self._every_s = addresses, every_s
-        self._stop = threading.Event()
-        self._thread = threading.Thread(target=self._write, name="ledger", daemon=True)
-        self.attempts: list[Attempt] = []
+    An exception in a client is raised when the block ends.
+    """
+
+    def __init__(
+        self,
+        addresses: Callable[[], Sequence[str]],
+        *,
+        prefix: str = PREFIX,
+        clients: int = 1,
+        pause_s: float = 0.01,
+        timeout_s: float = 2.0,
+    ) -> None:
+        self.prefix, self.began = prefix, time.monotonic()
+        self._clients, self._pause_s, self._timeout_s = clients, pause_s, timeout_s
+        self._read_addresses, self._addresses_read_at = addresses, -math.inf
+        self._addresses: Sequence[str] = ()
+        self._numbers, self._stop = count(), threading.Event()
+        self._pool, self._running = ThreadPoolExecutor(clients, "ledger"), list[Future[None]]()
+        self._acknowledged, self._failed = list[Write](), list[Write]()
 
     def __enter__(self) -> Self:
-        self._thread.start()
+        self._running = [self._pool.submit(self._run, client) for client in range(self._clients)]
         return self
 
-    def __exit__(self, kind: type[BaseException] | None, error: BaseException | None, at: TracebackType | None) -> None:
+    def __exit__(self, *_: object) -> None:
         self.stop()
 
     def stop(self) -> None:
-        """Stop writing, and wait for the current write to finish."""
+        """Stop writing, and wait for the current writes to finish."""
         self._stop.set()
-        self._thread.join()
+        self._pool.shutdown()
+        for each in self._running:
+            each.result()
 
-    def _write(self) -> None:
-        addresses: Sequence[str] = ()
-        number, refreshed_at = 0, 0.0
-        while not self._stop.is_set():
-            if time.monotonic() - refreshed_at > 1 or not addresses:
-                addresses = self._refresh_addresses(addresses)
-                refreshed_at = time.monotonic()
-            if addresses:
-                self._write_one(f"{PREFIX}{number:08d}", addresses[number % len(addresses)])
-                number += 1
-            self._stop.wait(self._every_s)
+    def _run(self, client: int) -> None:
+        turns = count(client)
+        while not self._stop.wait(self._next_pause_s()):
+            if addresses := self._addresses_for(client):
+                self._write_through(addresses[next(turns) % len(addresses)])
 
-    def _refresh_addresses(self, before: Sequence[str]) -> Sequence[str]:
-        try:
-            return self._addresses()
-        except LabError:
-            return before
+    def _next_pause_s(self) -> float:
+        return self._pause_s
 
-    def _write_one(self, key: str, address: str) -> None:
-        began = time.monotonic()
-        revision = members.put(address, key, key, WRITE_TIMEOUT_S)
-        self.attempts.append(Attempt(key, address, began, time.monotonic(), revision is not None))
+    def _addresses_for(self, client: int) -> Sequence[str]:  # noqa: ARG002 - a subclass may give each client its own
+        if time.monotonic() - self._addresses_read_at > ADDRESSES_MAX_AGE_S:
+            self._addresses_read_at = time.monotonic()
+            with suppress(LabError):  # a busy daemon: the same machines for a little longer
+                self._addresses = self._read_addresses()
+        return self._addresses
+
+    def _write_through(self, address: str) -> None:
+        self._attempt(address, partial(self._put, address))
+
+    def _put(self, address: str, key: str) -> tuple[int, int] | None:
+        return members.acknowledged(address, key, key, self._timeout_s)
+
+    def _attempt(self, address: str, put: Put) -> bool:
+        """Write the next key and record that. Return whether it was acknowledged."""
+        key, began = f"{self.prefix}{next(self._numbers):08d}", time.monotonic()
+        answer = put(key)
+        record = self._failed if answer is None else self._acknowledged
+        record.append(Write(key, address, began, time.monotonic(), *(answer or (0, 0))))
+        return answer is not None
 
     # ---- results ----
 
     @property
-    def acknowledged(self) -> list[Attempt]:
-        return [each for each in tuple(self.attempts) if each.acknowledged]
+    def acknowledged(self) -> list[Write]:
+        """The acknowledged writes until now."""
+        return self._acknowledged.copy()
 
-    def missing(self, address: str) -> list[str]:
-        """Return the acknowledged keys that a linearizable read from this member lacks. Raise LabError if it fails."""
+    @property
+    def failed(self) -> list[Write]:
+        """The attempts without an acknowledgement until now. Each may or may not have been applied."""
+        return self._failed.copy()
+
+    def missing(self, address: str) -> list[Write]:
+        """Return the acknowledged writes that a linearizable read from this member lacks, or raise LabError."""
         acknowledged = self.acknowledged
-        stored = members.get_prefix(address, PREFIX)
-        if stored is None:
+        held = members.get_prefix(address, self.prefix)
+        if held is None:
             raise LabError(f"the member at {address} does not answer: cannot check which writes it has")
-        return [each.key for each in acknowledged if stored.get(each.key) != each.key]
+        return absent(acknowledged, held)
 
-    def longest_gap_s(self, since: float = 0.0) -> float:
+    def longest_gap_s(self, since: float | None = None) -> float:
         """Return the longest time between two acknowledged writes after `since`: how long clients could not write."""
-        ends = [since, *(each.ended for each in self.acknowledged if each.ended > since)] if since else []
-        ends = ends or [each.ended for each in self.acknowledged]
-        return max((later - earlier for earlier, later in pairwise(ends)), default=0.0)
+        return longest_gap_s(self.acknowledged, since)

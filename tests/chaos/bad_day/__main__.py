@@ -25,9 +25,10 @@ from tests.chaos.runner import PACE
 from tests.chaos.scene import Scene
 from tests.kit.checkout import ROOT
 from tests.kit.etcd import versions
-from tests.kit.lab.harness import Writer, agent_status, is_whole, metrics, wait_whole
+from tests.kit.lab.harness import agent_status, is_whole, metrics, wait_whole
 from tests.kit.lab.observation import CALM, assert_no_traceback
 from tests.kit.lab.recovery import TIMING_UNDER_LOAD
+from tests.kit.load import Writer
 from tests.suites import results
 
 FOLDER = ROOT / ".cache" / "bad-day"

@@ -45,9 +45,9 @@ from tests.kit.etcd.files import (
     restart_on,
     segments,
     serving,
-    under_load,
 )
 from tests.kit.etcd.versions import EtcdVersion
+from tests.kit.load import flooding
 
 pytestmark = pytest.mark.etcd
 
@@ -120,7 +120,7 @@ def test_members_killed_under_load_are_read_as_raft_reads_them(
     version: EtcdVersion, tmp_path: Path, etcd: EtcdClient
 ) -> None:
     with running(version.etcd, tmp_path, 3) as cluster:
-        with under_load([each.client_url for each in cluster.servers]):
+        with flooding([each.client_url for each in cluster.servers]):
             time.sleep(0.3 + random.random() * 0.5)
             for server in random.sample(cluster.servers, 3):
                 server.kill()
@@ -143,7 +143,7 @@ def is_what_raft_finds(version: EtcdVersion, data: Path) -> None:
 def test_a_member_under_load_never_looks_damaged_and_never_goes_back(version: EtcdVersion, tmp_path: Path) -> None:
     with running(version.etcd, tmp_path, 1) as cluster:
         server, keep, before = cluster.servers[0], SegmentCache(), LogPosition(0, 0, 0)
-        with under_load([server.client_url], value=b"x" * 5000, writers=2):
+        with flooding([server.client_url], value=b"x" * 5000, clients=2):
             stop = time.monotonic() + 1.5
             while time.monotonic() < stop or before.last_index <= 20:
                 found = inspect_files(server.data, keep)

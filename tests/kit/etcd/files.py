@@ -3,21 +3,17 @@
 from __future__ import annotations
 
 import http.client
-import itertools
 import re
 import shutil
 import subprocess
-import threading
 import time
-from collections.abc import Iterator
-from concurrent.futures import ThreadPoolExecutor
-from contextlib import AbstractContextManager, closing, contextmanager, suppress
+from contextlib import AbstractContextManager, suppress
 from dataclasses import dataclass
 from pathlib import Path
 
 from agent.etcd.files import bolt, wal
 from agent.etcd.files.inspection import inspect_files
-from agent.etcd.library import Etcd3Client, etcdrpc, grpc
+from agent.etcd.library import Etcd3Client, etcdrpc
 from agent.host.client import InstanceHost
 from agent.host.disk import DataRoot
 from agent.host.etcd_launch import EtcdSettings
@@ -100,25 +96,6 @@ def flip(path: Path, at: int) -> None:
         byte = file.read(1)
         file.seek(at)
         file.write(bytes([byte[0] ^ 0x10]))
-
-
-@contextmanager
-def under_load(endpoints: list[ClientUrl], value: bytes = b"x" * 100, writers: int = 4) -> Iterator[None]:
-    """Write numbered keys through these endpoints. A writer stops at its first error."""
-    stop = threading.Event()
-
-    def write(number: int) -> None:
-        with closing(client_of(endpoints[number % len(endpoints)])) as client, suppress(grpc.RpcError, ValueError):
-            for count in itertools.takewhile(lambda _: not stop.is_set(), itertools.count()):
-                client.kvstub.Put(etcdrpc.PutRequest(key=f"load/{number}/{count:08d}".encode(), value=value), timeout=2)
-
-    with ThreadPoolExecutor(writers) as pool:
-        writing = pool.map(write, range(writers))
-        try:
-            yield
-        finally:
-            stop.set()
-    list(writing)  # raises what a writer raised
 
 
 def inspected(data: Path) -> DataInspection:

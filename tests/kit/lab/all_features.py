@@ -21,7 +21,6 @@ from typing import Any
 
 from agent.lab.client import Instance, Lab
 from tests.end_to_end.test_own_authority import Client, issue
-from tests.kit.background import in_background
 from tests.kit.lab import commands
 from tests.kit.lab.evidence import identity
 from tests.kit.lab.fixtures import MakeLab
@@ -29,6 +28,7 @@ from tests.kit.lab.follower import Json
 from tests.kit.lab.harness import summary_of, wait_until
 from tests.kit.lab.kept_volumes import GROUP, WITHIN_S
 from tests.kit.lab.recovery import PACE, TIMING_UNDER_LOAD, on_machine
+from tests.kit.load import Writer
 from tests.kit.manual.pages import aws_cli
 
 SETTINGS: dict[str, dict[str, Any]] = {
@@ -50,23 +50,28 @@ class Cluster:
     lab: Lab
     root: Client
     app: Client
-    acknowledged: list[str] = field(default_factory=list)
+    _single_writes: list[str] = field(default_factory=list)
+    _writers: list[Writer] = field(default_factory=list)
     _numbers: Iterator[int] = field(default_factory=itertools.count)
 
     def write(self, *flags: str) -> bool:
         """Write a new key as the application, on a new connection. Return whether that was acknowledged."""
         key = f"app/{next(self._numbers):06d}"
         if done := self.app.etcdctl("put", key, "x", *flags).returncode == 0:
-            self.acknowledged.append(key)
+            self._single_writes.append(key)
         return done
 
     @contextmanager
     def under_load(self) -> Iterator[None]:
         """Write during the block, which begins after some acknowledged writes."""
-        before = len(self.acknowledged)
-        with in_background(self.write, 0.3):
-            wait_until(lambda: len(self.acknowledged) >= before + 3, WITHIN_S, "acknowledged writes")
+        with Writer(self.lab, prefix="app/", pause_s=0.3, put=self.app.put) as writer:
+            self._writers.append(writer)
+            wait_until(lambda: len(writer.acknowledged) >= 3, WITHIN_S, "acknowledged writes")
             yield
+
+    @property
+    def acknowledged(self) -> list[str]:
+        return [*self._single_writes, *(write.key for each in self._writers for write in each.acknowledged)]
 
     def missing(self) -> set[str]:
         return set(self.acknowledged) - set(succeeds(self.app, "get", "app/", "--prefix", "--keys-only").split())

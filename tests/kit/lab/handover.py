@@ -11,7 +11,7 @@ from contextlib import ExitStack, contextmanager
 from dataclasses import dataclass, field
 from enum import StrEnum
 from functools import partial
-from itertools import count, pairwise
+from itertools import count
 from pathlib import Path
 from typing import Any
 
@@ -21,6 +21,7 @@ from agent.lab import old_cluster
 from agent.lab.aws.foundation import OPERATOR
 from agent.lab.client import Instance, Lab, Server
 from agent.lab.etcd import members
+from agent.lab.etcd.ledger import Write, absent, longest_gap_s
 from agent.lab.etcd.members import ClientTls, Member, Status
 from agent.lab.machines.machine import own_group
 from agent.lab.spec import ZONES
@@ -29,7 +30,8 @@ from tests.kit.background import in_background
 from tests.kit.lab import commands
 from tests.kit.lab.harness import endpoints, wait_until
 from tests.kit.lab.observation import CALM
-from tests.kit.lab.recovery import PACE, QUICK, TIMING_UNDER_LOAD, Load, report, under_load
+from tests.kit.lab.recovery import PACE, QUICK, TIMING_UNDER_LOAD, report
+from tests.kit.load import Writer
 from tests.kit.manual.pages import Block
 from tests.kit.tls_material import Authority
 
@@ -313,7 +315,7 @@ def scenes(make_lab: Callable[..., Lab], etcd_binary: str, tmp_path: Path) -> It
 class Traffic:
     """The writes of a block, and every member list that was seen during it."""
 
-    load: Load
+    writers: list[Writer]
     lists: set[tuple[Member, ...]] = field(default_factory=set)
 
     @property
@@ -321,9 +323,15 @@ class Traffic:
         return max(sum(not each.is_learner for each in listed) for listed in self.lists)
 
     @property
-    def longest_gap_s(self) -> float:
-        ends = sorted(each.at + each.took_s for each in self.load.acknowledged)
-        return max(later - earlier for earlier, later in pairwise(ends))
+    def acknowledged(self) -> list[Write]:
+        return [write for each in self.writers for write in each.acknowledged]
+
+    def grows(self) -> None:
+        wanted = len(self.acknowledged) + 10
+        wait_until(lambda: len(self.acknowledged) >= wanted, 60, "10 more acknowledged writes")
+
+    def missing(self, address: str) -> list[Write]:
+        return [write for each in self.writers for write in each.missing(address)]
 
 
 @contextmanager
@@ -337,28 +345,27 @@ def serving(scene: Scene) -> Iterator[Traffic]:
     with ExitStack() as stack:
         # One writer roams. Each endpoint has its own too, so that a member that hangs does not stall them all.
         throughs = ((), *((each,) for each in (*lab.addresses(), *(each.address for each in lab.servers().values()))))
-        loads = [stack.enter_context(under_load(lab, each, pause_s=0.12, timeout_s=2.0)) for each in throughs]
-        load = Load(lab, [writer for each in loads for writer in each.writers])
-        traffic = Traffic(load)
+        traffic = Traffic([stack.enter_context(Writer(lab, each, pause_s=0.12)) for each in throughs])
 
         def look() -> bool:
             traffic.lists.update(filter(None, (members.member_list(each, 0.5, lab.tls) for each in endpoints(lab))))
             return bool(traffic.lists)
 
-        load.grows(10)
+        traffic.grows()
         wait_until(look, 60, "a first member list")
         with in_background(look, 0.3):
             yield traffic
-        load.grows(10)
+        traffic.grows()
     assert {each.cluster_id for each in scene.statuses().values()} == {cluster}
     assert traffic.most_voters <= MOST_VOTERS
     assert all(sum(not each.started for each in listed) <= 1 for listed in traffic.lists)
+    acknowledged = traffic.acknowledged
     for member in scene.members():
         address = member.peer_urls[0].split("/")[2].rpartition(":")[0]
         held = wait_until(partial(members.get_prefix, address, "ledger/", tls=lab.tls), 60, f"a read on {member.name}")
-        missing = [each for each in load.acknowledged if held.get(each.key) != each.value]
-        assert not missing, f"{member.name} lacks {len(missing)} of {len(load.acknowledged)} writes: {missing[:3]}"
+        missing = absent(acknowledged, held)
+        assert not missing, f"{member.name} lacks {len(missing)} of {len(acknowledged)} writes: {missing[:3]}"
     report(
-        f"{len(load.acknowledged)} acknowledged writes, 0 lost; longest gap {traffic.longest_gap_s:.2f} s; "
+        f"{len(acknowledged)} acknowledged writes, 0 lost; longest gap {longest_gap_s(acknowledged):.2f} s; "
         f"at most {traffic.most_voters} voters"
     )

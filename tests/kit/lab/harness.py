@@ -1,4 +1,4 @@
-"""The basis of all lab tests: waits, readers of etcd and the agents, and a writer that records every write.
+"""The basis of all lab tests: waits, and readers of etcd and of the agents.
 
 Every wait has a time limit and names what it waits for. A failed read returns None, never an empty answer.
 """
@@ -6,19 +6,16 @@ Every wait has a time limit and names what it waits for. A failed read returns N
 from __future__ import annotations
 
 import http.client
-import itertools
 import json
 import os
-import random
 import sys
-import threading
 import time
 from collections import deque
 from collections.abc import Callable, Iterable, Iterator
 from contextlib import contextmanager
-from dataclasses import dataclass, field, replace
+from dataclasses import replace
 from pathlib import Path
-from typing import Any, Self, TypeVar
+from typing import Any, TypeVar
 
 from agent.lab.client import Instance, Lab
 from agent.lab.etcd import members
@@ -286,97 +283,3 @@ def role_keys(instance: Instance) -> dict[str, str]:
         "aws_secret_access_key": keys["SecretAccessKey"],
         "aws_session_token": keys["Token"],
     }
-
-
-# ---- a writer that records ------------------------------------------------------------------------------------------
-
-
-@dataclass(frozen=True)
-class Write:
-    """One attempt. `revision` is None if it was not acknowledged: it may or may not have been applied."""
-
-    key: str
-    value: str
-    address: str
-    at: float
-    took_s: float
-    revision: int | None
-    term: int = 0
-    """The raft term at the acknowledgement. Every change of leader begins a new one."""
-
-
-@dataclass
-class Writer:
-    """Writes continuously through random members and records each attempt."""
-
-    lab: Lab
-    prefix: str = "ledger/"
-    pause_s: float = 0.02
-    timeout_s: float = 2.0
-    through: tuple[str, ...] = ()
-    """The addresses to write through; every machine and server that runs, if none are given."""
-    ledger: list[Write] = field(default_factory=list)
-    _stop: threading.Event = field(default_factory=threading.Event, repr=False)
-    _thread: threading.Thread | None = field(default=None, repr=False)
-
-    def __enter__(self) -> Self:
-        self._thread = threading.Thread(target=self._run, name="writer", daemon=True)
-        self._thread.start()
-        return self
-
-    def __exit__(self, *_: object) -> None:
-        self.stop()
-
-    def stop(self) -> None:
-        self._stop.set()
-        if self._thread is not None:
-            self._thread.join(self.timeout_s + 5)
-
-    def _run(self) -> None:
-        addresses = self.through
-        for number in itertools.count():
-            if self._stop.wait(self.pause_s):
-                return
-            if not self.through and (number % 10 == 0 or not addresses):
-                addresses = endpoints(self.lab)
-            if addresses:
-                self.ledger.append(self._write(number, random.choice(addresses)))
-
-    def _write(self, number: int, address: str) -> Write:
-        key, value = f"{self.prefix}{number:08d}", f"{number}-{random.getrandbits(64):x}"
-        began = time.monotonic()
-        revision, term = members.acknowledged(address, key, value, self.timeout_s, self.lab.tls) or (None, 0)
-        return Write(key, value, address, began, time.monotonic() - began, revision, term)
-
-    @property
-    def acknowledged(self) -> list[Write]:
-        return [write for write in self.ledger if write.revision is not None]
-
-    @property
-    def failed(self) -> list[Write]:
-        return [write for write in self.ledger if write.revision is None]
-
-    def longest_gap_s(self) -> float:
-        """Return the longest time without an acknowledgement, between the first and the last."""
-        ends = [write.at + write.took_s for write in self.acknowledged]
-        return max((later - earlier for earlier, later in itertools.pairwise(ends)), default=0.0)
-
-    def handovers_s(self) -> list[float]:
-        """The time without an acknowledgement at each change of the leader, whether it was handed over or lost."""
-        return [
-            round(later.at + later.took_s - earlier.at - earlier.took_s, 2)
-            for earlier, later in itertools.pairwise(self.acknowledged)
-            if later.term != earlier.term
-        ]
-
-    def missing(self) -> list[Write]:
-        """Return the acknowledged writes that the cluster no longer has. Fails if no member answers."""
-        for address in self.lab.addresses():
-            held = members.get_prefix(address, self.prefix, tls=self.lab.tls)
-            if held is not None:
-                return [write for write in self.acknowledged if held.get(write.key) != write.value]
-        raise AssertionError("no member answers: what it holds cannot be known")
-
-    def assert_nothing_lost(self) -> None:
-        missing = self.missing()
-        assert not missing, f"{len(missing)} of {len(self.acknowledged)} acknowledged writes are gone: {missing[:3]}"

@@ -11,11 +11,13 @@ from typing import Any
 
 from agent.lab.client import Instance, Lab
 from agent.lab.etcd import members
+from agent.lab.etcd.ledger import absent
 from agent.lab.spec import LabSpec
 from tests.kit.lab.evidence import Document, identity, member_id, objects
 from tests.kit.lab.fixtures import MakeLab
 from tests.kit.lab.harness import is_whole, wait_until
-from tests.kit.lab.recovery import PACE, QUICK, Load, head, terminate_together, under_load, wait_formed
+from tests.kit.lab.recovery import PACE, QUICK, head, terminate_together, wait_formed
+from tests.kit.load import Writer, under_load
 
 GROUP = "lab"
 WITHIN_S = 180.0
@@ -86,21 +88,21 @@ def no_launches(lab: Lab) -> Iterator[None]:
     lab.aws("autoscaling").resume_processes(AutoScalingGroupName=GROUP)
 
 
-def assert_nothing_lost(lab: Lab, *loads: Load) -> None:
+def assert_nothing_lost(lab: Lab, *loads: Writer) -> None:
     """Assert that every member serves every acknowledged write."""
-    everything = Load(lab, [writer for each in loads for writer in each.writers])
-    assert everything.acknowledged
+    acknowledged = [write for each in loads for write in each.acknowledged]
+    assert acknowledged
     for address in lab.addresses():
         held = wait_until(partial(members.get_prefix, address, "ledger/"), WITHIN_S, f"a read through {address}")
-        missing = [each for each in everything.acknowledged if held.get(each.key) != each.value]
-        assert not missing, f"{address} lacks {len(missing)} of {len(everything.acknowledged)} writes: {missing[:3]}"
+        missing = absent(acknowledged, held)
+        assert not missing, f"{address} lacks {len(missing)} of {len(acknowledged)} writes: {missing[:3]}"
 
 
 @dataclass(frozen=True)
 class Outage:
     """The end of all instances under load."""
 
-    load: Load
+    load: Writer
     generation: int
     writes_a_second: float
     """Acknowledged in the second before the end."""
@@ -110,10 +112,10 @@ class Outage:
 def terminate_all_under_load(lab: Lab, least_rate: int = WRITES_A_SECOND) -> Outage:
     """Terminate every instance in one call, once `least_rate` writes were acknowledged within a second."""
     instances, generation = lab.instances(), head(lab)
-    with under_load(lab, lab.addresses(), writers=12, pause_s=0.035) as load:
+    with under_load(lab, lab.addresses(), clients=12, pause_s=0.035) as load:
 
         def rate(until: float) -> int:
-            return sum(until - 1 <= each.at + each.took_s <= until for each in load.acknowledged)
+            return sum(until - 1 <= each.ended <= until for each in load.acknowledged)
 
         wait_until(lambda: rate(time.monotonic()) >= least_rate, WITHIN_S, f"{least_rate} writes a second")
         at = time.monotonic()

@@ -39,7 +39,10 @@ class Hash:
 
 
 class MixedWrites:
-    """Puts, deletes, transactions that succeed or fail, and leases that are revoked, expire or stay."""
+    """Puts, deletes, transactions that succeed or fail, and leases that are revoked, expire or stay.
+
+    It is a history, not a load: the test's own thread writes it, and every request must be answered.
+    """
 
     def __init__(self, address: str) -> None:
         self.answers: list[tuple[datetime, int]] = []  # when each request was sent, and the revision in its answer

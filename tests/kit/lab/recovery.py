@@ -1,4 +1,4 @@
-"""Tools for recovery tests: short timings, the bucket's records, write load, and an account of lost writes.
+"""Tools for recovery tests: short timings, the bucket's records, and an account of lost writes.
 
 What a surviving member held is read from its files without the agent's code. A member stores a write's key there before
 it acknowledges the write.
@@ -8,13 +8,14 @@ from __future__ import annotations
 
 import http.client
 import json
+import math
 import re
 import subprocess
 import sys
 import time
-from collections.abc import Callable, Iterator, Mapping, Sequence
-from contextlib import ExitStack, contextmanager
-from dataclasses import dataclass, field
+from collections.abc import Callable, Iterator, Mapping
+from contextlib import contextmanager
+from dataclasses import dataclass
 from datetime import UTC, datetime, timedelta
 from functools import lru_cache
 from pathlib import Path
@@ -22,21 +23,13 @@ from typing import Any
 
 from agent.lab.client import Instance, Lab
 from agent.lab.etcd import members
+from agent.lab.etcd.ledger import Write
 from agent.lab.machines.processes import ETCD_IN_SCRATCH, marked
 from agent.lab.spec import Pace
 from tests.kit.lab import commands
 from tests.kit.lab.evidence import Document, events, identity, quarantined
-from tests.kit.lab.harness import (
-    Write,
-    Writer,
-    cluster_ids,
-    member_list,
-    statuses,
-    stays,
-    the_leader,
-    wait_until,
-    wait_whole,
-)
+from tests.kit.lab.harness import cluster_ids, member_list, statuses, stays, the_leader, wait_until, wait_whole
+from tests.kit.load import Writer
 
 GRACE_S = 4.0
 INTERVAL_S = 10.0
@@ -206,61 +199,17 @@ def on_machine(
     return commands.run(*words, "--config", instance.folder / "config.toml", env=env)
 
 
-# ---- write load -----------------------------------------------------------------------------------------------------
+# ---- the writes across a loss ---------------------------------------------------------------------------------------
 
 
-@dataclass
-class Load:
-    """Several concurrent writers."""
-
-    lab: Lab
-    writers: list[Writer] = field(default_factory=list)
-
-    @property
-    def acknowledged(self) -> list[Write]:
-        return [write for each in self.writers for write in each.acknowledged]
-
-    def acknowledged_before(self, loss: float) -> list[Write]:
-        """Return the writes that the lost generation acknowledged. The next one cannot serve within the grace."""
-        return [write for write in self.acknowledged if write.at + write.took_s < loss + GRACE_S]
-
-    def stop(self) -> None:
-        for each in self.writers:
-            each.stop()
-
-    def grows(self, writes: int = 30) -> None:
-        """Wait for that many further acknowledged writes."""
-        before = len(self.acknowledged)
-        wait_until(lambda: len(self.acknowledged) >= before + writes, 30, f"{writes} more acknowledged writes")
-
-    def missing(self, address: str) -> list[Write]:
-        """Return the acknowledged writes that a linearizable read through this member does not show."""
-        acknowledged = self.acknowledged
-        held = members.get_prefix(address, "ledger/")
-        assert held is not None, f"the member at {address} does not answer"
-        return [write for write in acknowledged if held.get(write.key) != write.value]
-
-    def gap_s(self, since: float) -> float:
-        """Return the time from a loss to the next acknowledged write."""
-        later = [write.at + write.took_s for write in self.acknowledged if write.at + write.took_s >= since + GRACE_S]
-        return min(later) - since if later else float("inf")
+def acknowledged_before(load: Writer, loss: float) -> list[Write]:
+    """Return the writes that the lost generation acknowledged. The next one cannot serve within the grace."""
+    return [write for write in load.acknowledged if write.ended < loss + GRACE_S]
 
 
-_LOADS = iter(range(10_000))
-
-
-@contextmanager
-def under_load(
-    lab: Lab, through: Sequence[str] = (), writers: int = 1, pause_s: float = 0.01, timeout_s: float = 1.0
-) -> Iterator[Load]:
-    """Write continuously through all machines, or through these addresses. Each key is written once."""
-    load = Load(lab)
-    with ExitStack() as stack:
-        for _ in range(writers):
-            prefix = f"ledger/{next(_LOADS)}/"
-            writer = Writer(lab, prefix=prefix, pause_s=pause_s, timeout_s=timeout_s, through=tuple(through))
-            load.writers.append(stack.enter_context(writer))
-        yield load
+def first_write_after_s(load: Writer, loss: float) -> float:
+    """Return the time from a loss to the first write that the next generation acknowledged."""
+    return min((write.ended for write in load.acknowledged if write.ended >= loss + GRACE_S), default=math.inf) - loss
 
 
 def keys_on_disk(data: Path) -> set[str]:
@@ -282,10 +231,10 @@ class Account:
     """Missing although that disk held them or the new generation acknowledged them. Must be empty."""
 
 
-def account(load: Load, lab: Lab, survivor: Instance, generation: int, lost_at: float) -> Account:
+def account(load: Writer, lab: Lab, survivor: Instance, generation: int, lost_at: float) -> Account:
     """Compare the ledger with what every new voter serves and with what the survivor's quarantine holds."""
     on_disk = keys_on_disk(set_aside(survivor, generation))
-    before = load.acknowledged_before(lost_at)
+    before = acknowledged_before(load, lost_at)
     assert before, "nothing was acknowledged before the loss"
     voters = voters_of(lab)
     answers = [load.missing(each.address) for each in lab.instances() if each.id in voters]
@@ -378,7 +327,7 @@ def voters_of(lab: Lab) -> set[str]:
 
 def acknowledged_at(write: Write) -> datetime:
     """Return the wall time of a write's acknowledgement, for comparison with a snapshot's name."""
-    ago = time.monotonic() - (write.at + write.took_s)
+    ago = time.monotonic() - write.ended
     return datetime.now(UTC) - timedelta(seconds=ago)
 
 

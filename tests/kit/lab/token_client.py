@@ -1,4 +1,7 @@
-"""A client that logs in with a password, keeps its token, and logs in again only when etcd rejects that, as Patroni."""
+"""A client that logs in with a password, keeps its token, and logs in again only when etcd rejects that, as Patroni.
+
+It probes logins, over gRPC and without deadlines, and keeps each error. For load there is `tests.kit.load`.
+"""
 
 from __future__ import annotations
 

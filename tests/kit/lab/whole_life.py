@@ -12,13 +12,13 @@ from dataclasses import dataclass, field
 from typing import Any
 
 from agent.lab.client import Instance, Lab
+from agent.lab.etcd.ledger import Write
 from agent.lab.spec import LabSpec
 from tests.kit.lab.evidence import Document, etcd_pids, log_size, member_id, quarantined, starts_as_new
-from tests.kit.lab.harness import Write, agent_status, cluster_ids, wait_until, wait_whole
+from tests.kit.lab.harness import agent_status, cluster_ids, wait_until, wait_whole
 from tests.kit.lab.recovery import (
     PACE,
     TIMING_UNDER_LOAD,
-    Load,
     acted,
     document,
     formed_key,
@@ -29,10 +29,10 @@ from tests.kit.lab.recovery import (
     roles,
     set_aside,
     terminate_together,
-    under_load,
     wait_formed,
     wait_snapshot,
 )
+from tests.kit.load import Writer, under_load
 
 PATIENCE_S = 240.0
 """The limit of any one wait, on a busy machine."""
@@ -73,7 +73,7 @@ class Life:
     """The steps. Each begins and ends with three voters."""
 
     lab: Lab
-    load: Load
+    load: Writer
     generation: int = 1
     destroyed: set[Write] = field(default_factory=set)
     """The acknowledged writes of which no copy was left."""
@@ -138,7 +138,7 @@ class Life:
         self.lab.scale(0)
         wait_until(lambda: not self.lab.instances(), PATIENCE_S, "the last instance to be terminated")
         scheduled = [each["revision"] for each in manifests(self.lab, self.generation) if each["origin"] != "rescue"]
-        assert any((each.revision or 0) > max(scheduled) for each in self.load.acknowledged), "no write was unsaved"
+        assert any(each.revision > max(scheduled) for each in self.load.acknowledged), "no write was unsaved"
         self.lab.scale(3)
         self._next_generation()
 
@@ -160,7 +160,7 @@ class Life:
         terminate_together(self.lab, *self.lab.instances())
         seed = self._next_generation()
         assert seed["source"] == "snapshot"
-        self._allow_loss(seed, lambda write: (write.revision or 0) > newest["revision"])
+        self._allow_loss(seed, lambda write: write.revision > newest["revision"])
 
     def _voters(self, size: int = 3) -> dict[str, int]:
         """Member IDs by instance, once the group has this many instances in service and each is a voter."""
@@ -187,7 +187,7 @@ class Life:
     def _allow_loss(self, seed: Document, has_no_copy: Callable[[Write], bool]) -> None:
         """Allow the loss of writes from before the restore. The revision bump separates them from later ones."""
         restored_at = document(self.lab, seed["manifest"])["revision"] + seed["bump_revision"]
-        earlier = (each for each in self.load.acknowledged if (each.revision or 0) < restored_at)
+        earlier = (each for each in self.load.acknowledged if each.revision < restored_at)
         self.destroyed.update(filter(has_no_copy, earlier))
 
 
