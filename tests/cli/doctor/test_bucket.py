@@ -2,19 +2,18 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping
 from dataclasses import replace
-from typing import Any
+from uuid import uuid4
 
 import pytest
 
-from agent.aws.errors import AlreadyExists, ApiCall, NotFound, NotSupported
 from agent.aws.objects import Objects
+from agent.aws.session import Aws
 from agent.cli.doctor import bucket
 from agent.cli.doctor.bucket import BucketFacts, Precondition
 from agent.cli.doctor.finding import Level
 from agent.model.known import Unknown, UnknownReason
-from tests.kit.fake_aws import FakeAws, failing
+from tests.kit.aws.moto_server import PATIENT, REAL, REGION, Fault, Gateway, s3_error
 from tests.kit.finding_levels import not_ok
 
 DENIED = Unknown(UnknownReason.DENIED, 'was denied: add {"Sid":"SeeHazards"} to the instance role')
@@ -92,33 +91,46 @@ def test_an_archiving_rule_does_not_hide_a_deleting_rule() -> None:
     assert " deletes " in found.found
 
 
+@pytest.fixture(scope="module")
+def aws(gateway: Gateway) -> Aws:
+    return Aws(REGION, PATIENT, PATIENT)
+
+
+@pytest.fixture
+def objects(gateway: Gateway, aws: Aws) -> Objects:
+    gateway.clear()
+    return Objects(aws, REAL, uuid4().hex, "prod")
+
+
+@pytest.mark.slow
 @pytest.mark.parametrize(
-    ("put", "expected"),
+    ("faults", "expected"),
     [
-        (AlreadyExists("412"), Precondition.HONOURED),
-        (NotSupported("501"), Precondition.IGNORED),
-        (None, Precondition.IGNORED),
+        ([], Precondition.HONOURED),
+        ([Fault("^PUT ", 501, s3_error("NotImplemented"))], Precondition.IGNORED),
+        ([Fault("^PUT ", 200, headers={"ETag": '"x"'})], Precondition.IGNORED),
     ],
+    ids=["S3", "it rejects the condition", "it ignores the condition"],
 )
-def test_the_probe_is_written_with_its_own_bytes(put: Exception | None, expected: Precondition) -> None:
-    def answer(request: ApiCall, parameters: Mapping[str, Any]) -> Mapping[str, Any]:
-        if request.operation == "GetObject":
-            return {"Body": b'{"probe": 1}\n'}
-        assert parameters["Body"] == b'{"probe": 1}\n'
-        if put is not None:
-            raise put
-        return {"ETag": '"x"'}
-
-    assert bucket.precondition(Objects(FakeAws(answer), "acme", "etcd", "prod")) is expected
+def test_the_probe_is_written_with_its_own_bytes(
+    gateway: Gateway, objects: Objects, faults: list[Fault], expected: Precondition
+) -> None:
+    objects.put("probe.json", '{"probe": 1}\n', once=True)
+    gateway.clear()
+    gateway.faults += map(replace, faults)
+    assert bucket.precondition(objects) is expected
+    assert [each.split(" ", 2)[2] for each in gateway.requests("^PUT ")] == ['{"probe": 1}\n']
 
 
-def test_without_a_probe_nothing_is_written() -> None:
-    aws = failing(NotFound("404"))
-    assert bucket.precondition(Objects(aws, "acme", "etcd", "prod")) is Precondition.UNTRIED
-    assert [operation for operation, _ in aws.calls] == ["GetObject"]
+@pytest.mark.slow
+def test_without_a_probe_nothing_is_written(gateway: Gateway, objects: Objects) -> None:
+    assert bucket.precondition(objects) is Precondition.UNTRIED
+    assert gateway.heard == [f"GET /{REAL}/{objects.root}probe.json "]
 
 
-def test_missing_bucket_settings_are_empty() -> None:
-    seen = bucket.read(Objects(failing(NotFound("404")), "acme", "etcd", "prod"))
+@pytest.mark.slow
+def test_missing_bucket_settings_are_empty(gateway: Gateway, objects: Objects) -> None:
+    gateway.spoil("versioning", 404, s3_error("NoSuchKey"))
+    seen = bucket.read(objects)
     assert (seen.lifecycle, seen.encryption, seen.blocks) == ([], (), {})
     assert isinstance(seen.versioning, Unknown)

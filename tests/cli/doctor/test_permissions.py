@@ -3,22 +3,24 @@
 from __future__ import annotations
 
 from collections.abc import Mapping
-from datetime import UTC, datetime
+from dataclasses import replace
 from typing import Any
+from unittest.mock import Mock
 
 import pytest
 
-from agent.aws.errors import AlreadyExists, ApiCall, NotFound
 from agent.aws.objects import Objects
 from agent.aws.permissions import PERMISSIONS, Scope
+from agent.aws.session import Aws
 from agent.cli.doctor import permissions
 from agent.cli.doctor.bucket import Precondition
 from agent.cli.doctor.finding import Level
-from agent.cli.doctor.permissions import Outcome, Trial
-from agent.model.aws.ebs import RETIRED_TAG, Owner, VolumeBusy
+from agent.cli.doctor.permissions import Outcome, Trial, TrialContext
+from agent.model.aws.ebs import RETIRED_TAG, Owner
 from agent.model.faults import Refused, Unavailable
 from agent.model.known import Unknown, UnknownReason
-from tests.kit.fake_aws import FakeAws, failing
+from tests.kit.aws.moto_fleet import IMAGE, MotoFleet
+from tests.kit.aws.moto_server import PATIENT, REAL, REGION, Gateway, asg_error, client, ec2_error, s3_error
 from tests.kit.finding_levels import not_ok
 
 DENIED = Unknown(UnknownReason.DENIED, 'was denied: add {"Sid":"SeeHazards"} to the instance role')
@@ -44,42 +46,6 @@ def test_a_denial_fails_and_untried_statements_are_listed() -> None:
     assert "WriteHold, UseKey" in found[-1].found
 
 
-def a_volume(name: str, device: str, *tags: str) -> dict[str, Any]:
-    return {
-        "VolumeId": name,
-        "AvailabilityZone": "eu-west-1a",
-        "State": "in-use",
-        "VolumeType": "gp3",
-        "Size": 20,
-        "CreateTime": datetime(2026, 11, 25, tzinfo=UTC),
-        "Attachments": [{"InstanceId": "i-00000001", "Device": device, "State": "attached"}],
-        "Tags": [{"Key": each, "Value": "true"} for each in tags],
-    }
-
-
-def as_aws(request: ApiCall, parameters: Mapping[str, Any]) -> Mapping[str, Any]:
-    """Everything is allowed, and nothing that the trials name exists."""
-    match request.operation:
-        case "PutObject" if "IfNoneMatch" in parameters:
-            raise AlreadyExists("412")
-        case "PutObject" | "AbortMultipartUpload":
-            raise NotFound("404")
-        case "CompleteLifecycleAction" | "RecordLifecycleActionHeartbeat" | "SetInstanceProtection":
-            raise Refused(f"{request}: ValidationError No active Lifecycle Action found", UnknownReason.OURS)
-        case "DeregisterTargets":
-            raise Refused(f"{request}: InvalidTarget", UnknownReason.OURS)
-        case "AttachVolume":
-            raise VolumeBusy(f"{request}: VolumeInUse")
-        case "DescribeVolumes":
-            return {"Volumes": [a_volume("vol-root", "/dev/xvda"), a_volume("vol-kept", "/dev/sdf")]}
-        case "GetObject":
-            return {"Body": b"{}"}
-        case "ListObjectsV2":
-            return {"IsTruncated": False, "Prefix": parameters["Prefix"]}
-        case _:
-            return {}
-
-
 EVERYTHING = Scope(
     "acme",
     "etcd/prod/",
@@ -94,16 +60,46 @@ EVERYTHING = Scope(
 )
 
 
-def tried(aws: FakeAws, precondition: Precondition | Unknown = Precondition.HONOURED) -> dict[str, Outcome | Unknown]:
-    objects = Objects(aws, "acme", "etcd", "prod")
-    context = permissions.TrialContext(
-        aws, objects, "etcd", "i-00000001", precondition, EVERYTHING.parameters, EVERYTHING.target_groups, "vol-kept"
+@pytest.fixture(scope="module")
+def in_moto(gateway: Gateway) -> TrialContext:
+    """An instance of a group, with a kept volume, a target group, and a bucket that has the probe."""
+    aws, ec2 = Aws(REGION, PATIENT, PATIENT), client("ec2")
+    fleet, objects = MotoFleet(aws, gateway), Objects(aws, REAL, "etcd", "prod")
+    (instance,) = fleet.group(1)
+    volume = ec2.create_volume(AvailabilityZone=f"{REGION}a", Size=20)["VolumeId"]
+    ec2.attach_volume(VolumeId=volume, InstanceId=instance, Device="/dev/sdf")
+    vpc = ec2.describe_vpcs()["Vpcs"][0]["VpcId"]
+    (targets,) = client("elbv2").create_target_group(Name="etcd", Protocol="TCP", Port=2379, VpcId=vpc)["TargetGroups"]
+    objects.put("probe.json", "{}", once=True)
+    arns = (targets["TargetGroupArn"],)
+    return TrialContext(
+        aws, objects, fleet.names[0], instance, Precondition.HONOURED, EVERYTHING.parameters, arns, volume
     )
-    return {each.sid: each.outcome for each in permissions.read(context, EVERYTHING)}
 
 
-def test_every_statement_is_tried_or_listed_as_untried() -> None:
-    outcomes = tried(FakeAws(as_aws))
+@pytest.fixture
+def context(gateway: Gateway, in_moto: TrialContext) -> TrialContext:
+    """Its `aws` notes each call. The gateway answers as AWS does where moto does not."""
+    gateway.clear()
+    gateway.spoil(
+        "Action=(CompleteLifecycle|RecordLifecycle|SetInstanceProt)", 400, asg_error("ValidationError"), times=9
+    )
+    gateway.spoil("Action=AttachVolume.*sda1", 400, ec2_error("VolumeInUse"), times=9)
+    aws = Mock(wraps=in_moto.aws)
+    return replace(in_moto, aws=aws, objects=Objects(aws, REAL, "etcd", "prod"))
+
+
+def tried(context: TrialContext, **changes: Any) -> dict[str, Outcome | Unknown]:
+    return {each.sid: each.outcome for each in permissions.read(replace(context, **changes), EVERYTHING)}
+
+
+def calls(context: TrialContext) -> list[tuple[str, Mapping[str, Any]]]:
+    return [(each.args[0].operation, each.kwargs) for each in context.aws.call.call_args_list]
+
+
+@pytest.mark.slow
+def test_every_statement_is_tried_or_listed_as_untried(context: TrialContext) -> None:
+    outcomes = tried(context)
     assert list(outcomes) == [each.sid for each in PERMISSIONS if EVERYTHING.has(each.only) and not each.informational]
     untried = {sid for sid, outcome in outcomes.items() if outcome is Outcome.UNTRIED}
     assert untried == set(outcomes) - set(permissions.ATTEMPTS)
@@ -111,11 +107,11 @@ def test_every_statement_is_tried_or_listed_as_untried() -> None:
     assert {sid for sid, outcome in outcomes.items() if outcome is Outcome.ALLOWED} == set(outcomes) - untried
 
 
-def test_no_trial_can_change_anything() -> None:
+@pytest.mark.slow
+def test_no_trial_can_change_anything(context: TrialContext) -> None:
     """Each write names an object, a hook, an instance or an upload that does not exist."""
-    aws = FakeAws(as_aws)
-    tried(aws)
-    for operation, parameters in aws.calls:
+    tried(context)
+    for operation, parameters in calls(context):
         match operation:
             case "PutObject":
                 assert parameters["IfMatch"] == permissions.NO_ETAG
@@ -129,47 +125,57 @@ def test_no_trial_can_change_anything() -> None:
             case "DeregisterTargets":
                 assert parameters["Targets"] == [{"Id": permissions.NO_INSTANCE}]
             case "AttachVolume":
-                assert parameters == {"VolumeId": "vol-kept", "InstanceId": "i-00000001", "Device": "/dev/xvda"}
+                assert parameters == {"VolumeId": context.volume, "InstanceId": context.instance, "Device": "/dev/sda1"}
             case "DeleteTags":
-                assert parameters == {"Resources": ["vol-kept"], "Tags": [{"Key": RETIRED_TAG}]}
+                assert parameters == {"Resources": [context.volume], "Tags": [{"Key": RETIRED_TAG}]}
             case _:
                 assert operation.startswith(("Describe", "Get", "List"))
 
 
-@pytest.mark.parametrize(
-    "attached",
-    [a_volume("vol-root", "/dev/xvda"), a_volume("vol-kept", "/dev/sdf", RETIRED_TAG)],
-    ids=("gone", "retired"),
-)
-def test_a_call_about_the_kept_volume_is_not_tried_if_it_could_have_an_effect(attached: dict[str, Any]) -> None:
-    def answer(request: ApiCall, parameters: Mapping[str, Any]) -> Mapping[str, Any]:
-        assert request.operation not in ("AttachVolume", "DeleteTags")
-        return {"Volumes": [attached]} if request.operation == "DescribeVolumes" else as_aws(request, parameters)
-
-    outcomes = tried(FakeAws(answer))
+@pytest.mark.parametrize("is_retired", [False, True], ids=("gone", "retired"))
+@pytest.mark.slow
+def test_a_call_about_the_kept_volume_is_not_tried_if_it_could_have_an_effect(
+    context: TrialContext, is_retired: bool
+) -> None:
+    ec2 = client("ec2")
+    volume = ec2.create_volume(AvailabilityZone=f"{REGION}a", Size=20)["VolumeId"]
+    (instance,) = ec2.run_instances(
+        ImageId=IMAGE, MinCount=1, MaxCount=1, Placement={"AvailabilityZone": f"{REGION}a"}
+    )["Instances"]
+    if is_retired:  # and the instance's only volume
+        ec2.detach_volume(
+            VolumeId=instance["BlockDeviceMappings"][0]["Ebs"]["VolumeId"], InstanceId=instance["InstanceId"]
+        )
+        ec2.attach_volume(VolumeId=volume, InstanceId=instance["InstanceId"], Device="/dev/sdf")
+        ec2.create_tags(Resources=[volume], Tags=[{"Key": RETIRED_TAG, "Value": "true"}])
+    outcomes = tried(context, instance=instance["InstanceId"], volume=volume)
+    assert {"AttachVolume", "DeleteTags"}.isdisjoint(operation for operation, _ in calls(context))
     assert {outcomes[sid] for sid in ("AttachVolumes", "AttachHere", "ShowRetired")} == {Outcome.UNTRIED}
 
 
 @pytest.mark.parametrize("precondition", [Precondition.IGNORED, Precondition.UNTRIED, THROTTLED])
-def test_a_store_that_may_ignore_conditions_gets_no_write(precondition: Precondition | Unknown) -> None:
-    aws = FakeAws(as_aws)
-    outcomes = tried(aws, precondition)
-    assert "PutObject" not in {operation for operation, _ in aws.calls}
+@pytest.mark.slow
+def test_a_store_that_may_ignore_conditions_gets_no_write(
+    context: TrialContext, precondition: Precondition | Unknown
+) -> None:
+    outcomes = tried(context, precondition=precondition)
+    assert "PutObject" not in {operation for operation, _ in calls(context)}
     assert outcomes["WriteSnapshots"] is Outcome.UNTRIED
 
 
 @pytest.mark.parametrize("error", [Refused("denied"), Unavailable(UnknownReason.THROTTLED, "slow down")], ids=str)
-def test_a_failed_trial_keeps_its_reason(error: Refused | Unavailable) -> None:
-    outcomes = tried(failing(error))
+@pytest.mark.slow
+def test_a_failed_trial_keeps_its_reason(context: TrialContext, error: Refused | Unavailable) -> None:
+    context.aws.call.side_effect = error
+    outcomes = tried(context)
     assert {outcomes[sid] for sid in permissions.ATTEMPTS.keys() - {"WriteOnce"}} == {error.unknown}
 
 
-@pytest.mark.parametrize(("denied", "missing"), [("GetObject", "ReadObjects"), ("PutObject", "WriteOnce")])
-def test_a_probe_that_may_not_be_read_does_not_blame_the_write_permission(denied: str, missing: str) -> None:
-    def answer(request: ApiCall, parameters: Mapping[str, Any]) -> Mapping[str, Any]:
-        if request.operation == denied:
-            raise Refused(f"{request} was denied")
-        return as_aws(request, parameters)
-
-    outcomes = tried(FakeAws(answer), DENIED)
+@pytest.mark.parametrize(("denied", "missing"), [("^GET .*probe.json", "ReadObjects"), ("^PUT ", "WriteOnce")])
+@pytest.mark.slow
+def test_a_probe_that_may_not_be_read_does_not_blame_the_write_permission(
+    gateway: Gateway, context: TrialContext, denied: str, missing: str
+) -> None:
+    gateway.spoil(denied, 403, s3_error("AccessDenied"), times=9)
+    outcomes = tried(context, precondition=DENIED)
     assert {sid for sid, outcome in outcomes.items() if isinstance(outcome, Unknown)} == {missing}
