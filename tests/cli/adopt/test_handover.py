@@ -19,15 +19,14 @@ from agent.cli.adopt.release import etcd_flags
 from agent.cli.main import main
 from agent.cli.shared.member_clients import MemberClients
 from agent.cli.shared.traffic import Traffic
-from agent.model.bucket.generation import Formed, GenerationRecord
 from agent.model.bucket.handover import Handover, Phase
-from agent.model.bucket.snapshot import ListedSnapshot
 from agent.model.etcd.cluster import Membership, MemberStatus
 from agent.model.faults import Refused, Unavailable
 from agent.model.ids import MemberId, PeerUrl
 from agent.model.known import Unknown
 from agent.model.policy import Policy
 from agent.settings import loading
+from tests.kit.aws.simulated_aws import SimulatedAws
 from tests.kit.examples.cluster import NOW, SILENT, a_snapshot, membership
 from tests.kit.examples.handover import ADOPT, OLD, OWN, RELEASE, Scene, handover, sharing, static
 
@@ -139,7 +138,7 @@ def test_status_without_a_quorum_says_so_and_exits_with_1(capsys: Capture) -> No
 
 @dataclass
 class Fakes:
-    """The bucket, EC2, etcd and the clock, as a scene describes them."""
+    """etcd and the clock as a scene describes them, and the simulation's AWS with the scene's values."""
 
     scene: Scene
     returns: bool = False  # a removed member adds itself again
@@ -148,23 +147,14 @@ class Fakes:
     hung: tuple[MemberId, ...] = ()  # only a probe shows that
     probes: int = 0
 
-    def head(self, _: None) -> GenerationRecord:
-        return self.scene.facts.record
+    def __post_init__(self) -> None:
+        facts = self.scene.facts
+        self.aws = SimulatedAws(facts.record, facts.entry, facts.fleet, a_snapshot())
+        self.aws.bucket.write_formed(facts.record.generation, facts.formed)
 
-    def formed(self, _: int) -> Formed | None:
-        return self.scene.facts.formed
-
-    def handover(self) -> Handover | None:
-        return self.scene.entry
-
-    def hold(self) -> None:
-        return None
-
-    def snapshots(self) -> tuple[ListedSnapshot, ...]:
-        return (a_snapshot(),)
-
-    def fleet(self, *_: object) -> object:
-        return self.scene.facts.fleet
+    @property
+    def phase(self) -> Phase:
+        return self.aws.bucket.handover().phase
 
     def statuses(self, _: object) -> dict[str, MemberStatus]:
         facts = self.scene.facts
@@ -189,11 +179,8 @@ class Fakes:
 
     def sleep(self, duration: timedelta) -> None:
         self.time += duration
-        self.scene = self.scene.but(entry=self.entries.pop(0)) if self.entries else self.scene
-
-    def write_handover(self, entry: Handover) -> bool:
-        self.scene = self.scene.but(entry=entry)
-        return True
+        if self.entries:
+            self.aws.put(self.entries.pop(0))
 
     def remove(self, _: str, member: MemberId) -> None:
         again = [replace(each, id=MemberId(99)) for each in self.scene.members if each.id == member and self.returns]
@@ -201,9 +188,9 @@ class Fakes:
 
     def follow(self, request: Request, steps: int | None = None) -> int:
         fakes = cast("Any", self)
-        clients = HandoverClients(fakes, fakes, fakes, fakes, Policy("prod"), lambda *_: None)
+        clients = HandoverClients(fakes, self.aws.bucket, self.aws.cloud, fakes, Policy("prod"), lambda *_: None)
         args = argparse.Namespace(steps=steps, timeout=timedelta(minutes=1))
-        return command.follow(clients, request, self.scene.facts, args)
+        return command.follow(clients, request, self.scene.but(entry=self.aws.bucket.handover()).facts, args)
 
 
 def test_it_stops_after_the_given_number_of_steps_and_goes_on_later(capsys: Capture) -> None:
@@ -212,14 +199,14 @@ def test_it_stops_after_the_given_number_of_steps_and_goes_on_later(capsys: Capt
     assert [line.partition(":")[0] for line in capsys.readouterr().out.splitlines()] == ["step", "step", "stopped"]
     assert len(fakes.scene.members) == 5
     assert fakes.follow(FINISH) == 0
-    assert (fakes.scene.members, fakes.scene.facts.phase) == (OWN, Phase.TAKEN_OVER)
+    assert (fakes.scene.members, fakes.phase) == (OWN, Phase.TAKEN_OVER)
 
 
 def test_a_hung_disk_keeps_an_adoption_from_its_point_of_no_return() -> None:
     fakes = Fakes(sharing().but(leader=OWN[0]), hung=(OWN[1].id,))
     with pytest.raises(Refused, match="does not apply what the leader commits"):
         fakes.follow(FINISH)
-    assert (fakes.scene.facts.phase, fakes.probes) == (Phase.SHARED, 1)
+    assert (fakes.phase, fakes.probes) == (Phase.SHARED, 1)
 
 
 def test_no_voter_is_removed_while_the_quorum_would_need_one_whose_disk_hangs() -> None:
@@ -240,7 +227,7 @@ def test_a_waiting_adoption_does_not_undo_another_operators_way_back() -> None:
     fakes = Fakes(sharing(own=OWN[:2]), entries=[handover(Phase.HANDING_OVER, *OLD, number=2, by="another")])
     with pytest.raises(Refused, match="another has changed the handover meanwhile"):
         fakes.follow(Request(ADOPT, Goal.SHARE, "ops"))
-    assert fakes.scene.facts.phase is Phase.HANDING_OVER
+    assert fakes.phase is Phase.HANDING_OVER
 
 
 def test_a_member_that_its_tool_adds_again_is_not_removed_for_ever() -> None:

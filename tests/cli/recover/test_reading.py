@@ -13,26 +13,22 @@ from agent.cli.recover.plan.choice import FromNothing, FromSurvivor, Refusal, pl
 from agent.cli.recover.plan.report import Liveness, RecoveryReport, liveness_of
 from agent.cli.recover.reading import read_recovery_report
 from agent.decide.recovery.loss import NotProven
-from agent.model.aws.fleet import Fleet
 from agent.model.bucket.generation import GenerationRecord
 from agent.model.bucket.handover import Phase
-from agent.model.bucket.kept_volumes import Ledger
 from agent.model.faults import Unavailable
 from agent.model.known import UnknownReason
 from tests.cli.recover.plan.test_imports import an_import
 from tests.decide.membership.test_handover import OLD, handover
-from tests.kit.examples.cluster import NOW, A, B, C, a_healthy_three, a_snapshot, client, fleet, instance, me, record
-from tests.kit.fakes import FakeBucket
+from tests.kit.aws.simulated_aws import SimulatedAws
+from tests.kit.examples.cluster import NOW, A, B, C, a_healthy_three, client, fleet, instance, me, record
 
 
-def read(
-    head: GenerationRecord | None, listing: Fleet, bucket: type[FakeBucket] = FakeBucket, **stored: Any
-) -> RecoveryReport:
+def read(aws: SimulatedAws) -> RecoveryReport:
     """Return the recovery report where no etcd answers, but B's client port is open."""
     clients: Any = SimpleNamespace(
-        bucket=bucket(head, **stored),
-        chunks=SimpleNamespace(listed=lambda *_, **__: iter(())),
-        cloud=SimpleNamespace(fleet=lambda also, desired_capacity_too: listing),
+        bucket=aws.bucket,
+        chunks=aws.chunks,
+        cloud=aws.cloud,
         etcd=SimpleNamespace(statuses=lambda urls: {}, listening=lambda urls: {client(B)}),
         clock=SimpleNamespace(now=lambda: NOW, nonce=lambda: "cafe"),
         policy=a_healthy_three().policy,
@@ -44,7 +40,7 @@ def read(
 
 def test_without_a_record_an_open_client_port_may_be_a_cluster() -> None:
     """That etcd may refuse this machine's certificate, and serve other clients."""
-    liveness, why = liveness_of(read(None, fleet(instance(A), instance(B))))
+    liveness, why = liveness_of(read(SimulatedAws(fleet(instance(A), instance(B)))))
     assert liveness is Liveness.UNKNOWN
     assert B in why
 
@@ -52,7 +48,7 @@ def test_without_a_record_an_open_client_port_may_be_a_cluster() -> None:
 def test_one_listing_without_an_instance_does_not_prove_its_termination() -> None:
     """The agents need minutes of such listings. The command leaves the decision to the operator."""
     head = replace(record(A, B, C), created_at=NOW - timedelta(days=9))
-    verdict = read(head, fleet(instance(A), instance(B), unheard_of=frozenset({C}))).verdict
+    verdict = read(SimulatedAws(head, fleet(instance(A), instance(B), unheard_of=frozenset({C})))).verdict
     assert isinstance(verdict, NotProven)
     reasons = {each.who: each.why for each in verdict.blockers}
     assert reasons[C] == "has no fresh report, and EC2 does not prove termination"
@@ -61,21 +57,17 @@ def test_one_listing_without_an_instance_does_not_prove_its_termination() -> Non
 def test_in_a_handover_the_imports_since_the_record_are_read() -> None:
     head, later = replace(record(A, B, C), created_at=NOW - timedelta(days=1)), an_import()
     earlier = replace(later, name=replace(later.name, taken_at=NOW - timedelta(days=2)))
-    manifests = {each.name: each for each in (earlier, later)}
-    stored = {"listed": tuple(map(a_snapshot, manifests)), "manifests": manifests}
-    assert read(head, fleet(), last_handover=handover(Phase.SHARED, *OLD), **stored).imports == (later,)
-    assert read(head, fleet(), **stored).imports == ()
+    stored = (head, fleet(), earlier, later)
+    assert read(SimulatedAws(*stored, handover(Phase.SHARED, *OLD))).imports == (later,)
+    assert read(SimulatedAws(*stored)).imports == ()
 
 
-class WithInvalidLedger(FakeBucket):
-    def volumes(self) -> Ledger:
-        raise Unavailable(UnknownReason.MALFORMED, "vol-1/000002.json is not JSON")
-
-
-@pytest.mark.parametrize("head", [None, record(A, B, C)], ids=["no record", "a record"])
-def test_an_invalid_ledger_is_not_taken_for_an_empty_one(head: GenerationRecord | None) -> None:
+@pytest.mark.parametrize("records", [(), (record(A, B, C),)], ids=["no record", "a record"])
+def test_an_invalid_ledger_is_not_taken_for_an_empty_one(records: tuple[GenerationRecord, ...]) -> None:
     """It may be the only trace of a generation, whose number the next one must not get."""
-    report = read(head, fleet(instance(A)), WithInvalidLedger)
+    aws = SimulatedAws(*records, fleet(instance(A)))
+    aws.bucket.volumes.side_effect = Unavailable(UnknownReason.MALFORMED, "vol-1/000002.json is not JSON")
+    report = read(aws)
     plans = [plan_recovery(report, source, (), None) for source in (FromNothing(), FromSurvivor())]
     for found in (*plans, why_agents_cannot_go_on(report)):
         assert isinstance(found, Refusal)
