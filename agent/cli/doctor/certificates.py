@@ -3,8 +3,8 @@
 Each pair must work as a server and as a client certificate: peers connect with the pair that they listen with, and the
 agent connects to etcd with the client pair. Connections use IP addresses, so the certificate must name the address.
 
-So each pair performs a mutual TLS handshake with itself, in memory.
-Nothing is sent over the network, and no key leaves this process.
+To test that, each pair performs a mutual TLS handshake with itself, in memory. Nothing is sent over the network, and no
+key leaves this process.
 """
 
 from __future__ import annotations

@@ -153,7 +153,7 @@ def check(comparison: ClockComparison | Unknown, service: TimeService | Unknown)
 
 
 def _against_aws(found: ClockComparison | Unknown) -> Iterator[Finding]:
-    """Judge the clock by the smallest offset that the measurement allows."""
+    """Check the clock by the smallest offset that the measurement allows."""
     check = "clock"
     if isinstance(found, Unknown):
         impact = "AWS refuses requests if the clock is more than 5 minutes off"

@@ -262,7 +262,7 @@ def _filesystem(found: Filesystem | Unknown, quota_bytes: int) -> Iterator[Findi
 
 
 def _latency(found: Syncs | Unknown, heartbeat: timedelta) -> Iterator[Finding]:
-    """Judge the p99 of doctor's own syncs. One that reaches the heartbeat fails, however few the samples."""
+    """Check the p99 of doctor's own syncs. One that reaches the heartbeat fails, however few the samples."""
     check = "disk-latency"
     impact = "commits wait for the disk, and a leader with a slow disk loses leadership"
     if isinstance(found, Unknown):
@@ -287,7 +287,7 @@ def _latency(found: Syncs | Unknown, heartbeat: timedelta) -> Iterator[Finding]:
 
 
 def _etcd_latency(found: EtcdSyncs | Unknown | None) -> Iterator[Finding]:
-    """Judge etcd's own fsync histogram. It gives only an upper bound, so a warning needs twice the advised p99."""
+    """Check etcd's own fsync histogram. It gives only an upper bound, so a warning needs twice the advised p99."""
     check = "etcd-fsync"
     if found is None:
         return

@@ -1,6 +1,6 @@
 """Checks that the log archive works.
 
-It is judged by what the running agents report. A chunk can be written only with `If-None-Match`, so no trial write is
+It relies on what the running agents report. A chunk can be written only with `If-None-Match`, so no trial write is
 without effect. A cluster works without the archive, so no finding is a failure.
 """
 

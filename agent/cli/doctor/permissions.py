@@ -3,7 +3,7 @@
 Nothing is changed. A write permission is tested only with a call that has no effect even if it is allowed:
 - A PUT to an unused key, with `If-Match` and an ETag that no object has. S3 answers 404 or 412 (AWS, "Conditional
   writes"). It is sent only after the store has honoured `If-None-Match`: a store that ignores conditions would write.
-- A PUT of the probe's own bytes, with `If-None-Match`.
+- A PUT of the probe's own bytes, with `If-None-Match`. `bucket.py` sends it.
 - A call that names a lifecycle hook, an instance or an upload that does not exist.
 - An attachment of this instance's kept volume to this instance, under the device name of another of its volumes.
 - The deletion of a tag that this volume does not have.

@@ -1,6 +1,6 @@
 """Checks that the ports of etcd and the agent are free or held by the expected process.
 
-The listening sockets and their processes are read from /proc (proc(5)).
+The listening sockets and their processes are read from /proc (proc(5)). No connection is opened to etcd.
 """
 
 from __future__ import annotations
@@ -75,7 +75,7 @@ def examine(machine: Machine) -> Iterator[Finding]:
 
 
 def read(machine: Machine) -> PortFacts:
-    """Find the processes that listen on the ports of etcd and the agent. No connection is opened to etcd's ports."""
+    """Find the processes that listen on the ports of etcd and the agent."""
     settings, etcd, me = machine.settings, machine.etcd, machine.me
     by_use = {
         "client": settings.etcd.client_port,

@@ -55,7 +55,7 @@ def test_text_output(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None
 def test_a_failed_import_is_a_finding(tmp_path: Path) -> None:
     """This happens with a package that was built for another Python."""
     blocked = f"import sys; sys.modules.update(dict.fromkeys({[*LIBRARIES]!r})); from agent.cli.main import main; "
-    words = ["doctor", "--image", "--json", "--set", f"etcd.data_root={tmp_path}"]
+    words = ["doctor", "--image", "--json", "--set", f"etcd.data_root={tmp_path}", "--set", "volumes.kept=true"]
     command = [sys.executable, "-c", f"{blocked} sys.exit(main({words!r}))"]
     done = subprocess.run(command, cwd=ROOT, capture_output=True, text=True, check=False, timeout=120)
     assert done.returncode == 1, done.stderr
