@@ -9,7 +9,7 @@ from dataclasses import replace
 from typing import Any
 from urllib.parse import urlsplit
 
-from agent.cli.plan import plan_round
+from agent.cli.shared.planned_round import plan_round
 from agent.cli.shared.settings_arguments import add_settings_arguments, load_settings
 from agent.decide.situation import current_handover
 from agent.model.bucket.handover import Handover, is_unmanaged

@@ -5,27 +5,19 @@ from __future__ import annotations
 import argparse
 import json
 from collections.abc import Iterator
-from dataclasses import replace
-from datetime import datetime, timedelta
 from typing import Any
 
+from agent.cli.shared.planned_round import plan_round
 from agent.cli.shared.settings_arguments import add_settings_arguments, load_settings
-from agent.decide import decide
 from agent.decide.shared.hold import current_hold
-from agent.loop.facts import Reads
-from agent.loop.rounds import plan
-from agent.model.bucket.generation import GenerationRecord
 from agent.model.decision import plain_names
 from agent.model.decision.actions import Action, AlertOperator
 from agent.model.decision.names import external_name
 from agent.model.hold import Hold
 from agent.model.known import NOT_ASKED, Unknown
-from agent.model.memory import Memory, remember
-from agent.model.memory.polling import PollingMemory
 from agent.model.observation import Observation
 from agent.model.policy import Policy
 from agent.model.round import Round
-from agent.safety.checks import failed_checks, rejected
 from agent.summary.assembly import summarise
 from agent.summary.document import reasons, unknown_facts
 from agent.summary.evidence import Evidence
@@ -37,9 +29,7 @@ from agent.system.layout import labelled
 from agent.telemetry import descriptions
 from agent.telemetry.json_values import plain
 from agent.telemetry.recovery import judge, report_line, verdict
-from agent.wiring.instance import InstanceWiring, wire
-
-A_DAY = timedelta(days=1)
+from agent.wiring.instance import wire
 
 DESCRIPTION = """\
 Reads the same state and applies the same rules as the running agent. Prints the decision, its reason, any failed
@@ -123,50 +113,3 @@ def _evidence_lines(o: Observation, name: str, value: Any, policy: Policy) -> li
         newest = f"; the newest is {sound[-1].name}, {sound[-1].age_seconds:.0f} s old" if sound else ""
         return [f"{len(sound)} of {len(o.snapshots)} are sound{newest}"]
     return [value if isinstance(value, str) else json.dumps(value)]
-
-
-def plan_round(wiring: InstanceWiring) -> Round:
-    """Plan a round. Without a quorum, plan again as if it had been lost long ago, so that recovery is evaluated."""
-    now = wiring.clients.clock.now()
-    asked_at: dict[str, datetime] = {Reads.BUCKET: now + A_DAY}  # skip the bucket check, which writes a probe
-    polling = PollingMemory(as_of=now - A_DAY, asked_at=asked_at)  # a follower's check of the other members is due
-    first = plan(wiring.clients, wiring.me, Memory(polling=polling), wiring.policy)
-    o = first.observation
-    if not isinstance(o.membership, Unknown) or not isinstance(o.head, GenerationRecord):
-        return first
-    long_ago = now - A_DAY  # the running agents have known these facts for a while, so skip the grace periods
-    ec2 = replace(
-        first.memory.ec2,
-        ended_since=dict.fromkeys(first.memory.ec2.ended_since, long_ago),
-        listed_at=tuple(now - timedelta(seconds=ago) for ago in range(300, 0, -30)),
-    )
-    backdated = replace(first.memory, polling=replace(first.memory.polling, asked_at=asked_at), ec2=ec2)
-    backdated = _with_outage(backdated, no_quorum_since=long_ago, leaderless_since=None)
-    second = plan(wiring.clients, wiring.me, backdated, wiring.policy)
-    return with_reported_leader_loss(second, backdated, wiring.policy)
-
-
-def _with_outage(memory: Memory, no_quorum_since: datetime | None, leaderless_since: datetime | None) -> Memory:
-    cluster = replace(memory.cluster, no_quorum_since=no_quorum_since)
-    return replace(memory, cluster=cluster, recovery=replace(memory.recovery, leaderless_since=leaderless_since))
-
-
-def with_reported_leader_loss(second: Round, backdated: Memory, policy: Policy) -> Round:
-    """Decide the round again, with the time without a leader taken from the reports."""
-    o = second.observation
-    if not isinstance(o.membership, Unknown):
-        return second
-    since = _leaderless_since(o)
-    known = remember(_with_outage(backdated, no_quorum_since=since, leaderless_since=since), o, policy)
-    decided = decide(o, known, policy)
-    rejections = failed_checks(decided, o, known)
-    decision = rejected(decided, rejections) if rejections else decided
-    return replace(second, memory=known, decided=decided, objections=rejections, decision=decision)
-
-
-def _leaderless_since(o: Observation) -> datetime:
-    """Return when the leader was lost: by this instance's report, else by the earliest report, else now."""
-    reports = [] if isinstance(o.reports, Unknown) else [each.report for each in o.reports]
-    local = [each for each in reports if each.instance == o.me.instance]
-    times = [each.leaderless_since for each in local or reports if each.leaderless_since is not None]
-    return min(times, default=o.now)

@@ -7,7 +7,8 @@ from datetime import timedelta
 
 import pytest
 
-from agent.cli.plan import plan_lines, with_reported_leader_loss
+from agent.cli.plan import plan_lines
+from agent.cli.shared.planned_round import with_reported_leader_loss
 from agent.cli.status.command import status_lines
 from agent.model.bucket.generation import Report
 from agent.model.decision.actions import Outcome, Result, Wait

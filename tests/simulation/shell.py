@@ -18,7 +18,7 @@ from typing import TYPE_CHECKING
 
 from agent.archive.replay import Replay, Replayer
 from agent.bucket.snapshot_stream import Uploaded
-from agent.cli.recover.locks.steps import Merged
+from agent.cli.recover.locks.databases import Merged
 from agent.cli.recover.operators_data import Copy
 from agent.cli.recover.plan.locks import Comparison, Keep, Layout
 from agent.cli.recover.plan.report import RecoveryReport

@@ -11,7 +11,7 @@ from collections.abc import Iterator, Mapping, Sequence
 from datetime import timedelta
 
 from agent.cli.give_back.key_client import Event
-from agent.cli.keys import scratch
+from agent.cli.shared import scratch
 from agent.model.faults import CallError, Unavailable
 from agent.model.known import UnknownReason
 

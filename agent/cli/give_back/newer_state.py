@@ -13,8 +13,8 @@ from typing import TypeVar
 
 from agent.cli.give_back.comparison import KEY_BYTES, batches
 from agent.cli.give_back.key_client import MOST_OPERATIONS
-from agent.cli.keys import scratch
 from agent.cli.keys.diff import Difference, Kind
+from agent.cli.shared import scratch
 from agent.etcd.files.key_requests import KeyRequest
 from agent.etcd.key_value import KeyValue
 

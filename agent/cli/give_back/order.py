@@ -16,7 +16,7 @@ from enum import IntEnum, auto
 from typing import NamedTuple
 
 from agent.cli.give_back.kubernetes import ACCOUNTS, ENDPOINTS, NAMESPACES, SERVICES, Name, Namespace, Object, Owner
-from agent.cli.keys import scratch
+from agent.cli.shared import scratch
 
 
 class Rank(IntEnum):

@@ -12,15 +12,17 @@ from typing import IO, TYPE_CHECKING, NamedTuple
 from agent.archive.search import valid_manifests
 from agent.cli.give_back.stretches import Stretch, stretches
 from agent.cli.give_back.undone_past import last_revisions
-from agent.cli.keys import scratch
 from agent.cli.keys.download import Snapshots, Source, indexed
 from agent.cli.keys.index import KeyIndex
-from agent.cli.snapshot.point_replay import interrupted_by_signals, reach, scratch_directory
+from agent.cli.shared import scratch
+from agent.cli.shared.scratch import scratch_directory
+from agent.cli.snapshot.point_replay import reach
 from agent.model.bucket.log_archive import Point
 from agent.model.bucket.rollback import not_undone
 from agent.model.bucket.snapshot import IMPORTED_GENERATION, Manifest
 from agent.model.faults import CallError
 from agent.model.ids import GenerationNumber
+from agent.system.signals import interrupted_by_signals
 from agent.system.terminal import one_line
 from agent.wiring.clients import Wiring
 

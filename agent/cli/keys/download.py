@@ -11,8 +11,8 @@ from collections.abc import Callable, Iterator
 from contextlib import closing, contextmanager
 from typing import IO, TYPE_CHECKING, NamedTuple
 
-from agent.cli.keys import scratch
 from agent.cli.keys.index import KeyIndex
+from agent.cli.shared import scratch
 from agent.cli.shared.progress import progress
 from agent.cli.shared.snapshot_names import resolve_name
 from agent.model.bucket.snapshot import Manifest, SnapshotName

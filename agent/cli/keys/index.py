@@ -7,7 +7,7 @@ from contextlib import contextmanager
 from itertools import starmap
 from typing import Any, NamedTuple
 
-from agent.cli.keys import scratch
+from agent.cli.shared import scratch
 from agent.etcd.files.damage import Damage
 from agent.etcd.files.key_versions import KeyVersions
 from agent.etcd.key_value import KeyValue

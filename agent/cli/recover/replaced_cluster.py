@@ -11,11 +11,11 @@ from functools import partial
 from pathlib import Path
 
 from agent.bucket.snapshot_inspection import inspect_file
-from agent.cli.keys.scratch import require_room
 from agent.cli.recover.plan.access_changes import Replaced
 from agent.cli.recover.plan.agents import has_a_leader
 from agent.cli.recover.plan.report import AgentCondition, Obstacle, RecoveryReport
 from agent.cli.shared.progress import OnBytes, progress
+from agent.cli.shared.scratch import require_room
 from agent.etcd.files import bolt
 from agent.etcd.files.damage import Damage
 from agent.model.aws.fleet import Instance

@@ -18,12 +18,11 @@ from typing import TYPE_CHECKING
 from urllib.parse import urlsplit
 
 from agent.bucket.snapshot_download import unpacked_by_magic
-from agent.cli.keys import scratch
 from agent.cli.recover import operators_data
 from agent.cli.recover.plan.imports import generation_of
+from agent.cli.shared import scratch
 from agent.cli.shared.etcd_arguments import is_client_url
 from agent.cli.shared.progress import progress
-from agent.cli.snapshot.point_replay import interrupted_by_signals
 from agent.etcd.client import EtcdClient
 from agent.etcd.files import bolt
 from agent.etcd.files.snapshot_digest import TRAILER_BYTES
@@ -46,6 +45,7 @@ from agent.model.faults import CallError, Refused
 from agent.model.ids import ClientUrl, InstanceId
 from agent.model.known import UnknownReason
 from agent.model.limits import clipped
+from agent.system.signals import interrupted_by_signals
 from agent.wiring.clients import Wiring
 from agent.wiring.credentials import login
 from agent.wiring.local_etcd import replay_etcd

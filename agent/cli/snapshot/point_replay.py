@@ -6,10 +6,7 @@ like a rollback, and agents would treat the newer snapshots as undone.
 
 from __future__ import annotations
 
-import os
-import signal
 import sys
-import tempfile
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from dataclasses import dataclass, replace
@@ -17,12 +14,13 @@ from pathlib import Path
 from typing import TYPE_CHECKING
 
 from agent.cli.shared.progress import progress
+from agent.cli.shared.scratch import scratch_directory
 from agent.cli.snapshot.point_argument import describe_point, reject_future_time
 from agent.cli.snapshot.points import Reached, gap_warnings, generation_at
 from agent.model.bucket.log_archive import AtTime, ChunkHeader, Point
 from agent.model.bucket.snapshot import IMPORTED_GENERATION, BackupInspection, Manifest, Origin
 from agent.model.faults import Refused
-from agent.system import durable_files
+from agent.system.signals import interrupted_by_signals
 
 if TYPE_CHECKING:
     from agent.archive.replay import Replay, Replayer
@@ -100,44 +98,3 @@ def _describe_result(
     is_damaged = header is not None and next_chunk is None
     warnings = gap_warnings(point, chunk, revision, next_chunk, replayer.listed, damaged=is_damaged)
     return replace(reached, at=chunk.at, warnings=warnings)
-
-
-@contextmanager
-def scratch_directory(data_root: Path) -> Iterator[Path]:
-    """Provide a directory for large temporary files. The caller deletes what it creates there.
-
-    That is the agent's own, which outlasts the block, if this user may write to `data_root`. Otherwise it is a new one
-    in TMPDIR, which is deleted afterwards.
-    """
-    if os.access(data_root, os.W_OK | os.X_OK):
-        yield _ensure_agent_scratch(data_root)
-    else:
-        with durable_files.refusing("making a folder in TMPDIR"):
-            temporary = tempfile.TemporaryDirectory(prefix="etcd-asg-agent-")
-        with temporary as name:
-            yield Path(name)
-
-
-def _ensure_agent_scratch(data_root: Path) -> Path:
-    """Return the agent's scratch directory. If root has to create it, the agent's user still owns it."""
-    scratch = data_root / "scratch"
-    with durable_files.refusing(f"creating {scratch}"):
-        if not scratch.exists():
-            scratch.mkdir(exist_ok=True)
-            if os.geteuid() == 0:
-                owner = data_root.stat()
-                os.chown(scratch, owner.st_uid, owner.st_gid, follow_symlinks=False)
-    return scratch
-
-
-@contextmanager
-def interrupted_by_signals() -> Iterator[None]:
-    """Treat SIGTERM and a closed terminal like Ctrl-C, so that the command cleans up. `nohup` keeps its effect."""
-    fatal = [each for each in (signal.SIGTERM, signal.SIGHUP) if signal.getsignal(each) is signal.SIG_DFL]
-    for each in fatal:
-        signal.signal(each, signal.default_int_handler)
-    try:
-        yield
-    finally:
-        for each in fatal:
-            signal.signal(each, signal.SIG_DFL)

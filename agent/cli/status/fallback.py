@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import Any
 
-from agent.cli.plan import plan_round
+from agent.cli.shared.planned_round import plan_round
 from agent.daemon.summariser import Summariser
 from agent.daemon.witnesses import witnesses
 from agent.host import history_file

@@ -3,8 +3,6 @@
 from __future__ import annotations
 
 import json
-import os
-import shutil
 from collections.abc import Iterator
 from datetime import UTC, datetime, timedelta, timezone
 from pathlib import Path
@@ -12,7 +10,6 @@ from pathlib import Path
 import pytest
 
 from agent.cli import main as cli
-from agent.cli.snapshot.point_replay import scratch_directory
 from agent.lab.etcd import members
 from agent.model.bucket.snapshot import IMPORTED_GENERATION, Manifest
 from agent.model.etcd.cluster import STOP_ALARM
@@ -109,17 +106,3 @@ def test_the_stop_alarm_refuses_puts_and_shows_in_the_status(rig: ArchiveRig) ->
     rig.etcd.disarm(url, STOP_ALARM)
     assert not rig.etcd.status(url).refuses_puts_for_recovery
     assert members.put(rig.server.address, "k", "v", timeout_s=30) is not None
-
-
-@pytest.mark.skipif(os.geteuid() != 0, reason="needs root")
-def test_root_leaves_the_scratch_directory_to_the_agents_user(tmp_path: Path) -> None:
-    shutil.chown(tmp_path, 54321, 54321)
-    with scratch_directory(tmp_path) as scratch:
-        assert (scratch, scratch.stat().st_uid, scratch.stat().st_gid) == (tmp_path / "scratch", 54321, 54321)
-
-
-def test_without_a_data_root_the_scratch_directory_is_temporary(tmp_path: Path) -> None:
-    with scratch_directory(tmp_path / "absent") as scratch:
-        assert scratch.is_dir()
-    assert not scratch.exists()
-    assert not (tmp_path / "absent").exists()

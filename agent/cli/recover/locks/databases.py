@@ -14,10 +14,9 @@ from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING
 
-from agent.cli.recover.locks.steps import Merged
 from agent.cli.recover.plan.locks import Comparison, Keep, is_faithful, layout_of, shows_layout
 from agent.cli.shared.progress import progress
-from agent.cli.snapshot.point_replay import scratch_directory
+from agent.cli.shared.scratch import scratch_directory
 from agent.etcd.files import bolt, kept_keys
 from agent.host.scratch import translate_copy_errors, working_folder
 from agent.host.scratch_database import require_room
@@ -33,6 +32,14 @@ if TYPE_CHECKING:
     from agent.wiring.clients import Wiring
 
 WHAT = "a database whose locks are compared"
+
+
+@dataclass(frozen=True, slots=True)
+class Merged:
+    """A stored snapshot with kept keys."""
+
+    manifest: Manifest
+    held: Collection[bytes]  # see `Comparison.held`
 
 
 @dataclass(frozen=True, slots=True)

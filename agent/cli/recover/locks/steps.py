@@ -13,7 +13,7 @@ from collections.abc import Callable, Collection, Iterable, Iterator
 from contextlib import AbstractContextManager, ExitStack
 from dataclasses import dataclass, replace
 from pathlib import Path
-from typing import Protocol
+from typing import TYPE_CHECKING, Protocol
 
 from agent.cli.recover.locks import wording
 from agent.cli.recover.plan import present_state
@@ -29,20 +29,15 @@ from agent.model.faults import CallError, Refused
 from agent.model.ids import ClientUrl, GenerationNumber
 from agent.system.quoting import abridged
 
+if TYPE_CHECKING:
+    from agent.cli.recover.locks.databases import Merged
+
 BY_HAND = "stop the clients that hold locks first, such as Patroni, and start the present holders first afterwards"
 STOPS = "to keep keys, a living cluster first stops taking writes. If this command is killed then, run `hold off`"
 NOTHING_LATER = "no key is kept, because the bucket has no later state than the source"
 QUESTION = "Keep the locks as they are now? That is the safe way. [Y/n] "
 QUESTION_IN_DOUBT = "Keep the locks as they are last known? They are newer than the source's, but may be stale. [Y/n] "
 MAY_RETURN = "a lock that such a cluster releases after the last check returns, until its holder's lease ends"
-
-
-@dataclass(frozen=True, slots=True)
-class Merged:
-    """A stored snapshot with kept keys."""
-
-    manifest: Manifest
-    held: Collection[bytes]  # see `Comparison.held`
 
 
 class LockDatabases(Protocol):

@@ -12,7 +12,8 @@ from typing import Any
 import pytest
 
 from agent.cli import main as cli
-from agent.cli.recover.locks.steps import QUESTION_IN_DOUBT, LockReader, Merged, keep_of
+from agent.cli.recover.locks.databases import Merged
+from agent.cli.recover.locks.steps import QUESTION_IN_DOUBT, LockReader, keep_of
 from agent.cli.recover.plan.locks import Comparison, Keep
 from agent.cli.recover.plan.report import RecoveryReport
 from agent.cli.recover.request import Operator

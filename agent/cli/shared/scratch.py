@@ -1,4 +1,4 @@
-"""Temporary files and tables for a snapshot's keys. They have no name, so even a killed command leaves no data."""
+"""Temporary files, tables and folders. The files and tables have no name, so even a killed command leaves no data."""
 
 from __future__ import annotations
 
@@ -8,6 +8,7 @@ import sqlite3
 import tempfile
 from collections.abc import Iterator
 from contextlib import contextmanager
+from pathlib import Path
 from typing import IO
 
 from agent.model.faults import Refused
@@ -60,3 +61,31 @@ def refusing() -> Iterator[None]:
     except (OSError, sqlite3.OperationalError) as error:
         why = error.strerror if isinstance(error, OSError) else error
         raise NoRoom(f"using temporary files in {folder()}: {why}; {HINT}", UnknownReason.OURS) from error
+
+
+@contextmanager
+def scratch_directory(data_root: Path) -> Iterator[Path]:
+    """Provide a directory for large temporary files. The caller deletes what it creates there.
+
+    That is the agent's own, which outlasts the block, if this user may write to `data_root`. Otherwise it is a new one
+    in TMPDIR, which is deleted afterwards.
+    """
+    if os.access(data_root, os.W_OK | os.X_OK):
+        yield _ensure_agent_scratch(data_root)
+    else:
+        with durable_files.refusing("making a folder in TMPDIR"):
+            temporary = tempfile.TemporaryDirectory(prefix="etcd-asg-agent-")
+        with temporary as name:
+            yield Path(name)
+
+
+def _ensure_agent_scratch(data_root: Path) -> Path:
+    """Return the agent's scratch directory. If root has to create it, the agent's user still owns it."""
+    scratch = data_root / "scratch"
+    with durable_files.refusing(f"creating {scratch}"):
+        if not scratch.exists():
+            scratch.mkdir(exist_ok=True)
+            if os.geteuid() == 0:
+                owner = data_root.stat()
+                os.chown(scratch, owner.st_uid, owner.st_gid, follow_symlinks=False)
+    return scratch

@@ -1,0 +1,68 @@
+"""Observes and decides as the agent on this instance would, for commands that show its view. It changes nothing."""
+
+from __future__ import annotations
+
+from dataclasses import replace
+from datetime import datetime, timedelta
+
+from agent.decide import decide
+from agent.loop.facts import Reads
+from agent.loop.rounds import plan
+from agent.model.bucket.generation import GenerationRecord
+from agent.model.known import Unknown
+from agent.model.memory import Memory, remember
+from agent.model.memory.polling import PollingMemory
+from agent.model.observation import Observation
+from agent.model.policy import Policy
+from agent.model.round import Round
+from agent.safety.checks import failed_checks, rejected
+from agent.wiring.instance import InstanceWiring
+
+A_DAY = timedelta(days=1)
+
+
+def plan_round(wiring: InstanceWiring) -> Round:
+    """Plan a round. Without a quorum, plan again as if it had been lost long ago, so that recovery is evaluated."""
+    now = wiring.clients.clock.now()
+    asked_at: dict[str, datetime] = {Reads.BUCKET: now + A_DAY}  # skip the bucket check, which writes a probe
+    polling = PollingMemory(as_of=now - A_DAY, asked_at=asked_at)  # a follower's check of the other members is due
+    first = plan(wiring.clients, wiring.me, Memory(polling=polling), wiring.policy)
+    o = first.observation
+    if not isinstance(o.membership, Unknown) or not isinstance(o.head, GenerationRecord):
+        return first
+    long_ago = now - A_DAY  # the running agents have known these facts for a while, so skip the grace periods
+    ec2 = replace(
+        first.memory.ec2,
+        ended_since=dict.fromkeys(first.memory.ec2.ended_since, long_ago),
+        listed_at=tuple(now - timedelta(seconds=ago) for ago in range(300, 0, -30)),
+    )
+    backdated = replace(first.memory, polling=replace(first.memory.polling, asked_at=asked_at), ec2=ec2)
+    backdated = _with_outage(backdated, no_quorum_since=long_ago, leaderless_since=None)
+    second = plan(wiring.clients, wiring.me, backdated, wiring.policy)
+    return with_reported_leader_loss(second, backdated, wiring.policy)
+
+
+def _with_outage(memory: Memory, no_quorum_since: datetime | None, leaderless_since: datetime | None) -> Memory:
+    cluster = replace(memory.cluster, no_quorum_since=no_quorum_since)
+    return replace(memory, cluster=cluster, recovery=replace(memory.recovery, leaderless_since=leaderless_since))
+
+
+def with_reported_leader_loss(second: Round, backdated: Memory, policy: Policy) -> Round:
+    """Decide the round again, with the time without a leader taken from the reports."""
+    o = second.observation
+    if not isinstance(o.membership, Unknown):
+        return second
+    since = _leaderless_since(o)
+    known = remember(_with_outage(backdated, no_quorum_since=since, leaderless_since=since), o, policy)
+    decided = decide(o, known, policy)
+    rejections = failed_checks(decided, o, known)
+    decision = rejected(decided, rejections) if rejections else decided
+    return replace(second, memory=known, decided=decided, objections=rejections, decision=decision)
+
+
+def _leaderless_since(o: Observation) -> datetime:
+    """Return when the leader was lost: by this instance's report, else by the earliest report, else now."""
+    reports = [] if isinstance(o.reports, Unknown) else [each.report for each in o.reports]
+    local = [each for each in reports if each.instance == o.me.instance]
+    times = [each.leaderless_since for each in local or reports if each.leaderless_since is not None]
+    return min(times, default=o.now)
