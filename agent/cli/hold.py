@@ -10,7 +10,7 @@ import json
 import sys
 from collections.abc import Callable
 from datetime import datetime, timedelta
-from typing import TYPE_CHECKING, Protocol
+from typing import TYPE_CHECKING
 
 from agent.cli.shared.settings_arguments import add_settings_arguments, load_settings
 from agent.cli.shared.whoami import whoami
@@ -19,6 +19,7 @@ from agent.system.terminal import one_line
 from agent.telemetry.json_values import plain
 
 if TYPE_CHECKING:
+    from agent.bucket.client import S3Bucket
     from agent.interfaces import Clock
 
 EXIT_USAGE = 2
@@ -35,16 +36,6 @@ action starts after `hold on` returns. A request that was already sent to AWS or
 The tag {HOLD_TAG} also sets a hold, until it is removed. Its value is the reason; `off` sets no hold.
 On an Auto Scaling group it holds the cluster, and agents that read the groups notice it within timing.groups_interval
 (5 min by default). On an instance it holds only the agent of that instance."""
-
-
-class HoldStore(Protocol):
-    """The bucket operations for the hold."""
-
-    def hold(self) -> Hold | None: ...
-
-    def put_on_hold(self, hold: Hold) -> None: ...
-
-    def release(self, who: str, why: str, when: datetime) -> None: ...
 
 
 def add_arguments(parser: argparse.ArgumentParser) -> None:
@@ -65,7 +56,7 @@ def _hold(args: argparse.Namespace) -> int:
     return hold_with(args, lambda: Wiring(load_settings(args)).bucket, args.who or whoami(), SystemClock())
 
 
-def hold_with(args: argparse.Namespace, connect: Callable[[], HoldStore], who: str, clock: Clock) -> int:
+def hold_with(args: argparse.Namespace, connect: Callable[[], S3Bucket], who: str, clock: Clock) -> int:
     """Check the arguments, and run `hold`."""
     if args.state == "on" and not args.why.strip():
         print("etcd-asg-agent: hold on needs --why, so that other operators see the reason", file=sys.stderr)
@@ -73,7 +64,7 @@ def hold_with(args: argparse.Namespace, connect: Callable[[], HoldStore], who: s
     return hold(connect(), args.state, who, args.why, clock.wall().replace(microsecond=0), as_json=args.json)
 
 
-def hold(store: HoldStore, state: str | None, who: str, why: str, now: datetime, *, as_json: bool) -> int:
+def hold(store: S3Bucket, state: str | None, who: str, why: str, now: datetime, *, as_json: bool) -> int:
     """Set or release the hold if `state` is given, then print it. A new hold replaces an existing one."""
     if state == "on":
         store.put_on_hold(Hold(who, why, now))

@@ -3,13 +3,12 @@
 from __future__ import annotations
 
 import heapq
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterator
 from dataclasses import dataclass
 from enum import StrEnum
 from itertools import groupby
-from typing import Protocol
 
-from agent.cli.keys.index import Entry
+from agent.cli.keys.index import KeyIndex
 from agent.etcd.key_value import KeyValue
 
 
@@ -39,15 +38,7 @@ class Difference:
         return Kind.UNCHANGED if self.before.mod_revision == self.after.mod_revision else Kind.REWRITTEN
 
 
-class Keys(Protocol):
-    """A snapshot's keys. Implemented by `KeyIndex`."""
-
-    def entries(self) -> Iterable[Entry]: ...
-
-    def read(self, entry: Entry) -> KeyValue: ...
-
-
-def differences(first: Keys, second: Keys) -> Iterator[Difference]:
+def differences(first: KeyIndex, second: KeyIndex) -> Iterator[Difference]:
     """Yield each key that exists in either snapshot, in order.
 
     Values are always compared: after a recovery, the same revision can stand for another write.

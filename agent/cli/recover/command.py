@@ -19,7 +19,7 @@ from functools import partial
 from typing import TYPE_CHECKING
 
 from agent.cli.recover.confirmation import is_confirmed
-from agent.cli.recover.locks.steps import LockDatabases, LockReader, add_keep_arguments, keep_of
+from agent.cli.recover.locks.steps import LockReader, add_keep_arguments, keep_of
 from agent.cli.recover.output import (
     say,
 )
@@ -27,7 +27,7 @@ from agent.cli.recover.plan.access_changes import Replaced
 from agent.cli.recover.plan.report import RecoveryReport
 from agent.cli.recover.plan.source_checks import Access
 from agent.cli.recover.procedure import recover
-from agent.cli.recover.request import Operator, OtherSources, Request, Rewind
+from agent.cli.recover.request import Operator, Request, Rewind
 from agent.cli.recover.write_stop import WriteStopper
 from agent.cli.shared.etcd_arguments import add_tls_arguments, check_tls_arguments, tls_files
 from agent.cli.shared.operator_input import prompt
@@ -38,6 +38,8 @@ from agent.model.ids import InstanceId
 from agent.model.observation import OPERATOR
 
 if TYPE_CHECKING:
+    from agent.cli.recover.locks.databases import Databases
+    from agent.cli.recover.sources import Sources
     from agent.cli.snapshot.point_replay import ReplayedPoint
     from agent.model.bucket.log_archive import Point
     from agent.settings.schema import Settings
@@ -94,8 +96,8 @@ class ThisMachine:
     ask_agent: Callable[[str], AgentAnswer]  # at this address
     read_replaced: Callable[[RecoveryReport], Replaced | None]
     replay: Callable[[Point], AbstractContextManager[ReplayedPoint]]
-    sources: Callable[[], AbstractContextManager[OtherSources]]
-    databases: Callable[[], AbstractContextManager[LockDatabases]]
+    sources: Callable[[], AbstractContextManager[Sources]]
+    databases: Callable[[], AbstractContextManager[Databases]]
 
 
 def add_arguments(parser: argparse.ArgumentParser) -> None:

@@ -7,18 +7,21 @@ import sys
 from collections.abc import Iterable, Iterator
 from contextlib import suppress
 from dataclasses import dataclass
-from typing import Any, TextIO
+from typing import TYPE_CHECKING, Any, TextIO
 
 from agent.cli.recover.plan.choice import RecoveryPlan, describe_outlook
 from agent.cli.recover.plan.points import revisions_after
 from agent.cli.recover.plan.report import Liveness, RecoveryReport, liveness_of, without_fresh_report
-from agent.cli.recover.request import Operator, RecoveryTarget, Request
+from agent.cli.recover.request import Operator, Request
 from agent.cli.snapshot.points import Reached
 from agent.model.bucket.generation import FiledReport
 from agent.model.faults import Refused
 from agent.model.hold import Hold, in_force
 from agent.system.terminal import one_line
 from agent.telemetry.recovery import is_outdated, verdict
+
+if TYPE_CHECKING:
+    from agent.wiring.clients import Wiring
 
 STARTS_LATER = "the next generation starts only after `hold off`"
 
@@ -61,9 +64,7 @@ def plan_lines(plan: RecoveryPlan) -> Iterator[str]:
     yield from (f"  ! {line}" for line in plan.warnings)
 
 
-def print_refusal(
-    clients: RecoveryTarget, report: RecoveryReport, request: Request, output: Output, refused: Refused
-) -> None:
+def print_refusal(clients: Wiring, report: RecoveryReport, request: Request, output: Output, refused: Refused) -> None:
     """Print the outlook of a lost cluster if no source was named, and the JSON. `main` prints the error itself."""
     names_no_source = request.source is None and request.at is None
     liveness = liveness_of(report)[0]

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Callable
 from dataclasses import replace
+from typing import TYPE_CHECKING
 
 from agent.cli.recover.confirmation import is_confirmed
 from agent.cli.recover.evidence import evidence_lines
@@ -29,7 +30,7 @@ from agent.cli.recover.plan.choice import (
 from agent.cli.recover.plan.records.without_quorum import lacks_records
 from agent.cli.recover.plan.report import RecoveryReport
 from agent.cli.recover.plan.source_checks import check_backup
-from agent.cli.recover.request import Operator, RecoveryTarget, Request, SourceStore
+from agent.cli.recover.request import Operator, Request
 from agent.cli.recover.source_option import inspect_source, prepare_source, with_running
 from agent.cli.recover.writes import import_empty_snapshot, next_record, verified_source, write_exclusions, write_record
 from agent.cli.shared.exit_codes import EXIT_FAILED
@@ -38,10 +39,14 @@ from agent.model.bucket.generation import Exclusion
 from agent.model.bucket.snapshot import BackupInspection, Manifest
 from agent.model.faults import Refused
 
+if TYPE_CHECKING:
+    from agent.bucket.snapshot_store import SnapshotStore
+    from agent.wiring.clients import Wiring
+
 
 def recover(
-    clients: RecoveryTarget,
-    store: SourceStore,
+    clients: Wiring,
+    store: SnapshotStore,
     read_report: Callable[[], RecoveryReport],
     can_bump_revisions: Callable[[], bool],
     request: Request,

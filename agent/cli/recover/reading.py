@@ -7,10 +7,10 @@ An invalid document of the newest generation is named instead, because a later g
 
 from __future__ import annotations
 
-from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from contextlib import suppress
 from functools import partial
-from typing import Protocol, TypeVar
+from typing import TYPE_CHECKING, TypeVar
 
 from agent.archive.search import archive_end
 from agent.cli.recover.plan.records.invalid_records import presumed_record
@@ -19,98 +19,27 @@ from agent.decide.recovery.loss import member_lists_of
 from agent.decide.recovery.revisions import generations_without_snapshot
 from agent.decide.recovery.source import best_snapshot, newest_unrecorded
 from agent.decide.shared.unmanaged import unmanaged_urls
-from agent.interfaces import ChunkStore, Clock, Cloud
+from agent.interfaces import Bucket
 from agent.model.aws.fleet import Fleet
-from agent.model.aws.location import Location
-from agent.model.bucket.generation import FIRST_GENERATION, Exclusion, FiledReport, Formed, GenerationRecord
-from agent.model.bucket.handover import Handover, applying_to, may_have_unmanaged_members
-from agent.model.bucket.kept_volumes import Ledger
-from agent.model.bucket.snapshot import IMPORTED_GENERATION, ListedSnapshot, Manifest, SnapshotName
+from agent.model.bucket.generation import FIRST_GENERATION, FiledReport, Formed, GenerationRecord
+from agent.model.bucket.handover import applying_to, may_have_unmanaged_members
+from agent.model.bucket.snapshot import IMPORTED_GENERATION, ListedSnapshot, Manifest
 from agent.model.etcd.cluster import Membership, MemberStatus
 from agent.model.faults import CallError, Unavailable, try_read
-from agent.model.hold import Hold
-from agent.model.ids import ClientUrl, GenerationNumber, InstanceId, PeerUrl
+from agent.model.ids import ClientUrl, GenerationNumber, InstanceId
 from agent.model.known import Unknown, UnknownReason, known_or
 from agent.model.memory import Memory
 from agent.model.memory.bucket import BucketMemory
 from agent.model.memory.expected_instances import awaited_in
-from agent.model.observation import Me, Observation
-from agent.model.policy import Policy
+from agent.model.observation import Observation
+
+if TYPE_CHECKING:
+    from agent.wiring.clients import Wiring
 
 T = TypeVar("T")
 
 
-class RecoveryBucket(Protocol):
-    """The bucket operations for a manual recovery."""
-
-    def head(self, after: GenerationRecord | None) -> GenerationRecord | None: ...
-
-    def newest_records(self) -> tuple[GenerationRecord | None, Mapping[GenerationNumber, Unknown]]: ...
-
-    def records(self, generations: Collection[GenerationNumber]) -> tuple[GenerationRecord, ...]: ...
-
-    def formed(self, generation: GenerationNumber) -> Formed | None: ...
-
-    def location(self, generation: GenerationNumber) -> Location | None: ...
-
-    def each_report(self, generation: GenerationNumber) -> tuple[FiledReport | Unknown, ...]: ...
-
-    def exclusions(self, generation: GenerationNumber) -> tuple[Exclusion, ...]: ...
-
-    def exclude(self, generation: GenerationNumber, exclusion: Exclusion) -> bool: ...
-
-    def volumes(self) -> Ledger: ...
-
-    def hold(self) -> Hold | None: ...
-
-    def handover(self) -> Handover | None: ...
-
-    def snapshots(self) -> tuple[ListedSnapshot, ...]: ...
-
-    def manifest(self, name: SnapshotName) -> Manifest | None: ...
-
-    def create_generation(self, record: GenerationRecord) -> bool: ...
-
-
-class EtcdReader(Protocol):
-    """The etcd operations that find a leader and the member list."""
-
-    def statuses(self, endpoints: Sequence[ClientUrl]) -> Mapping[ClientUrl, MemberStatus | Unknown]: ...
-
-    def listening(self, endpoints: Sequence[ClientUrl]) -> frozenset[ClientUrl]: ...
-
-    def membership(self, endpoint: ClientUrl) -> Membership: ...
-
-
-class RecoveryClients(Protocol):
-    """The clients that are read. Implemented by `agent.wiring.clients.Wiring`."""
-
-    @property
-    def bucket(self) -> RecoveryBucket: ...
-
-    @property
-    def chunks(self) -> ChunkStore: ...
-
-    @property
-    def cloud(self) -> Cloud: ...
-
-    @property
-    def etcd(self) -> EtcdReader: ...
-
-    @property
-    def clock(self) -> Clock: ...
-
-    @property
-    def policy(self) -> Policy: ...
-
-    @property
-    def me(self) -> Me: ...
-
-    @property
-    def peer_url(self) -> Callable[[str], PeerUrl]: ...
-
-
-def read_recovery_report(clients: RecoveryClients) -> RecoveryReport:
+def read_recovery_report(clients: Wiring) -> RecoveryReport:
     """Return the recovery report. Errors of the bucket and of EC2 propagate."""
     bucket, policy = clients.bucket, clients.policy
     head, invalid = _newest_generation(clients)
@@ -180,7 +109,7 @@ def _unless_invalid(read: Callable[[], T]) -> T | Unknown:
         return error.unknown
 
 
-def _newest_generation(clients: RecoveryClients) -> tuple[GenerationRecord | None, Mapping[GenerationNumber, Unknown]]:
+def _newest_generation(clients: Wiring) -> tuple[GenerationRecord | None, Mapping[GenerationNumber, Unknown]]:
     """Return the newest generation's record, and the invalid records that keep the agents from reading it."""
     bucket = clients.bucket
     head = _unless_invalid(partial(bucket.head, None))
@@ -193,16 +122,14 @@ def _newest_generation(clients: RecoveryClients) -> tuple[GenerationRecord | Non
 
 
 def _newest_manifest(
-    bucket: RecoveryBucket, head: GenerationRecord | None, listed: Sequence[ListedSnapshot]
+    bucket: Bucket, head: GenerationRecord | None, listed: Sequence[ListedSnapshot]
 ) -> Manifest | Unknown | None:
     """Return the manifest of the best snapshot, for its member list. An invalid one is Unknown, as for the agents."""
     name = None if head is None else best_snapshot(head, listed)
     return None if name is None else try_read(lambda: bucket.manifest(name))
 
 
-def _imports_since(
-    bucket: RecoveryBucket, head: GenerationRecord, listed: Sequence[ListedSnapshot]
-) -> tuple[Manifest, ...]:
+def _imports_since(bucket: Bucket, head: GenerationRecord, listed: Sequence[ListedSnapshot]) -> tuple[Manifest, ...]:
     names = sorted(each.name for each in listed if each.sound and each.name.generation == IMPORTED_GENERATION)
     found = (try_read(partial(bucket.manifest, name)) for name in names if name.taken_at > head.created_at)
     return tuple(each for each in found if isinstance(each, Manifest))
@@ -231,7 +158,7 @@ def _named_instances(
 Statuses = Mapping[InstanceId, tuple[ClientUrl, MemberStatus]]
 
 
-def _statuses(clients: RecoveryClients, fleet: Fleet, unmanaged: Iterable[ClientUrl]) -> Statuses:
+def _statuses(clients: Wiring, fleet: Fleet, unmanaged: Iterable[ClientUrl]) -> Statuses:
     """Return the answers by instance. An unmanaged member is named by its URL."""
     urls = [*_client_urls(clients, fleet), *((InstanceId(url), url) for url in unmanaged)]
     statuses = clients.etcd.statuses(sorted(url for _, url in urls))
@@ -239,19 +166,19 @@ def _statuses(clients: RecoveryClients, fleet: Fleet, unmanaged: Iterable[Client
     return {name: (url, status) for name, url, status in found if isinstance(status, MemberStatus)}
 
 
-def _listening(clients: RecoveryClients, fleet: Fleet) -> frozenset[InstanceId]:
+def _listening(clients: Wiring, fleet: Fleet) -> frozenset[InstanceId]:
     """Return the instances whose client port accepts connections, even if etcd then refuses the request."""
     urls = _client_urls(clients, fleet)
     found = clients.etcd.listening(sorted(url for _, url in urls))
     return frozenset(name for name, url in urls if url in found)
 
 
-def _client_urls(clients: RecoveryClients, fleet: Fleet) -> list[tuple[InstanceId, ClientUrl]]:
+def _client_urls(clients: Wiring, fleet: Fleet) -> list[tuple[InstanceId, ClientUrl]]:
     urls_at = clients.policy.client_urls
     return [(each.id, url) for each in fleet.up if each.private_ip for url in urls_at(each.private_ip)]
 
 
-def _membership(clients: RecoveryClients, answers: Statuses) -> Membership | Unknown:
+def _membership(clients: Wiring, answers: Statuses) -> Membership | Unknown:
     """Return the member list, read through a quorum by way of the first voter that sees a leader and answers."""
     for url, status in answers.values():
         if status.leader is not None and not status.is_learner:

@@ -14,6 +14,7 @@ import json
 import sys
 from collections.abc import Callable, Collection, Iterable, Iterator, Mapping
 from dataclasses import dataclass
+from typing import TYPE_CHECKING
 
 from agent.cli.recover.plan.choice import Refusal, why_agents_cannot_go_on
 from agent.cli.recover.plan.records.invalid_records import claims_to_spend, plan_superseding
@@ -26,7 +27,7 @@ from agent.cli.recover.plan.records.without_quorum import (
     unrecorded_generation,
 )
 from agent.cli.recover.plan.report import RecoveryReport
-from agent.cli.recover.reading import RecoveryClients, read_recovery_report
+from agent.cli.recover.reading import read_recovery_report
 from agent.interfaces import Bucket
 from agent.model.aws.ebs import EbsVolume
 from agent.model.etcd.cluster import Membership, MemberStatus
@@ -36,6 +37,9 @@ from agent.model.ids import ClientUrl, GenerationNumber, MemberId
 from agent.model.known import UnknownReason
 from agent.system.terminal import one_line
 
+if TYPE_CHECKING:
+    from agent.wiring.clients import Wiring
+
 DONE = "the records are written; the agents resume within seconds, or after `hold off`"
 
 
@@ -43,7 +47,7 @@ DONE = "the records are written; the agents resume within seconds, or after `hol
 class RecordClients:
     """What the command reads and writes."""
 
-    reading: RecoveryClients
+    reading: Wiring
     bucket: Bucket
     volumes: Callable[[], tuple[EbsVolume, ...]]  # lists the volumes that have the cluster's tags
     keeps_volumes: bool  # by this machine's settings
@@ -130,7 +134,7 @@ def _remains(
 
 
 def _answering(
-    clients: RecoveryClients, urls: Iterable[ClientUrl | None], is_ours: Callable[[MemberStatus], bool]
+    clients: Wiring, urls: Iterable[ClientUrl | None], is_ours: Callable[[MemberStatus], bool]
 ) -> dict[MemberId, ClientUrl]:
     """Return where each member answers. EC2 does not list those without an agent."""
     answers = clients.etcd.statuses(sorted({each for each in urls if each})).items()

@@ -1,10 +1,10 @@
-"""What the operator asks of `recover`, and the clients that it needs for that."""
+"""What the operator asks of `recover`."""
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable, Mapping
+from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field
-from typing import TYPE_CHECKING, Protocol
+from typing import TYPE_CHECKING
 
 from agent.cli.recover.locks.steps import Locks
 from agent.cli.recover.plan.access_changes import Replaced
@@ -12,50 +12,13 @@ from agent.cli.recover.plan.choice import Source
 from agent.cli.recover.plan.report import RecoveryReport
 from agent.cli.recover.plan.source_checks import Access
 from agent.cli.recover.write_stop import WriteStopper
-from agent.cli.shared.progress import OnBytes
-from agent.model.bucket.snapshot import BackupInspection, Imported, Manifest, SnapshotName
 from agent.model.ids import ClientUrl, InstanceId
-from agent.model.observation import Me
 
 if TYPE_CHECKING:
     from pathlib import Path
 
-    from agent.bucket.snapshot_stream import Uploaded
-    from agent.cli.recover.reading import RecoveryBucket
-    from agent.cli.recover.sources import OpenedSource
+    from agent.cli.recover.sources import Sources
     from agent.cli.snapshot.point_replay import ReplayedPoint
-
-
-class SourceStore(Protocol):
-    """The snapshot operations for a manual recovery. Implemented by `SnapshotStore`."""
-
-    def verify(self, manifest: Manifest, on_bytes: OnBytes) -> None: ...
-
-    def inspect(self, backup: Manifest | str, on_bytes: OnBytes) -> BackupInspection: ...
-
-    def adopt(self, url: str, name: SnapshotName, on_bytes: OnBytes) -> Uploaded: ...
-
-    def upload(self, name: SnapshotName, blobs: Iterable[bytes], on_bytes: OnBytes) -> Uploaded: ...
-
-    def commit(self, manifest: Manifest) -> None: ...
-
-
-class OtherSources(Protocol):
-    """The sources outside the bucket's snapshots. Implemented by `agent.cli.recover.sources.Sources`."""
-
-    def open(self, text: str, report: RecoveryReport) -> OpenedSource | None: ...
-
-    def still_running(self, imported: Imported) -> tuple[ClientUrl, ...]: ...
-
-
-class RecoveryTarget(Protocol):
-    """The bucket that the recovery writes to, and the identity of this machine."""
-
-    @property
-    def bucket(self) -> RecoveryBucket: ...
-
-    @property
-    def me(self) -> Me: ...
 
 
 @dataclass(frozen=True, slots=True)
@@ -82,7 +45,7 @@ class Request:
     stopper: WriteStopper | None = None  # for a plan that stops writes
     read_locks: Callable[[RecoveryReport, Source, Path | None], Locks] = lambda *_: Locks()
     read_replaced: Callable[[RecoveryReport], Replaced | None] = lambda _: None
-    sources: OtherSources | None = None
+    sources: Sources | None = None
     write_records: Callable[[Mapping[str, object] | None], int] | None = None  # as `--records` does
 
 

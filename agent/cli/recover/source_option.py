@@ -19,7 +19,7 @@ from agent.cli.recover.plan.choice import (
 )
 from agent.cli.recover.plan.older_snapshot import lost_by, newest_readable
 from agent.cli.recover.plan.report import Liveness, RecoveryReport, liveness_of
-from agent.cli.recover.request import RecoveryTarget, Request, Rewind, SourceStore
+from agent.cli.recover.request import Request, Rewind
 from agent.cli.shared.progress import progress
 from agent.cli.shared.snapshot_names import is_outside_the_bucket, resolve_name
 from agent.cli.snapshot.points import Reached
@@ -30,12 +30,14 @@ from agent.model.faults import CallError, Refused
 from agent.model.hold import Hold
 
 if TYPE_CHECKING:
+    from agent.bucket.snapshot_store import SnapshotStore
     from agent.cli.recover.sources import OpenedSource
     from agent.cli.snapshot.point_replay import ReplayedPoint
+    from agent.wiring.clients import Wiring
 
 
 def prepare_source(
-    clients: RecoveryTarget, report: RecoveryReport, request: Request
+    clients: Wiring, report: RecoveryReport, request: Request
 ) -> tuple[Source, OpenedSource | ReplayedPoint | None, Hold | None]:
     """Return the source, its database if that is made on this machine, and the operator's hold."""
     if request.at is None:
@@ -70,7 +72,7 @@ def with_running(source: Source, request: Request) -> Source:
     return source
 
 
-def _source(clients: RecoveryTarget, report: RecoveryReport, request: Request, opened: OpenedSource | None) -> Source:
+def _source(clients: Wiring, report: RecoveryReport, request: Request, opened: OpenedSource | None) -> Source:
     """Return the source that `--from` names. The default is the surviving members, if any may exist."""
     text = request.source
     if opened is not None:
@@ -100,7 +102,7 @@ def _source(clients: RecoveryTarget, report: RecoveryReport, request: Request, o
     return FromSnapshot(manifest, marked_bad=any(each.bad for each in report.listed if each.name == name))
 
 
-def inspect_source(store: SourceStore, source: Source) -> BackupInspection | None:
+def inspect_source(store: SnapshotStore, source: Source) -> BackupInspection | None:
     if not isinstance(source, FromSnapshot | FromUrl):
         return BackupInspection() if isinstance(source, FromNothing) else None
     with progress("reading the backup", 0, sys.stderr) as on_bytes:

@@ -30,19 +30,22 @@ from contextlib import contextmanager, suppress
 from dataclasses import dataclass, replace
 from datetime import datetime, timedelta
 from itertools import starmap
-from typing import Protocol, TypeGuard, TypeVar
+from typing import TYPE_CHECKING, Protocol, TypeGuard, TypeVar
 
 from agent.archive.search import archive_end
-from agent.cli.hold import HoldStore
 from agent.cli.snapshot.points import at_option
 from agent.interfaces import ChunkStore, Clock
 from agent.model.bucket.log_archive import ChunkHeader, Series
-from agent.model.etcd.cluster import STOP_ALARM, Alarm, Membership, MemberStatus, quorum_of
+from agent.model.etcd.cluster import STOP_ALARM, Membership, MemberStatus, quorum_of
 from agent.model.faults import CallError, Refused, Unavailable
 from agent.model.hold import Hold
 from agent.model.ids import ClientUrl, GenerationNumber, MemberId
 from agent.model.known import Unknown, UnknownReason
 from agent.model.policy import Policy
+
+if TYPE_CHECKING:
+    from agent.bucket.client import S3Bucket
+    from agent.etcd.client import EtcdClient
 
 REASON = "`recover --at` stops the cluster. If that command no longer runs, `hold off` brings the cluster back"
 """Release 0.2.0 knows the hold of another run by this beginning, so that of `--from` has it too."""
@@ -52,16 +55,6 @@ FREE_THE_LOCKS = "stop the clients that hold them, wait until their leases have 
 POLL = timedelta(milliseconds=250)
 WAIT_TIMEOUT = timedelta(seconds=30)
 """For each wait, beyond the agents' intervals. etcd takes seconds to stop, and a standby shipper to take over."""
-
-
-class StoppableEtcd(Protocol):
-    """The etcd operations that stop writes. Implemented by `EtcdClient`."""
-
-    def statuses(self, endpoints: Sequence[ClientUrl]) -> Mapping[ClientUrl, MemberStatus | Unknown]: ...
-
-    def raise_alarm(self, endpoint: ClientUrl, alarm: Alarm) -> None: ...
-
-    def disarm(self, endpoint: ClientUrl, alarm: Alarm) -> None: ...
 
 
 @dataclass(frozen=True, slots=True)
@@ -119,9 +112,9 @@ class Stopped:
 class WriteStopper:
     """The clients for the procedure above. `say` tells the operator of its progress, and must not raise."""
 
-    holds: HoldStore
+    holds: S3Bucket
     chunks: ChunkStore
-    etcd: StoppableEtcd
+    etcd: EtcdClient
     clock: Clock
     policy: Policy
     who: str

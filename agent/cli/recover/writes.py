@@ -12,7 +12,7 @@ from agent.cli.recover.output import point_as_json, say
 from agent.cli.recover.plan.choice import FromNothing, FromPoint, FromSnapshot, FromUrl, RecoveryPlan, Source
 from agent.cli.recover.plan.points import DELETES_GO_ON
 from agent.cli.recover.plan.report import RecoveryReport, liveness_of
-from agent.cli.recover.request import Operator, RecoveryTarget, Request, SourceStore
+from agent.cli.recover.request import Operator, Request
 from agent.cli.recover.write_stop import WriteStopper
 from agent.cli.shared.progress import progress
 from agent.decide.formation.first_generation import record_of
@@ -26,11 +26,13 @@ from agent.model.known import UnknownReason
 from agent.telemetry.recovery import report_line, verdict
 
 if TYPE_CHECKING:
+    from agent.bucket.snapshot_store import SnapshotStore
     from agent.bucket.snapshot_stream import Uploaded
+    from agent.wiring.clients import Wiring
 
 
 def write_record(
-    clients: RecoveryTarget,
+    clients: Wiring,
     before: GenerationRecord | None,
     record: GenerationRecord,
     plan: RecoveryPlan,
@@ -61,14 +63,14 @@ def write_record(
     return notes
 
 
-def write_exclusions(clients: RecoveryTarget, plan: RecoveryPlan) -> tuple[str, ...]:
+def write_exclusions(clients: Wiring, plan: RecoveryPlan) -> tuple[str, ...]:
     for each in plan.exclusions:
         clients.bucket.exclude(plan.generation, each)  # False means that the exclusion already exists
     return tuple(f"generations/{plan.generation:06d}/excluded/{each.key}" for each in plan.exclusions)
 
 
 def verified_source(
-    clients: RecoveryTarget, store: SourceStore, report: RecoveryReport, source: Source, revision: int
+    clients: Wiring, store: SnapshotStore, report: RecoveryReport, source: Source, revision: int
 ) -> Source:
     """Return the source after verifying its snapshot, before any record names it. An external file is imported."""
     if isinstance(source, FromUrl):
@@ -80,9 +82,7 @@ def verified_source(
     return source
 
 
-def import_snapshot(
-    clients: RecoveryTarget, store: SourceStore, report: RecoveryReport, url: str, revision: int
-) -> Manifest:
+def import_snapshot(clients: Wiring, store: SnapshotStore, report: RecoveryReport, url: str, revision: int) -> Manifest:
     """Upload and verify a file from `etcdctl snapshot save`, and write a manifest for it."""
     name = SnapshotName(IMPORTED_GENERATION, revision, report.o.now.replace(microsecond=0))
     with progress("importing the file", 0, sys.stderr) as on_bytes:
@@ -91,7 +91,7 @@ def import_snapshot(
 
 
 def import_empty_snapshot(
-    clients: RecoveryTarget, store: SourceStore, report: RecoveryReport, plan: RecoveryPlan
+    clients: Wiring, store: SnapshotStore, report: RecoveryReport, plan: RecoveryPlan
 ) -> Manifest | None:
     """Return None if S3 refuses it and no cluster may be alive: this last resort must work without snapshots."""
     name = SnapshotName(IMPORTED_GENERATION, 0, report.o.now.replace(microsecond=0))
@@ -105,7 +105,7 @@ def import_empty_snapshot(
 
 
 def _commit_import(
-    clients: RecoveryTarget, store: SourceStore, report: RecoveryReport, name: SnapshotName, uploaded: Uploaded
+    clients: Wiring, store: SnapshotStore, report: RecoveryReport, name: SnapshotName, uploaded: Uploaded
 ) -> Manifest:
     manifest = Manifest(
         name=name,

@@ -6,7 +6,6 @@ import sys
 from typing import TYPE_CHECKING
 
 from agent.cli.shared.progress import progress
-from agent.cli.snapshot.clients import SnapshotTasks
 from agent.cli.snapshot.points import in_utc
 from agent.model.bucket.snapshot import IMPORTED_GENERATION, Manifest, Origin
 from agent.model.etcd.cluster import MemberStatus
@@ -17,6 +16,7 @@ from agent.system.terminal import one_line
 
 if TYPE_CHECKING:
     from agent.cli.snapshot.point_replay import ReplayedPoint
+    from agent.tasks.dispatch import Tasks
     from agent.wiring.instance import InstanceWiring
 
 RESCUE_HINT = "the agents save the data of surviving members; `etcd-asg-agent plan` shows what they wait for"
@@ -51,7 +51,7 @@ def local_voter(wiring: InstanceWiring) -> tuple[GenerationNumber, MemberStatus]
     return (generation if formed is None or formed.cluster_id == status.cluster_id else IMPORTED_GENERATION), status
 
 
-def take(tasks: SnapshotTasks, generation: GenerationNumber, expected_bytes: int, *, as_json: bool) -> int:
+def take(tasks: Tasks, generation: GenerationNumber, expected_bytes: int, *, as_json: bool) -> int:
     """Upload a snapshot of the local etcd and print its manifest."""
     with progress("taking a snapshot", expected_bytes, sys.stderr) as on_bytes:
         manifest = tasks.take(generation, Origin.DEMAND, None, on_bytes)

@@ -4,10 +4,10 @@ from __future__ import annotations
 
 import sys
 from collections.abc import Sequence
+from typing import TYPE_CHECKING
 
 from agent.archive.expiry import expired_chunks
 from agent.cli.shared.output import print_json
-from agent.cli.snapshot.clients import SnapshotBucket
 from agent.interfaces import ChunkStore
 from agent.model.bucket.generation import GenerationRecord
 from agent.model.bucket.retention import expired, kept_for
@@ -17,10 +17,11 @@ from agent.model.known import UnknownReason
 from agent.model.policy import Policy
 from agent.system.terminal import one_line
 
+if TYPE_CHECKING:
+    from agent.bucket.client import S3Bucket
 
-def prune(
-    bucket: SnapshotBucket, policy: Policy, *, chunks: ChunkStore | None = None, dry_run: bool, as_json: bool
-) -> int:
+
+def prune(bucket: S3Bucket, policy: Policy, *, chunks: ChunkStore | None = None, dry_run: bool, as_json: bool) -> int:
     """Delete the snapshots that the retention settings do not keep, and print why the others are kept."""
     head = bucket.head(None)
     listed = bucket.snapshots()
@@ -46,7 +47,7 @@ def prune(
 
 
 def _prune_chunks(
-    bucket: SnapshotBucket,
+    bucket: S3Bucket,
     chunks: ChunkStore,
     left: Sequence[ListedSnapshot],
     head: GenerationRecord,

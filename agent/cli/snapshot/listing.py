@@ -7,11 +7,10 @@ from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
 from dataclasses import asdict
 from datetime import timedelta
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
 from agent.cli.shared.output import age, print_json
 from agent.cli.shared.snapshot_names import latest
-from agent.cli.snapshot.clients import SnapshotBucket
 from agent.cli.snapshot.points import in_utc
 from agent.cli.snapshot.reach import Period, periods
 from agent.decide.recovery import archived_snapshot
@@ -25,10 +24,13 @@ from agent.model.known import Unknown
 from agent.system.layout import table
 from agent.system.terminal import one_line
 
+if TYPE_CHECKING:
+    from agent.bucket.client import S3Bucket
+
 PARALLEL_READS = 8
 
 
-def show_list(bucket: SnapshotBucket, installed: str = "", *, chunks: ChunkStore | None = None, as_json: bool) -> int:
+def show_list(bucket: S3Bucket, installed: str = "", *, chunks: ChunkStore | None = None, as_json: bool) -> int:
     """Print all snapshots, newest first. `installed` is the local etcd version, or "" if unknown."""
     head = bucket.head(None)
     listed = bucket.snapshots()
@@ -58,7 +60,7 @@ def show_list(bucket: SnapshotBucket, installed: str = "", *, chunks: ChunkStore
     return 0
 
 
-def _readable_manifests(bucket: SnapshotBucket, listed: Iterable[ListedSnapshot]) -> dict[SnapshotName, Manifest]:
+def _readable_manifests(bucket: S3Bucket, listed: Iterable[ListedSnapshot]) -> dict[SnapshotName, Manifest]:
     def read(name: SnapshotName) -> Manifest | None:
         with suppress(CallError):  # `verify` tells of that
             return bucket.manifest(name)
@@ -97,7 +99,7 @@ def _period_lines(reach: list[Period] | Unknown) -> Iterator[str]:
         yield f"  generation {each.generation}: from {since} to {until}, {revisions}"
 
 
-def _too_new(bucket: SnapshotBucket, name: SnapshotName, installed: str) -> str:
+def _too_new(bucket: S3Bucket, name: SnapshotName, installed: str) -> str:
     """Return why the installed etcd cannot restore the snapshot, or "" if it can or that is unknown."""
     try:
         manifest = bucket.manifest(name) if installed else None
@@ -111,7 +113,7 @@ def _too_new(bucket: SnapshotBucket, name: SnapshotName, installed: str) -> str:
 
 
 def _row(
-    bucket: SnapshotBucket, head: GenerationRecord | None, snapshot: ListedSnapshot, is_best: bool, too_new: str
+    bucket: S3Bucket, head: GenerationRecord | None, snapshot: ListedSnapshot, is_best: bool, too_new: str
 ) -> dict[str, Any]:
     """Return one entry of `snapshot list --json`. The table is made from the same entries.
 
@@ -135,7 +137,7 @@ def _row(
     }
 
 
-def _state(bucket: SnapshotBucket, each: ListedSnapshot) -> tuple[str, str]:
+def _state(bucket: S3Bucket, each: ListedSnapshot) -> tuple[str, str]:
     """Return the snapshot's state, and the reason if it is not sound."""
     if each.bad:
         return "bad", bucket.why_bad(each.name) or "no reason given"

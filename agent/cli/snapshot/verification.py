@@ -3,21 +3,25 @@
 from __future__ import annotations
 
 import sys
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
 from agent.cli.shared.exit_codes import EXIT_FAILED
 from agent.cli.shared.output import print_json
 from agent.cli.shared.progress import progress
 from agent.cli.shared.snapshot_names import resolve_name
-from agent.cli.snapshot.clients import SnapshotBucket, SnapshotTasks, Verifier
 from agent.model.bucket.snapshot import RestoreTestResult, SnapshotName
 from agent.model.faults import CallError, Refused, Unavailable
 from agent.model.ids import InstanceId
 from agent.model.known import UnknownReason
 from agent.system.terminal import one_line
 
+if TYPE_CHECKING:
+    from agent.bucket.client import S3Bucket
+    from agent.bucket.snapshot_store import SnapshotStore
+    from agent.tasks.dispatch import Tasks
 
-def verify(bucket: SnapshotBucket, verifier: Verifier, which: str | None, *, mark: bool, as_json: bool) -> int:
+
+def verify(bucket: S3Bucket, store: SnapshotStore, which: str | None, *, mark: bool, as_json: bool) -> int:
     """Download and check one snapshot, or all that have a manifest if `which` is None."""
     head = bucket.head(None)
     listed = bucket.snapshots()
@@ -25,7 +29,7 @@ def verify(bucket: SnapshotBucket, verifier: Verifier, which: str | None, *, mar
     names = sorted(every, reverse=True) if which is None else [resolve_name(which, head, listed)]
     results = []
     for name in names:
-        results.append(_verify_one(bucket, verifier, name, mark=mark))
+        results.append(_verify_one(bucket, store, name, mark=mark))
         if not as_json:
             print(_result_line(results[-1]))
     if as_json:
@@ -35,7 +39,7 @@ def verify(bucket: SnapshotBucket, verifier: Verifier, which: str | None, *, mar
     return 0 if all(each["state"] == "sound" for each in results) else EXIT_FAILED
 
 
-def _verify_one(bucket: SnapshotBucket, verifier: Verifier, name: SnapshotName, *, mark: bool) -> dict[str, Any]:
+def _verify_one(bucket: S3Bucket, store: SnapshotStore, name: SnapshotName, *, mark: bool) -> dict[str, Any]:
     """Return the result for one snapshot: `sound`, `bad` (corrupt) or `unread` (unknown, and never marked)."""
     result: dict[str, Any] = {"name": str(name), "marked": False}
     manifest = None
@@ -44,7 +48,7 @@ def _verify_one(bucket: SnapshotBucket, verifier: Verifier, name: SnapshotName, 
         if manifest is None:
             return result | {"state": "unread", "why": "it has no manifest"}
         with progress(str(name), manifest.size_bytes, sys.stderr) as on_bytes:
-            verifier.verify(manifest, on_bytes)
+            store.verify(manifest, on_bytes)
     except CallError as trouble:
         final = (Refused, Unavailable) if manifest is None else Refused  # unavailable data is not proven bad
         bad = isinstance(trouble, final) and trouble.unknown.why is UnknownReason.MALFORMED
@@ -61,7 +65,7 @@ def _result_line(result: dict[str, Any]) -> str:
     return f"{result['state']:<6}  {result['name']}  {result['why']}{marked}"
 
 
-def restore_test(bucket: SnapshotBucket, tasks: SnapshotTasks, which: str, me: InstanceId, *, as_json: bool) -> int:
+def restore_test(bucket: S3Bucket, tasks: Tasks, which: str, me: InstanceId, *, as_json: bool) -> int:
     """Run a restore test and print the result that it recorded in the bucket."""
     name = resolve_name(which, bucket.head(None), bucket.snapshots())
     manifest = bucket.manifest(name)

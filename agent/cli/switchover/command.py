@@ -5,16 +5,16 @@ from __future__ import annotations
 import argparse
 import json
 import sys
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass, replace
 from datetime import timedelta
 from functools import partial
-from typing import Protocol
 from urllib.parse import urlsplit
 
 from agent.cli.shared.settings_arguments import add_settings_arguments, load_settings
 from agent.cli.switchover.plan import Candidates, NoTransfer, Transfer, choose
+from agent.interfaces import Etcd
 from agent.model.aws.fleet import FleetDescription
 from agent.model.aws.partial_listing import described
 from agent.model.etcd.cluster import Member, Membership, MemberStatus
@@ -40,18 +40,6 @@ reboot, or under a spot interruption notice. Without --to, the voter that has ap
 
 A hold pauses only the agents: this command works during one, and leaves it on. The agents move the leadership
 away only from a slow or hung disk. Exit code 0 if the chosen voter leads, also if it did so already; otherwise 1."""
-
-
-class Etcd(Protocol):
-    """The etcd operations of a switchover."""
-
-    def statuses(self, endpoints: Sequence[ClientUrl]) -> Mapping[ClientUrl, MemberStatus | Unknown]: ...
-
-    def probe(self, via: ClientUrl, endpoints: Sequence[ClientUrl]) -> Mapping[ClientUrl, MemberStatus | Unknown]: ...
-
-    def membership(self, endpoint: ClientUrl) -> Membership: ...
-
-    def move_leader(self, endpoint: ClientUrl, to: MemberId) -> None: ...
 
 
 def add_arguments(parser: argparse.ArgumentParser) -> None:

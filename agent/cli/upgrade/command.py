@@ -12,13 +12,12 @@ from collections.abc import Callable, Iterator, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass, replace
 from functools import partial
-from typing import TYPE_CHECKING, Protocol
+from typing import TYPE_CHECKING
 from urllib.parse import urlsplit
 
-from agent.cli.recover.reading import RecoveryClients, read_recovery_report
+from agent.cli.recover.reading import read_recovery_report
 from agent.cli.shared.output import age
 from agent.cli.shared.settings_arguments import add_settings_arguments, load_settings
-from agent.cli.snapshot.clients import Verifier
 from agent.cli.upgrade.plan import (
     Downgrade,
     Running,
@@ -31,7 +30,6 @@ from agent.cli.upgrade.plan import (
 )
 from agent.decide.upgrade.checks import Problem
 from agent.decide.upkeep.snapshots import newest_snapshot
-from agent.loop.other_members import Statuses
 from agent.model.bucket.snapshot import Manifest
 from agent.model.decision.reasons import Blocker
 from agent.model.etcd.cluster import Member, Membership
@@ -55,6 +53,8 @@ from agent.summary.wording import PEER_TLS_FAILS, TLS_FAILS
 from agent.telemetry.json_values import plain
 
 if TYPE_CHECKING:
+    from agent.bucket.snapshot_store import SnapshotStore
+    from agent.etcd.client import EtcdClient
     from agent.wiring.clients import Wiring
 
 EXIT_FAILED = 1
@@ -154,7 +154,7 @@ def back_with(args: argparse.Namespace, clients: Wiring, tls_problems: tuple[Pro
     return driver.cancel() if args.cancel else driver.run(args.to, wait=not args.no_wait)
 
 
-def read_cluster(clients: RecoveryClients) -> Running:
+def read_cluster(clients: Wiring) -> Running:
     """Return the members of the newest generation with their statuses. Raise Unavailable without a quorum."""
     found = read_recovery_report(clients)
     if found.invalid_documents:
@@ -169,7 +169,7 @@ def read_cluster(clients: RecoveryClients) -> Running:
     raise Unavailable(UnknownReason.UNREACHABLE, "no quorum answers, so the cluster's version is unknown: see `status`")
 
 
-def probed(cluster: Running, etcd: Downgrades) -> Running:
+def probed(cluster: Running, etcd: EtcdClient) -> Running:
     """Return the cluster with the members' status after a new commit: an idle cluster shows no hung disk."""
     assert isinstance(cluster.o.membership, Membership)
     urls = filter(None, map(cluster.policy.client_url_of, cluster.o.membership.members))
@@ -231,23 +231,13 @@ def _problem_lines(step: Step) -> Iterator[str]:
             yield f"{label:>13}: {each.fact}\n{'fix':>13}: {each.fix}"
 
 
-class Downgrades(Protocol):
-    """The calls to etcd that a change of version needs."""
-
-    def probe(self, via: ClientUrl, endpoints: Sequence[ClientUrl]) -> Statuses: ...
-
-    def enable_downgrade(self, endpoint: ClientUrl, to: Minor) -> None: ...
-
-    def cancel_downgrade(self, endpoint: ClientUrl) -> None: ...
-
-
 @dataclass(frozen=True, slots=True)
 class Downgrader:
     """The driver of one downgrade. It keeps no state: each read of the cluster gives the current stage."""
 
     read: Callable[[], Running]
-    etcd: Downgrades
-    store: Verifier
+    etcd: EtcdClient
+    store: SnapshotStore
     pause: Callable[[], object]
 
     def run(self, target: str, *, wait: bool) -> int:

@@ -7,13 +7,10 @@ from dataclasses import dataclass
 from typing import Protocol
 
 from agent.cli.volumes.plan.attachment import Records
-from agent.interfaces import Clock, VolumeTags
+from agent.interfaces import Bucket, Clock, Cloud, Metadata, VolumeTags
 from agent.model.aws.ebs import EbsVolume, VolumeSize
-from agent.model.aws.fleet import Fleet, FleetDescription, Transition
+from agent.model.aws.fleet import FleetDescription
 from agent.model.aws.partial_listing import described
-from agent.model.aws.spot import SpotNotice
-from agent.model.bucket.generation import GenerationRecord
-from agent.model.bucket.kept_volumes import Ledger
 from agent.model.faults import try_read
 from agent.model.ids import InstanceId, VolumeId
 from agent.model.known import Unknown
@@ -33,41 +30,15 @@ class Volumes(VolumeTags, Protocol):
     def detach(self, volume: VolumeId, instance: InstanceId) -> None: ...
 
 
-class Ledgers(Protocol):
-    """The part of `agent.interfaces.Bucket` that says what the volumes hold."""
-
-    def volumes(self) -> Ledger: ...
-
-    def head(self, after: GenerationRecord | None) -> GenerationRecord | None: ...
-
-
-class Hooks(Protocol):
-    """The part of `agent.interfaces.Cloud` that reads the fleet and answers this instance's hooks."""
-
-    def fleet(self, also: frozenset[InstanceId], desired_capacity_too: bool) -> Fleet: ...
-
-    def complete_hook(self, transition: Transition) -> None: ...
-
-    def heartbeat_hook(self, transition: Transition) -> None: ...
-
-
-class Notices(Protocol):
-    """The part of `agent.interfaces.Metadata` that announces a termination."""
-
-    def target_lifecycle_state(self) -> str | None: ...
-
-    def spot_notice(self) -> SpotNotice | None: ...
-
-
 @dataclass(frozen=True, slots=True)
 class VolumeClients:
     """All clients of one `volumes attach` or `volumes detach`."""
 
     clock: Clock
     ebs: Volumes
-    bucket: Ledgers
-    cloud: Hooks
-    metadata: Notices
+    bucket: Bucket
+    cloud: Cloud
+    metadata: Metadata
     say: Callable[[str], None]  # prints one line for the operator
 
     def fleet(self, also: frozenset[InstanceId] = frozenset()) -> FleetDescription | Unknown:
@@ -76,7 +47,7 @@ class VolumeClients:
         return described(found) or found
 
 
-def read_records(bucket: Ledgers) -> Records:
+def read_records(bucket: Bucket) -> Records:
     """Return the ledger and the newest generation. The ledger is read first, so no entry is of a later generation."""
     ledger = bucket.volumes()
     newest = bucket.head(None)

@@ -44,7 +44,7 @@ class Merged:
 
 @dataclass(frozen=True, slots=True)
 class Databases:
-    """Implements `agent.cli.recover.locks.steps.LockDatabases`. Methods raise CallError, and delete their files."""
+    """The work on database files. Methods raise CallError, and delete their files."""
 
     tasks: ArchiveTasks
     snapshot: Callable[[ClientUrl], Iterable[bytes]]

@@ -13,7 +13,7 @@ from collections.abc import Callable, Collection, Iterable, Iterator
 from contextlib import AbstractContextManager, ExitStack
 from dataclasses import dataclass, replace
 from pathlib import Path
-from typing import TYPE_CHECKING, Protocol
+from typing import TYPE_CHECKING
 
 from agent.cli.recover.locks import wording
 from agent.cli.recover.plan import present_state
@@ -23,14 +23,13 @@ from agent.cli.recover.plan.points import deletes_go_on, living_cluster, why_the
 from agent.cli.recover.plan.report import RecoveryReport
 from agent.cli.recover.write_stop import Applied, End
 from agent.model.bucket.generation import GenerationRecord
-from agent.model.bucket.log_archive import ChunkHeader
-from agent.model.bucket.snapshot import Manifest, SnapshotName
+from agent.model.bucket.snapshot import Manifest
 from agent.model.faults import CallError, Refused
-from agent.model.ids import ClientUrl, GenerationNumber
+from agent.model.ids import GenerationNumber
 from agent.system.quoting import abridged
 
 if TYPE_CHECKING:
-    from agent.cli.recover.locks.databases import Merged
+    from agent.cli.recover.locks.databases import Databases, Merged
 
 BY_HAND = "stop the clients that hold locks first, such as Patroni, and start the present holders first afterwards"
 STOPS = "to keep keys, a living cluster first stops taking writes. If this command is killed then, run `hold off`"
@@ -38,28 +37,6 @@ NOTHING_LATER = "no key is kept, because the bucket has no later state than the 
 QUESTION = "Keep the locks as they are now? That is the safe way. [Y/n] "
 QUESTION_IN_DOUBT = "Keep the locks as they are last known? They are newer than the source's, but may be stale. [Y/n] "
 MAY_RETURN = "a lock that such a cluster releases after the last check returns, until its holder's lease ends"
-
-
-class LockDatabases(Protocol):
-    """The work on database files. Implemented by `agent.cli.recover.locks.databases.Databases`."""
-
-    def of_snapshot(self, manifest: Manifest) -> AbstractContextManager[Path]: ...
-
-    def of_name(self, name: SnapshotName) -> AbstractContextManager[Path]: ...
-
-    def of_member(self, url: ClientUrl, size_bytes: int) -> AbstractContextManager[Path]: ...
-
-    def of_bucket(self, generation: GenerationNumber, last: ChunkHeader | None) -> AbstractContextManager[Path]: ...
-
-    def revision(self, database: Path) -> int: ...
-
-    def compare(self, source: Path, present: Path, keep: Keep) -> Comparison: ...
-
-    def has_all(self, database: Path, keys: Collection[bytes]) -> bool: ...
-
-    def check_merge(self, source: Path, present: Path, compared: Comparison, keep: Keep) -> None: ...
-
-    def store_merged(self, source: Path, present: Path, keep: Keep, like: Manifest) -> Merged: ...
 
 
 def add_keep_arguments(parser: argparse.ArgumentParser) -> None:
@@ -96,7 +73,7 @@ def keep_of(args: argparse.Namespace) -> Keep:
 class Merger:
     """Merges one source with the last state of the newest generation. Methods raise CallError."""
 
-    files: LockDatabases
+    files: Databases
     database: Path  # the source's
     report: RecoveryReport
 
@@ -202,7 +179,7 @@ class Locks:
 class LockReader:
     """Compares a source with the present. Its files last until `cleanup` is closed."""
 
-    databases: Callable[[], AbstractContextManager[LockDatabases]]
+    databases: Callable[[], AbstractContextManager[Databases]]
     cleanup: ExitStack
     keep: Keep
     yes: bool = False  # no prompt will offer to keep the locks
@@ -260,7 +237,7 @@ class LockReader:
             merger=Merger(files, database, report),
         )
 
-    def _obstacle(self, files: LockDatabases, source: Path, present: Path, compared: Comparison) -> str:
+    def _obstacle(self, files: Databases, source: Path, present: Path, compared: Comparison) -> str:
         """Return why a merge would fail, while the cluster still runs. Raise CallError if the flags ask for one."""
         try:
             if self.keep or compared.locks():
@@ -281,7 +258,7 @@ def _generation(report: RecoveryReport) -> GenerationNumber:
     return report.head.generation
 
 
-def _last_state(files: LockDatabases, report: RecoveryReport, last: End | None) -> AbstractContextManager[Path]:
+def _last_state(files: Databases, report: RecoveryReport, last: End | None) -> AbstractContextManager[Path]:
     if isinstance(last, Applied):
         return files.of_member(last.url, last.status.db_size_bytes)
     if last is None and (seed := present_state.seed_as_present(report)) is not None:
@@ -290,7 +267,7 @@ def _last_state(files: LockDatabases, report: RecoveryReport, last: End | None) 
 
 
 def _present(
-    files: LockDatabases, reading: ExitStack, report: RecoveryReport, source: FromSnapshot | FromPoint
+    files: Databases, reading: ExitStack, report: RecoveryReport, source: FromSnapshot | FromPoint
 ) -> tuple[Path, str | None]:
     """Return the newest state that can be read, and why the log archive cannot give the last one.
 
