@@ -12,6 +12,7 @@ from collections.abc import Callable
 from datetime import datetime, timedelta
 from typing import TYPE_CHECKING
 
+from agent.cli.shared.exit_codes import EXIT_USAGE
 from agent.cli.shared.settings_arguments import add_settings_arguments, load_settings
 from agent.cli.shared.whoami import whoami
 from agent.model.hold import HOLD_TAG, Hold
@@ -22,7 +23,6 @@ if TYPE_CHECKING:
     from agent.bucket.client import S3Bucket
     from agent.interfaces import Clock
 
-EXIT_USAGE = 2
 
 DESCRIPTION = f"""\
 Paused during a hold: adding, promoting and removing members; forming, recovering and defragmenting the cluster;

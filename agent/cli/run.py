@@ -6,11 +6,10 @@ import logging
 import os
 from typing import NoReturn
 
+from agent.cli.shared.exit_codes import EXIT_FAILED
 from agent.cli.shared.settings_arguments import add_settings_arguments, load_settings
 from agent.model.faults import CallError
 from agent.settings.problems import SettingsError
-
-EXIT_FAILED = 1
 
 DESCRIPTION = "Runs the agent until SIGTERM. Stopping the agent does not stop etcd or change the member list."
 

@@ -17,6 +17,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING
 from urllib.parse import unquote
 
+from agent.cli.shared.exit_codes import EXIT_USAGE
 from agent.cli.shared.suggestions import did_you_mean
 from agent.model.faults import Refused
 from agent.system.terminal import one_line
@@ -25,7 +26,6 @@ from agent.telemetry.runbook_source import RUNBOOK, files, parse, words
 if TYPE_CHECKING:
     from markdown_it.token import Token
 
-EXIT_USAGE = 2
 WIDEST = 120
 PREFIXES = ("", "waiting-", "unknown-", "etcd")
 """May be left out: a metric's label says `quorum` for the entry `waiting-quorum`."""

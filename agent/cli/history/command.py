@@ -15,6 +15,7 @@ from pathlib import Path
 from agent.bucket.client import S3Bucket
 from agent.cli.history import timeline
 from agent.cli.history.timeline import Entry
+from agent.cli.shared.exit_codes import EXIT_FAILED
 from agent.cli.shared.settings_arguments import add_settings_arguments, load_settings
 from agent.host import history_file
 from agent.host.disk import DataRoot
@@ -33,7 +34,6 @@ DEFAULT_LINES = 30
 RESTORE_TESTS = 200
 """The most records to read. Each is one request, and they never expire."""
 AGO = Duration(timedelta(0), timedelta(days=36500))
-EXIT_FAILED = 1
 
 DESCRIPTION = f"""\
 Shows what changed, oldest first, with times in UTC.

@@ -28,6 +28,7 @@ from agent.cli.recover.plan.records.without_quorum import (
 )
 from agent.cli.recover.plan.report import RecoveryReport
 from agent.cli.recover.reading import read_recovery_report
+from agent.cli.shared.exit_codes import EXIT_FAILED
 from agent.interfaces import Bucket
 from agent.model.aws.ebs import EbsVolume
 from agent.model.etcd.cluster import Membership, MemberStatus
@@ -73,7 +74,7 @@ def recover_records(
         return 0
     if not confirmed(plan):
         _print_result(plan, "nothing was done: it was not confirmed", as_json)
-        return 1
+        return EXIT_FAILED
     fresh = read_plan(clients, by, why, exclude)
     if list(_effects(fresh)) != list(_effects(plan)):
         raise Refused("things changed meanwhile: run this command again, and review the plan", UnknownReason.OURS)

@@ -8,7 +8,7 @@ import os
 import sys
 from pathlib import Path
 
-from agent.cli.shared.exit_codes import EXIT_BAD_SETTINGS
+from agent.cli.shared.exit_codes import EXIT_USAGE
 from agent.settings import loading
 from agent.settings.loading import DEFAULT_PATH
 from agent.settings.problems import Problem, SettingsError
@@ -55,4 +55,4 @@ def print_problems(error: SettingsError, *, as_json: bool = False) -> int:
     else:
         for problem in error.problems:
             print(problem, file=sys.stderr)
-    return EXIT_BAD_SETTINGS
+    return EXIT_USAGE

@@ -13,6 +13,7 @@ from datetime import timedelta
 from itertools import groupby
 from typing import Any
 
+from agent.cli.shared.exit_codes import EXIT_FAILED
 from agent.cli.shared.settings_arguments import add_settings_arguments, load_settings
 from agent.model.faults import CallError, Unavailable
 from agent.settings.schema import Settings
@@ -29,7 +30,6 @@ DESCRIPTION = """Shows whether the cluster is healthy, what is wrong and what to
 the agent on this instance does, and the last changes. If that agent is down, this command reads etcd, EC2 and the
 bucket itself, and exits with 1."""
 
-EXIT_FAILED = 1
 CHECK_EXITS = {Health.HEALTHY: 0, Health.DEGRADED: 3, Health.NO_QUORUM: 4, Health.UNKNOWN: EXIT_FAILED}
 WATCH_INTERVAL = timedelta(seconds=2)
 CHANGES_SHOWN = 3

@@ -16,6 +16,7 @@ from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
+from agent.cli.shared.exit_codes import EXIT_USAGE
 from agent.cli.shared.settings_arguments import add_settings_arguments, load_settings
 from agent.cli.shared.whoami import whoami
 from agent.cli.tls.handshakes import check_members
@@ -47,7 +48,6 @@ if TYPE_CHECKING:
     from agent.tls.signing import CertificateSpec
 
 
-EXIT_USAGE = 2
 LIFETIME = Duration(timedelta(minutes=1), timedelta(days=366))
 CLIENT_NAME = re.compile(r"[A-Za-z0-9][A-Za-z0-9._@-]{0,62}")
 

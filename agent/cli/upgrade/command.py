@@ -16,6 +16,7 @@ from typing import TYPE_CHECKING
 from urllib.parse import urlsplit
 
 from agent.cli.recover.reading import read_recovery_report
+from agent.cli.shared.exit_codes import EXIT_FAILED
 from agent.cli.shared.output import age
 from agent.cli.shared.settings_arguments import add_settings_arguments, load_settings
 from agent.cli.upgrade.plan import (
@@ -57,7 +58,6 @@ if TYPE_CHECKING:
     from agent.etcd.client import EtcdClient
     from agent.wiring.clients import Wiring
 
-EXIT_FAILED = 1
 
 _PLAN = """Shows the steps from the running etcd version to another one, what blocks them, and what to do first.
 It changes nothing. Flags are checked in this command's settings: pass --config to check those of a new image.
