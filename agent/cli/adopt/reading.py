@@ -4,9 +4,10 @@ from __future__ import annotations
 
 from collections.abc import Callable, Collection, Iterable, Mapping
 from dataclasses import dataclass, replace
-from functools import partial
 
 from agent.cli.adopt.plan.values import Alert, Facts
+from agent.cli.shared.cluster import read_membership
+from agent.cli.shared.holds import cluster_holds
 from agent.decide.formation.agentless_groups import with_agentless_groups
 from agent.decide.shared.unmanaged import unmanaged_urls
 from agent.decide.upkeep.snapshots import last_snapshot_age
@@ -15,7 +16,6 @@ from agent.model.aws.fleet import Fleet, Instance
 from agent.model.bucket.handover import Direction, Phase, applying_to
 from agent.model.etcd.cluster import MOST_VOTERS, Membership, MemberStatus
 from agent.model.faults import Refused, try_read
-from agent.model.hold import Hold, in_force
 from agent.model.ids import ClientUrl, ClusterId, GenerationNumber, Nonce
 from agent.model.known import Unknown, UnknownReason
 from agent.model.memory import Memory
@@ -57,7 +57,7 @@ def read_facts(
     entry = applying_to(record, last)
     age = last_snapshot_age(record, bucket.snapshots())
     fleet = try_read(lambda: clients.cloud.fleet(frozenset(), True))
-    hold = _hold(bucket.hold(), fleet)
+    hold = next(iter(cluster_holds(fleet, bucket.hold(), has_generation=True)), None)
     addresses = () if isinstance(fleet, Unknown) else (each.private_ip for each in fleet.up if each.private_ip)
     known = {*endpoints, *unmanaged_urls(record, entry), *map(clients.policy.client_url, addresses)} - {*ending}
     cluster_id = record.adopted_cluster if formed is None else formed.cluster_id
@@ -93,11 +93,6 @@ def probed(clients: HandoverClients, facts: Facts, via: ClientUrl) -> Facts:
     return replace(facts, statuses={id_: s for id_, s in answers if isinstance(s, MemberStatus) and s.member_id == id_})
 
 
-def _hold(in_bucket: Hold | None, fleet: Fleet | Unknown) -> Hold | None:
-    tagged = () if isinstance(fleet, Unknown) else (each.hold for each in fleet.groups)
-    return next(iter(in_force(in_bucket, *tagged, has_generation=True)), None)
-
-
 def _statuses(etcd: Etcd, urls: Iterable[ClientUrl]) -> Statuses:
     wanted = sorted(urls)
     return etcd.statuses(wanted) if wanted else {}
@@ -110,14 +105,8 @@ def _of_cluster(cluster_id: ClusterId | None, answers: Statuses) -> dict[ClientU
 
 def _membership(etcd: Etcd, members: Mapping[ClientUrl, MemberStatus], answers: Statuses) -> Membership | Unknown:
     """Read the member list through the first voter that reaches a quorum. The leader is tried first."""
-    failure = next((each for each in answers.values() if isinstance(each, Unknown)), None)
-    if members or failure is None:
-        failure = Unknown(UnknownReason.FAILED, "no member of this cluster that answers has a leader")
-    for url in sorted(
-        (url for url, each in members.items() if each.sees_a_leader), key=lambda url: not members[url].leads
-    ):
-        found = try_read(partial(etcd.membership, url))
-        if isinstance(found, Membership):
-            return found
-        failure = found
-    return failure
+    found = read_membership(etcd, sorted(members.items(), key=lambda each: not each[1].leads))
+    if found is not None:
+        return found
+    failures = (each for each in answers.values() if isinstance(each, Unknown) and not members)
+    return next(failures, Unknown(UnknownReason.FAILED, "no member of this cluster that answers has a leader"))

@@ -13,9 +13,9 @@ from functools import partial
 
 from agent.cli.auth import clients as auth_clients
 from agent.cli.auth.plan import AuthFacts, auth_blockers, has_quorum_since
+from agent.cli.shared.cluster import require_one_quorum
 from agent.cli.shared.operator_input import confirm, timeout_argument
 from agent.cli.shared.settings_arguments import add_settings_arguments, load_settings
-from agent.cli.switchover.command import Switchover
 from agent.cli.tls.steps import gateway_risks
 from agent.etcd.auth import Login
 from agent.etcd.channels import TlsFiles
@@ -203,7 +203,7 @@ class AuthSwitch:
 
     def _membership(self) -> Membership:
         try:
-            return Switchover(self.etcd, lambda: None).find_members(self.endpoints)
+            return require_one_quorum(self.etcd, self.endpoints)
         except Unavailable:
             for url, status in self.etcd.statuses(self.endpoints).items():
                 answers = isinstance(status, MemberStatus) or status.why is UnknownReason.OURS

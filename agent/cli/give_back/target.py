@@ -7,6 +7,7 @@ from dataclasses import dataclass
 from functools import partial
 
 from agent.cli.give_back.key_client import KeyClient
+from agent.cli.shared.cluster import client_urls
 from agent.model.etcd.cluster import AlarmKind
 from agent.model.faults import Refused, Unavailable, try_read
 from agent.model.ids import ClientUrl, ClusterId
@@ -71,6 +72,6 @@ def find_target(etcd: KeyClient, named: Sequence[ClientUrl], prefix: bytes, clie
 def _listed_by_ec2(etcd: KeyClient, clients: Wiring) -> list[ClientUrl]:
     """Return the client URLs of the fleet's instances, first those that answer."""
     fleet = clients.cloud.fleet(frozenset(), desired_capacity_too=False)
-    urls = sorted({url for each in fleet.up if each.private_ip for url in clients.policy.client_urls(each.private_ip)})
+    urls = client_urls(clients.policy, (each.private_ip for each in fleet.up))
     answers = etcd.statuses(urls)
-    return sorted(urls, key=lambda url: (isinstance(answers[url], Unknown), clients.policy.has_other_scheme(url)))
+    return sorted(urls, key=lambda url: isinstance(answers[url], Unknown))

@@ -13,10 +13,11 @@ from agent.cli.recover.plan.choice import RecoveryPlan, describe_outlook
 from agent.cli.recover.plan.points import revisions_after
 from agent.cli.recover.plan.report import Liveness, RecoveryReport, liveness_of, without_fresh_report
 from agent.cli.recover.request import Operator, Request
+from agent.cli.shared.holds import cluster_holds
 from agent.cli.snapshot.points import Reached
 from agent.model.bucket.generation import FiledReport
 from agent.model.faults import Refused
-from agent.model.hold import Hold, in_force
+from agent.model.hold import Hold
 from agent.system.terminal import one_line
 from agent.telemetry.recovery import is_outdated, verdict
 
@@ -33,7 +34,7 @@ def say(line: str) -> None:
 
 def holds_in_force(report: RecoveryReport, hold: Hold | None, *, tags_too: bool) -> tuple[str, ...]:
     """Return what keeps the agents from going on. A plan with initial members names the tags itself."""
-    tags = in_force(*(each.hold for each in report.fleet.groups if tags_too), has_generation=report.head is not None)
+    tags = cluster_holds(report.fleet, has_generation=report.head is not None) if tags_too else []
     return (
         *(() if hold is None else (f"{STARTS_LATER}: the cluster is {hold}",)),
         *(f"the agents recover only once this tag is removed: {tag}" for tag in tags),

@@ -8,13 +8,13 @@ An invalid document of the newest generation is named instead, because a later g
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Mapping, Sequence
-from contextlib import suppress
 from functools import partial
 from typing import TYPE_CHECKING, TypeVar
 
 from agent.archive.search import archive_end
 from agent.cli.recover.plan.records.invalid_records import presumed_record
 from agent.cli.recover.plan.report import RecoveryReport
+from agent.cli.shared.cluster import read_membership
 from agent.decide.recovery.loss import member_lists_of
 from agent.decide.recovery.revisions import generations_without_snapshot
 from agent.decide.recovery.source import best_snapshot, newest_unrecorded
@@ -25,7 +25,7 @@ from agent.model.bucket.generation import FIRST_GENERATION, FiledReport, Formed,
 from agent.model.bucket.handover import applying_to, may_have_unmanaged_members
 from agent.model.bucket.snapshot import IMPORTED_GENERATION, ListedSnapshot, Manifest
 from agent.model.etcd.cluster import Membership, MemberStatus
-from agent.model.faults import CallError, Unavailable, try_read
+from agent.model.faults import Unavailable, try_read
 from agent.model.ids import ClientUrl, GenerationNumber, InstanceId
 from agent.model.known import Unknown, UnknownReason, known_or
 from agent.model.memory import Memory
@@ -179,9 +179,7 @@ def _client_urls(clients: Wiring, fleet: Fleet) -> list[tuple[InstanceId, Client
 
 
 def _membership(clients: Wiring, answers: Statuses) -> Membership | Unknown:
-    """Return the member list, read through a quorum by way of the first voter that sees a leader and answers."""
-    for url, status in answers.values():
-        if status.leader is not None and not status.is_learner:
-            with suppress(CallError):
-                return clients.etcd.membership(url)
-    return Unknown(UnknownReason.UNREACHABLE, "no reachable etcd has a quorum")
+    found = read_membership(clients.etcd, answers.values())
+    return (
+        found if isinstance(found, Membership) else Unknown(UnknownReason.UNREACHABLE, "no reachable etcd has a quorum")
+    )

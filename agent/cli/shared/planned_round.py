@@ -21,10 +21,16 @@ from agent.wiring.instance import InstanceWiring
 A_DAY = timedelta(days=1)
 
 
+def observe(wiring: InstanceWiring) -> Observation:
+    """Return the facts of an agent's first round."""
+    polling = PollingMemory(asked_at=_without_bucket_check(wiring.clock.now()))
+    return plan(wiring.clients, wiring.me, Memory(polling=polling), wiring.policy).observation
+
+
 def plan_round(wiring: InstanceWiring) -> Round:
     """Plan a round. Without a quorum, plan again as if it had been lost long ago, so that recovery is evaluated."""
     now = wiring.clients.clock.now()
-    asked_at: dict[str, datetime] = {Reads.BUCKET: now + A_DAY}  # skip the bucket check, which writes a probe
+    asked_at = _without_bucket_check(now)
     polling = PollingMemory(as_of=now - A_DAY, asked_at=asked_at)  # a follower's check of the other members is due
     first = plan(wiring.clients, wiring.me, Memory(polling=polling), wiring.policy)
     o = first.observation
@@ -40,6 +46,11 @@ def plan_round(wiring: InstanceWiring) -> Round:
     backdated = _with_outage(backdated, no_quorum_since=long_ago, leaderless_since=None)
     second = plan(wiring.clients, wiring.me, backdated, wiring.policy)
     return with_reported_leader_loss(second, backdated, wiring.policy)
+
+
+def _without_bucket_check(now: datetime) -> dict[str, datetime]:
+    """Return times of last reads with which the bucket check is not due, because it writes a probe."""
+    return {Reads.BUCKET: now + A_DAY}
 
 
 def _with_outage(memory: Memory, no_quorum_since: datetime | None, leaderless_since: datetime | None) -> Memory:

@@ -12,6 +12,8 @@ from datetime import timedelta
 from functools import partial
 from urllib.parse import urlsplit
 
+from agent.cli.shared.cluster import client_urls, require_one_quorum
+from agent.cli.shared.holds import cluster_holds
 from agent.cli.shared.settings_arguments import add_settings_arguments, load_settings
 from agent.cli.switchover.plan import Candidates, NoTransfer, Transfer, choose
 from agent.interfaces import Etcd
@@ -19,7 +21,7 @@ from agent.model.aws.fleet import FleetDescription
 from agent.model.aws.partial_listing import described
 from agent.model.etcd.cluster import Member, Membership, MemberStatus
 from agent.model.faults import Refused, Unavailable, try_read
-from agent.model.hold import Hold, in_force
+from agent.model.hold import Hold
 from agent.model.ids import ClientUrl, MemberId
 from agent.model.known import Unknown, UnknownReason
 from agent.settings.kinds import Address
@@ -66,7 +68,8 @@ def switchover_with(
     switchover = Switchover(clients.etcd, partial(clients.clock.sleep, CHECK_PAUSE), clients.policy.preferred)
 
     fleet = _read_fleet(clients)
-    membership = switchover.find_members(_client_urls(clients, fleet))
+    addresses = [clients.me.private_ip, *(each.private_ip for each in (fleet.up if fleet else ()))]
+    membership = require_one_quorum(clients.etcd, client_urls(clients.policy, addresses))
     transfer = switchover.run(membership, fleet, with_spot_notice(membership.voters), args.to)
 
     # The hold is read last, so that an S3 outage delays neither the transfer nor its message.
@@ -87,13 +90,6 @@ def _read_fleet(clients: Wiring) -> FleetDescription | None:
     return described(listing)
 
 
-def _client_urls(clients: Wiring, fleet: FleetDescription | None) -> list[ClientUrl]:
-    """Return where etcd may answer, on this instance or another. URLs with the configured scheme come first."""
-    addresses = [clients.me.private_ip, *(each.private_ip for each in (fleet.up if fleet else ()))]
-    urls = {url for each in addresses if each for url in clients.policy.client_urls(each)}
-    return sorted(urls, key=lambda url: (clients.policy.has_other_scheme(url), url))
-
-
 @dataclass(frozen=True, slots=True)
 class Switchover:
     """The steps that talk to etcd. The request is sent once: after a lost reply, the members show what happened."""
@@ -101,22 +97,6 @@ class Switchover:
     etcd: Etcd
     pause: Callable[[], object]
     preferred: Callable[[Sequence[ClientUrl]], ClientUrl] = min  # of a member's URLs
-
-    def find_members(self, endpoints: Sequence[ClientUrl]) -> Membership:
-        """Return the member list, read through a quorum by way of any of these endpoints."""
-        answers = self.etcd.statuses(endpoints)
-        led = {url: each for url, each in answers.items() if isinstance(each, MemberStatus) and each.sees_a_leader}
-        clusters = sorted({str(each.cluster_id) for each in led.values()})
-        if len(clusters) > 1:
-            raise Refused(f"nothing was changed: several clusters answer ({', '.join(clusters)}); see `status`")
-        failures = [each for each in answers.values() if isinstance(each, Unknown)]
-        for url in led:
-            found = try_read(partial(self.etcd.membership, url))
-            if isinstance(found, Membership):
-                return found
-            failures.insert(0, found)
-        detail = f" ({failures[0].detail})" if failures else ""
-        raise Unavailable(UnknownReason.UNREACHABLE, f"nothing was changed: no quorum answers{detail}; see `status`")
 
     def run(
         self,
@@ -181,7 +161,7 @@ def _with_spot_notice(settings: Settings, me: str, voters: Sequence[Member]) -> 
 
 def _read_hold(clients: Wiring, fleet: FleetDescription | None) -> Hold | Unknown | None:
     """Return the hold in a group's tag, or else the one in the bucket."""
-    tagged = in_force(*(each.hold for each in (fleet.groups if fleet else ())), has_generation=True)
+    tagged = cluster_holds(fleet, has_generation=True)
     return tagged[0] if tagged else try_read(clients.bucket.hold)
 
 

@@ -37,7 +37,6 @@ from agent.model.etcd.cluster import Membership
 from agent.model.faults import Refused, Unavailable, try_read
 from agent.model.host.certificates import Authorities, IssuedCertificates
 from agent.model.known import Unknown, UnknownReason
-from agent.model.memory.polling import PollingMemory
 from agent.model.settings.combinations import Feature, clash, of_handover, of_tls, those
 from agent.settings.kinds import Duration, InvalidValue
 from agent.system.clock import SystemClock
@@ -375,15 +374,10 @@ def _read(store: AuthorityStore) -> tuple[Authorities, dict[int, Keys]]:
 
 def _membership(settings: Settings) -> Membership:
     """Return the member list, read through a quorum."""
-    from agent.loop.rounds import plan
-    from agent.model.memory import Memory
+    from agent.cli.shared.planned_round import observe
     from agent.wiring.instance import wire
 
-    wiring = wire(settings)
-    tomorrow = wiring.clients.clock.wall() + timedelta(days=1)
-    found = plan(
-        wiring.clients, wiring.me, Memory(polling=PollingMemory(asked_at={"bucket": tomorrow})), wiring.policy
-    ).observation.membership
+    found = observe(wire(settings)).membership
     if isinstance(found, Unknown):
         raise Unavailable(found.why, f"no quorum answers, so the member list is unknown: {found}")
     return found

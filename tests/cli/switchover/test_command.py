@@ -12,6 +12,7 @@ from time import sleep
 
 import pytest
 
+from agent.cli.shared.cluster import require_one_quorum
 from agent.cli.switchover.command import CHECKS, Switchover
 from agent.cli.switchover.plan import Transfer
 from agent.etcd.auth import Login
@@ -85,7 +86,7 @@ class FakeEtcd:
 
     def switch(self, wanted: str | None = None) -> Transfer:
         switch = Switchover(self, self.pause)
-        return switch.run(switch.find_members(URLS), None, frozenset(), wanted)
+        return switch.run(require_one_quorum(self, URLS), None, frozenset(), wanted)
 
 
 def test_a_voter_whose_disk_hangs_in_an_idle_cluster_does_not_get_the_lead() -> None:
@@ -156,7 +157,7 @@ def test_real_members_with_tls_and_a_password(tmp_path: Path) -> None:
         urls = [each.client_url for each in cluster.servers]
         enable_auth(version, urls[0], f"--cacert={authority.cert}")
         switch = Switchover(etcd, partial(sleep, 1))
-        members = switch.find_members(urls)
+        members = require_one_quorum(etcd, urls)
         there = switch.run(members, None, frozenset(), None)
         assert there.new_leader != there.old_leader
         assert etcd.status(there.new_leader.client_urls[0]).leads

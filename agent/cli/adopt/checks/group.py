@@ -8,6 +8,7 @@ from dataclasses import dataclass, field
 from agent.cli.adopt.checks.old_cluster import OldMember, listed
 from agent.cli.doctor.finding import Finding, failure, ok, unknown, warning
 from agent.cli.doctor.known import known
+from agent.cli.shared.holds import cluster_holds
 from agent.model.aws.fleet import Fleet
 from agent.model.bucket.generation import GenerationRecord
 from agent.model.hold import HOLD_TAG, UNTIL_ADOPTED, Hold, in_force
@@ -77,7 +78,7 @@ def check(facts: GroupFacts) -> Iterator[Finding]:
 def _hold(facts: GroupFacts) -> Iterator[Finding]:
     """A group with a generation forms no other, so it needs no hold: that is the case after `adopt --back`."""
     check, fleet = "hold", facts.fleet
-    of_cluster = in_force(facts.hold, *(each.hold for each in fleet.groups), has_generation=facts.has_generation)
+    of_cluster = cluster_holds(fleet, facts.hold, has_generation=facts.has_generation)
     lasting = in_force(*of_cluster, *(each.hold for each in fleet.up), has_generation=True)
     for each in lasting:
         impact = "`adopt` does not release this hold, and waits for the agents that it pauses"

@@ -10,6 +10,7 @@ from __future__ import annotations
 from collections.abc import Collection, Iterator, Mapping
 
 from agent.cli.recover.plan.report import Obstacle, RecoveryReport
+from agent.cli.shared.holds import cluster_holds
 from agent.model.bucket.generation import Formed
 from agent.model.etcd.cluster import quorum_of
 from agent.model.etcd.versions import CORRUPTING_VERSIONS, what_to_install
@@ -52,8 +53,8 @@ def following_warnings(facts: RecoveryReport, members: Collection[InstanceId]) -
     unasked = ", ".join(sorted(name for name in members if isinstance(facts.agents.get(name), Unknown)))
     if unasked:
         yield f"the agents of {unasked} cannot be asked from here: check in `status` that they run and do not alert"
-    tags = [each.hold for each in facts.fleet.groups] + [each.hold for each in facts.fleet.up if each.id in members]
-    for hold in in_force(*tags, has_generation=True):
+    of_members = in_force(*(each.hold for each in facts.fleet.up if each.id in members), has_generation=True)
+    for hold in (*cluster_holds(facts.fleet, has_generation=True), *of_members):
         yield f"initial members start only once this tag is removed: {hold}"
     if _is_corrupt(facts):
         yield "a CORRUPT alarm can come late: choose a source from before the members' data diverged"

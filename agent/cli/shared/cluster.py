@@ -1,0 +1,50 @@
+"""Finds the members of the cluster: where etcd may answer, and a member that reaches a quorum.
+
+Each command chooses the addresses that it asks, and which answers it accepts. `planned_round` has the agent's own view.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Sequence
+from functools import partial
+
+from agent.interfaces import Etcd
+from agent.model.etcd.cluster import Membership, MemberStatus
+from agent.model.faults import Refused, Unavailable, try_read
+from agent.model.ids import ClientUrl
+from agent.model.known import Unknown, UnknownReason
+from agent.model.policy import Policy
+
+
+def client_urls(policy: Policy, addresses: Iterable[str | None]) -> list[ClientUrl]:
+    """Return where etcd may answer at these addresses. URLs with the configured scheme come first."""
+    urls = {url for each in addresses if each for url in policy.client_urls(each)}
+    return sorted(urls, key=lambda url: (policy.has_other_scheme(url), url))
+
+
+def read_membership(etcd: Etcd, answers: Iterable[tuple[ClientUrl, MemberStatus]]) -> Membership | Unknown | None:
+    """Return the member list, read through the first of these voters that sees a leader and reaches a quorum.
+
+    Return the last failure if none reaches one, and None if none sees a leader.
+    """
+    found: Membership | Unknown | None = None
+    for url in (url for url, status in answers if status.sees_a_leader):
+        found = try_read(partial(etcd.membership, url))
+        if isinstance(found, Membership):
+            break
+    return found
+
+
+def require_one_quorum(etcd: Etcd, endpoints: Sequence[ClientUrl]) -> Membership:
+    """Return the member list. Raise Refused if several clusters have a leader, and Unavailable without a quorum."""
+    statuses = etcd.statuses(endpoints)
+    answers = {url: each for url, each in statuses.items() if isinstance(each, MemberStatus)}
+    clusters = sorted({str(each.cluster_id) for each in answers.values() if each.sees_a_leader})
+    if len(clusters) > 1:
+        raise Refused(f"nothing was changed: several clusters answer ({', '.join(clusters)}); see `status`")
+    found = read_membership(etcd, answers.items())
+    if isinstance(found, Membership):
+        return found
+    failure = next((each for each in (found, *statuses.values()) if isinstance(each, Unknown)), None)
+    detail = "" if failure is None else f" ({failure.detail})"
+    raise Unavailable(UnknownReason.UNREACHABLE, f"nothing was changed: no quorum answers{detail}; see `status`")
