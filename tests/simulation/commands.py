@@ -126,7 +126,6 @@ def _recover(shell: Shell, args: Namespace) -> int:
     args.yes = True
     here = recover.ThisMachine(
         access=Access(),
-        keeps_volumes=getattr(shell.sim, "keeps", False),
         ask_agent=Status(shell).ask,
         read_replaced=lambda _: None,
         replay=partial(replay_to, ArchiveTasks(shell)),

@@ -4,13 +4,16 @@ from __future__ import annotations
 
 from collections.abc import Callable, Collection
 
-from agent.cli.recover.records import RecordClients, recover_records
+from agent.cli.recover.records import recover_records
 from tests.simulation.shell import Shell
 
 
 class Rewriter(Shell):
-    def record_clients(self) -> RecordClients:
-        return RecordClients(self.tools, self.tools.bucket, self.tools.ebs.listed, keeps_volumes=False)
+    """Its settings do not say that volumes are kept, so only the bucket and the reports can show that."""
+
+    def _create_clients(self) -> None:
+        super()._create_clients()
+        self.tools.settings.volumes.kept = False
 
     def runs(
         self,
@@ -19,6 +22,5 @@ class Rewriter(Shell):
         as_json: bool = False,
         without: Collection[str] = (),
     ) -> int:
-        clients = self.record_clients()
         asks = confirmed and (lambda _plan: confirmed())
-        return recover_records(clients, "an operator", "a test", asks, without, as_json={} if as_json else None)
+        return recover_records(self.tools, "an operator", "a test", asks, without, as_json={} if as_json else None)

@@ -92,6 +92,7 @@ class Shell(Agent):
         super()._create_clients()
         bucket = _Bucket(self, for_archive=True)  # unlike a round, a command has several effects
         self.tools = SimpleNamespace(
+            settings=SimpleNamespace(volumes=SimpleNamespace(kept=getattr(self.sim, "keeps", False))),
             bucket=bucket,
             store=_Store(self, bucket),
             chunks=SimChunks(self.sim, bucket),

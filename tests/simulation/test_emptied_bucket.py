@@ -3,8 +3,8 @@
 from __future__ import annotations
 
 import json
-from dataclasses import replace
 from itertools import count
+from types import SimpleNamespace
 
 import pytest
 
@@ -360,7 +360,8 @@ def test_only_a_fleet_without_kept_volumes_does_without_their_listing(begin: Beg
         raise Refused("ec2:DescribeVolumes was denied")
 
     sim = emptied(backed_up(KeptSim if keeps else begin, 0))
-    clients = replace(Rewriter(sim).record_clients(), volumes=denied)
+    clients = Rewriter(sim).tools
+    clients.ebs = SimpleNamespace(listed=denied)
     if keeps:
         with pytest.raises(Refused, match="DescribeVolumes"):
             read_plan(clients, "an operator", "")

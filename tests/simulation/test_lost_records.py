@@ -131,7 +131,7 @@ def test_no_generation_begins_beside_old_members_that_are_named_like_instances(n
     ready_for(sim, "adopt --finish")
     with_all_volumes_moved(sim)
     Rewriter(sim).runs()
-    assert Rewriter(sim).record_clients().bucket.handover().is_open
+    assert Rewriter(sim).tools.bucket.handover().is_open
     for _ in range(8):  # until EC2 has not known them for an hour
         sim.skip(600)
         sim.run(60)
@@ -158,7 +158,7 @@ def test_an_adoption_stays_open_if_the_fleet_has_only_a_learner(naming: Naming) 
     sim.empty_bucket()
     sim.run(NOTICED)
     Rewriter(sim).runs()
-    assert Rewriter(sim).record_clients().bucket.handover().is_open
+    assert Rewriter(sim).tools.bucket.handover().is_open
 
 
 def test_yes_alone_does_not_exclude_members_that_serve_out_of_reach() -> None:
@@ -171,7 +171,7 @@ def test_yes_alone_does_not_exclude_members_that_serve_out_of_reach() -> None:
     sim.run(NOTICED)
     confirmed = partial(is_confirmed, operator=Operator("ops", None, yes=True), cluster="prod")
     with pytest.raises(Refused, match="--replace-living-cluster"):
-        recover_records(Rewriter(sim).record_clients(), "ops", "a test", confirmed, hidden)
+        recover_records(Rewriter(sim).tools, "ops", "a test", confirmed, hidden)
     assert not any(key.startswith("generations/") for key in sim.objects)
 
 
@@ -316,8 +316,8 @@ def test_a_named_source_supersedes_a_generation_with_an_invalid_document(kind: s
         sim.objects[key] = ("{rotten", sim.now)
         sim.promises.written_once[key] = "{rotten"
     operator = Rewriter(sim)
-    clients = operator.record_clients()
-    facts = read_recovery_report(clients.reading)
+    clients = operator.tools
+    facts = read_recovery_report(clients)
     with pytest.raises(Refused, match=f"{INVALID[kind][0]}.*--from"):
         operator.runs()
     source = FromSnapshot(clients.bucket.manifest(facts.listed[-1].name))

@@ -28,7 +28,7 @@ RECOVER = ("etcd-asg-agent", "recover")
 
 
 def dry_run(sim: Sim, source: str | None = None, *, as_json: bool = False) -> None:
-    clients, store = Rewriter(sim).record_clients().reading, SimpleNamespace(inspect=lambda *_: BackupInspection())
+    clients, store = Rewriter(sim).tools, SimpleNamespace(inspect=lambda *_: BackupInspection())
     request = Request(source, dry_run=True, as_json=as_json)
     recover(clients, store, lambda: read_recovery_report(clients), lambda: True, request, Operator("alice", None))
 

@@ -92,7 +92,6 @@ class ThisMachine:
     """What the command takes from the settings, the disk and the programs of the machine that it runs on."""
 
     access: Access
-    keeps_volumes: bool
     ask_agent: Callable[[str], AgentAnswer]  # at this address
     read_replaced: Callable[[RecoveryReport], Replaced | None]
     replay: Callable[[Point], AbstractContextManager[ReplayedPoint]]
@@ -145,7 +144,6 @@ def _recover(parser: argparse.ArgumentParser, args: argparse.Namespace) -> int:
     database = settings.etcd.data_root / "data" / "member" / "snap" / "db"
     here = ThisMachine(
         access=access_of_the_agents(args, settings, on_an_instance=clients.me is not OPERATOR),
-        keeps_volumes=settings.volumes.kept,
         ask_agent=partial(ask_for_view, settings, own_address=clients.me.private_ip),
         read_replaced=AccountReader(database, clients.etcd.snapshot, clients.store.inspect),
         replay=partial(replay_with, clients),
@@ -160,15 +158,14 @@ def recover_with(
 ) -> int:
     """Build the request from the arguments, and run `recover`."""
     from agent.cli.recover.reading import read_recovery_report
-    from agent.cli.recover.records import RecordClients, recover_records
+    from agent.cli.recover.records import recover_records
     from agent.cli.recover.replaced_cluster import with_agents, with_rescues
 
     exclude, keep = tuple(map(InstanceId, dict.fromkeys(args.exclude))), keep_of(args)
     request = Request(args.source, exclude, args.why, dry_run=args.dry_run, as_json=args.json, access=here.access)
     operator = Operator(who, asks, yes=args.yes, replace_living=args.replace_living_cluster)
-    reading = RecordClients(clients, clients.bucket, clients.ebs.listed, here.keeps_volumes)
     confirmed = None if args.dry_run else partial(is_confirmed, operator=operator, cluster=clients.policy.cluster)
-    write_records = partial(recover_records, reading, operator.name, args.why, confirmed, exclude)
+    write_records = partial(recover_records, clients, operator.name, args.why, confirmed, exclude)
     if args.records:
         return write_records({} if args.json else None)
     request = replace(request, write_records=write_records, read_replaced=here.read_replaced)

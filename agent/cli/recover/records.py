@@ -13,7 +13,6 @@ from __future__ import annotations
 import json
 import sys
 from collections.abc import Callable, Collection, Iterable, Iterator, Mapping
-from dataclasses import dataclass
 from typing import TYPE_CHECKING
 
 from agent.cli.recover.plan.choice import Refusal, why_agents_cannot_go_on
@@ -44,18 +43,8 @@ if TYPE_CHECKING:
 DONE = "the records are written; the agents resume within seconds, or after `hold off`"
 
 
-@dataclass(frozen=True, slots=True)
-class RecordClients:
-    """What the command reads and writes."""
-
-    reading: Wiring
-    bucket: Bucket
-    volumes: Callable[[], tuple[EbsVolume, ...]]  # lists the volumes that have the cluster's tags
-    keeps_volumes: bool  # by this machine's settings
-
-
 def recover_records(
-    clients: RecordClients,
+    clients: Wiring,
     by: str,
     why: str,
     confirmed: Callable[[Records], bool] | None,
@@ -83,9 +72,9 @@ def recover_records(
     return 0
 
 
-def read_plan(clients: RecordClients, by: str, why: str, exclude: Collection[str] = ()) -> Records:
+def read_plan(clients: Wiring, by: str, why: str, exclude: Collection[str] = ()) -> Records:
     """Return the documents to write. Raise Refused with the reason if there must be none."""
-    facts = read_recovery_report(clients.reading)
+    facts = read_recovery_report(clients)
     plan = why_agents_cannot_go_on(facts) or _plan(clients, facts, exclude, {"by": by, "why": why})
     if isinstance(plan, Refusal):
         raise Refused(plan.why, UnknownReason.OURS)
@@ -93,7 +82,7 @@ def read_plan(clients: RecordClients, by: str, why: str, exclude: Collection[str
 
 
 def _plan(
-    clients: RecordClients, facts: RecoveryReport, exclude: Collection[str], operator: Mapping[str, str]
+    clients: Wiring, facts: RecoveryReport, exclude: Collection[str], operator: Mapping[str, str]
 ) -> Records | Refusal:
     bucket = clients.bucket
     voters = (name for name, each in facts.answers.items() if not each.is_learner)
@@ -119,18 +108,18 @@ def _plan(
 
 
 def _remains(
-    clients: RecordClients, facts: RecoveryReport, generation: GenerationNumber, listed: Iterable[MemberEntry] = ()
+    clients: Wiring, facts: RecoveryReport, generation: GenerationNumber, listed: Iterable[MemberEntry] = ()
 ) -> Remains:
     """`listed`: the members that the disks or the snapshot name, if no quorum lists them."""
     bucket, membership = clients.bucket, facts.o.membership
     ledger = bucket.volumes()
-    may_keep = clients.keeps_volumes or bool(ledger) or any(each.report.volume for each in facts.filed)
+    may_keep = clients.settings.volumes.kept or bool(ledger) or any(each.report.volume for each in facts.filed)
     if isinstance(membership, Membership):
         asked = map(facts.policy.client_url_of, membership.members)
-        urls = _answering(clients.reading, asked, lambda each: each.cluster_id == membership.cluster_id)
+        urls = _answering(clients, asked, lambda each: each.cluster_id == membership.cluster_id)
     else:
         outside = {each.id: each.client_url for each in outside_members(facts, listed, ledger)}
-        urls = _answering(clients.reading, outside.values(), lambda each: each.member_id in outside)
+        urls = _answering(clients, outside.values(), lambda each: each.member_id in outside)
     return Remains(urls, bucket.formed(generation), ledger, bucket.handover(), _volumes(clients, needed=may_keep))
 
 
@@ -142,10 +131,10 @@ def _answering(
     return {each.member_id: url for url, each in answers if isinstance(each, MemberStatus) and is_ours(each)}
 
 
-def _volumes(clients: RecordClients, *, needed: bool) -> tuple[EbsVolume, ...]:
+def _volumes(clients: Wiring, *, needed: bool) -> tuple[EbsVolume, ...]:
     """A fleet that shows no sign of kept volumes may lack the permission to list them."""
     try:
-        return clients.volumes()
+        return clients.ebs.listed()
     except Refused:
         if needed:
             raise
