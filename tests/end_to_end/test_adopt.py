@@ -413,7 +413,8 @@ def test_beside_one_old_member_status_names_a_way_that_loses_nothing(scenes: Sce
         adopt(scene)
     with_all_volumes_moved(scene)
     wait_until(lambda: all(map(alert_of, lab.instances())), WITHIN_S, "the alerts")
-    wait_until(lambda: "`recover --exclude unmanaged`: no write is lost" in status_on(scene), WITHIN_S, "the advice")
+    advice = "`etcd-asg-agent recover --exclude unmanaged`: no write is lost"
+    wait_until(lambda: advice in status_on(scene), WITHIN_S, "the advice")
     lab.on_server("old", "kill-etcd")
     scene.run("recover", "--exclude", "unmanaged", "--yes", "--replace-living-cluster")
     wait_formed(lab, 2, WITHIN_S)
