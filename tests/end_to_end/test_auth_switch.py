@@ -117,7 +117,7 @@ def test_by_password_once_every_agent_has_the_right_one(make_lab: MakeLab, tmp_p
 
 @pytest.mark.long
 def test_by_certificate(make_lab: MakeLab, tmp_path: Path) -> None:
-    lab = make_lab(settings={**SETTINGS, "tls": {"mode": "ca"}}, pace=PACE)
+    lab = make_lab(settings={**SETTINGS, "tls": {"mode": "ca"}}, pace=PACE, enforces_iam=True)
     wait_settled(lab)
     app, unauthorized = issue(lab, tmp_path / "app"), issue(lab, tmp_path / "unauthorized", "unauthorized")
     for words in (
@@ -132,6 +132,7 @@ def test_by_certificate(make_lab: MakeLab, tmp_path: Path) -> None:
         switch_on(lab)
         wait_writes(lambda: load.acknowledged)
         replace_one(lab)
+        wait_until(lambda: set(app.voters()) == {each.id for each in lab.instances()}, 60, "no other voter")
         wait_writes(lambda: load.acknowledged)
     stored = wait_until(lambda: app.etcdctl("get", "load/", "--prefix", "--keys-only").stdout, 60, "the keys")
     assert {each.key for each in load.acknowledged} <= set(stored.split())

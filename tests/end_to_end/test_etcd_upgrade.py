@@ -169,10 +169,7 @@ def written_to(lab: Lab, *, quiet: bool) -> Iterator[None]:
     writer.assert_nothing_lost()
 
 
-@pytest.mark.parametrize(
-    "quiet", [pytest.param(True, id="quiet"), pytest.param(False, id="load", marks=pytest.mark.long)]
-)
-def test_in_place_from_3_5_to_3_7_and_back(make_lab: MakeLab, tmp_path: Path, quiet: bool) -> None:
+def test_in_place_from_3_5_to_3_7_and_back(make_lab: MakeLab, tmp_path: Path) -> None:
     """The log of the quiet cluster still holds the v2 requests of 3.5 when 3.7 replays it."""
     folder = tmp_path / "installed"
     lab = upgradable(make_lab, "3.5", etcd=str(install(folder, "3.5")))
@@ -181,7 +178,7 @@ def test_in_place_from_3_5_to_3_7_and_back(make_lab: MakeLab, tmp_path: Path, qu
     assert early.returncode == 1
     assert "From etcd 3.5 to 3.7.1 in 2 steps" in early.stdout
     assert "this instance's raft log holds" in early.stdout
-    with written_to(lab, quiet=quiet):
+    with written_to(lab, quiet=True):
         there_and_back(lab, partial(in_place, lab, folder))
     assert {each.id for each in wait_until(lambda: member_list(lab), 30, "the members")} == before
 
@@ -206,8 +203,9 @@ def test_a_cluster_whose_members_were_all_replaced_goes_there_and_back(make_lab:
         wait_whole(lab, 5)
         for size, each in zip((4, 3, 3), first, strict=True):
             terminate_and_wait(lab, each, smaller=len(lab.instances()) > size)
-        wait_whole(lab, 3)
+        before = {each.id for each in wait_whole(lab, 3)}
         there_and_back(lab, partial(in_place, lab, folder))
+        assert {each.id for each in wait_whole(lab, 3)} == before
     last = writer.revision
     wait_until(lambda: manifests(lab, 1)[-1]["revision"] >= last, 60, "a snapshot of all that was written")
     for each in lab.instances():

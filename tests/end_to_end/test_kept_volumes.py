@@ -340,19 +340,11 @@ def test_a_fleet_that_scales_to_zero_comes_back_with_all_its_data(make_lab: Make
 
 
 @pytest.mark.long
-def test_recover_restores_the_volumes_after_the_bucket_has_lost_everything(make_lab: MakeLab) -> None:
-    comes_back_without_its_bucket(kept_lab(make_lab, **HOOKS))
-
-
-@pytest.mark.long
 @each_release(hands_over=True)
 def test_released_agents_restore_the_volumes_once_recover_has_written_the_records(
     release: Release, make_lab: MakeLab, tmp_path: Path
 ) -> None:
-    comes_back_without_its_bucket(kept_lab(make_lab, **HOOKS, **Versions(release, tmp_path).lab))
-
-
-def comes_back_without_its_bucket(lab: Lab) -> None:
+    lab = kept_lab(make_lab, **HOOKS, **Versions(release, tmp_path).lab)
     with under_load(lab, lab.addresses()) as load:
         load.grows()
         lab.scale(0)

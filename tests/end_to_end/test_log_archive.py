@@ -19,7 +19,7 @@ from tests.kit.etcd import versions as etcd_versions
 from tests.kit.lab.cluster_bucket import ClusterBucket
 from tests.kit.lab.evidence import Document, events
 from tests.kit.lab.fixtures import MakeLab
-from tests.kit.lab.harness import metrics, statuses, tracebacks, wait_until, wait_whole
+from tests.kit.lab.harness import metrics, statuses, summary_of, tracebacks, wait_until, wait_whole
 from tests.kit.lab.log_archive import (
     CHUNK_UPLOADS,
     SETTINGS,
@@ -36,6 +36,7 @@ from tests.kit.lab.recovery import (
     QUICK,
     keys,
     manifests,
+    on_machine,
     record_key,
     report,
     roles,
@@ -312,6 +313,12 @@ def test_a_bad_chunk_ends_the_replay_at_the_state_before_it(make_lab: MakeLab, h
     assert why in str(record["cause"])
     warnings = [line["message"] for each in lab.instances() for line in events(each) if line["level"] == "warning"]
     assert any(why in each for each in warnings)
+    asked = lab.instances()[0]
+    wait_until(lambda: "not replayed to its end" in summary_of(asked).get("todo", ""), 60, "the verdict")
+    (change,) = (each["text"] for each in summary_of(asked)["changes"] if each["subject"] == "log archive")
+    assert "ENDED EARLY" in change
+    assert why in change
+    assert on_machine(lab, asked, "history").stdout.count(change) == 1
 
 
 @pytest.mark.long

@@ -1,4 +1,4 @@
-"""`tls.mode = "ca"` under load: forming, joining, renewal, rotation and recovery with mutual TLS.
+"""`tls.mode = "ca"` under load: forming, renewal, rotation and recovery with mutual TLS.
 
 Clients have only the files of `tls issue`. What a member trusts and presents is read from its handshakes.
 """
@@ -206,7 +206,7 @@ def asked(context: ssl.SSLContext, address: str, port: int) -> bool:
         return False
 
 
-# ---- renewal and joining --------------------------------------------------------------------------------------------
+# ---- renewal --------------------------------------------------------------------------------------------------------
 
 
 def test_certificates_are_renewed_in_place_before_they_end_under_load(three: Lab, tmp_path: Path) -> None:
@@ -228,16 +228,6 @@ def test_certificates_are_renewed_in_place_before_they_end_under_load(three: Lab
         assert until == pytest.approx(issuer_of(shown(each))[1].timestamp(), abs=1)
         assert until > time.time() + LIFE_S / 6
     assert_no_key_was_written_down(three)
-
-
-def test_a_replacement_joins_with_certificates_of_its_own(three: Lab, tmp_path: Path) -> None:
-    client = issue(three, tmp_path / "client")
-    with client.writing() as load:
-        gone = three.instances()[0].id
-        three.terminate(gone)
-        wait_until(lambda: all_ready(three) and gone not in client.voters(), 90, "the replacement to serve")
-        wait_until(lambda: len(client.voters()) == 3, 30, "three voters")
-    client.assert_reads_all(load)
 
 
 # ---- rotation -------------------------------------------------------------------------------------------------------

@@ -191,19 +191,6 @@ def test_a_lost_cluster_on_hold_goes_back_once_it_is_released(make_lab: MakeLab)
     assert read(lab, "state/") == {"state/": "wanted"}
 
 
-def test_a_cluster_with_passwords_is_stopped(make_lab: MakeLab, tmp_path: Path) -> None:
-    """Without a quorum, etcd issues no token: the command and the shipper must get along with the ones they have."""
-    password_file = tmp_path / "password"
-    password_file.write_text(PASSWORD)
-    password_file.chmod(0o600)
-    with guarded(make_lab, etcd_versions.default(), password_file, **SETTINGS) as lab:
-        point = archived(lab, "state/", "wanted")
-        write(lab, "state/", "a mistake")
-        assert "kept its quorum" not in recover(lab, "--at", str(point))["said"]
-        wait_recovered(lab, 2)
-        assert read(lab, "state/") == {"state/": "wanted"}
-
-
 def lock(lab: Lab, holder: str) -> dict[str, str]:
     """Put a key with a new lease, and return what etcd says of it."""
     address, key = lab.addresses()[0], base64.b64encode(b"lock").decode()
@@ -219,6 +206,7 @@ def the_lock(lab: Lab) -> dict[str, str]:
 
 
 def test_a_lock_that_moves_after_the_plan_stays_with_its_last_holder(make_lab: MakeLab, tmp_path: Path) -> None:
+    """Without a quorum, etcd issues no token: the command and the shipper must get along with the ones they have."""
     password_file = tmp_path / "password"
     password_file.write_text(PASSWORD)
     password_file.chmod(0o600)
@@ -232,10 +220,12 @@ def test_a_lock_that_moves_after_the_plan_stays_with_its_last_holder(make_lab: M
             assert any("lock changes its holder" in line for line in run.stdout)
             last = lock(lab, "the last holder")
             os.write(keyboard, b"\nlab\n")
-            _, err = run.communicate(timeout=240)
+            said, err = run.communicate(timeout=240)
         os.close(keyboard)
         os.close(terminal)
         assert run.returncode == 0, err
+        assert "returns to the end of generation 1" in said
+        assert "kept its quorum" not in said
         wait_recovered(lab, 2)
         assert (read(lab, "state/"), the_lock(lab)) == ({"state/": "wanted"}, last)
 

@@ -199,4 +199,5 @@ def test_a_bucket_that_was_emptied_while_the_group_had_no_instance(cluster: Clus
     cluster.lab.aws("s3").delete_objects(Bucket=bucket, Delete={"Objects": everything})
     cluster.lab.scale(3)
     follow(cluster, takes={"run"}, facts={"records are gone for good": ()})
+    assert generations(cluster.lab) == [1, 2]
     assert not cluster.missing()

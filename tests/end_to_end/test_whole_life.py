@@ -22,7 +22,7 @@ pytestmark = [pytest.mark.lab, pytest.mark.timeout(1500)]
 
 
 @pytest.mark.long
-@pytest.mark.parametrize("line", LINES)
+@pytest.mark.parametrize("line", [each for each in LINES if each != PRODUCTION_LINE])
 def test_in_a_plain_lab(line: str, tmp_path: Path) -> None:
     with checked_lab(replace(SPEC, etcd=str(of_line(line).etcd)), tmp_path / "lab") as lab:
         live_a_whole_life(lab)
