@@ -3,7 +3,7 @@
     Mutant(
         "removing-a-broken-member-costs-the-quorum",
         "A damaged member removes itself while another is down, and the cluster loses its quorum.",
-        "tests/decide/membership/test_crash_loop.py",
+        "tests/decide/failures/test_crash_loop.py",
         always("_superfluous_entry", "quorum_survives_without"),
         returns("_remains", "True"),
     )

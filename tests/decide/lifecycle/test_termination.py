@@ -9,8 +9,6 @@ from typing import Any
 import pytest
 
 from agent.decide.lifecycle.drain import LEAVE_NOW_BELOW
-from agent.decide.lifecycle.heartbeat import HEARTBEAT_EVERY
-from agent.decide.lifecycle.launch import LAUNCH_TIMEOUT
 from agent.decide.lifecycle.termination import (
     CONFIRMATION_TIMEOUT,
     FLEET_READ_TIME,
@@ -86,6 +84,7 @@ from tests.kit.examples.cluster import (
     status,
     voter,
 )
+from tests.kit.examples.lifecycle import one_terminating, terminating
 
 SECOND = timedelta(seconds=1)
 WAIT = Wait(Blocker.TERMINATING)
@@ -93,17 +92,6 @@ REMOVE_B = RemoveMember(MEMBERS[B])
 COMPLETE_TERMINATION = CompleteHook(Transition.TERMINATING)
 COMPLETE_LAUNCH = CompleteHook(Transition.LAUNCHING)
 JUST_COMPLETED = {Transition.TERMINATING: NOW}
-
-
-def terminating(example: Example, seconds_ago: float = 1) -> Example:
-    """Auto Scaling has been terminating the instance for `seconds_ago`. The last heartbeat was at that time."""
-    since = NOW - timedelta(seconds=seconds_ago)
-    return example.seeing(lifecycle_target="Terminated").remembering(group_terminates_since=since, heartbeat_at=since)
-
-
-def one_terminating(name: InstanceId = B) -> Example:
-    """One of three healthy voters is terminating."""
-    return terminating(a_healthy_three(name))
 
 
 def test_a_fenced_etcd_that_cannot_be_stopped_does_not_delay_the_termination() -> None:
@@ -442,25 +430,6 @@ class TestTheTerminationHook:
     def test_it_is_completed_during_a_recovery_without_fetching_a_snapshot(self) -> None:
         assert terminating(all_terminated(), 5).action == COMPLETE_TERMINATION
 
-    @pytest.mark.parametrize(("ago", "beat"), [(0.9, False), (1, True)])
-    def test_the_first_heartbeat_comes_after_a_second(self, ago: float, beat: bool) -> None:
-        """A previous agent process may have died just before a heartbeat was due."""
-        just_started = terminating(one_terminating(B), ago).remembering(heartbeat_at=None)
-        assert (just_started.action == HeartbeatHook()) is beat
-        of_another_time = terminating(one_terminating(B), ago).remembering(heartbeat_at=LONG_AGO)
-        assert (of_another_time.action == HeartbeatHook()) is beat
-
-    @pytest.mark.parametrize(("ago", "beat"), [(14, False), (15, True)])
-    def test_heartbeats_repeat_every_15_seconds(self, ago: float, beat: bool) -> None:
-        again = terminating(one_terminating(B), 100).remembering(heartbeat_at=NOW - timedelta(seconds=ago))
-        assert (again.action == HeartbeatHook()) is beat
-
-    @pytest.mark.parametrize(("ago", "beat"), [(4, False), (5, True)])
-    def test_a_failed_heartbeat_is_retried_after_5_seconds(self, ago: float, beat: bool) -> None:
-        late = terminating(one_terminating(B), 100).remembering(heartbeat_at=A_MINUTE_AGO)
-        again = late.remembering(heartbeat_tried_at=NOW - timedelta(seconds=ago))
-        assert (again.action == HeartbeatHook()) is beat
-
     def test_an_unstarted_learner_is_removed_first(self) -> None:
         unused = terminating(an_added_learner(D))
         assert unused.action == RemoveMember(MEMBERS[D])
@@ -477,10 +446,6 @@ class TestTheTerminationHook:
         )
         assert timedelta(seconds=30) > COMPLETE_EVERY, "Auto Scaling's shortest timeout"
 
-    def test_no_heartbeat_follows_the_completion(self) -> None:
-        assert terminating(a_new_instance(), 100).remembering(completed=JUST_COMPLETED).action == WAIT
-        assert timedelta(seconds=30) > HEARTBEAT_EVERY, "Auto Scaling's shortest timeout"
-
     def test_the_safety_check_keeps_an_instance_whose_member_is_still_listed(self) -> None:
         for example in (one_terminating(B), terminating(a_stopped_member(B)), terminating(a_learner())):
             assert example.checks_against(COMPLETE_TERMINATION)
@@ -489,41 +454,7 @@ class TestTheTerminationHook:
         assert a_new_instance().checks_against(COMPLETE_TERMINATION), "not terminating"
 
 
-class TestCompletingTheLaunch:
-    @staticmethod
-    def waiting(example: Example, lifecycle: str = "Pending:Wait") -> Example:
-        here = example.o.me.instance
-        listed = fleet(*(instance(each) for each in (A, B, C) if each != here), instance(here, lifecycle=lifecycle))
-        return example.seeing(lifecycle_target="InService").remembering(fleet=listed)
-
-    def test_a_voter_completes_the_hook_once(self) -> None:
-        assert self.waiting(a_healthy_three(seen_by=B)).action == COMPLETE_LAUNCH
-        completed = self.waiting(a_healthy_three(seen_by=B)).remembering(completed={Transition.LAUNCHING: NOW})
-        assert completed.action == NoAction()
-
-    def test_a_hook_that_is_still_pending_is_completed_again(self) -> None:
-        """An instance passes the hook once into the warm pool, and once into service."""
-        entered_pool_at = {Transition.LAUNCHING: NOW - COMPLETE_EVERY}
-        assert self.waiting(a_healthy_three(seen_by=B)).remembering(completed=entered_pool_at).action == COMPLETE_LAUNCH
-
-    def test_termination_from_the_warm_pool_is_completed_at_once(self) -> None:
-        ends = self.waiting(a_new_instance(), "Warmed:Terminating:Wait").seeing(lifecycle_target="Warmed:Terminated")
-        assert ends.action == COMPLETE_TERMINATION
-        assert ends.remembering(completed=JUST_COMPLETED).action == WAIT
-        assert self.waiting(a_new_instance(), "Warmed:Terminating").action != COMPLETE_TERMINATION, (
-            "its hook does not wait yet"
-        )
-
-    def test_an_instance_bound_for_the_warm_pool_completes_both_hooks_without_joining(self) -> None:
-        in_warm_pool = self.waiting(a_new_instance(), "Warmed:Pending:Wait").seeing(lifecycle_target="Warmed:Stopped")
-        assert in_warm_pool.action == CompleteHook(Transition.TERMINATING), "if it comes from its group"
-        asked = in_warm_pool.remembering(completed={Transition.TERMINATING: NOW})
-        assert asked.action == COMPLETE_LAUNCH, "and if it is new"
-        both = dict.fromkeys(Transition, NOW)
-        assert in_warm_pool.remembering(completed=both).action == WAIT
-        assert in_warm_pool.seeing(lifecycle_target="InService").checks_against(COMPLETE_LAUNCH)
-        assert in_warm_pool.seeing(disk=a_healthy_three().o.disk).checks_against(COMPLETE_LAUNCH)
-
+class TestReturningToTheWarmPool:
     def test_a_member_leaves_before_it_returns_to_the_warm_pool(self) -> None:
         """It would be a stopped voter there."""
         back = one_terminating(B).seeing(lifecycle_target="Warmed:Stopped")
@@ -536,119 +467,6 @@ class TestCompletingTheLaunch:
         saved = stopped_for_good().seeing(lifecycle_target="Warmed:Stopped", manifest=RESCUED)
         assert saved.action == FENCE
         assert isinstance(saved.seeing(disk=Disk(FENCE.identity, Data.PRESENT)).action, Quarantine)
-
-    def test_nothing_is_done_without_a_pending_hook(self) -> None:
-        assert self.waiting(a_healthy_three(seen_by=B), "InService").action == NoAction()
-        assert a_healthy_three(seen_by=B).remembering(fleet=fleet(instance(A))).action == NoAction()
-
-    def test_a_learner_that_is_needed_as_a_voter_is_promoted_first(self) -> None:
-        """Otherwise an instance refresh could terminate the next voter before this one votes."""
-        wanted = self.waiting(a_learner())
-        assert wanted.action == PromoteMember(MEMBERS[D])
-        unread = wanted.seeing(fleet=THROTTLED).remembering(fleet_read_at=LONG_AGO)
-        assert unread.action == Wait(Blocker.UNKNOWN_FACT)
-
-    def test_a_standby_learner_completes_the_hook_once_in_sync(self) -> None:
-        standby = self.waiting(a_learner()).seeing(membership=membership(*map(voter, (A, B, C)), learner(D)))
-        assert isinstance(standby.o.local, type(status(D)))
-        assert standby.action == COMPLETE_LAUNCH
-        behind = standby.seeing(local=replace(standby.o.local, applied_index=1))
-        assert behind.action != COMPLETE_LAUNCH
-
-    @staticmethod
-    def behind_a_standby() -> Example:
-        """The capacity is four: three voters and standby learner D. E is launched before one of them is terminated."""
-        listed = fleet(*map(instance, (A, B, C, D)), instance(E, lifecycle="Pending:Wait"), desired=4)
-        members = membership(*map(voter, (A, B, C)), learner(D))
-        return (
-            a_new_instance(E)
-            .seeing(fleet=listed, membership=members, answers=answers(A, B, C, D))
-            .remembering(fleet=listed, launching_since=NOW)
-        )
-
-    def test_an_instance_that_waits_for_the_learner_slot_completes_the_hook(self) -> None:
-        """Otherwise no instance would be terminated in exchange, and the slot would never be free."""
-        assert self.behind_a_standby().action == COMPLETE_LAUNCH
-        assert self.behind_a_standby().seeing(disk=a_healthy_three().o.disk).checks_against(COMPLETE_LAUNCH)
-
-    @pytest.mark.parametrize("version", ["3.4.23", "3.6.2", "3.7.5"])
-    def test_it_does_not_with_an_etcd_that_could_not_join(self, version: str) -> None:
-        """The group would terminate a member in exchange."""
-        refused = self.behind_a_standby().seeing(etcd_version=version, data_version=None)
-        assert refused.action != COMPLETE_LAUNCH
-        assert version in refused.decided.because
-
-    @pytest.mark.parametrize("why", ["a voter is silent", "the learner lags", "a voter is wanted", "unread"])
-    def test_it_does_not_while_the_cluster_needs_every_member(self, why: str) -> None:
-        example = self.behind_a_standby()
-        waits = instance(E, lifecycle="Pending:Wait")
-        outside = {
-            "a voter is silent": example.seeing(answers=answers(A, B, D, silent=(C,))),
-            "the learner lags": example.answering(D, stalled(D)),
-            "a voter is wanted": example.seeing(fleet=fleet(*map(instance, (A, B, C, D)), waits, desired=5)),
-            "unread": example.seeing(fleet=THROTTLED),
-        }[why]
-        assert outside.action == HeartbeatHook(Transition.LAUNCHING), "it is kept until then"
-
-    def test_only_one_such_instance_completes_the_hook_at_a_time(self) -> None:
-        """The group may terminate a voter for each."""
-        example = self.behind_a_standby()
-        old, waits = tuple(map(instance, (A, B, C, D))), instance(E, lifecycle="Pending:Wait")
-        first = InstanceId("i-aa")
-        for state in ("Pending:Wait", "Pending:Proceed", "InService"):
-            other = replace(waits, id=first, lifecycle=state)
-            assert example.seeing(fleet=fleet(*old, other, waits, desired=4)).action != COMPLETE_LAUNCH
-            later = replace(other, id=InstanceId("i-f"))
-            decided = example.seeing(fleet=fleet(*old, later, waits, desired=4)).action
-            assert (decided == COMPLETE_LAUNCH) is (state == "Pending:Wait"), "the first of those that wait"
-
-    @pytest.mark.parametrize("why", ["no quorum", "no leader", "not listed"])
-    def test_a_member_that_does_not_serve_does_not_complete_the_hook(self, why: str) -> None:
-        example = self.waiting(a_healthy_three(seen_by=B))
-        assert isinstance(example.o.local, type(status(B)))
-        outside = {
-            "no quorum": example.seeing(membership=TIMEOUT),
-            "no leader": example.seeing(local=replace(example.o.local, leader=None)),
-            "not listed": example.seeing(membership=membership(voter(A), voter(C))),
-        }[why]
-        assert outside.action != COMPLETE_LAUNCH
-        assert self.waiting(a_new_instance()).checks_against(COMPLETE_LAUNCH)
-
-
-class TestLaunchHeartbeats:
-    """The hook is kept pending while a replacement instance would get no further."""
-
-    KEPT = HeartbeatHook(Transition.LAUNCHING)
-
-    @staticmethod
-    def launching(example: Example) -> Example:
-        return TestCompletingTheLaunch.waiting(example).remembering(launching_since=NOW)
-
-    def test_while_its_member_catches_up(self) -> None:
-        learning = self.launching(a_learner())
-        assert learning.action == self.KEPT
-        assert learning.remembering(heartbeat_at=NOW).action != self.KEPT
-        assert learning.remembering(heartbeat_at=NOW - HEARTBEAT_EVERY).action == self.KEPT
-
-    def test_while_no_quorum_answers(self) -> None:
-        unanswered = self.launching(a_new_instance()).seeing(membership=TIMEOUT)
-        assert unanswered.remembering(unsettled_since=None).action == self.KEPT
-        assert unanswered.remembering(unsettled_since=NOW - LAUNCH_TIMEOUT + SECOND).action == self.KEPT
-        assert unanswered.remembering(unsettled_since=NOW - LAUNCH_TIMEOUT).action != self.KEPT, (
-            "it may be cut off alone"
-        )
-
-    def test_while_the_hold_is_unknown(self) -> None:
-        assert self.launching(a_new_instance()).remembering(hold=TIMEOUT).action == self.KEPT
-
-    def test_none_if_the_hook_can_be_completed(self) -> None:
-        assert self.launching(a_healthy_three(seen_by=B)).action == COMPLETE_LAUNCH
-
-    def test_none_if_another_instance_may_do_better(self) -> None:
-        assert self.launching(a_new_instance()).action != self.KEPT
-        assert self.launching(a_learner()).remembering(quick_exits=1).action != self.KEPT
-        hangs = self.launching(a_learner()).remembering(launching_since=NOW - LAUNCH_TIMEOUT)
-        assert hangs.action != self.KEPT, "it never catches up"
 
 
 def test_safety_checks_for_transferring_leadership_and_stopping_etcd() -> None:

@@ -63,7 +63,7 @@ MUTANTS = (
     Mutant(
         "no-check-of-a-start-without-a-record",
         "A mistake in the rule could start a replaced generation while the bucket is empty.",
-        "tests/decide/records/test_missing_generation.py",
+        "tests/decide/membership/test_restart_without_record.py",
         replaces("is_not_superseded", "o.other_clusters == {}", "True"),
     ),
     Mutant(

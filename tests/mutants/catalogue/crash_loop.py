@@ -19,7 +19,7 @@ MUTANTS = (
     Mutant(
         "any-fatal-message-condemns-the-data",
         "A member with sound data is removed after two failed starts.",
-        "tests/decide/membership/test_crash_loop.py",
+        "tests/decide/failures/test_crash_loop.py",
         replaces("_why_data_is_broken", "lost_entries", "s.process.message"),
     ),
     Mutant(
@@ -67,14 +67,14 @@ MUTANTS = (
     Mutant(
         "removing-a-broken-member-costs-the-quorum",
         "A damaged member removes itself while another is down, and the cluster loses its quorum.",
-        "tests/decide/membership/test_crash_loop.py",
+        "tests/decide/failures/test_crash_loop.py",
         always("removable_entry", "quorum_survives_without"),
         returns("has_quorum_without", "True"),
     ),
     Mutant(
         "another-clusters-list-completes-the-hook",
         "Another cluster answers at the members' addresses, and its member list releases the last disk.",
-        "tests/decide/membership/test_crash_loop.py",
+        "tests/decide/failures/test_crash_loop.py",
         always("failed_disk._is_unneeded", "cluster_id"),
         always("_was_removed", "cluster_id"),
     ),
@@ -87,7 +87,7 @@ MUTANTS = (
     Mutant(
         "a-needed-disk-that-refuses-writes-is-replaced",
         "An instance whose disk refuses writes has itself terminated, although the quorum may need its data.",
-        "tests/decide/membership/test_failed_disk.py",
+        "tests/decide/failures/test_failed_disk.py",
         always("give_up_on_refused_writes", "_is_unneeded"),
         returns("is_failed_and_superfluous", "True"),
     ),

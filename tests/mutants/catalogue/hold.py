@@ -25,7 +25,7 @@ MUTANTS = (
     Mutant(
         "unread-tags-never-hold-an-initial-member",
         "An operator's record starts a member during a hold by tag, on an instance that cannot read its tags.",
-        "tests/decide/test_unread_services.py",
+        "tests/decide/test_table_unread_services.py",
         replaces("may_start_unread", "by_an_agent and ...", "..."),
         returns("_is_first_start", "True"),
     ),
@@ -38,7 +38,7 @@ MUTANTS = (
     Mutant(
         "a-held-launch-times-out",
         "During a hold, each new instance is terminated by its launching hook and launched again.",
-        "tests/decide/test_hold.py",
+        "tests/decide/shared/test_hold.py",
         replaces("why_launch_is_delayed", "hold is not None", "hold is None"),
     ),
 )

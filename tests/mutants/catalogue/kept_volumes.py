@@ -47,14 +47,14 @@ MUTANTS = (
     Mutant(
         "an-undescribed-volume-counts-as-deleted",
         "After a failed read of EC2, status advises to give up a volume that has acknowledged writes.",
-        "tests/decide/volumes/test_whereabouts.py",
+        "tests/decide/recovery/test_volume_whereabouts.py",
         replaces("_Search.place_of", "self.described[entry.volume]", "self.described.get(entry.volume)"),
         never("_Search.place_of", "entry.volume not in self.described"),
     ),
     Mutant(
         "an-instance-with-data-is-in-a-volumes-way",
         "Status advises to terminate an instance that has a member's data, and says that it has none.",
-        "tests/decide/volumes/test_whereabouts.py",
+        "tests/decide/recovery/test_volume_whereabouts.py",
         replaces("_Search._is_empty", "report.data is ReportedData.NONE", "True"),
     ),
     Mutant(

@@ -6,13 +6,13 @@ MUTANTS = (
     Mutant(
         "a-hook-is-not-kept",
         "No heartbeat is sent, so work that takes longer than the hook's timeout is cut off.",
-        "tests/decide/lifecycle/test_termination.py",
+        "tests/decide/lifecycle/test_heartbeat.py",
         replaces("send_hook_heartbeat", "may_try(...)", "False"),
     ),
     Mutant(
         "a-new-agent-takes-its-time-with-the-hook",
         "An agent that restarts just before a heartbeat is due lets a short hook time out.",
-        "tests/decide/lifecycle/test_termination.py",
+        "tests/decide/lifecycle/test_heartbeat.py",
         replaces("send_hook_heartbeat", "FIRST_HEARTBEAT", "HEARTBEAT_EVERY"),
     ),
     Mutant(
@@ -24,7 +24,7 @@ MUTANTS = (
     Mutant(
         "a-lost-heartbeat-counts",
         "One throttled heartbeat counts as sent, and a hook of 30 s times out while the instance is needed.",
-        "tests/decide/lifecycle/test_termination.py",
+        "tests/decide/lifecycle/test_heartbeat.py",
         returns("ANSWERED", "tuple(Outcome)"),
     ),
     Mutant(
@@ -43,13 +43,13 @@ MUTANTS = (
     Mutant(
         "a-lagging-learner-completes-its-launch",
         "An instance refresh terminates the next voter while the new learner has no data yet.",
-        "tests/decide/lifecycle/test_termination.py",
+        "tests/decide/lifecycle/test_launch.py",
         always("complete_launch", "_is_in_sync"),
     ),
     Mutant(
         "a-launch-is-completed-before-the-promotion",
         "An instance refresh terminates the next voter before the new learner is promoted.",
-        "tests/decide/lifecycle/test_termination.py",
+        "tests/decide/lifecycle/test_launch.py",
         always("complete_launch", "_is_known_standby"),
     ),
     Mutant(
@@ -61,25 +61,25 @@ MUTANTS = (
     Mutant(
         "several-launches-complete-beside-a-standby",
         "Several groups complete a launch at once, and each terminates a voter in exchange.",
-        "tests/decide/lifecycle/test_termination.py",
+        "tests/decide/lifecycle/test_launch.py",
         replaces("_blocking_standby", "waiting[:1] == [s.me.instance] and ...", "bool(waiting) or ..."),
     ),
     Mutant(
         "a-slow-join-times-out",
         "A large database takes longer than the launching hook, so each new instance is terminated mid-join.",
-        "tests/decide/lifecycle/test_termination.py",
+        "tests/decide/lifecycle/test_heartbeat.py",
         replaces("why_launch_is_delayed", "s.running and not _launch_hangs(s) and ...", "_launch_hangs(s)"),
     ),
     Mutant(
         "a-launch-is-completed-before-the-join",
         "An instance refresh terminates the next voter while the new instance is no member yet.",
-        "tests/decide/lifecycle/test_termination.py",
+        "tests/decide/lifecycle/test_launch.py",
         sets("_check_launch", "this_instance_is_a_member_or_cannot_join", "True"),
     ),
     Mutant(
         "needed-data-goes-into-the-warm-pool",
         "An instance is stopped in the warm pool while its member still counts for the quorum.",
-        "tests/decide/lifecycle/test_termination.py",
+        "tests/decide/lifecycle/test_launch.py",
         sets("_check_launch", "no_needed_data_goes_into_the_warm_pool", "True"),
     ),
     Mutant(

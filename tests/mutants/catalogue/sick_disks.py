@@ -3,7 +3,7 @@
 from tests.mutants.mutant import Mutant, always, never, replaces, returns, sets
 
 LEAVES = "test_a_terminating_voter_stays_until_the_hung_one_works_again"
-VALUES = "tests/decide/membership/test_sick_disks.py"
+VALUES = "tests/decide/failures/test_slow_disk.py"
 
 MUTANTS = (
     Mutant(

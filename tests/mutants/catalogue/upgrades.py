@@ -61,19 +61,19 @@ MUTANTS = (
     Mutant(
         "the-version-check-blocks-a-termination",
         "A terminating member fails the version check, and its hook waits for an operator.",
-        "tests/decide/upgrade/test_rules.py",
+        "tests/decide/upgrade/test_installed_version.py",
         never("check_restart_version", "terminating"),
     ),
     Mutant(
         "a-newcomer-is-checked-too-late",
         "An instance that cannot join still removes its old member and prepares its disk for a new one.",
-        "tests/decide/upgrade/test_rules.py",
+        "tests/decide/upgrade/test_installed_version.py",
         replaces("check_join_version", "holds_data", "s.identity is None"),
     ),
     Mutant(
         "a-bad-version-forms-a-cluster",
         "A cluster forms on etcd 3.6.2, and can never replace a member.",
-        "tests/decide/upgrade/test_rules.py",
+        "tests/decide/upgrade/test_installed_version.py",
         returns("check_initial_version", "None"),
     ),
     Mutant(
@@ -86,7 +86,7 @@ MUTANTS = (
     Mutant(
         "a-downgrade-may-end-too-early",
         "The safety check lets a downgrade end before the new entry holds the cluster's version down.",
-        "tests/decide/upgrade/test_rules.py",
+        "tests/decide/upgrade/test_installed_version.py",
         sets("check_end_downgrade", "this_member_is_unstarted", "True"),
     ),
     Mutant(

@@ -1,0 +1,146 @@
+"""An initial member fetches, verifies and restores its generation's source snapshot."""
+
+from __future__ import annotations
+
+from dataclasses import replace
+from typing import Any
+
+import pytest
+
+from agent.model.decision.actions import AlertOperator, BeginTask, PutInPlace, StampIdentity, StartEtcd, Wait
+from agent.model.decision.reasons import Blocker
+from agent.model.decision.tasks import FetchSource, RestoreSource, TaskRunning
+from agent.model.host.disk import Data, Disk, Stage
+from agent.model.known import NOT_ASKED, Unknown, UnknownReason
+from tests.kit.examples.advice import orders
+from tests.kit.examples.cluster import (
+    NONCE,
+    NOW,
+    OLD_NONCE,
+    THROTTLED,
+    TIMEOUT,
+    A,
+    D,
+    E,
+    Example,
+    a_new_instance,
+    for_each,
+    identity,
+    manifest,
+    next_record,
+    peer,
+    ready_to_restore,
+    seed,
+    snapshot_name,
+    task_ended,
+)
+
+DIGEST = manifest().sha256
+PREPARED = identity(D, Stage.STARTING, generation=2)
+RESTORE = RestoreSource(
+    seed(manifest()),
+    OLD_NONCE,
+    D,
+    peer(D),
+    "prod-000002-abcd",
+    tuple((n, peer(n)) for n in (A, D, E)),
+    next_record().start_index,
+)
+
+CORRUPT = Unknown(UnknownReason.MALFORMED, "its digest differs")
+
+
+def with_the_source(**changes: Any) -> Example:
+    disk = Disk(PREPARED, Data.EMPTY, seeds=frozenset({DIGEST}))
+    return ready_to_restore().seeing(disk=disk, **changes)
+
+
+class TestStepByStep:
+    def test_identity_file_and_claim_come_first(self) -> None:
+        fresh_disk = ready_to_restore().seeing(claim=None, disk=Disk(None, Data.ABSENT))
+        assert isinstance(fresh_disk.action, StampIdentity)
+        assert ready_to_restore().seeing(claim=None).rule == "start-as-founder"
+
+    def test_then_the_source_is_fetched(self) -> None:
+        assert ready_to_restore().action == BeginTask(FetchSource(manifest()))
+
+    def test_then_it_is_restored_as_the_record_says(self) -> None:
+        assert with_the_source(work=task_ended(FetchSource(manifest()))).action == BeginTask(RESTORE)
+
+    def test_every_initial_member_restores_the_same_under_its_own_name(self) -> None:
+        disk = Disk(identity(E, Stage.STARTING, generation=2), Data.EMPTY, seeds=frozenset({DIGEST}))
+        assert ready_to_restore(E).seeing(disk=disk).action == BeginTask(replace(RESTORE, name=E, peer_url=peer(E)))
+
+    def test_then_it_is_put_in_place(self) -> None:
+        restored = Disk(PREPARED, Data.EMPTY, frozenset({DIGEST}), frozenset({OLD_NONCE}))
+        assert ready_to_restore().seeing(disk=restored).action == PutInPlace(OLD_NONCE)
+
+    def test_then_etcd_starts_on_it(self) -> None:
+        action = ready_to_restore().seeing(disk=Disk(PREPARED, Data.PRESENT)).action_as(StartEtcd)
+        assert action.launch.state == "existing"
+
+    def test_data_restored_for_another_nonce_is_not_put_in_place(self) -> None:
+        other = Disk(PREPARED, Data.EMPTY, frozenset({DIGEST}), frozenset({NONCE}))
+        assert ready_to_restore().seeing(disk=other).action == BeginTask(RESTORE)
+
+    def test_an_initial_member_that_lost_its_disk_waits_to_join(self) -> None:
+        lost = ready_to_restore().seeing(disk=Disk(None, Data.ABSENT, frozenset({DIGEST})))
+        assert lost.action == Wait(Blocker.FORMATION)
+
+
+def test_a_source_that_names_its_writers_version_is_judged_by_its_file() -> None:
+    labelled = manifest(etcd_version="3.6.1")
+    assert ready_to_restore().seeing(manifest=labelled).action == BeginTask(FetchSource(labelled))
+    disk = Disk(PREPARED, Data.EMPTY, seeds=frozenset({DIGEST}), source_versions=((DIGEST, "3.5.0"),))
+    assert ready_to_restore().seeing(manifest=labelled, disk=disk).action == BeginTask(RESTORE)
+
+
+class TestFailures:
+    def test_the_wait_shows_the_progress(self) -> None:
+        fetching = ready_to_restore().seeing(work=TaskRunning(FetchSource(manifest()), NOW, 7_000_000))
+        assert fetching.action == Wait(Blocker.RESTORE)
+        assert "7 MB" in fetching.checked.because
+        assert with_the_source(work=TaskRunning(RESTORE, NOW)).action == Wait(Blocker.RESTORE)
+
+    def test_a_temporary_failure_is_retried(self) -> None:
+        for task, example in ((FetchSource(manifest()), ready_to_restore()), (RESTORE, with_the_source())):
+            failed = example.seeing(work=task_ended(task, THROTTLED, seconds_ago=1)).remembering(failures=1)
+            assert failed.action == Wait(Blocker.RESTORE)
+            assert "throttled" in failed.checked.because
+            assert failed.seeing(work=task_ended(task, THROTTLED, seconds_ago=2)).action == BeginTask(task)
+
+    def test_the_failure_of_another_task_raises_no_alert(self) -> None:
+        other = task_ended(FetchSource(manifest(snapshot_name(1))), CORRUPT, final=True)
+        assert ready_to_restore().seeing(work=other).action == BeginTask(FetchSource(manifest()))
+        assert with_the_source(work=replace(other, at=NOW)).remembering(failures=1).action == Wait(Blocker.RESTORE)
+
+    @for_each(
+        corrupt=ready_to_restore().seeing(work=task_ended(FetchSource(manifest()), CORRUPT, final=True)),
+        another_digest=ready_to_restore().seeing(manifest=manifest(sha256="f" * 64)),
+        deleted=ready_to_restore().seeing(manifest=None),
+        restore_keeps_failing=with_the_source(work=task_ended(RESTORE, CORRUPT, seconds_ago=0)).remembering(failures=3),
+        cannot_bump=with_the_source(can_bump_revisions=False),
+        from_a_newer_etcd=with_the_source(manifest=manifest(etcd_version="3.6.1")),
+    )
+    def test_a_permanent_failure_raises_an_alert(self, example: Example) -> None:
+        """Initial members that restored differently would form one cluster with different data."""
+        assert isinstance(example.action, AlertOperator)
+
+    def test_no_other_source_is_advised_once_the_others_serve(self) -> None:
+        deleted = ready_to_restore().seeing(manifest=None)
+        assert orders(deleted) == ["repair", "or run recover --from MANIFEST, with loss"]
+        assert orders(deleted.seeing(membership=a_new_instance().o.membership)) == [
+            f"terminate {deleted.o.me.instance}"
+        ]
+
+    def test_a_tool_that_cannot_bump_is_enough_without_a_bump(self) -> None:
+        head = replace(next_record(), seed=seed(manifest(), bump=0))
+        plain = with_the_source(head=head, can_bump_revisions=False).remembering(head=head)
+        assert isinstance(plain.action, BeginTask)
+
+    @pytest.mark.parametrize("found", [TIMEOUT, NOT_ASKED, manifest(snapshot_name(1))])
+    def test_an_unread_manifest_is_awaited(self, found: Any) -> None:
+        assert ready_to_restore().seeing(manifest=found).action == Wait(Blocker.UNKNOWN_FACT)
+
+    def test_an_unknown_etcd_version_does_not_prevent_the_fetch(self) -> None:
+        assert isinstance(ready_to_restore().seeing(etcd_version=TIMEOUT).action, BeginTask)
