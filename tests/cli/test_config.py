@@ -1,20 +1,13 @@
 """The output of `config check`, `config show` and `config example`, as text and as JSON."""
 
-import argparse
 import json
 from pathlib import Path
 
 import pytest
 
 from agent.cli.config import config_check, config_example, config_show
-from agent.cli.shared.settings_arguments import add_settings_arguments, load_settings
-
-
-def arguments(*given: str, config: Path, as_json: bool = False) -> argparse.Namespace:
-    parser = argparse.ArgumentParser()
-    add_settings_arguments(parser)
-    parser.set_defaults(json=as_json)
-    return parser.parse_args(["--config", str(config), *given])
+from agent.cli.shared.settings_arguments import load_settings
+from tests.kit.command_line import parsed_arguments
 
 
 @pytest.fixture
@@ -25,15 +18,15 @@ def config(tmp_path: Path) -> Path:
 
 
 def test_good_settings(config: Path, capsys: pytest.CaptureFixture[str]) -> None:
-    assert config_check(arguments(config=config)) == 0
+    assert config_check(parsed_arguments(config=config)) == 0
     assert capsys.readouterr().out.startswith("The settings are good: 2 given")
-    assert config_check(arguments(config=config, as_json=True)) == 0
+    assert config_check(parsed_arguments(config=config, as_json=True)) == 0
     assert json.loads(capsys.readouterr().out) == {"ok": True, "problems": []}
 
 
 def test_bad_settings_exit_2_and_list_every_problem(config: Path, capsys: pytest.CaptureFixture[str]) -> None:
     given = ("--set", "log.level=loud", "--set", "nonsense", "--set", "etcd.client_port=0")
-    assert config_check(arguments(*given, config=config)) == 2
+    assert config_check(parsed_arguments(*given, config=config)) == 2
     out, err = capsys.readouterr()
     assert out == ""
     assert err.splitlines() == [
@@ -56,21 +49,21 @@ def test_bad_settings_exit_2_and_list_every_problem(config: Path, capsys: pytest
 )
 def test_reserved_bucket_names(bucket: str, good: bool, config: Path, capsys: pytest.CaptureFixture[str]) -> None:
     """Only `config check` refuses it: the agent must keep working with a bucket that is older than the rule."""
-    given = arguments("--set", f"storage.bucket={bucket}", config=config)
+    given = parsed_arguments("--set", f"storage.bucket={bucket}", config=config)
     assert load_settings(given).storage.bucket == bucket
     assert config_check(given) == (0 if good else 2)
     assert ("storage.bucket (flag): got" in capsys.readouterr().err) is not good
 
 
 def test_bad_settings_as_json(config: Path, capsys: pytest.CaptureFixture[str]) -> None:
-    assert config_show(arguments("--set", "log.level=loud", config=config, as_json=True)) == 2
+    assert config_show(parsed_arguments("--set", "log.level=loud", config=config, as_json=True)) == 2
     answer = json.loads(capsys.readouterr().out)
     assert answer["ok"] is False
     assert [problem["key"] for problem in answer["problems"]] == ["log.level"]
 
 
 def test_show_says_where_each_value_comes_from(config: Path, capsys: pytest.CaptureFixture[str]) -> None:
-    assert config_show(arguments("--set", "timing.loop_interval=2s", config=config)) == 0
+    assert config_show(parsed_arguments("--set", "timing.loop_interval=2s", config=config)) == 0
     lines = {line.split(" = ")[0]: line for line in capsys.readouterr().out.splitlines()}
     assert lines["timing.loop_interval"].split() == ["timing.loop_interval", "=", '"2s"', "#", "flag"]
     assert lines["etcd.client_port"].endswith("# default")
@@ -78,7 +71,7 @@ def test_show_says_where_each_value_comes_from(config: Path, capsys: pytest.Capt
 
 
 def test_show_as_json(config: Path, capsys: pytest.CaptureFixture[str]) -> None:
-    assert config_show(arguments(config=config, as_json=True)) == 0
+    assert config_show(parsed_arguments(config=config, as_json=True)) == 0
     answer = json.loads(capsys.readouterr().out)
     assert answer["timing.loop_interval"] == {"value": "3s", "source": "default"}
     assert answer["etcd.client_port"] == {"value": 2379, "source": "default"}
@@ -86,9 +79,9 @@ def test_show_as_json(config: Path, capsys: pytest.CaptureFixture[str]) -> None:
 
 
 def test_a_malformed_flag_alone_exits_2(config: Path) -> None:
-    assert config_check(arguments("--set", "x", config=config)) == 2
+    assert config_check(parsed_arguments("--set", "x", config=config)) == 2
 
 
 def test_example(config: Path, capsys: pytest.CaptureFixture[str]) -> None:
-    assert config_example(arguments(config=config)) == 0
+    assert config_example(parsed_arguments(config=config)) == 0
     assert "[timing]" in capsys.readouterr().out

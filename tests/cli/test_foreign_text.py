@@ -15,7 +15,7 @@ from agent.cli.shared.progress import CLEAR, progress
 from agent.system.terminal import escaping
 from agent.telemetry.log import Text
 from agent.telemetry.status import Sources, StatusServer
-from tests.cli.shared.test_progress import Terminal
+from tests.cli.terminal import Terminal
 
 ODD = "Grüße 日本\x1b[2J\r\x07\x9b\u202e\udc80"
 SHOWN = r"Grüße 日本\x1b[2J\r\x07\x9b\u202e\udc80"

@@ -13,7 +13,7 @@ from agent.cli.tls.steps import GATEWAY_WITH_FILES, gateway_risks
 from agent.model.etcd.credentials import Credentials
 from agent.model.ids import ClientUrl
 from agent.settings.schema import Tls
-from tests.cli.auth.test_plan import three
+from tests.cli.auth.examples import three
 from tests.kit.examples.cluster import TIMEOUT, A, membership, voter
 
 PATRONI = Usage(watch_streams=2, other_requests=9)

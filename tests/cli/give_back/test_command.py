@@ -2,10 +2,8 @@
 
 from __future__ import annotations
 
-import os
 import random
 import signal
-import subprocess
 import threading
 from collections import Counter
 from collections.abc import Callable, Iterator, Sequence
@@ -28,16 +26,13 @@ from agent.model.faults import Unavailable
 from agent.model.known import UnknownReason
 from agent.settings import loading
 from agent.wiring.clients import Wiring
+from tests.cli.give_back.dialogue import arguments, asked
 from tests.kit.etcd.calls import enable_auth, etcdctl
 from tests.kit.etcd.cluster import PATIENCE_S, wait_until
 from tests.kit.etcd.versions import EtcdVersion
 from tests.kit.keys_rig import ODD, KeysRig, Ran
 
 pytestmark = pytest.mark.etcd
-
-
-def arguments(keys: KeysRig, prefix: str) -> tuple[str, ...]:
-    return ("give-back", "--prefix", prefix, "--from", "latest", "--endpoint", keys.server.client_url)
 
 
 def give_back(keys: KeysRig, *words: str, prefix: str = "/p/") -> Ran:
@@ -51,30 +46,6 @@ def lost(keys: KeysRig, count: int, value: bytes = b"old") -> dict[bytes, bytes]
     keys.snapshot()
     keys.delete(b"/p/")
     return pairs
-
-
-@contextmanager
-def asked(keys: KeysRig, *words: str, prefix: str = "/p/") -> Iterator[Callable[[str], Ran]]:
-    """Start the command on a terminal, and wait for its first question. Provide a function that types the answers."""
-    keyboard, terminal = os.openpty()
-    with keys.start(*arguments(keys, prefix), *words, stdin=terminal, stderr=subprocess.PIPE) as process:
-
-        def answer(text: str) -> Ran:
-            os.write(keyboard, f"{text}\n".encode())
-            out, err = process.communicate()
-            return Ran(process.returncode, out, err)
-
-        try:
-            assert process.stderr is not None
-            said = b""
-            while not (b"Type " in said and said.endswith(b": ")):
-                said += (more := os.read(process.stderr.fileno(), 4096))
-                assert more, said
-            yield answer
-        finally:
-            process.kill()
-            os.close(keyboard)
-            os.close(terminal)
 
 
 def test_only_missing_keys_are_written_unless_overwrite_is_named(keys: KeysRig) -> None:

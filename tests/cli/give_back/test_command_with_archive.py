@@ -17,8 +17,8 @@ from agent.cli.give_back.source import Past
 from agent.cli.keys.download import Source
 from agent.cli.main import parser_for
 from agent.settings import loading
-from tests.cli.give_back.test_command import asked
-from tests.cli.give_back.test_undone_past import recovered_at
+from tests.cli.give_back.dialogue import asked
+from tests.cli.give_back.recoveries import recovered_at
 from tests.kit.archive_rig import ArchiveRig
 from tests.kit.examples.cluster import next_record
 from tests.kit.examples.shop import ACTIVE, EVENTS, NAMESPACE, SERVICE, SHOP, TERMINATING, as_json, only

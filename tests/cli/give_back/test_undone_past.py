@@ -3,65 +3,25 @@
 from __future__ import annotations
 
 from dataclasses import replace
-from pathlib import Path
-from typing import Any, NamedTuple
 
 import pytest
 
 from agent.cli.give_back.undone_past import last_revisions
 from agent.cli.recover.plan.locks import Keep
-from agent.cli.recover.request import Rewind
-from agent.cli.recover.write_stop import WriteStopper
-from agent.cli.snapshot.point_replay import ReplayedPoint
-from agent.model.bucket.generation import Cause, GenerationRecord
-from agent.model.bucket.snapshot import BackupInspection, Imported, ImportKind, Manifest, Replayed, SnapshotName
+from agent.model.bucket.generation import Cause
+from agent.model.bucket.snapshot import Imported, ImportKind, Manifest, SnapshotName
 from agent.model.etcd.members import LogEnd
 from agent.model.faults import Refused
-from agent.model.policy import Policy
-from tests.cli.recover.locks.test_steps import MERGED, Files
-from tests.cli.recover.test_command import CERTAIN, NO_DATA, Desk
-from tests.cli.recover.test_write_stop import Chunks, World
-from tests.kit.examples.cluster import a_snapshot, manifest, next_record, snapshot_name
-from tests.kit.examples.points import POINT, living, seeing_too
-
-
-class Recovery(NamedTuple):
-    record: GenerationRecord
-    manifests: tuple[Manifest, ...] = ()  # those that the bucket still has
-
-
-def desk(number: int, *stored: Manifest) -> Desk:
-    """Return a desk at which `recover` writes this generation, without raising the revisions."""
-    head = replace(NO_DATA.head, generation=number - 1)
-    report = replace(seeing_too(NO_DATA, head=head), head=head)
-    listed = (*report.listed, *(a_snapshot(each.name) for each in stored))
-    report = replace(report, listed=listed, policy=replace(report.policy, bump_revision=0))
-    return Desk([report], World(manifests={each.name: each for each in stored}))
-
-
-def replayed(generation: int, revision: int) -> Manifest:
-    made = Replayed(snapshot_name(1, generation=generation), 9, POINT.at)
-    return manifest(snapshot_name(revision, generation=0), replayed=made)
+from tests.cli.give_back.recoveries import Recovery, desk, recovered_at, replayed
+from tests.kit.examples.cluster import manifest, next_record, snapshot_name
+from tests.kit.examples.points import living
+from tests.kit.recover.desk import CERTAIN
+from tests.kit.recover.lock_databases import MERGED, FakeLockDatabases
 
 
 def imported(generation: int | None, revision: int) -> Manifest:
     source = Imported("/mnt/old", ImportKind.DATA_DIRECTORY, LogEnd(1, 1), generation)
     return manifest(snapshot_name(revision, generation=0), imported=source)
-
-
-def recovered_at(number: int, generation: int, revision: int) -> Recovery:
-    here, stored = desk(number), replayed(generation, revision)
-    point = replace(POINT, base=stored.replayed.base, revision=revision)
-
-    def store() -> Manifest:
-        here.store.commit(stored)
-        return stored
-
-    world: Any = here.bucket
-    stopper = WriteStopper(world, Chunks(world), world, world, Policy("prod"), "alice", world.said.append)
-    rewind = Rewind(lambda: ReplayedPoint(point, BackupInspection(), store, Path("then")), lambda *_: 0)
-    assert here.recover(CERTAIN, at=rewind, stopper=stopper) == 0
-    return Recovery(here.record)
 
 
 def from_(number: int, source: Manifest | str) -> Recovery:
@@ -73,7 +33,7 @@ def from_(number: int, source: Manifest | str) -> Recovery:
 
 def with_kept_locks(source: Manifest | None = None) -> Recovery:
     """Return generation 2, from this snapshot, or else from revision 820 of generation 1."""
-    files, keep = Files(), Keep(locks=True)
+    files, keep = FakeLockDatabases(), Keep(locks=True)
     if source is None:
         assert files.at(keep=keep) == 0
         return Recovery(files.record)

@@ -16,14 +16,14 @@ from agent.host import history_file, identity_file
 from agent.model.bucket.generation import Cause
 from agent.model.bucket.snapshot import RestoreTestRecord, RestoreTestResult
 from agent.model.change import Change
-from tests.cli import test_on_an_operators_machine as operator
-from tests.cli.test_on_an_operators_machine import BUCKET, Desk, client
-from tests.kit.aws.moto_server import Gateway, s3_error
+from tests.cli import operators_machine
+from tests.cli.operators_machine import Desk
+from tests.kit.aws.moto_server import REAL, Gateway, client, s3_error
 from tests.kit.examples.cluster import NOW, A, B, a_snapshot, identity, manifest, next_record, record, snapshot_name
 
 pytestmark = pytest.mark.slow
 
-gateway, desk = operator.gateway, operator.desk
+gateway, desk = operators_machine.gateway, operators_machine.desk
 Capture = pytest.CaptureFixture[str]
 
 
@@ -174,7 +174,7 @@ def test_without_the_bucket_the_file_stands_in(machine: Machine, gateway: Gatewa
 
 def test_a_damaged_object_or_file_hides_nothing_else(machine: Machine) -> None:
     for key in ("generations/000002.json", "drills/odd.json"):
-        client("s3").put_object(Bucket=BUCKET, Key=f"etcd/{machine.desk.cluster}/{key}", Body=b"{")
+        client("s3").put_object(Bucket=REAL, Key=f"etcd/{machine.desk.cluster}/{key}", Body=b"{")
     (machine.root / "history.json").write_text("[")
     assert machine.subjects() == ["generation", "snapshot", "restore test"]
     assert all(each in machine.run()[2] for each in ("000002.json", "odd.json", "history.json is damaged"))

@@ -4,15 +4,14 @@ from __future__ import annotations
 
 import errno
 import json
-from dataclasses import dataclass, field, replace
+from dataclasses import replace
 from typing import Any
 
 import pytest
 
 from agent.cli import main as cli
 from agent.cli.recover.plan.report import RecoveryReport
-from agent.cli.recover.procedure import recover
-from agent.cli.recover.request import Operator, Request
+from agent.cli.recover.request import Operator
 from agent.cli.shared.snapshot_names import latest
 from agent.model.aws.archived_objects import Archived
 from agent.model.bucket.generation import Exclusion, GenerationRecord
@@ -37,83 +36,29 @@ from tests.kit.examples.cluster import (
     fresh,
     manifest,
     me,
-    membership,
     next_record,
     record,
     seed,
     snapshot_name,
-    voter,
 )
-from tests.kit.examples.recovery import excluded, recovery_report_of, seeing, two_of_three_unknown
+from tests.kit.examples.recovery import (
+    ALIVE,
+    EMPTY_BUCKET,
+    NO_DATA,
+    SURVIVOR,
+    UNPROVEN,
+    excluded,
+    recovery_report_of,
+    seeing,
+)
 from tests.kit.fakes import FakeBucket, FakeStore
+from tests.kit.recover.desk import CERTAIN, FILE_IN_S3, NAME, OLDER, SURE, Desk, Typing, typing
 
-NAME, OLDER = snapshot_name(), snapshot_name(700, minutes_ago=64)
 IN_GLACIER = Archived("acme", f"etcd/prod/{NAME.data_key}", "GLACIER")
-URL = "s3://backups/prod.db"
 FULL = OSError(errno.ENOSPC, "No space left on device")
 
 
-ALIVE = recovery_report_of(a_lost_three(A).seeing(membership=membership(voter(A), voter(B), voter(C))))
-SURVIVOR, NO_DATA, UNPROVEN = (
-    recovery_report_of(a_lost_three(A)),
-    recovery_report_of(all_terminated()),
-    two_of_three_unknown(),
-)
-EMPTY_BUCKET = seeing(head=None, listed=())
-
-
-@dataclass
-class Desk:
-    """Runs `recover` on fakes. Each read returns the next recovery report in `looks`, and the last one repeats."""
-
-    looks: list[RecoveryReport]
-    bucket: FakeBucket = field(default_factory=lambda: FakeBucket(manifests={NAME: manifest(), OLDER: manifest(OLDER)}))
-    store: FakeStore = field(default_factory=FakeStore)
-    here: Me = field(default_factory=lambda: me(D))
-    tool_bumps: bool = True
-
-    def inquire(self) -> RecoveryReport:
-        case = self.looks.pop(0) if len(self.looks) > 1 else self.looks[0]
-        return replace(case, listed=(*case.listed, *(a_snapshot(each.name) for each in self.store.committed)))
-
-    def recover(self, operator: Operator | None = None, **request: Any) -> int:
-        clients = Clients(self.bucket, self.here)
-        return recover(clients, self.store, self.inquire, lambda: self.tool_bumps, Request(**request), operator or SURE)
-
-    @property
-    def record(self) -> GenerationRecord:
-        (found,) = self.bucket.written
-        assert isinstance(found, GenerationRecord)
-        return found
-
-
-@dataclass
-class Clients:
-    """The clients that `recover` uses directly."""
-
-    bucket: FakeBucket
-    me: Me
-
-
-@dataclass
-class Typing:
-    """A terminal at which the operator types `words`. It records the prompts."""
-
-    words: str
-    asked: list[str] = field(default_factory=list)
-
-    def __call__(self, prompt: str) -> str:
-        self.asked.append(prompt)
-        return self.words
-
-
-SURE = Operator("alice@desk", None, yes=True)
-CERTAIN = replace(SURE, replace_living=True)
 UNATTENDED = Operator("cron@desk", None)
-
-
-def typing(words: str) -> Operator:
-    return Operator("alice@desk", Typing(words))
 
 
 # ---- what is shown --------------------------------------------------------------------------------------------------
@@ -449,8 +394,8 @@ def test_revisions_are_raised_as_the_tool_can(here: Me, tool: bool, bump: int) -
 
 BAD_SOURCES = {
     "damaged": (FakeStore({NAME: Refused("it is torn", UnknownReason.MALFORMED)}), "latest", "torn"),
-    "not a snapshot": (FakeStore(database=b"not a database"), URL, URL),
-    "unreadable": (FakeStore(no_room=Refused("denied")), URL, "denied"),
+    "not a snapshot": (FakeStore(database=b"not a database"), FILE_IN_S3, FILE_IN_S3),
+    "unreadable": (FakeStore(no_room=Refused("denied")), FILE_IN_S3, "denied"),
 }
 
 
@@ -506,9 +451,9 @@ def test_losing_the_race_for_the_record_is_an_error() -> None:
 
 def test_a_file_is_imported_before_the_record_names_it() -> None:
     desk = Desk([NO_DATA], store=FakeStore(no_room=FULL))
-    assert desk.recover(source=URL) == 0
+    assert desk.recover(source=FILE_IN_S3) == 0
     ((url, name),) = desk.store.adopted
-    assert (url, name.generation, name.revision) == (URL, IMPORTED_GENERATION, 0)
+    assert (url, name.generation, name.revision) == (FILE_IN_S3, IMPORTED_GENERATION, 0)
     (made,) = desk.store.committed
     assert (made.origin, made.etcd_version, made.sha256) == (Origin.IMPORT, "unknown", "ab" * 32)
     assert type(made).from_json(made.to_json()) == made
@@ -517,7 +462,7 @@ def test_a_file_is_imported_before_the_record_names_it() -> None:
 
 def test_a_file_starts_generation_1_in_an_empty_bucket() -> None:
     desk = Desk([seeing(empty_report(A), head=None, listed=())], store=FakeStore(no_room=FULL))
-    assert desk.recover(source=URL) == 0
+    assert desk.recover(source=FILE_IN_S3) == 0
     assert desk.record.generation == 1
 
 
@@ -525,7 +470,7 @@ def test_an_imported_file_without_a_record_is_never_restored() -> None:
     """It may have the highest revision in the bucket."""
     desk = Desk([NO_DATA, ALIVE], store=FakeStore(no_room=FULL))
     with pytest.raises(Refused, match="things changed meanwhile"):
-        desk.recover(source=URL)
+        desk.recover(source=FILE_IN_S3)
     ((_, name),) = desk.store.adopted
     left = a_snapshot(replace(name, revision=10**9))
     assert latest(record(A, B, C), (a_snapshot(), left)) == a_snapshot().name
@@ -545,14 +490,14 @@ def test_a_living_cluster_is_not_replaced_from_a_backup_over_the_quota(dry_run: 
 def test_without_room_for_a_file_its_size_is_checked_after_the_import() -> None:
     desk = Desk([replace(ALIVE, policy=replace(ALIVE.policy, quota_bytes=1024))], store=FakeStore(no_room=FULL))
     with pytest.raises(Refused, match="quota_backend_bytes"):
-        desk.recover(CERTAIN, source=URL)
+        desk.recover(CERTAIN, source=FILE_IN_S3)
     assert desk.bucket.written == []
 
 
 def test_a_dry_run_refuses_an_archived_file() -> None:
     desk = Desk([ALIVE], store=FakeStore(no_room=Refused("S3 has archived it", UnknownReason.OURS)))
     with pytest.raises(Refused, match="archived"):
-        desk.recover(source=URL, dry_run=True)
+        desk.recover(source=FILE_IN_S3, dry_run=True)
 
 
 def test_help_names_every_source(capsys: pytest.CaptureFixture[str]) -> None:

@@ -15,8 +15,9 @@ from agent.cli.shared.settings_arguments import load_settings
 from agent.model.bucket.handover import UNMANAGED
 from agent.model.bucket.snapshot import BackupInspection, Manifest
 from agent.model.faults import Refused
-from tests.cli.recover.plan.test_imports import ANSWERING, IN_HANDOVER, OF_A_MEMBER, URL, an_import
-from tests.cli.recover.test_command import ALIVE, CERTAIN, NAME, NO_DATA, Desk, typing
+from tests.kit.examples.imported_data import ANSWERING, IN_HANDOVER, MEMBER_URL, OF_A_MEMBER, an_import
+from tests.kit.examples.recovery import ALIVE, NO_DATA
+from tests.kit.recover.desk import CERTAIN, NAME, Desk, typing
 
 
 @dataclass
@@ -78,7 +79,7 @@ def test_a_login_for_the_command_is_not_taken_for_the_agents(tmp_path: Path, on_
 def test_a_running_member_is_saved_and_the_printed_command_recovers(capsys: pytest.CaptureFixture[str]) -> None:
     desk = Desk([ANSWERING, IN_HANDOVER])
     sources = OneSource(desk, OF_A_MEMBER)
-    assert desk.recover(source=URL, sources=sources, as_json=True) == 1
+    assert desk.recover(source=MEMBER_URL, sources=sources, as_json=True) == 1
     said = json.loads(capsys.readouterr().out)
     assert (said["wrote"], said["plan"]["only_saves"]) == ([OF_A_MEMBER.name.manifest_key], True)
     assert f"recover --from {OF_A_MEMBER.name} --exclude unmanaged" in said["said"]
@@ -89,9 +90,9 @@ def test_a_running_member_is_saved_and_the_printed_command_recovers(capsys: pyte
 
 def test_a_member_that_starts_during_the_confirmation_stops_the_record() -> None:
     desk = Desk([NO_DATA])
-    sources = OneSource(desk, OF_A_MEMBER, running=[(), (URL,)])
-    with pytest.raises(Refused, match=f"things changed meanwhile: members without an agent answer at {URL}"):
-        desk.recover(CERTAIN, source=URL, exclude=(UNMANAGED,), sources=sources)
+    sources = OneSource(desk, OF_A_MEMBER, running=[(), (MEMBER_URL,)])
+    with pytest.raises(Refused, match=f"things changed meanwhile: members without an agent answer at {MEMBER_URL}"):
+        desk.recover(CERTAIN, source=MEMBER_URL, exclude=(UNMANAGED,), sources=sources)
     assert desk.bucket.written == []
 
 

@@ -17,10 +17,10 @@ from agent.model.bucket.generation import GenerationRecord
 from agent.model.bucket.handover import Phase
 from agent.model.faults import Unavailable
 from agent.model.known import UnknownReason
-from tests.cli.recover.plan.test_imports import an_import
-from tests.decide.membership.test_handover import OLD, handover
 from tests.kit.aws.simulated_aws import SimulatedAws
 from tests.kit.examples.cluster import NOW, A, B, C, a_healthy_three, client, fleet, instance, me, record
+from tests.kit.examples.handover import OLD, handover
+from tests.kit.examples.imported_data import an_import
 
 
 def read(aws: SimulatedAws) -> RecoveryReport:

@@ -22,9 +22,10 @@ from agent.model.known import Unknown
 from agent.summary.outages import BUCKET, EC2
 from agent.summary.values import Activity, AgentState
 from agent.summary.views import AgentAnswer, AgentView, Outage, TlsView
-from tests.cli.recover.test_command import ALIVE, EMPTY_BUCKET, NO_DATA, SURVIVOR, URL, Desk
 from tests.kit.examples.cluster import NOW, A, B, C, client, manifest
 from tests.kit.examples.points import living, seeing_too
+from tests.kit.examples.recovery import ALIVE, EMPTY_BUCKET, NO_DATA, SURVIVOR
+from tests.kit.recover.desk import FILE_IN_S3, Desk
 
 VIEW = AgentView("prod", A, "0", NOW, Activity("Rest", "all is well"), quorum=True, quota_bytes=1)
 GUARDED = Accounts(enabled=True, users={"root": Account(b"hash")})
@@ -110,7 +111,7 @@ def test_the_accounts_come_from_the_local_member_another_member_or_the_newest_sn
     assert read(living(), database, streams=False) == Replaced(Accounts())
 
 
-@pytest.mark.parametrize("source", ["latest", "empty", URL])
+@pytest.mark.parametrize("source", ["latest", "empty", FILE_IN_S3])
 def test_a_dry_run_says_that_authentication_goes_off(source: str, capsys: pytest.CaptureFixture[str]) -> None:
     desk = Desk([ALIVE])
     desk.store.database = b"".join(empty_snapshot())

@@ -3,162 +3,29 @@
 from __future__ import annotations
 
 import json
-from collections.abc import Callable, Iterator, Sequence
-from dataclasses import dataclass, field, replace
-from datetime import datetime, timedelta
-from pathlib import Path
+from dataclasses import replace
+from datetime import timedelta
 from typing import Any
 
 import pytest
 
 from agent.cli.history import timeline
-from agent.cli.recover.plan.report import RecoveryReport
-from agent.cli.recover.request import Operator, Rewind
-from agent.cli.recover.write_stop import REASON, WriteStopper
-from agent.cli.snapshot.point_replay import ReplayedPoint
+from agent.cli.recover.write_stop import REASON
 from agent.model.bucket.generation import GenerationRecord
-from agent.model.bucket.log_archive import ChunkHeader, ListedChunk, Series
-from agent.model.bucket.snapshot import BackupInspection, Manifest
-from agent.model.etcd.cluster import STOP_ALARM, Alarm, MemberStatus
-from agent.model.etcd.members import LogEnd
 from agent.model.faults import Refused, Unavailable
 from agent.model.hold import Hold
-from agent.model.ids import ClientUrl, GenerationNumber, InstanceId
-from agent.model.known import Unknown, UnknownReason
-from agent.model.policy import Policy
-from tests.cli.recover.test_command import CERTAIN, SURE, Desk, typing
-from tests.kit.examples.cluster import NOW, SILENT, A, B, C, all_terminated, client, membership, status, voter
-from tests.kit.examples.points import LAST, OF_THE_POINT, POINT, SERIES, living, seeing_too, with_archive
+from tests.kit.examples.cluster import NOW, SILENT, A, B, C, all_terminated
+from tests.kit.examples.points import LAST, OF_THE_POINT, SERIES, living, seeing_too, with_archive
 from tests.kit.examples.recovery import recovery_report_of
-from tests.kit.fakes import FakeBucket
+from tests.kit.recover.desk import SURE, typing
+from tests.kit.recover.write_stop import World, assert_undone, recover_living, release_by_hand, steps
 
 OWN = Hold("bob", "we move volumes", NOW - timedelta(hours=1))
 
 
-@dataclass
-class World(FakeBucket):
-    """A bucket, a clock, and a cluster that commits a delete and ships its log whenever the command sleeps."""
-
-    voters: tuple[InstanceId, ...] = (A, B, C)
-    obeying: tuple[InstanceId, ...] = (B, C)  # these stop under the hold
-    fences: bool = True
-    elects: bool = True  # False: under the hold, a majority that runs has no leader
-    ships: Callable[[World], bool] = lambda _: True
-    meanwhile: Callable[[World], object] = lambda _: None
-    record_fails: bool = False
-    times_out_after_the_record: bool = False
-    corrupt: bool = False
-    alarmed: bool = False
-    committed: int = 1000
-    applied: int = 998
-    archived: int = 995
-    series: Series = SERIES
-    time: datetime = NOW
-    steps: list[str] = field(default_factory=list)
-    said: list[str] = field(default_factory=list)
-
-    @property
-    def stopping(self) -> bool:
-        return self.held is not None and self.held.stops_generation == 1
-
-    @property
-    def running(self) -> list[InstanceId]:
-        fenced = self.fences and bool(self.written) and "slept" in self.steps[self.steps.index("record") :]
-        return [] if fenced else [each for each in self.voters if not (self.stopping and each in self.obeying)]
-
-    @property
-    def has_quorum(self) -> bool:
-        return 2 * len(self.running) > len(self.voters)
-
-    def now(self) -> datetime:
-        return self.time
-
-    wall = now
-
-    def sleep(self, duration: timedelta) -> None:
-        self.time += duration
-        self.steps.append("slept")
-        self.archived = self.committed if self.ships(self) else self.archived
-        self.applied = self.committed
-        self.committed += self.has_quorum
-        self.meanwhile(self)
-
-    def put_on_hold(self, hold: Hold) -> None:
-        self.held = hold
-        self.steps.append("stop followers" if hold.stops_generation else "hold")
-
-    def release(self, who: str, why: str, when: datetime) -> None:
-        self.steps.append("release with a quorum" if self.written and self.has_quorum else "release")
-        self.held = None
-
-    def statuses(self, endpoints: Sequence[ClientUrl]) -> dict[ClientUrl, MemberStatus | Unknown]:
-        if self.written and self.times_out_after_the_record:
-            return dict.fromkeys(endpoints, Unknown(UnknownReason.TIMEOUT))
-        errors = (f"memberID:{int(STOP_ALARM.member)} alarm:NOSPACE",) if self.alarmed else ()
-        errors += ("memberID:12 alarm:CORRUPT",) * self.corrupt
-        leader = A if self.has_quorum and (self.elects or not self.stopping) else None
-        log: Any = {"committed_index": self.committed, "applied_index": self.applied}
-        found = {client(each): status(each, leader) for each in self.running}
-        return {url: replace(found[url], **log, errors=errors) if url in found else SILENT for url in endpoints}
-
-    def raise_alarm(self, endpoint: ClientUrl, alarm: Alarm) -> None:
-        self.alarmed = True
-        self.steps.append("alarm")
-
-    def disarm(self, endpoint: ClientUrl, alarm: Alarm) -> None:
-        assert self.has_quorum
-        self.alarmed = False
-
-    def create_generation(self, record: GenerationRecord) -> bool:
-        if self.record_fails:
-            raise Unavailable(UnknownReason.TIMEOUT, "S3 does not answer")
-        self.steps += ["all archived"] * (self.archived == self.committed) + ["record"]
-        return super().create_generation(record)
-
-
-@dataclass
-class Chunks:
-    """The end of the world's log archive."""
-
-    world: World
-
-    def listed(
-        self, generation: GenerationNumber, up_to: int | None = None, page_size: int = 1
-    ) -> Iterator[ListedChunk]:
-        yield ListedChunk(LAST.number, 0)
-
-    def header(self, generation: GenerationNumber, number: int) -> ChunkHeader:
-        return replace(LAST, series=self.world.series, end=LogEnd(7, self.world.archived))
-
-
-def recover(world: World, *looks: RecoveryReport, operator: Operator = CERTAIN, **request: Any) -> int:
-    report = seeing_too(living(), membership=membership(*map(voter, world.voters)))
-    desk = Desk(list(looks or [report]), world)
-
-    def store() -> Manifest:
-        world.steps.append("snapshot")
-        desk.store.commit(OF_THE_POINT)
-        return OF_THE_POINT
-
-    parts: Any = (world, Chunks(world), world, world)
-    holds, chunks, etcd, clock = parts
-    stopper = WriteStopper(holds, chunks, etcd, clock, Policy("prod"), "alice", world.said.append)
-    at = Rewind(lambda: ReplayedPoint(POINT, BackupInspection(), store, Path("then")), lambda _, at: 5 if at else 7)
-    return desk.recover(operator, at=at, stopper=stopper, **request)
-
-
-def steps(world: World) -> list[str]:
-    return [each for each in world.steps if each != "slept"]
-
-
-def assert_undone(world: World, hold: Hold | None = None) -> None:
-    assert (world.written, world.held, world.alarmed) == ([], hold, False)
-    assert world.said[-1] == "generation 1 takes writes again"
-
-
 def test_the_record_follows_the_snapshot_the_stop_and_the_last_entry(capsys: pytest.CaptureFixture[str]) -> None:
     world = World()
-    assert recover(world, operator=typing("prod")) == 0
+    assert recover_living(world, operator=typing("prod")) == 0
     assert steps(world) == ["snapshot", "hold", "alarm", "stop followers", "all archived", "record", "release"]
     (record,) = world.written
     assert isinstance(record, GenerationRecord)
@@ -175,7 +42,7 @@ def test_the_record_follows_the_snapshot_the_stop_and_the_last_entry(capsys: pyt
 
 def test_a_dry_run_shows_what_would_be_undone_and_writes_nothing(capsys: pytest.CaptureFixture[str]) -> None:
     world = World()
-    assert recover(world, dry_run=True, as_json=True) == 0
+    assert recover_living(world, dry_run=True, as_json=True) == 0
     found = json.loads(capsys.readouterr().out)
     assert (world.steps, found["plan"]["stops_writes"], found["log_archive"]["revision"]) == ([], True, 890)
     assert found["point"] == {
@@ -190,16 +57,16 @@ def test_a_dry_run_shows_what_would_be_undone_and_writes_nothing(capsys: pytest.
 
 def test_nothing_happens_without_the_clusters_name() -> None:
     world = World()
-    assert recover(world, operator=typing("yes")) == 1
+    assert recover_living(world, operator=typing("yes")) == 1
     with pytest.raises(Refused, match="--replace-living-cluster"):
-        recover(world, operator=SURE)
+        recover_living(world, operator=SURE)
     assert world.steps == []
 
 
 def test_the_followers_of_a_corrupt_cluster_keep_running(capsys: pytest.CaptureFixture[str]) -> None:
     """If the command failed, no agent would restart them, and without a quorum the alarm cannot be disarmed."""
     world = World(corrupt=True)
-    assert recover(world) == 0
+    assert recover_living(world) == 0
     assert [each for each in steps(world) if each != "all archived"] == [
         "snapshot",
         "hold",
@@ -214,21 +81,21 @@ def test_the_followers_of_a_corrupt_cluster_keep_running(capsys: pytest.CaptureF
 
 def test_a_lost_cluster_needs_no_stop() -> None:
     world = World()
-    assert recover(world, with_archive(recovery_report_of(all_terminated())), operator=SURE) == 0
+    assert recover_living(world, with_archive(recovery_report_of(all_terminated())), operator=SURE) == 0
     assert steps(world) == ["snapshot", "record"]
 
 
 def test_a_confirmed_stop_is_not_skipped() -> None:
     world = World()
     with pytest.raises(Refused, match="writes cannot be stopped"):
-        recover(world, living(), seeing_too(living(), membership=SILENT))
+        recover_living(world, living(), seeing_too(living(), membership=SILENT))
     assert steps(world) == ["snapshot"]
 
 
 @pytest.mark.parametrize("changes", [{"voters": (A,)}, {"obeying": (B,)}], ids=["one voter", "an older agent"])
 def test_a_lasting_quorum_is_held_until_it_is_fenced(changes: Any, capsys: pytest.CaptureFixture[str]) -> None:
     world = World(**changes)
-    assert recover(world) == 0
+    assert recover_living(world) == 0
     assert steps(world)[-2:] == ["record", "release"]
     assert "it kept its quorum" in capsys.readouterr().out
 
@@ -237,14 +104,14 @@ def test_a_lasting_quorum_is_held_until_it_is_fenced(changes: Any, capsys: pytes
 def test_a_quorum_that_is_never_fenced_stays_held(times_out: bool) -> None:
     world = World(obeying=(), fences=False, times_out_after_the_record=times_out)
     with pytest.raises(Unavailable, match="the record is written, but generation 1 may still have a leader"):
-        recover(world)
+        recover_living(world)
     assert (world.stopping, world.alarmed) == (True, True)
 
 
 def test_a_cluster_whose_archive_is_behind_is_not_disturbed() -> None:
     world = World(ships=lambda _: False)
     with pytest.raises(Unavailable, match=r"does not reach the cluster's last entry \(1000\)"):
-        recover(world)
+        recover_living(world)
     assert steps(world) == ["snapshot"]
 
 
@@ -260,10 +127,6 @@ def disarm_by_hand(world: World) -> None:
 def begin_a_series(world: World) -> None:
     if world.alarmed:
         world.series = replace(SERIES, first_chunk=LAST.number)
-
-
-def release_by_hand(world: World) -> None:
-    world.held = None
 
 
 @pytest.mark.parametrize(
@@ -282,17 +145,17 @@ def release_by_hand(world: World) -> None:
 def test_a_stop_that_fails_is_undone(changes: Any, error: type[BaseException], said: str | None) -> None:
     world = World(**changes)
     with pytest.raises(error, match=said):
-        recover(world)
+        recover_living(world)
     assert_undone(world)
 
 
 def test_the_operators_own_hold_outlasts_the_command(capsys: pytest.CaptureFixture[str]) -> None:
     world = World(held=OWN, meanwhile=interrupt)
     with pytest.raises(KeyboardInterrupt):
-        recover(world)
+        recover_living(world)
     assert_undone(world, OWN)
     world = World(held=OWN)
-    assert recover(world) == 0
+    assert recover_living(world) == 0
     assert world.held == OWN
     assert "starts only after `hold off`: the cluster is held by bob" in capsys.readouterr().out.splitlines()[-1]
 
@@ -300,23 +163,23 @@ def test_the_operators_own_hold_outlasts_the_command(capsys: pytest.CaptureFixtu
 def test_a_hold_that_an_operator_sets_meanwhile_is_not_released() -> None:
     world = World(meanwhile=lambda world: world.put_on_hold(OWN) if world.stopping else None)
     with pytest.raises(Refused, match="released or replaced"):
-        recover(world)
+        recover_living(world)
     assert_undone(world, OWN)
 
 
 def test_a_record_that_may_exist_keeps_the_cluster_stopped_and_a_second_run_out() -> None:
     world = World(record_fails=True)
     with pytest.raises(Unavailable, match="S3 does not answer"):
-        recover(world)
+        recover_living(world)
     assert world.held is not None
     assert (world.stopping, world.alarmed, world.held.why) == (True, True, REASON)
     assert "STILL ON HOLD" in world.said[-1]
     with pytest.raises(Refused, match=r"another `recover --at` runs, or was killed.*`hold off`"):
-        recover(world)
+        recover_living(world)
 
 
 def test_another_record_that_came_first_also_ends_the_hold() -> None:
     world = World(wins=False)
     with pytest.raises(Unavailable, match="written first"):
-        recover(world)
+        recover_living(world)
     assert steps(world)[-1] == "release"

@@ -6,11 +6,7 @@ import io
 from collections.abc import Callable, Iterator
 
 from agent.cli.shared.progress import CLEAR, progress
-
-
-class Terminal(io.StringIO):
-    def isatty(self) -> bool:
-        return True
+from tests.cli.terminal import Terminal
 
 
 def clock(*moments: float) -> Callable[[], float]:

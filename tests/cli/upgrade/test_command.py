@@ -17,14 +17,14 @@ from agent.model.etcd.versions import LINES, Minor, dotted
 from agent.model.faults import Refused, Unavailable
 from agent.model.ids import ClientUrl
 from agent.model.known import UnknownReason
-from tests.cli.upgrade.test_plan import V5, V6, V7, cluster
 from tests.kit.checkout import ROOT
 from tests.kit.etcd import versions
+from tests.kit.examples.etcd_versions import V5, V6, V7, on_versions
 
 PAGE = ROOT / "docs" / "upgrade.md"
-STEADY = cluster(V7, V7, storage_version="3.7.0")
-ENABLED = cluster(V7, V7, storage_version="3.7.0", downgrade_to="3.6.0")
-CONVERTED = cluster(V7, V7, storage_version="3.6.0", downgrade_to="3.6.0")
+STEADY = on_versions(V7, V7, storage_version="3.7.0")
+ENABLED = on_versions(V7, V7, storage_version="3.7.0", downgrade_to="3.6.0")
+CONVERTED = on_versions(V7, V7, storage_version="3.6.0", downgrade_to="3.6.0")
 
 
 @dataclass
@@ -71,7 +71,7 @@ def test_no_downgrade_begins_beside_a_hung_member(capsys: pytest.CaptureFixture[
 
 
 def test_the_page_shows_a_real_plan(capsys: pytest.CaptureFixture[str]) -> None:
-    running = cluster("3.5.27", V5, V5, extra={"experimental-memory-mlock": "true"})
+    running = on_versions("3.5.27", V5, V5, extra={"experimental-memory-mlock": "true"})
     assert show_plan(running, "3.7", as_json=False) == 1
     assert capsys.readouterr().out in PAGE.read_text()
 
@@ -83,7 +83,7 @@ def test_the_pages_table_matches_the_known_and_the_tested_lines() -> None:
 
 
 def test_a_plan_as_json(capsys: pytest.CaptureFixture[str]) -> None:
-    assert show_plan(cluster(V6), V7, as_json=True) == 0
+    assert show_plan(on_versions(V6), V7, as_json=True) == 0
     assert json.loads(capsys.readouterr().out) == {
         "members": {"i-a": V6},
         "snapshot_age_seconds": 240,
@@ -102,7 +102,9 @@ def test_a_target_that_is_no_supported_version_is_a_usage_error(text: str, capsy
 
 
 def test_back_outlasts_an_election_and_ends_with_a_verified_snapshot() -> None:
-    etcd = Scripted([STEADY, ENABLED, CONVERTED, None, cluster(V6, V7), cluster(V6, snapshot_by=V7), cluster(V6)])
+    etcd = Scripted(
+        [STEADY, ENABLED, CONVERTED, None, on_versions(V6, V7), on_versions(V6, snapshot_by=V7), on_versions(V6)]
+    )
     assert etcd.driver.run("3.6", wait=True) == 0
     assert (etcd.calls, etcd.states) == (["enable 3.6", f"verify {V6}"], [])
 
@@ -117,14 +119,14 @@ def test_without_waiting_it_returns_only_when_the_data_is_converted() -> None:
     ("running", "target"),
     [
         (STEADY, "3.5"),
-        (cluster(V5), "3.6"),
+        (on_versions(V5), "3.6"),
         (STEADY, "3.6.2"),
         (STEADY, "3.6.10"),
-        (cluster(V7, V6), "3.6.2"),
-        (cluster(V7, None), "3.7"),
-        (cluster(V7, None), "3.6"),
-        (cluster(V7, snapshot_by=V6), "3.6"),
-        (cluster(V7, extra={"feature-gates": "PriorityRequest=true"}), "3.6"),
+        (on_versions(V7, V6), "3.6.2"),
+        (on_versions(V7, None), "3.7"),
+        (on_versions(V7, None), "3.6"),
+        (on_versions(V7, snapshot_by=V6), "3.6"),
+        (on_versions(V7, extra={"feature-gates": "PriorityRequest=true"}), "3.6"),
     ],
 )
 def test_back_starts_nothing_if_a_condition_fails(running: Running, target: str) -> None:
@@ -143,7 +145,7 @@ def test_a_downgrade_that_was_cancelled_elsewhere_is_not_begun_again() -> None:
 
 def test_back_fails_if_the_final_snapshot_is_damaged() -> None:
     with pytest.raises(Refused, match="digest"):
-        Scripted([cluster(V6)] * 2, damaged=True).driver.run("3.6", wait=True)
+        Scripted([on_versions(V6)] * 2, damaged=True).driver.run("3.6", wait=True)
 
 
 def test_cancel_believes_the_members_and_not_the_reply() -> None:
@@ -153,6 +155,6 @@ def test_cancel_believes_the_members_and_not_the_reply() -> None:
 
 
 def test_a_plan_without_steps_still_names_a_bad_version_and_a_downgrade(capsys: pytest.CaptureFixture[str]) -> None:
-    show_plan(cluster("3.6.2", downgrade_to="3.5.0"), "3.6.2", as_json=False)
+    show_plan(on_versions("3.6.2", downgrade_to="3.5.0"), "3.6.2", as_json=False)
     assert "must not be used" in (said := capsys.readouterr().out)
     assert "a downgrade to 3.5 is enabled" in said

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from dataclasses import replace
-from typing import Any
 
 import pytest
 
@@ -11,25 +10,8 @@ from agent.cli.upgrade.plan import Downgrade, Running, depends_on_files, downgra
 from agent.decide.upgrade.checks import Problem
 from agent.model.decision.reasons import Blocker
 from agent.model.etcd.v2_data import FilesCheck, V2Data
-from tests.kit.examples import cluster as examples
 from tests.kit.examples.cluster import TIMEOUT, A, B, C
-
-V5, V6, V7 = "3.5.37", "3.6.18", "3.7.5"
-
-
-def cluster(
-    *versions: str | None, snapshot_by: str = "", extra: dict[str, str] | None = None, **status: Any
-) -> Running:
-    """Members run these versions (None: silent), and a fresh snapshot has the first member's version."""
-    members = {
-        str(name): None if version is None else replace(examples.status(name), version=version, **status)
-        for name, version in zip((A, B, C), versions, strict=False)
-    }
-    manifest = examples.manifest(etcd_version=snapshot_by or versions[0])
-    seen = examples.a_healthy_three().seeing(snapshots=(examples.a_snapshot(),), manifest=manifest, v2_requests=0)
-    return Running(
-        members, examples.record(A, B, C), seen.o, replace(seen.policy, etcd_extra=tuple((extra or {}).items()))
-    )
+from tests.kit.examples.etcd_versions import V5, V6, V7, on_versions
 
 
 def problems(running: Running, target: str) -> list[list[str]]:
@@ -53,17 +35,17 @@ def problems(running: Running, target: str) -> list[list[str]]:
     ],
 )
 def test_the_steps(versions: list[str | None], target: str, steps: list[str]) -> None:
-    assert [each.to for each in plan(cluster(*versions), target)] == steps
+    assert [each.to for each in plan(on_versions(*versions), target)] == steps
 
 
 def test_a_healthy_cluster_has_no_problems_in_either_direction() -> None:
-    assert problems(cluster(V5, V5), "3.7") == problems(cluster(V7, V7), "3.5") == [[], []]
-    assert [each.back for each in plan(cluster(V7), "3.5")] == [True, True]
+    assert problems(on_versions(V5, V5), "3.7") == problems(on_versions(V7, V7), "3.5") == [[], []]
+    assert [each.back for each in plan(on_versions(V7), "3.5")] == [True, True]
 
 
 def test_each_problem_is_listed_at_its_step() -> None:
     extra = {"v2-deprecation": "not-yet", "experimental-memory-mlock": "true"}
-    first, second, third = problems(cluster("3.5.27", V5, None, extra=extra), "3.7")
+    first, second, third = problems(on_versions("3.5.27", V5, None, extra=extra), "3.7")
     assert first == ["i-c does not answer"]
     assert second == [
         "the settings do not fit: etcd 3.6 refuses v2-deprecation in [etcd] extra",
@@ -73,38 +55,40 @@ def test_each_problem_is_listed_at_its_step() -> None:
 
 
 def test_a_bad_target_an_older_snapshot_and_a_downgrade_are_problems() -> None:
-    assert "must not be used" in str(problems(cluster(V5), "3.6.2"))
-    assert problems(cluster(V6, snapshot_by=V5), "3.7") == [[f"the newest snapshot was taken by etcd {V5}, not 3.6"]]
-    assert problems(cluster(V6, downgrade_to="3.5.0"), "3.7") == [["a downgrade to 3.5 is under way"]]
-    assert problems(cluster(V6, downgrade_to="3.6.0"), "3.5") == [["a downgrade to 3.6 is under way"]]
+    assert "must not be used" in str(problems(on_versions(V5), "3.6.2"))
+    assert problems(on_versions(V6, snapshot_by=V5), "3.7") == [
+        [f"the newest snapshot was taken by etcd {V5}, not 3.6"]
+    ]
+    assert problems(on_versions(V6, downgrade_to="3.5.0"), "3.7") == [["a downgrade to 3.5 is under way"]]
+    assert problems(on_versions(V6, downgrade_to="3.6.0"), "3.5") == [["a downgrade to 3.6 is under way"]]
 
 
 def test_an_unread_log_is_a_problem() -> None:
-    unread = replace(cluster(V6), o=replace(cluster(V6).o, v2_requests=TIMEOUT))
+    unread = replace(on_versions(V6), o=replace(on_versions(V6).o, v2_requests=TIMEOUT))
     assert "raft log is unknown" in str(problems(unread, "3.7.1"))
-    assert problems(unread, V7) == problems(cluster(V6), "3.7.1") == [[]]
+    assert problems(unread, V7) == problems(on_versions(V6), "3.7.1") == [[]]
 
 
 def test_a_flag_that_the_older_line_ignores_is_only_a_warning() -> None:
-    (step,) = plan(cluster(V6, extra={"max-learners": "2"}), "3.5")
+    (step,) = plan(on_versions(V6, extra={"max-learners": "2"}), "3.5")
     assert (len(step.problems), len(step.warnings)) == (0, 1)
 
 
 @pytest.mark.parametrize(
     ("running", "stage"),
     [
-        (cluster(V7, V7, storage_version="3.7.0"), Downgrade.NOT_BEGUN),
-        (cluster(V7, None, storage_version="3.7.0"), Downgrade.NOT_BEGUN),
-        (cluster(V7, V7, storage_version="3.6.0"), Downgrade.NOT_BEGUN),
-        (cluster(V7, V7, storage_version="3.7.0", downgrade_to="3.6.0"), Downgrade.CONVERTING),
-        (cluster(V7, None, storage_version="3.6.0", downgrade_to="3.6.0"), Downgrade.CONVERTING),
-        (cluster(V7, V7, storage_version="3.6.0", downgrade_to="3.6.0"), Downgrade.REPLACING),
-        (cluster(V7, None, storage_version="3.6.0"), Downgrade.REPLACING),
-        (cluster(V7, V6, storage_version="3.6.0"), Downgrade.REPLACING),
-        (cluster(V6, None), Downgrade.REPLACING),
-        (cluster(V6, V6, snapshot_by=V7), Downgrade.SNAPSHOT_DUE),
-        (cluster(V6, V6, downgrade_to="3.6.0"), Downgrade.SNAPSHOT_DUE),
-        (cluster(V6, V6), Downgrade.DONE),
+        (on_versions(V7, V7, storage_version="3.7.0"), Downgrade.NOT_BEGUN),
+        (on_versions(V7, None, storage_version="3.7.0"), Downgrade.NOT_BEGUN),
+        (on_versions(V7, V7, storage_version="3.6.0"), Downgrade.NOT_BEGUN),
+        (on_versions(V7, V7, storage_version="3.7.0", downgrade_to="3.6.0"), Downgrade.CONVERTING),
+        (on_versions(V7, None, storage_version="3.6.0", downgrade_to="3.6.0"), Downgrade.CONVERTING),
+        (on_versions(V7, V7, storage_version="3.6.0", downgrade_to="3.6.0"), Downgrade.REPLACING),
+        (on_versions(V7, None, storage_version="3.6.0"), Downgrade.REPLACING),
+        (on_versions(V7, V6, storage_version="3.6.0"), Downgrade.REPLACING),
+        (on_versions(V6, None), Downgrade.REPLACING),
+        (on_versions(V6, V6, snapshot_by=V7), Downgrade.SNAPSHOT_DUE),
+        (on_versions(V6, V6, downgrade_to="3.6.0"), Downgrade.SNAPSHOT_DUE),
+        (on_versions(V6, V6), Downgrade.DONE),
     ],
 )
 def test_the_stages_of_a_downgrade(running: Running, stage: Downgrade) -> None:
@@ -113,7 +97,7 @@ def test_the_stages_of_a_downgrade(running: Running, stage: Downgrade) -> None:
 
 
 def test_no_step_begins_without_a_snapshot() -> None:
-    bare = replace(cluster(V6), o=replace(cluster(V6).o, snapshots=()))
+    bare = replace(on_versions(V6), o=replace(on_versions(V6).o, snapshots=()))
     assert problems(bare, "3.7") == problems(bare, "3.5") == [["no snapshot of this generation can be read"]]
 
 
@@ -123,19 +107,19 @@ def test_each_members_files_count_for_the_step_that_would_fail_on_them() -> None
         B: FilesCheck(B, V2Data(keys=True), v2_requests=4),
         C: FilesCheck(C, trouble="its agent is too old"),
     }
-    to_3_6, to_3_7 = plan(replace(cluster(V5, V5, V5), files=files), "3.7.3")
+    to_3_6, to_3_7 = plan(replace(on_versions(V5, V5, V5), files=files), "3.7.3")
     assert [f"{B} has v2 keys" in each.fact for each in to_3_6.problems] == [True]
     assert [f"{B}'s raft log holds 4" in each.fact for each in to_3_7.problems] == [True]
     assert [f"{C} were not checked" in each.fact for each in to_3_6.warnings] == [True]
 
 
 def test_the_files_are_read_only_if_a_step_depends_on_them() -> None:
-    assert depends_on_files(cluster(V5), "3.7")
-    assert depends_on_files(cluster(V6), "3.7.3")
-    assert not depends_on_files(cluster(V6), "3.7")
-    assert not depends_on_files(cluster(V6), "3.5")
+    assert depends_on_files(on_versions(V5), "3.7")
+    assert depends_on_files(on_versions(V6), "3.7.3")
+    assert not depends_on_files(on_versions(V6), "3.7")
+    assert not depends_on_files(on_versions(V6), "3.5")
 
 
 def test_a_failing_handshake_blocks_the_first_step() -> None:
     failing = (Problem(Blocker.CERTIFICATES, "members cannot reconnect", "renew"),)
-    assert problems(replace(cluster(V5, V5, V5), tls_problems=failing), "3.7") == [["members cannot reconnect"], []]
+    assert problems(replace(on_versions(V5, V5, V5), tls_problems=failing), "3.7") == [["members cannot reconnect"], []]

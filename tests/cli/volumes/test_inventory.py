@@ -8,7 +8,7 @@ from agent.cli.volumes.inventory import Inventory, Item, dollars_a_month
 from agent.cli.volumes.plan.attachment import Records
 from agent.model.aws.ebs import EbsVolume, VolumeSize, VolumeState
 from agent.model.aws.fleet import InstanceState
-from tests.cli.volumes.plan.test_attachment import (
+from tests.kit.examples.ebs import (
     ATTACHING,
     BUSY,
     ME,
@@ -16,9 +16,9 @@ from tests.cli.volumes.plan.test_attachment import (
     OWNER,
     YOUNGER,
     W,
+    attached_to,
     entry,
     instance,
-    on,
     records,
     volume,
 )
@@ -34,13 +34,13 @@ def item(ledger: Records, *volumes: EbsVolume) -> Item:
 @pytest.mark.parametrize(
     ("found", "use", "detail"),
     [
-        (item(USED, on(OLD)), "in-use", "generation 2, member 7"),
-        (item(USED, on(OLD, tags={})), "in-use", "it lacks the cluster's tags"),
-        (item(USED, on(OLD, BUSY)), "moving", "waits to be detached from i-1"),
-        (item(USED, on(YOUNGER)), "moving", "waits to be detached from i-3"),
+        (item(USED, attached_to(OLD)), "in-use", "generation 2, member 7"),
+        (item(USED, attached_to(OLD, tags={})), "in-use", "it lacks the cluster's tags"),
+        (item(USED, attached_to(OLD, BUSY)), "moving", "waits to be detached from i-1"),
+        (item(USED, attached_to(YOUNGER)), "moving", "waits to be detached from i-3"),
         (item(USED, volume()), "moving", "waits for an instance in eu-west-1a"),
-        (item(USED, on(ME, ATTACHING)), "moving", "waits to be attached to i-2"),
-        (item(USED, on(ME)), "moving", "waits for the agent on i-2"),
+        (item(USED, attached_to(ME, ATTACHING)), "moving", "waits to be attached to i-2"),
+        (item(USED, attached_to(ME)), "moving", "waits for the agent on i-2"),
         (item(USED, volume(state=VolumeState.ERROR)), "moving", "no instance takes it"),
         (item(records(entry(instance=YOUNGER))), "moving", "waits for EC2 to list it"),
         (item(RETIRED), "retired", "it found no instance"),
@@ -60,13 +60,13 @@ def test_what_a_volume_is_for(found: Item, use: str, detail: str) -> None:
         (item(NONE, volume(created_for=YOUNGER)), None),
         (item(NONE, volume(created_for=None)), None),
         (item(NONE, volume(state=VolumeState.ERROR)), None),
-        (item(NONE, volume(), on(OLD, name=W)), None),
+        (item(NONE, volume(), attached_to(OLD, name=W)), None),
         (item(NONE, volume()), "i-1 is about to attach it"),
         (item(USED, volume()), "the ledger has it in use in generation 2"),
         (item(records(entry(generation=1)), volume()), "the ledger has it in use in generation 1"),
         (item(RETIRED), "EC2 does not list it"),
         (item(RETIRED, volume(tags={})), "it lacks the cluster's tags"),
-        (item(RETIRED, on(YOUNGER)), "it is attached to i-3"),
+        (item(RETIRED, attached_to(YOUNGER)), "it is attached to i-3"),
         (item(NONE, volume(state=VolumeState.CREATING)), "it is in the state creating"),
         (item(records(newest=None), volume(created_for=YOUNGER)), "the bucket has no generation"),
     ],

@@ -20,7 +20,6 @@ from agent.model.decision.reasons import Reason
 from agent.model.known import NOT_ASKED
 from agent.model.settings.combinations import PAIRS, Feature, clash
 from agent.model.settings.lockout import LoginRefused
-from tests.cli.upgrade.test_plan import V6, V7, cluster
 from tests.kit.checkout import ROOT
 from tests.kit.examples.cluster import (
     SILENT,
@@ -33,6 +32,7 @@ from tests.kit.examples.cluster import (
     status,
 )
 from tests.kit.examples.cluster import A as LOCAL
+from tests.kit.examples.etcd_versions import V6, V7, on_versions
 from tests.kit.examples.handover import OWN, Scene, handover
 from tests.kit.examples.kept_volumes import an_arrived_volume
 
@@ -65,13 +65,13 @@ def test_no_release_begins_during_a_downgrade() -> None:
 
 @pytest.mark.parametrize("phase", Phase)
 def test_no_downgrade_begins_during_a_handover(phase: Phase) -> None:
-    running = cluster(V7, V7)
+    running = on_versions(V7, V7)
     (step,) = plan(replace(running, o=replace(running.o, handover=handover(phase))), "3.6")
     assert any("a handover is open" in each.fact for each in step.problems) == (phase is not Phase.TAKEN_OVER)
 
 
 def test_an_unfinished_upgrade_may_be_taken_back_during_a_handover() -> None:
-    running = cluster(V6, V7)
+    running = on_versions(V6, V7)
     (step,) = plan(replace(running, o=replace(running.o, handover=handover(Phase.SHARED))), "3.6")
     assert not step.problems
 

@@ -10,12 +10,10 @@ import pytest
 from agent.cli.recover.plan.choice import FromNothing, FromSurvivor, RecoveryPlan, Refusal, plan_recovery
 from agent.cli.recover.plan.report import Liveness, liveness_of
 from agent.decide.recovery.loss import NotProven, judge_loss
-from agent.decide.shared.unmanaged import with_unmanaged_members
 from agent.decide.shared.voters import is_standby
 from agent.decide.upkeep.snapshots import snapshot_turn
 from agent.loop.facts import Reads, facts_to_read
 from agent.model.aws.fleet import Group, InstanceState, Transition
-from agent.model.bucket.generation import Exclusion
 from agent.model.bucket.handover import UNMANAGED, Handover, Phase
 from agent.model.decision.actions import (
     Action,
@@ -43,7 +41,6 @@ from tests.kit.examples.cluster import (
     LONG_AGO,
     MEMBERS,
     NOW,
-    POSITION,
     SILENT,
     TIMEOUT,
     A,
@@ -77,22 +74,12 @@ from tests.kit.examples.cluster import (
     with_a_stalled_learner,
     with_member_down,
 )
-from tests.kit.examples.handover import OLD, OWN, RELEASE, adopted, handover, pending, static
+from tests.kit.examples.handover import EXCLUDED, OLD, OWN, RELEASE, adopted, during, handover, pending, static
 from tests.kit.examples.kept_volumes import an_arrived_volume
 from tests.kit.examples.recovery import recovery_report_of
 
 STAYS_OUT = Wait(Blocker.HANDOVER)
 BARRING = pytest.mark.parametrize("phase", [Phase.HANDING_OVER, Phase.HANDED_OVER])
-
-
-def during(entry: Handover | None, example: Example, *members: Member) -> Example:
-    """Return the example with this entry and, if they are given, these members, who all answer."""
-    if members:
-        answers = Answers({each.id: replace(status(A), member_id=each.id) for each in members if each.started})
-        example = example.seeing(membership=membership(*members), answers=answers)
-    example = example.seeing(handover=entry).remembering(handover=entry)
-    o = with_unmanaged_members(example.o, example.memory)
-    return replace(example, o=o).remembering(membership=o.membership) if members else replace(example, o=o)
 
 
 def of_adopted(example: Example) -> Example:
@@ -329,9 +316,6 @@ def listing(example: Example, *old: Member) -> Example:
     report = data_report(A, B, C)
     entries = (*report.members, *(MemberEntry(each.id, each.name, each.peer_urls) for each in old))
     return example.seeing(reports=fresh(replace(report, members=entries), empty_report(D), empty_report(E)))
-
-
-EXCLUDED = Exclusion(UNMANAGED, "they are gone", "ops", NOW, POSITION.end)
 
 
 class TestRecovering:

@@ -9,12 +9,27 @@ from typing import Any
 from agent.cli.adopt.plan.steps import next_step
 from agent.cli.adopt.plan.unmanaged import adoption
 from agent.cli.adopt.plan.values import Facts, Goal, Next, Request, Step
-from agent.model.bucket.generation import GenerationRecord
-from agent.model.bucket.handover import Direction, Handover, Phase
-from agent.model.etcd.cluster import Member, MemberStatus
+from agent.decide.shared.unmanaged import with_unmanaged_members
+from agent.model.bucket.generation import Exclusion, GenerationRecord
+from agent.model.bucket.handover import UNMANAGED, Direction, Handover, Phase
+from agent.model.etcd.cluster import Answers, Member, MemberStatus
 from agent.model.etcd.members import UnmanagedMember
 from agent.model.ids import ClientUrl, GenerationNumber, MemberId, PeerUrl
-from tests.kit.examples.cluster import NOW, A, B, C, fleet, formed, instance, membership, record, status, voter
+from tests.kit.examples.cluster import (
+    NOW,
+    POSITION,
+    A,
+    B,
+    C,
+    Example,
+    fleet,
+    formed,
+    instance,
+    membership,
+    record,
+    status,
+    voter,
+)
 
 ADOPT, RELEASE = Direction.ADOPT, Direction.RELEASE
 
@@ -99,3 +114,16 @@ class Scene:
 def sharing(phase: Phase = Phase.SHARED, *old: Member, own: tuple[Member, ...] = OWN, **changes: Any) -> Scene:
     """These unmanaged members (by default three) and the fleet's three, all recorded."""
     return Scene((*(old or OLD), *own), handover(phase, *(old or OLD), **changes))
+
+
+def during(entry: Handover | None, example: Example, *members: Member) -> Example:
+    """Return the example with this entry and, if they are given, these members, who all answer."""
+    if members:
+        answers = Answers({each.id: replace(status(A), member_id=each.id) for each in members if each.started})
+        example = example.seeing(membership=membership(*members), answers=answers)
+    example = example.seeing(handover=entry).remembering(handover=entry)
+    o = with_unmanaged_members(example.o, example.memory)
+    return replace(example, o=o).remembering(membership=o.membership) if members else replace(example, o=o)
+
+
+EXCLUDED = Exclusion(UNMANAGED, "they are gone", "ops", NOW, POSITION.end)

@@ -18,11 +18,14 @@ from tests.kit.examples.cluster import (
     C,
     Example,
     a_lost_three,
+    all_terminated,
     data_report,
     fleet,
     fresh,
     instance,
+    membership,
     peer,
+    voter,
 )
 from tests.kit.examples.memories import memory_with
 
@@ -62,3 +65,12 @@ def two_of_three_unknown() -> RecoveryReport:
 
 def excluded(name: InstanceId) -> Exclusion:
     return Exclusion(name, "gone", "alice", NOW, POSITION.end)
+
+
+ALIVE = recovery_report_of(a_lost_three(A).seeing(membership=membership(voter(A), voter(B), voter(C))))
+SURVIVOR, NO_DATA, UNPROVEN = (
+    recovery_report_of(a_lost_three(A)),
+    recovery_report_of(all_terminated()),
+    two_of_three_unknown(),
+)
+EMPTY_BUCKET = seeing(head=None, listed=())

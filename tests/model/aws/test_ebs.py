@@ -8,7 +8,7 @@ from agent.cli.volumes.plan.freshness import why_kept_is_not_new
 from agent.model.aws.ebs import RETIRED_TAG, EbsVolume, Owner, VolumeBusy
 from agent.model.bucket.kept_volumes import Ledger
 from agent.model.known import UnknownReason
-from tests.cli.volumes.plan.test_attachment import OWNER, W, entry, volume
+from tests.kit.examples.ebs import OWNER, W, entry, volume
 
 
 def test_the_bucket_tag_has_the_prefix_if_there_is_one() -> None:

@@ -3,109 +3,32 @@
 from __future__ import annotations
 
 import json
-from collections.abc import Callable, Collection
-from contextlib import AbstractContextManager, ExitStack, nullcontext
-from dataclasses import dataclass, field, replace
-from pathlib import Path
+from collections.abc import Callable
+from dataclasses import replace
 from typing import Any
 
 import pytest
 
 from agent.cli import main as cli
-from agent.cli.recover.locks.databases import Merged
-from agent.cli.recover.locks.steps import QUESTION_IN_DOUBT, LockReader, keep_of
-from agent.cli.recover.plan.locks import Comparison, Keep
+from agent.cli.recover.locks.steps import QUESTION_IN_DOUBT, keep_of
+from agent.cli.recover.plan.locks import Keep
 from agent.cli.recover.plan.report import RecoveryReport
 from agent.cli.recover.request import Operator
-from agent.cli.recover.write_stop import REASON, WriteStopper
-from agent.model.bucket.generation import Cause, GenerationRecord, SourceSnapshot
-from agent.model.bucket.log_archive import ChunkHeader
-from agent.model.bucket.snapshot import Manifest, SnapshotName
+from agent.cli.recover.write_stop import REASON
+from agent.model.bucket.generation import Cause, SourceSnapshot
+from agent.model.bucket.snapshot import Manifest
 from agent.model.faults import Refused, Unavailable
 from agent.model.ids import GenerationNumber
-from agent.model.policy import Policy
-from tests.cli.recover.plan.test_locks import LOST, SWITCHOVER, compared, key
-from tests.cli.recover.test_command import CERTAIN, OLDER, SURE, Desk
-from tests.cli.recover.test_write_stop import Chunks, World, assert_undone, recover, release_by_hand, steps
-from tests.kit.examples.cluster import A, a_snapshot, manifest, membership, snapshot_name, status, voter
+from tests.kit.examples.cluster import A, a_snapshot, membership, snapshot_name, status, voter
+from tests.kit.examples.locks import LOST, SWITCHOVER, compared, key
 from tests.kit.examples.points import OF_THE_POINT, living, seeing_too, with_archive
+from tests.kit.recover.desk import CERTAIN, OLDER, SURE
+from tests.kit.recover.lock_databases import MERGED, FakeLockDatabases
+from tests.kit.recover.write_stop import World, assert_undone, release_by_hand, steps
 
 LOCKS = Keep(locks=True)
-MERGED = replace(manifest(snapshot_name(901, generation=0)), sha256="ab" * 32)
 LEADER = "/service/db/leader changes its holder (now two, then one)"
 Capture = pytest.CaptureFixture[str]
-
-
-@dataclass
-class Files:
-    """`LockDatabases`. A file's name is the index of its last entry."""
-
-    world: World = field(default_factory=World)
-    found: Comparison = SWITCHOVER
-    present_revision: int = 900
-    fails: str = ""
-    while_merging: Callable[[World], object] = lambda _: None
-    merged: list[tuple[Keep, int]] = field(default_factory=list)
-    releases: int = 0  # during so many merges, a kept key is deleted
-    yes: bool = False
-    read: list[str] = field(default_factory=list)
-
-    def of_snapshot(self, manifest: Manifest) -> AbstractContextManager[Path]:
-        return nullcontext(Path("source"))
-
-    def of_name(self, name: SnapshotName) -> AbstractContextManager[Path]:
-        return self._unless("seed", Path(str(name.revision)))
-
-    def of_member(self, url: str, size_bytes: int) -> AbstractContextManager[Path]:
-        return self._unless("member", Path(f"member/{self.world.applied}"))
-
-    def of_bucket(self, generation: GenerationNumber, last: ChunkHeader | None) -> AbstractContextManager[Path]:
-        return self._unless("bucket", Path(str(last.end.index if last else 0)))
-
-    def _unless(self, what: str, path: Path) -> AbstractContextManager[Path]:
-        self.read.append(what)
-        if what in self.fails:
-            raise Refused(f"no {what}")
-        return nullcontext(path)
-
-    def revision(self, database: Path) -> int:
-        return 900 if database.parent.name == "member" else self.present_revision
-
-    def compare(self, source: Path, present: Path, keep: Keep) -> Comparison:
-        return self.found
-
-    def has_all(self, database: Path, keys: Collection[bytes]) -> bool:
-        assert int(database.name) > self.merged[-1][1]
-        return len(self.merged) > self.releases
-
-    def check_merge(self, source: Path, present: Path, compared: Comparison, keep: Keep) -> None:
-        self._unless("room", source)
-
-    def store_merged(self, source: Path, present: Path, keep: Keep, like: Manifest) -> Merged:
-        assert like.kept_from == 1
-        self.world.steps.append("merge")
-        self.while_merging(self.world)
-        self.merged.append((keep, int(present.name)))
-        return Merged(MERGED, self.found.held(keep))
-
-    def at(self, *looks: RecoveryReport, keep: Keep | None = None, **more: Any) -> int:
-        return recover(self.world, *looks, read_locks=self._reader(keep).read, **more)
-
-    def from_snapshot(self, report: RecoveryReport, operator: Operator, keep: Keep | None = None, of=OLDER) -> int:
-        world: Any = self.world
-        world.manifests.setdefault(of, manifest(of))
-        stopper = WriteStopper(world, Chunks(world), world, world, Policy("prod"), "alice", world.said.append)
-        request = {"source": str(of), "stopper": stopper, "read_locks": self._reader(keep).read}
-        return Desk([replace(report, listed=(*report.listed, a_snapshot(of)))], world).recover(operator, **request)
-
-    def _reader(self, keep: Keep | None) -> LockReader:
-        return LockReader(lambda: nullcontext(self), ExitStack(), keep or Keep(), self.yes)
-
-    @property
-    def record(self) -> GenerationRecord:
-        (found,) = self.world.written
-        assert isinstance(found, GenerationRecord)
-        return found
 
 
 def answering(*words: str) -> Operator:
@@ -114,7 +37,7 @@ def answering(*words: str) -> Operator:
 
 
 def test_at_a_prompt_the_locks_are_kept_as_they_are_at_the_last_entry(capsys: Capture) -> None:
-    files = Files()
+    files = FakeLockDatabases()
     assert files.at(operator=answering("", "prod")) == 0
     assert steps(files.world)[-5:] == ["stop followers", "merge", "all archived", "record", "release"]
     assert files.merged == [(LOCKS, files.world.committed)]
@@ -129,7 +52,7 @@ def test_at_a_prompt_the_locks_are_kept_as_they_are_at_the_last_entry(capsys: Ca
 
 @pytest.mark.parametrize("operator", [lambda: CERTAIN, lambda: answering("No", "prod")], ids=["--yes", "declined"])
 def test_otherwise_they_go_back_with_a_warning(operator: Callable[[], Operator], capsys: Capture) -> None:
-    files = Files()
+    files = FakeLockDatabases()
     assert files.at(operator=operator()) == 0
     assert (files.merged, files.record.seed.manifest) == ([], OF_THE_POINT.name.manifest_key)
     warnings = "\n".join(each for each in capsys.readouterr().out.splitlines() if each.startswith("  !"))
@@ -137,13 +60,13 @@ def test_otherwise_they_go_back_with_a_warning(operator: Callable[[], Operator],
 
 
 def test_without_locks_a_prompt_adds_no_merge_and_warns_of_a_later_one(capsys: Capture) -> None:
-    files = Files(found=compared({}, {}))
+    files = FakeLockDatabases(found=compared({}, {}))
     assert (files.at(operator=answering("prod")), files.merged) == (0, [])
     assert "one that changes from now on goes back" in " ".join(capsys.readouterr().out.split())
 
 
 def test_a_merge_without_room_is_known_before_the_stop(capsys: Capture) -> None:
-    files = Files(fails="room")
+    files = FakeLockDatabases(fails="room")
     with pytest.raises(Refused, match="no key can be kept as it is now: no room"):
         files.at(keep=LOCKS)
     assert files.world.steps == []
@@ -160,7 +83,7 @@ ALONE = seeing_too(living(), membership=membership(voter(A)))
 
 @pytest.mark.parametrize("releases", [0, 2])
 def test_a_single_voter_is_merged_again_only_if_a_kept_key_was_deleted(releases: int, capsys: Capture) -> None:
-    files = Files(World(voters=(A,)), while_merging=delete, releases=releases)
+    files = FakeLockDatabases(World(voters=(A,)), while_merging=delete, releases=releases)
     assert files.from_snapshot(ALONE, CERTAIN, LOCKS) == 0
     assert len({index for _, index in files.merged}) == len(files.merged) == releases + 1
     out = capsys.readouterr().out
@@ -168,7 +91,7 @@ def test_a_single_voter_is_merged_again_only_if_a_kept_key_was_deleted(releases:
 
 
 def test_a_cluster_that_goes_on_releasing_locks_is_brought_back() -> None:
-    files = Files(World(obeying=()), while_merging=delete, releases=3)
+    files = FakeLockDatabases(World(obeying=()), while_merging=delete, releases=3)
     with pytest.raises(Unavailable, match="deleted during each of 3 tries"):
         files.at(keep=LOCKS)
     assert_undone(files.world)
@@ -176,13 +99,13 @@ def test_a_cluster_that_goes_on_releasing_locks_is_brought_back() -> None:
 
 def test_the_hold_names_its_command_and_begins_as_an_older_command_expects() -> None:
     seen = list[str]()
-    files = Files(while_merging=lambda world: seen.append(world.held.why if world.held else ""))
+    files = FakeLockDatabases(while_merging=lambda world: seen.append(world.held.why if world.held else ""))
     assert files.from_snapshot(living(), CERTAIN, LOCKS) == 0
     assert [(each.startswith(REASON), "`recover --from`" in each) for each in seen] == [(True, True)]
 
 
 def test_patronis_deleted_settings_return_and_the_rest_stays_deleted_with_a_warning(capsys: Capture) -> None:
-    files = Files(found=compared({**SWITCHOVER.then, b"/service/db/config": key(b"{}")}, {}))
+    files = FakeLockDatabases(found=compared({**SWITCHOVER.then, b"/service/db/config": key(b"{}")}, {}))
     assert files.found.kept(LOCKS) == {b"/service/db/leader", b"/service/db/sync", b"/service/db/initialize"}
     assert files.at(operator=answering("", "prod")) == 0
     out = capsys.readouterr().out
@@ -195,9 +118,9 @@ def test_a_snapshots_locks_are_offered_with_its_age(capsys: Capture) -> None:
     asked, words = list[str](), iter(("", "yes"))
     operator = Operator("alice@desk", lambda question: (asked.append(question.strip()), next(words))[1])
     report = replace(with_archive(LOST, None), listed=(a_snapshot(snapshot_name(900, minutes_ago=50)),))
-    assert Files().from_snapshot(LOST, SURE) == 0
+    assert FakeLockDatabases().from_snapshot(LOST, SURE) == 0
     assert "STALE" not in capsys.readouterr().out
-    assert Files().from_snapshot(report, operator) == 0
+    assert FakeLockDatabases().from_snapshot(report, operator) == 0
     assert "THE LOCKS MAY BE STALE: the newest snapshot is 0:50:00 old" in capsys.readouterr().out
     assert asked[0] == QUESTION_IN_DOUBT.strip()
 
@@ -207,13 +130,13 @@ def test_a_generation_without_a_snapshot_has_the_locks_that_were_kept_for_it() -
     seed = SourceSnapshot(MERGED.name.manifest_key, 901, MERGED.sha256, "operator")
     head = replace(LOST.head, seed=seed, cause=Cause("operator", {"kept": {"locks": True}}))
     report = replace(with_archive(LOST, None), head=head, listed=(a_snapshot(MERGED.name),))
-    files = Files(fails="bucket")
+    files = FakeLockDatabases(fails="bucket")
     assert files.from_snapshot(report, SURE, LOCKS, of=snapshot_name(generation=0)) == 0
     assert files.merged == [(LOCKS, 901)]
 
 
 def test_a_merged_snapshot_is_this_clusters_past() -> None:
-    files = Files()
+    files = FakeLockDatabases()
     files.world.manifests[MERGED.name] = Manifest.from_json(replace(MERGED, kept_from=GenerationNumber(1)).to_json())
     assert files.from_snapshot(living(), answering("", "prod"), of=MERGED.name) == 0
     assert len(files.merged) == 1
@@ -226,15 +149,15 @@ LARGE = replace(living(), answers={A: replace(status(A), db_size_bytes=10**9)})
 def test_yes_does_not_wait_for_a_list_in_an_outage_or_for_minutes(
     report: RecoveryReport, why: str, capsys: Capture
 ) -> None:
-    files = Files(yes=True)
+    files = FakeLockDatabases(yes=True)
     assert (files.at(report), files.read) == (0, [])
     assert f"GO BACK IS UNKNOWN (--yes does not wait for the list, as {why}" in capsys.readouterr().out
-    assert Files(yes=True).at(report, keep=LOCKS) == Files(yes=True).at() == 0
+    assert FakeLockDatabases(yes=True).at(report, keep=LOCKS) == FakeLockDatabases(yes=True).at() == 0
     assert "LOCKS GO BACK, in 2 of" in capsys.readouterr().out
 
 
 def test_a_named_prefix_leaves_a_warning_of_the_other_locks_and_of_a_typing_error(capsys: Capture) -> None:
-    files, keep = Files(), Keep(prefixes=(b"/service/db/leader", b"/servcie/"))
+    files, keep = FakeLockDatabases(), Keep(prefixes=(b"/service/db/leader", b"/servcie/"))
     assert files.at(keep=keep, as_json=True) == 0
     plan = json.loads(capsys.readouterr().out)["plan"]
     assert files.merged[0][0] == keep
@@ -247,7 +170,7 @@ def test_a_named_prefix_leaves_a_warning_of_the_other_locks_and_of_a_typing_erro
 
 def test_thousands_of_keys_take_a_few_lines_and_show_no_value(capsys: Capture) -> None:
     many = {b"%s%d" % (p, n): key(b"secret", 7) for n in range(3000) for p in (b"/registry/events/", b"/\x1b[2J")}
-    assert Files(found=compared({**SWITCHOVER.then, **many}, SWITCHOVER.now)).at(dry_run=True) == 0
+    assert FakeLockDatabases(found=compared({**SWITCHOVER.then, **many}, SWITCHOVER.now)).at(dry_run=True) == 0
     out = capsys.readouterr().out
     assert (len(out.splitlines()) < 50, "secret" in out, "\x1b" in out) == (True, False, False)
     for said in (LEADER, "and 2,992 more (returns: 2,991,", "3,000 of Kubernetes' events differ and go back"):
@@ -255,7 +178,7 @@ def test_thousands_of_keys_take_a_few_lines_and_show_no_value(capsys: Capture) -
 
 
 def test_what_cannot_be_read_is_unknown_and_is_not_kept(capsys: Capture) -> None:
-    files = Files(fails="bucket, member")
+    files = FakeLockDatabases(fails="bucket, member")
     with pytest.raises(Refused, match="no key can be kept as it is now: no bucket"):
         files.at(keep=LOCKS)
     assert files.world.steps == []
@@ -275,17 +198,17 @@ def interrupt(_: World) -> None:
     ("event", "error"), [(fail, Refused), (interrupt, KeyboardInterrupt), (release_by_hand, Refused)]
 )
 def test_a_merge_that_fails_or_is_outdated_brings_the_cluster_back(event: Any, error: type[BaseException]) -> None:
-    files = Files(while_merging=event)
+    files = FakeLockDatabases(while_merging=event)
     with pytest.raises(error):
         files.at(keep=LOCKS)
     assert_undone(files.world)
 
 
 def test_from_a_snapshot_a_living_cluster_is_stopped_only_to_keep_keys(capsys: Capture) -> None:
-    files = Files()
+    files = FakeLockDatabases()
     assert files.from_snapshot(living(), CERTAIN) == 0
     assert ("hold" in files.world.steps, LEADER in capsys.readouterr().out) == (False, True)
-    files = Files(present_revision=890)
+    files = FakeLockDatabases(present_revision=890)
     assert files.from_snapshot(living(), answering("y", "prod")) == 0
     assert steps(files.world) == ["hold", "alarm", "stop followers", "merge", "all archived", "record", "release"]
     assert "UNKNOWN" not in capsys.readouterr().out, "a member stands in for an archive that is a moment behind"
@@ -299,7 +222,7 @@ def test_from_a_snapshot_a_living_cluster_is_stopped_only_to_keep_keys(capsys: C
 def test_without_the_log_archive_a_member_gives_the_last_state(
     report: RecoveryReport, fails: str, capsys: Capture
 ) -> None:
-    files = Files(World(ships=lambda _: False), fails=fails)
+    files = FakeLockDatabases(World(ships=lambda _: False), fails=fails)
     assert files.from_snapshot(report, CERTAIN, LOCKS) == 0
     assert steps(files.world) == ["hold", "alarm", "stop followers", "merge", "record", "release"]
     assert files.merged == [(LOCKS, files.world.committed)]
@@ -308,14 +231,14 @@ def test_without_the_log_archive_a_member_gives_the_last_state(
 
 
 def test_a_lost_clusters_locks_are_those_of_the_archives_end() -> None:
-    files = Files()
+    files = FakeLockDatabases()
     assert files.at(LOST, keep=LOCKS, operator=SURE) == 0
     assert (steps(files.world)[:2], files.merged) == (["snapshot", "merge"], [(LOCKS, 1000)])
     assert files.record.seed.manifest == MERGED.name.manifest_key
 
 
 def test_a_source_that_has_the_last_known_state_keeps_its_own_locks(capsys: Capture) -> None:
-    files = Files(present_revision=OLDER.revision)
+    files = FakeLockDatabases(present_revision=OLDER.revision)
     assert files.from_snapshot(LOST, SURE, LOCKS) == 0
     assert files.merged == []
     assert "no key is kept" in capsys.readouterr().out
@@ -323,7 +246,7 @@ def test_a_source_that_has_the_last_known_state_keeps_its_own_locks(capsys: Capt
 
 def test_another_clusters_locks_are_not_replaced_by_default(capsys: Capture) -> None:
     """That would delete the keys of a Patroni cluster that moves in."""
-    files = Files()
+    files = FakeLockDatabases()
     assert files.from_snapshot(living(), answering("prod"), of=snapshot_name(generation=0)) == 0
     assert files.merged == []
     assert "if the source is an earlier state of this cluster, --keep-locks" in capsys.readouterr().out

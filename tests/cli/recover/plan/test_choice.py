@@ -12,9 +12,7 @@ from agent.cli.recover.plan.choice import (
     FromSnapshot,
     FromSurvivor,
     FromUrl,
-    RecoveryPlan,
     Refusal,
-    Source,
     describe_automatic_recovery,
     next_generation_number,
     plan_recovery,
@@ -30,6 +28,7 @@ from agent.model.host.disk import Data, Disk
 from agent.model.ids import GenerationNumber, InstanceId, MemberId
 from agent.model.known import NOT_ASKED, Unknown, UnknownReason
 from agent.model.policy import Policy
+from tests.cli.recover.plan.outcomes import LATEST, planned, refused, text_of
 from tests.kit.examples.cluster import (
     MEMBERS,
     NOW,
@@ -62,26 +61,7 @@ from tests.kit.examples.cluster import (
 from tests.kit.examples.kept_volumes import VOLUMES, parked_report, with_two_parked
 from tests.kit.examples.recovery import excluded, recovery_report_of, seeing, two_of_three_unknown
 
-LATEST = FromSnapshot(manifest())
 BUMP = Policy(cluster="prod").bump_revision
-
-
-def planned(
-    case: RecoveryReport, source: Source = LATEST, *exclude: InstanceId, bumps: bool | None = True
-) -> RecoveryPlan:
-    found = plan_recovery(case, source, tuple(map(excluded, exclude)), bumps)
-    assert isinstance(found, RecoveryPlan), found
-    return found
-
-
-def refused(case: RecoveryReport, source: Source = LATEST, *exclude: InstanceId) -> str:
-    found = plan_recovery(case, source, tuple(map(excluded, exclude)), None)
-    assert isinstance(found, Refusal), found
-    return found.why
-
-
-def text_of(found: RecoveryPlan) -> str:
-    return "\n".join((*found.consequences, *found.warnings))
 
 
 # ---- exclusions

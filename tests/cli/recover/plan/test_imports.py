@@ -9,12 +9,9 @@ import pytest
 from agent.cli.recover.plan.choice import FromSnapshot, FromSurvivor, RecoveryPlan, Refusal, plan_recovery
 from agent.cli.recover.plan.imports import generation_of
 from agent.cli.recover.plan.report import RecoveryReport
-from agent.model.bucket.handover import Phase
-from agent.model.bucket.snapshot import Imported, ImportKind, Manifest, Origin
-from agent.model.etcd.members import LogEnd
+from agent.model.bucket.snapshot import ImportKind, Manifest
 from agent.model.host.disk import Identity, Stage
-from agent.model.ids import ClientUrl, ClusterId, GenerationNumber, InstanceId, MemberId, Nonce
-from tests.decide.membership.test_handover import EXCLUDED, OLD, during, handover
+from agent.model.ids import ClientUrl, GenerationNumber, MemberId, Nonce
 from tests.kit.examples.cluster import (
     CLUSTER,
     MEMBERS,
@@ -25,32 +22,23 @@ from tests.kit.examples.cluster import (
     all_terminated,
     manifest,
     peer,
-    snapshot_name,
-    status,
+)
+from tests.kit.examples.handover import EXCLUDED, OLD
+from tests.kit.examples.imported_data import (
+    ANSWERING,
+    IN_HANDOVER,
+    MEMBER_URL,
+    OF_A_MEMBER,
+    OTHER,
+    OTHER_MEMBER_URL,
+    an_import,
 )
 from tests.kit.examples.points import living, seeing_too, with_archive
 from tests.kit.examples.recovery import recovery_report_of
 
-FIRST, OTHER = GenerationNumber(1), ClusterId(0xBAD)
-URL, OTHER_URL = OLD[0].client_urls[0], OLD[1].client_urls[0]
-
 SURVIVOR = with_archive(recovery_report_of(a_lost_three(A)))
 """A has revision 900 and index 1000, the log archive 890 and 1000, and the snapshot 800 and 850."""
 NO_DATA = recovery_report_of(all_terminated())
-IN_HANDOVER = recovery_report_of(during(handover(Phase.SHARED, *OLD), all_terminated()))
-ANSWERING = replace(
-    IN_HANDOVER,
-    answers={InstanceId(URL): status(A, None), InstanceId(OTHER_URL): replace(status(B, None), revision=905)},
-)
-
-
-def an_import(revision: int = 900, index: int = 1000, kind: ImportKind = ImportKind.DATA_DIRECTORY, **more) -> Manifest:
-    imported = replace(Imported("/mnt/old", kind, LogEnd(7, index), FIRST, CLUSTER), **more)
-    name = snapshot_name(revision, generation=0, minutes_ago=0)
-    return manifest(name, origin=Origin.IMPORT, cluster_id=None, members=(), etcd_version="3.5", imported=imported)
-
-
-OF_A_MEMBER = an_import(kind=ImportKind.MEMBER, source=URL, unmanaged=(URL,))
 
 
 def planned(report: RecoveryReport, found: Manifest, *exclude) -> RecoveryPlan | Refusal:
@@ -158,26 +146,28 @@ def test_a_member_that_runs_is_only_saved(exclude: tuple) -> None:
     plan = planned(ANSWERING, OF_A_MEMBER, *exclude)
     assert (plan.initial_members, plan.idle) == ({}, False)
     assert plan.stop_first.endswith(f"`etcd-asg-agent recover --from {OF_A_MEMBER.name} --exclude unmanaged`")
-    assert f"at least 5 later revisions, which are LOST: `recover --from {OTHER_URL}`" in plan.warnings[0]
+    assert f"at least 5 later revisions, which are LOST: `recover --from {OTHER_MEMBER_URL}`" in plan.warnings[0]
 
 
 @pytest.mark.parametrize("report", [NO_DATA, IN_HANDOVER], ids=["another cluster's", "in a handover"])
 def test_the_record_waits_until_the_saved_member_is_stopped_and_excluded(report: RecoveryReport) -> None:
     report, source = replace(report, listed=(a_snapshot(OF_A_MEMBER.name),)), FromSnapshot(OF_A_MEMBER)
-    assert f"answer at {URL}" in why(plan_recovery(report, replace(source, still_running=(URL,)), (EXCLUDED,), True))
+    assert f"answer at {MEMBER_URL}" in why(
+        plan_recovery(report, replace(source, still_running=(MEMBER_URL,)), (EXCLUDED,), True)
+    )
     assert "add --exclude unmanaged" in why(plan_recovery(report, source, (), True))
     assert plan_recovery(report, source, (EXCLUDED,), True).initial_members
 
 
 def test_a_member_that_only_accepts_connections_is_not_stopped() -> None:
-    restarted = replace(IN_HANDOVER, unmanaged_up=frozenset({ClientUrl(URL)}))
-    assert f"answer at {URL}" in why(planned(restarted, an_import(), EXCLUDED))
-    assert f"answer at {URL}" in why(plan_recovery(restarted, FromSurvivor(), (EXCLUDED,), True))
+    restarted = replace(IN_HANDOVER, unmanaged_up=frozenset({ClientUrl(MEMBER_URL)}))
+    assert f"answer at {MEMBER_URL}" in why(planned(restarted, an_import(), EXCLUDED))
+    assert f"answer at {MEMBER_URL}" in why(plan_recovery(restarted, FromSurvivor(), (EXCLUDED,), True))
 
 
 def test_no_refusal_advises_to_stop_them_without_saving_the_best() -> None:
     for source, exclude in ((FromSurvivor(), ()), (FromSurvivor(), (EXCLUDED,)), (FromSnapshot(manifest()), ())):
-        assert f"`recover --from {OTHER_URL}` saves them" in why(plan_recovery(ANSWERING, source, exclude, True))
+        assert f"`recover --from {OTHER_MEMBER_URL}` saves them" in why(plan_recovery(ANSWERING, source, exclude, True))
 
 
 @pytest.mark.parametrize("source", [FromSurvivor(), FromSnapshot(manifest())])

@@ -8,32 +8,14 @@ import pytest
 
 from agent.cli.recover.plan import present_state
 from agent.cli.recover.plan.choice import FromPoint, FromSnapshot
-from agent.cli.recover.plan.locks import Comparison, Effect, Keep, is_faithful, layout_of
+from agent.cli.recover.plan.locks import Effect, Keep, is_faithful, layout_of
 from agent.model.bucket.generation import Cause, SourceSnapshot
 from agent.model.bucket.snapshot import Imported, ImportKind
-from agent.model.etcd.key_state import KeyState, KeyStates
 from agent.model.etcd.members import LogEnd
 from agent.model.ids import GenerationNumber
-from tests.kit.examples.cluster import SILENT, a_snapshot, all_terminated, manifest, snapshot_name
+from tests.kit.examples.cluster import SILENT, a_snapshot, manifest, snapshot_name
+from tests.kit.examples.locks import LOST, PATRONI, SWITCHOVER, compared, key
 from tests.kit.examples.points import OF_THE_POINT, POINT, living, seeing_too, with_archive
-from tests.kit.examples.recovery import recovery_report_of
-
-LOST = with_archive(recovery_report_of(all_terminated()))
-
-
-def key(value: bytes = b"", lease: int = 0, created: int = 2, written: int = 2) -> KeyState:
-    return KeyState(lease, created, written, value)
-
-
-def compared(then: KeyStates, now: KeyStates) -> Comparison:
-    return Comparison(then, now, layout_of(then, now))
-
-
-PATRONI = {b"/service/db/initialize": key(b"7589012345678901234")}
-SWITCHOVER = compared(
-    PATRONI | {b"/service/db/leader": key(b"one", 1), b"/service/db/sync": key(b"one"), b"/app/x": key(b"then")},
-    PATRONI | {b"/service/db/leader": key(b"two", 2, 9), b"/service/db/sync": key(b"two"), b"/app/x": key(b"now")},
-)
 
 
 def test_every_key_of_a_patroni_cluster_is_a_lock() -> None:

@@ -23,8 +23,7 @@ from agent.model.bucket.generation import LeaderView
 from agent.model.bucket.handover import UNMANAGED
 from agent.model.etcd.members import LogPosition
 from agent.model.known import Unknown, UnknownReason
-from tests.cli.recover.plan.test_choice import LATEST, planned, refused, text_of
-from tests.cli.recover.plan.test_imports import IN_HANDOVER, an_import
+from tests.cli.recover.plan.outcomes import LATEST, planned, refused, text_of
 from tests.kit.examples.cluster import (
     A,
     B,
@@ -43,6 +42,7 @@ from tests.kit.examples.cluster import (
     next_record,
     snapshot_name,
 )
+from tests.kit.examples.imported_data import IN_HANDOVER, an_import
 from tests.kit.examples.kept_volumes import VOLUMES, ledger, parked_report, with_two_parked
 from tests.kit.examples.points import LAST, living, seeing_too, with_archive
 from tests.kit.examples.recovery import excluded, recovery_report_of, seeing, two_of_three_unknown

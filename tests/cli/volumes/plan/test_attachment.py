@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from dataclasses import replace
-from datetime import UTC, datetime, timedelta
+from datetime import timedelta
 from typing import Any
 
 import pytest
@@ -27,57 +27,42 @@ from agent.cli.volumes.plan.attachment import (
     next_step,
 )
 from agent.model.aws.ebs import (
-    CREATED_FOR_TAG,
     RETIRED_TAG,
-    Attachment,
     AttachmentState,
     EbsVolume,
     Owner,
-    VolumeSize,
     VolumeState,
 )
 from agent.model.aws.fleet import FleetDescription, Group, Instance, InstanceState
-from agent.model.bucket.kept_volumes import VolumeEntry
-from agent.model.ids import GenerationNumber, InstanceId, MemberId, VolumeId
+from agent.model.ids import InstanceId, VolumeId
 from agent.model.known import Unknown, UnknownReason
+from tests.kit.examples.ebs import (
+    ATTACHING,
+    BUSY,
+    DETACHING,
+    ME,
+    OLD,
+    OWNER,
+    SDF,
+    SDG,
+    YOUNGER,
+    ZONE,
+    V,
+    W,
+    attached_to,
+    entry,
+    instance,
+    records,
+    volume,
+)
 
-NOW = datetime(2026, 1, 1, tzinfo=UTC)
-ZONE, OWNER = "eu-west-1a", Owner("prod", "acme/etcd")
-OLD, ME, YOUNGER = InstanceId("i-1"), InstanceId("i-2"), InstanceId("i-3")
-V, W = VolumeId("vol-1"), VolumeId("vol-2")
 NEWCOMER = Newcomer(ME, ZONE, OWNER, timedelta(minutes=10))
 DOWN = Unknown(UnknownReason.TIMEOUT, "no answer")
-SDF, SDG = DEVICES[:2]
-ATTACHING, DETACHING, BUSY = AttachmentState.ATTACHING, AttachmentState.DETACHING, AttachmentState.BUSY
-
-
-def volume(name: VolumeId = V, created_for: InstanceId | None = OLD, **changes: Any) -> EbsVolume:
-    tags = OWNER.tags | ({CREATED_FOR_TAG: created_for} if created_for else {})
-    return replace(EbsVolume(name, ZONE, VolumeState.AVAILABLE, VolumeSize("gp3", 20), NOW, tags), **changes)
-
-
-def on(
-    instance: InstanceId, state: AttachmentState = AttachmentState.ATTACHED, device: str = SDF, **changes: Any
-) -> EbsVolume:
-    return volume(state=VolumeState.IN_USE, attachments=(Attachment(instance, device, state),), **changes)
-
-
-def entry(name: VolumeId = V, **changes: Any) -> VolumeEntry:
-    return replace(VolumeEntry(name, 1, ZONE, GenerationNumber(2), OLD, MemberId(7), NOW), **changes)
-
-
-def instance(name: InstanceId, lifecycle: str | None = "InService", **changes: Any) -> Instance:
-    launched_at = NOW + timedelta(seconds=int(name[2:]))
-    return replace(Instance(name, InstanceState.RUNNING, launched_at, None, ZONE, "etcd", lifecycle), **changes)
 
 
 def fleet(*others: Instance, desired: int = 3, mine: str = "Pending:Wait") -> FleetDescription:
     instances = sorted((instance(ME, mine), *others), key=lambda each: each.id)
     return FleetDescription(tuple(instances), (Group("etcd", desired),))
-
-
-def records(*ledger: VolumeEntry, newest: int | None = 2) -> Records:
-    return Records(ledger, None if newest is None else GenerationNumber(newest))
 
 
 def waited(topic: Topic, minutes: float, **more: Any) -> Progress:
@@ -107,20 +92,20 @@ def failure(found: Step) -> str:
 
 
 def test_an_attached_volume_is_used_without_another_read() -> None:
-    assert next_step(NEWCOMER, Facts((on(ME),)), Progress()) == Use(on(ME))
+    assert next_step(NEWCOMER, Facts((attached_to(ME),)), Progress()) == Use(attached_to(ME))
     assert next_step(NEWCOMER, Facts((volume(),)), Progress()) == ReadMore()
-    assert step(on(ME), records=DOWN, fleet=DOWN, target="Terminated") == Use(on(ME))
+    assert step(attached_to(ME), records=DOWN, fleet=DOWN, target="Terminated") == Use(attached_to(ME))
 
 
 def test_a_volume_without_tags_is_used_only_if_it_is_recorded_for_this_instance() -> None:
-    untagged = on(ME, tags={})
+    untagged = attached_to(ME, tags={})
     assert step(untagged, records=records(entry(instance=ME))) == Use(untagged)
     assert step(untagged, records=DOWN, remembered=V) == Use(untagged)
     assert isinstance(step(untagged, records=records()), Create)
 
 
 def test_of_two_attached_volumes_the_recorded_one_is_used() -> None:
-    first, second = on(ME), on(ME, device=SDG, name=W)
+    first, second = attached_to(ME), attached_to(ME, device=SDG, name=W)
     assert step(first, second) == Use(first, (W,))
     assert step(first, second, records=records(entry(W, instance=ME))) == Use(second, (V,))
     assert step(first, second, records=DOWN, remembered=W) == Use(second, (V,))
@@ -128,18 +113,18 @@ def test_of_two_attached_volumes_the_recorded_one_is_used() -> None:
 
 
 def test_an_attached_multi_attach_volume_is_refused() -> None:
-    assert "Multi-Attach" in failure(step(on(ME, multi_attach=True)))
+    assert "Multi-Attach" in failure(step(attached_to(ME, multi_attach=True)))
 
 
 @pytest.mark.parametrize("state", [ATTACHING, DETACHING, BUSY])
 def test_an_unfinished_attachment_is_awaited_until_it_counts_as_stuck(state: AttachmentState) -> None:
-    both = (on(ME, state), volume(W, None))
+    both = (attached_to(ME, state), volume(W, None))
     assert topic(step(*both, progress=waited(Topic.ATTACHMENT, 4.9))) is Topic.ATTACHMENT
     assert f"stuck in the state {state}" in failure(step(*both, progress=waited(Topic.ATTACHMENT, 5)))
 
 
 def test_an_accepted_request_is_awaited_whatever_the_listing_shows() -> None:
-    for listed in (volume(), on(OLD)):
+    for listed in (volume(), attached_to(OLD)):
         assert topic(step(listed, volume(W, None), progress=Progress(V, accepted=True))) is Topic.ATTACHMENT
     assert "KMS key" in failure(step(volume(), progress=waited(Topic.ATTACHMENT, 5, requested=V, accepted=True)))
 
@@ -148,7 +133,7 @@ def test_a_request_without_a_reply_is_repeated_and_its_refusal_is_not_taken_for_
     both, refused = (volume(), volume(W, None)), frozenset({V})
     assert taken(step(*both, progress=Progress(V))) == (V, SDF)
     assert topic(step(*both, progress=Progress(V, refused=refused))) is Topic.ATTACHMENT
-    assert taken(step(on(YOUNGER), both[1], progress=Progress(V, refused=refused))) == (W, SDF)
+    assert taken(step(attached_to(YOUNGER), both[1], progress=Progress(V, refused=refused))) == (W, SDF)
     assert taken(step(*both, progress=waited(Topic.ATTACHMENT, 5, requested=V, refused=refused))) == (W, SDF)
 
 
@@ -200,7 +185,7 @@ def test_without_a_generation_an_unrecorded_volume_is_taken_unless_its_instance_
 @pytest.mark.parametrize("how", [{"target": "Warmed:Stopped"}, {"target": None, "fleet": fleet(mine="Warmed:Pending")}])
 def test_an_instance_for_the_warm_pool_neither_takes_nor_awaits_anothers_volume(how: dict[str, Any]) -> None:
     assert isinstance(step(volume(), volume(W, None), **how), Create)
-    assert isinstance(step(on(OLD, DETACHING), **how), Create)
+    assert isinstance(step(attached_to(OLD, DETACHING), **how), Create)
     assert taken(step(volume(), volume(W, ME), **how)) == (W, SDF)
 
 
@@ -213,12 +198,12 @@ def test_an_unknown_fact_is_read_again(fact: str) -> None:
 def test_the_fleet_is_needed_only_to_tell_whether_a_volume_will_be_free() -> None:
     assert taken(step(volume(), fleet=DOWN)) == (V, SDF)
     assert isinstance(step(fleet=DOWN), Create)
-    assert topic(step(on(OLD), fleet=DOWN, progress=waited(Topic.VOLUME, 600))) is Topic.ANSWER
+    assert topic(step(attached_to(OLD), fleet=DOWN, progress=waited(Topic.VOLUME, 600))) is Topic.ANSWER
 
 
 def test_a_terminating_instance_leaves_and_its_group_knows_best() -> None:
     assert step(volume(), fleet=fleet(mine="Terminating:Wait")) == Leave()
-    assert step(on(ME, ATTACHING), fleet=DOWN, target="Terminated") == Leave()
+    assert step(attached_to(ME, ATTACHING), fleet=DOWN, target="Terminated") == Leave()
     assert step(volumes=DOWN, fleet=DOWN, target="Warmed:Terminated") == Leave()
     assert taken(step(volume(), target="Terminated")) == (V, SDF)
 
@@ -227,7 +212,7 @@ def test_a_terminating_instance_leaves_and_its_group_knows_best() -> None:
 
 
 def test_the_next_name_is_used_only_if_the_first_is_known_to_hold_something_else() -> None:
-    other = on(ME, device="/dev/xvdf", name=W, tags={})
+    other = attached_to(ME, device="/dev/xvdf", name=W, tags={})
     assert taken(step(volume(), other, progress=Progress(taken_device=SDF))) == (V, SDG)
     assert topic(step(volume(), progress=waited(Topic.DEVICE, 4.9, taken_device=SDF))) is Topic.DEVICE
     assert step(volume(), progress=waited(Topic.DEVICE, 5, taken_device=SDF)) == SkipDevice(SDF)
@@ -241,10 +226,10 @@ def test_the_next_name_is_used_only_if_the_first_is_known_to_hold_something_else
 @pytest.mark.parametrize(
     ("listed", "others", "why"),
     [
-        (on(OLD, DETACHING), fleet(instance(OLD)), "it is detaching on i-1"),
-        (on(OLD, BUSY), fleet(instance(OLD)), "it is busy on i-1"),
-        (on(OLD), fleet(instance(OLD, state=InstanceState.SHUTTING_DOWN)), "i-1 is shutting-down"),
-        (on(OLD), fleet(instance(OLD, None, state=InstanceState.TERMINATED)), "i-1 is terminated"),
+        (attached_to(OLD, DETACHING), fleet(instance(OLD)), "it is detaching on i-1"),
+        (attached_to(OLD, BUSY), fleet(instance(OLD)), "it is busy on i-1"),
+        (attached_to(OLD), fleet(instance(OLD, state=InstanceState.SHUTTING_DOWN)), "i-1 is shutting-down"),
+        (attached_to(OLD), fleet(instance(OLD, None, state=InstanceState.TERMINATED)), "i-1 is terminated"),
         (volume(state=VolumeState.CREATING), fleet(), "it is creating"),
         (volume(W), fleet(), "EC2 does not list it"),
         (volume(W), fleet(instance(OLD, None, state=InstanceState.TERMINATED)), "EC2 does not list it"),
@@ -261,28 +246,28 @@ def test_a_volume_that_is_about_to_be_free_is_awaited(listed: EbsVolume, others:
 @pytest.mark.parametrize(("state", "desired"), [(InstanceState.RUNNING, 3), (InstanceState.STOPPED, 1)])
 def test_the_wait_for_a_hook_and_that_for_the_release_have_a_timer_each(state: InstanceState, desired: int) -> None:
     held = fleet(instance(OLD, "Terminating:Wait", state=state), desired=desired)
-    assert topic(step(on(OLD), fleet=held, progress=waited(Topic.HOOK, 9.9))) is Topic.HOOK
-    assert isinstance(step(on(OLD), fleet=held, progress=waited(Topic.HOOK, 10)), Create)
+    assert topic(step(attached_to(OLD), fleet=held, progress=waited(Topic.HOOK, 9.9))) is Topic.HOOK
+    assert isinstance(step(attached_to(OLD), fleet=held, progress=waited(Topic.HOOK, 10)), Create)
     ending = fleet(instance(OLD, "Terminating:Proceed", state=InstanceState.SHUTTING_DOWN))
-    assert topic(step(on(OLD), fleet=ending, progress=waited(Topic.HOOK, 10))) is Topic.VOLUME
+    assert topic(step(attached_to(OLD), fleet=ending, progress=waited(Topic.HOOK, 10))) is Topic.VOLUME
 
 
 @pytest.mark.parametrize("lifecycle", ["Terminating:Wait", "Terminating:Proceed"])
 def test_the_hook_of_an_unhealthy_instance_is_awaited_for_an_hour_more(lifecycle: str) -> None:
     hung = fleet(instance(OLD, lifecycle, healthy=False))
-    assert topic(step(on(OLD), fleet=hung, progress=waited(Topic.HOOK, 69))) is Topic.HOOK
-    assert isinstance(step(on(OLD), fleet=hung, progress=waited(Topic.HOOK, 70)), Create)
+    assert topic(step(attached_to(OLD), fleet=hung, progress=waited(Topic.HOOK, 69))) is Topic.HOOK
+    assert isinstance(step(attached_to(OLD), fleet=hung, progress=waited(Topic.HOOK, 70)), Create)
     retained = fleet(instance(OLD, "Terminating:Retained", healthy=False))
-    assert isinstance(step(on(OLD), fleet=retained, progress=waited(Topic.HOOK, 10)), Create)
+    assert isinstance(step(attached_to(OLD), fleet=retained, progress=waited(Topic.HOOK, 10)), Create)
 
 
 @pytest.mark.parametrize(
     ("listed", "others"),
     [
-        (on(OLD), fleet(instance(OLD))),
-        (on(OLD), fleet(instance(OLD, state=InstanceState.STOPPED))),
-        (on(OLD), fleet(instance(OLD, "Terminating:Wait"), desired=2)),
-        (on(YOUNGER), fleet()),
+        (attached_to(OLD), fleet(instance(OLD))),
+        (attached_to(OLD), fleet(instance(OLD, state=InstanceState.STOPPED))),
+        (attached_to(OLD), fleet(instance(OLD, "Terminating:Wait"), desired=2)),
+        (attached_to(YOUNGER), fleet()),
         (volume(W), fleet(instance(OLD))),
         (volume(W), replace(fleet(), undescribed=((OLD, "InService"),))),
     ],
@@ -298,20 +283,20 @@ def test_an_unlisted_volume_is_awaited_only_in_its_zone_and_generation() -> None
 
 
 def test_no_more_newcomers_wait_than_volumes_come() -> None:
-    coming, rival, both = on(OLD, DETACHING), fleet(instance(YOUNGER)), records(entry(), entry(W))
+    coming, rival, both = attached_to(OLD, DETACHING), fleet(instance(YOUNGER)), records(entry(), entry(W))
     assert isinstance(step(coming, fleet=rival), Create)
-    assert topic(step(coming, on(OLD, DETACHING, name=W), fleet=rival, records=both)) is Topic.VOLUME
+    assert topic(step(coming, attached_to(OLD, DETACHING, name=W), fleet=rival, records=both)) is Topic.VOLUME
     just_lost = Progress(refused=frozenset({W}))
     assert topic(step(coming, volume(W), fleet=rival, records=both, progress=just_lost)) is Topic.VOLUME
     assert topic(step(coming, fleet=replace(rival, instances=(instance(YOUNGER),)))) is Topic.VOLUME
 
 
 def test_instances_that_do_not_want_the_volume_displace_no_newcomer() -> None:
-    coming = on(OLD, DETACHING)
+    coming = attached_to(OLD, DETACHING)
     older, elsewhere = instance(InstanceId("i-0")), instance(YOUNGER, zone="eu-west-1b")
     for other in (older, elsewhere, instance(YOUNGER, "Warmed:Pending"), instance(YOUNGER, "Terminating:Wait")):
         assert topic(step(coming, fleet=fleet(other))) is Topic.VOLUME
-    for its_own in (on(YOUNGER, name=W), volume(W, YOUNGER)):
+    for its_own in (attached_to(YOUNGER, name=W), volume(W, YOUNGER)):
         assert topic(step(coming, its_own, fleet=fleet(instance(YOUNGER)))) is Topic.VOLUME
 
 

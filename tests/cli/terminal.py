@@ -1,0 +1,10 @@
+"""An output stream that counts as a terminal."""
+
+from __future__ import annotations
+
+import io
+
+
+class Terminal(io.StringIO):
+    def isatty(self) -> bool:
+        return True

@@ -1,0 +1,15 @@
+"""Parses the flags for settings, as each command does."""
+
+from __future__ import annotations
+
+import argparse
+from pathlib import Path
+
+from agent.cli.shared.settings_arguments import add_settings_arguments
+
+
+def parsed_arguments(*given: str, config: Path, as_json: bool = False) -> argparse.Namespace:
+    parser = argparse.ArgumentParser()
+    add_settings_arguments(parser)
+    parser.set_defaults(json=as_json)
+    return parser.parse_args(["--config", str(config), *given])

@@ -1,0 +1,100 @@
+"""A fake of the databases in which `recover` compares and merges the keys of locks."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Collection
+from contextlib import AbstractContextManager, ExitStack, nullcontext
+from dataclasses import dataclass, field, replace
+from pathlib import Path
+from typing import Any
+
+from agent.cli.recover.locks.databases import Merged
+from agent.cli.recover.locks.steps import LockReader
+from agent.cli.recover.plan.locks import Comparison, Keep
+from agent.cli.recover.plan.report import RecoveryReport
+from agent.cli.recover.request import Operator
+from agent.cli.recover.write_stop import WriteStopper
+from agent.model.bucket.generation import GenerationRecord
+from agent.model.bucket.log_archive import ChunkHeader
+from agent.model.bucket.snapshot import Manifest, SnapshotName
+from agent.model.faults import Refused
+from agent.model.ids import GenerationNumber
+from agent.model.policy import Policy
+from tests.kit.examples.cluster import a_snapshot, manifest, snapshot_name
+from tests.kit.examples.locks import SWITCHOVER
+from tests.kit.recover.desk import OLDER, Desk
+from tests.kit.recover.write_stop import Chunks, World, recover_living
+
+MERGED = replace(manifest(snapshot_name(901, generation=0)), sha256="ab" * 32)
+
+
+@dataclass
+class FakeLockDatabases:
+    """`LockDatabases`. A file's name is the index of its last entry."""
+
+    world: World = field(default_factory=World)
+    found: Comparison = SWITCHOVER
+    present_revision: int = 900
+    fails: str = ""
+    while_merging: Callable[[World], object] = lambda _: None
+    merged: list[tuple[Keep, int]] = field(default_factory=list)
+    releases: int = 0  # during so many merges, a kept key is deleted
+    yes: bool = False
+    read: list[str] = field(default_factory=list)
+
+    def of_snapshot(self, manifest: Manifest) -> AbstractContextManager[Path]:
+        return nullcontext(Path("source"))
+
+    def of_name(self, name: SnapshotName) -> AbstractContextManager[Path]:
+        return self._unless("seed", Path(str(name.revision)))
+
+    def of_member(self, url: str, size_bytes: int) -> AbstractContextManager[Path]:
+        return self._unless("member", Path(f"member/{self.world.applied}"))
+
+    def of_bucket(self, generation: GenerationNumber, last: ChunkHeader | None) -> AbstractContextManager[Path]:
+        return self._unless("bucket", Path(str(last.end.index if last else 0)))
+
+    def _unless(self, what: str, path: Path) -> AbstractContextManager[Path]:
+        self.read.append(what)
+        if what in self.fails:
+            raise Refused(f"no {what}")
+        return nullcontext(path)
+
+    def revision(self, database: Path) -> int:
+        return 900 if database.parent.name == "member" else self.present_revision
+
+    def compare(self, source: Path, present: Path, keep: Keep) -> Comparison:
+        return self.found
+
+    def has_all(self, database: Path, keys: Collection[bytes]) -> bool:
+        assert int(database.name) > self.merged[-1][1]
+        return len(self.merged) > self.releases
+
+    def check_merge(self, source: Path, present: Path, compared: Comparison, keep: Keep) -> None:
+        self._unless("room", source)
+
+    def store_merged(self, source: Path, present: Path, keep: Keep, like: Manifest) -> Merged:
+        assert like.kept_from == 1
+        self.world.steps.append("merge")
+        self.while_merging(self.world)
+        self.merged.append((keep, int(present.name)))
+        return Merged(MERGED, self.found.held(keep))
+
+    def at(self, *looks: RecoveryReport, keep: Keep | None = None, **more: Any) -> int:
+        return recover_living(self.world, *looks, read_locks=self._reader(keep).read, **more)
+
+    def from_snapshot(self, report: RecoveryReport, operator: Operator, keep: Keep | None = None, of=OLDER) -> int:
+        world: Any = self.world
+        world.manifests.setdefault(of, manifest(of))
+        stopper = WriteStopper(world, Chunks(world), world, world, Policy("prod"), "alice", world.said.append)
+        request = {"source": str(of), "stopper": stopper, "read_locks": self._reader(keep).read}
+        return Desk([replace(report, listed=(*report.listed, a_snapshot(of)))], world).recover(operator, **request)
+
+    def _reader(self, keep: Keep | None) -> LockReader:
+        return LockReader(lambda: nullcontext(self), ExitStack(), keep or Keep(), self.yes)
+
+    @property
+    def record(self) -> GenerationRecord:
+        (found,) = self.world.written
+        assert isinstance(found, GenerationRecord)
+        return found

@@ -1,0 +1,153 @@
+"""A living cluster in virtual time, whose writes `recover` stops before it records the next generation."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterator, Sequence
+from dataclasses import dataclass, field, replace
+from datetime import datetime, timedelta
+from pathlib import Path
+from typing import Any
+
+from agent.cli.recover.plan.report import RecoveryReport
+from agent.cli.recover.request import Operator, Rewind
+from agent.cli.recover.write_stop import WriteStopper
+from agent.cli.snapshot.point_replay import ReplayedPoint
+from agent.model.bucket.generation import GenerationRecord
+from agent.model.bucket.log_archive import ChunkHeader, ListedChunk, Series
+from agent.model.bucket.snapshot import BackupInspection, Manifest
+from agent.model.etcd.cluster import STOP_ALARM, Alarm, MemberStatus
+from agent.model.etcd.members import LogEnd
+from agent.model.faults import Unavailable
+from agent.model.hold import Hold
+from agent.model.ids import ClientUrl, GenerationNumber, InstanceId
+from agent.model.known import Unknown, UnknownReason
+from agent.model.policy import Policy
+from tests.kit.examples.cluster import NOW, SILENT, A, B, C, client, membership, status, voter
+from tests.kit.examples.points import LAST, OF_THE_POINT, POINT, SERIES, living, seeing_too
+from tests.kit.fakes import FakeBucket
+from tests.kit.recover.desk import CERTAIN, Desk
+
+
+@dataclass
+class World(FakeBucket):
+    """A bucket, a clock, and a cluster that commits a delete and ships its log whenever the command sleeps."""
+
+    voters: tuple[InstanceId, ...] = (A, B, C)
+    obeying: tuple[InstanceId, ...] = (B, C)  # these stop under the hold
+    fences: bool = True
+    elects: bool = True  # False: under the hold, a majority that runs has no leader
+    ships: Callable[[World], bool] = lambda _: True
+    meanwhile: Callable[[World], object] = lambda _: None
+    record_fails: bool = False
+    times_out_after_the_record: bool = False
+    corrupt: bool = False
+    alarmed: bool = False
+    committed: int = 1000
+    applied: int = 998
+    archived: int = 995
+    series: Series = SERIES
+    time: datetime = NOW
+    steps: list[str] = field(default_factory=list)
+    said: list[str] = field(default_factory=list)
+
+    @property
+    def stopping(self) -> bool:
+        return self.held is not None and self.held.stops_generation == 1
+
+    @property
+    def running(self) -> list[InstanceId]:
+        fenced = self.fences and bool(self.written) and "slept" in self.steps[self.steps.index("record") :]
+        return [] if fenced else [each for each in self.voters if not (self.stopping and each in self.obeying)]
+
+    @property
+    def has_quorum(self) -> bool:
+        return 2 * len(self.running) > len(self.voters)
+
+    def now(self) -> datetime:
+        return self.time
+
+    wall = now
+
+    def sleep(self, duration: timedelta) -> None:
+        self.time += duration
+        self.steps.append("slept")
+        self.archived = self.committed if self.ships(self) else self.archived
+        self.applied = self.committed
+        self.committed += self.has_quorum
+        self.meanwhile(self)
+
+    def put_on_hold(self, hold: Hold) -> None:
+        self.held = hold
+        self.steps.append("stop followers" if hold.stops_generation else "hold")
+
+    def release(self, who: str, why: str, when: datetime) -> None:
+        self.steps.append("release with a quorum" if self.written and self.has_quorum else "release")
+        self.held = None
+
+    def statuses(self, endpoints: Sequence[ClientUrl]) -> dict[ClientUrl, MemberStatus | Unknown]:
+        if self.written and self.times_out_after_the_record:
+            return dict.fromkeys(endpoints, Unknown(UnknownReason.TIMEOUT))
+        errors = (f"memberID:{int(STOP_ALARM.member)} alarm:NOSPACE",) if self.alarmed else ()
+        errors += ("memberID:12 alarm:CORRUPT",) * self.corrupt
+        leader = A if self.has_quorum and (self.elects or not self.stopping) else None
+        log: Any = {"committed_index": self.committed, "applied_index": self.applied}
+        found = {client(each): status(each, leader) for each in self.running}
+        return {url: replace(found[url], **log, errors=errors) if url in found else SILENT for url in endpoints}
+
+    def raise_alarm(self, endpoint: ClientUrl, alarm: Alarm) -> None:
+        self.alarmed = True
+        self.steps.append("alarm")
+
+    def disarm(self, endpoint: ClientUrl, alarm: Alarm) -> None:
+        assert self.has_quorum
+        self.alarmed = False
+
+    def create_generation(self, record: GenerationRecord) -> bool:
+        if self.record_fails:
+            raise Unavailable(UnknownReason.TIMEOUT, "S3 does not answer")
+        self.steps += ["all archived"] * (self.archived == self.committed) + ["record"]
+        return super().create_generation(record)
+
+
+@dataclass
+class Chunks:
+    """The end of the world's log archive."""
+
+    world: World
+
+    def listed(
+        self, generation: GenerationNumber, up_to: int | None = None, page_size: int = 1
+    ) -> Iterator[ListedChunk]:
+        yield ListedChunk(LAST.number, 0)
+
+    def header(self, generation: GenerationNumber, number: int) -> ChunkHeader:
+        return replace(LAST, series=self.world.series, end=LogEnd(7, self.world.archived))
+
+
+def recover_living(world: World, *looks: RecoveryReport, operator: Operator = CERTAIN, **request: Any) -> int:
+    report = seeing_too(living(), membership=membership(*map(voter, world.voters)))
+    desk = Desk(list(looks or [report]), world)
+
+    def store() -> Manifest:
+        world.steps.append("snapshot")
+        desk.store.commit(OF_THE_POINT)
+        return OF_THE_POINT
+
+    parts: Any = (world, Chunks(world), world, world)
+    holds, chunks, etcd, clock = parts
+    stopper = WriteStopper(holds, chunks, etcd, clock, Policy("prod"), "alice", world.said.append)
+    at = Rewind(lambda: ReplayedPoint(POINT, BackupInspection(), store, Path("then")), lambda _, at: 5 if at else 7)
+    return desk.recover(operator, at=at, stopper=stopper, **request)
+
+
+def steps(world: World) -> list[str]:
+    return [each for each in world.steps if each != "slept"]
+
+
+def assert_undone(world: World, hold: Hold | None = None) -> None:
+    assert (world.written, world.held, world.alarmed) == ([], hold, False)
+    assert world.said[-1] == "generation 1 takes writes again"
+
+
+def release_by_hand(world: World) -> None:
+    world.held = None
