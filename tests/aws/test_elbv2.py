@@ -2,8 +2,6 @@
 
 from __future__ import annotations
 
-from uuid import uuid4
-
 import pytest
 
 from agent.aws.elbv2 import Elbv2
@@ -11,20 +9,10 @@ from agent.interfaces import TargetGroups
 from agent.model.aws.targets import TargetGroup
 from agent.model.faults import Refused, Unavailable
 from agent.model.ids import InstanceId
+from tests.aws.resources import new_instance, new_target_group
 from tests.kit.aws.moto_server import DROP, Calls, Gateway, asg_answer, asg_error, client
 
 calls = Calls()
-
-
-def new_instance() -> InstanceId:
-    (launched,) = client("ec2").run_instances(ImageId="ami-12345678", MinCount=1, MaxCount=1)["Instances"]
-    return InstanceId(launched["InstanceId"])
-
-
-def new_group() -> str:
-    vpc = client("ec2").describe_vpcs()["Vpcs"][0]["VpcId"]
-    made = client("elbv2").create_target_group(Name=uuid4().hex, Protocol="TCP", Port=2379, VpcId=vpc)
-    return str(made["TargetGroups"][0]["TargetGroupArn"])
 
 
 @pytest.fixture(scope="module")
@@ -36,7 +24,7 @@ def me(gateway: Gateway) -> InstanceId:
 def group(gateway: Gateway) -> str:
     gateway.clear()
     calls.clear()
-    return new_group()
+    return new_target_group()
 
 
 @pytest.fixture
@@ -78,7 +66,7 @@ def test_which_states_count_as_registered_and_healthy(targets: TargetGroups, gat
 
 @pytest.mark.parametrize(("status", "body"), [(503, b""), (200, b"<html>welcome</html>")])
 def test_all_groups_are_read_or_none(me: InstanceId, group: str, gateway: Gateway, status: int, body: bytes) -> None:
-    targets = Elbv2(calls.aws(), me, both := (group, new_group()))
+    targets = Elbv2(calls.aws(), me, both := (group, new_target_group()))
     assert tuple(each.arn for each in targets.groups()) == both
     gateway.spoil("DescribeTargetHealth", status, body, skip=1)
     with pytest.raises(Unavailable):

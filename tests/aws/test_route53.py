@@ -2,26 +2,19 @@
 
 from __future__ import annotations
 
-from datetime import timedelta
 from typing import Any
-from uuid import uuid4
 
 import pytest
 
 from agent.aws.route53 import Route53
 from agent.interfaces import Dns
-from agent.model.aws.dns import DnsNames, RecordSet, RecordType
+from agent.model.aws.dns import RecordSet, RecordType
 from agent.model.faults import Refused, Unavailable
+from tests.aws.resources import NAMES, new_zone
 from tests.kit.aws.moto_server import Calls, Gateway, asg_error, client
 
-NAMES = DnsNames("etcd.example.internal.", timedelta(seconds=30))
 ENDPOINTS = frozenset({("10.0.0.1", 2379), ("10.0.0.2", 2379)})
 calls = Calls()
-
-
-def new_zone() -> str:
-    made = client("route53").create_hosted_zone(Name="example.internal", CallerReference=uuid4().hex)
-    return str(made["HostedZone"]["Id"]).rpartition("/")[2]
 
 
 @pytest.fixture

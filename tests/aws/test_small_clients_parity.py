@@ -13,8 +13,7 @@ from agent.aws.session import Aws
 from agent.interfaces import Metadata
 from agent.model.aws.spot import SpotAction, SpotNotice
 from agent.model.faults import Refused, Unavailable
-from tests.aws.test_elbv2 import new_group, new_instance
-from tests.aws.test_route53 import NAMES, new_zone
+from tests.aws.resources import NAMES, new_instance, new_target_group, new_zone
 from tests.kit.aws.imds_server import SPOT, STATE, LabImds
 from tests.kit.aws.moto_server import PATIENT, REGION, Gateway, asg_error
 from tests.kit.parity import a_world_of
@@ -28,7 +27,7 @@ FAULTS = pytest.mark.parametrize(("fault", "error"), [("deny", Refused), ("go_do
 class Real:
     def __init__(self, gateway: Gateway) -> None:
         gateway.clear()
-        self._gateway, self.me, self.arns = gateway, new_instance(), (new_group(), new_group())
+        self._gateway, self.me, self.arns = gateway, new_instance(), (new_target_group(), new_target_group())
         aws = Aws(REGION, PATIENT, PATIENT)
         self.dns, self.targets = Route53(aws, new_zone()), Elbv2(aws, self.me, self.arns)
 

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import json
-from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import replace
 from datetime import UTC, datetime, timedelta
@@ -22,6 +21,7 @@ from agent.model.hold import Hold, released
 from agent.model.known import UnknownReason
 from agent.model.limits import DOCUMENT
 from agent.model.observation import BucketSound, BucketUnsound
+from tests.bucket.reads import READS
 from tests.kit.aws.bucket_contents import (
     CLAIM,
     CLUSTER,
@@ -38,7 +38,18 @@ from tests.kit.aws.bucket_contents import (
     record,
     report,
 )
-from tests.kit.aws.moto_server import DROP, HANG, REAL, REGION, Calls, Gateway, client, s3_error, unavailable
+from tests.kit.aws.moto_server import (
+    DROP,
+    HANG,
+    LOST_ANSWERS,
+    REAL,
+    REGION,
+    Calls,
+    Gateway,
+    client,
+    s3_error,
+    unavailable,
+)
 
 calls = Calls()
 
@@ -107,16 +118,6 @@ def test_every_call_is_counted_with_its_duration(bucket: Bucket) -> None:
 
 # ---- writes
 
-LOST: dict[str, dict[str, Any]] = {
-    "500": {"status": 500, "body": s3_error("InternalError")},
-    "503": {"status": 503, "body": s3_error("SlowDown")},
-    "412": {"status": 412, "body": s3_error("PreconditionFailed")},
-    "409": {"status": 409, "body": s3_error("ConditionalRequestConflict")},
-    "hang": {"status": HANG},
-    "drop": {"status": DROP},
-    "garbage": {"status": 200, "body": b"<html>captive portal</html>"},
-}
-
 
 def test_sixteen_writers_have_one_winner(bucket: Bucket) -> None:
     records = [record(nonce=f"n{number}") for number in range(16)]
@@ -126,13 +127,13 @@ def test_sixteen_writers_have_one_winner(bucket: Bucket) -> None:
     assert bucket.head(None) == records[won.index(True)]
 
 
-@pytest.mark.parametrize("lost", LOST)
+@pytest.mark.parametrize("lost", LOST_ANSWERS)
 def test_reading_back_decides_a_write_without_a_clear_answer(bucket: Bucket, gateway: Gateway, lost: str) -> None:
-    gateway.spoil("^PUT ", **LOST[lost])
+    gateway.spoil("^PUT ", **LOST_ANSWERS[lost])
     with pytest.raises(Unavailable):
         bucket.create_generation(record())
     assert len(gateway.requests("^PUT ")) == 1
-    gateway.spoil("^PUT ", after=True, times=2, **LOST[lost])
+    gateway.spoil("^PUT ", after=True, times=2, **LOST_ANSWERS[lost])
     assert bucket.create_generation(record())
     assert not bucket.create_generation(record(nonce="another"))
 
@@ -261,19 +262,6 @@ def test_an_invalid_report_hides_no_other_from_an_operator(bucket: Bucket, gatew
 
 # ---- failed reads
 
-READS: dict[str, Callable[[Bucket], object]] = {
-    "head": lambda bucket: bucket.head(None),
-    "successor": lambda bucket: bucket.head(record()),
-    "formed": lambda bucket: bucket.formed(ONE),
-    "location": lambda bucket: bucket.location(ONE),
-    "claim": lambda bucket: bucket.claim(ONE, A),
-    "reports": lambda bucket: bucket.reports(ONE),
-    "exclusions": lambda bucket: bucket.exclusions(ONE),
-    "snapshots": lambda bucket: bucket.snapshots(),
-    "manifest": lambda bucket: bucket.manifest(NAME),
-    "restore test": lambda bucket: bucket.last_restore_test(),
-    "verdict": lambda bucket: bucket.verdict(),
-}
 FAULTS: dict[str, tuple[int | str, str, UnknownReason]] = {
     "500": (500, "InternalError", UnknownReason.FAILED),
     "503": (503, "SlowDown", UnknownReason.THROTTLED),

@@ -20,7 +20,7 @@ from agent.model.hold import Hold, released
 from agent.model.ids import ClusterId, MemberId, Nonce
 from agent.model.known import UnknownReason
 from agent.model.observation import BucketSound
-from tests.bucket.test_client import READS
+from tests.bucket.reads import READS
 from tests.kit.aws.bucket_contents import (
     CLAIM,
     CLUSTER,

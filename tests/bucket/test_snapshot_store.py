@@ -28,7 +28,6 @@ from agent.model.bucket.snapshot import Manifest
 from agent.model.faults import CallError, Refused, Unavailable
 from agent.model.known import UnknownReason
 from tests.bench import sink
-from tests.bucket.test_client import LOST
 from tests.kit.aws.bucket_contents import (
     BIG,
     CLUSTER,
@@ -46,7 +45,19 @@ from tests.kit.aws.bucket_contents import (
     upload,
     with_trailer,
 )
-from tests.kit.aws.moto_server import CUT, HANG, REAL, REGION, SLOW, Calls, Gateway, client, s3_error, unavailable
+from tests.kit.aws.moto_server import (
+    CUT,
+    HANG,
+    LOST_ANSWERS,
+    REAL,
+    REGION,
+    SLOW,
+    Calls,
+    Gateway,
+    client,
+    s3_error,
+    unavailable,
+)
 
 TRANSFERS = Transfers(part_bytes=PART, uploads=2, range_bytes=2 * MIB, downloads=2, silence=timedelta(seconds=3))
 """With these, `BIG` has two parts and three ranges."""
@@ -134,7 +145,7 @@ def test_every_upload_carries_the_encryption_header(folder: Folder, database: by
 
 
 def test_every_request_of_an_upload_is_counted(store: SnapshotStore, gateway: Gateway) -> None:
-    gateway.spoil("^PUT .*partNumber=2", **LOST["503"])
+    gateway.spoil("^PUT .*partNumber=2", **LOST_ANSWERS["503"])
     upload(store, BIG)
     assert sorted(call[:3] for call in calls) == [
         *(("s3", each, "ok") for each in ("CompleteMultipartUpload", "CreateMultipartUpload", "HeadObject")),
@@ -190,13 +201,13 @@ def test_a_part_is_resent(store: SnapshotStore, folder: Folder, gateway: Gateway
 
 COMPLETE = "^POST .*uploadId="
 FAILED_UPLOADS: dict[str, tuple[bytes, str, dict[str, Any], UnknownReason]] = {
-    "throttled put": (SMALL, UP, LOST["503"], UnknownReason.THROTTLED),
-    "throttled part": (BIG, UP, LOST["503"], UnknownReason.THROTTLED),
+    "throttled put": (SMALL, UP, LOST_ANSWERS["503"], UnknownReason.THROTTLED),
+    "throttled part": (BIG, UP, LOST_ANSWERS["503"], UnknownReason.THROTTLED),
     "cut put": (SMALL, UP, {"status": CUT}, UnknownReason.UNREACHABLE),
     "cut part": (BIG, UP, {"status": CUT}, UnknownReason.UNREACHABLE),
     "hanging put": (SMALL, UP, {"status": HANG}, UnknownReason.TIMEOUT),
-    "failed put": (SMALL, UP, LOST["500"], UnknownReason.FAILED),
-    "failed completion": (BIG, COMPLETE, LOST["500"], UnknownReason.FAILED),
+    "failed put": (SMALL, UP, LOST_ANSWERS["500"], UnknownReason.FAILED),
+    "failed completion": (BIG, COMPLETE, LOST_ANSWERS["500"], UnknownReason.FAILED),
 }
 
 
@@ -214,7 +225,7 @@ def test_a_failed_upload_leaves_nothing(store: SnapshotStore, folder: Folder, ga
 def test_an_upload_whose_answer_was_lost_is_done(
     store: SnapshotStore, folder: Folder, gateway: Gateway, database: bytes, lost: str
 ) -> None:
-    gateway.spoil(UP if database is SMALL else COMPLETE, after=True, **LOST[lost])
+    gateway.spoil(UP if database is SMALL else COMPLETE, after=True, **LOST_ANSWERS[lost])
     assert upload(store, database).sha256 == sha256(database).hexdigest()
     assert (folder.keys(), folder.unfinished_uploads()) == ([NAME.data_key], 0)
 
@@ -287,11 +298,11 @@ def test_a_failed_commit_is_not_repeated(
     assert (folder.keys(), len(gateway.requests(r"^PUT \S*json"))) == ([NAME.data_key], puts)
 
 
-@pytest.mark.parametrize("lost", LOST)
+@pytest.mark.parametrize("lost", LOST_ANSWERS)
 def test_a_commit_whose_answer_was_lost_is_done(
     store: SnapshotStore, folder: Folder, gateway: Gateway, lost: str
 ) -> None:
-    gateway.spoil(r"^PUT \S*json", after=True, **LOST[lost])
+    gateway.spoil(r"^PUT \S*json", after=True, **LOST_ANSWERS[lost])
     written = committed(store)
     store.commit(written)
     with pytest.raises(Refused, match="i-0a wrote another manifest"):
@@ -384,15 +395,17 @@ def test_archived_data_is_not_damaged(store: SnapshotStore, folder: Folder) -> N
 
 
 FAILED_DOWNLOADS: dict[str, tuple[dict[str, Any], UnknownReason]] = {
-    "503": (LOST["503"], UnknownReason.THROTTLED),
+    "503": (LOST_ANSWERS["503"], UnknownReason.THROTTLED),
     "cut": ({"status": CUT, "after": True}, UnknownReason.UNREACHABLE),
-    "drop": (LOST["drop"], UnknownReason.UNREACHABLE),
+    "drop": (LOST_ANSWERS["drop"], UnknownReason.UNREACHABLE),
     "garbage": ({"status": 404, "body": b"<html>404</html>"}, UnknownReason.MALFORMED),
     "expired": ({"status": 400, "body": s3_error("ExpiredToken")}, UnknownReason.OURS),
 }
 
 
-@pytest.mark.parametrize("fault", [LOST["503"], LOST["drop"], {"status": CUT, "after": True}, {"status": SLOW}])
+@pytest.mark.parametrize(
+    "fault", [LOST_ANSWERS["503"], LOST_ANSWERS["drop"], {"status": CUT, "after": True}, {"status": SLOW}]
+)
 def test_a_range_is_requested_again(
     store: SnapshotStore, gateway: Gateway, target: Path, fault: dict[str, Any]
 ) -> None:
@@ -467,7 +480,7 @@ DAY = timedelta(days=1)  # moto dates every upload to 2010
 
 
 def test_a_failed_abort_is_made_up_for_later(store: SnapshotStore, folder: Folder, gateway: Gateway) -> None:
-    gateway.spoil("^DELETE", times=3, **LOST["503"])
+    gateway.spoil("^DELETE", times=3, **LOST_ANSWERS["503"])
     with pytest.raises(Unavailable):
         store.upload(NAME, pieces(BIG))
     assert folder.unfinished_uploads() == 1

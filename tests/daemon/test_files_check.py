@@ -11,13 +11,13 @@ from agent.model.containment import reraise
 from agent.model.etcd.v2_data import FilesCheck, V2Data
 from agent.telemetry.status import StatusServer
 from agent.wiring.status_client import ask_for_files
-from tests.summary.test_screens import NOTHING, listening_at
+from tests.kit.http_server import EMPTY_SOURCES, listening_at
 
 
 def test_a_result_is_awaited_and_is_served_only_for_a_while() -> None:
     results, now = iter([FilesCheck("i-a", V2Data(keys=True)), FilesCheck("i-a")]), [0.0]
     checker = FilesChecker(lambda: next(results), lambda: now[0], reraise)
-    with StatusServer("127.0.0.1", 0, replace(NOTHING, files=checker.result)) as server:
+    with StatusServer("127.0.0.1", 0, replace(EMPTY_SOURCES, files=checker.result)) as server:
         settings = listening_at("0.0.0.0", server.port)
         for _ in range(2):
             assert ask_for_files(settings, "i-a", "127.0.0.1").v2_data.keys
@@ -27,7 +27,7 @@ def test_a_result_is_awaited_and_is_served_only_for_a_while() -> None:
 
 
 def test_what_could_not_be_checked_is_not_taken_for_clean(tmp_path: Path) -> None:
-    with StatusServer("127.0.0.1", 0, NOTHING) as server:
+    with StatusServer("127.0.0.1", 0, EMPTY_SOURCES) as server:
         settings = listening_at("0.0.0.0", server.port)
         assert "no result" in ask_for_files(settings, "i-a", "127.0.0.1", within=0).trouble
     assert "no answer" in ask_for_files(settings, "i-a", "127.0.0.1").trouble

@@ -21,7 +21,7 @@ from agent.telemetry.metrics import Metrics
 from agent.telemetry.reporter import Reporter
 from agent.wiring.call_counter import count_refusals_separately
 from tests.kit.examples.memories import memory_with
-from tests.telemetry.test_reporter import HEALTHY, POLICY, round_of, value
+from tests.kit.examples.rounds import HEALTHY, POLICY, metric_value, round_of
 
 ETCD = Group("etcd", 3)
 WELL = AwsSettings((GroupSettings("etcd", 3, deletion_protection="prevent-all-deletion"),))
@@ -151,7 +151,7 @@ def test_status_shows_the_fact_the_consequence_and_the_command(reporter: Reporte
 
 def test_the_metric_is_one_zero_or_nan(reporter: Reporter, metrics: Metrics) -> None:
     def hazard(which: Hazard) -> str:
-        return str(value(metrics, "hazard", hazard=which.value))
+        return str(metric_value(metrics, "hazard", hazard=which.value))
 
     assert hazard(Hazard.REFRESH) == "nan"
     reporter.looked(replace(HARMFUL, launches_first=DENIED))

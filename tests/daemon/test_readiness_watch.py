@@ -14,7 +14,7 @@ from agent.telemetry.reporter import Reporter
 from agent.telemetry.status import Verdict
 from tests.kit.examples import cluster
 from tests.kit.examples.cluster import LONG_AGO, TIMEOUT, B, Example, for_each
-from tests.telemetry.test_reporter import DENIED, POLICY, round_of
+from tests.kit.examples.rounds import DENIED, POLICY, round_of
 
 SERVES, HANGS, STUCK = (True, "it serves"), (False, "it hangs"), (False, "no progress")
 HEALTHY = cluster.a_healthy_three(B)

@@ -10,7 +10,6 @@ import socket
 import subprocess
 import sys
 import threading
-from argparse import Namespace
 from collections.abc import Iterator
 from concurrent.futures import Future
 from contextlib import contextmanager
@@ -23,24 +22,22 @@ import pytest
 import urllib3
 
 from agent.cli.main import main
-from agent.cli.shared.settings_arguments import load_settings
 from agent.daemon.summary_watch import SummaryWatch
 from agent.host import history_file
 from agent.model.containment import reraise
 from agent.model.hold import Hold
 from agent.model.known import Unknown, UnknownReason
-from agent.settings.schema import Settings
 from agent.summary.values import AgentState, Summary
 from agent.summary.views import AgentAnswer
 from agent.telemetry.gauges import SUMMARY_GAUGES, Value
 from agent.telemetry.json_values import plain
-from agent.telemetry.status import Sources, StatusServer
+from agent.telemetry.status import StatusServer
 from agent.wiring.status_client import ask_for_view
 from tests.kit.examples.cluster import NOW, A, B, C
+from tests.kit.http_server import EMPTY_SOURCES, listening_at
 from tests.kit.lab.harness import wait_until
 from tests.summary.scene import Scene
 
-NOTHING = Sources(lambda _: (b"", ""), lambda: (True, "it beats"), lambda: (True, "it serves"), dict)
 ROUND = {"instance": B, "decision": {"action": "Rest", "rule": "rest", "because": "all is well"}}
 
 SCREEN = """\
@@ -72,7 +69,7 @@ Last known members, confirmed 4 min ago. EC2 was read 4 min ago.
 @contextmanager
 def serving(scene: Scene) -> Iterator[int]:
     """Serve B's summary, made anew for each request. Yield the port."""
-    sources = replace(NOTHING, status=lambda: {"cluster": "prod", "summary": scene.summary(), **ROUND})
+    sources = replace(EMPTY_SOURCES, status=lambda: {"cluster": "prod", "summary": scene.summary(), **ROUND})
     with StatusServer("127.0.0.1", 0, sources) as server:
         yield server.port
 
@@ -112,7 +109,7 @@ def test_only_check_turns_the_health_into_an_exit_code(scene: Scene) -> None:
 
 
 def test_an_older_agent_is_shown_without_a_verdict(capsys: pytest.CaptureFixture[str]) -> None:
-    with StatusServer("127.0.0.1", 0, replace(NOTHING, status=lambda: ROUND)) as server:
+    with StatusServer("127.0.0.1", 0, replace(EMPTY_SOURCES, status=lambda: ROUND)) as server:
         assert (main(status(server.port)), main(status(server.port, "--check"))) == (0, 1)
     lines = capsys.readouterr().out.splitlines()
     assert lines[0].startswith("Unknown: the running agent is older")
@@ -172,7 +169,7 @@ def test_an_operator_waits_for_the_refresh_and_holds_up_no_other_request() -> No
         return refreshed
 
     with (
-        StatusServer("127.0.0.1", 0, replace(NOTHING, status=lambda: state, refresh=refresh)) as server,
+        StatusServer("127.0.0.1", 0, replace(EMPTY_SOURCES, status=lambda: state, refresh=refresh)) as server,
         socket.create_connection(("127.0.0.1", server.port), 60) as command,
         socket.create_connection(("127.0.0.1", server.port), 60) as browser,
     ):
@@ -222,11 +219,6 @@ def test_gauges_are_unknown_where_the_summary_is(scene: Scene) -> None:
     assert gauges() == [{"degraded": 1}, 3, 3, None, {}, False, None, 300, {"off": 1}, {}, 0, None]
 
 
-def listening_at(address: str, port: int) -> Settings:
-    given = ["cluster.name=prod", "storage.bucket=acme", f"http.listen={address}:{port}"]
-    return load_settings(Namespace(config=Path(os.devnull), settings=given))
-
-
 @contextmanager
 def answering(code: int, body: bytes) -> Iterator[int]:
     class Handler(BaseHTTPRequestHandler):
@@ -244,7 +236,7 @@ def answering(code: int, body: bytes) -> Iterator[int]:
 
 def test_a_view_arrives_as_it_was_sent(scene: Scene) -> None:
     scene.summary()
-    with StatusServer("127.0.0.1", 0, replace(NOTHING, view=scene.agents[B].view)) as server:
+    with StatusServer("127.0.0.1", 0, replace(EMPTY_SOURCES, view=scene.agents[B].view)) as server:
         answer = ask_for_view(listening_at("0.0.0.0", server.port), "127.0.0.1", 60)
     assert (answer.state, answer.view) == (AgentState.RUNNING, scene.agents[B].view())
 
@@ -271,7 +263,7 @@ def test_other_answers(scene: Scene, code: int, change: dict[str, object], state
 
 
 def test_an_agent_that_listens_on_loopback_is_asked_from_its_own_instance(scene: Scene) -> None:
-    with StatusServer("127.0.0.1", 0, replace(NOTHING, view=scene.agents[B].view)) as server:
+    with StatusServer("127.0.0.1", 0, replace(EMPTY_SOURCES, view=scene.agents[B].view)) as server:
         answer = ask_for_view(listening_at("127.0.0.1", server.port), "127.0.0.2", 60, own_address="127.0.0.2")
     assert answer.state is AgentState.RUNNING
 

@@ -13,7 +13,7 @@ from agent.telemetry.exceptions import AGAIN_AFTER_SECONDS, RepeatFilter, log_ex
 from agent.telemetry.metrics import Metrics
 from agent.telemetry.reporter import Reporter
 from tests.kit.examples import cluster
-from tests.telemetry.test_reporter import POLICY, round_of, value
+from tests.kit.examples.rounds import POLICY, metric_value, round_of
 
 ODD: Any = "of the wrong type"
 
@@ -41,7 +41,7 @@ def test_each_exception_is_counted_and_a_distinct_one_is_logged_once_an_hour(
         three_bugs()
         logged.append(len(caplog.records))
     assert logged == [3, 3, 3, 6]
-    assert [value(metrics, "exceptions_total", where=each) for each in ("rule", "other", "read")] == [8, 4, 0]
+    assert [metric_value(metrics, "exceptions_total", where=each) for each in ("rule", "other", "read")] == [8, 4, 0]
 
 
 @pytest.mark.parametrize(("logger", "lines"), [("botocore", 1), ("agent.world.errands", 1), ("agent.daemon", 5)])
@@ -49,22 +49,22 @@ def test_a_warning_that_comes_with_each_call_is_logged_once(metrics: Metrics, lo
     once = RepeatFilter(metrics.raised, lambda: 0)
     records = [logging.LogRecord(logger, logging.WARNING, "a.py", 1, f"try {n}", (), None) for n in range(5)]
     assert sum(map(once.filter, records)) == lines
-    assert value(metrics, "exceptions_total", where="other") == 0
+    assert metric_value(metrics, "exceptions_total", where="other") == 0
 
 
 def test_an_exception_in_a_gauge_loses_only_that_gauge(metrics: Metrics, caplog: pytest.LogCaptureFixture) -> None:
     played = round_of(replace(cluster.a_healthy_three().o, spot=ODD, last_drill=None))
     Reporter(POLICY, metrics, log_exception).report_round(played)
     assert caplog.messages.count("unexpected exception") == 1
-    assert value(metrics, "drill_last_timestamp_seconds") == 0
-    assert value(metrics, "loop_seconds_count") == 1
+    assert metric_value(metrics, "drill_last_timestamp_seconds") == 0
+    assert metric_value(metrics, "loop_seconds_count") == 1
     with pytest.raises(AttributeError):
         Reporter(POLICY, metrics).report_round(played)
 
 
 def test_an_exception_in_a_request_metric_does_not_reach_the_client(metrics: Metrics) -> None:
     metrics.etcd_call("Status", "ok", ODD)
-    assert value(metrics, "etcd_requests_total", method="Status", result="ok") == 1
+    assert metric_value(metrics, "etcd_requests_total", method="Status", result="ok") == 1
 
 
 def test_a_round_without_an_observation_ends_readiness_and_a_failed_rule_does_not(metrics: Metrics) -> None:
@@ -74,4 +74,4 @@ def test_a_round_without_an_observation_ends_readiness_and_a_failed_rule_does_no
         assert reporter.ready()[0]
         reporter.record_failed_round(KeyError())
         assert not reporter.ready()[0]
-    assert value(metrics, "last_successful_loop_timestamp_seconds") == 0
+    assert metric_value(metrics, "last_successful_loop_timestamp_seconds") == 0

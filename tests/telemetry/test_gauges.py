@@ -18,7 +18,7 @@ from agent.telemetry.reporter import Reporter
 from tests.kit.examples import cluster
 from tests.kit.examples.cluster import NOW, TIMEOUT, A, B, C, Example, a_snapshot, snapshot_name
 from tests.kit.examples.memories import memory_with
-from tests.telemetry.test_reporter import HEALTHY, POLICY, round_of
+from tests.kit.examples.rounds import HEALTHY, POLICY, round_of
 
 VOTER, LEARNER = cluster.a_healthy_three(B), cluster.a_learner()
 LEADER = cluster.a_healthy_three(A)

@@ -11,7 +11,7 @@ from prometheus_client.parser import text_string_to_metric_families
 from agent.decide import RULES
 from agent.model.decision.reasons import Blocker
 from agent.telemetry.metrics import Metrics
-from tests.telemetry.test_reporter import value
+from tests.kit.examples.rounds import metric_value
 
 NOT_BASE_UNITS = ("milliseconds", "ms", "minutes", "hours", "kilobytes", "megabytes", "percent")
 
@@ -75,28 +75,28 @@ def test_the_released_metrics_exist(metrics: Metrics) -> None:
 
 def test_one_decision_and_one_blocker_at_a_time(metrics: Metrics) -> None:
     metrics.record_decision("restart", blocked="quorum", needs_human="disk-full")
-    assert value(metrics, "blocked", reason="quorum") == 1
-    assert value(metrics, "needs_human") == 1
-    assert value(metrics, "needs_human_reason", reason="disk-full") == 1
+    assert metric_value(metrics, "blocked", reason="quorum") == 1
+    assert metric_value(metrics, "needs_human") == 1
+    assert metric_value(metrics, "needs_human_reason", reason="disk-full") == 1
     metrics.record_decision("rest")
-    assert value(metrics, "decision", rule="restart") == 0
-    assert value(metrics, "decision", rule="rest") == 1
-    assert value(metrics, "blocked", reason="quorum") == 0
-    assert value(metrics, "needs_human") == 0
-    assert value(metrics, "needs_human_reason", reason="disk-full") == 0
-    assert value(metrics, "decisions_total", rule="restart") == 1
+    assert metric_value(metrics, "decision", rule="restart") == 0
+    assert metric_value(metrics, "decision", rule="rest") == 1
+    assert metric_value(metrics, "blocked", reason="quorum") == 0
+    assert metric_value(metrics, "needs_human") == 0
+    assert metric_value(metrics, "needs_human_reason", reason="disk-full") == 0
+    assert metric_value(metrics, "decisions_total", rule="restart") == 1
 
 
 def test_labels_stay_bounded(metrics: Metrics) -> None:
     for number in range(100):
         metrics.record_decision(f"rule-{number}", blocked=f"reason-{number}")
-    assert value(metrics, "decisions_total", rule="other") == 100
-    assert value(metrics, "blocked", reason="other") == 1
+    assert metric_value(metrics, "decisions_total", rule="other") == 100
+    assert metric_value(metrics, "blocked", reason="other") == 1
     metrics.record_decision("rest")
-    assert value(metrics, "decision", rule="other") == 0
-    assert value(metrics, "blocked", reason="other") == 0
+    assert metric_value(metrics, "decision", rule="other") == 0
+    assert metric_value(metrics, "blocked", reason="other") == 0
     metrics.task_ended("Surprise", "maybe")
-    assert value(metrics, "tasks_total", task="other", outcome="other") == 1
+    assert metric_value(metrics, "tasks_total", task="other", outcome="other") == 1
 
 
 def test_identity_has_one_series(metrics: Metrics) -> None:
@@ -109,23 +109,23 @@ def test_identity_has_one_series(metrics: Metrics) -> None:
 def test_calls_are_counted_and_timed(metrics: Metrics) -> None:
     metrics.aws_call("s3", "GetObject", "ok", 0.03)
     metrics.aws_call("s3", "GetObject", "throttled", 0.01)
-    assert value(metrics, "aws_requests_total", service="s3", operation="GetObject", result="throttled") == 1
-    assert value(metrics, "aws_request_seconds_count", service="s3", operation="GetObject") == 2
+    assert metric_value(metrics, "aws_requests_total", service="s3", operation="GetObject", result="throttled") == 1
+    assert metric_value(metrics, "aws_request_seconds_count", service="s3", operation="GetObject") == 2
     metrics.etcd_call("Status", "ok", 0.002)
-    assert value(metrics, "etcd_requests_total", method="Status", result="ok") == 1
+    assert metric_value(metrics, "etcd_requests_total", method="Status", result="ok") == 1
 
 
 def test_two_agents_in_one_process_do_not_mix(metrics: Metrics) -> None:
     other = Metrics(version="1", rules=[], blockers=[])
     metrics.count_rejection()
-    assert value(other, "vetoes_total") == 0
+    assert metric_value(other, "vetoes_total") == 0
 
 
 def test_the_real_rules_and_blockers_are_valid_labels() -> None:
     names = [rule.name for rule in RULES]
     real = Metrics(version="1", rules=names, blockers=[blocker.value for blocker in Blocker])
     real.record_decision(names[0], blocked=Blocker.QUORUM)
-    assert value(real, "blocked", reason="quorum") == 1
+    assert metric_value(real, "blocked", reason="quorum") == 1
 
 
 def test_before_the_first_round_facts_are_unknown_and_counts_are_zero(metrics: Metrics) -> None:

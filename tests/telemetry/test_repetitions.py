@@ -32,7 +32,7 @@ from agent.model.known import Unknown, UnknownReason
 from agent.telemetry.metrics import Metrics
 from agent.telemetry.reporter import Reporter
 from tests.kit.examples.memories import memory_with
-from tests.telemetry.test_reporter import HEALTHY, NOW, POLICY, THROTTLED, round_of
+from tests.kit.examples.rounds import HEALTHY, NOW, POLICY, THROTTLED, round_of
 
 REST, TIMEOUT, DENIED = NoAction(), Unknown(UnknownReason.TIMEOUT), Unknown(UnknownReason.DENIED)
 

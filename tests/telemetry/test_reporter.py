@@ -4,32 +4,22 @@ from __future__ import annotations
 
 import logging
 from dataclasses import replace
-from datetime import UTC, datetime, timedelta
+from datetime import timedelta
 
 import pytest
 
 from agent.model.bucket.generation import FIRST_GENERATION, Report, ReportedData
-from agent.model.decision.actions import AlertOperator, Decision, FileReport, NoAction, Outcome, Result, Wait
+from agent.model.decision.actions import AlertOperator, Decision, FileReport, Wait
 from agent.model.decision.reasons import Blocker, Reason
 from agent.model.decision.tasks import TakeSnapshot, TaskEnded, TaskRunning
 from agent.model.hold import Hold
-from agent.model.ids import InstanceId, Nonce, PeerUrl
 from agent.model.known import NOT_ASKED, Unknown, UnknownReason
-from agent.model.memory import Memory
-from agent.model.observation import Me, Observation
-from agent.model.policy import Policy
 from agent.model.round import Round
 from agent.telemetry.metrics import Metrics
 from agent.telemetry.reporter import Reporter
 from tests.kit.examples import cluster
 from tests.kit.examples.memories import memory_with
-
-ME = Me(InstanceId("i-a"), "10.0.0.1", PeerUrl("http://10.0.0.1:2380"), "boot")
-POLICY = Policy(cluster="prod")
-NOW = datetime(2026, 1, 1, tzinfo=UTC)
-THROTTLED = Unknown(UnknownReason.THROTTLED, "slow down")
-DENIED = Unknown(UnknownReason.DENIED, "no")
-HEALTHY = Observation(NOW, Nonce("n"), ME, head=None)
+from tests.kit.examples.rounds import DENIED, HEALTHY, ME, NOW, POLICY, THROTTLED, metric_value, round_of
 
 
 @pytest.fixture
@@ -40,15 +30,6 @@ def metrics() -> Metrics:
 @pytest.fixture
 def reporter(metrics: Metrics) -> Reporter:
     return Reporter(POLICY, metrics)
-
-
-def value(metrics: Metrics, name: str, **labels: str) -> float | None:
-    return metrics.registry.get_sample_value(f"etcd_asg_agent_{name}", labels)
-
-
-def round_of(o: Observation) -> Round:
-    decision = Decision(NoAction(), "all is well", "rest")
-    return Round(o, decision, (), decision, Result(Outcome.DONE), Memory(), timedelta(0), timedelta(0))
 
 
 def test_refreshing_a_report_is_logged_once_and_ends_no_alert(
@@ -62,11 +43,11 @@ def test_refreshing_a_report_is_logged_once_and_ends_no_alert(
         for decision in (file_it, wait, file_it, wait, file_it):
             reporter.report_round(replace(round_of(HEALTHY), decision=decision))
     assert caplog.messages == ["acted", "waiting"]
-    assert value(metrics, "blocked", reason="assembly") == 1
-    assert value(metrics, "decisions_total", rule="file-report") == 3
+    assert metric_value(metrics, "blocked", reason="assembly") == 1
+    assert metric_value(metrics, "decisions_total", rule="file-report") == 3
     for decision, needs_human in ((alert, 1), (file_it, 1), (wait, 0), (file_it, 0)):
         reporter.report_round(replace(round_of(HEALTHY), decision=decision))
-        assert value(metrics, "needs_human") == needs_human
+        assert metric_value(metrics, "needs_human") == needs_human
 
 
 def test_an_alert_with_another_reason_is_logged_although_the_rule_is_the_same(
@@ -100,7 +81,9 @@ def test_an_outage_is_logged_when_it_begins_changes_kind_and_ends(
 
 def test_a_failed_read_is_counted_by_its_service(reporter: Reporter, metrics: Metrics) -> None:
     reporter.report_round(round_of(replace(HEALTHY, head=THROTTLED, hold=THROTTLED, fleet=THROTTLED, spot=THROTTLED)))
-    counts = [value(metrics, "unknown_reads_total", door=each, ignorance="throttled") for each in ("s3", "ec2", "imds")]
+    counts = [
+        metric_value(metrics, "unknown_reads_total", door=each, ignorance="throttled") for each in ("s3", "ec2", "imds")
+    ]
     assert counts == [2, 1, 1]
 
 
@@ -115,12 +98,15 @@ def test_a_task_is_shown_while_it_runs_and_logged_once_when_it_ends(
     done = replace(failed, at=late + timedelta(seconds=5), trouble=None, manifest=cluster.manifest())
     with caplog.at_level(logging.INFO):
         reporter.report_round(round_of(replace(HEALTHY, work=TaskRunning(task, NOW, 7))))
-        assert value(metrics, "task", task="TakeSnapshot") == 1
-        assert value(metrics, "task_done_bytes") == 7
+        assert metric_value(metrics, "task", task="TakeSnapshot") == 1
+        assert metric_value(metrics, "task_done_bytes") == 7
         for work in (failed, failed, done, done):
             reporter.report_round(round_of(replace(HEALTHY, work=work)))
-    assert value(metrics, "task", task="TakeSnapshot") == 0
-    assert [value(metrics, "tasks_total", task="TakeSnapshot", outcome=each) for each in ("failed", "done")] == [1, 1]
+    assert metric_value(metrics, "task", task="TakeSnapshot") == 0
+    assert [metric_value(metrics, "tasks_total", task="TakeSnapshot", outcome=each) for each in ("failed", "done")] == [
+        1,
+        1,
+    ]
     ends = [each for each in caplog.records if each.message == "task ended"]
     assert [each.levelname for each in ends] == ["WARNING", "INFO"]
     assert vars(ends[0])["facts"]["detail"] == "slow down"
@@ -142,10 +128,10 @@ def test_recovery_is_logged_when_its_blockers_grow_and_when_the_loss_is_proven(
     with caplog.at_level(logging.INFO):
         for played in (lost(a, d), lost(a), lost(a), lost(a, d), lost(a, d, e), lost(a, d, e)):
             reporter.report_round(played)
-        assert value(metrics, "recovery_proven_lost") == 1
-        assert (value(metrics, "recovery_blockers"), value(metrics, "reports_fresh")) == (0, 3)
+        assert metric_value(metrics, "recovery_proven_lost") == 1
+        assert (metric_value(metrics, "recovery_blockers"), metric_value(metrics, "reports_fresh")) == (0, 3)
         reporter.report_round(replace(round_of(quorum.o), memory=quorum.memory))
-        assert value(metrics, "recovery_proven_lost") == 0
+        assert metric_value(metrics, "recovery_proven_lost") == 0
         reporter.report_round(lost(a, d, e))
     said = [each.message for each in caplog.records if "recovery" in each.message or "lost" in each.message]
     proven = "the generation is proven lost"
@@ -187,7 +173,7 @@ def test_the_last_proof_stands_through_rounds_without_a_fleet_read(reporter: Rep
     reporter.report_round(lost(a))
     halfway = lost(a)
     reporter.report_round(replace(halfway, observation=replace(halfway.observation, fleet=NOT_ASKED)))
-    assert value(metrics, "recovery_blockers") == 2
+    assert metric_value(metrics, "recovery_blockers") == 2
     assert len(reporter.status()["recovery"]["blockers"]) == 2
 
 

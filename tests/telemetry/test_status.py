@@ -13,7 +13,7 @@ from agent.telemetry.metrics import Metrics
 from agent.telemetry.reporter import Reporter
 from agent.telemetry.status import CannotListen, Pulse, Sources, StatusServer
 from tests.kit.examples.cluster import a_healthy_three
-from tests.telemetry.test_reporter import POLICY, round_of
+from tests.kit.examples.rounds import POLICY, round_of
 
 STATUS: Mapping[str, object] = {
     "cluster": {"generation": 3, "members": [{"id": MemberId(255), "name": "<script>alert(1)</script>"}]},

@@ -9,7 +9,7 @@ from agent.cli.status.command import status_lines
 from agent.telemetry.versions import version_notes
 from tests.kit.examples import cluster as told
 from tests.kit.examples.memories import memory_with
-from tests.telemetry.test_reporter import HEALTHY, POLICY, round_of
+from tests.kit.examples.rounds import HEALTHY, POLICY, round_of
 
 
 def notes(version: str, snapshot_by: str, extra: tuple[tuple[str, str], ...] = (), **status: Any) -> str:

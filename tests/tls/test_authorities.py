@@ -4,8 +4,7 @@ from __future__ import annotations
 
 import itertools
 import json
-from datetime import UTC, datetime, timedelta
-from uuid import uuid4
+from datetime import timedelta
 
 import pytest
 
@@ -16,26 +15,11 @@ from agent.model.host.certificates import Authorities
 from agent.model.known import UnknownReason
 from agent.tls.authorities import ALONE, ISSUES, LONGEST_CHAIN, AuthorityStore, authorities_in, chain_to
 from agent.tls.signing import CertificateSpec, issue
-from tests.kit.aws.moto_server import PATIENT, REGION, Gateway, client, unavailable
+from tests.kit.aws.moto_server import REGION, Gateway, client, unavailable
+from tests.tls import parameter_store
+from tests.tls.parameter_store import NOW
 
-NOW = datetime(2026, 1, 1, tzinfo=UTC)
-CLUSTER = "s3://acme-etcd/etcd/prod"
-
-
-@pytest.fixture(scope="module")
-def aws(gateway: Gateway) -> Aws:
-    return Aws(REGION, PATIENT, PATIENT)  # moto's first answer about parameters takes seconds
-
-
-@pytest.fixture
-def path(gateway: Gateway) -> str:
-    gateway.clear()
-    return f"/etcd-asg-agent/{uuid4().hex}"
-
-
-@pytest.fixture
-def store(aws: Aws, path: str) -> AuthorityStore:
-    return AuthorityStore(aws, path, "", CLUSTER, lambda: NOW)
+aws, path, store = parameter_store.aws, parameter_store.path, parameter_store.store
 
 
 def test_an_authority_is_created_once(store: AuthorityStore, path: str) -> None:

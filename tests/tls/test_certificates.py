@@ -3,31 +3,22 @@
 from __future__ import annotations
 
 import json
-import os
 import socket
 import ssl
 import stat
-from collections.abc import Iterator
-from contextlib import contextmanager
-from dataclasses import dataclass, field
-from datetime import UTC, datetime, timedelta
-from functools import cache
+from datetime import timedelta
 from pathlib import Path
-from uuid import uuid4
 
 import pytest
 from cryptography import x509
 from cryptography.hazmat.primitives import serialization
 from cryptography.x509.oid import ExtendedKeyUsageOID, NameOID
 
-from agent.aws.session import Aws
 from agent.model.faults import Refused, Unavailable
-from agent.model.host.certificates import UNKNOWN_AUTHORITY, Authorities
-from agent.model.ids import ClientUrl, Nonce
-from agent.tls.authorities import ISSUES, AuthorityStore, Keys, chain_to
+from agent.model.host.certificates import UNKNOWN_AUTHORITY
+from agent.model.ids import ClientUrl
+from agent.tls.authorities import ISSUES, Keys, chain_to
 from agent.tls.certificates import (
-    CertifiedInstance,
-    InstanceCertificates,
     OperatorsAuthorities,
     client_tls,
     server_tls,
@@ -37,52 +28,9 @@ from agent.tls.files import read_files
 from agent.tls.handshake import read_handshake
 from agent.tls.mutual_handshakes import MutualHandshakes
 from agent.tls.signing import AUTHORITY_LIFE, CertificateSpec, expiry_of, issue, new_authority, subject_of
-from tests.kit.aws.moto_server import PATIENT, REGION, Gateway, answering, tcp_server
+from tests.kit.aws.moto_server import Gateway, answering, tcp_server
 from tests.kit.tls_material import Authority
-
-NOW = datetime.now(UTC).replace(microsecond=0)
-LIFE = timedelta(days=1)
-FIRST, BOTH, SECOND = Authorities((1,), 1), Authorities((1, 2), 1), Authorities((2,), 2)
-
-
-@cache
-def aws_at(endpoint: str) -> Aws:
-    return Aws(REGION, PATIENT, PATIENT)
-
-
-def two_authorities() -> AuthorityStore:
-    """Return a new path in moto's Parameter Store, with the authorities 1 and 2."""
-    aws = aws_at(os.environ["AWS_ENDPOINT_URL"])
-    store = AuthorityStore(aws, f"/etcd-asg-agent/{uuid4().hex}", "", "s3://acme-etcd/etcd/prod", lambda: NOW)
-    for number in (1, 2):
-        store.create(number, "i-a")
-    return store
-
-
-@dataclass
-class Instance:
-    """An instance's folder, clock and authorities."""
-
-    root: Path
-    store: AuthorityStore = field(default_factory=two_authorities)
-    now: datetime = NOW
-    issues: int = 0
-    also: OperatorsAuthorities | None = None
-
-    def client(self) -> InstanceCertificates:
-        here = CertifiedInstance("i-0abc", "127.0.0.1", ("etcd.example.internal",))
-        within = timedelta(seconds=10)
-        return InstanceCertificates(self.root, self.store, here, LIFE, lambda: self.now, self.nonce, within, self.also)
-
-    def keys(self, number: int) -> Keys:
-        return self.store.keys([number])[number]
-
-    def nonce(self) -> Nonce:
-        self.issues += 1
-        return Nonce(f"{self.issues:08x}")
-
-    def pem(self, name: str) -> x509.Certificate:
-        return x509.load_pem_x509_certificate((self.root / "tls" / "current" / name).read_bytes())
+from tests.tls.instance import BOTH, FIRST, LIFE, NOW, SECOND, Instance, flight, server_that_trusts, two_authorities
 
 
 @pytest.fixture
@@ -222,33 +170,6 @@ def test_a_server_accepts_the_agents_certificate_and_not_a_peers(instance: Insta
         assert greeting(agent.cert, agent.key) == b"hello"
         with pytest.raises(ssl.SSLError):
             greeting(tls.peer_cert, tls.peer_key)
-
-
-def flight(certificate: bytes, authorities: list[bytes]) -> bytes:
-    """Return a TLS 1.2 server's first messages, with the certificate split across two records."""
-
-    def vector(width: int, data: bytes) -> bytes:
-        return len(data).to_bytes(width) + data
-
-    def message(kind: int, body: bytes) -> bytes:
-        return bytes([kind]) + vector(3, body)
-
-    def record(data: bytes) -> bytes:
-        return b"\x16\x03\x03" + vector(2, data)
-
-    names = b"".join(vector(2, each) for each in authorities)
-    shown = message(11, vector(3, vector(3, certificate)))
-    request = message(13, vector(1, b"\x01\x40") + vector(2, b"\x04\x03") + vector(2, names))
-    hello, done = message(2, b"\x03\x03" + bytes(36)), message(14, b"")
-    return record(hello + shown[:50]) + record(shown[50:]) + record(request + done)
-
-
-@contextmanager
-def server_that_trusts(instance: Instance, *numbers: int) -> Iterator[ClientUrl]:
-    certificate = instance.pem("server.crt").public_bytes(serialization.Encoding.DER)
-    subjects = [subject_of(instance.keys(number).clients.certificate) for number in numbers]
-    with answering([flight(certificate, subjects)]) as address:
-        yield ClientUrl(f"https://{address}")
 
 
 def test_another_clusters_authority_of_the_same_number_is_unknown(instance: Instance, tmp_path: Path) -> None:

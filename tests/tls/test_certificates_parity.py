@@ -16,10 +16,10 @@ from agent.model.ids import ClientUrl
 from agent.model.known import Unknown
 from tests.kit.aws.moto_server import closed_port
 from tests.kit.parity import a_world_of
-from tests.tls import test_authorities as parameters
-from tests.tls.test_certificates import BOTH, FIRST, SECOND, Instance, server_that_trusts
+from tests.tls import parameter_store
+from tests.tls.instance import BOTH, FIRST, SECOND, Instance, server_that_trusts
 
-aws, path, store = parameters.aws, parameters.path, parameters.store
+aws, path, store = parameter_store.aws, parameter_store.path, parameter_store.store
 
 
 class Real:

@@ -43,6 +43,17 @@ def s3_error(code: str) -> bytes:
     return f'<?xml version="1.0"?><Error><Code>{code}</Code><Message>said the test</Message></Error>'.encode()
 
 
+LOST_ANSWERS: dict[str, dict[str, Any]] = {
+    "500": {"status": 500, "body": s3_error("InternalError")},
+    "503": {"status": 503, "body": s3_error("SlowDown")},
+    "412": {"status": 412, "body": s3_error("PreconditionFailed")},
+    "409": {"status": 409, "body": s3_error("ConditionalRequestConflict")},
+    "hang": {"status": HANG},
+    "drop": {"status": DROP},
+    "garbage": {"status": 200, "body": b"<html>captive portal</html>"},
+}
+
+
 def ec2_error(code: str) -> bytes:
     said = f"<Error><Code>{code}</Code><Message>said the test</Message></Error>"
     return f"<Response><Errors>{said}</Errors><RequestID>r</RequestID></Response>".encode()
