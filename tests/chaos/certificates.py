@@ -13,9 +13,9 @@ from pathlib import Path
 
 from agent.lab.client import Lab
 from agent.lab.etcd.members import ClientTls
-from tests.end_to_end.test_no_loss import Keys, addresses_in
 from tests.kit.lab.harness import wait_until
 from tests.kit.lab.recovery import on_machine
+from tests.kit.lab.tls_files import SharedCertificates, possible_addresses
 from tests.kit.tls_material import Authority, Pair
 
 HOUR = timedelta(hours=1)
@@ -33,7 +33,7 @@ class Certificates:
     @classmethod
     def settings(cls, folder: Path) -> dict[str, dict[str, str]]:
         """The agents', for files in a folder."""
-        return {"tls": Keys.settings(folder)["tls"]}
+        return {"tls": SharedCertificates.settings(folder)["tls"]}
 
     @classmethod
     def made(cls, lab: Lab, folder: Path) -> Certificates:
@@ -41,7 +41,7 @@ class Certificates:
         folder.mkdir()
         authority = Authority(folder, "authority")
         own = authority.issue("client")
-        found = cls(folder, addresses_in(lab), authority, ClientTls(authority.cert, own.cert, own.key))
+        found = cls(folder, possible_addresses(lab), authority, ClientTls(authority.cert, own.cert, own.key))
         for prefix in ("", "peer-"):
             shutil.copy(authority.cert, folder / f"{prefix}ca.pem")
         found.renew(HOUR)

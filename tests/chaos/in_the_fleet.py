@@ -5,16 +5,8 @@ from __future__ import annotations
 from tests.chaos.case import Case, Next, with_one_disk, without_disks
 from tests.chaos.checker import Loss
 from tests.chaos.scene import Scene
-from tests.end_to_end.test_rescuers_die import (
-    ABOUT_TO_RECORD,
-    COMMITTED,
-    RECORDED,
-    UPLOADED,
-    UPLOADING,
-    die_at,
-    kill_agent,
-)
 from tests.kit.lab.recovery import wait_snapshot
+from tests.kit.lab.rescue_steps import ABOUT_TO_RECORD, COMMITTED, RECORDED, UPLOADED, UPLOADING, die_at, kill_agent
 
 
 def slow_replacement(scene: Scene) -> None:

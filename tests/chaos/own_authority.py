@@ -12,7 +12,7 @@ from tests.chaos.case import Case, Tls, with_one_disk
 from tests.chaos.certificates import issued
 from tests.chaos.on_machines import terminate_majority
 from tests.chaos.scene import Scene
-from tests.end_to_end.test_own_authority import all_members, by_operator, tls_status
+from tests.kit.lab.own_authority import all_members, by_operator, tls_status
 
 SETTINGS = {"tls": {"mode": "ca", "life": "60s"}}
 ROLLED_S = 150

@@ -9,11 +9,11 @@ from datetime import UTC, datetime, timedelta
 from agent.lab.client import Instance
 from tests.clients.lab_site import DRAIN_S, SET_UP, WITHIN_S
 from tests.clients.scene import Scene
-from tests.end_to_end.test_etcd_upgrade import IMAGES, roll_out
-from tests.end_to_end.test_own_authority import all_members, by_operator
 from tests.kit.etcd.versions import LINES, default_line, pinned
 from tests.kit.lab import group
+from tests.kit.lab.etcd_upgrade import IMAGES, roll_out
 from tests.kit.lab.harness import wait_until
+from tests.kit.lab.own_authority import all_members, by_operator
 from tests.kit.manual.pages import blocks_to_run
 
 NEWER_LINE = max(default_line(), LINES[1])

@@ -17,8 +17,8 @@ import yaml
 
 from agent.lab.client import Lab
 from agent.lab.spec import ZONE_ID, LabSpec, Pace
-from tests.end_to_end.test_etcd_upgrade import images
 from tests.kit.etcd.versions import of_line
+from tests.kit.lab.etcd_upgrade import images
 from tests.kit.lab.harness import running_lab, summary_of, wait_until
 from tests.kit.lab.namespace import network_of_its_own
 from tests.kit.lab.shell import type_on

@@ -10,10 +10,10 @@ import pytest
 
 from agent.lab import old_cluster
 from tests.delivery.account import strict_account
-from tests.end_to_end.test_permissions import denials
 from tests.kit.etcd import versions
 from tests.kit.lab.handover import Scene
 from tests.kit.lab.harness import running_lab, wait_until
+from tests.kit.lab.instance_role import denials
 from tests.kit.terraform import example_in, network_of
 
 pytestmark = [pytest.mark.delivery, pytest.mark.timeout(1800)]

@@ -21,8 +21,8 @@ from agent.lab.client import Lab
 from agent.lab.spec import REGION, LabSpec
 from tests.aws_check import prices
 from tests.delivery.account import strict_account
-from tests.end_to_end.test_permissions import denials
 from tests.kit.lab.harness import running_lab, wait_until, wait_whole
+from tests.kit.lab.instance_role import denials
 from tests.kit.terraform import Terraform, example_in, network_of
 
 pytestmark = [pytest.mark.delivery, pytest.mark.timeout(900)]

@@ -11,9 +11,9 @@ import pytest
 from agent.lab.client import Lab
 from agent.lab.spec import REGION
 from tests.delivery.account import assert_nothing_left, strict_account
-from tests.end_to_end.test_permissions import denials
 from tests.kit.lab import kept_volumes as keeping
 from tests.kit.lab.harness import running_lab, wait_until, wait_whole
+from tests.kit.lab.instance_role import denials
 from tests.kit.manual.pages import Blocks, aws_cli, runs
 from tests.kit.terraform import TerraformFailed, example_in, network_of
 

@@ -2,9 +2,10 @@
 
 import pytest
 
+from tests.kit.lab.authentication import password_file
 from tests.kit.lab.fixtures import etcd_binary, fleet, lab, make_lab, shared_three, three
 
-__all__ = ["etcd_binary", "fleet", "lab", "make_lab", "shared_three", "three"]
+__all__ = ["etcd_binary", "fleet", "lab", "make_lab", "password_file", "shared_three", "three"]
 
 pytest.register_assert_rewrite("tests.kit.lab.whole_life")
 

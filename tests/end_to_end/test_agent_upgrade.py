@@ -6,7 +6,6 @@ from pathlib import Path
 
 import pytest
 
-from tests.end_to_end.test_agent_restarts import CALM
 from tests.kit.lab.fixtures import MakeLab
 from tests.kit.lab.harness import (
     etcd_processes,
@@ -21,6 +20,8 @@ from tests.kit.lab.mixed_fleet import Versions, runs_this_checkout
 from tests.kit.lab.recovery import QUICK, terminate_together, wait_recovered, wait_snapshot
 from tests.kit.load import Writer
 from tests.kit.releases import CHECKOUT, Release, each_release
+
+CALM = {"etcd": {"heartbeat_ms": 300, "election_ms": 3000}, "timing": {"etcd_membership_timeout": "15s"}}
 
 pytestmark = [pytest.mark.lab, pytest.mark.long, pytest.mark.timeout(900), each_release()]
 

@@ -2,20 +2,16 @@
 
 from __future__ import annotations
 
-import subprocess
 import time
-from collections.abc import Iterator
-from contextlib import contextmanager
 from pathlib import Path
-from typing import Any
 
 import pytest
 
-from agent.lab.client import Lab
 from agent.lab.etcd import members
-from tests.end_to_end.test_no_loss import Keys
 from tests.kit.etcd import versions
+from tests.kit.etcd.calls import PASSWORD
 from tests.kit.etcd.versions import EtcdVersion
+from tests.kit.lab.authentication import ONE_SNAPSHOT, lab_with_auth
 from tests.kit.lab.cluster_bucket import delete_and_compact, fill
 from tests.kit.lab.fixtures import MakeLab
 from tests.kit.lab.harness import (
@@ -43,52 +39,15 @@ from tests.kit.lab.recovery import (
     wait_recovered,
     wait_snapshot,
 )
+from tests.kit.lab.tls_files import SharedCertificates
 from tests.kit.load import Writer
 
 pytestmark = [pytest.mark.lab, pytest.mark.long, pytest.mark.timeout(580)]
-
-PASSWORD = "a:b=c!"
-
-ONE_SNAPSHOT = {**QUICK["snapshots"], "interval": "1h"}
-"""One snapshot a generation. A later one could hold a survivor's whole log, and would be restored in its place."""
 
 
 @pytest.fixture(params=versions.LINES)
 def version(request: pytest.FixtureRequest) -> EtcdVersion:
     return versions.of_line(request.param)
-
-
-@pytest.fixture
-def password_file(tmp_path: Path) -> Path:
-    path = tmp_path / "password"
-    path.write_text(PASSWORD)
-    path.chmod(0o600)
-    return path
-
-
-def turn_on(lab: Lab, version: EtcdVersion) -> None:
-    """Turn authentication on with etcdctl."""
-    command = [str(version.etcdctl), f"--endpoints=http://{lab.addresses()[0]}:2379"]
-    for words, said in (
-        (["user", "add", "root", "--interactive=false"], PASSWORD),
-        (["user", "grant-role", "root", "root"], ""),
-        (["auth", "enable"], ""),
-    ):
-        subprocess.run([*command, *words], input=said, text=True, check=True, capture_output=True)
-
-
-@contextmanager
-def guarded(make_lab: MakeLab, version: EtcdVersion, password_file: Path, **settings: Any) -> Iterator[Lab]:
-    """Yield three voters with authentication on. The test's requests are made as root during the block."""
-    known = {"auth": {"user": "root", "password_file": str(password_file)}}
-    lab = make_lab(etcd=str(version.etcd), settings={**QUICK, **known, **settings}, pace=PACE)
-    wait_whole(lab, 3)
-    turn_on(lab, version)
-    assert members.put(lab.addresses()[0], "user", "none") is None, "an unauthenticated write succeeded"
-    with members.as_user("root", PASSWORD):
-        wait_until(lambda: members.put(lab.addresses()[0], "user", "root"), 60, "a write as root")
-        yield lab
-        assert all(PASSWORD not in path.read_text() for path in lab.folder.rglob("agent.log"))
 
 
 def test_replacement_snapshots_restore_tests_and_defragmentation_work(
@@ -98,7 +57,7 @@ def test_replacement_snapshots_restore_tests_and_defragmentation_work(
         "snapshots": {**QUICK["snapshots"], "drill_interval": "1m"},
         "maintenance": {"after": "2s", "defragment_size": "16MiB"},
     }
-    with guarded(make_lab, version, password_file, **settings) as lab:
+    with lab_with_auth(make_lab, version, password_file, **settings) as lab:
         with Writer(lab) as writer:
             time.sleep(1)
             gone = lab.instances()[0]
@@ -125,7 +84,7 @@ def test_replacement_snapshots_restore_tests_and_defragmentation_work(
 
 
 def test_recovery_restores_the_users(make_lab: MakeLab, version: EtcdVersion, password_file: Path) -> None:
-    with guarded(make_lab, version, password_file, snapshots=ONE_SNAPSHOT, timing=TIMING_UNDER_LOAD) as lab:
+    with lab_with_auth(make_lab, version, password_file, snapshots=ONE_SNAPSHOT, timing=TIMING_UNDER_LOAD) as lab:
         wait_snapshot(lab, 1)
         with Writer(lab) as writer:
             wait_until(lambda: len(writer.acknowledged) >= 20, 60, "some writes")
@@ -152,7 +111,7 @@ def test_a_wrong_password_is_not_taken_for_a_lost_quorum(
     make_lab: MakeLab, version: EtcdVersion, password_file: Path
 ) -> None:
     """A failed rotation gives it to every agent at once. etcd keeps serving, and no member is removed."""
-    with guarded(make_lab, version, password_file) as lab:
+    with lab_with_auth(make_lab, version, password_file) as lab:
         before = voters(lab)
         pids = etcd_processes(lab)
         password_file.write_text("another")
@@ -176,9 +135,9 @@ def test_a_certificate_named_root_needs_no_password(make_lab: MakeLab, version: 
     """Covers a replacement, a restart, and recovery from a surviving member's log and from a snapshot."""
     folder = tmp_path / "tls"
     folder.mkdir()
-    settings = {**Keys.settings(folder), "snapshots": ONE_SNAPSHOT, "timing": TIMING_UNDER_LOAD}
+    settings = {**SharedCertificates.settings(folder), "snapshots": ONE_SNAPSHOT, "timing": TIMING_UNDER_LOAD}
     lab = make_lab(instances=0, etcd=str(version.etcd), settings=settings, pace=PACE)
-    tls = Keys(lab, folder, "root")
+    tls = SharedCertificates(lab, folder, "root")
     tls.make()
     lab.scale(3)
     wait_until(lambda: all_ready(lab), 60, "three members that serve over TLS")

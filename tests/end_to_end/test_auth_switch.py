@@ -4,65 +4,31 @@ from __future__ import annotations
 
 import json
 import re
-import subprocess
 from collections.abc import Callable, Sized
 from dataclasses import replace
 from pathlib import Path
-from typing import Any
 
 import pytest
 
 from agent.lab.client import Instance, Lab
 from agent.lab.etcd import members
-from tests.end_to_end.test_own_authority import issue
+from tests.kit.lab.auth_switch import SETTINGS, auth, switch_on, wait_settled, with_password
 from tests.kit.lab.fixtures import MakeLab
-from tests.kit.lab.harness import all_ready, fetch, ready, stop_agent, wait_until
-from tests.kit.lab.observation import CALM, PATIENT_S, runs_a_task
-from tests.kit.lab.recovery import PACE, on_machine, wait_snapshot
+from tests.kit.lab.harness import all_ready, stop_agent, wait_until
+from tests.kit.lab.observation import PATIENT_S, runs_a_task
+from tests.kit.lab.own_authority import issue
+from tests.kit.lab.recovery import PACE, wait_snapshot
 from tests.kit.lab.shell import type_on
 from tests.kit.load import Writer
 from tests.kit.manual.pages import Blocks, runs
 
 pytestmark = [pytest.mark.lab, pytest.mark.timeout(580)]
 
-SETTINGS: dict[str, dict[str, Any]] = {
-    **CALM,
-    # On a busy machine, one late answer would be a reason to refuse.
-    "timing": {**CALM["timing"], "etcd_status_timeout": "10s", "etcd_read_timeout": "10s"},
-    "snapshots": {"drill_interval": "0s"},
-}
-
-
-def with_password(folder: Path) -> dict[str, dict[str, Any]]:
-    for name in ("secret", "another"):
-        (folder / name).touch(0o600)
-        (folder / name).write_text(name)
-    return {**SETTINGS, "auth": {"user": "root", "password_file": str(folder / "secret")}}
-
-
-def auth(lab: Lab, *words: str) -> subprocess.CompletedProcess[str]:
-    return on_machine(lab, lab.instances()[0], "auth", *words)
-
-
-def wait_settled(lab: Lab, size: int = 3) -> None:
-    wait_until(lambda: len(lab.instances()) == size and all(map(ready, lab.instances())), 120, "ready instances")
-    wait_until(lambda: all(map(has_quorum, lab.instances())), 60, "a quorum for each agent")
-
-
-def has_quorum(instance: Instance) -> bool:
-    code, body = fetch(instance, "/auth") or (0, "")
-    return code == 200 and json.loads(body)["quorum_at"] is not None
-
 
 def is_on(lab: Lab) -> bool:
     done = auth(lab, "status", "--json")
     assert done.returncode == 0, done.stderr
     return bool(json.loads(done.stdout)["enabled"])
-
-
-def switch_on(lab: Lab) -> None:
-    done = auth(lab, "enable", "--yes")
-    assert done.returncode == 0, done.stdout + done.stderr
 
 
 def replace_one(lab: Lab) -> None:

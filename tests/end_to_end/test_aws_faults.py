@@ -16,7 +16,16 @@ import pytest
 from agent.lab.client import Lab
 from agent.lab.spec import LabSpec
 from tests.kit.lab.evidence import events
-from tests.kit.lab.harness import decision_of, fetch, metrics, passes_readyz, stays, wait_until, wait_whole
+from tests.kit.lab.harness import (
+    decision_of,
+    fetch,
+    metrics,
+    passes_readyz,
+    restart_agents,
+    stays,
+    wait_until,
+    wait_whole,
+)
 from tests.kit.lab.observation import (
     CALM,
     PATIENT_S,
@@ -143,18 +152,6 @@ def test_an_empty_listing_of_groups_is_no_answer(healthy: Lab) -> None:
 
 
 # ---- agents that start during a fault -------------------------------------------------------------------------------
-
-
-def restart_agents(lab: Lab) -> None:
-    """Kill every agent, and wait until each answers again."""
-    starts = {each.id: each.agent_starts for each in lab.instances()}
-    for instance in lab.instances():
-        lab.kill_agent(instance.id)
-    wait_until(
-        lambda: all(each.agent_starts > starts[each.id] and fetch(each, "/livez") for each in lab.instances()),
-        30,
-        "every agent started again",
-    )
 
 
 @pytest.mark.long

@@ -4,35 +4,21 @@ from __future__ import annotations
 
 import subprocess
 
-import dns.message
-import dns.query
 import pytest
 
 from agent.lab.binaries import beside
-from agent.lab.client import Lab
 from agent.lab.spec import ZONE_ID
 from tests.kit.lab.fixtures import MakeLab
 from tests.kit.lab.group import terminate_in_group, wait_gone
 from tests.kit.lab.harness import wait_until, wait_whole
 from tests.kit.lab.recovery import PACE, QUICK
+from tests.kit.lab.routing import DNS_NAME, healthy_targets, resolve
 
 pytestmark = [pytest.mark.lab, pytest.mark.long, pytest.mark.timeout(400)]
 
-NAME = "etcd.example.internal"
-
-
-def resolve(lab: Lab, name: str, kind: str) -> set[str]:
-    address, port = lab.name_server()
-    response, _ = dns.query.udp_with_fallback(dns.message.make_query(name, kind), address, 30, port)
-    return {str(value) for each in response.answer for value in each}
-
-
-def healthy(lab: Lab) -> set[str]:
-    return {name for name, state in lab.balancer().targets.items() if state == "healthy"}
-
 
 def test_the_balancer_and_the_names_follow_a_replacement(make_lab: MakeLab, etcd_binary: str) -> None:
-    settings = {**QUICK, "dns": {"zone_id": ZONE_ID, "name": NAME, "ttl": "1s"}}
+    settings = {**QUICK, "dns": {"zone_id": ZONE_ID, "name": DNS_NAME, "ttl": "1s"}}
     lab = make_lab(
         settings=settings, pace=PACE, balancer=True, launch_hook_s=120, terminate_hook_s=120, enforces_iam=True
     )
@@ -40,8 +26,8 @@ def test_the_balancer_and_the_names_follow_a_replacement(make_lab: MakeLab, etcd
 
     def wait_followed() -> None:
         wait_whole(lab, 3)
-        wait_until(lambda: healthy(lab) == {each.id for each in lab.instances()}, 60, "three healthy targets")
-        wait_until(lambda: resolve(lab, NAME, "A") == set(lab.addresses()), 60, "their addresses in DNS")
+        wait_until(lambda: healthy_targets(lab) == {each.id for each in lab.instances()}, 60, "three healthy targets")
+        wait_until(lambda: resolve(lab, DNS_NAME, "A") == set(lab.addresses()), 60, "their addresses in DNS")
 
     wait_followed()
     subprocess.run([*etcdctl, "put", "hello", "world"], check=True)
@@ -51,7 +37,7 @@ def test_the_balancer_and_the_names_follow_a_replacement(make_lab: MakeLab, etcd
     wait_followed()
 
     assert subprocess.check_output([*etcdctl, "get", "hello"], text=True).split() == ["hello", "world"]
-    hosts = [each.split()[-1] for each in resolve(lab, f"_etcd-client._tcp.{NAME}", "SRV")]
+    hosts = [each.split()[-1] for each in resolve(lab, f"_etcd-client._tcp.{DNS_NAME}", "SRV")]
     assert hosts
     assert all(resolve(lab, host, "A") for host in hosts)
     assert resolve(lab, lab.balancer().name, "A") == {lab.balancer().address}

@@ -10,11 +10,11 @@ import pytest
 
 from agent.lab.etcd import members
 from agent.lab.spec import OPERATOR_KEY, ZONE_ID
-from tests.end_to_end.test_clients import NAME, addresses_in
 from tests.kit.lab.fixtures import MakeLab
 from tests.kit.lab.harness import all_ready, wait_until, wait_whole
 from tests.kit.lab.observation import CALM
 from tests.kit.lab.recovery import PACE
+from tests.kit.lab.routing import DNS_NAME, addresses_in_zone
 from tests.kit.lab.shell import type_on
 from tests.kit.manual.pages import Blocks, runs
 
@@ -46,9 +46,9 @@ def test_a_client_finds_the_cluster_by_name(
 ) -> None:
     """The agents publish the records, and the other name leads through the load balancer."""
     (block,) = blocks
-    lab = make_lab(settings={**CALM, "dns": {"zone_id": ZONE_ID, "name": NAME}}, pace=PACE, balancer=True)
+    lab = make_lab(settings={**CALM, "dns": {"zone_id": ZONE_ID, "name": DNS_NAME}}, pace=PACE, balancer=True)
     wait_whole(lab, 3)
-    wait_until(lambda: addresses_in(lab, ZONE_ID) == set(lab.addresses()), 60, "all three addresses")
+    wait_until(lambda: addresses_in_zone(lab, ZONE_ID) == set(lab.addresses()), 60, "all three addresses")
     wait_until(lambda: [*lab.balancer().targets.values()] == ["healthy"] * 3, 60, "three healthy targets")
     wait_until(lambda: members.put(lab.addresses()[0], "hello", "world"), 60, "a write")
     (tmp_path / "resolv.conf").write_text(f"nameserver {lab.name_server()[0]}\n")

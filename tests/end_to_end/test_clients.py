@@ -10,20 +10,9 @@ from tests.kit.lab.fixtures import MakeLab
 from tests.kit.lab.group import a_target_group, terminate_in_group, wait_gone
 from tests.kit.lab.harness import member_list, passes_readyz, ready, the_leader, voters, wait_until, wait_whole
 from tests.kit.lab.recovery import PACE, QUICK
+from tests.kit.lab.routing import DNS_NAME, addresses_in_zone, names_in
 
 pytestmark = [pytest.mark.lab, pytest.mark.long, pytest.mark.timeout(240)]
-
-NAME = "etcd.example.internal"
-
-
-def names_in(lab: Lab, zone: str) -> dict[tuple[str, str], set[str]]:
-    found = lab.aws("route53").list_resource_record_sets(HostedZoneId=zone)["ResourceRecordSets"]
-    plain = (each for each in found if "AliasTarget" not in each)  # the load balancer's name has no records
-    return {(each["Name"], each["Type"]): {value["Value"] for value in each["ResourceRecords"]} for each in plain}
-
-
-def addresses_in(lab: Lab, zone: str) -> set[str]:
-    return names_in(lab, zone).get((f"{NAME}.", "A"), set())
 
 
 def protected(lab: Lab) -> set[str]:
@@ -35,23 +24,23 @@ def test_names_and_protection_follow_the_voters(make_lab: MakeLab) -> None:
     lab = make_lab(instances=0, settings=QUICK, pace=PACE, enforces_iam=True)
     made = lab.aws("route53").create_hosted_zone(Name="example.internal", CallerReference="once")
     zone = made["HostedZone"]["Id"].rpartition("/")[2]
-    wanted = {"dns": {"zone_id": zone, "name": NAME}, "autoscaling": {"protect_voters": True}}
+    wanted = {"dns": {"zone_id": zone, "name": DNS_NAME}, "autoscaling": {"protect_voters": True}}
     lab.change(settings={**QUICK, **wanted})
     lab.scale(3)
     wait_whole(lab, 3)
-    wait_until(lambda: addresses_in(lab, zone) == set(lab.addresses()), 30, "all three addresses")
+    wait_until(lambda: addresses_in_zone(lab, zone) == set(lab.addresses()), 30, "all three addresses")
     assert protected(lab) == set()
     lab.aws("autoscaling").suspend_processes(AutoScalingGroupName="lab", ScalingProcesses=["Launch"])
     gone = the_leader(lab)
     lab.aws("ec2").terminate_instances(InstanceIds=[gone.id])
     left = {each.id for each in lab.instances() if each.id != gone.id}
     wait_until(lambda: protected(lab) == left, 40, "the two that are left to be protected")
-    wait_until(lambda: gone.address not in addresses_in(lab, zone), 30, "its address to go")
+    wait_until(lambda: gone.address not in addresses_in_zone(lab, zone), 30, "its address to go")
     lab.aws("autoscaling").resume_processes(AutoScalingGroupName="lab")
     wait_whole(lab, 3)
     wait_until(lambda: protected(lab) == set(), 40, "the protection to end")
-    wait_until(lambda: addresses_in(lab, zone) == set(lab.addresses()), 30, "the new one's address, too")
-    assert (f"_etcd-client._tcp.{NAME}.", "SRV") in names_in(lab, zone)
+    wait_until(lambda: addresses_in_zone(lab, zone) == set(lab.addresses()), 30, "the new one's address, too")
+    assert (f"_etcd-client._tcp.{DNS_NAME}.", "SRV") in names_in(lab, zone)
 
 
 def registered(lab: Lab, group: str) -> set[str]:

@@ -17,12 +17,11 @@ from agent.lab.binaries import beside
 from agent.lab.client import Instance, Lab
 from agent.lab.machines.machine import HTTP_PORT
 from agent.lab.spec import ZONE_ID
-from tests.end_to_end.test_aws_faults import restart_agents
-from tests.end_to_end.test_balanced_clients import NAME, healthy, resolve
 from tests.kit.lab.fixtures import MakeLab
 from tests.kit.lab.harness import (
     decision_of,
     passes_readyz,
+    restart_agents,
     statuses,
     stays,
     stop_agent,
@@ -31,6 +30,7 @@ from tests.kit.lab.harness import (
     wait_whole,
 )
 from tests.kit.lab.recovery import PACE, QUICK
+from tests.kit.lab.routing import DNS_NAME, healthy_targets, resolve
 
 pytestmark = [pytest.mark.lab, pytest.mark.long, pytest.mark.timeout(600)]
 
@@ -49,7 +49,7 @@ def member_behind(connection: http.client.HTTPConnection) -> int:
 @contextmanager
 def clients_of_every_member(lab: Lab) -> Iterator[Connections]:
     """Connect through the balancer until each of the three members has a connection."""
-    wait_until(lambda: len(healthy(lab)) == 3, 60, "three healthy targets")
+    wait_until(lambda: len(healthy_targets(lab)) == 3, 60, "three healthy targets")
     found: Connections = {}
     with ExitStack() as opened:
 
@@ -64,7 +64,7 @@ def clients_of_every_member(lab: Lab) -> Iterator[Connections]:
 
 def assert_clients_stay(lab: Lab, clients: Connections) -> None:
     def are_served() -> bool:
-        return all(member_behind(each) == member for member, each in clients.items()) and len(healthy(lab)) == 3
+        return all(member_behind(each) == member for member, each in clients.items()) and len(healthy_targets(lab)) == 3
 
     stays(are_served, SEVERAL_CHECKS_S, "every connection is served, and every target is healthy")
 
@@ -86,10 +86,10 @@ def assert_loses_its_clients(lab: Lab, instance: Instance, connection: http.clie
 
 
 def test_stopped_agents_cut_no_client_and_a_hung_member_still_loses_its_own(make_lab: MakeLab) -> None:
-    settings = {**QUICK, "dns": {"zone_id": ZONE_ID, "name": NAME, "ttl": "1s"}}
+    settings = {**QUICK, "dns": {"zone_id": ZONE_ID, "name": DNS_NAME, "ttl": "1s"}}
     lab = make_lab(settings=settings, pace=PACE, balancer=True)
     wait_whole(lab, 3)
-    wait_until(lambda: resolve(lab, NAME, "A") == set(lab.addresses()), 60, "three addresses in DNS")
+    wait_until(lambda: resolve(lab, DNS_NAME, "A") == set(lab.addresses()), 60, "three addresses in DNS")
     leader = the_leader(lab)
     followers = [each for each in lab.instances() if each.id != leader.id]
     member = statuses(lab)[followers[0].id].member_id
@@ -97,7 +97,7 @@ def test_stopped_agents_cut_no_client_and_a_hung_member_still_loses_its_own(make
         for instance in (*followers, leader):  # the leader's agent writes the DNS records
             stop_agent(lab, instance)
             assert_clients_stay(lab, clients)
-            assert resolve(lab, NAME, "A") == set(lab.addresses())
+            assert resolve(lab, DNS_NAME, "A") == set(lab.addresses())
 
         with hung_etcd(followers[0]):
             assert_loses_its_clients(lab, followers[0], clients.pop(member))
@@ -125,7 +125,7 @@ def test_the_agents_readyz_follows_etcd_while_its_first_round_waits_for_aws(serv
         assert_clients_stay(lab, clients)
         with hung_etcd(follower):
             assert_loses_its_clients(lab, follower, clients[member])
-    wait_until(lambda: len(healthy(lab)) == 3, 60, "the member to get clients again")
+    wait_until(lambda: len(healthy_targets(lab)) == 3, 60, "the member to get clients again")
     assert not any(map(decision_of, lab.instances())), "no round has ended"
 
 

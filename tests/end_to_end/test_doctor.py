@@ -22,12 +22,12 @@ from agent.cli.doctor.permissions import ATTEMPTS
 from agent.lab.client import Instance, Lab
 from agent.lab.spec import LabSpec
 from agent.model.aws.hazards import Hazard
-from tests.end_to_end.test_permissions import Policy
 from tests.kit.checkout import ROOT
 from tests.kit.lab import commands
 from tests.kit.lab.fixtures import MakeLab
 from tests.kit.lab.group import a_target_group, newest_refresh
 from tests.kit.lab.harness import AS_OPERATOR, agent_status, running_lab, wait_until, wait_whole
+from tests.kit.lab.instance_role import RolePolicy
 from tests.kit.lab.kept_volumes import wait_settled
 from tests.kit.lab.observation import sample
 from tests.kit.lab.recovery import environment_of, keys, on_machine
@@ -163,7 +163,7 @@ def printed(instance: Instance, options: Sequence[str]) -> list[dict[str, Any]]:
 
 @contextmanager
 def with_policy(lab: Lab, statements: list[dict[str, Any]]) -> Iterator[None]:
-    policy = Policy(lab)
+    policy = RolePolicy(lab)
     before = policy.statements()
     policy.put(statements)
     try:
@@ -203,7 +203,7 @@ def test_a_missing_statement_is_named(sid: str, lab: Lab, instance: Instance, op
 def test_the_statements_for_a_kept_volume_are_tried_and_a_missing_one_is_named(make_lab: MakeLab) -> None:
     lab = make_lab(instances=1, enforces_iam=True, kept_volumes=True)
     wait_settled(lab, 1)
-    instance, statements = lab.instances()[0], Policy(lab).statements()
+    instance, statements = lab.instances()[0], RolePolicy(lab).statements()
     assert set(OF_VOLUMES) <= allowed(doctor(instance))
     for sid in OF_VOLUMES:
         with with_policy(lab, [each for each in statements if each["Sid"] != sid]):

@@ -5,43 +5,43 @@ As on AWS, an instance's etcd comes from its image, or from a binary that was in
 
 from __future__ import annotations
 
-import http.client
-import json
-import os
-import signal
 import time
-from collections.abc import Callable, Iterator
+from collections.abc import Iterator
 from contextlib import contextmanager
 from functools import partial
 from pathlib import Path
 
 import pytest
 
-from agent.host import version_note
 from agent.lab.client import Instance, Lab
 from agent.lab.etcd import members
-from tests.end_to_end.test_auth import PASSWORD, turn_on
-from tests.kit.etcd.versions import LINES, of_line, pinned
+from tests.kit.etcd.calls import PASSWORD
+from tests.kit.etcd.versions import of_line, pinned
 from tests.kit.lab import group
+from tests.kit.lab.authentication import turn_on_auth
+from tests.kit.lab.etcd_upgrade import (
+    IMAGES,
+    Roll,
+    cluster_version,
+    images,
+    in_place,
+    install,
+    roll_out,
+    step_forward,
+    stop_etcd,
+    versions,
+)
 from tests.kit.lab.evidence import contents
 from tests.kit.lab.fixtures import MakeLab
-from tests.kit.lab.harness import agent_status, alert_of, member_list, statuses, stays, wait_until, wait_whole
+from tests.kit.lab.harness import agent_status, alert_of, member_list, stays, wait_until, wait_whole
 from tests.kit.lab.observation import Watch
 from tests.kit.lab.recovery import PACE, QUICK, head, manifests, on_machine, wait_formed, wait_recorded, wait_snapshot
 from tests.kit.load import Writer
 
 pytestmark = [pytest.mark.lab, pytest.mark.names_its_etcd, pytest.mark.timeout(900)]
 
-IMAGES = {line: f"ami-{line.replace('.', ''):0>17}" for line in (*LINES, "3.6.2")}
 FRESH_FOR_LONG = ("--set", "snapshots.interval=5m")
 """With the lab's interval of seconds, a snapshot may grow old between two commands."""
-
-Roll = Callable[[str], None]
-"""Gives every member the etcd of this line."""
-
-
-def images() -> dict[str, str]:
-    return {IMAGES[line]: str(of_line(line).etcd) for line in LINES}
 
 
 def upgradable(make_lab: MakeLab, line: str, **wanted: object) -> Lab:
@@ -50,13 +50,6 @@ def upgradable(make_lab: MakeLab, line: str, **wanted: object) -> Lab:
     wait_whole(lab, 3)
     wait_recorded(lab)
     return lab
-
-
-def roll_out(lab: Lab, image: str) -> None:
-    """Create a version of the launch template with this image."""
-    lab.aws("ec2").create_launch_template_version(
-        LaunchTemplateName="lab", LaunchTemplateData={"ImageId": image, "InstanceType": "t3.micro"}
-    )
 
 
 def terminate_and_wait(lab: Lab, instance: Instance, *, smaller: bool) -> None:
@@ -77,46 +70,6 @@ def refresh(lab: Lab, line: str) -> None:
     wait_whole(lab, 3)
 
 
-def versions(lab: Lab) -> list[str]:
-    return sorted(status.version for status in statuses(lab).values())
-
-
-def cluster_version(instance: Instance) -> str:
-    connection = http.client.HTTPConnection(instance.address, 2379, timeout=2)
-    try:
-        connection.request("GET", "/version")
-        said = json.loads(connection.getresponse().read())
-        return str(said["etcdcluster"])
-    except (OSError, http.client.HTTPException):
-        return "no answer"
-    finally:
-        connection.close()
-
-
-def install(folder: Path, line: str) -> Path:
-    """Link an etcd and its tools into a folder that all machines of a lab share. Returns the etcd."""
-    folder.mkdir(exist_ok=True)
-    for tool in ("etcdctl", "etcdutl", "etcd"):
-        (folder / "new").symlink_to(of_line(line).folder / tool)
-        (folder / "new").replace(folder / tool)
-    return folder / "etcd"
-
-
-def stop_etcd(lab: Lab, instance: Instance) -> None:
-    """As `systemctl stop etcd` does. Its agent starts the installed one."""
-    (pid,) = wait_until(lambda: pids if len(pids := lab.instance(instance.id).etcd_pids) == 1 else None, 30, "one etcd")
-    os.kill(pid, signal.SIGTERM)
-
-
-def in_place(lab: Lab, folder: Path, line: str) -> None:
-    install(folder, line)
-    for done, each in enumerate(lab.instances(), start=1):
-        assert versions(lab).count(pinned(line)) < done, "a running etcd is left alone"
-        stop_etcd(lab, each)
-        wait_until(lambda done=done: versions(lab).count(pinned(line)) == done, 60, f"etcd {line} on {each.id}")  # type: ignore[misc]
-        wait_whole(lab, 3)
-
-
 def upgrade(lab: Lab, *words: str) -> str:
     """Run `upgrade`, which must succeed, and return its output."""
     done = on_machine(lab, lab.instances()[0], "upgrade", *words)
@@ -132,12 +85,6 @@ def wait_ready(lab: Lab, line: str) -> None:
 
 def notes(instance: Instance) -> list[str] | None:
     return (agent_status(instance) or {}).get("version_notes")
-
-
-def step_forward(lab: Lab, roll: Roll, line: str) -> None:
-    roll(line)
-    wait_until(lambda: {cluster_version(each) for each in lab.instances()} == {f"{line}.0"}, 30, "the new version")
-    wait_until(lambda: {version_note.read(each.disk) for each in lab.instances()} == {pinned(line)}, 30, "its note")
 
 
 def step_back(lab: Lab, roll: Roll, line: str) -> None:
@@ -285,6 +232,6 @@ def test_a_step_back_with_authentication_on(make_lab: MakeLab, tmp_path: Path) -
     password.chmod(0o600)
     settings = {**QUICK, "auth": {"user": "root", "password_file": str(password)}}
     lab = upgradable(make_lab, "3.6", settings=settings, launch_hook_s=120, terminate_hook_s=120)
-    turn_on(lab, of_line("3.6"))
+    turn_on_auth(lab, of_line("3.6"))
     with members.as_user("root", PASSWORD), written_to(lab, quiet=False):
         step_back(lab, partial(refresh, lab), "3.5")

@@ -2,10 +2,7 @@
 
 from __future__ import annotations
 
-import os
-import re
 from collections.abc import Iterator
-from contextlib import suppress
 from dataclasses import replace
 from functools import partial
 from pathlib import Path
@@ -15,16 +12,15 @@ from urllib.parse import urlsplit
 import pytest
 
 from agent.lab.addresses import in_ipv6
-from agent.lab.client import Instance, Lab
 from agent.lab.etcd import members
-from agent.lab.machines.processes import marked
 from agent.lab.spec import LabSpec
-from agent.model.addresses import Family, family_in
-from tests.kit.lab.harness import agent_status, member_list, wait_until, wait_whole
+from agent.model.addresses import Family
+from tests.kit.lab.address_families import live_at
+from tests.kit.lab.harness import wait_until, wait_whole
 from tests.kit.lab.namespace import network_of_its_own
 from tests.kit.lab.observation import checked_lab
 from tests.kit.lab.recovery import PACE
-from tests.kit.lab.whole_life import PATIENCE_S, SETTINGS, SPEC, live_a_whole_life
+from tests.kit.lab.whole_life import PATIENCE_S, SETTINGS, SPEC
 
 pytestmark = [pytest.mark.lab, pytest.mark.root, pytest.mark.timeout(1500)]
 
@@ -75,45 +71,4 @@ def hosts_of(address: str) -> list[str]:
     return [str(urlsplit(url).hostname) for each in members.member_list(address) or () for url in each.peer_urls]
 
 
-def live_at(lab: Lab, family: Family) -> None:
-    """Run a whole life. The first members and the last must use this address family."""
-    wait_whole(lab, 3, PATIENCE_S)
-    everything_is_at(lab, family)
-    live_a_whole_life(lab)
-    everything_is_at(lab, family)
-
-
-def everything_is_at(lab: Lab, family: Family) -> None:
-    """Assert that all members' URLs and all agents' own addresses are of this family."""
-    urls = [url for each in member_list(lab) or () for url in (*each.peer_urls, *each.client_urls)]
-    assert len(urls) == 6
-    assert {family_in(url) for url in urls} == {family}
-    for each in lab.instances():
-        said = wait_until(lambda each=each: agent_status(each), PATIENCE_S, "the agent's status")  # type: ignore[misc]
-        assert said is not None
-        assert said["observation"]["me"]["private_ip"] == each.address
-
-
 # ---- sockets ---------------------------------------------------------------------------------------------------------
-
-IPV4_ROW = re.compile(r"\s*\d+: ([0-9A-F]{8}):[0-9A-F]{4} ([0-9A-F]{8}):[0-9A-F]{4} .*")
-LOOPBACK, ANY = "0100007F", "00000000"
-
-
-def ipv4_connections(instance: Instance) -> list[str]:
-    """Return the instance's IPv4 sockets, except those on 127.0.0.1."""
-    found = []
-    for process in marked([instance.id]):
-        inodes = set(_sockets(process.pid))
-        with suppress(OSError):
-            rows = Path(f"/proc/{process.pid}/net/tcp").read_text().splitlines()
-            own = [(row, IPV4_ROW.fullmatch(row)) for row in rows if row.split()[9] in inodes]
-            found += [row for row, at in own if at is not None and not {*at.groups()} <= {LOOPBACK, ANY}]
-    return found
-
-
-def _sockets(pid: int) -> Iterator[str]:
-    with suppress(OSError):
-        for each in os.scandir(f"/proc/{pid}/fd"):
-            with suppress(OSError):
-                yield Path(each.path).readlink().name.removeprefix("socket:[").removesuffix("]")

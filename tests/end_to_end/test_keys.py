@@ -16,10 +16,10 @@ import pytest
 
 from agent.lab.client import Instance, Lab
 from agent.lab.etcd import members
-from tests.end_to_end.test_permissions import denials
 from tests.kit.lab.cluster_bucket import ClusterBucket
 from tests.kit.lab.fixtures import MakeLab
 from tests.kit.lab.harness import a_follower, stop_agent, the_leader, wait_until, wait_whole
+from tests.kit.lab.instance_role import denials
 from tests.kit.lab.observation import CALM, ec2_listings
 from tests.kit.lab.recovery import PACE, TIMING_UNDER_LOAD, wait_recovered, wait_snapshot
 from tests.kit.lab.shell import type_on

@@ -10,16 +10,16 @@ import pytest
 
 from agent.lab.client import Lab
 from tests.chaos.certificates import Certificates
-from tests.end_to_end.test_auth_switch import SETTINGS, switch_on, wait_settled, with_password
-from tests.end_to_end.test_own_authority import all_members, by_operator, issue
-from tests.end_to_end.test_tls_change import CA, CA_AND_OFF, OFF, grow, launch, started, wait_serving
 from tests.kit.checkout import ROOT
 from tests.kit.etcd import versions
 from tests.kit.lab import commands, group
+from tests.kit.lab.auth_switch import SETTINGS, switch_on, wait_settled, with_password
 from tests.kit.lab.fixtures import MakeLab
 from tests.kit.lab.harness import all_ready, wait_until, wait_whole
+from tests.kit.lab.own_authority import all_members, by_operator, issue
 from tests.kit.lab.recovery import PACE, generations
 from tests.kit.lab.shell import type_on
+from tests.kit.lab.tls_change import CA, CA_AND_OFF, OFF, grow, launch, started, wait_serving
 from tests.kit.manual.pages import Block
 
 pytestmark = [pytest.mark.lab, pytest.mark.long, pytest.mark.timeout(900)]

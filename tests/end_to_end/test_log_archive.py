@@ -11,15 +11,15 @@ import pytest
 from agent.lab.client import Instance, Lab
 from agent.lab.etcd import members
 from agent.lab.machines import processes
-from tests.end_to_end.test_auth import PASSWORD, turn_on
-from tests.end_to_end.test_etcd_upgrade import in_place, install, step_forward
-from tests.end_to_end.test_no_loss import Keys
-from tests.end_to_end.test_permissions import KEY
 from tests.kit.etcd import versions as etcd_versions
+from tests.kit.etcd.calls import PASSWORD
+from tests.kit.lab.authentication import turn_on_auth
 from tests.kit.lab.cluster_bucket import ClusterBucket
+from tests.kit.lab.etcd_upgrade import in_place, install, step_forward
 from tests.kit.lab.evidence import Document, events
 from tests.kit.lab.fixtures import MakeLab
 from tests.kit.lab.harness import metrics, statuses, summary_of, tracebacks, wait_until, wait_whole
+from tests.kit.lab.instance_role import KMS_KEY
 from tests.kit.lab.log_archive import (
     CHUNK_UPLOADS,
     SETTINGS,
@@ -46,6 +46,7 @@ from tests.kit.lab.recovery import (
     wait_snapshot,
 )
 from tests.kit.lab.stored_chunks import chunk_keys, gaps, read_chunks, wait_in_archive, written_in
+from tests.kit.lab.tls_files import SharedCertificates
 from tests.kit.load import steady_load
 from tests.kit.releases import CHECKOUT, Release, each_release
 
@@ -205,7 +206,7 @@ def test_a_replay_brings_back_authentication_and_its_users(make_lab: MakeLab, tm
     password_file.write_text(PASSWORD)
     password_file.chmod(0o600)
     lab = archiving_lab(make_lab, settings={**SETTINGS, "auth": {"user": "root", "password_file": str(password_file)}})
-    turn_on(lab, etcd_versions.default())
+    turn_on_auth(lab, etcd_versions.default())
     as_root, as_app = f"--user=root:{PASSWORD}", "--user=app:the app's secret"
     etcdctl(lab, as_root, "user", "add", as_app.removeprefix("--user="))
     etcdctl(lab, as_root, "role", "add", "app")
@@ -226,8 +227,8 @@ def test_a_replay_brings_back_authentication_and_its_users(make_lab: MakeLab, tm
 def test_the_archive_works_with_mutual_tls(make_lab: MakeLab, tmp_path: Path) -> None:
     folder = tmp_path / "tls"
     folder.mkdir()
-    lab = make_lab(instances=0, settings={**SETTINGS, "tls": Keys.settings(folder)["tls"]}, pace=PACE)
-    Keys(lab, folder).make()
+    lab = make_lab(instances=0, settings={**SETTINGS, "tls": SharedCertificates.settings(folder)["tls"]}, pace=PACE)
+    SharedCertificates(lab, folder).make()
     lab.tls = members.ClientTls(folder / "ca.pem", folder / "here.pem", folder / "here.key")
     lab.scale(3)
     wait_whole(lab, 3, 120)
@@ -240,13 +241,13 @@ def test_the_archive_works_with_mutual_tls(make_lab: MakeLab, tmp_path: Path) ->
 
 @pytest.mark.long
 def test_chunks_and_replays_are_encrypted_like_snapshots(make_lab: MakeLab) -> None:
-    lab = archiving_lab(make_lab, settings={**SETTINGS, "storage": {"kms_key_id": KEY}})
+    lab = archiving_lab(make_lab, settings={**SETTINGS, "storage": {"kms_key_id": KMS_KEY}})
     write_and_archive(lab)
     lose_all(lab)
     bucket, prefix = root(lab)
     for key in (*chunk_keys(lab, 1), *keys(lab, "snapshots/000001/")):
         found = lab.aws("s3").head_object(Bucket=bucket, Key=prefix + key)
-        assert (found["ServerSideEncryption"], found["SSEKMSKeyId"]) == ("aws:kms", KEY), key
+        assert (found["ServerSideEncryption"], found["SSEKMSKeyId"]) == ("aws:kms", KMS_KEY), key
 
 
 # ---- faults ----------------------------------------------------------------------------------------------------------

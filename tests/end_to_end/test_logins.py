@@ -8,15 +8,16 @@ import pytest
 
 from agent.lab.client import Instance, Lab
 from agent.lab.etcd import members
-from tests.end_to_end.test_auth import ONE_SNAPSHOT, PASSWORD, guarded, password_file
-from tests.end_to_end.test_own_authority import Client
-from tests.end_to_end.test_points_in_time import recover
 from tests.kit.etcd import versions as etcd_versions
+from tests.kit.etcd.calls import PASSWORD
 from tests.kit.lab import group
 from tests.kit.lab.all_features import APP, PATIENT, SETTINGS, Cluster, succeeds
+from tests.kit.lab.authentication import ONE_SNAPSHOT, lab_with_auth, password_file
 from tests.kit.lab.fixtures import MakeLab
 from tests.kit.lab.harness import all_ready, stop_agent, tracebacks, wait_until, wait_whole
 from tests.kit.lab.mixed_fleet import Versions, runs_this_checkout
+from tests.kit.lab.own_authority import Client
+from tests.kit.lab.recover_command import recover
 from tests.kit.lab.recovery import (
     PACE,
     QUICK,
@@ -47,7 +48,7 @@ def applied_indexes(lab: Lab) -> list[int]:
 
 
 def test_every_earlier_token_is_rejected_after_each_kind_of_recovery(make_lab: MakeLab, password_file: Path) -> None:
-    with guarded(
+    with lab_with_auth(
         make_lab, etcd_versions.default(), password_file, snapshots=ONE_SNAPSHOT, timing=TIMING_UNDER_LOAD
     ) as lab:
         client = TokenClient(lab, "root", PASSWORD)

@@ -7,13 +7,9 @@ from __future__ import annotations
 
 import http.client
 import json
-import shutil
-import subprocess
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
-from dataclasses import dataclass
-from datetime import UTC, datetime, timedelta
-from pathlib import Path
+from datetime import UTC, datetime
 
 import pytest
 
@@ -23,6 +19,7 @@ from tests.kit.lab.evidence import Document, events
 from tests.kit.lab.harness import (
     agent_status,
     all_ready,
+    cannot_see_its_etcd,
     cluster_ids,
     etcd_processes,
     print_logs,
@@ -33,7 +30,6 @@ from tests.kit.lab.observation import checked_lab
 from tests.kit.lab.recovery import (
     GRACE_S,
     PACE,
-    QUICK,
     assert_no_recovery,
     document,
     generations,
@@ -41,8 +37,8 @@ from tests.kit.lab.recovery import (
     roles,
     root,
 )
+from tests.kit.lab.tls_files import SharedCertificates
 from tests.kit.load import Writer, under_load
-from tests.kit.tls_material import Authority
 
 pytestmark = [pytest.mark.lab, pytest.mark.timeout(400)]
 
@@ -128,99 +124,24 @@ def test_two_isolated_instances_are_waited_for(three: Lab) -> None:
 # ---- the agents' own keys --------------------------------------------------------------------------------------------
 
 
-@dataclass(frozen=True)
-class Keys:
-    """TLS files that all machines of a lab share, and ways to break them.
-
-    etcd reads its CA once, at its start. It reads certificates for every connection.
-    """
-
-    lab: Lab
-    folder: Path
-    name: str = "server"  # the certificates' common name, which etcd takes as the user
-
-    @classmethod
-    def settings(cls, folder: Path) -> dict[str, dict[str, str]]:
-        names = {"ca": "ca.pem", "cert": "here.pem", "key": "here.key"}
-        peers = {f"peer_{name}": str(folder / f"peer-{file}") for name, file in names.items()}
-        return {
-            **QUICK,
-            "tls": {"mode": "files", **{name: str(folder / file) for name, file in names.items()}, **peers},
-        }
-
-    def make(self) -> None:
-        """Write a CA and a certificate that is valid for every machine."""
-        addresses = addresses_in(self.lab)
-        good = Authority(self.folder, "good")
-        pair = good.issue(self.name, addresses)
-        for prefix in ("", "peer-", "kept-"):
-            self._put(good.cert, f"{prefix}ca.pem")
-            self._put(pair.cert, f"{prefix}here.pem")
-            self._put(pair.key, f"{prefix}here.key")
-        old = good.issue("old", addresses, timedelta(minutes=-5))
-        self._put(old.cert, "old.pem")
-        self._put(old.key, "old.key")
-        Authority(self.folder, "other")
-
-    def _put(self, source: Path, name: str) -> None:
-        """Replace a file atomically."""
-        beside = self.folder / f"{name}.new"
-        shutil.copy(source, beside)
-        beside.replace(self.folder / name)
-
-    def another_authority(self) -> None:
-        self._put(self.folder / "other.pem", "ca.pem")
-
-    def expired(self) -> None:
-        self._put(self.folder / "old.key", "here.key")
-        self._put(self.folder / "old.pem", "here.pem")
-
-    def restore_files(self) -> None:
-        for name in ("ca.pem", "here.pem", "here.key"):
-            self._put(self.folder / f"kept-{name}", name)
-
-    def etcdctl(self, *words: str) -> subprocess.CompletedProcess[str]:
-        """Run etcdctl with its own valid files."""
-        endpoints = ",".join(f"https://{address}:2379" for address in self.lab.addresses())
-        files = [f"--{flag}={self.folder / f'kept-{name}'}" for flag, name in FILES.items()]
-        etcdctl = Path(self.lab.status()["etcd"]).with_name("etcdctl")
-        command = [str(etcdctl), f"--endpoints={endpoints}", *files, *words]
-        return subprocess.run(command, capture_output=True, text=True, check=False, timeout=30)
-
-
-def addresses_in(lab: Lab) -> tuple[str, ...]:
-    """Return every address that a machine of this lab may have, and the one that Linux dials from."""
-    block = lab.endpoint.split(".")[1]
-    machines = (f"127.{block}.{zone}.{number}" for zone in (1, 2, 3) for number in range(10, 20))
-    return ("127.0.0.1", *machines)
-
-
-FILES = {"cacert": "ca.pem", "cert": "here.pem", "key": "here.key"}
-
-
 @pytest.fixture(scope="module")
-def shared_keys(tmp_path_factory: pytest.TempPathFactory, etcd_binary: str) -> Iterator[Keys]:
+def shared_keys(tmp_path_factory: pytest.TempPathFactory, etcd_binary: str) -> Iterator[SharedCertificates]:
     folder = tmp_path_factory.mktemp("tls")
-    spec = LabSpec(instances=0, etcd=etcd_binary, settings=Keys.settings(folder), pace=PACE)
+    spec = LabSpec(instances=0, etcd=etcd_binary, settings=SharedCertificates.settings(folder), pace=PACE)
     with checked_lab(spec, folder / "lab") as lab:
-        found = Keys(lab, folder)
+        found = SharedCertificates(lab, folder)
         found.make()
         lab.scale(3)
         yield found
 
 
 @pytest.fixture
-def tls(shared_keys: Keys) -> Iterator[Keys]:
+def tls(shared_keys: SharedCertificates) -> Iterator[SharedCertificates]:
     """Three voters with TLS. Their files are restored after each test."""
     wait_until(lambda: all_ready(shared_keys.lab), 60, "three members that serve over TLS")
     yield shared_keys
     shared_keys.restore_files()
     print_logs(shared_keys.lab.folder)
-
-
-def cannot_see_its_etcd(instance: Instance) -> bool:
-    observation = (agent_status(instance) or {}).get("observation", {})
-    return "unknown" in observation.get("local", {}) and "unknown" in observation.get("membership", {})
 
 
 def sees_a_leader(instance: Instance) -> bool:
@@ -242,8 +163,12 @@ def sights(lab: Lab, since: datetime) -> set[str]:
 
 
 @pytest.mark.long
-@pytest.mark.parametrize("spoil", [Keys.another_authority, Keys.expired], ids=["another-authority", "expired"])
-def test_agents_with_unusable_certificates_change_nothing(spoil: Callable[[Keys], None], tls: Keys) -> None:
+@pytest.mark.parametrize(
+    "spoil", [SharedCertificates.another_authority, SharedCertificates.expired], ids=["another-authority", "expired"]
+)
+def test_agents_with_unusable_certificates_change_nothing(
+    spoil: Callable[[SharedCertificates], None], tls: SharedCertificates
+) -> None:
     """All agents are affected, and are then restarted so that none remembers the healthy cluster."""
     lab = tls.lab
     assert tls.etcdctl("put", "before", "it").returncode == 0
@@ -261,7 +186,7 @@ def test_agents_with_unusable_certificates_change_nothing(spoil: Callable[[Keys]
         return all(map(sees_a_leader, lab.instances()))
 
     assert_no_recovery(lab, 2.5 * GRACE_S, also=as_before)
-    if spoil is Keys.another_authority:  # only the agents have the wrong CA, so other clients are served
+    if spoil is SharedCertificates.another_authority:  # only the agents have the wrong CA, so other clients are served
         assert tls.etcdctl("put", "meanwhile", "it").returncode == 0
     assert seen, "no report was written"
     assert seen <= {"leader", "untold"}, "an agent took its own failure for a loss of the quorum"
@@ -271,7 +196,7 @@ def test_agents_with_unusable_certificates_change_nothing(spoil: Callable[[Keys]
     assert tls.etcdctl("get", "before", "--print-value-only").stdout.strip() == "it"
 
 
-def etcd_as_it_is(tls: Keys) -> tuple[dict[str, tuple[int, ...]], set[tuple[int, int]]]:
+def etcd_as_it_is(tls: SharedCertificates) -> tuple[dict[str, tuple[int, ...]], set[tuple[int, int]]]:
     """Return the etcd processes, and the cluster ID and member ID of each member that answers."""
     said = tls.etcdctl("endpoint", "status", "--write-out=json")
     assert said.returncode == 0, said.stderr

@@ -12,9 +12,8 @@ from agent.lab.client import Lab
 from agent.lab.etcd import members
 from agent.lab.etcd.members import ClientTls
 from tests.chaos.certificates import HOUR, Certificates
-from tests.end_to_end.test_no_loss import cannot_see_its_etcd
 from tests.kit.lab.fixtures import MakeLab
-from tests.kit.lab.harness import all_ready, etcd_processes, fetch, metrics, summary_of, wait_until
+from tests.kit.lab.harness import all_ready, cannot_see_its_etcd, etcd_processes, fetch, metrics, summary_of, wait_until
 from tests.kit.lab.recovery import PACE, acted, generations, on_machine
 from tests.kit.tls_material import Authority
 

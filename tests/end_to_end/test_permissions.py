@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import json
-import re
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field
 from typing import Any
@@ -13,21 +12,20 @@ import pytest
 from agent.aws.permissions import IMAGE_CALLS, PERMISSIONS, Feature
 from agent.lab.client import Lab
 from agent.lab.machines import volume_units
-from agent.lab.spec import ROLE
-from tests.end_to_end.test_crash_loop import crash_with, rejoins, spoil_log
 from tests.kit.lab.cluster_bucket import TWO_DAYS_LATER
+from tests.kit.lab.damage import crash_with, rejoins, spoil_log
 from tests.kit.lab.evidence import events
 from tests.kit.lab.fixtures import MakeLab
 from tests.kit.lab.group import a_target_group, terminate_in_group, wait_gone, wait_in_service
 from tests.kit.lab.harness import a_follower, stays, wait_until, wait_whole
+from tests.kit.lab.instance_role import KMS_KEY, RolePolicy, denials
 from tests.kit.lab.recovery import PACE, QUICK, keys, on_machine, wait_snapshot
 from tests.kit.load import Writer
 
 pytestmark = [pytest.mark.lab, pytest.mark.timeout(400)]
 
-KEY = "arn:aws:kms:eu-west-1:123456789012:key/11111111-2222-3333-4444-555555555555"
 SNAPSHOTS = {"interval": "10s", "keep_newest": 1, "keep_hourly": 0, "keep_daily": 0, "drill_interval": "10s"}
-EVERYTHING: dict[str, Any] = {**QUICK, "storage": {"kms_key_id": KEY}, "snapshots": SNAPSHOTS}
+EVERYTHING: dict[str, Any] = {**QUICK, "storage": {"kms_key_id": KMS_KEY}, "snapshots": SNAPSHOTS}
 """Settings under which every task of the agent runs within seconds."""
 
 
@@ -42,41 +40,6 @@ OPTIONAL = {
     Feature.VOLUMES_KMS_KEY,
 }
 """Features that are tested with their own settings."""
-
-
-@dataclass(frozen=True)
-class Policy:
-    """The role's policy in the emulated AWS."""
-
-    lab: Lab
-
-    def statements(self) -> list[dict[str, Any]]:
-        found = self.lab.aws("iam").get_role_policy(RoleName=ROLE, PolicyName=ROLE)["PolicyDocument"]
-        statements: list[dict[str, Any]] = (json.loads(found) if isinstance(found, str) else found)["Statement"]
-        return statements
-
-    def put(self, statements: list[dict[str, Any]]) -> None:
-        document = json.dumps({"Version": "2012-10-17", "Statement": statements})
-        self.lab.aws("iam").put_role_policy(RoleName=ROLE, PolicyName=ROLE, PolicyDocument=document)
-
-    def add_the_one_named_in(self, error: str) -> None:
-        """Follow the advice of a denied command."""
-        (statement,) = re.findall(r"was denied: add (\{.*?\}) to the instance role", error)
-        self.put([*self.statements(), json.loads(statement)])
-
-    def without(self, sid: str) -> None:
-        left = [each for each in self.statements() if each["Sid"] != sid]
-        assert len(left) == len(self.statements()) - 1
-        self.put(left)
-
-
-def denials(lab: Lab) -> list[str]:
-    """Return the calls of instances that were denied."""
-    return [
-        f"{call['operation']} {call['resource']}"
-        for call in lab.calls()
-        if call["status"] == 403 and call["caller"].startswith("i-")
-    ]
 
 
 def named(lab: Lab, sid: str) -> list[str]:
@@ -99,7 +62,7 @@ def test_a_cluster_forms_with_the_printed_policy_and_names_a_missing_statement(m
     wait_in_service(lab, 3)
     assert denials(lab) == []
 
-    Policy(lab).without("SeeInstances")
+    RolePolicy(lab).without("SeeInstances")
     said = wait_until(lambda: named(lab, "SeeInstances"), 20, "a line about the missing statement")[0]
     assert "ec2:DescribeInstances" in said
     stays(lambda: len(lab.instances()) == 3, 1, "and nothing else happens")
@@ -245,7 +208,7 @@ TRIALS = {
     "PublishNames": Trial(made=with_names),
     "ReadAuthority": Trial(settings={"tls": {"mode": "ca"}}),
     "CreateAuthority": Trial(settings={"tls": {"mode": "ca"}}),
-    "UseAuthorityKey": Trial(settings={"tls": {"mode": "ca", "kms_key_id": KEY}}),
+    "UseAuthorityKey": Trial(settings={"tls": {"mode": "ca", "kms_key_id": KMS_KEY}}),
     "SeeTargets": Trial(made=with_a_target_group),
     "RegisterTargets": Trial(made=with_a_target_group),
 }
@@ -271,7 +234,7 @@ def test_without_this_statement_no_volume_is_attached_and_the_log_names_the_acti
     sid: str, action: str, make_lab: MakeLab
 ) -> None:
     lab = make_lab(instances=0, pace=PACE, enforces_iam=True, kept_volumes=True)
-    Policy(lab).without(sid)
+    RolePolicy(lab).without(sid)
     lab.scale(1)
     instance = wait_until(lab.instances, 60, "a launch")[0]
     log = instance.folder / volume_units.LOG
@@ -285,7 +248,7 @@ def test_without_this_statement_one_line_names_it(sid: str, make_lab: MakeLab) -
     trial = TRIALS[sid]
     lab = make_lab(instances=0, settings=EVERYTHING, pace=PACE, enforces_iam=True, **trial.lab)
     lab.change(settings={**EVERYTHING, **trial.settings, **trial.made(lab)})
-    Policy(lab).without(sid)
+    RolePolicy(lab).without(sid)
     lab.scale(1)
     trial.happens(lab)
     said = wait_until(

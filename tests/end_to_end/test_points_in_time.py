@@ -7,10 +7,7 @@ import itertools
 import json
 import os
 import signal
-import subprocess
 import time
-from collections.abc import Iterator
-from contextlib import contextmanager
 from datetime import UTC, datetime, timedelta
 from pathlib import Path
 from typing import Any
@@ -21,21 +18,21 @@ import pytest
 from agent.lab.client import Instance, Lab
 from agent.lab.etcd import members
 from agent.lab.etcd.ledger import absent
-from tests.end_to_end.test_auth import PASSWORD, guarded, turn_on
 from tests.kit.background import in_background
 from tests.kit.etcd import versions as etcd_versions
-from tests.kit.lab import commands
+from tests.kit.etcd.calls import PASSWORD
+from tests.kit.lab.authentication import lab_with_auth, turn_on_auth
 from tests.kit.lab.evidence import etcd_pids
 from tests.kit.lab.fixtures import MakeLab
 from tests.kit.lab.harness import leader, statuses, stays, stop_agent, the_leader, wait_until, wait_whole
 from tests.kit.lab.mixed_fleet import Versions
+from tests.kit.lab.recover_command import SURE, recover, recovering
 from tests.kit.lab.recovery import (
     PACE,
     QUICK,
     TIMING_UNDER_LOAD,
     acted,
     document,
-    environment_of,
     generations,
     on_machine,
     roles,
@@ -56,7 +53,6 @@ SETTINGS = {
     "snapshots": {**QUICK["snapshots"], "interval": "5m"},
 }
 """With these intervals, only the alarm can make an agent read the hold or the record, and only the archive has data."""
-SURE = ("--yes", "--replace-living-cluster")
 
 
 def started(make_lab: MakeLab, size: int = 3) -> Lab:
@@ -84,25 +80,6 @@ def archived(lab: Lab, key: str, value: str, on: Instance | None = None) -> int:
 
     wait_until(has_it, 60, "the log archive to have the write")
     return revision
-
-
-@contextmanager
-def recovering(lab: Lab, instance: Instance, *words: str, **more: Any) -> Iterator[subprocess.Popen[str]]:
-    command = ("recover", *words, "--config", instance.folder / "config.toml")
-    environment = environment_of(lab.instance(instance.id))
-    more |= {"stdout": subprocess.PIPE, "stderr": subprocess.PIPE}
-    with commands.start(*command, env=environment, text=True, **more) as run:
-        try:
-            yield run
-        finally:
-            run.kill()
-
-
-def recover(lab: Lab, *words: str, on: Instance | None = None) -> Any:
-    with recovering(lab, on or lab.instances()[0], *words, *SURE, "--json") as run:
-        out, err = run.communicate(timeout=240)
-    assert run.returncode == 0, err
-    return json.loads(out)
 
 
 def end_of_the_undone(result: Any) -> str:
@@ -210,7 +187,7 @@ def test_a_lock_that_moves_after_the_plan_stays_with_its_last_holder(make_lab: M
     password_file = tmp_path / "password"
     password_file.write_text(PASSWORD)
     password_file.chmod(0o600)
-    with guarded(make_lab, etcd_versions.default(), password_file, **SETTINGS) as lab:
+    with lab_with_auth(make_lab, etcd_versions.default(), password_file, **SETTINGS) as lab:
         lock(lab, "the former holder")
         point = archived(lab, "state/", "wanted")
         write(lab, "state/", "a mistake")
@@ -236,7 +213,7 @@ def test_without_the_log_archive_the_stopped_leader_gives_the_locks(make_lab: Ma
     password_file.write_text(PASSWORD)
     password_file.chmod(0o600)
     settings = {**SETTINGS, "snapshots": {**SETTINGS["snapshots"], "archive_interval": "0s"}}
-    with guarded(make_lab, etcd_versions.default(), password_file, **settings) as lab:
+    with lab_with_auth(make_lab, etcd_versions.default(), password_file, **settings) as lab:
         lock(lab, "the former holder")
         write(lab, "state/", "wanted")
         taken = json.loads(on_machine(lab, the_leader(lab), "snapshot", "take", "--json").stdout)["snapshot"]
@@ -399,7 +376,7 @@ def test_the_plan_says_that_authentication_goes_off(make_lab: MakeLab, tmp_path:
     wait_whole(lab, 3)
     wait_snapshot(lab, 1)
     before = archived(lab, "state/", "open")
-    turn_on(lab, etcd_versions.default())
+    turn_on_auth(lab, etcd_versions.default())
     with members.as_user("root", PASSWORD):
         after = archived(lab, "state/", "guarded")
     for point, goes_off in ((before, True), (after, False)):

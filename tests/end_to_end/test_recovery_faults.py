@@ -22,12 +22,12 @@ from agent.lab.client import Instance, Lab
 from agent.lab.etcd import members
 from agent.lab.spec import LabSpec
 from agent.model.bucket.snapshot import BAD, Manifest, SnapshotName
-from tests.end_to_end.test_permissions import Policy
 from tests.kit.etcd import versions
 from tests.kit.lab.cluster_bucket import ClusterBucket, fill, later, lines_about
 from tests.kit.lab.evidence import etcd_pids, log_size
 from tests.kit.lab.formation import MANUAL_START, start_all, wait_for_machines
 from tests.kit.lab.harness import decision_of, print_logs, stays, wait_until, wait_whole
+from tests.kit.lab.instance_role import RolePolicy
 from tests.kit.lab.observation import checked_lab, sample
 from tests.kit.lab.recovery import (
     PACE,
@@ -414,7 +414,7 @@ def test_an_etcdctl_snapshot_starts_a_first_generation_and_replaces_a_living_clu
             machines, machines.instance(one), "recover", "--from", f"s3://backups/old/{name}.db", "--yes"
         )
         assert (denied.returncode, store.keys("generations/")) == (1, {}), denied
-        Policy(machines).add_the_one_named_in(denied.stderr)
+        RolePolicy(machines).add_the_one_named_in(denied.stderr)
     done = on_machine(machines, machines.instance(one), "recover", "--from", "s3://backups/old/first.db", "--yes")
     assert done.returncode == 0, done
     machines.start_agent(three)

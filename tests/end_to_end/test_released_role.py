@@ -8,10 +8,10 @@ from typing import Any
 import pytest
 
 from agent.lab.client import Lab
-from tests.end_to_end.test_permissions import Policy, denials
 from tests.kit.lab.evidence import events
 from tests.kit.lab.fixtures import MakeLab
 from tests.kit.lab.harness import metrics, summary_of, wait_until, wait_whole
+from tests.kit.lab.instance_role import RolePolicy, denials
 from tests.kit.lab.observation import sample
 from tests.kit.lab.recovery import PACE, QUICK, document, keys, on_machine
 from tests.kit.load import Writer
@@ -36,7 +36,7 @@ def doctor(lab: Lab) -> dict[str, dict[str, str]]:
 
 def test_the_archive_is_off_until_the_printed_statements_are_granted(make_lab: MakeLab) -> None:
     lab = make_lab(instances=0, settings=SETTINGS, pace=PACE, enforces_iam=True)
-    policy = Policy(lab)
+    policy = RolePolicy(lab)
     needed = [each for each in policy.statements() if each["Sid"] in SIDS]
     for sid in SIDS:
         policy.without(sid)

@@ -9,8 +9,6 @@ from __future__ import annotations
 import os
 import signal
 import time
-from collections.abc import Callable
-from dataclasses import dataclass
 
 import pytest
 
@@ -36,27 +34,26 @@ from tests.kit.lab.recovery import (
     wait_all_writes_saved,
     wait_recovered,
 )
+from tests.kit.lab.rescue_steps import (
+    ABOUT_TO_RECORD,
+    COMMITTED,
+    DATA,
+    MANIFEST,
+    OFTEN,
+    RECORDED,
+    UPLOADED,
+    UPLOADING,
+    Step,
+    die_at,
+    kill_agent,
+    kill_agent_at_once,
+)
 from tests.kit.load import under_load
 
 pytestmark = [pytest.mark.lab, pytest.mark.timeout(240)]
 
-OFTEN = 1_000_000
-DATA, MANIFEST = "Z.db.zst", "Z.json"
-
 
 # ---- the steps -------------------------------------------------------------------------------------------------------
-
-
-@dataclass(frozen=True)
-class Step:
-    """A step of a rescue: an S3 write that blocks, or a mark on the machine."""
-
-    name: str
-    written: str = DATA
-    applied: bool = False
-    """S3 applies the call, and only the reply is missing."""
-    mark: Callable[[Instance, int], bool] | None = None
-    """Takes the instance and a log offset. S3 blocks the upload, so the agent gets no further."""
 
 
 def has_stopped(survivor: Instance, logged: int) -> bool:
@@ -71,50 +68,10 @@ def copy_runs(survivor: Instance, _logged: int) -> bool:
     return bool(scratch_pids(survivor))
 
 
-UPLOADING = Step("uploading")
-UPLOADED = Step("uploaded, answer lost", applied=True)
 ABOUT_TO_COMMIT = Step("about to write the manifest", MANIFEST)
-COMMITTED = Step("manifest written, answer lost", MANIFEST, applied=True)
-ABOUT_TO_RECORD = Step("about to write the record", "record")
-RECORDED = Step("record written, answer lost", "record", applied=True)
 STOPPED = Step("etcd stopped for the copy", mark=has_stopped)
 COPYING = Step("copying", mark=is_copying)
 COPY_RUNS = Step("the copy runs", mark=copy_runs)
-
-
-def die_at(lab: Lab, survivor: Instance, step: Step, lost: int, end: Callable[[Lab, Instance], None]) -> None:
-    """Call `end` as soon as the surviving member's agent reaches this step."""
-    match = record_key(lost + 1) if step.written == "record" else step.written
-    logged = log_size(survivor)
-    waiting = {"service": "s3", "operation": "PutObject", "match": match, "caller": survivor.id}
-    fault = lab.fault(**waiting, hang=True, after=step.applied, times=OFTEN)
-
-    before = sum(match in key for key in keys(lab))
-
-    def reached() -> bool:
-        if step.mark is not None:
-            return step.mark(survivor, logged)
-        if step.applied:
-            return sum(match in key for key in keys(lab)) > before
-        return any(each["id"] == fault and each["left"] < OFTEN for each in lab._call("GET", "/lab/faults"))
-
-    wait_until(reached, 60, f"the rescuer at: {step.name}", every_s=0.01)
-    end(lab, survivor)
-    assert (lost + 1 in generations(lab)) is (step is RECORDED), step.name
-    lab.clear_faults()
-
-
-def kill_at_once(lab: Lab, instance: Instance) -> int:
-    """Kill the agent, and return its process ID."""
-    pid = lab.instance(instance.id).agent_pid
-    assert pid is not None
-    os.kill(pid, signal.SIGKILL)
-    return pid
-
-
-def kill_agent(lab: Lab, survivor: Instance) -> None:
-    pid = kill_at_once(lab, survivor)
-    wait_until(lambda: lab.instance(survivor.id).agent_pid not in (None, pid), 10, "another agent", every_s=0.02)
 
 
 def cut_power(lab: Lab, survivor: Instance) -> None:
@@ -254,7 +211,7 @@ def test_initial_members_resume_a_restore_after_their_agents_are_killed(fleet: L
 
     def all_died() -> bool:
         for initial in [each for each, step in due.items() if step(each)]:
-            kill_at_once(fleet, initial)
+            kill_agent_at_once(fleet, initial)
             del due[initial]
         return not due
 

@@ -17,7 +17,6 @@ import pytest
 from agent.lab.client import Instance, Lab
 from agent.lab.etcd import members
 from agent.lab.spec import LabSpec
-from tests.end_to_end.test_permissions import Policy
 from tests.kit.lab.cluster_bucket import ClusterBucket
 from tests.kit.lab.fixtures import MakeLab
 from tests.kit.lab.harness import (
@@ -30,6 +29,7 @@ from tests.kit.lab.harness import (
     wait_until,
     wait_whole,
 )
+from tests.kit.lab.instance_role import RolePolicy
 from tests.kit.lab.kept_volumes import kept_lab
 from tests.kit.lab.observation import CALM, checked_lab, runs_a_task, sample, wait_idle
 from tests.kit.lab.recovery import (
@@ -346,7 +346,7 @@ def test_a_living_cluster_is_replaced_from_each_source(backed_up: Lab, blocks: B
     type_on(lab, "leader", backup)
     lab.aws("s3").create_bucket(Bucket="backups", CreateBucketConfiguration={"LocationConstraint": lab.region})
     lab.aws("s3").put_object(Bucket="backups", Key="prod/2026-11-22.db", Body=(tmp_path / "backup.db").read_bytes())
-    Policy(lab).add_the_one_named_in(type_on(lab, "leader", file, code=1))
+    RolePolicy(lab).add_the_one_named_in(type_on(lab, "leader", file, code=1))
 
     for generation, block in enumerate([*recoveries, file], start=2):
         wait_write(lab, "state", "to be undone")

@@ -9,14 +9,14 @@ from pathlib import Path
 import pytest
 
 from agent.lab.client import Instance, Lab
-from tests.end_to_end.test_permissions import Policy
-from tests.end_to_end.test_points_in_time import SURE, recovering
 from tests.kit.lab.all_features import PATIENT, SETTINGS, Cluster, LabMeans, everything_on, succeeds
 from tests.kit.lab.evidence import etcd_pids
 from tests.kit.lab.fixtures import MakeLab
 from tests.kit.lab.follower import Follower
 from tests.kit.lab.harness import stop_agent, summary_of, wait_until
+from tests.kit.lab.instance_role import RolePolicy
 from tests.kit.lab.kept_volumes import GROUP, WITHIN_S
+from tests.kit.lab.recover_command import SURE, recovering
 from tests.kit.lab.recovery import generations, keys, on_machine, root, terminate_together
 
 pytestmark = [pytest.mark.lab, pytest.mark.long, pytest.mark.timeout(900)]
@@ -182,7 +182,7 @@ def test_a_full_database(make_lab: MakeLab, tmp_path: Path) -> None:
 
 
 def test_a_replacement_while_the_role_lacks_the_bucket(cluster: Cluster) -> None:
-    policy = Policy(cluster.lab)
+    policy = RolePolicy(cluster.lab)
     whole = policy.statements()
     policy.put([*whole, {"Effect": "Deny", "Action": "s3:*", "Resource": "*"}])
     with cluster.under_load():

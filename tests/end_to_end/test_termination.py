@@ -11,7 +11,6 @@ from typing import Any
 import pytest
 
 from agent.lab.client import Instance, Lab
-from tests.end_to_end.test_rescuers_die import COMMITTED, UPLOADED, UPLOADING, Step, die_at, kill_agent
 from tests.kit.lab.evidence import etcd_pids, quarantined
 from tests.kit.lab.fixtures import MakeLab
 from tests.kit.lab.group import is_gone, terminate_in_group, wait_gone, wait_in_service
@@ -28,6 +27,7 @@ from tests.kit.lab.recovery import (
     roles,
     terminate_together,
 )
+from tests.kit.lab.rescue_steps import COMMITTED, UPLOADED, UPLOADING, Step, die_at, kill_agent
 from tests.kit.load import Writer, under_load
 
 pytestmark = [pytest.mark.lab, pytest.mark.timeout(400)]

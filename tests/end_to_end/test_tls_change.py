@@ -6,7 +6,6 @@ import json
 import subprocess
 from collections.abc import Sequence
 from pathlib import Path
-from typing import Any
 
 import pytest
 
@@ -22,16 +21,27 @@ from tests.kit.lab import group
 from tests.kit.lab.fixtures import MakeLab
 from tests.kit.lab.group import terminate_in_group, wait_gone
 from tests.kit.lab.handover import OLD_TIMING, PASSWORD, SETTINGS, Scenes, Security, scenes
-from tests.kit.lab.harness import alert_of, ready, summary_of, wait_until
+from tests.kit.lab.harness import alert_of, summary_of, wait_until
 from tests.kit.lab.mixed_fleet import Versions
 from tests.kit.lab.recovery import (
-    PACE,
-    TIMING_UNDER_LOAD,
     acted,
     generations,
     on_machine,
     terminate_together,
     wait_formed,
+)
+from tests.kit.lab.tls_change import (
+    CA,
+    CA_AND_OFF,
+    OFF,
+    PAUSE_S,
+    WITHIN_S,
+    Tls,
+    grow,
+    launch,
+    settings,
+    started,
+    wait_serving,
 )
 from tests.kit.load import Writer
 from tests.kit.releases import CHECKOUT, Release, each_release
@@ -39,11 +49,6 @@ from tests.kit.releases import CHECKOUT, Release, each_release
 __all__ = ["scenes"]
 
 pytestmark = [pytest.mark.lab, pytest.mark.timeout(1800)]
-
-WITHIN_S, PAUSE_S = 180, 0.1
-OFF, CA, CA_AND_OFF = {"mode": "off"}, {"mode": "ca"}, {"mode": "ca", "also": "off"}
-
-Tls = dict[str, str]
 
 
 class Client(Writer):
@@ -65,38 +70,6 @@ class Client(Writer):
     def wait_served_by_all(self) -> None:
         since, addresses = len(self.acknowledged), set(self.lab.addresses())
         wait_until(lambda: addresses <= {each.address for each in self.acknowledged[since:]}, 60, self.prefix)
-
-
-def settings(tls: Tls) -> dict[str, Any]:
-    return {"timing": TIMING_UNDER_LOAD, "tls": tls}
-
-
-def started(make_lab: MakeLab, tls: Tls, size: int = 3, **more: Any) -> Lab:
-    lab = make_lab(instances=0, settings=settings(tls), pace=PACE, launch_hook_s=60, terminate_hook_s=60, **more)
-    if size:
-        grow(lab, size)
-    return lab
-
-
-def grow(lab: Lab, size: int) -> None:
-    lab.scale(size)
-    wait_serving(lab, size)
-    wait_formed(lab, 1, WITHIN_S)
-
-
-def wait_serving(lab: Lab, size: int) -> None:
-    def all_serve() -> bool:
-        return [each.lifecycle == "InService" and ready(each) for each in lab.instances()] == [True] * size
-
-    wait_until(all_serve, WITHIN_S, f"{size} voters in service")
-
-
-def launch(lab: Lab, tls: Tls) -> Instance:
-    """Add an instance with these settings to the group."""
-    before = {each.id for each in lab.instances()}
-    lab.change(settings=settings(tls))
-    lab.scale(len(before) + 1)
-    return wait_until(lambda: next((each for each in lab.instances() if each.id not in before), None), 60, "a launch")
 
 
 def take_away(lab: Lab, instance: Instance) -> None:

@@ -9,8 +9,8 @@ import pytest
 
 from agent.lab import old_cluster
 from agent.lab.client import Lab
-from tests.end_to_end.test_etcd_upgrade import install, stop_etcd
 from tests.kit.etcd.versions import of_line
+from tests.kit.lab.etcd_upgrade import install, stop_etcd
 from tests.kit.lab.evidence import quarantined
 from tests.kit.lab.fixtures import MakeLab
 from tests.kit.lab.harness import a_follower, agent_status, alert_of, summary_of, wait_until, wait_whole

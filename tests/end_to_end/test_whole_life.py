@@ -11,11 +11,11 @@ from pathlib import Path
 import pytest
 
 from agent.model.addresses import Family
-from tests.end_to_end.test_ipv6 import ipv4_connections, live_at
-from tests.end_to_end.test_strict_aws import strict_lab, wait_voters_are_the_targets
 from tests.kit.etcd.versions import LINES, PRODUCTION_LINE, of_line
+from tests.kit.lab.address_families import ipv4_connections, live_at
 from tests.kit.lab.namespace import network_of_its_own
 from tests.kit.lab.observation import checked_lab
+from tests.kit.lab.strict_aws import strict_lab, wait_voters_are_the_targets
 from tests.kit.lab.whole_life import SPEC, live_a_whole_life
 
 pytestmark = [pytest.mark.lab, pytest.mark.timeout(1500)]

@@ -20,13 +20,13 @@ from pathlib import Path
 from typing import Any
 
 from agent.lab.client import Instance, Lab
-from tests.end_to_end.test_own_authority import Client, issue
 from tests.kit.lab import commands
 from tests.kit.lab.evidence import identity
 from tests.kit.lab.fixtures import MakeLab
 from tests.kit.lab.follower import Json
 from tests.kit.lab.harness import summary_of, wait_until
 from tests.kit.lab.kept_volumes import GROUP, WITHIN_S
+from tests.kit.lab.own_authority import Client, issue
 from tests.kit.lab.recovery import PACE, TIMING_UNDER_LOAD, on_machine
 from tests.kit.load import Writer
 from tests.kit.manual.pages import aws_cli

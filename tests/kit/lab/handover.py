@@ -25,12 +25,12 @@ from agent.lab.etcd.ledger import Write, absent, longest_gap_s
 from agent.lab.etcd.members import ClientTls, Member, Status
 from agent.lab.machines.machine import own_group
 from agent.lab.spec import ZONES
-from tests.end_to_end.test_no_loss import Keys, addresses_in
 from tests.kit.background import in_background
 from tests.kit.lab import commands
 from tests.kit.lab.harness import endpoints, wait_until
 from tests.kit.lab.observation import CALM
 from tests.kit.lab.recovery import PACE, QUICK, TIMING_UNDER_LOAD, report
+from tests.kit.lab.tls_files import SharedCertificates, possible_addresses
 from tests.kit.load import Writer
 from tests.kit.manual.pages import Block
 from tests.kit.tls_material import Authority
@@ -278,7 +278,7 @@ class Scenes:
         return scene
 
     def _settings(self, security: Security) -> Mapping[str, Mapping[str, str]]:
-        tls = {} if security is Security.PLAIN else {"tls": Keys.settings(self.folder)["tls"]}
+        tls = {} if security is Security.PLAIN else {"tls": SharedCertificates.settings(self.folder)["tls"]}
         if security is not Security.PASSWORD:
             return tls
         file = self.folder / "password"
@@ -289,7 +289,7 @@ class Scenes:
     def _certificates(self, lab: Lab, user: str) -> ClientTls:
         """Write the members' files, and return a client's. etcd's JSON gateway refuses a certificate with a name."""
         authority = Authority(self.folder, "authority")
-        pair, own = authority.issue(user, addresses_in(lab)), authority.issue("")
+        pair, own = authority.issue(user, possible_addresses(lab)), authority.issue("")
         for prefix in ("", "peer-"):
             for source, name in ((authority.cert, "ca.pem"), (pair.cert, "here.pem"), (pair.key, "here.key")):
                 os.link(source, self.folder / f"{prefix}{name}")

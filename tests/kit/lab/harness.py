@@ -220,6 +220,11 @@ def alert_of(instance: Instance) -> str:
     return f"{decision['because']}; {decision['details']['hint']}" if decision.get("action") == "CallHuman" else ""
 
 
+def cannot_see_its_etcd(instance: Instance) -> bool:
+    observation = (agent_status(instance) or {}).get("observation", {})
+    return "unknown" in observation.get("local", {}) and "unknown" in observation.get("membership", {})
+
+
 def metrics(instance: Instance) -> dict[str, float] | None:
     """Return the samples of /metrics by name with labels, or None if the agent does not answer."""
     said = fetch(instance, "/metrics")
@@ -248,6 +253,18 @@ def stop_agent(lab: Lab, instance: Instance) -> None:
     """Stop the agent and wait for it to exit, as `systemctl stop` does."""
     lab.stop_agent(instance.id)
     wait_until(lambda: lab.instance(instance.id).agent_pid is None, 60, "the agent to exit")
+
+
+def restart_agents(lab: Lab) -> None:
+    """Kill every agent, and wait until each answers again."""
+    starts = {each.id: each.agent_starts for each in lab.instances()}
+    for instance in lab.instances():
+        lab.kill_agent(instance.id)
+    wait_until(
+        lambda: all(each.agent_starts > starts[each.id] and fetch(each, "/livez") for each in lab.instances()),
+        30,
+        "every agent started again",
+    )
 
 
 # ---- the instance metadata service -----------------------------------------------------------------------------------
