@@ -41,13 +41,12 @@ from agent.model.ids import MemberId, Nonce
 from agent.model.known import NOT_ASKED, Unknown, UnknownReason
 from agent.model.memory import remember
 from agent.model.observation import BucketUnsound, Observation
-from tests.decide.recovery.test_replay import within_the_grace
-from tests.decide.volumes.test_copy_expiry import after_two_nights
 from tests.kit.examples import cluster as told
 from tests.kit.examples.cluster import LONG_AGO, NONCE, NOW, SILENT, A, B, C, D, E, Example
 from tests.kit.examples.hung_instances import one_hangs, reporting, two_hang
-from tests.kit.examples.log_archive import SERIES, ending_with, header
+from tests.kit.examples.log_archive import SERIES, ending_with, header, within_the_grace
 from tests.kit.examples.memories import FIELDS
+from tests.kit.examples.quarantine import after_two_nights
 from tests.properties.oracle import is_sound
 
 MANY = int(os.environ.get("CROSSBRED", "3000"))

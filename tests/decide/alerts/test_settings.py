@@ -11,16 +11,15 @@ import pytest
 from agent.decide.formation.initial_members import left_out
 from agent.model.aws.fleet import Transition
 from agent.model.bucket.generation import Report
-from agent.model.decision.actions import AlertOperator, CompleteHook, CreateGeneration, FileReport, HeartbeatHook, Wait
+from agent.model.decision.actions import CompleteHook, CreateGeneration, FileReport, HeartbeatHook, Wait
 from agent.model.decision.reasons import Blocker, Reason
 from agent.model.host.disk import StartFailure, StartFailureKind
-from agent.model.ids import InstanceId
 from agent.model.known import NOT_ASKED
-from agent.model.settings.shared_settings import ServingMember, SharedSettings
+from agent.model.settings.shared_settings import SharedSettings
+from tests.kit.examples.certificates import cut_off, over_tls
 from tests.kit.examples.cluster import (
     LONG_AGO,
     NOW,
-    SILENT,
     A,
     B,
     C,
@@ -37,25 +36,15 @@ from tests.kit.examples.cluster import (
     empty_report,
     filed,
     fresh,
-    peer,
     record,
     rescue_of,
 )
+from tests.kit.examples.decisions import alert_reason
 
 PLAIN = SharedSettings(("off",), 2379, "prod")
 FILES: dict[str, Any] = {"client_scheme": "https"}
 CA: dict[str, Any] = {**FILES, "issues_certificates": True}
 REFUSED = StartFailure(StartFailureKind.FLAGS, "etcd refuses log-level")
-
-
-def cut_off(example: Example, *serving: SharedSettings) -> Example:
-    members = tuple(ServingMember(name, each) for name, each in zip((A, B), serving, strict=False))
-    return example.seeing(membership=SILENT, serving=members).remembering(no_quorum_since=LONG_AGO)
-
-
-def reason(example: Example) -> Reason | None:
-    action = example.action
-    return action.reason if isinstance(action, AlertOperator) else None
 
 
 class TestANewInstance:
@@ -71,12 +60,12 @@ class TestANewInstance:
     )
     def test_names_both_values(self, ours: dict[str, Any], theirs: SharedSettings, said: str) -> None:
         example = cut_off(a_new_instance().with_policy(**ours), theirs)
-        assert reason(example) is Reason.SETTINGS_DIFFER
+        assert alert_reason(example) is Reason.SETTINGS_DIFFER
         assert example.decided.because.endswith(f"{said} on {A}")
 
     def test_with_another_name_forms_no_second_cluster(self) -> None:
         example = cut_off(before_the_first_generation(C), replace(PLAIN, cluster="live"))
-        assert reason(example) is Reason.CLUSTER_ELSEWHERE
+        assert alert_reason(example) is Reason.CLUSTER_ELSEWHERE
         assert 'cluster.name is "prod" here and "live"' in example.decided.because
 
     @pytest.mark.parametrize("authorities", [None, NOT_ASKED])
@@ -91,7 +80,7 @@ class TestANewInstance:
         assert example.with_policy(**FILES).action == HeartbeatHook(Transition.LAUNCHING)
 
     def test_with_refused_flags_adds_no_member(self) -> None:
-        assert reason(a_new_instance().seeing(obstacle=REFUSED)) is Reason.UNFIT_FLAG
+        assert alert_reason(a_new_instance().seeing(obstacle=REFUSED)) is Reason.UNFIT_FLAG
 
     @pytest.mark.parametrize(
         "example",
@@ -106,7 +95,7 @@ class TestANewInstance:
         ids=["a-quorum-answers", "one-member-agrees", "an-election", "warm-pool", "initial-member", "outdated-record"],
     )
     def test_raises_no_false_alert(self, example: Example) -> None:
-        assert reason(example.with_policy(**FILES)) is None
+        assert alert_reason(example.with_policy(**FILES)) is None
 
     @pytest.mark.parametrize(
         "seen",
@@ -120,10 +109,6 @@ class TestANewInstance:
         action = a_lost_three(D).with_policy(**CA).seeing(**seen).action_as(FileReport)
         assert action.report.cannot_start
         assert Report.from_json(action.report.to_json()) == action.report
-
-
-def over_tls(name: InstanceId, mode: str = "files") -> Report:
-    return empty_report(name, peer_url=peer(name).replace("http:", "https:"), tls_mode=mode)
 
 
 def as_released(report: Report) -> Report:

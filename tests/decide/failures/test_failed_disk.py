@@ -21,7 +21,6 @@ from agent.model.decision.reasons import Reason
 from agent.model.hold import Hold
 from agent.model.host.disk import Data, Disk, StartFailure, StartFailureKind
 from agent.model.memory.attempts import Attempt
-from tests.kit.examples.advice import orders
 from tests.kit.examples.cluster import (
     MEMBERS,
     NOW,
@@ -41,6 +40,7 @@ from tests.kit.examples.cluster import (
     record,
     voter,
 )
+from tests.kit.examples.decisions import orders
 
 FAILS = StartFailure(StartFailureKind.DISK, "the filesystem is read-only")
 ENTRY = VolumeEntry("vol-b", 1, "zone-b", 1, B, MEMBERS[B], NOW)

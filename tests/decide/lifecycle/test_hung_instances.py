@@ -28,7 +28,6 @@ from agent.model.host.disk import Data, Disk, StartFailure, StartFailureKind
 from agent.model.known import NOT_ASKED, Unknown, UnknownReason
 from agent.model.memory.hung import HungMemory
 from agent.model.settings.shared_settings import ServingMember, SharedSettings
-from tests.kit.examples.advice import orders
 from tests.kit.examples.cluster import (
     NOW,
     OTHER_CLUSTER,
@@ -50,6 +49,7 @@ from tests.kit.examples.cluster import (
     learner,
     manifest,
 )
+from tests.kit.examples.decisions import orders
 from tests.kit.examples.hung_instances import GRACE, SINCE, all_hang, listing, one_hangs, reporting, settings, two_hang
 from tests.kit.examples.kept_volumes import ENDED, VOLUMES, after, first_use, ledger, parked_report, with_two_parked
 from tests.kit.examples.log_archive import ending_with, header, replay_of

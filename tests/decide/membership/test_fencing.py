@@ -32,8 +32,6 @@ from tests.kit.examples.cluster import (
     A,
     B,
     C,
-    D,
-    E,
     Example,
     a_healthy_three,
     a_stopped_member,
@@ -42,22 +40,11 @@ from tests.kit.examples.cluster import (
     identity,
     instance,
     membership,
-    record,
     status,
     unstarted,
     voter,
 )
-
-NEWER = record(D, E, generation=2)
-
-
-def superseded(*, running: bool) -> Example:
-    example = a_healthy_three() if running else a_stopped_member(A).seeing(membership=TIMEOUT)
-    return example.seeing(head=NEWER).remembering(head=NEWER, formed=None)
-
-
-def fenced(*, running: bool) -> Example:
-    return superseded(running=running).seeing(disk=Disk(identity(A, Stage.FENCED), Data.PRESENT))
+from tests.kit.examples.fencing import fenced, superseded
 
 
 @pytest.mark.parametrize("running", [True, False])

@@ -12,7 +12,6 @@ from agent.model.decision.reasons import Blocker
 from agent.model.decision.tasks import FetchSource, RestoreSource, TaskRunning
 from agent.model.host.disk import Data, Disk, Stage
 from agent.model.known import NOT_ASKED, Unknown, UnknownReason
-from tests.kit.examples.advice import orders
 from tests.kit.examples.cluster import (
     NONCE,
     NOW,
@@ -34,6 +33,7 @@ from tests.kit.examples.cluster import (
     snapshot_name,
     task_ended,
 )
+from tests.kit.examples.decisions import orders
 
 DIGEST = manifest().sha256
 PREPARED = identity(D, Stage.STARTING, generation=2)

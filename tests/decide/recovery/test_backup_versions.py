@@ -11,7 +11,6 @@ from agent.model.decision.reasons import Reason
 from agent.model.decision.tasks import FetchSource, TakeSnapshot
 from agent.model.etcd.versions import version_needed
 from agent.model.host.disk import Disk
-from tests.decide.recovery.test_next_generation import fetched, next_of, task_of
 from tests.kit.examples.cluster import (
     POSITION,
     A,
@@ -29,6 +28,8 @@ from tests.kit.examples.cluster import (
     rescue_of,
     seed,
 )
+from tests.kit.examples.decisions import next_of, task_of
+from tests.kit.examples.next_generation import fetched
 
 LABELLED = manifest(etcd_version="3.6.18")
 """The instances have etcd 3.5."""

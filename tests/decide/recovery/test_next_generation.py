@@ -10,8 +10,8 @@ import pytest
 
 from agent.decide.recovery.next_generation import STAY_DOWN, proof_needs_fresh_listing
 from agent.model.aws.fleet import InstanceState, Transition
-from agent.model.bucket.generation import Exclusion, GenerationRecord, InitialSlot, ReportedData
-from agent.model.bucket.snapshot import Manifest, Origin, Rescued, SnapshotName
+from agent.model.bucket.generation import Exclusion, InitialSlot, ReportedData
+from agent.model.bucket.snapshot import SnapshotName
 from agent.model.decision.actions import (
     AlertOperator,
     BeginTask,
@@ -26,7 +26,7 @@ from agent.model.decision.actions import (
     WriteClaim,
 )
 from agent.model.decision.reasons import Blocker, Reason
-from agent.model.decision.tasks import FetchSource, RescueLog, RestoreTest, TakeSnapshot, Task, TaskRunning
+from agent.model.decision.tasks import FetchSource, RescueLog, RestoreTest, TakeSnapshot, TaskRunning
 from agent.model.etcd.members import LogEnd, LogPosition
 from agent.model.hold import Hold
 from agent.model.host.disk import Data, Disk, EtcdStopped, Stage
@@ -36,7 +36,6 @@ from agent.model.observation import BucketUnsound
 from tests.kit.examples.cluster import (
     A_MINUTE_AGO,
     LONG_AGO,
-    MEMBERS,
     NONCE,
     NOW,
     OTHER_CLUSTER,
@@ -78,37 +77,19 @@ from tests.kit.examples.cluster import (
     status,
     task_ended,
 )
+from tests.kit.examples.decisions import assert_waits, next_of, task_of
+from tests.kit.examples.next_generation import OF_A, STREAM, fetched
 
 TAIL = LogPosition(last_term=7, last_index=1004, committed_index=1000)
 """Four entries that are not known to be committed, but that a majority may have acknowledged."""
-OF_A = Rescued(A, MEMBERS[A], POSITION)
-STREAM = TakeSnapshot(GenerationNumber(1), Origin.RESCUE, OF_A)
 FULL_DISK = Unknown(UnknownReason.FAILED, "no space left on device")
 CORRUPT = Unknown(UnknownReason.MALFORMED, "its digest differs")
-
-
-def assert_waits(example: Example, blocker: Blocker, *words: str) -> None:
-    decision = example.checked
-    assert decision.action == Wait(blocker), decision
-    assert all(word in decision.because for word in words), decision.because
-
-
-def fetched(source: Manifest) -> Disk:
-    return Disk(None, Data.ABSENT, seeds=frozenset({source.sha256}))
 
 
 def bump_of(example: Example) -> int:
     source = next_of(example).seed
     assert source is not None
     return source.bump_revision
-
-
-def task_of(example: Example) -> Task:
-    return example.action_as(BeginTask).task
-
-
-def next_of(example: Example) -> GenerationRecord:
-    return example.action_as(CreateGeneration).record
 
 
 def with_a_tail(*, running: bool = True) -> Example:

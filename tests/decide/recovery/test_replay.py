@@ -15,9 +15,7 @@ from agent.model.bucket.snapshot import Manifest
 from agent.model.decision.actions import AlertOperator, BeginTask, CreateGeneration, Wait
 from agent.model.decision.reasons import Blocker, Reason
 from agent.model.decision.tasks import FetchSource, ReplayArchive, RescueLog, TakeSnapshot, TaskEnded, TaskRunning
-from agent.model.ids import InstanceId
 from agent.model.known import NOT_ASKED, Unknown, UnknownReason
-from tests.decide.recovery.test_next_generation import STREAM, assert_waits, fetched, next_of, task_of
 from tests.kit.examples.cluster import (
     NOW,
     POSITION,
@@ -46,18 +44,22 @@ from tests.kit.examples.cluster import (
     task_ended,
     voter,
 )
+from tests.kit.examples.decisions import assert_waits, next_of, task_of
 from tests.kit.examples.kept_volumes import VOLUMES, files_of, parked_report, with_two_parked
-from tests.kit.examples.log_archive import SERIES, ending_with, header, replay_of
+from tests.kit.examples.log_archive import (
+    LAST,
+    SERIES,
+    ending_with,
+    header,
+    lost_with_archive,
+    replay_of,
+    within_the_grace,
+)
+from tests.kit.examples.next_generation import STREAM, fetched
 
-LAST = header()
 REPLAY = ReplayArchive(LAST, snapshot_name())
 DAMAGED = Unknown(UnknownReason.FAILED, "entry 851 is not in the archive")
 UNUSED_ARCHIVE = "cannot confirm that the log archive has no more than the source"
-
-
-def lost(seen_by: InstanceId = D, last: ChunkHeader = LAST) -> Example:
-    """Every disk is lost. The snapshot ends at index 850, and the archive goes on."""
-    return all_terminated(seen_by).seeing(log_archive=ending_with(last))
 
 
 def with_newest(example: Example, newest: Manifest) -> Example:
@@ -70,15 +72,18 @@ def after(ended: TaskEnded, example: Example) -> Example:
 
 
 def test_the_archive_is_replayed_before_a_snapshot_is_fetched() -> None:
-    assert task_of(lost()) == REPLAY
+    assert task_of(lost_with_archive()) == REPLAY
     assert_waits(
-        lost().seeing(work=TaskRunning(REPLAY, NOW)), Blocker.RESCUE, "index 1200", "replaying the log archive"
+        lost_with_archive().seeing(work=TaskRunning(REPLAY, NOW)),
+        Blocker.RESCUE,
+        "index 1200",
+        "replaying the log archive",
     )
 
 
 def test_the_replayed_snapshot_becomes_the_source() -> None:
     made = replay_of(LAST)
-    example = with_newest(lost(E), made)
+    example = with_newest(lost_with_archive(E), made)
     assert task_of(example) == FetchSource(made)
     created = next_of(example.seeing(disk=fetched(made)))
     assert created.seed == seed(made)
@@ -93,13 +98,13 @@ def test_the_replayed_snapshot_becomes_the_source() -> None:
 
 
 @for_each(
-    behind_the_snapshot=lost(last=header(850)),
-    longer_in_an_older_term=lost(last=header(term=6)),
-    of_another_cluster=lost(last=header(series=replace(SERIES, cluster_id=0xBAD))),  # type: ignore[arg-type]
-    stopped_before_a_marked_rollback=lost().seeing(
+    behind_the_snapshot=lost_with_archive(last=header(850)),
+    longer_in_an_older_term=lost_with_archive(last=header(term=6)),
+    of_another_cluster=lost_with_archive(last=header(series=replace(SERIES, cluster_id=0xBAD))),  # type: ignore[arg-type]
+    stopped_before_a_marked_rollback=lost_with_archive().seeing(
         snapshots=(a_snapshot(), a_snapshot(snapshot_name(990), bad=True, undone=True, age_seconds=60))
     ),
-    stopped_long_before_the_snapshot=lost(last=header(at=NOW - timedelta(minutes=5))),
+    stopped_long_before_the_snapshot=lost_with_archive(last=header(at=NOW - timedelta(minutes=5))),
 )
 def test_an_archive_that_adds_nothing_is_not_replayed(example: Example) -> None:
     assert task_of(example) == FetchSource(manifest())
@@ -108,10 +113,10 @@ def test_an_archive_that_adds_nothing_is_not_replayed(example: Example) -> None:
 
 def test_one_clock_alone_does_not_make_the_archive_look_undone() -> None:
     slow_clock = header(at=NOW - timedelta(minutes=10))
-    assert task_of(lost().seeing(log_archive=ArchiveEnd(ListedChunk(40, 120), slow_clock))) == ReplayArchive(
-        slow_clock, snapshot_name()
-    )
-    assert task_of(lost().seeing(snapshots=(a_snapshot(age_seconds=1),))) == REPLAY, "a slow upload"
+    assert task_of(
+        lost_with_archive().seeing(log_archive=ArchiveEnd(ListedChunk(40, 120), slow_clock))
+    ) == ReplayArchive(slow_clock, snapshot_name())
+    assert task_of(lost_with_archive().seeing(snapshots=(a_snapshot(age_seconds=1),))) == REPLAY, "a slow upload"
 
 
 @pytest.mark.parametrize("unread", [THROTTLED, NOT_ASKED])
@@ -155,8 +160,8 @@ class TestWithASurvivor:
 
 class TestTurns:
     def test_the_next_agent_begins_if_no_snapshot_appears(self) -> None:
-        assert_waits(lost(E), Blocker.RESCUE, f"the turn of {D}")
-        late = lost(E).remembering(proven_lost=1, proven_lost_since=NOW - 2 * TURN)
+        assert_waits(lost_with_archive(E), Blocker.RESCUE, f"the turn of {D}")
+        late = lost_with_archive(E).remembering(proven_lost=1, proven_lost_since=NOW - 2 * TURN)
         assert task_of(late) == REPLAY
         assert_waits(late.remembering(proven_lost_since=NOW - TURN / 2), Blocker.RESCUE)
         assert_waits(late.remembering(proven_lost=None), Blocker.RESCUE)
@@ -165,8 +170,8 @@ class TestTurns:
     def test_an_older_etcd_has_no_turn(self) -> None:
         newer = header(series=replace(SERIES, etcd_version="3.6.1"))
         reports = fresh(empty_report(D), empty_report(E, etcd_version="3.6.1"))
-        assert_waits(lost(D, newer).seeing(reports=reports), Blocker.RESCUE, f"the turn of {E}")
-        assert task_of(lost(E, newer).seeing(reports=reports, etcd_version="3.6.1")) == ReplayArchive(
+        assert_waits(lost_with_archive(D, newer).seeing(reports=reports), Blocker.RESCUE, f"the turn of {E}")
+        assert task_of(lost_with_archive(E, newer).seeing(reports=reports, etcd_version="3.6.1")) == ReplayArchive(
             newer, snapshot_name()
         )
 
@@ -174,9 +179,9 @@ class TestTurns:
         """Release 0.2.0 named the shipper's version, which may be newer than the cluster's."""
         newer = header(series=replace(SERIES, etcd_version="3.6.1"))
         task = ReplayArchive(newer, snapshot_name())
-        assert task_of(lost(D, newer)) == task
+        assert task_of(lost_with_archive(D, newer)) == task
         refused = task_ended(task, Unknown(UnknownReason.OURS, "it needs etcd 3.6"), seconds_ago=0)
-        alert = failing_twice(lost(D, newer), refused).action_as(AlertOperator)
+        alert = failing_twice(lost_with_archive(D, newer), refused).action_as(AlertOperator)
         assert alert.reason is Reason.NEWER_SNAPSHOT
 
 
@@ -188,43 +193,49 @@ def failing_twice(example: Example, ended: TaskEnded) -> Example:
 class TestFailures:
     def test_a_passing_failure_is_retried_and_never_skipped(self) -> None:
         failed = task_ended(REPLAY, THROTTLED, seconds_ago=0)
-        assert_waits(lost().seeing(work=failed).after_round(), Blocker.RESCUE, "slow down")
-        assert task_of(lost().seeing(work=task_ended(REPLAY, THROTTLED)).after_round()) == REPLAY
+        assert_waits(lost_with_archive().seeing(work=failed).after_round(), Blocker.RESCUE, "slow down")
+        assert task_of(lost_with_archive().seeing(work=task_ended(REPLAY, THROTTLED)).after_round()) == REPLAY
         full = replace(failed, trouble=Unknown(UnknownReason.OURS, "no space"))
-        assert failing_twice(lost(), full).action_as(AlertOperator).reason is Reason.RECOVERY_STUCK
+        assert failing_twice(lost_with_archive(), full).action_as(AlertOperator).reason is Reason.RECOVERY_STUCK
 
     @pytest.mark.parametrize("earlier_failures", [0, 9])
     def test_a_killed_etcd_gets_a_retry_whatever_other_tasks_failed_before(self, earlier_failures: int) -> None:
         killed = task_ended(REPLAY, Unknown(UnknownReason.OURS, "etcd ended (-9)"), seconds_ago=0)
-        before = lost().remembering(failures=earlier_failures, failed_kinds=frozenset({"TakeSnapshot"}))
+        before = lost_with_archive().remembering(failures=earlier_failures, failed_kinds=frozenset({"TakeSnapshot"}))
         assert_waits(before.seeing(work=killed).after_round(), Blocker.RESCUE, "etcd ended (-9)")
 
     @for_each(
-        again_and_again=lost().seeing(work=task_ended(REPLAY, THROTTLED, seconds_ago=0)).remembering(failures=3),
-        denied=lost().seeing(log_archive=Unknown(UnknownReason.DENIED)),
+        again_and_again=lost_with_archive()
+        .seeing(work=task_ended(REPLAY, THROTTLED, seconds_ago=0))
+        .remembering(failures=3),
+        denied=lost_with_archive().seeing(log_archive=Unknown(UnknownReason.DENIED)),
     )
     def test_a_lasting_failure_names_the_way_out(self, example: Example) -> None:
         assert 'archive_interval = "0s"' in example.action_as(AlertOperator).hint
 
     def test_a_permanent_failure_leaves_the_snapshot_and_is_recorded(self) -> None:
-        example = after(task_ended(REPLAY, DAMAGED, final=True), lost())
+        example = after(task_ended(REPLAY, DAMAGED, final=True), lost_with_archive())
         assert task_of(example) == FetchSource(manifest())
         created = next_of(example.seeing(disk=fetched(manifest())))
         assert created.cause.evidence["log_archive"]["stopped"] == DAMAGED.detail
 
     def test_a_replay_that_ended_early_is_used_and_recorded(self) -> None:
         made = replay_of(LAST, 950, "chunk 30 is damaged")
-        created = next_of(with_newest(lost(E), made).seeing(disk=fetched(made)))
+        created = next_of(with_newest(lost_with_archive(E), made).seeing(disk=fetched(made)))
         assert created.cause.evidence["log_archive"]["stopped"] == "chunk 30 is damaged"
 
     def test_damage_at_the_end_is_recorded(self) -> None:
-        example = lost().seeing(log_archive=ArchiveEnd(ListedChunk(42, 120), header(850)), disk=fetched(manifest()))
+        example = lost_with_archive().seeing(
+            log_archive=ArchiveEnd(ListedChunk(42, 120), header(850)), disk=fetched(manifest())
+        )
         assert next_of(example).cause.evidence[PASSED_OVER] == ["the log archive: the chunks after 40 are damaged"]
         assert "PASSED OVER the log archive" in example.checked.because
 
     @for_each(
-        damaged=lost().seeing(log_archive=ArchiveEnd(ListedChunk(42, 120), None)),
-        archived=lost().seeing(log_archive=ArchiveEnd(ListedChunk(42, 120), header(850), has_archived=True)),
+        damaged=lost_with_archive().seeing(log_archive=ArchiveEnd(ListedChunk(42, 120), None)),
+        archived=lost_with_archive().seeing(
+            log_archive=ArchiveEnd(ListedChunk(42, 120), header(850), has_archived=True)
+        ),
     )
     def test_an_end_that_cannot_be_read_is_searched_for(self, example: Example) -> None:
         search, ready = ReplayArchive(UnreadEnd(1, 42), snapshot_name()), example.seeing(disk=fetched(manifest()))
@@ -235,7 +246,7 @@ class TestFailures:
 
     def test_a_replay_is_repeated_if_the_snapshot_that_it_relied_on_is_bad(self) -> None:
         newer = snapshot_name(900)
-        example = lost().seeing(snapshots=(a_snapshot(), a_snapshot(newer, bad=True)))
+        example = lost_with_archive().seeing(snapshots=(a_snapshot(), a_snapshot(newer, bad=True)))
         assert task_of(after(task_ended(ReplayArchive(LAST, newer)), example)) == REPLAY
 
     def test_the_record_has_the_reason_of_a_replay_that_another_snapshot_has_followed(self) -> None:
@@ -247,8 +258,10 @@ class TestFailures:
         assert created.cause.evidence[PASSED_OVER] == ["the log archive: chunk 30 is damaged"]
 
     def test_the_record_says_that_an_archive_had_no_snapshot_to_follow(self) -> None:
-        second = replace(next_record(manifest()), founders=lost().o.head.founders)
-        example = lost(last=header(generation=2)).seeing(head=second, disk=fetched(manifest()), earlier_records=())
+        second = replace(next_record(manifest()), founders=lost_with_archive().o.head.founders)
+        example = lost_with_archive(last=header(generation=2)).seeing(
+            head=second, disk=fetched(manifest()), earlier_records=()
+        )
         lines = next_of(example).cause.evidence[PASSED_OVER]
         assert lines == ["the log archive: generation 2 has no sound snapshot to replay it on"]
 
@@ -262,22 +275,23 @@ class TestFailures:
 
     def test_an_archived_snapshot_is_awaited_unless_an_older_one_can_be_replayed_on(self) -> None:
         archived = replace(a_snapshot(), archived=(Archived("acme", snapshot_name().data_key, "GLACIER"),))
-        assert lost().seeing(snapshots=(archived,)).action_as(AlertOperator).reason is Reason.ARCHIVED_SNAPSHOT
-        assert task_of(lost().seeing(snapshots=(a_snapshot(snapshot_name(700)), archived))) == REPLAY
+        assert (
+            lost_with_archive().seeing(snapshots=(archived,)).action_as(AlertOperator).reason
+            is Reason.ARCHIVED_SNAPSHOT
+        )
+        assert task_of(lost_with_archive().seeing(snapshots=(a_snapshot(snapshot_name(700)), archived))) == REPLAY
 
     def test_a_replay_is_repeated_for_a_late_chunk_or_if_its_snapshot_is_bad(self) -> None:
         made, late = replay_of(LAST), header(1210, number=41)
         done = task_ended(REPLAY, manifest=made)
-        assert task_of(after(done, with_newest(lost(last=late), made))) == ReplayArchive(late, made.name)
-        assert task_of(after(done, lost().seeing(snapshots=(a_snapshot(), a_snapshot(made.name, bad=True))))) == REPLAY
-        assert task_of(after(task_ended(REPLAY), lost())) == FetchSource(manifest()), "the snapshot had all entries"
-
-
-def within_the_grace(seen_by: InstanceId = D, sight: LeaderView = LeaderView.LEADERLESS) -> Example:
-    since = NOW - timedelta(seconds=10)
-    own, other = (empty_report(each, sight=LeaderView.LEADERLESS, leaderless_since=since) for each in (D, E))
-    example = lost(seen_by).seeing(reports=fresh(own, replace(other, sight=sight)), fleet=NOT_ASKED)
-    return example.remembering(leaderless_since=since)
+        assert task_of(after(done, with_newest(lost_with_archive(last=late), made))) == ReplayArchive(late, made.name)
+        assert (
+            task_of(after(done, lost_with_archive().seeing(snapshots=(a_snapshot(), a_snapshot(made.name, bad=True)))))
+            == REPLAY
+        )
+        assert task_of(after(task_ended(REPLAY), lost_with_archive())) == FetchSource(manifest()), (
+            "the snapshot had all entries"
+        )
 
 
 def test_the_replay_begins_during_the_grace_period() -> None:

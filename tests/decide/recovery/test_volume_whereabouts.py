@@ -15,12 +15,13 @@ from agent.model.bucket.generation import InitialSlot, Report, ReportedData
 from agent.model.decision.actions import AlertOperator, Wait
 from agent.model.decision.reasons import Blocker
 from agent.model.ids import InstanceId
-from tests.decide.volumes.test_kept_volumes import having_reported
-from tests.kit.examples.advice import brief, orders
+from tests.kit.examples.advice import brief
 from tests.kit.examples.cluster import NOW, TIMEOUT, A, B, C, D, E, Example, data_report, fleet, fresh, instance, me
+from tests.kit.examples.decisions import orders
 from tests.kit.examples.kept_volumes import (
     ENDED,
     VOLUMES,
+    having_reported,
     in_zone_of,
     ledger,
     parked_report,

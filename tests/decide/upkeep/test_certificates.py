@@ -32,6 +32,7 @@ from agent.model.host.tls import PeerTls, Refusal
 from agent.model.ids import InstanceId
 from agent.model.known import Unknown, UnknownReason
 from agent.model.memory import Memory, remember, remember_result
+from tests.kit.examples.certificates import BOTH, DAY, NEW, OLD, certified, issued, trusts
 from tests.kit.examples.cluster import (
     IPS,
     LONG_AGO,
@@ -65,28 +66,6 @@ from tests.kit.examples.cluster import (
     voter,
 )
 from tests.kit.examples.memories import memory_with
-
-OLD, BOTH, NEW = Authorities((1,), 1), Authorities((1, 2), 1), Authorities((2,), 2)
-DAY = timedelta(days=1)
-
-
-def certified(example: Example, **changes: Any) -> Example:
-    """Set `tls.mode = "ca"`, with fresh certificates from the current authority."""
-    example = example.with_policy(issues_certificates=True)
-    seen: dict[str, Any] = {"issued": issued(example.o.me.instance), "authorities": OLD, **changes}
-    return example.seeing(**seen)
-
-
-def issued(
-    name: InstanceId, authorities: Authorities = OLD, age: timedelta = DAY, left: timedelta = 6 * DAY
-) -> IssuedCertificates:
-    return IssuedCertificates(authorities, name, IPS[name], NOW - age, NOW + left, NOW + 3000 * DAY)
-
-
-def trusts(**numbers: int | tuple[int, ...]) -> dict[Any, frozenset[int]]:
-    members = {"a": A, "b": B, "c": C}
-    return {MEMBERS[members[k]]: frozenset((v,) if isinstance(v, int) else v) for k, v in numbers.items()}
-
 
 # ---- issuing
 

@@ -29,8 +29,7 @@ from agent.model.ids import ClientUrl, InstanceId, PeerUrl
 from agent.model.known import NOT_ASKED
 from agent.model.policy import Policy
 from agent.model.settings.shared_settings import SharedSettings
-from tests.decide.alerts.test_settings import cut_off, over_tls, reason
-from tests.decide.upkeep.test_certificates import issued
+from tests.kit.examples.certificates import cut_off, issued, over_tls
 from tests.kit.examples.cluster import (
     IPS,
     LONG_AGO,
@@ -62,6 +61,7 @@ from tests.kit.examples.cluster import (
     unstarted,
     voter,
 )
+from tests.kit.examples.decisions import alert_reason
 
 Step = tuple[str, str]
 """`tls.mode` and `tls.also`."""
@@ -126,7 +126,7 @@ class TestJoining:
     def test_one_member_two_steps_away_bars_it(self, ours: Step, theirs: Step, said: str) -> None:
         for example in (a_new_instance(), about_to_join()):
             barred = at(ours, example, member_at(CA_OFF, A), member_at(theirs, B))
-            assert reason(barred) is Reason.SETTINGS_DIFFER
+            assert alert_reason(barred) is Reason.SETTINGS_DIFFER
             assert barred.decided.because.endswith(f'is "{ours[0]}" here, and {voter(B)} {said}')
 
     def test_a_member_that_rejects_the_certificate_bars_it(self) -> None:
@@ -144,14 +144,14 @@ class TestJoining:
     def test_a_member_that_moves_is_checked_and_its_own_old_entry_is_not(self) -> None:
         moved = at(CA, a_moved_member(B), member_at(CA_OFF, A), voter(B), member_at(CA_OFF, C))
         assert isinstance(moved.action, UpdatePeerUrl)
-        assert reason(moved.seeing(membership=membership(member_at(CA_OFF, A), voter(B), voter(C))))
+        assert alert_reason(moved.seeing(membership=membership(member_at(CA_OFF, A), voter(B), voter(C))))
 
     def test_a_restart_in_place_is_never_barred(self) -> None:
         assert isinstance(at(OFF, a_stopped_member(B), member_at(CA, A), voter(B), member_at(CA, C)).action, StartEtcd)
 
     @pytest.mark.parametrize("target", ["Terminated", "Warmed:Stopped"])
     def test_an_instance_that_does_not_stay_completes_its_hook(self, target: str) -> None:
-        assert reason(at(CA, a_new_instance(), voter(A), voter(B)).seeing(lifecycle_target=target)) is None
+        assert alert_reason(at(CA, a_new_instance(), voter(A), voter(B)).seeing(lifecycle_target=target)) is None
 
 
 def with_a_silent_member(step: Step) -> Example:
@@ -176,7 +176,7 @@ class TestASilentMember:
     def test_bars_nothing_outside_a_change_even_with_a_bad_certificate(self) -> None:
         example = with_a_silent_member(FILES).seeing(distrust={MEMBERS[B]: "does not accept it"})
         assert isinstance(example.seeing(trusts_both=False).action, AddLearner)
-        assert reason(example.seeing(trusts_both=True)) is Reason.SETTINGS_DIFFER
+        assert alert_reason(example.seeing(trusts_both=True)) is Reason.SETTINGS_DIFFER
 
     @pytest.mark.parametrize("end", [{"lifecycle": "Terminating:Wait"}, {"state": InstanceState.TERMINATED}])
     def test_does_not_bar_its_own_replacement(self, end: dict[str, Any]) -> None:
@@ -190,12 +190,12 @@ class TestTheRecordOfAnotherMode:
 
     def test_is_no_evidence_once_its_members_are_replaced(self) -> None:
         example = cut_off(at(CA, a_new_instance()))
-        assert reason(example) is Reason.SETTINGS_DIFFER
-        assert reason(example.remembering(fleet=fleet(instance(D), instance(E)))) is None
+        assert alert_reason(example) is Reason.SETTINGS_DIFFER
+        assert alert_reason(example.remembering(fleet=fleet(instance(D), instance(E)))) is None
 
     def test_is_no_evidence_against_a_member_that_has_lost_the_quorum_too(self) -> None:
         example = cut_off(at(CA, a_new_instance())).seeing(reports=fresh(over_tls(A, "ca"), over_tls(B, "ca")))
-        assert reason(example) is not Reason.SETTINGS_DIFFER
+        assert alert_reason(example) is not Reason.SETTINGS_DIFFER
 
     def test_yields_to_a_survivors_member_list_in_a_recovery(self) -> None:
         survivor = replace(over_tls(D), members=(replace(entry(D), peer_urls=(over_tls(D).peer_url,)),))
@@ -230,7 +230,7 @@ class TestTheFirstAuthority:
 
     def test_is_not_created_if_a_member_trusts_a_lost_one(self) -> None:
         example = without_an_authority().seeing(trusting=NONE | {MEMBERS[B]: frozenset({UNKNOWN_AUTHORITY})})
-        assert reason(example) is Reason.NO_AUTHORITY
+        assert alert_reason(example) is Reason.NO_AUTHORITY
         assert example.checks_against(CreateAuthority())
 
     @pytest.mark.parametrize(
@@ -254,7 +254,7 @@ class TestTheFirstAuthority:
 
     def test_is_missed_by_a_volume_with_another_instances_certificates(self) -> None:
         example = without_an_authority(example=a_stopped_member(C)).seeing(issued=issued(E))
-        assert reason(example) is Reason.NO_AUTHORITY
+        assert alert_reason(example) is Reason.NO_AUTHORITY
         assert example.seeing(authorities=NOT_ASKED).action == Wait(Blocker.CERTIFICATES)
 
     def test_is_not_created_beside_certificates_of_an_earlier_one(self) -> None:

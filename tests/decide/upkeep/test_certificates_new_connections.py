@@ -17,8 +17,8 @@ from agent.model.hold import Hold
 from agent.model.host.tls import PeerTls, Port, Refusal, warning_begins
 from agent.model.ids import InstanceId
 from agent.model.memory import remember
-from tests.decide.upkeep.test_certificates import BOTH, certified, issued, trusts
 from tests.kit.examples import cluster as ex
+from tests.kit.examples.certificates import BOTH, certified, issued, trusts
 from tests.kit.examples.cluster import (
     MEMBERS,
     NOW,

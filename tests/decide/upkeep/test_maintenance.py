@@ -19,7 +19,6 @@ from agent.model.etcd.cluster import Alarm, AlarmKind, Answers
 from agent.model.ids import InstanceId
 from agent.model.memory import Memory, remember, remember_result
 from tests.kit.examples import cluster
-from tests.kit.examples.advice import orders
 from tests.kit.examples.cluster import (
     LONG_AGO,
     MEMBERS,
@@ -35,6 +34,7 @@ from tests.kit.examples.cluster import (
     a_snapshot,
     snapshot_name,
 )
+from tests.kit.examples.decisions import orders
 from tests.kit.examples.memories import memory_with
 
 MB = 1_000_000

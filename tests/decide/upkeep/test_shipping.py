@@ -16,7 +16,6 @@ from agent.model.decision.actions import NoAction
 from agent.model.host.disk import Data, Disk, Stage
 from agent.model.ids import GenerationNumber
 from agent.model.known import NOT_ASKED
-from tests.decide.upkeep.test_snapshots import TAKE, newest
 from tests.kit.examples.cluster import (
     CLUSTER,
     NOW,
@@ -41,6 +40,7 @@ from tests.kit.examples.cluster import (
     status,
 )
 from tests.kit.examples.log_archive import SERIES, header, replay_of
+from tests.kit.examples.snapshots import TAKE, with_newest_snapshot
 
 HEALTHY = a_healthy_three(C)
 OF_C = Assignment(record(A).generation, CLUSTER, client(C), "3.5.30", 1000, turn=1, voters=3, snapshot=manifest())
@@ -91,7 +91,7 @@ def test_no_other_data_is_shipped(example: Example) -> None:
 
 def shipping(series: Series, state: ShippingState = ShippingState.SHIPPING) -> Example:
     """A's turn for a snapshot is minutes away. The newest is one minute old, and ends at index 850."""
-    example = newest(1, seen_by=A).seeing(shipping=Shipping(state, header(series=series)))
+    example = with_newest_snapshot(1, seen_by=A).seeing(shipping=Shipping(state, header(series=series)))
     return example.remembering(manifest=example.o.manifest)
 
 

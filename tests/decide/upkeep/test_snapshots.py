@@ -9,11 +9,11 @@ from typing import Any
 import pytest
 
 from agent.decide.upkeep.snapshots import RESTORE_TEST_RETRY, snapshot_turn
-from agent.model.bucket.snapshot import Origin, RestoreTestRecord, RestoreTestResult
+from agent.model.bucket.snapshot import RestoreTestRecord, RestoreTestResult
 from agent.model.decision.actions import BeginTask, CompleteHook, ExpireSnapshots, NoAction
-from agent.model.decision.tasks import NoTask, RestoreTest, TakeSnapshot, TaskEnded, TaskRunning
+from agent.model.decision.tasks import NoTask, RestoreTest, TaskEnded, TaskRunning
 from agent.model.host.disk import Data, Disk, Stage
-from agent.model.ids import GenerationNumber, InstanceId
+from agent.model.ids import InstanceId
 from agent.model.known import NOT_ASKED, Unknown, UnknownReason
 from agent.model.policy import Policy
 from tests.kit.examples.cluster import (
@@ -44,26 +44,12 @@ from tests.kit.examples.cluster import (
     unstarted,
     voter,
 )
-
-TAKE = BeginTask(TakeSnapshot(GenerationNumber(1), Origin.SCHEDULE))
-
-
-def listing(*snapshots: Any, seen_by: InstanceId = B, **changes: Any) -> Example:
-    """A leads a healthy cluster, and this agent has just listed these snapshots."""
-    example = a_healthy_three(seen_by).seeing(snapshots=snapshots, manifest=NOT_ASKED, **changes)
-    remembered = {"snapshots": snapshots, "snapshots_read_at": NOW, "manifest": None}
-    return example.remembering(**remembered, serving_since=LONG_AGO, behind_since=LONG_AGO)
-
-
-def newest(minutes_ago: float, *, seen_by: InstanceId = B, index: int = 850) -> Example:
-    """The newest snapshot is `minutes_ago` old, and has raft index `index`. The cluster is at 1000."""
-    name = snapshot_name(minutes_ago=minutes_ago)
-    return listing(a_snapshot(name), seen_by=seen_by).seeing(manifest=manifest(name, raft_index=index))
+from tests.kit.examples.snapshots import TAKE, with_newest_snapshot, with_snapshots
 
 
 @pytest.mark.parametrize(("seconds", "taken"), [(29, False), (30, True)])
 def test_a_snapshot_waits_briefly_for_a_learner_to_get_its_name(seconds: int, taken: bool) -> None:
-    example = newest(6).remembering(seen_since={MEMBERS[D]: NOW - timedelta(seconds=seconds)})
+    example = with_newest_snapshot(6).remembering(seen_since={MEMBERS[D]: NOW - timedelta(seconds=seconds)})
     joining = example.seeing(membership=membership(voter(A), voter(B), voter(C), unstarted(D)))
     assert (joining.action == TAKE) is taken
 
@@ -85,20 +71,20 @@ class TestTurns:
         assert snapshot_turn(with_d, TIMEOUT) is None
 
     def test_the_first_takes_one_when_the_newest_is_an_interval_old(self) -> None:
-        assert newest(5).action == TAKE
-        assert newest(4.9).action == NoAction()
+        assert with_newest_snapshot(5).action == TAKE
+        assert with_newest_snapshot(4.9).action == NoAction()
 
     @pytest.mark.parametrize(("seen_by", "minutes"), [(C, 7.5), (A, 10)])
     def test_each_further_voter_takes_over_half_an_interval_later(self, seen_by: InstanceId, minutes: float) -> None:
         """The first may be dead, cut off or out of space."""
-        assert newest(minutes - 0.1, seen_by=seen_by).action == NoAction()
-        assert newest(minutes, seen_by=seen_by).action == TAKE
+        assert with_newest_snapshot(minutes - 0.1, seen_by=seen_by).action == NoAction()
+        assert with_newest_snapshot(minutes, seen_by=seen_by).action == TAKE
 
     @pytest.mark.parametrize(("seen_by", "minutes"), [(B, 0), (C, 2.5), (A, 5)])
     def test_after_an_idle_period_the_turns_count_from_the_first_write(
         self, seen_by: InstanceId, minutes: float
     ) -> None:
-        after = newest(600, seen_by=seen_by)
+        after = with_newest_snapshot(600, seen_by=seen_by)
         assert after.remembering(behind_since=NOW - timedelta(minutes=minutes)).action == TAKE
         if minutes:
             assert after.remembering(behind_since=NOW - timedelta(minutes=minutes - 0.1)).action == NoAction()
@@ -108,13 +94,13 @@ class TestTurns:
         ahead = a_snapshot(snapshot_name(minutes_ago=-4), age_seconds=300.0)
         just_taken = a_snapshot(snapshot_name(minutes_ago=0), age_seconds=3.0)
         for listed, action in (((ahead,), TAKE), ((just_taken, ahead), NoAction())):
-            assert listing(*listed).seeing(manifest=manifest(ahead.name, raft_index=850)).action == action
+            assert with_snapshots(*listed).seeing(manifest=manifest(ahead.name, raft_index=850)).action == action
 
     def test_the_first_of_a_generation_is_taken_at_once(self) -> None:
-        assert listing().action == TAKE
-        assert listing(seen_by=C).remembering(serving_since=NOW).action == NoAction()
-        assert listing(seen_by=C).remembering(serving_since=NOW - timedelta(minutes=2.5)).action == TAKE
-        assert listing().remembering(serving_since=None).action == NoAction()
+        assert with_snapshots().action == TAKE
+        assert with_snapshots(seen_by=C).remembering(serving_since=NOW).action == NoAction()
+        assert with_snapshots(seen_by=C).remembering(serving_since=NOW - timedelta(minutes=2.5)).action == TAKE
+        assert with_snapshots().remembering(serving_since=None).action == NoAction()
 
     @pytest.mark.parametrize(
         ("seen_by", "gigabytes", "seconds"), [(A, 9, 0), (B, 0, 10), (C, 0, 20), (B, 1, 70), (B, 9, 150)]
@@ -122,7 +108,7 @@ class TestTurns:
     def test_the_first_is_the_leaders_and_the_others_wait_about_as_long_as_it_takes(
         self, seen_by: InstanceId, gigabytes: int, seconds: int
     ) -> None:
-        example = listing(seen_by=seen_by, local=replace(status(seen_by), db_size_bytes=gigabytes * 10**9))
+        example = with_snapshots(seen_by=seen_by, local=replace(status(seen_by), db_size_bytes=gigabytes * 10**9))
         assert example.remembering(serving_since=NOW - timedelta(seconds=seconds)).action == TAKE
         if seconds:
             assert example.remembering(serving_since=NOW - timedelta(seconds=seconds - 1)).action == NoAction()
@@ -130,19 +116,19 @@ class TestTurns:
     def test_a_snapshot_of_another_generation_does_not_count(self) -> None:
         head = replace(record(A, B, C, generation=2), seed=seed(manifest()))
         mine = Disk(identity(B, generation=2), Data.PRESENT)
-        example = listing(a_snapshot(), head=head, disk=mine).remembering(head=head)
+        example = with_snapshots(a_snapshot(), head=head, disk=mine).remembering(head=head)
         assert isinstance(example.action, BeginTask)
 
     @pytest.mark.parametrize(
         "unsound", [{"bad": True}, {"committed": False}, {"stored_bytes": None}], ids=["bad", "no manifest", "no data"]
     )
     def test_an_unsound_snapshot_does_not_count(self, unsound: Any) -> None:
-        assert listing(a_snapshot(**unsound)).action == TAKE
+        assert with_snapshots(a_snapshot(**unsound)).action == TAKE
 
 
 def test_the_first_snapshot_does_not_wait_for_the_launching_hook() -> None:
     listed = fleet(instance(A, lifecycle="Pending:Wait"), instance(B), instance(C))
-    launching = listing(seen_by=A, fleet=listed).remembering(fleet=listed, launching_since=NOW, heartbeat_at=NOW)
+    launching = with_snapshots(seen_by=A, fleet=listed).remembering(fleet=listed, launching_since=NOW, heartbeat_at=NOW)
     assert launching.action == TAKE
     assert isinstance(launching.seeing(work=TaskRunning(TAKE.task, NOW)).action, CompleteHook)
 
@@ -150,37 +136,40 @@ def test_the_first_snapshot_does_not_wait_for_the_launching_hook() -> None:
 class TestConditions:
     def test_an_idle_cluster_takes_none(self) -> None:
         """The applied index changes with every key, lease and member."""
-        assert newest(600, index=1000).action == NoAction()
-        assert newest(600, index=999).action == TAKE
+        assert with_newest_snapshot(600, index=1000).action == NoAction()
+        assert with_newest_snapshot(600, index=999).action == TAKE
 
     @pytest.mark.parametrize("unread", [TIMEOUT, NOT_ASKED, Unknown(UnknownReason.MALFORMED, "field 'x'")])
     def test_in_doubt_one_is_taken(self, unread: Any) -> None:
-        assert newest(5).seeing(manifest=unread).action == TAKE
-        assert newest(5).seeing(manifest=manifest(snapshot_name(1), raft_index=1000)).action == TAKE
+        assert with_newest_snapshot(5).seeing(manifest=unread).action == TAKE
+        assert with_newest_snapshot(5).seeing(manifest=manifest(snapshot_name(1), raft_index=1000)).action == TAKE
 
     @for_each(
-        listing_unknown=newest(600).seeing(snapshots=THROTTLED),
+        listing_unknown=with_newest_snapshot(600).seeing(snapshots=THROTTLED),
         learner=a_learner()
         .seeing(snapshots=(), membership=membership(voter(A), voter(B), voter(C), learner(D)))
         .remembering(serving_since=LONG_AGO),
-        not_known_to_have_formed=listing(formed=THROTTLED).remembering(formed=None),
-        one_is_running=newest(5).seeing(work=TaskRunning(TAKE.task, NOW)),
+        not_known_to_have_formed=with_snapshots(formed=THROTTLED).remembering(formed=None),
+        one_is_running=with_newest_snapshot(5).seeing(work=TaskRunning(TAKE.task, NOW)),
     )
     def test_none_is_taken(self, example: Example) -> None:
         assert example.action == NoAction()
 
     def test_none_without_a_member_id_or_in_an_older_generation(self) -> None:
         no_member_id = Disk(identity(B, Stage.ADDING), Data.PRESENT)
-        assert not isinstance(listing(disk=no_member_id).action, BeginTask)
-        assert listing(head=NOT_ASKED).remembering(head=record(A, B, C, generation=2), formed=None).action == NoAction()
+        assert not isinstance(with_snapshots(disk=no_member_id).action, BeginTask)
+        assert (
+            with_snapshots(head=NOT_ASKED).remembering(head=record(A, B, C, generation=2), formed=None).action
+            == NoAction()
+        )
 
     def test_a_restore_test_does_not_delay_it(self) -> None:
-        assert newest(5).seeing(work=TaskRunning(RestoreTest(snapshot_name()), NOW)).action == TAKE
+        assert with_newest_snapshot(5).seeing(work=TaskRunning(RestoreTest(snapshot_name()), NOW)).action == TAKE
 
     def test_a_failure_is_retried_with_backoff(self) -> None:
         def failed(seconds_ago: float, failures: int) -> Example:
             work = TaskEnded(TAKE.task, LONG_AGO, NOW - timedelta(seconds=seconds_ago), THROTTLED)
-            return newest(5).seeing(work=work).remembering(failures=failures)
+            return with_newest_snapshot(5).seeing(work=work).remembering(failures=failures)
 
         assert failed(1.9, 1).action == NoAction()
         assert failed(2, 1).action == TAKE
@@ -189,7 +178,7 @@ class TestConditions:
         assert failed(60, 999).action == TAKE
 
     def test_none_without_a_leader(self) -> None:
-        lost = newest(600).seeing(membership=TIMEOUT, local=status(B, leader=None))
+        lost = with_newest_snapshot(600).seeing(membership=TIMEOUT, local=status(B, leader=None))
         assert lost.action != TAKE
 
 
@@ -197,21 +186,21 @@ class TestExpiry:
     many = tuple(a_snapshot(snapshot_name(900 - n, minutes_ago=1 + 10 * n)) for n in range(200, -1, -1))
 
     def test_the_first_voter_expires_superfluous_snapshots(self) -> None:
-        action = listing(*self.many).action_as(ExpireSnapshots)
+        action = with_snapshots(*self.many).action_as(ExpireSnapshots)
         assert self.many[-1].name not in action.names
         assert 0 < len(action.names) < len(self.many) - 24
         assert action.names[0] == self.many[0].name, "the oldest first, however many go in one round"
 
     @pytest.mark.parametrize("seen_by", [A, C])
     def test_other_voters_do_not(self, seen_by: InstanceId) -> None:
-        assert listing(*self.many, seen_by=seen_by).action == NoAction()
+        assert with_snapshots(*self.many, seen_by=seen_by).action == NoAction()
 
     @for_each(
-        task_running=listing(*many, work=TaskRunning(TAKE.task, NOW)),
-        listing_unknown=listing(*many).seeing(snapshots=THROTTLED),
-        record_not_read_in_this_round=listing(*many, head=NOT_ASKED),
-        not_known_to_have_formed=listing(*many, formed=THROTTLED).remembering(formed=None),
-        none_superfluous=newest(4),
+        task_running=with_snapshots(*many, work=TaskRunning(TAKE.task, NOW)),
+        listing_unknown=with_snapshots(*many).seeing(snapshots=THROTTLED),
+        record_not_read_in_this_round=with_snapshots(*many, head=NOT_ASKED),
+        not_known_to_have_formed=with_snapshots(*many, formed=THROTTLED).remembering(formed=None),
+        none_superfluous=with_newest_snapshot(4),
     )
     def test_nothing_expires(self, example: Example) -> None:
         """The record must be fresh, because an operator may have restored one of these snapshots since."""
@@ -222,7 +211,7 @@ class TestExpiry:
         wants_few = Policy("prod", keep_newest=1, keep_hourly=0, keep_daily=0)
         several = tuple(a_snapshot(snapshot_name(800 - n, minutes_ago=6 + 10 * n)) for n in range(5))
         denied = TaskEnded(TAKE.task, LONG_AGO, NOW, Unknown(UnknownReason.DENIED, "s3:PutObject"), final=True)
-        failing = replace(listing(*several, work=denied).remembering(failures=1), policy=wants_few)
+        failing = replace(with_snapshots(*several, work=denied).remembering(failures=1), policy=wants_few)
         assert failing.action == NoAction()
         young = (a_snapshot(snapshot_name(900, minutes_ago=0), age_seconds=1.0), *several)
         assert isinstance(failing.seeing(snapshots=young, work=NoTask()).action, ExpireSnapshots)
@@ -235,7 +224,7 @@ class TestRestoreTests:
         if hours_ago is not None:
             last = RestoreTestRecord(snapshot_name(), A, RestoreTestResult.PASSED, "", 3.0, hours_ago * 3600)
             at = NOW - timedelta(hours=hours_ago)
-        example = newest(4, seen_by=changes.pop("seen_by", B)).seeing(last_drill=last, **changes)
+        example = with_newest_snapshot(4, seen_by=changes.pop("seen_by", B)).seeing(last_drill=last, **changes)
         return example.remembering(restore_test_at=at)
 
     @pytest.mark.parametrize("hours_ago", [None, 24])

@@ -11,13 +11,12 @@ from agent.decide.recovery.loss import Lost, NotProven, judge_loss, missing_volu
 from agent.decide.recovery.volume_rescue import alert_on_unrescued_volume
 from agent.loop.facts import Reads, facts_to_read
 from agent.model.aws.fleet import Transition
-from agent.model.bucket.generation import Exclusion, Report
+from agent.model.bucket.generation import Exclusion
 from agent.model.bucket.kept_volumes import VolumeEntry
 from agent.model.decision.actions import (
     AlertOperator,
     AskToBeReplaced,
     CompleteHook,
-    FileReport,
     HandOverVolume,
     Launch,
     MoveLeader,
@@ -40,7 +39,6 @@ from agent.model.host.disk import Data, Disk, EtcdRunning, EtcdStopped, Stage
 from agent.model.ids import InstanceId, MemberId
 from agent.model.known import NOT_ASKED, Unknown, UnknownReason
 from agent.model.memory.health import Standstill
-from tests.kit.examples.advice import orders
 from tests.kit.examples.cluster import (
     A_MINUTE_AGO,
     EVERY_MINUTE,
@@ -79,6 +77,7 @@ from tests.kit.examples.cluster import (
     with_its_claim,
     with_member_down,
 )
+from tests.kit.examples.decisions import orders
 from tests.kit.examples.kept_volumes import (
     ENDED,
     VOLUMES,
@@ -88,8 +87,10 @@ from tests.kit.examples.kept_volumes import (
     disk_of,
     files_of,
     first_use,
+    having_reported,
     in_zone_of,
     ledger,
+    own_report,
     parked_report,
     taken_over,
     terminating,
@@ -108,14 +109,6 @@ def retirement(last: VolumeEntry) -> VolumeEntry:
 
 def is_fenced(example: Example) -> bool:
     return isinstance(example.action, StampIdentity) and example.action.identity.stage is Stage.FENCED
-
-
-def own_report(example: Example) -> Report:
-    return example.seeing(reports=()).action_as(FileReport).report
-
-
-def having_reported(example: Example) -> Example:
-    return example.remembering(reported=own_report(example), reported_at=NOW)
 
 
 def blockers(example: Example) -> set[str]:

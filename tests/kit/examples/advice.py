@@ -3,14 +3,10 @@
 from __future__ import annotations
 
 import re
-from typing import TYPE_CHECKING
 
 from agent.model.decision.actions import AlertOperator
 from agent.model.decision.advice import Advice, Do
 from agent.summary.foreign_advice import is_known
-
-if TYPE_CHECKING:
-    from tests.kit.examples.cluster import Example
 
 PLACEHOLDER = re.compile(r"[A-Z]{3,}")
 NEEDS_A_STEP = re.compile(r"\b(terminate|launch an|start the instance)\b|`(etcd-asg-agent )?recover")
@@ -35,7 +31,3 @@ def brief(advice: Advice) -> list[str]:
         + ", with loss" * s.may_lose_writes
         for s in advice
     ]
-
-
-def orders(example: Example) -> list[str]:
-    return brief(example.action_as(AlertOperator).advice)

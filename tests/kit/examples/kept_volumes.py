@@ -9,7 +9,7 @@ from typing import Any
 from agent.model.aws.fleet import Instance, InstanceState
 from agent.model.bucket.generation import FIRST_GENERATION, Report
 from agent.model.bucket.kept_volumes import Ledger, VolumeEntry
-from agent.model.decision.actions import Action, Outcome
+from agent.model.decision.actions import Action, FileReport, Outcome
 from agent.model.etcd.members import DataInspection
 from agent.model.host.disk import Data, Disk, EtcdStopped
 from agent.model.ids import InstanceId, VolumeId
@@ -127,3 +127,11 @@ def terminating(name: InstanceId = B, *also: InstanceId, seconds: float = 10, de
         .seeing(lifecycle_target="Terminated", fleet=listed)
         .remembering(fleet=listed, group_terminates_since=NOW - timedelta(seconds=seconds), heartbeat_at=NOW)
     )
+
+
+def own_report(example: Example) -> Report:
+    return example.seeing(reports=()).action_as(FileReport).report
+
+
+def having_reported(example: Example) -> Example:
+    return example.remembering(reported=own_report(example), reported_at=NOW)

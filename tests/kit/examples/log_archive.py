@@ -6,11 +6,25 @@ from dataclasses import replace
 from datetime import timedelta
 from typing import Any
 
+from agent.model.bucket.generation import LeaderView
 from agent.model.bucket.log_archive import ArchiveEnd, ChunkHeader, ListedChunk, Series
 from agent.model.bucket.snapshot import Manifest, Origin, Replayed
 from agent.model.etcd.members import LogEnd
-from agent.model.ids import GenerationNumber
-from tests.kit.examples.cluster import CLUSTER, NOW, B, D, manifest, snapshot_name
+from agent.model.ids import GenerationNumber, InstanceId
+from agent.model.known import NOT_ASKED
+from tests.kit.examples.cluster import (
+    CLUSTER,
+    NOW,
+    B,
+    D,
+    E,
+    Example,
+    all_terminated,
+    empty_report,
+    fresh,
+    manifest,
+    snapshot_name,
+)
 
 SERIES = Series(first_chunk=1, first_index=10, cluster_id=CLUSTER, etcd_version="3.5.30")
 
@@ -37,3 +51,18 @@ def replay_of(last: ChunkHeader, index: int | None = None, stopped: str = "") ->
         raft_index=index,
         replayed=Replayed(snapshot_name(), last.number, last.at, stopped),
     )
+
+
+LAST = header()
+
+
+def lost_with_archive(seen_by: InstanceId = D, last: ChunkHeader = LAST) -> Example:
+    """Every disk is lost. The snapshot ends at index 850, and the archive goes on."""
+    return all_terminated(seen_by).seeing(log_archive=ending_with(last))
+
+
+def within_the_grace(seen_by: InstanceId = D, sight: LeaderView = LeaderView.LEADERLESS) -> Example:
+    since = NOW - timedelta(seconds=10)
+    own, other = (empty_report(each, sight=LeaderView.LEADERLESS, leaderless_since=since) for each in (D, E))
+    example = lost_with_archive(seen_by).seeing(reports=fresh(own, replace(other, sight=sight)), fleet=NOT_ASKED)
+    return example.remembering(leaderless_since=since)

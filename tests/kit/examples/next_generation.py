@@ -1,0 +1,16 @@
+"""The rescue of a survivor's data, and a disk that has fetched the next generation's snapshot."""
+
+from __future__ import annotations
+
+from agent.model.bucket.snapshot import Manifest, Origin, Rescued
+from agent.model.decision.tasks import TakeSnapshot
+from agent.model.host.disk import Data, Disk
+from agent.model.ids import GenerationNumber
+from tests.kit.examples.cluster import MEMBERS, POSITION, A
+
+OF_A = Rescued(A, MEMBERS[A], POSITION)
+STREAM = TakeSnapshot(GenerationNumber(1), Origin.RESCUE, OF_A)
+
+
+def fetched(source: Manifest) -> Disk:
+    return Disk(None, Data.ABSENT, seeds=frozenset({source.sha256}))
