@@ -5,8 +5,6 @@ The machine has a real block device for a data volume: a loop device, under the 
 
 from __future__ import annotations
 
-import json
-import os
 import shutil
 import subprocess
 import time
@@ -20,26 +18,19 @@ from agent.lab.aws.foundation import client
 from agent.lab.client import Lab
 from agent.lab.spec import IMDS_PORT, REGION
 from tests.delivery.booted import Booted, booted, copied, group_of_one
-from tests.delivery.test_systemd import AGENT, ETCD, TO_THE_LAB, configure, serves
+from tests.delivery.lab_instance import IN_A_CONTAINER, TO_THE_LAB, configure, identity_on, serves
+from tests.delivery.marks import ON_THE_IMAGE
+from tests.delivery.paths import CACHE, USER_DATA
+from tests.delivery.units import AGENT, ETCD, MOUNT, VOLUME
 from tests.kit.checkout import ROOT
 from tests.kit.etcd import versions
 from tests.kit.lab.harness import wait_until
 from tests.kit.manual.pages import Blocks, runs
 
-CACHE = ROOT / ".cache" / "delivery"
-VOLUME, MOUNT = "etcd-data-volume.service", "var-lib-etcd.mount"
+pytestmark = ON_THE_IMAGE
+
 RUNS = ("first", "second", "anew")
 NAME = "/dev/xvdb"
-USER_DATA = ROOT / "terraform-example/modules/etcd-cluster/user-data.sh.tftpl"
-
-pytestmark = [
-    pytest.mark.delivery,
-    pytest.mark.root,
-    pytest.mark.timeout(400),
-    pytest.mark.skipif(os.geteuid() != 0, reason="needs root"),
-    pytest.mark.skipif(shutil.which("systemd-nspawn") is None, reason="needs systemd-nspawn (systemd-container)"),
-    pytest.mark.skipif(not (CACHE / "image").exists(), reason="no image: run `make delivery`"),
-]
 
 
 # ---- what it is ------------------------------------------------------------------------------------------------------
@@ -288,20 +279,7 @@ def test_a_member_lives_on_its_volume_through_reboots(lab: Lab, disk: str, tmp_p
         assert identity_on(machine) == identity
 
 
-def identity_on(machine: Booted) -> dict[str, object]:
-    read: dict[str, object] = json.loads(machine.run("cat", "/var/lib/etcd/identity.json").stdout)
-    return read
-
-
 # ---- a volume that reads as random bytes -----------------------------------------------------------------------------
-
-
-IN_A_CONTAINER = """\
-# With any of these the container's boot ID, which systemd-nspawn mounts over the host's, would not be seen.
-ProtectControlGroups=no
-ProtectKernelTunables=no
-ProtectProc=default
-"""
 
 
 def encrypted(file: Path, text: bytes) -> None:

@@ -16,13 +16,12 @@ from agent.host.kept_volume import request_handover
 from agent.settings.loading import DEFAULT_PATH
 from packer.image import data_volume, manifest, volume_handover
 from packer.image.data_volume import EDGE, MIB, SAMPLE, STRIDE, GivenUp, NotBlank, Signature
-from tests.delivery.test_units import DEFAULTS, unit
+from tests.delivery.paths import PACKER
+from tests.delivery.units import DEFAULTS, unit
 from tests.kit.checkout import ROOT
 
-PACKER = ROOT / "packer"
 IMAGE = PACKER / "image"
 UNITS = IMAGE / "root/etc/systemd/system"
-TEMPLATES = ("etcd.pkr.hcl", "plugins.pkr.hcl")
 OLD_PACKER = ROOT / ".cache/delivery/packer/usr/bin/packer"
 SSH_FROM = 'ssh_from=["203.0.113.7/32"]'
 PACKAGE = "dist/packages/etcd-asg-agent_1.0~debian12_amd64.deb"

@@ -9,14 +9,15 @@ import json
 import shutil
 from pathlib import Path
 
-from tests.delivery import test_systemd
 from tests.delivery.booted import booted, copied, group_of_one
-from tests.delivery.test_systemd import CACHE, configure, serves, type_on
+from tests.delivery.lab_instance import configure, serves, type_on
+from tests.delivery.marks import ON_THE_TREE
+from tests.delivery.paths import CACHE
 from tests.kit.etcd import versions
 from tests.kit.lab.harness import wait_until
 from tests.kit.manual.pages import Blocks, runs
 
-pytestmark = test_systemd.pytestmark
+pytestmark = ON_THE_TREE
 
 
 @runs("install.md#2-install", "install.md#4-the-instance-role", "install.md#5-start", "install.md#logs")

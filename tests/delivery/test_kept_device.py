@@ -11,12 +11,12 @@ from pathlib import Path
 import pytest
 
 from packer.image.data_volume import LABEL
-from tests.delivery import test_data_volume
+from tests.delivery.loop_volume import ID, Done, ext4, prepare
+from tests.delivery.marks import ON_LOOP_DEVICES
 from tests.delivery.nitro import Disk, disk_in
-from tests.delivery.test_data_volume import ID, Done, ext4, prepare
 from tests.kit.lab.harness import stays
 
-pytestmark = test_data_volume.pytestmark
+pytestmark = ON_LOOP_DEVICES
 
 ANOTHER = f"{ID[:-1]}1"
 

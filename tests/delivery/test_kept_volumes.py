@@ -25,12 +25,13 @@ from agent.lab.client import Instance, Lab
 from agent.lab.spec import IMDS_PORT, REGION, LabSpec
 from agent.lab.toml import render
 from packer.image.data_volume import LABEL
-from tests.delivery import test_image
 from tests.delivery.booted import Booted, booted, layered
+from tests.delivery.lab_instance import IN_A_CONTAINER, TO_THE_LAB, identity_on, serves
+from tests.delivery.loop_volume import ext4
+from tests.delivery.marks import ON_THE_IMAGE
 from tests.delivery.nitro import Disk, disk_in, watched
-from tests.delivery.test_data_volume import ext4
-from tests.delivery.test_image import CACHE, IN_A_CONTAINER, MOUNT, USER_DATA, VOLUME, identity_on
-from tests.delivery.test_systemd import AGENT, ETCD, TO_THE_LAB, serves
+from tests.delivery.paths import CACHE, USER_DATA
+from tests.delivery.units import AGENT, ETCD, MOUNT, VOLUME
 from tests.kit.background import in_background
 from tests.kit.etcd import versions
 from tests.kit.lab import kept_volumes
@@ -38,7 +39,7 @@ from tests.kit.lab.harness import running_lab, wait_until
 from tests.kit.lab.recovery import PACE, QUICK
 from tests.kit.manual.pages import Blocks, runs
 
-pytestmark = test_image.pytestmark
+pytestmark = ON_THE_IMAGE
 
 ATTACH, HANDOVER, PATH = "etcd-kept-volume.service", "etcd-volume-handover.service", "etcd-volume-handover.path"
 NAMES = [f"/dev/{kind}{letter}" for kind in ("sd", "xvd") for letter in "bfgpz"]

@@ -17,35 +17,16 @@ from pathlib import Path
 import pytest
 
 from agent.lab.client import Instance, Lab
-from agent.lab.spec import IMDS_PORT, REGION
-from agent.lab.toml import render
 from tests.delivery.booted import Booted, booted, copied, group_of_one, install
-from tests.kit.checkout import ROOT
+from tests.delivery.lab_instance import configure, pid, serves, type_on, way_to
+from tests.delivery.marks import ON_THE_TREE
+from tests.delivery.paths import CACHE
+from tests.delivery.units import AGENT, ETCD
 from tests.kit.etcd import versions
 from tests.kit.lab.harness import stays, wait_until
-from tests.kit.manual.pages import Block, Blocks, runs
+from tests.kit.manual.pages import Blocks, runs
 
-CACHE = ROOT / ".cache" / "delivery"
-AGENT, ETCD = "etcd-asg-agent.service", "etcd.service"
-TO_THE_LAB = """\
-[Service]
-Environment=AWS_REGION={region} AWS_ENDPOINT_URL={endpoint} AWS_EC2_METADATA_SERVICE_ENDPOINT=http://{address}:{port}
-"""
-DROP_IN = f"""\
-{TO_THE_LAB}\
-# A stuck loop is to be noticed while a test waits for it.
-WatchdogSec=15
-TimeoutAbortSec=5
-"""
-
-pytestmark = [
-    pytest.mark.delivery,
-    pytest.mark.root,
-    pytest.mark.timeout(400),
-    pytest.mark.skipif(os.geteuid() != 0, reason="needs root"),
-    pytest.mark.skipif(shutil.which("systemd-nspawn") is None, reason="needs systemd-nspawn (systemd-container)"),
-    pytest.mark.skipif(not (CACHE / "tree").exists(), reason="no tree: run `make delivery`"),
-]
+pytestmark = ON_THE_TREE
 
 
 @pytest.fixture(scope="module")
@@ -78,16 +59,6 @@ def image(lab: Lab, instance: Instance, package: Path, tmp_path_factory: pytest.
     shutil.rmtree(root)
 
 
-def configure(root: Path, lab: Lab, instance: Instance, **etcd: int) -> None:
-    """What user data would write on this instance, and the way to the emulated AWS."""
-    sections = tomllib.loads((instance.folder / "config.toml").read_text())
-    sections["etcd"] = etcd
-    (root / "etc/etcd-asg-agent/config.toml").write_text(render(sections))
-    drop_in = root / f"etc/systemd/system/{AGENT}.d/lab.conf"
-    drop_in.parent.mkdir(exist_ok=True)
-    drop_in.write_text(DROP_IN.format(region=REGION, endpoint=lab.endpoint, address=instance.address, port=IMDS_PORT))
-
-
 @pytest.fixture(scope="module")
 def shared_machine(image: Path) -> Iterator[Booted]:
     with booted(image, "etcd-asg-agent-delivery") as machine:
@@ -103,10 +74,6 @@ def machine(shared_machine: Booted) -> Iterator[Booted]:
         yield shared_machine
 
 
-def pid(machine: Booted, unit: str) -> int:
-    return int(machine.show(unit, "MainPID"))
-
-
 def outside(machine: Booted, inside: int) -> int:
     """The process ID by which this process knows one of the container's."""
     for status in Path("/proc").glob("[0-9]*/status"):
@@ -118,10 +85,6 @@ def outside(machine: Booted, inside: int) -> int:
         if same and int(ids[-1]) == inside:
             return int(ids[1])
     raise AssertionError(f"no process {inside}")
-
-
-def serves(machine: Booted) -> bool:
-    return pid(machine, ETCD) > 0 and "no action is needed" in machine.show(AGENT, "StatusText")
 
 
 def restarts(machine: Booted) -> int:
@@ -188,17 +151,6 @@ def test_polkit_allows_nothing_else(machine: Booted) -> None:
     assert pid(machine, ETCD) == before
     machine.run("systemctl", "--no-ask-password", "start", ETCD, user="etcd")
     assert pid(machine, ETCD) == before
-
-
-def way_to(lab: Lab, instance: Instance) -> list[str]:
-    """Return the variables with which the unit's drop-in names the emulated AWS."""
-    text = TO_THE_LAB.format(region=REGION, endpoint=lab.endpoint, address=instance.address, port=IMDS_PORT)
-    return text.partition("Environment=")[2].split()
-
-
-def type_on(machine: Booted, lab: Lab, block: Block) -> str:
-    """Run a page's block as root, and return its output."""
-    return machine.run("env", *way_to(lab, lab.instances()[0]), "bash", "-euo", "pipefail", "-c", block.script).stdout
 
 
 def doctor(machine: Booted, lab: Lab, instance: Instance, *words: str, user: str = "", code: int = 0) -> dict[str, str]:

@@ -5,7 +5,7 @@ import subprocess
 
 import pytest
 
-from tests.delivery.test_image_files import PACKER, TEMPLATES
+from tests.delivery.paths import PACKER, TEMPLATES
 
 pytestmark = pytest.mark.delivery
 

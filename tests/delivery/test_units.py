@@ -1,6 +1,5 @@
 """The systemd units: systemd's own checks, and the settings that the agent relies on."""
 
-import configparser
 import inspect
 import json
 import re
@@ -12,21 +11,11 @@ import pytest
 
 from agent.daemon.run import SLOWEST_ROUND_SECONDS, slowest_round
 from agent.host import supervisor_systemd
-from agent.settings import loading
 from agent.settings.schema import DECLARED
-from tests.kit.checkout import ROOT
+from tests.delivery.units import DEFAULTS, UNITS, unit
 
-UNITS = ROOT / "systemd"
 ETCD, AGENT = "etcd.service", "etcd-asg-agent.service"
 USER = "etcd"
-DEFAULTS = loading.load(None, flags={"cluster.name": "prod", "storage.bucket": "acme"})
-
-
-def unit(name: str | Path) -> configparser.ConfigParser:
-    parsed = configparser.ConfigParser(strict=False, interpolation=None)
-    parsed.optionxform = str  # type: ignore[assignment, method-assign]
-    parsed.read_string((UNITS / name).read_text())
-    return parsed
 
 
 @pytest.mark.parametrize("name", [ETCD, AGENT])

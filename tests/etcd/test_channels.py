@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import socket
 import threading
 import time
 from collections.abc import Iterator
@@ -17,6 +16,7 @@ from agent.etcd.client import BATCH_DEADLINES, Deadlines, EtcdClient
 from agent.etcd.library import grpc, wire
 from agent.model.etcd.cluster import MemberStatus
 from agent.model.ids import ClientUrl
+from tests.etcd.dead_ports import dead_ports
 
 PATIENT = Deadlines(status=timedelta(seconds=30))
 
@@ -43,19 +43,9 @@ def answering() -> Iterator[list[ClientUrl]]:
         server.stop(0).wait()
 
 
-def ports(stack: ExitStack, count: int, *, accept: bool) -> list[ClientUrl]:
-    """Return ports that refuse a connection, or accept it and stay silent."""
-    sockets = [stack.enter_context(socket.socket()) for _ in range(count)]
-    for each in sockets:
-        each.bind(("127.0.0.1", 0))
-        if accept:
-            each.listen()
-    return [ClientUrl(f"http://127.0.0.1:{each.getsockname()[1]}") for each in sockets]
-
-
 def test_each_of_300_endpoints_is_asked(answering: list[ClientUrl]) -> None:
     with ExitStack() as stack, closing(EtcdClient(deadlines=PATIENT)) as etcd:
-        urls = [*answering[:20], *ports(stack, 260, accept=False), *answering[20:]]
+        urls = [*answering[:20], *dead_ports(stack, 260, accept=False), *answering[20:]]
         for _ in range(2):
             said = etcd.statuses(urls)
             assert list(said) == urls
@@ -68,7 +58,7 @@ def test_looking_for_listeners_starts_no_thread() -> None:
     with ExitStack() as stack, closing(EtcdClient(deadlines=PATIENT)) as etcd:
         stack.callback(threading.setprofile, threading.getprofile())
         threading.setprofile(lambda *_: started.add(threading.current_thread().name))
-        assert not etcd.listening(ports(stack, 300, accept=False))
+        assert not etcd.listening(dead_ports(stack, 300, accept=False))
     assert not started
 
 
@@ -76,6 +66,6 @@ def test_endpoints_that_hang_take_a_bounded_number_of_deadlines_and_count_as_lis
     asked: list[object] = []
     etcd = EtcdClient(deadlines=Deadlines(status=timedelta(seconds=0.1)), on_call=lambda *call: asked.append(call))
     with ExitStack() as stack, closing(etcd):
-        urls = ports(stack, 10 * BATCH_SIZE, accept=True)
+        urls = dead_ports(stack, 10 * BATCH_SIZE, accept=True)
         assert etcd.listening(urls) == set(urls)
     assert BATCH_SIZE <= len(asked) <= (BATCH_DEADLINES + 1) * BATCH_SIZE

@@ -31,7 +31,7 @@ from agent.model.faults import Refused, Unavailable
 from agent.model.ids import ClientUrl, MemberId, PeerUrl
 from agent.model.known import UnknownReason
 from agent.tls.mutual_handshakes import MutualHandshakes
-from tests.etcd.test_channels import ports
+from tests.etcd.dead_ports import dead_ports
 from tests.kit.checkout import ROOT
 from tests.kit.etcd.calls import (
     add_when_settled,
@@ -43,16 +43,14 @@ from tests.kit.etcd.calls import (
     succeeds,
     unavailable,
 )
-from tests.kit.etcd.cluster import Cluster, ServerTls, raise_alarm, running, wait_until
+from tests.kit.etcd.cluster import Cluster, raise_alarm, running, wait_until
 from tests.kit.etcd.files import put, restart_on
+from tests.kit.etcd.secured import DEADLINES, Secured, secured
 from tests.kit.etcd.versions import EtcdVersion
 from tests.kit.tls_material import Authority, Pair
 
 pytestmark = pytest.mark.etcd
 
-DEADLINES = Deadlines(
-    status=timedelta(seconds=3), read=timedelta(seconds=4), change=timedelta(seconds=10), metrics=timedelta(seconds=3)
-)
 SLACK_S = 10
 """Seconds that a busy machine may add to a deadline."""
 
@@ -82,7 +80,7 @@ def etcd(observed: CallLog) -> Iterator[EtcdClient]:
 @pytest.fixture
 def closed_port() -> Iterator[ClientUrl]:
     with ExitStack() as stack:
-        yield ports(stack, 1, accept=False)[0]
+        yield dead_ports(stack, 1, accept=False)[0]
 
 
 @pytest.fixture(scope="module")
@@ -270,45 +268,6 @@ def test_without_a_quorum_a_member_is_not_unreachable(etcd: Etcd, own_three: Clu
 
 
 # ---- TLS ------------------------------------------------------------------------------------------------------------
-
-
-@dataclass
-class Secured:
-    """A cluster of one behind TLS, with its CA and another CA."""
-
-    cluster: Cluster
-    ca: Authority
-    other_ca: Authority
-
-    @property
-    def endpoint(self) -> ClientUrl:
-        return self.cluster.servers[0].client_url
-
-    def client(self, ca: Authority | Path, pair: Pair | None = None) -> EtcdClient:
-        path = ca if isinstance(ca, Path) else ca.cert
-        files = TlsFiles(path, pair.cert, pair.key) if pair else TlsFiles(path)
-        return EtcdClient(tls=files, deadlines=DEADLINES)
-
-    def assert_local_fault(self, etcd: EtcdClient, endpoint: ClientUrl | None = None) -> None:
-        """Expect a local fault twice, because gRPC may answer the second call from its cache."""
-        for _ in range(2):
-            with unavailable(UnknownReason.OURS):
-                etcd.status(endpoint or self.endpoint)
-        etcd.close()
-
-
-def secured(
-    binary: Path, folder: Path, asks_for_certificates: bool = False, make: Callable[..., Pair] = Authority.issue
-) -> Iterator[Secured]:
-    ca, other_ca = Authority(folder, "ca"), Authority(folder, "other-ca")
-
-    def server_tls(addresses: tuple[str, ...]) -> ServerTls:
-        return ServerTls(make(ca, "server", addresses), ca.cert if asks_for_certificates else None)
-
-    data = folder / "data"
-    data.mkdir()
-    with running(binary, data, 1, server_tls) as cluster:
-        yield Secured(cluster, ca, other_ca)
 
 
 @pytest.fixture(scope="module")
@@ -629,7 +588,7 @@ def test_a_silent_port_times_out(etcd: Etcd) -> None:
 def test_channels_to_former_members_do_not_pile_up(etcd: EtcdClient, three: Cluster) -> None:
     endpoint = three.servers[0].client_url
     with ExitStack() as stack:
-        for former in ports(stack, 3 * MAX_CHANNELS, accept=False):
+        for former in dead_ports(stack, 3 * MAX_CHANNELS, accept=False):
             etcd.statuses([endpoint, former])
     assert len(etcd._links._open) <= MAX_CHANNELS
     assert etcd.status(endpoint).leader

@@ -20,8 +20,7 @@ from tests.kit.etcd.calls import add_when_settled, etcdctl
 from tests.kit.etcd.cluster import Server, running, wait_until
 from tests.kit.etcd.files import end, inspected, put
 from tests.kit.etcd.versions import EtcdVersion
-from tests.kit.task_rig import GENERATION, ME
-from tests.tasks.test_dispatch import rig_at
+from tests.kit.task_rig import GENERATION, ME, rig_at
 
 pytestmark = [pytest.mark.etcd, pytest.mark.long]
 

@@ -12,8 +12,8 @@ from agent.host.etcd_launch import EtcdSettings, etcd_environment, variable
 from agent.model.decision.actions import Launch
 from agent.model.etcd import flags
 from agent.model.ids import InstanceId, PeerUrl
+from tests.kit.etcd.flags import FLAG_CASES
 from tests.kit.etcd.versions import EtcdVersion, of_line
-from tests.model.etcd.test_flags import CASES
 
 pytestmark = [pytest.mark.etcd, pytest.mark.every_line]
 
@@ -31,7 +31,7 @@ def output_of(version: EtcdVersion, folder: Path, extra: dict[str, str]) -> str:
 
 def test_etcd_refuses_exactly_what_the_table_says(line: str, tmp_path: Path) -> None:
     version = of_line(line)
-    for extra, _ in CASES:
+    for extra, _ in FLAG_CASES:
         said = output_of(version, tmp_path, extra)
         refused = any(each.refused for each in flags.unfit_flags(extra, version.number[:2]))
         assert ("failed to list data directory" not in said) is refused, (extra, said)

@@ -23,26 +23,17 @@ from agent.host.etcd_launch import EtcdSettings
 from agent.interfaces import Host
 from agent.model.decision.actions import Launch
 from agent.model.faults import Refused, Unavailable
-from agent.model.host.disk import BROKEN_SUFFIX, Data, Disk, EtcdProcess, EtcdRunning, EtcdStopped, Identity, Stage
-from agent.model.ids import ClusterId, GenerationNumber, InstanceId, MemberId, Nonce, PeerUrl
+from agent.model.host.disk import BROKEN_SUFFIX, Data, Disk, EtcdProcess, EtcdRunning, EtcdStopped
+from agent.model.ids import InstanceId, Nonce, PeerUrl
 from agent.model.known import UnknownReason
 from agent.system import durable_files
 from agent.system.clock import SystemClock
+from tests.host.identities import FENCED, IDENTITY, MEMBER
 from tests.kit.crash_points import deaths
 from tests.kit.etcd.cluster import Server, _free_block, wait_until
 from tests.kit.etcd.files import a_tool_that, end
 from tests.kit.etcd.versions import EtcdVersion
 
-IDENTITY = Identity(
-    cluster="prod",
-    instance=InstanceId("i-0a"),
-    generation=GenerationNumber(3),
-    stage=Stage.STARTING,
-    nonce=Nonce("n1"),
-    peer_url=PeerUrl("http://10.0.0.1:2380"),
-)
-MEMBER = replace(IDENTITY, stage=Stage.MEMBER, member_id=MemberId(0xABC), cluster_id=ClusterId(0xDEF))
-FENCED = replace(MEMBER, stage=Stage.FENCED)
 WAL = "member/wal/0000000000000000-0000000000000000.wal"
 
 

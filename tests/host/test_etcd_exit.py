@@ -2,12 +2,10 @@
 
 from __future__ import annotations
 
-import os
 from pathlib import Path
 
 import pytest
 
-from agent.etcd.files.btree import Tree
 from agent.host.disk import DataRoot
 from agent.model.decision.actions import Launch
 from agent.model.etcd.members import Damaged, DataInspection
@@ -15,17 +13,10 @@ from agent.model.host.disk import EtcdStopped
 from agent.model.ids import InstanceId
 from agent.system.clock import SystemClock
 from tests.kit.etcd.cluster import running, wait_until
-from tests.kit.etcd.files import a_host, copied, end, put
+from tests.kit.etcd.files import a_host, copied, end, put, spoil_first_leaf_of_the_keys
 from tests.kit.etcd.versions import LINES, of_line
 
 pytestmark = [pytest.mark.etcd, pytest.mark.long]
-
-
-def spoil_first_leaf_of_the_keys(database: Path) -> None:
-    with database.open("r+b", buffering=0) as file:
-        tree = Tree(file.fileno())
-        leaf = next(each for each in tree.pages(tree.buckets()[b"key"]) if not each.is_branch)
-        os.pwrite(file.fileno(), b"\xa5" * 16, leaf.offset)
 
 
 @pytest.mark.parametrize("line", LINES)

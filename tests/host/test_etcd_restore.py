@@ -19,12 +19,11 @@ from agent.model.faults import Refused, Unavailable
 from agent.model.ids import PeerUrl
 from agent.model.known import UnknownReason
 from tests.kit.etcd.cluster import running
-from tests.kit.etcd.files import a_tool_that, put
+from tests.kit.etcd.files import a_tool_that, put, restore_as_one_of_three
 from tests.kit.etcd.versions import EtcdVersion
 
 pytestmark = pytest.mark.etcd
 
-INITIAL_MEMBERS = tuple((name, PeerUrl(f"http://127.0.0.1:{port}")) for name, port in (("a", 9), ("b", 10), ("c", 11)))
 BUMP = 1000
 
 
@@ -48,20 +47,6 @@ def taken(version: EtcdVersion, tmp_path_factory: pytest.TempPathFactory) -> Tak
         return Taken(path, 51, etcd.count_keys(endpoint, 51), etcd.hash_kv(endpoint, 51))
 
 
-def restored(version: EtcdVersion, snapshot: Path, into: Path, bump: int = 0) -> Path:
-    restore(
-        restore_tool(version.etcd),
-        snapshot,
-        into,
-        name="a",
-        peer_url=dict(INITIAL_MEMBERS)["a"],
-        token="prod-000002-x",
-        initial_cluster=INITIAL_MEMBERS,
-        bump_revision=bump,
-    )
-    return into
-
-
 @pytest.mark.parametrize("with_trailer", [True, False])
 @pytest.mark.every_line
 def test_what_is_restored_is_what_was_taken_with_and_without_the_trailer(
@@ -70,7 +55,7 @@ def test_what_is_restored_is_what_was_taken_with_and_without_the_trailer(
     snapshot = tmp_path / "snapshot.db"
     content = taken.path.read_bytes()
     snapshot.write_bytes(content if with_trailer else content[:-32])
-    data = restored(version, snapshot, tmp_path / "data")
+    data = restore_as_one_of_three(version, snapshot, tmp_path / "data")
     with scratch_etcd(version.etcd, data, "a", force_new_cluster=True) as endpoint:
         assert etcd.hash_kv(endpoint, taken.revision) == taken.hash
         assert etcd.count_keys(endpoint, taken.revision) == taken.keys == 50
@@ -81,7 +66,7 @@ def test_what_is_restored_is_what_was_taken_with_and_without_the_trailer(
 def test_after_a_bump_old_revisions_are_compacted(
     version: EtcdVersion, taken: Taken, etcd: EtcdClient, tmp_path: Path
 ) -> None:
-    data = restored(version, taken.path, tmp_path / "data", bump=BUMP)
+    data = restore_as_one_of_three(version, taken.path, tmp_path / "data", bump=BUMP)
     with (
         scratch_etcd(version.etcd, data, "a", force_new_cluster=True) as endpoint,
         pytest.raises(Refused, match="has been compacted"),
@@ -96,7 +81,7 @@ def test_the_empty_snapshot_gives_an_etcd_without_keys_at_the_bumped_revision(
     snapshot = tmp_path / "snapshot.db"
     snapshot.write_bytes(b"".join(empty_snapshot()))
     for times in (1, 2):  # a snapshot of that etcd is bumped from there
-        data = restored(version, snapshot, tmp_path / f"data-{times}", bump=BUMP)
+        data = restore_as_one_of_three(version, snapshot, tmp_path / f"data-{times}", bump=BUMP)
         with scratch_etcd(version.etcd, data, "a", force_new_cluster=True) as endpoint:
             assert (etcd.status(endpoint).revision, etcd.count_keys(endpoint, 0)) == (times * BUMP, 0)
             snapshot.write_bytes(b"".join(etcd.snapshot(endpoint)))
@@ -113,14 +98,14 @@ def test_support_for_a_bump_is_read_from_the_tools_help(version: EtcdVersion, tm
 def test_nothing_is_restored_over_anything(version: EtcdVersion, taken: Taken, tmp_path: Path) -> None:
     (tmp_path / "data").mkdir()
     with pytest.raises(Refused, match="already exists"):
-        restored(version, taken.path, tmp_path / "data")
+        restore_as_one_of_three(version, taken.path, tmp_path / "data")
     assert list((tmp_path / "data").iterdir()) == []
 
 
 def test_a_file_that_is_no_snapshot_is_refused_with_the_tools_message(version: EtcdVersion, tmp_path: Path) -> None:
     (tmp_path / "garbage.db").write_bytes(os.urandom(100_000))
     with pytest.raises(Refused, match=r"snapshot restore failed \(\d+\): .*failed to open database") as raised:
-        restored(version, tmp_path / "garbage.db", tmp_path / "data")
+        restore_as_one_of_three(version, tmp_path / "garbage.db", tmp_path / "data")
     assert raised.value.unknown.why is UnknownReason.FAILED
     assert not (tmp_path / "data").exists()
 
@@ -151,7 +136,7 @@ def test_the_tool_is_found_beside_etcd_or_beside_its_link_target(
 
 
 def test_a_copy_is_the_same_and_shares_no_file(version: EtcdVersion, taken: Taken, tmp_path: Path) -> None:
-    data = restored(version, taken.path, tmp_path / "data")
+    data = restore_as_one_of_three(version, taken.path, tmp_path / "data")
     (data / "member" / "wal" / "0.tmp").write_bytes(b"x" * 1000)
     copy_data_dir(data, tmp_path / "copy")
     files = [path.relative_to(data) for path in data.rglob("*") if path.is_file() and path.suffix != ".tmp"]

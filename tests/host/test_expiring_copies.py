@@ -22,7 +22,7 @@ from agent.host.expiring_copies import NOTE
 from agent.model.faults import Refused
 from agent.model.ids import VolumeId
 from agent.system.clock import SystemClock
-from tests.host.test_client import FENCED
+from tests.host.identities import FENCED
 from tests.kit.crash_points import deaths
 from tests.kit.etcd.cluster import running, wait_until
 from tests.kit.etcd.files import a_host, await_cluster_version, corrupt_log, end, inspected, put, restart_on

@@ -18,20 +18,18 @@ from agent.etcd.files import wal
 from agent.etcd.files.inspection import SegmentCache, inspect_files, read_files
 from agent.etcd.files.records import ENTRY, ChangeKind
 from agent.etcd.files.rescue_copy import _append, mark_committed, prepare
-from agent.etcd.library import etcdrpc
 from agent.etcd.protobuf_fields import encode_ints, encode_varint
 from agent.host.etcd_restore import copy_data_dir
 from agent.host.scratch_etcd import scratch_etcd
 from agent.model.faults import Refused, Unavailable, Unusable
 from tests.kit.checkout import ROOT
 from tests.kit.etcd import versions
-from tests.kit.etcd.calls import by_leadership, confirmed
-from tests.kit.etcd.cluster import Server, running, wait_until
+from tests.kit.etcd.calls import confirmed
+from tests.kit.etcd.cluster import running, wait_until
 from tests.kit.etcd.files import (
     a_tool_that,
     await_cluster_version,
     boot,
-    client_of,
     copied,
     corrupt_log,
     end,
@@ -41,6 +39,7 @@ from tests.kit.etcd.files import (
     put,
     serving,
 )
+from tests.kit.etcd.unmarked_commit import follower_with_an_unmarked_commit
 from tests.kit.etcd.versions import EtcdVersion
 
 pytestmark = pytest.mark.etcd
@@ -108,33 +107,6 @@ def test_running_members_accept_a_plain_copy_and_reject_a_prepared_one(version: 
         plain = copied(stopped.data, tmp_path / "plain")
         with serving(version, plain, alone=False) as endpoint:
             assert keys(endpoint) == {b"later"}
-
-
-def follower_with_an_unmarked_commit(version: EtcdVersion, folder: Path) -> tuple[Path, set[bytes]]:
-    """A follower's data, whose last entry was acknowledged and is not marked as committed; and the acknowledged keys.
-
-    The follower may learn of the commit before it is killed. The long batch interval keeps that off its disk.
-    """
-    with running(version.etcd, folder, 3, ETCD_BACKEND_BATCH_INTERVAL="1h") as cluster:
-        leader, survivor, behind = by_leadership(cluster)
-        behind.freeze()
-        acknowledged = killed_at_the_last_acknowledgement(leader, survivor, [f"k{number:02d}" for number in range(40)])
-    found = inspected(survivor.data)
-    assert found.position.last_index > found.position.committed_index
-    return survivor.data, acknowledged
-
-
-def killed_at_the_last_acknowledgement(leader: Server, survivor: Server, names: list[str]) -> set[bytes]:
-    client = client_of(leader.client_url)
-    for name in names:
-        client.kvstub.Put(etcdrpc.PutRequest(key=name.encode(), value=b"v"), timeout=20)
-    for server in (leader, survivor):
-        assert server.process is not None
-        os.kill(server.process.pid, signal.SIGKILL)
-    leader.kill()
-    survivor.kill()
-    client.close()
-    return {name.encode() for name in names}
 
 
 def test_marking_writes_one_record_that_etcd_reads_and_is_idempotent(version: EtcdVersion, copy: Path) -> None:

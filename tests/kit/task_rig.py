@@ -5,6 +5,7 @@ As a script it runs the pickled `DoomedTask` on stdin, in a process that can be 
 
 from __future__ import annotations
 
+import itertools
 import os
 import pickle
 import signal
@@ -12,8 +13,8 @@ import subprocess
 import sys
 import threading
 import time
-from collections.abc import Callable
-from contextlib import suppress
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager, suppress
 from dataclasses import dataclass
 from datetime import timedelta
 from pathlib import Path
@@ -26,8 +27,8 @@ from agent.bucket.snapshot_store import SnapshotStore
 from agent.etcd.client import EtcdClient
 from agent.host.disk import DataRoot
 from agent.host.scratch_database import ReplayEtcd
-from agent.model.bucket.snapshot import Manifest, Origin
-from agent.model.decision.tasks import Task
+from agent.model.bucket.snapshot import Manifest, Origin, Rescued, RestoreTestResult
+from agent.model.decision.tasks import RescueLog, RestoreTest, Task
 from agent.model.ids import ClientUrl, GenerationNumber, InstanceId
 from agent.model.policy import Policy
 from agent.system.clock import SystemClock
@@ -36,6 +37,8 @@ from agent.tasks.dispatch import Tasks
 from agent.tasks.replay import ArchiveTasks
 from tests.kit.aws.moto_server import REAL, REGION
 from tests.kit.checkout import ROOT
+from tests.kit.etcd.files import file_digests, inspected, restore_alone, serving
+from tests.kit.etcd.versions import EtcdVersion
 
 NO_ETCD = ClientUrl("http://127.0.0.1:9")
 GENERATION = GenerationNumber(1)
@@ -132,3 +135,41 @@ if __name__ == "__main__":
     doomed: DoomedTask = pickle.load(sys.stdin.buffer)  # noqa: S301 - from the test itself
     threading.Thread(target=_die_at, args=(doomed.moment, doomed.where.root), daemon=True).start()
     TaskRig(doomed.where).run(doomed.task)
+
+clusters = (f"tasks-{number}" for number in itertools.count(1))
+
+
+def rig_at(root: Path, version: EtcdVersion, endpoint: ClientUrl = NO_ETCD) -> TaskRig:
+    """Return a rig with its own cluster name, so that tests share no objects."""
+    return TaskRig(Placement(root, next(clusters), version.etcd, endpoint))
+
+
+@contextmanager
+def served_again(rig: TaskRig, version: EtcdVersion, manifest: Manifest, folder: Path) -> Iterator[ClientUrl]:
+    """Fetch, restore and serve the snapshot of this manifest."""
+    rig.store.fetch(manifest, folder / "snapshot.db")
+    with serving(
+        version, restore_alone(version.etcd, folder / "snapshot.db", folder / "data"), alone=False
+    ) as endpoint:
+        yield endpoint
+
+
+def rescue_of(rig: TaskRig) -> RescueLog:
+    found = inspected(rig.root.data)
+    return RescueLog(GENERATION, Rescued(ME, found.member_id, found.position))
+
+
+def moved_in(rig: TaskRig, data: Path) -> tuple[RescueLog, dict[str, tuple[str, int]]]:
+    rig.root.data.parent.mkdir(exist_ok=True)
+    data.rename(rig.root.data)
+    return rescue_of(rig), file_digests(rig.root.data)
+
+
+def run_restore_test(rig: TaskRig, manifest: Manifest) -> tuple[RestoreTestResult, str]:
+    """Run a restore test, and return the result that it stored."""
+    assert rig.run(RestoreTest(manifest.name)) == manifest
+    record = rig.bucket.last_restore_test()
+    assert record is not None
+    assert (record.name, record.instance) == (manifest.name, ME)
+    assert rig.left_in_scratch == []
+    return record.result, record.detail

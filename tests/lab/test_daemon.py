@@ -22,6 +22,7 @@ from agent.lab.machines.network import table_name
 from agent.lab.spec import CLOUD_PORT, LabError, LabSpec
 from tests.kit.lab.fixtures import STAND_IN
 from tests.kit.lab.harness import wait_until
+from tests.lab.command_line import lab_command, run_lab
 
 pytestmark = [pytest.mark.lab, pytest.mark.long, pytest.mark.timeout(400)]
 SPEC = LabSpec(instances=2, agent_command=STAND_IN, etcd=sys.executable).with_pace(boot_s=0.1)
@@ -31,14 +32,6 @@ SPEC = LabSpec(instances=2, agent_command=STAND_IN, etcd=sys.executable).with_pa
 def folder(tmp_path: Path) -> Iterator[Path]:
     yield tmp_path / "lab"
     clean_up(tmp_path / "lab")
-
-
-def command(*arguments: str, folder: Path) -> list[str]:
-    return [sys.executable, "-m", "agent.cli", "lab", *arguments, "--state-dir", str(folder)]
-
-
-def run(*arguments: str, folder: Path) -> subprocess.CompletedProcess[str]:
-    return subprocess.run(command(*arguments, folder=folder), capture_output=True, text=True, timeout=120, check=False)
 
 
 def start(folder: Path, spec: LabSpec = SPEC) -> Lab:
@@ -106,7 +99,7 @@ def test_two_labs_live_side_by_side(tmp_path: Path) -> None:
 
 def test_a_second_up_is_refused(folder: Path) -> None:
     start(folder)
-    again = run("up", folder=folder)
+    again = run_lab("up", folder=folder)
     assert (again.returncode, again.stdout) == (1, "")
     assert "already up" in again.stderr
     assert "Traceback" not in again.stderr
@@ -123,9 +116,9 @@ def test_a_daemon_that_dies_takes_its_machines_along_and_down_cleans_up(folder: 
     with pytest.raises(LabError, match="a lab died"):
         Lab.start(SPEC, folder)
     lab._await_end()
-    assert "down" in run("status", folder=folder).stderr
-    assert "down" in run("up", "--etcd", sys.executable, folder=folder).stderr
-    assert run("down", folder=folder).stdout == "the lab is down\n"
+    assert "down" in run_lab("status", folder=folder).stderr
+    assert "down" in run_lab("up", "--etcd", sys.executable, folder=folder).stderr
+    assert run_lab("down", folder=folder).stdout == "the lab is down\n"
     assert_nothing_left(lab, pids)
 
 
@@ -198,7 +191,7 @@ with cloud.lock:
 
 def test_ctrl_c_during_up_is_clean(folder: Path) -> None:
     up = subprocess.Popen(
-        command("up", "--boot", "30", folder=folder), stderr=subprocess.PIPE, text=True, start_new_session=True
+        lab_command("up", "--boot", "30", folder=folder), stderr=subprocess.PIPE, text=True, start_new_session=True
     )
     wait_until(lambda: sweep.read_state(folder), 30, "the daemon")
     pid = (sweep.read_state(folder) or {})["pid"]
@@ -230,17 +223,17 @@ def test_a_daemon_that_ends_while_it_starts_leaves_no_rule_behind(
 def test_the_command_line_shows_and_changes_a_lab(folder: Path) -> None:
     lab = start(folder)
     first, second = lab.instances()
-    assert first.id in run("status", folder=folder).stdout
-    status = json.loads(run("status", "--json", folder=folder).stdout)
+    assert first.id in run_lab("status", folder=folder).stdout
+    status = json.loads(run_lab("status", "--json", folder=folder).stdout)
     assert [instance["id"] for instance in status["instances"]] == [first.id, second.id]
-    assert run("logs", first.id[2:], folder=folder).stdout == "up\n"
-    assert run("terminate", first.id[2:], folder=folder).stdout == f"terminated {first.id}\n"
-    assert run("scale", "1", folder=folder).returncode == 0
-    ambiguous = run("wipe", "i-", folder=folder)
+    assert run_lab("logs", first.id[2:], folder=folder).stdout == "up\n"
+    assert run_lab("terminate", first.id[2:], folder=folder).stdout == f"terminated {first.id}\n"
+    assert run_lab("scale", "1", folder=folder).returncode == 0
+    ambiguous = run_lab("wipe", "i-", folder=folder)
     assert (ambiguous.returncode, len(ambiguous.stderr.splitlines())) == (1, 1)
-    assert run("down", folder=folder).stdout == "the lab is down\n"
-    assert run("down", folder=folder).stdout == f"no lab was up in {folder}\n"
-    gone = run("status", folder=folder)
+    assert run_lab("down", folder=folder).stdout == "the lab is down\n"
+    assert run_lab("down", folder=folder).stdout == f"no lab was up in {folder}\n"
+    gone = run_lab("status", folder=folder)
     assert (gone.returncode, gone.stderr) == (1, f"lab: no lab is up in {folder}: run `lab up` first\n")
 
 
@@ -254,7 +247,7 @@ def test_the_command_line_shows_and_changes_a_lab(folder: Path) -> None:
     ],
 )
 def test_bad_arguments_are_refused_in_one_line(folder: Path, arguments: tuple[str, ...], complaint: str) -> None:
-    refused = run("up", *arguments, folder=folder)
+    refused = run_lab("up", *arguments, folder=folder)
     assert refused.returncode == 1
     assert refused.stderr.startswith(f"lab: {complaint}")
     assert len(refused.stderr.splitlines()) == 1
@@ -262,17 +255,17 @@ def test_bad_arguments_are_refused_in_one_line(folder: Path, arguments: tuple[st
 
 
 def test_static_members_are_unknown_to_ec2_and_end_with_the_lab(folder: Path, etcd_binary: str) -> None:
-    said = run("up", "--old-cluster", "3", "--instances", "1", "--etcd", etcd_binary, folder=folder)
+    said = run_lab("up", "--old-cluster", "3", "--instances", "1", "--etcd", etcd_binary, folder=folder)
     lab = Lab.attach(folder)
     assert f"adopt http://{lab.servers()['old-1'].address}:2379 --dry-run" in said.stdout
     assert {each.address for each in lab.servers().values()}.isdisjoint(each.address for each in lab.instances())
-    assert run("kill-etcd", "old-1", folder=folder).stdout == "killed etcd on old-1\n"
-    assert "ended (exit -9)" in run("status", folder=folder).stdout
-    assert "old-1 is no instance" in run("wipe", "old-1", folder=folder).stderr
-    assert run("start", "old-1", folder=folder).stdout == "started old-1\n"
-    assert "already runs" in run("start", "old-1", folder=folder).stderr
+    assert run_lab("kill-etcd", "old-1", folder=folder).stdout == "killed etcd on old-1\n"
+    assert "ended (exit -9)" in run_lab("status", folder=folder).stdout
+    assert "old-1 is no instance" in run_lab("wipe", "old-1", folder=folder).stderr
+    assert run_lab("start", "old-1", folder=folder).stdout == "started old-1\n"
+    assert "already runs" in run_lab("start", "old-1", folder=folder).stderr
     wait_until(lab.servers()["old-1"].role, 60, "the restarted member to answer")
-    assert "etcd" in run("logs", "old-1", folder=folder).stdout
+    assert "etcd" in run_lab("logs", "old-1", folder=folder).stdout
     pids = everything(lab)
     assert len(pids) >= 4, "three members and an agent"
     lab.down()

@@ -24,3 +24,7 @@ class Rewriter(Shell):
     ) -> int:
         asks = confirmed and (lambda _plan: confirmed())
         return recover_records(self.tools, "an operator", "a test", asks, without, as_json={} if as_json else None)
+
+
+NOTICED = 400
+"""Seconds within which the leader's agent lists the generations again."""

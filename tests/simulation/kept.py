@@ -277,3 +277,7 @@ class KeptMixedPromises(MixedPromises, KeptPromises):
 
 def _is_copy(machine: Machine) -> bool:
     return machine.identity is not None and machine.identity.volume not in (None, machine.volume)
+
+
+def nothing_is_lost(sim: KeptSim) -> bool:
+    return bool(sim.acknowledged()) and sim.acknowledged() <= sim.kept()

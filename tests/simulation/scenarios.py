@@ -248,3 +248,28 @@ def calls_during(sim: Sim, seconds: float, *services: str) -> list[int]:
         agent.calls.clear()
     sim.run(seconds)
     return [sum(agent.calls[each] for each in services) for agent in sim.agents.values()]
+
+
+def a_stopped_survivor(sim: Sim) -> str:
+    """Leave one disk, whose log must be rescued from a copy."""
+    survivor, *others = sim.live()
+    sim.run(10)
+    sim.stop(survivor)
+    lose(sim, *others)
+    sim.reboot(survivor)
+    replace_the_lost(sim, within=5)
+    return survivor
+
+
+def in_generation_2(begin: Begin, seed: int = 0) -> Sim:
+    sim = backed_up(begin, seed)
+    lose(sim, *sim.live()[:2])
+    replace_the_lost(sim)
+    recovers(sim)
+    sim.run_until(lambda: bool(snapshots(sim, 2)), 60)
+    return sim
+
+
+def the_instance_is_terminated(sim: Sim, name: InstanceId) -> None:
+    sim.terminate(name)
+    sim.launch(after=sim.random.uniform(0, 30))

@@ -14,6 +14,7 @@ from tests.simulation.machines import Broken
 from tests.simulation.scenarios import (
     HOST_FAULTS,
     Begin,
+    a_stopped_survivor,
     alert_of,
     archive,
     archive_chunks,
@@ -97,17 +98,6 @@ def test_a_replay_that_fails_on_every_instance_is_no_proof(begin: Begin, output:
     sim.scratch_failure = lambda _: None
     recovers(sim)
     assert shipped <= sim.kept()
-
-
-def a_stopped_survivor(sim: Sim) -> str:
-    """Leave one disk, whose log must be rescued from a copy."""
-    survivor, *others = sim.live()
-    sim.run(10)
-    sim.stop(survivor)
-    lose(sim, *others)
-    sim.reboot(survivor)
-    replace_the_lost(sim, within=5)
-    return survivor
 
 
 @each_host_fault

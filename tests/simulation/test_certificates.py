@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable
 from datetime import timedelta
 
 import pytest
@@ -11,11 +10,11 @@ from agent.decide.polling import TRUST_EVERY
 from agent.model.decision.actions import Wait
 from agent.model.decision.reasons import Blocker
 from agent.model.host.certificates import Authorities
-from agent.model.ids import InstanceId
 from tests.simulation.fake_certificates import LIFE
 from tests.simulation.fake_services import Faults
 from tests.simulation.scenarios import Begin, a_follower, decision_of, seeds, set_faults, whole
 from tests.simulation.sim import Sim
+from tests.simulation.tls_scenarios import all_trust, most_away, reloads
 
 SEEDS = seeds(1)
 BOTH, ISSUING, ALONE = Authorities((1, 2), 1), Authorities((1, 2), 2), Authorities((2,), 2)
@@ -25,30 +24,9 @@ def certified(begin: Begin, seed: int, instances: int = 3) -> Sim:
     return whole(begin, seed, instances, certified=True)
 
 
-def all_trust(sim: Sim, *numbers: int) -> bool:
-    return all(each.trusts == frozenset(numbers) for each in sim.machines.values() if each.running)
-
-
 def all_show(sim: Sim, number: int) -> bool:
     issued = [each.issued for each in sim.machines.values() if each.running]
     return all(each is not None and each.authorities.issuer == number for each in issued)
-
-
-def reloads(sim: Sim) -> list[InstanceId]:
-    """Return the instances whose etcd was restarted, in order."""
-    return [InstanceId(line.split()[1]) for line in sim.story if " reload-authorities: ReloadEtcd" in line]
-
-
-def most_away(sim: Sim, until: Callable[[], bool], within: float) -> int:
-    """Run until the condition holds, and return the most members that were down at once."""
-    seen = [0]
-
-    def look() -> bool:
-        seen.append(sum(not each.running for each in sim.machines.values()))
-        return until()
-
-    sim.run_until(look, within)
-    return max(seen)
 
 
 @pytest.mark.parametrize("seed", SEEDS)

@@ -2,25 +2,12 @@
 
 from __future__ import annotations
 
-from datetime import timedelta
-
 import pytest
 
-from agent.model.aws.dns import DnsNames
+from tests.simulation.dns_scenarios import NAMES, published, serving
 from tests.simulation.scenarios import Begin, calls_during, lose, seeds, set_faults, whole
-from tests.simulation.sim import Sim
 
 SEEDS = seeds(2)
-NAMES = DnsNames("etcd.internal.", timedelta(seconds=30))
-
-
-def published(sim: Sim) -> set[str]:
-    found = sim.zone.get(NAMES.watched[0])
-    return set() if found is None else set(found.values)
-
-
-def serving(sim: Sim) -> set[str]:
-    return {sim.machines[name].ip for name in sim.live()}
 
 
 @pytest.mark.parametrize("seed", SEEDS)

@@ -13,7 +13,7 @@ from agent.model.bucket.handover import Phase
 from agent.model.decision.reasons import Reason
 from agent.model.faults import Refused
 from tests.kit.selection import only
-from tests.simulation.emptied_bucket import Rewriter
+from tests.simulation.emptied_bucket import NOTICED, Rewriter
 from tests.simulation.handovers import PROOF, check_outcome, ready_for
 from tests.simulation.kept import KeptSim
 from tests.simulation.machines import Crash
@@ -23,6 +23,7 @@ from tests.simulation.scenarios import (
     alert_of,
     backed_up,
     decision_of,
+    in_generation_2,
     lose,
     members,
     recovers,
@@ -32,9 +33,6 @@ from tests.simulation.scenarios import (
 )
 from tests.simulation.sim import Sim
 from tests.simulation.unmanaged import MixedSim, Naming
-
-NOTICED = 400
-"""Seconds within which the leader's agent lists the generations again."""
 
 
 def is_alerted(sim: Sim) -> bool:
@@ -50,15 +48,6 @@ def emptied(sim: Sim, prefix: str = "") -> Sim:
 
 def all_serve(sim: Sim) -> bool:
     return sim.leader(sim.current()) is not None and set(sim.serving(sim.current())) == set(sim.current().members)
-
-
-def in_generation_2(begin: Begin, seed: int = 0) -> Sim:
-    sim = backed_up(begin, seed)
-    lose(sim, *sim.live()[:2])
-    replace_the_lost(sim)
-    recovers(sim)
-    sim.run_until(lambda: bool(snapshots(sim, 2)), 60)
-    return sim
 
 
 def with_a_replaced_member(begin: Begin) -> tuple[Sim, str]:

@@ -13,16 +13,14 @@ from agent.model.bucket.snapshot import Manifest
 from tests.kit.selection import only
 from tests.simulation import quarantine_promises
 from tests.simulation.features import Feature
-from tests.simulation.kept import KeptSim
+from tests.simulation.fixtures import Kept
+from tests.simulation.kept import KeptSim, nothing_is_lost
 from tests.simulation.logs import acknowledged
 from tests.simulation.machines import Broken
 from tests.simulation.scenarios import a_follower, archive, lose, recovers, replace_the_lost, seeds, set_faults
 from tests.simulation.seeds import Trial, play
-from tests.simulation.test_kept_volumes import Kept, kept, nothing_is_lost  # noqa: F401 - a fixture
 from tests.simulation.volume_faults import VOLUME_FAULTS, VolumeFaults
 from tests.simulation.walk import FAULTS, draw
-
-# ruff: noqa: F811
 
 DAY = 90
 """Seconds: enough for a generation's first snapshot, and for the expiry after it."""

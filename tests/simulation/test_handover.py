@@ -13,9 +13,9 @@ from agent.cli.adopt.plan.values import Await, Refusal
 from agent.model.bucket.handover import Phase
 from agent.model.ids import InstanceId
 from tests.kit.selection import only
-from tests.simulation.conftest import LAST_LINES
 from tests.simulation.fake_services import LATEST
 from tests.simulation.features import Feature
+from tests.simulation.fixtures import LAST_LINES
 from tests.simulation.handovers import (
     BACK,
     ENDS,

@@ -2,44 +2,20 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterator
-
 import pytest
 
 from agent.model.decision.reasons import Reason
 from agent.model.ids import InstanceId
 from tests.kit.selection import only
-from tests.simulation.conftest import LAST_LINES
 from tests.simulation.features import Feature
-from tests.simulation.kept import VOLUME_WAIT, KeptSim
+from tests.simulation.fixtures import LAST_LINES, Kept
+from tests.simulation.kept import VOLUME_WAIT, KeptSim, nothing_is_lost
 from tests.simulation.scenarios import alert_of, lose, recovers, replace_the_lost, seeds
 from tests.simulation.seeds import play, trial_of
-
-Kept = Callable[..., KeptSim]
 
 
 def alerts_on_missing_volume(sim) -> bool:
     return Reason.VOLUME_MISSING in map(alert_of, sim.agents.values())
-
-
-@pytest.fixture
-def kept() -> Iterator[Kept]:
-    """`kept(seed)` returns a cluster that has been serving for a while."""
-    begun: list[KeptSim] = []
-
-    def new(seed: int, instances: int = 3, *, keeps: bool = True) -> KeptSim:
-        begun.append(sim := KeptSim(seed, instances, keeps=keeps))
-        sim.run_until(sim.whole, within=120)
-        sim.run(20)
-        return sim
-
-    yield new
-    for sim in begun:
-        print("\n".join(sim.story[-LAST_LINES:]))  # noqa: T201 - shown where a test fails
-
-
-def nothing_is_lost(sim: KeptSim) -> bool:
-    return bool(sim.acknowledged()) and sim.acknowledged() <= sim.kept()
 
 
 def comes_to_rest(sim: KeptSim, *gone: InstanceId, within: float = 400) -> None:

@@ -13,9 +13,17 @@ import pytest
 from tests.simulation.agents import Agent
 from tests.simulation.archive_scenarios import all_are_lost, archived, series_of, the_shipper, writes_in_the_archive
 from tests.simulation.logs import acknowledged
-from tests.simulation.scenarios import Begin, Death, keep_little, snapshots, the_agent_alone, the_instance, will_die
+from tests.simulation.scenarios import (
+    Begin,
+    Death,
+    keep_little,
+    snapshots,
+    the_agent_alone,
+    the_instance,
+    the_instance_is_terminated,
+    will_die,
+)
 from tests.simulation.sim import Sim
-from tests.simulation.test_recovery_crashes import the_instance_is_terminated
 
 LONG = pytest.mark.long
 WITH_ITS_DISK = [the_agent_alone, pytest.param(the_instance, marks=LONG)]

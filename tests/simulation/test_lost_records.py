@@ -21,7 +21,7 @@ from agent.model.observation import OPERATOR, Observation
 from agent.summary.lost_writes import wholly_lost
 from tests.kit.selection import only
 from tests.simulation import operators
-from tests.simulation.emptied_bucket import Rewriter
+from tests.simulation.emptied_bucket import NOTICED, Rewriter
 from tests.simulation.final_state import follows_status
 from tests.simulation.handovers import PROOF, check_outcome, ready_for
 from tests.simulation.kept import KeptMixedSim, KeptSim
@@ -29,6 +29,7 @@ from tests.simulation.scenarios import (
     Begin,
     alert_of,
     backed_up,
+    in_generation_2,
     lose,
     recovers,
     replace_the_lost,
@@ -36,7 +37,6 @@ from tests.simulation.scenarios import (
     snapshots,
 )
 from tests.simulation.sim import Sim
-from tests.simulation.test_emptied_bucket import NOTICED, in_generation_2
 from tests.simulation.unmanaged import MixedSim, Naming
 
 

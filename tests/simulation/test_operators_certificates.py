@@ -9,10 +9,10 @@ from agent.model.decision.actions import Wait
 from agent.model.decision.reasons import Blocker
 from agent.model.host.tls import Port
 from tests.simulation.agents import Agent
+from tests.simulation.dns_scenarios import NAMES, published, serving
 from tests.simulation.scenarios import Begin, a_follower, decision_of, seeds, the_leader, whole
 from tests.simulation.sim import Sim
-from tests.simulation.test_certificates import all_trust, most_away, reloads
-from tests.simulation.test_dns import NAMES, published, serving
+from tests.simulation.tls_scenarios import all_trust, most_away, reloads
 
 pytestmark = pytest.mark.parametrize("seed", seeds(3))
 

@@ -20,9 +20,8 @@ from agent.model.faults import Refused
 from tests.simulation.commands import run_command, type_command
 from tests.simulation.emptied_bucket import Rewriter
 from tests.simulation.kept import KeptSim
-from tests.simulation.scenarios import alert_of
+from tests.simulation.scenarios import a_stopped_survivor, alert_of, writes_on
 from tests.simulation.sim import Sim
-from tests.simulation.test_best_source import a_stopped_survivor, writes_on
 
 RECOVER = ("etcd-asg-agent", "recover")
 

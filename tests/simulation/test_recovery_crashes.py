@@ -23,6 +23,7 @@ from tests.simulation.scenarios import (
     the_agent_alone,
     the_instance,
     the_instance_and_its_disk,
+    the_instance_is_terminated,
     whole,
     will_die,
     writes_on,
@@ -41,11 +42,6 @@ MOMENTS = [
 ] + [(step, "task") for step in STEPS]
 """By default one moment in each gap, because after effect n is almost the same as before effect n + 1."""
 WITHIN = 400
-
-
-def the_instance_is_terminated(sim: Sim, name: InstanceId) -> None:
-    sim.terminate(name)
-    sim.launch(after=sim.random.uniform(0, 30))
 
 
 WITH_ITS_DISK: list[Death] = [the_agent_alone, the_instance]

@@ -1,5 +1,5 @@
 """Stories use the simulation's fixture."""
 
-from tests.simulation.conftest import begin
+from tests.simulation.fixtures import begin
 
 __all__ = ["begin"]

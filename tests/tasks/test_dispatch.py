@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import hashlib
-import itertools
 import json
 import random
 import re
@@ -29,7 +28,6 @@ from agent.model.bucket.snapshot import (
     BackupInspection,
     Fingerprint,
     Manifest,
-    Rescued,
     RestoreTestResult,
     SnapshotName,
 )
@@ -41,8 +39,6 @@ from agent.model.faults import TRANSIENT_REASONS, Refused, Unavailable, Unusable
 from agent.model.host.disk import Identity, Stage
 from agent.model.ids import ClientUrl, GenerationNumber, InstanceId, Nonce, PeerUrl
 from agent.model.known import UnknownReason
-from tests.host.test_etcd_exit import spoil_first_leaf_of_the_keys
-from tests.host.test_scratch_etcd import follower_with_an_unmarked_commit
 from tests.kit.aws.moto_server import HANG, REAL, Gateway, client, s3_error
 from tests.kit.etcd import versions
 from tests.kit.etcd.calls import PASSWORD, by_leadership, confirmed, enable_auth, etcdctl, hash_by_etcdctl
@@ -52,23 +48,36 @@ from tests.kit.etcd.files import (
     a_tool_that,
     client_of,
     end,
+    file_digests,
     flip,
-    inspected,
     keys,
     processes_with,
     put,
-    restore_alone,
     segments,
-    serving,
+    spoil_first_leaf_of_the_keys,
 )
+from tests.kit.etcd.unmarked_commit import follower_with_an_unmarked_commit
 from tests.kit.etcd.versions import EtcdVersion
 from tests.kit.load import flooding
-from tests.kit.task_rig import GENERATION, ME, NO_ETCD, DoomedTask, Placement, TaskRig, a_child_runs, etcd_serves
+from tests.kit.task_rig import (
+    GENERATION,
+    ME,
+    DoomedTask,
+    Placement,
+    TaskRig,
+    a_child_runs,
+    clusters,
+    etcd_serves,
+    moved_in,
+    rescue_of,
+    rig_at,
+    run_restore_test,
+    served_again,
+)
 
 pytestmark = pytest.mark.etcd
 
 BUMP = 1_000_000
-clusters = (f"tasks-{number}" for number in itertools.count(1))
 
 
 @pytest.fixture(autouse=True)
@@ -83,21 +92,6 @@ def three(version: EtcdVersion, tmp_path_factory: pytest.TempPathFactory) -> Ite
     """Three voters that no test may kill."""
     with running(version.etcd, tmp_path_factory.mktemp("three"), 3) as cluster:
         yield cluster
-
-
-def rig_at(root: Path, version: EtcdVersion, endpoint: ClientUrl = NO_ETCD) -> TaskRig:
-    """Return a rig with its own cluster name, so that tests share no objects."""
-    return TaskRig(Placement(root, next(clusters), version.etcd, endpoint))
-
-
-@contextmanager
-def served_again(rig: TaskRig, version: EtcdVersion, manifest: Manifest, folder: Path) -> Iterator[ClientUrl]:
-    """Fetch, restore and serve the snapshot of this manifest."""
-    rig.store.fetch(manifest, folder / "snapshot.db")
-    with serving(
-        version, restore_alone(version.etcd, folder / "snapshot.db", folder / "data"), alone=False
-    ) as endpoint:
-        yield endpoint
 
 
 # ---- snapshots ------------------------------------------------------------------------------------------------------
@@ -234,20 +228,6 @@ def test_a_failed_sweep_is_logged_and_costs_no_snapshot(
 # ---- rescues --------------------------------------------------------------------------------------------------------
 
 
-def contents(folder: Path) -> dict[str, tuple[str, int]]:
-    """Return the digest and the modification time of every file."""
-    return {
-        str(path.relative_to(folder)): (hashlib.sha256(path.read_bytes()).hexdigest(), path.stat().st_mtime_ns)
-        for path in sorted(folder.rglob("*"))
-        if path.is_file()
-    }
-
-
-def rescue_of(rig: TaskRig) -> RescueLog:
-    found = inspected(rig.root.data)
-    return RescueLog(GENERATION, Rescued(ME, found.member_id, found.position))
-
-
 @pytest.mark.every_line
 def test_a_rescue_keeps_every_acknowledged_write_and_leaves_the_original_unchanged(
     version: EtcdVersion, tmp_path: Path
@@ -258,7 +238,7 @@ def test_a_rescue_keeps_every_acknowledged_write_and_leaves_the_original_unchang
     task, before = moved_in(rig, survivor)
     manifest = rig.run(task)
     assert manifest is not None
-    assert contents(rig.root.data) == before
+    assert file_digests(rig.root.data) == before
     assert rig.left_in_scratch == []
     assert (manifest.name.revision, len(manifest.members), manifest.rescued) == (41, 3, task.rescued)
     assert manifest.cluster_id == wal.read(rig.root.data).cluster_id
@@ -267,12 +247,6 @@ def test_a_rescue_keeps_every_acknowledged_write_and_leaves_the_original_unchang
     with served_again(rig, version, manifest, tmp_path) as endpoint:
         assert acknowledged - keys(endpoint) == set()
         assert manifest.fingerprint == Fingerprint(40, *hash_by_etcdctl(version, endpoint, 41))
-
-
-def moved_in(rig: TaskRig, data: Path) -> tuple[RescueLog, dict[str, tuple[str, int]]]:
-    rig.root.data.parent.mkdir(exist_ok=True)
-    data.rename(rig.root.data)
-    return rescue_of(rig), contents(rig.root.data)
 
 
 def test_with_authentication_a_rescue_works_and_its_restore_test_compares_the_revision(
@@ -288,7 +262,7 @@ def test_with_authentication_a_rescue_works_and_its_restore_test_compares_the_re
     task, before = moved_in(rig, tmp_path / survivor.name)
     manifest = rig.run(task)
     assert manifest is not None
-    assert contents(rig.root.data) == before
+    assert file_digests(rig.root.data) == before
     assert rig.left_in_scratch == []
     assert (manifest.name.revision, manifest.fingerprint) == (11, None)
     with served_again(rig, version, manifest, tmp_path) as endpoint:
@@ -321,11 +295,11 @@ def test_a_damaged_log_is_refused_for_good(stopped: Path, tmp_path: Path) -> Non
     log = segments(rig.root.data)[-1]
     flip(log, log.read_bytes().index(b"k5"))
     assert isinstance(inspect_files(rig.root.data), Damaged)
-    before = contents(rig.root.data)
+    before = file_digests(rig.root.data)
     with pytest.raises(Unusable, match=r"the data of i-0a cannot be rescued: log: .*") as raised:
         rig.run(task)
     assert raised.value.unknown.why not in TRANSIENT_REASONS
-    assert contents(rig.root.data) == before
+    assert file_digests(rig.root.data) == before
     assert rig.bucket.snapshots() == ()
     assert rig.left_in_scratch == []
 
@@ -416,16 +390,6 @@ def source_rig(tmp_path_factory: pytest.TempPathFactory) -> Iterator[TaskRig]:
     with running(version.etcd, folder, 1) as cluster:
         put(cluster.servers[0].client_url, [f"k{number}" for number in range(30)])
         yield TaskRig(Placement(folder, "unused", version.etcd, cluster.servers[0].client_url))
-
-
-def run_restore_test(rig: TaskRig, manifest: Manifest) -> tuple[RestoreTestResult, str]:
-    """Run a restore test, and return the result that it stored."""
-    assert rig.run(RestoreTest(manifest.name)) == manifest
-    record = rig.bucket.last_restore_test()
-    assert record is not None
-    assert (record.name, record.instance) == (manifest.name, ME)
-    assert rig.left_in_scratch == []
-    return record.result, record.detail
 
 
 def test_two_restore_tests_can_share_the_scratch_folder(tested: tuple[TaskRig, Manifest]) -> None:
@@ -527,13 +491,13 @@ def is_killed_at_its_moment(doomed: DoomedTask, rig: TaskRig) -> None:
 def test_a_killed_rescue_can_be_repeated(stopped: Path, tmp_path: Path, moment: Any) -> None:
     rig = rig_at(tmp_path, versions.newest())
     task = a_survivor(rig, stopped)
-    before = contents(rig.root.data)
+    before = file_digests(rig.root.data)
     is_killed_at_its_moment(DoomedTask(rig.where, task, moment), rig)
     assert rig.left_in_scratch != []
-    assert contents(rig.root.data) == before
+    assert file_digests(rig.root.data) == before
     assert rig.bucket.snapshots() == ()
     assert rig.run(task) is not None
-    assert contents(rig.root.data) == before
+    assert file_digests(rig.root.data) == before
     assert rig.left_in_scratch == []
 
 
@@ -551,7 +515,7 @@ def test_a_killed_fetch_and_a_killed_restore_can_be_repeated(
 ) -> None:
     rig, manifest = tested
     a_survivor(rig, stopped)  # another member's data, which must stay
-    before = contents(rig.root.data)
+    before = file_digests(rig.root.data)
     gateway.clear()
     gateway.spoil(r"GET .*\.db\.zst", HANG)
     with DoomedTask(rig.where, FetchSource(manifest)).start() as agent:
@@ -568,7 +532,7 @@ def test_a_killed_fetch_and_a_killed_restore_can_be_repeated(
     rig.run(task)
     assert rig.root.read().restored == {Nonce("n1")}
     assert inspect_files(rig.root.restored(Nonce("n1"))).position.last_index == 10**15
-    assert contents(rig.root.data) == before
+    assert file_digests(rig.root.data) == before
 
 
 def test_a_killed_snapshot_leaves_nothing_and_can_be_repeated(

@@ -38,8 +38,7 @@ from tests.kit.etcd.versions import LINES, EtcdVersion, of_line
 from tests.kit.examples.cluster import all_terminated
 from tests.kit.examples.recovery import recovery_report_of
 from tests.kit.selection import only
-from tests.kit.task_rig import ME, TaskRig
-from tests.tasks.test_dispatch import rescue_of, run_restore_test, served_again
+from tests.kit.task_rig import ME, TaskRig, rescue_of, run_restore_test, served_again
 
 pytestmark = [pytest.mark.etcd, pytest.mark.usefixtures("gateway")]
 

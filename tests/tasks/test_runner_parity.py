@@ -20,18 +20,18 @@ from agent.model.faults import Refused
 from agent.model.host.disk import Data
 from agent.system.clock import SystemClock
 from agent.tasks.runner import ThreadTaskRunner
-from tests.host import test_client_parity
-from tests.host.test_client_parity import ME, NONCE, form_alone, identity, inspection_of, not_running, start
+from tests.kit import host_parity
 from tests.kit.aws.moto_server import REAL, Gateway, client
 from tests.kit.etcd.cluster import Cluster
+from tests.kit.host_parity import ME, NONCE, form_alone, identity, inspection_of, not_running, start
 from tests.kit.task_rig import GENERATION, Placement, TaskRig
 
-neighbour = test_client_parity.neighbour
+neighbour = host_parity.neighbour
 
 clusters = (f"parity-{number}" for number in itertools.count(1))
 
 
-class Real(test_client_parity.Real):
+class Real(host_parity.Real):
     def __init__(self, cluster: Cluster, root: Path) -> None:
         super().__init__(cluster, root)
         self._rig = TaskRig(Placement(root, next(clusters), cluster.binary, self.client_url, ME))
@@ -44,7 +44,7 @@ class Real(test_client_parity.Real):
         s3.delete_object(Bucket=REAL, Key=f"etcd/{self._rig.where.cluster}/{manifest.name.data_key}")
 
 
-class Simulated(test_client_parity.Simulated):
+class Simulated(host_parity.Simulated):
     def __init__(self) -> None:
         super().__init__()
         self.bucket: Bucket = self._sim.agents[ME].clients.bucket

@@ -19,7 +19,7 @@ from agent.model.host.tls import Port
 from agent.model.ids import ClientUrl
 from agent.model.known import NOT_ASKED
 from agent.tls.probe import HandshakeProbe
-from tests.etcd.test_client import Secured, secured
+from tests.kit.etcd.secured import Secured, secured
 from tests.kit.etcd.versions import EtcdVersion
 from tests.kit.tls_material import Authority, Pair
 

@@ -27,7 +27,6 @@ from agent.model.bucket.snapshot import ImportKind
 from agent.model.faults import Refused
 from agent.model.host.disk import Identity, Stage
 from agent.model.ids import GenerationNumber, Nonce, PeerUrl
-from tests.host.test_scratch_etcd import follower_with_an_unmarked_commit
 from tests.kit.aws.moto_server import REAL, client
 from tests.kit.etcd import versions
 from tests.kit.etcd.calls import add_when_settled, by_leadership, enable_auth, succeeds
@@ -36,6 +35,7 @@ from tests.kit.etcd.files import (
     await_cluster_version,
     corrupt_log,
     end,
+    file_digests,
     inspected,
     keys,
     put,
@@ -43,12 +43,12 @@ from tests.kit.etcd.files import (
     restore_alone,
     serving,
 )
+from tests.kit.etcd.unmarked_commit import follower_with_an_unmarked_commit
 from tests.kit.etcd.versions import EtcdVersion
 from tests.kit.examples.cluster import all_terminated
 from tests.kit.examples.recovery import recovery_report_of
 from tests.kit.task_rig import ME, Placement, TaskRig
 from tests.kit.tls_material import Authority
-from tests.tasks.test_dispatch import contents
 
 pytestmark = [pytest.mark.etcd, pytest.mark.usefixtures("gateway")]
 
@@ -128,9 +128,9 @@ def saved(original: Path) -> bytes:
 def test_a_data_directory_gives_its_whole_log_and_is_not_changed(desk: Desk, tmp_path: Path) -> None:
     """The member holds the last write, and was killed before it learned of the commit."""
     survivor, acknowledged = follower_with_an_unmarked_commit(desk.version, tmp_path)
-    before = contents(survivor)
+    before = file_digests(survivor)
     assert acknowledged - desk.keys_after_recovery(survivor) == set()
-    assert contents(survivor) == before
+    assert file_digests(survivor) == before
 
 
 def test_a_log_without_its_database_is_applied_in_stages(desk: Desk, data: Path) -> None:

@@ -16,14 +16,21 @@ from agent.host.scratch_etcd import scratch_etcd
 from agent.model.bucket.snapshot import RestoreTestResult
 from agent.model.etcd.members import LogEnd
 from agent.model.etcd.versions import minor_of
-from tests.host.test_etcd_restore import restored
 from tests.kit.etcd.calls import hash_by_etcdctl
 from tests.kit.etcd.cluster import running
 from tests.kit.etcd.data_of_3_4.generator import DATA, FACTS, IN_SNAPSHOT, KEYS, SNAPSHOT
-from tests.kit.etcd.files import await_cluster_version, inspected, keys, put, put_v2, restart_on
+from tests.kit.etcd.files import (
+    await_cluster_version,
+    inspected,
+    keys,
+    put,
+    put_v2,
+    restart_on,
+    restore_as_one_of_three,
+)
 from tests.kit.etcd.versions import LINES, EtcdVersion, of_line
 from tests.kit.selection import only
-from tests.tasks.test_dispatch import moved_in, rig_at, run_restore_test, served_again
+from tests.kit.task_rig import moved_in, rig_at, run_restore_test, served_again
 
 pytestmark = [pytest.mark.etcd, pytest.mark.usefixtures("gateway")]
 
@@ -66,7 +73,7 @@ def test_3_5_rescues_every_acknowledged_write_of_3_4(data_of_3_4: Path, tmp_path
 def test_a_snapshot_of_3_4_is_restored_with_the_same_hash(version: EtcdVersion, tmp_path: Path) -> None:
     snapshot = tmp_path / "snapshot.db"
     snapshot.write_bytes(lzma.decompress(SNAPSHOT.read_bytes()))
-    data = restored(version, snapshot, tmp_path / "data")
+    data = restore_as_one_of_three(version, snapshot, tmp_path / "data")
     with scratch_etcd(version.etcd, data, "a", force_new_cluster=True) as endpoint:
         assert keys(endpoint) == {key.encode() for key in KEYS[:IN_SNAPSHOT]}
         assert hash_by_etcdctl(version, endpoint, IN_SNAPSHOT + 1)[0] == OF_3_4["snapshot_hash"]

@@ -2,7 +2,9 @@
 
 from __future__ import annotations
 
+import hashlib
 import http.client
+import os
 import re
 import shutil
 import subprocess
@@ -12,6 +14,7 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from agent.etcd.files import bolt, wal
+from agent.etcd.files.btree import Tree
 from agent.etcd.files.inspection import inspect_files
 from agent.etcd.library import Etcd3Client, etcdrpc
 from agent.host.client import InstanceHost
@@ -27,6 +30,9 @@ from tests.kit.etcd.cluster import PATIENCE_S, Server, wait_until
 from tests.kit.etcd.versions import EtcdVersion
 
 NO_PEER = PeerUrl("http://127.0.0.1:9")
+
+
+INITIAL_MEMBERS = tuple((name, PeerUrl(f"http://127.0.0.1:{port}")) for name, port in (("a", 9), ("b", 10), ("c", 11)))
 NEW_RAFT = re.compile(
     r"newRaft \S+ \[.*?term: (\d+), commit: (\d+), applied: (\d+), lastindex: (\d+), lastterm: (\d+)\]"
 )
@@ -89,6 +95,15 @@ def segments(data: Path) -> list[Path]:
     return sorted((data / "member" / "wal").glob("*.wal"))
 
 
+def file_digests(folder: Path) -> dict[str, tuple[str, int]]:
+    """Return the digest and the modification time of every file."""
+    return {
+        str(path.relative_to(folder)): (hashlib.sha256(path.read_bytes()).hexdigest(), path.stat().st_mtime_ns)
+        for path in sorted(folder.rglob("*"))
+        if path.is_file()
+    }
+
+
 def flip(path: Path, at: int) -> None:
     """Flip one bit of the file."""
     with path.open("r+b") as file:
@@ -109,9 +124,30 @@ def corrupt_log(data: Path) -> None:
     flip(segment, segment.read_bytes().index(b"peerURLs"))  # in the data of a record that every log has
 
 
+def spoil_first_leaf_of_the_keys(database: Path) -> None:
+    with database.open("r+b", buffering=0) as file:
+        tree = Tree(file.fileno())
+        leaf = next(each for each in tree.pages(tree.buckets()[b"key"]) if not each.is_branch)
+        os.pwrite(file.fileno(), b"\xa5" * 16, leaf.offset)
+
+
 def restore_alone(binary: str | Path, snapshot: Path, into: Path, name: str = "x", url: PeerUrl = NO_PEER) -> Path:
     """Restore the snapshot as a cluster of one."""
     restore(restore_tool(binary), snapshot, into, name=name, peer_url=url, token="t", initial_cluster=((name, url),))
+    return into
+
+
+def restore_as_one_of_three(version: EtcdVersion, snapshot: Path, into: Path, bump: int = 0) -> Path:
+    restore(
+        restore_tool(version.etcd),
+        snapshot,
+        into,
+        name="a",
+        peer_url=dict(INITIAL_MEMBERS)["a"],
+        token="prod-000002-x",
+        initial_cluster=INITIAL_MEMBERS,
+        bump_revision=bump,
+    )
     return into
 
 

@@ -14,7 +14,7 @@ from agent.lab.client import Instance, Lab
 from agent.lab.machines.processes import alive, marked
 from agent.lab.spec import LabError
 from tests.kit.lab.harness import stays, wait_until
-from tests.lab.aws.autoscaling.test_groups import boots
+from tests.lab.idle_group import boots
 
 pytestmark = [pytest.mark.lab, pytest.mark.long, pytest.mark.timeout(400)]
 

@@ -7,27 +7,10 @@ import pytest
 from agent.model.etcd.flags import Effect, FlagVerdict, fix_for, is_for_another_line, unfit_flags
 from agent.model.etcd.risky_flags import risky_flags
 from agent.model.etcd.versions import LINES
-
-CASES = [
-    ({"snapshot-count": "5000"}, "takes takes takes"),
-    ({"v2-deprecation": "not-yet"}, "takes refuses refuses"),
-    ({"v2-deprecation": "write-only"}, "takes takes takes"),
-    ({"enable-v2": "true"}, "takes ignores ignores"),
-    ({"experimental-initial-corrupt-check": "true"}, "takes takes ignores"),
-    ({"experimental-corrupt-check-time": "1h"}, "takes takes ignores"),
-    ({"corrupt-check-time": "1h"}, "ignores takes takes"),
-    ({"corrupt-check-time": "1h", "experimental-corrupt-check-time": "1h"}, "takes refuses takes"),
-    ({"feature-gates": "LeaseCheckpoint=true"}, "ignores takes takes"),
-    ({"feature-gates": "PriorityRequest=true"}, "ignores refuses takes"),
-    (
-        {"feature-gates": "LeaseCheckpoint=true", "experimental-enable-lease-checkpoint": "true"},
-        "ignores refuses takes",
-    ),
-]
-"""Flags, and what 3.5, 3.6 and 3.7 do with them. tests/etcd/test_flags.py starts real etcds with them."""
+from tests.kit.etcd.flags import FLAG_CASES
 
 
-@pytest.mark.parametrize(("extra", "expected"), CASES, ids=str)
+@pytest.mark.parametrize(("extra", "expected"), FLAG_CASES, ids=str)
 def test_what_each_line_does(extra: dict[str, str], expected: str) -> None:
     found = [unfit_flags(extra, line.minor) for line in LINES]
     assert [str(each[0]).split()[2] if each else "takes" for each in found] == expected.split()

@@ -19,10 +19,10 @@ from contextlib import closing
 from pathlib import Path
 
 from agent.etcd.client import EtcdClient
-from tests.host.test_scratch_etcd import killed_at_the_last_acknowledgement
 from tests.kit.etcd.calls import by_leadership, hash_by_etcdctl
 from tests.kit.etcd.cluster import running
 from tests.kit.etcd.files import await_cluster_version, boot, put
+from tests.kit.etcd.unmarked_commit import killed_at_the_last_acknowledgement
 from tests.kit.etcd.versions import EtcdVersion
 
 HERE = Path(__file__).parent

@@ -10,42 +10,12 @@ from collections import Counter
 import pytest
 from botocore.exceptions import ClientError
 
-from agent.lab.client import Instance, Lab
+from agent.lab.client import Lab
 from agent.lab.machines.processes import alive, marked
 from tests.kit.lab.harness import wait_until
+from tests.lab.idle_group import GROUP, boots, complete, in_service, launch, put_hook
 
 pytestmark = [pytest.mark.lab, pytest.mark.long, pytest.mark.timeout(400)]
-GROUP = "lab"
-
-
-def in_service(lab: Lab) -> list[Instance]:
-    """Return the instances in service whose stand-in has recorded its boot, which is later than its start."""
-    return [each for each in lab.instances() if each.lifecycle == "InService" and each.agent_starts and boots(each)]
-
-
-def launch(lab: Lab, count: int) -> list[Instance]:
-    lab.scale(count)
-    wait_until(lambda: len(in_service(lab)) == count, 15, f"{count} instances in service")
-    return in_service(lab)
-
-
-def put_hook(lab: Lab, transition: str, timeout_s: int = 60, default: str = "ABANDON") -> None:
-    lab.aws("autoscaling").put_lifecycle_hook(
-        AutoScalingGroupName=GROUP,
-        LifecycleHookName="hook",
-        LifecycleTransition=f"autoscaling:EC2_INSTANCE_{transition}",
-        HeartbeatTimeout=timeout_s,
-        DefaultResult=default,
-    )
-
-
-def complete(lab: Lab, instance: Instance, result: str) -> None:
-    lab.aws("autoscaling").complete_lifecycle_action(
-        AutoScalingGroupName=GROUP,
-        LifecycleHookName="hook",
-        InstanceId=instance.id,
-        LifecycleActionResult=result,
-    )
 
 
 def lifecycles(lab: Lab) -> Counter[str]:
@@ -109,11 +79,6 @@ def test_an_instance_that_is_stopped_through_the_api_is_replaced_as_on_aws(cloud
     cloud.start_again(instance.id)
     cloud.aws("ec2").stop_instances(InstanceIds=[instance.id])
     wait_until(lambda: {each.id for each in in_service(cloud)} - {instance.id}, 15, "a replacement")
-
-
-def boots(instance: Instance) -> list[str]:
-    path = instance.disk / "boots"
-    return path.read_text().split() if path.exists() else []
 
 
 # ---- the group -------------------------------------------------------------------------------------------------------

@@ -7,29 +7,14 @@ from typing import Any
 import pytest
 
 from agent.lab.aws.ec2.launch_volumes import DATA, ROOT
-from agent.lab.client import Instance, Lab
+from agent.lab.client import Lab
 from agent.lab.spec import LabError
 from tests.kit.lab.harness import read_imds, wait_until
-from tests.lab.aws.autoscaling.test_groups import GROUP, boots, complete, launch, put_hook
-from tests.lab.test_daemon import run
+from tests.lab.command_line import run_lab
+from tests.lab.idle_group import GROUP, boots, complete, in_warm_pool, launch, listed, put_hook, wait_state
 
 pytestmark = [pytest.mark.lab, pytest.mark.long, pytest.mark.timeout(400)]
 TARGET = "meta-data/autoscaling/target-lifecycle-state"
-
-
-def wait_state(lab: Lab, instance: Instance, state: str) -> None:
-    wait_until(lambda: lab.instance(instance.id).lifecycle == state, 60, state)
-
-
-def in_warm_pool(lab: Lab) -> dict[str, str]:
-    """Return the lifecycle states in the warm pool, by instance ID."""
-    found = lab.aws("autoscaling").describe_warm_pool(AutoScalingGroupName=GROUP)["Instances"]
-    return {each["InstanceId"]: each["LifecycleState"] for each in found}
-
-
-def listed(lab: Lab) -> set[str]:
-    (group,) = lab.aws("autoscaling").describe_auto_scaling_groups(AutoScalingGroupNames=[GROUP])["AutoScalingGroups"]
-    return {each["InstanceId"] for each in group["Instances"]}
 
 
 # ---- root volumes ----------------------------------------------------------------------------------------------------
@@ -58,7 +43,7 @@ def test_a_replaced_root_volume_waits_for_both_hooks_and_keeps_instance_address_
 def test_data_on_the_root_volume_is_lost_with_it(cloud: Lab) -> None:
     (instance,) = launch(cloud, 1)
     (instance.disk / "old").touch()
-    assert run("replace-root", instance.id, "--data-too", folder=cloud.folder).returncode == 0
+    assert run_lab("replace-root", instance.id, "--data-too", folder=cloud.folder).returncode == 0
     wait_until(lambda: not (instance.disk / "old").exists(), 60, "a new disk")
     wait_state(cloud, instance, "InService")
     cloud.scale(0)

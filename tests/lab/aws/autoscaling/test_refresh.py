@@ -13,8 +13,7 @@ from agent.lab.aws.autoscaling.refresh import Room, room
 from agent.lab.client import Instance, Lab
 from tests.kit.lab.group import newest_refresh, refresh, start_refresh, wait_refreshed
 from tests.kit.lab.harness import wait_until
-from tests.lab.aws.autoscaling.test_groups import GROUP, complete, launch, put_hook
-from tests.lab.aws.autoscaling.test_lifecycle_states import in_warm_pool, listed, wait_state
+from tests.lab.idle_group import GROUP, complete, in_warm_pool, launch, listed, put_hook, wait_state
 
 pytestmark = [pytest.mark.lab, pytest.mark.long, pytest.mark.timeout(400)]
 NAMED = {"AutoScalingGroupName": GROUP}

@@ -17,8 +17,8 @@ from agent.lab.aws.foundation import client
 from agent.lab.client import Instance, Lab
 from tests.kit.lab.fixtures import STAND_IN, MakeLab
 from tests.kit.lab.harness import role_keys, wait_until
-from tests.lab.aws.autoscaling.test_groups import boots, launch
-from tests.lab.test_daemon import run
+from tests.lab.command_line import run_lab
+from tests.lab.idle_group import boots, launch
 
 pytestmark = [pytest.mark.lab, pytest.mark.long, pytest.mark.timeout(400)]
 DEVICE = "/dev/sdf"
@@ -149,10 +149,10 @@ def test_answers_lag_and_actions_do_not(cloud: Lab) -> None:
 
 
 def test_a_zone_that_is_down_gets_no_instance_and_no_volume(cloud: Lab) -> None:
-    assert run("refuse", "zone-down=a", folder=cloud.folder).stdout == "refusals: zone-down=a\n"
+    assert run_lab("refuse", "zone-down=a", folder=cloud.folder).stdout == "refusals: zone-down=a\n"
     assert {each.zone for each in launch(cloud, 3)} == {"eu-west-1b", "eu-west-1c"}
     assert refusal(lambda: create(cloud, "eu-west-1a")) == "Unavailable"
-    wrong = run("refuse", "everything", folder=cloud.folder)
+    wrong = run_lab("refuse", "everything", folder=cloud.folder)
     assert (wrong.returncode, cloud.status()["refusals"]) == (1, ["zone-down=a"])
 
 
@@ -227,14 +227,14 @@ def test_the_role_reaches_only_its_own_instance_and_the_clusters_volumes(make_la
 
 def test_up_starts_a_lab_with_kept_volumes(tmp_path: Path, etcd_binary: str) -> None:
     folder = tmp_path / "lab"
-    assert run("up", "--pace", "attaching=soon", folder=folder).returncode == 2
+    assert run_lab("up", "--pace", "attaching=soon", folder=folder).returncode == 2
     try:
         words = ("--kept-volumes", "--instances", "1", "--pace", "attaching=1", "--etcd", etcd_binary)
-        assert "VOLUME" in run("up", *words, folder=folder).stdout
+        assert "VOLUME" in run_lab("up", *words, folder=folder).stdout
         lab = Lab.attach(folder)
         volume = wait_until(lambda: lab.instances()[0].volume, 60, "the mount")
-        assert volume in run("status", folder=folder).stdout
-        assert volume in run("logs", "any", "--volumes", folder=folder).stdout
+        assert volume in run_lab("status", folder=folder).stdout
+        assert volume in run_lab("logs", "any", "--volumes", folder=folder).stdout
     finally:
-        run("down", folder=folder)
+        run_lab("down", folder=folder)
     assert not folder.exists()
