@@ -3,20 +3,20 @@
 from __future__ import annotations
 
 from dataclasses import replace
+from functools import partial
 from pathlib import Path
-from typing import Any, NamedTuple
+from typing import NamedTuple
 
 from agent.cli.recover.request import Rewind
-from agent.cli.recover.write_stop import WriteStopper
 from agent.cli.snapshot.point_replay import ReplayedPoint
 from agent.model.bucket.generation import GenerationRecord
 from agent.model.bucket.snapshot import BackupInspection, Manifest, Replayed
-from agent.model.policy import Policy
+from tests.kit.aws.simulated_aws import SimulatedAws
 from tests.kit.examples.cluster import a_snapshot, manifest, snapshot_name
 from tests.kit.examples.points import POINT, seeing_too
 from tests.kit.examples.recovery import NO_DATA
 from tests.kit.recover.desk import CERTAIN, Desk
-from tests.kit.recover.write_stop import Chunks, World
+from tests.kit.recover.write_stop import World
 
 
 class Recovery(NamedTuple):
@@ -30,7 +30,7 @@ def desk(number: int, *stored: Manifest) -> Desk:
     report = replace(seeing_too(NO_DATA, head=head), head=head)
     listed = (*report.listed, *(a_snapshot(each.name) for each in stored))
     report = replace(report, listed=listed, policy=replace(report.policy, bump_revision=0))
-    return Desk([report], World(manifests={each.name: each for each in stored}))
+    return Desk([report], SimulatedAws(*stored))
 
 
 def replayed(generation: int, revision: int) -> Manifest:
@@ -42,12 +42,7 @@ def recovered_at(number: int, generation: int, revision: int) -> Recovery:
     here, stored = desk(number), replayed(generation, revision)
     point = replace(POINT, base=stored.replayed.base, revision=revision)
 
-    def store() -> Manifest:
-        here.store.commit(stored)
-        return stored
-
-    world: Any = here.bucket
-    stopper = WriteStopper(world, Chunks(world), world, world, Policy("prod"), "alice", world.said.append)
+    store, stopper = partial(here.store_snapshot, stored), World(here.aws).stopper()
     rewind = Rewind(lambda: ReplayedPoint(point, BackupInspection(), store, Path("then")), lambda *_: 0)
     assert here.recover(CERTAIN, at=rewind, stopper=stopper) == 0
     return Recovery(here.record)

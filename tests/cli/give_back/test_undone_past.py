@@ -28,7 +28,7 @@ def from_(number: int, source: Manifest | str) -> Recovery:
     stored = () if isinstance(source, str) else (source,)
     here = desk(number, *stored)
     assert here.recover(CERTAIN, source=source if isinstance(source, str) else str(source.name)) == 0
-    return Recovery(here.record, (*stored, *here.store.committed))
+    return Recovery(here.record, (*stored, *here.committed))
 
 
 def with_kept_locks(source: Manifest | None = None) -> Recovery:
@@ -37,7 +37,7 @@ def with_kept_locks(source: Manifest | None = None) -> Recovery:
     if source is None:
         assert files.at(keep=keep) == 0
         return Recovery(files.record)
-    files.world.manifests[source.name] = source
+    files.world.aws.put(source)
     assert files.from_snapshot(living(), CERTAIN, keep, source.name) == 0
     return Recovery(files.record, (source,))
 

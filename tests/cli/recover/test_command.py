@@ -15,12 +15,13 @@ from agent.cli.recover.request import Operator
 from agent.cli.shared.snapshot_names import latest
 from agent.model.aws.archived_objects import Archived
 from agent.model.bucket.generation import Exclusion, GenerationRecord
-from agent.model.bucket.snapshot import IMPORTED_GENERATION, BackupInspection, ListedSnapshot, Origin
+from agent.model.bucket.snapshot import IMPORTED_GENERATION, ListedSnapshot, Origin
 from agent.model.faults import Refused, Unavailable
 from agent.model.hold import Hold
 from agent.model.ids import InstanceId
 from agent.model.known import UnknownReason
 from agent.model.observation import Me
+from tests.kit.aws.simulated_aws import SimulatedAws
 from tests.kit.examples.cluster import (
     POSITION,
     A,
@@ -51,7 +52,6 @@ from tests.kit.examples.recovery import (
     recovery_report_of,
     seeing,
 )
-from tests.kit.fakes import FakeBucket, FakeStore
 from tests.kit.recover.desk import CERTAIN, FILE_IN_S3, NAME, OLDER, SURE, Desk, Typing, typing
 
 IN_GLACIER = Archived("acme", f"etcd/prod/{NAME.data_key}", "GLACIER")
@@ -67,7 +67,7 @@ UNATTENDED = Operator("cron@desk", None)
 def test_a_dry_run_shows_the_evidence_and_the_plan_and_writes_nothing(capsys: pytest.CaptureFixture[str]) -> None:
     desk = Desk([SURVIVOR])
     assert desk.recover(UNATTENDED, source="latest", dry_run=True) == 0
-    assert (desk.bucket.written, desk.store.read) == ([], [])
+    assert (desk.written, desk.aws.verified) == ([], [])
     out, err = capsys.readouterr()
     assert err == ""
     for said in (
@@ -98,7 +98,7 @@ def test_an_archived_snapshot_is_refused_and_an_older_one_must_be_named(capsys: 
         with pytest.raises(Refused, match="restore-object") as refused:
             desk.recover(source=source)
         assert f"--from {OLDER}" in str(refused.value)
-    assert desk.bucket.written == []
+    assert desk.written == []
     capsys.readouterr()
     assert desk.recover(source=str(OLDER)) == 0
     assert "100 revisions" in capsys.readouterr().out
@@ -107,7 +107,7 @@ def test_an_archived_snapshot_is_refused_and_an_older_one_must_be_named(capsys: 
 
 
 def test_a_hold_is_named_beside_what_the_agents_would_do(capsys: pytest.CaptureFixture[str]) -> None:
-    held = FakeBucket(held=Hold("bob", "maintenance", NO_DATA.o.now))
+    held = SimulatedAws(Hold("bob", "maintenance", NO_DATA.o.now))
     assert Desk([SURVIVOR], held).recover() == 0
     assert "only after `hold off`" in capsys.readouterr().out
     with pytest.raises(Refused):
@@ -127,14 +127,14 @@ def test_an_instance_that_returns_with_data_meanwhile_is_not_excluded(later: Rec
     )
     with pytest.raises(Refused, match=f"{A} reports data"):
         desk.recover(CERTAIN, exclude=(A,))
-    assert desk.bucket.written == []
+    assert desk.written == []
 
 
 def test_a_rescue_that_goes_on_meanwhile_is_not_given_up() -> None:
     desk = Desk([replace(SURVIVOR, failing_rescues=frozenset({A})), SURVIVOR])
     with pytest.raises(Refused, match="not known to fail"):
         desk.recover(CERTAIN, exclude=(A,))
-    assert desk.bucket.written == []
+    assert desk.written == []
 
 
 def test_the_blockers_are_one_a_line(capsys: pytest.CaptureFixture[str]) -> None:
@@ -214,7 +214,7 @@ def test_with_json_the_readable_text_goes_to_standard_error(capsys: pytest.Captu
 def test_without_a_source_the_survivors_come_first() -> None:
     desk = Desk([SURVIVOR])
     assert desk.recover() == 0
-    assert desk.bucket.written == [], "the agents do it by themselves"
+    assert desk.written == [], "the agents do it by themselves"
 
 
 @pytest.mark.parametrize("dry_run", [False, True])
@@ -240,7 +240,7 @@ def test_without_survivors_it_refuses_and_shows_what_the_agents_will_do(
     with pytest.raises(Refused):
         desk.recover(dry_run=dry_run, as_json=True)
     assert json.loads(capsys.readouterr().out)["plan"] is None
-    assert desk.bucket.written == []
+    assert desk.written == []
 
 
 REFUSED: dict[str, tuple[RecoveryReport, dict[str, Any], str]] = {
@@ -266,7 +266,7 @@ def test_a_refusal_is_one_line_and_writes_nothing(case: RecoveryReport, options:
     with pytest.raises(Refused, match=said) as refused:
         desk.recover(CERTAIN, **options)
     assert "\n" not in str(refused.value)
-    assert desk.bucket.written == []
+    assert desk.written == []
 
 
 # ---- confirmation ---------------------------------------------------------------------------------------------------
@@ -283,7 +283,7 @@ def test_without_a_terminal_it_needs_the_yes_flag() -> None:
 def test_yes_is_asked_for(words: str, code: int, capsys: pytest.CaptureFixture[str]) -> None:
     desk, operator = Desk([NO_DATA]), typing(words)
     assert desk.recover(operator, source="latest") == code
-    assert len(desk.bucket.written) == (1 if code == 0 else 0)
+    assert len(desk.written) == (1 if code == 0 else 0)
     assert ("not confirmed" in capsys.readouterr().out) == (code == 1)
 
 
@@ -293,7 +293,7 @@ def test_a_cluster_that_may_be_alive_needs_both_flags(case: RecoveryReport) -> N
         desk = Desk([case])
         with pytest.raises(Refused, match="--replace-living-cluster"):
             desk.recover(operator, source="latest")
-        assert desk.bucket.written == []
+        assert desk.written == []
     desk = Desk([case])
     assert desk.recover(CERTAIN, source="latest") == 0
     assert desk.record.generation == 2
@@ -307,7 +307,7 @@ def test_a_living_cluster_is_confirmed_by_its_name(words: str, code: int, capsys
     assert operator.prompt.asked == ["Type the cluster's name to go on: "]
     err = capsys.readouterr().err
     assert "YOU ARE ABOUT TO REPLACE A CLUSTER THAT MAY BE ALIVE: a quorum answers" in err
-    assert len(desk.bucket.written) == (1 if code == 0 else 0)
+    assert len(desk.written) == (1 if code == 0 else 0)
 
 
 # ---- what is written ------------------------------------------------------------------------------------------------
@@ -317,7 +317,7 @@ def test_exclusions_are_written(capsys: pytest.CaptureFixture[str]) -> None:
     case = UNPROVEN
     desk = Desk([case])
     assert desk.recover(typing("prod"), exclude=(B, C), why="ticket 4711") == 0
-    assert desk.bucket.written == [
+    assert desk.written == [
         (1, Exclusion(each, "ticket 4711", "alice@desk", case.o.now, POSITION.end)) for each in (B, C)
     ]
     out, err = capsys.readouterr()
@@ -337,7 +337,7 @@ def test_the_record_says_who_why_and_from_what() -> None:
     assert (evidence["by"], evidence["why"], evidence["from"]) == ("alice@desk", "ticket 4711", "latest")
     assert (evidence["excluded"], evidence["life"]) == ([A], "lost")
     assert GenerationRecord.from_json(record.to_json()) == record
-    assert desk.store.read == [NAME], "verified before anything is written"
+    assert desk.aws.verified == [NAME], "verified before anything is written"
 
 
 def test_what_was_not_proven_is_in_the_record() -> None:
@@ -352,19 +352,16 @@ def test_an_empty_generation_has_no_source_snapshot_without_a_bump() -> None:
     desk = Desk([NO_DATA], tool_bumps=False)
     assert desk.recover(source="empty") == 0
     assert desk.record.seed is None
-    assert desk.store.read == desk.store.committed == []
+    assert desk.aws.verified == desk.committed == []
 
 
 def test_an_empty_generation_replaces_a_lost_one_although_no_snapshot_can_be_stored(
     capsys: pytest.CaptureFixture[str],
 ) -> None:
-    class Denied(FakeStore):
-        def upload(self, *_: Any) -> Any:
-            raise Refused("s3:PutObject was denied")
-
+    living, desk = Desk([ALIVE]), Desk([NO_DATA])
+    living.aws.store.upload.side_effect = desk.aws.store.upload.side_effect = Refused("s3:PutObject was denied")
     with pytest.raises(Refused, match="was denied"):
-        Desk([ALIVE], store=Denied()).recover(CERTAIN, source="empty")
-    desk = Desk([NO_DATA], store=Denied())
+        living.recover(CERTAIN, source="empty")
     assert desk.recover(source="empty", as_json=True) == 0
     out, err = capsys.readouterr()
     assert (desk.record.seed, "revisions are not raised" in err) == (None, True)
@@ -374,10 +371,10 @@ def test_an_empty_generation_replaces_a_lost_one_although_no_snapshot_can_be_sto
 def test_an_empty_generation_begins_above_the_old_revisions(capsys: pytest.CaptureFixture[str]) -> None:
     desk = Desk([NO_DATA])
     assert desk.recover(source="empty", dry_run=True) == 0
-    assert desk.store.committed == []
+    assert desk.committed == []
     assert "revisions go up to 1000000800" in capsys.readouterr().out
     assert desk.recover(source="empty") == 0
-    assert desk.record.seed == seed(*desk.store.committed, source="operator", bump=800 + 10**9)
+    assert desk.record.seed == seed(*desk.committed, source="operator", bump=800 + 10**9)
 
 
 @pytest.mark.parametrize(
@@ -393,18 +390,19 @@ def test_revisions_are_raised_as_the_tool_can(here: Me, tool: bool, bump: int) -
 
 
 BAD_SOURCES = {
-    "damaged": (FakeStore({NAME: Refused("it is torn", UnknownReason.MALFORMED)}), "latest", "torn"),
-    "not a snapshot": (FakeStore(database=b"not a database"), FILE_IN_S3, FILE_IN_S3),
-    "unreadable": (FakeStore(no_room=Refused("denied")), FILE_IN_S3, "denied"),
+    "damaged": (b"", "latest", "torn"),
+    "not a snapshot": (b"not a database", FILE_IN_S3, FILE_IN_S3),
+    "unreadable": (Refused("denied"), FILE_IN_S3, "denied"),
 }
 
 
-@pytest.mark.parametrize(("store", "source", "said"), BAD_SOURCES.values(), ids=BAD_SOURCES)
-def test_a_bad_source_is_refused_before_any_write(store: FakeStore, source: str, said: str) -> None:
-    desk = Desk([NO_DATA], store=store)
+@pytest.mark.parametrize(("file", "source", "said"), BAD_SOURCES.values(), ids=BAD_SOURCES)
+def test_a_bad_source_is_refused_before_any_write(file: bytes | Refused, source: str, said: str) -> None:
+    desk = Desk([NO_DATA]).with_a_file(file)
+    desk.aws.store.verify.side_effect = Refused("it is torn", UnknownReason.MALFORMED)
     with pytest.raises(Refused, match=said):
         desk.recover(source=source)
-    assert (desk.store.adopted, desk.bucket.written) == ([], [])
+    assert (desk.adopted, desk.written) == ([], [])
 
 
 LATEST, CHANGED = {"source": "latest"}, "things changed meanwhile"
@@ -431,17 +429,17 @@ def test_the_facts_are_read_again_before_writing(
     desk = Desk([first, second])
     with pytest.raises(Refused, match=said):
         desk.recover(operator, **options)
-    assert desk.bucket.written == []
+    assert desk.written == []
 
 
 def test_an_exclusion_that_is_no_longer_needed_is_not_written() -> None:
     desk = Desk([UNPROVEN, SURVIVOR])
     assert desk.recover(typing("prod"), exclude=(B,)) == 0
-    assert desk.bucket.written == []
+    assert desk.written == []
 
 
 def test_losing_the_race_for_the_record_is_an_error() -> None:
-    desk = Desk([NO_DATA], FakeBucket(manifests={NAME: manifest()}, wins=False))
+    desk = Desk([NO_DATA], SimulatedAws(manifest(), next_record(manifest(OLDER))))
     with pytest.raises(Unavailable, match="was written first"):
         desk.recover(source="latest")
 
@@ -450,28 +448,28 @@ def test_losing_the_race_for_the_record_is_an_error() -> None:
 
 
 def test_a_file_is_imported_before_the_record_names_it() -> None:
-    desk = Desk([NO_DATA], store=FakeStore(no_room=FULL))
+    desk = Desk([NO_DATA]).with_a_file(FULL)
     assert desk.recover(source=FILE_IN_S3) == 0
-    ((url, name),) = desk.store.adopted
+    ((url, name),) = desk.adopted
     assert (url, name.generation, name.revision) == (FILE_IN_S3, IMPORTED_GENERATION, 0)
-    (made,) = desk.store.committed
+    (made,) = desk.committed
     assert (made.origin, made.etcd_version, made.sha256) == (Origin.IMPORT, "unknown", "ab" * 32)
     assert type(made).from_json(made.to_json()) == made
     assert desk.record.seed == seed(made, source="operator", bump=800 + 10**9)
 
 
 def test_a_file_starts_generation_1_in_an_empty_bucket() -> None:
-    desk = Desk([seeing(empty_report(A), head=None, listed=())], store=FakeStore(no_room=FULL))
+    desk = Desk([seeing(empty_report(A), head=None, listed=())]).with_a_file(FULL)
     assert desk.recover(source=FILE_IN_S3) == 0
     assert desk.record.generation == 1
 
 
 def test_an_imported_file_without_a_record_is_never_restored() -> None:
     """It may have the highest revision in the bucket."""
-    desk = Desk([NO_DATA, ALIVE], store=FakeStore(no_room=FULL))
+    desk = Desk([NO_DATA, ALIVE]).with_a_file(FULL)
     with pytest.raises(Refused, match="things changed meanwhile"):
         desk.recover(source=FILE_IN_S3)
-    ((_, name),) = desk.store.adopted
+    ((_, name),) = desk.adopted
     left = a_snapshot(replace(name, revision=10**9))
     assert latest(record(A, B, C), (a_snapshot(), left)) == a_snapshot().name
     assert latest(record(A, B, C), (left,)) is None
@@ -481,21 +479,21 @@ def test_an_imported_file_without_a_record_is_never_restored() -> None:
 
 @pytest.mark.parametrize("dry_run", [True, False])
 def test_a_living_cluster_is_not_replaced_from_a_backup_over_the_quota(dry_run: bool) -> None:
-    desk = Desk([ALIVE], store=FakeStore(holds=BackupInspection(3 << 30)))
+    desk = Desk([ALIVE], SimulatedAws(manifest(size_bytes=3 << 30)))
     with pytest.raises(Refused, match=r"3072.0 MiB .* 2048.0 MiB.* etcd.quota_backend_bytes"):
         desk.recover(CERTAIN, source="latest", dry_run=dry_run)
-    assert desk.bucket.written == []
+    assert desk.written == []
 
 
 def test_without_room_for_a_file_its_size_is_checked_after_the_import() -> None:
-    desk = Desk([replace(ALIVE, policy=replace(ALIVE.policy, quota_bytes=1024))], store=FakeStore(no_room=FULL))
+    desk = Desk([replace(ALIVE, policy=replace(ALIVE.policy, quota_bytes=1024))]).with_a_file(FULL)
     with pytest.raises(Refused, match="quota_backend_bytes"):
         desk.recover(CERTAIN, source=FILE_IN_S3)
-    assert desk.bucket.written == []
+    assert desk.written == []
 
 
 def test_a_dry_run_refuses_an_archived_file() -> None:
-    desk = Desk([ALIVE], store=FakeStore(no_room=Refused("S3 has archived it", UnknownReason.OURS)))
+    desk = Desk([ALIVE]).with_a_file(Refused("S3 has archived it", UnknownReason.OURS))
     with pytest.raises(Refused, match="archived"):
         desk.recover(source=FILE_IN_S3, dry_run=True)
 

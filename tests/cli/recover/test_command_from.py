@@ -33,9 +33,7 @@ class OneSource:
         return OpenedSource(replace(self.manifest, sha256=""), self.contents, self._store, Path("copy"))
 
     def _store(self) -> Manifest:
-        self.desk.store.commit(self.manifest)
-        self.desk.bucket.manifests[self.manifest.name] = self.manifest
-        return self.manifest
+        return self.desk.store_snapshot(self.manifest)
 
     def still_running(self, imported: object) -> tuple[str, ...]:
         return self.running.pop(0) if self.running else ()
@@ -46,9 +44,9 @@ def test_nothing_is_stored_before_the_confirmation() -> None:
     sources = OneSource(desk, an_import())
     assert desk.recover(source="/mnt/old", sources=sources, dry_run=True) == 0
     assert desk.recover(typing("no"), source="/mnt/old", sources=sources) == 1
-    assert (desk.store.committed, desk.bucket.written) == ([], [])
+    assert (desk.committed, desk.written) == ([], [])
     assert desk.recover(source="/mnt/old", sources=sources) == 0
-    assert (desk.record.seed.sha256, desk.store.read) == (an_import().sha256, [an_import().name])
+    assert (desk.record.seed.sha256, desk.aws.verified) == (an_import().sha256, [an_import().name])
     assert desk.record.cause.evidence["from"] == "/mnt/old"
 
 
@@ -64,7 +62,7 @@ def test_it_is_checked_like_any_backup() -> None:
     sources = OneSource(desk, an_import(), BackupInspection(4096, 900, users=("root",)))
     with pytest.raises(Refused, match="has authentication on"):
         desk.recover(CERTAIN, source="/mnt/old", sources=sources)
-    assert (desk.store.committed, desk.bucket.written) == ([], [])
+    assert (desk.committed, desk.written) == ([], [])
 
 
 @pytest.mark.parametrize("on_an_instance", [True, False])
@@ -83,7 +81,7 @@ def test_a_running_member_is_saved_and_the_printed_command_recovers(capsys: pyte
     said = json.loads(capsys.readouterr().out)
     assert (said["wrote"], said["plan"]["only_saves"]) == ([OF_A_MEMBER.name.manifest_key], True)
     assert f"recover --from {OF_A_MEMBER.name} --exclude unmanaged" in said["said"]
-    assert desk.bucket.written == []
+    assert desk.written == []
     assert desk.recover(CERTAIN, source=str(OF_A_MEMBER.name), exclude=(UNMANAGED,), sources=sources) == 0
     assert desk.record.seed.manifest == OF_A_MEMBER.name.manifest_key
 
@@ -93,7 +91,7 @@ def test_a_member_that_starts_during_the_confirmation_stops_the_record() -> None
     sources = OneSource(desk, OF_A_MEMBER, running=[(), (MEMBER_URL,)])
     with pytest.raises(Refused, match=f"things changed meanwhile: members without an agent answer at {MEMBER_URL}"):
         desk.recover(CERTAIN, source=MEMBER_URL, exclude=(UNMANAGED,), sources=sources)
-    assert desk.bucket.written == []
+    assert desk.written == []
 
 
 def test_without_a_source_it_says_how_to_save_the_old_members_writes() -> None:

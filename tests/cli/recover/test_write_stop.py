@@ -14,7 +14,8 @@ from agent.cli.recover.write_stop import REASON
 from agent.model.bucket.generation import GenerationRecord
 from agent.model.faults import Refused, Unavailable
 from agent.model.hold import Hold
-from tests.kit.examples.cluster import NOW, SILENT, A, B, C, all_terminated
+from tests.kit.aws.simulated_aws import SimulatedAws
+from tests.kit.examples.cluster import NOW, SILENT, A, B, C, all_terminated, manifest, next_record
 from tests.kit.examples.points import LAST, OF_THE_POINT, SERIES, living, seeing_too, with_archive
 from tests.kit.examples.recovery import recovery_report_of
 from tests.kit.recover.desk import SURE, typing
@@ -30,7 +31,7 @@ def test_the_record_follows_the_snapshot_the_stop_and_the_last_entry(capsys: pyt
     (record,) = world.written
     assert isinstance(record, GenerationRecord)
     assert record.seed is not None
-    assert record.created_at == world.time > NOW, "the time of the last chunk must belong to generation 1"
+    assert record.created_at == world.now() > NOW, "the time of the last chunk must belong to generation 1"
     assert (record.seed.manifest, record.seed.revision) == (OF_THE_POINT.name.manifest_key, 820)
     assert (record.cause.evidence["from"], record.cause.evidence["point"]["revision"]) == ("log archive", 820)
     assert ["replayed the log archive up to" in each.text for each in timeline.of_replay(record)] == [True]
@@ -150,18 +151,18 @@ def test_a_stop_that_fails_is_undone(changes: Any, error: type[BaseException], s
 
 
 def test_the_operators_own_hold_outlasts_the_command(capsys: pytest.CaptureFixture[str]) -> None:
-    world = World(held=OWN, meanwhile=interrupt)
+    world = World(SimulatedAws(OWN), meanwhile=interrupt)
     with pytest.raises(KeyboardInterrupt):
         recover_living(world)
     assert_undone(world, OWN)
-    world = World(held=OWN)
+    world = World(SimulatedAws(OWN))
     assert recover_living(world) == 0
     assert world.held == OWN
     assert "starts only after `hold off`: the cluster is held by bob" in capsys.readouterr().out.splitlines()[-1]
 
 
 def test_a_hold_that_an_operator_sets_meanwhile_is_not_released() -> None:
-    world = World(meanwhile=lambda world: world.put_on_hold(OWN) if world.stopping else None)
+    world = World(meanwhile=lambda world: world.aws.put(OWN) if world.stopping else None)
     with pytest.raises(Refused, match="released or replaced"):
         recover_living(world)
     assert_undone(world, OWN)
@@ -179,7 +180,7 @@ def test_a_record_that_may_exist_keeps_the_cluster_stopped_and_a_second_run_out(
 
 
 def test_another_record_that_came_first_also_ends_the_hold() -> None:
-    world = World(wins=False)
+    world = World(SimulatedAws(next_record(manifest())))
     with pytest.raises(Unavailable, match="written first"):
         recover_living(world)
     assert steps(world)[-1] == "release"

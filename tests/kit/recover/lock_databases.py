@@ -13,17 +13,15 @@ from agent.cli.recover.locks.steps import LockReader
 from agent.cli.recover.plan.locks import Comparison, Keep
 from agent.cli.recover.plan.report import RecoveryReport
 from agent.cli.recover.request import Operator
-from agent.cli.recover.write_stop import WriteStopper
 from agent.model.bucket.generation import GenerationRecord
 from agent.model.bucket.log_archive import ChunkHeader
 from agent.model.bucket.snapshot import Manifest, SnapshotName
 from agent.model.faults import Refused
 from agent.model.ids import GenerationNumber
-from agent.model.policy import Policy
 from tests.kit.examples.cluster import a_snapshot, manifest, snapshot_name
 from tests.kit.examples.locks import SWITCHOVER
 from tests.kit.recover.desk import OLDER, Desk
-from tests.kit.recover.write_stop import Chunks, World, recover_living
+from tests.kit.recover.write_stop import World, recover_living
 
 MERGED = replace(manifest(snapshot_name(901, generation=0)), sha256="ab" * 32)
 
@@ -84,11 +82,11 @@ class FakeLockDatabases:
         return recover_living(self.world, *looks, read_locks=self._reader(keep).read, **more)
 
     def from_snapshot(self, report: RecoveryReport, operator: Operator, keep: Keep | None = None, of=OLDER) -> int:
-        world: Any = self.world
-        world.manifests.setdefault(of, manifest(of))
-        stopper = WriteStopper(world, Chunks(world), world, world, Policy("prod"), "alice", world.said.append)
-        request = {"source": str(of), "stopper": stopper, "read_locks": self._reader(keep).read}
-        return Desk([replace(report, listed=(*report.listed, a_snapshot(of)))], world).recover(operator, **request)
+        aws = self.world.aws
+        if of.manifest_key not in aws.sim.objects:
+            aws.put(manifest(of))
+        request = {"source": str(of), "stopper": self.world.stopper(), "read_locks": self._reader(keep).read}
+        return Desk([replace(report, listed=(*report.listed, a_snapshot(of)))], aws).recover(operator, **request)
 
     def _reader(self, keep: Keep | None) -> LockReader:
         return LockReader(lambda: nullcontext(self), ExitStack(), keep or Keep(), self.yes)

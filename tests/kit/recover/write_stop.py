@@ -2,36 +2,38 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Sequence
 from dataclasses import dataclass, field, replace
 from datetime import datetime, timedelta
 from pathlib import Path
 from typing import Any
+from unittest.mock import DEFAULT
 
 from agent.cli.recover.plan.report import RecoveryReport
 from agent.cli.recover.request import Operator, Rewind
 from agent.cli.recover.write_stop import WriteStopper
 from agent.cli.snapshot.point_replay import ReplayedPoint
 from agent.model.bucket.generation import GenerationRecord
-from agent.model.bucket.log_archive import ChunkHeader, ListedChunk, Series
+from agent.model.bucket.log_archive import Series
 from agent.model.bucket.snapshot import BackupInspection, Manifest
 from agent.model.etcd.cluster import STOP_ALARM, Alarm, MemberStatus
 from agent.model.etcd.members import LogEnd
 from agent.model.faults import Unavailable
 from agent.model.hold import Hold
-from agent.model.ids import ClientUrl, GenerationNumber, InstanceId
+from agent.model.ids import ClientUrl, InstanceId
 from agent.model.known import Unknown, UnknownReason
 from agent.model.policy import Policy
-from tests.kit.examples.cluster import NOW, SILENT, A, B, C, client, membership, status, voter
+from tests.kit.aws.simulated_aws import SimulatedAws
+from tests.kit.examples.cluster import SILENT, A, B, C, client, membership, status, voter
 from tests.kit.examples.points import LAST, OF_THE_POINT, POINT, SERIES, living, seeing_too
-from tests.kit.fakes import FakeBucket
-from tests.kit.recover.desk import CERTAIN, Desk
+from tests.kit.recover.desk import CERTAIN, Desk, written_to
 
 
 @dataclass
-class World(FakeBucket):
-    """A bucket, a clock, and a cluster that commits a delete and ships its log whenever the command sleeps."""
+class World:
+    """A clock, and a cluster that commits a delete and ships its log to `aws` whenever the command sleeps."""
 
+    aws: SimulatedAws = field(default_factory=SimulatedAws)
     voters: tuple[InstanceId, ...] = (A, B, C)
     obeying: tuple[InstanceId, ...] = (B, C)  # these stop under the hold
     fences: bool = True
@@ -46,9 +48,31 @@ class World(FakeBucket):
     applied: int = 998
     archived: int = 995
     series: Series = SERIES
-    time: datetime = NOW
     steps: list[str] = field(default_factory=list)
     said: list[str] = field(default_factory=list)
+
+    def __post_init__(self) -> None:
+        bucket = self.aws.bucket
+        bucket.put_on_hold.side_effect = self._at_hold
+        bucket.release.side_effect = self._at_release
+        bucket.create_generation.side_effect = self._at_record
+        self._last = replace(LAST, series=self.series, end=LogEnd(7, self.archived))
+        self.aws.put(self._last)
+
+    def stopper(self) -> WriteStopper:
+        return WriteStopper(self.aws.bucket, self.aws.chunks, self, self, Policy("prod"), "alice", self.said.append)
+
+    @property
+    def held(self) -> Hold | None:
+        return self.aws.bucket.hold()
+
+    @property
+    def written(self) -> list[object]:
+        return written_to(self.aws)
+
+    @property
+    def is_replaced(self) -> bool:
+        return "record" in self.steps
 
     @property
     def stopping(self) -> bool:
@@ -56,7 +80,7 @@ class World(FakeBucket):
 
     @property
     def running(self) -> list[InstanceId]:
-        fenced = self.fences and bool(self.written) and "slept" in self.steps[self.steps.index("record") :]
+        fenced = self.fences and self.is_replaced and "slept" in self.steps[self.steps.index("record") :]
         return [] if fenced else [each for each in self.voters if not (self.stopping and each in self.obeying)]
 
     @property
@@ -64,28 +88,32 @@ class World(FakeBucket):
         return 2 * len(self.running) > len(self.voters)
 
     def now(self) -> datetime:
-        return self.time
+        return self.aws.sim.now
 
     wall = now
 
     def sleep(self, duration: timedelta) -> None:
-        self.time += duration
+        self.aws.sim.skip(duration.total_seconds())
         self.steps.append("slept")
         self.archived = self.committed if self.ships(self) else self.archived
         self.applied = self.committed
         self.committed += self.has_quorum
         self.meanwhile(self)
+        if (self.series, self.archived) != (self._last.series, self._last.end.index):
+            number = self._last.number + 1
+            self._last = replace(self._last, number=number, series=self.series, end=LogEnd(7, self.archived))
+            self.aws.put(self._last)
 
-    def put_on_hold(self, hold: Hold) -> None:
-        self.held = hold
+    def _at_hold(self, hold: Hold) -> object:
         self.steps.append("stop followers" if hold.stops_generation else "hold")
+        return DEFAULT  # the call goes on to the bucket
 
-    def release(self, who: str, why: str, when: datetime) -> None:
-        self.steps.append("release with a quorum" if self.written and self.has_quorum else "release")
-        self.held = None
+    def _at_release(self, *_: object) -> object:
+        self.steps.append("release with a quorum" if self.is_replaced and self.has_quorum else "release")
+        return DEFAULT
 
     def statuses(self, endpoints: Sequence[ClientUrl]) -> dict[ClientUrl, MemberStatus | Unknown]:
-        if self.written and self.times_out_after_the_record:
+        if self.is_replaced and self.times_out_after_the_record:
             return dict.fromkeys(endpoints, Unknown(UnknownReason.TIMEOUT))
         errors = (f"memberID:{int(STOP_ALARM.member)} alarm:NOSPACE",) if self.alarmed else ()
         errors += ("memberID:12 alarm:CORRUPT",) * self.corrupt
@@ -102,42 +130,23 @@ class World(FakeBucket):
         assert self.has_quorum
         self.alarmed = False
 
-    def create_generation(self, record: GenerationRecord) -> bool:
+    def _at_record(self, _: GenerationRecord) -> object:
         if self.record_fails:
             raise Unavailable(UnknownReason.TIMEOUT, "S3 does not answer")
         self.steps += ["all archived"] * (self.archived == self.committed) + ["record"]
-        return super().create_generation(record)
-
-
-@dataclass
-class Chunks:
-    """The end of the world's log archive."""
-
-    world: World
-
-    def listed(
-        self, generation: GenerationNumber, up_to: int | None = None, page_size: int = 1
-    ) -> Iterator[ListedChunk]:
-        yield ListedChunk(LAST.number, 0)
-
-    def header(self, generation: GenerationNumber, number: int) -> ChunkHeader:
-        return replace(LAST, series=self.world.series, end=LogEnd(7, self.world.archived))
+        return DEFAULT
 
 
 def recover_living(world: World, *looks: RecoveryReport, operator: Operator = CERTAIN, **request: Any) -> int:
     report = seeing_too(living(), membership=membership(*map(voter, world.voters)))
-    desk = Desk(list(looks or [report]), world)
+    desk = Desk(list(looks or [report]), world.aws)
 
     def store() -> Manifest:
         world.steps.append("snapshot")
-        desk.store.commit(OF_THE_POINT)
-        return OF_THE_POINT
+        return desk.store_snapshot(OF_THE_POINT)
 
-    parts: Any = (world, Chunks(world), world, world)
-    holds, chunks, etcd, clock = parts
-    stopper = WriteStopper(holds, chunks, etcd, clock, Policy("prod"), "alice", world.said.append)
     at = Rewind(lambda: ReplayedPoint(POINT, BackupInspection(), store, Path("then")), lambda _, at: 5 if at else 7)
-    return desk.recover(operator, at=at, stopper=stopper, **request)
+    return desk.recover(operator, at=at, stopper=world.stopper(), **request)
 
 
 def steps(world: World) -> list[str]:
@@ -150,4 +159,4 @@ def assert_undone(world: World, hold: Hold | None = None) -> None:
 
 
 def release_by_hand(world: World) -> None:
-    world.held = None
+    world.aws.sim.release()

@@ -16,7 +16,6 @@ from agent.cli.recover.plan.report import RecoveryReport
 from agent.cli.recover.request import Operator
 from agent.cli.recover.write_stop import REASON
 from agent.model.bucket.generation import Cause, SourceSnapshot
-from agent.model.bucket.snapshot import Manifest
 from agent.model.faults import Refused, Unavailable
 from agent.model.ids import GenerationNumber
 from tests.kit.examples.cluster import A, a_snapshot, membership, snapshot_name, status, voter
@@ -137,7 +136,7 @@ def test_a_generation_without_a_snapshot_has_the_locks_that_were_kept_for_it() -
 
 def test_a_merged_snapshot_is_this_clusters_past() -> None:
     files = FakeLockDatabases()
-    files.world.manifests[MERGED.name] = Manifest.from_json(replace(MERGED, kept_from=GenerationNumber(1)).to_json())
+    files.world.aws.put(replace(MERGED, kept_from=GenerationNumber(1)))
     assert files.from_snapshot(living(), answering("", "prod"), of=MERGED.name) == 0
     assert len(files.merged) == 1
 
