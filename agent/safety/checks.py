@@ -58,11 +58,9 @@ from agent.model.decision.actions import (
 )
 from agent.model.decision.reasons import Blocker
 from agent.model.decision.tasks import Defragment, RescueLog, RestoreSource
-from agent.model.host.disk import EtcdStopped
 from agent.model.memory import Memory
 from agent.model.observation import Observation
 from agent.safety.clients import check_publish_records, check_target_change
-from agent.safety.failing import failing
 from agent.safety.formation.first_start import check_claim, check_put_in_place, check_start_new
 from agent.safety.formation.start_index import check_own_report, check_restore
 from agent.safety.generations import check_create_generation
@@ -77,6 +75,8 @@ from agent.safety.membership.removal import check_remove_member
 from agent.safety.membership.restart import check_start_existing, check_update_peer_url
 from agent.safety.membership.sick_disks import check_mark_unhealthy, check_move_leader
 from agent.safety.recovery.loss import check_stop_for_rescue
+from agent.safety.shared import seen
+from agent.safety.truth import failing
 from agent.safety.upgrade import check_end_downgrade
 from agent.safety.upkeep import (
     check_compact,
@@ -145,7 +145,7 @@ def _check_action(action: Action, o: Observation, memory: Memory) -> tuple[str, 
         case PutInPlace():
             return check_put_in_place(action.nonce, o) or check_own_report(o) or check_volume_before_start(o)
         case BeginTask(task=RescueLog()):
-            return failing(etcd_has_stopped=isinstance(o.process, EtcdStopped))
+            return failing(etcd_has_stopped=seen.etcd_has_stopped(o))
         case BeginTask(task=Defragment() as task):
             return check_defragment(task, o)
         case BeginTask(task=RestoreSource() as task):

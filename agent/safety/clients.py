@@ -5,25 +5,27 @@ from __future__ import annotations
 from agent.model.addresses import url_host
 from agent.model.aws.dns import RecordSet, RecordType
 from agent.model.decision.actions import DeregisterTarget, RegisterTarget
-from agent.model.etcd.cluster import Membership, MemberStatus
+from agent.model.etcd.cluster import Membership
 from agent.model.memory import Memory
 from agent.model.observation import Observation
-from agent.safety.failing import failing
+from agent.safety.shared import seen
+from agent.safety.truth import Truth, every, failing, given
 
 ADDRESS_RECORD_TYPES = (RecordType.A, RecordType.AAAA)
 
 
 def check_publish_records(records: frozenset[RecordSet], o: Observation) -> tuple[str, ...]:
     """Require that no DNS record is empty, and that every address belongs to a voter that a quorum lists."""
-    voters = (
-        [each for each in o.membership.members if not each.is_learner] if isinstance(o.membership, Membership) else []
-    )
-    urls = " ".join(url for each in voters for url in each.client_urls)
     addresses = {value for each in records if each.type in ADDRESS_RECORD_TYPES for value in each.values}
     return failing(
         every_record_has_a_value=bool(records) and all(each.values for each in records),
-        every_address_belongs_to_a_voter=all(f"//{url_host(each)}:" in urls for each in addresses),
+        every_address_belongs_to_a_voter=every(_belongs_to_a_voter(each, o) for each in addresses),
     )
+
+
+def _belongs_to_a_voter(address: str, o: Observation) -> Truth:
+    host = f"//{url_host(address)}:"
+    return seen.voters(o, lambda voters: any(host in url for each in voters for url in each.client_urls))
 
 
 def check_target_change(action: RegisterTarget | DeregisterTarget, o: Observation, memory: Memory) -> tuple[str, ...]:
@@ -31,20 +33,19 @@ def check_target_change(action: RegisterTarget | DeregisterTarget, o: Observatio
     if not isinstance(o.membership, Membership):
         return ("changing a target group needs a member list from a quorum",)
     me = o.me.instance
-    local_id = o.local.member_id if isinstance(o.local, MemberStatus) else None
     voters = [each for each in o.membership.members if not each.is_learner]
+    is_listed = given(o.local, lambda local: local.member_id in {each.id for each in voters})
     terminating = memory.lifecycle.terminating_since is not None
     if isinstance(action, RegisterTarget):
-        votes = isinstance(o.local, MemberStatus) and not o.local.is_learner
         return failing(
-            the_local_member_is_a_voter=votes and local_id in {each.id for each in voters},
+            the_local_member_is_a_voter=is_listed & given(o.local, lambda local: not local.is_learner),
             this_instance_is_not_terminating=not terminating,
         )
+    is_voter = is_listed.proven or any(each.name == me for each in voters)  # the local etcd may not run at all
     others = {
         target for each in memory.routing.targets or () if each.arn == action.group for target in each.healthy
     } - {me}
     return failing(
-        this_instance_is_terminating_or_not_a_voter=terminating
-        or not any(each.name == me or each.id == local_id for each in voters),
+        this_instance_is_terminating_or_not_a_voter=terminating or not is_voter,
         another_target_is_healthy=bool(others),
     )

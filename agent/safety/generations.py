@@ -6,9 +6,9 @@ from agent.model.bucket.generation import GenerationRecord
 from agent.model.known import Unknown
 from agent.model.memory import Memory
 from agent.model.observation import BucketSound, Observation
-from agent.safety.failing import failing
 from agent.safety.formation.first_generation import check_first
 from agent.safety.recovery.next_generation import check_successor
+from agent.safety.truth import failing
 
 
 def check_create_generation(record: GenerationRecord, o: Observation, memory: Memory) -> tuple[str, ...]:
@@ -20,4 +20,6 @@ def check_create_generation(record: GenerationRecord, o: Observation, memory: Me
         there_is_an_initial_member=len(record.founders) > 0,
         every_initial_member_has_reported=all(reported.get(name) == url for name, url in record.founders.items()),
     )
-    return always + (check_first(record, o, memory) if o.head is None else check_successor(record, o, memory))
+    if o.head is None:
+        return always + check_first(record, o.reports, o, memory)
+    return always + check_successor(record, o, memory)

@@ -1,4 +1,7 @@
-"""Safety checks for a cluster that has members without an agent."""
+"""Safety checks for a cluster that has members without an agent.
+
+Where this round has not read the record or the handover, the last read counts. If there was none, no handover is open.
+"""
 
 from __future__ import annotations
 
@@ -6,22 +9,23 @@ from collections.abc import Collection, Iterable
 
 from agent.model.bucket.generation import GenerationRecord
 from agent.model.bucket.handover import Handover, Phase
-from agent.model.etcd.cluster import Member, Membership
+from agent.model.etcd.cluster import Member
 from agent.model.etcd.members import MemberEntry
 from agent.model.hold import Hold
 from agent.model.ids import MemberId
-from agent.model.known import NOT_ASKED, Unknown
+from agent.model.known import NOT_ASKED, Unknown, known_or
 from agent.model.memory import Memory
 from agent.model.observation import Observation
-from agent.safety.failing import failing
+from agent.safety.shared import seen
+from agent.safety.truth import failing
 
 
 def _record(o: Observation, memory: Memory) -> GenerationRecord | None:
-    return memory.bucket.head if isinstance(o.head, Unknown) else o.head
+    return known_or(o.head, memory.bucket.head)
 
 
 def _entry(o: Observation, memory: Memory) -> Handover | None:
-    last = memory.bucket.handover if isinstance(o.handover, Unknown) else o.handover
+    last = known_or(o.handover, memory.bucket.handover)
     record = _record(o, memory)
     return last if last is not None and (record is None or record.generation <= last.generation) else None
 
@@ -65,12 +69,10 @@ def check_agents_may_join(o: Observation, memory: Memory) -> tuple[str, ...]:
 
 
 def check_promotion_in_handover(member: MemberId, o: Observation, memory: Memory) -> tuple[str, ...]:
-    members = o.membership.members if isinstance(o.membership, Membership) else ()
-    unmanaged = {each.id for each in members if not has_an_agent(each, o, memory)}
-    voters = {each.id for each in members if not each.is_learner}
+    all_have_agents = seen.voters(o, lambda voters: all(has_an_agent(each, o, memory) for each in voters))
     return check_agents_may_join(o, memory) + failing(
-        the_learner_has_an_agent=member not in unmanaged,
-        there_is_room_for_a_voter=len(voters) < 7 or voters.isdisjoint(unmanaged),
+        the_learner_has_an_agent=seen.member(member, o, lambda entry: has_an_agent(entry, o, memory)),
+        there_is_room_for_a_voter=seen.voters(o, lambda voters: len(voters) < 7) | all_have_agents,
     )
 
 

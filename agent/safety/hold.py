@@ -30,14 +30,14 @@ from agent.model.decision.actions import (
     WriteLocation,
 )
 from agent.model.decision.tasks import FetchSource, RestoreSource, RestoreTest, TakeSnapshot
-from agent.model.etcd.cluster import MemberStatus
 from agent.model.hold import Hold
-from agent.model.host.disk import Data, Disk, Stage
-from agent.model.known import Unknown
+from agent.model.host.disk import Stage
+from agent.model.known import Unknown, known_or
 from agent.model.memory import Memory
 from agent.model.observation import Observation
-from agent.safety.failing import failing
 from agent.safety.handover import tag_holds
+from agent.safety.shared import seen
+from agent.safety.truth import UNKNOWN, Truth, exists, failing, given, some
 
 ALLOWED_ON_HOLD = (
     NoAction,
@@ -66,15 +66,30 @@ def check_hold(action: Action, o: Observation, memory: Memory) -> tuple[str, ...
     """
     if isinstance(action, ALLOWED_ON_HOLD) or _preserves_state(action, o):
         return ()
-    hold = memory.bucket.hold if isinstance(o.hold, Unknown) else o.hold
-    hold_tags = _hold_tags(o, memory)
+    on_hold, tagged = exists(_last_hold(o, memory)), _has_hold_tag(o, memory)
     terminating = memory.lifecycle.terminating_since is not None
     return failing(
-        the_hold_state_is_known=not isinstance(hold, Unknown),
-        the_cluster_is_not_on_hold=not isinstance(hold, Hold),
-        no_hold_tag_is_set=not any(tag_holds(each, o, memory) for each in hold_tags or ()),
-        tags_were_read_unless_terminating=hold_tags is not None or terminating or _is_first_start(action, o),
+        the_hold_state_is_known=on_hold.is_known,
+        the_cluster_is_not_on_hold=not on_hold.proven,
+        no_hold_tag_is_set=not tagged.proven,
+        tags_were_read_unless_terminating=tagged.is_known or terminating or _is_first_start(action, o),
     )
+
+
+def _last_hold(o: Observation, memory: Memory) -> Hold | Unknown | None:
+    return known_or(o.hold, memory.bucket.hold)
+
+
+def _has_hold_tag(o: Observation, memory: Memory) -> Truth:
+    """Return whether a tag of a group or of this instance holds. It is unknown if EC2 has never answered."""
+    listed = known_or(o.fleet, memory.ec2.fleet)
+    described_by_id = o.fleet.described if isinstance(o.fleet, Unlisted) else memory.ec2.described
+    fleets = [each for each in (listed, described_by_id) if each is not None]
+    if not fleets:
+        return UNKNOWN
+    on_groups = [group.hold for fleet in fleets for group in fleet.groups]
+    on_this_instance = [each.hold for fleet in fleets for each in fleet.instances if each.id == o.me.instance]
+    return some(tag_holds(each, o, memory) for each in on_groups + on_this_instance)
 
 
 def _is_first_start(action: Action, o: Observation) -> bool:
@@ -92,22 +107,10 @@ def _is_first_start(action: Action, o: Observation) -> bool:
     return is_step and o.me.instance in o.head.founders
 
 
-def _hold_tags(o: Observation, memory: Memory) -> list[Hold | None] | None:
-    """Return the hold tags of the groups and of this instance, or None if EC2 has never answered."""
-    listed = memory.ec2.fleet if isinstance(o.fleet, Unknown) else o.fleet
-    described_by_id = o.fleet.described if isinstance(o.fleet, Unlisted) else memory.ec2.described
-    fleets = [each for each in (listed, described_by_id) if each is not None]
-    if not fleets:
-        return None
-    on_groups = [group.hold for fleet in fleets for group in fleet.groups]
-    on_this_instance = [each.hold for fleet in fleets for each in fleet.instances if each.id == o.me.instance]
-    return on_groups + on_this_instance
-
-
 def _preserves_state(action: Action, o: Observation) -> bool:
     match action:
         case StartEtcd():
-            return isinstance(o.disk, Disk) and o.disk.data is Data.PRESENT
+            return seen.has_data(o).proven
         case StampIdentity(identity=identity, ends=ends):
             return not ends and identity.stage in (Stage.MEMBER, Stage.FENCED)
         case StopEtcd(why=why):
@@ -122,12 +125,10 @@ def check_stop_follower(o: Observation, memory: Memory) -> tuple[str, ...]:
     """Never stop the leader: it would hand over its leadership, and no member would be left to ship the last entry."""
     return failing(
         a_hold_stops_this_generation=is_stopped_by_a_hold(o, memory),
-        the_member_follows_another_leader=isinstance(o.local, MemberStatus)
-        and o.local.leader not in (None, o.local.member_id),
+        the_member_follows_another_leader=given(o.local, lambda local: local.leader not in (None, local.member_id)),
     )
 
 
-def is_stopped_by_a_hold(o: Observation, memory: Memory) -> bool:
-    hold = memory.bucket.hold if isinstance(o.hold, Unknown) else o.hold
-    identity = o.disk.identity if isinstance(o.disk, Disk) else None
-    return isinstance(hold, Hold) and identity is not None and hold.stops_generation == identity.generation
+def is_stopped_by_a_hold(o: Observation, memory: Memory) -> Truth:
+    hold = _last_hold(o, memory)
+    return seen.identity(o, lambda own: exists(hold, lambda each: each.stops_generation == own.generation))

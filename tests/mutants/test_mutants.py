@@ -9,7 +9,7 @@ from functools import cache
 import pytest
 
 from agent.decide.table import RULES
-from agent.safety.failing import failing
+from agent.safety.truth import failing
 from tests.mutants.catalogue import MUTANTS
 from tests.mutants.mutant import Change, Mutant, always, never, replaces, returns, sets, skips
 from tests.mutants.source import StaleMutant, definitions, find_definition, find_test, modules

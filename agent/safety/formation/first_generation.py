@@ -5,26 +5,27 @@ from __future__ import annotations
 from agent.model.aws.fleet import Fleet, InstanceState
 from agent.model.aws.partial_listing import Unlisted
 from agent.model.bucket.generation import FiledReport, GenerationRecord, ReportedData
-from agent.model.host.disk import Data, Disk
-from agent.model.known import Unknown
+from agent.model.known import known_or
 from agent.model.memory import Memory
 from agent.model.observation import Observation
-from agent.safety.failing import failing
+from agent.safety.shared import seen
 from agent.safety.shared.instances import missing_from_listing
+from agent.safety.truth import failing
 
 
-def check_first(record: GenerationRecord, o: Observation, memory: Memory) -> tuple[str, ...]:
-    fleet = memory.ec2.fleet if isinstance(o.fleet, Unknown) else o.fleet
-    assert not isinstance(o.reports, Unknown)
+def check_first(
+    record: GenerationRecord, reports: tuple[FiledReport, ...], o: Observation, memory: Memory
+) -> tuple[str, ...]:
+    fleet = known_or(o.fleet, memory.ec2.fleet)  # None: EC2 has never answered, and only the rule waits for it
     return failing(
         there_is_no_generation=record.generation == 1 and record.seed is None,
         there_are_no_snapshots=o.snapshots == (),
         the_desired_capacity_is_known=fleet is None or not any(each.uncounted for each in fleet.agent_groups),
         ec2_lists_the_whole_fleet=not isinstance(o.fleet, Unlisted) and memory.ec2.described is None,
         the_listing_is_complete=fleet is None or not missing_from_listing(fleet, o, memory),
-        no_instance_reports_data=not any(_holds_data(each, fleet) for each in o.reports),
+        no_instance_reports_data=not any(_holds_data(each, fleet) for each in reports),
         no_etcd_runs_in_the_fleet=o.listening == frozenset(),
-        this_disk_has_no_data=isinstance(o.disk, Disk) and o.disk.data is not Data.PRESENT,
+        this_disk_has_no_data=~seen.has_data(o),
     )
 
 

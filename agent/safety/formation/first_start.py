@@ -3,23 +3,22 @@
 from __future__ import annotations
 
 from agent.model.bucket.generation import Claim, GenerationRecord
-from agent.model.host.disk import Data, Disk, EtcdStopped, Stage
+from agent.model.host.disk import Data, Disk, Stage
 from agent.model.ids import Nonce
 from agent.model.observation import Observation
-from agent.safety.failing import failing
 from agent.safety.formation.start_index import check_claim_of_another
+from agent.safety.shared import seen
+from agent.safety.truth import Truth, exists, failing, given
 
 
 def check_claim(claim: Claim, o: Observation) -> tuple[str, ...]:
     if claim.instance != o.me.instance:
         return check_claim_of_another(claim, o)
-    head = o.head
-    identity = o.disk.identity if isinstance(o.disk, Disk) else None
     return failing(
-        this_instance_has_no_claim_yet=o.claim is None,
-        the_record_names_this_instance=isinstance(head, GenerationRecord) and o.me.instance in head.founders,
-        the_disk_is_prepared=isinstance(o.disk, Disk) and o.disk.data is Data.EMPTY,
-        the_claim_belongs_to_this_disk=identity is not None and claim.nonce == identity.nonce,
+        this_instance_has_no_claim_yet=~exists(o.claim),
+        the_record_names_this_instance=exists(o.head, lambda head: o.me.instance in head.founders),
+        the_disk_is_prepared=given(o.disk, lambda disk: disk.data is Data.EMPTY),
+        the_claim_belongs_to_this_disk=seen.identity(o, lambda own: own.nonce == claim.nonce),
     )
 
 
@@ -28,11 +27,10 @@ def check_start_new(o: Observation) -> tuple[str, ...]:
     if not isinstance(o.disk, Disk) or not isinstance(o.head, GenerationRecord) or o.claim is None:
         return ("the record, the claim or the disk is unknown",)
     identity = o.disk.identity
-    claimed = getattr(o.claim, "nonce", None)
     return failing(
-        etcd_has_stopped=isinstance(o.process, EtcdStopped),
+        etcd_has_stopped=seen.etcd_has_stopped(o),
         the_disk_has_no_data=o.disk.data is Data.EMPTY,
-        the_claim_belongs_to_this_disk=identity is not None and identity.nonce == claimed,
+        the_claim_belongs_to_this_disk=identity is not None and _is_claimed(identity.nonce, o),
         the_claim_is_not_spent=identity is not None and identity.stage is Stage.STARTING,
         the_disk_belongs_to_the_newest_generation=identity is not None and identity.generation == o.head.generation,
         the_record_names_this_instance_and_peer_url=o.head.founders.get(o.me.instance) == o.me.peer_url,
@@ -46,9 +44,9 @@ def check_put_in_place(nonce: Nonce, o: Observation) -> tuple[str, ...]:
         return ("the record, the claim or the disk is unknown",)
     identity = o.disk.identity
     return failing(
-        etcd_has_stopped=isinstance(o.process, EtcdStopped),
+        etcd_has_stopped=seen.etcd_has_stopped(o),
         the_disk_has_no_data=o.disk.data is Data.EMPTY,
-        the_claim_belongs_to_this_disk=nonce == getattr(o.claim, "nonce", None),
+        the_claim_belongs_to_this_disk=_is_claimed(nonce, o),
         the_data_was_restored_for_this_identity=identity is not None
         and nonce in o.disk.restored
         and (identity.nonce, identity.stage) == (nonce, Stage.STARTING),
@@ -56,3 +54,7 @@ def check_put_in_place(nonce: Nonce, o: Observation) -> tuple[str, ...]:
         the_disk_belongs_to_the_newest_generation=identity is not None and identity.generation == o.head.generation,
         the_record_names_this_instance_and_peer_url=o.head.founders.get(o.me.instance) == o.me.peer_url,
     )
+
+
+def _is_claimed(nonce: Nonce, o: Observation) -> Truth:
+    return exists(o.claim, lambda claim: claim.nonce == nonce)

@@ -4,9 +4,10 @@ from __future__ import annotations
 
 from agent.model.bucket.generation import Claim, GenerationRecord, InitialSlot
 from agent.model.decision.tasks import RestoreSource
-from agent.model.known import Unknown, known_or
+from agent.model.known import Unknown
 from agent.model.observation import Observation
-from agent.safety.failing import failing
+from agent.safety.shared import seen
+from agent.safety.truth import Truth, exists, failing
 
 
 def check_restore(task: RestoreSource, o: Observation) -> tuple[str, ...]:
@@ -20,15 +21,14 @@ def check_restore(task: RestoreSource, o: Observation) -> tuple[str, ...]:
             the_index_is_that_of_the_record=task.raft_index == o.head.start_index,
             at_least_half_of_the_claims_are_raised=2 * len(raised.intersection(o.head.founders)) >= count,
         )
-    has_formed = known_or(o.formed, None) is not None or not isinstance(o.membership, Unknown)
-    is_settled = 2 * (len(o.claims) - len(raised)) > count or (has_formed and 2 * len(raised) < count)
+    is_settled = (2 * (len(o.claims) - len(raised)) > count) | (_has_formed(o) & (2 * len(raised) < count))
     return failing(no_member_may_restore_at_the_raised_index=is_settled)
 
 
 def check_own_report(o: Observation) -> tuple[str, ...]:
     """An older agent on this instance reports a raised claim as spent, and other agents may prove a loss with that."""
-    if not isinstance(o.claim, Claim) or not o.claim.raised or not isinstance(o.membership, Unknown):
-        return ()
+    if not exists(o.claim, lambda claim: claim.raised).proven or seen.has_quorum(o).proven:
+        return ()  # `check_put_in_place` has rejected an unknown claim
     if isinstance(o.own_report, Unknown):
         return ("this instance's report is unknown",)
     slot = o.own_report and o.own_report.seat
@@ -40,10 +40,15 @@ def check_claim_of_another(claim: Claim, o: Observation) -> tuple[str, ...]:
     if not isinstance(o.head, GenerationRecord) or isinstance(o.claims, Unknown):
         return ("the record or the claims are unknown",)
     return failing(
-        this_instance_has_claimed=isinstance(o.claim, Claim),
+        this_instance_has_claimed=exists(o.claim),
         a_quorum_has_claimed=2 * len(o.claims) > len(o.head.founders),
         the_record_names_that_instance=claim.instance in o.head.founders,
         the_claim_is_raised_and_belongs_to_no_disk=claim.raised and claim.nonce == o.nonce,
         fewer_than_half_of_the_claims_are_raised=2 * sum(each.raised for each in o.claims) < len(o.head.founders),
-        the_generation_has_not_formed=known_or(o.formed, None) is None and isinstance(o.membership, Unknown),
+        the_generation_has_not_formed=not _has_formed(o).proven,
     )
+
+
+def _has_formed(o: Observation) -> Truth:
+    """Return whether the generation has had a quorum. This is never disproven: a quorum may be out of reach."""
+    return exists(o.formed) | seen.has_quorum(o)

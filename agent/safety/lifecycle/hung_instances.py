@@ -15,11 +15,11 @@ from agent.model.ids import InstanceId
 from agent.model.known import Unknown, known_or
 from agent.model.memory import Memory
 from agent.model.observation import Observation
-from agent.safety.failing import failing
 from agent.safety.handover import tag_holds
 from agent.safety.recovery.loss import RECENT_SECONDS
 from agent.safety.recovery.next_generation import is_new_enough
 from agent.safety.shared.members import applies_commits, has_quorum_without
+from agent.safety.truth import Truth, every, failing, given
 
 
 def check_let_group_replace(action: LetGroupReplace, o: Observation, memory: Memory) -> tuple[str, ...]:
@@ -28,7 +28,7 @@ def check_let_group_replace(action: LetGroupReplace, o: Observation, memory: Mem
     if not isinstance(fleet, Fleet) or isinstance(settings, Unknown) or memory.ec2.groups_read_at != o.now:
         return ("the fleet, its groups or their settings were not read in this round",)
     if isinstance(o.membership, Membership):
-        needed = {each.name for each in o.membership.members if applies_commits(each.id, o)}
+        needed = {each.name for each in o.membership.members if applies_commits(each.id, o).proven}
         failures: tuple[str, ...] = ()
     else:
         reports = _recent_reports(action, fleet, o)
@@ -53,12 +53,13 @@ def check_quorum_remains(instances: tuple[InstanceId, ...], o: Observation) -> t
     """Require that a quorum, if one answers, does without the members on these instances."""
     members = o.membership
     if not isinstance(members, Membership):
-        return ()
+        return ()  # `_check_without_a_quorum` applies instead
     ending = [each for each in members.members if each.name in instances]
     return failing(the_other_voters_are_a_quorum=all(has_quorum_without(each, members, o) for each in ending))
 
 
 def _recent_reports(action: LetGroupReplace, fleet: Fleet, o: Observation) -> list[Report]:
+    """Return the recent reports of the other live instances. `_check_without_a_quorum` rejects unknown reports."""
     others = {each.id for each in fleet.live}.difference(action.hung)
     recent = (each.report for each in known_or(o.reports, ()) if each.age_seconds < RECENT_SECONDS)
     return [each for each in recent if each.instance in others]
@@ -73,7 +74,6 @@ def _check_without_a_quorum(
         return ("the newest generation, the reports or the kept volumes are unknown",)
     with_data = [each for each in reports if each.data is not ReportedData.NONE]
     heard = {each.instance for each in reports}
-    excluded = {each.instance for each in known_or(o.exclusions, ())}
     staying = [each for each in fleet.live if not each.terminating_or_in_warm_pool]
     unnamed = [each for each in staying if each.id not in heard and each.id not in action.hung]
     kept = {each.instance for each in o.volumes if each.is_in_use(record.generation)}.issuperset(action.hung)
@@ -82,7 +82,7 @@ def _check_without_a_quorum(
     return failing(
         no_instance_has_a_leader_or_may_start_one=o.me.instance in heard and all(map(_is_leaderless, reports)),
         the_others_cannot_elect_a_leader=not any(_has_its_quorum(each, with_data) for each in with_data),
-        every_other_instance_reports=all(each.id in excluded for each in unnamed),
+        every_other_instance_reports=every(_is_excluded(each.id, o) for each in unnamed),
         the_operator_allows_it=not action.hung or grace > timedelta(0),
         the_grace_has_passed=all(o.now - since.get(each, o.now) >= grace for each in action.hung),
         they_were_silent_during_the_grace=all(
@@ -90,6 +90,10 @@ def _check_without_a_quorum(
         ),
         a_source_to_recover_from_remains=kept or any(map(_has_a_usable_log, with_data)) or _has_verified_snapshot(o),
     )
+
+
+def _is_excluded(name: InstanceId, o: Observation) -> Truth:
+    return given(o.exclusions, lambda exclusions: any(each.instance == name for each in exclusions))
 
 
 def _is_leaderless(report: Report) -> bool:
@@ -109,7 +113,9 @@ def _has_a_usable_log(report: Report) -> bool:
 def _has_verified_snapshot(o: Observation) -> bool:
     if not isinstance(o.manifest, Manifest) or not isinstance(o.disk, Disk):
         return False
-    return o.manifest.sha256 in o.disk.seeds and is_new_enough(str(o.etcd_version), o.manifest, o)
+    manifest = o.manifest
+    is_too_old = given(o.etcd_version, lambda version: not is_new_enough(version, manifest, o))
+    return manifest.sha256 in o.disk.seeds and not is_too_old.proven
 
 
 def _checks_only_the_instance(settings: AwsSettings, fleet: Fleet) -> bool:

@@ -4,15 +4,14 @@ from __future__ import annotations
 
 from datetime import timedelta
 
-from agent.model.bucket.generation import GenerationRecord
 from agent.model.decision.actions import Action, StampIdentity, StopEtcd
-from agent.model.etcd.cluster import Membership, MemberStatus
-from agent.model.host.disk import NEXT_STAGES, Data, Disk, EtcdStopped, Identity, Stage
+from agent.model.etcd.cluster import Membership
+from agent.model.host.disk import NEXT_STAGES, Data, Disk, Identity, Stage
 from agent.model.memory import Memory
 from agent.model.observation import Observation
-from agent.safety.failing import failing
-from agent.safety.shared.instances import is_reclaimed, is_terminating
+from agent.safety.shared import seen
 from agent.safety.shared.local_data import is_saved
+from agent.safety.truth import Truth, exists, failing, given, some, truth
 from agent.safety.volumes.takeover import check_volume_in_identity, is_retired_or_unneeded_copy
 
 
@@ -24,10 +23,10 @@ def check_stamp_identity(action: StampIdentity, o: Observation, memory: Memory) 
     if identity.stage is Stage.FENCED:
         if action.ends:
             return _check_fence_before_termination(o)
-        return () if is_retired_or_unneeded_copy(o) else _check_fence(o.disk.identity, o, memory)
+        return () if is_retired_or_unneeded_copy(o.disk, o).proven else _check_fence(o.disk.identity, o, memory)
     before = o.disk.identity
     same_identity = before is not None and (identity.nonce, identity.generation) == (before.nonce, before.generation)
-    return check_volume_in_identity(identity, o, memory) or failing(
+    return check_volume_in_identity(identity, o.disk, o, memory) or failing(
         existing_data_keeps_its_identity=same_identity or o.disk.data is not Data.PRESENT,
         this_stage_may_follow_the_current_one=identity.stage in NEXT_STAGES[None if before is None else before.stage],
         the_generation_is_the_newest_or_unchanged=memory.bucket.head is None
@@ -40,36 +39,33 @@ def _check_fence(before: Identity | None, o: Observation, memory: Memory) -> tup
     """Fence only data of an older generation, or of a member that the cluster has removed or can do without."""
     if before is None:
         return ("there is no identity file to fence",)
-    newer = isinstance(o.head, GenerationRecord) and o.head.generation > before.generation
-    terminating = is_terminating(o) or is_reclaimed(o)
+    newer = exists(o.head, lambda head: head.generation > before.generation)
     is_removed = before.member_id in memory.cluster.removed
-    left = terminating and is_removed and (isinstance(o.process, EtcdStopped) or _had_time_to_exit(o, memory))
-    unneeded = _is_unneeded_by_quorum(before, o, memory)
-    return failing(a_newer_generation_or_a_quorum_has_replaced_this_member=newer or left or unneeded)
+    left = seen.is_terminating(o) & is_removed & (seen.etcd_has_stopped(o) | _had_time_to_exit(o, memory))
+    unneeded = given(o.membership, lambda listed: _is_unneeded_by_quorum(before, listed, o, memory))
+    return failing(a_newer_generation_or_a_quorum_has_replaced_this_member=newer | left | unneeded)
 
 
-def _is_unneeded_by_quorum(identity: Identity, o: Observation, memory: Memory) -> bool:
-    """Return whether a quorum answers, and this disk's member is unlisted or a learner, or the disk may be a copy."""
-    if not isinstance(o.membership, Membership):
-        return False
+def _is_unneeded_by_quorum(identity: Identity, listed: Membership, o: Observation, memory: Memory) -> Truth:
+    """Return whether this disk's member is unlisted or a learner, or the disk may be a copy."""
     if identity.member_id is None:
-        entries = [each for each in o.membership.members if each.name == identity.instance]
+        entries = [each for each in listed.members if each.name == identity.instance]
     else:
-        entries = [each for each in o.membership.members if each.id == identity.member_id]
-    absent = not entries and identity.cluster_id in (None, o.membership.cluster_id)
-    if not isinstance(o.process, EtcdStopped):
-        return absent and _is_left_without_leader(o, memory)
+        entries = [each for each in listed.members if each.id == identity.member_id]
+    absent = not entries and identity.cluster_id in (None, listed.cluster_id)
+    if not seen.etcd_has_stopped(o).proven:
+        return truth(absent and _is_left_without_leader(o, memory))
     learner = bool(entries) and all(each.is_learner for each in entries)
-    answers = any(isinstance(o.answers.of.get(each.id), MemberStatus) for each in entries)
-    copy = identity.instance != o.me.instance and (answers or is_terminating(o) or is_reclaimed(o))
-    return absent or learner or copy
+    answers = some(seen.answers(each.id, o) for each in entries)
+    copy = (identity.instance != o.me.instance) & (answers | seen.is_terminating(o))
+    return absent | learner | copy
 
 
 def _is_left_without_leader(o: Observation, memory: Memory) -> bool:
-    """Return whether the local etcd is no voter that follows a leader's log, and the member list is 30 s old."""
-    local = o.local if isinstance(o.local, MemberStatus) and not o.local.is_learner else None
-    follows = local is not None and local.leader is not None and local.applied_index >= memory.health.due_index
-    return not follows and _had_time_to_exit(o, memory)
+    """Return whether the local etcd does not answer as a voter that follows a leader's log, and had time to exit."""
+    due = memory.health.due_index
+    follows = given(o.local, lambda it: not it.is_learner and it.leader is not None and it.applied_index >= due)
+    return not follows.proven and _had_time_to_exit(o, memory)
 
 
 def _had_time_to_exit(o: Observation, memory: Memory) -> bool:
@@ -80,16 +76,13 @@ def _had_time_to_exit(o: Observation, memory: Memory) -> bool:
 def _check_fence_before_termination(o: Observation) -> tuple[str, ...]:
     """Fence a member that was not replaced only if its instance is terminating and a snapshot has all its data."""
     return failing(
-        this_instance_is_terminating=is_terminating(o) or is_reclaimed(o),
-        etcd_has_stopped=isinstance(o.process, EtcdStopped),
+        this_instance_is_terminating=seen.is_terminating(o),
+        etcd_has_stopped=seen.etcd_has_stopped(o),
         all_local_data_is_in_a_snapshot=is_saved(o),
     )
 
 
 def check_stop_or_quarantine(action: Action, o: Observation) -> tuple[str, ...]:
     """Stop or quarantine only fenced data, and never move data while etcd runs."""
-    identity = o.disk.identity if isinstance(o.disk, Disk) else None
-    stopped = isinstance(o.process, EtcdStopped) or isinstance(action, StopEtcd)
-    return failing(
-        the_identity_file_is_fenced=identity is not None and identity.stage is Stage.FENCED, etcd_has_stopped=stopped
-    )
+    stopped = seen.etcd_has_stopped(o) | isinstance(action, StopEtcd)
+    return failing(the_identity_file_is_fenced=seen.is_fenced(o), etcd_has_stopped=stopped)

@@ -9,8 +9,9 @@ from agent.model.host.disk import Data, Disk, Stage
 from agent.model.ids import MemberId
 from agent.model.memory import Memory
 from agent.model.observation import Observation
-from agent.safety.failing import failing
-from agent.safety.shared.members import applies_commits, listed_member
+from agent.safety.shared import seen
+from agent.safety.shared.members import applies_commits
+from agent.safety.truth import failing
 from agent.safety.upgrade import all_voters_are_newer
 
 
@@ -23,17 +24,16 @@ def check_add_learner(o: Observation) -> tuple[str, ...]:
         the_identity_file_says_adding=identity is not None and identity.stage is Stage.ADDING,
         the_disk_has_no_data=o.disk.data is Data.EMPTY,
         no_other_learner_exists=not any(each.is_learner for each in o.membership.members),
-        not_all_voters_run_a_newer_etcd=not all_voters_are_newer(o),
+        not_all_voters_run_a_newer_etcd=not all_voters_are_newer(o).proven,
     )
 
 
 def check_promote(member: MemberId, o: Observation, memory: Memory) -> tuple[str, ...]:
     """Require a learner that applies what is committed, and has not just failed."""
-    entry = listed_member(member, o)
     track = memory.cluster.tracks.get(member)
     failed_at = None if track is None else track.failed_at
     return failing(
-        a_quorum_lists_the_member_as_a_learner=entry is not None and entry.is_learner,
+        a_quorum_lists_the_member_as_a_learner=seen.member(member, o, lambda entry: entry.is_learner),
         the_learner_applies_what_is_committed=applies_commits(member, o),
         the_learner_has_not_just_failed=failed_at is None or o.now - failed_at >= timedelta(seconds=30),
     )

@@ -4,28 +4,24 @@ from __future__ import annotations
 
 from datetime import timedelta
 
-from agent.model.aws.spot import SpotNotice
 from agent.model.decision.actions import MarkUnhealthy, MoveLeader
-from agent.model.etcd.cluster import Membership, MemberStatus
 from agent.model.ids import MemberId
 from agent.model.memory import Memory
 from agent.model.observation import Observation
-from agent.safety.failing import failing
 from agent.safety.handover import has_an_agent
-from agent.safety.shared.instances import is_terminating
-from agent.safety.shared.members import applies_commits, listed_member
+from agent.safety.shared import seen
+from agent.safety.shared.members import applies_commits, others_commit
+from agent.safety.truth import exists, failing, given
 
 
 def check_move_leader(action: MoveLeader, o: Observation, memory: Memory) -> tuple[str, ...]:
-    entry = listed_member(action.to, o)
-    leader = o.local.leader if isinstance(o.local, MemberStatus) else None
-    stops = action.leader is None and (is_terminating(o) or isinstance(o.spot, SpotNotice))
+    stops = (action.leader is None) & (seen.auto_scaling_terminates(o) | exists(o.spot))
+    is_sick = given(o.local, lambda local: has_sick_disk(local.leader, memory))
+    is_voter = seen.member(action.to, o, lambda entry: not entry.is_learner)
+    leads = given(o.local, lambda local: local.leader == action.to)
     return failing(
-        the_leader_is_about_to_stop_or_has_a_sick_disk=stops or has_sick_disk(leader, memory),
-        the_new_leader_is_another_voter_that_works=entry is not None
-        and not entry.is_learner
-        and entry.id != leader
-        and applies_commits(entry.id, o),
+        the_leader_is_about_to_stop_or_has_a_sick_disk=stops | is_sick,
+        the_new_leader_is_another_voter_that_works=is_voter & (not leads.proven) & applies_commits(action.to, o),
     )
 
 
@@ -37,13 +33,11 @@ def has_sick_disk(member: MemberId | None, memory: Memory) -> bool:
 
 def check_mark_unhealthy(action: MarkUnhealthy, o: Observation, memory: Memory) -> tuple[str, ...]:
     """Require a quorum of the whole list without this member: the group may end its instance before it is removed."""
-    members = o.membership.members if isinstance(o.membership, Membership) else ()
-    voters = [each.id for each in members if not each.is_learner]
-    entry = next((each for each in members if each.id == action.member), None)
-    others = sum(applies_commits(each, o) for each in voters if each != action.member)
+    unlisted = not seen.has_quorum(o).proven  # the first condition rejects this
+    applies = applies_commits(action.member, o)  # unknown if the member hangs so badly that it does not answer
     return failing(
-        the_instance_has_this_member=entry is not None and entry.name == action.instance,
-        every_member_has_an_agent=all(has_an_agent(each, o, memory) for each in members),
-        the_member_applies_nothing=action.member in memory.health.standstills and not applies_commits(action.member, o),
-        the_other_voters_commit_without_it=2 * others > len(voters),
+        the_instance_has_this_member=seen.member(action.member, o, lambda entry: entry.name == action.instance),
+        every_member_has_an_agent=unlisted | seen.every_member(o, lambda each: has_an_agent(each, o, memory)),
+        the_member_applies_nothing=action.member in memory.health.standstills and not applies.proven,
+        the_other_voters_commit_without_it=others_commit(o, lambda member: member == action.member),
     )

@@ -16,9 +16,10 @@ from agent.model.ids import InstanceId
 from agent.model.known import Unknown
 from agent.model.memory import Memory
 from agent.model.observation import Observation
-from agent.safety.failing import failing
 from agent.safety.handover import absent_unmanaged_members, no_unmanaged_member_may_serve
+from agent.safety.shared import seen
 from agent.safety.shared.instances import long_unknown, missing_from_listing
+from agent.safety.truth import exists, failing
 
 RECENT_SECONDS = 60.0
 
@@ -26,7 +27,7 @@ RECENT_SECONDS = 60.0
 def check_stop_for_rescue(o: Observation, memory: Memory) -> tuple[str, ...]:
     reported = [each for each in reports_with_data(o) if each.instance == o.me.instance]
     return check_loss(o, memory) + failing(
-        no_quorum_answered=isinstance(o.membership, Unknown), this_instance_has_reported_its_data=len(reported) == 1
+        no_quorum_answered=not seen.has_quorum(o).proven, this_instance_has_reported_its_data=len(reported) == 1
     )
 
 
@@ -49,9 +50,9 @@ def check_loss(o: Observation, memory: Memory) -> tuple[str, ...]:
     accounted = with_data | absent_unmanaged_members(entries, excluded, o, memory)
     named = {each.name for each in entries if each.id not in accounted and each.name}
     may_start = [each.instance for each in reports.values() if each.seat is InitialSlot.OPEN]
+    is_elsewhere = exists(o.location, lambda location: o.me.location not in (None, location))
     return failing(
-        the_cluster_is_in_this_account_and_region=isinstance(o.location, Unknown)
-        or len({o.location, o.me.location} - {None}) < 2,
+        the_cluster_is_in_this_account_and_region=not is_elsewhere.proven,
         every_live_instance_has_reported=all(each in reports or each in excluded for each in alive),
         no_member_sees_a_leader=all(each.sight is LeaderView.LONG_LEADERLESS for each in reports.values()),
         every_member_is_accounted_for=all(name in gone or name in reports for name in named),
@@ -73,7 +74,7 @@ def _has_every_volume(o: Observation, accounted: set[str | None]) -> bool:
 def current_reports(o: Observation) -> list[Report]:
     """Return the recent reports of instances that are neither terminated nor excluded."""
     if not isinstance(o.fleet, Fleet) or isinstance(o.reports, Unknown) or isinstance(o.exclusions, Unknown):
-        return []
+        return []  # `check_loss` rejects this
     ended = {each.id for each in o.fleet.instances if each.state is InstanceState.TERMINATED}
     ended |= o.fleet.ended_by_group | _excluded(o.exclusions, o.reports, o)
     recent = [each.report for each in o.reports if each.age_seconds <= RECENT_SECONDS]

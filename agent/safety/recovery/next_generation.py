@@ -10,17 +10,18 @@ from agent.model.host.disk import Disk
 from agent.model.known import Unknown
 from agent.model.memory import Memory
 from agent.model.observation import Observation
-from agent.safety.failing import failing
 from agent.safety.recovery.loss import check_loss, current_reports, reports_with_data
 from agent.safety.recovery.revisions import begins_above_known_revisions
 from agent.safety.recovery.source import check_best_source
+from agent.safety.truth import Truth, exists, failing, given, some
 
 
 def check_successor(record: GenerationRecord, o: Observation, memory: Memory) -> tuple[str, ...]:
     """Replace only a generation that can never come back, and never from less data than has survived."""
     if not isinstance(o.head, GenerationRecord) or isinstance(o.reports, Unknown):
         return ("the previous generation is unknown",)
-    listed = () if isinstance(o.snapshots, Unknown) else o.snapshots  # `check_best_source` rejects an unknown listing
+    lost = o.head.generation
+    later = given(o.snapshots, lambda listed: any(each.name.generation > lost for each in listed))
     never_had_data = (
         o.formed is None and o.head.seed is None and _no_quorum_started(o.head, o) and not reports_with_data(o)
     )
@@ -29,11 +30,11 @@ def check_successor(record: GenerationRecord, o: Observation, memory: Memory) ->
         + check_best_source(record, reports_with_data(o), o, memory)
         + failing(
             the_record_is_for_the_next_generation=record.generation == (o.head.filed_as or o.head.generation) + 1,
-            no_later_generation_has_run=all(each.name.generation <= o.head.generation for each in listed),
+            no_later_generation_has_run=not later.proven,  # `check_best_source` rejects an unknown listing
             no_data_is_replaced_by_an_empty_cluster=record.seed is not None or never_had_data,
             initial_members_can_read_the_source=all(_can_read(o, each, record) for each in current_reports(o)),
             no_revision_is_repeated=begins_above_known_revisions(record, o),
-            the_source_snapshot_was_verified=record.seed is None or record.seed.sha256 in _verified_digests(o),
+            the_source_snapshot_was_verified=record.seed is None or _is_verified(record.seed.sha256, o),
         )
     )
 
@@ -49,7 +50,7 @@ def _no_quorum_started(lost: GenerationRecord, o: Observation) -> bool:
 
 
 def _can_read(o: Observation, report: Report, record: GenerationRecord) -> bool:
-    """Return False for an initial member whose etcd has an older minor version than the source snapshot."""
+    """Return False only if the manifest shows that an initial member's etcd is older than the source snapshot."""
     manifest = o.manifest
     if report.instance not in record.founders or not isinstance(manifest, Manifest) or record.seed is None:
         return True
@@ -59,13 +60,19 @@ def _can_read(o: Observation, report: Report, record: GenerationRecord) -> bool:
 
 def is_new_enough(etcd_version: str, manifest: Manifest, o: Observation) -> bool:
     """Return whether this etcd has the minor version that the manifest or the fetched file names, or a newer one."""
-    in_file = dict(o.disk.source_versions).get(manifest.sha256, "") if isinstance(o.disk, Disk) else ""
-    installed, named, stored = map(number_of, (etcd_version, manifest.etcd_version, in_file))
-    return installed is None or named is None or installed[:2] >= min(named, stored or named)[:2]
+    installed, named = number_of(etcd_version), number_of(manifest.etcd_version)
+    if installed is None or named is None or installed[:2] >= named[:2]:
+        return True
+
+    def can_read_the_file(disk: Disk) -> bool:
+        stored = number_of(dict(disk.source_versions).get(manifest.sha256, ""))
+        return stored is not None and installed[:2] >= stored[:2]
+
+    return given(o.disk, can_read_the_file).proven
 
 
-def _verified_digests(o: Observation) -> set[str]:
-    """Return the digests of the snapshots that were rescued, or that this agent has fetched and verified."""
-    manifests = [o.manifest, o.work.manifest if isinstance(o.work, TaskEnded) else None]
-    made = {each.sha256 for each in manifests if isinstance(each, Manifest) and each.rescued is not None}
-    return made | (set(o.disk.seeds) if isinstance(o.disk, Disk) else set())
+def _is_verified(sha256: str, o: Observation) -> Truth:
+    """Return whether the snapshot with this digest was rescued, or this agent has fetched and verified it."""
+    manifests = [o.manifest, o.work.manifest] if isinstance(o.work, TaskEnded) else [o.manifest]
+    is_rescued = some(exists(each, lambda it: it.rescued is not None and it.sha256 == sha256) for each in manifests)
+    return is_rescued | given(o.disk, lambda disk: sha256 in disk.seeds)

@@ -2,6 +2,9 @@
 
 The proof against a raft log is its report's `trouble`, against a snapshot its listing, and against the log archive a
 replay that ended. An operator's exclusion removes a report before this check.
+
+An unknown listing or log archive is rejected. An unknown manifest is not: a raft log is then compared with neither the
+newest snapshot nor the archive, and only the rules wait for the manifest.
 """
 
 from __future__ import annotations
@@ -14,7 +17,7 @@ from agent.model.decision.tasks import ReplayArchive
 from agent.model.known import Unknown, known_or
 from agent.model.memory import Memory
 from agent.model.observation import Observation
-from agent.safety.failing import failing
+from agent.safety.truth import failing
 
 
 def check_best_source(

@@ -1,4 +1,4 @@
-"""What several safety checks ask about instances: which are terminating, and which have ended."""
+"""What several safety checks ask about instances: which have ended, and which EC2 does not list."""
 
 from __future__ import annotations
 
@@ -7,30 +7,23 @@ from datetime import timedelta
 
 from agent.model.aws.fleet import Fleet, InstanceState
 from agent.model.aws.partial_listing import Unlisted
-from agent.model.aws.spot import SpotAction, SpotNotice
 from agent.model.ids import InstanceId
+from agent.model.known import known_or
 from agent.model.memory import Memory
 from agent.model.memory.expected_instances import Standing
 from agent.model.observation import Observation
+from agent.safety.truth import UNKNOWN, Truth, truth
 
 
-def is_terminating(o: Observation) -> bool:
-    """Return whether Auto Scaling says in this round that it terminates this instance or moves it to a warm pool."""
-    return isinstance(o.lifecycle_target, str) and o.lifecycle_target.split(":")[0] in ("Terminated", "Warmed")
-
-
-def is_reclaimed(o: Observation) -> bool:
-    """Return whether EC2 says in this round that it terminates this spot instance."""
-    return isinstance(o.spot, SpotNotice) and o.spot.action == SpotAction.TERMINATE
-
-
-def is_replacing_root(o: Observation, memory: Memory) -> bool:
-    seen = o.fleet if isinstance(o.fleet, Fleet) else memory.ec2.fleet or memory.ec2.described
-    return seen is not None and (seen.lifecycle_of(o.me.instance) or "").startswith("ReplacingRootVolume")
+def is_replacing_root(o: Observation, memory: Memory) -> Truth:
+    fleet = known_or(o.fleet, memory.ec2.fleet or memory.ec2.described)
+    if fleet is None:
+        return UNKNOWN
+    return truth((fleet.lifecycle_of(o.me.instance) or "").startswith("ReplacingRootVolume"))
 
 
 def has_ended(name: InstanceId, o: Observation, memory: Memory, *, silent: bool, aged: bool) -> bool:
-    """Return whether the instance is shutting down, or is terminated while its member is `silent`.
+    """Return whether EC2 shows that the instance is shutting down, or is terminated while its member is `silent`.
 
     An instance that EC2 has long not known counts as terminated only if the entry that names it is `aged`.
     """

@@ -4,33 +4,29 @@ from __future__ import annotations
 
 from agent.model.bucket.snapshot import Manifest, Rescued
 from agent.model.decision.tasks import TaskEnded
-from agent.model.etcd.cluster import Membership
 from agent.model.etcd.members import DataInspection
-from agent.model.host.disk import Disk, EtcdStopped, Identity, StartFailure, StartFailureKind
+from agent.model.host.disk import Identity, StartFailureKind
 from agent.model.memory import Memory
 from agent.model.observation import Observation
+from agent.safety.shared import seen
+from agent.safety.truth import Truth, exists, given
 
 
-def disk_fails(o: Observation) -> bool:
-    fails = isinstance(o.obstacle, StartFailure) and o.obstacle.kind is StartFailureKind.DISK
-    return fails and isinstance(o.process, EtcdStopped)
+def disk_fails(o: Observation) -> Truth:
+    return exists(o.obstacle, lambda cause: cause.kind is StartFailureKind.DISK) & seen.etcd_has_stopped(o)
 
 
-def is_failed_and_superfluous(o: Observation, memory: Memory) -> bool:
+def is_failed_and_superfluous(o: Observation, memory: Memory) -> Truth:
     """Return whether the disk fails, and its generation was replaced or its member removed."""
-    identity, head = o.disk.identity if isinstance(o.disk, Disk) else None, memory.bucket.head
-    if identity is None or not disk_fails(o):
-        return False
-    return _was_removed(identity, o) or (head is not None and head.generation > identity.generation)
+    head = memory.bucket.head
+    is_replaced = seen.identity(o, lambda own: head is not None and head.generation > own.generation)
+    return disk_fails(o) & (is_replaced | seen.identity(o, lambda own: _was_removed(own, o)))
 
 
-def _was_removed(identity: Identity, o: Observation) -> bool:
+def _was_removed(identity: Identity, o: Observation) -> Truth:
     """Return whether a quorum of this disk's cluster no longer lists its member."""
-    if not isinstance(o.membership, Membership):
-        return False
-    ids = [each.id for each in o.membership.members]
-    known = identity.member_id is not None and identity.cluster_id == o.membership.cluster_id
-    return known and identity.member_id not in ids
+    is_its_cluster = given(o.membership, lambda listed: listed.cluster_id == identity.cluster_id)
+    return (identity.member_id is not None) & is_its_cluster & ~seen.member(identity.member_id, o)
 
 
 def is_saved(o: Observation) -> bool:
@@ -38,7 +34,7 @@ def is_saved(o: Observation) -> bool:
 
     The snapshot is the newest in the bucket, or the one that this agent has just uploaded.
     """
-    if not isinstance(o.survey, DataInspection) or isinstance(o.membership, Membership):
+    if not isinstance(o.survey, DataInspection) or seen.has_quorum(o).proven:
         return False
     if not o.survey.position.last_index:
         return True  # a learner that has received nothing yet

@@ -2,16 +2,14 @@
 
 from __future__ import annotations
 
+from collections.abc import Callable
+
 from agent.model.etcd.cluster import Member, Membership, MemberStatus
 from agent.model.ids import InstanceId, MemberId
 from agent.model.memory import Memory
 from agent.model.observation import Observation
-
-
-def listed_member(member: MemberId, o: Observation) -> Member | None:
-    if not isinstance(o.membership, Membership):
-        return None
-    return {each.id: each for each in o.membership.members}.get(member)
+from agent.safety.shared import seen
+from agent.safety.truth import Truth
 
 
 def instance_of_member(entry: Member, memory: Memory) -> InstanceId:
@@ -20,11 +18,25 @@ def instance_of_member(entry: Member, memory: Memory) -> InstanceId:
     return InstanceId(entry.name or next((each for each in initial if entry.peer_urls == (initial[each],)), ""))
 
 
-def applies_commits(member: MemberId, o: Observation) -> bool:
+def applies_commits(member: MemberId, o: Observation) -> Truth:
     """Return whether the member has a leader, and has applied the highest index that is due of any member."""
-    statuses = {id_: each for id_, each in o.answers.of.items() if isinstance(each, MemberStatus)}
-    due = max((each.due_index for each in statuses.values()), default=0)
-    return member in statuses and statuses[member].leader is not None and statuses[member].applied_index >= due
+    due = max((each.due_index for each in statuses(o)), default=0)
+    return seen.status(member, o, lambda status: status.leader is not None and status.applied_index >= due)
+
+
+def statuses(o: Observation) -> list[MemberStatus]:
+    """Return the status of each member that answered."""
+    return [each for each in o.answers.of.values() if isinstance(each, MemberStatus)]
+
+
+def others_commit(o: Observation, is_left_out: Callable[[MemberId], bool]) -> Truth:
+    """Return whether the working voters are a quorum of the whole list, without the vote of those left out."""
+
+    def are_a_quorum(voters: list[Member]) -> bool:
+        working = [each for each in voters if not is_left_out(each.id) and applies_commits(each.id, o).proven]
+        return 2 * len(working) > len(voters)
+
+    return seen.voters(o, are_a_quorum)
 
 
 def has_quorum_without(
@@ -32,8 +44,6 @@ def has_quorum_without(
 ) -> bool:
     """Count the other voters that work and have `committed`. Beside a dead member, an answer counts as work."""
     remaining = [each.id for each in membership.members if not each.is_learner and each is not entry]
-    said = {each: status for each in remaining if isinstance(status := o.answers.of.get(each), MemberStatus)}
-    counted = [
-        each for each in said if said[each].committed_index >= committed and (is_dead or applies_commits(each, o))
-    ]
+    in_sync = [each for each in remaining if seen.status(each, o, lambda s: s.committed_index >= committed).proven]
+    counted = [each for each in in_sync if is_dead or applies_commits(each, o).proven]
     return 2 * len(counted) > len(remaining)

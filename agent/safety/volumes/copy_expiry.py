@@ -10,7 +10,7 @@ from agent.model.host.disk import Data, Disk
 from agent.model.host.quarantine import Ancestor, QuarantinedCopy
 from agent.model.known import Unknown
 from agent.model.observation import Observation
-from agent.safety.failing import failing
+from agent.safety.truth import exists, failing
 
 
 def check_expire_copies(names: tuple[str, ...], o: Observation) -> tuple[str, ...]:
@@ -24,18 +24,17 @@ def check_expire_copies(names: tuple[str, ...], o: Observation) -> tuple[str, ..
     staying = [each for each in copies if each.name not in names]
     here = disk.identity and (disk.identity.generation, disk.identity.cluster_id, disk.data)
     newest = (head.generation, o.membership.cluster_id)
-    backup = o.manifest if isinstance(o.manifest, Manifest) else None
+    is_newest = exists(o.manifest, lambda backup: (backup.name.generation, backup.cluster_id) == newest)
+    is_sound = exists(o.manifest, lambda backup: any(each.sound and each.name == backup.name for each in listed))
     return failing(
-        the_hold_and_the_tags_were_just_read=o.hold is None and not isinstance(o.fleet, Unknown),
+        the_hold_and_the_tags_were_just_read=~exists(o.hold) & exists(o.fleet),
         each_copy_is_intact_and_unchanged=len(doomed) == len(names),
         each_copy_was_written_on_this_kept_volume=all(each.volume == disk.volume for each in doomed),
         a_later_copy_stays=all(
             any(other.generation >= each.generation and other.name > each.name for other in staying) for each in doomed
         ),
         this_disk_has_a_member_of_the_newest_generation=here == (*newest, Data.PRESENT),
-        the_newest_generation_has_a_sound_snapshot=backup is not None
-        and (backup.name.generation, backup.cluster_id) == newest
-        and any(each.sound and each.name == backup.name for each in listed),
+        the_newest_generation_has_a_sound_snapshot=is_newest & is_sound,
         the_newest_generation_descends_from_the_whole_log_of_each_copy=all(
             _lives_on(each, head.generation, ancestry, listed) for each in doomed
         ),

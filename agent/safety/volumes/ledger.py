@@ -2,14 +2,15 @@
 
 from __future__ import annotations
 
-from agent.model.bucket.kept_volumes import VolumeEntry
+from agent.model.bucket.kept_volumes import Ledger, VolumeEntry
 from agent.model.etcd.cluster import Member
-from agent.model.host.disk import Data, Disk
-from agent.model.ids import InstanceId
-from agent.model.known import Unknown
+from agent.model.host.disk import Disk
+from agent.model.ids import InstanceId, VolumeId
+from agent.model.known import Unknown, known_or
 from agent.model.memory import Memory
 from agent.model.observation import Observation
-from agent.safety.failing import failing
+from agent.safety.shared import seen
+from agent.safety.truth import Condition, Truth, exists, failing, given
 
 
 def check_record_volume(entry: VolumeEntry, o: Observation) -> tuple[str, ...]:
@@ -17,7 +18,7 @@ def check_record_volume(entry: VolumeEntry, o: Observation) -> tuple[str, ...]:
     if not isinstance(o.disk, Disk) or o.disk.identity is None or isinstance(o.volumes, Unknown):
         return ("the disk or the ledger is unknown, or there is no identity file",)
     identity = o.disk.identity
-    last = last_entries(o).get(entry.volume)
+    last = last_entry(entry.volume, o.volumes)
     return failing(
         the_entry_names_this_volume_and_instance=(entry.volume, entry.instance) == (o.disk.volume, o.me.instance),
         the_entry_follows_the_last_one=entry.number == (1 if last is None else last.number + 1),
@@ -26,28 +27,32 @@ def check_record_volume(entry: VolumeEntry, o: Observation) -> tuple[str, ...]:
     )
 
 
-def last_entries(o: Observation) -> dict[str | None, VolumeEntry]:
-    return {} if isinstance(o.volumes, Unknown) else {each.volume: each for each in o.volumes}
+def last_entry(volume: VolumeId | None, ledger: Ledger) -> VolumeEntry | None:
+    return next((each for each in reversed(ledger) if each.volume == volume), None)
 
 
 def previous_entry(entry: VolumeEntry, o: Observation) -> VolumeEntry | None:
     """Return the ledger's last entry, as read in this round, if this one follows it."""
-    last = last_entries(o).get(entry.volume)
+    if isinstance(o.volumes, Unknown):
+        return None
+    last = last_entry(entry.volume, o.volumes)
     return last if last is not None and last.number + 1 == entry.number else None
 
 
-def is_recorded(o: Observation) -> bool:
+def entry_of_this_volume(o: Observation, condition: Condition[VolumeEntry]) -> Truth:
+    """Return whether this round's ledger has the mounted volume, and its last entry meets the condition."""
+    return given(o.disk, lambda disk: given(o.volumes, lambda it: exists(last_entry(disk.volume, it), condition)))
+
+
+def is_recorded(o: Observation) -> Truth:
     """Return whether this round's ledger says that this instance uses its volume, in the disk's generation."""
-    disk = o.disk if isinstance(o.disk, Disk) else Disk(None, Data.ABSENT)
-    last = last_entries(o).get(disk.volume)
-    if last is None or disk.identity is None:
-        return False
-    return not last.retired and (last.instance, last.generation) == (o.me.instance, disk.identity.generation)
+    is_ours = entry_of_this_volume(o, lambda last: not last.retired and last.instance == o.me.instance)
+    return is_ours & seen.identity(o, lambda own: entry_of_this_volume(o, lambda it: it.generation == own.generation))
 
 
 def is_on_kept_volume(member: Member, instance: InstanceId, o: Observation, memory: Memory) -> bool:
     """Return whether the last read of the ledger has a volume in use for this member or its instance."""
-    ledger = memory.bucket.volumes if isinstance(o.volumes, Unknown) else o.volumes
+    ledger = known_or(o.volumes, memory.bucket.volumes)
     head = memory.bucket.head
     in_use = [each for each in ledger if not each.retired and head is not None and each.generation == head.generation]
     return any(each.member_id == member.id or (each.instance == instance and bool(member.name)) for each in in_use)

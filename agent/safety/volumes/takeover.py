@@ -3,30 +3,31 @@
 from __future__ import annotations
 
 from agent.model.bucket.generation import GenerationRecord
-from agent.model.etcd.cluster import Member, Membership
+from agent.model.etcd.cluster import Member
 from agent.model.etcd.members import DataInspection
-from agent.model.host.disk import Data, Disk, EtcdStopped, Identity
+from agent.model.host.disk import Data, Disk, Identity
 from agent.model.memory import Memory
 from agent.model.observation import Observation
-from agent.safety.failing import failing
 from agent.safety.handover import has_an_agent, has_open_handover
-from agent.safety.volumes.ledger import is_recorded, last_entries
+from agent.safety.shared import seen
+from agent.safety.truth import Truth, failing, given, truth
+from agent.safety.volumes.ledger import entry_of_this_volume, is_recorded
 
 
-def check_volume_in_identity(new: Identity, o: Observation, memory: Memory) -> tuple[str, ...]:
+def check_volume_in_identity(new: Identity, disk: Disk, o: Observation, memory: Memory) -> tuple[str, ...]:
     """Data keeps its volume's name. It becomes this instance's only if it cannot start a second history."""
-    if not isinstance(o.disk, Disk) or o.disk.data is not Data.PRESENT or o.disk.identity is None:
+    before = disk.identity
+    if disk.data is not Data.PRESENT or before is None:
         return ()
-    before = o.disk.identity
-    if (before.volume, o.disk.volume) == (None, None):
+    if (before.volume, disk.volume) == (None, None):
         return ()  # no kept volume is involved
-    if before.instance == o.me.instance or not isinstance(o.process, EtcdStopped):
-        named = before.volume is None and new.volume == o.disk.volume and is_recorded(o)
-        return failing(the_data_keeps_its_volume=new.volume == before.volume or named)
+    if before.instance == o.me.instance or not seen.etcd_has_stopped(o).proven:
+        named = (before.volume is None and new.volume == disk.volume) & is_recorded(o)
+        return failing(the_data_keeps_its_volume=(new.volume == before.volume) | named)
     return failing(
-        the_data_was_written_on_this_volume=new.volume == before.volume == o.disk.volume,
+        the_data_was_written_on_this_volume=new.volume == before.volume == disk.volume,
         the_ledger_names_this_instance=is_recorded(o),
-        no_proof_of_loss_relies_on_its_parking=isinstance(o.membership, Membership) or _is_never_parked(o, memory),
+        no_proof_of_loss_relies_on_its_parking=seen.has_quorum(o) | _is_never_parked(o, memory),
     )
 
 
@@ -43,7 +44,7 @@ def _is_never_parked(o: Observation, memory: Memory) -> bool:
 def check_volume_before_start(o: Observation) -> tuple[str, ...]:
     """etcd starts only on data that is this instance's own, and creates data only on a volume that the ledger has."""
     if not isinstance(o.disk, Disk) or o.disk.identity is None or not (o.disk.volume or o.disk.identity.volume):
-        return ()
+        return ()  # the check of the start itself has rejected an unknown disk
     identity, here = o.disk.identity, o.disk.volume
     is_first_start = o.disk.data is not Data.PRESENT and here is not None
     return failing(
@@ -53,23 +54,20 @@ def check_volume_before_start(o: Observation) -> tuple[str, ...]:
     )
 
 
-def is_parked_here(member: Member, o: Observation) -> bool:
+def is_parked_here(member: Member, o: Observation) -> Truth:
     """Return whether this member's only disk is here, has come from another instance, and has not been started."""
-    if not isinstance(o.disk, Disk) or o.disk.identity is None or not is_recorded(o):
-        return False
-    identity = o.disk.identity
-    has_moved = identity.volume == o.disk.volume and identity.instance != o.me.instance
-    return has_moved and identity.member_id == member.id and isinstance(o.process, EtcdStopped)
+    is_original = given(o.disk, lambda disk: disk.identity is not None and disk.identity.volume == disk.volume)
+    has_moved = is_original & seen.identity(o, lambda own: own.instance != o.me.instance)
+    return is_recorded(o) & has_moved & seen.is_on_this_disk(member.id, o) & seen.etcd_has_stopped(o)
 
 
-def is_retired_or_unneeded_copy(o: Observation) -> bool:
+def is_retired_or_unneeded_copy(disk: Disk, o: Observation) -> Truth:
     """Return whether the data may be fenced for its origin: a retired volume, or a copy that no recovery needs."""
-    if not isinstance(o.disk, Disk) or o.disk.identity is None or not isinstance(o.process, EtcdStopped):
-        return False
-    identity, here = o.disk.identity, o.disk.volume
+    identity, here = disk.identity, disk.volume
+    if identity is None:
+        return truth(False)
     is_foreign = identity.instance != o.me.instance
-    last = last_entries(o).get(here)
     if identity.volume == here:
-        return is_foreign and last is not None and bool(last.retired)
-    is_unneeded = o.disk.data is not Data.PRESENT or isinstance(o.membership, Membership)
-    return is_unneeded and (is_foreign or None not in (identity.volume, here))
+        return seen.etcd_has_stopped(o) & is_foreign & entry_of_this_volume(o, lambda last: bool(last.retired))
+    is_unneeded = ~seen.has_data(o) | seen.has_quorum(o)
+    return seen.etcd_has_stopped(o) & is_unneeded & (is_foreign or None not in (identity.volume, here))

@@ -73,14 +73,14 @@ MUTANTS = (
         "The parameter is deleted, and an agent creates an authority that no member trusts.",
         "test_a_lost_authority_is_not_made_anew_by_agents",
         always("_without_an_authority", "s.o.head is None"),
-        always("check_create_authority", "o.head is None"),
+        replaces("check_create_authority", "~exists(o.head)", "True"),
     ),
     Mutant(
         "a-change-of-mode-replaces-a-lost-authority",
         "The parameter is deleted during a change of mode, and an agent creates an authority in its place.",
         "tests/decide/upkeep/test_certificates_mode_change.py",
         replaces("_without_an_authority", "any(...)", "False"),
-        always("check_create_authority", "trusting.get(...)"),
+        replaces("check_create_authority", "trusts_none(...)", "True"),
     ),
     Mutant(
         "a-step-to-tls-is-skipped",

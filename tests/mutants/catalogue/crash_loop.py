@@ -11,9 +11,8 @@ MUTANTS = (
         replaces("_why_data_is_broken", "CRASH_LOOP_EXITS", "0"),
         never("_why_data_is_broken", "obstacle"),
         replaces("_why_data_is_broken", "unexplained_exits", "99"),
-        always("_cannot_run", "is_local"),
-        always("_cannot_run", "silent"),
-        always("_cannot_run", "bad_data"),
+        replaces("_cannot_run", "is_local & silent", "True"),
+        replaces("_cannot_run", "... | bad_data", "True"),
         replaces("_cannot_run", "unexplained_exits", "memory.etcd.quick_exits"),
     ),
     Mutant(
@@ -76,7 +75,7 @@ MUTANTS = (
         "Another cluster answers at the members' addresses, and its member list releases the last disk.",
         "tests/decide/failures/test_crash_loop.py",
         always("failed_disk._is_unneeded", "cluster_id"),
-        always("_was_removed", "cluster_id"),
+        replaces("_was_removed", "... == identity.cluster_id", "True"),
     ),
     Mutant(
         "a-failed-volume-moves-on",
@@ -89,7 +88,7 @@ MUTANTS = (
         "An instance whose disk refuses writes has itself terminated, although the quorum may need its data.",
         "tests/decide/failures/test_failed_disk.py",
         always("give_up_on_refused_writes", "_is_unneeded"),
-        returns("is_failed_and_superfluous", "True"),
+        returns("is_failed_and_superfluous", "exists(True)"),
     ),
     Mutant(
         "a-disk-that-others-need-is-terminated",

@@ -82,7 +82,7 @@ MUTANTS = (
         "No initial member recognizes its own claim, so the cluster never forms.",
         "test_three_agents_started_in_any_order_form_one_cluster",
         replaces("_claim_the_start", "identity.nonce", "s.o.nonce"),
-        always("check_claim", "claim.nonce"),
+        replaces("check_claim", "... == claim.nonce", "True"),
     ),
     Mutant(
         "one-agent-forms-a-cluster-alone",

@@ -1,6 +1,6 @@
 """Joins, promotions, fences and restarts in a running cluster."""
 
-from tests.mutants.mutant import MANY, WALKS, Mutant, always, never, replaces, returns, sets, skips
+from tests.mutants.mutant import MANY, WALKS, Mutant, never, replaces, returns, sets, skips
 
 MUTANTS = (
     Mutant(
@@ -10,7 +10,7 @@ MUTANTS = (
         replaces("_join", "_remove_stale_entry(...)", "None"),
         never("join._add", "started"),
         skips("_start_joined", "_remove_own"),
-        always("check_start_existing", 'entry.name == ""'),
+        replaces("check_start_existing", 'entry.name == ""', "True"),
     ),
     Mutant(
         "standbys-vote",

@@ -86,7 +86,7 @@ MUTANTS = (
         "A spot instance that AWS only stops removes its member.",
         "tests/decide/lifecycle/test_termination.py",
         always("Situation.terminating", "is_termination"),
-        always("is_reclaimed", "SpotAction.TERMINATE"),
+        replaces("is_reclaimed", "... == SpotAction.TERMINATE", "True"),
     ),
     Mutant(
         "two-that-are-stopped-play-ball",
@@ -99,7 +99,7 @@ MUTANTS = (
         "A leader that AWS is about to stop picks itself as the next leader, and writes wait for an election.",
         "test_a_spot_stop_transfers_leadership_and_keeps_the_member",
         always("transfer_leadership_before_stop", "member_id"),
-        always("check_move_leader", "entry.id != leader"),
+        never("check_move_leader", "leads"),
     ),
     Mutant(
         "terminating-voters-leave-at-once",
@@ -136,7 +136,7 @@ MUTANTS = (
         "The only voter stops while it is being replaced, so clients wait until its raft log is restored.",
         "tests/decide/lifecycle/test_termination.py",
         replaces("_leave_as_only_voter", "not scales_to_zero(...)", "False"),
-        replaces("check_stop_last_voter", "isinstance(o.fleet, Fleet) and ...", "True"),
+        sets("check_stop_last_voter", "no_other_instance_is_wanted", "True"),
     ),
     Mutant(
         "only-spot-instances-save-their-log",

@@ -26,11 +26,7 @@ MUTANTS = (
             "isinstance(head, GenerationRecord) and ... >= head.generation",
         ),
         replaces("fence_older_generation", "why = ...", "why = 'another generation exists'"),
-        replaces(
-            "_check_fence",
-            "isinstance(o.head, GenerationRecord) and ...",
-            "not isinstance(o.head, GenerationRecord) or ...",
-        ),
+        replaces("_check_fence", "exists(...)", "exists(...) | (not exists(o.head).proven)"),
         times=MANY,
     ),
     Mutant(
