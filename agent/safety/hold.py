@@ -101,9 +101,10 @@ def _is_first_start(action: Action, o: Observation) -> bool:
             is_step = identity.stage is Stage.STARTING
         case StartEtcd(launch=launch):
             is_step = launch.state == "new"
+        case BeginTask(task=task):
+            is_step = isinstance(task, FetchSource | RestoreSource)
         case _:
-            task = action.task if isinstance(action, BeginTask) else None
-            is_step = isinstance(action, WriteClaim | PutInPlace) or isinstance(task, FetchSource | RestoreSource)
+            is_step = isinstance(action, WriteClaim | PutInPlace)
     return is_step and o.me.instance in o.head.founders
 
 

@@ -12,10 +12,10 @@ def begins_above_known_revisions(record: GenerationRecord, o: Observation) -> bo
     """Return whether a bumped generation begins above every revision in this round's facts that etcd can have had."""
     if record.seed is None or not record.seed.bump_revision:
         return True
-    seen = [each.name.revision for each in known_or(o.snapshots, ())]
-    seen += [each.report.revision for each in known_or(o.reports, ()) if each.report.revision is not None]
+    revisions = [each.name.revision for each in known_or(o.snapshots, ())]
+    revisions += [each.report.revision for each in known_or(o.reports, ()) if each.report.revision is not None]
     if isinstance(o.log_archive, ArchiveEnd) and o.log_archive.header is not None:
-        seen.append(o.log_archive.header.revision)
+        revisions.append(o.log_archive.header.revision)
     earlier = (o.head, *known_or(o.earlier_records, ()))
-    seen += [each.known_revision for each in earlier if isinstance(each, GenerationRecord)]
-    return not any(record.seed.revision + record.seed.bump_revision <= each < 2**62 for each in seen)
+    revisions += [each.known_revision for each in earlier if isinstance(each, GenerationRecord)]
+    return not any(record.seed.revision + record.seed.bump_revision <= each < 2**62 for each in revisions)
