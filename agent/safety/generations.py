@@ -6,7 +6,7 @@ from agent.model.bucket.generation import GenerationRecord
 from agent.model.known import Unknown
 from agent.model.memory import Memory
 from agent.model.observation import BucketSound, Observation
-from agent.safety.formation.first_generation import check_first
+from agent.safety.formation import check_first
 from agent.safety.recovery.next_generation import check_successor
 from agent.safety.truth import failing
 

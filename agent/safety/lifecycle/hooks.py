@@ -12,7 +12,7 @@ from agent.safety.shared.instances import is_replacing_root
 from agent.safety.shared.local_data import is_failed_and_superfluous, is_saved
 from agent.safety.shared.members import applies_commits
 from agent.safety.truth import Truth, every, exists, failing, given
-from agent.safety.volumes.termination import outlives_instance
+from agent.safety.volumes.departure import outlives_instance
 
 
 def check_hook(action: CompleteHook | LetRootBeReplaced, o: Observation, memory: Memory) -> tuple[str, ...]:

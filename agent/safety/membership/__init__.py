@@ -1,1 +1,1 @@
-"""Safety checks for joining, promoting, restarting, fencing and removing members."""
+"""Safety checks for starting, joining, promoting, restarting, fencing and removing members."""

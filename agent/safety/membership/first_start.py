@@ -6,7 +6,7 @@ from agent.model.bucket.generation import Claim, GenerationRecord
 from agent.model.host.disk import Data, Disk, Stage
 from agent.model.ids import Nonce
 from agent.model.observation import Observation
-from agent.safety.formation.start_index import check_claim_of_another
+from agent.safety.membership.start_index import check_claim_of_another
 from agent.safety.shared import seen
 from agent.safety.truth import Truth, exists, failing, given
 
