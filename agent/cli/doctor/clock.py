@@ -83,15 +83,18 @@ def compare_with_s3(bucket: str, region: str, now: Callable[[], datetime]) -> Cl
 
     A signed request would need credentials and a clock that is already nearly right.
     """
-    session = boto3.Session(botocore_session=botocore.session.Session(), region_name=region)
     config = Config(
         signature_version=UNSIGNED,
         connect_timeout=TIMEOUT_SECONDS,
         read_timeout=TIMEOUT_SECONDS,
         retries={"total_max_attempts": 1},
     )
-    client: Any = session.client("s3", config=config)
     asked = ApiCall("s3", "HeadBucket", f"bucket {bucket}")
+    try:
+        session = boto3.Session(botocore_session=botocore.session.Session(), region_name=region)
+        client: Any = session.client("s3", config=config)
+    except (BotoCoreError, ValueError) as error:  # a missing profile, or an invalid config file, region or endpoint
+        raise Refused(f"invalid AWS configuration: {error}", UnknownReason.OURS) from error
     asked_at = now()
     try:
         answer = client.head_bucket(Bucket=bucket)

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import subprocess
+import sys
 from dataclasses import replace
 from datetime import UTC, datetime, timedelta
 
@@ -12,6 +14,7 @@ from agent.cli.doctor.clock import ClockComparison, TimeService
 from agent.cli.doctor.finding import Level
 from agent.model.faults import Refused
 from agent.model.known import Unknown, UnknownReason
+from tests.kit.checkout import ROOT
 from tests.kit.finding_levels import not_ok
 
 DENIED = Unknown(UnknownReason.OURS, "may not be read")
@@ -62,3 +65,13 @@ def test_chronys_report_is_parsed() -> None:
     assert not clock.parse_chrony(said.replace("Normal", "Not synchronised")).synchronised
     with pytest.raises(Refused):
         clock.parse_chrony("506 Cannot talk to daemon")
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("variable", ["AWS_PROFILE", "AWS_ENDPOINT_URL"])
+def test_an_invalid_aws_configuration_leaves_the_clock_unknown(variable: str) -> None:
+    script = "from agent.cli.doctor.clock import *; print(known(lambda: compare_with_s3('acme', 'eu-west-1', None)))"
+    environment = {"AWS_CONFIG_FILE": "/dev/null", variable: "nope"}
+    said = subprocess.check_output([sys.executable, "-c", script], cwd=ROOT, env=environment, text=True, timeout=120)
+    assert "invalid AWS configuration" in said
+    assert "nope" in said
