@@ -19,14 +19,7 @@ from agent.decide.shared.volume_ledger import retire_own_volume
 from agent.decide.situation import Situation, do
 from agent.model.aws.fleet import Transition
 from agent.model.bucket.generation import GenerationRecord
-from agent.model.decision.actions import (
-    CompleteHook,
-    Decision,
-    Quarantine,
-    StampIdentity,
-    StopEtcd,
-    StopReason,
-)
+from agent.model.decision.actions import CompleteHook, Decision, Quarantine, StampIdentity, StopEtcd, StopReason
 from agent.model.etcd.cluster import Membership, MemberStatus
 from agent.model.host.disk import BROKEN_SUFFIX, Identity, Stage
 from agent.model.known import Unknown

@@ -48,14 +48,7 @@ from agent.decide.shared.hold import current_hold
 from agent.decide.shared.hooks import hook_is_due, pending_hook
 from agent.decide.shared.large_fleet import min_fleet_interval
 from agent.decide.situation import Situation, do, wait
-from agent.model.bucket.generation import (
-    PASSED_OVER,
-    Cause,
-    GenerationRecord,
-    Report,
-    SourceSnapshot,
-    fresh_reports,
-)
+from agent.model.bucket.generation import PASSED_OVER, Cause, GenerationRecord, Report, SourceSnapshot, fresh_reports
 from agent.model.bucket.snapshot import Manifest, Origin, Rescued
 from agent.model.decision.actions import (
     AlertOperator,

@@ -24,11 +24,7 @@ from collections.abc import Iterator
 from agent.model.aws.fleet import FleetDescription
 from agent.model.bucket.generation import GenerationRecord
 from agent.model.decision import plain_names
-from agent.model.decision.actions import (
-    Decision,
-    NoAction,
-    Wait,
-)
+from agent.model.decision.actions import Decision, NoAction, Wait
 from agent.model.decision.names import external_name
 from agent.model.decision.reasons import Blocker
 from agent.model.hold import Hold, in_force

@@ -43,14 +43,7 @@ from agent.decide.shared.data_origin import is_from_elsewhere
 from agent.decide.shared.volume_ledger import retire_own_volume
 from agent.decide.situation import Situation, do, wait
 from agent.model.bucket.kept_volumes import SMALLEST_TO_MOVE
-from agent.model.decision.actions import (
-    Decision,
-    HandOverVolume,
-    Outcome,
-    StartEtcd,
-    StopEtcd,
-    StopReason,
-)
+from agent.model.decision.actions import Decision, HandOverVolume, Outcome, StartEtcd, StopEtcd, StopReason
 from agent.model.decision.reasons import Blocker
 from agent.model.etcd.cluster import Member, Membership, quorum_of
 from agent.model.known import Unknown

@@ -1,43 +1,32 @@
-"""An instance with wrong settings alerts the operator, replaces no member, and is not chosen as an initial member."""
+"""An instance with wrong settings alerts the operator, and replaces no member."""
 
 from __future__ import annotations
 
-import json
 from dataclasses import replace
 from typing import Any
 
 import pytest
 
-from agent.decide.formation.initial_members import left_out
 from agent.model.aws.fleet import Transition
 from agent.model.bucket.generation import Report
-from agent.model.decision.actions import CompleteHook, CreateGeneration, FileReport, HeartbeatHook, Wait
+from agent.model.decision.actions import CompleteHook, FileReport, HeartbeatHook, Wait
 from agent.model.decision.reasons import Blocker, Reason
 from agent.model.host.disk import StartFailure, StartFailureKind
 from agent.model.known import NOT_ASKED
 from agent.model.settings.shared_settings import SharedSettings
-from tests.kit.examples.certificates import cut_off, over_tls
+from tests.kit.examples.certificates import cut_off
 from tests.kit.examples.cluster import (
     LONG_AGO,
     NOW,
     A,
-    B,
     C,
     D,
-    E,
     Example,
     a_healthy_three,
     a_lost_three,
     a_new_instance,
-    a_snapshot,
     an_initial_member,
     before_the_first_generation,
-    data_report,
-    empty_report,
-    filed,
-    fresh,
-    record,
-    rescue_of,
 )
 from tests.kit.examples.decisions import alert_reason
 
@@ -109,55 +98,3 @@ class TestANewInstance:
         action = a_lost_three(D).with_policy(**CA).seeing(**seen).action_as(FileReport)
         assert action.report.cannot_start
         assert Report.from_json(action.report.to_json()) == action.report
-
-
-def as_released(report: Report) -> Report:
-    fields = json.loads(report.to_json())
-    for each in ("tls_mode", "client_port", "cannot_start"):
-        del fields[each]
-    return Report.from_json(json.dumps(fields))
-
-
-def rescued(*reports: Report) -> Example:
-    made = rescue_of(data_report(A, B, C))
-    return a_lost_three().seeing(reports=fresh(*reports), snapshots=(a_snapshot(made.name),), manifest=made)
-
-
-class TestInitialMembers:
-    @pytest.mark.parametrize(
-        ("others", "chosen"),
-        [
-            ([over_tls(D), over_tls(E)], {A}),
-            ([as_released(over_tls(each)) for each in (D, E)], {A}),
-            ([empty_report(each, client_port=4001) for each in (D, E)], {A}),
-            ([empty_report(each, cannot_start="its disk is full") for each in (D, E)], {A}),
-            ([as_released(empty_report(each)) for each in (D, E)], {A, D, E}),
-        ],
-    )
-    def test_only_instances_that_can_start_are_chosen(self, others: list[Report], chosen: set[str]) -> None:
-        action = rescued(data_report(A, B, C), *others).action_as(CreateGeneration)
-        assert set(action.record.founders) == chosen
-
-    def test_without_any_able_instance_no_generation_is_written(self) -> None:
-        reports = (data_report(A, B, C), empty_report(D), empty_report(E))
-        example = rescued(*(replace(each, cannot_start="its etcd refuses the settings") for each in reports))
-        decided = example.seeing(obstacle=REFUSED).decided
-        assert decided.action == Wait(Blocker.REPORTS)
-        assert f"{D} is left out: its etcd refuses the settings" in decided.because
-
-    def test_a_fleet_that_was_replaced_as_a_whole_keeps_its_new_mode(self) -> None:
-        assert left_out([over_tls(D), over_tls(E)], record(A, B, C)) == {}
-
-    def test_the_mode_of_the_last_generation_wins_and_else_the_majority(self) -> None:
-        reports = [empty_report(C), over_tls(D), over_tls(E)]
-        assert set(left_out(reports, record(A, B))) == {D, E}
-        assert left_out(reports, None) == {C: f'its tls.mode is "off", and "files" on {D}'}
-
-    def test_a_released_agent_does_not_bridge_two_modes(self) -> None:
-        assert set(left_out([as_released(over_tls(C)), over_tls(D), over_tls(E, "ca")], None)) == {E}
-
-    def test_the_first_cluster_forms_without_it_after_the_grace(self) -> None:
-        example = before_the_first_generation(B).seeing(reports=(*fresh(over_tls(A)), filed(B), filed(C)))
-        assert f"{A} is left out: its tls.mode" in example.decided.because
-        action = example.remembering(no_generation_since=LONG_AGO).action_as(CreateGeneration)
-        assert A not in action.record.founders

@@ -9,11 +9,7 @@ import pytest
 from agent.decide.lifecycle.heartbeat import HEARTBEAT_EVERY
 from agent.decide.lifecycle.launch import LAUNCH_TIMEOUT
 from agent.model.aws.fleet import Transition
-from agent.model.decision.actions import (
-    CompleteHook,
-    HeartbeatHook,
-    Wait,
-)
+from agent.model.decision.actions import CompleteHook, HeartbeatHook, Wait
 from agent.model.decision.reasons import Blocker
 from tests.kit.examples.cluster import (
     A_MINUTE_AGO,

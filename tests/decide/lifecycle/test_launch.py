@@ -8,13 +8,7 @@ import pytest
 
 from agent.decide.shared.hooks import COMPLETE_EVERY
 from agent.model.aws.fleet import Transition
-from agent.model.decision.actions import (
-    CompleteHook,
-    HeartbeatHook,
-    NoAction,
-    PromoteMember,
-    Wait,
-)
+from agent.model.decision.actions import CompleteHook, HeartbeatHook, NoAction, PromoteMember, Wait
 from agent.model.decision.reasons import Blocker
 from agent.model.ids import InstanceId
 from tests.kit.examples.cluster import (

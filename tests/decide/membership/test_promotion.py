@@ -7,11 +7,7 @@ from datetime import timedelta
 
 import pytest
 
-from agent.model.decision.actions import (
-    NoAction,
-    PromoteMember,
-    Wait,
-)
+from agent.model.decision.actions import NoAction, PromoteMember, Wait
 from agent.model.decision.reasons import Blocker
 from agent.model.host.disk import Data, Disk, Stage
 from agent.model.known import NOT_ASKED

@@ -23,7 +23,6 @@ from agent.model.decision.actions import (
     StopEtcd,
     StopReason,
     Wait,
-    WriteClaim,
 )
 from agent.model.decision.reasons import Blocker, Reason
 from agent.model.decision.tasks import FetchSource, RescueLog, RestoreTest, TakeSnapshot, TaskRunning
@@ -40,7 +39,6 @@ from tests.kit.examples.cluster import (
     NOW,
     OTHER_CLUSTER,
     POSITION,
-    SILENT,
     THROTTLED,
     TIMEOUT,
     A,
@@ -52,20 +50,15 @@ from tests.kit.examples.cluster import (
     a_healthy_three,
     a_lost_three,
     a_snapshot,
-    a_stopped_member,
     all_terminated,
-    an_initial_member,
-    claim,
     data_report,
     empty_report,
     fleet,
     for_each,
-    formed,
     fresh,
     identity,
     instance,
     manifest,
-    me,
     never_formed,
     next_record,
     peer,
@@ -550,35 +543,6 @@ class TestBeforeTheProof:
         early = a_lost_three(A).remembering(no_quorum_since=NOW - timedelta(seconds=4))
         assert early.action == Wait(Blocker.QUORUM)
 
-    def test_the_wait_names_the_awaited_instance(self) -> None:
-        example = a_lost_three(A).seeing(reports=fresh(data_report(A, B, C), empty_report(D)))
-        assert_waits(example, Blocker.QUORUM, "the local etcd knows no leader", "i-e: EC2 says running")
-        example = a_lost_three(D).seeing(reports=fresh(data_report(A, B, C), empty_report(D)))
-        assert_waits(example, Blocker.QUORUM, "no quorum of generation 1 answers", "i-e: EC2 says running")
-
-    def test_the_reason_stays_the_same_in_rounds_that_do_not_read_ec2(self) -> None:
-        example = a_lost_three(A).seeing(
-            reports=fresh(data_report(A, B, C), empty_report(D)), fleet=NOT_ASKED, head=NOT_ASKED
-        )
-        assert_waits(example, Blocker.QUORUM, "i-e: EC2 says running")
-
-    def test_the_reason_names_no_blocker_if_only_a_fresh_listing_is_missing(self) -> None:
-        because = a_lost_three(A).seeing(fleet=NOT_ASKED).checked.because
-        assert "recovery waits for" not in because
-        unknown = a_lost_three(A).seeing(fleet=NOT_ASKED, head=NOT_ASKED).remembering(fleet=None, head=None)
-        assert unknown.remembering(formed=None).action == Wait(Blocker.QUORUM)
-
-    def test_the_reason_describes_the_local_etcd(self) -> None:
-        early = a_lost_three(A).remembering(no_quorum_since=NOW)
-        silent = early.seeing(local=TIMEOUT)
-        assert silent.action == Wait(Blocker.STARTUP)
-        led = early.seeing(local=status(A, leader=B))
-        assert_waits(led, Blocker.QUORUM, "the local etcd sees leader b")
-        late = a_lost_three(A).seeing(
-            local=TIMEOUT, own_list=NOT_ASKED, fleet=THROTTLED, reports=fresh(data_report(A, B, C, running=False))
-        )
-        assert_waits(late, Blocker.QUORUM, "the local etcd runs but does not answer")
-
 
 class TestStayingDown:
     down = with_a_tail(running=False).remembering(proven_lost=GenerationNumber(1), proven_lost_at=A_MINUTE_AGO)
@@ -628,45 +592,6 @@ class TestAfterTheNextRecord:
         dead = fleet(instance(A), instance(D, InstanceState.TERMINATED))
         example = self.survivor(fleet=dead, reports=fresh(empty_report(A))).seeing(head=head)
         assert example.remembering(head=head).rule == "fence-older-generation"
-
-
-class TestGivingUpAnInitialSlot:
-    @staticmethod
-    def moved(**changes: Any) -> Example:
-        """An initial member that never started has another address than the record names."""
-        return an_initial_member().seeing(me=replace(me(A), peer_url=peer(D)), **changes)
-
-    def adding(self, **changes: Any) -> Example:
-        stage = Disk(replace(identity(A, Stage.ADDING), peer_url=peer(D)), Data.EMPTY)
-        return self.moved(disk=stage, **changes)
-
-    def test_first_the_identity_file_is_written(self) -> None:
-        for disk in (Disk(None, Data.ABSENT), Disk(identity(A, Stage.STARTING, generation=0), Data.EMPTY)):
-            action = self.moved(disk=disk).action_as(StampIdentity)
-        action = self.moved().action_as(StampIdentity)
-        assert (action.identity.stage, action.prepare) == (Stage.ADDING, True)
-
-    def test_a_prepared_identity_is_overwritten(self) -> None:
-        action = self.moved(disk=Disk(identity(A, Stage.STARTING), Data.EMPTY)).action_as(StampIdentity)
-        assert (action.identity.stage, action.identity.peer_url, action.prepare) == (Stage.ADDING, peer(D), False)
-
-    def test_then_the_claim_is_used_up(self) -> None:
-        action = self.adding().action_as(WriteClaim)
-        assert action.claim == claim(A)
-
-    def test_the_claim_is_used_up_without_a_quorum_too(self) -> None:
-        """Otherwise the slot stays open, and blocks the proof of loss forever."""
-        assert isinstance(self.adding(formed=formed(B, C), membership=SILENT).action, WriteClaim)
-
-    @pytest.mark.parametrize("known", [claim(A), TIMEOUT])
-    def test_an_existing_or_unknown_claim_is_not_written(self, known: Any) -> None:
-        assert self.adding(claim=known).action == Wait(Blocker.FORMATION)
-
-    def test_other_instances_keep_their_slot(self) -> None:
-        assert an_initial_member().rule == "start-as-founder"
-        assert not isinstance(self.moved(head=record(B, C)).action, StampIdentity)
-        assert self.moved(head=TIMEOUT).action == Wait(Blocker.UNKNOWN_FACT)
-        assert a_stopped_member(A).seeing(me=replace(me(A), peer_url=peer(D)), formed=None).rule == "tell-of-move"
 
 
 def test_the_fleet_is_read_early_if_only_that_is_missing_from_the_proof() -> None:

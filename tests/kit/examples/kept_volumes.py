@@ -6,6 +6,7 @@ from dataclasses import replace
 from datetime import timedelta
 from typing import Any
 
+from agent.decide.recovery.loss import NotProven, judge_loss
 from agent.model.aws.fleet import Instance, InstanceState
 from agent.model.bucket.generation import FIRST_GENERATION, Report
 from agent.model.bucket.kept_volumes import Ledger, VolumeEntry
@@ -129,9 +130,25 @@ def terminating(name: InstanceId = B, *also: InstanceId, seconds: float = 10, de
     )
 
 
+def with_a_missing_volume() -> Example:
+    """No instance reports the volume of C."""
+    return with_two_parked(
+        data_report(A, B, C, volume=VOLUMES[A]), parked_report(B, D), empty_report(E, volume=VOLUMES[E])
+    ).seeing(volumes=ledger(taken_over(B, D)))
+
+
 def own_report(example: Example) -> Report:
     return example.seeing(reports=()).action_as(FileReport).report
 
 
 def having_reported(example: Example) -> Example:
     return example.remembering(reported=own_report(example), reported_at=NOW)
+
+
+def retirement(last: VolumeEntry) -> VolumeEntry:
+    return last.retirement("a test", NOW)
+
+
+def blockers(example: Example) -> set[str]:
+    verdict = judge_loss(*example.values)
+    return {each.who for each in verdict.blockers} if isinstance(verdict, NotProven) else set()

@@ -5,16 +5,7 @@ from __future__ import annotations
 from datetime import timedelta
 
 from agent.model.ids import InstanceId
-from tests.kit.examples.cluster import (
-    NOW,
-    A,
-    B,
-    C,
-    Example,
-    a_healthy_three,
-    fleet,
-    instance,
-)
+from tests.kit.examples.cluster import NOW, A, B, C, Example, a_healthy_three, fleet, instance
 
 
 def terminating(example: Example, seconds_ago: float = 1) -> Example:

@@ -2,7 +2,7 @@
 
 from tests.mutants.mutant import Mutant, always, never, replaces, returns, sets
 
-VALUES = "tests/decide/volumes/test_kept_volumes.py"
+TAKEOVER = "tests/decide/volumes/test_takeover.py"
 SIMULATED = "tests/simulation/test_kept_volumes.py"
 
 MUTANTS = (
@@ -22,7 +22,7 @@ MUTANTS = (
     Mutant(
         "a-parked-member-starts-without-a-quorum",
         "A member that the proof of loss counted out helps to elect a leader of the replaced generation.",
-        VALUES,
+        TAKEOVER,
         replaces(
             "take_over_member", "_stay_parked(...)", "do(StampIdentity(replace(identity, instance=s.me.instance)), '')"
         ),
@@ -38,7 +38,7 @@ MUTANTS = (
     Mutant(
         "a-hold-starts-a-parked-member",
         "The update of the peer URL is held back, and the next rule starts the member anyway.",
-        VALUES,
+        TAKEOVER,
         replaces(
             "restart_in_place", "is_from_elsewhere(s)", "is_from_elsewhere(s) and identity.volume != s.disk.volume"
         ),
@@ -60,20 +60,20 @@ MUTANTS = (
     Mutant(
         "a-copy-passes-for-the-original",
         "A volume from an older EBS snapshot votes as a member that has forgotten its log.",
-        VALUES,
+        TAKEOVER,
         returns("data_origin.is_copy", "False"),
     ),
     Mutant(
         "a-retired-volume-returns",
         "A member starts while its removal is under way, on a volume that no recovery waits for.",
-        VALUES,
+        TAKEOVER,
         never("fence_copied_or_retired", "retired"),
         sets("check_record_volume", "no_retired_data_returns", "True"),
     ),
     Mutant(
         "data-is-created-before-the-entry",
         "A recovery does not know of a volume that has acknowledged writes.",
-        VALUES,
+        TAKEOVER,
         always("record_volume", "s.running"),
     ),
     Mutant(
@@ -86,26 +86,26 @@ MUTANTS = (
     Mutant(
         "a-volume-that-the-quorum-needs-is-retired",
         "The data of a majority survives, and one of its disks is fenced.",
-        VALUES,
+        "tests/decide/volumes/test_retirement.py",
         always("_why_to_retire", "_others_have_its_writes"),
         sets("check_retire", "a_quorum_of_the_remaining_voters_is_in_sync", "True"),
     ),
     Mutant(
         "a-moved-member-is-removed-at-once",
         "One refused update of the peer URL costs the member, and the whole database is copied.",
-        VALUES,
+        TAKEOVER,
         never("remove_stuck_moved_member", "volume_wait"),
     ),
     Mutant(
         "a-failed-rescue-falls-back-to-the-snapshot",
         "All volumes are intact, and the next generation lacks their last writes.",
-        VALUES,
+        "tests/decide/recovery/test_volume_rescue.py",
         returns("alert_on_unrescued_volume", "None"),
     ),
     Mutant(
         "another-cluster-retires-volumes",
         "An etcd of another generation answers, and the volumes of the newest one look unused.",
-        VALUES,
+        "tests/decide/volumes/test_retirement.py",
         never("retire_volume", "cluster_id"),
     ),
     Mutant(
@@ -118,20 +118,20 @@ MUTANTS = (
     Mutant(
         "a-volume-is-handed-over-under-a-running-etcd",
         "The handover does not wait for the leadership transfer or the other voters.",
-        VALUES,
+        "tests/decide/volumes/test_departure.py",
         never("hand_over_volume", "s.running"),
         sets("check_handover", "etcd_has_stopped", "True"),
     ),
     Mutant(
         "instances-make-way-for-ever",
         "A deleted volume has one instance after another replaced.",
-        VALUES,
+        "tests/decide/lifecycle/test_empty_volume.py",
         always("make_way_for_volume", "_came_too_early"),
     ),
     Mutant(
         "instances-make-way-for-a-zone-that-is-down",
         "One instance after another is replaced in the other zones.",
-        VALUES,
+        "tests/decide/lifecycle/test_empty_volume.py",
         replaces("_came_too_early", "each.id in seen_live", "True"),
     ),
 )

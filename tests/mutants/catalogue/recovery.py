@@ -195,7 +195,7 @@ MUTANTS = (
     Mutant(
         "an-initial-member-cannot-start",
         "An instance that cannot start etcd becomes an initial member, so the next generation has no quorum.",
-        "tests/decide/alerts/test_settings.py",
+        "tests/decide/formation/test_initial_members.py",
         replaces("next_generation._create", "able_to_start(...)", "present"),
     ),
     Mutant(
