@@ -56,9 +56,8 @@ def show_members(args: argparse.Namespace) -> int:
         raise Unavailable(found.why, f"no quorum answers, so the member list is unknown: {found.cause}")
     hosts = {each.id: urlsplit(url).hostname for each in last.members for url in each.peer_urls[:1]}
     urls = {id_: wiring.policy.client_url(host) for id_, host in hosts.items() if host}
-    _print(
-        last.cluster_id, last.source, _rows(wiring, last.members, urls, handover), confirmed=False, as_json=args.json
-    )
+    rows = _rows(wiring, last.members, urls, handover)
+    _print(last.cluster_id, last.source, rows, confirmed=False, as_json=args.json)
     raise Unavailable(found.why, f"no quorum answers, so this list may be outdated ({found.cause}); see `status`")
 
 

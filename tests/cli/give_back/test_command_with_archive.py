@@ -17,6 +17,7 @@ from agent.cli.give_back.source import Past
 from agent.cli.keys.download import Source
 from agent.cli.main import parser_for
 from agent.settings import loading
+from agent.wiring.clients import Wiring
 from tests.cli.give_back.dialogue import asked
 from tests.cli.give_back.recoveries import recovered_at
 from tests.kit.archive_rig import ArchiveRig
@@ -64,7 +65,7 @@ class Rig:
         """Write the record of `recover --at`."""
         settings = loading.load(self.keys.config)
         record = replace(recovered_at(2, 1, revision).record, cluster=settings.cluster.name)
-        assert Past(settings).snapshots.bucket.create_generation(record)
+        assert Wiring(settings).bucket.create_generation(record)
 
     def time_passes(self, *, snapshot: bool = False, ship: bool = True) -> None:
         self.keys.put({b"compact_rev_key": b""})
@@ -338,7 +339,7 @@ def test_loading_the_source_does_not_use_up_the_time_of_the_check(rig: Rig) -> N
         asked_for.extend(keys if len(asked_for) < 200 else ())
         return [None] * len(keys)
 
-    past, selection = Past(loading.load(rig.keys.config)), Selection([b"/a/"])
+    past, selection = Past(Wiring(loading.load(rig.keys.config))), Selection([b"/a/"])
     with (
         past.named(Source(str(source))) as (copy, _),
         copy.index(None, selection.has) as index,
@@ -354,5 +355,5 @@ def test_a_record_that_cannot_be_read_is_warned_of_once(rig: Rig) -> None:
     name = rig.keys.snapshot()
     settings = loading.load(rig.keys.config)
     record = replace(next_record(), generation=3, cluster=settings.cluster.name)
-    assert Past(settings).snapshots.bucket.create_generation(record)
+    assert Wiring(settings).bucket.create_generation(record)
     assert rig.checked("--namespace=shop", f"--from={name}").out.count("warning: the record of generation 2 ") == 1
