@@ -21,3 +21,9 @@ def test_a_failed_read_is_unknown(error: Exception, why: UnknownReason) -> None:
         raise error
 
     assert try_read(read) == Unknown(why, "why")
+
+
+def test_each_call_error_has_its_own_reason() -> None:
+    assert Unavailable(UnknownReason.TIMEOUT, "s3").unknown == Unknown(UnknownReason.TIMEOUT, "s3")
+    assert Refused("403").unknown == Unknown(UnknownReason.DENIED, "403")
+    assert Refused("403", UnknownReason.OURS).unknown.why is UnknownReason.OURS

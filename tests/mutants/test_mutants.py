@@ -133,6 +133,6 @@ def test_a_mutant_that_only_crashes_is_not_killed() -> None:
 
 @pytest.mark.slow
 def test_a_mutant_that_no_test_notices_survives() -> None:
-    verdict = run_trial(Mutant("unnoticed", "", "tests/model/test_nouns.py", returns("act", "None")))
+    verdict = run_trial(Mutant("unnoticed", "", "tests/model/aws/test_fleet.py", returns("act", "None")))
     assert not verdict.killed
     assert not verdict.message
