@@ -1,4 +1,4 @@
-"""Round trips of the bucket's documents, and their older forms. test_strict_documents.py covers invalid fields."""
+"""Round trips of the bucket's documents, and their older forms. test_documents_strictness.py covers invalid fields."""
 
 from __future__ import annotations
 

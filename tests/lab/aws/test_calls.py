@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from agent.lab.aws.calls import read_call
-from tests.lab.aws.requests import request
+from tests.lab.aws.signed_requests import request
 
 
 @pytest.mark.parametrize(

@@ -6,7 +6,7 @@ import threading
 from typing import Any
 
 from agent.lab.aws.gateway import Gateway
-from tests.lab.aws.requests import request
+from tests.lab.aws.signed_requests import request
 
 
 def test_a_call_is_answered_although_settling_fails_afterwards() -> None:

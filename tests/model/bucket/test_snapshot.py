@@ -1,4 +1,4 @@
-"""Snapshot names, manifests and restore test records. test_strict_documents.py covers invalid fields."""
+"""Snapshot names, manifests and restore test records. test_documents_strictness.py covers invalid fields."""
 
 from __future__ import annotations
 
