@@ -88,7 +88,7 @@ def killed_at_each_step(call: str, root: Path, prepare: Callable[[], object] = l
 from pathlib import Path
 from agent.system.clock import SystemClock
 from agent.host.disk import DataRoot
-from tests.host.test_client import IDENTITY
+from tests.host.identities import IDENTITY
 disk = DataRoot(Path(root), SystemClock(), "b1")
 GO:
 {call}
@@ -220,7 +220,7 @@ from pathlib import Path
 from agent.model.faults import Refused
 from agent.system.clock import SystemClock
 from agent.host.disk import DataRoot
-from tests.host.test_client import IDENTITY
+from tests.host.identities import IDENTITY
 os.setuid(65534)
 disk = DataRoot(Path(root), SystemClock(), "b1")
 for call in (lambda: disk.stamp(IDENTITY, prepare=True), lambda: disk.stamp(IDENTITY, prepare=False)):

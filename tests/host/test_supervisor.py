@@ -24,6 +24,7 @@ from agent.model.faults import Refused, Unavailable
 from agent.model.host.disk import EtcdRunning, EtcdStopped
 from agent.model.known import UnknownReason
 from agent.system.clock import SystemClock
+from tests.host.supervisors import agent, agents, environment
 from tests.kit.checkout import ROOT
 from tests.kit.crash_points import deaths
 from tests.kit.etcd.calls import unavailable
@@ -78,19 +79,6 @@ def is_stub(pid: int, root: Path) -> bool:
         return Path(f"/proc/{pid}/cwd").resolve() == root.resolve()
     except OSError:
         return False
-
-
-agents: list[ProcessSupervisor] = []
-"""This test's supervisors. Each must reap its child, or it stays a zombie."""
-
-
-def agent(root: Path) -> ProcessSupervisor:
-    agents.append(ProcessSupervisor(str(root.parent / "etcd"), root, root / "etcd.log", SystemClock()))
-    return agents[-1]
-
-
-def environment(root: Path, **more: str) -> dict[str, str]:
-    return {"ETCD_DATA_DIR": str(root / "data"), **more}
 
 
 def wait_until_it_runs(root: Path, times: int = 1) -> None:
@@ -219,7 +207,7 @@ def test_a_log_that_cannot_be_written_is_refused(root: Path) -> None:
 
 
 START = """
-from tests.host.test_supervisor import agent, environment
+from tests.host.supervisors import agent, environment
 from pathlib import Path
 root = Path(root)
 supervisor = agent(root)
