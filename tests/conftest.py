@@ -13,6 +13,10 @@ from hypothesis.database import DirectoryBasedExampleDatabase
 from tests.kit.checkout import ROOT
 from tests.kit.manual.pages import Blocks, blocks_to_run
 
+# Shows the compared values when an `assert` fails in these parts of the kit.
+pytest.register_assert_rewrite(
+    *(f"tests.kit.{name}" for name in ("aws", "etcd", "examples", "host_parity", "lab", "recover", "task_rig"))
+)
 pytest_plugins = ["tests.kit.fixtures", "tests.suites.plugin"]
 
 # Examples have no deadline, which a busy machine would miss. The database makes failed examples run first next time.

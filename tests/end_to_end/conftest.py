@@ -7,8 +7,6 @@ from tests.kit.lab.fixtures import etcd_binary, fleet, lab, make_lab, shared_thr
 
 __all__ = ["etcd_binary", "fleet", "lab", "make_lab", "password_file", "shared_three", "three"]
 
-pytest.register_assert_rewrite("tests.kit.lab.whole_life")
-
 
 def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
     """Run the whole lives first: at the end of a parallel run they would leave the other workers idle for minutes."""
