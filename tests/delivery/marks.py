@@ -1,4 +1,4 @@
-"""The marks of tests that need root and something that `make delivery` builds or the machine has."""
+"""The marks of tests that boot what `make delivery` has built, or that use loop devices."""
 
 from __future__ import annotations
 
@@ -10,24 +10,19 @@ import pytest
 
 from tests.delivery.paths import CACHE
 
-ON_THE_TREE = [
-    pytest.mark.delivery,
-    pytest.mark.root,
-    pytest.mark.timeout(400),
-    pytest.mark.skipif(os.geteuid() != 0, reason="needs root"),
-    pytest.mark.skipif(shutil.which("systemd-nspawn") is None, reason="needs systemd-nspawn (systemd-container)"),
-    pytest.mark.skipif(not (CACHE / "tree").exists(), reason="no tree: run `make delivery`"),
-]
 
-ON_THE_IMAGE = [
-    pytest.mark.delivery,
-    pytest.mark.root,
-    pytest.mark.timeout(400),
-    pytest.mark.skipif(os.geteuid() != 0, reason="needs root"),
-    pytest.mark.skipif(shutil.which("systemd-nspawn") is None, reason="needs systemd-nspawn (systemd-container)"),
-    pytest.mark.skipif(not (CACHE / "image").exists(), reason="no image: run `make delivery`"),
-]
+def _booted_from(built: str) -> list[pytest.MarkDecorator]:
+    return [
+        pytest.mark.delivery,
+        pytest.mark.root,
+        pytest.mark.timeout(400),
+        pytest.mark.skipif(os.geteuid() != 0, reason="needs root"),
+        pytest.mark.skipif(shutil.which("systemd-nspawn") is None, reason="needs systemd-nspawn (systemd-container)"),
+        pytest.mark.skipif(not (CACHE / built).exists(), reason=f"no {built}: run `make delivery`"),
+    ]
 
+
+ON_THE_TREE, ON_THE_IMAGE = _booted_from("tree"), _booted_from("image")
 ON_LOOP_DEVICES = [
     pytest.mark.delivery,
     pytest.mark.root,

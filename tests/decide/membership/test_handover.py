@@ -9,7 +9,6 @@ import pytest
 
 from agent.cli.recover.plan.choice import FromNothing, FromSurvivor, RecoveryPlan, Refusal, plan_recovery
 from agent.cli.recover.plan.report import Liveness, liveness_of
-from agent.decide.recovery.loss import NotProven, judge_loss
 from agent.decide.shared.voters import is_standby
 from agent.decide.upkeep.snapshots import snapshot_turn
 from agent.loop.facts import Reads, facts_to_read
@@ -74,6 +73,7 @@ from tests.kit.examples.cluster import (
     with_a_stalled_learner,
     with_member_down,
 )
+from tests.kit.examples.decisions import loss_blockers
 from tests.kit.examples.handover import EXCLUDED, OLD, OWN, RELEASE, adopted, during, handover, pending, static
 from tests.kit.examples.kept_volumes import an_arrived_volume
 from tests.kit.examples.recovery import recovery_report_of
@@ -302,11 +302,6 @@ class TestUpkeep:
         assert (is_due(seconds - 1), is_due(seconds)) == (False, True)
 
 
-def blockers(example: Example) -> set[str]:
-    verdict = judge_loss(*example.values)
-    return {each.who for each in verdict.blockers} if isinstance(verdict, NotProven) else set()
-
-
 def is_rejected(example: Example) -> bool:
     return bool(example.checks_against(StopEtcd(StopReason.RESCUE)))
 
@@ -322,26 +317,26 @@ class TestRecovering:
     @pytest.mark.parametrize("phase", [None, *(each for each in Phase if each is not Phase.TAKEN_OVER)])
     def test_an_open_handover_blocks_the_proof_until_an_operator_excludes_it(self, phase: Phase | None) -> None:
         example = during(None if phase is None else handover(phase), of_adopted(a_lost_three()))
-        assert (blockers(example), is_rejected(example)) == ({UNMANAGED}, True)
+        assert (loss_blockers(example), is_rejected(example)) == ({UNMANAGED}, True)
         excluded = listing(example, *OLD).seeing(exclusions=(EXCLUDED,))
-        assert (blockers(excluded), is_rejected(excluded)) == (set(), False)
+        assert (loss_blockers(excluded), is_rejected(excluded)) == (set(), False)
 
     def test_a_failed_read_blocks_it(self) -> None:
         example = a_lost_three().seeing(handover=TIMEOUT)
-        assert (blockers(example), is_rejected(example)) == ({"the state of a handover"}, True)
+        assert (loss_blockers(example), is_rejected(example)) == ({"the state of a handover"}, True)
 
     def test_members_that_a_quorum_removed_are_not_awaited(self) -> None:
         example = listing(of_adopted(a_lost_three()), OLD[0])
         unknown = during(handover(Phase.TAKEN_OVER), example)
-        assert (blockers(unknown), is_rejected(unknown)) == ({"old1 (1)"}, True)
+        assert (loss_blockers(unknown), is_rejected(unknown)) == ({"old1 (1)"}, True)
         removed = during(handover(Phase.TAKEN_OVER, removed=(OLD[0].id,)), example)
-        assert (blockers(removed), is_rejected(removed)) == (set(), False)
+        assert (loss_blockers(removed), is_rejected(removed)) == (set(), False)
 
     def test_they_may_still_vote_for_a_member_that_lists_them(self) -> None:
         entry = handover(Phase.TAKEN_OVER, removed=tuple(each.id for each in OLD))
         example = during(entry, listing(of_adopted(a_lost_three()), *OLD))
-        assert blockers(example) == {A}
-        assert blockers(example.seeing(exclusions=(EXCLUDED,))) == set()
+        assert loss_blockers(example) == {A}
+        assert loss_blockers(example.seeing(exclusions=(EXCLUDED,))) == set()
 
     def test_an_adopted_cluster_is_never_replaced_by_an_empty_one(self) -> None:
         reported = never_formed().remembering(reported_at=NOW)

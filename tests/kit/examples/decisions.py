@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from agent.decide.recovery.loss import NotProven, judge_loss
 from agent.model.bucket.generation import GenerationRecord
 from agent.model.decision.actions import AlertOperator, BeginTask, CreateGeneration, Wait
 from agent.model.decision.reasons import Blocker, Reason
@@ -31,3 +32,8 @@ def task_of(example: Example) -> Task:
 
 def next_of(example: Example) -> GenerationRecord:
     return example.action_as(CreateGeneration).record
+
+
+def loss_blockers(example: Example) -> set[str]:
+    verdict = judge_loss(*example.values)
+    return {each.who for each in verdict.blockers} if isinstance(verdict, NotProven) else set()

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import subprocess
 from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
@@ -12,7 +11,8 @@ import pytest
 
 from agent.lab.client import Lab
 from agent.lab.etcd import members
-from tests.kit.etcd.calls import PASSWORD
+from agent.model.ids import ClientUrl
+from tests.kit.etcd.calls import PASSWORD, enable_auth
 from tests.kit.etcd.versions import EtcdVersion
 from tests.kit.lab.fixtures import MakeLab
 from tests.kit.lab.harness import wait_until, wait_whole
@@ -23,14 +23,7 @@ ONE_SNAPSHOT = {**QUICK["snapshots"], "interval": "1h"}
 
 
 def turn_on_auth(lab: Lab, version: EtcdVersion) -> None:
-    """Turn authentication on with etcdctl."""
-    command = [str(version.etcdctl), f"--endpoints=http://{lab.addresses()[0]}:2379"]
-    for words, said in (
-        (["user", "add", "root", "--interactive=false"], PASSWORD),
-        (["user", "grant-role", "root", "root"], ""),
-        (["auth", "enable"], ""),
-    ):
-        subprocess.run([*command, *words], input=said, text=True, check=True, capture_output=True)
+    enable_auth(version, ClientUrl(f"http://{lab.addresses()[0]}:2379"))
 
 
 @contextmanager
