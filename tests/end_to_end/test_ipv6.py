@@ -69,6 +69,3 @@ def is_listed_at(host: str) -> bool:
 def hosts_of(address: str) -> list[str]:
     """Return the hosts of all peer URLs, according to the member at this address."""
     return [str(urlsplit(url).hostname) for each in members.member_list(address) or () for url in each.peer_urls]
-
-
-# ---- sockets ---------------------------------------------------------------------------------------------------------

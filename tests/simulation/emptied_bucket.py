@@ -7,6 +7,9 @@ from collections.abc import Callable, Collection
 from agent.cli.recover.records import recover_records
 from tests.simulation.shell import Shell
 
+NOTICED = 400
+"""Seconds within which the leader's agent lists the generations again."""
+
 
 class Rewriter(Shell):
     """Its settings do not say that volumes are kept, so only the bucket and the reports can show that."""
@@ -24,7 +27,3 @@ class Rewriter(Shell):
     ) -> int:
         asks = confirmed and (lambda _plan: confirmed())
         return recover_records(self.tools, "an operator", "a test", asks, without, as_json={} if as_json else None)
-
-
-NOTICED = 400
-"""Seconds within which the leader's agent lists the generations again."""

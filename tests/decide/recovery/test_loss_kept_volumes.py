@@ -31,9 +31,9 @@ from tests.kit.examples.cluster import (
     instance,
     peer,
 )
+from tests.kit.examples.decisions import loss_blockers
 from tests.kit.examples.kept_volumes import (
     VOLUMES,
-    blockers,
     files_of,
     first_use,
     having_reported,
@@ -60,7 +60,7 @@ class TestLostQuorum:
         example = with_two_parked(
             data_report(A, B, C, volume=VOLUMES[A]), parked_report(B, D), parked_report(C, E, parked=False)
         )
-        assert blockers(example) == {A, D, E}
+        assert loss_blockers(example) == {A, D, E}
         assert example.checks_against(StopEtcd(StopReason.RESCUE))
 
     @pytest.mark.parametrize("files", [files_of(B), TIMEOUT], ids=["alone", "unread"])
@@ -74,8 +74,8 @@ class TestLostQuorum:
         unnamed = MemberEntry(MemberId(0xF), "", (peer(C),), is_learner=True)
         first, second = data_report(A, B, volume=VOLUMES[A], members=(entry(A), entry(B), unnamed)), parked_report(B, D)
         empty = empty_report(E, volume=VOLUMES[C])
-        assert blockers(with_two_parked(first, second, empty)) == {str(unnamed)}
-        assert blockers(with_two_parked(first, second, replace(empty, moved_from=peer(C)))) == set()
+        assert loss_blockers(with_two_parked(first, second, empty)) == {str(unnamed)}
+        assert loss_blockers(with_two_parked(first, second, replace(empty, moved_from=peer(C)))) == set()
 
     def test_the_volumes_of_running_instances_are_not_alerted(self) -> None:
         listed = fleet(instance(A), instance(C), instance(D), instance(E))
@@ -83,21 +83,21 @@ class TestLostQuorum:
         assert having_reported(example).action == Wait(Blocker.VOLUME)
 
     def test_the_proof_waits_for_a_volume_until_it_is_excluded_or_retired(self) -> None:
-        assert blockers(self.without_c) == {VOLUMES[C]}
+        assert loss_blockers(self.without_c) == {VOLUMES[C]}
         assert self.without_c.checks_against(StopEtcd(StopReason.RESCUE))
         exclusion = Exclusion(InstanceId(VOLUMES[C]), "its zone is gone", "ops", NOW, POSITION.end)
-        assert blockers(self.without_c.seeing(exclusions=(replace(exclusion, instance=C),))) == {VOLUMES[C]}
+        assert loss_blockers(self.without_c.seeing(exclusions=(replace(exclusion, instance=C),))) == {VOLUMES[C]}
         for example in (
             self.without_c.seeing(exclusions=(exclusion,)),
             self.without_c.seeing(volumes=ledger(retirement(first_use(C)))),
             self.without_c.seeing(volumes=ledger(first_use(C, generation=0))),
         ):
-            assert blockers(example) == set()
+            assert loss_blockers(example) == set()
             assert not example.checks_against(StopEtcd(StopReason.RESCUE))
 
     def test_an_unknown_ledger_blocks_any_agent(self) -> None:
         example = a_lost_three().seeing(volumes=TIMEOUT)
-        assert blockers(example) == {"the ledger of kept volumes"}
+        assert loss_blockers(example) == {"the ledger of kept volumes"}
         assert example.checks_against(StopEtcd(StopReason.RESCUE))
 
     def test_a_missing_volume_is_named_and_then_alerted(self) -> None:

@@ -50,12 +50,12 @@ from tests.kit.examples.cluster import (
     voter,
     with_its_claim,
 )
+from tests.kit.examples.decisions import loss_blockers
 from tests.kit.examples.kept_volumes import (
     VOLUMES,
     a_kept_three,
     after,
     an_arrived_volume,
-    blockers,
     disk_of,
     files_of,
     first_use,
@@ -225,4 +225,4 @@ class TestCopies:
             parked_report(C, E),
         )
         assert own_report(with_two_parked().seeing(disk=self.copy)) == reports[1]
-        assert blockers(with_two_parked(*reports)) == {VOLUMES[B]}
+        assert loss_blockers(with_two_parked(*reports)) == {VOLUMES[B]}

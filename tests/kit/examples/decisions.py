@@ -1,4 +1,4 @@
-"""Reads what an example decides: its alert, its task, its record, or why it waits."""
+"""Reads what an example decides: its alert, its task, its record, and what blocks it."""
 
 from __future__ import annotations
 

@@ -6,7 +6,6 @@ from dataclasses import replace
 from datetime import timedelta
 from typing import Any
 
-from agent.decide.recovery.loss import NotProven, judge_loss
 from agent.model.aws.fleet import Instance, InstanceState
 from agent.model.bucket.generation import FIRST_GENERATION, Report
 from agent.model.bucket.kept_volumes import Ledger, VolumeEntry
@@ -33,6 +32,7 @@ from tests.kit.examples.cluster import (
     a_stopped_member,
     answers,
     data_report,
+    empty_report,
     entry,
     fleet,
     fresh,
@@ -147,8 +147,3 @@ def having_reported(example: Example) -> Example:
 
 def retirement(last: VolumeEntry) -> VolumeEntry:
     return last.retirement("a test", NOW)
-
-
-def blockers(example: Example) -> set[str]:
-    verdict = judge_loss(*example.values)
-    return {each.who for each in verdict.blockers} if isinstance(verdict, NotProven) else set()

@@ -1,4 +1,4 @@
-"""Chunks and ends of the log archive, for the examples of `examples.py`."""
+"""Chunks and ends of the log archive, and examples in which only the bucket is left."""
 
 from __future__ import annotations
 

@@ -33,7 +33,7 @@ class Client:
         limits = ["--dial-timeout=1s", "--command-timeout=3s"]
         return subprocess.run(
             [*command, *limits, *words], capture_output=True, text=True, check=False, timeout=30, start_new_session=True
-        )  # see `commands` for why it has a session
+        )  # see `tests.kit.lab.commands` for why it has a session
 
     def put(self, key: str) -> tuple[int, int] | None:
         """Write a key for a `Writer`."""
