@@ -54,7 +54,7 @@ def scratch_etcd(
     """Start etcd and yield its URL once it serves linearizable reads. Stop it with SIGTERM, which flushes its files.
 
     `extra` holds flag names without leading dashes, and their values. The log is written beside the data directory. The
-    thread that enters the block must also leave it (see `attached`).
+    thread that enters the block must also leave it (see `child_process`).
 
     Raise `exit_error` if etcd exits before it serves. Raise Unavailable if it does not serve within the deadline (by
     default `timeout_for`), or if it exits before the block ends: its files may be incomplete then.

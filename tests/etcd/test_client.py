@@ -1,6 +1,6 @@
 """The etcd client against real etcd: learners, timeouts, TLS, maintenance and snapshots.
 
-`test_parity_etcd.py` covers what decisions depend on, such as membership changes and the loss of a quorum.
+`test_client_parity.py` covers what decisions depend on, such as membership changes and the loss of a quorum.
 """
 
 from __future__ import annotations

@@ -382,7 +382,7 @@ class ArchiveTasks:
 
 
 class SnapshotTasks(SimTaskRunner):
-    """`agent.tasks.snapshots.SnapshotTasks`: the steps of an agent's task, run by the command."""
+    """`agent.tasks.snapshot.SnapshotTasks`: the steps of an agent's task, run by the command."""
 
     def take(self, generation: GenerationNumber, origin: Origin, rescued: Rescued | None, on_bytes: object) -> Manifest:
         return self._run_to_its_end(self._take(TakeSnapshot(generation=generation, origin=origin, rescued=rescued)))

@@ -6,7 +6,7 @@
     3. raise a NOSPACE alarm               every member refuses puts at once; agents read the hold in every round
     4. name the generation in the hold     followers stop (`decide.recovery.stopping`), which also ends deletes
     5. wait for the log archive            it has the last entry that the leader committed
-    6. prepare the record                  keys that are kept (see `keep_locks`) are read as of that entry
+    6. prepare the record                  keys that are kept (see `locks/`) are read as of that entry
     7. write the record                    the agents fence the old members
     8. release the hold                    only without a quorum: the old leader's agent would disarm the alarm
 

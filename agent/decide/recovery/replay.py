@@ -1,6 +1,6 @@
 """The first step of a recovery: turn the log archive into a snapshot, if it has entries that nothing else has.
 
-The result is an ordinary snapshot of the lost generation. `recovering` then compares it with the surviving members
+The result is an ordinary snapshot of the lost generation. `next_generation` compares it with the surviving members
 like any other, so a replay that stopped early loses against a longer log.
 
 - The archive has only committed entries, so a replay harms nothing even if the generation is not lost. It therefore

@@ -1,6 +1,6 @@
 """Which membership changes in a log count. The reference is etcd's ValidateConfigurationChange.
 
-`test_etcd_inspection.py` shows that a real etcd agrees.
+`test_inspection.py` shows that a real etcd agrees.
 """
 
 from __future__ import annotations

@@ -1,0 +1,54 @@
+"""The files and modules that pages and comments name exist."""
+
+import re
+from functools import cache
+from pathlib import Path
+
+import pytest
+
+from tests.kit.checkout import ROOT
+
+SOURCES = sorted(path for folder in ("agent", "tests", "packer") for path in (ROOT / folder).rglob("*.py"))
+PAGES = sorted([*ROOT.glob("*.md"), *(ROOT / "docs").glob("*.md"), *(ROOT / "tests").rglob("*.md")])
+
+FILE = re.compile(r"`((?:\w+/)*[a-z_0-9]+\.py)(?:::\w+)?`")
+FOLDER = re.compile(r"`((?:agent|tests)/(?:[a-z_0-9]+/)*)`")
+DOTTED = re.compile(r"`((?:agent|tests)(?:\.\w+)+)`")
+LOGGERS = ("agent.world.", "agent.log", "agent.key", "agent.crt")  # and files that look like modules
+
+
+@cache
+def endings() -> set[str]:
+    parts = [path.relative_to(ROOT).parts for path in SOURCES]
+    return {"/".join(each[start:]) for each in parts for start in range(len(each))}
+
+
+def is_defined(dotted: str) -> bool:
+    """Return whether this is a package, a module, or a word in a module's text."""
+    path = ROOT
+    for part in dotted.split("."):
+        if (module := path.with_suffix(".py")).is_file() and not path.is_dir():
+            return re.search(rf"\b{part}\b", module.read_text(encoding="utf-8")) is not None
+        path /= part
+    return path.is_dir() or path.with_suffix(".py").is_file()
+
+
+def missing_in(path: Path) -> list[str]:
+    text = path.read_text(encoding="utf-8")
+    return [
+        *(each for each in FILE.findall(text) if each not in endings()),
+        *(each for each in FOLDER.findall(text) if not (ROOT / each).is_dir()),
+        *(each for each in DOTTED.findall(text) if not each.startswith(LOGGERS) and not is_defined(each)),
+    ]
+
+
+@pytest.mark.parametrize("paths", [PAGES, SOURCES], ids=["pages", "comments"])
+def test_every_named_file_and_module_exists(paths: list[Path]) -> None:
+    assert not [f"{path.relative_to(ROOT)}: {name}" for path in paths for name in missing_in(path)]
+
+
+def test_a_stale_name_is_found(tmp_path: Path) -> None:
+    stale = ["decide/main.py", "agent/nowhere/", "agent.cli.main.nothing_here", "agent.nowhere.main"]
+    good = ["cli/main.py", "agent/cli/", "agent.cli.main.COMMANDS", "agent.cli"]
+    (tmp_path / "page.md").write_text(" ".join(f"`{each}`" for each in (*stale, *good)))
+    assert missing_in(tmp_path / "page.md") == stale
