@@ -1,6 +1,7 @@
 """The simulator with kept volumes: a disk stays with its terminated machine until a new one in that zone takes it.
 
-`volumes attach` is modelled by its result; test_attaching.py runs its real steps. The guarantees of `promises` hold,
+`volumes attach` is modelled by its result; `test_volume_attachment.py` runs its real steps.
+The guarantees of `promises` hold,
 and the disks of terminated instances count as surviving. In addition:
 
 - etcd runs only on a volume that the ledger has in use by that instance, and never on a copy.
