@@ -19,7 +19,7 @@ from agent.cli.auth.clients import read_usage
 from agent.cli.shared.traffic import Usage
 from agent.cli.tls.command import issue_client
 from agent.cli.tls.handshakes import check_member
-from agent.cli.tls.steps import Handshakes, missing_chains
+from agent.cli.tls.plan import Handshakes, missing_chains
 from agent.etcd.channels import TlsFiles
 from agent.etcd.client import Deadlines, EtcdClient
 from agent.tls.authorities import Keys, chain_to

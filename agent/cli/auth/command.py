@@ -16,7 +16,7 @@ from agent.cli.auth.plan import AuthFacts, auth_blockers, has_quorum_since
 from agent.cli.shared.cluster import require_one_quorum
 from agent.cli.shared.operator_input import confirm, timeout_argument
 from agent.cli.shared.settings_arguments import add_settings_arguments, load_settings
-from agent.cli.tls.steps import gateway_risks
+from agent.cli.tls.plan import gateway_risks
 from agent.etcd.auth import Login
 from agent.etcd.channels import TlsFiles
 from agent.etcd.client import EtcdClient

@@ -20,7 +20,7 @@ from agent.cli.shared.exit_codes import EXIT_USAGE
 from agent.cli.shared.settings_arguments import add_settings_arguments, load_settings
 from agent.cli.shared.whoami import whoami
 from agent.cli.tls.handshakes import check_members
-from agent.cli.tls.steps import (
+from agent.cli.tls.plan import (
     ONLY_PLAIN,
     Handshakes,
     Unchecked,

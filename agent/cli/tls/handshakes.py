@@ -7,7 +7,7 @@ from datetime import timedelta
 from typing import TYPE_CHECKING
 from urllib.parse import urlsplit
 
-from agent.cli.tls.steps import ONLY_PLAIN, Handshakes, Unchecked
+from agent.cli.tls.plan import ONLY_PLAIN, Handshakes, Unchecked
 from agent.model.etcd.cluster import Member, Membership
 from agent.model.faults import CallError
 from agent.model.settings.shared_settings import is_tls

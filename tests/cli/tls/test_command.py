@@ -1,4 +1,4 @@
-"""`tls rotate` takes a step only when every member is ready. `tls issue` writes a key that only its owner reads."""
+"""What `tls` says and refuses. `tls issue` writes a key that only its owner reads."""
 
 from __future__ import annotations
 
@@ -14,12 +14,10 @@ from cryptography.hazmat.primitives import hashes, serialization
 from agent.aws.permissions import policy
 from agent.cli.main import main
 from agent.cli.tls.command import clients_need, first_unused, issue_client
-from agent.cli.tls.steps import Handshakes, Unchecked, change_step, next_step, refuse_nameless
 from agent.lab.aws.iam.policies import Request, allowed
 from agent.model.faults import Refused
-from agent.model.host.certificates import Authorities, IssuedCertificates
+from agent.model.host.certificates import IssuedCertificates
 from agent.settings import loading
-from agent.settings.schema import Tls
 from agent.tls.authorities import Keys, chain_to
 from agent.tls.signing import AUTHORITY_LIFE, CertificateSpec, new_authority
 from agent.wiring.iam_scope import iam_scope
@@ -27,43 +25,7 @@ from tests.kit.checkout import ROOT
 
 NOW = datetime(2026, 1, 1, tzinfo=UTC)
 DOCS = ROOT / "docs"
-ONE, BOTH, ISSUING, TWO = Authorities((1,), 1), Authorities((1, 2), 1), Authorities((1, 2), 2), Authorities((2,), 2)
 GIVEN = ("--set", "cluster.name=prod", "--set", "storage.bucket=acme-etcd")
-
-
-def seen(name: str, trusts: set[int], shows: set[int]) -> Handshakes:
-    return Handshakes(name, frozenset(trusts), frozenset(shows), NOW)
-
-
-def test_a_rotation_step_by_step() -> None:
-    def three(trusts: set[int], shows: set[int]) -> list[Handshakes]:
-        return [seen(name, trusts, shows) for name in ("i-a", "i-b", "i-c")]
-
-    assert next_step(ONE, three({1}, {1})) == (2, "authority", ())
-    assert next_step(BOTH, three({1, 2}, {1})) == (2, "issues", ())
-    assert next_step(ISSUING, three({1, 2}, {2})) == (2, "alone", ())
-    assert next_step(TWO, three({2}, {2})) == (3, "authority", ())
-
-
-@pytest.mark.parametrize(
-    ("authorities", "late"),
-    [
-        (ONE, seen("i-c", {0, 1}, {1})),
-        (ONE, seen("i-c", {1}, {0})),
-        (BOTH, seen("i-c", {1}, {1})),
-        (BOTH, Unchecked("i-c", "no answer")),
-        (ISSUING, seen("i-c", {1, 2}, {1})),
-        (ISSUING, seen("i-c", {1, 2}, {1, 2})),
-        (TWO, seen("i-c", {1, 2}, {2})),
-    ],
-)
-def test_one_member_that_is_not_ready_blocks_the_next_step(
-    authorities: Authorities, late: Handshakes | Unchecked
-) -> None:
-    ready = seen("i-a", set(authorities.trusted), {authorities.issuer})
-    _, _, waits = next_step(authorities, [ready, late])
-    assert len(waits) >= 1
-    assert all(each.startswith("i-c") for each in waits)
 
 
 def of_release_2(keys: Keys) -> Keys:
@@ -100,15 +62,6 @@ def test_no_restart_is_promised_only_as_far_as_the_chain_reaches() -> None:
         (3, 2030, "2030-12-30 if it read authority 2 or later"),
     ):
         assert promise in clients_need("issues", number, line[number - 1], NOW.replace(year=year))
-
-
-@pytest.mark.parametrize("late", [seen("i-c", {0, 1}, {0}), Unchecked("i-c", "no answer")])
-def test_on_the_way_to_ca_a_nameless_certificate_waits_for_every_member(late: Handshakes | Unchecked) -> None:
-    changing, ready = Tls(mode="ca", also="files"), seen("i-a", {0, 1}, {1})
-    with pytest.raises(Refused, match=r"nothing was written \(i-c"):
-        refuse_nameless(changing, lambda: [ready, late])
-    refuse_nameless(changing, lambda: [ready])
-    refuse_nameless(Tls(mode="ca"), lambda: pytest.fail("no member needs to answer"))
 
 
 def test_no_certificate_without_a_common_name_is_issued_while_the_members_present_the_operators(
@@ -154,7 +107,7 @@ def test_issue_refuses_invalid_arguments(words: tuple[str, ...], said: str, caps
 
 def test_a_lost_authority_is_replaced_by_a_higher_number() -> None:
     """Members would ignore a lower number as a stale read until their certificates need renewal, and then split."""
-    issued = IssuedCertificates(BOTH, "i-a", "10.0.0.1", NOW, NOW, NOW)
+    issued = IssuedCertificates(Authorities((1, 2), 1), "i-a", "10.0.0.1", NOW, NOW, NOW)
     assert first_unused(issued, None) == 3
     assert first_unused(issued, 7) == 7
     for wanted in (1, 2):
@@ -189,27 +142,6 @@ def test_the_docs_say_that_later_authorities_need_an_operator(page: str, entry: 
     assert not may_the_role_make(2, tmp_path)
     told = (DOCS / page).read_text().partition(entry)[2].partition("\n#")[0]
     assert "an operator's" in told
-
-
-def test_a_change_of_mode_waits_for_the_members_at_another_step() -> None:
-    members: list[Handshakes | Unchecked] = [
-        seen("files", {0}, {0}),
-        seen("files-ca", {0, 1}, {0}),
-        seen("ca-files", {0, 1}, {1}),
-        replace(seen("ca-off", {1}, {1}), answers_plain=True),
-        Unchecked("off", "answers only plain text", answers_plain=True),
-    ]
-    for mode, also, said in (
-        ("files", "ca", 'tls.mode = "ca"'),
-        ("ca", "files", "tls issue"),
-        ("ca", "off", "last step"),
-    ):
-        step, waits = change_step(mode, also, members) or ("", ())
-        assert said in step
-        assert {each.name for each in members} - {each.split()[0].rstrip(":") for each in waits} == {f"{mode}-{also}"}
-    _, waits = change_step("ca", "", members) or ("", ())
-    assert waits == ("ca-off still answers plain text", "off still answers plain text")
-    assert change_step("ca", "", members[:3]) is None
 
 
 def test_no_rotation_begins_during_a_change_of_mode(capsys: pytest.CaptureFixture[str]) -> None:

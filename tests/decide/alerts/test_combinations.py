@@ -9,7 +9,6 @@ from types import SimpleNamespace
 import pytest
 
 from agent.cli.adopt.plan.values import Goal, Refusal, Step
-from agent.cli.tls.steps import refused_steps
 from agent.cli.upgrade.plan import plan
 from agent.decide.alerts.combinations import alert_on_refused_pair
 from agent.decide.table import build_situation
@@ -99,16 +98,6 @@ def test_without_a_quorum_no_member_is_kept_out_for_a_release() -> None:
 
 
 # ---- authentication and plain text -----------------------------------------------------------------------------------
-
-
-def test_tls_status_names_the_end_of_a_change_that_cannot_work() -> None:
-    (off,) = refused_steps("ca", "off", {Feature.AUTH_WITHOUT_PASSWORD})
-    assert off.startswith('tls.mode = "off", because with authentication')
-    assert "auth disable" in off
-    (own,) = refused_steps("files", "ca", {Feature.AUTH_WITHOUT_PASSWORD, Feature.RELEASE})
-    assert own.startswith('tls.mode = "ca"')
-    assert refused_steps("ca", "off", ()) == ()
-    assert refused_steps("ca", "off", TIMEOUT)[0].startswith("not checked")
 
 
 @pytest.mark.parametrize(

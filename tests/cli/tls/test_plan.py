@@ -1,0 +1,112 @@
+"""`tls rotate` and a change of mode take a step only when every member is ready."""
+
+from __future__ import annotations
+
+from dataclasses import replace
+from datetime import UTC, datetime
+
+import pytest
+
+from agent.cli.tls.plan import (
+    Handshakes,
+    Unchecked,
+    change_step,
+    missing_chains,
+    next_step,
+    refuse_nameless,
+    refused_steps,
+)
+from agent.model.faults import Refused
+from agent.model.host.certificates import Authorities
+from agent.model.settings.combinations import Feature
+from agent.settings.schema import Tls
+from tests.kit.examples.cluster import TIMEOUT
+
+NOW = datetime(2026, 1, 1, tzinfo=UTC)
+ONE, BOTH, ISSUING, TWO = Authorities((1,), 1), Authorities((1, 2), 1), Authorities((1, 2), 2), Authorities((2,), 2)
+
+
+def seen(name: str, trusts: set[int], shows: set[int]) -> Handshakes:
+    return Handshakes(name, frozenset(trusts), frozenset(shows), NOW)
+
+
+def test_a_rotation_step_by_step() -> None:
+    def three(trusts: set[int], shows: set[int]) -> list[Handshakes]:
+        return [seen(name, trusts, shows) for name in ("i-a", "i-b", "i-c")]
+
+    assert next_step(ONE, three({1}, {1})) == (2, "authority", ())
+    assert next_step(BOTH, three({1, 2}, {1})) == (2, "issues", ())
+    assert next_step(ISSUING, three({1, 2}, {2})) == (2, "alone", ())
+    assert next_step(TWO, three({2}, {2})) == (3, "authority", ())
+
+
+@pytest.mark.parametrize(
+    ("authorities", "late"),
+    [
+        (ONE, seen("i-c", {0, 1}, {1})),
+        (ONE, seen("i-c", {1}, {0})),
+        (BOTH, seen("i-c", {1}, {1})),
+        (BOTH, Unchecked("i-c", "no answer")),
+        (ISSUING, seen("i-c", {1, 2}, {1})),
+        (ISSUING, seen("i-c", {1, 2}, {1, 2})),
+        (TWO, seen("i-c", {1, 2}, {2})),
+    ],
+)
+def test_one_member_that_is_not_ready_blocks_the_next_step(
+    authorities: Authorities, late: Handshakes | Unchecked
+) -> None:
+    ready = seen("i-a", set(authorities.trusted), {authorities.issuer})
+    _, _, waits = next_step(authorities, [ready, late])
+    assert len(waits) >= 1
+    assert all(each.startswith("i-c") for each in waits)
+
+
+@pytest.mark.parametrize("late", [seen("i-c", {0, 1}, {0}), Unchecked("i-c", "no answer")])
+def test_on_the_way_to_ca_a_nameless_certificate_waits_for_every_member(late: Handshakes | Unchecked) -> None:
+    changing, ready = Tls(mode="ca", also="files"), seen("i-a", {0, 1}, {1})
+    with pytest.raises(Refused, match=r"nothing was written \(i-c"):
+        refuse_nameless(changing, lambda: [ready, late])
+    refuse_nameless(changing, lambda: [ready])
+    refuse_nameless(Tls(mode="ca"), lambda: pytest.fail("no member needs to answer"))
+
+
+def test_a_change_of_mode_waits_for_the_members_at_another_step() -> None:
+    members: list[Handshakes | Unchecked] = [
+        seen("files", {0}, {0}),
+        seen("files-ca", {0, 1}, {0}),
+        seen("ca-files", {0, 1}, {1}),
+        replace(seen("ca-off", {1}, {1}), answers_plain=True),
+        Unchecked("off", "answers only plain text", answers_plain=True),
+    ]
+    for mode, also, said in (
+        ("files", "ca", 'tls.mode = "ca"'),
+        ("ca", "files", "tls issue"),
+        ("ca", "off", "last step"),
+    ):
+        step, waits = change_step(mode, also, members) or ("", ())
+        assert said in step
+        assert {each.name for each in members} - {each.split()[0].rstrip(":") for each in waits} == {f"{mode}-{also}"}
+    _, waits = change_step("ca", "", members) or ("", ())
+    assert waits == ("ca-off still answers plain text", "off still answers plain text")
+    assert change_step("ca", "", members[:3]) is None
+
+
+def test_tls_status_names_the_end_of_a_change_that_cannot_work() -> None:
+    (off,) = refused_steps("ca", "off", {Feature.AUTH_WITHOUT_PASSWORD})
+    assert off.startswith('tls.mode = "off", because with authentication')
+    assert "auth disable" in off
+    (own,) = refused_steps("files", "ca", {Feature.AUTH_WITHOUT_PASSWORD, Feature.RELEASE})
+    assert own.startswith('tls.mode = "ca"')
+    assert refused_steps("ca", "off", ()) == ()
+    assert refused_steps("ca", "off", TIMEOUT)[0].startswith("not checked")
+
+
+def test_no_nameless_certificate_is_issued_in_the_mode_files() -> None:
+    with pytest.raises(Refused, match=r'this instance has tls\.mode = "files"'):
+        refuse_nameless(Tls(mode="files", also="ca"), lambda: pytest.fail("the members cannot lift this"))
+
+
+def test_only_a_member_that_omits_its_chain_is_warned_of() -> None:
+    members = [seen("i-a", {1}, {1}), replace(seen("i-b", {1}, {1}), omits_chain=True), Unchecked("i-c", "no answer")]
+    (warning,) = missing_chains(members)
+    assert "i-b" in warning
