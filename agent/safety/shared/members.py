@@ -1,4 +1,4 @@
-"""What several safety checks ask about members: which are listed, which work, and whether they are a quorum."""
+"""What several safety checks ask about members: which work, and whether they are a quorum."""
 
 from __future__ import annotations
 

@@ -11,6 +11,7 @@ MUTANTS = (
         replaces("_why_data_is_broken", "CRASH_LOOP_EXITS", "0"),
         never("_why_data_is_broken", "obstacle"),
         replaces("_why_data_is_broken", "unexplained_exits", "99"),
+        always("_why_data_is_broken", "found_damage"),
         replaces("_cannot_run", "is_local & silent", "True"),
         replaces("_cannot_run", "... | bad_data", "True"),
         replaces("_cannot_run", "unexplained_exits", "memory.etcd.quick_exits"),
