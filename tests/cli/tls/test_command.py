@@ -16,7 +16,7 @@ from agent.cli.main import main
 from agent.cli.tls.command import clients_need, first_unused, issue_client
 from agent.lab.aws.iam.policies import Request, allowed
 from agent.model.faults import Refused
-from agent.model.host.certificates import IssuedCertificates
+from agent.model.host.certificates import Authorities, IssuedCertificates
 from agent.settings import loading
 from agent.tls.authorities import Keys, chain_to
 from agent.tls.signing import AUTHORITY_LIFE, CertificateSpec, new_authority
