@@ -125,7 +125,7 @@ def _switch(settings: Settings) -> AuthSwitch:
         ask=ask,
         clock=clients.clock,
         server_name=own.certificate_user if settings.tls.mode == "files" else None,
-        gateway_risks=gateway_risks(settings.tls),
+        gateway_risks=gateway_risks(settings.tls.mode, settings.tls.also),
         tls_mode=settings.tls.mode,
     )
 

@@ -165,7 +165,7 @@ def _status(args: argparse.Namespace) -> int:
     members = check_members(membership, settings.etcd.peer_port, keys)
     change = change_step(tls.mode, tls.also, members)
     refused = refused_steps(tls.mode, tls.also, try_read(partial(_in_use, settings, membership))) if tls.also else ()
-    warnings = [*gateway_risks(tls), *missing_chains(members)]
+    warnings = [*gateway_risks(tls.mode, tls.also), *missing_chains(members)]
     if args.json:
         found = {
             **({} if authorities is None else _authorities_as_json(authorities, keys, members)),
@@ -252,7 +252,7 @@ def _issue(args: argparse.Namespace) -> int:
         return _usage(f"--client: got {args.client!r}; expected up to 63 letters, digits and ._@-")
     settings = _settings(args)
     if args.no_common_name:
-        refuse_nameless(settings.tls, partial(_handshakes, settings))
+        refuse_nameless(settings.tls.mode, settings.tls.also, partial(_handshakes, settings))
     authorities, keys = _read(_store(settings))
     bundle = _clients_bundle(settings, authorities, keys)
     wanted = CertificateSpec(args.client, has_common_name=not args.no_common_name)

@@ -5,15 +5,11 @@ from __future__ import annotations
 from collections.abc import Callable, Collection, Sequence
 from dataclasses import dataclass
 from datetime import datetime
-from typing import TYPE_CHECKING
 
 from agent.model.faults import Refused
 from agent.model.host.certificates import Authorities
 from agent.model.known import Unknown, UnknownReason
 from agent.model.settings.combinations import Feature, clash, of_tls
-
-if TYPE_CHECKING:
-    from agent.settings.schema import Tls
 
 ONLY_PLAIN = "answers only plain text"
 GATEWAY_WITH_FILES = (
@@ -98,18 +94,18 @@ def refused_steps(mode: str, also: str, in_use: Collection[Feature] | Unknown) -
     return tuple(f'tls.mode = "{end}", because {pair}' for end, pair in pairs.items() if pair is not None)
 
 
-def gateway_risks(tls: Tls) -> list[str]:
+def gateway_risks(mode: str, also: str) -> list[str]:
     """Return a warning if a member may present `tls.cert`. During a change, other members may have the other mode."""
-    return [GATEWAY_WITH_FILES] if tls.uses("files") else []
+    return [GATEWAY_WITH_FILES] if "files" in (mode, also) else []
 
 
-def refuse_nameless(tls: Tls, members: Callable[[], Sequence[Handshakes | Unchecked]]) -> None:
+def refuse_nameless(mode: str, also: str, members: Callable[[], Sequence[Handshakes | Unchecked]]) -> None:
     """Raise Refused if a certificate without a common name could act as `tls.cert`.
 
     A client of the gateway needs one before the last step from `files` to `ca`. So the handshakes can lift the refusal.
     """
-    for risk in gateway_risks(tls):
-        if tls.mode == "files":
+    for risk in gateway_risks(mode, also):
+        if mode == "files":
             waits = ['this instance has tls.mode = "files"']
         else:
             waits = [

@@ -12,7 +12,6 @@ from agent.cli.shared.traffic import Calls, Usage, usage_of
 from agent.cli.tls.plan import GATEWAY_WITH_FILES, gateway_risks
 from agent.model.etcd.credentials import Credentials
 from agent.model.ids import ClientUrl
-from agent.settings.schema import Tls
 from tests.cli.auth.examples import three
 from tests.kit.examples.cluster import TIMEOUT, A, membership, voter
 
@@ -69,11 +68,11 @@ def test_neither_an_agents_user_nor_one_without_a_role_is_a_clients_user() -> No
 
 @pytest.mark.parametrize(("name", "warns"), [("root", True), ("app", True), ("etcd", False)])
 def test_a_server_certificate_that_names_a_user_is_warned_of(name: str, warns: bool) -> None:
-    assert any(open_gateway(three(), name, gateway_risks(Tls(mode="files")))) is warns
+    assert any(open_gateway(three(), name, gateway_risks("files", ""))) is warns
 
 
 @pytest.mark.parametrize(
     ("mode", "also", "warns"), [("ca", "files", True), ("files", "ca", True), ("ca", "", False), ("ca", "off", False)]
 )
 def test_a_server_certificate_that_is_not_known_here_may_name_a_user(mode: str, also: str, warns: bool) -> None:
-    assert list(open_gateway(three(), None, gateway_risks(Tls(mode=mode, also=also)))) == [GATEWAY_WITH_FILES] * warns
+    assert list(open_gateway(three(), None, gateway_risks(mode, also))) == [GATEWAY_WITH_FILES] * warns

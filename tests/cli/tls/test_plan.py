@@ -19,7 +19,6 @@ from agent.cli.tls.plan import (
 from agent.model.faults import Refused
 from agent.model.host.certificates import Authorities
 from agent.model.settings.combinations import Feature
-from agent.settings.schema import Tls
 from tests.kit.examples.cluster import TIMEOUT
 
 NOW = datetime(2026, 1, 1, tzinfo=UTC)
@@ -63,11 +62,11 @@ def test_one_member_that_is_not_ready_blocks_the_next_step(
 
 @pytest.mark.parametrize("late", [seen("i-c", {0, 1}, {0}), Unchecked("i-c", "no answer")])
 def test_on_the_way_to_ca_a_nameless_certificate_waits_for_every_member(late: Handshakes | Unchecked) -> None:
-    changing, ready = Tls(mode="ca", also="files"), seen("i-a", {0, 1}, {1})
+    ready = seen("i-a", {0, 1}, {1})
     with pytest.raises(Refused, match=r"nothing was written \(i-c"):
-        refuse_nameless(changing, lambda: [ready, late])
-    refuse_nameless(changing, lambda: [ready])
-    refuse_nameless(Tls(mode="ca"), lambda: pytest.fail("no member needs to answer"))
+        refuse_nameless("ca", "files", lambda: [ready, late])
+    refuse_nameless("ca", "files", lambda: [ready])
+    refuse_nameless("ca", "", lambda: pytest.fail("no member needs to answer"))
 
 
 def test_a_change_of_mode_waits_for_the_members_at_another_step() -> None:
@@ -103,7 +102,7 @@ def test_tls_status_names_the_end_of_a_change_that_cannot_work() -> None:
 
 def test_no_nameless_certificate_is_issued_in_the_mode_files() -> None:
     with pytest.raises(Refused, match=r'this instance has tls\.mode = "files"'):
-        refuse_nameless(Tls(mode="files", also="ca"), lambda: pytest.fail("the members cannot lift this"))
+        refuse_nameless("files", "ca", lambda: pytest.fail("the members cannot lift this"))
 
 
 def test_only_a_member_that_omits_its_chain_is_warned_of() -> None:
