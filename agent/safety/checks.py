@@ -66,13 +66,20 @@ from agent.safety.lifecycle import hooks, hung_instances, termination
 from agent.safety.membership import fencing, first_start, join, removal, restart, start_index
 from agent.safety.recovery import loss
 from agent.safety.shared import seen
-from agent.safety.truth import failing
+from agent.safety.truth import exists, failing
 from agent.safety.volumes import copy_expiry, departure, ledger, takeover
 
 
 def failed_checks(decision: Decision, o: Observation, memory: Memory) -> tuple[str, ...]:
     """Return every reason why this decision must not be carried out. Almost always empty."""
-    return hold.check_hold(decision.action, o, memory) or _check_action(decision.action, o, memory)
+    action = decision.action
+    return hold.check_hold(action, o, memory) or _check_action(action, o, memory) or _check_local_state(action, o)
+
+
+def _check_local_state(action: Action, o: Observation) -> tuple[str, ...]:
+    """Only wait while the disk or the etcd process is unknown. No other check then has to prove that they are known."""
+    is_known = exists(o.disk) & exists(o.process)
+    return failing(the_disk_and_the_etcd_process_are_known=isinstance(action, Wait) | is_known)
 
 
 def _check_action(action: Action, o: Observation, memory: Memory) -> tuple[str, ...]:  # noqa: C901, PLR0911 - a table

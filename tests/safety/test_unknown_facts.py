@@ -1,4 +1,4 @@
-"""An unknown fact adds an objection and removes none. Each exception is listed here, with its reason."""
+"""An unknown fact adds an objection and removes none. The exceptions that these examples reach are listed here."""
 
 from __future__ import annotations
 
@@ -23,7 +23,7 @@ from agent.model.hold import Hold
 from agent.model.host.disk import Data, Disk, EtcdStopped, Stage
 from agent.model.host.quarantine import Ancestor, QuarantinedCopy
 from agent.model.host.tls import PeerTls
-from agent.model.known import Unknown
+from agent.model.known import NOT_ASKED, Unknown
 from agent.model.memory.health import Standstill
 from agent.model.observation import FACTS
 from tests.kit.checkout import ROOT
@@ -42,6 +42,7 @@ EMPTY_VOLUME = LEFT.seeing(disk=kept_volumes.disk_of(B, Data.EMPTY))
 NEW_ROOT = told.fleet(told.instance(A, lifecycle="ReplacingRootVolume:Wait"), told.instance(B), told.instance(C))
 RESCUE = told.rescue_of(told.data_report(A, B, C))
 RESCUED = told.a_lost_three(A).seeing(work=TaskEnded(TakeSnapshot(FIRST_GENERATION), NOW, NOW, manifest=RESCUE))
+SAVED = told.a_lost_three(A).seeing(process=EtcdStopped(), lifecycle_target="Terminated", manifest=RESCUE)
 VERIFIED = told.all_terminated().seeing(disk=Disk(None, Data.ABSENT, seeds=frozenset({told.manifest().sha256})))
 CLAIMED = told.with_its_claim().seeing(claims=told.claims_of(A, B), formed=None)
 FULL = Alarm(MEMBERS[A], AlarmKind.NOSPACE)
@@ -131,6 +132,22 @@ ALLOWED: dict[str, tuple[do.Action, Example]] = {
     "publish": (do.PublishRecords(frozenset({RecordSet("etcd.", RecordType.A, 5, frozenset({IPS[A]}))})), HEALTHY),
     "register": (do.RegisterTarget("arn"), HEALTHY),
     "deregister": (do.DeregisterTarget("arn"), LEAVING.remembering(targets=TARGETS)),
+    "fence saved data": (do.StampIdentity(told.identity(A, Stage.FENCED), ends=True), SAVED),
+    "terminate saved data": (do.CompleteHook(Transition.TERMINATING), SAVED),
+    "recover empty": (
+        do.CreateGeneration(told.record(D, E, generation=2)),
+        VERIFIED.seeing(formed=None, snapshots=(), manifest=NOT_ASKED, claims=told.claims_of(A)),
+    ),
+    "restart beside an older record": (
+        do.StartEtcd(EXISTING),
+        STOPPED.seeing(
+            disk=replace(STOPPED.o.disk, identity=replace(STOPPED.o.disk.identity, generation=2)),
+            membership=TIMEOUT,
+            other_clusters={},
+            snapshots=(),
+            reports=told.fresh(*(told.empty_report(each, generation=2) for each in (A, B, C))),
+        ),
+    ),
     "end a downgrade": (do.EndDowngrade(), told.an_added_learner()),
 }
 """An action for each check, and an example in which it passes."""
@@ -148,17 +165,15 @@ PASSES_WITHOUT = {
     "restore": "fleet formed",
     "add": "etcd_version fleet head",
     "promote": "fleet head",
-    "remove the dead": "disk head lifecycle_target process",
-    "remove itself": "disk fleet head process volumes",
+    "remove the dead": "head lifecycle_target",
+    "remove itself": "fleet head volumes",
     "restart": "head lifecycle_target membership",
     "restart without a record": "head lifecycle_target membership reports",
-    "new peer URL": "disk fleet process",
-    "take over": "process",
-    "fence": "lifecycle_target membership process",
-    "stop the fenced": "process",
+    "new peer URL": "fleet",
+    "fence": "lifecycle_target membership",
     "move the leader": "fleet local",
     "mark unhealthy": "fleet head",
-    "complete a launch": "disk fleet lifecycle_target process",
+    "complete a launch": "fleet lifecycle_target",
     "complete a termination": "fleet membership",
     "ask to be replaced": "fleet",
     "abandon": "fleet",
@@ -167,20 +182,24 @@ PASSES_WITHOUT = {
     "retire its own": "fleet membership",
     "stop for a rescue": "location snapshots",
     "rescue": "fleet",
-    "recover from a snapshot": "formed location manifest",
-    "recover from a log": "disk formed location manifest",
+    "recover from a snapshot": "formed location",
+    "recover from a log": "formed location",
     "compact": "fleet",
     "defragment": "fleet",
     "disarm": "fleet",
     "reload": "fleet",
     "create an authority": "fleet",
     "deregister": "local",
+    "fence saved data": "fleet",
+    "terminate saved data": "fleet",
+    "recover empty": "location",
+    "restart beside an older record": "fleet head lifecycle_target snapshots",
     "end a downgrade": "fleet",
 }
 """The facts that a check reads, and without which its example still passes. There are three reasons:
 
 - The last read counts: `fleet` for the hold tags, `head` for the handover.
-- The fact is one of several proofs, and the example has another: a dead member needs no look at the local `disk`.
+- The fact is one of several proofs, and the example has another: a dead member needs no `lifecycle_target`.
 - The fact can only speak against the action. Those are in `LOST_WITHOUT`.
 """
 
@@ -191,6 +210,7 @@ LOST_WITHOUT = {
     ("hold", "the cluster is not on hold"),
     ("fleet", "the member is a learner dead or terminating"),
     ("fleet", "the member is not the running local etcd"),
+    ("fleet", "no newer generation is known"),
     ("volumes", "the member is a learner dead or terminating"),
     # Deliberate: a member restarts while the bucket does not answer.
     ("head", "no newer generation is known"),
@@ -201,18 +221,10 @@ LOST_WITHOUT = {
     ("etcd_version", "not all voters run a newer etcd"),
     # Deliberate: these actions are for a cluster in which no quorum answers.
     ("membership", "no quorum answered"),
+    ("membership", "all local data is in a snapshot"),
+    ("membership", "no data on this disk is needed"),
     ("membership", "the generation has not formed"),
     ("membership", "the other voters are a quorum"),
-    # Only the rules wait for these: no rule runs without the disk and the process, no recovery without the manifest.
-    ("disk", "the member is a learner dead or terminating"),
-    ("disk", "the member is not the running local etcd"),
-    ("disk", "this disk is not a copy"),
-    ("process", "no proof of loss relies on its parking"),
-    ("process", "the ledger names this instance"),
-    ("process", "the local etcd does not listen elsewhere"),
-    ("process", "this disk is not a copy"),
-    ("manifest", "no snapshot has more than the source"),
-    ("manifest", "the log archive has no more than the source"),
     # An unknown fact counts as the usual case: the same account, not formed, not on the way to a warm pool.
     ("location", "the cluster is in this account and region"),
     ("formed", "the generation has not formed"),

@@ -41,7 +41,7 @@ def check_start_existing(o: Observation, memory: Memory) -> tuple[str, ...]:
 
 
 def check_update_peer_url(action: UpdatePeerUrl, o: Observation, memory: Memory) -> tuple[str, ...]:
-    """Move only a listed voter. Only the rules wait for an unknown disk or process."""
+    """Move only a listed voter."""
     elsewhere = given(o.process, lambda etcd: isinstance(etcd, EtcdRunning) and action.peer_url not in etcd.peer_urls)
     return failing(
         a_quorum_lists_the_member_as_a_voter=seen.member(action.member, o, lambda entry: not entry.is_learner),
