@@ -153,7 +153,8 @@ long-lab: setup etcd distribution-etcd awscli promtool ## the long lab tests, LA
 quick: setup ## in under a minute: ruff, the layers, and the tests of the decision logic, settings and commands
 	@$(MAKE) lint
 	@$(BIN)/python -m pytest -q -n 2 -m "not (lab or etcd or long or slow)" $(filter-out tests/cli/%,$(LOGIC)) \
-		tests/settings tests/cli tests/daemon tests/manual tests/mutants
+		tests/settings tests/cli tests/daemon tests/manual tests/mutants tests/test_layout.py \
+		tests/system/test_layout.py tests/system/test_quoting.py
 
 .PHONY: unit
 unit: setup ## only the tests that need no etcd

@@ -71,7 +71,6 @@ def set_aside(root: Path, data: Path, *, may_expire: bool = True) -> Path:
     return folder
 
 
-@pytest.mark.parametrize("line", ["3.5", "3.6", "3.7"])
 def test_the_note_has_the_end_of_the_raft_log(root: Path, tmp_path: Path, line: str) -> None:
     data = data_of(of_line(line), tmp_path)
     folder, found = set_aside(root, data), inspected(data)

@@ -19,7 +19,7 @@ from tests.kit.etcd import versions
 
 def pytest_itemcollected(item: pytest.Item) -> None:
     line = item.callspec.params.get("line") if hasattr(item, "callspec") else None
-    is_from_the_fixture = f"etcd-{line}" in item.name  # other tests have a parameter of that name too
+    is_from_the_fixture = line in versions.LINES and f"etcd-{line}" in item.name  # others have such a parameter too
     if is_from_the_fixture and line != versions.PRODUCTION_LINE and not item.get_closest_marker("every_line"):
         item.add_marker(pytest.mark.long)
 

@@ -88,7 +88,8 @@ class Writer(Ledger):
     def grows(self, writes: int = 30) -> None:
         """Wait for that many further acknowledged writes."""
         wanted = len(self.acknowledged) + writes
-        wait_until(lambda: len(self.acknowledged) >= wanted, 60, f"{writes} more acknowledged writes")
+        within_s = 60 if self._per_second else 30
+        wait_until(lambda: len(self.acknowledged) >= wanted, within_s, f"{writes} more acknowledged writes")
 
     @property
     def revision(self) -> int:

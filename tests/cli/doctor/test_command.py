@@ -75,11 +75,12 @@ def test_a_daemon_that_cannot_be_imported_is_a_finding_although_its_libraries_ca
 
 def test_every_check_is_in_the_docs() -> None:
     """Scripts and runbooks rely on the names of the checks."""
-    source = "".join(each.read_text() for each in (ROOT / "agent" / "cli" / "doctor").glob("*.py"))
+    patterns = ("doctor/*.py", "adopt/checks/*.py", "adopt/preflight.py")
+    source = "".join(each.read_text() for pattern in patterns for each in (ROOT / "agent/cli").glob(pattern))
     named = set(re.findall(r'check(?:, \w+)? = "([a-z0-9-]+)"', source))
     named |= set(re.findall(r'(?:ok|warning|failure|unknown)\(\s*"([a-z0-9-]+)"', source))
     page = (ROOT / "docs" / "doctor.md").read_text()
     listed = set(re.findall(r"`([a-z0-9-]+)`", page))
     missing = {each for each in named if each not in listed and not each.startswith("bucket-")}
-    assert len(named) > 30
+    assert len(named) > 60
     assert not missing
