@@ -21,18 +21,10 @@ from agent.model.aws.hazards import AwsSettings
 from agent.model.aws.location import Location
 from agent.model.aws.spot import SpotNotice
 from agent.model.aws.targets import TargetGroup
+from agent.model.bucket import log_archive
 from agent.model.bucket.generation import Claim, Exclusion, FiledReport, Formed, GenerationRecord, Report
 from agent.model.bucket.handover import Handover
 from agent.model.bucket.kept_volumes import Ledger, VolumeEntry
-from agent.model.bucket.log_archive import (
-    Assignment,
-    Chunk,
-    ChunkHeader,
-    CommittedEntries,
-    ListedChunk,
-    NotInLog,
-    Shipping,
-)
 from agent.model.bucket.snapshot import ListedSnapshot, Manifest, RestoreTestRecord, SnapshotName
 from agent.model.decision.actions import Launch
 from agent.model.decision.tasks import Task, TaskState
@@ -397,19 +389,21 @@ class ChunkStore(Protocol):
 
     def listed(
         self, generation: GenerationNumber, up_to: int | None = None, page_size: int = 1000
-    ) -> Iterator[ListedChunk]:
+    ) -> Iterator[log_archive.ListedChunk]:
         """Yield the chunks, newest first, from this number down. Each page is a request, made when it is needed."""
         ...
 
-    def header(self, generation: GenerationNumber, number: int) -> ChunkHeader | Damaged | Archived | None:
+    def header(self, generation: GenerationNumber, number: int) -> log_archive.ChunkHeader | Damaged | Archived | None:
         """Return the verified header, or None if there is no such chunk."""
         ...
 
-    def chunks(self, generation: GenerationNumber, numbers: range) -> Generator[Chunk | Damaged | Archived, None, None]:
+    def chunks(
+        self, generation: GenerationNumber, numbers: range
+    ) -> Generator[log_archive.Chunk | Damaged | Archived, None, None]:
         """Yield these chunks in order, verified. A missing one is Damaged."""
         ...
 
-    def put(self, chunk: Chunk) -> bool:
+    def put(self, chunk: log_archive.Chunk) -> bool:
         """Write the chunk once. Return False if its number exists, possibly from this very call."""
         ...
 
@@ -427,7 +421,9 @@ class RaftLog(Protocol):
         """Return whether this is the log's last entry."""
         ...
 
-    def read(self, first: int, applied: LogEnd, most_bytes: int) -> CommittedEntries | NotInLog | None:
+    def read(
+        self, first: int, applied: LogEnd, most_bytes: int
+    ) -> log_archive.CommittedEntries | log_archive.NotInLog | None:
         """Return the entry `first`, and the entries after it up to `applied` or until they reach `most_bytes`.
 
         `applied` is from etcd's status before this call. Return None if the log does not show those entries yet.
@@ -466,9 +462,9 @@ class Database(Protocol):
 class LogShipper(Protocol):
     """Ships the raft log to the bucket in the background (`agent.archive.shipper`)."""
 
-    assignment: Assignment | None
+    assignment: log_archive.Assignment | None
 
-    def state(self) -> Shipping: ...
+    def state(self) -> log_archive.Shipping: ...
 
 
 @dataclass(frozen=True, slots=True)

@@ -15,17 +15,7 @@ from agent.aws.ec2_instances import IDS_PER_CALL, tags_of
 from agent.aws.errors import ApiCall
 from agent.aws.pages import items
 from agent.aws.session import Aws
-from agent.model.aws.ebs import (
-    CREATED_FOR_TAG,
-    NAME_TAG,
-    RETIRED_TAG,
-    Attachment,
-    AttachmentState,
-    EbsVolume,
-    Owner,
-    VolumeSize,
-    VolumeState,
-)
+from agent.model.aws import ebs
 from agent.model.faults import Unavailable
 from agent.model.ids import InstanceId, VolumeId
 from agent.model.known import UnknownReason
@@ -37,31 +27,31 @@ PAGE_SIZE = 500
 class Ebs:
     """`agent.cli.volumes.clients.Volumes` and `agent.interfaces.VolumeTags` on AWS."""
 
-    def __init__(self, aws: Aws, owner: Owner, kms_key_id: str = "") -> None:
+    def __init__(self, aws: Aws, owner: ebs.Owner, kms_key_id: str = "") -> None:
         self._aws = aws
         self.owner = owner
         self._kms_key_id = kms_key_id
 
-    def listed(self, zone: str | None = None) -> tuple[EbsVolume, ...]:
+    def listed(self, zone: str | None = None) -> tuple[ebs.EbsVolume, ...]:
         """Return the volumes that have the cluster's tags, in one zone or in all, sorted by ID."""
         filters = {f"tag:{key}": [value] for key, value in self.owner.tags.items()}
         found = described(self._aws, filters | ({} if zone is None else {"availability-zone": [zone]}))
         return tuple(each for each in found if self.owner.owns(each) and zone in (None, each.zone))
 
-    def attached_to(self, instance: InstanceId) -> tuple[EbsVolume, ...]:
+    def attached_to(self, instance: InstanceId) -> tuple[ebs.EbsVolume, ...]:
         """Return all volumes of the instance, whatever their tags."""
         found = described(self._aws, {"attachment.instance-id": [instance]})
         return tuple(each for each in found if each.attachment_to(instance) is not None)
 
-    def known(self, volumes: Sequence[VolumeId]) -> tuple[EbsVolume, ...]:
+    def known(self, volumes: Sequence[VolumeId]) -> tuple[ebs.EbsVolume, ...]:
         """Return those of the volumes that EC2 lists, whatever their tags. An unknown ID does not fail the call."""
         chunks = (volumes[start : start + IDS_PER_CALL] for start in range(0, len(volumes), IDS_PER_CALL))
         return tuple(each for ids in chunks for each in described(self._aws, {"volume-id": ids}) if each.id in ids)
 
-    def create(self, instance: InstanceId, zone: str, size: VolumeSize, number: int) -> VolumeId:
+    def create(self, instance: InstanceId, zone: str, size: ebs.VolumeSize, number: int) -> VolumeId:
         """Create the instance's volume with this number. A repeated call returns the same volume."""
         request = ApiCall("ec2", "CreateVolume", f"a {size.type} volume of {size.gib} GiB in {zone}")
-        tags = {**self.owner.tags, CREATED_FOR_TAG: instance, NAME_TAG: f"{self.owner.cluster}-etcd-data"}
+        tags = {**self.owner.tags, ebs.CREATED_FOR_TAG: instance, ebs.NAME_TAG: f"{self.owner.cluster}-etcd-data"}
         optional = {"Iops": size.iops, "Throughput": size.throughput_mib_s, "KmsKeyId": self._kms_key_id}
         cluster = hashlib.sha256(f"{self.owner.bucket}/{self.owner.cluster}".encode()).hexdigest()[:16]
         answer = self._aws.call(
@@ -87,14 +77,14 @@ class Ebs:
 
     def show_retired(self, volume: VolumeId, retired: bool) -> None:
         operation, value = ("CreateTags", {"Value": "true"}) if retired else ("DeleteTags", {})
-        self._aws.call(ApiCall("ec2", operation, volume), Resources=[volume], Tags=[{"Key": RETIRED_TAG, **value}])
+        self._aws.call(ApiCall("ec2", operation, volume), Resources=[volume], Tags=[{"Key": ebs.RETIRED_TAG, **value}])
 
     def delete(self, volume: VolumeId) -> None:
         """Delete a volume that is not attached. The instance role does not allow this."""
         self._aws.call(ApiCall("ec2", "DeleteVolume", volume), VolumeId=volume)
 
 
-def described(aws: Aws, filters: Mapping[str, Sequence[str]]) -> list[EbsVolume]:
+def described(aws: Aws, filters: Mapping[str, Sequence[str]]) -> list[ebs.EbsVolume]:
     """Return the volumes that match the filters, sorted by ID."""
     asked = [{"Name": name, "Values": list(values)} for name, values in filters.items()]
     found = {
@@ -103,18 +93,18 @@ def described(aws: Aws, filters: Mapping[str, Sequence[str]]) -> list[EbsVolume]
     return [found[each] for each in sorted(found)]
 
 
-def _volume(raw: Mapping[str, Any]) -> EbsVolume:
+def _volume(raw: Mapping[str, Any]) -> ebs.EbsVolume:
     """Parse EC2's description of a volume, without its ended attachments. Raise Unavailable if it is malformed."""
     try:
         attachments = map(_attachment, raw.get("Attachments", ()))
-        return EbsVolume(
+        return ebs.EbsVolume(
             id=VolumeId(raw["VolumeId"]),
             zone=raw["AvailabilityZone"],
-            state=VolumeState(raw["State"]),
-            size=VolumeSize(raw["VolumeType"], raw["Size"], raw.get("Iops") or 0, raw.get("Throughput") or 0),
+            state=ebs.VolumeState(raw["State"]),
+            size=ebs.VolumeSize(raw["VolumeType"], raw["Size"], raw.get("Iops") or 0, raw.get("Throughput") or 0),
             created_at=raw["CreateTime"].astimezone(UTC),
             tags=tags_of(raw),
-            attachments=tuple(each for each in attachments if each.state is not AttachmentState.DETACHED),
+            attachments=tuple(each for each in attachments if each.state is not ebs.AttachmentState.DETACHED),
             copy_of=raw.get("SnapshotId") or raw.get("SourceVolumeId") or "",
             multi_attach=bool(raw.get("MultiAttachEnabled")),
             encrypted=bool(raw.get("Encrypted")),
@@ -124,11 +114,11 @@ def _volume(raw: Mapping[str, Any]) -> EbsVolume:
         raise Unavailable(UnknownReason.MALFORMED, message) from error
 
 
-def _attachment(raw: Mapping[str, Any]) -> Attachment:
+def _attachment(raw: Mapping[str, Any]) -> ebs.Attachment:
     """Return the attachment. One to a resource that AWS manages has no instance and no device."""
-    return Attachment(
+    return ebs.Attachment(
         InstanceId(raw.get("InstanceId") or ""),
         raw.get("Device") or "",
-        AttachmentState(raw["State"]),
+        ebs.AttachmentState(raw["State"]),
         bool(raw.get("DeleteOnTermination")),
     )

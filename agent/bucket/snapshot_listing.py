@@ -15,17 +15,7 @@ from agent.aws.errors import AlreadyExists
 from agent.aws.objects import Objects, StoredObject
 from agent.bucket.snapshot_archive import archived
 from agent.model.aws.archived_objects import Archived
-from agent.model.bucket.snapshot import (
-    BAD,
-    DATA,
-    MANIFEST,
-    SUFFIXES,
-    UNDONE,
-    ListedSnapshot,
-    Manifest,
-    RestoreTestRecord,
-    SnapshotName,
-)
+from agent.model.bucket import snapshot
 from agent.model.documents import Document, dump
 from agent.model.faults import Unavailable
 from agent.model.known import UnknownReason
@@ -35,9 +25,9 @@ SNAPSHOTS = "snapshots/"
 RESTORE_TESTS_PREFIX = "drills/"
 
 
-def snapshots(objects: Objects) -> tuple[ListedSnapshot, ...]:
+def snapshots(objects: Objects) -> tuple[snapshot.ListedSnapshot, ...]:
     """Return every snapshot, complete or not, sorted by name (oldest first)."""
-    found: dict[SnapshotName, dict[str, StoredObject]] = {}
+    found: dict[snapshot.SnapshotName, dict[str, StoredObject]] = {}
     for each in objects.listed(SNAPSHOTS):
         parsed = _parse_key(each.key)
         if parsed is not None:
@@ -47,49 +37,49 @@ def snapshots(objects: Objects) -> tuple[ListedSnapshot, ...]:
     return tuple(_listed(name, parts, in_archive) for name, parts in sorted(found.items()))
 
 
-def _parse_key(key: str) -> tuple[SnapshotName, str] | None:
-    for suffix in SUFFIXES:
-        name = SnapshotName.parse(key.removesuffix(suffix)) if key.endswith(suffix) else None
+def _parse_key(key: str) -> tuple[snapshot.SnapshotName, str] | None:
+    for suffix in snapshot.SUFFIXES:
+        name = snapshot.SnapshotName.parse(key.removesuffix(suffix)) if key.endswith(suffix) else None
         if name is not None and f"{name}{suffix}" == key:
             return name, suffix
     return None
 
 
 def _listed(
-    name: SnapshotName, parts: Mapping[str, StoredObject], in_archive: Mapping[str, Archived]
-) -> ListedSnapshot:
-    data = parts.get(DATA)
-    return ListedSnapshot(
+    name: snapshot.SnapshotName, parts: Mapping[str, StoredObject], in_archive: Mapping[str, Archived]
+) -> snapshot.ListedSnapshot:
+    data = parts.get(snapshot.DATA)
+    return snapshot.ListedSnapshot(
         name=name,
         age_seconds=min(each.age_seconds for each in parts.values()),
         stored_bytes=None if data is None else data.size_bytes,
-        committed=MANIFEST in parts,
-        bad=BAD in parts,
+        committed=snapshot.MANIFEST in parts,
+        bad=snapshot.BAD in parts,
         archived=tuple(in_archive[key] for key in (name.data_key, name.manifest_key) if key in in_archive),
-        undone=BAD in parts and UNDONE in parts,
+        undone=snapshot.BAD in parts and snapshot.UNDONE in parts,
     )
 
 
-def manifest(objects: Objects, name: SnapshotName) -> Manifest | None:
+def manifest(objects: Objects, name: snapshot.SnapshotName) -> snapshot.Manifest | None:
     """Return the manifest, or None if there is none. Raise Unavailable(MALFORMED) if it is invalid or misplaced.
 
     MALFORMED gets the snapshot marked as bad, so a response that may not come from S3 raises FAILED instead.
     """
     answer = objects.get_from_s3(name.manifest_key)
-    found = None if answer is None else objects.parsed(name.manifest_key, answer["Body"], Manifest.from_json)
+    found = None if answer is None else objects.parsed(name.manifest_key, answer["Body"], snapshot.Manifest.from_json)
     if found is not None and (found.name, found.cluster) != (name, objects.cluster):
         message = f"{objects.root}{name.manifest_key} says it is {found.name} of cluster {found.cluster!r}"
         raise Unavailable(UnknownReason.MALFORMED, message)
     return found
 
 
-def mark_bad(objects: Objects, name: SnapshotName, why: str) -> None:
+def mark_bad(objects: Objects, name: snapshot.SnapshotName, why: str) -> None:
     """Mark the snapshot as bad. An existing marker is kept."""
     with suppress(AlreadyExists):
         objects.put(name.bad_key, dump(snapshot=str(name), why=clipped(why)), once=True)
 
 
-def mark_undone(objects: Objects, name: SnapshotName, by: SnapshotName) -> None:
+def mark_undone(objects: Objects, name: snapshot.SnapshotName, by: snapshot.SnapshotName) -> None:
     """Mark a snapshot of an abandoned history. `.bad` is the commit point, because all agent versions honour it."""
     with suppress(AlreadyExists):
         objects.put(name.undone_key, dump(snapshot=str(name), by=str(by)), once=True)
@@ -98,33 +88,33 @@ def mark_undone(objects: Objects, name: SnapshotName, by: SnapshotName) -> None:
     )
 
 
-def why_bad(objects: Objects, name: SnapshotName) -> str | None:
+def why_bad(objects: Objects, name: snapshot.SnapshotName) -> str | None:
     """Return the reason in the snapshot's `.bad` marker, or None if there is no marker."""
     return objects.read(name.bad_key, lambda text: clipped(Document(text).text("why")))
 
 
-def expire(objects: Objects, names: Iterable[SnapshotName]) -> None:
+def expire(objects: Objects, names: Iterable[snapshot.SnapshotName]) -> None:
     """Delete the snapshots, each manifest first, so that no manifest exists without its data. Idempotent."""
     for name in names:
-        for key in (f"{name}{suffix}" for suffix in SUFFIXES):
+        for key in (f"{name}{suffix}" for suffix in snapshot.SUFFIXES):
             assert key.startswith(SNAPSHOTS)
             objects.delete(key)
 
 
-def last_restore_test(objects: Objects) -> RestoreTestRecord | None:
+def last_restore_test(objects: Objects) -> snapshot.RestoreTestRecord | None:
     """Return the most recently written restore test record, with its age."""
     newest = min(objects.listed(RESTORE_TESTS_PREFIX), key=lambda each: each.age_seconds, default=None)
     return None if newest is None else restore_test(objects, newest)
 
 
-def restore_test(objects: Objects, stored: StoredObject) -> RestoreTestRecord | None:
+def restore_test(objects: Objects, stored: StoredObject) -> snapshot.RestoreTestRecord | None:
     """Return a listed restore test record with its age, or None if it was deleted after the listing."""
-    record = objects.read(stored.key, RestoreTestRecord.from_json)
+    record = objects.read(stored.key, snapshot.RestoreTestRecord.from_json)
     if record is not None and record.key != stored.key:
         raise Unavailable(UnknownReason.MALFORMED, f"{objects.root}{stored.key} says it is {record.key}")
     return None if record is None else replace(record, age_seconds=stored.age_seconds)
 
 
-def record_restore_test(objects: Objects, record: RestoreTestRecord) -> None:
+def record_restore_test(objects: Objects, record: snapshot.RestoreTestRecord) -> None:
     """Write the record of a restore test. Replaces an earlier one for the same snapshot and instance."""
     objects.put(record.key, record.to_json(), once=False)

@@ -21,17 +21,7 @@ from agent.decide.shared.large_fleet import is_far_back_in_queue, min_fleet_inte
 from agent.decide.shared.missing_generation import lacks_own_generation
 from agent.decide.shared.voters import is_standby
 from agent.decide.upgrade.installed_version import changes_version
-from agent.decide.upkeep.snapshots import (
-    archive_needs_snapshot,
-    is_too_new,
-    is_turn,
-    is_up_to_date,
-    last_snapshot_age,
-    looks_rolled_back,
-    newest_snapshot,
-    restore_test_pauses,
-    snapshot_turn,
-)
+from agent.decide.upkeep import snapshots
 from agent.decide.volumes.copy_expiry import may_expire_copies
 from agent.model.bucket.handover import applying_to
 from agent.model.bucket.log_archive import ShippingState, check_every
@@ -189,14 +179,14 @@ def snapshots_every(o: Observation, memory: Memory, policy: Policy) -> timedelta
         if without_a_cluster(o, memory, policy) or may_be_last_voter(o, memory):
             return EVERY_ROUND
         return policy.patient_interval if _restores_a_snapshot(o, memory) else None
-    turn = snapshot_turn(o.membership, o.local)
+    turn = snapshots.snapshot_turn(o.membership, o.local)
     if turn is None or blocking_task(o.work) is not None:
         return None
     head, listed = memory.bucket.head, memory.snapshots.listed
     if head is None or listed is None or memory.snapshots.read_at is None:
         return _interval_without_snapshot(o, memory, policy)
-    newest = newest_snapshot(head, listed)
-    age = last_snapshot_age(head, listed)
+    newest = snapshots.newest_snapshot(head, listed)
+    age = snapshots.last_snapshot_age(head, listed)
     read = memory.snapshots.manifest  # a late initial member has only its source's, and cannot ship with that
     if newest is None or age is None or (read is not None and read.name.generation != head.generation):
         return _interval_without_snapshot(o, memory, policy)
@@ -204,14 +194,16 @@ def snapshots_every(o: Observation, memory: Memory, policy: Policy) -> timedelta
         return policy.patient_interval  # compaction may go up to the newest snapshot
     if isinstance(o.work, TaskEnded) and memory.snapshots.read_at < o.work.at <= o.now:
         return EVERY_ROUND  # to see the task's snapshot, and the older ones that can now expire
-    if archive_needs_snapshot(o, memory.snapshots.manifest):
+    if snapshots.archive_needs_snapshot(o, memory.snapshots.manifest):
         return policy.trouble_interval
-    if looks_rolled_back(o, memory, memory.snapshots.manifest, head, listed):
+    if snapshots.looks_rolled_back(o, memory, memory.snapshots.manifest, head, listed):
         return policy.patient_interval
-    if is_too_new(memory.snapshots.manifest, [o.local]):
+    if snapshots.is_too_new(memory.snapshots.manifest, [o.local]):
         return policy.patient_trouble_interval  # `status` warns of it until an older version has taken one
     age += o.now - memory.snapshots.read_at
-    if not is_turn(o, memory, policy, age, turn) or is_up_to_date(o.local, memory.snapshots.manifest, newest, listed):
+    if not snapshots.is_turn(o, memory, policy, age, turn) or snapshots.is_up_to_date(
+        o.local, memory.snapshots.manifest, newest, listed
+    ):
         shipped = o.shipping.newest if o.shipping.state is ShippingState.SHIPPING else None
         checks = check_every(memory.snapshots.manifest, shipped, policy.archive_interval, o.wall)
         return checks or (IDLE_CHECK_EVERY if turn == 0 else None)
@@ -240,10 +232,10 @@ def restore_test_every(o: Observation, memory: Memory, policy: Policy) -> timede
         return None
     if memory.snapshots.restore_test_in_doubt:
         return policy.head_interval
-    if not is_settled(o) or snapshot_turn(o.membership, o.local) != 0:
+    if not is_settled(o) or snapshots.snapshot_turn(o.membership, o.local) != 0:
         return None
     last = memory.snapshots.restore_test_at
-    if restore_test_pauses(memory, o.now, policy):
+    if snapshots.restore_test_pauses(memory, o.now, policy):
         return None
     return policy.patient_interval if last is None or o.now - last >= every else None
 

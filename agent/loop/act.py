@@ -12,53 +12,7 @@ from typing import TypeVar, assert_never
 from agent.interfaces import Clients, Etcd
 from agent.model.aws.fleet import Transition
 from agent.model.bucket.kept_volumes import VolumeEntry
-from agent.model.decision.actions import (
-    AbandonLaunch,
-    Action,
-    AddLearner,
-    AlertOperator,
-    AskToBeReplaced,
-    BeginTask,
-    Compact,
-    CompleteHook,
-    CreateAuthority,
-    CreateGeneration,
-    DeregisterTarget,
-    Disarm,
-    EndDowngrade,
-    ExpireCopies,
-    ExpireSnapshots,
-    FileReport,
-    HandOverVolume,
-    HeartbeatHook,
-    IssueCertificates,
-    LetGroupReplace,
-    LetRootBeReplaced,
-    MarkBad,
-    MarkUnhealthy,
-    MoveLeader,
-    NoAction,
-    Outcome,
-    PromoteMember,
-    ProtectFromScaleIn,
-    PublishRecords,
-    PutInPlace,
-    Quarantine,
-    RecordVolume,
-    RegisterTarget,
-    ReloadEtcd,
-    RemoveMember,
-    Result,
-    RetireVolume,
-    StampIdentity,
-    StartEtcd,
-    StopEtcd,
-    UpdatePeerUrl,
-    Wait,
-    WriteClaim,
-    WriteFormed,
-    WriteLocation,
-)
+from agent.model.decision import actions
 from agent.model.etcd.cluster import Membership
 from agent.model.faults import CallError, Refused, Unavailable
 from agent.model.ids import MemberId
@@ -66,109 +20,109 @@ from agent.model.observation import Observation
 
 T = TypeVar("T")
 
-DONE = Result(Outcome.DONE)
+DONE = actions.Result(actions.Outcome.DONE)
 
 
-def act(clients: Clients, action: Action, o: Observation) -> Result:
+def act(clients: Clients, action: actions.Action, o: Observation) -> actions.Result:
     """Carry out an action that was decided on this observation."""
     try:
         return _effect(clients, action, o) or DONE
     except Unavailable as trouble:
-        return Result(Outcome.MAYBE, str(trouble))
+        return actions.Result(actions.Outcome.MAYBE, str(trouble))
     except Refused as refusal:
-        return Result(Outcome.REFUSED, str(refusal))
+        return actions.Result(actions.Outcome.REFUSED, str(refusal))
 
 
-def _effect(clients: Clients, action: Action, o: Observation) -> Result | None:  # noqa: C901, PLR0915 - a table
+def _effect(clients: Clients, action: actions.Action, o: Observation) -> actions.Result | None:  # noqa: C901, PLR0915 - a table
     """Make the action's call. Return a result only if it may be other than DONE."""
     bucket, cloud, etcd, host = clients.bucket, clients.cloud, clients.etcd, clients.host
     match action:
-        case NoAction() | Wait() | AlertOperator():
+        case actions.NoAction() | actions.Wait() | actions.AlertOperator():
             pass
-        case BeginTask():
+        case actions.BeginTask():
             clients.task_runner.begin(action.task)
 
-        case FileReport():
+        case actions.FileReport():
             bucket.file_report(action.generation, action.report)
-        case CreateGeneration():
+        case actions.CreateGeneration():
             return _done_or_stale(bucket.create_generation(action.record), "another agent's record came first")
-        case WriteClaim():
+        case actions.WriteClaim():
             won = bucket.write_claim(action.generation, action.claim)
             return _done_or_stale(won, "a claim with another nonce exists")
-        case WriteFormed():
+        case actions.WriteFormed():
             won = bucket.write_formed(action.generation, action.formed)
             return _done_or_stale(won, "formed.json exists with other content")
-        case WriteLocation():
+        case actions.WriteLocation():
             won = bucket.write_location(action.generation, action.location)
             return _done_or_stale(won, "location.json names another location")
-        case RecordVolume():
+        case actions.RecordVolume():
             return _append(clients, action.entry)
-        case RetireVolume():
+        case actions.RetireVolume():
             return _retire(clients, action.entry, o)
-        case HandOverVolume():
+        case actions.HandOverVolume():
             host.request_handover()
-        case MarkBad():
+        case actions.MarkBad():
             bucket.mark_bad(action.name, action.why)
-        case ExpireSnapshots():
+        case actions.ExpireSnapshots():
             bucket.expire(action.names)
 
-        case StampIdentity():
+        case actions.StampIdentity():
             host.stamp(action.identity, action.prepare)
-        case StartEtcd():
+        case actions.StartEtcd():
             host.start(action.launch)
-        case StopEtcd() | ReloadEtcd():  # after ReloadEtcd, the next round restarts it
+        case actions.StopEtcd() | actions.ReloadEtcd():  # after ReloadEtcd, the next round restarts it
             host.stop()
-        case Quarantine():
+        case actions.Quarantine():
             host.quarantine(action.why, action.may_expire)
-        case ExpireCopies():
+        case actions.ExpireCopies():
             host.expire_copies(action.names)
-        case PutInPlace():
+        case actions.PutInPlace():
             host.put_in_place(action.nonce)
 
-        case AddLearner():
+        case actions.AddLearner():
             etcd.add_learner(_members(o).via, action.peer_url)
-        case PromoteMember():
+        case actions.PromoteMember():
             etcd.promote(_members(o).via, action.member)
-        case RemoveMember():
+        case actions.RemoveMember():
             return _remove(etcd, action.member, _members(o))
-        case UpdatePeerUrl():
+        case actions.UpdatePeerUrl():
             etcd.update_peer_url(_members(o).via, action.member, action.peer_url)
-        case MoveLeader():
+        case actions.MoveLeader():
             etcd.move_leader(action.leader or _members(o).via, action.to)
-        case EndDowngrade():
+        case actions.EndDowngrade():
             etcd.cancel_downgrade(_members(o).via)
-        case Disarm():
+        case actions.Disarm():
             etcd.disarm(_members(o).via, action.alarm)
-        case Compact():
+        case actions.Compact():
             etcd.compact(_members(o).via, action.revision)
 
-        case CompleteHook():
+        case actions.CompleteHook():
             cloud.complete_hook(action.transition)
-        case LetRootBeReplaced():
+        case actions.LetRootBeReplaced():
             cloud.complete_hook(Transition.TERMINATING)
-        case LetGroupReplace():
+        case actions.LetGroupReplace():
             cloud.complete_hook(Transition.LAUNCHING)
-        case AbandonLaunch():
+        case actions.AbandonLaunch():
             cloud.abandon_launch()
-        case HeartbeatHook():
+        case actions.HeartbeatHook():
             cloud.heartbeat_hook(action.transition)
-        case AskToBeReplaced():
+        case actions.AskToBeReplaced():
             cloud.set_unhealthy(o.me.instance)
-        case MarkUnhealthy():
+        case actions.MarkUnhealthy():
             cloud.set_unhealthy(action.instance)
-        case ProtectFromScaleIn():
+        case actions.ProtectFromScaleIn():
             cloud.protect(action.protected)
 
-        case PublishRecords():
+        case actions.PublishRecords():
             _wired(clients.dns).upsert(action.records)
-        case RegisterTarget():
+        case actions.RegisterTarget():
             _wired(clients.targets).register(action.group)
-        case DeregisterTarget():
+        case actions.DeregisterTarget():
             _wired(clients.targets).deregister(action.group)
-        case CreateAuthority():
+        case actions.CreateAuthority():
             won = _wired(clients.certificates).create_authority()
             return _done_or_stale(won, "another agent's authority came first")
-        case IssueCertificates():
+        case actions.IssueCertificates():
             _wired(clients.certificates).issue(action.authorities)
         case _:
             assert_never(action)
@@ -186,25 +140,25 @@ def _wired(client: T | None) -> T:
     return client
 
 
-def _remove(etcd: Etcd, member: MemberId, members: Membership) -> Result:
+def _remove(etcd: Etcd, member: MemberId, members: Membership) -> actions.Result:
     """Remove a member, unless its entry has changed since the decision: it moved, started or was promoted.
 
     etcd removes by ID alone, and the round may have waited a long time for AWS after it read the member list.
     """
     if etcd.membership(members.via).find(member) != members.find(member):
-        return Result(Outcome.STALE, "its entry in the member list has changed since the decision")
+        return actions.Result(actions.Outcome.STALE, "its entry in the member list has changed since the decision")
     etcd.remove(members.via, member)
     return DONE
 
 
-def _retire(clients: Clients, entry: VolumeEntry, o: Observation) -> Result:
+def _retire(clients: Clients, entry: VolumeEntry, o: Observation) -> actions.Result:
     """Retire a volume. Another instance's needs an unchanged member list, and a quorum that still answers."""
     if entry.instance != o.me.instance and clients.etcd.membership(_members(o).via).members != _members(o).members:
-        return Result(Outcome.STALE, "the member list has changed since the decision")
+        return actions.Result(actions.Outcome.STALE, "the member list has changed since the decision")
     return _append(clients, entry)
 
 
-def _append(clients: Clients, entry: VolumeEntry) -> Result:
+def _append(clients: Clients, entry: VolumeEntry) -> actions.Result:
     """Append to a volume's ledger. A tag that cannot be set now is corrected by the next `volumes attach`."""
     won = clients.bucket.write_volume_entry(entry)
     if won and entry.retired and clients.volume_tags is not None:
@@ -213,6 +167,6 @@ def _append(clients: Clients, entry: VolumeEntry) -> Result:
     return _done_or_stale(won, "another agent's entry came first")
 
 
-def _done_or_stale(won: bool, lost: str) -> Result:
+def _done_or_stale(won: bool, lost: str) -> actions.Result:
     """Return STALE, not an error, if another agent won the race for something that is written once."""
-    return DONE if won else Result(Outcome.STALE, lost)
+    return DONE if won else actions.Result(actions.Outcome.STALE, lost)

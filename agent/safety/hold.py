@@ -4,31 +4,7 @@ from __future__ import annotations
 
 from agent.model.aws.partial_listing import Unlisted
 from agent.model.bucket.generation import GenerationRecord
-from agent.model.decision.actions import (
-    Action,
-    AlertOperator,
-    BeginTask,
-    DeregisterTarget,
-    ExpireSnapshots,
-    FileReport,
-    HeartbeatHook,
-    IssueCertificates,
-    NoAction,
-    ProtectFromScaleIn,
-    PublishRecords,
-    PutInPlace,
-    Quarantine,
-    RecordVolume,
-    RegisterTarget,
-    StampIdentity,
-    StartEtcd,
-    StopEtcd,
-    StopReason,
-    Wait,
-    WriteClaim,
-    WriteFormed,
-    WriteLocation,
-)
+from agent.model.decision import actions
 from agent.model.decision.tasks import FetchSource, RestoreSource, RestoreTest, TakeSnapshot
 from agent.model.hold import Hold
 from agent.model.host.disk import Stage
@@ -40,26 +16,26 @@ from agent.safety.shared import seen
 from agent.safety.truth import UNKNOWN, Truth, exists, failing, given, some
 
 ALLOWED_ON_HOLD = (
-    NoAction,
-    Wait,
-    AlertOperator,
-    FileReport,
-    HeartbeatHook,
-    WriteFormed,
-    WriteLocation,
-    RecordVolume,
-    ExpireSnapshots,
-    Quarantine,
-    ProtectFromScaleIn,
-    PublishRecords,
-    IssueCertificates,
-    RegisterTarget,
-    DeregisterTarget,
+    actions.NoAction,
+    actions.Wait,
+    actions.AlertOperator,
+    actions.FileReport,
+    actions.HeartbeatHook,
+    actions.WriteFormed,
+    actions.WriteLocation,
+    actions.RecordVolume,
+    actions.ExpireSnapshots,
+    actions.Quarantine,
+    actions.ProtectFromScaleIn,
+    actions.PublishRecords,
+    actions.IssueCertificates,
+    actions.RegisterTarget,
+    actions.DeregisterTarget,
 )
 """The actions that are allowed during a hold."""
 
 
-def check_hold(action: Action, o: Observation, memory: Memory) -> tuple[str, ...]:
+def check_hold(action: actions.Action, o: Observation, memory: Memory) -> tuple[str, ...]:
     """During a hold, allow only actions that observe, preserve or fence. This round's read counts, or else the last.
 
     A terminating instance need not have read its tags: it must be able to leave while EC2 does not answer.
@@ -92,31 +68,31 @@ def _has_hold_tag(o: Observation, memory: Memory) -> Truth:
     return some(tag_holds(each, o, memory) for each in on_groups + on_this_instance)
 
 
-def _is_first_start(action: Action, o: Observation) -> bool:
+def _is_first_start(action: actions.Action, o: Observation) -> bool:
     """Return whether this is a step in the start of an initial member, which another agent chose outside a hold."""
     if not isinstance(o.head, GenerationRecord) or o.head.cause.kind not in ("first", "quorum-lost"):
         return False
     match action:
-        case StampIdentity(identity=identity):
+        case actions.StampIdentity(identity=identity):
             is_step = identity.stage is Stage.STARTING
-        case StartEtcd(launch=launch):
+        case actions.StartEtcd(launch=launch):
             is_step = launch.state == "new"
-        case BeginTask(task=task):
+        case actions.BeginTask(task=task):
             is_step = isinstance(task, FetchSource | RestoreSource)
         case _:
-            is_step = isinstance(action, WriteClaim | PutInPlace)
+            is_step = isinstance(action, actions.WriteClaim | actions.PutInPlace)
     return is_step and o.me.instance in o.head.founders
 
 
-def _preserves_state(action: Action, o: Observation) -> bool:
+def _preserves_state(action: actions.Action, o: Observation) -> bool:
     match action:
-        case StartEtcd():
+        case actions.StartEtcd():
             return seen.has_data(o).proven
-        case StampIdentity(identity=identity, ends=ends):
+        case actions.StampIdentity(identity=identity, ends=ends):
             return not ends and identity.stage in (Stage.MEMBER, Stage.FENCED)
-        case StopEtcd(why=why):
-            return why in (StopReason.FENCED, StopReason.HOLD)
-        case BeginTask(task=task):
+        case actions.StopEtcd(why=why):
+            return why in (actions.StopReason.FENCED, actions.StopReason.HOLD)
+        case actions.BeginTask(task=task):
             return isinstance(task, RestoreTest) or (isinstance(task, TakeSnapshot) and task.rescued is None)
         case _:
             return False

@@ -12,66 +12,52 @@ from datetime import timedelta
 from pathlib import Path
 from types import MappingProxyType
 
+from agent.settings import kinds
 from agent.settings.declaration import Declaration, declarations, required, setting
-from agent.settings.kinds import (
-    PORT,
-    AbsolutePath,
-    Address,
-    Boolean,
-    Choice,
-    Duration,
-    DurationOrAuto,
-    Integer,
-    ListenAddress,
-    Size,
-    Table,
-    Text,
-    TextList,
-)
 from agent.settings.problems import Problem, SettingsError
 
 __all__ = ["DECLARED", "SECTIONS", "Problem", "Settings", "SettingsError", "Timing"]
 
 
-def _duration(minimum: str, maximum: str) -> Duration:
-    any_duration = Duration(timedelta(0), timedelta(days=366))
-    return Duration(any_duration.read_text(minimum), any_duration.read_text(maximum))
+def _duration(minimum: str, maximum: str) -> kinds.Duration:
+    any_duration = kinds.Duration(timedelta(0), timedelta(days=366))
+    return kinds.Duration(any_duration.read_text(minimum), any_duration.read_text(maximum))
 
 
 def _seconds(seconds: float) -> timedelta:
     return timedelta(seconds=seconds)
 
 
-_CLUSTER_NAME = Text(
+_CLUSTER_NAME = kinds.Text(
     "1 to 63 lower-case letters, digits and hyphens, beginning and ending with a letter or digit",
     r"[a-z0-9]([a-z0-9-]{0,61}[a-z0-9])?",
 )
-_BUCKET = Text(
+_BUCKET = kinds.Text(
     "a bucket's name: 3 to 63 lower-case letters, digits, dots and hyphens, no address and no URL",
     r"[a-z0-9][a-z0-9.-]{1,61}[a-z0-9]",
     refuse=r"\.\.|^xn--|^sthree-|-s3alias$|--ol-s3$|^[0-9.]+$",
 )
-_PREFIX = Text(
+_PREFIX = kinds.Text(
     'a prefix such as "etcd" or "team/etcd": no slash at either end, no "//", letters, digits and !_.*\'()- only',
     r"([A-Za-z0-9!_.*'()-]+(/[A-Za-z0-9!_.*'()-]+)*)?",
     refuse=r"(^|/)\.{1,2}(/|$)",
     max_length=512,
 )
-_KMS_KEY = Text("a KMS key's ID, ARN or alias, or nothing", r"([A-Za-z0-9:/_-]+)?", refuse=r"^https?:")
-_BINARY = Text(
+_KMS_KEY = kinds.Text("a KMS key's ID, ARN or alias, or nothing", r"([A-Za-z0-9:/_-]+)?", refuse=r"^https?:")
+_BINARY = kinds.Text(
     'a command\'s name or absolute path, such as "etcd"', r"/?[A-Za-z0-9_.+@-]+(/[A-Za-z0-9_.+@-]+)*", r"/\.\.?/"
 )
-_TAGS = Table(
+_TAGS = kinds.Table(
     'tags and their values, such as { etcd-cluster = "prod" }, without the wildcards * and ?',
-    key=Text("a tag's key of 1 to 128 characters", r"[^*?\\]+", max_length=128),
-    value=Text("a tag's value of at most 256 characters without * and ?", r"[^*?\\]*", max_length=256),
+    key=kinds.Text("a tag's key of 1 to 128 characters", r"[^*?\\]+", max_length=128),
+    value=kinds.Text("a tag's value of at most 256 characters without * and ?", r"[^*?\\]*", max_length=256),
 )
 # Flags that the agent sets are refused. With another identity, address or directory, a member could start in the wrong
 # cluster or on the wrong disk.
-_EXTRA = Table(
+_EXTRA = kinds.Table(
     'etcd\'s flags without dashes in front and their values, such as { snapshot-count = "10000" }',
-    key=Text("a flag's name in lower-case letters, digits and hyphens", r"[a-z][a-z0-9-]*[a-z0-9]"),
-    value=Text("a text of one line", r".*"),
+    key=kinds.Text("a flag's name in lower-case letters, digits and hyphens", r"[a-z][a-z0-9-]*[a-z0-9]"),
+    value=kinds.Text("a text of one line", r".*"),
     refused_keys=(
         r"name|data-dir|wal-dir|config-file|initial-(?!corrupt-check|election-tick-advance).*|listen-.*|advertise-.*"
         r"|force-new-cluster|discovery.*|proxy.*|heartbeat-interval|election-timeout|quota-backend-bytes"
@@ -80,29 +66,29 @@ _EXTRA = Table(
 )
 
 
-_PARAMETERS = Text(
+_PARAMETERS = kinds.Text(
     'a path such as "/team/etcd/prod": no slash at its end, letters, digits and _.- only, or nothing',
     r"((/[A-Za-z0-9_.-]+){1,12})?",
     refuse=r"^/(?i:aws|ssm)",
     max_length=900,
 )
-_HOST_NAMES = Text(
+_HOST_NAMES = kinds.Text(
     "names in lower case with commas between, such as etcd.example.internal,*.etcd.example.internal, or nothing",
     r"((\*\.)?[a-z0-9-]+(\.[a-z0-9-]+)*(, ?(\*\.)?[a-z0-9-]+(\.[a-z0-9-]+)*)*)?",
 )
-_ZONE_ID = Text("a hosted zone's ID such as Z0123456789ABC, or nothing", r"([A-Z0-9]{1,32})?")
-_DNS_NAME = Text(
+_ZONE_ID = kinds.Text("a hosted zone's ID such as Z0123456789ABC, or nothing", r"([A-Z0-9]{1,32})?")
+_DNS_NAME = kinds.Text(
     "a name in lower case such as etcd.example.internal, without a dot at its end, or nothing",
     r"([a-z0-9]([a-z0-9-]{0,61}[a-z0-9])?(\.[a-z0-9]([a-z0-9-]{0,61}[a-z0-9])?)+)?",
     max_length=200,
 )
-_HOOKS = TextList(
+_HOOKS = kinds.TextList(
     'names of lifecycle hooks, such as ["launching", "terminating"]',
-    Text("a lifecycle hook's name", r"[A-Za-z0-9_/-]{1,255}"),
+    kinds.Text("a lifecycle hook's name", r"[A-Za-z0-9_/-]{1,255}"),
 )
-_TARGET_GROUPS = TextList(
+_TARGET_GROUPS = kinds.TextList(
     'ARNs of target groups, such as ["arn:aws:elasticloadbalancing:eu-west-1:123456789012:targetgroup/etcd/0123abcd"]',
-    Text(
+    kinds.Text(
         "an ARN of a target group",
         r"arn:aws[a-z-]*:elasticloadbalancing:[a-z0-9-]+:[0-9]{12}:targetgroup/[A-Za-z0-9-]+/[0-9a-f]+",
     ),
@@ -137,7 +123,7 @@ class Storage:
     prefix: str = setting(_PREFIX, "", "the key prefix in the bucket; the agents write only below PREFIX/CLUSTER/")
     kms_key_id: str = setting(_KMS_KEY, "", "the KMS key that encrypts uploads; empty: the bucket's default encryption")
     encryption: str = setting(
-        Choice(("auto", "AES256", "aws:kms", "aws:kms:dsse")),
+        kinds.Choice(("auto", "AES256", "aws:kms", "aws:kms:dsse")),
         "auto",
         "the encryption header of uploads, if a policy requires one; auto: aws:kms if kms_key_id is set, else none",
     )
@@ -149,22 +135,22 @@ class Etcd:
 
     binary: str = setting(_BINARY, "etcd", "the etcd executable: a name on PATH, or a path")
     data_root: Path = setting(
-        AbsolutePath(),
+        kinds.AbsolutePath(),
         Path("/var/lib/etcd"),
         "the directory for data/, identity.json and quarantine/, all on one filesystem",
     )
     supervisor: str = setting(
-        Choice(("systemd", "process")),
+        kinds.Choice(("systemd", "process")),
         "systemd",
         "what runs etcd; systemd: etcd.service; process: the agent starts a process that outlives it",
     )
-    client_port: int = setting(PORT, 2379, "etcd's port for clients")
-    peer_port: int = setting(PORT, 2380, "etcd's port for other members")
+    client_port: int = setting(kinds.PORT, 2379, "etcd's port for clients")
+    peer_port: int = setting(kinds.PORT, 2380, "etcd's port for other members")
     metrics_port: int = setting(
-        PORT, 2381, "etcd's port for metrics and health checks, which answers even without a quorum"
+        kinds.PORT, 2381, "etcd's port for metrics and health checks, which answers even without a quorum"
     )
     quota_backend_bytes: int = setting(
-        Size(16 << 20, 64 << 30),
+        kinds.Size(16 << 20, 64 << 30),
         2 << 30,
         "the database size at which etcd refuses writes (etcd advises at most 8GiB)",
     )
@@ -174,15 +160,15 @@ class Etcd:
         'how much history etcd keeps before it compacts; "0s": all history, until the quota is reached',
     )
     heartbeat_ms: int = setting(
-        Integer(10, 10_000, "ms"), 100, "the raft heartbeat interval: about one round trip between zones"
+        kinds.Integer(10, 10_000, "ms"), 100, "the raft heartbeat interval: about one round trip between zones"
     )
     election_ms: int = setting(
-        Integer(50, 50_000, "ms"),
+        kinds.Integer(50, 50_000, "ms"),
         1000,
         "how long a follower waits for a heartbeat before it starts an election; at least 5 heartbeats",
     )
     address_family: str = setting(
-        Choice(("auto", "ipv4", "ipv6")),
+        kinds.Choice(("auto", "ipv4", "ipv6")),
         "auto",
         "which private address etcd uses; auto: the family of existing data, else IPv4 if the instance has it",
     )
@@ -204,13 +190,13 @@ class Snapshots:
         'the time between uploads of the raft log while clients write; "1s" costs about $16 a month; "0s": no archive',
     )
     keep_newest: int = setting(
-        Integer(1, 10_000, "snapshots"), 24, "keep this many of the newest snapshots, whatever their age"
+        kinds.Integer(1, 10_000, "snapshots"), 24, "keep this many of the newest snapshots, whatever their age"
     )
     keep_hourly: int = setting(
-        Integer(0, 10_000, "hours"), 24, "also keep the last snapshot of each hour, for this many hours"
+        kinds.Integer(0, 10_000, "hours"), 24, "also keep the last snapshot of each hour, for this many hours"
     )
     keep_daily: int = setting(
-        Integer(0, 10_000, "days"), 7, "also keep the last snapshot of each day, for this many days"
+        kinds.Integer(0, 10_000, "days"), 7, "also keep the last snapshot of each day, for this many days"
     )
     drill_interval: timedelta = setting(
         _duration("0s", "90d"),
@@ -218,7 +204,7 @@ class Snapshots:
         'the time between restore tests, which restore the newest snapshot into a scratch etcd; "0s": no tests',
     )
     bump_revision: int = setting(
-        Integer(0, 1 << 50, "revisions"),
+        kinds.Integer(0, 1 << 50, "revisions"),
         1_000_000_000,
         "added to the revision on restore, so that watchers miss no writes (etcd 3.5.10 or later); 0: no bump",
     )
@@ -229,20 +215,22 @@ class Volumes:
     """Data volumes that outlive their instances. A member then moves to a new instance with its data."""
 
     kept: bool = setting(
-        Boolean(), False, "attach a free volume of this cluster at boot, or create one; false: the launch template's"
+        kinds.Boolean(),
+        False,
+        "attach a free volume of this cluster at boot, or create one; false: the launch template's",
     )
-    size: int = setting(Size(1 << 30, 16 << 40), 20 << 30, "the size of a new volume, rounded up to whole GiB")
-    type: str = setting(Choice(("gp3", "gp2", "io1", "io2")), "gp3", "the EBS type of a new volume")
-    iops: int = setting(Integer(100, 256_000, "IOPS"), 3000, "the IOPS of a new volume; gp2 ignores this")
-    throughput: int = setting(Integer(125, 2000, "MiB/s"), 125, "the throughput of a new gp3 volume")
+    size: int = setting(kinds.Size(1 << 30, 16 << 40), 20 << 30, "the size of a new volume, rounded up to whole GiB")
+    type: str = setting(kinds.Choice(("gp3", "gp2", "io1", "io2")), "gp3", "the EBS type of a new volume")
+    iops: int = setting(kinds.Integer(100, 256_000, "IOPS"), 3000, "the IOPS of a new volume; gp2 ignores this")
+    throughput: int = setting(kinds.Integer(125, 2000, "MiB/s"), 125, "the throughput of a new gp3 volume")
     kms_key_id: str = setting(_KMS_KEY, "", "the KMS key that encrypts a new volume; empty: the account's key for EBS")
     expire_quarantine: bool = setting(
-        Boolean(),
+        kinds.Boolean(),
         True,
         "delete older copies in quarantine/ that snapshots provably contain; false: each recovery adds one for good",
     )
     id_file: Path = setting(
-        AbsolutePath(),
+        kinds.AbsolutePath(),
         Path("/run/etcd-kept-volume/volume"),
         "the file in which `volumes attach` names the attached volume",
     )
@@ -253,13 +241,15 @@ class Maintenance:
     """Database maintenance, which the leader's agent runs while the cluster is healthy."""
 
     defragment: bool = setting(
-        Boolean(), True, "defragment members one at a time, the leader last; a member blocks its clients meanwhile"
+        kinds.Boolean(),
+        True,
+        "defragment members one at a time, the leader last; a member blocks its clients meanwhile",
     )
     defragment_size: int = setting(
-        Size(1 << 20, 64 << 30), 100 << 20, "defragment only a database of at least this size"
+        kinds.Size(1 << 20, 64 << 30), 100 << 20, "defragment only a database of at least this size"
     )
     defragment_percent: int = setting(
-        Integer(10, 95, "percent"),
+        kinds.Integer(10, 95, "percent"),
         50,
         "defragment only if this share of the database is unused; lower: members are blocked more often",
     )
@@ -269,7 +259,7 @@ class Maintenance:
         "how long the cluster must be stable before a member is defragmented",
     )
     nospace: bool = setting(
-        Boolean(),
+        kinds.Boolean(),
         False,
         "on a NOSPACE alarm, compact up to the newest snapshot, defragment and disarm; false: alert the operator",
     )
@@ -390,12 +380,12 @@ class Tls:
     """TLS between clients, agents and members. See docs/tls.md."""
 
     mode: str = setting(
-        Choice(("off", "files", "ca")),
+        kinds.Choice(("off", "files", "ca")),
         "off",
         "off: no TLS; files: you put certificates on each instance; ca: the agents issue certificates",
     )
     also: str = setting(
-        Choice(("", "off", "files", "ca")),
+        kinds.Choice(("", "off", "files", "ca")),
         "",
         "during a change of mode, the other mode: off also answers plain text; files or ca also trusts its authorities",
     )
@@ -420,20 +410,22 @@ class Tls:
         'mode "ca": more DNS names for the certificates, such as a load balancer\'s; dns.name is always included',
     )
     ca: Path | None = setting(
-        AbsolutePath(optional=True), None, 'mode "files": the CA of the client and server certificates (PEM)'
+        kinds.AbsolutePath(optional=True), None, 'mode "files": the CA of the client and server certificates (PEM)'
     )
     cert: Path | None = setting(
-        AbsolutePath(optional=True), None, 'mode "files": this instance\'s certificate for the client port (PEM)'
+        kinds.AbsolutePath(optional=True), None, 'mode "files": this instance\'s certificate for the client port (PEM)'
     )
-    key: Path | None = setting(AbsolutePath(optional=True), None, 'mode "files": the private key for tls.cert (PEM)')
+    key: Path | None = setting(
+        kinds.AbsolutePath(optional=True), None, 'mode "files": the private key for tls.cert (PEM)'
+    )
     peer_ca: Path | None = setting(
-        AbsolutePath(optional=True), None, 'mode "files": the CA of the peer certificates (PEM)'
+        kinds.AbsolutePath(optional=True), None, 'mode "files": the CA of the peer certificates (PEM)'
     )
     peer_cert: Path | None = setting(
-        AbsolutePath(optional=True), None, 'mode "files": this instance\'s certificate for the peer port (PEM)'
+        kinds.AbsolutePath(optional=True), None, 'mode "files": this instance\'s certificate for the peer port (PEM)'
     )
     peer_key: Path | None = setting(
-        AbsolutePath(optional=True), None, 'mode "files": the private key for tls.peer_cert (PEM)'
+        kinds.AbsolutePath(optional=True), None, 'mode "files": the private key for tls.peer_cert (PEM)'
     )
 
     def uses(self, mode: str) -> bool:
@@ -446,12 +438,12 @@ class Auth:
     """The agent's login if etcd authentication is on and no certificate names the user. See docs/auth.md."""
 
     user: str = setting(
-        Text("a user's name of letters, digits and ._@-, or nothing", r"[A-Za-z0-9._@-]{0,128}"),
+        kinds.Text("a user's name of letters, digits and ._@-, or nothing", r"[A-Za-z0-9._@-]{0,128}"),
         "",
         "an etcd user with the role root",
     )
     password_file: Path | None = setting(
-        AbsolutePath(optional=True),
+        kinds.AbsolutePath(optional=True),
         None,
         "a file with the user's password on its first line; other users must not be able to read it",
     )
@@ -461,11 +453,13 @@ class Auth:
 class Http:
     """The agent's HTTP server for metrics, health checks and status."""
 
-    listen: Address = setting(
-        ListenAddress(), Address("0.0.0.0", 9379), "the address that serves /metrics, /livez, /readyz and /status"
+    listen: kinds.Address = setting(
+        kinds.ListenAddress(),
+        kinds.Address("0.0.0.0", 9379),
+        "the address that serves /metrics, /livez, /readyz and /status",
     )
     tls: bool = setting(
-        Boolean(), False, "serve HTTPS with the certificate of etcd's client port; clients need no certificate"
+        kinds.Boolean(), False, "serve HTTPS with the certificate of etcd's client port; clients need no certificate"
     )
 
 
@@ -479,17 +473,17 @@ class Autoscaling:
         "the lifecycle hooks that the agent completes, if the group has others too; empty: all hooks",
     )
     protect_voters: bool = setting(
-        Boolean(),
+        kinds.Boolean(),
         False,
         "protect voters from scale-in while one more loss would break the quorum (SetInstanceProtection)",
     )
     replace_unhealthy: bool = setting(
-        Boolean(),
+        kinds.Boolean(),
         False,
         "replace an instance whose etcd cannot run or stays stalled, if the others have a quorum (SetInstanceHealth)",
     )
     hung_grace: timedelta | None = setting(
-        DurationOrAuto(_duration("0s", "45m")),  # a launching hook is kept alive for an hour
+        kinds.DurationOrAuto(_duration("0s", "45m")),  # a launching hook is kept alive for an hour
         None,
         "how long hung instances may block a recovery before their group may end them, and disks that are not kept; "
         '"0s": for ever; "auto": 5m if their volumes are kept, else for ever',
@@ -528,9 +522,9 @@ class LoadBalancer:
 class Log:
     """The agent's log, on standard error."""
 
-    level: str = setting(Choice(("debug", "info", "warning", "error")), "info", "the lowest level that is logged")
+    level: str = setting(kinds.Choice(("debug", "info", "warning", "error")), "info", "the lowest level that is logged")
     format: str = setting(
-        Choice(("auto", "text", "json")),
+        kinds.Choice(("auto", "text", "json")),
         "auto",
         "auto: text on a terminal, journal fields under journald, else one JSON object per line",
     )

@@ -6,17 +6,7 @@ from collections.abc import Iterable, Iterator, Mapping
 from datetime import timedelta
 
 from agent.model.change import CAUSES, GENERATION, REPLAY, UNUSED_DATA, Change
-from agent.model.decision.actions import (
-    AbandonLaunch,
-    AskToBeReplaced,
-    Compact,
-    ExpireCopies,
-    LetGroupReplace,
-    Outcome,
-    Quarantine,
-    StartEtcd,
-    StopEtcd,
-)
+from agent.model.decision import actions
 from agent.model.round import Round
 from agent.summary.values import AgentState, EtcdState, Health, Role, Row, Summary
 from agent.summary.views import Generation, LastHandover
@@ -27,13 +17,15 @@ SAME_WITHIN = timedelta(minutes=10)
 """Agents notice a change at different times. Within this time, the same text on a subject is the same change."""
 
 _ACTIONS: Mapping[type, str] = {
-    StartEtcd: "started etcd",
-    StopEtcd: "stopped etcd",
-    Quarantine: "moved its data to quarantine",
-    Compact: "compacted the history",
-    AskToBeReplaced: "asked Auto Scaling to replace it",
-    AbandonLaunch: "abandoned its launch, so that Auto Scaling replaces it",
-    LetGroupReplace: "completed its launch without a member, so that Auto Scaling terminates an unhealthy instance",
+    actions.StartEtcd: "started etcd",
+    actions.StopEtcd: "stopped etcd",
+    actions.Quarantine: "moved its data to quarantine",
+    actions.Compact: "compacted the history",
+    actions.AskToBeReplaced: "asked Auto Scaling to replace it",
+    actions.AbandonLaunch: "abandoned its launch, so that Auto Scaling replaces it",
+    actions.LetGroupReplace: (
+        "completed its launch without a member, so that Auto Scaling terminates an unhealthy instance"
+    ),
 }
 """The actions whose effect a summary does not show."""
 
@@ -54,9 +46,9 @@ def made_by(round_: Round) -> Change | None:
     """Return the change that this round's action made. A silence between two equal ones keeps them apart."""
     action, o = round_.decision.action, round_.observation
     text = _ACTIONS.get(type(action))
-    if isinstance(action, ExpireCopies):
+    if isinstance(action, actions.ExpireCopies):
         text = f"deleted from its quarantine what snapshots contain: {', '.join(action.names)}"
-    if text is None or round_.result.outcome is not Outcome.DONE:
+    if text is None or round_.result.outcome is not actions.Outcome.DONE:
         return None
     return Change(o.wall, f"{o.me.instance} etcd", f"{o.me.instance} {text}")
 

@@ -12,20 +12,11 @@ from agent.model.decision.advice import Step, repair, run
 from agent.model.etcd.risky_flags import RISKS
 from agent.model.known import UnknownReason
 from agent.model.settings.combinations import Feature, clash
-from agent.summary import steps
+from agent.summary import members, steps
 from agent.summary.evidence import Evidence
 from agent.summary.foreign_advice import unconfirmed
 from agent.summary.handover import next_step
 from agent.summary.loss import overdue_after
-from agent.summary.members import (
-    lacks_voters,
-    of_agents,
-    of_groups,
-    of_lockout,
-    of_members,
-    of_size,
-    of_stopped_instances,
-)
 from agent.summary.outages import NEEDED_TO
 from agent.summary.quorum import of_quorum, with_ways_back
 from agent.summary.replaced_members import replacement
@@ -67,16 +58,18 @@ def with_verdict(s: Summary, e: Evidence, before: Summary | None) -> Summary:
     no_quorum = tuple(of_quorum(s, e))
     urgent = (
         *_alerts(s, e),
-        *of_lockout(s, e),
+        *members.of_lockout(s, e),
         *failing_connections(e),
         *no_quorum,
         *_outages(s, e),
-        *of_groups(s, e),
+        *members.of_groups(s, e),
     )
     of_cluster = (
-        (replacement(s, e),) if s.replaced else (*of_members(s, e), *of_stopped_instances(s, e), *of_size(s, e))
+        (replacement(s, e),)
+        if s.replaced
+        else (*members.of_members(s, e), *members.of_stopped_instances(s, e), *members.of_size(s, e))
     )
-    agents = tuple(of_agents(s))  # without a quorum, its problem has those that matter
+    agents = tuple(members.of_agents(s))  # without a quorum, its problem has those that matter
     first, later = (agents, ()) if s.no_quorum_since is None else ((), agents)
     of_repair, awaited = with_ends((*urgent, *of_cluster, *_alarms(s, e), *first, *due_restarts(e)), s, e, before)
     others = (*later, *_nearly_full(s, e), *_backups(s, e), *tls_warnings(s, e), *_log_archive(s, e), *_aws(s, e))
@@ -118,7 +111,7 @@ def _alerts(s: Summary, e: Evidence) -> Iterator[Problem]:
 
 def _outages(s: Summary, e: Evidence) -> Iterator[Problem]:
     """Yield a problem for each service that agents cannot read. It comes first while the cluster needs a repair."""
-    needs_repair = s.voters is None or s.voters.answering < s.voters.present or lacks_voters(s)
+    needs_repair = s.voters is None or s.voters.answering < s.voters.present or members.lacks_voters(s)
     for service, needed_to in NEEDED_TO.items():
         found = {view.instance: each for view in e.views for each in view.outages if each.service == service}
         if not found:

@@ -37,30 +37,13 @@ from agent.model.memory.local_etcd import CRASH_LOOP_EXITS
 from agent.model.observation import Observation
 from agent.model.policy import Policy
 from agent.model.round import Round
+from agent.summary import views
 from agent.summary.last_known_members import last_known_members
 from agent.summary.lost_writes import began_empty, had_every_volume, wholly_lost
 from agent.summary.outages import outages_in
 from agent.summary.replays import passed_over_in, replay_in
 from agent.summary.restore_source import lacks_start, restorable_in
 from agent.summary.values import ActiveHold, Activity, LastRestoreTest, Snapshot, Snapshots
-from agent.summary.views import (
-    AgentView,
-    BucketHold,
-    Expiry,
-    Facts,
-    Generation,
-    Groups,
-    HandoverEntry,
-    KnownManifest,
-    LastHandover,
-    Machine,
-    Machines,
-    Recovery,
-    Shipper,
-    TlsView,
-    UsedVolume,
-    VolumeLedger,
-)
 
 MAX_INSTANCES = 24
 """The most instances that a view lists, members first. A fleet may have hundreds."""
@@ -138,12 +121,12 @@ def _known(member: Member | MemberEntry, memory: Memory, policy: Policy) -> Know
     return replace(known, instance=member.name or named.name, client_url=named.client_url or client_url)
 
 
-def view_of(round_: Round, proof: Lost | NotProven | None, policy: Policy) -> AgentView:
+def view_of(round_: Round, proof: Lost | NotProven | None, policy: Policy) -> views.AgentView:
     """Return the view of a round, without facts and changes."""
     o, memory = round_.observation, round_.memory
     manifest, report = memory.snapshots.manifest, memory.attempts.filed_report
     is_damaged = report is not None and report.data is ReportedData.DAMAGED
-    return AgentView(
+    return views.AgentView(
         cluster=policy.cluster,
         instance=o.me.instance,
         version=policy.agent_version,
@@ -158,7 +141,7 @@ def view_of(round_: Round, proof: Lost | NotProven | None, policy: Policy) -> Ag
         silent_since=tuple((str(each), at + o.clock_step) for each, at in memory.cluster.silent_since.items()),
         stalled_since=tuple((str(each), at + o.clock_step) for each, at in memory.health.stalled_since(o.now).items()),
         shipper=_shipper(o, memory),
-        snapshot=None if manifest is None else KnownManifest(str(manifest.name), manifest.raft_index),
+        snapshot=None if manifest is None else views.KnownManifest(str(manifest.name), manifest.raft_index),
         volume=o.disk.volume if isinstance(o.disk, Disk) else None,
         risky_flags=tuple(risky_flags(dict(policy.etcd_extra), minor_of(memory.etcd.version))),
         outages=outages_in(o, memory),
@@ -169,14 +152,14 @@ def view_of(round_: Round, proof: Lost | NotProven | None, policy: Policy) -> Ag
     )
 
 
-def _tls(o: Observation, memory: Memory) -> TlsView | None:
+def _tls(o: Observation, memory: Memory) -> views.TlsView | None:
     if isinstance(o.tls, Unknown):
         return None
     due = (o.tls.expiring_soon(o.wall, is_authority=each) for each in (False, True))
-    certificate, authority = (None if each is None else Expiry(each.name, each.expires_at) for each in due)
+    certificate, authority = (None if each is None else views.Expiry(each.name, each.expires_at) for each in due)
     rejects = any(each is not None and each.by_etcd for each in (o.tls.client_refusal, o.tls.peer_refusal))
     may_be_outdated = o.tls.bundles_changed is not False
-    return TlsView(
+    return views.TlsView(
         client_fault=o.tls_fault(Port.CLIENT),
         peer_fault=o.tls_fault(Port.PEER),
         has_leader=o.has_leader_behind_tls_fault,
@@ -190,11 +173,11 @@ def _tls(o: Observation, memory: Memory) -> TlsView | None:
     )
 
 
-def _shipper(o: Observation, memory: Memory) -> Shipper:
+def _shipper(o: Observation, memory: Memory) -> views.Shipper:
     """Return the state of this agent's log shipping, with the newest chunk if it knows one."""
     shipping, header, manifest = o.shipping, o.shipping.newest, memory.snapshots.manifest
     trouble = "" if shipping.trouble is None else shipping.trouble.detail or shipping.trouble.cause
-    found = Shipper(shipping.state.value, trouble, o.dated(shipping.unsaved_since))
+    found = views.Shipper(shipping.state.value, trouble, o.dated(shipping.unsaved_since))
     if header is None:
         return found
     sound = {each.name for each in memory.snapshots.listed or () if each.sound}
@@ -218,14 +201,14 @@ def _activity(decision: Decision) -> Activity:
     return replace(found, hint=action.hint, advice=action.advice) if isinstance(action, AlertOperator) else found
 
 
-def _recovery(proof: Lost | NotProven, round_: Round, policy: Policy) -> Recovery:
+def _recovery(proof: Lost | NotProven, round_: Round, policy: Policy) -> views.Recovery:
     generation = 0 if round_.memory.bucket.head is None else round_.memory.bucket.head.generation
     if isinstance(proof, Lost):
-        return Recovery(True, generation)
+        return views.Recovery(True, generation)
     names = {each.who.split()[0] for each in proof.blockers if each.who.startswith("i-")}  # a member adds its ID
     volumes = [each.volume for each in missing_volumes(round_.observation, round_.memory.bucket.head, policy)]
     awaited = awaited_volumes(round_.observation, round_.memory, policy)
-    return Recovery(
+    return views.Recovery(
         False,
         generation,
         way_out=way_out(proof, round_.observation, policy),
@@ -237,12 +220,12 @@ def _recovery(proof: Lost | NotProven, round_: Round, policy: Policy) -> Recover
     )
 
 
-def facts_of(round_: Round, roster: Roster) -> Facts:
+def facts_of(round_: Round, roster: Roster) -> views.Facts:
     """Return the facts that this round read."""
     o, memory, now = round_.observation, round_.memory, round_.observation.wall
     fleet = None if described(o.fleet) is None else memory.ec2.known_fleet
     groups = fleet if memory.ec2.groups_read_at == o.now else None
-    return Facts(
+    return views.Facts(
         machines=None if fleet is None else machines_fact(fleet, roster.instances, now),
         groups=None if groups is None else groups_fact(groups, memory.cluster.membership, now),
         hold=None if isinstance(o.hold, Unknown) else hold_fact(o.hold, now),
@@ -255,12 +238,12 @@ def facts_of(round_: Round, roster: Roster) -> Facts:
     )
 
 
-def machines_fact(fleet: FleetDescription, members: Collection[str], now: datetime) -> Machines:
+def machines_fact(fleet: FleetDescription, members: Collection[str], now: datetime) -> views.Machines:
     """Return at most MAX_INSTANCES of the fleet's instances: members first, then those expected to run an agent."""
     expected = {each.id for each in fleet.up_with_agent}
     ranked = sorted(fleet.instances, key=lambda each: (each.id not in members, each.id not in expected))
     listed = (
-        Machine(
+        views.Machine(
             i.id,
             i.zone,
             i.state.value,
@@ -273,13 +256,13 @@ def machines_fact(fleet: FleetDescription, members: Collection[str], now: dateti
         )
         for i in ranked[:MAX_INSTANCES]
     )
-    return Machines(now, tuple(listed))
+    return views.Machines(now, tuple(listed))
 
 
-def groups_fact(fleet: FleetDescription, membership: Membership | None, now: datetime) -> Groups:
+def groups_fact(fleet: FleetDescription, membership: Membership | None, now: datetime) -> views.Groups:
     wanted = None if fleet.uncounted else voter_target(fleet.desired_capacity)
     tags = [each.hold for each in fleet.groups if each.hold is not None]
-    return Groups(
+    return views.Groups(
         now,
         wanted if membership is None else voters_wanted(membership, fleet),
         holds=tuple(filter(None, (_hold(each) for each in tags if not each.awaits_adoption))),
@@ -288,13 +271,13 @@ def groups_fact(fleet: FleetDescription, membership: Membership | None, now: dat
     )
 
 
-def hold_fact(hold: Hold | None, now: datetime) -> BucketHold:
-    return BucketHold(now, _hold(hold))
+def hold_fact(hold: Hold | None, now: datetime) -> views.BucketHold:
+    return views.BucketHold(now, _hold(hold))
 
 
-def handover_fact(last: Handover | None, now: datetime) -> LastHandover:
-    entry = None if last is None else HandoverEntry(last.generation, last.direction, last.phase, last.by, last.at)
-    return LastHandover(now, entry)
+def handover_fact(last: Handover | None, now: datetime) -> views.LastHandover:
+    entry = None if last is None else views.HandoverEntry(last.generation, last.direction, last.phase, last.by, last.at)
+    return views.LastHandover(now, entry)
 
 
 def _hold(hold: Hold | None, instance: str | None = None) -> ActiveHold | None:
@@ -305,18 +288,18 @@ def _hold(hold: Hold | None, instance: str | None = None) -> ActiveHold | None:
     )
 
 
-def _generation_fact(o: Observation, memory: Memory) -> Generation | None:
+def _generation_fact(o: Observation, memory: Memory) -> views.Generation | None:
     head, formed = o.head, memory.bucket.formed
     if head is None:
-        return Generation(o.wall, 0)
+        return views.Generation(o.wall, 0)
     if isinstance(head, Unknown) or (isinstance(o.formed, Unknown) and formed is None):
         return None
     return generation_fact(head, formed, o.wall)
 
 
-def generation_fact(head: GenerationRecord, formed: Formed | None, now: datetime) -> Generation:
+def generation_fact(head: GenerationRecord, formed: Formed | None, now: datetime) -> views.Generation:
     return replace(
-        Generation(now, head.generation, head.created_at, head.cause.kind, formed is not None, replay_in(head)),
+        views.Generation(now, head.generation, head.created_at, head.cause.kind, formed is not None, replay_in(head)),
         cluster_id=None if formed is None else str(formed.cluster_id),
         had_every_volume=had_every_volume(head),
         passed_over=passed_over_in(head),
@@ -325,12 +308,12 @@ def generation_fact(head: GenerationRecord, formed: Formed | None, now: datetime
     )
 
 
-def volumes_fact(ledger: Ledger, now: datetime) -> VolumeLedger:
+def volumes_fact(ledger: Ledger, now: datetime) -> views.VolumeLedger:
     """Return up to MAX_INSTANCES volumes in use, the newest generation first, and the number of retired ones."""
     used = [each for each in ledger if not each.retired]
     used.sort(key=lambda each: (-each.generation, each.zone, each.volume))
     listed = (
-        UsedVolume(
+        views.UsedVolume(
             volume=each.volume,
             zone=each.zone,
             generation=each.generation,
@@ -340,7 +323,7 @@ def volumes_fact(ledger: Ledger, now: datetime) -> VolumeLedger:
         )
         for each in used[:MAX_INSTANCES]
     )
-    return VolumeLedger(now, tuple(listed), retired=len(ledger) - len(used))
+    return views.VolumeLedger(now, tuple(listed), retired=len(ledger) - len(used))
 
 
 def snapshots_fact(listed: tuple[ListedSnapshot, ...], head: GenerationRecord | None, now: datetime) -> Snapshots:

@@ -9,30 +9,16 @@ from typing import NamedTuple
 
 from agent.model.bucket.log_archive import ShippingState
 from agent.model.etcd.cluster import quorum_of
-from agent.summary.values import (
-    AgentState,
-    EtcdState,
-    HandoverPhase,
-    Health,
-    LogArchive,
-    Problem,
-    Role,
-    Row,
-    Summary,
-    Volume,
-    Volumes,
-    VolumeState,
-    Voters,
-)
+from agent.summary import values
 
 TLS_FAILS, PEER_TLS_FAILS = "EtcdClientTlsFails", "EtcdPeerTlsFails"
 """The runbook entries of the problems that change what the verdict means for clients."""
 
 LABELS = {
-    Health.HEALTHY: "Healthy",
-    Health.DEGRADED: "Degraded",
-    Health.NO_QUORUM: "No quorum",
-    Health.UNKNOWN: "Unknown",
+    values.Health.HEALTHY: "Healthy",
+    values.Health.DEGRADED: "Degraded",
+    values.Health.NO_QUORUM: "No quorum",
+    values.Health.UNKNOWN: "Unknown",
 }
 COLUMNS = ("instance", "zone", "EC2", "role", "behind", "database", "etcd", "agent")
 
@@ -57,17 +43,17 @@ class Text(NamedTuple):
 UNKNOWN = Text("?")
 
 
-def label(s: Summary) -> str:
+def label(s: values.Summary) -> str:
     """Return the verdict in a word or two."""
     if s.stands_aside:
-        return "Handed over" if s.phase is HandoverPhase.HANDED_OVER else "Waiting"
+        return "Handed over" if s.phase is values.HandoverPhase.HANDED_OVER else "Waiting"
     return LABELS[s.health]
 
 
-def tone_of(s: Summary) -> Tone:
-    if s.health is Health.HEALTHY:
+def tone_of(s: values.Summary) -> Tone:
+    if s.health is values.Health.HEALTHY:
         return Tone.WARNING if s.problems else Tone.GOOD
-    return Tone.BAD if s.health is Health.NO_QUORUM else Tone.WARNING
+    return Tone.BAD if s.health is values.Health.NO_QUORUM else Tone.WARNING
 
 
 def counted(count: int, noun: str) -> str:
@@ -100,18 +86,18 @@ def size(count: int) -> str:
     return f"{count >> 10} KiB" if count >= 1 << 10 else counted(count, "byte")
 
 
-def answering(s: Summary) -> str:
+def answering(s: values.Summary) -> str:
     if s.voters is None:
         return "no member list is known"
     verb = "answers" if s.voters.answering == 1 else "answer"
     return f"{s.voters.answering} of {counted(s.voters.present, 'voter')} {verb}"
 
 
-def impact(s: Summary) -> str:
+def impact(s: values.Summary) -> str:
     """Return what the verdict means for clients."""
     if s.stands_aside:
         return "This group has no member, and serves no clients."
-    if s.health is Health.NO_QUORUM:
+    if s.health is values.Health.NO_QUORUM:
         return "Writes and linearizable reads fail."
     if s.replaced:
         return "Clients may still write, but the next generation will not have those writes."
@@ -128,13 +114,13 @@ def impact(s: Summary) -> str:
     return f"Clients are served, and {counted(s.voters.may_fail, 'voter')} may fail."
 
 
-def sentence(problem: Problem, s: Summary) -> str:
+def sentence(problem: values.Problem, s: values.Summary) -> str:
     """Return a problem other than the first, with what to do unless the verdict says the same."""
     todo = "" if problem.todo == s.todo else f" {problem.todo}"
     return f"{problem.what}{since(problem.since, s.at)}.{todo}"
 
 
-def cells(row: Row, s: Summary) -> tuple[Text, ...]:
+def cells(row: values.Row, s: values.Summary) -> tuple[Text, ...]:
     """Return the texts under `COLUMNS`."""
     ec2 = "terminating" if row.terminating and row.ec2 == "running" else row.ec2
     missing = Text("-") if row.unmanaged else UNKNOWN
@@ -143,13 +129,13 @@ def cells(row: Row, s: Summary) -> tuple[Text, ...]:
         Text(row.zone or "?"),
         missing if ec2 is None else Text(ec2, Tone.PLAIN if ec2 in ("running", "pending") else Tone.BAD),
         Text(f"{row.role.value}, moving", Tone.WARNING) if row.moving else Text(row.role.value),
-        *((Text("-"),) * 3 if row.role is Role.NONE else (_behind(row), _database(row), _etcd(row, s.at))),
+        *((Text("-"),) * 3 if row.role is values.Role.NONE else (_behind(row), _database(row), _etcd(row, s.at))),
         _agent(row),
     )
 
 
-def _behind(row: Row) -> Text:
-    if row.role is Role.LEADER:
+def _behind(row: values.Row) -> Text:
+    if row.role is values.Role.LEADER:
         return Text("-")
     if row.behind is None:
         return UNKNOWN
@@ -157,47 +143,49 @@ def _behind(row: Row) -> Text:
     return Text("all" if lacks_the_restore else f"{row.behind:,}")
 
 
-def _database(row: Row) -> Text:
+def _database(row: values.Row) -> Text:
     if row.db_bytes is None:
         return UNKNOWN
     text = size(row.db_bytes) + (f" of {size(row.quota_bytes)}" if row.quota_bytes else "")
     return Text(", ".join((text, *row.alarms)), Tone.BAD if row.alarms else Tone.PLAIN)
 
 
-def _etcd(row: Row, now: datetime) -> Text:
+def _etcd(row: values.Row, now: datetime) -> Text:
     if row.stalled_since is not None:
         return Text(f"stalled {duration(now - row.stalled_since)}", Tone.BAD)
     if row.silent_since is not None:
         return Text(f"silent {duration(now - row.silent_since)}" if row.started else "not started", Tone.BAD)
-    if row.etcd is EtcdState.LEADERLESS:
+    if row.etcd is values.EtcdState.LEADERLESS:
         return Text(f"{row.etcd_version or '?'}, no leader", Tone.WARNING)
     return Text(row.etcd_version or "?")
 
 
-def _agent(row: Row) -> Text:
+def _agent(row: values.Row) -> Text:
     if row.unmanaged:
         return Text("unmanaged")
-    if row.agent is AgentState.RUNNING:
+    if row.agent is values.AgentState.RUNNING:
         alerts = row.activity is not None and row.activity.hint is not None
         return Text(f"{row.agent_version}, alerts", Tone.BAD) if alerts else Text(row.agent_version or "?")
-    if row.agent is AgentState.UNKNOWN:
+    if row.agent is values.AgentState.UNKNOWN:
         return UNKNOWN
-    return Text(row.agent.value, Tone.BAD if row.agent in (AgentState.DOWN, AgentState.STUCK) else Tone.PLAIN)
+    return Text(
+        row.agent.value, Tone.BAD if row.agent in (values.AgentState.DOWN, values.AgentState.STUCK) else Tone.PLAIN
+    )
 
 
-def table_note(s: Summary) -> str:
+def table_note(s: values.Summary) -> str:
     """Return how old the table's facts are, or "" if they are current."""
     confirmed, notes = s.members_confirmed_at, []
     if s.voters is not None and confirmed is None:
         notes.append("Last known members; no quorum has confirmed them.")
-    elif confirmed is not None and (s.health is Health.NO_QUORUM or s.at - confirmed > OLD_AFTER):
+    elif confirmed is not None and (s.health is values.Health.NO_QUORUM or s.at - confirmed > OLD_AFTER):
         notes.append(f"Last known members, confirmed {duration(s.at - confirmed)} ago.")
     if s.ec2_read_at is not None and s.at - s.ec2_read_at > OLD_AFTER:
         notes.append(f"EC2 was read {duration(s.at - s.ec2_read_at)} ago.")
     return " ".join(notes)
 
 
-def facts(s: Summary) -> Iterator[tuple[str, Text]]:
+def facts(s: values.Summary) -> Iterator[tuple[str, Text]]:
     """Yield the lines on a handover, voters, kept volumes, backups and the hold, each with its label."""
     if s.handover is not None:
         by = f", by {s.handover.by}" if s.handover.by else ""
@@ -216,13 +204,13 @@ def facts(s: Summary) -> Iterator[tuple[str, Text]]:
         yield "hold", Text("unknown" if s.holds is None else f"none{_age(s.hold_read_at, s.at)}")
 
 
-def _voters(v: Voters, generation: int | None) -> Text:
+def _voters(v: values.Voters, generation: int | None) -> Text:
     present = f"{v.present - v.unmanaged} present" + (f" and {v.unmanaged} unmanaged" if v.unmanaged else "")
     counts = f"{'?' if v.wanted is None else v.wanted} wanted, {present}, {v.answering} answering"
     return Text(f"{counts}, {quorum_of(v.present)} needed" + (f" (generation {generation})" if generation else ""))
 
 
-def _zones(v: Voters) -> Text:
+def _zones(v: values.Voters) -> Text:
     if v.zones_that_may_fail is None:
         return Text("unknown")
     if not v.zones_that_must_not_fail:
@@ -231,10 +219,10 @@ def _zones(v: Voters) -> Text:
     return Text(f"{spare}losing {' or '.join(v.zones_that_must_not_fail)} costs the quorum", Tone.WARNING)
 
 
-def volume_lines(volumes: Volumes, now: datetime) -> Iterator[Text]:
+def volume_lines(volumes: values.Volumes, now: datetime) -> Iterator[Text]:
     """Yield a line for each kept volume, and one for all that are retired."""
     for each in volumes.listed:
-        tone = Tone.WARNING if each.state is VolumeState.MOVING else Tone.PLAIN
+        tone = Tone.WARNING if each.state is values.VolumeState.MOVING else Tone.PLAIN
         yield Text(f"{each.volume} in {each.zone}: {place(each)}", tone)
     if volumes.retired:
         yield Text(f"{volumes.retired} retired; `etcd-asg-agent volumes list` shows those that still cost money")
@@ -242,18 +230,18 @@ def volume_lines(volumes: Volumes, now: datetime) -> Iterator[Text]:
         yield Text(age.strip())
 
 
-def place(volume: Volume) -> str:
+def place(volume: values.Volume) -> str:
     """Return where the volume is, and what it waits for."""
-    if volume.state is VolumeState.IN_USE:
+    if volume.state is values.VolumeState.IN_USE:
         return f"on {volume.instance}"
-    if volume.state is not VolumeState.MOVING:
+    if volume.state is not values.VolumeState.MOVING:
         return f"has no voter's data since {volume.last_instance} ended, and will be retired"
     if volume.instance is None:
         return f"moving from {volume.last_instance}; no instance has it"
     return f"moving from {volume.last_instance}; on {volume.instance}, whose etcd starts once a quorum answers"
 
 
-def _backups(s: Summary) -> Iterator[tuple[str, Text]]:
+def _backups(s: values.Summary) -> Iterator[tuple[str, Text]]:
     """Yield the labelled lines about snapshots, the log archive, the writes at risk and the last restore test."""
     snapshots, test = s.backups.snapshots, s.backups.restore_test
     if snapshots is None:
@@ -275,7 +263,7 @@ def _backups(s: Summary) -> Iterator[tuple[str, Text]]:
         yield "restore test", Text(f"{test.result} {duration(s.at - test.at)} ago", tone)
 
 
-def _log_archive(archive: LogArchive | None) -> Iterator[Text]:
+def _log_archive(archive: values.LogArchive | None) -> Iterator[Text]:
     """Yield the log archive's state in words, followed by any IAM statements that the instance role lacks."""
     if archive is None:
         yield Text("unknown")
@@ -295,7 +283,7 @@ def _log_archive(archive: LogArchive | None) -> Iterator[Text]:
         yield Text(text, Tone.WARNING if troubled else Tone.PLAIN)
 
 
-def keeps_all_voters(s: Summary) -> bool:
+def keeps_all_voters(s: values.Summary) -> bool:
     """Return whether every voter's data is on a kept volume."""
     kept = {each.member for each in s.volumes.listed} if s.volumes else set()
     voters = [each for each in s.members if each.votes]

@@ -23,16 +23,7 @@ from agent.host.etcd_restore import restore, restore_tool
 from agent.host.scratch import translate_copy_errors
 from agent.interfaces import Clock
 from agent.model.bucket.snapshot import Manifest, Origin, Rescued, SnapshotName
-from agent.model.decision.tasks import (
-    Defragment,
-    FetchSource,
-    ReplayArchive,
-    RescueLog,
-    RestoreSource,
-    RestoreTest,
-    TakeSnapshot,
-    Task,
-)
+from agent.model.decision import tasks
 from agent.model.faults import CallError
 from agent.model.ids import GenerationNumber
 from agent.tasks.context import TaskContext
@@ -68,29 +59,29 @@ class Tasks:
         self._snapshots = SnapshotTasks(context, clock, store, etcd, root)
         self._restore_tests = RestoreTests(context, bucket, store, etcd, root, archive)
 
-    def run(self, task: Task, on_bytes: OnBytes) -> Manifest | None:
+    def run(self, task: tasks.Task, on_bytes: OnBytes) -> Manifest | None:
         """Run the task to its end. Return the manifest of its snapshot, or None if it has none to report."""
         match task:
-            case TakeSnapshot(generation=generation, origin=origin, rescued=rescued):
+            case tasks.TakeSnapshot(generation=generation, origin=origin, rescued=rescued):
                 taken = self.take(generation, origin, rescued, on_bytes)
                 if rescued is None:
                     self._clean_up(generation)
                 return taken
-            case RescueLog(generation=generation, rescued=rescued):
+            case tasks.RescueLog(generation=generation, rescued=rescued):
                 self._root.clear_scratch()  # make room for the copy of the data
                 return self._snapshots.rescue(generation, rescued, on_bytes)
-            case ReplayArchive(end=end):
+            case tasks.ReplayArchive(end=end):
                 assert self._archive is not None, "without an archive, no round observes one"
                 return self._archive.replay_to_end(end, on_bytes)
-            case FetchSource(manifest=manifest):
+            case tasks.FetchSource(manifest=manifest):
                 self.fetch(manifest, on_bytes)
                 return manifest
-            case RestoreSource():
+            case tasks.RestoreSource():
                 self._restore(task)
                 return None
-            case RestoreTest(name=name):
+            case tasks.RestoreTest(name=name):
                 return self.restore_test(name, on_bytes)
-            case Defragment(endpoint=endpoint):
+            case tasks.Defragment(endpoint=endpoint):
                 self._etcd.defragment(endpoint)
                 return None
 
@@ -127,7 +118,7 @@ class Tasks:
             self._store.fetch(manifest, path, on_bytes)
         return path
 
-    def _restore(self, task: RestoreSource) -> None:
+    def _restore(self, task: tasks.RestoreSource) -> None:
         """Restore the fetched snapshot into a directory that gets its final name only once it is complete."""
         into = self._root.restored(task.nonce)
         unfinished = into.with_name(f"{into.name}.partial")

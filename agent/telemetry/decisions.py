@@ -6,20 +6,7 @@ import logging
 from datetime import datetime, timedelta
 from typing import Any
 
-from agent.model.decision.actions import (
-    AddLearner,
-    AlertOperator,
-    BeginTask,
-    Decision,
-    FileReport,
-    HeartbeatHook,
-    NoAction,
-    Outcome,
-    PromoteMember,
-    Result,
-    StampIdentity,
-    Wait,
-)
+from agent.model.decision import actions
 from agent.model.decision.names import external_name
 from agent.model.decision.reasons import Blocker
 from agent.model.decision.tasks import Task, TaskEnded
@@ -36,7 +23,7 @@ LONG_GAP = timedelta(minutes=15)
 """Longer than the pause between two reads of the bucket, or between two attempts at a failed task."""
 MAX_IDENTICAL_ACTIONS = 3
 """How many times an identical action is logged while it repeats."""
-STARTUP_WAITS = (Wait(Blocker.STARTUP), Wait(Blocker.SYNC), Wait(Blocker.BACKOFF))
+STARTUP_WAITS = (actions.Wait(Blocker.STARTUP), actions.Wait(Blocker.SYNC), actions.Wait(Blocker.BACKOFF))
 """Waits that every start has. Like etcd's refusals during a join, they are logged only if they outlast STARTUP."""
 
 
@@ -57,20 +44,20 @@ class Decisions:
         decision, result, now = round_.decision, round_.result, round_.observation.now
         action, more = decision.action, {}
         match action:
-            case NoAction():
+            case actions.NoAction():
                 level = logging.INFO
                 message = "all is well"
                 is_new = self._is_well_again(round_)
-            case Wait(blocker=blocker):
+            case actions.Wait(blocker=blocker):
                 level = logging.INFO
                 message = "waiting"
                 is_new = self._begins(decision, blocker, now, SHORT_GAP)
-            case AlertOperator(reason=why):
+            case actions.AlertOperator(reason=why):
                 level = logging.ERROR
                 message = "a human is needed"
                 is_new = self._begins(decision, why, now, LONG_GAP)
             case _:
-                level = logging.INFO if result.outcome is Outcome.DONE else logging.WARNING
+                level = logging.INFO if result.outcome is actions.Outcome.DONE else logging.WARNING
                 message = "acted"
                 is_new = self._is_new_action(decision, result, now)
                 more = {"outcome": result.outcome, "detail": result.detail}
@@ -103,7 +90,7 @@ class Decisions:
         self._well, self._waits = True, {}
         return True
 
-    def _begins(self, decision: Decision, what: str, now: datetime, gap: timedelta) -> bool:
+    def _begins(self, decision: actions.Decision, what: str, now: datetime, gap: timedelta) -> bool:
         """Record a wait or an operator alert, and return whether it needs a log line."""
         key = (decision.rule, Blocker.QUORUM if what is Blocker.STARTUP else what)  # these two alternate
         if decision.action in STARTUP_WAITS and self._repeats.lasted(decision.action, now, STARTUP) < STARTUP:
@@ -115,28 +102,28 @@ class Decisions:
         self._well = False
         return is_new
 
-    def _is_new_action(self, decision: Decision, result: Result, now: datetime) -> bool:
+    def _is_new_action(self, decision: actions.Decision, result: actions.Result, now: datetime) -> bool:
         """Record an action with its outcome, and return whether it needs a log line above level debug."""
         action, outcome = decision.action, result.outcome
         kind = (type(action), getattr(action, "member", None), outcome)
-        if isinstance(action, AddLearner | PromoteMember) and outcome is Outcome.REFUSED:
+        if isinstance(action, actions.AddLearner | actions.PromoteMember) and outcome is actions.Outcome.REFUSED:
             return self._repeats.lasted(kind, now, SHORT_GAP) >= STARTUP and self._repeats.is_first(
                 kind, now, SHORT_GAP
             )
-        if isinstance(action, FileReport) and outcome is Outcome.MAYBE and self._outages.is_out("s3"):
+        if isinstance(action, actions.FileReport) and outcome is actions.Outcome.MAYBE and self._outages.is_out("s3"):
             return False
-        if outcome is not Outcome.DONE or isinstance(action, HeartbeatHook):
+        if outcome is not actions.Outcome.DONE or isinstance(action, actions.HeartbeatHook):
             return self._repeats.is_first(kind, now, LONG_GAP)
-        if isinstance(action, FileReport):
+        if isinstance(action, actions.FileReport):
             return self._repeats.is_first((kind, action.generation, action.report.data), now, LONG_GAP)
-        if isinstance(action, StampIdentity) and decision.rule == "join":
+        if isinstance(action, actions.StampIdentity) and decision.rule == "join":
             return False  # bookkeeping around AddLearner, which is logged itself
-        if isinstance(action, BeginTask):
+        if isinstance(action, actions.BeginTask):
             return action.task not in self._failing_tasks.values()
         return self._repeats.is_first(repr(action), now, SHORT_GAP, times=MAX_IDENTICAL_ACTIONS)
 
 
-def _facts_of(decision: Decision, **more: object) -> dict[str, Any]:
+def _facts_of(decision: actions.Decision, **more: object) -> dict[str, Any]:
     action = {"action": external_name(decision.action), **descriptions.decision(decision)["details"]}
     entry = descriptions.runbook(decision.action)
     if entry is not None:

@@ -24,18 +24,8 @@ from agent.model.aws.hazards import Hazard
 from agent.model.containment import OnException, Where, attempt, reraise
 from agent.model.decision.reasons import Reason
 from agent.summary.values import Summary
+from agent.telemetry import gauges
 from agent.telemetry.descriptions import TASK_OUTCOMES
-from agent.telemetry.gauges import (
-    CLUSTER_GAUGES,
-    KEEP,
-    OTHER,
-    ROUND_GAUGES,
-    SUMMARY_GAUGES,
-    TASKS,
-    RoundGauge,
-    SummaryGauge,
-    Value,
-)
 
 REASONS = tuple(each.value for each in Reason)
 DISK = {
@@ -81,7 +71,7 @@ class Metrics:
         )
 
     def _register_state(self) -> None:
-        rows: tuple[RoundGauge | SummaryGauge, ...] = (*ROUND_GAUGES, *SUMMARY_GAUGES)
+        rows: tuple[gauges.RoundGauge | gauges.SummaryGauge, ...] = (*gauges.ROUND_GAUGES, *gauges.SUMMARY_GAUGES)
         self._gauges = {row.name: self._new_gauge(row.name, row.help, *row.labels) for row in rows}
         self._with_series = set[str]()
         self._disk = [self._new_gauge(name, text) for name, text in DISK.items()]
@@ -155,7 +145,7 @@ class Metrics:
 
     def _create_series(self) -> None:
         """Create each series before its first event, because alerts and rates need it to exist."""
-        for row in ROUND_GAUGES:
+        for row in gauges.ROUND_GAUGES:
             self.set_gauge(row, row.initial)
         self.set_summary(None)
         self.disk(quarantine_bytes=None, size_bytes=None, free_bytes=None)
@@ -163,7 +153,7 @@ class Metrics:
         self.set_hazards({})
         for where in Where:
             self._exceptions.labels(where)
-        for task in TASKS:
+        for task in gauges.TASKS:
             for outcome in TASK_OUTCOMES:
                 self._tasks.labels(task, outcome)
         for rule in self._rules:
@@ -181,10 +171,10 @@ class Metrics:
         self._identity.clear()
         self._identity.labels(cluster, instance, zone, member_id, cluster_id).set(1)
 
-    def set_gauge(self, row: RoundGauge | SummaryGauge, value: Value) -> None:
+    def set_gauge(self, row: gauges.RoundGauge | gauges.SummaryGauge, value: gauges.Value) -> None:
         """Set the series of one of the gauges in `gauges`."""
         gauge = self._gauges[row.name]
-        if value is KEEP:
+        if value is gauges.KEEP:
             return
         if not row.labels:
             assert not isinstance(value, Mapping)
@@ -198,14 +188,14 @@ class Metrics:
             gauge.labels(each).set(math.nan if value is None else value.get(each, 0))
 
     def set_summary(self, summary: Summary | None) -> None:
-        for row in SUMMARY_GAUGES:
+        for row in gauges.SUMMARY_GAUGES:
             value = None if summary is None else row.value(summary)
             if value is not None or not row.optional or row.name in self._with_series:
                 self._with_series.add(row.name)
                 self.set_gauge(row, value)
 
     def reset_cluster_gauges(self) -> None:
-        for row in CLUSTER_GAUGES:
+        for row in gauges.CLUSTER_GAUGES:
             self.set_gauge(row, None)
 
     def set_hazards(self, verdicts: Mapping[Hazard, bool | None]) -> None:
@@ -228,19 +218,19 @@ class Metrics:
         self._decisions.labels(rule).inc()
         if count_only:
             return
-        for each in (*self._rules, OTHER):
+        for each in (*self._rules, gauges.OTHER):
             self._decision.labels(each).set(each == rule)
         reason = None if blocked is None else _bounded(blocked, self._blockers)
-        for each in (*self._blockers, OTHER):
+        for each in (*self._blockers, gauges.OTHER):
             self._blocked.labels(each).set(each == reason)
         self._needs_human.set(needs_human is not None)
         alert_reason = None if needs_human is None else _bounded(needs_human, REASONS)
-        for each in (*REASONS, OTHER):
+        for each in (*REASONS, gauges.OTHER):
             self._reason.labels(each).set(each == alert_reason)
 
     def task_ended(self, task: str, outcome: str) -> None:
         """Count an ended task. `outcome` is one of TASK_OUTCOMES."""
-        self._tasks.labels(_bounded(task, TASKS), _bounded(outcome, TASK_OUTCOMES)).inc()
+        self._tasks.labels(_bounded(task, gauges.TASKS), _bounded(outcome, TASK_OUTCOMES)).inc()
 
     def set_recovery(self, *, proven_lost: bool | None, blockers: int | None, reports: int | None) -> None:
         self._lost.set(_or_nan(proven_lost))
@@ -292,4 +282,4 @@ def _or_nan(value: float | None) -> float:
 
 
 def _bounded(label: str, names: Collection[str]) -> str:
-    return label if label in names else OTHER
+    return label if label in names else gauges.OTHER

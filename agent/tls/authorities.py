@@ -34,15 +34,7 @@ from agent.model.documents import Document
 from agent.model.faults import Refused, Unavailable
 from agent.model.host.certificates import Authorities
 from agent.model.known import UnknownReason
-from agent.tls.signing import (
-    Pair,
-    authority_from,
-    can_cross_sign,
-    certificate_from,
-    cross_sign,
-    expiry_of,
-    new_authority,
-)
+from agent.tls import signing
 
 FIRST = 1
 AUTHORITY, ISSUES, ALONE = "authority", "issues", "alone"
@@ -57,13 +49,13 @@ LONGEST_CHAIN = 3
 class Keys:
     """The signing pairs of one authority: one for peers, and one for clients and servers."""
 
-    peers: Pair
-    clients: Pair
+    peers: signing.Pair
+    clients: signing.Pair
     chain: tuple[str, ...] = ()  # `clients` signed by the authority before it, that one by the one before, and so on
 
     def chain_at(self, now: datetime) -> tuple[str, ...]:
         """Return the chain up to its first expired certificate."""
-        return tuple(takewhile(lambda each: expiry_of(each) > now, self.chain))
+        return tuple(takewhile(lambda each: signing.expiry_of(each) > now, self.chain))
 
 
 def chain_to(old: Keys, new: Keys, now: datetime) -> tuple[str, ...]:
@@ -71,9 +63,9 @@ def chain_to(old: Keys, new: Keys, now: datetime) -> tuple[str, ...]:
 
     Go's etcd client reads its bundle only at its start. With the chain it accepts the new server certificates.
     """
-    if not can_cross_sign(old.clients, now):
+    if not signing.can_cross_sign(old.clients, now):
         return ()
-    return (cross_sign(new.clients, old.clients, now), *inherited_chain(old, now))
+    return (signing.cross_sign(new.clients, old.clients, now), *inherited_chain(old, now))
 
 
 def inherited_chain(old: Keys, now: datetime) -> tuple[str, ...]:
@@ -103,8 +95,8 @@ class AuthorityStore:
         name = self._cluster.rstrip("/").rpartition("/")[2][:32]  # a CN has 64 characters at most
         suffix = secrets.token_hex(4)
         now = self._now().replace(microsecond=0)
-        peers = new_authority(f"{name} etcd peers {number:06d} {suffix}", now)
-        clients = new_authority(f"{name} etcd clients {number:06d} {suffix}", now)
+        peers = signing.new_authority(f"{name} etcd peers {number:06d} {suffix}", now)
+        clients = signing.new_authority(f"{name} etcd clients {number:06d} {suffix}", now)
         document = {
             **self._provenance(who, now),
             "peers": {"certificate": peers.certificate, "key": peers.key},
@@ -136,7 +128,7 @@ class AuthorityStore:
         try:
             doc = Document(value)
             pairs = doc.within("peers"), doc.within("clients")
-            peers, clients = (authority_from(each.text("certificate"), each.text("key")) for each in pairs)
+            peers, clients = (signing.authority_from(each.text("certificate"), each.text("key")) for each in pairs)
             cluster = doc.text("cluster")
         except ValueError:
             raise Unavailable(UnknownReason.MALFORMED, f"{where} is not a valid authority") from None  # leak no key
@@ -189,7 +181,7 @@ class AuthorityStore:
 def _chain_in(step: str) -> tuple[str, ...]:
     """Return the chain in the value of `ISSUES`. A missing or invalid one must not stop the renewal of certificates."""
     try:
-        return tuple(map(certificate_from, Document(step).sequence("chain", Document.text)))
+        return tuple(map(signing.certificate_from, Document(step).sequence("chain", Document.text)))
     except ValueError:
         return ()
 

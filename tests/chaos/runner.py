@@ -29,19 +29,10 @@ from tests.chaos.history import Compacted, Event, History, Watched, Write, keep
 from tests.chaos.scene import Scene
 from tests.chaos.watchers import Watchers
 from tests.kit.etcd import versions
+from tests.kit.lab import recovery
 from tests.kit.lab.evidence import quarantined
 from tests.kit.lab.harness import statuses, wait_until, wait_whole
 from tests.kit.lab.observation import assert_no_traceback
-from tests.kit.lab.recovery import (
-    QUICK,
-    document,
-    formed_key,
-    generations,
-    keys_on_disk,
-    record_key,
-    set_aside,
-    wait_snapshot,
-)
 from tests.kit.lab.stored_chunks import read_chunks, written_in
 
 PACE = Pace(pending_s=0.2, boot_s=0.5, replacement_s=0.5, agent_restart_s=0.5)
@@ -97,7 +88,7 @@ def laid_over(base: Mapping[str, Mapping[str, Any]], changes: Mapping[str, Mappi
 @contextmanager
 def _scene(case: Case, folder: Path, seed: int) -> Iterator[Scene]:
     """A whole cluster with a snapshot. Everything is gone afterwards but the files."""
-    settings, chance = laid_over(QUICK, case.settings), random.Random(seed)
+    settings, chance = laid_over(recovery.QUICK, case.settings), random.Random(seed)
     files = folder.resolve() / "tls"
     if case.tls is Tls.FILES:
         settings = laid_over(settings, Certificates.settings(files))
@@ -121,7 +112,7 @@ def _scene(case: Case, folder: Path, seed: int) -> Iterator[Scene]:
         if case.tls is Tls.CA:
             lab.tls = issued(lab, files)
         wait_whole(lab, case.size)
-        wait_snapshot(lab, 1)
+        recovery.wait_snapshot(lab, 1)
         yield scene
 
 
@@ -139,7 +130,7 @@ def _run(case: Case, scene: Scene, seed: int) -> Result:
     verdict = judge(history, case.loss, scene.snapshot_revision)
     trouble += [*verdict.violations, *_lineage_trouble(case, lab, history, verdict.lost)]
     trouble += [f"outside judge: {each}" for each in outside.violations(ledger, case.loss, scene.snapshot_revision)]
-    return replace(_result(case, seed, trouble, verdict, len(generations(lab)) - 1), history=history)
+    return replace(_result(case, seed, trouble, verdict, len(recovery.generations(lab)) - 1), history=history)
 
 
 def _under_load(case: Case, scene: Scene, watchers: Watchers) -> list[str]:
@@ -201,7 +192,7 @@ def _host(endpoint: str) -> str:
 
 def _lineage_trouble(case: Case, lab: Lab, history: History, lost: tuple[Write, ...]) -> Iterator[str]:
     """Check that only formed generations answered, their number is allowed, and no source had a lost write."""
-    born = generations(lab)
+    born = recovery.generations(lab)
     if born != list(range(1, len(born) + 1)):
         yield f"the generations are {born}"
     if (case.generation is Next.NEVER and len(born) > 1) or (case.generation is Next.MUST and len(born) == 1):
@@ -209,7 +200,7 @@ def _lineage_trouble(case: Case, lab: Lab, history: History, lost: tuple[Write, 
     formed = set()
     for number in born:
         try:
-            formed.add(int(document(lab, formed_key(number))["cluster_id"], 16))
+            formed.add(int(recovery.document(lab, recovery.formed_key(number))["cluster_id"], 16))
         except lab.aws("s3").exceptions.NoSuchKey:
             yield f"generation {number} never formed"
     unformed = {each.lineage for each in history.answered} - formed
@@ -224,16 +215,16 @@ def _lineage_trouble(case: Case, lab: Lab, history: History, lost: tuple[Write, 
 
 def _held_by_the_survivor(case: Case, lab: Lab, generation: int, lost: tuple[Write, ...]) -> Iterator[str]:
     """What the survivor's own disk held must not be among the lost."""
-    seed = document(lab, record_key(generation))["seed"] or {}
+    seed = recovery.document(lab, recovery.record_key(generation))["seed"] or {}
     source = seed.get("source", "")
     kind, _, instance = source.partition(" ")
-    if kind != "survivor" and case.loss is Loss.BEST_DISK and document(lab, seed["manifest"]).get("replayed"):
+    if kind != "survivor" and case.loss is Loss.BEST_DISK and recovery.document(lab, seed["manifest"]).get("replayed"):
         instance = next(each.id for each in lab.instances() if quarantined(each))  # the archive was ahead of it
     elif kind != "survivor":
         if case.loss is Loss.BEST_DISK:
             yield f"generation {generation} was made of: {source}, although a disk was left"
         return
-    on_disk = keys_on_disk(set_aside(lab.instance(instance), generation - 1))
+    on_disk = recovery.keys_on_disk(recovery.set_aside(lab.instance(instance), generation - 1))
     held = [each for each in lost if each.key in on_disk]
     if held:
         yield f"lost although the survivor's disk held them ({len(held)}): {held[:3]}"

@@ -21,22 +21,8 @@ from agent.model.round import Round
 from agent.telemetry import descriptions
 from agent.telemetry.recovery import judge
 from agent.wiring.status_client import refuse_if_busy
-from tests.kit.examples.cluster import (
-    NOW,
-    A,
-    B,
-    C,
-    D,
-    E,
-    Example,
-    a_healthy_three,
-    a_lost_three,
-    a_snapshot,
-    data_report,
-    empty_report,
-    fresh,
-    snapshot_name,
-)
+from tests.kit.examples import cluster
+from tests.kit.examples.cluster import NOW, A, B, C, D, E, Example
 from tests.kit.examples.memories import memory_with
 
 HOURS_AGO = NOW - timedelta(hours=2)
@@ -49,21 +35,21 @@ def seen(example: Example) -> Round:
 
 
 def planned(*reports: Report, example: Example | None = None) -> Round:
-    example = example or a_lost_three(A)
-    second = seen(example.seeing(reports=fresh(*reports)))
+    example = example or cluster.a_lost_three(A)
+    second = seen(example.seeing(reports=cluster.fresh(*reports)))
     seeded = memory_with(example.memory, no_quorum_since=NOW - timedelta(days=1), leaderless_since=None)
     return with_reported_leader_loss(second, seeded, example.policy)
 
 
-OURS = data_report(A, B, C, leaderless_since=HOURS_AGO)
+OURS = cluster.data_report(A, B, C, leaderless_since=HOURS_AGO)
 
 
 def lines(played: Round, *, verbose: bool = True) -> list[str]:
-    return list(plan_lines(played, a_lost_three(A).policy, verbose=verbose))
+    return list(plan_lines(played, cluster.a_lost_three(A).policy, verbose=verbose))
 
 
 def test_the_decision_comes_first_and_the_evidence_only_on_request() -> None:
-    played = seen(a_healthy_three().seeing(fleet=Unknown(UnknownReason.TIMEOUT, "EC2 is slow")))
+    played = seen(cluster.a_healthy_three().seeing(fleet=Unknown(UnknownReason.TIMEOUT, "EC2 is slow")))
     brief = lines(played, verbose=False)
     assert brief == [
         "          decision  no action is needed",
@@ -76,20 +62,20 @@ def test_the_decision_comes_first_and_the_evidence_only_on_request() -> None:
 
 
 def test_the_loss_is_dated_by_the_local_report() -> None:
-    played = planned(OURS, empty_report(D, leaderless_since=NOW - timedelta(hours=9)))
+    played = planned(OURS, cluster.empty_report(D, leaderless_since=NOW - timedelta(hours=9)))
     assert (played.memory.cluster.no_quorum_since, played.memory.recovery.leaderless_since) == (HOURS_AGO, HOURS_AGO)
     assert "this began at 2026-01-01T10:00:00Z" in played.decided.because
 
 
 def test_without_a_local_report_the_earliest_counts() -> None:
-    played = planned(empty_report(D, leaderless_since=HOURS_AGO), empty_report(E))
+    played = planned(cluster.empty_report(D, leaderless_since=HOURS_AGO), cluster.empty_report(E))
     assert played.memory.cluster.no_quorum_since == HOURS_AGO
     assert planned().memory.cluster.no_quorum_since == NOW, "without reports it starts now"
 
 
 def test_a_round_with_a_quorum_is_unchanged() -> None:
-    healthy = seen(a_healthy_three())
-    assert with_reported_leader_loss(healthy, Memory(), a_healthy_three().policy) is healthy
+    healthy = seen(cluster.a_healthy_three())
+    assert with_reported_leader_loss(healthy, Memory(), cluster.a_healthy_three().policy) is healthy
 
 
 def test_the_blockers_are_one_a_line() -> None:
@@ -105,25 +91,25 @@ def test_the_blockers_are_one_a_line() -> None:
 
 
 def test_a_proven_loss_is_shown_with_its_rule() -> None:
-    found = lines(planned(OURS, empty_report(D), empty_report(E)))
+    found = lines(planned(OURS, cluster.empty_report(D), cluster.empty_report(E)))
     assert "              loss  proven: the cluster can never have a leader again" in found
     assert not any("recovery waits" in each for each in found)
     assert any("decision  begin a task" in each for each in found)
 
 
 def test_with_a_quorum_recovery_is_not_mentioned() -> None:
-    found = lines(seen(a_healthy_three()))
+    found = lines(seen(cluster.a_healthy_three()))
     assert not any("loss" in each or "recovery" in each for each in found)
 
 
 def test_unfinished_snapshots_are_not_counted_as_sound() -> None:
-    example = a_lost_three(A).seeing(snapshots=(a_snapshot(committed=False),))
+    example = cluster.a_lost_three(A).seeing(snapshots=(cluster.a_snapshot(committed=False),))
     assert "         snapshots  0 of 1 are sound" in lines(seen(example))
     assert "         snapshots  []" in lines(seen(example.seeing(snapshots=(), reports=())))
 
 
 def test_a_safety_checks_rejection_is_shown() -> None:
-    played = replace(seen(a_healthy_three()), objections=("no quorum is left",))
+    played = replace(seen(cluster.a_healthy_three()), objections=("no quorum is left",))
     assert "          rejected  no quorum is left" in lines(played)
 
 
@@ -132,14 +118,14 @@ def test_a_safety_checks_rejection_is_shown() -> None:
 
 def test_status_shows_the_blockers_and_the_time_of_the_loss() -> None:
     played = planned(OURS)
-    found = list(status_lines(descriptions.round_status(played, judge(played, a_lost_three(A).policy))))
+    found = list(status_lines(descriptions.round_status(played, judge(played, cluster.a_lost_three(A).policy))))
     assert f"    recovery waits  {D}: EC2 says running, and it has not reported" in found
     assert "   no quorum since  2026-01-01T10:00:00+00:00" in found
 
 
 def test_status_shows_the_hint_the_work_and_what_is_unknown() -> None:
-    running = TaskRunning(RestoreTest(snapshot_name()), NOW, 5_000_000)
-    example = a_healthy_three().seeing(work=running, fleet=Unknown(UnknownReason.TIMEOUT))
+    running = TaskRunning(RestoreTest(cluster.snapshot_name()), NOW, 5_000_000)
+    example = cluster.a_healthy_three().seeing(work=running, fleet=Unknown(UnknownReason.TIMEOUT))
     status = descriptions.round_status(seen(example), None)
     status["decision"]["details"] = {"hint": "look"}
     found = list(status_lines(status))
@@ -157,7 +143,7 @@ def test_status_before_the_first_round() -> None:
 
 
 def test_an_ended_task_is_shown_with_its_outcome() -> None:
-    ended = TaskEnded(RestoreTest(snapshot_name()), NOW, NOW)
+    ended = TaskEnded(RestoreTest(cluster.snapshot_name()), NOW, NOW)
     assert descriptions.work(ended)["outcome"] == "done"
     assert descriptions.work(ended)["task"] == "Drill"
 
@@ -170,10 +156,12 @@ def test_a_command_that_would_disturb_the_agent_is_refused() -> None:
 
 
 def test_a_hold_is_shown_above_the_decision() -> None:
-    held = seen(a_healthy_three().remembering(hold=Hold("anna", "we move the volumes", NOW)))
+    held = seen(cluster.a_healthy_three().remembering(hold=Hold("anna", "we move the volumes", NOW)))
     assert "              HELD  held by anna since 2026-01-01T12:00:00Z: we move the volumes" in lines(held)
     told = descriptions.round_status(held, None)
     assert "              HELD  by anna: we move the volumes" in list(status_lines(told))
-    assert not any("HELD" in each for each in status_lines(descriptions.round_status(seen(a_healthy_three()), None)))
-    unread = seen(a_healthy_three().remembering(hold=Unknown(UnknownReason.TIMEOUT, "no answer")))
+    assert not any(
+        "HELD" in each for each in status_lines(descriptions.round_status(seen(cluster.a_healthy_three()), None))
+    )
+    unread = seen(cluster.a_healthy_three().remembering(hold=Unknown(UnknownReason.TIMEOUT, "no answer")))
     assert descriptions.round_status(unread, None)["hold"]["unknown"]["why"] == "timeout"

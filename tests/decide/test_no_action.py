@@ -6,25 +6,8 @@ from agent.decide.no_action import do_nothing
 from agent.decide.table import build_situation
 from agent.model.aws.fleet import InstanceState
 from agent.model.decision.actions import NoAction
-from tests.kit.examples.cluster import (
-    A_MINUTE_AGO,
-    LONG_AGO,
-    MEMBERS,
-    TIMEOUT,
-    A,
-    B,
-    C,
-    D,
-    Example,
-    a_healthy_three,
-    answers,
-    fleet,
-    instance,
-    learner,
-    membership,
-    voter,
-    with_member_down,
-)
+from tests.kit.examples import cluster
+from tests.kit.examples.cluster import MEMBERS, TIMEOUT, A, B, C, D, Example
 
 
 def reason(example: Example) -> str:
@@ -36,12 +19,17 @@ def reason(example: Example) -> str:
 
 
 def down(state: InstanceState) -> Example:
-    return with_member_down(a_healthy_three(), C, state).remembering(silent_since={MEMBERS[C]: A_MINUTE_AGO})
+    return cluster.with_member_down(cluster.a_healthy_three(), C, state).remembering(
+        silent_since={MEMBERS[C]: cluster.A_MINUTE_AGO}
+    )
 
 
 def test_a_healthy_cluster() -> None:
-    assert reason(a_healthy_three()) == "a quorum answers (2 of 3 voters needed)"
-    assert reason(a_healthy_three(B).seeing(answers=answers())) == "a quorum answers (2 of 3 voters needed)"
+    assert reason(cluster.a_healthy_three()) == "a quorum answers (2 of 3 voters needed)"
+    assert (
+        reason(cluster.a_healthy_three(B).seeing(answers=cluster.answers()))
+        == "a quorum answers (2 of 3 voters needed)"
+    )
 
 
 def test_a_silent_member_is_named_with_the_reason_why_it_stays() -> None:
@@ -52,19 +40,22 @@ def test_a_silent_member_is_named_with_the_reason_why_it_stays() -> None:
     assert "until the leader's agent can remove it safely (EC2 says terminated)" in reason(
         down(InstanceState.TERMINATED)
     )
-    unlisted = down(InstanceState.RUNNING).seeing(fleet=fleet(instance(A), instance(B)))
+    unlisted = down(InstanceState.RUNNING).seeing(fleet=cluster.fleet(cluster.instance(A), cluster.instance(B)))
     assert "EC2 does not list it, which is no proof yet" in reason(unlisted)
 
 
 def test_a_listing_from_before_the_silence_does_not_explain_it() -> None:
     unread = down(InstanceState.STOPPED).seeing(fleet=TIMEOUT)
-    for example in (unread.remembering(fleet_read_at=LONG_AGO), unread.remembering(fleet=None, fleet_read_at=None)):
+    for example in (
+        unread.remembering(fleet_read_at=cluster.LONG_AGO),
+        unread.remembering(fleet=None, fleet_read_at=None),
+    ):
         assert "until its instance is terminated; " in reason(example)
 
 
 def test_a_silent_learner_is_not_counted_as_a_voter() -> None:
-    four = membership(voter(A), voter(B), voter(C), learner(D))
-    example = a_healthy_three()
-    example = replace(example, o=replace(example.o, membership=four, answers=answers(A, B, C, silent=(D,))))
+    four = cluster.membership(cluster.voter(A), cluster.voter(B), cluster.voter(C), cluster.learner(D))
+    example = cluster.a_healthy_three()
+    example = replace(example, o=replace(example.o, membership=four, answers=cluster.answers(A, B, C, silent=(D,))))
     assert "i-d (d) is silent, and stays until this learner has made no progress" in reason(example)
     assert reason(example).endswith("; 3 of 3 voters answer (2 needed)")

@@ -18,35 +18,8 @@ from agent.model.faults import Unavailable
 from agent.model.host.disk import Data, Disk, EtcdStopped, Stage
 from agent.model.ids import InstanceId
 from agent.model.known import NOT_ASKED, Unknown, UnknownReason
-from tests.kit.examples.cluster import (
-    LONG_AGO,
-    NOW,
-    TIMEOUT,
-    A,
-    B,
-    C,
-    D,
-    Example,
-    a_healthy_three,
-    a_learner,
-    a_lost_three,
-    a_moved_member,
-    a_new_instance,
-    a_snapshot,
-    a_stopped_member,
-    answers,
-    before_the_first_generation,
-    fleet,
-    identity,
-    instance,
-    manifest,
-    membership,
-    next_record,
-    record,
-    snapshot_name,
-    status,
-    voter,
-)
+from tests.kit.examples import cluster
+from tests.kit.examples.cluster import NOW, TIMEOUT, A, B, C, D, Example
 from tests.kit.examples.memories import memory_with
 
 
@@ -61,27 +34,27 @@ def asked(example: Example, seconds_ago: float | None = 0.0) -> frozenset[Reads]
 
 
 def test_the_lifecycle_state_is_read_every_few_seconds_and_without_data_in_every_round() -> None:
-    for example, every in ((a_healthy_three(seen_by=B), 3), (a_new_instance(), 0.25)):
+    for example, every in ((cluster.a_healthy_three(seen_by=B), 3), (cluster.a_new_instance(), 0.25)):
         for seconds, due in ((every - 0.1, False), (every, True)):
             memory = memory_with(example.memory, asked_at={Reads.LIFECYCLE: NOW - timedelta(seconds=seconds)})
             assert (Reads.LIFECYCLE in facts_to_read(example.o, memory, example.policy)) is due
 
 
-FOLLOWER = a_healthy_three(seen_by=B)
-ONE_SILENT = a_healthy_three().seeing(answers=answers(A, B, silent=(C,)))
-FULL = replace(status(A), errors=("etcdserver: no space", "memberID:255 alarm:NOSPACE"))
+FOLLOWER = cluster.a_healthy_three(seen_by=B)
+ONE_SILENT = cluster.a_healthy_three().seeing(answers=cluster.answers(A, B, silent=(C,)))
+FULL = replace(cluster.status(A), errors=("etcdserver: no space", "memberID:255 alarm:NOSPACE"))
 INTERVALS = {
     "follower": (FOLLOWER, 300, Reads.HEAD),
     "follower that has never read the fleet": (FOLLOWER.remembering(fleet=None), 15, Reads.FLEET),
     "follower whose launching hook may wait": (FOLLOWER.remembering(launching_since=NOW), 15, Reads.FLEET),
-    "leader": (a_healthy_three(), 60, Reads.FLEET),
+    "leader": (cluster.a_healthy_three(), 60, Reads.FLEET),
     "a member just went silent": (ONE_SILENT, 2, Reads.FLEET),
     "a member is silent for an hour": (
-        ONE_SILENT.remembering(silent_since={voter(C).id: NOW - timedelta(hours=1)}),
+        ONE_SILENT.remembering(silent_since={cluster.voter(C).id: NOW - timedelta(hours=1)}),
         15,
         Reads.FLEET,
     ),
-    "full database": (a_healthy_three().seeing(local=FULL), 5, Reads.ALARMS),
+    "full database": (cluster.a_healthy_three().seeing(local=FULL), 5, Reads.ALARMS),
 }
 
 
@@ -92,7 +65,7 @@ def test_the_interval_of_a_read(example: Example, seconds: int, read: Reads) -> 
 
 
 def test_a_follower_reads_no_alarms() -> None:
-    assert Reads.ALARMS not in asked(FOLLOWER.seeing(local=replace(FULL, member_id=status(B).member_id)), 5)
+    assert Reads.ALARMS not in asked(FOLLOWER.seeing(local=replace(FULL, member_id=cluster.status(B).member_id)), 5)
 
 
 def test_a_terminating_instance_reads_the_fleet_and_the_other_members() -> None:
@@ -100,77 +73,80 @@ def test_a_terminating_instance_reads_the_fleet_and_the_other_members() -> None:
 
 
 def test_the_first_round_reads_all_that_is_not_in_memory() -> None:
-    first = a_healthy_three().remembering(bucket_verdict=None, head=None, snapshots=None, hold=NOT_ASKED)
+    first = cluster.a_healthy_three().remembering(bucket_verdict=None, head=None, snapshots=None, hold=NOT_ASKED)
     remote = {Reads.HEAD, Reads.BUCKET, Reads.FLEET, Reads.SNAPSHOTS, Reads.HOLD, Reads.FOREIGN, Reads.VOLUMES}
     assert asked(first, None) == remote
 
 
 def test_client_ports_are_probed_only_before_the_first_generation() -> None:
-    assembling = before_the_first_generation()
+    assembling = cluster.before_the_first_generation()
     assert Reads.LISTENING in asked(assembling, 0)
     assert Reads.LISTENING not in asked(assembling.remembering(no_generation_since=None), None)
-    assert Reads.LISTENING not in asked(assembling.seeing(disk=Disk(identity(A), Data.PRESENT)), 0)
+    assert Reads.LISTENING not in asked(assembling.seeing(disk=Disk(cluster.identity(A), Data.PRESENT)), 0)
 
 
 def test_the_bucket_is_checked_only_once() -> None:
-    assert Reads.BUCKET not in asked(a_new_instance(), None)
-    assert Reads.BUCKET in asked(a_new_instance().remembering(bucket_verdict=None), 5)
+    assert Reads.BUCKET not in asked(cluster.a_new_instance(), None)
+    assert Reads.BUCKET in asked(cluster.a_new_instance().remembering(bucket_verdict=None), 5)
 
 
 def test_an_instance_without_data_reads_all_that_it_needs_to_join() -> None:
-    assert asked(a_new_instance().seeing(membership=NOT_ASKED), 3) == {Reads.HEAD, Reads.FLEET, Reads.OTHERS}
-    assert Reads.FLEET in asked(before_the_first_generation(), 3)
+    assert asked(cluster.a_new_instance().seeing(membership=NOT_ASKED), 3) == {Reads.HEAD, Reads.FLEET, Reads.OTHERS}
+    assert Reads.FLEET in asked(cluster.before_the_first_generation(), 3)
 
 
 def test_a_member_that_restarts_in_place_needs_nothing_of_ec2() -> None:
-    assert Reads.FLEET not in asked(a_stopped_member(), None)
+    assert Reads.FLEET not in asked(cluster.a_stopped_member(), None)
 
 
 @pytest.mark.parametrize("why", ["moved", "ends early", "learns", "unread", "unsigned"])
 def test_any_other_start_reads_the_fleet(why: str) -> None:
     """If a member was removed and all the others have moved, only EC2 knows their addresses."""
     example = {
-        "moved": a_moved_member(),
-        "ends early": a_stopped_member().remembering(quick_exits=1),
-        "learns": a_learner().seeing(membership=NOT_ASKED),
-        "unread": a_stopped_member().seeing(disk=TIMEOUT),
-        "unsigned": a_stopped_member().seeing(disk=Disk(None, Data.EMPTY)),
+        "moved": cluster.a_moved_member(),
+        "ends early": cluster.a_stopped_member().remembering(quick_exits=1),
+        "learns": cluster.a_learner().seeing(membership=NOT_ASKED),
+        "unread": cluster.a_stopped_member().seeing(disk=TIMEOUT),
+        "unsigned": cluster.a_stopped_member().seeing(disk=Disk(None, Data.EMPTY)),
     }[why]
     assert Reads.FLEET in asked(example, 3)
 
 
 class TestTheNewestGeneration:
     def test_an_agent_without_a_quorum_reads_it_every_five_seconds(self) -> None:
-        lost = a_healthy_three(seen_by=B).seeing(membership=TIMEOUT)
+        lost = cluster.a_healthy_three(seen_by=B).seeing(membership=TIMEOUT)
         assert Reads.HEAD not in asked(lost, 4)
         assert Reads.HEAD in asked(lost, 5)
 
     def test_an_agent_without_an_etcd_reads_it_in_every_round(self) -> None:
         """It starts nothing without this read. Its rounds slow down as the wait grows."""
-        waiting = before_the_first_generation().remembering(unsettled_since=NOW - timedelta(minutes=9))
+        waiting = cluster.before_the_first_generation().remembering(unsettled_since=NOW - timedelta(minutes=9))
         assert Reads.HEAD in asked(waiting, 0)
         assert waiting_interval(*waiting.values) == timedelta(seconds=5)
-        assert waiting_interval(*before_the_first_generation().values) == timedelta(milliseconds=250)
+        assert waiting_interval(*cluster.before_the_first_generation().values) == timedelta(milliseconds=250)
 
     def test_an_etcd_that_is_not_yet_a_member_has_it_read_in_every_round(self) -> None:
-        starting = a_healthy_three().seeing(disk=Disk(identity(A, Stage.STARTING), Data.PRESENT), membership=NOT_ASKED)
+        starting = cluster.a_healthy_three().seeing(
+            disk=Disk(cluster.identity(A, Stage.STARTING), Data.PRESENT), membership=NOT_ASKED
+        )
         assert Reads.HEAD in asked(starting, 0.25)
         assert Reads.HEAD in asked(starting.seeing(disk=TIMEOUT), 0.25)
 
     def test_a_settled_voter_without_a_record_keeps_reading(self) -> None:
         """The bucket was emptied, or has not answered since this agent started."""
-        assert Reads.HEAD in asked(a_healthy_three(seen_by=B).remembering(head=None, formed=None), 5)
+        assert Reads.HEAD in asked(cluster.a_healthy_three(seen_by=B).remembering(head=None, formed=None), 5)
 
     def test_a_settled_voter_without_formed_json_keeps_reading(self) -> None:
-        assert Reads.HEAD in asked(a_healthy_three(seen_by=B).remembering(formed=None), 5)
+        assert Reads.HEAD in asked(cluster.a_healthy_three(seen_by=B).remembering(formed=None), 5)
 
 
 class TestAStandbyLearner:
     standby = (
-        a_learner()
+        cluster.a_learner()
         .seeing(fleet=NOT_ASKED, membership=NOT_ASKED)
         .remembering(
-            membership=membership(voter(A), voter(B), voter(C)), fleet=fleet(*map(instance, (A, B, C, D)), desired=4)
+            membership=cluster.membership(cluster.voter(A), cluster.voter(B), cluster.voter(C)),
+            fleet=cluster.fleet(*map(cluster.instance, (A, B, C, D)), desired=4),
         )
     )
 
@@ -191,8 +167,8 @@ class TestAStandbyLearner:
 
 
 def test_other_members_are_read_only_without_a_local_member_list() -> None:
-    assert Reads.OTHERS not in asked(a_healthy_three(seen_by=B), None)
-    leaderless = a_healthy_three(seen_by=B).seeing(local=status(B, leader=None), membership=NOT_ASKED)
+    assert Reads.OTHERS not in asked(cluster.a_healthy_three(seen_by=B), None)
+    leaderless = cluster.a_healthy_three(seen_by=B).seeing(local=cluster.status(B, leader=None), membership=NOT_ASKED)
     assert Reads.OTHERS in asked(leaderless, None)
 
 
@@ -202,12 +178,12 @@ class TestSnapshots:
     @staticmethod
     def listed(minutes_ago: float, seen_by: InstanceId = B, *, read: float = 0, index: int = 850) -> Example:
         """The newest was so old when this agent last listed them, so many minutes ago; raft's index is at 1000."""
-        name = snapshot_name(minutes_ago=minutes_ago)
-        return a_healthy_three(seen_by).remembering(
-            snapshots=(a_snapshot(name),),
+        name = cluster.snapshot_name(minutes_ago=minutes_ago)
+        return cluster.a_healthy_three(seen_by).remembering(
+            snapshots=(cluster.a_snapshot(name),),
             snapshots_read_at=NOW - timedelta(minutes=read),
-            manifest=manifest(name, raft_index=index),
-            behind_since=LONG_AGO,
+            manifest=cluster.manifest(name, raft_index=index),
+            behind_since=cluster.LONG_AGO,
             restore_test_at=NOW,
         )
 
@@ -237,7 +213,7 @@ class TestSnapshots:
 
     @pytest.mark.parametrize("seen_by", [A, B, C])
     def test_all_voters_list_them_until_one_exists(self, seen_by: InstanceId) -> None:
-        none = a_healthy_three(seen_by).remembering(snapshots=(), restore_test_at=NOW)
+        none = cluster.a_healthy_three(seen_by).remembering(snapshots=(), restore_test_at=NOW)
         for example in (
             none,
             none.remembering(snapshots=None, snapshots_read_at=None),
@@ -247,26 +223,28 @@ class TestSnapshots:
             assert Reads.SNAPSHOTS not in asked(example, 4)
 
     def test_the_time_of_storage_counts_and_not_the_time_in_the_name(self) -> None:
-        ahead = a_snapshot(snapshot_name(minutes_ago=-4), age_seconds=600.0)
-        just_taken = a_snapshot(snapshot_name(minutes_ago=0))
-        listed = self.listed(600).remembering(manifest=manifest(ahead.name))
+        ahead = cluster.a_snapshot(cluster.snapshot_name(minutes_ago=-4), age_seconds=600.0)
+        just_taken = cluster.a_snapshot(cluster.snapshot_name(minutes_ago=0))
+        listed = self.listed(600).remembering(manifest=cluster.manifest(ahead.name))
         assert Reads.SNAPSHOTS in asked(listed.remembering(snapshots=(ahead,)), 5)
         assert Reads.SNAPSHOTS not in asked(listed.remembering(snapshots=(just_taken, ahead)), 5)
 
     def test_they_are_listed_once_after_a_task(self) -> None:
-        done = TaskEnded(TakeSnapshot(record(A).generation), LONG_AGO, NOW)
+        done = TaskEnded(TakeSnapshot(cluster.record(A).generation), cluster.LONG_AGO, NOW)
         made = self.listed(4, read=1).seeing(work=done)
         assert Reads.SNAPSHOTS in asked(made, 0)
         assert Reads.SNAPSHOTS not in asked(made.remembering(snapshots_read_at=NOW), 0)
 
     def test_nothing_is_listed_while_one_is_taken(self) -> None:
-        busy = self.listed(60).seeing(work=TaskRunning(TakeSnapshot(record(A).generation), NOW))
+        busy = self.listed(60).seeing(work=TaskRunning(TakeSnapshot(cluster.record(A).generation), NOW))
         assert asked(busy, 299) == frozenset()
 
     def test_an_instance_without_a_turn_lists_none(self) -> None:
-        without_us = a_healthy_three(B).seeing(membership=membership(voter(A), voter(C)))
+        without_us = cluster.a_healthy_three(B).seeing(
+            membership=cluster.membership(cluster.voter(A), cluster.voter(C))
+        )
         assert Reads.SNAPSHOTS not in asked(without_us, 9999)
-        assert Reads.SNAPSHOTS not in asked(a_learner(), 9999)
+        assert Reads.SNAPSHOTS not in asked(cluster.a_learner(), 9999)
 
 
 class TestRestoreTests:
@@ -278,7 +256,7 @@ class TestRestoreTests:
             assert asked(example, 4) == frozenset()
 
     def test_it_is_not_read_for_a_day_after_a_test(self) -> None:
-        done = TaskEnded(RestoreTest(snapshot_name()), LONG_AGO, NOW - timedelta(minutes=1))
+        done = TaskEnded(RestoreTest(cluster.snapshot_name()), cluster.LONG_AGO, NOW - timedelta(minutes=1))
         lately = self.due.remembering(restore_test_at=NOW - timedelta(hours=23)).seeing(work=done)
         assert Reads.RESTORE_TEST not in asked(lately.remembering(snapshots_read_at=NOW), 9999)
 
@@ -299,7 +277,7 @@ class TestRestoreTests:
         for example in (
             TestSnapshots.listed(4, C).remembering(restore_test_at=None),
             self.due.remembering(snapshots=()),
-            self.due.seeing(work=TaskRunning(RestoreTest(snapshot_name()), NOW)),
+            self.due.seeing(work=TaskRunning(RestoreTest(cluster.snapshot_name()), NOW)),
             self.due.seeing(local=TIMEOUT),
             unwanted,
         ):
@@ -307,7 +285,7 @@ class TestRestoreTests:
 
 
 class TestALostQuorum:
-    lost = a_lost_three(A).seeing(membership=NOT_ASKED)
+    lost = cluster.a_lost_three(A).seeing(membership=NOT_ASKED)
 
     def test_reports_are_not_read_during_an_election(self) -> None:
         early = self.lost.remembering(no_quorum_since=NOW - timedelta(seconds=4), leaderless_since=NOW)
@@ -334,14 +312,18 @@ class TestALostQuorum:
 
     def test_after_a_proof_all_its_facts_are_read_in_every_round(self) -> None:
         """However long a round takes: between two steps of a rescue the proof is wanted again."""
-        proven = self.lost.remembering(proven_lost=record(A).generation, proven_lost_at=NOW - timedelta(minutes=2))
+        proven = self.lost.remembering(
+            proven_lost=cluster.record(A).generation, proven_lost_at=NOW - timedelta(minutes=2)
+        )
         assert Reads.FLEET in asked(proven, 0)
         assert Reads.FLEET not in asked(proven.remembering(proven_lost_at=NOW - timedelta(minutes=3)), 0)
-        assert Reads.FLEET not in asked(proven.remembering(proven_lost=next_record().generation), 0)
+        assert Reads.FLEET not in asked(proven.remembering(proven_lost=cluster.next_record().generation), 0)
         assert Reads.FLEET not in asked(proven.remembering(head=None), 0)
 
     def test_a_quorum_restores_the_normal_schedule(self) -> None:
-        healed = a_healthy_three().remembering(no_quorum_since=LONG_AGO, leaderless_since=LONG_AGO)
+        healed = cluster.a_healthy_three().remembering(
+            no_quorum_since=cluster.LONG_AGO, leaderless_since=cluster.LONG_AGO
+        )
         assert asked(healed, 59) == frozenset()
 
 
@@ -357,7 +339,7 @@ class Unreachable:
 
 @pytest.mark.parametrize("fact", [fact for fact, row in POLLED.items() if row.read])
 def test_a_failed_read_makes_its_own_fact_unknown(fact: Reads) -> None:
-    example = a_healthy_three(A).with_policy(dns=SimpleNamespace(watched=()))
+    example = cluster.a_healthy_three(A).with_policy(dns=SimpleNamespace(watched=()))
     clients = SimpleNamespace(**{each.name: Unreachable() for each in fields(Clients)})
     found = with_polled_facts(cast("Clients", clients), example.o, frozenset({fact}), example.policy)
     assert isinstance(getattr(found, fact), Unknown)
@@ -366,7 +348,7 @@ def test_a_failed_read_makes_its_own_fact_unknown(fact: Reads) -> None:
 
 
 def test_a_fact_without_a_client_or_a_quorum_is_not_read() -> None:
-    example = a_stopped_member(A).seeing(membership=TIMEOUT)
+    example = cluster.a_stopped_member(A).seeing(membership=TIMEOUT)
     clients = SimpleNamespace(etcd=Unreachable(), dns=None, targets=None)
     reads = frozenset({Reads.ALARMS, Reads.DNS, Reads.TARGETS})
     assert with_polled_facts(cast("Clients", clients), example.o, reads, example.policy) == example.o

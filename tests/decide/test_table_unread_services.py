@@ -13,21 +13,8 @@ from agent.model.hold import Hold
 from agent.model.known import NOT_ASKED, Unknown, UnknownReason
 from agent.model.memory.ec2 import Ec2Memory
 from agent.model.memory.outages import FailedReads, OutageMemory
-from tests.kit.examples.cluster import (
-    NOW,
-    TIMEOUT,
-    A,
-    Example,
-    a_healthy_three,
-    a_new_instance,
-    about_to_join,
-    an_initial_member,
-    for_each,
-    ready_to_claim,
-    ready_to_restore,
-    with_its_claim,
-    with_restored_data,
-)
+from tests.kit.examples import cluster
+from tests.kit.examples.cluster import NOW, TIMEOUT, A, Example
 
 WRONG_CLOCK = Unknown(UnknownReason.OURS, "AuthFailure (this instance's clock is 10 min ahead of AWS's: set it)")
 
@@ -36,12 +23,12 @@ def refused_by_ec2(example: Example) -> Example:
     return replace(example, memory=replace(example.memory, ec2=Ec2Memory())).seeing(fleet=WRONG_CLOCK).after_round()
 
 
-@for_each(
-    prepares=an_initial_member(),
-    claims=ready_to_claim(),
-    starts=with_its_claim(),
-    fetches=ready_to_restore(),
-    puts_in_place=with_restored_data(),
+@cluster.for_each(
+    prepares=cluster.an_initial_member(),
+    claims=cluster.ready_to_claim(),
+    starts=cluster.with_its_claim(),
+    fetches=cluster.ready_to_restore(),
+    puts_in_place=cluster.with_restored_data(),
 )
 def test_an_initial_member_starts_without_its_tags(example: Example) -> None:
     assert isinstance(example.action, StampIdentity | WriteClaim | StartEtcd | BeginTask | PutInPlace)
@@ -53,10 +40,10 @@ def by_an_operator(example: Example) -> Example:
     return example.seeing(head=head).remembering(head=head)
 
 
-@for_each(
-    a_joining_instance=a_new_instance(),
-    a_learner=about_to_join(),
-    the_record_is_an_operators=by_an_operator(ready_to_claim()),
+@cluster.for_each(
+    a_joining_instance=cluster.a_new_instance(),
+    a_learner=cluster.about_to_join(),
+    the_record_is_an_operators=by_an_operator(cluster.ready_to_claim()),
 )
 def test_any_other_instance_waits_and_names_the_error(example: Example) -> None:
     waiting = refused_by_ec2(example)
@@ -65,7 +52,10 @@ def test_any_other_instance_waits_and_names_the_error(example: Example) -> None:
     assert waiting.checks_against(example.action)
 
 
-@for_each(held=ready_to_claim().seeing(hold=Hold("an operator", "", NOW)), unread=ready_to_claim().seeing(hold=TIMEOUT))
+@cluster.for_each(
+    held=cluster.ready_to_claim().seeing(hold=Hold("an operator", "", NOW)),
+    unread=cluster.ready_to_claim().seeing(hold=TIMEOUT),
+)
 def test_the_hold_in_the_bucket_still_counts(example: Example) -> None:
     assert refused_by_ec2(example.remembering(hold=NOT_ASKED)).decided.action == Wait(Blocker.HOLD)
 
@@ -74,10 +64,10 @@ def test_a_series_of_failed_reads_ends_with_an_answer_or_a_long_gap() -> None:
     failing = OutageMemory(ec2=FailedReads(NOW - timedelta(hours=1), NOW, TIMEOUT))
 
     def after(seconds: float, fleet: object) -> FailedReads | None:
-        return failing.after(a_healthy_three(A).seeing(now=NOW + timedelta(seconds=seconds), fleet=fleet).o).ec2
+        return failing.after(cluster.a_healthy_three(A).seeing(now=NOW + timedelta(seconds=seconds), fleet=fleet).o).ec2
 
     assert after(60, NOT_ASKED) == failing.ec2
     assert after(60, WRONG_CLOCK) == replace(failing.ec2, last_at=NOW + timedelta(seconds=60), why=WRONG_CLOCK)
     assert after(600, TIMEOUT).first_at == NOW + timedelta(seconds=600)
-    assert after(60, a_healthy_three().o.fleet) is None
+    assert after(60, cluster.a_healthy_three().o.fleet) is None
     assert after(60, Unlisted(UnknownReason.FAILED, "a zone is impaired")) is None

@@ -6,16 +6,8 @@ from pathlib import Path
 
 import pytest
 
+from tests.kit.lab import harness
 from tests.kit.lab.fixtures import MakeLab
-from tests.kit.lab.harness import (
-    etcd_processes,
-    summary_of,
-    the_leader,
-    tracebacks,
-    wait_removed,
-    wait_until,
-    wait_whole,
-)
 from tests.kit.lab.mixed_fleet import Versions, runs_this_checkout
 from tests.kit.lab.recovery import QUICK, terminate_together, wait_recovered, wait_snapshot
 from tests.kit.load import Writer
@@ -33,16 +25,16 @@ def versions(release: Release, tmp_path: Path) -> Versions:
 
 def test_upgrade_and_downgrade_one_member_at_a_time_under_load(make_lab: MakeLab, versions: Versions) -> None:
     lab = make_lab(**versions.lab, settings=CALM)
-    members = wait_whole(lab, 3, 120)
-    processes = etcd_processes(lab)
+    members = harness.wait_whole(lab, 3, 120)
+    processes = harness.etcd_processes(lab)
     with Writer(lab, timeout_s=10.0) as writer:
         for code in (CHECKOUT, versions.released):
             for instance in lab.instances():
                 versions.switch(lab, instance, code)
-    assert (wait_whole(lab, 3), etcd_processes(lab)) == (members, processes)
+    assert (harness.wait_whole(lab, 3), harness.etcd_processes(lab)) == (members, processes)
     assert writer.failed == []
     writer.assert_nothing_lost()
-    assert tracebacks(lab.folder.rglob("agent.log")) == []
+    assert harness.tracebacks(lab.folder.rglob("agent.log")) == []
 
 
 @pytest.mark.parametrize("survivor_is_new", [True, False], ids=["new survivor", "old survivor"])
@@ -50,8 +42,8 @@ def test_a_mixed_fleet_replaces_a_member_and_recovers(
     make_lab: MakeLab, release: Release, versions: Versions, survivor_is_new: bool
 ) -> None:
     lab = make_lab(**versions.lab, settings=QUICK)
-    wait_whole(lab, 3, 120)
-    survivor = the_leader(lab)
+    harness.wait_whole(lab, 3, 120)
+    survivor = harness.the_leader(lab)
     if survivor_is_new:
         versions.switch(lab, survivor, CHECKOUT)
     else:
@@ -59,22 +51,22 @@ def test_a_mixed_fleet_replaces_a_member_and_recovers(
     with Writer(lab, timeout_s=10.0) as writer:
         replaced = next(each for each in lab.instances() if each.id != survivor.id)
         terminate_together(lab, replaced)
-        wait_removed(lab, replaced)
-        wait_whole(lab, 3, 120)
+        harness.wait_removed(lab, replaced)
+        harness.wait_whole(lab, 3, 120)
     wait_snapshot(lab, 1)
     assert writer.acknowledged
     new = next(filter(runs_this_checkout, lab.instances()))
     released = "running" if release.shares_its_view else "older"
 
     def is_summarised() -> bool:
-        summary = summary_of(new)
+        summary = harness.summary_of(new)
         agents = sorted(each["agent"] for each in summary.get("members", ()))
         return agents == [released, released, "running"] and summary["health"] == "healthy"
 
-    wait_until(is_summarised, 120, "the new agent to show the older ones in a healthy cluster")
+    harness.wait_until(is_summarised, 120, "the new agent to show the older ones in a healthy cluster")
     terminate_together(lab, *(each for each in lab.instances() if each.id != survivor.id))
     assert survivor.id in wait_recovered(lab, 2)["founders"]
     for each in lab.instances():
         assert runs_this_checkout(each) == ((each.id == survivor.id) == survivor_is_new)
     writer.assert_nothing_lost()
-    assert tracebacks(lab.folder.rglob("agent.log")) == []
+    assert harness.tracebacks(lab.folder.rglob("agent.log")) == []

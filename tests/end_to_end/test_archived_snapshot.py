@@ -12,33 +12,20 @@ from typing import Any
 import pytest
 
 from agent.lab.client import Lab
+from tests.kit.lab import recovery
 from tests.kit.lab.evidence import Document, events
 from tests.kit.lab.fixtures import MakeLab
 from tests.kit.lab.harness import statuses, wait_until, wait_whole
 from tests.kit.lab.log_archive import SETTINGS, archiving_lab, kill_at_once, write_and_archive
-from tests.kit.lab.recovery import (
-    QUICK,
-    count_keys,
-    generations,
-    hash_kv,
-    head,
-    keys,
-    manifests,
-    root,
-    terminate_together,
-    wait_all_writes_saved,
-    wait_formed,
-    wait_recovered,
-)
 from tests.kit.lab.shell import type_on
 from tests.kit.load import under_load
 from tests.kit.manual.pages import Block
 
 pytestmark = [pytest.mark.lab, pytest.mark.timeout(900)]
 AS_TAKEN: dict[str, Any] = {
-    **QUICK,
-    "timing": {**QUICK["timing"], "leaderless_grace": "20s", "report_max_age": "20s"},  # for a busy machine
-    "snapshots": {**QUICK["snapshots"], "bump_revision": 0},
+    **recovery.QUICK,
+    "timing": {**recovery.QUICK["timing"], "leaderless_grace": "20s", "report_max_age": "20s"},  # for a busy machine
+    "snapshots": {**recovery.QUICK["snapshots"], "bump_revision": 0},
 }
 LONG_S = 240.0
 
@@ -46,21 +33,21 @@ LONG_S = 240.0
 @pytest.fixture
 def archived(fleet: Lab) -> Iterator[tuple[Lab, Document, Document]]:
     """A fleet without data, the manifest of its archived newest snapshot, and that of the one before."""
-    generation = head(fleet)
+    generation = recovery.head(fleet)
     fleet.change(settings=AS_TAKEN)
     with fleet.refusing("slow-restores"):
         for _ in range(2):
             with under_load(fleet) as load:
                 load.grows()
-            wait_all_writes_saved(fleet, generation)
-        terminate_together(fleet, *fleet.instances())
-        older, newest = manifests(fleet, generation)[-2:]
-        bucket, prefix = root(fleet)
+            recovery.wait_all_writes_saved(fleet, generation)
+        recovery.terminate_together(fleet, *fleet.instances())
+        older, newest = recovery.manifests(fleet, generation)[-2:]
+        bucket, prefix = recovery.root(fleet)
         for suffix in (".db.zst", ".json"):
             where = {"Bucket": bucket, "Key": f"{prefix}{newest['snapshot']}{suffix}"}
             fleet.aws("s3").copy_object(**where, CopySource=where, StorageClass="GLACIER")
         yield fleet, newest, older
-    fleet.change(settings=QUICK)
+    fleet.change(settings=recovery.QUICK)
 
 
 def hints(lab: Lab) -> list[str]:
@@ -70,7 +57,7 @@ def hints(lab: Lab) -> list[str]:
 
 def wait_named(lab: Lab, snapshot: Document) -> str:
     """Wait for the hint that names both objects of the snapshot, and return its commands."""
-    objects = [f"{root(lab)[1]}{snapshot['snapshot']}{suffix}" for suffix in (".db.zst", ".json")]
+    objects = [f"{recovery.root(lab)[1]}{snapshot['snapshot']}{suffix}" for suffix in (".db.zst", ".json")]
 
     def named() -> list[str]:
         return [each for each in hints(lab) if all(f"--key {key} " in each for key in objects)]
@@ -80,16 +67,16 @@ def wait_named(lab: Lab, snapshot: Document) -> str:
 
 
 def recovered(lab: Lab, generation: int) -> Document:
-    wait_formed(lab, generation, LONG_S)
+    recovery.wait_formed(lab, generation, LONG_S)
     wait_whole(lab, 3, LONG_S)
-    return wait_recovered(lab, generation)
+    return recovery.wait_recovered(lab, generation)
 
 
 def holds_exactly(lab: Lab, snapshot: Document) -> None:
     was, revision = snapshot["fingerprint"], snapshot["revision"]
     assert {each.revision for each in statuses(lab).values()} == {revision}
-    assert hash_kv(lab, revision) == {(was["hash_kv"], was["compact_revision"])}
-    assert {count_keys(each, revision) for each in lab.addresses()} == {was["key_count"]}
+    assert recovery.hash_kv(lab, revision) == {(was["hash_kv"], was["compact_revision"])}
+    assert {recovery.count_keys(each, revision) for each in lab.addresses()} == {was["key_count"]}
 
 
 @pytest.mark.long
@@ -97,9 +84,9 @@ def test_recovery_waits_for_the_restore_commands_that_the_agents_print(
     archived: tuple[Lab, Document, Document],
 ) -> None:
     lab, newest, _ = archived
-    before = generations(lab)
+    before = recovery.generations(lab)
     commands = wait_named(lab, newest).split(" && ")
-    assert generations(lab) == before, "an older snapshot was restored"
+    assert recovery.generations(lab) == before, "an older snapshot was restored"
     for command in commands:  # the call that the AWS CLI would make
         words = shlex.split(command)
         assert words[:3] == ["aws", "s3api", "restore-object"]
@@ -113,11 +100,14 @@ def test_recovery_waits_for_the_restore_commands_that_the_agents_print(
 
 @pytest.mark.long
 def test_the_log_archive_outlasts_glacier_if_the_operator_runs_the_printed_commands(make_lab: MakeLab) -> None:
-    lab = archiving_lab(make_lab, settings={**QUICK, "snapshots": SETTINGS["snapshots"]})
+    lab = archiving_lab(make_lab, settings={**recovery.QUICK, "snapshots": SETTINGS["snapshots"]})
     load = write_and_archive(lab, chunks=3)
     kill_at_once(lab, *lab.instances())
-    bucket, prefix = root(lab)
-    for key in (*(each for each in keys(lab, "snapshots/") if each.endswith(".zst")), *keys(lab, "log/")):
+    bucket, prefix = recovery.root(lab)
+    for key in (
+        *(each for each in recovery.keys(lab, "snapshots/") if each.endswith(".zst")),
+        *recovery.keys(lab, "log/"),
+    ):
         where = {"Bucket": bucket, "Key": prefix + key}
         lab.aws("s3").copy_object(**where, CopySource=where, StorageClass="GLACIER")
 
@@ -129,7 +119,7 @@ def test_the_log_archive_outlasts_glacier_if_the_operator_runs_the_printed_comma
 
     for start in ("aws s3api restore-object", "aws s3api list-objects-v2"):
         wait_until(partial(printed, start), LONG_S, f"an alert with `{start}`")
-        assert generations(lab) == [1]
+        assert recovery.generations(lab) == [1]
         type_on(lab, lab.instances()[0].id, Block("the alert", printed(start)[-1]))
-    assert "passed_over" not in wait_recovered(lab, 2)["cause"]["evidence"]
+    assert "passed_over" not in recovery.wait_recovered(lab, 2)["cause"]["evidence"]
     assert load.missing_tail() == []

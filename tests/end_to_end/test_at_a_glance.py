@@ -18,20 +18,9 @@ import pytest
 from playwright.sync_api import Browser, Page, sync_playwright
 
 from agent.lab.client import Instance, Lab
-from tests.kit.lab import commands
+from tests.kit.lab import commands, recovery
 from tests.kit.lab.fixtures import MakeLab
 from tests.kit.lab.harness import HTTP_PORT, all_ready, fetch, metrics, stop_agent, summary_of, wait_until, wait_whole
-from tests.kit.lab.recovery import (
-    PACE,
-    QUICK,
-    environment_of,
-    on_machine,
-    record_key,
-    roles,
-    terminate_together,
-    wait_recovered,
-    wait_snapshot,
-)
 
 pytestmark = pytest.mark.lab
 
@@ -139,7 +128,7 @@ def all_agree(lab: Lab, browser: Browser, asked: Instance, health: str, verdict:
         print("verdicts:", [each.get("verdict") for each in summaries])  # noqa: T201 - shown if the wait fails
         if not all(each and each["health"] == health and re.match(verdict, each["verdict"]) for each in summaries):
             return None
-        done = on_machine(lab, asked, "status", "--check")
+        done = recovery.on_machine(lab, asked, "status", "--check")
         with opened(browser, asked) as page:
             told, *others = in_terminal(done.stdout), on_page(page), *map(in_json, summaries)
         numbers, expected = (
@@ -176,14 +165,14 @@ def check_layout(page: Page, name: str) -> None:
 
 
 def test_healthy(fleet: Lab, browser: Browser) -> None:
-    told = all_agree(fleet, browser, roles(fleet).one, "healthy", "Healthy: 3 of 3 voters answer", "healthy")
+    told = all_agree(fleet, browser, recovery.roles(fleet).one, "healthy", "Healthy: 3 of 3 voters answer", "healthy")
     assert (told.todo, told.voters) == ("Nothing to do.", (3, 3, 3))
     assert sorted(row[3] for row in told.members) == ["leader", "voter", "voter"]
 
 
 @pytest.mark.long
 def test_a_member_is_lost(fleet: Lab, browser: Browser) -> None:
-    cast = roles(fleet)
+    cast = recovery.roles(fleet)
     with opened(browser, cast.one, query="") as page:
         fleet.stop(cast.other.id)
         try:
@@ -201,7 +190,7 @@ def test_a_member_is_lost(fleet: Lab, browser: Browser) -> None:
 
 
 def test_no_quorum(fleet: Lab, browser: Browser) -> None:
-    cast = roles(fleet)
+    cast = recovery.roles(fleet)
     stopped = sorted((cast.leader.id, cast.other.id))
     for each in stopped:
         fleet.stop(each)
@@ -218,33 +207,33 @@ def test_no_quorum(fleet: Lab, browser: Browser) -> None:
 @pytest.mark.long
 def test_recovering(make_lab: MakeLab, browser: Browser) -> None:
     """S3 refuses the next record, so that the recovery lasts. It has its own lab, whose verdict then stays changed."""
-    fleet, generation = make_lab(settings=QUICK, pace=PACE), 2
-    cast = roles(fleet)
-    wait_snapshot(fleet, 1)
-    with fleet.injecting(operation="PutObject", match=record_key(generation), status=500):
-        terminate_together(fleet, cast.leader, cast.other)
+    fleet, generation = make_lab(settings=recovery.QUICK, pace=recovery.PACE), 2
+    cast = recovery.roles(fleet)
+    recovery.wait_snapshot(fleet, 1)
+    with fleet.injecting(operation="PutObject", match=recovery.record_key(generation), status=500):
+        recovery.terminate_together(fleet, cast.leader, cast.other)
         wait_until(lambda: sum(each.powered for each in fleet.instances()) == 3, PATIENCE_S, "the replacements")
         told = all_agree(fleet, browser, cast.one, "no-quorum", "No quorum: recovering", "recovering")
     assert told.todo.startswith("Wait: ")
-    wait_recovered(fleet, generation)
+    recovery.wait_recovered(fleet, generation)
     created = f"generation {generation} was created after the quorum was lost"
     wait_until(lambda: created in str(summary_of(cast.one)["changes"]), PATIENCE_S, "the history to have the recovery")
 
 
 def test_on_hold(fleet: Lab, browser: Browser) -> None:
-    cast = roles(fleet)
-    assert on_machine(fleet, cast.leader, "hold", "on", "--why", "moving the volumes").returncode == 0
+    cast = recovery.roles(fleet)
+    assert recovery.on_machine(fleet, cast.leader, "hold", "on", "--why", "moving the volumes").returncode == 0
     try:
         told = all_agree(fleet, browser, cast.one, "healthy", "Healthy, but on hold by ", "on-hold")
     finally:
-        assert on_machine(fleet, cast.leader, "hold", "off").returncode == 0
+        assert recovery.on_machine(fleet, cast.leader, "hold", "off").returncode == 0
     assert told.held
     assert "hold off" in told.todo
 
 
 @pytest.mark.long
 def test_an_agent_needs_the_operator(fleet: Lab, browser: Browser) -> None:
-    cast = roles(fleet)
+    cast = recovery.roles(fleet)
     identity = cast.other.disk / "identity.json"
     aside = identity.rename(identity.with_suffix(".aside"))
     try:
@@ -257,8 +246,8 @@ def test_an_agent_needs_the_operator(fleet: Lab, browser: Browser) -> None:
 
 @pytest.mark.long
 def test_status_looks_for_itself_while_the_agent_is_down(fleet: Lab) -> None:
-    instance = roles(fleet).one
-    environment = environment_of(instance)
+    instance = recovery.roles(fleet).one
+    environment = recovery.environment_of(instance)
     stop_agent(fleet, instance)
 
     def run(*words: str) -> subprocess.CompletedProcess[str]:

@@ -15,27 +15,8 @@ import pytest
 
 from agent.lab.client import Lab
 from agent.lab.spec import LabSpec
+from tests.kit.lab import harness, observation
 from tests.kit.lab.evidence import events
-from tests.kit.lab.harness import (
-    decision_of,
-    fetch,
-    metrics,
-    passes_readyz,
-    restart_agents,
-    stays,
-    wait_until,
-    wait_whole,
-)
-from tests.kit.lab.observation import (
-    CALM,
-    PATIENT_S,
-    ClusterState,
-    checked_lab,
-    cluster_state,
-    sample,
-    wait_idle,
-    wait_settled,
-)
 from tests.kit.load import Writer
 
 pytestmark = [pytest.mark.lab, pytest.mark.timeout(400)]
@@ -57,16 +38,16 @@ TROUBLES = [each if each == "hangs" else pytest.param(each, marks=pytest.mark.lo
 @pytest.fixture(scope="module")
 def three(tmp_path_factory: pytest.TempPathFactory, etcd_binary: str) -> Iterator[Lab]:
     """Three voters whose agents poll AWS as often as the settings allow."""
-    spec = LabSpec(etcd=etcd_binary, settings=CALM).with_pace(agent_restart_s=0.2)
-    with checked_lab(spec, tmp_path_factory.mktemp("faults") / "lab") as lab:
-        wait_whole(lab, 3)
+    spec = LabSpec(etcd=etcd_binary, settings=observation.CALM).with_pace(agent_restart_s=0.2)
+    with observation.checked_lab(spec, tmp_path_factory.mktemp("faults") / "lab") as lab:
+        harness.wait_whole(lab, 3)
         yield lab
 
 
 @pytest.fixture
 def healthy(three: Lab) -> Iterator[Lab]:
     """The module's three voters, with idle agents. All faults end afterwards."""
-    wait_settled(three, 3)
+    observation.wait_settled(three, 3)
     yield three
     three.clear_faults()
     for instance in three.instances():
@@ -74,16 +55,16 @@ def healthy(three: Lab) -> Iterator[Lab]:
 
 
 @contextmanager
-def nothing_happens_to_etcd(lab: Lab, *, at_rest_afterwards: bool = True) -> Iterator[ClusterState]:
+def nothing_happens_to_etcd(lab: Lab, *, at_rest_afterwards: bool = True) -> Iterator[observation.ClusterState]:
     """Assert that the block changes no member, restarts no etcd and fails no write."""
-    before = cluster_state(lab)
-    with Writer(lab, timeout_s=PATIENT_S) as writer:
+    before = observation.cluster_state(lab)
+    with Writer(lab, timeout_s=observation.PATIENT_S) as writer:
         yield before
-        assert cluster_state(lab) == before
+        assert observation.cluster_state(lab) == before
     lab.clear_faults()
     if at_rest_afterwards:
-        wait_idle(lab)
-    assert cluster_state(lab) == before
+        observation.wait_idle(lab)
+    assert observation.cluster_state(lab) == before
     assert not writer.failed
     assert writer.acknowledged
     writer.assert_nothing_lost()
@@ -91,13 +72,14 @@ def nothing_happens_to_etcd(lab: Lab, *, at_rest_afterwards: bool = True) -> Ite
 
 def wait_met(lab: Lab, service: str, fault: dict[str, Any], ignorance: str, result: str) -> None:
     """Inject a fault until an agent's metrics count it, and for a few more rounds."""
-    calls = sample(lab, "aws_requests_total", service=service, result=result)
-    blind = sample(lab, "unknown_reads_total", door=CLIENT_LABEL[service], ignorance=ignorance)
+    calls = observation.sample(lab, "aws_requests_total", service=service, result=result)
+    blind = observation.sample(lab, "unknown_reads_total", door=CLIENT_LABEL[service], ignorance=ignorance)
     with lab.injecting(service=service, **fault):
-        wait_until(
+        harness.wait_until(
             lambda: (
-                sample(lab, "aws_requests_total", service=service, result=result) > calls
-                and sample(lab, "unknown_reads_total", door=CLIENT_LABEL[service], ignorance=ignorance) > blind
+                observation.sample(lab, "aws_requests_total", service=service, result=result) > calls
+                and observation.sample(lab, "unknown_reads_total", door=CLIENT_LABEL[service], ignorance=ignorance)
+                > blind
             ),
             40,
             f"an agent's metrics say that {service} is {ignorance}",
@@ -130,7 +112,7 @@ def wait_asked(lab: Lab, service: str, operation: str, times: int = 3) -> None:
             >= times
         )
 
-    wait_until(met, 60, f"{times} {operation} with a fault")
+    harness.wait_until(met, 60, f"{times} {operation} with a fault")
 
 
 def test_an_empty_listing_of_instances_is_no_answer(healthy: Lab) -> None:
@@ -141,11 +123,11 @@ def test_an_empty_listing_of_instances_is_no_answer(healthy: Lab) -> None:
 @pytest.mark.long
 def test_an_empty_listing_of_groups_is_no_answer(healthy: Lab) -> None:
     with nothing_happens_to_etcd(healthy):
-        blind = sample(healthy, "unknown_reads_total", door="ec2", ignorance="malformed")
+        blind = observation.sample(healthy, "unknown_reads_total", door="ec2", ignorance="malformed")
         with healthy.injecting(service="autoscaling", empty=True):
             wait_asked(healthy, "autoscaling", "DescribeAutoScalingGroups", 1)
-            wait_until(
-                lambda: sample(healthy, "unknown_reads_total", door="ec2", ignorance="malformed") > blind,
+            harness.wait_until(
+                lambda: observation.sample(healthy, "unknown_reads_total", door="ec2", ignorance="malformed") > blind,
                 10,
                 "a metric says that the groups are unknown",
             )
@@ -161,20 +143,20 @@ def test_an_agent_that_starts_while_a_service_is_down_leaves_etcd_alone(
     service: str, fault: dict[str, Any], healthy: Lab
 ) -> None:
     with nothing_happens_to_etcd(healthy), healthy.injecting(service=service, **fault):
-        restart_agents(healthy)
-        wait_until(
-            lambda: all(decision_of(each) for each in healthy.instances()),
+        harness.restart_agents(healthy)
+        harness.wait_until(
+            lambda: all(harness.decision_of(each) for each in healthy.instances()),
             60,
             "every agent ended a round",
         )
-        assert all((fetch(each, "/livez") or (0,))[0] == 200 for each in healthy.instances())
+        assert all((harness.fetch(each, "/livez") or (0,))[0] == 200 for each in healthy.instances())
 
 
 @pytest.mark.long
 def test_an_empty_listing_of_the_bucket_stops_nothing_and_alerts(healthy: Lab) -> None:
     with nothing_happens_to_etcd(healthy), healthy.injecting(service="s3", empty=True):
-        restart_agents(healthy)
-        wait_until(lambda: sample(healthy, "needs_human") == 3, 60, "every agent to alert")
+        harness.restart_agents(healthy)
+        harness.wait_until(lambda: observation.sample(healthy, "needs_human") == 3, 60, "every agent to alert")
 
 
 @pytest.mark.long
@@ -184,21 +166,25 @@ def test_an_agent_that_starts_without_imds_waits_and_leaves_etcd_alone(fault: st
     with nothing_happens_to_etcd(healthy):
         for instance in healthy.instances():
             healthy.imds_fault(instance.id, fault)
-        stays(
-            lambda: all((metrics(each) or {}).get("etcd_asg_agent_member") == 1 for each in healthy.instances()),
+        harness.stays(
+            lambda: all(
+                (harness.metrics(each) or {}).get("etcd_asg_agent_member") == 1 for each in healthy.instances()
+            ),
             2,
             "agents at work",
         )
-        restart_agents(healthy)
-        wait_until(
-            lambda: sample(healthy, "aws_requests_total", service="imds", result=result) > 3,
+        harness.restart_agents(healthy)
+        harness.wait_until(
+            lambda: observation.sample(healthy, "aws_requests_total", service="imds", result=result) > 3,
             30,
             "IMDS was asked in vain",
         )
-        wait_until(lambda: all(map(passes_readyz, healthy.instances())), 30, "/readyz to pass without IMDS")
+        harness.wait_until(
+            lambda: all(map(harness.passes_readyz, healthy.instances())), 30, "/readyz to pass without IMDS"
+        )
         for instance in healthy.instances():
-            assert (fetch(instance, "/livez") or (0, ""))[0] == 200
-            wait_until(
+            assert (harness.fetch(instance, "/livez") or (0, ""))[0] == 200
+            harness.wait_until(
                 lambda each=instance: any(
                     line["message"] == "waiting for the instance metadata service" for line in events(each)
                 ),
@@ -233,9 +219,9 @@ def test_an_emptied_bucket_stops_nothing_and_alerts(restarted: bool, healthy: La
         held = delete_everything(healthy)
         try:
             if restarted:
-                restart_agents(healthy)
+                harness.restart_agents(healthy)
             calling = 3 if restarted else 1  # in a healthy cluster only the leader's agent reads every record
-            wait_until(lambda: sample(healthy, "needs_human") >= calling, 60, "an alert")
+            harness.wait_until(lambda: observation.sample(healthy, "needs_human") >= calling, 60, "an alert")
             generations = [key for key in delete_everything(healthy) if "/generations/" in key]
             assert not generations, "a second cluster was formed"
         finally:

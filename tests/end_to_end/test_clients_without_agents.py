@@ -17,18 +17,8 @@ from agent.lab.binaries import beside
 from agent.lab.client import Instance, Lab
 from agent.lab.machines.machine import HTTP_PORT
 from agent.lab.spec import ZONE_ID
+from tests.kit.lab import harness
 from tests.kit.lab.fixtures import MakeLab
-from tests.kit.lab.harness import (
-    decision_of,
-    passes_readyz,
-    restart_agents,
-    statuses,
-    stays,
-    stop_agent,
-    the_leader,
-    wait_until,
-    wait_whole,
-)
 from tests.kit.lab.recovery import PACE, QUICK
 from tests.kit.lab.routing import DNS_NAME, healthy_targets, resolve
 
@@ -49,7 +39,7 @@ def member_behind(connection: http.client.HTTPConnection) -> int:
 @contextmanager
 def clients_of_every_member(lab: Lab) -> Iterator[Connections]:
     """Connect through the balancer until each of the three members has a connection."""
-    wait_until(lambda: len(healthy_targets(lab)) == 3, 60, "three healthy targets")
+    harness.wait_until(lambda: len(healthy_targets(lab)) == 3, 60, "three healthy targets")
     found: Connections = {}
     with ExitStack() as opened:
 
@@ -58,7 +48,7 @@ def clients_of_every_member(lab: Lab) -> Iterator[Connections]:
             found.setdefault(member_behind(opened.enter_context(closing(connection))), connection)
             return len(found) == 3
 
-        wait_until(connect, 60, "a connection to each member", every_s=0.01)
+        harness.wait_until(connect, 60, "a connection to each member", every_s=0.01)
         yield found
 
 
@@ -66,7 +56,7 @@ def assert_clients_stay(lab: Lab, clients: Connections) -> None:
     def are_served() -> bool:
         return all(member_behind(each) == member for member, each in clients.items()) and len(healthy_targets(lab)) == 3
 
-    stays(are_served, SEVERAL_CHECKS_S, "every connection is served, and every target is healthy")
+    harness.stays(are_served, SEVERAL_CHECKS_S, "every connection is served, and every target is healthy")
 
 
 @contextmanager
@@ -80,7 +70,7 @@ def hung_etcd(instance: Instance) -> Iterator[None]:
 
 
 def assert_loses_its_clients(lab: Lab, instance: Instance, connection: http.client.HTTPConnection) -> None:
-    wait_until(lambda: lab.balancer().targets[instance.id] == "unhealthy", 60, "the balancer to drop it")
+    harness.wait_until(lambda: lab.balancer().targets[instance.id] == "unhealthy", 60, "the balancer to drop it")
     with pytest.raises(ConnectionError):
         member_behind(connection)
 
@@ -88,14 +78,14 @@ def assert_loses_its_clients(lab: Lab, instance: Instance, connection: http.clie
 def test_stopped_agents_cut_no_client_and_a_hung_member_still_loses_its_own(make_lab: MakeLab) -> None:
     settings = {**QUICK, "dns": {"zone_id": ZONE_ID, "name": DNS_NAME, "ttl": "1s"}}
     lab = make_lab(settings=settings, pace=PACE, balancer=True)
-    wait_whole(lab, 3)
-    wait_until(lambda: resolve(lab, DNS_NAME, "A") == set(lab.addresses()), 60, "three addresses in DNS")
-    leader = the_leader(lab)
+    harness.wait_whole(lab, 3)
+    harness.wait_until(lambda: resolve(lab, DNS_NAME, "A") == set(lab.addresses()), 60, "three addresses in DNS")
+    leader = harness.the_leader(lab)
     followers = [each for each in lab.instances() if each.id != leader.id]
-    member = statuses(lab)[followers[0].id].member_id
+    member = harness.statuses(lab)[followers[0].id].member_id
     with clients_of_every_member(lab) as clients:
         for instance in (*followers, leader):  # the leader's agent writes the DNS records
-            stop_agent(lab, instance)
+            harness.stop_agent(lab, instance)
             assert_clients_stay(lab, clients)
             assert resolve(lab, DNS_NAME, "A") == set(lab.addresses())
 
@@ -110,31 +100,31 @@ def test_the_agents_readyz_follows_etcd_while_its_first_round_waits_for_aws(serv
     settings = {**QUICK, "timing": {**QUICK["timing"], "aws_read_timeout": "5m"}}
     lab = make_lab(settings=settings, pace=PACE, balancer=True)
     lab.aws("elbv2").modify_target_group(TargetGroupArn=lab.balancer().target_group, HealthCheckPort=str(HTTP_PORT))
-    wait_whole(lab, 3)
-    follower = next(each for each in lab.instances() if each.id != the_leader(lab).id)
-    member = statuses(lab)[follower.id].member_id
+    harness.wait_whole(lab, 3)
+    follower = next(each for each in lab.instances() if each.id != harness.the_leader(lab).id)
+    member = harness.statuses(lab)[follower.id].member_id
     for each in lab.instances():
         if service == "imds":
             lab.imds_fault(each.id, "hang")
         else:
             lab.fault(service=service, caller=each.id, hang=True)
-    restart_agents(lab)
-    wait_until(lambda: all(map(passes_readyz, lab.instances())), 60, "/readyz to pass")
+    harness.restart_agents(lab)
+    harness.wait_until(lambda: all(map(harness.passes_readyz, lab.instances())), 60, "/readyz to pass")
 
     with clients_of_every_member(lab) as clients:
         assert_clients_stay(lab, clients)
         with hung_etcd(follower):
             assert_loses_its_clients(lab, follower, clients[member])
-    wait_until(lambda: len(healthy_targets(lab)) == 3, 60, "the member to get clients again")
-    assert not any(map(decision_of, lab.instances())), "no round has ended"
+    harness.wait_until(lambda: len(healthy_targets(lab)) == 3, 60, "the member to get clients again")
+    assert not any(map(harness.decision_of, lab.instances())), "no round has ended"
 
 
 def test_an_agent_that_is_locked_out_keeps_passing_readyz(make_lab: MakeLab, etcd_binary: str) -> None:
     lab = make_lab(instances=1, settings=QUICK, pace=PACE)
-    wait_whole(lab, 1)
+    harness.wait_whole(lab, 1)
     (instance,) = lab.instances()
     etcdctl = [beside(etcd_binary, "etcdctl"), f"--endpoints={instance.address}:2379", "--command-timeout=60s"]
     for words in ("user add root:secret", "user grant-role root root", "auth enable"):
         subprocess.run([*etcdctl, *words.split()], check=True)
-    wait_until(lambda: decision_of(instance).get("rule") == "locked-out", 120, "the alert")
-    wait_until(lambda: passes_readyz(instance), 60, "/readyz to pass")
+    harness.wait_until(lambda: harness.decision_of(instance).get("rule") == "locked-out", 120, "the alert")
+    harness.wait_until(lambda: harness.passes_readyz(instance), 60, "/readyz to pass")

@@ -17,20 +17,8 @@ from agent.lab.client import Instance, Lab
 from agent.lab.etcd import members
 from tests.kit.etcd.calls import PASSWORD
 from tests.kit.etcd.versions import of_line, pinned
-from tests.kit.lab import group
+from tests.kit.lab import etcd_upgrade, group
 from tests.kit.lab.authentication import turn_on_auth
-from tests.kit.lab.etcd_upgrade import (
-    IMAGES,
-    Roll,
-    cluster_version,
-    images,
-    in_place,
-    install,
-    roll_out,
-    step_forward,
-    stop_etcd,
-    versions,
-)
 from tests.kit.lab.evidence import contents
 from tests.kit.lab.fixtures import MakeLab
 from tests.kit.lab.harness import agent_status, alert_of, member_list, stays, wait_until, wait_whole
@@ -46,7 +34,9 @@ FRESH_FOR_LONG = ("--set", "snapshots.interval=5m")
 
 def upgradable(make_lab: MakeLab, line: str, **wanted: object) -> Lab:
     """Return a lab of three instances on this line, whose group can get the image of any line."""
-    lab = make_lab(**{"etcd": str(of_line(line).etcd), "images": images(), "settings": QUICK, "pace": PACE, **wanted})
+    lab = make_lab(
+        **{"etcd": str(of_line(line).etcd), "images": etcd_upgrade.images(), "settings": QUICK, "pace": PACE, **wanted}
+    )
     wait_whole(lab, 3)
     wait_recorded(lab)
     return lab
@@ -65,7 +55,7 @@ def launched_since(lab: Lab, known: set[str]) -> list[Instance]:
 
 def refresh(lab: Lab, line: str) -> None:
     """Give the group the image of this line, and refresh it as the Terraform module does."""
-    roll_out(lab, IMAGES[line])
+    etcd_upgrade.roll_out(lab, etcd_upgrade.IMAGES[line])
     group.refresh(lab, SkipMatching=True)
     wait_whole(lab, 3)
 
@@ -87,7 +77,7 @@ def notes(instance: Instance) -> list[str] | None:
     return (agent_status(instance) or {}).get("version_notes")
 
 
-def step_back(lab: Lab, roll: Roll, line: str) -> None:
+def step_back(lab: Lab, roll: etcd_upgrade.Roll, line: str) -> None:
     wait_ready(lab, line)
     assert f"Roll out etcd {line} now" in upgrade(lab, "back", "--to", line, "--no-wait", *FRESH_FOR_LONG)
     wait_until(lambda: all("a downgrade to" in str(notes(each)) for each in lab.instances()), 30, "status to say so")
@@ -96,9 +86,9 @@ def step_back(lab: Lab, roll: Roll, line: str) -> None:
     wait_until(lambda: all(notes(each) == [] for each in lab.instances()), 30, "the warning to end")
 
 
-def there_and_back(lab: Lab, roll: Roll) -> None:
-    step_forward(lab, roll, "3.6")
-    step_forward(lab, roll, "3.7")
+def there_and_back(lab: Lab, roll: etcd_upgrade.Roll) -> None:
+    etcd_upgrade.step_forward(lab, roll, "3.6")
+    etcd_upgrade.step_forward(lab, roll, "3.7")
     step_back(lab, roll, "3.6")
     step_back(lab, roll, "3.5")
     assert head(lab) == 1
@@ -119,14 +109,14 @@ def written_to(lab: Lab, *, quiet: bool) -> Iterator[None]:
 def test_in_place_from_3_5_to_3_7_and_back(make_lab: MakeLab, tmp_path: Path) -> None:
     """The log of the quiet cluster still holds the v2 requests of 3.5 when 3.7 replays it."""
     folder = tmp_path / "installed"
-    lab = upgradable(make_lab, "3.5", etcd=str(install(folder, "3.5")))
+    lab = upgradable(make_lab, "3.5", etcd=str(etcd_upgrade.install(folder, "3.5")))
     before = {each.id for each in wait_until(lambda: member_list(lab), 30, "the members")}
     early = on_machine(lab, lab.instances()[0], "upgrade", "plan", "--to", "3.7.1")
     assert early.returncode == 1
     assert "From etcd 3.5 to 3.7.1 in 2 steps" in early.stdout
     assert "this instance's raft log holds" in early.stdout
     with written_to(lab, quiet=True):
-        there_and_back(lab, partial(in_place, lab, folder))
+        there_and_back(lab, partial(etcd_upgrade.in_place, lab, folder))
     assert {each.id for each in wait_until(lambda: member_list(lab), 30, "the members")} == before
 
 
@@ -143,7 +133,7 @@ def test_by_instance_refresh_from_3_5_to_3_7_and_back(make_lab: MakeLab, quiet: 
 def test_a_cluster_whose_members_were_all_replaced_goes_there_and_back(make_lab: MakeLab, tmp_path: Path) -> None:
     """Every voter was promoted from a learner, which older patches of 3.5 forgot. At the end all disks are lost."""
     folder = tmp_path / "installed"
-    lab = upgradable(make_lab, "3.5", etcd=str(install(folder, "3.5")), terminate_hook_s=120)
+    lab = upgradable(make_lab, "3.5", etcd=str(etcd_upgrade.install(folder, "3.5")), terminate_hook_s=120)
     first = lab.instances()
     with Writer(lab) as writer:
         lab.scale(5)
@@ -151,7 +141,7 @@ def test_a_cluster_whose_members_were_all_replaced_goes_there_and_back(make_lab:
         for size, each in zip((4, 3, 3), first, strict=True):
             terminate_and_wait(lab, each, smaller=len(lab.instances()) > size)
         before = {each.id for each in wait_whole(lab, 3)}
-        there_and_back(lab, partial(in_place, lab, folder))
+        there_and_back(lab, partial(etcd_upgrade.in_place, lab, folder))
         assert {each.id for each in wait_whole(lab, 3)} == before
     last = writer.revision
     wait_until(lambda: manifests(lab, 1)[-1]["revision"] >= last, 60, "a snapshot of all that was written")
@@ -168,11 +158,13 @@ def test_an_image_with_3_6_2_or_two_steps_ahead_changes_nothing_and_is_named(mak
     bad, started = tmp_path / "etcd", tmp_path / "started"
     bad.write_text(f'#!/bin/sh\n[ "$1" = --version ] && echo "etcd Version: 3.6.2" || touch {started}\n')
     bad.chmod(0o755)
-    lab = upgradable(make_lab, "3.5", images={**images(), IMAGES["3.6.2"]: str(bad)}, launch_hook_s=300)
+    lab = upgradable(
+        make_lab, "3.5", images={**etcd_upgrade.images(), etcd_upgrade.IMAGES["3.6.2"]: str(bad)}, launch_hook_s=300
+    )
     before = set(wait_until(lambda: member_list(lab), 30, "the members"))
     for size, image, named in ((4, "3.6.2", "etcd 3.6.2 must not be used"), (5, "3.7", "install etcd 3.6 first")):
         known = {each.id for each in lab.instances()}
-        roll_out(lab, IMAGES[image])
+        etcd_upgrade.roll_out(lab, etcd_upgrade.IMAGES[image])
         lab.scale(size)
         (new,) = wait_until(partial(launched_since, lab, known), 30, "one more instance")
         assert named in wait_until(partial(alert_of, new), 60, "an alert")
@@ -185,22 +177,22 @@ def test_an_image_with_3_6_2_or_two_steps_ahead_changes_nothing_and_is_named(mak
 @pytest.mark.long
 def test_after_a_cancelled_downgrade_the_older_etcd_is_not_started(make_lab: MakeLab, tmp_path: Path) -> None:
     folder = tmp_path / "installed"
-    lab = upgradable(make_lab, "3.6", etcd=str(install(folder, "3.6")))
+    lab = upgradable(make_lab, "3.6", etcd=str(etcd_upgrade.install(folder, "3.6")))
     wait_snapshot(lab, 1)
     one = lab.instances()[0]
-    wait_until(lambda: cluster_version(one) == "3.6.0", 30, "the cluster's version")
+    wait_until(lambda: etcd_upgrade.cluster_version(one) == "3.6.0", 30, "the cluster's version")
     upgrade(lab, "back", "--to", "3.5", "--no-wait", *FRESH_FOR_LONG)
     assert "No downgrade is enabled now" in upgrade(lab, "back", "--cancel")
-    wait_until(lambda: cluster_version(one) == "3.6.0", 30, "the version to rise again")
+    wait_until(lambda: etcd_upgrade.cluster_version(one) == "3.6.0", 30, "the version to rise again")
     with written_to(lab, quiet=False):
-        install(folder, "3.5")
-        stop_etcd(lab, one)
+        etcd_upgrade.install(folder, "3.5")
+        etcd_upgrade.stop_etcd(lab, one)
         wait_until(lambda: "cannot be downgraded" in alert_of(one), 60, "an alert")
         before = contents(one.disk / "data")
         assert before
         stays(lambda: not lab.instance(one.id).etcd_pids, 5, "an older etcd is not started")
         assert contents(one.disk / "data") == before, "the data is as it was"
-        install(folder, "3.6")
+        etcd_upgrade.install(folder, "3.6")
         wait_whole(lab, 3)
 
 
@@ -209,11 +201,11 @@ def test_a_fleet_that_is_half_upgraded_snapshots_and_recovers(make_lab: MakeLab)
     """All disks are lost. The backups have the cluster's version, so every instance becomes an initial member."""
     old, new = pinned("3.6"), pinned("3.7")
     lab = upgradable(make_lab, "3.6")
-    roll_out(lab, IMAGES["3.7"])
+    etcd_upgrade.roll_out(lab, etcd_upgrade.IMAGES["3.7"])
     first = lab.instances()[0]
     terminate_and_wait(lab, first, smaller=False)
     wait_whole(lab, 3)
-    assert versions(lab) == [old, old, new]
+    assert etcd_upgrade.versions(lab) == [old, old, new]
     with Writer(lab) as writer:
         time.sleep(3)
     last = writer.revision

@@ -18,18 +18,7 @@ import pytest
 
 from agent.lab.client import Lab
 from agent.lab.spec import LabSpec
-from tests.kit.lab.evidence import (
-    FORMED,
-    RECORD,
-    Document,
-    claim_of,
-    etcd_pids,
-    identity,
-    log_size,
-    member_id,
-    objects,
-    starts_as_new,
-)
+from tests.kit.lab import evidence
 from tests.kit.lab.formation import MANUAL_START, reset, start_all, wait_for_machines, wait_formed
 from tests.kit.lab.harness import member_list, print_logs, running_lab, wait_until
 
@@ -73,19 +62,19 @@ def has_a_log(lab: Lab, initial: str) -> bool:
 
 
 def has_an_etcd(_lab: Lab, initial: str) -> bool:
-    return bool(etcd_pids(initial))
+    return bool(evidence.etcd_pids(initial))
 
 
 STEPS: Mapping[str, Step] = {
-    "about to write the record": Step("PutObject", lambda _: RECORD),
-    "record written, answer lost": Step("PutObject", lambda _: RECORD, applied=True),
-    "about to stamp": Step("GetObject", claim_of),
-    "stamped, about to claim": Step("PutObject", claim_of),
-    "claimed, answer lost": Step("PutObject", claim_of, applied=True),
+    "about to write the record": Step("PutObject", lambda _: evidence.RECORD),
+    "record written, answer lost": Step("PutObject", lambda _: evidence.RECORD, applied=True),
+    "about to stamp": Step("GetObject", evidence.claim_of),
+    "stamped, about to claim": Step("PutObject", evidence.claim_of),
+    "claimed, answer lost": Step("PutObject", evidence.claim_of, applied=True),
     "etcd was born": Step(mark=has_an_etcd),
     "etcd has a log": Step(mark=has_a_log),
-    "member, about to write formed.json": Step("PutObject", lambda _: FORMED),
-    "formed.json written, answer lost": Step("PutObject", lambda _: FORMED, applied=True),
+    "member, about to write formed.json": Step("PutObject", lambda _: evidence.FORMED),
+    "formed.json written, answer lost": Step("PutObject", lambda _: evidence.FORMED, applied=True),
 }
 
 
@@ -102,7 +91,7 @@ def kept_waiting(lab: Lab, step: Step, initial_members: list[str], prefix: str) 
 
     def reached(initial: str) -> bool:
         if step.applied:  # only one write wins, and the other agents read it
-            return step.key(initial) in objects(lab, "generations/", prefix)
+            return step.key(initial) in evidence.objects(lab, "generations/", prefix)
         return any(fault["caller"] == initial and fault["left"] < OFTEN for fault in lab._call("GET", "/lab/faults"))
 
     yield reached
@@ -136,39 +125,43 @@ def test_initial_members_that_die_at_a_step_still_form_one_cluster(machines: Lab
     without_agent, without_power, without_disk = initial_members
     with kept_waiting(machines, STEPS[name], initial_members, prefix) as reached:
         kill_agents_at(machines, reached, initial_members)
-        claimed = {key: claim for key, claim in objects(machines, "generations/", prefix).items() if "/claims/" in key}
-    born = etcd_pids(without_agent)
-    logged = log_size(machines.instance(without_disk))
+        claimed = {
+            key: claim for key, claim in evidence.objects(machines, "generations/", prefix).items() if "/claims/" in key
+        }
+    born = evidence.etcd_pids(without_agent)
+    logged = evidence.log_size(machines.instance(without_disk))
     machines.change(pace={"boot_s": 0.1})
     machines.reboot(without_power)
     machines.wipe(without_disk)
 
     held = wait_formed(machines, prefix)
-    formed_with = {name: int(member, 16) for member, name in held[FORMED]["voters"].items()}
+    formed_with = {name: int(member, 16) for member, name in held[evidence.FORMED]["voters"].items()}
     assert set(formed_with) == set(initial_members)
     for survivor in (without_agent, without_power):
-        assert member_id(machines.instance(survivor)) == formed_with[survivor], f"{survivor} did not resume"
+        assert evidence.member_id(machines.instance(survivor)) == formed_with[survivor], f"{survivor} did not resume"
     if born:
-        assert etcd_pids(without_agent) == born, "the etcd of a killed agent was started again"
+        assert evidence.etcd_pids(without_agent) == born, "the etcd of a killed agent was started again"
     assert claimed.items() <= held.items(), "a claim was written twice"
-    if claim_of(without_disk) in claimed:
-        assert starts_as_new(machines.instance(without_disk), logged) == [], "it started again without its disk"
-        assert member_id(machines.instance(without_disk)) != formed_with[without_disk]
+    if evidence.claim_of(without_disk) in claimed:
+        assert evidence.starts_as_new(machines.instance(without_disk), logged) == [], (
+            "it started again without its disk"
+        )
+        assert evidence.member_id(machines.instance(without_disk)) != formed_with[without_disk]
         listed = member_list(machines)
         assert listed is not None
         assert formed_with[without_disk] not in {member.id for member in listed}
     else:
-        assert member_id(machines.instance(without_disk)) == formed_with[without_disk]
+        assert evidence.member_id(machines.instance(without_disk)) == formed_with[without_disk]
     assert_signed_as_claimed(machines, held)
 
 
-def assert_signed_as_claimed(lab: Lab, held: Mapping[str, Document]) -> None:
+def assert_signed_as_claimed(lab: Lab, held: Mapping[str, evidence.Document]) -> None:
     """Assert that each running initial member has the nonce of its claim."""
     for instance in lab.instances():
-        stamped = identity(instance)
+        stamped = evidence.identity(instance)
         assert stamped is not None
-        if stamped["member_id"] in held[FORMED]["voters"]:
-            assert stamped["nonce"] == held[claim_of(instance.id)]["nonce"]
+        if stamped["member_id"] in held[evidence.FORMED]["voters"]:
+            assert stamped["nonce"] == held[evidence.claim_of(instance.id)]["nonce"]
 
 
 @pytest.mark.parametrize("slow_claims", [1, 3])
@@ -180,21 +173,21 @@ def test_a_claim_that_lands_after_its_disk_was_lost_starts_no_member_twice(machi
     """
     prefix = reset(machines)
     initial, *_ = wait_for_machines(machines)
-    slow = {"operation": "PutObject", "match": claim_of(initial), "caller": initial, "times": slow_claims}
+    slow = {"operation": "PutObject", "match": evidence.claim_of(initial), "caller": initial, "times": slow_claims}
     machines.fault(service="s3", delay_s=8.0, **slow)
     start_all(machines)
     wait_until(lambda: _under_way(machines, slow_claims), 30, "the claim under way", every_s=0.01)
-    lost = identity(machines.instance(initial))
+    lost = evidence.identity(machines.instance(initial))
     assert lost is not None
     machines.change(pace={"boot_s": 0.0})
     machines.wipe(initial)
-    logged = log_size(machines.instance(initial))
+    logged = evidence.log_size(machines.instance(initial))
 
     held = wait_formed(machines, prefix)
     assert_signed_as_claimed(machines, held)
-    landed_late = held[claim_of(initial)]["nonce"] == lost["nonce"]
+    landed_late = held[evidence.claim_of(initial)]["nonce"] == lost["nonce"]
     assert landed_late or slow_claims == 1
-    assert bool(starts_as_new(machines.instance(initial), logged)) is not landed_late
+    assert bool(evidence.starts_as_new(machines.instance(initial), logged)) is not landed_late
 
 
 def _under_way(lab: Lab, slow_claims: int) -> bool:

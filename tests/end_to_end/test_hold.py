@@ -13,24 +13,12 @@ from typing import Any
 import pytest
 
 from agent.lab.client import Instance, Lab
+from tests.kit.lab import recovery
 from tests.kit.lab.cluster_bucket import delete_and_compact, fill
 from tests.kit.lab.evidence import events
 from tests.kit.lab.fixtures import MakeLab
 from tests.kit.lab.group import is_gone, terminate_in_group, wait_in_service
 from tests.kit.lab.harness import a_follower, decision_of, member_list, statuses, stays, the_leader, voters, wait_until
-from tests.kit.lab.recovery import (
-    PACE,
-    QUICK,
-    acted,
-    generations,
-    on_machine,
-    report,
-    roles,
-    terminate_together,
-    wait_formed,
-    wait_recovered,
-    wait_snapshot,
-)
 from tests.kit.load import Writer
 
 pytestmark = [pytest.mark.lab, pytest.mark.long, pytest.mark.timeout(420)]
@@ -40,7 +28,7 @@ WAITS_S = 5.0
 
 HELD_BACK = re.compile(r"held back: ([^,]+), because (.*)")
 LEAVES, RECOVERS = "terminating", "most complete|snapshot to restore|log archive reaches|create a generation"
-SETTINGS = {**QUICK, "maintenance": {"after": "2s", "defragment_size": "8MiB"}}
+SETTINGS = {**recovery.QUICK, "maintenance": {"after": "2s", "defragment_size": "8MiB"}}
 GOES_ON = frozenset({"FileReport", "HeartbeatHook", "WriteFormed", "ExpireSnapshots"})
 
 
@@ -60,14 +48,14 @@ class Held:
         yield
         shown = wait_until(lambda: _with(action, self.waiting()), 60, f"`{action}` to be held back")
         stays(lambda: not self.done(), WAITS_S, f"nothing to be done about {what}")
-        took, records = time.monotonic() - began, generations(self.lab)
+        took, records = time.monotonic() - began, recovery.generations(self.lab)
         self._order("off")
-        report(f"{what}: held for {took:.1f} s, waiting: {sorted(shown.values())}; generations {records}")
+        recovery.report(f"{what}: held for {took:.1f} s, waiting: {sorted(shown.values())}; generations {records}")
 
     def _order(self, *words: str) -> None:
         """Run `hold` on an instance that has an agent."""
         host = wait_until(lambda: next((each for each in self.lab.instances() if each.agent_pid), None), 10, "an agent")
-        said = on_machine(self.lab, host, "hold", *words)
+        said = recovery.on_machine(self.lab, host, "hold", *words)
         assert said.returncode == 0, said.stderr
 
     def waiting(self) -> dict[str, str]:
@@ -103,7 +91,7 @@ def _goes_on(line: Mapping[str, Any]) -> bool:
 def until(predicate: Callable[[], object], what: str) -> None:
     began = time.monotonic()
     wait_until(predicate, 120, what)
-    report(f"released: {what} after {time.monotonic() - began:.1f} s")
+    recovery.report(f"released: {what} after {time.monotonic() - began:.1f} s")
 
 
 def sizes_mb(lab: Lab) -> list[float]:
@@ -122,7 +110,7 @@ def learners(lab: Lab) -> set[str]:
 
 
 def test_every_change_waits_for_the_release(make_lab: MakeLab) -> None:
-    lab = make_lab(settings=SETTINGS, pace=PACE, launch_hook_s=120, terminate_hook_s=120)
+    lab = make_lab(settings=SETTINGS, pace=recovery.PACE, launch_hook_s=120, terminate_hook_s=120)
     wait_in_service(lab, 3)
     fleet = Held(lab)
     with Writer(lab) as writer:
@@ -139,7 +127,7 @@ def test_every_change_waits_for_the_release(make_lab: MakeLab) -> None:
 
         lost, (learner,) = a_follower(lab), learners(lab)
         with fleet.held("removing", "remove a member: .* EC2 says"):
-            terminate_together(lab, lost)
+            recovery.terminate_together(lab, lost)
             wait_until(lambda: len(lab.instances()) == 4, 30, "another instance in its place")
         until(
             lambda: learner in (voters(lab) or set()) and lost.id not in (voters(lab) or set()),
@@ -155,17 +143,17 @@ def test_every_change_waits_for_the_release(make_lab: MakeLab) -> None:
             stays(lambda: min(sizes_mb(lab)) > 24, 1, "every database to be as large as it was")
         until(lambda: max(sizes_mb(lab)) < 12, "the voters' databases are small")
 
-        wait_snapshot(lab, 1)
+        recovery.wait_snapshot(lab, 1)
         leading = the_leader(lab)
         with fleet.held("recovering", RECOVERS):
-            terminate_together(lab, *(each for each in lab.instances() if each != leading))
+            recovery.terminate_together(lab, *(each for each in lab.instances() if each != leading))
             wait_until(lambda: len(lab.instances()) == 4, 30, "others in their places")
-        assert generations(lab) == [1]
-        until(lambda: generations(lab) == [1, 2], "a next generation")
-        wait_formed(lab, 2)
+        assert recovery.generations(lab) == [1]
+        until(lambda: recovery.generations(lab) == [1, 2], "a next generation")
+        recovery.wait_formed(lab, 2)
         until(lambda: len(living_voters(lab)) == 3 and len(learners(lab)) == 1, "three voters and a standby learner")
     writer.assert_nothing_lost()
-    report(f"{len(writer.acknowledged)} acknowledged writes, none lost; {len(writer.failed)} failed")
+    recovery.report(f"{len(writer.acknowledged)} acknowledged writes, none lost; {len(writer.failed)} failed")
 
 
 # ---- longer than a hook waits ---------------------------------------------------------------------------------------
@@ -177,7 +165,7 @@ OUTLIVES_S = 35.0
 @pytest.fixture
 def short(make_lab: MakeLab) -> Held:
     """Three voters with the shortest terminating hook."""
-    lab = make_lab(settings=SETTINGS, pace=PACE, launch_hook_s=120, terminate_hook_s=30)
+    lab = make_lab(settings=SETTINGS, pace=recovery.PACE, launch_hook_s=120, terminate_hook_s=30)
     wait_in_service(lab, 3)
     return Held(lab)
 
@@ -202,22 +190,22 @@ def test_three_terminating_instances_outlive_their_hook_timeout_on_hold(short: H
         until(lambda: all(is_gone(lab, each) for each in first), "all three are terminated")
         wait_in_service(lab, 3)
     writer.assert_nothing_lost()
-    assert generations(lab) == [1]
-    report(f"longest time without a write: {writer.longest_gap_s():.2f} s, failed: {len(writer.failed)}")
+    assert recovery.generations(lab) == [1]
+    recovery.report(f"longest time without a write: {writer.longest_gap_s():.2f} s, failed: {len(writer.failed)}")
 
 
 def test_a_terminating_survivor_is_kept_on_hold_and_rescued_after_the_release(short: Held) -> None:
     """The writes end before the loss, so all of them are on the survivor's disk."""
-    lab, found = short.lab, roles(short.lab)
+    lab, found = short.lab, recovery.roles(short.lab)
     with Writer(lab) as writer:
         time.sleep(2)
     time.sleep(0.5)
     with short.held("a survivor that leaves", RECOVERS):
-        terminate_together(lab, found.leader, found.other)
+        recovery.terminate_together(lab, found.leader, found.other)
         terminate_in_group(lab, found.one)
         outlive_their_hooks(lab, found.one)
         assert lab.instance(found.one.id).etcd_pids == found.one.etcd_pids
-    assert acted(found.one, "HeartbeatHook")
+    assert recovery.acted(found.one, "HeartbeatHook")
     until(lambda: is_gone(lab, found.one), "the survivor is terminated")
-    wait_recovered(lab, 2)
+    recovery.wait_recovered(lab, 2)
     writer.assert_nothing_lost()

@@ -13,6 +13,7 @@ from agent.lab.etcd import members
 from agent.lab.machines import processes
 from tests.kit.etcd import versions as etcd_versions
 from tests.kit.etcd.calls import PASSWORD
+from tests.kit.lab import recovery
 from tests.kit.lab.authentication import turn_on_auth
 from tests.kit.lab.cluster_bucket import ClusterBucket
 from tests.kit.lab.etcd_upgrade import in_place, install, step_forward
@@ -31,20 +32,6 @@ from tests.kit.lab.log_archive import (
     write_and_archive,
 )
 from tests.kit.lab.mixed_fleet import Versions, runs_this_checkout
-from tests.kit.lab.recovery import (
-    PACE,
-    QUICK,
-    keys,
-    manifests,
-    on_machine,
-    record_key,
-    report,
-    roles,
-    root,
-    scratch_pids,
-    wait_recovered,
-    wait_snapshot,
-)
 from tests.kit.lab.stored_chunks import chunk_keys, gaps, read_chunks, wait_in_archive, written_in
 from tests.kit.lab.tls_files import SharedCertificates
 from tests.kit.load import steady_load
@@ -60,16 +47,16 @@ def lose_all(lab: Lab) -> Document:
 
 
 def wait_replayed(lab: Lab) -> Document:
-    record = wait_recovered(lab, 2)
+    record = recovery.wait_recovered(lab, 2)
     assert record["seed"]["source"] == "snapshot"
     assert source_of(lab, record).get("replayed"), "the source is not a replay"
     return record
 
 
 def test_the_writes_after_the_last_snapshot_outlive_all_disks(make_lab: MakeLab) -> None:
-    lab = archiving_lab(make_lab, settings={**QUICK, "snapshots": SETTINGS["snapshots"]})
+    lab = archiving_lab(make_lab, settings={**recovery.QUICK, "snapshots": SETTINGS["snapshots"]})
     load = write_and_archive(lab)
-    assert manifests(lab, 1)[-1]["revision"] < min(each.revision for each in load.acknowledged)
+    assert recovery.manifests(lab, 1)[-1]["revision"] < min(each.revision for each in load.acknowledged)
     lose_all(lab)
     assert load.missing_tail() == []
 
@@ -80,7 +67,7 @@ def test_the_writes_after_the_last_snapshot_outlive_all_disks(make_lab: MakeLab)
 @pytest.mark.long
 def test_the_archive_wins_against_a_survivor_with_a_shorter_log(make_lab: MakeLab) -> None:
     lab = archiving_lab(make_lab)
-    three = roles(lab)
+    three = recovery.roles(lab)
     early = write_and_archive(lab)
     lab.stop(three.one.id)
     wait_until(lambda: not lab.instance(three.one.id).powered, 60, "the survivor to stop")
@@ -94,16 +81,16 @@ def test_the_archive_wins_against_a_survivor_with_a_shorter_log(make_lab: MakeLa
 @pytest.mark.long
 def test_a_survivor_with_a_longer_log_wins_against_the_archive(make_lab: MakeLab) -> None:
     lab = archiving_lab(make_lab)
-    three = roles(lab)
+    three = recovery.roles(lab)
     early = write_and_archive(lab)
     with lab.injecting(**CHUNK_UPLOADS, **SLOW_DOWN):
         with steady_load(lab, 50) as late:
             late.grows(50)
         assert members.get_prefix(three.one.address, late.prefix), "this read makes the survivor catch up"
         kill_at_once(lab, three.leader, three.other)
-        record = wait_recovered(lab, 2)
+        record = recovery.wait_recovered(lab, 2)
     assert record["seed"]["source"] == f"survivor {three.one.id}"
-    assert not any(each.get("replayed") for each in manifests(lab, 1))
+    assert not any(each.get("replayed") for each in recovery.manifests(lab, 1))
     assert early.missing_tail() == late.missing_tail() == []
 
 
@@ -125,7 +112,7 @@ def test_each_agent_continues_and_replays_the_archive_of_the_other(
         versions.switch(lab, each, second)
     late = write_and_archive(lab)
     assert gaps(read_chunks(lab, 1)) == []
-    assert manifests(lab, 1)[-1]["revision"] < min(each.revision for each in early.acknowledged)
+    assert recovery.manifests(lab, 1)[-1]["revision"] < min(each.revision for each in early.acknowledged)
     versions.set_default(second)
     lose_all(lab)
     assert {runs_this_checkout(each) for each in lab.instances()} == {new_replays}
@@ -140,15 +127,17 @@ def test_released_agents_ignore_the_archive_and_start_from_a_replayed_snapshot(
 ) -> None:
     versions = Versions(release, tmp_path)
     settings = with_snapshots(interval="10s")
-    lab = make_lab(**versions.lab, settings=settings, pace=PACE)
+    lab = make_lab(**versions.lab, settings=settings, pace=recovery.PACE)
     wait_whole(lab, 3, 120)
-    new = roles(lab).leader  # the last in turn for snapshots
+    new = recovery.roles(lab).leader  # the last in turn for snapshots
     versions.switch(lab, new, CHECKOUT)
     with steady_load(lab, 50) as early:
         begun = wait_in_archive(lab, 1)
 
         def is_anchored_by_an_old_agent() -> bool:
-            return any(it["instance"] != new.id and it["raft_index"] > begun.indexes.stop for it in manifests(lab, 1))
+            return any(
+                it["instance"] != new.id and it["raft_index"] > begun.indexes.stop for it in recovery.manifests(lab, 1)
+            )
 
         wait_until(is_anchored_by_an_old_agent, 120, "a snapshot by an old agent", 1)
         no_snapshots = lab.fault(service="s3", operation="PutObject", match="snapshots/", **SLOW_DOWN)
@@ -158,9 +147,9 @@ def test_released_agents_ignore_the_archive_and_start_from_a_replayed_snapshot(
 
     versions.set_default(CHECKOUT)
     kill_at_once(lab, *lab.instances())
-    with lab.injecting(service="s3", operation="PutObject", match=record_key(2), **SLOW_DOWN):
+    with lab.injecting(service="s3", operation="PutObject", match=recovery.record_key(2), **SLOW_DOWN):
         lab.clear_faults(no_snapshots)
-        wait_until(lambda: manifests(lab, 1)[-1].get("replayed"), 120, "a replay by a new agent", 1)
+        wait_until(lambda: recovery.manifests(lab, 1)[-1].get("replayed"), 120, "a replay by a new agent", 1)
         versions.set_default(versions.released)
         kill_at_once(lab, *lab.instances())
     wait_replayed(lab)
@@ -181,11 +170,13 @@ def test_a_new_minor_version_begins_a_series_with_a_snapshot(make_lab: MakeLab, 
         step_forward(lab, lambda line: in_place(lab, folder, line), new)
         during.grows(100)
         series = wait_in_archive(lab, 1, during.revision).header["series"]
-        wait_until(lambda: manifests(lab, 1)[-1]["raft_index"] >= series["first_index"], 60, "the series' snapshot")
+        wait_until(
+            lambda: recovery.manifests(lab, 1)[-1]["raft_index"] >= series["first_index"], 60, "the series' snapshot"
+        )
     assert series["first_chunk"] > 1
-    assert series["etcd_version"] == manifests(lab, 1)[-1]["etcd_version"] == etcd_versions.pinned(new)
+    assert series["etcd_version"] == recovery.manifests(lab, 1)[-1]["etcd_version"] == etcd_versions.pinned(new)
     after = write_and_archive(lab)
-    report(f"from etcd {old} to {new}: {len(gaps(read_chunks(lab, 1)))} new series")
+    recovery.report(f"from etcd {old} to {new}: {len(gaps(read_chunks(lab, 1)))} new series")
     lose_all(lab)
     assert during.missing_tail() == after.missing_tail() == []
 
@@ -227,7 +218,9 @@ def test_a_replay_brings_back_authentication_and_its_users(make_lab: MakeLab, tm
 def test_the_archive_works_with_mutual_tls(make_lab: MakeLab, tmp_path: Path) -> None:
     folder = tmp_path / "tls"
     folder.mkdir()
-    lab = make_lab(instances=0, settings={**SETTINGS, "tls": SharedCertificates.settings(folder)["tls"]}, pace=PACE)
+    lab = make_lab(
+        instances=0, settings={**SETTINGS, "tls": SharedCertificates.settings(folder)["tls"]}, pace=recovery.PACE
+    )
     SharedCertificates(lab, folder).make()
     lab.tls = members.ClientTls(folder / "ca.pem", folder / "here.pem", folder / "here.key")
     lab.scale(3)
@@ -244,8 +237,8 @@ def test_chunks_and_replays_are_encrypted_like_snapshots(make_lab: MakeLab) -> N
     lab = archiving_lab(make_lab, settings={**SETTINGS, "storage": {"kms_key_id": KMS_KEY}})
     write_and_archive(lab)
     lose_all(lab)
-    bucket, prefix = root(lab)
-    for key in (*chunk_keys(lab, 1), *keys(lab, "snapshots/000001/")):
+    bucket, prefix = recovery.root(lab)
+    for key in (*chunk_keys(lab, 1), *recovery.keys(lab, "snapshots/000001/")):
         found = lab.aws("s3").head_object(Bucket=bucket, Key=prefix + key)
         assert (found["ServerSideEncryption"], found["SSEKMSKeyId"]) == ("aws:kms", KMS_KEY), key
 
@@ -273,17 +266,17 @@ def test_a_broken_archive_delays_nothing_else_and_catches_up(make_lab: MakeLab, 
         load.grows(100)
         with lab.injecting(service="s3", match="/log/", **fault) as fault_id:
             began, before = time.monotonic(), [rounds_of(each) for each in instances]
-            wait_snapshot(lab, 1, after=len(manifests(lab, 1)) + 1)
+            recovery.wait_snapshot(lab, 1, after=len(recovery.manifests(lab, 1)) + 1)
             for each, (count, seconds) in zip(instances, before, strict=True):
                 wait_until(lambda: rounds_of(each)[0] >= count + 15, 120, "15 rounds", 1)  # noqa: B023
                 now = rounds_of(each)
-                report(f"{each.id}: {now[0] - count:.0f} rounds took {now[1] - seconds:.2f} s")
+                recovery.report(f"{each.id}: {now[0] - count:.0f} rounds took {now[1] - seconds:.2f} s")
                 assert now[1] - seconds < AWS_TIMEOUT_S
             load.grows(100)
             ended = time.monotonic()
         wait_in_archive(lab, 1, load.revision)
         caught_up_s = time.monotonic() - ended
-    report(
+    recovery.report(
         f"{load.rate(began, ended):.0f} writes a second during {ended - began:.0f} s of the fault;"
         f" the archive caught up {caught_up_s:.1f} s after it"
     )
@@ -319,7 +312,7 @@ def test_a_bad_chunk_ends_the_replay_at_the_state_before_it(make_lab: MakeLab, h
     (change,) = (each["text"] for each in summary_of(asked)["changes"] if each["subject"] == "log archive")
     assert "ENDED EARLY" in change
     assert why in change
-    assert on_machine(lab, asked, "history").stdout.count(change) == 1
+    assert recovery.on_machine(lab, asked, "history").stdout.count(change) == 1
 
 
 @pytest.mark.long
@@ -346,5 +339,5 @@ def test_a_replay_is_done_again_if_its_agent_dies(make_lab: MakeLab, victim: str
         processes.send(scratch.pid, signal.SIGCONT)
     wait_replayed(lab)
     assert load.missing_tail() == []
-    wait_until(lambda: not any(map(scratch_pids, lab.instances())), 60, "every scratch etcd to end")
+    wait_until(lambda: not any(map(recovery.scratch_pids, lab.instances())), 60, "every scratch etcd to end")
     wait_until(lambda: not any(any(it.disk.glob("scratch/replay*/*")) for it in lab.instances()), 60, "no copy left")

@@ -20,18 +20,9 @@ import pytest
 from agent.lab.client import Instance, Lab
 from agent.lab.etcd import members
 from tests.kit.etcd import versions
+from tests.kit.lab import log_archive
 from tests.kit.lab.fixtures import MakeLab
 from tests.kit.lab.harness import is_whole, the_leader, wait_until
-from tests.kit.lab.log_archive import (
-    SETTINGS,
-    SLOW_DOWN,
-    archiving_lab,
-    encoded,
-    kill_at_once,
-    size_of_run,
-    with_snapshots,
-    write_and_archive,
-)
 from tests.kit.lab.points_in_time import MixedWrites, restored_hash, take_at
 from tests.kit.lab.recovery import manifests, report, wait_recovered
 from tests.kit.lab.stored_chunks import StoredChunk, gaps, read_chunks, stored_at, wait_in_archive, written_in
@@ -54,7 +45,7 @@ def spread(values: Sequence[float], digits: int = 2) -> str:
 @pytest.mark.alone
 def test_losing_all_instances_at_once_costs_at_most_two_seconds(make_lab: MakeLab) -> None:
     """Clients write from each generation's start on. It is lost 2 to 6 s after its archive has begun."""
-    lab, times = archiving_lab(make_lab), int(size_of_run("ARCHIVE_LOSSES", 20))
+    lab, times = log_archive.archiving_lab(make_lab), int(log_archive.size_of_run("ARCHIVE_LOSSES", 20))
     lost_s, rates, unprotected_s = [], [], []
     runs: list[tuple[Writer, float]] = []
     for generation in range(1, times + 1):
@@ -63,7 +54,7 @@ def test_losing_all_instances_at_once_costs_at_most_two_seconds(make_lab: MakeLa
             load.grows(1)
             wait_in_archive(lab, generation)
             unprotected_s.append(max(0, time.monotonic() - load.acknowledged[0].ended))
-            killed_at = kill_at_once(lab, *lab.instances(), after_s=random.uniform(2, 6))
+            killed_at = log_archive.kill_at_once(lab, *lab.instances(), after_s=random.uniform(2, 6))
         runs.append((load, killed_at))
     wait_recovered(lab, times + 1)
     for number, (load, killed_at) in enumerate(runs, start=1):
@@ -117,20 +108,20 @@ def kill_agent(lab: Lab, instance: Instance) -> None:
 
 KILLS: dict[str, tuple[Callable[[Lab], Instance], Callable[[Lab, Instance], object]]] = {
     "the shipping agent": (shipper, kill_agent),
-    "the shipper's instance": (shipper, kill_at_once),
+    "the shipper's instance": (shipper, log_archive.kill_at_once),
     "the leader's etcd": (the_leader, lambda lab, instance: lab.kill_etcd(instance.id)),
-    "the leader's instance": (the_leader, kill_at_once),
+    "the leader's instance": (the_leader, log_archive.kill_at_once),
 }
 
 
 @pytest.mark.alone
 def test_killing_the_shipper_or_the_leader_leaves_no_open_gap(make_lab: MakeLab) -> None:
     """Afterwards all disks are lost, and the archive must bring back every write."""
-    lab = archiving_lab(make_lab, settings=with_snapshots(interval="5m"))
+    lab = log_archive.archiving_lab(make_lab, settings=log_archive.with_snapshots(interval="5m"))
     kills: list[tuple[str, datetime, datetime]] = []  # what, when, and when chunks came again
     with steady_load(lab) as load:
         began = time.monotonic()
-        while time.monotonic() < began + 60 * size_of_run("ARCHIVE_MINUTES", 15):
+        while time.monotonic() < began + 60 * log_archive.size_of_run("ARCHIVE_MINUTES", 15):
             for what in random.sample(sorted(KILLS), len(KILLS)):
                 choose, kill = KILLS[what]
                 time.sleep(random.uniform(1, 12))
@@ -154,7 +145,7 @@ def test_killing_the_shipper_or_the_leader_leaves_no_open_gap(make_lab: MakeLab)
         pauses = [longest_pause_s(times, since, until) for kind, since, until in kills if kind == what]
         report(f"{what} killed {len(pauses)} times: seconds without a chunk {spread(pauses)}")
     assert max(delays_s, default=0) <= SNAPSHOT_WITHIN_S
-    kill_at_once(lab, *lab.instances())
+    log_archive.kill_at_once(lab, *lab.instances())
     wait_recovered(lab, 2)
     assert load.missing_tail() == []
 
@@ -170,8 +161,10 @@ def make_etcd_purge(lab: Lab) -> None:
     """Wait until every member has purged its present segments. Failing transactions fill the log, and no database."""
     segments = [path for each in lab.instances() for path in each.disk.glob("data/member/wal/*.wal")]
     failing = {
-        "compare": [{"key": encoded("absent"), "target": "VERSION", "version": 1}],
-        "success": [{"request_put": {"key": encoded("absent"), "value": encoded("x" * 1_000_000)}}],
+        "compare": [{"key": log_archive.encoded("absent"), "target": "VERSION", "version": 1}],
+        "success": [
+            {"request_put": {"key": log_archive.encoded("absent"), "value": log_archive.encoded("x" * 1_000_000)}}
+        ],
     }
     address = the_leader(lab).address
     for _ in range(66):
@@ -183,26 +176,28 @@ def make_etcd_purge(lab: Lab) -> None:
 @pytest.mark.parametrize("operation", ["PutObject", "*"], ids=["uploads refused", "all refused"])
 def test_a_snapshot_closes_a_gap_within_ten_seconds(make_lab: MakeLab, operation: str) -> None:
     """S3 refuses requests for chunks until etcd has purged the entries that the archive lacks."""
-    lab = archiving_lab(make_lab, settings={**SETTINGS, "etcd": {"extra": {"max-wals": "1", "snapshot-count": "500"}}})
+    lab = log_archive.archiving_lab(
+        make_lab, settings={**log_archive.SETTINGS, "etcd": {"extra": {"max-wals": "1", "snapshot-count": "500"}}}
+    )
     with steady_load(lab) as load:
         began = time.monotonic()
         load.grows(100)
         wait_in_archive(lab, 1, load.revision)
-        with lab.injecting(service="s3", operation=operation, match="/log/", **SLOW_DOWN):
+        with lab.injecting(service="s3", operation=operation, match="/log/", **log_archive.SLOW_DOWN):
             make_etcd_purge(lab)
             time.sleep(random.uniform(0, 5))
         accepted_at = datetime.now(UTC)
         series = wait_in_archive(lab, 1, load.revision).header["series"]
         wait_until(lambda: manifests(lab, 1)[-1]["raft_index"] >= series["first_index"], 60, "a snapshot", 0.5)
         rate = load.rate(began, time.monotonic())
-    after = write_and_archive(lab)
+    after = log_archive.write_and_archive(lab)
     ((chunk_at, snapshot_at),) = closed_gaps(lab, load, read_chunks(lab, 1))
     report(
         f"etcd {versions.default()}, a forced gap at {rate:.0f} writes a second: its snapshot was stored"
         f" {(snapshot_at - chunk_at).total_seconds():.1f} s after the next chunk,"
         f" {(snapshot_at - accepted_at).total_seconds():.1f} s after S3 accepted requests again"
     )
-    kill_at_once(lab, *lab.instances())
+    log_archive.kill_at_once(lab, *lab.instances())
     wait_recovered(lab, 2)
     assert load.missing_tail() == after.missing_tail() == []
     assert (snapshot_at - accepted_at).total_seconds() <= SNAPSHOT_WITHIN_S
@@ -213,8 +208,8 @@ def test_a_snapshot_closes_a_gap_within_ten_seconds(make_lab: MakeLab, operation
 
 def test_every_point_in_time_has_the_hash_of_the_living_cluster(make_lab: MakeLab, tmp_path: Path) -> None:
     """Half of the points are revisions, and half are times. Some lie before the cluster's compaction."""
-    lab = archiving_lab(make_lab, settings=with_snapshots(interval="10s", keep_newest=1000))
-    writes, count = MixedWrites(lab.addresses()[0]), int(size_of_run("ARCHIVE_POINTS", 50))
+    lab = log_archive.archiving_lab(make_lab, settings=log_archive.with_snapshots(interval="10s", keep_newest=1000))
+    writes, count = MixedWrites(lab.addresses()[0]), int(log_archive.size_of_run("ARCHIVE_POINTS", 50))
     writes.until(lambda: len(manifests(lab, 1)) >= 3)
     writes.compact()
     writes.until(lambda: len(manifests(lab, 1)) >= 5)

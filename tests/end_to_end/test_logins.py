@@ -10,7 +10,7 @@ from agent.lab.client import Instance, Lab
 from agent.lab.etcd import members
 from tests.kit.etcd import versions as etcd_versions
 from tests.kit.etcd.calls import PASSWORD
-from tests.kit.lab import group
+from tests.kit.lab import group, recovery
 from tests.kit.lab.all_features import APP, PATIENT, SETTINGS, Cluster, succeeds
 from tests.kit.lab.authentication import ONE_SNAPSHOT, lab_with_auth, password_file
 from tests.kit.lab.fixtures import MakeLab
@@ -18,19 +18,6 @@ from tests.kit.lab.harness import all_ready, stop_agent, tracebacks, wait_until,
 from tests.kit.lab.mixed_fleet import Versions, runs_this_checkout
 from tests.kit.lab.own_authority import Client
 from tests.kit.lab.recover_command import recover
-from tests.kit.lab.recovery import (
-    PACE,
-    QUICK,
-    TIMING_UNDER_LOAD,
-    document,
-    formed_key,
-    hash_kv,
-    keys,
-    terminate_together,
-    wait_formed,
-    wait_recovered,
-    wait_snapshot,
-)
 from tests.kit.lab.stored_chunks import read_chunks, wait_in_archive
 from tests.kit.lab.token_client import REJECTED, TokenClient
 from tests.kit.releases import CHECKOUT, Release, each_release
@@ -49,13 +36,13 @@ def applied_indexes(lab: Lab) -> list[int]:
 
 def test_every_earlier_token_is_rejected_after_each_kind_of_recovery(make_lab: MakeLab, password_file: Path) -> None:
     with lab_with_auth(
-        make_lab, etcd_versions.default(), password_file, snapshots=ONE_SNAPSHOT, timing=TIMING_UNDER_LOAD
+        make_lab, etcd_versions.default(), password_file, snapshots=ONE_SNAPSHOT, timing=recovery.TIMING_UNDER_LOAD
     ) as lab:
         client = TokenClient(lab, "root", PASSWORD)
 
         def log_in_late(generation: int) -> int:
             """Log in at an index that a plain restore does not reach by itself. Return the archived revision."""
-            wait_snapshot(lab, generation)
+            recovery.wait_snapshot(lab, generation)
             address = lab.addresses()[0]
             revisions = [members.put(address, "filler", "x", 30) for _ in range(100)]
             assert client.log_in(address) == client.put(address, "key", client.tokens[-1]) == ""
@@ -65,12 +52,12 @@ def test_every_earlier_token_is_rejected_after_each_kind_of_recovery(make_lab: M
             return revisions[-1]
 
         def assert_rejected(generation: int) -> None:
-            wait_formed(lab, generation, 120)
-            wait_recovered(lab, generation)
+            recovery.wait_formed(lab, generation, 120)
+            recovery.wait_recovered(lab, generation)
             assert {client.put(each, "key", token) for each in lab.addresses() for token in client.tokens} == {REJECTED}
 
         point = log_in_late(1)
-        terminate_together(lab, *lab.instances()[1:])
+        recovery.terminate_together(lab, *lab.instances()[1:])
         assert_rejected(2)
         log_in_late(2)
         for each in lab.instances():
@@ -87,14 +74,14 @@ def test_the_index_is_raised_unless_older_agents_are_a_quorum(
     make_lab: MakeLab, release: Release, tmp_path: Path, old_agents: int
 ) -> None:
     versions = Versions(release, tmp_path)
-    lab = make_lab(**versions.lab, settings=QUICK, pace=PACE)
+    lab = make_lab(**versions.lab, settings=recovery.QUICK, pace=recovery.PACE)
     wait_whole(lab, 3, 120)
     for each in lab.instances()[old_agents:]:
         versions.switch(lab, each, CHECKOUT)
-    wait_snapshot(lab, 1)
+    recovery.wait_snapshot(lab, 1)
     lose_all_data(lab)
-    wait_formed(lab, 2, 120)
-    wait_recovered(lab, 2)
+    recovery.wait_formed(lab, 2, 120)
+    recovery.wait_recovered(lab, 2)
     assert [each > RAISED for each in applied_indexes(lab)] == [old_agents == 1] * 3
     assert_same_data(lab)
 
@@ -105,18 +92,18 @@ def test_an_older_agent_that_takes_over_a_raised_claim_joins_as_a_new_member(
 ) -> None:
     versions = Versions(release, tmp_path)
     versions.set_default(CHECKOUT)
-    lab = make_lab(**versions.lab, settings=QUICK, pace=PACE)
+    lab = make_lab(**versions.lab, settings=recovery.QUICK, pace=recovery.PACE)
     wait_whole(lab, 3, 120)
-    wait_snapshot(lab, 1)
+    recovery.wait_snapshot(lab, 1)
     late = lab.instances()[0]
     with lab.injecting(operation="GetObject", match=".db.zst", caller=late.id, status=500, code="InternalError"):
         lose_all_data(lab)
-        wait_until(lambda: keys(lab, f"generations/000002/claims/{late.id}"), 120, "its claim")
+        wait_until(lambda: recovery.keys(lab, f"generations/000002/claims/{late.id}"), 120, "its claim")
         stop_agent(lab, late)
     versions.start(lab, late, versions.released)
-    wait_formed(lab, 2, 120)
-    wait_recovered(lab, 2)
-    assert member_id(late) not in {int(each, 16) for each in document(lab, formed_key(2))["voters"]}
+    recovery.wait_formed(lab, 2, 120)
+    recovery.wait_recovered(lab, 2)
+    assert member_id(late) not in {int(each, 16) for each in recovery.document(lab, recovery.formed_key(2))["voters"]}
     assert min(applied_indexes(lab)) > RAISED
     assert_same_data(lab)
 
@@ -134,7 +121,7 @@ def assert_same_data(lab: Lab) -> None:
     revision = wait_until(lambda: members.put(lab.addresses()[0], "after", "x"), 60, "a write")
     for each in lab.addresses():
         wait_until(lambda each=each: members.get_prefix(each, "after"), 60, "the write on every member")
-    assert len(hash_kv(lab, revision)) == 1
+    assert len(recovery.hash_kv(lab, revision)) == 1
     assert tracebacks(lab.folder.rglob("agent.log")) == []
 
 
@@ -143,7 +130,7 @@ def test_a_released_cluster_with_authentication_is_upgraded_and_no_client_is_loc
     make_lab: MakeLab, release: Release, tmp_path: Path
 ) -> None:
     versions = Versions(release, tmp_path)
-    lab = make_lab(**versions.lab, settings=SETTINGS, pace=PACE, launch_hook_s=600, terminate_hook_s=600)
+    lab = make_lab(**versions.lab, settings=SETTINGS, pace=recovery.PACE, launch_hook_s=600, terminate_hook_s=600)
     wait_until(lambda: all_ready(lab), 120, "three members")
     first = lab.instances()[0]
     for name in ("root", "app", "no-user"):
@@ -172,8 +159,8 @@ def test_a_released_cluster_with_authentication_is_upgraded_and_no_client_is_loc
         written = {*web.acknowledged, *cluster.acknowledged}
         assert written <= set(succeeds(cluster.app, "get", "app/", "--prefix", "--keys-only").split())
 
-        terminate_together(lab, *lab.instances()[1:])
-        wait_formed(lab, 2, 180)
+        recovery.terminate_together(lab, *lab.instances()[1:])
+        recovery.wait_formed(lab, 2, 180)
         all_clients_write()
     assert [each for each in web.errors if "permission denied" in each or "user name is empty" in each] == []
     assert tracebacks(lab.folder.rglob("agent.log")) == []

@@ -10,27 +10,10 @@ import pytest
 from agent.lab.client import Instance, Lab
 from agent.lab.etcd import members
 from agent.lab.spec import LabSpec
+from tests.kit.lab import recovery
 from tests.kit.lab.evidence import actions, etcd_pids, identity, log_size
 from tests.kit.lab.harness import cluster_ids, decision_of, metrics, stays, wait_until, wait_whole
 from tests.kit.lab.observation import checked_lab
-from tests.kit.lab.recovery import (
-    PACE,
-    QUICK,
-    assert_no_recovery,
-    document,
-    formed_key,
-    generations,
-    head,
-    manifests,
-    on_machine,
-    report,
-    roles,
-    set_aside,
-    terminate_together,
-    wait_formed,
-    wait_recovered,
-    wait_snapshot,
-)
 from tests.kit.load import under_load
 
 pytestmark = [pytest.mark.lab, pytest.mark.timeout(150)]
@@ -47,10 +30,10 @@ def exclude_a_majority(lab: Lab) -> tuple[Instance, tuple[Instance, ...], int]:
 
     Return the third instance, the two others and their cluster ID.
     """
-    generation = head(lab)
-    wait_snapshot(lab, generation)
+    generation = recovery.head(lab)
+    recovery.wait_snapshot(lab, generation)
     time.sleep(5)  # `report_max_age` is 4 s here: reports from before the generation formed must expire
-    three, (old_cluster,) = roles(lab), cluster_ids(lab)
+    three, (old_cluster,) = recovery.roles(lab), cluster_ids(lab)
     survivor, stopped = three.leader, (three.one, three.other)
     for each in stopped:
         lab.stop(each.id)
@@ -58,13 +41,13 @@ def exclude_a_majority(lab: Lab) -> tuple[Instance, tuple[Instance, ...], int]:
 
     def excluded_ids() -> bool:
         """Exclude them once the survivor has reported its log. A longer one that is reported later would end that."""
-        lines = on_machine(lab, survivor, "recover", "--dry-run").stdout.splitlines()
+        lines = recovery.on_machine(lab, survivor, "recover", "--dry-run").stdout.splitlines()
         if not any("intact data" in each and "no leader" in each and "too old" not in each for each in lines):
             return False
-        return on_machine(lab, survivor, "recover", *excluding, "--why", "a test", "--yes").returncode == 0
+        return recovery.on_machine(lab, survivor, "recover", *excluding, "--why", "a test", "--yes").returncode == 0
 
     wait_until(excluded_ids, 40, "the exclusion to be accepted", every_s=0.5)
-    record = wait_formed(lab, generation + 1)
+    record = recovery.wait_formed(lab, generation + 1)
     assert list(record["founders"]) == [survivor.id]
     assert sorted(record["cause"]["evidence"]["excluded"]) == sorted(each.id for each in stopped)
     wait_until(lambda: members.put(survivor.address, "next", "generation"), 20, "the next generation serves")
@@ -91,7 +74,7 @@ def runs_the_old(instance: Instance, generation: int) -> bool:
 @pytest.mark.long
 def test_an_excluded_majority_never_starts_if_it_can_read_the_bucket(three: Lab) -> None:
     """The two would elect a leader and serve the replaced data."""
-    lost = head(three)
+    lost = recovery.head(three)
     survivor, returning, old_cluster = exclude_a_majority(three)
     logged = {each.id: log_size(each) for each in returning}
     with under_load(three, (survivor.address,)) as load:
@@ -105,12 +88,12 @@ def test_an_excluded_majority_never_starts_if_it_can_read_the_bucket(three: Lab)
             time.sleep(0.02)
         assert seen == [], "an etcd of the old cluster was started"
         load.grows()
-    wait_recovered(three, lost + 1)
+    recovery.wait_recovered(three, lost + 1)
     for each in returning:
         done = [line["action"] for line in actions(three.instance(each.id), logged[each.id])]
         assert done.index("Quarantine") < done.index("StartEtcd")
-        set_aside(three.instance(each.id), lost)
-    report("the two that returned never started their old etcds")
+        recovery.set_aside(three.instance(each.id), lost)
+    recovery.report("the two that returned never started their old etcds")
     assert load.missing(survivor.address) == []
 
 
@@ -122,7 +105,7 @@ def seen_whole(lab: Lab) -> bool:
 @pytest.mark.long
 def test_an_excluded_majority_is_fenced_as_soon_as_it_can_read_the_bucket(three: Lab) -> None:
     """Without the bucket the two start on their data, and are a quorum of the old cluster."""
-    lost = head(three)
+    lost = recovery.head(three)
     survivor, returning, old_cluster = exclude_a_majority(three)
     outages = [three.fault(service="s3", caller=each.id, status=503, code="SlowDown") for each in returning]
     began = time.monotonic()
@@ -130,7 +113,7 @@ def test_an_excluded_majority_is_fenced_as_soon_as_it_can_read_the_bucket(three:
         for each in returning:
             three.start_again(each.id)
         wait_until(lambda: serves_the_old(returning, old_cluster), 40, "the old cluster to serve")
-        report(f"the old majority served {time.monotonic() - began:.1f} s after its start, without the bucket")
+        recovery.report(f"the old majority served {time.monotonic() - began:.1f} s after its start, without the bucket")
         for outage in outages:
             three.clear_faults(outage)
         readable = time.monotonic()
@@ -138,14 +121,14 @@ def test_an_excluded_majority_is_fenced_as_soon_as_it_can_read_the_bucket(three:
             lambda: not any(runs_the_old(each, lost) for each in returning), 40, "the old cluster's etcds to stop", 0.02
         )
         fenced_s = time.monotonic() - readable
-        report(f"it was stopped {fenced_s:.1f} s after the bucket could be read again")
+        recovery.report(f"it was stopped {fenced_s:.1f} s after the bucket could be read again")
         assert fenced_s < FENCED_WITHIN_S
         stays(lambda: not serves_the_old(returning, old_cluster), 2, "the old cluster is down")
-        wait_recovered(three, lost + 1)
+        recovery.wait_recovered(three, lost + 1)
         load.grows()
     assert load.missing(survivor.address) == []
     for each in returning:
-        set_aside(three.instance(each.id), lost)
+        recovery.set_aside(three.instance(each.id), lost)
 
 
 # ---- nothing to restore from -----------------------------------------------------------------------------------------
@@ -156,36 +139,40 @@ def test_without_any_data_the_agents_alert_until_an_operator_starts_empty(
     tmp_path_factory: pytest.TempPathFactory, etcd_binary: str
 ) -> None:
     """All three disks are lost, and no snapshot ever reached S3."""
-    spec = LabSpec(instances=0, etcd=etcd_binary, settings=QUICK, pace=PACE)
+    spec = LabSpec(instances=0, etcd=etcd_binary, settings=recovery.QUICK, pace=recovery.PACE)
     with checked_lab(spec, tmp_path_factory.mktemp("nothing") / "lab") as lab:
         lab.fault(service="s3", operation="PutObject", match="/snapshots/", status=403, code="AccessDenied")
         lab.scale(3)
         wait_whole(lab, 3)
         with under_load(lab) as load:
             load.grows()
-        wait_formed(lab, 1)
-        assert manifests(lab, 1) == []
-        terminate_together(lab, *lab.instances())
+        recovery.wait_formed(lab, 1)
+        assert recovery.manifests(lab, 1) == []
+        recovery.terminate_together(lab, *lab.instances())
         wait_until(lambda: all_alert(lab), 60, "three new instances to alert")
-        assert_no_recovery(lab, 6, also=lambda: all_alert(lab))
-        asked = on_machine(lab, lab.instances()[0], "plan", "--json")
+        recovery.assert_no_recovery(lab, 6, also=lambda: all_alert(lab))
+        asked = recovery.on_machine(lab, lab.instances()[0], "plan", "--json")
         assert json.loads(asked.stdout)["recovery"]["proven_lost"]
 
-        done = on_machine(lab, lab.instances()[0], "recover", "--from", "empty", "--yes", "--why", "the data is gone")
+        done = recovery.on_machine(
+            lab, lab.instances()[0], "recover", "--from", "empty", "--yes", "--why", "the data is gone"
+        )
         assert done.returncode == 0, done.stdout + done.stderr
-        record = wait_recovered(lab, 2)
+        record = recovery.wait_recovered(lab, 2)
         assert (record["seed"], "revisions are not raised" in done.stderr) == (None, True)
         assert record["cause"]["kind"] == "operator"
-        assert generations(lab) == [1, 2]
-        assert cluster_ids(lab) != {int(document(lab, formed_key(1))["cluster_id"], 16)}
+        assert recovery.generations(lab) == [1, 2]
+        assert cluster_ids(lab) != {int(recovery.document(lab, recovery.formed_key(1))["cluster_id"], 16)}
         wait_until(lambda: not any(alerts(each) for each in lab.instances()), 20, "the alerts to end")
         assert [members.get_prefix(address, "ledger/") for address in lab.addresses()] == [{}, {}, {}]
 
         lab.clear_faults()
         before = wait_until(lambda: members.put(lab.addresses()[0], "ledger/", "v"), 60, "a write")
-        again = on_machine(lab, lab.instances()[0], "recover", "--from", "empty", "--yes", "--replace-living-cluster")
+        again = recovery.on_machine(
+            lab, lab.instances()[0], "recover", "--from", "empty", "--yes", "--replace-living-cluster"
+        )
         assert again.returncode == 0, again.stdout + again.stderr
-        wait_recovered(lab, 3)
+        recovery.wait_recovered(lab, 3)
         assert [members.get_prefix(address, "ledger/") for address in lab.addresses()] == [{}, {}, {}]
         assert wait_until(lambda: members.put(lab.addresses()[0], "k", "v"), 60, "a write") > before + 10**9
 

@@ -15,17 +15,8 @@ import pytest
 
 from agent.lab.client import Instance, Lab
 from agent.lab.spec import LabSpec
+from tests.kit.lab import harness
 from tests.kit.lab.evidence import Document, events
-from tests.kit.lab.harness import (
-    agent_status,
-    all_ready,
-    cannot_see_its_etcd,
-    cluster_ids,
-    etcd_processes,
-    print_logs,
-    wait_until,
-    wait_whole,
-)
 from tests.kit.lab.observation import checked_lab
 from tests.kit.lab.recovery import (
     GRACE_S,
@@ -49,14 +40,14 @@ LONG_ENOUGH_S = 4 * GRACE_S
 @contextmanager
 def comes_back(lab: Lab) -> Iterator[Writer]:
     """Write during the block. Afterwards it must be the same cluster, with every acknowledged write."""
-    before, (cluster,) = generations(lab), cluster_ids(lab)
+    before, (cluster,) = generations(lab), harness.cluster_ids(lab)
     with under_load(lab) as load:
         load.grows()
         yield load
-        wait_whole(lab, 3)
+        harness.wait_whole(lab, 3)
         load.grows()
     assert generations(lab) == before
-    assert cluster_ids(lab) == {cluster}
+    assert harness.cluster_ids(lab) == {cluster}
     assert [load.missing(address) for address in lab.addresses()] == [[], [], []]
 
 
@@ -69,7 +60,7 @@ def blockers(lab: Lab, instance: Instance) -> set[str]:
 
 def blockers_of_agent(instance: Instance) -> set[str]:
     """Return the instances that block recovery, according to the running agent."""
-    return instances_in((agent_status(instance) or {}).get("recovery"))
+    return instances_in((harness.agent_status(instance) or {}).get("recovery"))
 
 
 def instances_in(recovery: Document | None) -> set[str]:
@@ -80,10 +71,10 @@ def instances_in(recovery: Document | None) -> set[str]:
 def waits_for(lab: Lab, survivor: Instance, *others: Instance) -> None:
     """Assert that no generation is created, and that status, log and `plan` name the other instances."""
     names = {each.id for each in others}
-    wait_until(lambda: names <= blockers_of_agent(survivor), 30, f"an agent waits for {names}")
+    harness.wait_until(lambda: names <= blockers_of_agent(survivor), 30, f"an agent waits for {names}")
     assert_no_recovery(lab, LONG_ENOUGH_S)
     assert names <= blockers_of_agent(survivor)
-    status = agent_status(survivor)
+    status = harness.agent_status(survivor)
     assert status is not None
     assert status["recovery"]["since"]
     assert not status["recovery"]["proven_lost"]
@@ -111,14 +102,14 @@ def test_two_isolated_instances_are_waited_for(three: Lab) -> None:
         pytest.skip(three.status()["cannot_isolate"])
     chosen = roles(three)
     gone = (chosen.leader, chosen.other)
-    pids = etcd_processes(three)
+    pids = harness.etcd_processes(three)
     with comes_back(three):
         for each in gone:
             three.isolate(each.id)
         waits_for(three, chosen.one, *gone)
         for each in gone:
             three.heal(each.id)
-    assert etcd_processes(three) == pids, "an etcd was restarted"
+    assert harness.etcd_processes(three) == pids, "an etcd was restarted"
 
 
 # ---- the agents' own keys --------------------------------------------------------------------------------------------
@@ -138,10 +129,10 @@ def shared_keys(tmp_path_factory: pytest.TempPathFactory, etcd_binary: str) -> I
 @pytest.fixture
 def tls(shared_keys: SharedCertificates) -> Iterator[SharedCertificates]:
     """Three voters with TLS. Their files are restored after each test."""
-    wait_until(lambda: all_ready(shared_keys.lab), 60, "three members that serve over TLS")
+    harness.wait_until(lambda: harness.all_ready(shared_keys.lab), 60, "three members that serve over TLS")
     yield shared_keys
     shared_keys.restore_files()
-    print_logs(shared_keys.lab.folder)
+    harness.print_logs(shared_keys.lab.folder)
 
 
 def sees_a_leader(instance: Instance) -> bool:
@@ -175,10 +166,12 @@ def test_agents_with_unusable_certificates_change_nothing(
     before = etcd_as_it_is(tls)
     spoiled = datetime.now(UTC)
     spoil(tls)
-    wait_until(lambda: all(map(cannot_see_its_etcd, lab.instances())), 30, "no agent can speak to its etcd")
+    harness.wait_until(
+        lambda: all(map(harness.cannot_see_its_etcd, lab.instances())), 30, "no agent can speak to its etcd"
+    )
     for each in lab.instances():
         lab.kill_agent(each.id)
-    wait_until(lambda: all(map(cannot_see_its_etcd, lab.instances())), 30, "no new agent can either")
+    harness.wait_until(lambda: all(map(harness.cannot_see_its_etcd, lab.instances())), 30, "no new agent can either")
     seen: set[str] = set()
 
     def as_before() -> bool:
@@ -191,7 +184,7 @@ def test_agents_with_unusable_certificates_change_nothing(
     assert seen, "no report was written"
     assert seen <= {"leader", "untold"}, "an agent took its own failure for a loss of the quorum"
     tls.restore_files()
-    wait_until(lambda: all_ready(lab), 40, "three members that serve, as their agents see it")
+    harness.wait_until(lambda: harness.all_ready(lab), 40, "three members that serve, as their agents see it")
     assert etcd_as_it_is(tls) == before
     assert tls.etcdctl("get", "before", "--print-value-only").stdout.strip() == "it"
 
@@ -201,5 +194,5 @@ def etcd_as_it_is(tls: SharedCertificates) -> tuple[dict[str, tuple[int, ...]], 
     said = tls.etcdctl("endpoint", "status", "--write-out=json")
     assert said.returncode == 0, said.stderr
     headers = [each["Status"]["header"] for each in json.loads(said.stdout)]
-    pids = etcd_processes(tls.lab)
+    pids = harness.etcd_processes(tls.lab)
     return pids, {(each["cluster_id"], each["member_id"]) for each in headers}

@@ -19,35 +19,11 @@ from agent.etcd.files import wal
 from agent.lab.client import Instance, Lab
 from agent.lab.spec import LabSpec
 from tests.kit.etcd import versions
+from tests.kit.lab import recovery
 from tests.kit.lab.evidence import etcd_pids, log_size
 from tests.kit.lab.harness import member_list, statuses, wait_whole
 from tests.kit.lab.log_archive import SLOW_DOWN, kill_at_once
 from tests.kit.lab.observation import checked_lab
-from tests.kit.lab.recovery import (
-    INTERVAL_S,
-    PACE,
-    QUICK,
-    account,
-    acknowledged_at,
-    acknowledged_before,
-    acted,
-    count_keys,
-    document,
-    first_write_after_s,
-    formed_key,
-    hash_kv,
-    head,
-    manifests,
-    record_key,
-    report,
-    rescues,
-    roles,
-    terminate_together,
-    wait_all_writes_saved,
-    wait_recovered,
-    wait_snapshot,
-    watch,
-)
 from tests.kit.lab.stored_chunks import read_chunks, wait_in_archive, written_in
 from tests.kit.load import Writer, under_load
 
@@ -59,25 +35,27 @@ pytestmark = [pytest.mark.lab, pytest.mark.timeout(400)]
 
 def lose_all_but(lab: Lab, survivor: Instance, load: Writer) -> None:
     """Terminate the other two members. Assert that the next generation has every write on the survivor's disk."""
-    lost = head(lab)
+    lost = recovery.head(lab)
     gone = [each for each in lab.instances() if each.id != survivor.id]
     began = time.monotonic()
-    terminate_together(lab, *gone)
+    recovery.terminate_together(lab, *gone)
     wait_made_of(lab, survivor, lost)
     load.grows()
     load.stop()
-    report(f"the first write was acknowledged {first_write_after_s(load, began):.1f} s after the loss")
-    assert account(load, lab, survivor, lost, began).lost == ()
+    recovery.report(
+        f"the first write was acknowledged {recovery.first_write_after_s(load, began):.1f} s after the loss"
+    )
+    assert recovery.account(load, lab, survivor, lost, began).lost == ()
 
 
 def wait_made_of(lab: Lab, survivor: Instance, lost: int) -> None:
     """Wait for the next generation. It must come from this survivor's log, and start without delay."""
-    record = wait_recovered(lab, lost + 1)
+    record = recovery.wait_recovered(lab, lost + 1)
     assert record["seed"]["source"] == f"survivor {survivor.id}"
     assert record["cause"]["kind"] == "quorum-lost"
     assert survivor.id in record["founders"]
     assert len(record["founders"]) == 3
-    formed_with = {int(member, 16) for member in document(lab, formed_key(lost + 1))["voters"]}
+    formed_with = {int(member, 16) for member in recovery.document(lab, recovery.formed_key(lost + 1))["voters"]}
     assert {each.id for each in member_list(lab) or ()} == formed_with, (
         "an initial member came too late and joined as a learner"
     )
@@ -89,24 +67,26 @@ def wait_made_of(lab: Lab, survivor: Instance, lost: int) -> None:
 @pytest.mark.long
 def test_a_follower_survives_the_leader_and_the_other(fleet: Lab) -> None:
     """Its etcd ran on. It is stopped for its rescue only if its log holds more than it knows to be committed."""
-    three = roles(fleet)
+    three = recovery.roles(fleet)
     survivor, logged = three.one, log_size(three.one)
     with under_load(fleet) as load:
         load.grows()
         lose_all_but(fleet, survivor, load)
-    (task,) = rescues(survivor, logged)
+    (task,) = recovery.rescues(survivor, logged)
     position = task["rescued"]["position"]
     serves_all = position["committed_index"] == position["last_index"]
-    report(f"its log ended at {position['last_index']}, known to be committed up to {position['committed_index']}")
+    recovery.report(
+        f"its log ended at {position['last_index']}, known to be committed up to {position['committed_index']}"
+    )
     assert ("origin" in task) is serves_all, "either a snapshot of the running etcd, or a copy of its log"
-    stops = [each["why"] for each in acted(survivor, "StopEtcd", logged)]
+    stops = [each["why"] for each in recovery.acted(survivor, "StopEtcd", logged)]
     assert stops == (["fenced"] if serves_all else ["rescue"])
 
 
 def rescued_by_copy(survivor: Instance, logged: int) -> bool:
     """Return whether etcd was stopped for the rescue, and a copy of its log was used."""
-    stops = [each["why"] for each in acted(survivor, "StopEtcd", logged)]
-    tasks = rescues(survivor, logged)
+    stops = [each["why"] for each in recovery.acted(survivor, "StopEtcd", logged)]
+    tasks = recovery.rescues(survivor, logged)
     return "rescue" in stops and bool(tasks) and "origin" not in tasks[-1]
 
 
@@ -126,15 +106,15 @@ def test_writes_that_the_survivor_never_knew_to_be_committed_are_kept(
         lab: Lab = request.getfixturevalue("fleet")
         keeps_an_unknown_tail(lab)
         return
-    spec = LabSpec(etcd=str(versions.of_line(line).etcd), settings=QUICK, pace=PACE)
+    spec = LabSpec(etcd=str(versions.of_line(line).etcd), settings=recovery.QUICK, pace=recovery.PACE)
     with checked_lab(spec, tmp_path_factory.mktemp("other-line") / "lab") as lab:
         wait_whole(lab, 3)
         keeps_an_unknown_tail(lab)
 
 
 def keeps_an_unknown_tail(lab: Lab) -> None:
-    three = roles(lab)
-    survivor, logged, generation = three.one, log_size(three.one), head(lab)
+    three = recovery.roles(lab)
+    survivor, logged, generation = three.one, log_size(three.one), recovery.head(lab)
     lab.freeze(three.other.id)
     both = (three.leader.address, survivor.address)
     with under_load(lab, both, clients=6, pause_s=0) as load:
@@ -144,15 +124,17 @@ def keeps_an_unknown_tail(lab: Lab) -> None:
             os.kill(pid, signal.SIGKILL)
         began = time.monotonic()
         load.stop()
-        terminate_together(lab, three.leader, three.other)
+        recovery.terminate_together(lab, three.leader, three.other)
         lab.reboot(survivor.id)
     wait_made_of(lab, survivor, generation)
-    found = account(load, lab, survivor, generation, began)
+    found = recovery.account(load, lab, survivor, generation, began)
     assert found.held == found.acknowledged, "an acknowledged write is not on the survivor's disk"
     assert found.missing == ()
     assert rescued_by_copy(survivor, logged)
-    position = rescues(survivor, logged)[-1]["rescued"]["position"]
-    report(f"the log ended at {position['last_index']}, known to be committed up to {position['committed_index']}")
+    position = recovery.rescues(survivor, logged)[-1]["rescued"]["position"]
+    recovery.report(
+        f"the log ended at {position['last_index']}, known to be committed up to {position['committed_index']}"
+    )
 
 
 # ---- a tail that was never committed --------------------------------------------------------------------------------
@@ -161,7 +143,7 @@ def keeps_an_unknown_tail(lab: Lab) -> None:
 @pytest.mark.long
 def test_an_old_leaders_longer_log_loses_to_a_snapshot_of_a_later_term(fleet: Lab) -> None:
     """The old leader has the only disk left. The three later writes of the other members are in a snapshot."""
-    three, generation = roles(fleet), head(fleet)
+    three, generation = recovery.roles(fleet), recovery.head(fleet)
     old, others = three.leader, (three.one, three.other)
     with under_load(fleet, (old.address,), clients=30, pause_s=0, timeout_s=0.05) as lonely:
         lonely.grows(30)
@@ -173,14 +155,14 @@ def test_an_old_leaders_longer_log_loses_to_a_snapshot_of_a_later_term(fleet: La
         fleet.reboot(each.id)  # after a thaw they would read the leader's entries from their sockets
     with under_load(fleet, [each.address for each in others], pause_s=0.1) as load:
         load.grows(3)
-    newest = wait_all_writes_saved(fleet, generation)
+    newest = recovery.wait_all_writes_saved(fleet, generation)
     log = wal.read(old.disk / "data")
     reached = newest["raft_term"], newest["raft_index"]
-    report(f"the log ends at {(log.last_term, log.last_index)}, the snapshot at {reached}")
+    recovery.report(f"the log ends at {(log.last_term, log.last_index)}, the snapshot at {reached}")
     assert log.last_index > newest["raft_index"], "the test needs the longer log"
-    terminate_together(fleet, *others)
+    recovery.terminate_together(fleet, *others)
     fleet.start_again(old.id)
-    record = wait_recovered(fleet, generation + 1)
+    record = recovery.wait_recovered(fleet, generation + 1)
     assert record["seed"]["source"] == "snapshot"
     assert load.missing(fleet.addresses()[0]) == []
 
@@ -189,7 +171,7 @@ def test_an_old_leaders_longer_log_loses_to_a_snapshot_of_a_later_term(fleet: La
 
 
 def with_bump(revisions: int) -> dict[str, dict[str, Any]]:
-    return {**QUICK, "snapshots": {**QUICK["snapshots"], "bump_revision": revisions}}
+    return {**recovery.QUICK, "snapshots": {**recovery.QUICK["snapshots"], "bump_revision": revisions}}
 
 
 def record_calls(lab: Lab, generation: int, since: int) -> list[str]:
@@ -198,27 +180,27 @@ def record_calls(lab: Lab, generation: int, since: int) -> list[str]:
     return [
         each["caller"]
         for each in calls
-        if each["operation"] == "PutObject" and record_key(generation) in each["resource"]
+        if each["operation"] == "PutObject" and recovery.record_key(generation) in each["resource"]
     ]
 
 
 @pytest.mark.long
 def test_three_new_instances_restore_the_newest_snapshot_exactly_and_write_one_record(fleet: Lab) -> None:
     """All disks are lost. Three agents prove it at once, and S3's reply to the first is lost."""
-    generation, since = head(fleet), fleet.last_call()
+    generation, since = recovery.head(fleet), fleet.last_call()
     fleet.change(settings=with_bump(0))
     with under_load(fleet) as load:
         load.grows()
-    newest = wait_all_writes_saved(fleet, generation)
-    race = {"service": "s3", "operation": "PutObject", "match": record_key(generation + 1)}
+    newest = recovery.wait_all_writes_saved(fleet, generation)
+    race = {"service": "s3", "operation": "PutObject", "match": recovery.record_key(generation + 1)}
     fleet.fault(**race, delay_s=4.0, status=500, after=True, times=1)
     fleet.fault(**race, delay_s=4.5)
-    terminate_together(fleet, *fleet.instances())
-    record = wait_recovered(fleet, generation + 1)
+    recovery.terminate_together(fleet, *fleet.instances())
+    record = recovery.wait_recovered(fleet, generation + 1)
     fleet.clear_faults()
 
     writers = record_calls(fleet, generation + 1, since)
-    report(f"{len(set(writers))} newcomers asked for the record")
+    recovery.report(f"{len(set(writers))} newcomers asked for the record")
     assert len(set(writers)) > 1, "there was no race"
     assert record["created_by"] == writers[0]
     assert record["seed"]["source"] == "snapshot"
@@ -227,36 +209,38 @@ def test_three_new_instances_restore_the_newest_snapshot_exactly_and_write_one_r
     assert [load.missing(address) for address in fleet.addresses()] == [[], [], []]
     assert {each.revision for each in statuses(fleet).values()} == {newest["revision"]}
     was = newest["fingerprint"]
-    assert hash_kv(fleet, newest["revision"]) == {(was["hash_kv"], was["compact_revision"])}
-    assert {count_keys(each, newest["revision"]) for each in fleet.addresses()} == {was["key_count"]}
-    fleet.change(settings=QUICK)
+    assert recovery.hash_kv(fleet, newest["revision"]) == {(was["hash_kv"], was["compact_revision"])}
+    assert {recovery.count_keys(each, newest["revision"]) for each in fleet.addresses()} == {was["key_count"]}
+    fleet.change(settings=recovery.QUICK)
 
 
 @pytest.mark.long
 def test_losing_all_disks_loses_only_writes_after_the_end_of_the_archive(fleet: Lab) -> None:
     """The last snapshots fail, so only a replay has the later writes. A watch is cancelled as compacted."""
-    generation = head(fleet)
+    generation = recovery.head(fleet)
     bump = 1_000_000_000
     with under_load(fleet) as load:
-        wait_snapshot(fleet, generation, after=len(manifests(fleet, generation)))
+        recovery.wait_snapshot(fleet, generation, after=len(recovery.manifests(fleet, generation)))
         with fleet.injecting(service="s3", operation="PutObject", match="snapshots/", **SLOW_DOWN):
             before_the_fault = max(each.revision for each in statuses(fleet).values())
             load.grows()
             wait_in_archive(fleet, generation, load.revision)
             began = kill_at_once(fleet, *fleet.instances())
-        record = wait_recovered(fleet, generation + 1)
+        record = recovery.wait_recovered(fleet, generation + 1)
         load.grows()
-    newest = manifests(fleet, generation)[-1]
+    newest = recovery.manifests(fleet, generation)[-1]
     assert record["seed"]["manifest"] == f"{newest['snapshot']}.json"
     assert record["seed"]["bump_revision"] >= bump
 
-    streamed = [each for each in manifests(fleet, generation) if not each.get("replayed")]  # a replay is dated later
+    streamed = [
+        each for each in recovery.manifests(fleet, generation) if not each.get("replayed")
+    ]  # a replay is dated later
     taken_at = datetime.fromisoformat(streamed[-1]["taken_at"])
-    old = acknowledged_before(load, began)
+    old = recovery.acknowledged_before(load, began)
     missing = load.missing(fleet.addresses()[0])
     assert all(load.missing(address) == missing for address in fleet.addresses())
     assert set(missing) <= set(old), "what the new generation acknowledged is gone"
-    assert [write for write in missing if acknowledged_at(write) < taken_at] == []
+    assert [write for write in missing if recovery.acknowledged_at(write) < taken_at] == []
     archived = written_in(read_chunks(fleet, generation))
     assert newest.get("replayed")
     assert (
@@ -264,14 +248,14 @@ def test_losing_all_disks_loses_only_writes_after_the_end_of_the_archive(fleet: 
     )
     assert [write for write in missing if write.key in archived] == []
     seconds = max((began - write.ended for write in missing), default=0.0)
-    report(f"{len(missing)} of {len(old)} writes were lost, the oldest {seconds:.1f} s before the loss")
-    assert seconds <= 1.5 * INTERVAL_S
+    recovery.report(f"{len(missing)} of {len(old)} writes were lost, the oldest {seconds:.1f} s before the loss")
+    assert seconds <= 1.5 * recovery.INTERVAL_S
 
     revision = max(each.revision for each in statuses(fleet).values())
     assert revision >= newest["revision"] + bump
-    assert len(hash_kv(fleet, revision)) == 1
+    assert len(recovery.hash_kv(fleet, revision)) == 1
     last_seen = max(write.revision or 0 for write in old)
-    created, cancelled = itertools.islice(watch(fleet.addresses()[0], last_seen + 1), 2)
+    created, cancelled = itertools.islice(recovery.watch(fleet.addresses()[0], last_seen + 1), 2)
     assert created["created"]
     assert cancelled["canceled"]
     assert int(cancelled["compact_revision"]) > last_seen

@@ -17,6 +17,7 @@ import pytest
 from agent.lab.client import Instance, Lab
 from agent.lab.etcd import members
 from agent.lab.spec import LabSpec
+from tests.kit.lab import observation
 from tests.kit.lab.harness import (
     a_follower,
     leader,
@@ -27,15 +28,6 @@ from tests.kit.lab.harness import (
     wait_removed,
     wait_until,
     wait_whole,
-)
-from tests.kit.lab.observation import (
-    SETTINGS,
-    Watch,
-    actions_done,
-    checked_lab,
-    cluster_state,
-    ec2_listings,
-    wait_settled,
 )
 from tests.kit.load import Writer
 
@@ -56,9 +48,9 @@ def make_fleet(tmp_path: Path, etcd_binary: str) -> Iterator[MakeFleet]:
     with ExitStack() as stack:
 
         def make(**wanted: Any) -> Lab:
-            spec = LabSpec(etcd=etcd_binary, settings=SETTINGS, **wanted)
-            lab = stack.enter_context(checked_lab(spec, tmp_path / "lab"))
-            wait_settled(lab, 3)
+            spec = LabSpec(etcd=etcd_binary, settings=observation.SETTINGS, **wanted)
+            lab = stack.enter_context(observation.checked_lab(spec, tmp_path / "lab"))
+            observation.wait_settled(lab, 3)
             return lab
 
         yield make
@@ -67,9 +59,9 @@ def make_fleet(tmp_path: Path, etcd_binary: str) -> Iterator[MakeFleet]:
 @pytest.fixture(scope="module")
 def one_three(tmp_path_factory: pytest.TempPathFactory, etcd_binary: str) -> Iterator[Lab]:
     """Three instances for a module. A slow learner gets 60 s."""
-    settings = {**SETTINGS, "timing": {**SETTINGS["timing"], "join_timeout": "60s"}}
+    settings = {**observation.SETTINGS, "timing": {**observation.SETTINGS["timing"], "join_timeout": "60s"}}
     spec = LabSpec(etcd=etcd_binary, settings=settings)
-    with checked_lab(spec, tmp_path_factory.mktemp("three") / "lab") as lab:
+    with observation.checked_lab(spec, tmp_path_factory.mktemp("three") / "lab") as lab:
         wait_whole(lab, 3)
         yield lab
 
@@ -77,7 +69,7 @@ def one_three(tmp_path_factory: pytest.TempPathFactory, etcd_binary: str) -> Ite
 @pytest.fixture
 def three(one_three: Lab) -> Lab:
     """The module's three voters, with idle agents."""
-    wait_settled(one_three, 3)
+    observation.wait_settled(one_three, 3)
     return one_three
 
 
@@ -93,17 +85,17 @@ def test_a_silent_member_is_removed_only_when_ec2_says_terminated(three: Lab) ->
     """EC2's listing is stale for a while, and still shows the instance as running."""
     lab = three
     dead = a_follower(lab)
-    with Watch(lab) as watch, Writer(lab) as writer:
+    with observation.Watch(lab) as watch, Writer(lab) as writer:
         with lab.injecting(service="ec2", operation="DescribeInstances", stale=True):
             terminated_at = datetime.now(UTC)
             lab.terminate(dead.id)
             stays(lambda: dead.id in (voters(lab) or {dead.id}), 8, "the member stays while EC2 says that it runs")
-            assert not actions_done(lab, terminated_at, "RemoveMember")
+            assert not observation.actions_done(lab, terminated_at, "RemoveMember")
             cleared_at = datetime.now(UTC)
         wait_whole(lab, 3)
     assert watch.removed_at(dead.id) >= cleared_at
-    removal = only(actions_done(lab, cleared_at, "RemoveMember"))
-    assert ec2_listings(lab, removal.instance, cleared_at, removal.at) >= 1
+    removal = only(observation.actions_done(lab, cleared_at, "RemoveMember"))
+    assert observation.ec2_listings(lab, removal.instance, cleared_at, removal.at) >= 1
     writer.assert_nothing_lost()
 
 
@@ -115,15 +107,15 @@ def test_a_silent_member_is_removed_only_when_ec2_says_terminated(three: Lab) ->
 def test_an_unreachable_leader_is_not_removed_and_comes_back(three: Lab) -> None:
     if three.status()["cannot_isolate"]:
         pytest.skip(three.status()["cannot_isolate"])
-    before = cluster_state(three)
+    before = observation.cluster_state(three)
     away = the_leader(three)
     with Writer(three) as writer:
         three.isolate(away.id)
         wait_until(lambda: (found := leader(three)) is not None and found.id != away.id, 20, "another leader")
         stays_a_member(three, away)
         three.heal(away.id)
-        wait_settled(three, 3)
-    assert cluster_state(three) == before, "no restart of etcd, no other members"
+        observation.wait_settled(three, 3)
+    assert observation.cluster_state(three) == before, "no restart of etcd, no other members"
     writer.assert_nothing_lost()
 
 
@@ -139,7 +131,7 @@ def stays_a_member(lab: Lab, away: Instance) -> None:
     stays(is_listed, WAIT_S, f"{away.id} is a member")
     asked = [call for call in lab.calls(since) if call["operation"] == "DescribeInstances"]
     assert len(asked) >= WAIT_S / 4, f"EC2 was asked only {len(asked)} times"
-    assert not actions_done(lab, began, "RemoveMember", "AddLearner")
+    assert not observation.actions_done(lab, began, "RemoveMember", "AddLearner")
 
 
 # ---- several groups -------------------------------------------------------------------------------------------------
@@ -173,14 +165,14 @@ def broken_etcd(folder: Path, real: str, instead: str) -> str:
 def next_instance_runs(lab: Lab, etcd: str, desired: int) -> Instance:
     """Add one instance that runs this etcd. Later instances run the usual one."""
     before = {each.id for each in lab.instances()}
-    lab.change(settings={**SETTINGS, "etcd": {"binary": etcd}})
+    lab.change(settings={**observation.SETTINGS, "etcd": {"binary": etcd}})
     lab.scale(desired)
 
     def booted() -> list[Instance]:
         return [each for each in lab.instances() if each.id not in before and each.agent_starts]
 
     found = only(wait_until(booted, 30, "the next instance to boot"))
-    lab.change(settings=SETTINGS)
+    lab.change(settings=observation.SETTINGS)
     return found
 
 
@@ -202,7 +194,7 @@ def the_next_one_joins(lab: Lab, besides: Instance) -> None:
     """Assert that another instance is a voter soon after `join_timeout`, and that no voter was lost."""
     initial_members = voters(lab)
     assert initial_members is not None
-    entered = only(actions_done(lab, LONG_AGO, "AddLearner")).at
+    entered = only(observation.actions_done(lab, LONG_AGO, "AddLearner")).at
     lab.scale(5)
 
     def has_joined() -> set[str]:
@@ -210,7 +202,7 @@ def the_next_one_joins(lab: Lab, besides: Instance) -> None:
 
     wait_until(has_joined, JOIN_TIMEOUT_S + 30, "the next instance to join")
     assert initial_members <= (voters(lab) or set())
-    removal = actions_done(lab, entered, "RemoveMember")[0]
+    removal = observation.actions_done(lab, entered, "RemoveMember")[0]
     assert "no progress" in removal.because
     assert removal.at - entered >= timedelta(seconds=JOIN_TIMEOUT_S) - timedelta(seconds=1), (
         "it was removed before join_timeout"

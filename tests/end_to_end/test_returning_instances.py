@@ -16,16 +16,7 @@ from agent.lab.etcd import members
 from agent.lab.etcd.members import Member
 from agent.lab.spec import Pace
 from tests.kit.background import in_background
-from tests.kit.lab.evidence import (
-    actions,
-    assert_one_cluster,
-    contents,
-    etcd_pids,
-    identity,
-    log_size,
-    objects,
-    quarantined,
-)
+from tests.kit.lab import evidence
 from tests.kit.lab.fixtures import MakeLab
 from tests.kit.lab.harness import (
     a_follower,
@@ -93,14 +84,14 @@ def test_a_new_peer_port_is_taken_up_by_each_etcd_that_restarts(make_lab: MakeLa
         wait_until(lambda: "still listens at" in str(decision_of(each)), 15, "the advice to restart")  # noqa: B023
     assert ports(lab) == {"2380"}
     for number, each in enumerate(lab.instances(), start=1):
-        os.kill(etcd_pids(each.id)[0], signal.SIGTERM)
+        os.kill(evidence.etcd_pids(each.id)[0], signal.SIGTERM)
         wait_until(lambda each=each: f"http://{each.address}:2390" in str(member_list(lab)), 15, "the new port")  # type: ignore[misc]
         assert ids(wait_whole(lab, 3)) == before
         assert ports(lab) == ({"2380", "2390"} if number < 3 else {"2390"})
     power_cut(lab)  # each boots with the lab's own settings again
     wait_until(lambda: ports(lab) == {"2380"}, 60, "the old port")
     assert ids(wait_whole(lab, 3)) == before
-    assert_one_cluster(lab)
+    evidence.assert_one_cluster(lab)
 
 
 @pytest.mark.long
@@ -111,10 +102,10 @@ def test_a_moved_member_updates_its_peer_url_before_etcd_starts(make_lab: MakeLa
     for choose in (a_follower, the_leader):
         moving = choose(lab)
         staying = [each.address for each in lab.instances() if each.id != moving.id]
-        logged = log_size(moving)
+        logged = evidence.log_size(moving)
 
         def starts_too_soon(moving: Instance = moving, through: str = staying[0]) -> str | None:
-            pids = etcd_pids(moving.id)  # read first: the list must have been updated before this etcd started
+            pids = evidence.etcd_pids(moving.id)  # read first: the list must have been updated before this etcd started
             members.get(through, "any")  # linearizable: the list that follows is not older
             listed = members.member_list(through)
             old = listed and [each for each in listed if f"http://{moving.address}:2380" in each.peer_urls]
@@ -136,13 +127,13 @@ def test_a_moved_member_updates_its_peer_url_before_etcd_starts(make_lab: MakeLa
             (f"http://{now.address}:2380",),
             (f"http://{now.address}:2379",),
         )
-        done = [each["action"] for each in actions(now, logged)]
+        done = [each["action"] for each in evidence.actions(now, logged)]
         assert done.index("UpdatePeerUrl") < done.index("StartEtcd")
-        stamped = identity(now)
+        stamped = evidence.identity(now)
         assert stamped is not None
         assert stamped["peer_url"] == f"http://{now.address}:2380"
         nothing_is_missing(writer, lab)
-    assert_one_cluster(lab)
+    evidence.assert_one_cluster(lab)
 
 
 @pytest.mark.long
@@ -158,7 +149,7 @@ def test_two_members_that_move_at_once_are_listed_at_their_new_addresses(make_la
         assert ids(wait_whole(lab, 3)) == before
         writer.grows(20)
     nothing_is_missing(writer, lab)
-    assert_one_cluster(lab)
+    evidence.assert_one_cluster(lab)
 
 
 def _addresses_true(lab: Lab) -> bool:
@@ -172,7 +163,7 @@ def _addresses_true(lab: Lab) -> bool:
 
 def forge_generation_two(lab: Lab, initial_members: list[Instance]) -> None:
     """Write the next record, with its own token, as a recovery would."""
-    record = objects(lab, "generations/")["generations/000001.json"]
+    record = evidence.objects(lab, "generations/")["generations/000001.json"]
     state = lab.status()
     forged = {
         **record,
@@ -202,7 +193,7 @@ def test_an_instance_of_an_older_generation_is_fenced_and_joins_the_new_one(make
     late = a_follower(lab)
     lab.stop(late.id)
     wait_until(lambda: not lab.instance(late.id).powered, 15, "a stop")
-    before = contents(late.disk / "data")
+    before = evidence.contents(late.disk / "data")
     going_on = [each for each in lab.instances() if each.id != late.id]
     for each in going_on:
         stop_agent(lab, each)
@@ -214,16 +205,16 @@ def test_an_instance_of_an_older_generation_is_fenced_and_joins_the_new_one(make
     for each in going_on:  # their etcds ran, and were stopped
         assert_set_aside(each, old_cluster)
 
-    logged = log_size(late)
+    logged = evidence.log_size(late)
     lab.start_again(late.id)
     wait_whole(lab, 3)
     assert cluster_ids(lab) == {new_cluster}
     folder = assert_set_aside(late, old_cluster)
-    assert contents(folder / "data") == before, "the quarantined data was changed"
-    done = [each["action"] for each in actions(late, logged)]
+    assert evidence.contents(folder / "data") == before, "the quarantined data was changed"
+    done = [each["action"] for each in evidence.actions(late, logged)]
     assert "StopEtcd" not in done
     assert done.index("Quarantine") < done.index("StartEtcd")
-    held = objects(lab, "generations/")
+    held = evidence.objects(lab, "generations/")
     assert [key for key in held if key.count("/") == 1] == ["generations/000001.json", "generations/000002.json"]
     assert int(held["generations/000001/formed.json"]["cluster_id"], 16) == old_cluster
     assert int(held["generations/000002/formed.json"]["cluster_id"], 16) == new_cluster
@@ -238,7 +229,7 @@ def wait_for_two(lab: Lab, initial_members: list[Instance], old_cluster: int) ->
 
 def assert_set_aside(instance: Instance, cluster: int) -> Path:
     """Assert that the data of generation 1 is complete in the quarantine, and return its folder."""
-    (folder,) = quarantined(instance)
+    (folder,) = evidence.quarantined(instance)
     assert "g000001" in folder.name
     was = json.loads((folder / "identity.json").read_text())
     assert (was["generation"], was["stage"], int(was["cluster_id"], 16)) == (1, "fenced", cluster)

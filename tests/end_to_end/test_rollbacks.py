@@ -12,19 +12,10 @@ import pytest
 
 from agent.lab.client import Instance, Lab
 from agent.lab.etcd import members
+from tests.kit.lab import recovery
 from tests.kit.lab.evidence import etcd_pids
 from tests.kit.lab.fixtures import MakeLab
 from tests.kit.lab.harness import alert_of, ready, wait_until, wait_whole
-from tests.kit.lab.recovery import (
-    PACE,
-    TIMING_UNDER_LOAD,
-    keys,
-    on_machine,
-    terminate_together,
-    wait_formed,
-    wait_recovered,
-    wait_snapshot,
-)
 from tests.kit.lab.shell import type_on
 from tests.kit.manual.pages import Blocks, runs
 
@@ -35,10 +26,11 @@ pytestmark = [pytest.mark.lab, pytest.mark.long, pytest.mark.timeout(400)]
 def lab(make_lab: MakeLab) -> Lab:
     """No snapshot becomes due by its age."""
     lab = make_lab(
-        settings={"timing": TIMING_UNDER_LOAD, "snapshots": {"interval": "1h", "drill_interval": "0s"}}, pace=PACE
+        settings={"timing": recovery.TIMING_UNDER_LOAD, "snapshots": {"interval": "1h", "drill_interval": "0s"}},
+        pace=recovery.PACE,
     )
     wait_whole(lab, 3, 120)
-    wait_snapshot(lab, 1)
+    recovery.wait_snapshot(lab, 1)
     wait_until(lambda: all(map(ready, lab.instances())), 60, "every agent is ready")
     write(lab, "before")
     return lab
@@ -69,7 +61,7 @@ def written(lab: Lab) -> set[str]:
 def command(lab: Lab, *words: str) -> str:
     """Run a command on an instance that has taken no snapshot, so that its agent is not busy with one."""
     idle = next(each for each in lab.instances() if "TakeSnapshot" not in each.log.read_text())
-    done = on_machine(lab, idle, *words)
+    done = recovery.on_machine(lab, idle, *words)
     assert done.returncode == 0, done.stderr
     return done.stdout
 
@@ -85,13 +77,13 @@ def test_a_recovery_after_a_rollback_of_all_disks_restores_the_rolled_back_state
         for each in instances:
             shutil.rmtree(each.disk / "data")
             shutil.move(tmp_path / each.id, each.disk / "data")
-    wait_until(lambda: f"{undone}.bad" in keys(lab), 60, "the undone snapshot is marked", every_s=1)
+    wait_until(lambda: f"{undone}.bad" in recovery.keys(lab), 60, "the undone snapshot is marked", every_s=1)
     write(lab, "since")
     command(lab, "snapshot", "take")
     assert "bad: undone" in command(lab, "snapshot", "list")
-    terminate_together(lab, *instances)
-    wait_formed(lab, 2, 180)
-    wait_recovered(lab, 2)
+    recovery.terminate_together(lab, *instances)
+    recovery.wait_formed(lab, 2, 180)
+    recovery.wait_recovered(lab, 2)
     assert written(lab) == {"k/before", "k/since"}
 
 
@@ -117,11 +109,11 @@ def test_data_restored_by_hand_on_every_host_is_adopted_as_the_agent_advises(
     (block,) = blocks
     takes, recovers = block.split()
     advised = type_on(lab, instances[0].id, takes).splitlines()[-1]
-    assert not [key for key in keys(lab) if key.endswith(".bad")], "data of another cluster ID undoes nothing"
+    assert not [key for key in recovery.keys(lab) if key.endswith(".bad")], "data of another cluster ID undoes nothing"
     recovers = recovers.filled({recovers.script.split()[-1]: advised.split()[-1]})
     assert advised.endswith(recovers.script)
     type_on(lab, instances[0].id, recovers, answers=["lab"])
-    wait_formed(lab, 2, 180)
-    wait_recovered(lab, 2)
+    recovery.wait_formed(lab, 2, 180)
+    recovery.wait_recovered(lab, 2)
     assert written(lab) == {"k/before", "k/since"}
-    wait_snapshot(lab, 2)
+    recovery.wait_snapshot(lab, 2)

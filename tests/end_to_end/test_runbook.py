@@ -17,6 +17,7 @@ import pytest
 from agent.lab.client import Instance, Lab
 from agent.lab.etcd import members
 from agent.lab.spec import LabSpec
+from tests.kit.lab import recovery
 from tests.kit.lab.cluster_bucket import ClusterBucket
 from tests.kit.lab.fixtures import MakeLab
 from tests.kit.lab.harness import (
@@ -32,21 +33,12 @@ from tests.kit.lab.harness import (
 from tests.kit.lab.instance_role import RolePolicy
 from tests.kit.lab.kept_volumes import kept_lab
 from tests.kit.lab.observation import CALM, checked_lab, runs_a_task, sample, wait_idle
-from tests.kit.lab.recovery import (
-    PACE,
-    TIMING_UNDER_LOAD,
-    on_machine,
-    roles,
-    wait_formed,
-    wait_recovered,
-    wait_snapshot,
-)
 from tests.kit.lab.shell import type_on
 from tests.kit.manual.pages import Blocks, runs
 
 pytestmark = [pytest.mark.lab, pytest.mark.long, pytest.mark.timeout(600)]
 
-NAMES: dict[str, Any] = {"cluster": "prod", "bucket": "acme-etcd", "keeps_versions": True, "pace": PACE}
+NAMES: dict[str, Any] = {"cluster": "prod", "bucket": "acme-etcd", "keeps_versions": True, "pace": recovery.PACE}
 INSTANCE = "i-0abc123"
 SNAPSHOTS = {"interval": "1h", "drill_interval": "0s"}
 """The agents take only a generation's first snapshot, so any other is a block's."""
@@ -58,7 +50,7 @@ def shared(tmp_path_factory: pytest.TempPathFactory, etcd_binary: str) -> Iterat
     settings = {**CALM, "etcd": {"heartbeat_ms": 800, "election_ms": 4000}, "snapshots": SNAPSHOTS}
     spec = replace(LabSpec(etcd=etcd_binary, settings=settings), **NAMES)
     with checked_lab(spec, tmp_path_factory.mktemp("runbook") / "lab") as lab:
-        wait_snapshot(lab, 1)
+        recovery.wait_snapshot(lab, 1)
         yield lab
 
 
@@ -121,7 +113,7 @@ def test_an_alert_links_to_its_runbook_entry_everywhere(prod: Lab) -> None:
     try:
         wait_until(lambda: entry in (fetch(chosen, "/status") or (0, ""))[1], 30, "an alert")
         for command in ("status", "plan"):
-            assert re.search(r"runbook.*foreign-cluster", on_machine(prod, chosen, command).stdout), command
+            assert re.search(r"runbook.*foreign-cluster", recovery.on_machine(prod, chosen, command).stdout), command
         assert "runbook#foreign-cluster" in (fetch(chosen, "/") or (0, ""))[1]
         assert 'needs_human_reason{reason="foreign-cluster"} 1.0' in (fetch(chosen, "/metrics") or (0, ""))[1]
         assert entry in chosen.log.read_text()
@@ -166,7 +158,7 @@ def test_the_lead_is_handed_over(prod: Lab, blocks: Blocks) -> None:
 @runs("everyday.md#replace-an-instance")
 def test_an_instance_is_replaced(prod: Lab, blocks: Blocks) -> None:
     (block,) = blocks
-    cast = roles(prod)
+    cast = recovery.roles(prod)
     type_on(prod, cast.other.id, block.filled({INSTANCE: cast.one.id}))
     wait_replaced(prod, cast.one.id)
 
@@ -221,7 +213,7 @@ def test_an_instance_that_is_started_anew_joins_as_a_new_member(prod: Lab, block
 def test_a_deleted_record_is_put_back(make_lab: MakeLab, blocks: Blocks) -> None:
     (block,) = blocks
     lab = make_lab(instances=1, **NAMES)
-    wait_formed(lab, 1)
+    recovery.wait_formed(lab, 1)
     bucket, key = ClusterBucket(lab), "generations/000001.json"
     before = bucket.body(key)
     lab.aws("s3").delete_object(Bucket=bucket.bucket, Key=bucket.root + key)
@@ -260,7 +252,7 @@ def test_a_full_database_takes_writes_again(make_lab: MakeLab, blocks: Blocks) -
     (block,) = blocks
     settings = {**CALM, "etcd": {**CALM["etcd"], "quota_backend_bytes": 16 << 20}}
     lab = make_lab(settings=settings, **NAMES)
-    cast, keys = roles(lab), (f"/no-longer-needed/{number}" for number in range(100))
+    cast, keys = recovery.roles(lab), (f"/no-longer-needed/{number}" for number in range(100))
 
     def alarms() -> str:
         return lab.etcdctl("alarm", "list").stdout
@@ -277,7 +269,7 @@ def test_a_full_database_takes_writes_again(make_lab: MakeLab, blocks: Blocks) -
 def test_a_compromised_instance_is_isolated_and_replaced(prod: Lab, blocks: Blocks) -> None:
     """The emulated AWS stores the security group and the policy, but does not enforce them."""
     contains, audits = blocks
-    cast, ec2, iam = roles(prod), prod.aws("ec2"), prod.aws("iam")
+    cast, ec2, iam = recovery.roles(prod), prod.aws("ec2"), prod.aws("iam")
     (described,) = ec2.describe_instances(InstanceIds=[cast.one.id])["Reservations"][0]["Instances"]
     empty = ec2.create_security_group(GroupName="quarantine", Description="no rules", VpcId=described["VpcId"])
     iam.create_role(RoleName="prod-etcd", AssumeRolePolicyDocument="{}")
@@ -299,19 +291,19 @@ def test_a_compromised_instance_is_isolated_and_replaced(prod: Lab, blocks: Bloc
 @pytest.fixture
 def backed_up(make_lab: MakeLab) -> Lab:
     """Three voters of their own, whose newest snapshot has the key `state` with the value `saved`."""
-    lab = make_lab(settings={"timing": TIMING_UNDER_LOAD, "snapshots": SNAPSHOTS}, enforces_iam=True, **NAMES)
+    lab = make_lab(settings={"timing": recovery.TIMING_UNDER_LOAD, "snapshots": SNAPSHOTS}, enforces_iam=True, **NAMES)
     wait_whole(lab, 3)
-    wait_snapshot(lab, 1)
+    recovery.wait_snapshot(lab, 1)
     wait_write(lab, "state", "saved")
     wait_until(lambda: not runs_a_task(the_leader(lab)), 30, "the first snapshot is done")
-    assert on_machine(lab, the_leader(lab), "snapshot", "take").returncode == 0
+    assert recovery.on_machine(lab, the_leader(lab), "snapshot", "take").returncode == 0
     return lab
 
 
 @runs("recovery.md#recover-from-a-lost-quorum", "recovery.md#exclude-an-instance", "recovery.md#afterwards")
 def test_a_lost_quorum_is_recovered_without_a_stopped_instance(backed_up: Lab, blocks: Blocks) -> None:
     lab, (looks, excludes, checks) = backed_up, blocks
-    cast, first = roles(lab), {each.id for each in lab.instances()}
+    cast, first = recovery.roles(lab), {each.id for each in lab.instances()}
     wait_write(lab, "state", "newer than the snapshot")
     lab.stop(cast.one.id)
     lab.stop(cast.other.id)
@@ -319,7 +311,7 @@ def test_a_lost_quorum_is_recovered_without_a_stopped_instance(backed_up: Lab, b
     lab.terminate(cast.other.id)
 
     def only_the_stopped_one_blocks() -> bool:
-        report = json.loads(on_machine(lab, cast.leader, "recover", "--dry-run", "--json").stdout or "{}")
+        report = json.loads(recovery.on_machine(lab, cast.leader, "recover", "--dry-run", "--json").stdout or "{}")
         blockers = {each["who"].split()[0] for each in report.get("verdict", {}).get("blockers", ())}
         replacement = {each["instance"] for each in report.get("reports", ())} - first
         return blockers == {cast.one.id} and bool(replacement)
@@ -328,9 +320,9 @@ def test_a_lost_quorum_is_recovered_without_a_stopped_instance(backed_up: Lab, b
     said = type_on(lab, cast.leader.id, looks, code=1)  # the dry run has no plan while an instance blocks
     assert f"{cast.one.id}: EC2 says stopped" in said
     type_on(lab, cast.leader.id, excludes.filled({INSTANCE: cast.one.id}), answers=["yes"])
-    wait_formed(lab, 2, 180)
+    recovery.wait_formed(lab, 2, 180)
     lab.terminate(cast.one.id)
-    record = wait_recovered(lab, 2)
+    record = recovery.wait_recovered(lab, 2)
     assert wait_value(lab, "state") == "newer than the snapshot"
     assert record["seed"]["sha256"] in type_on(lab, cast.leader.id, checks)
 
@@ -351,6 +343,6 @@ def test_a_living_cluster_is_replaced_from_each_source(backed_up: Lab, blocks: B
     for generation, block in enumerate([*recoveries, file], start=2):
         wait_write(lab, "state", "to be undone")
         type_on(lab, "leader", block, answers=["prod"])
-        wait_formed(lab, generation, 180)
-        wait_recovered(lab, generation)
+        recovery.wait_formed(lab, generation, 180)
+        recovery.wait_recovered(lab, generation)
         assert wait_value(lab, "state") == "saved", block.script

@@ -11,22 +11,12 @@ from typing import Any
 import pytest
 
 from agent.lab.client import Instance, Lab
+from tests.kit.lab import recovery
 from tests.kit.lab.evidence import etcd_pids, quarantined
 from tests.kit.lab.fixtures import MakeLab
 from tests.kit.lab.group import is_gone, terminate_in_group, wait_gone, wait_in_service
 from tests.kit.lab.harness import leader, member_list, stop_agent, the_leader, voters, wait_until, wait_whole
 from tests.kit.lab.observation import actions_done, answering_voters
-from tests.kit.lab.recovery import (
-    PACE,
-    QUICK,
-    acted,
-    generations,
-    keys_on_disk,
-    manifests,
-    report,
-    roles,
-    terminate_together,
-)
 from tests.kit.lab.rescue_steps import COMMITTED, UPLOADED, UPLOADING, Step, die_at, kill_agent
 from tests.kit.load import Writer, under_load
 
@@ -41,7 +31,7 @@ SHORTEST_HOOK_S = 30
 
 def lab_with_hooks(make_lab: MakeLab, timeout_s: int = 120, instances: int = 3, **wanted: Any) -> Lab:
     """Return a lab with both hooks and all instances in service."""
-    wanted = {"settings": QUICK, "pace": PACE, **wanted}
+    wanted = {"settings": recovery.QUICK, "pace": recovery.PACE, **wanted}
     lab = make_lab(launch_hook_s=timeout_s, terminate_hook_s=timeout_s, instances=instances, **wanted)
     wait_until(lambda: all_in_service(lab, instances), 60, f"{instances} members in service")
     return lab
@@ -57,7 +47,7 @@ def all_in_service(lab: Lab, size: int) -> bool:
 
 @pytest.mark.long
 def test_with_five_seconds_notice_the_leader_hands_over_and_leaves(make_lab: MakeLab) -> None:
-    lab = make_lab(settings=QUICK, pace=PACE)
+    lab = make_lab(settings=recovery.QUICK, pace=recovery.PACE)
     wait_whole(lab, 3)
     taken, since = the_leader(lab), datetime.now(UTC)
     with Writer(lab) as writer:
@@ -68,12 +58,12 @@ def test_with_five_seconds_notice_the_leader_hands_over_and_leaves(make_lab: Mak
         wait_whole(lab, 3)
     writer.assert_nothing_lost()
     assert [each.instance for each in actions_done(lab, since, "MoveLeader")] == [taken.id]
-    removed = acted(taken, "RemoveMember")
+    removed = recovery.acted(taken, "RemoveMember")
     assert removed, "its etcd may have ended before the answer came"
     assert datetime.fromisoformat(removed[0]["time"]) - since < timedelta(seconds=STEADY_S + 5)
-    assert not acted(taken, "CompleteHook"), "there is none"
-    assert not acted(taken, "HeartbeatHook")
-    report(f"5 s: longest time without a write {writer.longest_gap_s():.2f} s, failed {len(writer.failed)}")
+    assert not recovery.acted(taken, "CompleteHook"), "there is none"
+    assert not recovery.acted(taken, "HeartbeatHook")
+    recovery.report(f"5 s: longest time without a write {writer.longest_gap_s():.2f} s, failed {len(writer.failed)}")
 
 
 # ---- hooks ----------------------------------------------------------------------------------------------------------
@@ -105,7 +95,7 @@ def test_both_hooks_are_completed_although_one_already_was(make_lab: MakeLab, wh
     said = completions(lab, since, leaves)
     assert 500 in said
     assert said[-2:].count(200) == said[-2:].count(400) == 1, "one was completed, the other had been"
-    assert not [each for each in acted(leaves, "CompleteHook") if each["outcome"] == "refused"]
+    assert not [each for each in recovery.acted(leaves, "CompleteHook") if each["outcome"] == "refused"]
 
 
 def completions(lab: Lab, since: int, instance: Instance) -> list[int]:
@@ -141,30 +131,32 @@ def test_a_survivor_of_a_lost_quorum_is_kept_until_its_rescue_is_in_the_bucket(
     make_lab: MakeLab, trouble: dict[str, Any]
 ) -> None:
     lab = lab_with_hooks(make_lab, SHORTEST_HOOK_S)
-    found = roles(lab)
+    found = recovery.roles(lab)
     survivor = found.one
     with under_load(lab) as load:
         load.grows(100)
-        terminate_together(lab, found.leader, found.other)
+        recovery.terminate_together(lab, found.leader, found.other)
         with lab.injecting(service="s3", operation="PutObject", match=".db.zst", times=1_000_000, **trouble):
             terminate_in_group(lab, survivor)
             time.sleep(SHORTEST_HOOK_S * 1.3)
             assert not is_gone(lab, survivor), "it holds the only copy of the log"
-            assert not any(each.get("rescued") for each in manifests(lab, 1))
+            assert not any(each.get("rescued") for each in recovery.manifests(lab, 1))
         wait_gone(lab, survivor, 90)
         on_disk = data_keys(survivor)
-    assert any(each.get("rescued") for each in manifests(lab, 1))
+    assert any(each.get("rescued") for each in recovery.manifests(lab, 1))
     wait_whole(lab, 3, 90)
     missing = load.missing(lab.addresses()[0])
-    report(f"{len(load.acknowledged)} writes were acknowledged, {len(missing)} of them only by the two that are gone")
+    recovery.report(
+        f"{len(load.acknowledged)} writes were acknowledged, {len(missing)} of them only by the two that are gone"
+    )
     assert not [each for each in missing if each.key in on_disk]
-    assert acted(survivor, "HeartbeatHook")
+    assert recovery.acted(survivor, "HeartbeatHook")
 
 
 def data_keys(instance: Instance) -> set[str]:
     """Return the keys on an instance's disk, in its data directory or in quarantine."""
     folders = [instance.disk / "data", *(each / "data" for each in quarantined(instance))]
-    return {key for folder in folders if (folder / "member").exists() for key in keys_on_disk(folder)}
+    return {key for folder in folders if (folder / "member").exists() for key in recovery.keys_on_disk(folder)}
 
 
 # ---- rotations ------------------------------------------------------------------------------------------------------
@@ -196,12 +188,14 @@ def rotated(lab: Lab, end: Callable[[Instance], object]) -> Rotation:
 
 @pytest.mark.long
 def test_a_rotation_by_hooks_hands_over_within_a_second(make_lab: MakeLab) -> None:
-    killed = make_lab(settings=QUICK, pace=PACE)
+    killed = make_lab(settings=recovery.QUICK, pace=recovery.PACE)
     by_sigkill = rotated(killed, lambda each: killed.terminate(each.id))
     hooked = lab_with_hooks(make_lab)
     by_hooks = rotated(hooked, lambda each: terminate_in_group(hooked, each))
     for how, seen in {"SIGKILL": by_sigkill, "hooks": by_hooks}.items():
-        report(f"by {how}: {sum(seen.handovers_s):.2f} s without a write at {len(seen.handovers_s)} handovers; {seen}")
+        recovery.report(
+            f"by {how}: {sum(seen.handovers_s):.2f} s without a write at {len(seen.handovers_s)} handovers; {seen}"
+        )
     assert max(by_hooks.handovers_s) < 1.0
     assert by_hooks.fewest_voters >= 2, "one is replaced at a time"
 
@@ -223,7 +217,7 @@ def upgrade_agent(lab: Lab, instance: Instance) -> None:
 
 
 def has_stopped_to_leave(last: Instance, logged: int) -> bool:
-    return any(each["why"] == "leave" for each in acted(last, "StopEtcd", logged))
+    return any(each["why"] == "leave" for each in recovery.acted(last, "StopEtcd", logged))
 
 
 STOPPED = Step("etcd stopped for the last time", mark=has_stopped_to_leave)
@@ -245,4 +239,4 @@ def test_the_last_voter_saves_everything_although_its_agent_ends_at_every_step(m
     wait_whole(lab, 3)
     assert writer.acknowledged
     writer.assert_nothing_lost()
-    assert generations(lab) == [1, 2]
+    assert recovery.generations(lab) == [1, 2]

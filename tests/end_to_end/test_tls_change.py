@@ -17,19 +17,12 @@ from agent.lab.etcd.members import ClientTls
 from agent.lab.spec import ZONES
 from tests.chaos.certificates import Certificates, issued
 from tests.kit.etcd import versions as etcd_versions
-from tests.kit.lab import group
+from tests.kit.lab import group, recovery
 from tests.kit.lab.fixtures import MakeLab
 from tests.kit.lab.group import terminate_in_group, wait_gone
 from tests.kit.lab.handover import OLD_TIMING, PASSWORD, SETTINGS, Scenes, Security, scenes
 from tests.kit.lab.harness import alert_of, summary_of, wait_until
 from tests.kit.lab.mixed_fleet import Versions
-from tests.kit.lab.recovery import (
-    acted,
-    generations,
-    on_machine,
-    terminate_together,
-    wait_formed,
-)
 from tests.kit.lab.tls_change import (
     CA,
     CA_AND_OFF,
@@ -97,7 +90,7 @@ def assert_refused(lab: Lab, tls: Tls, said: str) -> None:
     wait_until(lambda: said in alert_of(new), WITHIN_S, f"the alert {said!r}", every_s=0.3)
     assert "tls.also" in alert_of(new)
     assert lab.instance(new.id).lifecycle == "Pending:Wait"
-    assert not acted(new, "AddLearner")
+    assert not recovery.acted(new, "AddLearner")
     take_away(lab, new)
 
 
@@ -107,7 +100,7 @@ def assert_all_kept(lab: Lab, reader: ClientTls | None, *clients: Client) -> Non
     writes = [each for client in clients for each in client.acknowledged]
     assert len(writes) > 1
     assert absent(writes, held) == []
-    assert generations(lab) == [1]
+    assert recovery.generations(lab) == [1]
     print(f"{len(writes)} acknowledged writes; the longest gap is {longest_gap_s(writes):.2f} s")  # noqa: T201
 
 
@@ -116,7 +109,7 @@ def answering(lab: Lab, tls: ClientTls | None) -> list[str]:
 
 
 def tls_status(lab: Lab, *words: str) -> str:
-    done = on_machine(lab, lab.instances()[-1], "tls", "status", *words)
+    done = recovery.on_machine(lab, lab.instances()[-1], "tls", "status", *words)
     assert done.returncode == 0, done.stderr
     return done.stdout
 
@@ -202,7 +195,7 @@ def test_from_files_to_the_clusters_authority_and_no_step_is_skipped(make_lab: M
         refresh(lab, second, *others)
         with_old.wait_served_by_all()
         with_new.wait_served_by_all()
-        assert not any(acted(each, "ReloadEtcd") for each in lab.instances(all=True))
+        assert not any(recovery.acted(each, "ReloadEtcd") for each in lab.instances(all=True))
         refresh(lab, CA)
         with_new.wait_served_by_all()
     assert answering(lab, old) == []
@@ -251,8 +244,8 @@ def test_a_quorum_that_is_lost_in_the_last_step_is_recovered(make_lab: MakeLab, 
         one, _, survivor = lab.instances()
         refresh(lab, CA, one)
         secure.wait_served_by_all()
-        terminate_together(lab, *(each for each in lab.instances() if each.id != survivor.id))
-        wait_formed(lab, 2, WITHIN_S)
+        recovery.terminate_together(lab, *(each for each in lab.instances() if each.id != survivor.id))
+        recovery.wait_formed(lab, 2, WITHIN_S)
         wait_serving(lab, 3)
     held = members.get_prefix(survivor.address, "by/", 30, tls) or {}
     assert absent(secure.acknowledged, held) == []
@@ -303,6 +296,6 @@ def test_the_way_back_is_refused_while_the_agents_log_in_by_certificate(make_lab
     new = launch(lab, OFF)
     wait_until(lambda: "auth disable" in alert_of(new), WITHIN_S, "the alert that names the remedy", every_s=0.3)
     wait_until(lambda: "authentication" in summary_of(old).get("verdict", ""), WITHIN_S, "the verdict of the member")
-    done = on_machine(lab, old, "auth", "disable", "--yes")
+    done = recovery.on_machine(lab, old, "auth", "disable", "--yes")
     assert done.returncode == 0, done.stderr
     wait_serving(lab, 2)

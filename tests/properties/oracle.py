@@ -26,6 +26,7 @@ from agent.model.bucket.generation import (
 from agent.model.bucket.handover import Handover, Phase
 from agent.model.bucket.log_archive import ArchiveEnd, UnreadEnd
 from agent.model.bucket.snapshot import Manifest, Rescued
+from agent.model.decision import tasks
 from agent.model.decision.actions import (
     AbandonLaunch,
     Action,
@@ -60,17 +61,6 @@ from agent.model.decision.actions import (
     UpdatePeerUrl,
     WriteClaim,
     WriteFormed,
-)
-from agent.model.decision.tasks import (
-    Defragment,
-    FetchSource,
-    ReplayArchive,
-    RescueLog,
-    RestoreSource,
-    RestoreTest,
-    TakeSnapshot,
-    TaskEnded,
-    TaskRunning,
 )
 from agent.model.etcd.cluster import AlarmKind, Member, Membership, MemberStatus, voter_target
 from agent.model.etcd.members import Damaged, DataInspection
@@ -530,7 +520,7 @@ def _ends_in_the_bucket(o: Observation) -> bool:
     """Return whether the instance is terminating, its etcd is stopped, and a snapshot was made of this exact log."""
     if not isinstance(o.process, EtcdStopped) or not isinstance(o.membership, Unknown):
         return False
-    made = [o.manifest, o.work.manifest if isinstance(o.work, TaskEnded) else None]
+    made = [o.manifest, o.work.manifest if isinstance(o.work, tasks.TaskEnded) else None]
     logs = [each.rescued for each in made if isinstance(each, Manifest)]
     ours = (
         isinstance(o.survey, DataInspection) and Rescued(o.me.instance, o.survey.member_id, o.survey.position) in logs
@@ -714,7 +704,7 @@ def _archive_is_not_passed_over(sound: Sequence[Report], example: Example) -> No
 def _rescue_is_sound(seed: SourceSnapshot, sound: Sequence[Report], o: Observation) -> None:
     """The source is a snapshot of the log that raft considers the most complete."""
     ends = [(each.position.last_term, each.position.last_index) for each in sound if each.position]
-    made = [o.manifest, o.work.manifest if isinstance(o.work, TaskEnded) else None]
+    made = [o.manifest, o.work.manifest if isinstance(o.work, tasks.TaskEnded) else None]
     (rescue, *_) = [each for each in made if isinstance(each, Manifest) and each.sha256 == seed.sha256]
     assert rescue.rescued is not None
     assert (rescue.rescued.position.last_term, rescue.rescued.position.last_index) == max(ends)
@@ -781,23 +771,23 @@ def expiry_is_sound(action: ExpireSnapshots, example: Example) -> None:
 
 def task_is_sound(action: BeginTask, example: Example) -> None:
     o, task = example.o, action.task
-    if isinstance(o.work, TaskRunning):
-        assert isinstance(o.work.task, RestoreTest), "one at a time: only a restore test gives way"
-        assert not isinstance(task, RestoreTest)
+    if isinstance(o.work, tasks.TaskRunning):
+        assert isinstance(o.work.task, tasks.RestoreTest), "one at a time: only a restore test gives way"
+        assert not isinstance(task, tasks.RestoreTest)
     match task:
-        case RescueLog(rescued=rescued) if leaves_alone(example):
+        case tasks.RescueLog(rescued=rescued) if leaves_alone(example):
             assert isinstance(o.survey, DataInspection)
             assert (rescued.instance, rescued.member_id) == (o.me.instance, o.survey.member_id)
             assert isinstance(o.process, EtcdStopped)
-        case RescueLog(rescued=rescued) | TakeSnapshot(rescued=Rescued() as rescued):
+        case tasks.RescueLog(rescued=rescued) | tasks.TakeSnapshot(rescued=Rescued() as rescued):
             held = is_lost(example)
             assert rescued.instance == o.me.instance
             assert rescued.member_id in held
-            assert isinstance(o.process, EtcdStopped if isinstance(task, RescueLog) else EtcdRunning)
-        case TakeSnapshot() | RestoreTest():
+            assert isinstance(o.process, EtcdStopped if isinstance(task, tasks.RescueLog) else EtcdRunning)
+        case tasks.TakeSnapshot() | tasks.RestoreTest():
             assert isinstance(o.membership, Membership), "only of a cluster with a quorum"
             assert isinstance(o.process, EtcdRunning | Unknown)
-        case RestoreSource(nonce=nonce):
+        case tasks.RestoreSource(nonce=nonce):
             identity = identity_of(o)
             assert identity is not None
             assert nonce == identity.nonce
@@ -807,7 +797,7 @@ def task_is_sound(action: BeginTask, example: Example) -> None:
             assert task.seed == o.head.seed
             assert dict(task.initial_cluster) == dict(o.head.founders)
             assert task.token == o.head.token
-        case ReplayArchive(end=end):
+        case tasks.ReplayArchive(end=end):
             assert isinstance(o.log_archive, ArchiveEnd)
             assert isinstance(o.membership, Unknown), "only without a quorum"
             assert isinstance(o.manifest, Manifest)
@@ -816,9 +806,9 @@ def task_is_sound(action: BeginTask, example: Example) -> None:
             else:
                 assert end == o.log_archive.header
                 assert end.end > o.manifest.end, "only if the archive has more than the newest snapshot"
-        case FetchSource():
+        case tasks.FetchSource():
             assert task.manifest == o.manifest
-        case Defragment(member=member, endpoint=endpoint):
+        case tasks.Defragment(member=member, endpoint=endpoint):
             defragmenting_is_sound(member, endpoint, o)
 
 
@@ -862,7 +852,7 @@ def bad_mark_is_sound(action: MarkBad, example: Example) -> None:
     """This agent has itself read the snapshot or its manifest, and found it damaged."""
     o = example.o
     is_lost(example)
-    fetched = isinstance(o.work, TaskEnded) and o.work.final and isinstance(o.work.task, FetchSource)
+    fetched = isinstance(o.work, tasks.TaskEnded) and o.work.final and isinstance(o.work.task, tasks.FetchSource)
     garbled = isinstance(o.manifest, Unknown) and o.manifest.why is UnknownReason.MALFORMED
     assert fetched or garbled
 
@@ -941,9 +931,9 @@ def is_forbidden_while_held(action: Action, disk: Disk | Unknown) -> bool:
             return prepare or identity.stage in (Stage.STARTING, Stage.ADDING, Stage.JOINING)
         case StopEtcd(why=why):
             return why in ("rescue", "leave", "move")
-        case BeginTask(task=RescueLog() | FetchSource() | RestoreSource() | Defragment()):
+        case BeginTask(task=tasks.RescueLog() | tasks.FetchSource() | tasks.RestoreSource() | tasks.Defragment()):
             return True
-        case BeginTask(task=TakeSnapshot(rescued=rescued)):
+        case BeginTask(task=tasks.TakeSnapshot(rescued=rescued)):
             return rescued is not None
         case _:
             return False

@@ -21,18 +21,7 @@ from agent.model.aws.fleet import InstanceState
 from agent.model.bucket.generation import FIRST_GENERATION, Exclusion, InitialSlot, LeaderView, ReportedData
 from agent.model.bucket.log_archive import Shipping, ShippingState
 from agent.model.bucket.snapshot import Rescued
-from agent.model.decision.actions import (
-    BeginTask,
-    CreateGeneration,
-    Disarm,
-    ExpireCopies,
-    ExpireSnapshots,
-    FileReport,
-    LetGroupReplace,
-    MarkBad,
-    StopEtcd,
-    WriteFormed,
-)
+from agent.model.decision import actions
 from agent.model.decision.tasks import FetchSource, NoTask, RescueLog, TakeSnapshot, TaskEnded, TaskRunning
 from agent.model.etcd.cluster import Alarm, AlarmKind
 from agent.model.etcd.members import Damaged, LogEnd
@@ -297,7 +286,7 @@ def with_a_loss_changed(seed: int) -> Iterator[Example]:
     for _ in range(MANY):
         seen = {name: chance.choice(OF_A_LOSS[name]) for name in chance.sample(sorted(OF_A_LOSS), chance.randint(1, 3))}
         example = chance.choice(LOSSES).seeing(**seen)
-        while isinstance(action := example.decided.action, FileReport):
+        while isinstance(action := example.decided.action, actions.FileReport):
             example = example.remembering(reported=action.report, reported_at=NOW)
         yield example
 
@@ -313,7 +302,9 @@ def must_be_sound(example: Example) -> type:
 
 def test_every_single_exchange_is_decided_soundly() -> None:
     met = {must_be_sound(example) for example in with_one_thing_changed()}
-    assert met >= {Disarm, ExpireSnapshots, MarkBad, WriteFormed}, "actions that random examples seldom reach"
+    assert met >= {actions.Disarm, actions.ExpireSnapshots, actions.MarkBad, actions.WriteFormed}, (
+        "actions that random examples seldom reach"
+    )
 
 
 def test_several_exchanges_at_once_are_decided_soundly() -> None:
@@ -323,7 +314,10 @@ def test_several_exchanges_at_once_are_decided_soundly() -> None:
 
 def test_variations_of_a_loss_are_decided_soundly() -> None:
     done = Counter(must_be_sound(example) for example in with_a_loss_changed(seed=1))
-    assert min(done[each] for each in (CreateGeneration, BeginTask, StopEtcd, MarkBad)) > 50, f"too few: {done}"
+    assert (
+        min(done[each] for each in (actions.CreateGeneration, actions.BeginTask, actions.StopEtcd, actions.MarkBad))
+        > 50
+    ), f"too few: {done}"
 
 
 def test_no_safety_check_rejects_a_sound_decision() -> None:
@@ -335,8 +329,8 @@ def test_no_safety_check_rejects_a_sound_decision() -> None:
 
 def test_variations_of_an_expiring_copy_are_decided_soundly_and_pass_the_safety_checks() -> None:
     examples = (after_two_nights().seeing(**{name: value}) for name, values in SEEN.items() for value in values)
-    deleting = [each for each in examples if isinstance(each.decided.action, ExpireCopies)]
-    assert {must_be_sound(each) for each in deleting} == {ExpireCopies}
+    deleting = [each for each in examples if isinstance(each.decided.action, actions.ExpireCopies)]
+    assert {must_be_sound(each) for each in deleting} == {actions.ExpireCopies}
 
 
 def test_variations_of_hung_instances_are_decided_soundly_and_pass_the_safety_checks() -> None:
@@ -344,7 +338,7 @@ def test_variations_of_hung_instances_are_decided_soundly_and_pass_the_safety_ch
     for parent, name in product((two_hang(), one_hangs()), sorted(SEEN)):
         for value in SEEN[name]:
             example = reporting(parent.seeing(**{name: value}).after_round())
-            if isinstance(example.decided.action, LetGroupReplace):
+            if isinstance(example.decided.action, actions.LetGroupReplace):
                 met.add(example.decided.action.hung)
-                assert must_be_sound(example) is LetGroupReplace, example.checked.because
+                assert must_be_sound(example) is actions.LetGroupReplace, example.checked.because
     assert met >= {(B, C), (C,)}

@@ -17,26 +17,7 @@ from agent.decide.table import LOCAL_STATE_UNKNOWN
 from agent.loop.facts import facts_to_read
 from agent.loop.rounds import pause_after
 from agent.model.bucket.handover import Phase as HandoverPhase
-from agent.model.decision.actions import (
-    AddLearner,
-    AlertOperator,
-    BeginTask,
-    CreateGeneration,
-    FileReport,
-    NoAction,
-    Outcome,
-    PromoteMember,
-    PutInPlace,
-    Quarantine,
-    RemoveMember,
-    Result,
-    StampIdentity,
-    StartEtcd,
-    StopEtcd,
-    UpdatePeerUrl,
-    Wait,
-    WriteClaim,
-)
+from agent.model.decision import actions
 from agent.model.etcd.cluster import Member
 from agent.model.known import NOT_ASKED
 from agent.model.memory import remember, remember_result
@@ -70,7 +51,9 @@ def test_every_decision_is_sound_with_and_without_the_safety_checks(example: Exa
 @given(situations(), st.sampled_from(HandoverPhase), st.lists(member(), max_size=2))
 def test_every_decision_respects_a_handover(example: Example, phase: HandoverPhase, unmanaged: list[Member]) -> None:
     choices = [unmanaged]
-    if isinstance(change := example.decided.action, RemoveMember | PromoteMember):  # chance seldom names this member
+    if isinstance(
+        change := example.decided.action, actions.RemoveMember | actions.PromoteMember
+    ):  # chance seldom names this member
         choices.append([example.o.membership.find(change.member)])
     for named in choices:
         entry = handover(phase, *([] if phase is HandoverPhase.TAKEN_OVER else named), generation=3)
@@ -89,7 +72,7 @@ def test_the_same_values_give_the_same_decision(example: Example) -> None:
 @given(situations())
 def test_an_agent_without_facts_waits(example: Example) -> None:
     blank = {name: NOT_ASKED for name in FIELDS if name not in ("me", "answers", "work", "shipping")}
-    assert isinstance(example.seeing(**blank).action, Wait)
+    assert isinstance(example.seeing(**blank).action, actions.Wait)
 
 
 @SOME
@@ -98,9 +81,9 @@ def test_a_round_can_always_be_remembered_paced_and_followed_by_another(example:
     o = example.o
     memory = remember(example.memory, o, POLICY)
     decision = example.checked
-    for outcome in Outcome:
-        after = remember_result(memory, decision, Result(outcome), o.now)
-        assert timedelta(0) <= pause_after(decision, Result(outcome), o, after, POLICY) <= timedelta(minutes=1)
+    for outcome in actions.Outcome:
+        after = remember_result(memory, decision, actions.Result(outcome), o.now)
+        assert timedelta(0) <= pause_after(decision, actions.Result(outcome), o, after, POLICY) <= timedelta(minutes=1)
         facts_to_read(replace(o, now=NOW + timedelta(seconds=7)), after, POLICY)
 
 
@@ -108,22 +91,22 @@ def test_a_round_can_always_be_remembered_paced_and_followed_by_another(example:
 @pytest.mark.parametrize(
     "action",
     [
-        AddLearner,
-        BeginTask,
-        AlertOperator,
-        CreateGeneration,
-        FileReport,
-        PromoteMember,
-        PutInPlace,
-        Quarantine,
-        RemoveMember,
-        NoAction,
-        StampIdentity,
-        StartEtcd,
-        StopEtcd,
-        UpdatePeerUrl,
-        Wait,
-        WriteClaim,
+        actions.AddLearner,
+        actions.BeginTask,
+        actions.AlertOperator,
+        actions.CreateGeneration,
+        actions.FileReport,
+        actions.PromoteMember,
+        actions.PutInPlace,
+        actions.Quarantine,
+        actions.RemoveMember,
+        actions.NoAction,
+        actions.StampIdentity,
+        actions.StartEtcd,
+        actions.StopEtcd,
+        actions.UpdatePeerUrl,
+        actions.Wait,
+        actions.WriteClaim,
     ],
     ids=lambda action: action.__name__,
 )

@@ -16,19 +16,7 @@ from agent.model.aws.dns import DnsNames, RecordSet
 from agent.model.aws.fleet import Fleet, Group, Instance, InstanceState, Transition
 from agent.model.aws.spot import SpotAction, SpotNotice
 from agent.model.aws.targets import TargetGroup
-from agent.model.bucket.generation import (
-    Cause,
-    Claim,
-    Exclusion,
-    FiledReport,
-    Formed,
-    GenerationRecord,
-    InitialSlot,
-    LeaderView,
-    Report,
-    ReportedData,
-    SourceSnapshot,
-)
+from agent.model.bucket import generation
 from agent.model.bucket.log_archive import ArchiveEnd, ListedChunk, Series, Shipping, ShippingState, UnreadEnd
 from agent.model.bucket.snapshot import Origin, Replayed, Rescued, RestoreTestRecord, RestoreTestResult
 from agent.model.decision.actions import DeregisterTarget, RegisterTarget
@@ -176,7 +164,7 @@ def fleets(draw: st.DrawFn) -> Fleet:
 
 
 records = st.builds(
-    GenerationRecord,
+    generation.GenerationRecord,
     generation=generations,
     cluster=st.just("prod"),
     token=st.sampled_from(["token-1", "token-2"]),
@@ -185,20 +173,20 @@ records = st.builds(
     agent=st.just("0"),
     nonce=nonces,
     founders=st.lists(instances, max_size=5, unique=True).map(lambda who: {each: told.peer(each) for each in who}),
-    cause=st.just(Cause("first", {})),
+    cause=st.just(generation.Cause("first", {})),
     seed=st.sampled_from(
         [
             None,
             None,
             None,
-            SourceSnapshot("elsewhere/x.json", 1, "ff", "operator"),
+            generation.SourceSnapshot("elsewhere/x.json", 1, "ff", "operator"),
             told.seed(told.manifest()),
             told.next_record().seed,
         ]
     ),
 )
-claims = st.builds(Claim, instances, nonces, st.booleans())
-formeds = st.builds(Formed, clusters, st.dictionaries(member_ids, instances))
+claims = st.builds(generation.Claim, instances, nonces, st.booleans())
+formeds = st.builds(generation.Formed, clusters, st.dictionaries(member_ids, instances))
 log_ends = st.builds(LogEnd, st.integers(5, 8), st.integers(900, 1010))
 positions = st.builds(LogPosition, st.integers(5, 8), st.integers(900, 1010), st.integers(900, 1000), st.booleans())
 
@@ -211,16 +199,18 @@ def entries(draw: st.DrawFn) -> MemberEntry:
 
 lists = st.lists(entries(), max_size=5, unique_by=lambda each: each.id).map(tuple)
 said = st.builds(
-    Report,
+    generation.Report,
     instance=instances,
     peer_url=peers,
     boot_id=st.sampled_from(["boot-1", "boot-1", "boot-2"]),
-    data=st.sampled_from(ReportedData),
+    data=st.sampled_from(generation.ReportedData),
     generation=st.one_of(st.none(), generations),
     cluster_id=st.one_of(st.none(), clusters),
     member_id=st.one_of(st.none(), member_ids),
-    seat=st.sampled_from([InitialSlot.NONE, InitialSlot.NONE, InitialSlot.NONE, *InitialSlot]),
-    sight=st.sampled_from([LeaderView.LONG_LEADERLESS] * 6 + [*LeaderView]),
+    seat=st.sampled_from(
+        [generation.InitialSlot.NONE, generation.InitialSlot.NONE, generation.InitialSlot.NONE, *generation.InitialSlot]
+    ),
+    sight=st.sampled_from([generation.LeaderView.LONG_LEADERLESS] * 6 + [*generation.LeaderView]),
     running=st.booleans(),
     position=st.one_of(st.none(), positions, positions),
     members=lists,
@@ -234,9 +224,9 @@ told_said = st.one_of(
     ),
     said,
 )
-reports = st.builds(FiledReport, told_said, st.sampled_from([0.0, 1.0, 1.0, 1.0, 6.0, 21.0, 9000.0]))
+reports = st.builds(generation.FiledReport, told_said, st.sampled_from([0.0, 1.0, 1.0, 1.0, 6.0, 21.0, 9000.0]))
 exclusions = st.lists(
-    st.builds(Exclusion, names, st.just("burned"), st.just("admin"), times, log_ends), max_size=2
+    st.builds(generation.Exclusion, names, st.just("burned"), st.just("admin"), times, log_ends), max_size=2
 ).map(tuple)
 snapshot_names = st.builds(
     told.snapshot_name, st.sampled_from([700, 800, 900]), st.sampled_from([1, 1, 2]), st.sampled_from([0, 4, 6, 3000])

@@ -8,14 +8,7 @@ from agent.model.bucket.generation import (
     ReportedData,
 )
 from agent.model.bucket.snapshot import Rescued
-from agent.model.decision.actions import (
-    BeginTask,
-    Decision,
-    FileReport,
-    NoAction,
-    RemoveMember,
-    Wait,
-)
+from agent.model.decision import actions
 from agent.model.decision.reasons import Blocker
 from agent.model.decision.tasks import FetchSource, RescueLog, RestoreTest, TakeSnapshot
 from agent.safety.checks import failed_checks, rejected
@@ -36,26 +29,28 @@ from tests.kit.examples.safety import is_rejected
 
 def test_a_rejection_is_a_wait_that_names_the_rule_and_the_check() -> None:
     example = a_healthy_three()
-    decision = Decision(RemoveMember(MEMBERS[C]), "it looked odd", "remove-departed")
+    decision = actions.Decision(actions.RemoveMember(MEMBERS[C]), "it looked odd", "remove-departed")
     checked = rejected(decision, failed_checks(decision, example.o, example.memory))
-    assert checked.action == Wait(Blocker.SAFETY_CHECK)
+    assert checked.action == actions.Wait(Blocker.SAFETY_CHECK)
     assert checked.rule == "remove-departed"
     assert "it looked odd" in checked.because
     assert "dead" in checked.because
 
 
 def test_waiting_and_reporting_are_never_rejected() -> None:
-    report = FileReport(FIRST_GENERATION, Report(A, peer(A), "boot-1", ReportedData.NONE))
-    assert not any(is_rejected(action, a_healthy_three()) for action in (NoAction(), Wait(Blocker.SYNC), report))
+    report = actions.FileReport(FIRST_GENERATION, Report(A, peer(A), "boot-1", ReportedData.NONE))
+    assert not any(
+        is_rejected(action, a_healthy_three()) for action in (actions.NoAction(), actions.Wait(Blocker.SYNC), report)
+    )
 
 
 class TestTasks:
     def test_a_log_is_copied_only_while_etcd_is_stopped(self) -> None:
-        rescue = BeginTask(RescueLog(FIRST_GENERATION, Rescued(A, MEMBERS[A], POSITION)))
+        rescue = actions.BeginTask(RescueLog(FIRST_GENERATION, Rescued(A, MEMBERS[A], POSITION)))
         assert not is_rejected(rescue, a_stopped_member())
         assert is_rejected(rescue, a_healthy_three())
         assert is_rejected(rescue, a_stopped_member().seeing(process=TIMEOUT))
 
     def test_read_only_tasks_are_allowed(self) -> None:
         for task in (TakeSnapshot(FIRST_GENERATION), FetchSource(manifest()), RestoreTest(snapshot_name())):
-            assert not is_rejected(BeginTask(task), a_healthy_three())
+            assert not is_rejected(actions.BeginTask(task), a_healthy_three())

@@ -11,39 +11,25 @@ from agent.model.decision.actions import (
 from agent.model.host.disk import Data, Disk
 from agent.model.known import NOT_ASKED
 from agent.model.observation import BucketUnsound
-from tests.kit.examples.cluster import (
-    TIMEOUT,
-    A,
-    B,
-    C,
-    D,
-    Example,
-    a_snapshot,
-    before_the_first_generation,
-    filed,
-    fleet,
-    for_each,
-    identity,
-    instance,
-    record,
-)
+from tests.kit.examples import cluster
+from tests.kit.examples.cluster import TIMEOUT, A, B, C, D, Example
 from tests.kit.examples.safety import is_rejected
 
 
 class TestCreatingTheFirstGeneration:
-    ready = before_the_first_generation()
+    ready = cluster.before_the_first_generation()
 
     def test_allowed_with_an_empty_bucket_and_empty_disks(self) -> None:
-        assert not is_rejected(CreateGeneration(record(A, B, C)), self.ready)
+        assert not is_rejected(CreateGeneration(cluster.record(A, B, C)), self.ready)
 
-    @for_each(
-        record_exists=ready.seeing(head=record(A, B, C)),
+    @cluster.for_each(
+        record_exists=ready.seeing(head=cluster.record(A, B, C)),
         record_unknown=ready.seeing(head=TIMEOUT),
-        snapshots_exist=ready.seeing(snapshots=(a_snapshot(),)),
+        snapshots_exist=ready.seeing(snapshots=(cluster.a_snapshot(),)),
         snapshots_unknown=ready.seeing(snapshots=TIMEOUT),
-        local_data=ready.seeing(disk=Disk(identity(A), Data.PRESENT)),
+        local_data=ready.seeing(disk=Disk(cluster.identity(A), Data.PRESENT)),
         disk_unknown=ready.seeing(disk=TIMEOUT),
-        reported_data=ready.seeing(reports=(filed(A), filed(B), filed(C, "intact"))),
+        reported_data=ready.seeing(reports=(cluster.filed(A), cluster.filed(B), cluster.filed(C, "intact"))),
         reports_unknown=ready.seeing(reports=TIMEOUT),
         etcd_listens=ready.seeing(listening=frozenset({D})),
         ports_not_probed=ready.seeing(listening=NOT_ASKED),
@@ -51,21 +37,25 @@ class TestCreatingTheFirstGeneration:
         bucket_unsafe=ready.seeing(bucket=BucketUnsound("ignores", "use S3")),
     )
     def test_rejected(self, example: Example) -> None:
-        assert is_rejected(CreateGeneration(record(A, B, C)), example)
+        assert is_rejected(CreateGeneration(cluster.record(A, B, C)), example)
 
     def test_rejected_while_reported_data_can_return(self) -> None:
-        create = CreateGeneration(record(A, B, C))
-        on_d = self.ready.seeing(reports=(filed(A), filed(B), filed(C), filed(D, "intact")))
-        old = self.ready.seeing(reports=(filed(A), filed(B), filed(C), filed(D, "intact", age_seconds=9000)))
-        ended = fleet(*map(instance, (A, B, C)), instance(D, InstanceState.TERMINATED))
+        create = CreateGeneration(cluster.record(A, B, C))
+        on_d = self.ready.seeing(
+            reports=(cluster.filed(A), cluster.filed(B), cluster.filed(C), cluster.filed(D, "intact"))
+        )
+        old = self.ready.seeing(
+            reports=(cluster.filed(A), cluster.filed(B), cluster.filed(C), cluster.filed(D, "intact", age_seconds=9000))
+        )
+        ended = cluster.fleet(*map(cluster.instance, (A, B, C)), cluster.instance(D, InstanceState.TERMINATED))
         assert is_rejected(create, on_d), "unlisted, with a fresh report"
         assert is_rejected(create, on_d.seeing(fleet=TIMEOUT).remembering(fleet=None)), "its state is unknown"
         assert not is_rejected(create, on_d.seeing(fleet=ended)), "terminated"
         assert not is_rejected(create, old), "it is not listed, and has been silent for hours"
 
     def test_rejected_without_initial_members_that_have_reported(self) -> None:
-        assert is_rejected(CreateGeneration(record(A, B, D)), self.ready)
-        assert is_rejected(CreateGeneration(replace(record(A), founders={})), self.ready)
+        assert is_rejected(CreateGeneration(cluster.record(A, B, D)), self.ready)
+        assert is_rejected(CreateGeneration(replace(cluster.record(A), founders={})), self.ready)
 
     def test_rejected_with_a_later_number(self) -> None:
-        assert is_rejected(CreateGeneration(record(A, B, C, generation=2)), self.ready)
+        assert is_rejected(CreateGeneration(cluster.record(A, B, C, generation=2)), self.ready)

@@ -14,23 +14,9 @@ from agent.host.etcd_exit import exit_error
 from agent.model.bucket import rollback
 from agent.model.bucket.log_archive import ChunkHeader, UnreadEnd
 from agent.model.bucket.snapshot import Manifest, Origin, Rescued, RestoreTestRecord, RestoreTestResult, SnapshotName
+from agent.model.decision import tasks
 from agent.model.decision.actions import Launch
 from agent.model.decision.names import external_name
-from agent.model.decision.tasks import (
-    Defragment,
-    FetchSource,
-    NoTask,
-    ReplayArchive,
-    RescueLog,
-    RestoreSource,
-    RestoreTest,
-    TakeSnapshot,
-    Task,
-    TaskEnded,
-    TaskRunning,
-    TaskState,
-    blocking_task,
-)
 from agent.model.etcd import versions
 from agent.model.etcd.members import Damaged, DataInspection, LogPosition, MemberEntry
 from agent.model.etcd.v2_data import V2Data
@@ -214,37 +200,37 @@ class SimTaskRunner(Fake):
 
     def __init__(self, agent: Agent) -> None:
         super().__init__(agent)
-        self.work: TaskState = NoTask()
+        self.work: tasks.TaskState = tasks.NoTask()
         self.steps: Steps | None = None
         self.due = self.sim.now
 
-    def state(self) -> TaskState:
+    def state(self) -> tasks.TaskState:
         return self.work
 
-    def begin(self, task: Task) -> None:
+    def begin(self, task: tasks.Task) -> None:
         def effect() -> None:
-            working = self.work if isinstance(task, RestoreTest) else blocking_task(self.work)
-            if isinstance(working, TaskRunning):
+            working = self.work if isinstance(task, tasks.RestoreTest) else tasks.blocking_task(self.work)
+            if isinstance(working, tasks.TaskRunning):
                 raise Refused("another task is under way")
-            self.work, self.steps = TaskRunning(task, self._now()), self._steps(task)
+            self.work, self.steps = tasks.TaskRunning(task, self._now()), self._steps(task)
             self.due = self.sim.now + timedelta(seconds=self._pause())
 
         self.write(effect)
 
     def step(self) -> None:
         """Run the next step of the current task."""
-        assert isinstance(self.work, TaskRunning)
+        assert isinstance(self.work, tasks.TaskRunning)
         assert self.steps is not None
         task, since = self.work.task, self.work.since
         try:
             self._inject_fault()
             self.due = self.sim.now + timedelta(seconds=next(self.steps))
         except StopIteration as done:
-            self._end(TaskEnded(task, since, self._now(), manifest=done.value))
+            self._end(tasks.TaskEnded(task, since, self._now(), manifest=done.value))
         except (Unavailable, Refused) as trouble:
-            self._end(TaskEnded(task, since, self._now(), trouble.unknown, final=isinstance(trouble, Unusable)))
+            self._end(tasks.TaskEnded(task, since, self._now(), trouble.unknown, final=isinstance(trouble, Unusable)))
 
-    def _end(self, ended: TaskEnded) -> None:
+    def _end(self, ended: tasks.TaskEnded) -> None:
         self.work, self.steps = ended, None
         what = f"fails: {ended.trouble}" if ended.trouble is not None else "is done"
         self.sim.tell(f"{self.agent.name}'s {external_name(ended.task)} {what}")
@@ -289,24 +275,24 @@ class SimTaskRunner(Fake):
 
     # ---- what the tasks do
 
-    def _steps(self, task: Task) -> Steps:
+    def _steps(self, task: tasks.Task) -> Steps:
         match task:
-            case TakeSnapshot():
+            case tasks.TakeSnapshot():
                 return self._take(task)
-            case RescueLog():
+            case tasks.RescueLog():
                 return self._rescue(task)
-            case ReplayArchive(end=end):
+            case tasks.ReplayArchive(end=end):
                 return self._replay(end)
-            case FetchSource(manifest=manifest):
+            case tasks.FetchSource(manifest=manifest):
                 return self._fetch(manifest)
-            case RestoreSource():
+            case tasks.RestoreSource():
                 return self._restore(task)
-            case RestoreTest(name=name):
+            case tasks.RestoreTest(name=name):
                 return self._restore_test(name)
-            case Defragment(member=member, endpoint=endpoint):
+            case tasks.Defragment(member=member, endpoint=endpoint):
                 return self._defragment(member, endpoint)
 
-    def _take(self, task: TakeSnapshot) -> Steps:
+    def _take(self, task: tasks.TakeSnapshot) -> Steps:
         """Snapshot what the running etcd has applied. It needs no leader, but must have seen one since its start."""
         machine = self.machine
         data = machine.data
@@ -376,7 +362,7 @@ class SimTaskRunner(Fake):
         self.sim.contents[manifest.sha256], self.sim.alarmed[manifest.sha256] = content, self.sim.alarmed[base.sha256]
         return (yield from self._store(manifest))
 
-    def _rescue(self, task: RescueLog) -> Steps:
+    def _rescue(self, task: tasks.RescueLog) -> Steps:
         """Snapshot a copy of the whole log, including entries that are not known to be committed."""
         data = self._stopped()
         yield self._pause()
@@ -450,7 +436,7 @@ class SimTaskRunner(Fake):
         self.machine.seeds.add(found)
         return manifest
 
-    def _restore(self, task: RestoreSource) -> Steps:
+    def _restore(self, task: tasks.RestoreSource) -> Steps:
         yield self._pause()
         if task.seed.sha256 not in self.machine.seeds:
             raise Unavailable(UnknownReason.FAILED, "the seed is not here")

@@ -13,6 +13,7 @@ from agent.cli.adopt.plan.values import Await, Refusal
 from agent.model.bucket.handover import Phase
 from agent.model.ids import InstanceId
 from tests.kit.selection import only
+from tests.simulation import scenarios
 from tests.simulation.fake_services import LATEST
 from tests.simulation.features import Feature
 from tests.simulation.fixtures import LAST_LINES
@@ -31,16 +32,6 @@ from tests.simulation.handovers import (
 )
 from tests.simulation.machines import Machine
 from tests.simulation.operators import GOALS, Operator
-from tests.simulation.scenarios import (
-    AN_HOUR,
-    a_follower,
-    lose,
-    recovers,
-    replace_the_lost,
-    seeds,
-    set_faults,
-    snapshots,
-)
 from tests.simulation.seeds import play, trial_of
 from tests.simulation.unmanaged import MixedSim, Naming
 
@@ -132,7 +123,7 @@ def test_no_agent_forms_or_joins_a_cluster_before_the_snapshot_is_stored(mixed: 
     assert not sim.listed(unmanaged=False)
     operator.begin("adopt")
     sim.run_until(lambda: sim.phase is not None, within=10)
-    assert snapshots(sim)
+    assert scenarios.snapshots(sim)
 
 
 def test_a_cluster_that_was_handed_back_takes_no_instance_until_it_is_adopted_again(mixed: Mixed) -> None:
@@ -159,7 +150,7 @@ def test_a_hung_disk_in_an_idle_cluster_is_found_before_the_point_of_no_return(m
 
 def test_a_member_that_was_cut_off_during_a_whole_release_learns_of_its_removal(mixed: Mixed) -> None:
     sim, operator = before(mixed, "release", 5)
-    away = a_follower(sim)
+    away = scenarios.a_follower(sim)
     sim.isolate(away)
     operator.finishes("release", "release --finish")
     sim.heal(away)
@@ -195,7 +186,7 @@ def test_a_command_survives_this_fault_at_every_step(mixed: Mixed, command: str,
     at_every_step(mixed, command, instances, lambda step: fault)
 
 
-@pytest.mark.parametrize("seed", seeds(4))
+@pytest.mark.parametrize("seed", scenarios.seeds(4))
 def test_after_a_random_walk_the_handover_ends(seed: int) -> None:
     ended = play(trial_of(seed, 6, {Feature.RELEASE if seed // 2 % 2 else Feature.ADOPT}))
     assert ended.broke is None, "\n".join((ended.broke, "the end of the timeline:", *ended.story[-LAST_LINES:]))
@@ -246,7 +237,8 @@ def test_a_learner_that_is_added_after_the_handover_is_removed_again(mixed: Mixe
 
 
 @pytest.mark.parametrize(
-    ("naming", "seconds"), [(Naming.INSTANCES, 300), *(pytest.param(each, 3 * AN_HOUR, marks=long) for each in Naming)]
+    ("naming", "seconds"),
+    [(Naming.INSTANCES, 300), *(pytest.param(each, 3 * scenarios.AN_HOUR, marks=long) for each in Naming)],
 )
 def test_a_dead_old_member_stays_until_the_adoption_is_finished(mixed: Mixed, naming: Naming, seconds: int) -> None:
     sim, operator = before(mixed, "adopt --finish", naming=naming)
@@ -330,22 +322,22 @@ def test_a_cluster_that_was_taken_over_recovers_by_itself(mixed: Mixed, command:
     """The newest snapshot still lists the unmanaged members."""
     sim, operator = before(mixed, command)
     operator.finishes(command)
-    lose(sim, *sim.live()[:lost])
-    replace_the_lost(sim)
-    recovers(sim)
+    scenarios.lose(sim, *sim.live()[:lost])
+    scenarios.replace_the_lost(sim)
+    scenarios.recovers(sim)
 
 
 def test_without_the_old_members_only_an_exclusion_lets_the_fleet_recover(mixed: Mixed) -> None:
     sim, _ = before(mixed, "adopt --finish", naming=Naming.INSTANCES)
-    lose(sim, *(each.id for each in sim.unmanaged))
+    scenarios.lose(sim, *(each.id for each in sim.unmanaged))
     sim.run(PROOF)
     assert [*sim.records] == [1]
     sim.exclude_unmanaged()
-    recovers(sim)
+    scenarios.recovers(sim)
     assert sim.acknowledged() <= sim.kept()
-    lose(sim, *sim.live()[1:])
-    replace_the_lost(sim)
-    recovers(sim, 3)
+    scenarios.lose(sim, *sim.live()[1:])
+    scenarios.replace_the_lost(sim)
+    scenarios.recovers(sim, 3)
 
 
 @pytest.mark.parametrize(
@@ -366,10 +358,10 @@ def test_agents_that_reach_no_member_begin_no_generation(mixed: Mixed, steps: in
 def test_new_instances_begin_no_generation_beside_a_released_cluster(mixed: Mixed) -> None:
     """The newest snapshot lists only members of terminated instances, so only the entry tells of the others."""
     sim, operator = before(mixed, "release")
-    set_faults(sim, down={"s3"})
+    scenarios.set_faults(sim, down={"s3"})
     operator.finishes("release", "release --finish")
     sim.isolate(*(each.id for each in sim.unmanaged))
-    lose(sim, *sim.live())
-    replace_the_lost(sim, within=1)
+    scenarios.lose(sim, *sim.live())
+    scenarios.replace_the_lost(sim, within=1)
     sim.run(PROOF)
     assert [*sim.records] == [1]

@@ -10,21 +10,11 @@ from agent.model.aws.fleet import Transition
 from agent.model.faults import CallError, Refused, Unavailable
 from agent.model.known import UnknownReason
 from tests.kit.selection import only
+from tests.simulation import scenarios
 from tests.simulation.fake_services import SimCloud
-from tests.simulation.scenarios import (
-    Begin,
-    a_follower,
-    fewest_voters,
-    is_gone,
-    lose,
-    recovers,
-    seeds,
-    the_leader,
-    whole,
-)
 from tests.simulation.sim import Sim
 
-SEEDS = seeds(2)
+SEEDS = scenarios.seeds(2)
 
 
 NOT_ALLOWED = Refused("not authorized to perform: autoscaling:RecordLifecycleActionHeartbeat")
@@ -41,12 +31,14 @@ def fail_to_heartbeat(sim: Sim, fault: CallError = NOT_ALLOWED) -> None:
 
 @pytest.mark.parametrize("fault", [NOT_ALLOWED, NO_REPLY], ids=["refused", "no-reply"])
 @pytest.mark.parametrize("seed", SEEDS)
-def test_a_terminating_voter_leaves_although_heartbeats_fail(begin: Begin, seed: int, fault: CallError) -> None:
+def test_a_terminating_voter_leaves_although_heartbeats_fail(
+    begin: scenarios.Begin, seed: int, fault: CallError
+) -> None:
     """For some minutes the others have no quorum without it."""
-    sim = whole(begin, seed)
+    sim = scenarios.whole(begin, seed)
     fail_to_heartbeat(sim, fault)
-    name = a_follower(sim)
-    other = next(each for each in sim.live() if each not in (name, the_leader(sim)))
+    name = scenarios.a_follower(sim)
+    other = next(each for each in sim.live() if each not in (name, scenarios.the_leader(sim)))
     sim.freeze_etcd(other)
     sim.terminate_with_hook(name)
     sim.run(400)
@@ -55,9 +47,9 @@ def test_a_terminating_voter_leaves_although_heartbeats_fail(begin: Begin, seed:
 
 
 @pytest.mark.parametrize("seed", SEEDS)
-def test_a_launching_instance_joins_although_heartbeats_fail(begin: Begin, seed: int) -> None:
+def test_a_launching_instance_joins_although_heartbeats_fail(begin: scenarios.Begin, seed: int) -> None:
     """For some minutes no quorum answers."""
-    sim = whole(begin, seed)
+    sim = scenarios.whole(begin, seed)
     stopped = sim.live()[:2]
     for each in stopped:
         sim.freeze_etcd(each)
@@ -66,15 +58,15 @@ def test_a_launching_instance_joins_although_heartbeats_fail(begin: Begin, seed:
         sim.machines[each].lifecycle = "Pending:Wait"
     fail_to_heartbeat(sim)
     sim.run(400)
-    lose(sim, *stopped)
-    recovers(sim)
+    scenarios.lose(sim, *stopped)
+    scenarios.recovers(sim)
     sim.run_until(lambda: len(sim.voters()) == 3, within=300)
 
 
 @pytest.mark.parametrize("seed", SEEDS)
-def test_the_last_log_is_rescued_although_heartbeats_fail(begin: Begin, seed: int) -> None:
+def test_the_last_log_is_rescued_although_heartbeats_fail(begin: scenarios.Begin, seed: int) -> None:
     """The surviving member is terminating. The others are silent for some minutes before they are terminated."""
-    sim = whole(begin, seed)
+    sim = scenarios.whole(begin, seed)
     *silent, survivor = sim.live()
     for each in silent:
         sim.freeze_etcd(each)
@@ -83,15 +75,15 @@ def test_the_last_log_is_rescued_although_heartbeats_fail(begin: Begin, seed: in
     for _ in range(3):
         sim.launch()
     sim.run(400)
-    lose(sim, *silent)
-    recovers(sim, within=600)
+    scenarios.lose(sim, *silent)
+    scenarios.recovers(sim, within=600)
 
 
 @pytest.mark.parametrize("trouble", ["a load balancer drains first", "ec2 does not answer for 20 s"])
 @pytest.mark.parametrize("seed", SEEDS)
-def test_the_second_of_two_waits_for_a_replacement(begin: Begin, seed: int, trouble: str) -> None:
+def test_the_second_of_two_waits_for_a_replacement(begin: scenarios.Begin, seed: int, trouble: str) -> None:
     """With a load balancer `Terminating:Wait` begins when the connections are drained (300 s by default)."""
-    sim = whole(begin, seed)
+    sim = scenarios.whole(begin, seed)
     going = sim.live()[:2]
     for name in going:
         sim.terminate_with_hook(name, early=60 if trouble.startswith("a load") else 0)
@@ -99,7 +91,7 @@ def test_the_second_of_two_waits_for_a_replacement(begin: Begin, seed: int, trou
             sim.agents[name].faults.down = {"ec2"}
             sim.after(20, partial(setattr, sim.agents[name].faults, "down", set()))
         sim.launch(after=90)
-    assert fewest_voters(sim, lambda: all(is_gone(sim, each) for each in going), within=400) >= 2
+    assert scenarios.fewest_voters(sim, lambda: all(scenarios.is_gone(sim, each) for each in going), within=400) >= 2
     sim.run_until(sim.whole, within=120)
 
 
@@ -111,7 +103,9 @@ def no_launching_hook(cloud: SimCloud, transition: Transition) -> None:
 
 @pytest.mark.parametrize("pending", only([True, False], True))
 @pytest.mark.parametrize("seed", SEEDS)
-def test_a_missing_launching_hook_does_not_affect_the_terminating_one(begin: Begin, seed: int, pending: bool) -> None:
+def test_a_missing_launching_hook_does_not_affect_the_terminating_one(
+    begin: scenarios.Begin, seed: int, pending: bool
+) -> None:
     """Each instance may still be `Pending` when its agent starts. Much later, EC2 is down for 20 s."""
     sim = begin(seed, 3)
     for name in sim.live():
@@ -128,14 +122,14 @@ def test_a_missing_launching_hook_does_not_affect_the_terminating_one(begin: Beg
         sim.agents[name].faults.down = {"ec2"}
         sim.after(20, partial(setattr, sim.agents[name].faults, "down", set()))
         sim.launch(after=90)
-    assert fewest_voters(sim, lambda: all(is_gone(sim, each) for each in going), within=400) >= 2
+    assert scenarios.fewest_voters(sim, lambda: all(scenarios.is_gone(sim, each) for each in going), within=400) >= 2
 
 
 @pytest.mark.parametrize("silent", [20, 60])
 @pytest.mark.parametrize("seed", SEEDS)
-def test_an_aws_timeout_is_not_taken_for_a_refused_heartbeat(begin: Begin, seed: int, silent: int) -> None:
+def test_an_aws_timeout_is_not_taken_for_a_refused_heartbeat(begin: scenarios.Begin, seed: int, silent: int) -> None:
     """The hook of terraform-example lasts for 600 s without a heartbeat."""
-    sim = whole(begin, seed)
+    sim = scenarios.whole(begin, seed)
     going = sim.live()[:2]
     for name in going:
         sim.terminate_with_hook(name)
@@ -146,4 +140,4 @@ def test_an_aws_timeout_is_not_taken_for_a_refused_heartbeat(begin: Begin, seed:
         if name in sim.agents:
             sim.agents[name].faults.down = {"ec2"}
             sim.after(silent, partial(setattr, sim.agents[name].faults, "down", set()))
-    assert fewest_voters(sim, lambda: all(is_gone(sim, each) for each in going), within=400) >= 2
+    assert scenarios.fewest_voters(sim, lambda: all(scenarios.is_gone(sim, each) for each in going), within=400) >= 2

@@ -10,34 +10,27 @@ from itertools import count
 
 import pytest
 
+from tests.simulation import scenarios
 from tests.simulation.agents import Agent
 from tests.simulation.archive_scenarios import all_are_lost, archived, series_of, the_shipper, writes_in_the_archive
 from tests.simulation.logs import acknowledged
-from tests.simulation.scenarios import (
-    Begin,
-    Death,
-    keep_little,
-    snapshots,
-    the_agent_alone,
-    the_instance,
-    the_instance_is_terminated,
-    will_die,
-)
 from tests.simulation.sim import Sim
 
 LONG = pytest.mark.long
-WITH_ITS_DISK = [the_agent_alone, pytest.param(the_instance, marks=LONG)]
-AND_WITHOUT = [*WITH_ITS_DISK, pytest.param(the_instance_is_terminated, marks=LONG)]
+WITH_ITS_DISK = [scenarios.the_agent_alone, pytest.param(scenarios.the_instance, marks=LONG)]
+AND_WITHOUT = [*WITH_ITS_DISK, pytest.param(scenarios.the_instance_is_terminated, marks=LONG)]
 
 Activity = tuple[Sim, Agent, Callable[[], bool]]
 """A fleet, the agent that is about to do something, and whether that is done."""
 
 
-def deaths_in(activity: Callable[[], Activity], death: Death, at_least: int, moment: str = "archive") -> Iterator[Sim]:
+def deaths_in(
+    activity: Callable[[], Activity], death: scenarios.Death, at_least: int, moment: str = "archive"
+) -> Iterator[Sim]:
     """Yield the fleet right after the agent's death, for each moment of the activity."""
     for nth in count():
         sim, agent, is_done = activity()
-        will_die(agent, moment, nth, death)
+        scenarios.will_die(agent, moment, nth, death)
         if not _dies_first(agent, is_done):
             assert nth >= at_least, "the activity has fewer steps than it should"
             return
@@ -57,7 +50,7 @@ def ships(sim: Sim, agent: Agent) -> Callable[[], bool]:
 
 
 @pytest.mark.parametrize("death", WITH_ITS_DISK)
-def test_an_agent_dies_at_any_step_of_the_first_chunk(begin: Begin, death: Death) -> None:
+def test_an_agent_dies_at_any_step_of_the_first_chunk(begin: scenarios.Begin, death: scenarios.Death) -> None:
     def activity() -> Activity:
         sim = begin(0, 1, archive_interval=1)
         sim.run_until(sim.formed, within=120)
@@ -70,7 +63,7 @@ def test_an_agent_dies_at_any_step_of_the_first_chunk(begin: Begin, death: Death
 
 
 @pytest.mark.parametrize("death", AND_WITHOUT)
-def test_the_shipper_dies_at_any_step_of_a_chunk(begin: Begin, death: Death) -> None:
+def test_the_shipper_dies_at_any_step_of_a_chunk(begin: scenarios.Begin, death: scenarios.Death) -> None:
     def activity() -> Activity:
         sim = archived(begin, 0, interleave=0.2)
         agent = sim.agents[the_shipper(sim)]
@@ -83,7 +76,7 @@ def test_the_shipper_dies_at_any_step_of_a_chunk(begin: Begin, death: Death) -> 
 
 
 @pytest.mark.parametrize("death", AND_WITHOUT)
-def test_a_standby_dies_at_any_step_of_taking_over(begin: Begin, death: Death) -> None:
+def test_a_standby_dies_at_any_step_of_taking_over(begin: scenarios.Begin, death: scenarios.Death) -> None:
     def activity() -> Activity:
         sim = archived(begin, 0)
         standby = next(each for each in sim.agents.values() if each.name != the_shipper(sim))
@@ -98,7 +91,7 @@ def test_a_standby_dies_at_any_step_of_taking_over(begin: Begin, death: Death) -
 
 
 @pytest.mark.parametrize("death", WITH_ITS_DISK)
-def test_an_agent_dies_at_any_step_of_beginning_a_new_series(begin: Begin, death: Death) -> None:
+def test_an_agent_dies_at_any_step_of_beginning_a_new_series(begin: scenarios.Begin, death: scenarios.Death) -> None:
     def activity() -> Activity:
         sim = archived(begin, 0, 1)
         (agent,) = sim.agents.values()
@@ -118,14 +111,14 @@ OF_THE_FIRST = 5
 
 
 @pytest.mark.parametrize("then", ["goes on", pytest.param("is lost", marks=LONG)])
-def test_an_agent_dies_at_any_step_of_an_expiry(begin: Begin, then: str) -> None:
+def test_an_agent_dies_at_any_step_of_an_expiry(begin: scenarios.Begin, then: str) -> None:
     def activity() -> Activity:
-        sim = archived(begin, 0, 1, tune=keep_little)
+        sim = archived(begin, 0, 1, tune=scenarios.keep_little)
         sim.skip(60)
-        sim.run_until(lambda: len(snapshots(sim)) == 2, within=60)
+        sim.run_until(lambda: len(scenarios.snapshots(sim)) == 2, within=60)
         sim.run(5)
         sim.skip(60)
-        sim.run_until(lambda: len(snapshots(sim)) == 3, within=60)
+        sim.run_until(lambda: len(scenarios.snapshots(sim)) == 3, within=60)
         assert OF_THE_FIRST in sim.archive.of(1)
         (agent,) = sim.agents.values()
         agent.ships_at = agent.task_runner.due + agent.policy.snapshot_interval  # so that only the expiry makes calls
@@ -141,18 +134,20 @@ def test_an_agent_dies_at_any_step_of_an_expiry(begin: Begin, then: str) -> None
             sim.skip(60)
             sim.run_until(lambda: OF_THE_FIRST not in sim.archive.of(1), within=60)
 
-    for sim in deaths_in(activity, the_agent_alone, at_least=8):
+    for sim in deaths_in(activity, scenarios.the_agent_alone, at_least=8):
         check(sim)
 
 
 @pytest.mark.parametrize(("moment", "steps"), [("archive", 12), pytest.param("task", 5, marks=LONG)])
 @pytest.mark.parametrize("death", AND_WITHOUT)
-def test_an_agent_dies_at_any_step_of_a_replay(begin: Begin, death: Death, moment: str, steps: int) -> None:
+def test_an_agent_dies_at_any_step_of_a_replay(
+    begin: scenarios.Begin, death: scenarios.Death, moment: str, steps: int
+) -> None:
     def activity() -> Activity:
         sim = archived(begin, 0, 1)
         sim.archive.stage_bytes = 1000
         (new,) = all_are_lost(sim)
-        return sim, sim.agents[new], lambda: len(snapshots(sim)) == 2
+        return sim, sim.agents[new], lambda: len(scenarios.snapshots(sim)) == 2
 
     def check(sim: Sim) -> None:
         sim.run_until(lambda: 2 in sim.records, within=240)

@@ -8,19 +8,9 @@ from agent.model.aws.fleet import Group
 from agent.model.ids import InstanceId
 from agent.model.known import NOT_ASKED
 from tests.kit.selection import only
+from tests.simulation import scenarios
 from tests.simulation.fake_services import Faults
 from tests.simulation.machines import Machine
-from tests.simulation.scenarios import (
-    AN_HOUR,
-    Begin,
-    backed_up,
-    lose,
-    replace_the_lost,
-    seeds,
-    set_faults,
-    snapshots,
-    whole,
-)
 from tests.simulation.sim import Sim
 
 
@@ -37,7 +27,7 @@ class BesideWebServers(Sim):
         return (*super().groups(), Group("web", 14))
 
 
-@pytest.mark.parametrize("seed", seeds(2))
+@pytest.mark.parametrize("seed", scenarios.seeds(2))
 def test_web_servers_change_neither_the_number_of_voters_nor_the_way_to_zero(seed: int) -> None:
     sim = BesideWebServers(seed, 4)
     sim.run_until(sim.whole, within=270)
@@ -51,8 +41,8 @@ def test_web_servers_change_neither_the_number_of_voters_nor_the_way_to_zero(see
 
 def test_a_recovery_waits_until_the_web_servers_have_lost_the_tag() -> None:
     sim = BesideWebServers(0, 3)
-    sim.run_until(lambda: bool(snapshots(sim)), within=360)
-    lose(sim, *sim.agents)
+    sim.run_until(lambda: bool(scenarios.snapshots(sim)), within=360)
+    scenarios.lose(sim, *sim.agents)
     for _ in range(3):
         sim.launch()
     sim.run(120)
@@ -61,8 +51,8 @@ def test_a_recovery_waits_until_the_web_servers_have_lost_the_tag() -> None:
     sim.run_until(lambda: sim.formed(2), within=90)
 
 
-@pytest.mark.parametrize("seed", seeds(2))
-def test_groups_that_were_only_late_get_their_voters(begin: Begin, seed: int) -> None:
+@pytest.mark.parametrize("seed", scenarios.seeds(2))
+def test_groups_that_were_only_late_get_their_voters(begin: scenarios.Begin, seed: int) -> None:
     sim = begin(seed, 2, desired=5, groups=5)
     for _ in range(3):
         sim.launch(after=320)
@@ -71,33 +61,33 @@ def test_groups_that_were_only_late_get_their_voters(begin: Begin, seed: int) ->
     assert len(sim.voters()) == 5
 
 
-@pytest.mark.parametrize("seed", seeds(2))
-def test_a_member_is_replaced_soon_after_a_throttle_ends(begin: Begin, seed: int) -> None:
-    sim = whole(begin, seed)
-    lose(sim, sim.live()[0])
-    replace_the_lost(sim, within=5)
-    set_faults(sim, throttled={"ec2"})
+@pytest.mark.parametrize("seed", scenarios.seeds(2))
+def test_a_member_is_replaced_soon_after_a_throttle_ends(begin: scenarios.Begin, seed: int) -> None:
+    sim = scenarios.whole(begin, seed)
+    scenarios.lose(sim, sim.live()[0])
+    scenarios.replace_the_lost(sim, within=5)
+    scenarios.set_faults(sim, throttled={"ec2"})
     sim.run(60)
-    set_faults(sim, throttled=set())
+    scenarios.set_faults(sim, throttled=set())
     sim.run_until(sim.whole, within=60)
 
 
 @pytest.mark.parametrize(("forgotten", "minutes"), only([(False, 3), (True, 10)], (False, 3)))
-@pytest.mark.parametrize("seed", seeds(1))
+@pytest.mark.parametrize("seed", scenarios.seeds(1))
 def test_a_group_comes_back_while_four_calls_in_five_are_throttled(
-    begin: Begin, seed: int, forgotten: bool, minutes: int
+    begin: scenarios.Begin, seed: int, forgotten: bool, minutes: int
 ) -> None:
-    sim = backed_up(begin, seed)
+    sim = scenarios.backed_up(begin, seed)
     sim.forgotten.update(sim.live() if forgotten else ())
-    lose(sim, *sim.live())
-    sim.skip(3 * AN_HOUR)
+    scenarios.lose(sim, *sim.live())
+    sim.skip(3 * scenarios.AN_HOUR)
     sim.weather = lambda: Faults(throttled={"ec2"})
-    replace_the_lost(sim, within=5)
+    scenarios.replace_the_lost(sim, within=5)
     took = sim.run_until(lambda: sim.formed(2), within=60 * minutes)
     assert all(each.calls["ec2"] < took / 2 for each in sim.agents.values())
 
 
-def test_an_old_listing_does_not_prove_that_no_etcd_runs(begin: Begin) -> None:
+def test_an_old_listing_does_not_prove_that_no_etcd_runs(begin: scenarios.Begin) -> None:
     sim = begin(0, 1, desired=3)
     sim.run(5)
     (agent,) = sim.agents.values()
@@ -120,7 +110,7 @@ def reads_a_second(sim: Sim, seconds: float) -> float:
 
 @pytest.mark.long
 @pytest.mark.timeout(900)
-def test_300_instances_form_repair_and_recover_on_half_of_the_quota(begin: Begin) -> None:
+def test_300_instances_form_repair_and_recover_on_half_of_the_quota(begin: scenarios.Begin) -> None:
     """EC2 refills 20 calls a second. Each agent's first read is not counted: it tells how large the fleet is."""
     sim = begin(0, 300)
     sim.longest_turn_ms = 2
@@ -132,7 +122,7 @@ def test_300_instances_form_repair_and_recover_on_half_of_the_quota(begin: Begin
     rates["a voter is silent"] = reads_a_second(sim, 60)
     sim.terminate(silent)
     sim.run_until(lambda: silent not in sim.voters() and len(sim.voters()) == 7, within=60)
-    lose(sim, *map(InstanceId, sim.voters()[:4]))
+    scenarios.lose(sim, *map(InstanceId, sim.voters()[:4]))
     rates["recovering"] = reads_a_second(sim, 100)
     assert sim.formed(2)
     print(rates)  # noqa: T201 - the figures of docs/aws-limits.md

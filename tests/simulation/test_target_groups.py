@@ -7,21 +7,12 @@ import random
 import pytest
 
 from agent.model.ids import InstanceId
+from tests.simulation import scenarios
 from tests.simulation.final_state import comes_to_an_end
-from tests.simulation.scenarios import (
-    Begin,
-    calls_during,
-    lose,
-    recovers,
-    replace_the_lost,
-    seeds,
-    set_faults,
-    whole,
-)
 from tests.simulation.sim import Sim
 from tests.simulation.walk import Walk, draw
 
-SEEDS = seeds(2)
+SEEDS = scenarios.seeds(2)
 GROUPS = ("clients", "operators")
 
 
@@ -34,14 +25,14 @@ def all_voters_are_targets(sim: Sim) -> bool:
     return sim.whole() and registered(sim) == set(sim.voters())
 
 
-def balanced(begin: Begin, seed: int, instances: int = 3) -> Sim:
-    sim = whole(begin, seed, instances, target_groups=GROUPS)
+def balanced(begin: scenarios.Begin, seed: int, instances: int = 3) -> Sim:
+    sim = scenarios.whole(begin, seed, instances, target_groups=GROUPS)
     sim.run_until(lambda: all_voters_are_targets(sim), within=5)
     return sim
 
 
 @pytest.mark.parametrize("seed", SEEDS)
-def test_targets_follow_the_voters(begin: Begin, seed: int) -> None:
+def test_targets_follow_the_voters(begin: scenarios.Begin, seed: int) -> None:
     sim = balanced(begin, seed)
     for _ in range(3):
         sim.terminate(sim.random.choice(sim.live()))
@@ -50,7 +41,7 @@ def test_targets_follow_the_voters(begin: Begin, seed: int) -> None:
 
 
 @pytest.mark.parametrize("seed", SEEDS)
-def test_a_terminating_voter_deregisters_before_it_leaves(begin: Begin, seed: int) -> None:
+def test_a_terminating_voter_deregisters_before_it_leaves(begin: scenarios.Begin, seed: int) -> None:
     sim = balanced(begin, seed)
     terminating = sim.random.choice(sim.live())
     sim.launch()
@@ -61,7 +52,7 @@ def test_a_terminating_voter_deregisters_before_it_leaves(begin: Begin, seed: in
 
 
 @pytest.mark.parametrize("seed", SEEDS)
-def test_a_standby_is_no_target_until_it_takes_a_vote(begin: Begin, seed: int) -> None:
+def test_a_standby_is_no_target_until_it_takes_a_vote(begin: scenarios.Begin, seed: int) -> None:
     sim = balanced(begin, seed, instances=4)
     (standby,) = sim.learners()
     for group in sim.targets.values():
@@ -72,19 +63,19 @@ def test_a_standby_is_no_target_until_it_takes_a_vote(begin: Begin, seed: int) -
 
 
 @pytest.mark.parametrize("seed", SEEDS)
-def test_a_lost_quorum_deregisters_no_target(begin: Begin, seed: int) -> None:
+def test_a_lost_quorum_deregisters_no_target(begin: scenarios.Begin, seed: int) -> None:
     sim = balanced(begin, seed)
     left, *lost = sim.live()
-    lose(sim, *lost)
+    scenarios.lose(sim, *lost)
     sim.run(20)
     assert registered(sim) == {left}
-    replace_the_lost(sim)
-    recovers(sim)
+    scenarios.replace_the_lost(sim)
+    scenarios.recovers(sim)
     sim.run_until(lambda: all_voters_are_targets(sim), within=60)
 
 
 @pytest.mark.parametrize("seed", SEEDS)
-def test_all_that_leave_at_once_stay_targets_until_others_serve(begin: Begin, seed: int) -> None:
+def test_all_that_leave_at_once_stay_targets_until_others_serve(begin: scenarios.Begin, seed: int) -> None:
     sim = balanced(begin, seed)
     before = sim.live()
     for each in before:
@@ -96,10 +87,10 @@ def test_all_that_leave_at_once_stay_targets_until_others_serve(begin: Begin, se
     sim.run_until(lambda: all_voters_are_targets(sim) and not set(before) & registered(sim), within=600)
 
 
-@pytest.mark.parametrize("seed", seeds(8))
-def test_all_that_leave_while_ec2_is_silent_stay_targets(begin: Begin, seed: int) -> None:
+@pytest.mark.parametrize("seed", scenarios.seeds(8))
+def test_all_that_leave_while_ec2_is_silent_stay_targets(begin: scenarios.Begin, seed: int) -> None:
     sim = balanced(begin, seed)
-    set_faults(sim, refuse={"ec2"})
+    scenarios.set_faults(sim, refuse={"ec2"})
     sim.run(60)  # what was last read is old by now
     for each in sim.live():
         sim.terminate_with_hook(each)
@@ -107,8 +98,8 @@ def test_all_that_leave_while_ec2_is_silent_stay_targets(begin: Begin, seed: int
     assert registered(sim) >= set(sim.voters())
 
 
-@pytest.mark.parametrize("seed", seeds(8))
-def test_spot_notices_for_all_at_once_leave_a_target_that_serves(begin: Begin, seed: int) -> None:
+@pytest.mark.parametrize("seed", scenarios.seeds(8))
+def test_spot_notices_for_all_at_once_leave_a_target_that_serves(begin: scenarios.Begin, seed: int) -> None:
     """No other instance knows of a notice, and a load balancer needs time to see that a target is not ready."""
     sim = balanced(begin, seed)
     for each in sim.live():
@@ -119,10 +110,10 @@ def test_spot_notices_for_all_at_once_leave_a_target_that_serves(begin: Begin, s
 
 
 @pytest.mark.parametrize("seed", SEEDS)
-def test_a_failing_load_balancer_api_blocks_nothing_and_is_called_rarely(begin: Begin, seed: int) -> None:
+def test_a_failing_load_balancer_api_blocks_nothing_and_is_called_rarely(begin: scenarios.Begin, seed: int) -> None:
     sim = balanced(begin, seed)
-    set_faults(sim, refuse={"elbv2"})
-    assert sum(calls_during(sim, 600, "elbv2")) <= 3 * (600 / 15 + 1)
+    scenarios.set_faults(sim, refuse={"elbv2"})
+    assert sum(scenarios.calls_during(sim, 600, "elbv2")) <= 3 * (600 / 15 + 1)
     terminating = sim.random.choice(sim.live())
     sim.launch()
     sim.terminate_with_hook(terminating)
@@ -130,16 +121,16 @@ def test_a_failing_load_balancer_api_blocks_nothing_and_is_called_rarely(begin: 
 
 
 @pytest.mark.parametrize("seed", SEEDS)
-def test_a_target_that_an_operator_removed_registers_again(begin: Begin, seed: int) -> None:
+def test_a_target_that_an_operator_removed_registers_again(begin: scenarios.Begin, seed: int) -> None:
     sim = balanced(begin, seed)
     sim.targets[GROUPS[0]].clear()
     sim.run_until(lambda: all_voters_are_targets(sim), within=90)
-    assert sum(calls_during(sim, 600, "elbv2")) <= 3 * (600 / 30 + 1), "one look an interval"
+    assert sum(scenarios.calls_during(sim, 600, "elbv2")) <= 3 * (600 / 30 + 1), "one look an interval"
 
 
 @pytest.mark.long
-@pytest.mark.parametrize("seed", seeds(8))
-def test_after_a_random_walk_all_voters_are_targets(begin: Begin, seed: int) -> None:
+@pytest.mark.parametrize("seed", scenarios.seeds(8))
+def test_after_a_random_walk_all_voters_are_targets(begin: scenarios.Begin, seed: int) -> None:
     sim = begin(seed, (3, 1, 5, 2)[seed // 2 % 4], interleave=0.1, target_groups=GROUPS, has_status=True)
     walk = Walk(sim, draw(random.Random(seed), 20), 0.5 * (seed % 2))
     walk.play()

@@ -4,26 +4,10 @@ from dataclasses import replace
 
 from agent.model.known import NOT_ASKED
 from agent.summary.last_known_members import last_known_members
-from tests.kit.examples.cluster import (
-    CLUSTER,
-    OTHER_CLUSTER,
-    POSITION,
-    TIMEOUT,
-    A,
-    B,
-    C,
-    D,
-    Example,
-    a_lost_three,
-    all_terminated,
-    data_report,
-    entry,
-    fresh,
-    manifest,
-    status,
-)
+from tests.kit.examples import cluster
+from tests.kit.examples.cluster import CLUSTER, TIMEOUT, A, B, C, D, Example
 
-LOST = a_lost_three(A)
+LOST = cluster.a_lost_three(A)
 NO_BUCKET = dict.fromkeys(("head", "formed", "reports", "manifest"), TIMEOUT)
 
 
@@ -35,7 +19,7 @@ def shown(example: Example) -> tuple[str, list[str]]:
 
 
 def test_each_source_stands_in_for_the_more_direct_ones() -> None:
-    example = LOST.seeing(manifest=manifest(members=tuple(map(entry, (A, B, C)))))
+    example = LOST.seeing(manifest=cluster.manifest(members=tuple(map(cluster.entry, (A, B, C)))))
     for source, then_without in (
         ("this instance's etcd", "own_list"),
         ("this instance's data", "survey"),
@@ -53,20 +37,22 @@ def test_the_local_list_needs_no_bucket() -> None:
 
 
 def test_a_longer_log_wins_over_the_local_one() -> None:
-    ahead = data_report(B, C, D, position=replace(POSITION, committed_index=2000, last_index=2000))
-    assert shown(LOST.seeing(reports=fresh(ahead))) == ("the report of i-b, 1 s old", [B, C, D])
+    ahead = cluster.data_report(B, C, D, position=replace(cluster.POSITION, committed_index=2000, last_index=2000))
+    assert shown(LOST.seeing(reports=cluster.fresh(ahead))) == ("the report of i-b, 1 s old", [B, C, D])
 
 
 def test_data_of_an_older_generation_is_not_shown() -> None:
-    old = LOST.seeing(local=replace(status(A), cluster_id=OTHER_CLUSTER, committed_index=9999), survey=NOT_ASKED)
+    old = LOST.seeing(
+        local=replace(cluster.status(A), cluster_id=cluster.OTHER_CLUSTER, committed_index=9999), survey=NOT_ASKED
+    )
     assert shown(old)[0] == "the report of i-a, 1 s old"
 
 
 def test_formed_json_gives_the_addresses_of_the_record() -> None:
-    found = last_known_members(all_terminated().seeing(manifest=None).o)
+    found = last_known_members(cluster.all_terminated().seeing(manifest=None).o)
     assert found is not None
-    assert found.members == tuple(map(entry, (A, B, C)))
+    assert found.members == tuple(map(cluster.entry, (A, B, C)))
 
 
 def test_an_initial_member_that_never_started_is_named_by_the_record() -> None:
-    assert shown(LOST.seeing(own_list=(entry(A), replace(entry(B), name=""))))[1] == [A, B]
+    assert shown(LOST.seeing(own_list=(cluster.entry(A), replace(cluster.entry(B), name=""))))[1] == [A, B]

@@ -40,22 +40,9 @@ from agent.model.host.disk import Identity, Stage
 from agent.model.ids import ClientUrl, GenerationNumber, InstanceId, Nonce, PeerUrl
 from agent.model.known import UnknownReason
 from tests.kit.aws.moto_server import HANG, REAL, Gateway, client, s3_error
-from tests.kit.etcd import versions
+from tests.kit.etcd import files, versions
 from tests.kit.etcd.calls import PASSWORD, by_leadership, confirmed, enable_auth, etcdctl, hash_by_etcdctl
 from tests.kit.etcd.cluster import Cluster, _free_block, running, wait_until
-from tests.kit.etcd.files import (
-    a_host,
-    a_tool_that,
-    client_of,
-    end,
-    file_digests,
-    flip,
-    keys,
-    processes_with,
-    put,
-    segments,
-    spoil_first_leaf_of_the_keys,
-)
 from tests.kit.etcd.unmarked_commit import follower_with_an_unmarked_commit
 from tests.kit.etcd.versions import EtcdVersion
 from tests.kit.load import flooding
@@ -99,7 +86,7 @@ def three(version: EtcdVersion, tmp_path_factory: pytest.TempPathFactory) -> Ite
 
 def test_a_manifest_matches_etcdctl(version: EtcdVersion, three: Cluster, tmp_path: Path) -> None:
     endpoint = three.servers[1].client_url
-    put(endpoint, [f"k{number % 20}" for number in range(30)])
+    files.put(endpoint, [f"k{number % 20}" for number in range(30)])
     rig = rig_at(tmp_path, version, endpoint)
     manifest = rig.take()
     (answer,) = json.loads(etcdctl(version, endpoint, "endpoint", "status"))
@@ -112,7 +99,7 @@ def test_a_manifest_matches_etcdctl(version: EtcdVersion, three: Cluster, tmp_pa
     assert {(each.id, each.name, *each.peer_urls) for each in manifest.members} == {
         (each["ID"], each["name"], *each["peerURLs"]) for each in listed
     }
-    assert manifest.fingerprint == Fingerprint(len(keys(endpoint)), *hash_by_etcdctl(version, endpoint, revision))
+    assert manifest.fingerprint == Fingerprint(len(files.keys(endpoint)), *hash_by_etcdctl(version, endpoint, revision))
     assert rig.bucket.manifest(manifest.name) == manifest
     rig.store.verify(manifest)
     assert rig.left_in_scratch == []
@@ -164,7 +151,7 @@ def test_a_fingerprint_at_the_revision_that_was_compacted_last_is_right(
     """This is the state of every idle cluster with auto-compaction."""
     endpoint = three.servers[0].client_url
     rig = rig_at(tmp_path, version, endpoint)
-    put(endpoint, [f"again-{number % 3}" for number in range(12)])
+    files.put(endpoint, [f"again-{number % 3}" for number in range(12)])
     now = rig.etcd.status(endpoint).revision
     etcdctl(version, endpoint, "compaction", "--physical", str(now - 6))
     etcdctl(version, endpoint, "compaction", "--physical", str(now))
@@ -182,7 +169,7 @@ def compacting(endpoint: ClientUrl, pause: float) -> Iterator[None]:
     over, failed = threading.Event(), list[str]()
 
     def compact() -> None:
-        client = client_of(endpoint)
+        client = files.client_of(endpoint)
         while not over.wait(pause):
             try:
                 now = client.kvstub.Range(etcdrpc.RangeRequest(key=b"a"), timeout=5).header.revision
@@ -238,14 +225,14 @@ def test_a_rescue_keeps_every_acknowledged_write_and_leaves_the_original_unchang
     task, before = moved_in(rig, survivor)
     manifest = rig.run(task)
     assert manifest is not None
-    assert file_digests(rig.root.data) == before
+    assert files.file_digests(rig.root.data) == before
     assert rig.left_in_scratch == []
     assert (manifest.name.revision, len(manifest.members), manifest.rescued) == (41, 3, task.rescued)
     assert manifest.cluster_id == wal.read(rig.root.data).cluster_id
     assert manifest.raft_index >= task.rescued.position.last_index
     assert rig.bucket.manifest(manifest.name) == manifest
     with served_again(rig, version, manifest, tmp_path) as endpoint:
-        assert acknowledged - keys(endpoint) == set()
+        assert acknowledged - files.keys(endpoint) == set()
         assert manifest.fingerprint == Fingerprint(40, *hash_by_etcdctl(version, endpoint, 41))
 
 
@@ -256,13 +243,13 @@ def test_with_authentication_a_rescue_works_and_its_restore_test_compares_the_re
     with running(version.etcd, tmp_path, 3) as cluster:
         leader, survivor, behind = by_leadership(cluster)
         behind.freeze()
-        put(leader.client_url, [f"k{number}" for number in range(10)])
+        files.put(leader.client_url, [f"k{number}" for number in range(10)])
         enable_auth(version, leader.client_url)
     rig = rig_at(tmp_path / "root", version)
     task, before = moved_in(rig, tmp_path / survivor.name)
     manifest = rig.run(task)
     assert manifest is not None
-    assert file_digests(rig.root.data) == before
+    assert files.file_digests(rig.root.data) == before
     assert rig.left_in_scratch == []
     assert (manifest.name.revision, manifest.fingerprint) == (11, None)
     with served_again(rig, version, manifest, tmp_path) as endpoint:
@@ -278,8 +265,8 @@ def stopped(tmp_path_factory: pytest.TempPathFactory) -> Path:
     folder = tmp_path_factory.mktemp("stopped")
     with running(versions.newest().etcd, folder, 1) as cluster:
         (server,) = cluster.servers
-        put(server.client_url, [f"k{number}" for number in range(10)])
-        end(server)
+        files.put(server.client_url, [f"k{number}" for number in range(10)])
+        files.end(server)
     return folder / server.name
 
 
@@ -292,14 +279,14 @@ def a_survivor(rig: TaskRig, stopped: Path) -> RescueLog:
 def test_a_damaged_log_is_refused_for_good(stopped: Path, tmp_path: Path) -> None:
     rig = rig_at(tmp_path, versions.newest())
     task = a_survivor(rig, stopped)
-    log = segments(rig.root.data)[-1]
-    flip(log, log.read_bytes().index(b"k5"))
+    log = files.segments(rig.root.data)[-1]
+    files.flip(log, log.read_bytes().index(b"k5"))
     assert isinstance(inspect_files(rig.root.data), Damaged)
-    before = file_digests(rig.root.data)
+    before = files.file_digests(rig.root.data)
     with pytest.raises(Unusable, match=r"the data of i-0a cannot be rescued: log: .*") as raised:
         rig.run(task)
     assert raised.value.unknown.why not in TRANSIENT_REASONS
-    assert file_digests(rig.root.data) == before
+    assert files.file_digests(rig.root.data) == before
     assert rig.bucket.snapshots() == ()
     assert rig.left_in_scratch == []
 
@@ -307,16 +294,16 @@ def test_a_damaged_log_is_refused_for_good(stopped: Path, tmp_path: Path) -> Non
 def test_a_failed_rescue_counts_against_the_data_only_if_the_original_is_damaged(tmp_path: Path) -> None:
     version = versions.newest()
     script = f"""[ "$1" = --version ] && exec {version.etcd} --version; echo 'panic: invalid page'; exit 2"""
-    rig = rig_at(tmp_path / "root", replace(version, folder=a_tool_that("etcd", script, tmp_path).parent))
+    rig = rig_at(tmp_path / "root", replace(version, folder=files.a_tool_that("etcd", script, tmp_path).parent))
     with running(version.etcd, tmp_path, 1) as cluster:
         (server,) = cluster.servers
-        put(server.client_url, [f"key-{number}" for number in range(30)], b"v" * 1000)
-        end(server)
+        files.put(server.client_url, [f"key-{number}" for number in range(30)], b"v" * 1000)
+        files.end(server)
     task = a_survivor(rig, server.data)
     with pytest.raises(Refused, match="invalid page") as raised:
         rig.run(task)
     assert not isinstance(raised.value, Unusable)
-    spoil_first_leaf_of_the_keys(rig.root.data / "member" / "snap" / "db")
+    files.spoil_first_leaf_of_the_keys(rig.root.data / "member" / "snap" / "db")
     with pytest.raises(Unusable):
         rig.run(task)
 
@@ -328,7 +315,7 @@ def test_three_initial_members_restore_one_source_and_form_one_cluster(
     version: EtcdVersion, three: Cluster, tmp_path: Path
 ) -> None:
     endpoint = three.servers[0].client_url
-    put(endpoint, ["before"])
+    files.put(endpoint, ["before"])
     rig = rig_at(tmp_path / "taking", version, endpoint)
     manifest = rig.take()
 
@@ -343,7 +330,7 @@ def test_three_initial_members_restore_one_source_and_form_one_cluster(
         assert lists != {manifest.cluster_id}
         revision = manifest.name.revision + BUMP
         assert {rig.etcd.status(each).revision for each in endpoints} == {revision}
-        put(endpoints[0], ["after"])
+        files.put(endpoints[0], ["after"])
         wait_until(lambda: {rig.etcd.status(each).revision for each in endpoints} == {revision + 1}, "not in step")
         hashes = {hash_by_etcdctl(version, each, revision) for each in endpoints}
         assert len(hashes) == 1
@@ -361,7 +348,7 @@ def formed(
     source = SourceSnapshot(manifest.name.manifest_key, manifest.name.revision, manifest.sha256, "snapshot", bump)
     for name, url in peers:
         member = TaskRig(Placement(folder / name, rig.where.cluster, version.etcd, instance=name))
-        host = a_host(member.root, version.etcd, addresses[name])
+        host = files.a_host(member.root, version.etcd, addresses[name])
         host.stamp(Identity("prod", name, GenerationNumber(2), Stage.STARTING, Nonce("n1"), url), prepare=True)
         assert member.run(FetchSource(manifest)) == manifest
         assert host.disk().seeds == {manifest.sha256}
@@ -388,7 +375,7 @@ def tested(source_rig: TaskRig, tmp_path: Path) -> tuple[TaskRig, Manifest]:
 def source_rig(tmp_path_factory: pytest.TempPathFactory) -> Iterator[TaskRig]:
     folder, version = tmp_path_factory.mktemp("newest"), versions.newest()
     with running(version.etcd, folder, 1) as cluster:
-        put(cluster.servers[0].client_url, [f"k{number}" for number in range(30)])
+        files.put(cluster.servers[0].client_url, [f"k{number}" for number in range(30)])
         yield TaskRig(Placement(folder, "unused", version.etcd, cluster.servers[0].client_url))
 
 
@@ -484,20 +471,20 @@ def test_a_local_fault_is_raised_and_not_recorded_against_the_snapshot(
 def is_killed_at_its_moment(doomed: DoomedTask, rig: TaskRig) -> None:
     with doomed.start() as agent:
         assert agent.wait(120) == -9, "the task finished before the crash point"
-    wait_until(lambda: processes_with(f"{rig.root.scratch}/") == [], "a child process still runs")
+    wait_until(lambda: files.processes_with(f"{rig.root.scratch}/") == [], "a child process still runs")
 
 
 @pytest.mark.parametrize("moment", [a_child_runs, etcd_serves])
 def test_a_killed_rescue_can_be_repeated(stopped: Path, tmp_path: Path, moment: Any) -> None:
     rig = rig_at(tmp_path, versions.newest())
     task = a_survivor(rig, stopped)
-    before = file_digests(rig.root.data)
+    before = files.file_digests(rig.root.data)
     is_killed_at_its_moment(DoomedTask(rig.where, task, moment), rig)
     assert rig.left_in_scratch != []
-    assert file_digests(rig.root.data) == before
+    assert files.file_digests(rig.root.data) == before
     assert rig.bucket.snapshots() == ()
     assert rig.run(task) is not None
-    assert file_digests(rig.root.data) == before
+    assert files.file_digests(rig.root.data) == before
     assert rig.left_in_scratch == []
 
 
@@ -515,7 +502,7 @@ def test_a_killed_fetch_and_a_killed_restore_can_be_repeated(
 ) -> None:
     rig, manifest = tested
     a_survivor(rig, stopped)  # another member's data, which must stay
-    before = file_digests(rig.root.data)
+    before = files.file_digests(rig.root.data)
     gateway.clear()
     gateway.spoil(r"GET .*\.db\.zst", HANG)
     with DoomedTask(rig.where, FetchSource(manifest)).start() as agent:
@@ -532,7 +519,7 @@ def test_a_killed_fetch_and_a_killed_restore_can_be_repeated(
     rig.run(task)
     assert rig.root.read().restored == {Nonce("n1")}
     assert inspect_files(rig.root.restored(Nonce("n1"))).position.last_index == 10**15
-    assert file_digests(rig.root.data) == before
+    assert files.file_digests(rig.root.data) == before
 
 
 def test_a_killed_snapshot_leaves_nothing_and_can_be_repeated(
@@ -557,7 +544,7 @@ def test_a_failed_upload_closes_the_snapshot_stream_at_once(
     with running(version.etcd, tmp_path, 1) as cluster:
         server = cluster.servers[0]
         for number in range(80):  # more than is held at once
-            put(server.client_url, [f"k{number}"], random.Random(number).randbytes(1_000_000))
+            files.put(server.client_url, [f"k{number}"], random.Random(number).randbytes(1_000_000))
         rig = rig_at(tmp_path / "rig", version, server.client_url)
         gateway.spoil(r"PUT .*partNumber=3", 404, s3_error("NoSuchUpload"), times=9)
         with pytest.raises((Refused, Unavailable)) as caught:
@@ -582,7 +569,7 @@ def test_only_what_was_ahead_before_the_snapshot_began_is_marked_as_undone(
     rig = rig_at(tmp_path, version, three.servers[1].client_url)
     first = rig.take()
     ahead, overtaking = forged(rig, first, 100), list[SnapshotName]()
-    put(rig.where.endpoint, ["since"])
+    files.put(rig.where.endpoint, ["since"])
 
     def slowly(_: int) -> None:
         if not overtaking:
@@ -600,7 +587,7 @@ def test_a_member_without_a_quorum_undoes_nothing(version: EtcdVersion, tmp_path
     with running(version.etcd, tmp_path, 2) as cluster:
         rig = rig_at(tmp_path, version, cluster.servers[0].client_url)
         forged(rig, rig.take(), 100)
-        put(rig.where.endpoint, ["since"])
+        files.put(rig.where.endpoint, ["since"])
         cluster.servers[1].kill()
         with pytest.raises(Unavailable):
             rig.take()

@@ -10,21 +10,7 @@ from typing import Any
 import pytest
 
 from agent.model.bucket.generation import FIRST_GENERATION
-from agent.model.decision.actions import (
-    Action,
-    AlertOperator,
-    BeginTask,
-    Decision,
-    HeartbeatHook,
-    NoAction,
-    Outcome,
-    PromoteMember,
-    RemoveMember,
-    Result,
-    StopEtcd,
-    StopReason,
-    Wait,
-)
+from agent.model.decision import actions
 from agent.model.decision.reasons import Blocker, Reason
 from agent.model.decision.tasks import TakeSnapshot, TaskEnded
 from agent.model.ids import MemberId
@@ -34,7 +20,7 @@ from agent.telemetry.reporter import Reporter
 from tests.kit.examples.memories import memory_with
 from tests.kit.examples.rounds import HEALTHY, NOW, POLICY, THROTTLED, round_of
 
-REST, TIMEOUT, DENIED = NoAction(), Unknown(UnknownReason.TIMEOUT), Unknown(UnknownReason.DENIED)
+REST, TIMEOUT, DENIED = actions.NoAction(), Unknown(UnknownReason.TIMEOUT), Unknown(UnknownReason.DENIED)
 
 
 @dataclass
@@ -46,7 +32,11 @@ class Rounds:
     reporter: Reporter = field(default_factory=lambda: Reporter(POLICY, Metrics(version="0", rules=[], blockers=[])))
 
     def __call__(
-        self, action: Action = REST, outcome: Outcome = Outcome.DONE, times: int = 1, **seen: Any
+        self,
+        action: actions.Action = REST,
+        outcome: actions.Outcome = actions.Outcome.DONE,
+        times: int = 1,
+        **seen: Any,
     ) -> list[str]:
         """The messages that these rounds log."""
         self.caplog.clear()
@@ -55,7 +45,7 @@ class Rounds:
                 round_of(replace(HEALTHY, now=self.now, **seen)), memory=memory_with(etcd_running_since=NOW)
             )
             self.reporter.report_round(
-                replace(played, decision=Decision(action, "because", "rule"), result=Result(outcome))
+                replace(played, decision=actions.Decision(action, "because", "rule"), result=actions.Result(outcome))
             )
             self.now += timedelta(seconds=10)
         return self.caplog.messages
@@ -73,7 +63,7 @@ def test_an_outage_is_one_line_for_each_service_and_a_denial_one_for_each_fact(r
     assert rounds(head=THROTTLED, snapshots=THROTTLED) == ["cannot tell"]
     assert rounds(head=TIMEOUT, reports=TIMEOUT) == []
     for other in ({"fleet": TIMEOUT}, {"last_drill": DENIED}, {"snapshots": DENIED}):
-        assert rounds(REST, Outcome.DONE, 2, head=TIMEOUT, **other) == ["cannot tell"]
+        assert rounds(REST, actions.Outcome.DONE, 2, head=TIMEOUT, **other) == ["cannot tell"]
 
 
 def test_a_service_that_half_fails_is_four_lines(rounds: Rounds) -> None:
@@ -90,15 +80,17 @@ def test_a_fact_that_is_never_read_again_does_not_hide_the_next_outage(rounds: R
 
 
 def test_the_steps_of_a_start_are_logged_only_if_they_last(rounds: Rounds) -> None:
-    assert rounds(Wait(Blocker.STARTUP), times=2, local=TIMEOUT) == []
-    assert rounds(Wait(Blocker.STARTUP), times=9, local=TIMEOUT) == ["cannot tell", "waiting"]
-    assert rounds(PromoteMember(MemberId(1)), Outcome.REFUSED, times=2) == []
-    assert rounds(PromoteMember(MemberId(1)), Outcome.REFUSED, times=9) == ["acted"]
+    assert rounds(actions.Wait(Blocker.STARTUP), times=2, local=TIMEOUT) == []
+    assert rounds(actions.Wait(Blocker.STARTUP), times=9, local=TIMEOUT) == ["cannot tell", "waiting"]
+    assert rounds(actions.PromoteMember(MemberId(1)), actions.Outcome.REFUSED, times=2) == []
+    assert rounds(actions.PromoteMember(MemberId(1)), actions.Outcome.REFUSED, times=9) == ["acted"]
     assert rounds() == ["all is well"]
 
 
-@pytest.mark.parametrize("action", [Wait(Blocker.QUORUM), AlertOperator("look", Reason.MALFORMED_RECORD)])
-def test_a_state_that_flaps_is_not_called_well_until_it_has_stopped(rounds: Rounds, action: Action) -> None:
+@pytest.mark.parametrize(
+    "action", [actions.Wait(Blocker.QUORUM), actions.AlertOperator("look", Reason.MALFORMED_RECORD)]
+)
+def test_a_state_that_flaps_is_not_called_well_until_it_has_stopped(rounds: Rounds, action: actions.Action) -> None:
     begins, well, again = (line for _ in range(20) for line in rounds(action) + rounds())
     assert (well, again) == ("all is well", begins)
     assert rounds(times=100) == [well]
@@ -107,14 +99,14 @@ def test_a_state_that_flaps_is_not_called_well_until_it_has_stopped(rounds: Roun
 
 def test_retries_are_one_line_and_each_distinct_effect_is_logged(rounds: Rounds) -> None:
     for member in map(MemberId, range(1, 6)):
-        assert rounds(RemoveMember(member), Outcome.MAYBE, times=5) == ["acted"]
-        assert rounds(RemoveMember(member)) + rounds() == ["acted"]
-    assert rounds(HeartbeatHook(), times=20) == ["acted"]
-    assert rounds(StopEtcd(StopReason.FENCED), times=20) == ["acted"] * 3
+        assert rounds(actions.RemoveMember(member), actions.Outcome.MAYBE, times=5) == ["acted"]
+        assert rounds(actions.RemoveMember(member)) + rounds() == ["acted"]
+    assert rounds(actions.HeartbeatHook(), times=20) == ["acted"]
+    assert rounds(actions.StopEtcd(actions.StopReason.FENCED), times=20) == ["acted"] * 3
 
 
 def test_a_task_that_keeps_failing_is_logged_once_and_again_when_it_succeeds(rounds: Rounds) -> None:
     task = TakeSnapshot(FIRST_GENERATION)
     troubles = (THROTTLED, TIMEOUT, THROTTLED, DENIED, None, None)
-    said = [rounds(BeginTask(task)) + rounds(work=TaskEnded(task, NOW, rounds.now, each)) for each in troubles]
+    said = [rounds(actions.BeginTask(task)) + rounds(work=TaskEnded(task, NOW, rounds.now, each)) for each in troubles]
     assert said == [["acted", "task ended"], [], [], ["task ended"], ["task ended"], ["acted", "task ended"]]

@@ -14,22 +14,11 @@ from agent.model.round import Round
 from agent.telemetry.decisions import Decisions
 from agent.telemetry.log import JsonLines
 from agent.telemetry.outages import Outages
-from tests.kit.examples.cluster import (
-    SILENT,
-    A,
-    B,
-    C,
-    D,
-    Example,
-    a_healthy_three,
-    answers,
-    membership,
-    unstarted,
-    voter,
-)
+from tests.kit.examples import cluster
+from tests.kit.examples.cluster import SILENT, A, B, C, D, Example
 
 BEGINS, ENDS = "a member is silent", "a member answers again"
-C_SILENT = answers(A, B, silent=(C,))
+C_SILENT = cluster.answers(A, B, silent=(C,))
 
 
 @dataclass
@@ -37,13 +26,13 @@ class Rounds:
     """Idle rounds of A's agent, 10 s apart."""
 
     caplog: pytest.LogCaptureFixture
-    last: Example = field(default_factory=a_healthy_three)
+    last: Example = field(default_factory=cluster.a_healthy_three)
     decisions: Decisions = field(default_factory=lambda: Decisions(Outages()))
 
     def __call__(self, times: int = 1, **seen: Any) -> list[str]:
         self.caplog.clear()
         for _ in range(times):
-            o = a_healthy_three().seeing(now=self.last.o.now + timedelta(seconds=10), **seen).o
+            o = cluster.a_healthy_three().seeing(now=self.last.o.now + timedelta(seconds=10), **seen).o
             self.last, idle = Example(o, self.last.memory).after_round(), Decision(NoAction(), "because", "rest")
             no_time = timedelta(0)
             self.decisions.log_round(Round(o, idle, (), idle, Result(Outcome.DONE), self.last.memory, no_time, no_time))
@@ -62,7 +51,9 @@ def test_a_silence_is_two_lines_however_long_it_lasts(rounds: Rounds) -> None:
         assert rounds(200, answers=C_SILENT) == [BEGINS]
         line = JsonLines(journal=False).format(rounds.caplog.records[0])
         assert all(each in line for each in ("warning", C, "docs/operate.md#etcdmembermissing"))
-        assert rounds(3, membership=SILENT, answers=answers()) == [], "without a quorum the members are not asked"
+        assert rounds(3, membership=SILENT, answers=cluster.answers()) == [], (
+            "without a quorum the members are not asked"
+        )
         assert rounds(answers=C_SILENT) == []
         assert rounds(10) == [ENDS]
 
@@ -74,7 +65,7 @@ def test_all_is_not_well_while_a_member_is_silent(rounds: Rounds) -> None:
 
 def test_a_removed_member_does_not_answer_again(rounds: Rounds) -> None:
     rounds(answers=C_SILENT)
-    two = {"membership": membership(voter(A), voter(B)), "answers": answers(A, B)}
+    two = {"membership": cluster.membership(cluster.voter(A), cluster.voter(B)), "answers": cluster.answers(A, B)}
     assert rounds(5, **two) == ["a silent member is no longer in the member list", "all is well"]
 
 
@@ -86,14 +77,17 @@ def test_a_flapping_member_is_four_lines(rounds: Rounds) -> None:
 
 def test_a_joining_member_has_time_to_start(rounds: Rounds) -> None:
     rounds()
-    joining = {"membership": membership(*map(voter, (A, B, C)), unstarted(D)), "answers": answers(A, B, C, silent=(D,))}
+    joining = {
+        "membership": cluster.membership(*map(cluster.voter, (A, B, C)), cluster.unstarted(D)),
+        "answers": cluster.answers(A, B, C, silent=(D,)),
+    }
     assert rounds(3, **joining) == []
     assert rounds(9, **joining) == [BEGINS]
 
 
 def test_a_short_silence_is_not_logged_while_the_agents_own_reads_fail(caplog: pytest.LogCaptureFixture) -> None:
     outages = Outages()
-    outages.log_changes(a_healthy_three().seeing(local=SILENT).o, None)
+    outages.log_changes(cluster.a_healthy_three().seeing(local=SILENT).o, None)
     rounds = Rounds(caplog, decisions=Decisions(outages))
     assert rounds(30, answers=C_SILENT) == []
     assert rounds(30, answers=C_SILENT) == [BEGINS]
@@ -101,4 +95,4 @@ def test_a_short_silence_is_not_logged_while_the_agents_own_reads_fail(caplog: p
 
 def test_the_local_member_is_left_to_the_log_of_outages(rounds: Rounds) -> None:
     rounds()
-    assert rounds(answers=answers(B, C, silent=(A,))) == []
+    assert rounds(answers=cluster.answers(B, C, silent=(A,))) == []

@@ -17,13 +17,8 @@ from cryptography.x509.oid import ExtendedKeyUsageOID, NameOID
 from agent.model.faults import Refused, Unavailable
 from agent.model.host.certificates import UNKNOWN_AUTHORITY
 from agent.model.ids import ClientUrl
+from agent.tls import certificates
 from agent.tls.authorities import ISSUES, Keys, chain_to
-from agent.tls.certificates import (
-    OperatorsAuthorities,
-    client_tls,
-    server_tls,
-    trusting_both,
-)
 from agent.tls.files import read_files
 from agent.tls.handshake import read_handshake
 from agent.tls.mutual_handshakes import MutualHandshakes
@@ -76,7 +71,7 @@ def test_the_server_presents_the_chain_until_the_old_authority_ends_and_that_end
     old, new = Keys(new_authority("peers", began), new_authority("clients", began)), instance.keys(2)
     chain = chain_to(old, new, NOW)
     instance.store.record_step(2, ISSUES, "ops", chain)
-    tls = server_tls(instance.root)
+    tls = certificates.server_tls(instance.root)
     instance.client().issue(SECOND)
     assert tls.cert.read_text().endswith(chain[0])
     found = read_files(tls, tls.cert, self_issued=True).certificates
@@ -149,7 +144,7 @@ def test_another_authority_of_the_same_number_is_refused(instance: Instance) -> 
 
 def test_a_server_accepts_the_agents_certificate_and_not_a_peers(instance: Instance) -> None:
     instance.client().issue(FIRST)
-    agent, tls = client_tls(instance.root), server_tls(instance.root)
+    agent, tls = certificates.client_tls(instance.root), certificates.server_tls(instance.root)
     server = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
     server.load_cert_chain(tls.cert, tls.key)
     server.load_verify_locations(tls.ca)
@@ -200,8 +195,8 @@ def test_a_clients_certificate_is_for_any_address() -> None:
 # ---- a change from or to the operator's files
 
 
-def with_operators_authorities(instance: Instance) -> OperatorsAuthorities:
-    instance.also = OperatorsAuthorities(
+def with_operators_authorities(instance: Instance) -> certificates.OperatorsAuthorities:
+    instance.also = certificates.OperatorsAuthorities(
         Authority(instance.root, "clients").cert, Authority(instance.root, "peers").cert
     )
     return instance.also
@@ -210,8 +205,8 @@ def with_operators_authorities(instance: Instance) -> OperatorsAuthorities:
 def test_each_port_trusts_both_of_its_authorities_and_only_during_the_change(instance: Instance) -> None:
     also = with_operators_authorities(instance)
     instance.client().issue(FIRST)
-    own, keys = server_tls(instance.root), instance.keys(1)
-    both = trusting_both(own, instance.root)
+    own, keys = certificates.server_tls(instance.root), instance.keys(1)
+    both = certificates.trusting_both(own, instance.root)
     assert both.ca.read_text() == keys.clients.certificate + also.clients.read_text()
     assert both.peer_ca.read_text() == keys.peers.certificate + also.peers.read_text()
     assert (own.ca.read_text(), own.peer_ca.read_text()) == (keys.clients.certificate, keys.peers.certificate)
@@ -245,7 +240,7 @@ def test_the_operators_authority_is_no_reason_to_restart_until_the_change_is_ove
 
 def test_only_both_kinds_of_authority_show_a_change_of_mode(tmp_path: Path) -> None:
     own, operators = (new_authority(each, NOW) for each in ("prod etcd clients 000001 0a1b2c3d", "Acme"))
-    handshakes = MutualHandshakes(client_tls(tmp_path), timedelta(seconds=60))
+    handshakes = MutualHandshakes(certificates.client_tls(tmp_path), timedelta(seconds=60))
     for trusted, is_change in (((own,), False), ((operators,), False), ((own, operators), True)):
         with answering([flight(b"any", [subject_of(each.certificate) for each in trusted])]) as address:
             assert handshakes.any_trusts_both([ClientUrl(f"https://{address}")]) is is_change

@@ -18,15 +18,7 @@ from agent.cli.recover.output import (
     print_result,
     result_as_json,
 )
-from agent.cli.recover.plan.choice import (
-    FromNothing,
-    FromPoint,
-    FromSnapshot,
-    RecoveryPlan,
-    Refusal,
-    Source,
-    plan_recovery,
-)
+from agent.cli.recover.plan import choice
 from agent.cli.recover.plan.records.without_quorum import lacks_records
 from agent.cli.recover.plan.report import RecoveryReport
 from agent.cli.recover.plan.source_checks import check_backup
@@ -63,7 +55,7 @@ def recover(
         if (code := _records_first(report, request, output)) is not None:
             return code
         source, prepared, hold = prepare_source(clients, report, request)
-        plan = _plan_or_raise(plan_recovery(report, source, exclude, bumps))
+        plan = _plan_or_raise(choice.plan_recovery(report, source, exclude, bumps))
         found = inspect_source(store, source) if prepared is None else prepared.contents
         if found is not None:
             request = replace(request, access=replace(request.access, replaced=request.read_replaced(report)))
@@ -85,11 +77,11 @@ def recover(
 
     if prepared is not None:
         source = _with_manifest(source, prepared.store())
-    if isinstance(source, FromNothing) and plan.bump_revision:
-        source = FromNothing(import_empty_snapshot(clients, store, report, plan))
+    if isinstance(source, choice.FromNothing) and plan.bump_revision:
+        source = choice.FromNothing(import_empty_snapshot(clients, store, report, plan))
         bumps = False if source.manifest is None else bumps
     source = verified_source(clients, store, report, source, 0 if found is None else found.revision)
-    if isinstance(source, FromSnapshot) and plan.stop_first:
+    if isinstance(source, choice.FromSnapshot) and plan.stop_first:
         message = f"the data is saved, but NOTHING IS RECOVERED YET: {plan.stop_first}"
         print_result(report, plan, request, (source.manifest.name.manifest_key,), message)
         return EXIT_FAILED
@@ -101,8 +93,8 @@ def recover(
         output.write(f"  ! {line}" for line in sized.warnings if line not in plan.warnings)
 
     report = read_report()  # the cluster may have changed during the confirmation and the verification
-    fresh = plan_recovery(report, with_running(source, request), exclude, bumps)
-    plan = _unchanged(plan, fresh if isinstance(fresh, Refusal) else locks.in_plan(fresh, report))
+    fresh = choice.plan_recovery(report, with_running(source, request), exclude, bumps)
+    plan = _unchanged(plan, fresh if isinstance(fresh, choice.Refusal) else locks.in_plan(fresh, report))
     plan = _plan_or_raise(check_backup(plan, found, report.policy.quota_bytes, request.access))
     if plan.idle or plan.exclusions:
         return print_result(report, plan, request, write_exclusions(clients, plan), _after_exclusions(plan, held))
@@ -114,8 +106,8 @@ def recover(
 
 
 def _show_plan(
-    plan: RecoveryPlan, report: RecoveryReport, asked: Locks, asks: Callable[[str], str] | None, output: Output
-) -> tuple[RecoveryPlan, Locks]:
+    plan: choice.RecoveryPlan, report: RecoveryReport, asked: Locks, asks: Callable[[str], str] | None, output: Output
+) -> tuple[choice.RecoveryPlan, Locks]:
     """Show the plan, and return it with what is kept. At a prompt, it is shown with the safe way."""
     locks = asked if asks is None else asked.by_default()
     output.write(plan_lines(locks.in_plan(plan, report)))
@@ -123,7 +115,7 @@ def _show_plan(
     return locks.in_plan(plan, report), locks
 
 
-def _after_exclusions(plan: RecoveryPlan, held: tuple[str, ...]) -> str:
+def _after_exclusions(plan: choice.RecoveryPlan, held: tuple[str, ...]) -> str:
     waits = ("the agents still wait: `recover --dry-run` says for what",) if plan.awaits_more else ()
     return "; ".join((*waits, *held)) or "the agents take it from here"
 
@@ -139,27 +131,27 @@ def _records_first(report: RecoveryReport, request: Request, output: Output) -> 
     return request.write_records(result_as_json(report, None, (), "") if request.as_json else None)
 
 
-def _plan_or_raise(plan: RecoveryPlan | Refusal) -> RecoveryPlan:
-    if isinstance(plan, Refusal):
+def _plan_or_raise(plan: choice.RecoveryPlan | choice.Refusal) -> choice.RecoveryPlan:
+    if isinstance(plan, choice.Refusal):
         raise Refused(plan.why)
     return plan
 
 
-def _with_manifest(source: Source, stored: Manifest) -> Source:
+def _with_manifest(source: choice.Source, stored: Manifest) -> choice.Source:
     """Return the source once the database that this command has prepared is in the bucket."""
-    return replace(source, manifest=stored) if isinstance(source, FromPoint) else FromSnapshot(stored)
+    return replace(source, manifest=stored) if isinstance(source, choice.FromPoint) else choice.FromSnapshot(stored)
 
 
-def _with_measured_size(found: BackupInspection | None, source: Source) -> BackupInspection | None:
+def _with_measured_size(found: BackupInspection | None, source: choice.Source) -> BackupInspection | None:
     """Return the inspection with the size from the verified manifest, or None if that adds nothing."""
-    if found is None or found.size_bytes is not None or not isinstance(source, FromSnapshot):
+    if found is None or found.size_bytes is not None or not isinstance(source, choice.FromSnapshot):
         return None
     return replace(found, size_bytes=source.manifest.size_bytes)
 
 
-def _unchanged(plan: RecoveryPlan, fresh: RecoveryPlan | Refusal) -> RecoveryPlan:
+def _unchanged(plan: choice.RecoveryPlan, fresh: choice.RecoveryPlan | choice.Refusal) -> choice.RecoveryPlan:
     """Return the fresh plan. Raise Refused if it is for another generation or riskier than the confirmed one."""
-    if isinstance(fresh, Refusal):
+    if isinstance(fresh, choice.Refusal):
         raise Refused(f"things changed meanwhile: {fresh.why}")
     if plan.stops is not None and fresh.stops is None:
         raise Refused(

@@ -16,15 +16,10 @@ from collections.abc import Callable, Collection, Iterable, Iterator, Mapping
 from typing import TYPE_CHECKING
 
 from agent.cli.recover.plan.choice import Refusal, why_agents_cannot_go_on
+from agent.cli.recover.plan.records import without_quorum
 from agent.cli.recover.plan.records.invalid_records import claims_to_spend, plan_superseding
 from agent.cli.recover.plan.records.outsiders import outside_members
 from agent.cli.recover.plan.records.with_quorum import Records, Remains, plan_records, serving_generation
-from agent.cli.recover.plan.records.without_quorum import (
-    members_on_disks,
-    plan_from_disks,
-    plan_from_snapshot,
-    unrecorded_generation,
-)
 from agent.cli.recover.plan.report import RecoveryReport
 from agent.cli.recover.reading import read_recovery_report
 from agent.cli.shared.exit_codes import EXIT_FAILED
@@ -88,13 +83,13 @@ def _plan(
     voters = (name for name, each in facts.answers.items() if not each.is_learner)
     serves = isinstance(facts.o.membership, Membership) and any(map(facts.own_fleet.mentions, voters))
     if not facts.invalid and not serves:
-        on_disks, name = unrecorded_generation(facts), facts.unrecorded_snapshot
+        on_disks, name = without_quorum.unrecorded_generation(facts), facts.unrecorded_snapshot
         if name is not None and name.generation > (on_disks or 0) and (manifest := bucket.manifest(name)) is not None:
             left = _remains(clients, facts, name.generation, manifest.members)
-            return plan_from_snapshot(facts, manifest, left, exclude, operator)
+            return without_quorum.plan_from_snapshot(facts, manifest, left, exclude, operator)
         if on_disks is not None:
-            left = _remains(clients, facts, on_disks, members_on_disks(facts, on_disks))
-            return plan_from_disks(facts, on_disks, left, exclude, operator)
+            left = _remains(clients, facts, on_disks, without_quorum.members_on_disks(facts, on_disks))
+            return without_quorum.plan_from_disks(facts, on_disks, left, exclude, operator)
     if exclude:
         return Refusal("these records are written without any exclusion: leave out --exclude")
     if facts.invalid:

@@ -7,16 +7,7 @@ from contextlib import suppress
 from dataclasses import replace
 from typing import TYPE_CHECKING
 
-from agent.cli.recover.plan import suggestions
-from agent.cli.recover.plan.choice import (
-    FromNothing,
-    FromPoint,
-    FromSnapshot,
-    FromSurvivor,
-    FromUrl,
-    Source,
-    why_a_source_is_needed,
-)
+from agent.cli.recover.plan import choice, suggestions
 from agent.cli.recover.plan.older_snapshot import lost_by, newest_readable
 from agent.cli.recover.plan.report import Liveness, RecoveryReport, liveness_of
 from agent.cli.recover.request import Request, Rewind
@@ -38,14 +29,14 @@ if TYPE_CHECKING:
 
 def prepare_source(
     clients: Wiring, report: RecoveryReport, request: Request
-) -> tuple[Source, OpenedSource | ReplayedPoint | None, Hold | None]:
+) -> tuple[choice.Source, OpenedSource | ReplayedPoint | None, Hold | None]:
     """Return the source, its database if that is made on this machine, and the operator's hold."""
     if request.at is None:
         opened = _open(report, request)
         return with_running(_source(clients, report, request, opened), request), opened, clients.bucket.hold()
     assert request.stopper is not None
     hold, replayed = request.stopper.operators_hold(), request.at.replay()
-    return FromPoint(_counted(replayed.reached, report, request.at)), replayed, hold
+    return choice.FromPoint(_counted(replayed.reached, report, request.at)), replayed, hold
 
 
 def _counted(reached: Reached, report: RecoveryReport, at: Rewind) -> Reached:
@@ -65,28 +56,28 @@ def _open(report: RecoveryReport, request: Request) -> OpenedSource | None:
     return request.sources.open(text, report)
 
 
-def with_running(source: Source, request: Request) -> Source:
+def with_running(source: choice.Source, request: Request) -> choice.Source:
     """Add which of the members that a snapshot was imported from run now."""
-    if isinstance(source, FromSnapshot) and source.manifest.imported is not None and request.sources is not None:
+    if isinstance(source, choice.FromSnapshot) and source.manifest.imported is not None and request.sources is not None:
         return replace(source, still_running=request.sources.still_running(source.manifest.imported))
     return source
 
 
-def _source(clients: Wiring, report: RecoveryReport, request: Request, opened: OpenedSource | None) -> Source:
+def _source(clients: Wiring, report: RecoveryReport, request: Request, opened: OpenedSource | None) -> choice.Source:
     """Return the source that `--from` names. The default is the surviving members, if any may exist."""
     text = request.source
     if opened is not None:
-        return FromSnapshot(opened.manifest, is_stored=False)
+        return choice.FromSnapshot(opened.manifest, is_stored=False)
     if text is None:
         if report.with_data or report.invalid_documents or request.exclude or liveness_of(report)[0] is Liveness.SERVES:
-            return FromSurvivor()
-        raise Refused(why_a_source_is_needed(report))
+            return choice.FromSurvivor()
+        raise Refused(choice.why_a_source_is_needed(report))
     if text == "survivor":
-        return FromSurvivor()
+        return choice.FromSurvivor()
     if text == "empty":
-        return FromNothing()
+        return choice.FromNothing()
     if text.startswith("s3://"):
-        return FromUrl(text)
+        return choice.FromUrl(text)
     if is_outside_the_bucket(text):
         kinds = "a snapshot name, a file or folder on this machine, or an entry of its quarantine/"
         hint = "see `snapshot list` and `quarantine list`; a member's URL begins with http:// or https://"
@@ -99,14 +90,14 @@ def _source(clients: Wiring, report: RecoveryReport, request: Request, opened: O
     manifest = clients.bucket.manifest(name)
     if manifest is None:
         raise Refused(f"{name} has no manifest, so it is not a snapshot: see `etcd-asg-agent snapshot list`")
-    return FromSnapshot(manifest, marked_bad=any(each.bad for each in report.listed if each.name == name))
+    return choice.FromSnapshot(manifest, marked_bad=any(each.bad for each in report.listed if each.name == name))
 
 
-def inspect_source(store: SnapshotStore, source: Source) -> BackupInspection | None:
-    if not isinstance(source, FromSnapshot | FromUrl):
-        return BackupInspection() if isinstance(source, FromNothing) else None
+def inspect_source(store: SnapshotStore, source: choice.Source) -> BackupInspection | None:
+    if not isinstance(source, choice.FromSnapshot | choice.FromUrl):
+        return BackupInspection() if isinstance(source, choice.FromNothing) else None
     with progress("reading the backup", 0, sys.stderr) as on_bytes:
-        return store.inspect(source.url if isinstance(source, FromUrl) else source.manifest, on_bytes)
+        return store.inspect(source.url if isinstance(source, choice.FromUrl) else source.manifest, on_bytes)
 
 
 def _older_hint(report: RecoveryReport, name: SnapshotName) -> str:

@@ -29,16 +29,7 @@ from agent.etcd.files.snapshot_digest import TRAILER_BYTES
 from agent.host import quarantine
 from agent.host.etcd_restore import HEADROOM_BYTES
 from agent.host.scratch import translate_copy_errors
-from agent.model.bucket.snapshot import (
-    IMPORTED_GENERATION,
-    UNKNOWN_VERSION,
-    BackupInspection,
-    Imported,
-    ImportKind,
-    Manifest,
-    Origin,
-    SnapshotName,
-)
+from agent.model.bucket import snapshot
 from agent.model.etcd.cluster import Member, MemberStatus
 from agent.model.etcd.versions import dotted, minor_of
 from agent.model.faults import CallError, Refused
@@ -69,9 +60,9 @@ WITHOUT_THE_API = (
 class OpenedSource:
     """A database in a temporary folder. Its manifest lacks the digest and the stored size."""
 
-    manifest: Manifest
-    contents: BackupInspection
-    store: Callable[[], Manifest]  # uploads it as an imported snapshot
+    manifest: snapshot.Manifest
+    contents: snapshot.BackupInspection
+    store: Callable[[], snapshot.Manifest]  # uploads it as an imported snapshot
     database: Path
 
 
@@ -101,7 +92,7 @@ class Sources:
         path = operators_data.find_path(text, self.data_root)
         return None if path is None else self._opened(str(path), self._copy_path(path), report)
 
-    def still_running(self, imported: Imported) -> tuple[ClientUrl, ...]:
+    def still_running(self, imported: snapshot.Imported) -> tuple[ClientUrl, ...]:
         """Return where members without an agent of the source's cluster run, or an etcd that does not name its own."""
         up = sorted(self.etcd.listening(imported.unmanaged))
         statuses, cluster = self.etcd.statuses(up).items(), imported.cluster_id
@@ -155,7 +146,7 @@ class Sources:
         own = next((each.name for each in copy.original.members if each.id == status.member_id), "")
         outside = (each for each in members if not report.fleet.mentions(each.name))
         unmanaged = () if report.fleet.mentions(own) else sorted({url, *_own_urls(outside)})
-        copy = replace(copy, kind=ImportKind.MEMBER, cluster_id=status.cluster_id)
+        copy = replace(copy, kind=snapshot.ImportKind.MEMBER, cluster_id=status.cluster_id)
         return self._opened(url, copy, report, tuple(unmanaged))
 
     def _snapshot_of(self, url: ClientUrl) -> Generator[bytes, None, None]:
@@ -178,23 +169,25 @@ class Sources:
         is_ours = generation is not None or Path(source).is_relative_to(self.data_root / quarantine.NAME)
         unmanaged = unmanaged or self._unmanaged_of(copy, report, is_ours=is_ours)
         minor = minor_of(version or "")
-        manifest = Manifest(
-            name=SnapshotName(IMPORTED_GENERATION, contents.revision, report.o.now.replace(microsecond=0)),
+        manifest = snapshot.Manifest(
+            name=snapshot.SnapshotName(
+                snapshot.IMPORTED_GENERATION, contents.revision, report.o.now.replace(microsecond=0)
+            ),
             cluster=report.policy.cluster,
-            origin=Origin.IMPORT,
+            origin=snapshot.Origin.IMPORT,
             instance=self.me,
             agent=report.policy.agent_version,
-            etcd_version=UNKNOWN_VERSION if minor is None else dotted(minor),
+            etcd_version=snapshot.UNKNOWN_VERSION if minor is None else dotted(minor),
             size_bytes=size_bytes,
             sha256="",
             stored_bytes=0,
-            imported=Imported(
+            imported=snapshot.Imported(
                 _printable(source), copy.kind, copy.end, generation, copy.cluster_id, unmanaged, copy.has_v2_data
             ),
         )
         return OpenedSource(manifest, contents, lambda: self._store(manifest, copy.path), copy.path)
 
-    def _measure(self, database: Path) -> tuple[int, BackupInspection, str | None]:
+    def _measure(self, database: Path) -> tuple[int, snapshot.BackupInspection, str | None]:
         """Return its size as a snapshot, its contents, and the version of its format."""
         return (
             bolt.size_bytes(database) + TRAILER_BYTES,
@@ -205,7 +198,7 @@ class Sources:
     def _as_snapshot(self, database: Path) -> Iterator[bytes]:
         return bolt.as_snapshot(database)
 
-    def _store(self, manifest: Manifest, database: Path) -> Manifest:
+    def _store(self, manifest: snapshot.Manifest, database: Path) -> snapshot.Manifest:
         with (
             progress("storing the snapshot", manifest.size_bytes, sys.stderr) as on_bytes,
             translate_copy_errors("the database to import"),

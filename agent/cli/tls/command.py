@@ -19,19 +19,8 @@ from typing import TYPE_CHECKING, Any
 from agent.cli.shared.exit_codes import EXIT_USAGE
 from agent.cli.shared.settings_arguments import add_settings_arguments, load_settings
 from agent.cli.shared.whoami import whoami
+from agent.cli.tls import plan
 from agent.cli.tls.handshakes import check_members
-from agent.cli.tls.plan import (
-    ONLY_PLAIN,
-    Handshakes,
-    Unchecked,
-    change_step,
-    gateway_risks,
-    missing_chains,
-    next_step,
-    numbers_text,
-    refuse_nameless,
-    refused_steps,
-)
 from agent.model.bucket.handover import applying_to
 from agent.model.etcd.cluster import Membership
 from agent.model.faults import Refused, Unavailable, try_read
@@ -163,9 +152,11 @@ def _status(args: argparse.Namespace) -> int:
     authorities, keys = _read(_store(settings)) if tls.uses("ca") else (None, {})
     membership = _membership(settings)
     members = check_members(membership, settings.etcd.peer_port, keys)
-    change = change_step(tls.mode, tls.also, members)
-    refused = refused_steps(tls.mode, tls.also, try_read(partial(_in_use, settings, membership))) if tls.also else ()
-    warnings = [*gateway_risks(tls.mode, tls.also), *missing_chains(members)]
+    change = plan.change_step(tls.mode, tls.also, members)
+    refused = (
+        plan.refused_steps(tls.mode, tls.also, try_read(partial(_in_use, settings, membership))) if tls.also else ()
+    )
+    warnings = [*plan.gateway_risks(tls.mode, tls.also), *plan.missing_chains(members)]
     if args.json:
         found = {
             **({} if authorities is None else _authorities_as_json(authorities, keys, members)),
@@ -186,7 +177,7 @@ def _status(args: argparse.Namespace) -> int:
         for text in refused:
             print(f"  refused: {text}")
     elif authorities is not None:
-        number, step, waits = next_step(authorities, members)
+        number, step, waits = plan.next_step(authorities, members)
         _print_step(f"next step of a rotation: {STEP_TEXT[step].format(number)}", waits)
         _print_clients_need("Before it", step, authorities, keys)
     return 0
@@ -196,20 +187,22 @@ def _print_step(step: str, waits: Sequence[str]) -> None:
     print(step + "".join(f"\n  waits: {each}" for each in waits))
 
 
-def _line(member: Handshakes | Unchecked, *, numbered: bool) -> str:
-    if isinstance(member, Unchecked):
-        return f"{member.name}  {member.why if member.why == ONLY_PLAIN else f'cannot be checked: {member.why}'}"
+def _line(member: plan.Handshakes | plan.Unchecked, *, numbered: bool) -> str:
+    if isinstance(member, plan.Unchecked):
+        return f"{member.name}  {member.why if member.why == plan.ONLY_PLAIN else f'cannot be checked: {member.why}'}"
     shown = (
-        f"trusts {numbers_text(member.trusts)}; shows {numbers_text(member.shows)}" if numbered else "has a certificate"
+        f"trusts {plan.numbers_text(member.trusts)}; shows {plan.numbers_text(member.shows)}"
+        if numbered
+        else "has a certificate"
     )
     plain = "; still answers plain text" if member.answers_plain else ""
     return f"{member.name}  {shown}, until {member.expires_at:%Y-%m-%dT%H:%M:%SZ}{plain}"
 
 
 def _authorities_as_json(
-    authorities: Authorities, keys: Mapping[int, Keys], members: Sequence[Handshakes | Unchecked]
+    authorities: Authorities, keys: Mapping[int, Keys], members: Sequence[plan.Handshakes | plan.Unchecked]
 ) -> dict[str, Any]:
-    number, step, waits = next_step(authorities, members)
+    number, step, waits = plan.next_step(authorities, members)
     return {
         "trusted": list(authorities.trusted),
         "issuer": authorities.issuer,
@@ -218,9 +211,9 @@ def _authorities_as_json(
     }
 
 
-def _member_as_json(member: Handshakes | Unchecked) -> dict[str, Any]:
+def _member_as_json(member: plan.Handshakes | plan.Unchecked) -> dict[str, Any]:
     common = {"name": member.name, "answers_plain": member.answers_plain}
-    if isinstance(member, Unchecked):
+    if isinstance(member, plan.Unchecked):
         return {**common, "unknown": member.why}
     until = member.expires_at.isoformat()
     return {**common, "trusts": sorted(member.trusts), "shows": sorted(member.shows), "expires_at": until}
@@ -252,7 +245,7 @@ def _issue(args: argparse.Namespace) -> int:
         return _usage(f"--client: got {args.client!r}; expected up to 63 letters, digits and ._@-")
     settings = _settings(args)
     if args.no_common_name:
-        refuse_nameless(settings.tls.mode, settings.tls.also, partial(_handshakes, settings))
+        plan.refuse_nameless(settings.tls.mode, settings.tls.also, partial(_handshakes, settings))
     authorities, keys = _read(_store(settings))
     bundle = _clients_bundle(settings, authorities, keys)
     wanted = CertificateSpec(args.client, has_common_name=not args.no_common_name)
@@ -294,9 +287,9 @@ def _rotate(args: argparse.Namespace) -> int:
     store = _store(settings)
     authorities, keys = _read(store)
     members = check_members(_membership(settings), settings.etcd.peer_port, keys)
-    number, step, waits = next_step(authorities, members)
+    number, step, waits = plan.next_step(authorities, members)
     print(f"{authorities}\nnext step: {STEP_TEXT[step].format(number)}")
-    _print_warnings(missing_chains(members))
+    _print_warnings(plan.missing_chains(members))
     if waits or args.dry_run:
         _print_clients_need("Before it", step, authorities, keys)
     if waits:
@@ -383,7 +376,7 @@ def _membership(settings: Settings) -> Membership:
     return found
 
 
-def _handshakes(settings: Settings) -> list[Handshakes | Unchecked]:
+def _handshakes(settings: Settings) -> list[plan.Handshakes | plan.Unchecked]:
     _, keys = _read(_store(settings))
     return check_members(_membership(settings), settings.etcd.peer_port, keys)
 

@@ -19,16 +19,7 @@ from agent.cli.recover.reading import read_recovery_report
 from agent.cli.shared.exit_codes import EXIT_FAILED
 from agent.cli.shared.output import age
 from agent.cli.shared.settings_arguments import add_settings_arguments, load_settings
-from agent.cli.upgrade.plan import (
-    Downgrade,
-    Running,
-    Step,
-    depends_on_files,
-    downgrade_stage,
-    is_one_step_back,
-    plan,
-    target_problems,
-)
+from agent.cli.upgrade import plan
 from agent.decide.upgrade.checks import Problem
 from agent.decide.upkeep.snapshots import newest_snapshot
 from agent.model.bucket.snapshot import Manifest
@@ -103,7 +94,7 @@ def _plan(args: argparse.Namespace) -> int:
     if panics_on_v2_requests(args.to):  # reading the raft log takes seconds for each segment
         requests = try_read(partial(v2_requests_in, settings.etcd.data_root / "data"))
         cluster = replace(cluster, o=replace(cluster.o, v2_requests=requests))
-    if depends_on_files(cluster, args.to):
+    if plan.depends_on_files(cluster, args.to):
         cluster = replace(cluster, files=_check_files(settings, cluster))
     return show_plan(cluster, args.to, as_json=args.json)
 
@@ -120,7 +111,7 @@ def _tls_problems(settings: Settings) -> tuple[Problem, ...]:
     return tuple(Problem(Blocker.CERTIFICATES, each.what, each.todo) for each in failing)
 
 
-def _check_files(settings: Settings, cluster: Running) -> dict[str, FilesCheck]:
+def _check_files(settings: Settings, cluster: plan.Running) -> dict[str, FilesCheck]:
     """Check this instance's files, and have each other member's agent check its own."""
     from agent.host.client import check_files
     from agent.wiring.status_client import ask_for_files
@@ -154,7 +145,7 @@ def back_with(args: argparse.Namespace, clients: Wiring, tls_problems: tuple[Pro
     return driver.cancel() if args.cancel else driver.run(args.to, wait=not args.no_wait)
 
 
-def read_cluster(clients: Wiring) -> Running:
+def read_cluster(clients: Wiring) -> plan.Running:
     """Return the members of the newest generation with their statuses. Raise Unavailable without a quorum."""
     found = read_recovery_report(clients)
     if found.invalid_documents:
@@ -163,13 +154,13 @@ def read_cluster(clients: Wiring) -> Running:
     if found.head and formed and isinstance(membership, Membership) and membership.cluster_id == formed.cluster_id:
         statuses = {each.member_id: each for each in found.answers.values() if each.cluster_id == formed.cluster_id}
         members = {each.name or str(each): statuses.get(each.id) for each in membership.members}
-        cluster = Running(dict(sorted(members.items())), found.head, found.o, found.policy)
+        cluster = plan.Running(dict(sorted(members.items())), found.head, found.o, found.policy)
         if cluster.lines:
             return cluster
     raise Unavailable(UnknownReason.UNREACHABLE, "no quorum answers, so the cluster's version is unknown: see `status`")
 
 
-def probed(cluster: Running, etcd: EtcdClient) -> Running:
+def probed(cluster: plan.Running, etcd: EtcdClient) -> plan.Running:
     """Return the cluster with the members' status after a new commit: an idle cluster shows no hung disk."""
     assert isinstance(cluster.o.membership, Membership)
     urls = filter(None, map(cluster.policy.client_url_of, cluster.o.membership.members))
@@ -181,9 +172,9 @@ def probed(cluster: Running, etcd: EtcdClient) -> Running:
     return replace(cluster, members=members)
 
 
-def show_plan(cluster: Running, target: str, *, as_json: bool) -> int:
+def show_plan(cluster: plan.Running, target: str, *, as_json: bool) -> int:
     """Print the members, the newest snapshot and the steps."""
-    steps = plan(cluster, target)
+    steps = plan.plan(cluster, target)
     ready = not any(step.problems for step in steps)
     versions = {name: each.version if each else None for name, each in cluster.members.items()}
     listed = cluster.o.snapshots
@@ -209,7 +200,7 @@ def _state_of(version: str | None) -> str:
     return f"etcd {version}" + (f", which must not be used: it {fault}" if (fault := fatal_bug(version)) else "")
 
 
-def _plan_lines(cluster: Running, target: str, steps: Sequence[Step]) -> Iterator[str]:
+def _plan_lines(cluster: plan.Running, target: str, steps: Sequence[plan.Step]) -> Iterator[str]:
     if not steps:
         yield f"Every member runs etcd {target}: no step is left."
         return
@@ -225,7 +216,7 @@ def _plan_lines(cluster: Running, target: str, steps: Sequence[Step]) -> Iterato
         yield "\nStep 1 can begin. Run this command again when it is done."
 
 
-def _problem_lines(step: Step) -> Iterator[str]:
+def _problem_lines(step: plan.Step) -> Iterator[str]:
     for label, problems in (("in the way", step.problems), ("warning", step.warnings)):
         for each in problems:
             yield f"{label:>13}: {each.fact}\n{'fix':>13}: {each.fix}"
@@ -235,7 +226,7 @@ def _problem_lines(step: Step) -> Iterator[str]:
 class Downgrader:
     """The driver of one downgrade. It keeps no state: each read of the cluster gives the current stage."""
 
-    read: Callable[[], Running]
+    read: Callable[[], plan.Running]
     etcd: EtcdClient
     store: SnapshotStore
     pause: Callable[[], object]
@@ -245,15 +236,15 @@ class Downgrader:
         older = minor_of(target)
         cluster = self.read()
         assert older is not None
-        if not is_one_step_back(cluster, older):
+        if not plan.is_one_step_back(cluster, older):
             raise Refused(
                 f"etcd {target} is not one minor version back: see `etcd-asg-agent upgrade plan --to {target}`"
             )
-        if downgrade_stage(cluster, older) is not Downgrade.NOT_BEGUN:
-            if problem := next(target_problems(target, older, cluster.policy), None):
+        if plan.downgrade_stage(cluster, older) is not plan.Downgrade.NOT_BEGUN:
+            if problem := next(plan.target_problems(target, older, cluster.policy), None):
                 raise Refused(f"do not roll out this version: {problem.fact}; {problem.fix}")
         else:
-            (step,) = plan(probed(cluster, self.etcd), target)
+            (step,) = plan.plan(probed(cluster, self.etcd), target)
             for line in _problem_lines(step):
                 print(line)
             if step.problems:
@@ -265,18 +256,18 @@ class Downgrader:
         last = ""
         while True:
             cluster = try_read(self.read)
-            stage = None if isinstance(cluster, Unknown) else downgrade_stage(cluster, older)
-            if stage is Downgrade.NOT_BEGUN:
+            stage = None if isinstance(cluster, Unknown) else plan.downgrade_stage(cluster, older)
+            if stage is plan.Downgrade.NOT_BEGUN:
                 raise Refused("the downgrade has ended early: it was cancelled, or no member of the older etcd is left")
-            if isinstance(cluster, Running) and stage is Downgrade.DONE:
+            if isinstance(cluster, plan.Running) and stage is plan.Downgrade.DONE:
                 return self._verify(cluster)
             if (progress := _progress(cluster, stage, older)) != last:
                 print(last := progress, flush=True)
-            if not wait and stage in (Downgrade.REPLACING, Downgrade.SNAPSHOT_DUE):
+            if not wait and stage in (plan.Downgrade.REPLACING, plan.Downgrade.SNAPSHOT_DUE):
                 return 0
             self.pause()
 
-    def _verify(self, cluster: Running) -> int:
+    def _verify(self, cluster: plan.Running) -> int:
         manifest = cluster.o.manifest
         assert isinstance(manifest, Manifest)
         self.store.verify(manifest, lambda _: None)
@@ -296,19 +287,19 @@ class Downgrader:
         return 0
 
 
-def _endpoint(cluster: Running) -> ClientUrl:
+def _endpoint(cluster: plan.Running) -> ClientUrl:
     assert isinstance(cluster.o.membership, Membership)
     return cluster.o.membership.via
 
 
-def _progress(cluster: Running | Unknown, stage: Downgrade | None, older: Minor) -> str:
+def _progress(cluster: plan.Running | Unknown, stage: plan.Downgrade | None, older: Minor) -> str:
     if isinstance(cluster, Unknown):
         return f"Waiting: {cluster.detail}"
     line = dotted(older)
     needs = f"Until this command is done, a lost quorum may need etcd {dotted(next_minor(older))}."
-    if stage is Downgrade.CONVERTING:
+    if stage is plan.Downgrade.CONVERTING:
         return f"Waiting until every member answers and has converted its data for etcd {line}."
-    if stage is Downgrade.SNAPSHOT_DUE:
+    if stage is plan.Downgrade.SNAPSHOT_DUE:
         return f"Waiting for a snapshot by etcd {line}. {needs}"
     left = [name for name, each in cluster.members.items() if each is None or minor_of(each.version) != older]
     patch = dotted(minimum_of(older))

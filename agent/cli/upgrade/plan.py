@@ -11,19 +11,8 @@ from agent.decide.upgrade.checks import Problem, Statuses
 from agent.model.bucket.generation import GenerationRecord
 from agent.model.bucket.snapshot import Manifest
 from agent.model.decision.reasons import Blocker
+from agent.model.etcd import versions
 from agent.model.etcd.v2_data import REFUSED_FROM, FilesCheck
-from agent.model.etcd.versions import (
-    LINES,
-    READS_V2_REQUESTS,
-    Minor,
-    dotted,
-    is_newer_minor,
-    minimum_of,
-    minor_of,
-    next_minor,
-    number_of,
-    panics_on_v2_requests,
-)
 from agent.model.known import known_or
 from agent.model.observation import Observation
 from agent.model.policy import Policy
@@ -42,13 +31,15 @@ class Running:
     tls_problems: tuple[Problem, ...] = ()  # that keep a restarted member from reconnecting
 
     @property
-    def lines(self) -> set[Minor]:
+    def lines(self) -> set[versions.Minor]:
         return checks.lines_of(self.members)
 
     @property
-    def downgrade_to(self) -> Minor | None:
+    def downgrade_to(self) -> versions.Minor | None:
         """The target of the downgrade that is enabled in etcd, if any."""
-        return next((minor_of(each.downgrade_to) for each in checks.answering(self.members) if each.downgrade_to), None)
+        return next(
+            (versions.minor_of(each.downgrade_to) for each in checks.answering(self.members) if each.downgrade_to), None
+        )
 
 
 @dataclass(frozen=True, slots=True)
@@ -65,10 +56,14 @@ class Step:
 def plan(cluster: Running, target: str) -> tuple[Step, ...]:
     """Return the steps to `target`, a line (`3.7`) or a release (`3.7.5`). Empty if every member runs it."""
     steps: list[Step] = []
-    old = max(cluster.lines) if is_newer_minor(dotted(max(cluster.lines)), target) else min(cluster.lines)
+    old = (
+        max(cluster.lines)
+        if versions.is_newer_minor(versions.dotted(max(cluster.lines)), target)
+        else min(cluster.lines)
+    )
     for line in _route(cluster, target):
-        exact = number_of(target) is not None and minor_of(target) == line
-        version = target if exact else dotted(_advised_patch(line))
+        exact = versions.number_of(target) is not None and versions.minor_of(target) == line
+        version = target if exact else versions.dotted(_advised_patch(line))
         problems = (*_problems(cluster, old, line, version), *(() if steps else _not_ready(cluster, old, line)))
         lost = tuple(checks.lost_flags(old, line, cluster.policy)) if line < old else ()
         unchecked = tuple(_unchecked_files(cluster)) if _reads_v2(old, line, version) else ()
@@ -80,11 +75,11 @@ def plan(cluster: Running, target: str) -> tuple[Step, ...]:
 def depends_on_files(cluster: Running, target: str) -> bool:
     """Return whether a step to `target` can fail on what the members' files hold."""
     lowest = min(cluster.lines)
-    return any(_reads_v2(lowest, minor_of(each.to) or lowest, each.to) for each in plan(cluster, target))
+    return any(_reads_v2(lowest, versions.minor_of(each.to) or lowest, each.to) for each in plan(cluster, target))
 
 
-def _reads_v2(old: Minor, line: Minor, version: str) -> bool:
-    return old < line and (line == REFUSED_FROM or panics_on_v2_requests(version))
+def _reads_v2(old: versions.Minor, line: versions.Minor, version: str) -> bool:
+    return old < line and (line == REFUSED_FROM or versions.panics_on_v2_requests(version))
 
 
 def _unchecked_files(cluster: Running) -> Iterator[Problem]:
@@ -94,13 +89,13 @@ def _unchecked_files(cluster: Running) -> Iterator[Problem]:
             yield Problem(Blocker.UPGRADE, f"the files of {name} were not checked for v2 data: {found.trouble}", fix)
 
 
-def _route(cluster: Running, target: str) -> list[Minor]:
+def _route(cluster: Running, target: str) -> list[versions.Minor]:
     """Return the line of each step. The running line comes first if it needs another patch."""
-    goal, (major, lowest), highest = minor_of(target), min(cluster.lines), max(cluster.lines)
+    goal, (major, lowest), highest = versions.minor_of(target), min(cluster.lines), max(cluster.lines)
     assert goal is not None
     if goal < highest:
         return [(major, minor) for minor in range(highest[1] - 1, goal[1] - 1, -1)]
-    if goal[1] == lowest and number_of(target) is not None:
+    if goal[1] == lowest and versions.number_of(target) is not None:
         patch = any(each is None or each.version != target for each in cluster.members.values())
     else:
         unsure = goal[1] == lowest and None in cluster.members.values()
@@ -108,18 +103,18 @@ def _route(cluster: Running, target: str) -> list[Minor]:
     return [(major, minor) for minor in range(lowest if patch else lowest + 1, goal[1] + 1)]
 
 
-def _advised_patch(line: Minor) -> tuple[int, int, int]:
-    return READS_V2_REQUESTS if line == READS_V2_REQUESTS[:2] else minimum_of(line)
+def _advised_patch(line: versions.Minor) -> tuple[int, int, int]:
+    return versions.READS_V2_REQUESTS if line == versions.READS_V2_REQUESTS[:2] else versions.minimum_of(line)
 
 
-def target_problems(version: str, line: Minor, policy: Policy) -> Iterator[Problem]:
+def target_problems(version: str, line: versions.Minor, policy: Policy) -> Iterator[Problem]:
     """Yield the problems of this version that do not depend on what the cluster runs."""
     yield from checks.bad_version(version)
     yield from checks.old_patch(version)
     yield from checks.refused_flags(line, policy)
 
 
-def _problems(cluster: Running, old: Minor, line: Minor, version: str) -> Iterator[Problem]:
+def _problems(cluster: Running, old: versions.Minor, line: versions.Minor, version: str) -> Iterator[Problem]:
     yield from target_problems(version, line, cluster.policy)
     if line > old:
         yield from checks.old_members(version, old, cluster.members)
@@ -133,7 +128,7 @@ def _problems(cluster: Running, old: Minor, line: Minor, version: str) -> Iterat
                 yield from checks.v2_requests_in_the_log(version, found.v2_requests, name)
 
 
-def _not_ready(cluster: Running, old: Minor, line: Minor) -> Iterator[Problem]:
+def _not_ready(cluster: Running, old: versions.Minor, line: versions.Minor) -> Iterator[Problem]:
     """Yield the problems in the cluster's current state that block the first step."""
     yield from checks.unhealthy_members(cluster.members)
     yield from checks.alarms(cluster.members)
@@ -144,7 +139,7 @@ def _not_ready(cluster: Running, old: Minor, line: Minor) -> Iterator[Problem]:
     if line < min(cluster.lines) and (pair := clash({Feature.DOWNGRADE}, handover)):
         yield Problem(Blocker.HANDOVER, f"a handover is open: {pair.why}", pair.fix)
     if cluster.downgrade_to is not None and line != cluster.downgrade_to:
-        fact = f"a downgrade to {dotted(cluster.downgrade_to)} is under way"
+        fact = f"a downgrade to {versions.dotted(cluster.downgrade_to)} is under way"
         yield Problem(Blocker.UPGRADE, fact, "finish it, or end it with `etcd-asg-agent upgrade back --cancel`")
 
 
@@ -158,13 +153,13 @@ class Downgrade(Enum):
     DONE = auto()
 
 
-def downgrade_stage(cluster: Running, older: Minor) -> Downgrade:
+def downgrade_stage(cluster: Running, older: versions.Minor) -> Downgrade:
     """Return the stage from the cluster's state alone, so that the command can be interrupted and resumed anywhere."""
     statuses = checks.answering(cluster.members)
     all_answer = len(statuses) == len(cluster.members)
     if all_answer and cluster.lines == {older}:
         manifest = cluster.o.manifest
-        saved = isinstance(manifest, Manifest) and minor_of(manifest.etcd_version) == older
+        saved = isinstance(manifest, Manifest) and versions.minor_of(manifest.etcd_version) == older
         return Downgrade.DONE if saved and cluster.downgrade_to is None else Downgrade.SNAPSHOT_DUE
     converted = all(checks.is_ready_for(older, each) for each in statuses)
     if cluster.downgrade_to == older:
@@ -173,7 +168,7 @@ def downgrade_stage(cluster: Running, older: Minor) -> Downgrade:
     return Downgrade.REPLACING if older in cluster.lines or (converted and not all_answer) else Downgrade.NOT_BEGUN
 
 
-def is_one_step_back(cluster: Running, older: Minor) -> bool:
+def is_one_step_back(cluster: Running, older: versions.Minor) -> bool:
     """Return whether every answering member runs `older` or the next line, and such a next line exists."""
-    newer = next_minor(older)
-    return cluster.lines <= {older, newer} and (newer in cluster.lines or older < LINES[-1].minor)
+    newer = versions.next_minor(older)
+    return cluster.lines <= {older, newer} and (newer in cluster.lines or older < versions.LINES[-1].minor)

@@ -9,22 +9,7 @@ from dataclasses import replace
 from datetime import datetime, timedelta
 
 from agent.cli.volumes.clients import VolumeClients, read_records
-from agent.cli.volumes.plan.attachment import (
-    KEY_ADVICE,
-    Attach,
-    Create,
-    Facts,
-    Fail,
-    Leave,
-    Newcomer,
-    Progress,
-    ReadMore,
-    SkipDevice,
-    Topic,
-    Use,
-    Wait,
-    next_step,
-)
+from agent.cli.volumes.plan import attachment
 from agent.decide.lifecycle.launch import LAUNCH_TIMEOUT
 from agent.model.aws.ebs import DeviceTaken, EbsVolume, OverQuota, TokenSpent, VolumeBusy, VolumeSize
 from agent.model.aws.fleet import Transition
@@ -50,12 +35,14 @@ MOST_TOKENS = 100
 class Attaching:
     """One run. `remembered` is the volume of an earlier run on this instance, if the kernel still has it."""
 
-    def __init__(self, me: Newcomer, size: VolumeSize, clients: VolumeClients, remembered: VolumeId | None) -> None:
+    def __init__(
+        self, me: attachment.Newcomer, size: VolumeSize, clients: VolumeClients, remembered: VolumeId | None
+    ) -> None:
         self._me, self._size, self._clients, self._remembered = me, size, clients, remembered
         self._clock = clients.clock
-        self._progress = Progress()
-        self._facts: Facts | None = None
-        self._waiting_since: dict[Topic, datetime] = {}
+        self._progress = attachment.Progress()
+        self._facts: attachment.Facts | None = None
+        self._waiting_since: dict[attachment.Topic, datetime] = {}
         self._refused_at: dict[VolumeId, datetime] = {}
         self._denied_since: dict[str, datetime] = {}
         self._heartbeat_at: datetime | None = None
@@ -85,31 +72,31 @@ class Attaching:
 
     def _step(self) -> VolumeId | None:
         """Read the facts and carry out one step. Return the volume once there is one to use, else None."""
-        facts = Facts(try_read(self._volumes), remembered=self._remembered)
+        facts = attachment.Facts(try_read(self._volumes), remembered=self._remembered)
         if isinstance(facts.volumes, Unknown) and self._remembered is not None:
             self._say(f"using {self._remembered} again without an answer from EC2: {facts.volumes.detail}")
             return self._remembered
-        step = next_step(self._me, facts, self._progress_now())
-        if isinstance(step, ReadMore):
+        step = attachment.next_step(self._me, facts, self._progress_now())
+        if isinstance(step, attachment.ReadMore):
             self._facts = facts = self._with_the_rest(facts)
-            step = next_step(self._me, facts, self._progress_now())
-        assert not isinstance(step, ReadMore)
+            step = attachment.next_step(self._me, facts, self._progress_now())
+        assert not isinstance(step, attachment.ReadMore)
         match step:
-            case Use():
+            case attachment.Use():
                 self._warn_about(step)
                 return step.volume.id
-            case Attach():
+            case attachment.Attach():
                 self._attach(step)
-            case Create():
+            case attachment.Create():
                 self._create(step)
-            case SkipDevice(device):
+            case attachment.SkipDevice(device):
                 self._say(f"{device} is taken by something that EC2 does not list: trying the next name")
                 self._progress = replace(self._progress, skipped_devices=self._progress.skipped_devices | {device})
-            case Wait():
+            case attachment.Wait():
                 self._wait(step, facts)
-            case Leave():
+            case attachment.Leave():
                 self._leave()
-            case Fail(message):
+            case attachment.Fail(message):
                 raise Refused(message, UnknownReason.OURS)
         return None
 
@@ -120,7 +107,7 @@ class Attaching:
         found = {each.id: each for each in (*ebs.listed(self._me.zone), *ebs.attached_to(self._me.instance))}
         return tuple(found.values())
 
-    def _with_the_rest(self, facts: Facts) -> Facts:
+    def _with_the_rest(self, facts: attachment.Facts) -> attachment.Facts:
         records = try_read(lambda: read_records(self._clients.bucket))
         with_volume = {one.instance for each in known_or(facts.volumes, ()) for one in each.attachments}
         fleet = self._clients.fleet(frozenset[InstanceId](with_volume))
@@ -129,7 +116,7 @@ class Attaching:
         target = try_read(self._clients.metadata.target_lifecycle_state)
         return replace(facts, records=records, fleet=fleet, target=target)
 
-    def _progress_now(self) -> Progress:
+    def _progress_now(self) -> attachment.Progress:
         now = self._clock.now()
         return replace(
             self._progress,
@@ -139,7 +126,7 @@ class Attaching:
 
     # ---- acting ------------------------------------------------------------------------------------------------------
 
-    def _attach(self, step: Attach) -> None:
+    def _attach(self, step: attachment.Attach) -> None:
         """Request the attachment, and record the outcome for the next step. Without a reply, it may have begun."""
         self._say(f"attaching {step.volume} as {step.device}: {step.why}")
         try:
@@ -148,7 +135,7 @@ class Attaching:
             self._say(f"{step.volume} is not free: {refusal}")
             self._refused_at[step.volume] = self._clock.now()
         except DeviceTaken:
-            self._waiting_since.pop(Topic.DEVICE, None)
+            self._waiting_since.pop(attachment.Topic.DEVICE, None)
             self._progress = replace(self._progress, taken_device=step.device)
         except Refused as refusal:
             self._outlast("AttachVolume", refusal)
@@ -159,11 +146,11 @@ class Attaching:
         else:
             self._requested(step, accepted=True)
 
-    def _requested(self, step: Attach, accepted: bool) -> None:
-        self._waiting_since.pop(Topic.ATTACHMENT, None)
+    def _requested(self, step: attachment.Attach, accepted: bool) -> None:
+        self._waiting_since.pop(attachment.Topic.ATTACHMENT, None)
         self._progress = replace(self._progress, requested=step.volume, accepted=accepted)
 
-    def _create(self, step: Create) -> None:
+    def _create(self, step: attachment.Create) -> None:
         """Request a new volume, and record the outcome for the next step. Raise Refused if a retry cannot help."""
         self._say(f"creating a {self._size.type} volume of {self._size.gib} GiB: {step.why}")
         try:
@@ -171,7 +158,9 @@ class Attaching:
         except TokenSpent as refusal:
             if self._progress.spent_tokens >= MOST_TOKENS:
                 what = f"{MOST_TOKENS} volumes that were created for this instance have vanished, so etcd has no disk"
-                raise Refused(f"{what}: {KEY_ADVICE}, and replace the instance", UnknownReason.OURS) from refusal
+                raise Refused(
+                    f"{what}: {attachment.KEY_ADVICE}, and replace the instance", UnknownReason.OURS
+                ) from refusal
             self._progress = replace(self._progress, spent_tokens=self._progress.spent_tokens + 1)
         except Refused as refusal:
             self._outlast("CreateVolume", refusal)
@@ -180,7 +169,7 @@ class Attaching:
         else:
             if created == self._progress.created:  # another instance has taken it, and the token still names it
                 self._progress = replace(self._progress, spent_tokens=self._progress.spent_tokens + 1)
-            self._waiting_since.pop(Topic.CREATION, None)
+            self._waiting_since.pop(attachment.Topic.CREATION, None)
             self._progress = replace(self._progress, created=created)
 
     def _outlast(self, call: str, refusal: Refused) -> None:
@@ -204,7 +193,7 @@ class Attaching:
         message = "this instance is terminating, so it takes no volume; its terminating hook is completed"
         raise Refused(message, UnknownReason.OURS)
 
-    def _warn_about(self, step: Use) -> None:
+    def _warn_about(self, step: attachment.Use) -> None:
         volume = step.volume
         if any(each.deleted_with_instance for each in volume.attachments):
             self._say(
@@ -219,7 +208,7 @@ class Attaching:
 
     # ---- waiting -----------------------------------------------------------------------------------------------------
 
-    def _wait(self, step: Wait, facts: Facts) -> None:
+    def _wait(self, step: attachment.Wait, facts: attachment.Facts) -> None:
         """Pause, longer as the wait goes on. Raise Refused if reads stay denied or malformed for `ec2_timeout`."""
         now = self._clock.now()
         waited = now - self._waiting_since.setdefault(step.topic, now)
@@ -227,13 +216,13 @@ class Attaching:
         reads = (facts.volumes, facts.records, facts.fleet)
         lasting = (UnknownReason.DENIED, UnknownReason.MALFORMED)
         denied = any(isinstance(each, Unknown) and each.why in lasting for each in reads)
-        if step.topic is Topic.ANSWER and denied:
+        if step.topic is attachment.Topic.ANSWER and denied:
             if now - self._denied_since.setdefault("reads", now) >= self._me.ec2_timeout:
                 raise Refused(f"no volume was chosen, so etcd has no disk: {step.why}")
         else:
             self._denied_since.pop("reads", None)
         # After a restart, a stuck attachment lets the hook time out: only the instance's end releases the volume.
-        is_inherited = step.topic is Topic.ATTACHMENT and self._progress.requested is None
+        is_inherited = step.topic is attachment.Topic.ATTACHMENT and self._progress.requested is None
         self._pause(min(max(waited / 10, SHORTEST_PAUSE), LONGEST_PAUSE), heartbeat=not is_inherited)
 
     def _pause_after(self, trouble: Unavailable | Refused) -> None:

@@ -14,17 +14,7 @@ from agent.decide.formation.initial_members import able_to_start, why_left_out
 from agent.decide.shared.missing_generation import MISSING_RECORDS_ADVICE
 from agent.decide.situation import Situation, do, wait
 from agent.model.aws.fleet import Fleet, Instance
-from agent.model.bucket.generation import (
-    AGENTLESS,
-    FIRST_GENERATION,
-    Cause,
-    FiledReport,
-    GenerationRecord,
-    Report,
-    ReportedData,
-    SourceSnapshot,
-    fresh_reports,
-)
+from agent.model.bucket import generation
 from agent.model.decision.actions import AlertOperator, CreateGeneration, Decision
 from agent.model.decision.advice import repair, run
 from agent.model.decision.reasons import Blocker, Reason
@@ -59,7 +49,7 @@ def form_first_generation(s: Situation) -> Decision | None:
     with_data = [
         each.report.instance
         for each in s.o.reports
-        if each.report.data is not ReportedData.NONE and _may_come_back(s, fleet, each)
+        if each.report.data is not generation.ReportedData.NONE and _may_come_back(s, fleet, each)
     ]
     if with_data:
         why = f"there is no generation, but {', '.join(with_data)} holds data"
@@ -101,7 +91,7 @@ def _recently_listening(s: Situation) -> list[InstanceId]:
     return sorted(earlier if isinstance(s.o.listening, Unknown) else earlier | s.o.listening)
 
 
-def _may_come_back(s: Situation, fleet: Fleet, filed: FiledReport) -> bool:
+def _may_come_back(s: Situation, fleet: Fleet, filed: generation.FiledReport) -> bool:
     """Return whether the report's instance can come back. An unlisted one counts until it misses several reports."""
     instance = fleet.find(filed.report.instance)
     if instance is None:
@@ -109,9 +99,11 @@ def _may_come_back(s: Situation, fleet: Fleet, filed: FiledReport) -> bool:
     return instance.live
 
 
-def reporting_instances(s: Situation, fleet: Fleet, reports: Sequence[FiledReport]) -> dict[Instance, Report]:
+def reporting_instances(
+    s: Situation, fleet: Fleet, reports: Sequence[generation.FiledReport]
+) -> dict[Instance, generation.Report]:
     """Return the instances that are up, are not terminating, and have a fresh report."""
-    fresh = {each.instance: each for each in fresh_reports(reports, s.policy.report_max_age)}
+    fresh = {each.instance: each for each in generation.fresh_reports(reports, s.policy.report_max_age)}
     return {
         instance: fresh[instance.id]
         for instance in fleet.up
@@ -126,7 +118,7 @@ def _reports_needed(s: Situation, fleet: Fleet) -> int:
     return fleet.desired_capacity
 
 
-def _describe_missing(fleet: Fleet, present: dict[Instance, Report]) -> str:
+def _describe_missing(fleet: Fleet, present: dict[Instance, generation.Report]) -> str:
     absent = [
         instance.id
         for instance in fleet.up_with_agent
@@ -136,21 +128,23 @@ def _describe_missing(fleet: Fleet, present: dict[Instance, Report]) -> str:
     return f"{len(present)} of {fleet.desired_capacity} instances have reported{names}{why_left_out(present, None)}"
 
 
-def _create_first_generation(s: Situation, fleet: Fleet, present: dict[Instance, Report]) -> Decision:
+def _create_first_generation(s: Situation, fleet: Fleet, present: dict[Instance, generation.Report]) -> Decision:
     members = choose_initial_members(fleet, present)
     if members is None:
         return wait(Blocker.ADDRESS, "two initial members report the same peer URL")
-    cause = Cause("first", {"desired_capacity": fleet.desired_capacity, "reported": [i.id for i in present]})
-    record = new_record(s, FIRST_GENERATION, members, _with_agentless_groups(cause, fleet.agentless), None)
+    cause = generation.Cause("first", {"desired_capacity": fleet.desired_capacity, "reported": [i.id for i in present]})
+    record = new_record(s, generation.FIRST_GENERATION, members, _with_agentless_groups(cause, fleet.agentless), None)
     without = f"; no agent has reported from group {', '.join(fleet.agentless)}" if fleet.agentless else ""
     return do(CreateGeneration(record), f"{len(present)} instances are ready for generation 1{without}")
 
 
-def _with_agentless_groups(cause: Cause, agentless: list[str]) -> Cause:
-    return Cause(cause.kind, {**cause.evidence, AGENTLESS: agentless}) if agentless else cause
+def _with_agentless_groups(cause: generation.Cause, agentless: list[str]) -> generation.Cause:
+    return generation.Cause(cause.kind, {**cause.evidence, generation.AGENTLESS: agentless}) if agentless else cause
 
 
-def choose_initial_members(fleet: Fleet, present: dict[Instance, Report]) -> dict[InstanceId, PeerUrl] | None:
+def choose_initial_members(
+    fleet: Fleet, present: dict[Instance, generation.Report]
+) -> dict[InstanceId, PeerUrl] | None:
     """Choose one initial member for each wanted voter, across the zones. None if two share a peer URL."""
     return choose_by_peer_url(fleet, {instance: report.peer_url for instance, report in present.items()})
 
@@ -166,9 +160,9 @@ def new_record(
     s: Situation,
     number: GenerationNumber,
     members: dict[InstanceId, PeerUrl],
-    cause: Cause,
-    source: SourceSnapshot | None,
-) -> GenerationRecord:
+    cause: generation.Cause,
+    source: generation.SourceSnapshot | None,
+) -> generation.GenerationRecord:
     """Return a generation record with this round's nonce."""
     return record_of(s.o, s.policy, number, members, cause, source)
 
@@ -178,15 +172,15 @@ def record_of(
     policy: Policy,
     number: GenerationNumber,
     members: Mapping[InstanceId, PeerUrl],
-    cause: Cause,
-    source: SourceSnapshot | None,
-) -> GenerationRecord:
+    cause: generation.Cause,
+    source: generation.SourceSnapshot | None,
+) -> generation.GenerationRecord:
     """Return the record with which this instance creates a generation, with a cluster token of its own.
 
     `members` are the initial members, and `source` is the snapshot that they restore. The cause inherits the previous
     record's list of Auto Scaling groups without an agent.
     """
-    record = GenerationRecord(
+    record = generation.GenerationRecord(
         generation=number,
         cluster=policy.cluster,
         token=f"{policy.cluster}-{number:06d}-{o.nonce[:8]}",
@@ -199,7 +193,7 @@ def record_of(
         seed=source,
         location=o.me.location,
     )
-    return record.following(o.head) if isinstance(o.head, GenerationRecord) else record
+    return record.following(o.head) if isinstance(o.head, generation.GenerationRecord) else record
 
 
 def _spread_over_zones(instances: list[Instance]) -> list[Instance]:

@@ -48,15 +48,7 @@ from agent.model.aws.hazards import AwsSettings, Hazard, found
 from agent.model.aws.lifecycle import LifecyclePhase, phase_of
 from agent.model.bucket.generation import GenerationRecord, InitialSlot, Report, fresh_reports
 from agent.model.bucket.snapshot import Manifest
-from agent.model.decision.actions import (
-    AddLearner,
-    AlertOperator,
-    Decision,
-    LetGroupReplace,
-    Outcome,
-    StampIdentity,
-    Wait,
-)
+from agent.model.decision import actions
 from agent.model.decision.advice import Step, repair, terminate
 from agent.model.decision.reasons import Blocker, Reason
 from agent.model.etcd.cluster import Membership
@@ -116,7 +108,7 @@ def group_awaits_launch(fleet: Fleet, launching: InstanceId) -> bool:
     return any(each.group == here.group and _awaits_replacement(each) for each in fleet.up)
 
 
-def let_group_replace(s: Situation) -> Decision | None:
+def let_group_replace(s: Situation) -> actions.Decision | None:
     """Complete the launching hook without a member, when only the group's end of a hung instance lets one start."""
     if s.terminating or reason_to_pause(s.o, s.memory) is not None:
         return None
@@ -132,7 +124,7 @@ def let_group_replace(s: Situation) -> Decision | None:
     return _complete_for_group(s, (), "the recovery needs a kept volume, and an empty instance is in its way")
 
 
-def _end_silent_members(s: Situation, membership: Membership) -> Decision | None:
+def _end_silent_members(s: Situation, membership: Membership) -> actions.Decision | None:
     """Let the group terminate the silent or stalled voters that it lists as unhealthy, if the others are a quorum."""
     fleet, formed = with_last_known_facts(s).fleet, s.memory.bucket.formed
     if s.running or s.holds_data or isinstance(fleet, Unknown) or not group_awaits_launch(fleet, s.me.instance):
@@ -153,10 +145,10 @@ def _end_silent_members(s: Situation, membership: Membership) -> Decision | None
     return check_join_version(s) or _complete_for_group(s, unhealthy, because)
 
 
-def _alert_on_refused_join(s: Situation, silent: Sequence[str], danger: str) -> Decision | None:
+def _alert_on_refused_join(s: Situation, silent: Sequence[str], danger: str) -> actions.Decision | None:
     """Name the deadlock between two tries to join. Only etcd knows whether a silent voter is still connected."""
     kept_out_at = _last_kept_out(s) if silent else None
-    began = s.memory.attempts.last_at(StampIdentity) or s.memory.lifecycle.launching_since
+    began = s.memory.attempts.last_at(actions.StampIdentity) or s.memory.lifecycle.launching_since
     if kept_out_at is None or began is None or kept_out_at - began < REFUSED_FOR:
         return None
     names = " and ".join(silent)
@@ -171,11 +163,11 @@ def _alert_on_refused_join(s: Situation, silent: Sequence[str], danger: str) -> 
 
 def _last_kept_out(s: Situation) -> datetime | None:
     """Return when etcd last refused this instance, or now if a standby has its slot. None if it is time to try."""
-    tried, step = s.memory.attempts.last(AddLearner), join(s)
+    tried, step = s.memory.attempts.last(actions.AddLearner), join(s)
     action = None if step is None else step.action
-    if action == Wait(Blocker.LEARNER_SLOT):
+    if action == actions.Wait(Blocker.LEARNER_SLOT):
         return s.o.now
-    if tried is None or tried.outcome is not Outcome.REFUSED or not isinstance(action, AddLearner):
+    if tried is None or tried.outcome is not actions.Outcome.REFUSED or not isinstance(action, actions.AddLearner):
         return None
     return tried.at if s.o.now - tried.at < JOIN_PAUSE else None
 
@@ -210,7 +202,7 @@ def _is_ending(instance: Instance) -> bool:
     return instance.state is InstanceState.SHUTTING_DOWN or (by_group and instance.lifecycle != "Terminating:Retained")
 
 
-def _end_hung_instances(s: Situation, deadlock: _Deadlock) -> Decision | None:
+def _end_hung_instances(s: Situation, deadlock: _Deadlock) -> actions.Decision | None:
     without_a_source = _secure_source(s, deadlock)
     if without_a_source is not None:
         return without_a_source
@@ -234,16 +226,16 @@ def _end_hung_instances(s: Situation, deadlock: _Deadlock) -> Decision | None:
     return wait(Blocker.HUNG_INSTANCES, f"{then} (silent, and listed as unhealthy): {deadlock.possible_loss}")
 
 
-def _secure_source(s: Situation, deadlock: _Deadlock) -> Decision | None:
+def _secure_source(s: Situation, deadlock: _Deadlock) -> actions.Decision | None:
     """Return None if a disk survives or the snapshot is verified. Until then no termination is advised or announced."""
     if deadlock.keeps_volumes or best_survivor(deadlock.with_data) is not None:
         return None
     snapshot, installed = snapshot_to_restore(s, deadlock.record), s.o.etcd_version
     if snapshot is None:
         save = f"bring back {' or '.join(deadlock.hung)}, or save its disk: terminating it ends the only data"
-        alert = AlertOperator.advising(Reason.HUNG_INSTANCES, repair(save, *deadlock.hung))
+        alert = actions.AlertOperator.advising(Reason.HUNG_INSTANCES, repair(save, *deadlock.hung))
         return do(alert, f"{deadlock}; there is nothing else to recover from")
-    if isinstance(snapshot, Decision):
+    if isinstance(snapshot, actions.Decision):
         return snapshot
     if isinstance(installed, Unknown):
         return wait(Blocker.UNKNOWN_FACT, f"{deadlock}; the local etcd version is {installed}")
@@ -251,12 +243,12 @@ def _secure_source(s: Situation, deadlock: _Deadlock) -> Decision | None:
         return fetch_snapshot(s, snapshot)
     if is_newer_minor(needed := version_in_file(s, snapshot), installed):
         install = repair(f"install etcd {needed} or later here", s.me.instance, only_if="that is impossible")
-        alert = AlertOperator.advising(Reason.HUNG_INSTANCES, _bring_back(deadlock.hung), install)
+        alert = actions.AlertOperator.advising(Reason.HUNG_INSTANCES, _bring_back(deadlock.hung), install)
         return do(alert, f"{deadlock}; etcd {installed} cannot read the snapshot")
     return None
 
 
-def _alert_on_deadlock(deadlock: _Deadlock, why: str) -> Decision:
+def _alert_on_deadlock(deadlock: _Deadlock, why: str) -> actions.Decision:
     end = _termination(deadlock.hung, deadlock.possible_loss)
     last_resort = replace(end, only_if="that is impossible", may_lose_writes=not deadlock.keeps_volumes)
     return _alert_with_steps(str(deadlock), why, _bring_back(deadlock.hung), last_resort)
@@ -271,8 +263,10 @@ def _termination(hung: Sequence[str], effect: str) -> Step:
     return terminate(*hung, effect=f"use `aws ec2 terminate-instances --instance-ids {' '.join(hung)}`; {effect}")
 
 
-def _alert_with_steps(deadlock: str, why: str, *steps: Step) -> Decision:
-    return do(AlertOperator.advising(Reason.HUNG_INSTANCES, *steps), f"{deadlock}; no agent ends it, because {why}")
+def _alert_with_steps(deadlock: str, why: str, *steps: Step) -> actions.Decision:
+    return do(
+        actions.AlertOperator.advising(Reason.HUNG_INSTANCES, *steps), f"{deadlock}; no agent ends it, because {why}"
+    )
 
 
 def _why_group_may_take_more(s: Situation, fleet: Fleet, holders: Sequence[str]) -> str | Unknown | None:
@@ -343,6 +337,6 @@ def _has_read_all(s: Situation) -> bool:
     return not unknown and s.memory.ec2.groups_read_at == s.o.now and s.o.hold is None
 
 
-def _complete_for_group(s: Situation, hung: tuple[InstanceId, ...], because: str) -> Decision | None:
-    action = LetGroupReplace(hung, s.policy.hung_grace)
-    return do(action, because) if s.may_try(LetGroupReplace) else None
+def _complete_for_group(s: Situation, hung: tuple[InstanceId, ...], because: str) -> actions.Decision | None:
+    action = actions.LetGroupReplace(hung, s.policy.hung_grace)
+    return do(action, because) if s.may_try(actions.LetGroupReplace) else None

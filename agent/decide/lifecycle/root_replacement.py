@@ -24,15 +24,8 @@ then they all know of each other. A cluster of one or two voters cannot write wh
 
 from __future__ import annotations
 
+from agent.decide.lifecycle import termination
 from agent.decide.lifecycle.state import only_reboots
-from agent.decide.lifecycle.termination import (
-    FLEET_READ_TIME,
-    best_next_leader,
-    has_time_for_replacement,
-    is_about_to_reboot,
-    snapshot_while_waiting,
-    voters_to_keep,
-)
 from agent.decide.shared.hooks import was_just_completed
 from agent.decide.situation import Situation, do, wait
 from agent.model.aws.fleet import Fleet, Transition
@@ -50,7 +43,7 @@ def allow_root_replacement(s: Situation) -> Decision | None:
     if s.terminating or not only_reboots(s.o, s.memory, s.disk):
         return None
     decision = _next_step(s)
-    return None if decision is None else snapshot_while_waiting(s, decision)
+    return None if decision is None else termination.snapshot_while_waiting(s, decision)
 
 
 def _next_step(s: Situation) -> Decision | None:
@@ -67,7 +60,7 @@ def _next_step(s: Situation) -> Decision | None:
         return _allow_replacement(s, "no vote depends on this instance")
     others = [each for each in membership.voters if each != entry]
     if s.o.local_is_leader and others:
-        best = best_next_leader(s, others)
+        best = termination.best_next_leader(s, others)
         if best is None:
             return wait(Blocker.TERMINATING, "root volume replacement waits: the leader goes after the other voters")
         return do(MoveLeader(best.id), f"this instance is about to reboot: leadership goes to {best}")
@@ -85,7 +78,7 @@ def _reason_to_wait(s: Situation, entry: Member, membership: Membership) -> str 
     """Return why this voter may not go down yet, or None if it may."""
     others = [each for each in membership.voters if each != entry]
     since = s.memory.lifecycle.terminating_since
-    if isinstance(s.o.fleet, Unknown) or since is None or s.o.now - since < FLEET_READ_TIME:
+    if isinstance(s.o.fleet, Unknown) or since is None or s.o.now - since < termination.FLEET_READ_TIME:
         return "root volume replacement waits: the other instances' lifecycle states are not known yet"
     if others and s.o.answers.works(entry.id) and (fault := s.o.tls_fault(Port.PEER)):
         return f"root volume replacement waits: this member could not reconnect: {fault}"
@@ -95,8 +88,8 @@ def _reason_to_wait(s: Situation, entry: Member, membership: Membership) -> str 
     first = next((each for each in others if _goes_first(s, s.o.fleet, entry, each)), None)
     if first is not None:
         return f"root volume replacement waits for that of {first}"
-    wanted = voters_to_keep(s, membership)
-    if len(others) < wanted - 1 and has_time_for_replacement(s):
+    wanted = termination.voters_to_keep(s, membership)
+    if len(others) < wanted - 1 and termination.has_time_for_replacement(s):
         return f"waiting for a new voter: {len(others)} others vote, and {wanted} are wanted"
     return None
 
@@ -106,7 +99,7 @@ def _goes_first(s: Situation, fleet: Fleet, entry: Member, other: Member) -> boo
     if phase_of(fleet.lifecycle_of(other.name)) is not LifecyclePhase.REPLACING:
         return False
     leads = not isinstance(s.o.local, Unknown) and s.o.local.leader == other.id
-    return is_about_to_reboot(fleet, other) or (other.id < entry.id and not leads)
+    return termination.is_about_to_reboot(fleet, other) or (other.id < entry.id and not leads)
 
 
 def _allow_replacement(s: Situation, because: str) -> Decision:

@@ -68,20 +68,7 @@ from agent.model.aws.fleet import FleetDescription
 from agent.model.aws.lifecycle import TERMINATING_OR_IN_WARM_POOL, LifecyclePhase, phase_of
 from agent.model.aws.spot import LONGEST_NOTICE, SpotNotice
 from agent.model.bucket.snapshot import Manifest, Rescued
-from agent.model.decision.actions import (
-    BeginTask,
-    CompleteHook,
-    Decision,
-    HeartbeatHook,
-    MoveLeader,
-    Outcome,
-    PromoteMember,
-    RemoveMember,
-    StampIdentity,
-    StopEtcd,
-    StopReason,
-    Wait,
-)
+from agent.model.decision import actions
 from agent.model.decision.reasons import Blocker
 from agent.model.decision.tasks import RescueLog, TaskEnded
 from agent.model.etcd.cluster import MOST_VOTERS, Member, Membership, MemberStatus
@@ -115,7 +102,7 @@ AWAIT_CONFIRMATION = wait(
 )
 
 
-def fence_saved_disk(s: Situation) -> Decision | None:
+def fence_saved_disk(s: Situation) -> actions.Decision | None:
     """Fence the disk of a terminating instance once all its data is in a verified snapshot, to prevent further writes.
 
     This precedes completing the hook, which cannot be undone. The instance may keep running while another hook waits,
@@ -132,10 +119,10 @@ def fence_saved_disk(s: Situation) -> Decision | None:
     because = "this disk's data is all in the bucket, and this instance is terminating"
     if not s.imds_reports_termination:
         return wait(Blocker.UNKNOWN_FACT, f"{because}, but IMDS does not answer now to confirm that")
-    return do(StampIdentity(replace(s.identity, stage=Stage.FENCED), ends=True), because)
+    return do(actions.StampIdentity(replace(s.identity, stage=Stage.FENCED), ends=True), because)
 
 
-def fence_after_removal(s: Situation) -> Decision | None:
+def fence_after_removal(s: Situation) -> actions.Decision | None:
     """Fence the disk of a removed member when the fleet scales to zero, even if no quorum answers any more.
 
     The last voter may stop before a removed member's etcd has exited. If the fleet does not scale to zero, the data is
@@ -144,16 +131,16 @@ def fence_after_removal(s: Situation) -> Decision | None:
     identity = s.identity
     if identity is None or identity.member_id not in s.memory.cluster.removed or identity.stage is Stage.FENCED:
         return None
-    changes = filter(None, (s.memory.cluster.members_since, s.memory.attempts.last_at(RemoveMember)))
+    changes = filter(None, (s.memory.cluster.members_since, s.memory.attempts.last_at(actions.RemoveMember)))
     if s.running and s.o.now - max(changes, default=s.o.now) < EXIT_GRACE:
         return None
     if not s.imds_reports_termination or not scales_to_zero(s):
         return None
     because = f"member {identity.member_id} was removed, and the fleet scales to zero"
-    return do(StampIdentity(replace(identity, stage=Stage.FENCED)), because)
+    return do(actions.StampIdentity(replace(identity, stage=Stage.FENCED)), because)
 
 
-def save_last_voter_log(s: Situation) -> Decision | None:
+def save_last_voter_log(s: Situation) -> actions.Decision | None:
     """Save the stopped last voter's raft log as a snapshot when the fleet scales to zero or its disk is about to go."""
     identity, inspection = s.identity, s.o.survey
     if not s.terminating or identity is None or identity.stage is Stage.FENCED or not s.holds_data or s.running:
@@ -169,10 +156,10 @@ def save_last_voter_log(s: Situation) -> Decision | None:
         trouble = s.o.work.trouble if isinstance(s.o.work, TaskEnded) else "another task is not over"
         return alert_if_stuck(s) or wait(Blocker.RESCUE, f"the last voter's log could not be saved yet: {trouble}")
     rescued = Rescued(s.me.instance, inspection.member_id, inspection.position)
-    return do(BeginTask(RescueLog(identity.generation, rescued)), "the last voter is terminating")
+    return do(actions.BeginTask(RescueLog(identity.generation, rescued)), "the last voter is terminating")
 
 
-def leave(s: Situation) -> Decision | None:
+def leave(s: Situation) -> actions.Decision | None:
     """Take a terminating instance's member out of the cluster, then complete the hook once nothing depends on it."""
     if not s.terminating:
         return None
@@ -190,26 +177,26 @@ def leave(s: Situation) -> Decision | None:
     return snapshot_while_waiting(s, _next_leave_step(s, entry, membership))
 
 
-def snapshot_while_waiting(s: Situation, decision: Decision) -> Decision:
+def snapshot_while_waiting(s: Situation, decision: actions.Decision) -> actions.Decision:
     """Take a due snapshot instead of waiting. The wait may last days, and its writes could end with the instance."""
-    waits = isinstance(decision.action, Wait) and s.time_left is None
+    waits = isinstance(decision.action, actions.Wait) and s.time_left is None
     return (take_snapshot(s) if waits else None) or decision
 
 
-def _remove_unstarted_learner(s: Situation) -> Decision | None:
+def _remove_unstarted_learner(s: Situation) -> actions.Decision | None:
     """Remove this instance's unstarted learner, which would block all other joins."""
     entries = () if isinstance(s.o.membership, Unknown) else s.o.membership.at(s.me.peer_url)
     unused = next((each for each in entries if each.is_learner and not (each.started or each.is_unmanaged)), None)
-    return None if unused is None else do(RemoveMember(unused.id), f"terminating, and {unused} never started")
+    return None if unused is None else do(actions.RemoveMember(unused.id), f"terminating, and {unused} never started")
 
 
-def transfer_leadership_before_stop(s: Situation) -> Decision | None:
+def transfer_leadership_before_stop(s: Situation) -> actions.Decision | None:
     """Transfer leadership when EC2 is about to stop or hibernate this spot instance. The member stays in the cluster.
 
     This happens once per notice: two members that both have a notice would pass the leadership back and forth.
     """
     notice = s.o.spot
-    transferred_at = s.memory.attempts.last_at(MoveLeader, Outcome.DONE, Outcome.MAYBE)
+    transferred_at = s.memory.attempts.last_at(actions.MoveLeader, actions.Outcome.DONE, actions.Outcome.MAYBE)
     if not isinstance(notice, SpotNotice) or s.terminating:
         return None
     local = s.o.local
@@ -221,17 +208,17 @@ def transfer_leadership_before_stop(s: Situation) -> Decision | None:
     best = best_next_leader(s, others)
     if best is None:
         return None
-    return do(MoveLeader(best.id), f"EC2 is about to {notice.action} this instance: leadership goes to {best}")
+    return do(actions.MoveLeader(best.id), f"EC2 is about to {notice.action} this instance: leadership goes to {best}")
 
 
-def complete_terminating_hook(s: Situation, because: str) -> Decision:
+def complete_terminating_hook(s: Situation, because: str) -> actions.Decision:
     if hook_is_due(s):
-        return do(CompleteHook(pending_hook(s)), because)
+        return do(actions.CompleteHook(pending_hook(s)), because)
     next_step = "Auto Scaling may terminate" if s.group_terminates else "AWS may reclaim"
     return wait(Blocker.TERMINATING, f"{because}: {next_step} it")
 
 
-def _next_leave_step(s: Situation, entry: Member, membership: Membership) -> Decision:
+def _next_leave_step(s: Situation, entry: Member, membership: Membership) -> actions.Decision:
     """Remove a learner at once. A voter first transfers leadership and, if there is time, awaits a replacement."""
     if entry.is_learner:
         return _remove(s, entry, "this instance is terminating, and its member is a learner")
@@ -251,13 +238,13 @@ def _next_leave_step(s: Situation, entry: Member, membership: Membership) -> Dec
     return _remove(s, entry, "this instance is terminating, and the others have a quorum without it")
 
 
-def _remove(s: Situation, entry: Member, because: str) -> Decision:
+def _remove(s: Situation, entry: Member, because: str) -> actions.Decision:
     """Remove this member, but not on IMDS alone: the group may still report a mere root volume replacement."""
     if entry.is_unmanaged:
         return wait(Blocker.TERMINATING, f"cannot leave: {entry} counts as unmanaged, and no agent removes it")
     if is_unconfirmed(s) and s.time_left is None:
         return AWAIT_CONFIRMATION
-    return do(RemoveMember(entry.id), because)
+    return do(actions.RemoveMember(entry.id), because)
 
 
 def is_unconfirmed(s: Situation) -> bool:
@@ -267,30 +254,39 @@ def is_unconfirmed(s: Situation) -> bool:
     return s.o.now - since < CONFIRMATION_TIMEOUT and _hook_is_waiting(s, since)
 
 
-def _promote_standby(s: Situation, standby: Member) -> Decision:
+def _promote_standby(s: Situation, standby: Member) -> actions.Decision:
     if (why := why_not_serving(standby.id, s.o.answers, s.memory.cluster.tracks)) is not None:
         return wait(Blocker.TERMINATING, f"waiting to promote {standby}, which {why}")
-    return do(PromoteMember(standby.id), f"{standby} is in sync, and replaces this terminating instance as a voter")
+    return do(
+        actions.PromoteMember(standby.id), f"{standby} is in sync, and replaces this terminating instance as a voter"
+    )
 
 
-def _leave_as_only_voter(s: Situation, membership: Membership) -> Decision:
+def _leave_as_only_voter(s: Situation, membership: Membership) -> actions.Decision:
     """Promote a standby or wait for another voter. Stop etcd to save its data if no other voter can come in time."""
     standby = None if scales_to_zero(s) or _was_refused_for_long(s) else standby_in_sync(s, membership)
     if standby is not None:
         return _promote_standby(s, standby)  # however little time is left: this is faster than saving the raft log
     if _must_save_now(s):
         return do(
-            StopEtcd(StopReason.LEAVE), f"AWS reclaims the only voter in {s.time_left}: stopping to save its raft log"
+            actions.StopEtcd(actions.StopReason.LEAVE),
+            f"AWS reclaims the only voter in {s.time_left}: stopping to save its raft log",
         )
     if s.group_terminates and _only_disk_is_replaced(s):
-        return do(StopEtcd(StopReason.LEAVE), "the only voter's disk is being replaced: stopping to save its raft log")
+        return do(
+            actions.StopEtcd(actions.StopReason.LEAVE),
+            "the only voter's disk is being replaced: stopping to save its raft log",
+        )
     if not s.group_terminates or not scales_to_zero(s):
         return wait(Blocker.TERMINATING, "cannot leave: this is the only voter, and it waits for another")
     if membership.learners:
         return wait(
             Blocker.TERMINATING, "the fleet scales to zero: the only voter waits for the learners to leave first"
         )
-    return do(StopEtcd(StopReason.LEAVE), "the fleet scales to zero: stopping the last voter for its final snapshot")
+    return do(
+        actions.StopEtcd(actions.StopReason.LEAVE),
+        "the fleet scales to zero: stopping the last voter for its final snapshot",
+    )
 
 
 def _was_refused_for_long(s: Situation) -> bool:
@@ -301,14 +297,14 @@ def _was_refused_for_long(s: Situation) -> bool:
     return min(s.o.now - since, LAST_SAVE - s.time_left) >= PROMOTION_TIME
 
 
-def transfer_leadership(s: Situation, others: list[Member]) -> Decision:
+def transfer_leadership(s: Situation, others: list[Member]) -> actions.Decision:
     """Transfer leadership to a remaining voter. Two terminating voters would pass it back and forth forever."""
     if _awaits_fleet_read(s) and not _deadline_is_near(s):
         return wait(Blocker.UNKNOWN_FACT, "cannot transfer leadership yet: other voters may be terminating too")
     best = best_next_leader(s, others)
     if best is None:
         return wait(Blocker.TERMINATING, "the leader leaves last: the other voters are terminating too")
-    return do(MoveLeader(best.id), f"this instance is terminating: leadership goes to {best}")
+    return do(actions.MoveLeader(best.id), f"this instance is terminating: leadership goes to {best}")
 
 
 def best_next_leader(s: Situation, others: list[Member]) -> Member | None:
@@ -379,7 +375,7 @@ def _hook_is_waiting(s: Situation, since: datetime) -> bool:
 
     A heartbeat without a reply is no refusal. An earlier refusal for the launching hook says nothing about this hook.
     """
-    answered = s.memory.attempts.last(HeartbeatHook, *ANSWERED)
+    answered = s.memory.attempts.last(actions.HeartbeatHook, *ANSWERED)
     return answered is None or answered.done or answered.at < since
 
 

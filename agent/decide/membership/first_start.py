@@ -27,16 +27,7 @@ from agent.decide.recovery.stuck_tasks import alert_if_stuck
 from agent.decide.situation import Situation, do, wait
 from agent.model.bucket.generation import Claim, GenerationRecord, SourceSnapshot
 from agent.model.bucket.snapshot import Manifest
-from agent.model.decision.actions import (
-    AlertOperator,
-    BeginTask,
-    Decision,
-    Launch,
-    PutInPlace,
-    StampIdentity,
-    StartEtcd,
-    WriteClaim,
-)
+from agent.model.decision import actions
 from agent.model.decision.advice import Advice, repair, terminate
 from agent.model.decision.reasons import Blocker, Reason
 from agent.model.decision.tasks import FetchSource, RestoreSource, TaskEnded, TaskRunning, TaskState
@@ -47,7 +38,7 @@ from agent.model.ids import PeerUrl
 from agent.model.known import Unknown
 
 
-def start_initial_member(s: Situation) -> Decision | None:
+def start_initial_member(s: Situation) -> actions.Decision | None:
     """Claim and start an initial member, once only, when the record names this instance and its disk is empty."""
     record = s.o.head
     if not isinstance(record, GenerationRecord) or s.running or s.holds_data or not _is_initial_member(s, record):
@@ -60,15 +51,17 @@ def start_initial_member(s: Situation) -> Decision | None:
         return None
     if record.seed is not None:
         return _restore(s, record, record.seed)
-    launch = Launch(s.me.instance, s.me.peer_url, "new", record.token, _initial_cluster(record))
-    return do(StartEtcd(launch), f"this instance's claim to start generation {record.generation} is in the bucket")
+    launch = actions.Launch(s.me.instance, s.me.peer_url, "new", record.token, _initial_cluster(record))
+    return do(
+        actions.StartEtcd(launch), f"this instance's claim to start generation {record.generation} is in the bucket"
+    )
 
 
 def _initial_cluster(record: GenerationRecord) -> tuple[tuple[str, PeerUrl], ...]:
     return tuple((name, url) for name, url in sorted(record.founders.items()))
 
 
-def _restore(s: Situation, record: GenerationRecord, source: SourceSnapshot) -> Decision:
+def _restore(s: Situation, record: GenerationRecord, source: SourceSnapshot) -> actions.Decision:
     """Fetch the source snapshot, restore it, and move it into place. The disk shows which step is next."""
     identity, work = s.identity, s.o.work
     assert identity is not None, "an instance that may start has an identity file"
@@ -76,22 +69,22 @@ def _restore(s: Situation, record: GenerationRecord, source: SourceSnapshot) -> 
         if was_reported_as_spent(s) is not False:
             return wait(Blocker.UNKNOWN_FACT, f"this instance's last report may forbid a start: it is {s.o.own_report}")
         return do(
-            PutInPlace(identity.nonce),
+            actions.PutInPlace(identity.nonce),
             f"the source snapshot of generation {record.generation} is restored: put it in place",
         )
     if source.bump_revision and s.o.can_bump_revisions is False:
         hint = "install the same etcd as on the other initial members (3.5.10 or later)"
         why = "the other initial members restore with bumped revisions, which the local restore tool cannot do"
-        return do(AlertOperator(hint, Reason.RESTORE_TOOL), why)
+        return do(actions.AlertOperator(hint, Reason.RESTORE_TOOL), why)
     if source.sha256 not in s.disk.seeds:
         return _fetch(s, record, source)
     manifest = s.o.manifest
     if isinstance(manifest, Manifest) and is_newer_minor(needed := version_in_file(s, manifest), str(s.o.etcd_version)):
         hint = f"install etcd {needed} or later, as on the other initial members"
         why = f"source snapshot {source.manifest} is from a newer etcd than {s.o.etcd_version}"
-        return do(AlertOperator(hint, Reason.NEWER_SNAPSHOT), why)
+        return do(actions.AlertOperator(hint, Reason.NEWER_SNAPSHOT), why)
     index, me = index_to_restore_at(s, record, describe_outage(s)), s.me
-    if isinstance(index, Decision):
+    if isinstance(index, actions.Decision):
         return index
     task = RestoreSource(
         source, identity.nonce, me.instance, me.peer_url, record.token, _initial_cluster(record), index
@@ -101,10 +94,12 @@ def _restore(s: Situation, record: GenerationRecord, source: SourceSnapshot) -> 
             Blocker.RESTORE, f"restoring the source snapshot of generation {record.generation}{_describe_task(work)}"
         )
     how = "" if index else " without a raised raft index, as older agents do: restart clients that use a password"
-    return do(BeginTask(task), f"the source snapshot of generation {record.generation} is verified: restore it{how}")
+    return do(
+        actions.BeginTask(task), f"the source snapshot of generation {record.generation} is verified: restore it{how}"
+    )
 
 
-def _alert_on_bad_source(s: Situation, why: str) -> Decision:
+def _alert_on_bad_source(s: Situation, why: str) -> actions.Decision:
     """Once the other initial members serve, another source would drop their writes, and a new instance needs none."""
     steps: Advice = (
         repair("restore the snapshot from the bucket's versions, and restart the agent here"),
@@ -112,10 +107,10 @@ def _alert_on_bad_source(s: Situation, why: str) -> Decision:
     )
     if isinstance(s.o.membership, Membership):
         steps = (terminate(s.me.instance, effect="the others serve, and its replacement joins them"),)
-    return do(AlertOperator.advising(Reason.BAD_SOURCE_SNAPSHOT, *steps), why)
+    return do(actions.AlertOperator.advising(Reason.BAD_SOURCE_SNAPSHOT, *steps), why)
 
 
-def _fetch(s: Situation, record: GenerationRecord, source: SourceSnapshot) -> Decision:
+def _fetch(s: Situation, record: GenerationRecord, source: SourceSnapshot) -> actions.Decision:
     """Fetch the source snapshot. A late member may find it archived again, because a restored copy expires."""
     manifest, work = s.o.manifest, s.o.work
     if manifest is None:
@@ -134,7 +129,7 @@ def _fetch(s: Situation, record: GenerationRecord, source: SourceSnapshot) -> De
         return alert_if_stuck(s) or wait(
             Blocker.RESTORE, f"fetching source snapshot {source.manifest}{_describe_task(work)}"
         )
-    return do(BeginTask(FetchSource(manifest)), f"fetch and verify source snapshot {source.manifest}")
+    return do(actions.BeginTask(FetchSource(manifest)), f"fetch and verify source snapshot {source.manifest}")
 
 
 def _describe_task(work: TaskState) -> str:
@@ -149,18 +144,19 @@ def _is_initial_member(s: Situation, record: GenerationRecord) -> bool:
     return record.founders.get(s.me.instance) == s.me.peer_url
 
 
-def _claim_the_start(s: Situation, record: GenerationRecord) -> Decision | None:
+def _claim_the_start(s: Situation, record: GenerationRecord) -> actions.Decision | None:
     membership, identity = s.o.membership, s.identity
     if not isinstance(membership, Unknown) and not _is_still_listed(s, membership):
         return None  # the cluster formed and has since removed this member: join as a new one
     if identity is not None and _is_disk_prepared(s, identity, record):
         claim = record.claim_of(s.me.instance, identity.nonce)
         return do(
-            WriteClaim(record.generation, claim), f"initial member of generation {record.generation}: claim the start"
+            actions.WriteClaim(record.generation, claim),
+            f"initial member of generation {record.generation}: claim the start",
         )
     fresh = Identity(s.policy.cluster, s.me.instance, record.generation, Stage.STARTING, s.o.nonce, s.me.peer_url)
     because = f"initial member of generation {record.generation}: prepare the disk before claiming"
-    return do(StampIdentity(fresh, prepare=True), because)
+    return do(actions.StampIdentity(fresh, prepare=True), because)
 
 
 def _is_still_listed(s: Situation, membership: Membership) -> bool:

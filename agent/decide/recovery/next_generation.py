@@ -50,29 +50,9 @@ from agent.decide.shared.large_fleet import min_fleet_interval
 from agent.decide.situation import Situation, do, wait
 from agent.model.bucket.generation import PASSED_OVER, Cause, GenerationRecord, Report, SourceSnapshot, fresh_reports
 from agent.model.bucket.snapshot import Manifest, Origin, Rescued
-from agent.model.decision.actions import (
-    AlertOperator,
-    BeginTask,
-    CompleteHook,
-    CreateGeneration,
-    Decision,
-    FileReport,
-    MarkBad,
-    Outcome,
-    StopEtcd,
-    StopReason,
-)
+from agent.model.decision import actions, tasks
 from agent.model.decision.advice import exclusion, repair, run
 from agent.model.decision.reasons import Blocker, Reason
-from agent.model.decision.tasks import (
-    FetchSource,
-    RescueLog,
-    TakeSnapshot,
-    TaskEnded,
-    TaskRunning,
-    TaskState,
-    blocking_task,
-)
 from agent.model.etcd.cluster import MemberStatus
 from agent.model.etcd.members import LogPosition
 from agent.model.etcd.versions import can_bump_revisions, is_newer_minor
@@ -84,7 +64,7 @@ from agent.model.policy import Policy
 STAY_DOWN = timedelta(minutes=2)
 """How long etcd stays stopped after a proof of loss that cannot be repeated."""
 
-NOTHING_TO_RESTORE = AlertOperator.advising(
+NOTHING_TO_RESTORE = actions.AlertOperator.advising(
     Reason.NOTHING_TO_RESTORE,
     repair("look for data directories, for backup files, and with `etcd-asg-agent quarantine list` on every instance"),
     run("etcd-asg-agent recover --from SOURCE", effect="name the newest", only_if="you find any", may_lose_writes=True),
@@ -92,14 +72,14 @@ NOTHING_TO_RESTORE = AlertOperator.advising(
 )
 
 
-def await_log_rescue(s: Situation) -> Decision | None:
+def await_log_rescue(s: Situation) -> actions.Decision | None:
     """Keep etcd stopped while its raft log is saved as a snapshot, for a recovery or for the last voter."""
-    if not isinstance(s.o.work, TaskRunning) or not isinstance(s.o.work.task, RescueLog):
+    if not isinstance(s.o.work, tasks.TaskRunning) or not isinstance(s.o.work.task, tasks.RescueLog):
         return None
     return wait(Blocker.RESCUE, f"the local etcd stays stopped while its data is copied: {describe_progress(s.o.work)}")
 
 
-def recover(s: Situation) -> Decision | None:
+def recover(s: Situation) -> actions.Decision | None:
     """Create the next generation from the best source when the newest generation is proven lost."""
     record = s.o.head
     if not isinstance(record, GenerationRecord) or not s.without_a_cluster or _has_other_generation(s, record):
@@ -110,7 +90,7 @@ def recover(s: Situation) -> Decision | None:
     if isinstance(verdict, NotProven):
         return None
     newest = snapshot_to_restore(s, record)
-    if isinstance(newest, Decision):
+    if isinstance(newest, actions.Decision):
         return newest
     survivor = _survivor_to_rescue(s, record, verdict, newest)
     replaying = replay_first(s, newest, verdict.with_data)
@@ -141,14 +121,14 @@ def proof_needs_fresh_listing(o: Observation, memory: Memory, policy: Policy) ->
         return False
     if current_hold(o, memory) is not None or min_fleet_interval(o, memory, policy):
         return False
-    reported_at = memory.attempts.last_at(FileReport, Outcome.DONE)
+    reported_at = memory.attempts.last_at(actions.FileReport, actions.Outcome.DONE)
     just_reported = reported_at is not None and reported_at >= (memory.polling.as_of or o.now)
     if memory.polling.asked_at.get("fleet") != memory.ec2.fleet_read_at and not just_reported:
         return False
     return isinstance(judge_loss(replace(o, fleet=memory.ec2.fleet), memory, policy), Lost)
 
 
-def stay_down(s: Situation) -> Decision | None:
+def stay_down(s: Situation) -> actions.Decision | None:
     """Keep etcd stopped when the loss was just proven and this round lacks a fact to repeat the proof.
 
     Otherwise an etcd that was stopped for a rescue would be restarted between two steps of the rescue.
@@ -168,7 +148,7 @@ def _has_other_generation(s: Situation, record: GenerationRecord) -> bool:
     return s.identity is not None and s.identity.generation != record.generation and s.holds_data
 
 
-def snapshot_to_restore(s: Situation, record: GenerationRecord) -> Manifest | Decision | None:
+def snapshot_to_restore(s: Situation, record: GenerationRecord) -> Manifest | actions.Decision | None:
     """Return the manifest of the snapshot that a recovery would restore, or None if there is no sound snapshot.
 
     Return a decision instead if the listing or that manifest is not available. An older snapshot is no substitute
@@ -178,7 +158,7 @@ def snapshot_to_restore(s: Situation, record: GenerationRecord) -> Manifest | De
         return wait(Blocker.UNKNOWN_FACT, f"generation lost, and the snapshot listing is {s.o.snapshots}")
     if later := unrecorded(record, s.o.snapshots):
         why = f"the newest record is of generation {record.generation}, but the bucket has {later[-1].name}"
-        return do(AlertOperator.advising(Reason.RECORDS_MISSING, *what_to_do_about(later)), why)
+        return do(actions.AlertOperator.advising(Reason.RECORDS_MISSING, *what_to_do_about(later)), why)
     name = best_snapshot(record, s.o.snapshots)
     if name is None:
         return None
@@ -192,7 +172,7 @@ def snapshot_to_restore(s: Situation, record: GenerationRecord) -> Manifest | De
         return wait(Blocker.UNKNOWN_FACT, f"the newest snapshot is {name}, but the manifest read is of {manifest.name}")
 
     if manifest.why is UnknownReason.MALFORMED:
-        return do(MarkBad(name, manifest.detail), f"the manifest of {name} is invalid: {manifest.detail}")
+        return do(actions.MarkBad(name, manifest.detail), f"the manifest of {name} is invalid: {manifest.detail}")
     archived = archived_snapshot.find(name, s.o.snapshots)
     if archived is not None and archived.manifest_archived:
         return archived_snapshot.await_s3_restore(archived)
@@ -222,7 +202,7 @@ def _rescued_from(survivor: Report) -> Rescued:
     return Rescued(survivor.instance, survivor.member_id, survivor.position)
 
 
-def _rescue(s: Situation, record: GenerationRecord, lost: Lost, survivor: Report) -> Decision:
+def _rescue(s: Situation, record: GenerationRecord, lost: Lost, survivor: Report) -> actions.Decision:
     """Take the next step from the survivor's raft log to a snapshot and a new generation. Other instances wait."""
     rescued = _rescued_from(survivor)
     position = rescued.position
@@ -233,10 +213,10 @@ def _rescue(s: Situation, record: GenerationRecord, lost: Lost, survivor: Report
     manifest = _snapshot_of_log(s, rescued)
     if manifest is not None:
         source = _source(s, record, manifest, f"survivor {s.me.instance}")
-        if isinstance(source, Decision):
+        if isinstance(source, actions.Decision):
             return source
         return _create(s, record, lost, source, manifest, f"the local {log} is rescued")
-    working = blocking_task(s.o.work)
+    working = tasks.blocking_task(s.o.work)
     if working is not None:
         return wait(Blocker.RESCUE, f"the local {log} is the most complete; {describe_progress(working)}")
     if not s.task_is_due:
@@ -247,11 +227,14 @@ def _rescue(s: Situation, record: GenerationRecord, lost: Lost, survivor: Report
             Blocker.RESCUE, f"the local {log} is the most complete, and could not be rescued yet: {s.task_problem}"
         )
     if s.running and _has_applied_all(s.o.local, position) and not _cannot_stream(s.o.work):
-        task = TakeSnapshot(record.generation, Origin.RESCUE, rescued)
-        return do(BeginTask(task), f"the local {log} is the most complete, and etcd has applied all of it")
+        task = tasks.TakeSnapshot(record.generation, Origin.RESCUE, rescued)
+        return do(actions.BeginTask(task), f"the local {log} is the most complete, and etcd has applied all of it")
     if s.running:
-        return do(StopEtcd(StopReason.RESCUE), f"the local {log} is the most complete, and etcd cannot serve all of it")
-    return do(BeginTask(RescueLog(record.generation, rescued)), f"the local {log} is the most complete")
+        return do(
+            actions.StopEtcd(actions.StopReason.RESCUE),
+            f"the local {log} is the most complete, and etcd cannot serve all of it",
+        )
+    return do(actions.BeginTask(tasks.RescueLog(record.generation, rescued)), f"the local {log} is the most complete")
 
 
 def _has_applied_all(local: MemberStatus | Unknown, position: LogPosition) -> bool:
@@ -259,19 +242,19 @@ def _has_applied_all(local: MemberStatus | Unknown, position: LogPosition) -> bo
     return isinstance(local, MemberStatus) and not local.is_learner and local.applied_index >= position.last_index
 
 
-def _cannot_stream(work: TaskState) -> bool:
+def _cannot_stream(work: tasks.TaskState) -> bool:
     """Return whether etcd's snapshot was corrupt, or was refused because no leader checks the password.
 
     Neither says anything about the raft log, and a copy of the data needs no password.
     """
-    if not isinstance(work, TaskEnded) or not isinstance(work.task, TakeSnapshot) or work.trouble is None:
+    if not isinstance(work, tasks.TaskEnded) or not isinstance(work.task, tasks.TakeSnapshot) or work.trouble is None:
         return False
     return work.final or work.trouble.why is UnknownReason.UNAUTHENTICATED
 
 
 def _snapshot_of_log(s: Situation, rescued: Rescued) -> Manifest | None:
     """Return the manifest of a snapshot made from exactly this raft log, by this agent or before its restart."""
-    ended = s.o.work.manifest if isinstance(s.o.work, TaskEnded) and s.o.work.trouble is None else None
+    ended = s.o.work.manifest if isinstance(s.o.work, tasks.TaskEnded) and s.o.work.trouble is None else None
     for manifest in (ended, s.o.manifest):
         if isinstance(manifest, Manifest) and manifest.rescued is not None and _same_log(manifest.rescued, rescued):
             return manifest
@@ -285,7 +268,7 @@ def _same_log(one: Rescued, other: Rescued) -> bool:
 # ---- from a snapshot ------------------------------------------------------------------------------------------------
 
 
-def _restore(s: Situation, record: GenerationRecord, lost: Lost, manifest: Manifest) -> Decision:
+def _restore(s: Situation, record: GenerationRecord, lost: Lost, manifest: Manifest) -> actions.Decision:
     """Recover from this snapshot. Never fall back to an older one because etcd is too old: that would lose writes."""
     if isinstance(s.o.etcd_version, Unknown):
         return wait(Blocker.UNKNOWN_FACT, f"cannot restore {manifest.name} yet: the local etcd version is unknown")
@@ -293,43 +276,45 @@ def _restore(s: Situation, record: GenerationRecord, lost: Lost, manifest: Manif
     if version is not None and is_newer_minor(version, s.o.etcd_version):
         steps = repair(f"install etcd {version} or later"), from_snapshot(only_if="an older snapshot is enough")
         why = f"{manifest.name} is from etcd {version}, but this instance has {s.o.etcd_version}"
-        return do(AlertOperator.advising(Reason.NEWER_SNAPSHOT, *steps), why)
+        return do(actions.AlertOperator.advising(Reason.NEWER_SNAPSHOT, *steps), why)
     if version is None or manifest.sha256 not in s.disk.seeds:
         return fetch_snapshot(s, manifest)
     source = _source(s, record, manifest, "snapshot")
     why = f"the newest snapshot, {manifest.name}, is fetched and verified"
     readable = replace(manifest, etcd_version=version)
-    return source if isinstance(source, Decision) else _create(s, record, lost, source, readable, why)
+    return source if isinstance(source, actions.Decision) else _create(s, record, lost, source, readable, why)
 
 
-def fetch_snapshot(s: Situation, manifest: Manifest) -> Decision:
+def fetch_snapshot(s: Situation, manifest: Manifest) -> actions.Decision:
     """Fetch and verify the snapshot, or mark it as bad if it does not match its manifest."""
-    working = blocking_task(s.o.work)
-    task = FetchSource(manifest)
+    working = tasks.blocking_task(s.o.work)
+    task = tasks.FetchSource(manifest)
     if working is not None:
         return wait(Blocker.RESTORE, f"fetching {manifest.name}: {describe_progress(working)}")
     refused = s.refused(task)
     if refused is not None:
-        return do(MarkBad(manifest.name, refused), f"{manifest.name} cannot be used: {refused}")
+        return do(actions.MarkBad(manifest.name, refused), f"{manifest.name} cannot be used: {refused}")
     archived = None if isinstance(s.o.snapshots, Unknown) else archived_snapshot.find(manifest.name, s.o.snapshots)
     if archived is not None:
         return archived_snapshot.await_s3_restore(archived)
     if not s.task_is_due:
         return alert_if_stuck(s) or wait(Blocker.RESTORE, f"{manifest.name} could not be fetched yet: {s.task_problem}")
-    return do(BeginTask(task), f"{manifest.name} is the snapshot to restore: fetch and verify it")
+    return do(actions.BeginTask(task), f"{manifest.name} is the snapshot to restore: fetch and verify it")
 
 
 # ---- the next generation --------------------------------------------------------------------------------------------
 
 
-def _source(s: Situation, record: GenerationRecord, manifest: Manifest, origin: str) -> SourceSnapshot | Decision:
+def _source(
+    s: Situation, record: GenerationRecord, manifest: Manifest, origin: str
+) -> SourceSnapshot | actions.Decision:
     """Return the next generation's source snapshot. It fixes the revision bump, which all members must share."""
     bump, can_bump = s.policy.bump_revision, s.o.can_bump_revisions
     if bump and isinstance(can_bump, Unknown):
         because = f"whether the restore tool can bump revisions is {can_bump}"
         if can_bump.why in (UnknownReason.NOT_ASKED, UnknownReason.TIMEOUT):
             return wait(Blocker.UNKNOWN_FACT, because)
-        return do(AlertOperator("install etcdutl (etcdctl for 3.4) beside etcd", Reason.RESTORE_TOOL), because)
+        return do(actions.AlertOperator("install etcdutl (etcdctl for 3.4) beside etcd", Reason.RESTORE_TOOL), because)
     if bump and _awaits_earlier_records(s.o, record):
         return wait(Blocker.UNKNOWN_FACT, f"the revisions of earlier generations are {s.o.earlier_records}")
     key, revision = manifest.name.manifest_key, manifest.name.revision
@@ -356,7 +341,7 @@ def _create(
     source: SourceSnapshot | None,
     manifest: Manifest | None,
     why: str,
-) -> Decision:
+) -> actions.Decision:
     """Write the next record. An instance whose etcd is older than the source's is left out."""
     assert not isinstance(s.o.fleet, Unknown)
     assert not isinstance(s.o.reports, Unknown)
@@ -366,7 +351,7 @@ def _create(
     if members is None:
         return wait(Blocker.ADDRESS, "two initial members of the next generation report the same peer URL")
     if not members and hook_is_due(s):
-        return do(CompleteHook(pending_hook(s)), f"{why}: the next generation does not need this disk")
+        return do(actions.CompleteHook(pending_hook(s)), f"{why}: the next generation does not need this disk")
     if not members and present:
         return wait(Blocker.REPORTS, f"no instance can start the next generation{why_left_out(present, record)}")
     if not members:
@@ -379,4 +364,4 @@ def _create(
     because += "".join(f"; PASSED OVER {each}" for each in cause.evidence.get(PASSED_OVER, ()))
     if source is not None and s.policy.bump_revision and not source.bump_revision:
         because += f"; an etcd is older than 3.5.10, so {NOT_RAISED}"
-    return do(CreateGeneration(new_record(s, number, members, cause, source)), because)
+    return do(actions.CreateGeneration(new_record(s, number, members, cause, source)), because)

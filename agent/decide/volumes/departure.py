@@ -24,20 +24,7 @@ from __future__ import annotations
 
 from datetime import timedelta
 
-from agent.decide.lifecycle.termination import (
-    AWAIT_CONFIRMATION,
-    FLEET_READ_TIME,
-    can_promote,
-    complete_terminating_hook,
-    count_voters_ahead,
-    has_time_for_replacement,
-    is_unconfirmed,
-    scales_to_zero,
-    snapshot_while_waiting,
-    standby_in_sync,
-    transfer_leadership,
-    voters_to_keep,
-)
+from agent.decide.lifecycle import termination
 from agent.decide.membership.removal import count_working
 from agent.decide.shared.data_origin import is_from_elsewhere
 from agent.decide.shared.volume_ledger import retire_own_volume
@@ -61,14 +48,14 @@ def hand_over_volume(s: Situation) -> Decision | None:
     was_stopped = last is not None and last.action == StopEtcd(StopReason.MOVE)
     if not _keeps_its_data(s) or not (was_stopped or is_from_elsewhere(s) or _why_no_quorum_needs_it(s)):
         return None  # after a crash etcd restarts and stops in its turn; an only voter saves its log
-    if not s.imds_reports_termination or is_unconfirmed(s):
+    if not s.imds_reports_termination or termination.is_unconfirmed(s):
         return wait(Blocker.UNKNOWN_FACT, f"the handover of {s.disk.volume} waits: the termination is not confirmed")
     asked_at = s.memory.attempts.last_at(HandOverVolume)
     if asked_at is None:
         return do(HandOverVolume(), f"this instance is terminating, and {s.disk.volume} moves on with its member")
     if s.o.now - asked_at < HANDOVER_TIMEOUT and s.memory.attempts.last(HandOverVolume, Outcome.DONE):
         return wait(Blocker.TERMINATING, f"etcd-volume-handover.service is about to detach {s.disk.volume}")
-    return complete_terminating_hook(s, f"{s.disk.volume} was not detached, and outlives this instance")
+    return termination.complete_terminating_hook(s, f"{s.disk.volume} was not detached, and outlives this instance")
 
 
 def stop_for_move(s: Situation) -> Decision | None:
@@ -88,16 +75,18 @@ def stop_for_move(s: Situation) -> Decision | None:
         return None
     others = [each for each in membership.voters if each != entry]
     if s.o.local_is_leader:
-        return snapshot_while_waiting(s, transfer_leadership(s, others))
+        return termination.snapshot_while_waiting(s, termination.transfer_leadership(s, others))
     reason = _reason_to_wait(s, entry, others)
     if reason is not None:
-        return snapshot_while_waiting(s, wait(Blocker.TERMINATING, f"this member moves with its volume, {reason}"))
+        return termination.snapshot_while_waiting(
+            s, wait(Blocker.TERMINATING, f"this member moves with its volume, {reason}")
+        )
     return _stop(s, "the other voters have a quorum while this member moves")
 
 
 def _stop_at_zero(s: Situation, membership: Membership, because: str) -> Decision | None:
     """A voter without a kept volume needs a quorum until it has left, so then all voters leave in turn."""
-    if isinstance(s.o.volumes, Unknown) and has_time_for_replacement(s):
+    if isinstance(s.o.volumes, Unknown) and termination.has_time_for_replacement(s):
         return wait(Blocker.UNKNOWN_FACT, f"{because}, and the ledger of kept volumes is {s.o.volumes}")
     is_mixed = not isinstance(s.o.volumes, Unknown) and any(s.volume_of(each) is None for each in membership.voters)
     return None if is_mixed else _stop(s, because)
@@ -110,7 +99,7 @@ def _keeps_its_data(s: Situation) -> bool:
 
 def _why_no_quorum_needs_it(s: Situation) -> str | None:
     since = s.memory.recovery.leaderless_since
-    if s.group_terminates and scales_to_zero(s):
+    if s.group_terminates and termination.scales_to_zero(s):
         return "the fleet scales to zero"
     if since is not None and s.o.now - since >= s.policy.leaderless_grace:
         return "there is no leader, and a recovery needs this volume on an instance that stays"
@@ -119,8 +108,8 @@ def _why_no_quorum_needs_it(s: Situation) -> str | None:
 
 def _is_better_replaced(s: Situation, membership: Membership) -> bool:
     voters = len(membership.voters)
-    wanted = voters_to_keep(s, membership)
-    has_successor = standby_in_sync(s, membership) is not None and can_promote(s)
+    wanted = termination.voters_to_keep(s, membership)
+    has_successor = termination.standby_in_sync(s, membership) is not None and termination.can_promote(s)
     return voters < SMALLEST_TO_MOVE or 0 < wanted < voters or has_successor or s.time_left is not None
 
 
@@ -128,20 +117,20 @@ def _reason_to_wait(s: Situation, entry: Member, others: list[Member]) -> str | 
     """Return why this voter may not stop yet, or None if it may."""
     if count_working(others, s.o.answers) < quorum_of(len(others) + 1):
         return "once the other voters have a quorum while it is down"
-    if not has_time_for_replacement(s):
+    if not termination.has_time_for_replacement(s):
         return None
     away = next((each for each in others if not s.o.answers.works(each.id)), None)
     if away is not None:
         return f"once {away} is back"
-    if count_voters_ahead(s, entry, others):
+    if termination.count_voters_ahead(s, entry, others):
         return "after the other terminating voters"
     since = s.memory.lifecycle.terminating_since or s.o.now
-    if isinstance(s.o.fleet, Unknown) or s.o.now - since < FLEET_READ_TIME:
+    if isinstance(s.o.fleet, Unknown) or s.o.now - since < termination.FLEET_READ_TIME:
         return "once it is known which other instances are terminating"
     return None
 
 
 def _stop(s: Situation, because: str) -> Decision:
-    if is_unconfirmed(s):
-        return AWAIT_CONFIRMATION
+    if termination.is_unconfirmed(s):
+        return termination.AWAIT_CONFIRMATION
     return do(StopEtcd(StopReason.MOVE), f"this instance is terminating: {because}")

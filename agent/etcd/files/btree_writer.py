@@ -9,18 +9,6 @@ from math import ceil
 from typing import IO
 
 from agent.etcd.files import btree
-from agent.etcd.files.btree import (
-    BRANCH,
-    BUCKET,
-    FEWEST_ELEMENTS,
-    FILL,
-    IS_BRANCH,
-    IS_BUCKET,
-    IS_LEAF,
-    LEAF,
-    META,
-    PAGE,
-)
 
 IS_META, IS_FREELIST = 0x04, 0x10
 FREELIST = btree.META_PAGES
@@ -33,8 +21,8 @@ def write_database(file: IO[bytes], buckets: Mapping[bytes, Iterable[Pair]], pag
     """Write the buckets to an empty file. The keys of each must ascend. Raise OSError."""
     pages = _Pages(file, page_size, FREELIST + 1)
     file.seek(pages.count * page_size)
-    roots = [(name, BUCKET.pack(pages.tree(buckets[name], 0), 0)) for name in sorted(buckets)]
-    root = pages.tree(roots, IS_BUCKET)
+    roots = [(name, btree.BUCKET.pack(pages.tree(buckets[name], 0), 0)) for name in sorted(buckets)]
+    root = pages.tree(roots, btree.IS_BUCKET)
     file.seek(0)
     file.write(first_pages(page_size, root, pages.count))
 
@@ -44,9 +32,11 @@ def first_pages(page_size: int, root: int, count: int) -> bytes:
 
     def meta(number: int) -> bytes:
         fields = (btree.MAGIC, btree.VERSION, page_size, 0, root, 0, FREELIST, count, number)
-        return PAGE.pack(number, IS_META, 0, 0) + META.pack(*fields, btree.fnv(META.pack(*fields, 0)[:-8]))
+        return btree.PAGE.pack(number, IS_META, 0, 0) + btree.META.pack(
+            *fields, btree.fnv(btree.META.pack(*fields, 0)[:-8])
+        )
 
-    pages = (*map(meta, range(btree.META_PAGES)), PAGE.pack(FREELIST, IS_FREELIST, 0, 0))
+    pages = (*map(meta, range(btree.META_PAGES)), btree.PAGE.pack(FREELIST, IS_FREELIST, 0, 0))
     return b"".join(each.ljust(page_size, b"\0") for each in pages)
 
 
@@ -69,32 +59,34 @@ class _Pages:
         """Yield the elements of each page. A single one joins the page before: bbolt panics at an only child."""
         full: list[Pair] = []
         group: list[Pair] = []
-        used = PAGE.size
+        used = btree.PAGE.size
         for pair in pairs:
-            size = LEAF.size + len(pair[0]) + len(pair[1])
-            if len(group) >= FEWEST_ELEMENTS and used + size > FILL * self.size:
+            size = btree.LEAF.size + len(pair[0]) + len(pair[1])
+            if len(group) >= btree.FEWEST_ELEMENTS and used + size > btree.FILL * self.size:
                 yield from filter(None, [full])
-                full, group, used = group, [], PAGE.size
+                full, group, used = group, [], btree.PAGE.size
             group.append(pair)
             used += size
-        yield from filter(None, (full, group)) if len(group) >= FEWEST_ELEMENTS else [full + group]
+        yield from filter(None, (full, group)) if len(group) >= btree.FEWEST_ELEMENTS else [full + group]
 
     def _leaf(self, pairs: list[Pair], flags: int) -> Pair:
-        headers, offset = [], len(pairs) * LEAF.size  # from a header to its key
+        headers, offset = [], len(pairs) * btree.LEAF.size  # from a header to its key
         for key, value in pairs:
-            headers.append(LEAF.pack(flags, offset, len(key), len(value)))
-            offset += len(key) + len(value) - LEAF.size
-        return self._append(IS_LEAF, pairs, b"".join(chain(headers, *pairs)))
+            headers.append(btree.LEAF.pack(flags, offset, len(key), len(value)))
+            offset += len(key) + len(value) - btree.LEAF.size
+        return self._append(btree.IS_LEAF, pairs, b"".join(chain(headers, *pairs)))
 
     def _branch(self, children: list[Pair]) -> Pair:
-        headers, offset = [], len(children) * BRANCH.size
+        headers, offset = [], len(children) * btree.BRANCH.size
         for key, number in children:
-            headers.append(BRANCH.pack(offset, len(key), int.from_bytes(number)))
-            offset += len(key) - BRANCH.size
-        return self._append(IS_BRANCH, children, b"".join((*headers, *(key for key, _ in children))))
+            headers.append(btree.BRANCH.pack(offset, len(key), int.from_bytes(number)))
+            offset += len(key) - btree.BRANCH.size
+        return self._append(btree.IS_BRANCH, children, b"".join((*headers, *(key for key, _ in children))))
 
     def _append(self, kind: int, elements: list[Pair], content: bytes) -> Pair:
-        number, span = self.count, ceil((PAGE.size + len(content)) / self.size)
-        self.file.write((PAGE.pack(number, kind, len(elements), span - 1) + content).ljust(span * self.size, b"\0"))
+        number, span = self.count, ceil((btree.PAGE.size + len(content)) / self.size)
+        self.file.write(
+            (btree.PAGE.pack(number, kind, len(elements), span - 1) + content).ljust(span * self.size, b"\0")
+        )
         self.count += span
         return elements[0][0] if elements else b"", number.to_bytes(8)

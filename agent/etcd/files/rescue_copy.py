@@ -11,17 +11,8 @@ from pathlib import Path
 
 import google_crc32c
 
+from agent.etcd.files import records
 from agent.etcd.files.inspection import SegmentCache, read_files
-from agent.etcd.files.records import (
-    ENTRY,
-    METADATA,
-    STATE,
-    HardState,
-    encode_record,
-    promotion_entry,
-    records,
-    without_v2_request,
-)
 from agent.etcd.files.wal import End, Log, rescuable_end, segment_paths, segments_before
 from agent.etcd.protobuf_fields import encode_ints
 from agent.model.etcd.versions import is_newer_minor
@@ -56,11 +47,11 @@ def mark_committed(copy: Path) -> Log:
     cache = SegmentCache()
     log, _ = read_files(copy, cache)
     if log.member_id in log.membership_at(rescuable_end(log)).learners:
-        _append(log.end, ENTRY, promotion_entry(rescuable_end(log) + 1, log.last_term, log.member_id))
+        _append(log.end, records.ENTRY, records.promotion_entry(rescuable_end(log) + 1, log.last_term, log.member_id))
         log, _ = read_files(copy, cache)
-    state = HardState(max(log.state.term, log.last_term), _vote(log), max(log.state.commit, rescuable_end(log)))
+    state = records.HardState(max(log.state.term, log.last_term), _vote(log), max(log.state.commit, rescuable_end(log)))
     if state != log.state or log.torn:
-        _append(log.end, STATE, encode_ints(state.term, state.vote, state.commit))
+        _append(log.end, records.STATE, encode_ints(state.term, state.vote, state.commit))
     return log
 
 
@@ -71,7 +62,7 @@ def _vote(log: Log) -> int:
 
 def _append(end: End, kind: int, data: bytes) -> None:
     """Append one record, and zero the remains of a torn write after it, as etcd does (fileutil.ZeroToEnd)."""
-    written = encode_record(kind, data, end.crc)
+    written = records.encode_record(kind, data, end.crc)
     with end.path.open("r+b") as file:
         size = max(os.fstat(file.fileno()).st_size, end.offset + len(written))
         file.truncate(end.offset)
@@ -87,14 +78,14 @@ def _rewrite(copy: Path, metadata: bytes, *, drop_v2: bool) -> None:
     """Write every record of a verified log again: each checksum depends on all records before it."""
     crc = 0
     for path in segment_paths(copy):
-        found = records(path.read_bytes())
+        found = records.records(path.read_bytes())
         with path.open("wb") as file:
             for kind, old in found:
-                if kind == METADATA:
+                if kind == records.METADATA:
                     new = metadata
-                elif kind == ENTRY and drop_v2:
-                    new = without_v2_request(old)
+                elif kind == records.ENTRY and drop_v2:
+                    new = records.without_v2_request(old)
                 else:
                     new = old
-                file.write(encode_record(kind, new, crc))
+                file.write(records.encode_record(kind, new, crc))
                 crc = google_crc32c.extend(crc, new)

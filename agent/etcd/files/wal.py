@@ -33,17 +33,9 @@ from pathlib import Path
 
 import google_crc32c
 
+from agent.etcd.files import records
 from agent.etcd.files.bolt import Contents, member_from
 from agent.etcd.files.damage import Damage
-from agent.etcd.files.records import (
-    Change,
-    ChangeKind,
-    HardState,
-    Mark,
-    Run,
-    Segment,
-    parse_segment,
-)
 from agent.etcd.protobuf_fields import bytes_fields, fields, int_fields, varint
 from agent.model.etcd.members import MemberEntry
 from agent.model.faults import Unavailable
@@ -83,12 +75,12 @@ class Log:
 
     cluster_id: ClusterId
     member_id: MemberId
-    start: Mark  # the snapshot at which the log starts
+    start: records.Mark  # the snapshot at which the log starts
     start_membership: Membership  # as of that snapshot, or as of `applied`
-    ends: tuple[Mark, ...]  # the last entry of each run of one term, from the start to the log's end
-    state: HardState
-    changes: tuple[Change, ...]  # after the start, committed or not
-    earlier: tuple[Change, ...]  # before the start, if still in a segment; the snapshot has their outcome
+    ends: tuple[records.Mark, ...]  # the last entry of each run of one term, from the start to the log's end
+    state: records.HardState
+    changes: tuple[records.Change, ...]  # after the start, committed or not
+    earlier: tuple[records.Change, ...]  # before the start, if still in a segment; the snapshot has their outcome
     end: End
     torn: bool
     v2_requests: tuple[int, ...] = ()  # the indices of v2 requests after the start, committed or not
@@ -114,7 +106,7 @@ class Log:
         membership = Membership(frozenset(listed) - learners, learners, listed, database.removed)
         return replace(self, start_membership=membership, applied=database.consistent_index)
 
-    def valid_changes(self, in_database: Iterable[MemberId] = ()) -> Iterator[Change]:
+    def valid_changes(self, in_database: Iterable[MemberId] = ()) -> Iterator[records.Change]:
         """Yield the changes that etcd accepts once they are committed. `in_database`: the database's members."""
         admitted = {self.member_id, *in_database, *(each.member for each in self.changes if each.promotes)}
         now = self.start_membership
@@ -129,7 +121,7 @@ class Log:
         return reduce(_apply_change, made, self.start_membership)
 
 
-SegmentLoader = Callable[[Path, Callable[[], Segment]], Segment]
+SegmentLoader = Callable[[Path, Callable[[], records.Segment]], records.Segment]
 """A cache of sealed segments. It returns the cached segment, or calls the given function to parse it."""
 
 
@@ -142,9 +134,11 @@ def read(data_dir: Path, keep: SegmentLoader = lambda _, make: make(), *, snap_f
     segments = [_segment(path, path is paths[-1], keep) for path in paths]
     _check_crc_chain(paths, segments)
     member_id, cluster_id = _identity([each for segment in segments for each in segment.metadata])
-    state = next((segment.state for segment in reversed(segments) if segment.state is not None), HardState())
+    state = next((segment.state for segment in reversed(segments) if segment.state is not None), records.HardState())
     marks = _committed_snapshots(segments, state)
-    start, membership = _newest_with_file(data_dir, marks) if snap_files else (next(iter(marks), Mark()), Membership())
+    start, membership = (
+        _newest_with_file(data_dir, marks) if snap_files else (next(iter(marks), records.Mark()), Membership())
+    )
     if start.index == 0 and begins_at(paths[0]) > 0:
         raise Damage(f"log: it begins at entry {begins_at(paths[0])}, and no snapshot reaches up to there")
     if begins_at(paths[0]) > start.index:
@@ -186,7 +180,7 @@ def segment_paths(data_dir: Path) -> list[Path]:
     return paths
 
 
-def segments_before(data_dir: Path, start: Mark) -> list[Path]:
+def segments_before(data_dir: Path, start: records.Mark) -> list[Path]:
     """Return the segments that etcd does not replay when it starts from this snapshot (wal.selectWALFiles)."""
     pairs = itertools.pairwise(segment_paths(data_dir))
     return [path for path, following in pairs if begins_at(following) <= start.index]
@@ -197,17 +191,17 @@ def begins_at(path: Path) -> int:
     return int(path.name[17:33], 16)
 
 
-def _segment(path: Path, last: bool, keep: SegmentLoader) -> Segment:
+def _segment(path: Path, last: bool, keep: SegmentLoader) -> records.Segment:
     bounded_reads.checked(path, RAFT_FILE)  # raises OSError, not Damage: etcd may still run on an oversized file
     if last:
         return _last_segment(path)
-    return keep(path, lambda: parse_segment(path.read_bytes(), path.name, last=False))
+    return keep(path, lambda: records.parse_segment(path.read_bytes(), path.name, last=False))
 
 
-def _last_segment(path: Path) -> Segment:
+def _last_segment(path: Path) -> records.Segment:
     """Parse the last segment up to its preallocated zeros. Read all of it if that ends within a record."""
-    segment = parse_segment(b"".join(_until_zeros(path)), path.name, last=True)
-    return parse_segment(path.read_bytes(), path.name, last=True) if segment.torn else segment
+    segment = records.parse_segment(b"".join(_until_zeros(path)), path.name, last=True)
+    return records.parse_segment(path.read_bytes(), path.name, last=True) if segment.torn else segment
 
 
 def _until_zeros(path: Path) -> Iterator[bytes]:
@@ -216,7 +210,7 @@ def _until_zeros(path: Path) -> Iterator[bytes]:
             yield chunk
 
 
-def _check_crc_chain(paths: Sequence[Path], segments: Sequence[Segment]) -> None:
+def _check_crc_chain(paths: Sequence[Path], segments: Sequence[records.Segment]) -> None:
     for path, before, segment in zip(paths[1:], segments, segments[1:], strict=False):
         if before.crc != segment.begins_with and before.crc != 0:
             raise Damage(f"log: {path.name} does not continue the segment before it")
@@ -233,26 +227,26 @@ def _identity(metadata: list[bytes]) -> tuple[MemberId, ClusterId]:
     return MemberId(values.get(1, 0)), ClusterId(values.get(2, 0))
 
 
-def _committed_snapshots(segments: Sequence[Segment], state: HardState) -> list[Mark]:
+def _committed_snapshots(segments: Sequence[records.Segment], state: records.HardState) -> list[records.Mark]:
     """Return the disk snapshots that the log knows to be committed, newest first (wal.ValidSnapshotEntries)."""
     marks = {mark for segment in segments for mark in segment.snapshots if 0 < mark.index <= state.commit}
     return sorted(marks, key=lambda mark: (mark.term, mark.index), reverse=True)
 
 
-def _newest_with_file(data_dir: Path, marks: Sequence[Mark]) -> tuple[Mark, Membership]:
+def _newest_with_file(data_dir: Path, marks: Sequence[records.Mark]) -> tuple[records.Mark, Membership]:
     """Return the snapshot that etcd up to 3.6 starts from: the newest intact one (snap.LoadNewestAvailable)."""
     for mark in marks:
         membership = snapshot_membership(snap_path(data_dir, mark), mark)
         if membership is not None:
             return mark, membership
-    return Mark(), Membership()
+    return records.Mark(), Membership()
 
 
-def snap_path(data_dir: Path, mark: Mark) -> Path:
+def snap_path(data_dir: Path, mark: records.Mark) -> Path:
     return data_dir / "member" / "snap" / SNAP_NAME.format(term=mark.term, index=mark.index)
 
 
-def snapshot_membership(path: Path, mark: Mark) -> Membership | None:
+def snapshot_membership(path: Path, mark: records.Mark) -> Membership | None:
     """Return the membership in a .snap file, or None if the file is missing or corrupt.
 
     snappb.Snapshot {crc, data} wraps raftpb.Snapshot {data, metadata {conf_state {voters, learners}, index, term}}.
@@ -308,10 +302,12 @@ def _ids(value: int | bytes) -> Iterator[MemberId]:
         yield MemberId(number)
 
 
-def _replay(start: Mark, runs: Sequence[Run]) -> tuple[tuple[Mark, ...], tuple[Change, ...], tuple[int, ...]]:
+def _replay(
+    start: records.Mark, runs: Sequence[records.Run]
+) -> tuple[tuple[records.Mark, ...], tuple[records.Change, ...], tuple[int, ...]]:
     """Replay the runs, later ones replacing earlier ones. Return the term ends, changes and v2 requests that remain."""
     ends = [start]
-    changes = list[Change]()
+    changes = list[records.Change]()
     v2_requests = list[int]()
     for run in runs:
         if run.last <= start.index:
@@ -323,18 +319,18 @@ def _replay(start: Mark, runs: Sequence[Run]) -> tuple[tuple[Mark, ...], tuple[C
         changes += [each for each in run.changes if each.index > start.index]
         v2_requests = [each for each in v2_requests if each < first]
         v2_requests += [each for each in run.v2_requests if each > start.index]
-        ends = [*_truncate_before(first, ends), Mark(run.term, run.last)]
+        ends = [*_truncate_before(first, ends), records.Mark(run.term, run.last)]
     return tuple(ends), tuple(changes), tuple(v2_requests)
 
 
-def _truncate_before(first: int, ends: Sequence[Mark]) -> list[Mark]:
+def _truncate_before(first: int, ends: Sequence[records.Mark]) -> list[records.Mark]:
     kept = [each for each in ends if each.index < first]
     if len(kept) < len(ends) and kept[-1].index < first - 1:
-        kept.append(Mark(ends[len(kept)].term, first - 1))
+        kept.append(records.Mark(ends[len(kept)].term, first - 1))
     return kept
 
 
-def _is_valid(change: Change, membership: Membership, admitted: Container[MemberId]) -> bool:
+def _is_valid(change: records.Change, membership: Membership, admitted: Container[MemberId]) -> bool:
     """Validate a change like etcd's ValidateConfigurationChange (membership: cluster.go), the same in 3.4 to 3.7.
 
     `admitted` holds the IDs that provably became members, whatever the limit on learners.
@@ -342,7 +338,7 @@ def _is_valid(change: Change, membership: Membership, admitted: Container[Member
     if change.member in membership.removed:
         return False  # etcd never accepts a removed ID again
     existing = membership.listed.get(change.member)
-    if change.kind is ChangeKind.REMOVE:
+    if change.kind is records.ChangeKind.REMOVE:
         return existing is not None
     if change.promotes:
         return existing is not None and existing.is_learner
@@ -350,29 +346,29 @@ def _is_valid(change: Change, membership: Membership, admitted: Container[Member
     urls_in_use = {url for each in others for url in each.peer_urls}
     if not urls_in_use.isdisjoint(change.entry.peer_urls):
         return False
-    if change.kind is ChangeKind.UPDATE:
+    if change.kind is records.ChangeKind.UPDATE:
         return existing is not None
     if existing is not None:
         return False  # an addition needs a new ID
-    if change.kind is ChangeKind.ADD_LEARNER and any(each.is_learner for each in others):
+    if change.kind is records.ChangeKind.ADD_LEARNER and any(each.is_learner for each in others):
         return change.member in admitted  # the log does not record --max-learners
     return True
 
 
-def _apply_change(now: Membership, change: Change) -> Membership:
+def _apply_change(now: Membership, change: records.Change) -> Membership:
     """Apply a change. An update does not affect raft; no file shows if etcd before 3.5.31 lost the learner flag."""
     member, entry, one = change.member, change.entry, {change.member}
-    if change.kind is ChangeKind.REMOVE:
+    if change.kind is records.ChangeKind.REMOVE:
         rest = {each: known for each, known in now.listed.items() if each != member}
         return Membership(now.voters - one, now.learners - one, rest, now.removed | one)
     if change.promotes:
         entry = replace(now.listed[member], is_learner=False)
-    elif change.kind is ChangeKind.UPDATE:
+    elif change.kind is records.ChangeKind.UPDATE:
         entry = replace(now.listed[member], peer_urls=entry.peer_urls)
     now = replace(now, listed={**now.listed, member: entry})
-    if change.kind is ChangeKind.ADD:
+    if change.kind is records.ChangeKind.ADD:
         return replace(now, voters=now.voters | one, learners=now.learners - one)
-    return replace(now, learners=now.learners | one) if change.kind is ChangeKind.ADD_LEARNER else now
+    return replace(now, learners=now.learners | one) if change.kind is records.ChangeKind.ADD_LEARNER else now
 
 
 def rescuable_end(log: Log) -> int:
@@ -380,6 +376,6 @@ def rescuable_end(log: Log) -> int:
     before_removals = (
         each.index - 1
         for each in log.changes
-        if each.kind is ChangeKind.REMOVE and each.member == log.member_id and each.index > log.state.commit
+        if each.kind is records.ChangeKind.REMOVE and each.member == log.member_id and each.index > log.state.commit
     )
     return min(before_removals, default=log.last_index)

@@ -8,16 +8,7 @@ from datetime import datetime
 
 from agent.model.bucket.generation import GenerationRecord
 from agent.model.copying import replace
-from agent.model.decision.actions import (
-    CreateAuthority,
-    DeregisterTarget,
-    FileReport,
-    HeartbeatHook,
-    IssueCertificates,
-    Outcome,
-    PublishRecords,
-    RegisterTarget,
-)
+from agent.model.decision import actions
 from agent.model.known import NOT_ASKED
 from agent.model.memory.attempts import Attempt
 from agent.model.memory.routing import RoutingMemory
@@ -41,15 +32,15 @@ class PollingMemory:
     def after_attempt(self, attempt: Attempt, head: GenerationRecord | None, routing: RoutingMemory) -> PollingMemory:
         """Make the facts due that the action may have changed."""
         match attempt.action:
-            case PublishRecords():
+            case actions.PublishRecords():
                 return self.with_due("dns") if routing.is_outdated_by(attempt) else self
-            case RegisterTarget() | DeregisterTarget():
+            case actions.RegisterTarget() | actions.DeregisterTarget():
                 return self.with_due("targets")  # another target group may need a change
-            case HeartbeatHook():
+            case actions.HeartbeatHook():
                 return self._with_unused_fleet_due(head)
-            case FileReport() if attempt.outcome is not Outcome.REFUSED:
+            case actions.FileReport() if attempt.outcome is not actions.Outcome.REFUSED:
                 return self._with_unused_fleet_due(head).with_all_due()
-            case CreateAuthority() | IssueCertificates():
+            case actions.CreateAuthority() | actions.IssueCertificates():
                 return self.with_all_due()
             case _:
                 return self.with_all_due() if attempt.may_have_changed_member else self

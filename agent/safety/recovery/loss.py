@@ -3,15 +3,7 @@
 from __future__ import annotations
 
 from agent.model.aws.fleet import Fleet, InstanceState
-from agent.model.bucket.generation import (
-    Exclusion,
-    FiledReport,
-    GenerationRecord,
-    InitialSlot,
-    LeaderView,
-    Report,
-    ReportedData,
-)
+from agent.model.bucket import generation
 from agent.model.ids import InstanceId
 from agent.model.known import Unknown
 from agent.model.memory import Memory
@@ -49,12 +41,12 @@ def check_loss(o: Observation, memory: Memory) -> tuple[str, ...]:
     entries = [each for members in lists for each in members]
     accounted = with_data | absent_unmanaged_members(entries, excluded, o, memory)
     named = {each.name for each in entries if each.id not in accounted and each.name}
-    may_start = [each.instance for each in reports.values() if each.seat is InitialSlot.OPEN]
+    may_start = [each.instance for each in reports.values() if each.seat is generation.InitialSlot.OPEN]
     is_elsewhere = exists(o.location, lambda location: o.me.location not in (None, location))
     return failing(
         the_cluster_is_in_this_account_and_region=not is_elsewhere.proven,
         every_live_instance_has_reported=all(each in reports or each in excluded for each in alive),
-        no_member_sees_a_leader=all(each.sight is LeaderView.LONG_LEADERLESS for each in reports.values()),
+        no_member_sees_a_leader=all(each.sight is generation.LeaderView.LONG_LEADERLESS for each in reports.values()),
         every_member_is_accounted_for=all(name in gone or name in reports for name in named),
         the_listing_is_complete=missing_from_listing(o.fleet, o, memory) <= gone | set(reports),
         every_kept_volume_is_reported=_has_every_volume(o, {*excluded, *(each.volume for each in reports.values())}),
@@ -65,13 +57,13 @@ def check_loss(o: Observation, memory: Memory) -> tuple[str, ...]:
 
 
 def _has_every_volume(o: Observation, accounted: set[str | None]) -> bool:
-    if isinstance(o.volumes, Unknown) or not isinstance(o.head, GenerationRecord):
+    if isinstance(o.volumes, Unknown) or not isinstance(o.head, generation.GenerationRecord):
         return False
     in_use = [each for each in o.volumes if not each.retired and each.generation == o.head.generation]
     return all(each.volume in accounted for each in in_use)
 
 
-def current_reports(o: Observation) -> list[Report]:
+def current_reports(o: Observation) -> list[generation.Report]:
     """Return the recent reports of instances that are neither terminated nor excluded."""
     if not isinstance(o.fleet, Fleet) or isinstance(o.reports, Unknown) or isinstance(o.exclusions, Unknown):
         return []  # `check_loss` rejects this
@@ -81,16 +73,22 @@ def current_reports(o: Observation) -> list[Report]:
     return [each for each in recent if each.instance not in ended]
 
 
-def reports_with_data(o: Observation) -> list[Report]:
-    return [each for each in current_reports(o) if each.data is not ReportedData.NONE]
+def reports_with_data(o: Observation) -> list[generation.Report]:
+    return [each for each in current_reports(o) if each.data is not generation.ReportedData.NONE]
 
 
-def _excluded(exclusions: tuple[Exclusion, ...], filed: tuple[FiledReport, ...], o: Observation) -> set[InstanceId]:
+def _excluded(
+    exclusions: tuple[generation.Exclusion, ...], filed: tuple[generation.FiledReport, ...], o: Observation
+) -> set[InstanceId]:
     """Return the excluded instances. An exclusion ends if a raft log has grown since, or the disks were rolled back."""
     if isinstance(o.snapshots, Unknown):
         return set()
     for mark in o.snapshots:
-        if mark.undone and isinstance(o.head, GenerationRecord) and mark.name.generation == o.head.generation:
+        if (
+            mark.undone
+            and isinstance(o.head, generation.GenerationRecord)
+            and mark.name.generation == o.head.generation
+        ):
             filed = tuple(each for each in filed if each.age_seconds <= mark.age_seconds)
             exclusions = tuple(each for each in exclusions if (o.wall - each.at).total_seconds() <= mark.age_seconds)
     positions = [each.report.position for each in filed if each.report.position is not None]

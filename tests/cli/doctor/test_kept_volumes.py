@@ -12,14 +12,6 @@ import pytest
 
 from agent.cli.doctor import kept_volumes
 from agent.cli.doctor.finding import Level
-from agent.cli.doctor.kept_volumes import (
-    ATTACH_UNITS,
-    HANDOVER_UNITS,
-    check_mount,
-    check_own,
-    check_places,
-    check_units,
-)
 from agent.cli.doctor.known import known
 from agent.cli.doctor.units import SearchPaths, Unit
 from agent.cli.volumes.inventory import Item, Use
@@ -36,7 +28,7 @@ OWNER, NAMED, OTHER = Owner("prod", "acme/etcd"), VolumeId("vol-0000000a"), Volu
 HERE = Attachment(ME.instance, "/dev/sdf")
 CREATED_AT = datetime(2026, 11, 25, tzinfo=UTC)
 VOLUME = EbsVolume(NAMED, "zone-a", VolumeState.IN_USE, VolumeSize("gp3", 20), CREATED_AT, OWNER.tags, (HERE,))
-UNITS = {name: Unit(Path(name), "[Unit]") for name in (*ATTACH_UNITS, *HANDOVER_UNITS)}
+UNITS = {name: Unit(Path(name), "[Unit]") for name in (*kept_volumes.ATTACH_UNITS, *kept_volumes.HANDOVER_UNITS)}
 
 
 @pytest.mark.parametrize(
@@ -50,7 +42,7 @@ UNITS = {name: Unit(Path(name), "[Unit]") for name in (*ATTACH_UNITS, *HANDOVER_
     ],
 )
 def test_units(changed: dict[str, Any], level: Level) -> None:
-    assert levels(check_units({**UNITS, **changed})) == [level]
+    assert levels(kept_volumes.check_units({**UNITS, **changed})) == [level]
 
 
 def test_the_image_has_the_units_that_doctor_looks_for(tmp_path: Path) -> None:
@@ -69,7 +61,7 @@ def test_the_image_has_the_units_that_doctor_looks_for(tmp_path: Path) -> None:
     ],
 )
 def test_the_id_file_names_the_mounted_disk(named: Any, mounted: Any, level: Level) -> None:
-    assert levels(check_mount(named, mounted, Path("/var/lib/etcd"))) == [level]
+    assert levels(kept_volumes.check_mount(named, mounted, Path("/var/lib/etcd"))) == [level]
 
 
 @pytest.mark.parametrize("on", ["nvme1n1", "nvme1n1/nvme1n1p1"])
@@ -100,18 +92,21 @@ def test_the_own_volume(changes: dict[str, Any], level: Level, text: str) -> Non
     root = replace(
         VOLUME, id=OTHER, tags={}, attachments=(Attachment(ME.instance, "/dev/xvda", deleted_with_instance=True),)
     )
-    (found,) = check_own(NAMED, [root, replace(VOLUME, **changes)], ME, OWNER)
+    (found,) = kept_volumes.check_own(NAMED, [root, replace(VOLUME, **changes)], ME, OWNER)
     assert found.level is level
     assert text in found.found
 
 
 def test_a_second_volume_of_the_cluster_is_named() -> None:
-    (found,) = check_own(NAMED, [VOLUME, replace(VOLUME, id=OTHER)], ME, OWNER)
+    (found,) = kept_volumes.check_own(NAMED, [VOLUME, replace(VOLUME, id=OTHER)], ME, OWNER)
     assert (found.level, found.found) == (Level.WARNING, f"further volumes of the cluster are attached: {OTHER}")
 
 
 def test_a_failed_read_is_unknown() -> None:
-    assert levels([*check_own(NAMED, FAILED, ME, OWNER), *check_places(FAILED)]) == [Level.UNKNOWN] * 2
+    assert (
+        levels([*kept_volumes.check_own(NAMED, FAILED, ME, OWNER), *kept_volumes.check_places(FAILED)])
+        == [Level.UNKNOWN] * 2
+    )
 
 
 def test_each_volume_has_its_place_and_the_retired_ones_their_cost() -> None:
@@ -119,7 +114,7 @@ def test_each_volume_has_its_place_and_the_retired_ones_their_cost() -> None:
         return Item(VolumeId(name), "zone-a", use, detail, volume, None, None)
 
     free = replace(VOLUME, attachments=())
-    found = check_places(
+    found = kept_volumes.check_places(
         [
             item("vol-1", Use.IN_USE, "generation 1", VOLUME),
             item("vol-2", Use.MOVING, "waits for an instance in zone-a", free),

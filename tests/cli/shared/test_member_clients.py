@@ -14,14 +14,7 @@ from pathlib import Path
 
 import pytest
 
-from agent.cli.shared.member_clients import (
-    MemberClients,
-    describe,
-    document,
-    read_clients,
-    read_connections,
-    read_tables_via,
-)
+from agent.cli.shared import member_clients
 from agent.cli.shared.traffic import Calls, Connections, Traffic, calls_in, connections_to, traffic_between
 from agent.etcd.channels import TlsFiles
 from agent.etcd.client import EtcdClient
@@ -71,7 +64,7 @@ def test_clients_are_counted_and_agents_are_not(version: EtcdVersion, etcd: Etcd
         etcd.membership(url)
         etcd.status(url)
         assert traffic_between(first, sample(url), 1) == Traffic(0, 0, 0, 0)
-        assert read_connections(url, None).by_address == {}
+        assert member_clients.read_connections(url, None).by_address == {}
 
         for words in (("put", "a", "1"), ("del", "a"), ("get", "a")):
             etcdctl(version, url, *words)
@@ -93,8 +86,8 @@ def test_each_member_shows_its_own_connections(version: EtcdVersion, tmp_path: P
             client = clients.enter_context(process(sys.executable, "-c", CONNECT, used.address, source))
             assert client.stdout is not None
             assert client.stdout.readline()
-        assert source in read_connections(used.client_url, None).by_address
-        assert read_connections(idle.client_url, None).by_address == {}
+        assert source in member_clients.read_connections(used.client_url, None).by_address
+        assert member_clients.read_connections(idle.client_url, None).by_address == {}
 
 
 @pytest.mark.etcd
@@ -103,22 +96,22 @@ def test_metrics_are_read_with_certificates_and_unknown_without(version: EtcdVer
     pair = authority.issue("operator")
     with running(version.etcd, tmp_path, 1, lambda at: ServerTls(authority.issue("etcd", at), authority.cert)) as old:
         url = old.servers[0].client_url
-        found = read_clients([url], TlsFiles(authority.cert, pair.cert, pair.key), None)[url]
+        found = member_clients.read_clients([url], TlsFiles(authority.cert, pair.cert, pair.key), None)[url]
         assert found.traffic == Traffic(0, 0, 0, 0)
         for wrong in (None, TlsFiles(authority.cert), TlsFiles(tmp_path / "missing")):
-            assert isinstance(read_clients([url], wrong, None)[url].traffic, Unknown)
+            assert isinstance(member_clients.read_clients([url], wrong, None)[url].traffic, Unknown)
 
 
 def test_a_member_that_is_down_is_unknown() -> None:
     with socket.socket() as unused:
         unused.bind(("127.0.0.1", 0))
         url = ClientUrl(f"http://127.0.0.1:{unused.getsockname()[1]}")
-        found = read_clients([url], None, None)[url]
-    assert [line.split(": ")[:2] for line in describe(found, ())] == [
+        found = member_clients.read_clients([url], None, None)[url]
+    assert [line.split(": ")[:2] for line in member_clients.describe(found, ())] == [
         ["requests", "unknown"],
         ["connections", "unknown"],
     ]
-    assert document(found, ())["connections"] is None
+    assert member_clients.document(found, ())["connections"] is None
 
 
 def stand_in(folder: Path, body: str) -> str:
@@ -132,7 +125,7 @@ def stand_in(folder: Path, body: str) -> str:
     "body", ["echo Welcome; cat table", "cat table; echo 'cat: /proc/net/tcp6: No such file' >&2; exit 1"]
 )
 def test_another_machine_is_read_through_a_command(tmp_path: Path, body: str) -> None:
-    found = read_connections(ClientUrl(f"https://{ELSEWHERE}:2379"), stand_in(tmp_path, body))
+    found = member_clients.read_connections(ClientUrl(f"https://{ELSEWHERE}:2379"), stand_in(tmp_path, body))
     assert found == Connections({"10.0.0.9": 1}, 0)
     assert (tmp_path / "arguments").read_text() == f"admin@{ELSEWHERE}|$HOME; x|cat|/proc/net/tcp|/proc/net/tcp6|"
 
@@ -142,7 +135,7 @@ def test_another_machine_is_read_through_a_command(tmp_path: Path, body: str) ->
 )
 def test_a_command_that_fails_is_no_empty_list(tmp_path: Path, body: str, said: str) -> None:
     with pytest.raises(Unavailable, match=said):
-        read_connections(ClientUrl(f"http://{ELSEWHERE}:2379"), stand_in(tmp_path, body))
+        member_clients.read_connections(ClientUrl(f"http://{ELSEWHERE}:2379"), stand_in(tmp_path, body))
 
 
 @pytest.mark.parametrize(
@@ -151,18 +144,18 @@ def test_a_command_that_fails_is_no_empty_list(tmp_path: Path, body: str, said: 
 )
 def test_a_missing_or_wrong_command_is_explained(via: str | None, said: str) -> None:
     with pytest.raises(Unavailable, match=said):
-        read_connections(ClientUrl(f"http://{ELSEWHERE}:2379"), via)
+        member_clients.read_connections(ClientUrl(f"http://{ELSEWHERE}:2379"), via)
 
 
 def test_a_command_that_hangs_is_ended(tmp_path: Path) -> None:
     with pytest.raises(Unavailable, match="did not end"):
-        read_tables_via(stand_in(tmp_path, "exec sleep 600"), ELSEWHERE, timedelta(seconds=0.1))
+        member_clients.read_tables_via(stand_in(tmp_path, "exec sleep 600"), ELSEWHERE, timedelta(seconds=0.1))
 
 
 @pytest.mark.parametrize("host", ["-v", "a;b", "a b", "$(a)"])
 def test_a_strange_host_reaches_no_command(tmp_path: Path, host: str) -> None:
     with pytest.raises(Unavailable, match="not an address or a host name"):
-        read_connections(ClientUrl(f"http://{host}:2379"), stand_in(tmp_path, "cat table"))
+        member_clients.read_connections(ClientUrl(f"http://{host}:2379"), stand_in(tmp_path, "cat table"))
     assert not (tmp_path / "arguments").exists()
 
 
@@ -195,12 +188,14 @@ def test_a_restart_between_the_samples_is_not_a_quiet_member() -> None:
 
 
 def test_the_fleet_is_marked_and_listed_last() -> None:
-    found = MemberClients(Traffic(2, 1, 0.5, 30), Connections({"fd00::7": 3, "10.0.0.9": 1}, 1))
-    assert list(describe(found, ["fd00:0::7"])) == [
+    found = member_clients.MemberClients(Traffic(2, 1, 0.5, 30), Connections({"fd00::7": 3, "10.0.0.9": 1}, 1))
+    assert list(member_clients.describe(found, ["fd00:0::7"])) == [
         "requests: 0.5 reads/s (about, without the agents'), 30.0 writes/s; open streams: 2 watch, 1 lease keep-alive",
         "connections: 1 from 10.0.0.9, 3 from fd00::7 (the fleet); 1 from etcd's own user, taken for its gateway",
     ]
-    assert document(MemberClients(Unknown(UnknownReason.TIMEOUT, "late"), found.connections), ["fd00:0::7"]) == {
+    assert member_clients.document(
+        member_clients.MemberClients(Unknown(UnknownReason.TIMEOUT, "late"), found.connections), ["fd00:0::7"]
+    ) == {
         "traffic": None,
         "connections": {
             "addresses": [

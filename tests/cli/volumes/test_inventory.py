@@ -8,23 +8,15 @@ from agent.cli.volumes.inventory import Inventory, Item, dollars_a_month
 from agent.cli.volumes.plan.attachment import Records
 from agent.model.aws.ebs import EbsVolume, VolumeSize, VolumeState
 from agent.model.aws.fleet import InstanceState
-from tests.kit.examples.ebs import (
-    ATTACHING,
-    BUSY,
-    ME,
-    OLD,
-    OWNER,
-    YOUNGER,
-    W,
-    attached_to,
-    entry,
-    instance,
-    records,
-    volume,
-)
+from tests.kit.examples import ebs
+from tests.kit.examples.ebs import BUSY, ME, OLD, OWNER, YOUNGER, W
 
-USED, RETIRED, NONE = records(entry()), records(entry(retired="it found no instance")), records()
-INSTANCES = {OLD: instance(OLD), ME: instance(ME), YOUNGER: instance(YOUNGER, state=InstanceState.TERMINATED)}
+USED, RETIRED, NONE = ebs.records(ebs.entry()), ebs.records(ebs.entry(retired="it found no instance")), ebs.records()
+INSTANCES = {
+    OLD: ebs.instance(OLD),
+    ME: ebs.instance(ME),
+    YOUNGER: ebs.instance(YOUNGER, state=InstanceState.TERMINATED),
+}
 
 
 def item(ledger: Records, *volumes: EbsVolume) -> Item:
@@ -34,19 +26,19 @@ def item(ledger: Records, *volumes: EbsVolume) -> Item:
 @pytest.mark.parametrize(
     ("found", "use", "detail"),
     [
-        (item(USED, attached_to(OLD)), "in-use", "generation 2, member 7"),
-        (item(USED, attached_to(OLD, tags={})), "in-use", "it lacks the cluster's tags"),
-        (item(USED, attached_to(OLD, BUSY)), "moving", "waits to be detached from i-1"),
-        (item(USED, attached_to(YOUNGER)), "moving", "waits to be detached from i-3"),
-        (item(USED, volume()), "moving", "waits for an instance in eu-west-1a"),
-        (item(USED, attached_to(ME, ATTACHING)), "moving", "waits to be attached to i-2"),
-        (item(USED, attached_to(ME)), "moving", "waits for the agent on i-2"),
-        (item(USED, volume(state=VolumeState.ERROR)), "moving", "no instance takes it"),
-        (item(records(entry(instance=YOUNGER))), "moving", "waits for EC2 to list it"),
+        (item(USED, ebs.attached_to(OLD)), "in-use", "generation 2, member 7"),
+        (item(USED, ebs.attached_to(OLD, tags={})), "in-use", "it lacks the cluster's tags"),
+        (item(USED, ebs.attached_to(OLD, BUSY)), "moving", "waits to be detached from i-1"),
+        (item(USED, ebs.attached_to(YOUNGER)), "moving", "waits to be detached from i-3"),
+        (item(USED, ebs.volume()), "moving", "waits for an instance in eu-west-1a"),
+        (item(USED, ebs.attached_to(ME, ebs.ATTACHING)), "moving", "waits to be attached to i-2"),
+        (item(USED, ebs.attached_to(ME)), "moving", "waits for the agent on i-2"),
+        (item(USED, ebs.volume(state=VolumeState.ERROR)), "moving", "no instance takes it"),
+        (item(ebs.records(ebs.entry(instance=YOUNGER))), "moving", "waits for EC2 to list it"),
         (item(RETIRED), "retired", "it found no instance"),
-        (item(NONE, volume()), "unused", "created for i-1"),
-        (item(NONE, volume(created_for=None, copy_of="snap-1")), "unused", "provided by an operator, from snap-1"),
-        (item(NONE, volume(multi_attach=True)), "unused", "Multi-Attach, so no instance takes it"),
+        (item(NONE, ebs.volume()), "unused", "created for i-1"),
+        (item(NONE, ebs.volume(created_for=None, copy_of="snap-1")), "unused", "provided by an operator, from snap-1"),
+        (item(NONE, ebs.volume(multi_attach=True)), "unused", "Multi-Attach, so no instance takes it"),
     ],
 )
 def test_what_a_volume_is_for(found: Item, use: str, detail: str) -> None:
@@ -56,19 +48,19 @@ def test_what_a_volume_is_for(found: Item, use: str, detail: str) -> None:
 @pytest.mark.parametrize(
     ("found", "because"),
     [
-        (item(RETIRED, volume()), None),
-        (item(NONE, volume(created_for=YOUNGER)), None),
-        (item(NONE, volume(created_for=None)), None),
-        (item(NONE, volume(state=VolumeState.ERROR)), None),
-        (item(NONE, volume(), attached_to(OLD, name=W)), None),
-        (item(NONE, volume()), "i-1 is about to attach it"),
-        (item(USED, volume()), "the ledger has it in use in generation 2"),
-        (item(records(entry(generation=1)), volume()), "the ledger has it in use in generation 1"),
+        (item(RETIRED, ebs.volume()), None),
+        (item(NONE, ebs.volume(created_for=YOUNGER)), None),
+        (item(NONE, ebs.volume(created_for=None)), None),
+        (item(NONE, ebs.volume(state=VolumeState.ERROR)), None),
+        (item(NONE, ebs.volume(), ebs.attached_to(OLD, name=W)), None),
+        (item(NONE, ebs.volume()), "i-1 is about to attach it"),
+        (item(USED, ebs.volume()), "the ledger has it in use in generation 2"),
+        (item(ebs.records(ebs.entry(generation=1)), ebs.volume()), "the ledger has it in use in generation 1"),
         (item(RETIRED), "EC2 does not list it"),
-        (item(RETIRED, volume(tags={})), "it lacks the cluster's tags"),
-        (item(RETIRED, attached_to(YOUNGER)), "it is attached to i-3"),
-        (item(NONE, volume(state=VolumeState.CREATING)), "it is in the state creating"),
-        (item(records(newest=None), volume(created_for=YOUNGER)), "the bucket has no generation"),
+        (item(RETIRED, ebs.volume(tags={})), "it lacks the cluster's tags"),
+        (item(RETIRED, ebs.attached_to(YOUNGER)), "it is attached to i-3"),
+        (item(NONE, ebs.volume(state=VolumeState.CREATING)), "it is in the state creating"),
+        (item(ebs.records(newest=None), ebs.volume(created_for=YOUNGER)), "the bucket has no generation"),
     ],
 )
 def test_which_volumes_may_be_deleted(found: Item, because: str | None) -> None:

@@ -20,16 +20,8 @@ from agent.model.known import NOT_ASKED
 from agent.model.settings.combinations import PAIRS, Feature, clash
 from agent.model.settings.lockout import LoginRefused
 from tests.kit.checkout import ROOT
-from tests.kit.examples.cluster import (
-    SILENT,
-    TIMEOUT,
-    Example,
-    a_healthy_three,
-    a_moved_member,
-    a_new_instance,
-    record,
-    status,
-)
+from tests.kit.examples import cluster
+from tests.kit.examples.cluster import SILENT, TIMEOUT, Example
 from tests.kit.examples.cluster import A as LOCAL
 from tests.kit.examples.etcd_versions import V6, V7, on_versions
 from tests.kit.examples.handover import OWN, Scene, handover
@@ -54,7 +46,7 @@ def test_the_manual_lists_as_many_pairs() -> None:
 
 
 def test_no_release_begins_during_a_downgrade() -> None:
-    scene = Scene(OWN, None, leader=OWN[0]).reading(record=record(LOCAL))
+    scene = Scene(OWN, None, leader=OWN[0]).reading(record=cluster.record(LOCAL))
     assert isinstance(scene.next(Goal.SHARE, Direction.RELEASE), Step)
     enabled = {name: replace(each, downgrade_to="3.5.0") for name, each in scene.facts.statuses.items()}
     refusal = scene.reading(statuses=enabled).next(Goal.SHARE, Direction.RELEASE)
@@ -83,7 +75,7 @@ def with_own_authority(example: Example, direction: Direction, phase: Phase) -> 
     return alert_on_refused_pair(build_situation(*seen.seeing(handover=handover(phase, direction=direction)).values))
 
 
-@pytest.mark.parametrize("example", [a_new_instance(), a_moved_member()], ids=["new", "moved"])
+@pytest.mark.parametrize("example", [cluster.a_new_instance(), cluster.a_moved_member()], ids=["new", "moved"])
 @pytest.mark.parametrize(("direction", "phase"), list(product(Direction, Phase)))
 def test_no_instance_brings_its_own_authority_into_a_release(
     example: Example, direction: Direction, phase: Phase
@@ -94,14 +86,16 @@ def test_no_instance_brings_its_own_authority_into_a_release(
 
 
 def test_without_a_quorum_no_member_is_kept_out_for_a_release() -> None:
-    assert with_own_authority(a_moved_member().seeing(membership=TIMEOUT), Direction.RELEASE, Phase.SHARED) is None
+    assert (
+        with_own_authority(cluster.a_moved_member().seeing(membership=TIMEOUT), Direction.RELEASE, Phase.SHARED) is None
+    )
 
 
 # ---- authentication and plain text -----------------------------------------------------------------------------------
 
 
 @pytest.mark.parametrize(
-    "example", [a_new_instance(), a_healthy_three().seeing(local=LOCKED_OUT)], ids=["new", "serving"]
+    "example", [cluster.a_new_instance(), cluster.a_healthy_three().seeing(local=LOCKED_OUT)], ids=["new", "serving"]
 )
 @pytest.mark.parametrize(
     ("policy", "remedy"),
@@ -125,13 +119,13 @@ def membership_seen(example: Example, **by_scheme: object) -> object:
 
 
 def test_a_refused_login_is_not_taken_for_silence() -> None:
-    assert membership_seen(a_new_instance(), http=LOCKED_OUT) == LOCKED_OUT
-    assert membership_seen(a_healthy_three().seeing(local=LOCKED_OUT), http=SILENT) == LOCKED_OUT
+    assert membership_seen(cluster.a_new_instance(), http=LOCKED_OUT) == LOCKED_OUT
+    assert membership_seen(cluster.a_healthy_three().seeing(local=LOCKED_OUT), http=SILENT) == LOCKED_OUT
 
 
 def test_a_refusal_that_proves_nothing_is_no_lockout() -> None:
-    assert membership_seen(a_healthy_three().seeing(local=status(LOCAL)), http=LOCKED_OUT) != LOCKED_OUT
-    changing = a_new_instance().with_policy(client_scheme="https", tls_also="off")
+    assert membership_seen(cluster.a_healthy_three().seeing(local=cluster.status(LOCAL)), http=LOCKED_OUT) != LOCKED_OUT
+    changing = cluster.a_new_instance().with_policy(client_scheme="https", tls_also="off")
     assert membership_seen(changing, https=SILENT, http=LOCKED_OUT) != LOCKED_OUT
 
 

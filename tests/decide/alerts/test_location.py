@@ -9,17 +9,7 @@ import pytest
 from agent.decide.recovery.loss import Lost, judge_loss
 from agent.model.aws.location import Location
 from agent.model.bucket.generation import FIRST_GENERATION, FOREIGN, GenerationRecord, Report
-from agent.model.decision.actions import (
-    AlertOperator,
-    CompleteHook,
-    FileReport,
-    NoAction,
-    Outcome,
-    Result,
-    StopEtcd,
-    StopReason,
-    WriteLocation,
-)
+from agent.model.decision import actions
 from agent.model.known import NOT_ASKED, Unknown, UnknownReason
 from agent.model.memory import remember_result
 from tests.kit.examples.cluster import (
@@ -81,17 +71,17 @@ def test_a_members_report_is_a_sign_of_life(seconds: int, lost: bool) -> None:
 
 
 def test_the_safety_check_compares_the_locations_too() -> None:
-    assert not here(a_lost_three()).seeing(location=HERE).checks_against(StopEtcd(StopReason.RESCUE))
-    assert here(a_lost_three()).seeing(location=THERE).checks_against(StopEtcd(StopReason.RESCUE))
+    assert not here(a_lost_three()).seeing(location=HERE).checks_against(actions.StopEtcd(actions.StopReason.RESCUE))
+    assert here(a_lost_three()).seeing(location=THERE).checks_against(actions.StopEtcd(actions.StopReason.RESCUE))
 
 
 @pytest.mark.parametrize("example", [a_new_instance(), a_stopped_member()], ids=["empty disk", "copied disk"])
 def test_the_copy_reports_and_then_names_both_locations(example: Example) -> None:
     copy = here(example).seeing(location=THERE)
-    assert isinstance(copy.action, FileReport)
+    assert isinstance(copy.action, actions.FileReport)
     assert (copy.action.generation, copy.action.report.location) == (FOREIGN, HERE)
     for then in (copy.remembering(reported_at=NOW), copy.remembering(report_failed=True)):
-        assert isinstance(then.action, AlertOperator)
+        assert isinstance(then.action, actions.AlertOperator)
         assert f"belongs to {THERE}, and this instance runs in {HERE}" in then.decided.because
 
 
@@ -102,7 +92,7 @@ def test_the_copy_does_not_blame_its_missing_certificate_authority() -> None:
 
 def test_an_instance_of_the_copy_can_be_terminated() -> None:
     copy = here(a_new_instance()).seeing(location=THERE, lifecycle_target="Terminated", membership=NOT_ASKED)
-    assert isinstance(copy.remembering(group_terminates_since=NOW, heartbeat_at=NOW).action, CompleteHook)
+    assert isinstance(copy.remembering(group_terminates_since=NOW, heartbeat_at=NOW).action, actions.CompleteHook)
 
 
 def test_a_cluster_that_an_operator_moved_elsewhere_is_fenced() -> None:
@@ -111,9 +101,9 @@ def test_a_cluster_that_an_operator_moved_elsewhere_is_fenced() -> None:
 
 
 def test_only_a_serving_member_adds_a_missing_location() -> None:
-    assert here(a_healthy_three()).action == WriteLocation(FIRST_GENERATION, HERE)
-    assert here(a_healthy_three()).seeing(location=TIMEOUT).action == NoAction()
-    assert not isinstance(here(a_new_instance()).action, WriteLocation)
+    assert here(a_healthy_three()).action == actions.WriteLocation(FIRST_GENERATION, HERE)
+    assert here(a_healthy_three()).seeing(location=TIMEOUT).action == actions.NoAction()
+    assert not isinstance(here(a_new_instance()).action, actions.WriteLocation)
 
 
 @pytest.mark.parametrize(("seconds", "rule"), [(60, "shared-bucket"), (600, "rest")])
@@ -135,5 +125,5 @@ def test_an_invalid_location_raises_an_alert() -> None:
 
 def test_a_failed_write_of_the_location_waits_for_the_next_read() -> None:
     example = here(a_healthy_three()).remembering(asked_at={"head": NOW})
-    after = remember_result(example.memory, example.decided, Result(Outcome.MAYBE), NOW)
+    after = remember_result(example.memory, example.decided, actions.Result(actions.Outcome.MAYBE), NOW)
     assert after.polling.asked_at == {"head": NOW}

@@ -15,26 +15,8 @@ from agent.model.decision.actions import Decision, NoAction, Outcome, PublishRec
 from agent.model.etcd.cluster import Answers
 from agent.model.ids import ClientUrl, InstanceId
 from agent.model.memory import remember, remember_result
-from tests.kit.examples.cluster import (
-    IPS,
-    MEMBERS,
-    NOW,
-    TIMEOUT,
-    A,
-    B,
-    C,
-    D,
-    Example,
-    a_healthy_three,
-    a_learner,
-    answers,
-    fleet,
-    instance,
-    learner,
-    membership,
-    status,
-    voter,
-)
+from tests.kit.examples import cluster
+from tests.kit.examples.cluster import IPS, MEMBERS, NOW, TIMEOUT, A, B, C, D, Example
 from tests.kit.examples.memories import memory_with
 
 TRY_AGAIN = timedelta(minutes=1)
@@ -88,25 +70,25 @@ def test_only_an_address_goes_into_an_address_record(url: str, found: Any) -> No
 
 
 def test_the_leaders_agent_publishes_missing_records() -> None:
-    assert publishing(a_healthy_three(A)).action == PublishRecords(records(A, B, C))
-    assert publishing(a_healthy_three(A), A, B).action == PublishRecords(records(A, B, C))
-    assert "10.0.0.1, 10.0.0.2" in publishing(a_healthy_three(A), A, B).checked.because
+    assert publishing(cluster.a_healthy_three(A)).action == PublishRecords(records(A, B, C))
+    assert publishing(cluster.a_healthy_three(A), A, B).action == PublishRecords(records(A, B, C))
+    assert "10.0.0.1, 10.0.0.2" in publishing(cluster.a_healthy_three(A), A, B).checked.because
 
 
 def test_nothing_is_published_if_up_to_date_unread_or_not_configured() -> None:
-    assert publishing(a_healthy_three(A), A, B, C).action == NoAction()
-    assert publishing(a_healthy_three(A)).remembering(published=None).action == NoAction()
-    assert a_healthy_three(A).action == NoAction(), "not configured"
+    assert publishing(cluster.a_healthy_three(A), A, B, C).action == NoAction()
+    assert publishing(cluster.a_healthy_three(A)).remembering(published=None).action == NoAction()
+    assert cluster.a_healthy_three(A).action == NoAction(), "not configured"
 
 
 def test_followers_and_learners_leave_it_to_the_leaders_agent() -> None:
-    assert publishing(a_healthy_three(B)).seeing(answers=answers(A, B, C)).action == NoAction()
-    assert not isinstance(publishing(a_learner()).decided.action, PublishRecords)
+    assert publishing(cluster.a_healthy_three(B)).seeing(answers=cluster.answers(A, B, C)).action == NoAction()
+    assert not isinstance(publishing(cluster.a_learner()).decided.action, PublishRecords)
 
 
 def following(name: InstanceId, seconds: int, *published: InstanceId) -> Example:
     """A follower's agent reads the records `seconds` after a membership change."""
-    example = publishing(a_healthy_three(name)).seeing(dns=known(*published))
+    example = publishing(cluster.a_healthy_three(name)).seeing(dns=known(*published))
     return example.remembering(members_since=NOW - timedelta(seconds=seconds), membership=example.o.membership)
 
 
@@ -117,8 +99,8 @@ def test_followers_in_turn_add_their_own_address_and_drop_former_voters(name: In
 
 
 def test_a_follower_does_not_undo_what_the_leaders_agent_decided() -> None:
-    assert following(B, 60, A, B).seeing(answers=answers(A, B, C)).action == NoAction()
-    assert following(B, 60, A, B, C).seeing(answers=answers(A, B, silent=(C,))).action == NoAction()
+    assert following(B, 60, A, B).seeing(answers=cluster.answers(A, B, C)).action == NoAction()
+    assert following(B, 60, A, B, C).seeing(answers=cluster.answers(A, B, silent=(C,))).action == NoAction()
     dropped = following(B, 60, A, C)
     assert dropped.remembering(dns_checked_at=NOW).action == NoAction()
     assert not isinstance(dropped.remembering(group_terminates_since=NOW).action, PublishRecords)
@@ -127,13 +109,13 @@ def test_a_follower_does_not_undo_what_the_leaders_agent_decided() -> None:
 
 
 def test_a_new_ttl_is_published() -> None:
-    example = publishing(a_healthy_three(A), A, B, C)
+    example = publishing(cluster.a_healthy_three(A), A, B, C)
     longer = example.with_policy(dns=replace(NAMES, ttl=timedelta(minutes=5)))
     assert isinstance(longer.action, PublishRecords)
 
 
 def test_a_silent_voter_is_dropped_after_a_while() -> None:
-    silent = publishing(a_healthy_three(A), A, B, C).seeing(answers=answers(A, B, silent=(C,)))
+    silent = publishing(cluster.a_healthy_three(A), A, B, C).seeing(answers=cluster.answers(A, B, silent=(C,)))
     recently = silent.remembering(silent_since={MEMBERS[C]: NOW - SILENT_FOR + timedelta(seconds=1)})
     assert recently.action == NoAction()
     gone = silent.remembering(silent_since={MEMBERS[C]: NOW - SILENT_FOR})
@@ -142,21 +124,25 @@ def test_a_silent_voter_is_dropped_after_a_while() -> None:
 
 def test_a_silent_voter_is_not_added_again() -> None:
     """An agent that just started, or whose member just became leader, does not know how long it was silent."""
-    silent = publishing(a_healthy_three(A), A, B).seeing(answers=answers(A, B, silent=(C,)))
+    silent = publishing(cluster.a_healthy_three(A), A, B).seeing(answers=cluster.answers(A, B, silent=(C,)))
     assert silent.remembering(silent_since={MEMBERS[C]: NOW}).action == NoAction()
 
 
 def test_a_leaderless_or_terminating_voter_is_dropped_at_once() -> None:
-    example = publishing(a_healthy_three(A), A, B, C)
-    assert example.answering(C, status(C, leader=None)).action == PublishRecords(records(A, B))
-    terminating = fleet(instance(A), instance(B), instance(C, lifecycle="Terminating:Wait"))
+    example = publishing(cluster.a_healthy_three(A), A, B, C)
+    assert example.answering(C, cluster.status(C, leader=None)).action == PublishRecords(records(A, B))
+    terminating = cluster.fleet(
+        cluster.instance(A), cluster.instance(B), cluster.instance(C, lifecycle="Terminating:Wait")
+    )
     assert example.remembering(fleet=terminating).action == PublishRecords(records(A, B))
     assert example.remembering(fleet=None).action == NoAction()
 
 
 def test_a_learner_is_not_published() -> None:
-    four = membership(voter(A), voter(B), voter(C), learner(D))
-    example = publishing(a_healthy_three(A), A, B, C).seeing(membership=four, answers=answers(A, B, C, D))
+    four = cluster.membership(cluster.voter(A), cluster.voter(B), cluster.voter(C), cluster.learner(D))
+    example = publishing(cluster.a_healthy_three(A), A, B, C).seeing(
+        membership=four, answers=cluster.answers(A, B, C, D)
+    )
     assert not isinstance(example.decided.action, PublishRecords)
 
 
@@ -166,20 +152,23 @@ def test_a_learner_is_not_published() -> None:
     ids=["no-quorum", "members-not-polled", "local-status-unknown"],
 )
 def test_the_records_are_never_emptied(change: dict[str, Any]) -> None:
-    assert not isinstance(publishing(a_healthy_three(A), A).seeing(**change).decided.action, PublishRecords)
+    assert not isinstance(publishing(cluster.a_healthy_three(A), A).seeing(**change).decided.action, PublishRecords)
 
 
 def at(url: str) -> Any:
     """Return three voters with this client URL."""
-    return membership(*(replace(voter(each), client_urls=(ClientUrl(url),)) for each in (A, B, C)))
+    return cluster.membership(*(replace(cluster.voter(each), client_urls=(ClientUrl(url),)) for each in (A, B, C)))
 
 
 def test_host_names_are_not_published() -> None:
-    assert publishing(a_healthy_three(A), A).seeing(membership=at("http://etcd.internal:2379")).action == NoAction()
+    assert (
+        publishing(cluster.a_healthy_three(A), A).seeing(membership=at("http://etcd.internal:2379")).action
+        == NoAction()
+    )
 
 
 def test_ipv6_addresses_are_published_as_such_and_an_old_ipv4_record_is_left() -> None:
-    example = publishing(a_healthy_three(A), A).seeing(membership=at("http://[2001:db8::1]:2379"))
+    example = publishing(cluster.a_healthy_three(A), A).seeing(membership=at("http://[2001:db8::1]:2379"))
     records = NAMES.of(frozenset({("2001:db8::1", 2379)}))
     assert example.action == PublishRecords(records)
     assert {(each.name, each.type, *each.values) for each in records if each.type is RecordType.AAAA} == {
@@ -191,7 +180,7 @@ def test_ipv6_addresses_are_published_as_such_and_an_old_ipv4_record_is_left() -
 
 
 def test_safety_checks() -> None:
-    example = publishing(a_healthy_three(A))
+    example = publishing(cluster.a_healthy_three(A))
     assert example.checks_against(PublishRecords(records(A, B, C))) == ()
     assert example.checks_against(PublishRecords(records(D))), "it is no voter"
     assert example.checks_against(PublishRecords(frozenset()))
@@ -207,7 +196,7 @@ class TestPolling:
         return Reads.DNS in facts_to_read(example.o, memory_with(example.memory, asked_at=asked_at), example.policy)
 
     def test_seldom_once_it_is_known(self) -> None:
-        example = publishing(a_healthy_three(A), A, B, C)
+        example = publishing(cluster.a_healthy_three(A), A, B, C)
         assert not self.asks(example, 299)
         assert self.asks(example, 300)
         assert self.asks(example.remembering(published=None), 15)
@@ -225,16 +214,16 @@ class TestPolling:
         assert after.polling.asked_at == {"dns": NOW}
 
     def test_not_without_dns_settings_or_a_quorum(self) -> None:
-        assert not self.asks(a_healthy_three(A), 9999)
-        assert not self.asks(publishing(a_healthy_three(A)).seeing(membership=TIMEOUT), 9999)
+        assert not self.asks(cluster.a_healthy_three(A), 9999)
+        assert not self.asks(publishing(cluster.a_healthy_three(A)).seeing(membership=TIMEOUT), 9999)
 
     def test_what_was_read_is_kept(self) -> None:
-        example = publishing(a_healthy_three(A))
+        example = publishing(cluster.a_healthy_three(A))
         assert remember(example.memory, example.seeing(dns=known(A)).o, example.policy).routing.published == known(A)
         assert remember(example.memory, example.seeing(dns=TIMEOUT).o, example.policy).routing.published == frozenset()
 
     def test_after_a_change_it_is_read_at_once_and_after_a_refusal_tried_again_later(self) -> None:
-        example = publishing(a_healthy_three(A), A)
+        example = publishing(cluster.a_healthy_three(A), A)
         wrote = Decision(PublishRecords(records(A, B)), "because")
         memory = memory_with(example.memory, asked_at={"dns": NOW, "fleet": NOW})
         for outcome in (Outcome.DONE, Outcome.MAYBE):

@@ -8,25 +8,14 @@ from typing import Any
 import pytest
 
 from agent.decide.clients.readiness import why_not_ready, why_to_avoid
-from tests.kit.examples.cluster import (
-    LONG_AGO,
-    TIMEOUT,
-    A,
-    B,
-    C,
-    a_fenced_member,
-    a_healthy_three,
-    a_learner,
-    membership,
-    status,
-    voter,
-)
+from tests.kit.examples import cluster
+from tests.kit.examples.cluster import TIMEOUT, A, B, C
 
-MEMBERS_OF_A = membership(voter(A), voter(B), voter(C))
+MEMBERS_OF_A = cluster.membership(cluster.voter(A), cluster.voter(B), cluster.voter(C))
 
 
 def reason(**changes: Any) -> str | None:
-    example = a_healthy_three().seeing(membership=MEMBERS_OF_A)
+    example = cluster.a_healthy_three().seeing(membership=MEMBERS_OF_A)
     remembered = {key: changes.pop(key) for key in ("group_terminates_since",) if key in changes}
     example = example.seeing(**changes).remembering(**remembered)
     return why_not_ready(example.o, example.memory, example.policy)
@@ -41,10 +30,13 @@ def test_a_voter_that_served_in_this_round_is_ready() -> None:
     [
         ({"local": TIMEOUT}, "status is"),
         ({"membership": TIMEOUT}, "no quorum answered"),
-        ({"membership": membership(voter(A), voter(B), via=B)}, "not through the local etcd"),
-        ({"membership": membership(voter(B), voter(C))}, "not a voter in the current member list"),
-        ({"local": replace(status(A), errors=("memberID:12 alarm:CORRUPT",))}, "may be wrong"),
-        ({"group_terminates_since": LONG_AGO}, "is terminating"),
+        ({"membership": cluster.membership(cluster.voter(A), cluster.voter(B), via=B)}, "not through the local etcd"),
+        (
+            {"membership": cluster.membership(cluster.voter(B), cluster.voter(C))},
+            "not a voter in the current member list",
+        ),
+        ({"local": replace(cluster.status(A), errors=("memberID:12 alarm:CORRUPT",))}, "may be wrong"),
+        ({"group_terminates_since": cluster.LONG_AGO}, "is terminating"),
     ],
 )
 def test_otherwise_the_reason_is_given(changes: dict[str, Any], why: str) -> None:
@@ -52,15 +44,15 @@ def test_otherwise_the_reason_is_given(changes: dict[str, Any], why: str) -> Non
 
 
 def test_a_fenced_member_is_avoided_while_its_etcd_still_runs() -> None:
-    example = a_fenced_member(running=True)
+    example = cluster.a_fenced_member(running=True)
     assert "is fenced" in str(why_to_avoid(example.o, example.memory))
 
 
 def test_failed_reads_are_no_reason_to_avoid_a_member() -> None:
-    example = a_healthy_three().seeing(disk=TIMEOUT, process=TIMEOUT, local=TIMEOUT, membership=TIMEOUT)
+    example = cluster.a_healthy_three().seeing(disk=TIMEOUT, process=TIMEOUT, local=TIMEOUT, membership=TIMEOUT)
     assert why_to_avoid(example.o, example.memory) is None
 
 
 def test_a_learner_is_not_ready() -> None:
-    example = a_learner()
+    example = cluster.a_learner()
     assert "a learner" in str(why_not_ready(example.o, example.memory, example.policy))

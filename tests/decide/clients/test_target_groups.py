@@ -26,29 +26,8 @@ from agent.model.decision.reasons import Blocker
 from agent.model.hold import Hold
 from agent.model.ids import InstanceId
 from agent.model.memory import remember, remember_result
-from tests.kit.examples.cluster import (
-    LONG_AGO,
-    MEMBERS,
-    NOW,
-    TIMEOUT,
-    A,
-    B,
-    C,
-    D,
-    Example,
-    a_healthy_three,
-    a_learner,
-    a_new_instance,
-    answers,
-    fleet,
-    for_each,
-    instance,
-    learner,
-    membership,
-    reclaimed,
-    status,
-    voter,
-)
+from tests.kit.examples import cluster
+from tests.kit.examples.cluster import MEMBERS, NOW, TIMEOUT, A, B, C, D, Example
 from tests.kit.examples.memories import memory_with
 
 TRY_AGAIN = timedelta(minutes=1)
@@ -67,13 +46,17 @@ def configured(example: Example, *groups: TargetGroup) -> Example:
 
 
 def serving(*groups: TargetGroup) -> Example:
-    return configured(a_healthy_three(B), *groups)
+    return configured(cluster.a_healthy_three(B), *groups)
 
 
 def terminating(*groups: TargetGroup, seconds_ago: float = 1, **gone: Any) -> Example:
     """B is terminating."""
-    listed = fleet(instance(A), instance(B, lifecycle="Terminating:Wait"), instance(C, **gone))
-    example = configured(a_healthy_three(B), *groups).seeing(lifecycle_target="Terminated", answers=answers(A, B, C))
+    listed = cluster.fleet(
+        cluster.instance(A), cluster.instance(B, lifecycle="Terminating:Wait"), cluster.instance(C, **gone)
+    )
+    example = configured(cluster.a_healthy_three(B), *groups).seeing(
+        lifecycle_target="Terminated", answers=cluster.answers(A, B, C)
+    )
     since = NOW - timedelta(seconds=seconds_ago)
     example = example.remembering(group_terminates_since=since, heartbeat_at=NOW)
     return example.seeing(fleet=listed).remembering(fleet=listed, fleet_read_at=NOW)
@@ -81,15 +64,17 @@ def terminating(*groups: TargetGroup, seconds_ago: float = 1, **gone: Any) -> Ex
 
 def standby(*groups: TargetGroup) -> Example:
     """D is a standby learner beside three voters."""
-    members = membership(voter(A), voter(B), voter(C), learner(D))
-    listed = fleet(instance(A), instance(B), instance(C), instance(D), desired=4)
-    example = configured(a_learner(), *groups).seeing(membership=members, answers=answers(A, B, C, D))
+    members = cluster.membership(cluster.voter(A), cluster.voter(B), cluster.voter(C), cluster.learner(D))
+    listed = cluster.fleet(
+        cluster.instance(A), cluster.instance(B), cluster.instance(C), cluster.instance(D), desired=4
+    )
+    example = configured(cluster.a_learner(), *groups).seeing(membership=members, answers=cluster.answers(A, B, C, D))
     return example.remembering(membership=members, fleet=listed, fleet_read_at=NOW)
 
 
 def without_member(*groups: TargetGroup, minutes: float) -> Example:
     """D has an empty disk, and has waited `minutes` to join."""
-    return configured(a_new_instance(D), *groups).remembering(unsettled_since=NOW - timedelta(minutes=minutes))
+    return configured(cluster.a_new_instance(D), *groups).remembering(unsettled_since=NOW - timedelta(minutes=minutes))
 
 
 def changes_no_target(example: Example) -> bool:
@@ -111,17 +96,17 @@ class TestRegistering:
         [
             {"membership": TIMEOUT},
             {"local": TIMEOUT},
-            {"local": replace(status(B), is_learner=True)},
-            {"membership": membership(voter(A), voter(B), voter(C), via=C)},
+            {"local": replace(cluster.status(B), is_learner=True)},
+            {"membership": cluster.membership(cluster.voter(A), cluster.voter(B), cluster.voter(C), via=C)},
         ],
         ids=["no-quorum", "no-status", "a-learner", "a-quorum-of-others"],
     )
     def test_not_unless_it_is_known_to_serve(self, change: dict[str, Any]) -> None:
-        own = membership(voter(A), voter(B), voter(C), via=B)
+        own = cluster.membership(cluster.voter(A), cluster.voter(B), cluster.voter(C), via=B)
         assert serving(group(A, C)).seeing(membership=own).action == RegisterTarget(GROUP)
         assert changes_no_target(serving(group(A, C)).seeing(**{"membership": own, **change}))
 
-    @for_each(
+    @cluster.for_each(
         groups_not_read=serving().remembering(targets=None),
         terminating_and_groups_not_read=terminating().remembering(targets=None),
         terminating=terminating(group(A, C)),
@@ -161,40 +146,40 @@ class TestDeregistering:
     def test_only_on_a_recent_listing(self) -> None:
         unread = terminating(group(A, B, C)).seeing(fleet=TIMEOUT)
         assert unread.action == DeregisterTarget(GROUP), "it was read a moment ago"
-        assert unread.remembering(fleet_read_at=LONG_AGO).action == Wait(Blocker.UNKNOWN_FACT)
+        assert unread.remembering(fleet_read_at=cluster.LONG_AGO).action == Wait(Blocker.UNKNOWN_FACT)
 
     @pytest.mark.parametrize("change", [{"membership": TIMEOUT}, {"local": TIMEOUT}])
     def test_not_on_unknown_facts(self, change: dict[str, Any]) -> None:
         assert changes_no_target(terminating(group(A, B, C)).seeing(**change))
 
-    @pytest.mark.parametrize("change", [{"membership": TIMEOUT}, {"local": status(B, leader=None)}])
+    @pytest.mark.parametrize("change", [{"membership": TIMEOUT}, {"local": cluster.status(B, leader=None)}])
     def test_not_for_a_temporary_outage(self, change: dict[str, Any]) -> None:
         assert changes_no_target(serving(group(A, B, C)).seeing(**change))
 
     def test_a_standby_learner_deregisters_but_not_one_that_will_vote(self) -> None:
         assert standby(group(A, B, C, D)).action == DeregisterTarget(GROUP)
         assert changes_no_target(standby(group(D)))
-        assert changes_no_target(configured(a_learner(), group(A, B, D)))
+        assert changes_no_target(configured(cluster.a_learner(), group(A, B, D)))
 
     def test_an_instance_without_a_member_deregisters_after_five_minutes(self) -> None:
         assert without_member(group(A, B, D), minutes=5).action == DeregisterTarget(GROUP)
         assert changes_no_target(without_member(group(A, B, D), minutes=4.9))
         assert changes_no_target(without_member(group(A, B, D), minutes=5).seeing(membership=TIMEOUT))
         assert changes_no_target(without_member(group(D), minutes=5))
-        named = membership(voter(A), voter(B), voter(C), voter(D))
+        named = cluster.membership(cluster.voter(A), cluster.voter(B), cluster.voter(C), cluster.voter(D))
         assert changes_no_target(without_member(group(A, B, D), minutes=5).seeing(membership=named))
         assert changes_no_target(without_member(group(A, B, D), minutes=5).remembering(unsettled_since=None))
 
     def test_after_a_spot_notice_the_member_leaves_first(self) -> None:
         """Other agents cannot see the notice. If all three get one, the last voter must stay a target."""
-        assert reclaimed(serving(group(A, B, C)), ago=1).action == RemoveMember(MEMBERS[B])
-        assert reclaimed(without_member(group(A, B, D), minutes=0), ago=1).action == DeregisterTarget(GROUP)
+        assert cluster.reclaimed(serving(group(A, B, C)), ago=1).action == RemoveMember(MEMBERS[B])
+        assert cluster.reclaimed(without_member(group(A, B, D), minutes=0), ago=1).action == DeregisterTarget(GROUP)
 
     def test_not_for_a_spot_stop(self) -> None:
-        assert changes_no_target(reclaimed(serving(group(A, B, C)), action=SpotAction.STOP))
+        assert changes_no_target(cluster.reclaimed(serving(group(A, B, C)), action=SpotAction.STOP))
 
     def test_also_on_hold(self) -> None:
-        held = terminating(group(A, B, C)).seeing(hold=Hold("anna", "looking", LONG_AGO))
+        held = terminating(group(A, B, C)).seeing(hold=Hold("anna", "looking", cluster.LONG_AGO))
         assert held.action == DeregisterTarget(GROUP)
         assert held.remembering(targets=(group(A, C),)).rule == "hold"
 
@@ -230,8 +215,10 @@ class TestSafetyChecks:
         assert example.checks_against(RegisterTarget(GROUP)) == ()
         assert terminating(group(A)).checks_against(RegisterTarget(GROUP))
         assert standby(group(A)).checks_against(RegisterTarget(GROUP))
-        assert example.seeing(local=replace(status(B), is_learner=True)).checks_against(RegisterTarget(GROUP))
-        assert example.seeing(membership=membership(voter(A), voter(C))).checks_against(RegisterTarget(GROUP))
+        assert example.seeing(local=replace(cluster.status(B), is_learner=True)).checks_against(RegisterTarget(GROUP))
+        assert example.seeing(membership=cluster.membership(cluster.voter(A), cluster.voter(C))).checks_against(
+            RegisterTarget(GROUP)
+        )
         for change in ({"membership": TIMEOUT}, {"local": TIMEOUT}):
             assert example.seeing(**change).checks_against(RegisterTarget(GROUP))
 
@@ -255,7 +242,9 @@ class TestPolling:
         return Reads.TARGETS in facts_to_read(example.o, memory_with(example.memory, asked_at=asked_at), example.policy)
 
     def test_seldom_while_nothing_changes(self) -> None:
-        waiting = without_member(minutes=5).remembering(membership=membership(voter(A), voter(B)))
+        waiting = without_member(minutes=5).remembering(
+            membership=cluster.membership(cluster.voter(A), cluster.voter(B))
+        )
         for example in (serving(), standby(), waiting):
             assert self.asks(example, None)
             assert not self.asks(example, 299)
@@ -274,9 +263,9 @@ class TestPolling:
         assert (unread.routing.targets, unread.routing.targets_read_at) == ((group(A),), None)
 
     def test_not_without_settings_a_quorum_or_a_settled_member(self) -> None:
-        assert not self.asks(a_healthy_three(B), None)
+        assert not self.asks(cluster.a_healthy_three(B), None)
         assert not self.asks(serving().seeing(membership=TIMEOUT), None)
-        assert not self.asks(configured(a_learner()), None)
+        assert not self.asks(configured(cluster.a_learner()), None)
         assert not self.asks(without_member(minutes=5).remembering(membership=None), None)
 
     def test_at_once_when_the_member_starts_to_serve_or_terminate(self) -> None:

@@ -7,58 +7,32 @@ from datetime import timedelta
 
 from agent.model.aws.fleet import Transition
 from agent.model.bucket.kept_volumes import VolumeEntry
-from agent.model.decision.actions import (
-    AlertOperator,
-    AskToBeReplaced,
-    CompleteHook,
-    Outcome,
-    Quarantine,
-    RemoveMember,
-    RetireVolume,
-    StartEtcd,
-)
+from agent.model.decision import actions
 from agent.model.decision.reasons import Reason
 from agent.model.hold import Hold
 from agent.model.host.disk import Data, Disk, StartFailure, StartFailureKind
 from agent.model.memory.attempts import Attempt
-from tests.kit.examples.cluster import (
-    MEMBERS,
-    NOW,
-    OTHER_CLUSTER,
-    TIMEOUT,
-    A,
-    B,
-    C,
-    D,
-    Example,
-    a_new_instance,
-    a_stopped_member,
-    answers,
-    for_each,
-    identity,
-    membership,
-    record,
-    voter,
-)
+from tests.kit.examples import cluster
+from tests.kit.examples.cluster import MEMBERS, NOW, TIMEOUT, A, B, C, D, Example
 from tests.kit.examples.decisions import orders
 
 FAILS = StartFailure(StartFailureKind.DISK, "the filesystem is read-only")
 ENTRY = VolumeEntry("vol-b", 1, "zone-b", 1, B, MEMBERS[B], NOW)
-RETIRE = RetireVolume(ENTRY.retirement("why", NOW))
-WITHOUT_B = membership(voter(A), voter(C))
+RETIRE = actions.RetireVolume(ENTRY.retirement("why", NOW))
+WITHOUT_B = cluster.membership(cluster.voter(A), cluster.voter(C))
 
 
 def refused(example: Example, seconds_ago: float = 1) -> Example:
     """A write has failed, the disk is found failing, and the settings allow a replacement."""
-    attempt = Attempt(Quarantine("any"), Outcome.REFUSED, NOW - timedelta(seconds=seconds_ago))
+    attempt = Attempt(actions.Quarantine("any"), actions.Outcome.REFUSED, NOW - timedelta(seconds=seconds_ago))
     memory = replace(example.memory, attempts=example.memory.attempts.after(attempt))
     return replace(example, memory=memory).seeing(obstacle=FAILS).with_policy(replace_unhealthy=True)
 
 
 def a_member(written_on: str = B, volume: str = "vol-b") -> Example:
     """B's etcd is down, and its data is on a kept volume."""
-    disk = Disk(replace(identity(B), instance=written_on, volume=volume), Data.PRESENT, volume="vol-b")
-    return a_stopped_member(B).seeing(disk=disk, volumes=(ENTRY,), answers=answers(A, C, silent=(B,)))
+    disk = Disk(replace(cluster.identity(B), instance=written_on, volume=volume), Data.PRESENT, volume="vol-b")
+    return cluster.a_stopped_member(B).seeing(disk=disk, volumes=(ENTRY,), answers=cluster.answers(A, C, silent=(B,)))
 
 
 def terminating(example: Example) -> Example:
@@ -66,66 +40,68 @@ def terminating(example: Example) -> Example:
 
 
 def superseded(example: Example) -> Example:
-    return example.seeing(head=record(D, generation=2)).remembering(head=record(D, generation=2))
+    return example.seeing(head=cluster.record(D, generation=2)).remembering(head=cluster.record(D, generation=2))
 
 
-@for_each(
-    empty=refused(a_new_instance()),
+@cluster.for_each(
+    empty=refused(cluster.a_new_instance()),
     a_member=refused(a_member()),
     moved_here=refused(a_member(written_on=D)),
     removed=refused(a_member()).seeing(membership=WITHOUT_B),
     of_an_older_generation=superseded(refused(a_member())),
 )
 def test_an_instance_whose_disk_the_cluster_can_do_without_asks_to_be_replaced(example: Example) -> None:
-    assert (example.rule, example.action) == ("unwritable-disk", AskToBeReplaced())
+    assert (example.rule, example.action) == ("unwritable-disk", actions.AskToBeReplaced())
 
 
-@for_each(
+@cluster.for_each(
     not_configured=refused(a_member()).with_policy(replace_unhealthy=False),
     on_hold=refused(a_member()).seeing(hold=Hold("an operator", "", NOW)),
     no_quorum=refused(a_member()).seeing(membership=TIMEOUT),
-    the_quorum_needs_it=refused(a_member()).seeing(answers=answers(A, silent=(B, C))),
-    another_cluster_answers=refused(a_member()).seeing(membership=replace(WITHOUT_B, cluster_id=OTHER_CLUSTER)),
+    the_quorum_needs_it=refused(a_member()).seeing(answers=cluster.answers(A, silent=(B, C))),
+    another_cluster_answers=refused(a_member()).seeing(membership=replace(WITHOUT_B, cluster_id=cluster.OTHER_CLUSTER)),
     a_copy=refused(a_member(written_on=D, volume="vol-d")),
     moved_and_not_recorded=refused(a_member(written_on=D)).seeing(volumes=(replace(ENTRY, instance=D),)),
 )
 def test_any_other_instance_alerts(example: Example) -> None:
-    assert example.action_as(AlertOperator).reason is Reason.DISK_FAILS
+    assert example.action_as(actions.AlertOperator).reason is Reason.DISK_FAILS
 
 
 def test_only_an_instance_whose_disk_is_not_needed_is_to_be_terminated() -> None:
     example = refused(a_member()).with_policy(replace_unhealthy=False)
     assert orders(example) == [f"repair {B}", f"or terminate {B}"], "without a hook, its kept volume would move on"
-    (end,) = refused(a_new_instance()).with_policy(replace_unhealthy=False).action_as(AlertOperator).advice
+    (end,) = (
+        refused(cluster.a_new_instance()).with_policy(replace_unhealthy=False).action_as(actions.AlertOperator).advice
+    )
     assert str(end).startswith(f"Terminate {D} through its Auto Scaling group")
-    assert orders(example.seeing(answers=answers(A, silent=(B, C)))) == []
+    assert orders(example.seeing(answers=cluster.answers(A, silent=(B, C)))) == []
 
 
 def test_a_full_disk_only_alerts() -> None:
-    full = refused(a_new_instance()).seeing(obstacle=StartFailure(StartFailureKind.FULL, "no space"))
-    assert full.action_as(AlertOperator).reason is Reason.DISK_FULL
+    full = refused(cluster.a_new_instance()).seeing(obstacle=StartFailure(StartFailureKind.FULL, "no space"))
+    assert full.action_as(actions.AlertOperator).reason is Reason.DISK_FULL
 
 
-@for_each(
+@cluster.for_each(
     the_disk_works=refused(a_member()).seeing(obstacle=None),
     a_minute_later=refused(a_member(), 60).with_policy(replace_unhealthy=False),
 )
 def test_the_write_is_tried_again(example: Example) -> None:
-    example.action_as(StartEtcd)
+    example.action_as(actions.StartEtcd)
 
 
-@for_each(its_own=terminating(a_member()), moved_here=terminating(a_member(written_on=D)))
+@cluster.for_each(its_own=terminating(a_member()), moved_here=terminating(a_member(written_on=D)))
 def test_a_terminating_instance_removes_the_member_instead_of_handing_it_over(example: Example) -> None:
-    assert (example.rule, example.action) == ("let-failed-disk-go", RemoveMember(MEMBERS[B]))
+    assert (example.rule, example.action) == ("let-failed-disk-go", actions.RemoveMember(MEMBERS[B]))
 
 
 def test_it_then_retires_the_volume_and_completes_the_hook() -> None:
     removed = terminating(a_member().seeing(membership=WITHOUT_B))
-    assert removed.action_as(RetireVolume).entry.volume == "vol-b"
-    assert removed.seeing(volumes=(RETIRE.entry,)).action == CompleteHook(Transition.TERMINATING)
+    assert removed.action_as(actions.RetireVolume).entry.volume == "vol-b"
+    assert removed.seeing(volumes=(RETIRE.entry,)).action == actions.CompleteHook(Transition.TERMINATING)
 
 
-@for_each(
+@cluster.for_each(
     still_listed=terminating(a_member()),
     no_quorum=terminating(a_member()).seeing(membership=TIMEOUT),
     the_disk_works=terminating(a_member()).seeing(membership=WITHOUT_B, obstacle=None),
@@ -136,10 +112,14 @@ def test_the_safety_check_keeps_a_volume_whose_data_may_be_needed(example: Examp
 
 def taken_over() -> Example:
     """The member came from D, and has not started here, so it still has that name."""
-    return a_member().seeing(membership=membership(voter(A), replace(voter(B), name=D), voter(C)))
+    return a_member().seeing(
+        membership=cluster.membership(cluster.voter(A), replace(cluster.voter(B), name=D), cluster.voter(C))
+    )
 
 
-@for_each(stays=taken_over().seeing(obstacle=FAILS), the_disk_works=terminating(taken_over()).seeing(obstacle=None))
+@cluster.for_each(
+    stays=taken_over().seeing(obstacle=FAILS), the_disk_works=terminating(taken_over()).seeing(obstacle=None)
+)
 def test_the_safety_check_keeps_a_member_that_may_start_again(example: Example) -> None:
-    assert example.checks_against(RemoveMember(MEMBERS[B]))
-    assert not terminating(example).checks_against(RemoveMember(MEMBERS[B]))
+    assert example.checks_against(actions.RemoveMember(MEMBERS[B]))
+    assert not terminating(example).checks_against(actions.RemoveMember(MEMBERS[B]))

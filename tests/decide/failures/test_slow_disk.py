@@ -10,23 +10,7 @@ import pytest
 from agent.decide.polling import metrics_wanted
 from agent.loop.facts import Reads, facts_to_read
 from agent.model.aws.fleet import InstanceState
-from agent.model.decision.actions import (
-    AbandonLaunch,
-    AskToBeReplaced,
-    BeginTask,
-    LetGroupReplace,
-    LetRootBeReplaced,
-    MarkUnhealthy,
-    MoveLeader,
-    NoAction,
-    Outcome,
-    PromoteMember,
-    ReloadEtcd,
-    RemoveMember,
-    RetireVolume,
-    StopEtcd,
-    StopReason,
-)
+from agent.model.decision import actions
 from agent.model.decision.tasks import Defragment
 from agent.model.etcd.cluster import Answers, MemberMetrics
 from agent.model.known import NOT_ASKED
@@ -90,18 +74,18 @@ SLOW = with_syncs(a=(300, 300, 300), b=(300, 300), c=(2, 60))
 def test_no_voter_leaves_beside_one_that_only_answers(other):
     leaving = a_healthy_three(B).seeing(lifecycle_target="Terminated").answering(C, other)
     assert "no quorum of the other 2 voters works" in leaving.checked.because
-    assert "a quorum of the remaining voters works" in "".join(leaving.checks_against(RemoveMember(MEMBERS[B])))
+    assert "a quorum of the remaining voters works" in "".join(leaving.checks_against(actions.RemoveMember(MEMBERS[B])))
 
 
 @pytest.mark.parametrize(
     "action",
     [
-        RemoveMember(MEMBERS[B]),
-        StopEtcd(StopReason.MOVE),
-        ReloadEtcd(),
-        LetRootBeReplaced(),
-        MoveLeader(MEMBERS[C]),
-        BeginTask(Defragment(MEMBERS[B], client(B))),
+        actions.RemoveMember(MEMBERS[B]),
+        actions.StopEtcd(actions.StopReason.MOVE),
+        actions.ReloadEtcd(),
+        actions.LetRootBeReplaced(),
+        actions.MoveLeader(MEMBERS[C]),
+        actions.BeginTask(Defragment(MEMBERS[B], client(B))),
     ],
     ids=lambda each: type(each).__name__,
 )
@@ -113,14 +97,17 @@ def test_each_voluntary_change_is_probed_and_its_safety_check_sees_a_stalled_vot
 
 def test_whatever_ends_a_disk_or_adds_a_voter_is_probed_and_nothing_else():
     probed = (
-        AskToBeReplaced(),
-        AbandonLaunch(),
-        LetGroupReplace((), None),
-        PromoteMember(MEMBERS[D]),
-        RetireVolume(first_use(C)),
+        actions.AskToBeReplaced(),
+        actions.AbandonLaunch(),
+        actions.LetGroupReplace((), None),
+        actions.PromoteMember(MEMBERS[D]),
+        actions.RetireVolume(first_use(C)),
     )
     assert all(each.relies_on_voters() for each in probed)
-    assert not any(each.relies_on_voters() for each in (NoAction(), StopEtcd(StopReason.FENCED), FILE_REPORT))
+    assert not any(
+        each.relies_on_voters()
+        for each in (actions.NoAction(), actions.StopEtcd(actions.StopReason.FENCED), FILE_REPORT)
+    )
 
 
 def test_a_due_index_reaches_each_answer():
@@ -132,7 +119,7 @@ def test_a_due_index_reaches_each_answer():
 def test_a_voter_that_lags_does_not_keep_a_dead_member_in_the_list():
     listed = fleet(instance(A), instance(B), instance(C, InstanceState.TERMINATED))
     action = a_healthy_three().seeing(fleet=listed).answering(C, SILENT).answering(B, stalled(B)).action
-    assert action == RemoveMember(MEMBERS[C])
+    assert action == actions.RemoveMember(MEMBERS[C])
     assert not action.relies_on_voters()
 
 
@@ -246,9 +233,11 @@ def test_metrics_are_read_only_where_they_can_show_something(example, wanted):
 
 
 def test_the_lead_goes_from_a_slow_disk_to_a_fast_one():
-    assert SLOW.action == MoveLeader(MEMBERS[C])
+    assert SLOW.action == actions.MoveLeader(MEMBERS[C])
     assert "300 ms here, and 60 ms on i-c" in SLOW.checked.because
-    assert after(SLOW, MoveLeader(MEMBERS[B]), Outcome.DONE, 300).action == MoveLeader(MEMBERS[C])
+    assert after(SLOW, actions.MoveLeader(MEMBERS[B]), actions.Outcome.DONE, 300).action == actions.MoveLeader(
+        MEMBERS[C]
+    )
 
 
 @for_each(
@@ -257,21 +246,21 @@ def test_the_lead_goes_from_a_slow_disk_to_a_fast_one():
     two_reads=with_syncs(a=(300, 300), b=(2, 2), c=(2, 2)),
     one_read_of_the_others=with_syncs(a=(300, 300, 300), b=(2,)),
     the_fast_one_is_stalled=SLOW.answering(C, stalled(C)),
-    just_moved=after(SLOW, MoveLeader(MEMBERS[B]), Outcome.DONE, 299),
-    just_failed=after(SLOW, MoveLeader(MEMBERS[B]), Outcome.MAYBE, 29),
+    just_moved=after(SLOW, actions.MoveLeader(MEMBERS[B]), actions.Outcome.DONE, 299),
+    just_failed=after(SLOW, actions.MoveLeader(MEMBERS[B]), actions.Outcome.MAYBE, 29),
     a_handover=SLOW.seeing(membership=membership(voter(A), replace(voter(B), in_handover=True), voter(C))),
     a_short_stall=stalled_for(19, A, seen_by=B),
 )
 def test_the_lead_stays(example):
-    assert example.decided.action == NoAction()
+    assert example.decided.action == actions.NoAction()
 
 
 def test_a_follower_takes_the_lead_from_a_stalled_leader():
-    assert stalled_for(20, A, seen_by=C).action == MoveLeader(MEMBERS[B], client(A))
+    assert stalled_for(20, A, seen_by=C).action == actions.MoveLeader(MEMBERS[B], client(A))
 
 
 def test_the_safety_check_wants_a_reason_for_a_transfer():
-    assert with_syncs(a=(49,)).checks_against(MoveLeader(MEMBERS[B]))
+    assert with_syncs(a=(49,)).checks_against(actions.MoveLeader(MEMBERS[B]))
 
 
 # ---- a voter that stays stalled
@@ -285,7 +274,7 @@ def test_the_safety_check_wants_a_reason_for_a_transfer():
     by_a_follower=stalled_for(141, seen_by=B),
 )
 def test_it_is_marked_unhealthy(example):
-    assert example.action == MarkUnhealthy(MEMBERS[C], C)
+    assert example.action == actions.MarkUnhealthy(MEMBERS[C], C)
     assert example.action.relies_on_voters()
 
 
@@ -294,7 +283,7 @@ def test_it_is_marked_unhealthy(example):
     too_early_for_a_follower=stalled_for(139, seen_by=B),
     its_own_agent=stalled_for(600, seen_by=C),
     not_allowed=stalled_for(600).with_policy(replace_unhealthy=False),
-    just_asked=after(stalled_for(600), MarkUnhealthy(MEMBERS[C], C), Outcome.DONE, 599),
+    just_asked=after(stalled_for(600), actions.MarkUnhealthy(MEMBERS[C], C), actions.Outcome.DONE, 599),
     the_quorum_needs_it=stalled_for(600).answering(B, stalled(B)),
     an_instance_launches=stalled_for(600).seeing(
         fleet=fleet(*map(instance, (A, B, C)), instance(D, lifecycle="Pending:Wait"))
@@ -302,7 +291,7 @@ def test_it_is_marked_unhealthy(example):
     in_standby=stalled_for(600).seeing(fleet=fleet(instance(A), instance(B), instance(C, lifecycle="Standby"))),
 )
 def test_it_is_only_named(example):
-    assert example.decided.action == NoAction()
+    assert example.decided.action == actions.NoAction()
     assert "i-c (c) is stalled" in example.decided.because
 
 
@@ -314,4 +303,4 @@ def test_it_is_only_named(example):
     an_unmanaged_member=stalled_for(600).seeing(membership=membership(voter(A), replace(voter(B), name="x"), voter(C))),
 )
 def test_the_safety_check_rejects_marking_it(example):
-    assert example.checks_against(MarkUnhealthy(MEMBERS[C], C))
+    assert example.checks_against(actions.MarkUnhealthy(MEMBERS[C], C))

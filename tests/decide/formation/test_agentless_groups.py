@@ -16,23 +16,8 @@ from agent.model.bucket.generation import Cause
 from agent.model.decision.actions import CreateGeneration, Wait
 from agent.model.decision.reasons import Blocker
 from agent.model.ids import GenerationNumber
-from tests.kit.examples.cluster import (
-    LONG_AGO,
-    NOW,
-    THROTTLED,
-    A,
-    B,
-    C,
-    D,
-    Example,
-    a_healthy_three,
-    a_lost_three,
-    before_the_first_generation,
-    filed,
-    for_each,
-    instance,
-    record,
-)
+from tests.kit.examples import cluster
+from tests.kit.examples.cluster import NOW, A, B, C, D, Example
 
 WEB = Group("web", 14)
 
@@ -41,7 +26,7 @@ def beside(example: Example, group: Group = WEB, **changes: Any) -> Example:
     """Add one instance of `group` to the listing."""
     own = example.o.fleet
     assert isinstance(own, Fleet)
-    server = replace(instance(D), **{"id": "i-web", "group": group.name, **changes})
+    server = replace(cluster.instance(D), **{"id": "i-web", "group": group.name, **changes})
     seen = example.seeing(fleet=replace(own, instances=(*own.instances, server), groups=(*own.groups, group)))
     return replace(seen, o=with_agentless_groups(*seen.values))
 
@@ -52,11 +37,13 @@ def wanted(example: Example) -> int:
 
 
 def after_the_grace(*reported: Any) -> Example:
-    return before_the_first_generation(A, *reported).remembering(no_generation_since=LONG_AGO)
+    return cluster.before_the_first_generation(A, *reported).remembering(no_generation_since=cluster.LONG_AGO)
 
 
 def noting(example: Example, *groups: str) -> Example:
-    return example.seeing(head=replace(record(A, B, C), cause=Cause("first", {"groups_without_agent": list(groups)})))
+    return example.seeing(
+        head=replace(cluster.record(A, B, C), cause=Cause("first", {"groups_without_agent": list(groups)}))
+    )
 
 
 @pytest.mark.parametrize("group", [WEB, Group("web", 1, uncounted="it counts vCPUs")])
@@ -69,29 +56,29 @@ def test_silent_instances_of_a_group_with_an_agent_are_waited_for() -> None:
     assert beside(after_the_grace(A)).action == Wait(Blocker.REPORTS)
 
 
-@for_each(
+@cluster.for_each(
     within_the_grace=beside(after_the_grace().remembering(no_generation_since=NOW)),
     new_instances=beside(after_the_grace(), launched_at=NOW),
     stopped_instances=beside(after_the_grace(), state=InstanceState.STOPPED),
-    reported_long_ago=beside(after_the_grace().seeing(reports=(filed(D, age_seconds=9999),)), id=D),
+    reported_long_ago=beside(after_the_grace().seeing(reports=(cluster.filed(D, age_seconds=9999),)), id=D),
     agent_with_another_bucket=beside(after_the_grace().seeing(agent_ports=frozenset({"i-web"}))),
-    ports_unknown=beside(after_the_grace().seeing(agent_ports=THROTTLED)),
+    ports_unknown=beside(after_the_grace().seeing(agent_ports=cluster.THROTTLED)),
     may_form_its_own_cluster=beside(after_the_grace(), launched_at=NOW - timedelta(minutes=3)),
-    reports_unknown=beside(after_the_grace().seeing(reports=THROTTLED)),
+    reports_unknown=beside(after_the_grace().seeing(reports=cluster.THROTTLED)),
     majority_anyway=beside(after_the_grace(), Group("web", 2)),
-    not_in_the_record=beside(a_healthy_three()),
+    not_in_the_record=beside(cluster.a_healthy_three()),
 )
 def test_the_group_counts_unless_it_is_known_to_have_no_agent(example: Example) -> None:
     assert wanted(example) > 3
 
 
 def test_all_count_again_once_a_noted_group_has_a_member() -> None:
-    assert wanted(beside(noting(a_healthy_three(), "web"))) == 3
-    assert wanted(beside(noting(a_healthy_three(), "web", "group"))) == 17
+    assert wanted(beside(noting(cluster.a_healthy_three(), "web"))) == 3
+    assert wanted(beside(noting(cluster.a_healthy_three(), "web", "group"))) == 17
 
 
 def test_the_proof_of_a_loss_still_waits_for_its_instances() -> None:
-    lost = beside(noting(a_lost_three(), "web"))
+    lost = beside(noting(cluster.a_lost_three(), "web"))
     verdict = judge_loss(*lost.values)
     assert wanted(lost) == 3
     assert isinstance(verdict, NotProven)
@@ -99,7 +86,7 @@ def test_the_proof_of_a_loss_still_waits_for_its_instances() -> None:
 
 
 def test_the_next_generation_keeps_the_note() -> None:
-    lost = noting(a_lost_three(), "web")
+    lost = noting(cluster.a_lost_three(), "web")
     assert agentless_groups_in(
         record_of(lost.o, lost.policy, GenerationNumber(2), {}, Cause("operator", {}), None)
     ) == ["web"]

@@ -12,25 +12,9 @@ from agent.model.bucket.generation import Report
 from agent.model.decision.actions import CreateGeneration, Wait
 from agent.model.decision.reasons import Blocker
 from agent.model.host.disk import StartFailure, StartFailureKind
+from tests.kit.examples import cluster
 from tests.kit.examples.certificates import over_tls
-from tests.kit.examples.cluster import (
-    LONG_AGO,
-    A,
-    B,
-    C,
-    D,
-    E,
-    Example,
-    a_lost_three,
-    a_snapshot,
-    before_the_first_generation,
-    data_report,
-    empty_report,
-    filed,
-    fresh,
-    record,
-    rescue_of,
-)
+from tests.kit.examples.cluster import A, B, C, D, E, Example
 
 REFUSED = StartFailure(StartFailureKind.FLAGS, "etcd refuses log-level")
 
@@ -43,8 +27,10 @@ def as_released(report: Report) -> Report:
 
 
 def rescued(*reports: Report) -> Example:
-    made = rescue_of(data_report(A, B, C))
-    return a_lost_three().seeing(reports=fresh(*reports), snapshots=(a_snapshot(made.name),), manifest=made)
+    made = cluster.rescue_of(cluster.data_report(A, B, C))
+    return cluster.a_lost_three().seeing(
+        reports=cluster.fresh(*reports), snapshots=(cluster.a_snapshot(made.name),), manifest=made
+    )
 
 
 class TestInitialMembers:
@@ -53,35 +39,37 @@ class TestInitialMembers:
         [
             ([over_tls(D), over_tls(E)], {A}),
             ([as_released(over_tls(each)) for each in (D, E)], {A}),
-            ([empty_report(each, client_port=4001) for each in (D, E)], {A}),
-            ([empty_report(each, cannot_start="its disk is full") for each in (D, E)], {A}),
-            ([as_released(empty_report(each)) for each in (D, E)], {A, D, E}),
+            ([cluster.empty_report(each, client_port=4001) for each in (D, E)], {A}),
+            ([cluster.empty_report(each, cannot_start="its disk is full") for each in (D, E)], {A}),
+            ([as_released(cluster.empty_report(each)) for each in (D, E)], {A, D, E}),
         ],
     )
     def test_only_instances_that_can_start_are_chosen(self, others: list[Report], chosen: set[str]) -> None:
-        action = rescued(data_report(A, B, C), *others).action_as(CreateGeneration)
+        action = rescued(cluster.data_report(A, B, C), *others).action_as(CreateGeneration)
         assert set(action.record.founders) == chosen
 
     def test_without_any_able_instance_no_generation_is_written(self) -> None:
-        reports = (data_report(A, B, C), empty_report(D), empty_report(E))
+        reports = (cluster.data_report(A, B, C), cluster.empty_report(D), cluster.empty_report(E))
         example = rescued(*(replace(each, cannot_start="its etcd refuses the settings") for each in reports))
         decided = example.seeing(obstacle=REFUSED).decided
         assert decided.action == Wait(Blocker.REPORTS)
         assert f"{D} is left out: its etcd refuses the settings" in decided.because
 
     def test_a_fleet_that_was_replaced_as_a_whole_keeps_its_new_mode(self) -> None:
-        assert left_out([over_tls(D), over_tls(E)], record(A, B, C)) == {}
+        assert left_out([over_tls(D), over_tls(E)], cluster.record(A, B, C)) == {}
 
     def test_the_mode_of_the_last_generation_wins_and_else_the_majority(self) -> None:
-        reports = [empty_report(C), over_tls(D), over_tls(E)]
-        assert set(left_out(reports, record(A, B))) == {D, E}
+        reports = [cluster.empty_report(C), over_tls(D), over_tls(E)]
+        assert set(left_out(reports, cluster.record(A, B))) == {D, E}
         assert left_out(reports, None) == {C: f'its tls.mode is "off", and "files" on {D}'}
 
     def test_a_released_agent_does_not_bridge_two_modes(self) -> None:
         assert set(left_out([as_released(over_tls(C)), over_tls(D), over_tls(E, "ca")], None)) == {E}
 
     def test_the_first_cluster_forms_without_it_after_the_grace(self) -> None:
-        example = before_the_first_generation(B).seeing(reports=(*fresh(over_tls(A)), filed(B), filed(C)))
+        example = cluster.before_the_first_generation(B).seeing(
+            reports=(*cluster.fresh(over_tls(A)), cluster.filed(B), cluster.filed(C))
+        )
         assert f"{A} is left out: its tls.mode" in example.decided.because
-        action = example.remembering(no_generation_since=LONG_AGO).action_as(CreateGeneration)
+        action = example.remembering(no_generation_since=cluster.LONG_AGO).action_as(CreateGeneration)
         assert A not in action.record.founders

@@ -11,17 +11,8 @@ from agent.decide.lifecycle.launch import LAUNCH_TIMEOUT
 from agent.model.aws.fleet import Transition
 from agent.model.decision.actions import CompleteHook, HeartbeatHook, Wait
 from agent.model.decision.reasons import Blocker
-from tests.kit.examples.cluster import (
-    A_MINUTE_AGO,
-    LONG_AGO,
-    NOW,
-    TIMEOUT,
-    B,
-    Example,
-    a_healthy_three,
-    a_learner,
-    a_new_instance,
-)
+from tests.kit.examples import cluster
+from tests.kit.examples.cluster import NOW, TIMEOUT, B, Example
 from tests.kit.examples.lifecycle import at_the_hook, one_terminating, terminating
 
 SECOND = timedelta(seconds=1)
@@ -35,7 +26,7 @@ def test_the_first_heartbeat_comes_after_a_second(ago: float, beat: bool) -> Non
     """A previous agent process may have died just before a heartbeat was due."""
     just_started = terminating(one_terminating(B), ago).remembering(heartbeat_at=None)
     assert (just_started.action == HeartbeatHook()) is beat
-    of_another_time = terminating(one_terminating(B), ago).remembering(heartbeat_at=LONG_AGO)
+    of_another_time = terminating(one_terminating(B), ago).remembering(heartbeat_at=cluster.LONG_AGO)
     assert (of_another_time.action == HeartbeatHook()) is beat
 
 
@@ -47,13 +38,13 @@ def test_heartbeats_repeat_every_15_seconds(ago: float, beat: bool) -> None:
 
 @pytest.mark.parametrize(("ago", "beat"), [(4, False), (5, True)])
 def test_a_failed_heartbeat_is_retried_after_5_seconds(ago: float, beat: bool) -> None:
-    late = terminating(one_terminating(B), 100).remembering(heartbeat_at=A_MINUTE_AGO)
+    late = terminating(one_terminating(B), 100).remembering(heartbeat_at=cluster.A_MINUTE_AGO)
     again = late.remembering(heartbeat_tried_at=NOW - timedelta(seconds=ago))
     assert (again.action == HeartbeatHook()) is beat
 
 
 def test_no_heartbeat_follows_the_completion() -> None:
-    assert terminating(a_new_instance(), 100).remembering(completed=JUST_COMPLETED).action == WAIT
+    assert terminating(cluster.a_new_instance(), 100).remembering(completed=JUST_COMPLETED).action == WAIT
     assert timedelta(seconds=30) > HEARTBEAT_EVERY, "Auto Scaling's shortest timeout"
 
 
@@ -67,13 +58,13 @@ class TestLaunchHeartbeats:
         return at_the_hook(example).remembering(launching_since=NOW)
 
     def test_while_its_member_catches_up(self) -> None:
-        learning = self.launching(a_learner())
+        learning = self.launching(cluster.a_learner())
         assert learning.action == self.KEPT
         assert learning.remembering(heartbeat_at=NOW).action != self.KEPT
         assert learning.remembering(heartbeat_at=NOW - HEARTBEAT_EVERY).action == self.KEPT
 
     def test_while_no_quorum_answers(self) -> None:
-        unanswered = self.launching(a_new_instance()).seeing(membership=TIMEOUT)
+        unanswered = self.launching(cluster.a_new_instance()).seeing(membership=TIMEOUT)
         assert unanswered.remembering(unsettled_since=None).action == self.KEPT
         assert unanswered.remembering(unsettled_since=NOW - LAUNCH_TIMEOUT + SECOND).action == self.KEPT
         assert unanswered.remembering(unsettled_since=NOW - LAUNCH_TIMEOUT).action != self.KEPT, (
@@ -81,13 +72,13 @@ class TestLaunchHeartbeats:
         )
 
     def test_while_the_hold_is_unknown(self) -> None:
-        assert self.launching(a_new_instance()).remembering(hold=TIMEOUT).action == self.KEPT
+        assert self.launching(cluster.a_new_instance()).remembering(hold=TIMEOUT).action == self.KEPT
 
     def test_none_if_the_hook_can_be_completed(self) -> None:
-        assert self.launching(a_healthy_three(seen_by=B)).action == COMPLETE_LAUNCH
+        assert self.launching(cluster.a_healthy_three(seen_by=B)).action == COMPLETE_LAUNCH
 
     def test_none_if_another_instance_may_do_better(self) -> None:
-        assert self.launching(a_new_instance()).action != self.KEPT
-        assert self.launching(a_learner()).remembering(quick_exits=1).action != self.KEPT
-        hangs = self.launching(a_learner()).remembering(launching_since=NOW - LAUNCH_TIMEOUT)
+        assert self.launching(cluster.a_new_instance()).action != self.KEPT
+        assert self.launching(cluster.a_learner()).remembering(quick_exits=1).action != self.KEPT
+        hangs = self.launching(cluster.a_learner()).remembering(launching_since=NOW - LAUNCH_TIMEOUT)
         assert hangs.action != self.KEPT, "it never catches up"

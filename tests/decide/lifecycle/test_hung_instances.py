@@ -28,27 +28,8 @@ from agent.model.host.disk import Data, Disk, StartFailure, StartFailureKind
 from agent.model.known import NOT_ASKED, Unknown, UnknownReason
 from agent.model.memory.hung import HungMemory
 from agent.model.settings.shared_settings import ServingMember, SharedSettings
-from tests.kit.examples.cluster import (
-    NOW,
-    OTHER_CLUSTER,
-    TIMEOUT,
-    A,
-    B,
-    C,
-    D,
-    E,
-    Example,
-    a_broken_member,
-    a_snapshot,
-    answers,
-    data_report,
-    empty_report,
-    for_each,
-    formed,
-    fresh,
-    learner,
-    manifest,
-)
+from tests.kit.examples import cluster
+from tests.kit.examples.cluster import NOW, TIMEOUT, A, B, C, D, E, Example
 from tests.kit.examples.decisions import orders
 from tests.kit.examples.hung_instances import GRACE, SINCE, all_hang, listing, one_hangs, reporting, settings, two_hang
 from tests.kit.examples.kept_volumes import ENDED, VOLUMES, after, first_use, ledger, parked_report, with_two_parked
@@ -62,13 +43,15 @@ HOLD = Hold("alice", "a look", NOW)
 READYZ = StatusCheck("asc-1", "http", 9379, "/readyz", instances=(A,))
 
 TWO = two_hang()
-KEPT = TWO.seeing(volumes=ledger(), reports=fresh(data_report(A, B, C, volume=VOLUMES[A]), empty_report(D)))
+KEPT = TWO.seeing(
+    volumes=ledger(), reports=cluster.fresh(cluster.data_report(A, B, C, volume=VOLUMES[A]), cluster.empty_report(D))
+)
 KEPT = KEPT.with_policy(hung_grace=None)
-VERIFIED = all_hang().seeing(disk=Disk(None, Data.ABSENT, seeds=frozenset({manifest().sha256})))
+VERIFIED = all_hang().seeing(disk=Disk(None, Data.ABSENT, seeds=frozenset({cluster.manifest().sha256})))
 
 
 def with_reports(*others: object, age_seconds: float = 1.0) -> Example:
-    return TWO.seeing(reports=(*TWO.o.reports, *fresh(*others, age_seconds=age_seconds)))
+    return TWO.seeing(reports=(*TWO.o.reports, *cluster.fresh(*others, age_seconds=age_seconds)))
 
 
 def is_prevented(example: Example, action: LetGroupReplace = BOTH) -> bool:
@@ -78,15 +61,15 @@ def is_prevented(example: Example, action: LetGroupReplace = BOTH) -> bool:
 
 
 class TestAfterTheGrace:
-    @for_each(
+    @cluster.for_each(
         a_member_survives=TWO,
         a_check_asks_only_for_the_agent=TWO.seeing(aws_settings=settings(checks=(replace(READYZ, path="/livez"),))),
         the_survivor_is_in_no_group=listing(TWO, A, group=None, lifecycle=None, healthy=None),
-        an_empty_instance_is_unhealthy_too=listing(with_reports(empty_report(E)), E, healthy=False),
+        an_empty_instance_is_unhealthy_too=listing(with_reports(cluster.empty_report(E)), E, healthy=False),
         another_silent_instance_is_terminating=listing(TWO, E, lifecycle="Terminating:Wait"),
         another_is_shutting_down=listing(TWO, E, state=InstanceState.SHUTTING_DOWN),
         another_is_excluded=listing(TWO, E).seeing(exclusions=(excluded(E),)),
-        they_reported_before_the_grace=with_reports(data_report(B, A, C), age_seconds=400),
+        they_reported_before_the_grace=with_reports(cluster.data_report(B, A, C), age_seconds=400),
         the_survivor_ships_its_last_entries=TWO.seeing(log_archive=ending_with(header(instance=A))),
     )
     def test_the_hook_is_completed(self, example: Example) -> None:
@@ -98,17 +81,17 @@ class TestAfterTheGrace:
         assert alone.action == LetGroupReplace((A, B, C), None)
 
     def test_a_snapshot_that_is_the_only_source_is_verified_first(self) -> None:
-        assert all_hang().action == BeginTask(FetchSource(manifest()))
+        assert all_hang().action == BeginTask(FetchSource(cluster.manifest()))
         assert all_hang().checks_against(LetGroupReplace((A, B, C), GRACE))
         assert VERIFIED.action == LetGroupReplace((A, B, C), GRACE)
 
-    @for_each(
+    @cluster.for_each(
         before_the_alert=all_hang().with_policy(hung_grace=None),
         before_the_alert_on_a_danger=all_hang().seeing(aws_settings=settings(checks=(READYZ,))),
         before_the_countdown=all_hang().remembering(unhealthy_since={}),
     )
     def test_no_termination_is_advised_or_announced_on_an_unverified_snapshot(self, example: Example) -> None:
-        assert example.action == BeginTask(FetchSource(manifest()))
+        assert example.action == BeginTask(FetchSource(cluster.manifest()))
         assert "writes that the bucket lacks are lost" in str(example.seeing(disk=VERIFIED.o.disk).checked)
 
     def test_a_refresh_is_harmless_without_a_survivor(self) -> None:
@@ -116,7 +99,7 @@ class TestAfterTheGrace:
 
     def test_a_replayed_snapshot_is_no_sign_of_life(self) -> None:
         replayed = replay_of(header())
-        assert TWO.seeing(manifest=replayed, snapshots=(a_snapshot(replayed.name),)).action == BOTH
+        assert TWO.seeing(manifest=replayed, snapshots=(cluster.a_snapshot(replayed.name),)).action == BOTH
 
     def test_it_is_not_repeated_at_once(self) -> None:
         assert after(TWO, BOTH).action == Wait(Blocker.QUORUM)
@@ -134,11 +117,11 @@ class TestCountdown:
         assert "kept volumes" in KEPT.remembering(**early).checked.because
         assert is_prevented(KEPT.remembering(**early))
 
-    @for_each(
-        a_report=with_reports(data_report(B, A, C), age_seconds=120),
+    @cluster.for_each(
+        a_report=with_reports(cluster.data_report(B, A, C), age_seconds=120),
         a_chunk=TWO.seeing(log_archive=ending_with(header())),
         a_damaged_chunk=TWO.seeing(log_archive=replace(ending_with(header()), header=None)),
-        a_snapshot=TWO.seeing(snapshots=(a_snapshot(age_seconds=120),)),
+        a_snapshot=TWO.seeing(snapshots=(cluster.a_snapshot(age_seconds=120),)),
     )
     def test_a_sign_of_life_restarts_it(self, example: Example) -> None:
         assert reporting(example).checked.because.startswith("in 180 s")
@@ -156,7 +139,7 @@ class TestCountdown:
         assert first.after(listing(TWO, B, healthy=True).o).unhealthy_since == {C: NOW}
         assert first.after(replace(later, leader_seen=True)) == first.after(one_hangs().o) == HungMemory({}, settings())
 
-    @for_each(in_the_bucket=TWO.seeing(hold=HOLD), as_a_tag=listing(TWO, B, hold=HOLD))
+    @cluster.for_each(in_the_bucket=TWO.seeing(hold=HOLD), as_a_tag=listing(TWO, B, hold=HOLD))
     def test_it_begins_anew_after_a_hold(self, example: Example) -> None:
         released = TWO.remembering(unhealthy_since=example.after_round().memory.hung.unhealthy_since).after_round()
         assert reporting(released).checked.because.startswith("in 300 s")
@@ -166,7 +149,7 @@ class TestGuards:
     def test_the_lapsed_tag_of_an_adoption_is_no_hold(self) -> None:
         assert listing(TWO, B, hold=Hold("a tag", "adopt")).action == BOTH
 
-    @for_each(
+    @cluster.for_each(
         by_default=TWO.with_policy(hung_grace=None),
         switched_off_with_kept_volumes=KEPT.with_policy(hung_grace=timedelta(0)),
         one_volume_is_not_kept=KEPT.seeing(volumes=(first_use(A), first_use(B))),
@@ -191,15 +174,15 @@ class TestGuards:
         assert example.checked.because.startswith("deadlock: ")
         assert is_prevented(example)
 
-    @for_each(
+    @cluster.for_each(
         there_is_no_snapshot=all_hang().seeing(snapshots=(), manifest=None),
-        it_is_from_a_newer_etcd=VERIFIED.seeing(manifest=manifest(etcd_version="3.6.1")),
+        it_is_from_a_newer_etcd=VERIFIED.seeing(manifest=cluster.manifest(etcd_version="3.6.1")),
     )
     def test_without_a_source_no_termination_is_advised(self, example: Example) -> None:
         assert "terminate-instances" not in example.action_as(AlertOperator).hint
         assert is_prevented(example, LetGroupReplace((A, B, C), GRACE))
 
-    @for_each(
+    @cluster.for_each(
         the_settings=TWO.seeing(aws_settings=TIMEOUT),
         the_refreshes=TWO.seeing(aws_settings=settings(refreshes=TIMEOUT)),
         the_checks=TWO.seeing(aws_settings=settings(checks=TIMEOUT)),
@@ -215,24 +198,28 @@ class TestGuards:
     def test_a_failed_read_permits_nothing(self, fact: str) -> None:
         assert is_prevented(TWO.seeing(**{fact: TIMEOUT}))
 
-    @for_each(
+    @cluster.for_each(
         on_hold=TWO.seeing(hold=HOLD),
         the_groups_were_read_earlier=TWO.remembering(groups_read_at=SINCE),
         the_hook_does_not_wait=listing(TWO, D, lifecycle="InService"),
         a_silent_instance_is_healthy=listing(TWO, C, healthy=True),
         its_health_is_unknown=listing(TWO, C, healthy=None),
         a_third_is_silent=listing(TWO, E),
-        one_of_them_reports=with_reports(data_report(B, A, C)),
-        another_sees_a_leader=listing(with_reports(empty_report(E, sight=LeaderView.LEADER)), E),
-        another_may_still_start=TWO.seeing(reports=fresh(data_report(A, B, C), empty_report(D, seat=InitialSlot.OPEN))),
+        one_of_them_reports=with_reports(cluster.data_report(B, A, C)),
+        another_sees_a_leader=listing(with_reports(cluster.empty_report(E, sight=LeaderView.LEADER)), E),
+        another_may_still_start=TWO.seeing(
+            reports=cluster.fresh(cluster.data_report(A, B, C), cluster.empty_report(D, seat=InitialSlot.OPEN))
+        ),
     )
     def test_something_else_blocks_the_recovery(self, example: Example) -> None:
         assert is_prevented(example)
 
     def test_survivors_that_could_elect_a_leader_are_no_deadlock(self) -> None:
-        assert is_prevented(listing(with_reports(data_report(B, A, C)), B, healthy=True), LetGroupReplace((C,), GRACE))
+        assert is_prevented(
+            listing(with_reports(cluster.data_report(B, A, C)), B, healthy=True), LetGroupReplace((C,), GRACE)
+        )
 
-    @for_each(
+    @cluster.for_each(
         in_standby=listing(TWO, C, lifecycle="Standby"),
         this_instance_is_in_service=listing(TWO, D, lifecycle="InService"),
         retained=listing(TWO, C, lifecycle="Terminating:Retained"),
@@ -246,7 +233,7 @@ class TestGuards:
 class TestEmptyInstancesInTheWay:
     """B and C are terminated. D has B's volume. E has asked for its replacement, which would take C's."""
 
-    reports = data_report(A, B, C, volume=VOLUMES[A]), parked_report(B, D), empty_report(E)
+    reports = cluster.data_report(A, B, C, volume=VOLUMES[A]), parked_report(B, D), cluster.empty_report(E)
     parked = with_two_parked(*reports).seeing(fleet=TWO.o.fleet, aws_settings=settings(), hold=None)
     parked = parked.seeing(volumes=(*parked.o.volumes[:2], first_use(C))).remembering(groups_read_at=NOW)
     parked = reporting(listing(listing(listing(parked, B, state=ENDED), C, state=ENDED), E, healthy=False))
@@ -263,9 +250,9 @@ class TestWithAQuorum:
     def test_a_silent_voter_that_keeps_its_replacement_out_needs_no_grace(self) -> None:
         assert one_hangs().action == LetGroupReplace((C,), None)
 
-    @for_each(
-        it_answers=one_hangs().seeing(answers=answers(A, B, C)),
-        a_second_voter_is_silent=one_hangs().seeing(answers=answers(A, silent=(B, C))),
+    @cluster.for_each(
+        it_answers=one_hangs().seeing(answers=cluster.answers(A, B, C)),
+        a_second_voter_is_silent=one_hangs().seeing(answers=cluster.answers(A, silent=(B, C))),
         a_working_voter_is_unhealthy_too=listing(one_hangs(), B, healthy=False),
         a_refresh_runs=one_hangs().seeing(aws_settings=settings(refreshes=(Refresh("r"),))),
         the_settings_are_unknown=one_hangs().seeing(aws_settings=TIMEOUT),
@@ -278,7 +265,10 @@ class TestWithAQuorum:
         assert listing(listing(one_hangs(), C, healthy=True), E, healthy=False).rule == "join"
 
     def test_the_quorum_must_be_this_clusters(self) -> None:
-        assert one_hangs().remembering(formed=replace(formed(A, B, C), cluster_id=OTHER_CLUSTER)).rule != RULE
+        assert (
+            one_hangs().remembering(formed=replace(cluster.formed(A, B, C), cluster_id=cluster.OTHER_CLUSTER)).rule
+            != RULE
+        )
 
 
 class TestRefusedJoin:
@@ -289,9 +279,9 @@ class TestRefusedJoin:
     ready = one_hangs().seeing(disk=Disk(stamp.identity, Data.EMPTY), aws_settings=settings(refreshes=(Refresh("r"),)))
     trying = after(ready, stamp, seconds=600)
     refused = after(trying, add, outcome=Outcome.REFUSED)
-    with_a_standby = replace(ready.o.membership, members=(*ready.o.membership.members, learner(E)))
+    with_a_standby = replace(ready.o.membership, members=(*ready.o.membership.members, cluster.learner(E)))
 
-    @for_each(
+    @cluster.for_each(
         a_refresh_runs=refused,
         a_load_balancer_checks=refused.seeing(aws_settings=settings(health_checks=frozenset({"EC2", "ELB"}))),
         the_role_may_not_read=refused.seeing(aws_settings=DENIED),
@@ -306,12 +296,12 @@ class TestRefusedJoin:
         assert f"`aws ec2 terminate-instances --instance-ids {C}`" in alert.hint
         assert "; no agent ends it, because " in example.checked.because
 
-    @for_each(
+    @cluster.for_each(
         it_has_not_tried=trying,
         the_reply_was_lost=after(trying, add, outcome=Outcome.MAYBE),
         the_refusals_have_just_begun=after(after(ready, stamp, seconds=10), add, outcome=Outcome.REFUSED),
         the_next_try_is_due=after(trying, add, seconds=300, outcome=Outcome.REFUSED),
-        the_voter_answers=refused.seeing(answers=answers(A, B, C)),
+        the_voter_answers=refused.seeing(answers=cluster.answers(A, B, C)),
         the_settings_timed_out=refused.seeing(aws_settings=TIMEOUT),
     )
     def test_it_tries_to_join(self, example: Example) -> None:
@@ -326,7 +316,7 @@ class TestRefusedJoin:
 
 
 class TestOwnReplacement:
-    unfit = a_broken_member().seeing(obstacle=StartFailure(StartFailureKind.DISK, "read-only"))
+    unfit = cluster.a_broken_member().seeing(obstacle=StartFailure(StartFailureKind.DISK, "read-only"))
     unfit = unfit.with_policy(replace_unhealthy=True)
 
     def test_the_call_depends_on_the_lifecycle_state(self) -> None:
@@ -336,7 +326,7 @@ class TestOwnReplacement:
         assert after(waiting, AbandonLaunch()).rule != "ask-replacement"
         assert self.unfit.remembering(lifecycle_state="Pending:Proceed").rule != "ask-replacement"
 
-    @for_each(
+    @cluster.for_each(
         in_service=unfit.remembering(lifecycle_state="InService"),
         without_a_quorum=unfit.remembering(lifecycle_state="Pending:Wait").seeing(membership=TIMEOUT),
     )

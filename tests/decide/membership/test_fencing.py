@@ -9,17 +9,7 @@ from typing import Any
 import pytest
 
 from agent.model.aws.fleet import Group
-from agent.model.decision.actions import (
-    Decision,
-    NoAction,
-    Outcome,
-    Quarantine,
-    RemoveMember,
-    Result,
-    StampIdentity,
-    StopEtcd,
-    StopReason,
-)
+from agent.model.decision import actions
 from agent.model.host.disk import Data, Disk, Stage
 from agent.model.known import NOT_ASKED
 from agent.model.memory import Memory, remember, remember_result
@@ -50,25 +40,25 @@ from tests.kit.examples.fencing import fenced, superseded
 @pytest.mark.parametrize("running", [True, False])
 def test_a_disk_of_an_older_generation_is_fenced_first(running: bool) -> None:
     """After that step the data never starts again, whatever fails later."""
-    action = superseded(running=running).action_as(StampIdentity)
+    action = superseded(running=running).action_as(actions.StampIdentity)
     assert action.identity == replace(identity(A), stage=Stage.FENCED)
 
 
 def test_a_fenced_etcd_is_stopped_and_its_data_quarantined() -> None:
-    assert fenced(running=True).action == StopEtcd(StopReason.FENCED)
-    assert fenced(running=False).action == Quarantine("generation-1-fenced")
+    assert fenced(running=True).action == actions.StopEtcd(actions.StopReason.FENCED)
+    assert fenced(running=False).action == actions.Quarantine("generation-1-fenced")
     example = fenced(running=False).seeing(disk=Disk(identity(A, Stage.FENCED), Data.ABSENT))
-    assert isinstance(example.action, Quarantine)
+    assert isinstance(example.action, actions.Quarantine)
 
 
 @pytest.mark.parametrize("unread", [TIMEOUT, THROTTLED, NOT_ASKED])
 def test_an_unreadable_bucket_fences_nothing(unread: Any) -> None:
-    assert superseded(running=True).seeing(head=unread).action == NoAction()
+    assert superseded(running=True).seeing(head=unread).action == actions.NoAction()
 
 
 def test_a_member_that_was_removed_while_away_is_fenced() -> None:
     example = a_stopped_member(B).seeing(membership=membership(voter(A), voter(C)))
-    action = example.action_as(StampIdentity)
+    action = example.action_as(actions.StampIdentity)
     assert action.identity.stage is Stage.FENCED
 
 
@@ -118,9 +108,9 @@ def a_removed_member_that_runs(since: float) -> Example:
 def test_a_running_member_is_not_fenced_right_after_its_removal() -> None:
     """etcd exits by itself once it learns of the removal."""
     just_removed = a_removed_member_that_runs(29)
-    assert just_removed.action == NoAction()
-    assert just_removed.checks_against(StampIdentity(replace(identity(B), stage=Stage.FENCED)))
-    assert just_removed.remembering(members_since=None).action == NoAction()
+    assert just_removed.action == actions.NoAction()
+    assert just_removed.checks_against(actions.StampIdentity(replace(identity(B), stage=Stage.FENCED)))
+    assert just_removed.remembering(members_since=None).action == actions.NoAction()
 
 
 def test_a_running_member_that_never_learns_of_its_removal_is_fenced() -> None:
@@ -134,21 +124,23 @@ def test_a_running_member_that_never_learns_of_its_removal_is_fenced() -> None:
 
 def test_a_member_that_follows_a_leader_is_not_fenced() -> None:
     follows = a_removed_member_that_runs(30).seeing(local=status(B))
-    assert follows.action == NoAction()
-    assert follows.checks_against(StampIdentity(replace(identity(B), stage=Stage.FENCED)))
+    assert follows.action == actions.NoAction()
+    assert follows.checks_against(actions.StampIdentity(replace(identity(B), stage=Stage.FENCED)))
 
 
 def test_a_fenced_disk_is_not_fenced_again() -> None:
     example = a_stopped_member(B).seeing(
         disk=Disk(identity(B, Stage.FENCED), Data.PRESENT), membership=membership(voter(A), voter(C))
     )
-    assert isinstance(example.action, Quarantine)
+    assert isinstance(example.action, actions.Quarantine)
 
 
 def test_a_removal_is_remembered_where_etcd_acknowledged_it_or_its_quorum_shows_it() -> None:
-    for outcome in Outcome:
-        after = remember_result(Memory(), Decision(RemoveMember(MEMBERS[B]), "it leaves"), Result(outcome), NOW)
-        assert after.cluster.removed == ({MEMBERS[B]} if outcome is Outcome.DONE else set())
+    for outcome in actions.Outcome:
+        after = remember_result(
+            Memory(), actions.Decision(actions.RemoveMember(MEMBERS[B]), "it leaves"), actions.Result(outcome), NOW
+        )
+        assert after.cluster.removed == ({MEMBERS[B]} if outcome is actions.Outcome.DONE else set())
     three, two = a_healthy_three(B), membership(voter(A), voter(C))
     before = remember(three.memory, three.o, three.policy)
     for listed, removed in ((two, {MEMBERS[B]}), (replace(two, cluster_id=OTHER_CLUSTER), set()), (TIMEOUT, set())):
@@ -160,7 +152,7 @@ def test_a_remembered_removal_fences_only_a_terminating_member_of_a_fleet_scaled
     zero = replace(stays, groups=(Group("group", 0),))
     left = a_stopped_member(B).seeing(membership=TIMEOUT, lifecycle_target="Terminated", fleet=zero)
     left = left.remembering(removed=frozenset({MEMBERS[B]}))
-    fence = StampIdentity(identity(B, Stage.FENCED))
+    fence = actions.StampIdentity(identity(B, Stage.FENCED))
     assert left.action == fence
     assert not left.checks_against(fence)
     assert left.seeing(fleet=stays).action != fence

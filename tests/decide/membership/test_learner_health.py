@@ -16,47 +16,32 @@ from agent.model.etcd.cluster import Answers, MemberStatus
 from agent.model.host.disk import EtcdStopped
 from agent.model.known import Unknown
 from agent.model.memory.learners import Track
-from tests.kit.examples.cluster import (
-    LONG_AGO,
-    MEMBERS,
-    NOW,
-    SILENT,
-    A,
-    B,
-    D,
-    Example,
-    a_healthy_three,
-    a_learner,
-    answers,
-    fleet,
-    instance,
-    learner,
-    membership,
-    status,
-    voter,
-)
+from tests.kit.examples import cluster
+from tests.kit.examples.cluster import MEMBERS, NOW, SILENT, A, B, D, Example
 from tests.kit.examples.handover import OLD, OWN, Scene, handover
 
 PROMOTE = PromoteMember(MEMBERS[D])
 SECOND = timedelta(seconds=1)
-WATCHED = Track(NOW, answers_since=LONG_AGO)
+WATCHED = Track(NOW, answers_since=cluster.LONG_AGO)
 
 
 def at(applied: int) -> MemberStatus:
-    return replace(status(D), is_learner=True, applied_index=applied, committed_index=applied)
+    return replace(cluster.status(D), is_learner=True, applied_index=applied, committed_index=applied)
 
 
 def the_leaders_agent() -> Example:
-    members = membership(voter(A), voter(B), learner(D))
-    seen = a_healthy_three(A).seeing(
-        membership=members, answers=answers(A, B, D), fleet=fleet(*map(instance, (A, B, D)))
+    members = cluster.membership(cluster.voter(A), cluster.voter(B), cluster.learner(D))
+    seen = cluster.a_healthy_three(A).seeing(
+        membership=members, answers=cluster.answers(A, B, D), fleet=cluster.fleet(*map(cluster.instance, (A, B, D)))
     )
-    return seen.remembering(membership=members, members_since=LONG_AGO, tracks={MEMBERS[D]: WATCHED})
+    return seen.remembering(membership=members, members_since=cluster.LONG_AGO, tracks={MEMBERS[D]: WATCHED})
 
 
 def a_terminating_only_voter() -> Example:
-    members = membership(voter(A), learner(D))
-    seen = a_healthy_three(A).seeing(membership=members, answers=answers(A, D), lifecycle_target="Terminated")
+    members = cluster.membership(cluster.voter(A), cluster.learner(D))
+    seen = cluster.a_healthy_three(A).seeing(
+        membership=members, answers=cluster.answers(A, D), lifecycle_target="Terminated"
+    )
     return seen.remembering(membership=members, group_terminates_since=NOW - 60 * SECOND, heartbeat_at=NOW)
 
 
@@ -70,7 +55,7 @@ def after(example: Example, *rounds: tuple[MemberStatus | Unknown, int], every: 
     return example
 
 
-@pytest.mark.parametrize("agent", [a_learner, the_leaders_agent, a_terminating_only_voter])
+@pytest.mark.parametrize("agent", [cluster.a_learner, the_leaders_agent, a_terminating_only_voter])
 class TestEveryAgent:
     @pytest.mark.parametrize(
         "rounds",
@@ -103,7 +88,7 @@ class TestEveryAgent:
 
 
 def test_the_silence_of_its_first_start_is_no_failure() -> None:
-    assert after(a_learner(), (SILENT, 1000), (at(1000), 1000)).action == PROMOTE
+    assert after(cluster.a_learner(), (SILENT, 1000), (at(1000), 1000)).action == PROMOTE
 
 
 def test_a_new_leaders_agent_first_watches_the_learner() -> None:
@@ -113,8 +98,8 @@ def test_a_new_leaders_agent_first_watches_the_learner() -> None:
 
 
 def test_its_own_agent_knows_of_a_crash_before_the_first_answer() -> None:
-    crashed = after(a_learner().seeing(process=EtcdStopped(2)), (SILENT, 1000))
-    restarted = after(crashed.seeing(process=a_learner().o.process), (at(1000), 1000))
+    crashed = after(cluster.a_learner().seeing(process=EtcdStopped(2)), (SILENT, 1000))
+    restarted = after(crashed.seeing(process=cluster.a_learner().o.process), (at(1000), 1000))
     assert restarted.action == Wait(Blocker.SYNC)
     assert "crashed" in restarted.checked.because
 

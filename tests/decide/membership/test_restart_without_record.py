@@ -13,41 +13,18 @@ from agent.model.bucket.generation import LeaderView, ReportedData
 from agent.model.decision.actions import AlertOperator, FileReport, StartEtcd
 from agent.model.host.disk import Data, Disk, Stage
 from agent.model.known import NOT_ASKED
-from tests.kit.examples.cluster import (
-    CLUSTER,
-    NOW,
-    OTHER_CLUSTER,
-    TIMEOUT,
-    A,
-    B,
-    C,
-    D,
-    Example,
-    a_snapshot,
-    a_stopped_member,
-    client,
-    filed,
-    fleet,
-    for_each,
-    formed,
-    identity,
-    instance,
-    membership,
-    record,
-    snapshot_name,
-    unrecorded,
-    voter,
-)
+from tests.kit.examples import cluster
+from tests.kit.examples.cluster import CLUSTER, NOW, TIMEOUT, A, B, C, D, Example
 
-START = a_stopped_member(B).action_as(StartEtcd)
-WITH_A_REPLACED_DISK = (unrecorded(B, generation=2), unrecorded(D, cluster_id=OTHER_CLUSTER))
+START = cluster.a_stopped_member(B).action_as(StartEtcd)
+WITH_A_REPLACED_DISK = (cluster.unrecorded(B, generation=2), cluster.unrecorded(D, cluster_id=cluster.OTHER_CLUSTER))
 
 
 def rebooted(*others: Any, seconds: float = 1) -> Example:
     """B has rebooted, found the bucket empty `seconds` ago, and reported. A and C have a quorum."""
     facts = {"head": None, "formed": NOT_ASKED, "other_clusters": {}, "snapshots": ()}
-    example = a_stopped_member(B).seeing(**facts, reports=(unrecorded(B), *others))
-    example = example.seeing(fleet=fleet(instance(A), instance(B), instance(C)))
+    example = cluster.a_stopped_member(B).seeing(**facts, reports=(cluster.unrecorded(B), *others))
+    example = example.seeing(fleet=cluster.fleet(cluster.instance(A), cluster.instance(B), cluster.instance(C)))
     return example.remembering(head=None, formed=None, no_generation_since=NOW - timedelta(seconds=seconds))
 
 
@@ -57,26 +34,30 @@ def unlisted(seconds: float) -> Example:
 
 def ahead_of_the_bucket() -> Example:
     """B's disk has generation 2, and the bucket only generation 1, which had another cluster ID."""
-    example = a_stopped_member(B).seeing(disk=Disk(identity(B, generation=2), Data.PRESENT), other_clusters={})
-    older = replace(formed(A, B, C), cluster_id=OTHER_CLUSTER)
-    return example.seeing(reports=(unrecorded(B, generation=2),), formed=older).remembering(formed=older)
+    example = cluster.a_stopped_member(B).seeing(
+        disk=Disk(cluster.identity(B, generation=2), Data.PRESENT), other_clusters={}
+    )
+    older = replace(cluster.formed(A, B, C), cluster_id=cluster.OTHER_CLUSTER)
+    return example.seeing(reports=(cluster.unrecorded(B, generation=2),), formed=older).remembering(formed=older)
 
 
 def without_a_quorum_beside_an_older_record(*reporting: Any) -> Example:
-    reports = tuple(unrecorded(each, generation=2) for each in (B, *reporting))
+    reports = tuple(cluster.unrecorded(each, generation=2) for each in (B, *reporting))
     example = ahead_of_the_bucket().seeing(membership=TIMEOUT, fleet=rebooted().o.fleet, reports=reports)
     return example.remembering(no_quorum_since=NOW - timedelta(days=1))
 
 
 def beside_a_record_of(initial_member: Any, *reports: Any, state: InstanceState = InstanceState.RUNNING) -> Example:
     """B has generation 2 and no quorum, and D is the only other instance."""
-    example = without_a_quorum_beside_an_older_record().seeing(head=record(initial_member))
-    return example.seeing(fleet=fleet(instance(B), instance(D, state)), reports=(*example.o.reports, *reports))
+    example = without_a_quorum_beside_an_older_record().seeing(head=cluster.record(initial_member))
+    return example.seeing(
+        fleet=cluster.fleet(cluster.instance(B), cluster.instance(D, state)), reports=(*example.o.reports, *reports)
+    )
 
 
-@for_each(
-    an_initial_member_is_about_to_start=beside_a_record_of(D, filed(D)),
-    an_initial_member_reported_before_it_started=beside_a_record_of(D, filed(D, age_seconds=900)),
+@cluster.for_each(
+    an_initial_member_is_about_to_start=beside_a_record_of(D, cluster.filed(D)),
+    an_initial_member_reported_before_it_started=beside_a_record_of(D, cluster.filed(D, age_seconds=900)),
     an_instance_is_stopped=beside_a_record_of(A, state=InstanceState.STOPPED),
 )
 def test_a_member_awaits_each_instance_that_may_serve_a_new_cluster(example: Example) -> None:
@@ -84,12 +65,13 @@ def test_a_member_awaits_each_instance_that_may_serve_a_new_cluster(example: Exa
     assert example.checks_against(START) == ("cannot confirm that no newer generation is known",)
 
 
-@for_each(
-    an_empty_newcomer_reports_beside_an_older_record=beside_a_record_of(A, filed(D)),
+@cluster.for_each(
+    an_empty_newcomer_reports_beside_an_older_record=beside_a_record_of(A, cluster.filed(D)),
     its_quorum_answers=rebooted(),
-    all_have_reported=rebooted(unrecorded(A), filed(C)).seeing(membership=TIMEOUT),
-    all_that_run_have_reported=rebooted(unrecorded(A)).seeing(
-        membership=TIMEOUT, fleet=fleet(instance(A), instance(B), instance(C, InstanceState.STOPPED))
+    all_have_reported=rebooted(cluster.unrecorded(A), cluster.filed(C)).seeing(membership=TIMEOUT),
+    all_that_run_have_reported=rebooted(cluster.unrecorded(A)).seeing(
+        membership=TIMEOUT,
+        fleet=cluster.fleet(cluster.instance(A), cluster.instance(B), cluster.instance(C, InstanceState.STOPPED)),
     ),
     the_others_had_time=rebooted(seconds=330).seeing(membership=TIMEOUT),
     a_successor_had_time_to_report=unlisted(330),
@@ -98,33 +80,37 @@ def test_a_member_awaits_each_instance_that_may_serve_a_new_cluster(example: Exa
         disk=ahead_of_the_bucket().o.disk, reports=WITH_A_REPLACED_DISK, membership=TIMEOUT
     ),
     a_snapshot_shows_that_the_older_record_is_no_new_clusters=without_a_quorum_beside_an_older_record().seeing(
-        snapshots=(a_snapshot(snapshot_name(generation=2)),)
+        snapshots=(cluster.a_snapshot(cluster.snapshot_name(generation=2)),)
     ),
     all_report_beside_an_older_record=without_a_quorum_beside_an_older_record(A, C),
-    an_older_cluster_reported_long_ago=rebooted(unrecorded(D, 600, cluster_id=OTHER_CLUSTER)),
+    an_older_cluster_reported_long_ago=rebooted(cluster.unrecorded(D, 600, cluster_id=cluster.OTHER_CLUSTER)),
     beside_an_older_record=ahead_of_the_bucket(),
 )
 def test_a_member_restarts_without_its_record(example: Example) -> None:
     assert (example.rule, type(example.action)) == ("restart-without-record", StartEtcd)
 
 
-NEWER = unrecorded(D, 600, generation=2)
+NEWER = cluster.unrecorded(D, 600, generation=2)
 STAYS_DOWN = {
-    f"cluster {OTHER_CLUSTER} answers": rebooted().seeing(other_clusters={client(D): OTHER_CLUSTER}),
+    f"cluster {cluster.OTHER_CLUSTER} answers": rebooted().seeing(
+        other_clusters={cluster.client(D): cluster.OTHER_CLUSTER}
+    ),
     "has reported data of generation 2": rebooted(NEWER),
     f"{D} has reported": rebooted(seconds=60)
     .seeing(head=TIMEOUT, reports=NOT_ASKED)
     .remembering(reports_without_record=(NEWER,)),
-    "reports data of cluster": rebooted(unrecorded(D, cluster_id=OTHER_CLUSTER)),
-    "a snapshot of generation 2": rebooted().seeing(snapshots=(a_snapshot(), a_snapshot(snapshot_name(generation=2)))),
-    f"{C} may yet report": rebooted(unrecorded(A), seconds=329).seeing(membership=TIMEOUT),
+    "reports data of cluster": rebooted(cluster.unrecorded(D, cluster_id=cluster.OTHER_CLUSTER)),
+    "a snapshot of generation 2": rebooted().seeing(
+        snapshots=(cluster.a_snapshot(), cluster.a_snapshot(cluster.snapshot_name(generation=2)))
+    ),
+    f"{C} may yet report": rebooted(cluster.unrecorded(A), seconds=329).seeing(membership=TIMEOUT),
     f"{D} reports data": without_a_quorum_beside_an_older_record().seeing(reports=WITH_A_REPLACED_DISK),
     "have not been read": rebooted().seeing(fleet=TIMEOUT).remembering(fleet_read_at=None),
     "have not been asked": rebooted().seeing(other_clusters=NOT_ASKED),
     "its reports have not been read": unlisted(329),
     f"{A}, {C} may yet report": without_a_quorum_beside_an_older_record(),
-    f"{D} may yet report": beside_a_record_of(A, filed(D, age_seconds=900)),
-    "in another generation": ahead_of_the_bucket().remembering(formed=formed(A, B, C)),
+    f"{D} may yet report": beside_a_record_of(A, cluster.filed(D, age_seconds=900)),
+    "in another generation": ahead_of_the_bucket().remembering(formed=cluster.formed(A, B, C)),
 }
 
 
@@ -134,12 +120,13 @@ def test_the_alert_says_why_a_member_stays_down(why: str) -> None:
     assert why in STAYS_DOWN[why].checked.because.partition("etcd stays down")[2]
 
 
-@for_each(
-    removed=rebooted().seeing(membership=membership(voter(A), voter(C))),
+@cluster.for_each(
+    removed=rebooted().seeing(membership=cluster.membership(cluster.voter(A), cluster.voter(C))),
     fenced=rebooted().seeing(
-        disk=Disk(identity(B, Stage.FENCED), Data.PRESENT), reports=(unrecorded(B, trouble="its data is fenced"),)
+        disk=Disk(cluster.identity(B, Stage.FENCED), Data.PRESENT),
+        reports=(cluster.unrecorded(B, trouble="its data is fenced"),),
     ),
-    written_elsewhere=rebooted().seeing(disk=Disk(replace(identity(B), instance=D), Data.PRESENT)),
+    written_elsewhere=rebooted().seeing(disk=Disk(replace(cluster.identity(B), instance=D), Data.PRESENT)),
     backing_off=rebooted().remembering(quick_exits=3, exited_at=NOW),
     too_old=rebooted().seeing(data_version="3.6.0"),
 )
@@ -147,8 +134,8 @@ def test_what_keeps_any_member_down_does_so_without_a_record(example: Example) -
     assert isinstance(example.decided.action, AlertOperator)
 
 
-@for_each(
-    another_cluster=rebooted().seeing(other_clusters={client(D): OTHER_CLUSTER}),
+@cluster.for_each(
+    another_cluster=rebooted().seeing(other_clusters={cluster.client(D): cluster.OTHER_CLUSTER}),
     a_newer_generation=rebooted(NEWER),
     not_asked=rebooted().seeing(other_clusters=NOT_ASKED),
     one_is_silent_beside_an_older_record=without_a_quorum_beside_an_older_record(A),

@@ -13,24 +13,8 @@ from agent.model.decision.actions import AlertOperator, StopEtcd, StopReason, Wa
 from agent.model.decision.reasons import Blocker, Reason
 from agent.model.etcd.members import Damaged, MemberEntry
 from agent.model.ids import InstanceId, MemberId
-from tests.kit.examples.cluster import (
-    LONG_AGO,
-    NOW,
-    POSITION,
-    TIMEOUT,
-    A,
-    B,
-    C,
-    D,
-    E,
-    a_lost_three,
-    data_report,
-    empty_report,
-    entry,
-    fleet,
-    instance,
-    peer,
-)
+from tests.kit.examples import cluster
+from tests.kit.examples.cluster import NOW, TIMEOUT, A, B, C, D, E
 from tests.kit.examples.decisions import loss_blockers
 from tests.kit.examples.kept_volumes import (
     VOLUMES,
@@ -58,7 +42,7 @@ class TestLostQuorum:
 
     def test_a_member_that_has_been_taken_over_votes(self) -> None:
         example = with_two_parked(
-            data_report(A, B, C, volume=VOLUMES[A]), parked_report(B, D), parked_report(C, E, parked=False)
+            cluster.data_report(A, B, C, volume=VOLUMES[A]), parked_report(B, D), parked_report(C, E, parked=False)
         )
         assert loss_blockers(example) == {A, D, E}
         assert example.checks_against(StopEtcd(StopReason.RESCUE))
@@ -71,21 +55,24 @@ class TestLostQuorum:
         assert own_report(with_two_parked().seeing(survey=Damaged("a checksum differs"))).parked
 
     def test_the_empty_volume_of_a_learner_that_never_started_accounts_for_it(self) -> None:
-        unnamed = MemberEntry(MemberId(0xF), "", (peer(C),), is_learner=True)
-        first, second = data_report(A, B, volume=VOLUMES[A], members=(entry(A), entry(B), unnamed)), parked_report(B, D)
-        empty = empty_report(E, volume=VOLUMES[C])
+        unnamed = MemberEntry(MemberId(0xF), "", (cluster.peer(C),), is_learner=True)
+        first, second = (
+            cluster.data_report(A, B, volume=VOLUMES[A], members=(cluster.entry(A), cluster.entry(B), unnamed)),
+            parked_report(B, D),
+        )
+        empty = cluster.empty_report(E, volume=VOLUMES[C])
         assert loss_blockers(with_two_parked(first, second, empty)) == {str(unnamed)}
-        assert loss_blockers(with_two_parked(first, second, replace(empty, moved_from=peer(C)))) == set()
+        assert loss_blockers(with_two_parked(first, second, replace(empty, moved_from=cluster.peer(C)))) == set()
 
     def test_the_volumes_of_running_instances_are_not_alerted(self) -> None:
-        listed = fleet(instance(A), instance(C), instance(D), instance(E))
-        example = self.without_c.seeing(fleet=listed).remembering(fleet=listed, no_quorum_since=LONG_AGO)
+        listed = cluster.fleet(cluster.instance(A), cluster.instance(C), cluster.instance(D), cluster.instance(E))
+        example = self.without_c.seeing(fleet=listed).remembering(fleet=listed, no_quorum_since=cluster.LONG_AGO)
         assert having_reported(example).action == Wait(Blocker.VOLUME)
 
     def test_the_proof_waits_for_a_volume_until_it_is_excluded_or_retired(self) -> None:
         assert loss_blockers(self.without_c) == {VOLUMES[C]}
         assert self.without_c.checks_against(StopEtcd(StopReason.RESCUE))
-        exclusion = Exclusion(InstanceId(VOLUMES[C]), "its zone is gone", "ops", NOW, POSITION.end)
+        exclusion = Exclusion(InstanceId(VOLUMES[C]), "its zone is gone", "ops", NOW, cluster.POSITION.end)
         assert loss_blockers(self.without_c.seeing(exclusions=(replace(exclusion, instance=C),))) == {VOLUMES[C]}
         for example in (
             self.without_c.seeing(exclusions=(exclusion,)),
@@ -96,7 +83,7 @@ class TestLostQuorum:
             assert not example.checks_against(StopEtcd(StopReason.RESCUE))
 
     def test_an_unknown_ledger_blocks_any_agent(self) -> None:
-        example = a_lost_three().seeing(volumes=TIMEOUT)
+        example = cluster.a_lost_three().seeing(volumes=TIMEOUT)
         assert loss_blockers(example) == {"the ledger of kept volumes"}
         assert example.checks_against(StopEtcd(StopReason.RESCUE))
 

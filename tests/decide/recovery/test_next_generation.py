@@ -12,18 +12,7 @@ from agent.decide.recovery.next_generation import STAY_DOWN, proof_needs_fresh_l
 from agent.model.aws.fleet import InstanceState, Transition
 from agent.model.bucket.generation import Exclusion, InitialSlot, ReportedData
 from agent.model.bucket.snapshot import SnapshotName
-from agent.model.decision.actions import (
-    AlertOperator,
-    BeginTask,
-    CompleteHook,
-    CreateGeneration,
-    MarkBad,
-    Quarantine,
-    StampIdentity,
-    StopEtcd,
-    StopReason,
-    Wait,
-)
+from agent.model.decision import actions
 from agent.model.decision.reasons import Blocker, Reason
 from agent.model.decision.tasks import FetchSource, RescueLog, RestoreTest, TakeSnapshot, TaskRunning
 from agent.model.etcd.members import LogEnd, LogPosition
@@ -105,12 +94,14 @@ class TestRescue:
     )
     def test_etcd_is_stopped_first(self, example: Example) -> None:
         """A learner refuses requests that a snapshot needs."""
-        assert example.action == StopEtcd(StopReason.RESCUE)
+        assert example.action == actions.StopEtcd(actions.StopReason.RESCUE)
 
     def test_an_etcd_that_no_longer_accepts_the_agents_token_is_stopped(self) -> None:
         """A new token needs a quorum."""
         unauthenticated = Unknown(UnknownReason.UNAUTHENTICATED, "Authenticate: request timed out")
-        assert a_lost_three(A).seeing(work=task_ended(STREAM, unauthenticated)).action == StopEtcd(StopReason.RESCUE)
+        assert a_lost_three(A).seeing(work=task_ended(STREAM, unauthenticated)).action == actions.StopEtcd(
+            actions.StopReason.RESCUE
+        )
         expired = Unknown(UnknownReason.OURS, "S3 says ExpiredToken")
         assert task_of(a_lost_three(A).seeing(work=task_ended(STREAM, expired))) == STREAM, "not etcd's error"
         assert task_of(a_lost_three(A).seeing(work=task_ended(FetchSource(manifest()), unauthenticated))) == STREAM
@@ -122,7 +113,7 @@ class TestRescue:
         report = data_report(A, B, C, running=False)
         example = a_lost_three(A).seeing(local=TIMEOUT, own_list=NOT_ASKED, reports=fresh(report, empty_report(D)))
         both_here = fleet(instance(A), *(instance(each, InstanceState.TERMINATED) for each in (B, C)), instance(D))
-        assert example.seeing(fleet=both_here).action == StopEtcd(StopReason.RESCUE)
+        assert example.seeing(fleet=both_here).action == actions.StopEtcd(actions.StopReason.RESCUE)
 
     def test_etcd_stays_stopped_during_the_rescue_whatever_is_unknown(self) -> None:
         working = TaskRunning(RescueLog(GenerationNumber(1), OF_A), A_MINUTE_AGO, 3_000_000)
@@ -135,14 +126,14 @@ class TestRescue:
         working = TaskRunning(RescueLog(GenerationNumber(1), OF_A), A_MINUTE_AGO, 3_000_000)
         disk = Disk(identity(A, Stage.FENCED), Data.PRESENT)
         fenced = with_a_tail(running=False).seeing(disk=disk, reports=NOT_ASKED)
-        assert isinstance(fenced.action, Quarantine)
+        assert isinstance(fenced.action, actions.Quarantine)
         assert_waits(fenced.seeing(work=working), Blocker.RESCUE, "while its data is copied")
 
     def test_an_empty_instance_bound_for_the_warm_pool_takes_no_part(self) -> None:
         in_warm_pool = all_terminated().seeing(lifecycle_target="Warmed:Stopped")
-        assert in_warm_pool.action == Wait(Blocker.TERMINATING)
+        assert in_warm_pool.action == actions.Wait(Blocker.TERMINATING)
         silent = in_warm_pool.seeing(lifecycle_target=TIMEOUT)
-        assert silent.remembering(in_warm_pool=True).action == Wait(Blocker.TERMINATING)
+        assert silent.remembering(in_warm_pool=True).action == actions.Wait(Blocker.TERMINATING)
         assert isinstance(task_of(silent), FetchSource)
 
     def test_a_restore_test_is_not_awaited(self) -> None:
@@ -164,13 +155,13 @@ class TestRescue:
         unexplained = Unknown(UnknownReason.FAILED, "etcd ended (2): panic: nil pointer")
         failed = task_ended(RescueLog(GenerationNumber(1), OF_A), unexplained, seconds_ago=59)
         example = with_a_tail(running=False).seeing(work=failed).remembering(failures=99)
-        alert = example.action_as(AlertOperator)
+        alert = example.action_as(actions.AlertOperator)
         assert (alert.reason, f"`etcd-asg-agent recover --exclude {A}`" in alert.hint) == (Reason.RECOVERY_STUCK, True)
         assert isinstance(task_of(example.seeing(work=replace(failed, at=A_MINUTE_AGO))), RescueLog)
 
     def test_a_corrupt_stream_leads_to_a_copy_of_the_log(self) -> None:
         corrupt = task_ended(STREAM, Unknown(UnknownReason.MALFORMED, "the sha256 does not match"), final=True)
-        assert a_lost_three(A).seeing(work=corrupt).after_round().action == StopEtcd(StopReason.RESCUE)
+        assert a_lost_three(A).seeing(work=corrupt).after_round().action == actions.StopEtcd(actions.StopReason.RESCUE)
 
     def test_the_rescue_becomes_the_source_of_the_next_generation(self) -> None:
         made = rescue_of(data_report(A, B, C))
@@ -210,12 +201,12 @@ class TestChoosingTheLog:
         a = data_report(A, B, C, D, E)
         b = data_report(B, A, C, D, E, position=replace(POSITION, last_index=1001))
         assert_waits(self.five(a, b), Blocker.RESCUE, "i-b has the most complete log", "index 1001")
-        assert self.five(a, b, seen_by=B).action == StopEtcd(StopReason.RESCUE)
+        assert self.five(a, b, seen_by=B).action == actions.StopEtcd(actions.StopReason.RESCUE)
 
     def test_a_higher_term_wins_over_a_longer_log(self) -> None:
         a = data_report(A, B, C, D, E)
         b = data_report(B, A, C, D, E, position=LogPosition(6, 2000, 999))
-        assert isinstance(self.five(a, b).action, BeginTask)
+        assert isinstance(self.five(a, b).action, actions.BeginTask)
 
     def test_a_tie_does_not_depend_on_which_etcd_runs(self) -> None:
         """A rescue stops etcd, so the choice would alternate and stop both."""
@@ -335,7 +326,7 @@ class TestAnEmptyLog:
             disk=here, fleet=listed, reports=fresh(self.joiner), lifecycle_target="Terminated"
         )
         example = terminating.remembering(fleet=listed, group_terminates_since=LONG_AGO, heartbeat_at=NOW)
-        assert example.checked.action == CompleteHook(Transition.TERMINATING)
+        assert example.checked.action == actions.CompleteHook(Transition.TERMINATING)
 
     def test_does_not_block_the_snapshot(self) -> None:
         here = Disk(identity(D, generation=2), Data.PRESENT, seeds=frozenset({self.past.sha256}))
@@ -379,7 +370,7 @@ class TestTheNewestSnapshot:
 
     def test_a_corrupt_snapshot_is_marked_as_bad(self) -> None:
         bad = task_ended(FetchSource(manifest()), CORRUPT, final=True)
-        assert all_terminated().seeing(work=bad).action == MarkBad(snapshot_name(), "its digest differs")
+        assert all_terminated().seeing(work=bad).action == actions.MarkBad(snapshot_name(), "its digest differs")
 
     def test_the_next_best_replaces_a_bad_one(self) -> None:
         older = snapshot_name(700, minutes_ago=9)
@@ -392,7 +383,7 @@ class TestTheNewestSnapshot:
 
     def test_an_invalid_manifest_marks_it_as_bad(self) -> None:
         invalid = Unknown(UnknownReason.MALFORMED, "field 'sha256'")
-        assert all_terminated().seeing(manifest=invalid).action == MarkBad(snapshot_name(), "field 'sha256'")
+        assert all_terminated().seeing(manifest=invalid).action == actions.MarkBad(snapshot_name(), "field 'sha256'")
 
     @pytest.mark.parametrize(
         ("found", "said"), [(None, "missing"), (TIMEOUT, "timed out"), (manifest(snapshot_name(1)), "0000001-")]
@@ -424,7 +415,7 @@ class TestTheNewestSnapshot:
         newer = replace(manifest(), etcd_version="3.6.4")
         older = a_snapshot(snapshot_name(700, minutes_ago=9))
         example = all_terminated().seeing(manifest=newer, snapshots=(older, a_snapshot()), disk=fetched(newer))
-        assert "3.6.4" in example.action_as(AlertOperator).hint
+        assert "3.6.4" in example.action_as(actions.AlertOperator).hint
         said = fresh(*(empty_report(each, etcd_version="3.6.0") for each in (D, E)))
         upgraded = all_terminated().seeing(manifest=newer, etcd_version="3.6.0", reports=said)
         assert task_of(upgraded) == FetchSource(newer)
@@ -440,7 +431,7 @@ class TestNothingToRestoreFrom:
         only_bad_snapshots=all_terminated().seeing(snapshots=(a_snapshot(bad=True),), manifest=NOT_ASKED),
     )
     def test_the_operator_is_alerted(self, example: Example) -> None:
-        assert isinstance(example.action, AlertOperator)
+        assert isinstance(example.action, actions.AlertOperator)
 
     def test_a_generation_that_never_formed_and_left_no_data_is_replaced_empty(self) -> None:
         created = next_of(never_formed())
@@ -454,7 +445,7 @@ class TestNothingToRestoreFrom:
             claim=NOT_ASKED,
             fleet=fleet(*(instance(each, InstanceState.TERMINATED) for each in (B, C)), instance(A), instance(D)),
         )
-        assert isinstance(seen_by_d.action, AlertOperator)
+        assert isinstance(seen_by_d.action, actions.AlertOperator)
 
     def test_a_restored_generation_that_never_formed_is_restored_again(self) -> None:
         head = replace(record(A, generation=2), seed=seed(manifest()))
@@ -496,8 +487,8 @@ class TestTheRecord:
         record = next_of(mixed)
         assert set(record.founders) == {D}
         both = replace(record, founders={each: peer(each) for each in (D, E)})
-        assert mixed.checks_against(CreateGeneration(record)) == ()
-        assert mixed.checks_against(CreateGeneration(both)) == (
+        assert mixed.checks_against(actions.CreateGeneration(record)) == ()
+        assert mixed.checks_against(actions.CreateGeneration(both)) == (
             "cannot confirm that initial members can read the source",
         )
         no_version = self.ready.seeing(reports=fresh(empty_report(D), empty_report(E, etcd_version="")))
@@ -505,16 +496,18 @@ class TestTheRecord:
 
     def test_a_missing_restore_tool_raises_an_alert(self) -> None:
         missing = Unknown(UnknownReason.OURS, "there is no etcdutl beside etcd")
-        assert isinstance(self.ready.seeing(can_bump_revisions=missing).action, AlertOperator)
+        assert isinstance(self.ready.seeing(can_bump_revisions=missing).action, actions.AlertOperator)
         done = task_ended(STREAM, manifest=rescue_of(data_report(A, B, C)))
-        assert isinstance(a_lost_three(A).seeing(work=done, can_bump_revisions=missing).action, AlertOperator)
+        assert isinstance(a_lost_three(A).seeing(work=done, can_bump_revisions=missing).action, actions.AlertOperator)
 
     def test_a_tool_that_timed_out_is_tried_again(self) -> None:
         assert_waits(self.ready.seeing(can_bump_revisions=TIMEOUT), Blocker.UNKNOWN_FACT, "timed out")
 
     def test_no_record_is_written_to_an_unverified_bucket(self) -> None:
         assert_waits(self.ready.seeing(bucket=TIMEOUT), Blocker.UNKNOWN_FACT, "preconditions")
-        assert isinstance(self.ready.seeing(bucket=BucketUnsound("ignores them", "use S3")).action, AlertOperator)
+        assert isinstance(
+            self.ready.seeing(bucket=BucketUnsound("ignores them", "use S3")).action, actions.AlertOperator
+        )
 
     def test_terminating_instances_are_no_initial_members(self) -> None:
         terminating = fleet(
@@ -541,7 +534,7 @@ class TestBeforeTheProof:
 
     def test_nothing_is_done_in_the_first_seconds(self) -> None:
         early = a_lost_three(A).remembering(no_quorum_since=NOW - timedelta(seconds=4))
-        assert early.action == Wait(Blocker.QUORUM)
+        assert early.action == actions.Wait(Blocker.QUORUM)
 
 
 class TestStayingDown:
@@ -563,7 +556,7 @@ class TestStayingDown:
         example = (
             a_lost_three(A).seeing(fleet=THROTTLED).remembering(proven_lost_at=NOW, proven_lost=record(A).generation)
         )
-        assert example.action == Wait(Blocker.QUORUM)
+        assert example.action == actions.Wait(Blocker.QUORUM)
 
     def test_the_proof_does_not_keep_the_next_generation_down(self) -> None:
         restored = Disk(identity(A, Stage.STARTING, generation=2), Data.PRESENT)
@@ -579,13 +572,13 @@ class TestAfterTheNextRecord:
 
     def test_the_old_disk_is_fenced_stopped_and_quarantined(self) -> None:
         reported = fresh(empty_report(A, seat=InitialSlot.OPEN, member_id=None), empty_report(D), empty_report(E))
-        assert isinstance(self.survivor(reports=reported).action, StampIdentity)
+        assert isinstance(self.survivor(reports=reported).action, actions.StampIdentity)
         fenced = Disk(identity(A, Stage.FENCED), Data.PRESENT)
-        assert self.survivor(reports=reported, disk=fenced).action == StopEtcd(StopReason.FENCED)
+        assert self.survivor(reports=reported, disk=fenced).action == actions.StopEtcd(actions.StopReason.FENCED)
         stopped = self.survivor(
             reports=reported, disk=fenced, process=EtcdStopped(), local=NOT_ASKED, own_list=NOT_ASKED
         )
-        assert stopped.action == Quarantine("generation-1-fenced")
+        assert stopped.action == actions.Quarantine("generation-1-fenced")
 
     def test_an_old_disk_is_fenced_before_the_new_generation_is_judged(self) -> None:
         head = replace(next_record(), founders={D: peer(D)})

@@ -10,36 +10,27 @@ from agent.model.bucket.generation import InitialSlot, Report
 from agent.model.decision.actions import AlertOperator, CreateGeneration, FileReport, Wait
 from agent.model.decision.reasons import Blocker, Reason
 from agent.model.host.disk import Data, Disk, Stage
-from tests.kit.examples.cluster import (
-    TIMEOUT,
-    A,
-    B,
-    C,
-    Example,
-    claims_of,
-    empty_report,
-    formed,
-    fresh,
-    identity,
-    never_formed,
-)
+from tests.kit.examples import cluster
+from tests.kit.examples.cluster import TIMEOUT, A, B, C, Example
 
 
 @pytest.mark.parametrize("claimed", [(A, B), (A, B, C)])
 def test_a_quorum_that_has_started_may_have_served_before_formed_json(claimed: tuple[str, ...]) -> None:
-    action = never_formed().seeing(claims=claims_of(*claimed)).action
+    action = cluster.never_formed().seeing(claims=cluster.claims_of(*claimed)).action
     assert isinstance(action, AlertOperator)
     assert action.reason is Reason.NOTHING_TO_RESTORE
 
 
 def test_unread_claims_prove_nothing() -> None:
-    assert never_formed().seeing(claims=TIMEOUT).action == Wait(Blocker.UNKNOWN_FACT)
+    assert cluster.never_formed().seeing(claims=TIMEOUT).action == Wait(Blocker.UNKNOWN_FACT)
 
 
 def test_a_claim_that_was_given_up_is_no_start() -> None:
-    gave_up = empty_report(B, seat=InitialSlot.SPENT, never_started=True)
-    reports = fresh(empty_report(A, seat=InitialSlot.SPENT)) + fresh(gave_up, age_seconds=900)
-    assert isinstance(never_formed().seeing(claims=claims_of(A, B), reports=reports).action, CreateGeneration)
+    gave_up = cluster.empty_report(B, seat=InitialSlot.SPENT, never_started=True)
+    reports = cluster.fresh(cluster.empty_report(A, seat=InitialSlot.SPENT)) + cluster.fresh(gave_up, age_seconds=900)
+    assert isinstance(
+        cluster.never_formed().seeing(claims=cluster.claims_of(A, B), reports=reports).action, CreateGeneration
+    )
     assert Report.from_json(gave_up.to_json()) == gave_up
 
 
@@ -50,10 +41,10 @@ def says_never_started(example: Example) -> bool:
 
 
 def test_only_a_member_that_gave_up_its_claim_reports_that_it_never_started() -> None:
-    adding = replace(identity(A, Stage.ADDING), member_id=None, cluster_id=None)
-    gave_up = never_formed().seeing(disk=Disk(adding, Data.EMPTY))
+    adding = replace(cluster.identity(A, Stage.ADDING), member_id=None, cluster_id=None)
+    gave_up = cluster.never_formed().seeing(disk=Disk(adding, Data.EMPTY))
     assert says_never_started(gave_up)
-    assert not says_never_started(never_formed()), "its disk was lost"
+    assert not says_never_started(cluster.never_formed()), "its disk was lost"
     assert not says_never_started(gave_up.seeing(disk=Disk(adding, Data.ABSENT))), "its data was lost"
     assert not says_never_started(gave_up.seeing(claim=None)), "it may still claim and start"
-    assert not says_never_started(gave_up.seeing(formed=formed(A, B, C))), "it may have run, and now joins anew"
+    assert not says_never_started(gave_up.seeing(formed=cluster.formed(A, B, C))), "it may have run, and now joins anew"

@@ -15,30 +15,14 @@ from agent.model.hold import Hold
 from agent.model.host.disk import Data, Disk, Stage
 from agent.model.ids import GenerationNumber
 from agent.model.known import NOT_ASKED
-from tests.kit.examples.cluster import (
-    NOW,
-    SILENT,
-    TIMEOUT,
-    A,
-    B,
-    C,
-    Example,
-    a_healthy_three,
-    a_learner,
-    a_new_instance,
-    a_stopped_member,
-    for_each,
-    identity,
-    peer,
-    record,
-    status,
-)
+from tests.kit.examples import cluster
+from tests.kit.examples.cluster import NOW, SILENT, TIMEOUT, A, B, C, Example
 
 PLAIN = Hold("alice", "a mistake", NOW)
 STOPPING = replace(PLAIN, stops_generation=GenerationNumber(1))
 OF_ANOTHER = replace(PLAIN, stops_generation=GenerationNumber(2))
 STOP = StopEtcd(StopReason.HOLD)
-ALARMED = replace(status(A), errors=(f"memberID:{int(STOP_ALARM.member)} alarm:NOSPACE ",))
+ALARMED = replace(cluster.status(A), errors=(f"memberID:{int(STOP_ALARM.member)} alarm:NOSPACE ",))
 
 
 def under(hold: Hold | None, example: Example) -> Example:
@@ -46,19 +30,21 @@ def under(hold: Hold | None, example: Example) -> Example:
 
 
 def test_a_follower_stops_even_if_the_hold_cannot_be_read_again() -> None:
-    follower = under(STOPPING, a_healthy_three(B))
+    follower = under(STOPPING, cluster.a_healthy_three(B))
     assert (follower.action, follower.rule) == (STOP, "stop-follower")
     assert follower.seeing(hold=TIMEOUT).after_round().action == STOP
 
 
-@for_each(
-    the_leader=under(STOPPING, a_healthy_three(A)),
-    the_former_leader=under(STOPPING, a_healthy_three(A).seeing(local=status(A, None), membership=SILENT)),
-    an_etcd_that_may_lead=under(STOPPING, a_healthy_three(B).seeing(local=TIMEOUT)),
-    a_plain_hold=under(PLAIN, a_healthy_three(B)),
-    another_generation=under(OF_ANOTHER, a_healthy_three(B)),
-    no_hold=under(None, a_healthy_three(B)),
-    no_member=under(STOPPING, a_new_instance()),
+@cluster.for_each(
+    the_leader=under(STOPPING, cluster.a_healthy_three(A)),
+    the_former_leader=under(
+        STOPPING, cluster.a_healthy_three(A).seeing(local=cluster.status(A, None), membership=SILENT)
+    ),
+    an_etcd_that_may_lead=under(STOPPING, cluster.a_healthy_three(B).seeing(local=TIMEOUT)),
+    a_plain_hold=under(PLAIN, cluster.a_healthy_three(B)),
+    another_generation=under(OF_ANOTHER, cluster.a_healthy_three(B)),
+    no_hold=under(None, cluster.a_healthy_three(B)),
+    no_member=under(STOPPING, cluster.a_new_instance()),
 )
 def test_nothing_else_is_stopped(example: Example) -> None:
     assert example.decided.action != STOP
@@ -66,27 +52,27 @@ def test_nothing_else_is_stopped(example: Example) -> None:
 
 
 def test_a_learner_keeps_running() -> None:
-    assert under(STOPPING, a_learner()).decided.action != STOP
+    assert under(STOPPING, cluster.a_learner()).decided.action != STOP
 
 
 def test_etcd_stays_stopped_only_under_the_hold_of_its_generation() -> None:
-    stopped = under(STOPPING, a_stopped_member())
+    stopped = under(STOPPING, cluster.a_stopped_member())
     assert (stopped.decided.action, stopped.rule) == (Wait(Blocker.HOLD), "stay-stopped")
-    assert stopped.checks_against(StartEtcd(Launch(B, peer(B), "existing", "", ()))) == (
+    assert stopped.checks_against(StartEtcd(Launch(B, cluster.peer(B), "existing", "", ()))) == (
         "cannot confirm that no hold stops this generation",
     )
     for hold in (PLAIN, OF_ANOTHER):
-        assert isinstance(under(hold, a_stopped_member()).action, StartEtcd)
+        assert isinstance(under(hold, cluster.a_stopped_member()).action, StartEtcd)
 
 
 def test_a_stopped_member_is_fenced_under_the_hold() -> None:
-    replaced = under(STOPPING, a_stopped_member().seeing(head=record(A, B, C, generation=2)))
-    assert replaced.action == StampIdentity(identity(B, Stage.FENCED))
+    replaced = under(STOPPING, cluster.a_stopped_member().seeing(head=cluster.record(A, B, C, generation=2)))
+    assert replaced.action == StampIdentity(cluster.identity(B, Stage.FENCED))
 
 
 def test_etcd_restarts_only_after_a_read_of_the_records_that_follows_the_release() -> None:
     """The round that sees the release has read the records earlier, and may have missed the next one."""
-    released = under(None, under(STOPPING, a_stopped_member()))
+    released = under(None, under(STOPPING, cluster.a_stopped_member()))
     assert (released.action, released.rule) == (Wait(Blocker.UNKNOWN_FACT), "stay-stopped")
     unread = released.seeing(head=TIMEOUT).after_round()
     assert unread.rule == "stay-stopped"
@@ -94,25 +80,28 @@ def test_etcd_restarts_only_after_a_read_of_the_records_that_follows_the_release
 
 
 def test_an_empty_disk_has_nothing_to_keep_stopped() -> None:
-    assert under(STOPPING, a_stopped_member().seeing(disk=Disk(identity(B), Data.EMPTY))).rule != "stay-stopped"
+    assert (
+        under(STOPPING, cluster.a_stopped_member().seeing(disk=Disk(cluster.identity(B), Data.EMPTY))).rule
+        != "stay-stopped"
+    )
 
 
 def test_the_alarm_is_disarmed_once_it_is_certain_that_no_record_was_written() -> None:
-    leader = a_healthy_three(A).seeing(local=ALARMED, alarms=(STOP_ALARM,))
+    leader = cluster.a_healthy_three(A).seeing(local=ALARMED, alarms=(STOP_ALARM,))
     released = under(None, under(STOPPING, leader))
     for example in (under(PLAIN, leader), under(STOPPING, leader), released, leader.seeing(head=NOT_ASKED)):
         assert not isinstance(example.action, Disarm)
     assert released.after_round().action == Disarm(STOP_ALARM)
 
 
-@for_each(
-    the_alarm=a_healthy_three().seeing(local=ALARMED),
-    the_hold=under(STOPPING, a_healthy_three()),
+@cluster.for_each(
+    the_alarm=cluster.a_healthy_three().seeing(local=ALARMED),
+    the_hold=under(STOPPING, cluster.a_healthy_three()),
 )
 def test_the_hold_and_the_records_are_read_in_every_round(example: Example) -> None:
     just_read = {Reads.HEAD: NOW, Reads.HOLD: NOW, Reads.SNAPSHOTS: NOW}
     assert set(just_read) - facts_to_read(*example.remembering(asked_at=just_read).values) == {Reads.SNAPSHOTS}
-    full = a_healthy_three().seeing(local=replace(ALARMED, errors=("memberID:10 alarm:NOSPACE ",)))
+    full = cluster.a_healthy_three().seeing(local=replace(ALARMED, errors=("memberID:10 alarm:NOSPACE ",)))
     assert not set(just_read) & facts_to_read(*full.remembering(asked_at=just_read).values)
 
 

@@ -12,31 +12,7 @@ from agent.loop.facts import Reads, facts_to_read
 from agent.loop.rounds import pause_after
 from agent.model.aws.fleet import Fleet, Group, InstanceState, Transition
 from agent.model.bucket.snapshot import Rescued
-from agent.model.decision.actions import (
-    AddLearner,
-    BeginTask,
-    CompleteHook,
-    CreateGeneration,
-    Disarm,
-    FileReport,
-    HeartbeatHook,
-    MarkBad,
-    MoveLeader,
-    NoAction,
-    Outcome,
-    PromoteMember,
-    PutInPlace,
-    Quarantine,
-    RemoveMember,
-    Result,
-    StampIdentity,
-    StartEtcd,
-    StopEtcd,
-    StopReason,
-    UpdatePeerUrl,
-    Wait,
-    WriteClaim,
-)
+from agent.model.decision import actions
 from agent.model.decision.reasons import Blocker
 from agent.model.decision.tasks import RescueLog, RestoreTest, TakeSnapshot
 from agent.model.etcd.cluster import Alarm, AlarmKind
@@ -84,21 +60,24 @@ def a_launching_voter() -> Example:
 
 
 CASES: dict[str, tuple[Example, type]] = {
-    "removing": (cluster.with_member_down(cluster.a_healthy_three(), C, InstanceState.TERMINATED), RemoveMember),
-    "removing a stalled learner": (cluster.with_a_stalled_learner(60), RemoveMember),
-    "joining": (cluster.a_new_instance(D), StampIdentity),
-    "adding a learner": (cluster.about_to_join(D), AddLearner),
-    "promoting": (cluster.a_learner(D), PromoteMember),
-    "forming": (cluster.before_the_first_generation(), CreateGeneration),
-    "preparing an initial member": (cluster.an_initial_member(A), StampIdentity),
-    "claiming": (cluster.ready_to_claim(A), WriteClaim),
-    "starting an initial member": (cluster.with_its_claim(A), StartEtcd),
-    "restoring": (cluster.ready_to_restore(A), BeginTask),
+    "removing": (
+        cluster.with_member_down(cluster.a_healthy_three(), C, InstanceState.TERMINATED),
+        actions.RemoveMember,
+    ),
+    "removing a stalled learner": (cluster.with_a_stalled_learner(60), actions.RemoveMember),
+    "joining": (cluster.a_new_instance(D), actions.StampIdentity),
+    "adding a learner": (cluster.about_to_join(D), actions.AddLearner),
+    "promoting": (cluster.a_learner(D), actions.PromoteMember),
+    "forming": (cluster.before_the_first_generation(), actions.CreateGeneration),
+    "preparing an initial member": (cluster.an_initial_member(A), actions.StampIdentity),
+    "claiming": (cluster.ready_to_claim(A), actions.WriteClaim),
+    "starting an initial member": (cluster.with_its_claim(A), actions.StartEtcd),
+    "restoring": (cluster.ready_to_restore(A), actions.BeginTask),
     "recovering": (cluster.a_lost_three(A), object),
-    "clearing an alarm": (with_inherited_alarm(), Disarm),
-    "terminating": (a_terminating_voter(), RemoveMember),
-    "transferring leadership": (a_terminating_leader(), MoveLeader),
-    "completing the launch": (a_launching_voter(), CompleteHook),
+    "clearing an alarm": (with_inherited_alarm(), actions.Disarm),
+    "terminating": (a_terminating_voter(), actions.RemoveMember),
+    "transferring leadership": (a_terminating_leader(), actions.MoveLeader),
+    "completing the launch": (a_launching_voter(), actions.CompleteHook),
 }
 
 
@@ -107,9 +86,9 @@ def test_the_action_is_taken_only_without_a_hold(name: str) -> None:
     example, kind = CASES[name]
     free = example.checked
     assert isinstance(free.action, kind)
-    assert free.action != Wait(Blocker.HOLD)
+    assert free.action != actions.Wait(Blocker.HOLD)
     left = held(example).checked
-    assert left.action == Wait(Blocker.HOLD), left
+    assert left.action == actions.Wait(Blocker.HOLD), left
     assert left.rule == "hold"
     assert left.because.endswith(f", because {free.because}")
     assert "anna" in left.because
@@ -119,54 +98,54 @@ def test_the_action_is_taken_only_without_a_hold(name: str) -> None:
 
 def test_a_moved_member_starts_without_updating_its_peer_url() -> None:
     moved = cluster.a_moved_member(B)
-    assert isinstance(moved.action, UpdatePeerUrl)
-    assert isinstance(held(moved).action, StartEtcd)
+    assert isinstance(moved.action, actions.UpdatePeerUrl)
+    assert isinstance(held(moved).action, actions.StartEtcd)
 
 
 def test_a_stopped_etcd_is_restarted() -> None:
     stopped = cluster.a_stopped_member(B)
-    assert isinstance(held(stopped).action, StartEtcd)
+    assert isinstance(held(stopped).action, actions.StartEtcd)
     assert held(stopped).checked == stopped.checked
 
 
 def test_fenced_data_is_stopped_and_quarantined() -> None:
     running, still = cluster.a_fenced_member(B, running=True), cluster.a_fenced_member(B, running=False)
-    assert held(running).action == StopEtcd(StopReason.FENCED)
-    assert isinstance(held(still).action, Quarantine)
+    assert held(running).action == actions.StopEtcd(actions.StopReason.FENCED)
+    assert isinstance(held(still).action, actions.Quarantine)
 
 
 def test_snapshots_and_restore_tests_continue() -> None:
     dead = cluster.with_member_down(cluster.a_healthy_three(), C, InstanceState.TERMINATED)
-    assert isinstance(dead.action, RemoveMember)
+    assert isinstance(dead.action, actions.RemoveMember)
     due = (
         held(dead)
         .seeing(snapshots=(cluster.a_snapshot(age_seconds=3600.0),))
         .remembering(behind_since=cluster.LONG_AGO)
     )
-    assert due.action == BeginTask(TakeSnapshot(cluster.record(A).generation))
-    assert due.checks_against(BeginTask(RestoreTest(cluster.snapshot_name()))) == ()
+    assert due.action == actions.BeginTask(TakeSnapshot(cluster.record(A).generation))
+    assert due.checks_against(actions.BeginTask(RestoreTest(cluster.snapshot_name()))) == ()
 
 
 def test_a_rescue_is_rejected() -> None:
     rescued = Rescued(A, MEMBERS[A], cluster.POSITION)
     generation = cluster.record(A).generation
     for task in (RescueLog(generation, rescued), TakeSnapshot(generation, rescued=rescued)):
-        assert held(cluster.a_healthy_three()).checks_against(BeginTask(task)) != ()
+        assert held(cluster.a_healthy_three()).checks_against(actions.BeginTask(task)) != ()
 
 
 def test_a_healthy_cluster_needs_no_action() -> None:
-    assert held(cluster.a_healthy_three()).action == NoAction()
+    assert held(cluster.a_healthy_three()).action == actions.NoAction()
 
 
 @pytest.mark.parametrize(
     "action",
     [
-        PutInPlace(cluster.NONCE),
-        MarkBad(cluster.snapshot_name(), "no"),
-        CompleteHook(Transition.TERMINATING),
-        StopEtcd(StopReason.RESCUE),
-        StopEtcd(StopReason.LEAVE),
-        StampIdentity(cluster.identity(A, Stage.JOINING)),
+        actions.PutInPlace(cluster.NONCE),
+        actions.MarkBad(cluster.snapshot_name(), "no"),
+        actions.CompleteHook(Transition.TERMINATING),
+        actions.StopEtcd(actions.StopReason.RESCUE),
+        actions.StopEtcd(actions.StopReason.LEAVE),
+        actions.StampIdentity(cluster.identity(A, Stage.JOINING)),
     ],
     ids=lambda action: type(action).__name__,
 )
@@ -175,11 +154,11 @@ def test_the_safety_check_rejects_other_changes_too(action: Any) -> None:
 
 
 def test_reports_and_heartbeats_continue() -> None:
-    report = FileReport(cluster.record(A).generation, cluster.empty_report(A))
+    report = actions.FileReport(cluster.record(A).generation, cluster.empty_report(A))
     assert held(cluster.a_lost_three(A)).checks_against(report) == ()
     a_while_ago = NOW - timedelta(seconds=21)
     terminating = held(a_terminating_voter()).remembering(group_terminates_since=a_while_ago, heartbeat_at=a_while_ago)
-    assert terminating.action == HeartbeatHook()
+    assert terminating.action == actions.HeartbeatHook()
 
 
 class TestALaunchHook:
@@ -187,11 +166,11 @@ class TestALaunchHook:
 
     def test_gets_heartbeats_until_it_is_completed(self) -> None:
         late = held(a_launching_voter()).remembering(heartbeat_at=None)
-        assert late.action == HeartbeatHook(Transition.LAUNCHING)
+        assert late.action == actions.HeartbeatHook(Transition.LAUNCHING)
         assert held(a_launching_voter()).remembering(heartbeat_at=NOW - timedelta(seconds=20)).action == late.action
-        assert held(a_launching_voter()).action == Wait(Blocker.HOLD)
+        assert held(a_launching_voter()).action == actions.Wait(Blocker.HOLD)
         done = held(a_launching_voter()).remembering(heartbeat_at=None, completed={Transition.LAUNCHING: NOW})
-        assert done.action == NoAction()
+        assert done.action == actions.NoAction()
 
 
 class TestATag:
@@ -199,9 +178,11 @@ class TestATag:
         example, _ = CASES["promoting"]
         assert isinstance(example.o.fleet, Fleet)
         fleet = replace(example.o.fleet, groups=(Group("group", 5, HELD),))
-        assert example.seeing(fleet=fleet).action == Wait(Blocker.HOLD)
+        assert example.seeing(fleet=fleet).action == actions.Wait(Blocker.HOLD)
         assert any("tag" in each for each in example.seeing(fleet=fleet).checks_against(example.action))
-        assert example.seeing(fleet=TIMEOUT).remembering(fleet=fleet).action == Wait(Blocker.HOLD), "as last known"
+        assert example.seeing(fleet=TIMEOUT).remembering(fleet=fleet).action == actions.Wait(Blocker.HOLD), (
+            "as last known"
+        )
 
     def test_on_an_instance_holds_only_its_agent(self) -> None:
         example, _ = CASES["removing"]
@@ -212,33 +193,33 @@ class TestATag:
             marked = tuple(replace(each, hold=HELD) if each.id == name else each for each in fleet.instances)
             return example.seeing(fleet=replace(fleet, instances=marked))
 
-        assert tagged(A).action == Wait(Blocker.HOLD)
+        assert tagged(A).action == actions.Wait(Blocker.HOLD)
         assert tagged(B).checked == example.checked
 
 
 class TestAnUnreadableHold:
     def test_the_last_value_stays_in_force(self) -> None:
         example, _ = CASES["removing"]
-        assert held(example).seeing(hold=TIMEOUT).action == Wait(Blocker.HOLD)
+        assert held(example).seeing(hold=TIMEOUT).action == actions.Wait(Blocker.HOLD)
         assert example.seeing(hold=TIMEOUT).checked == example.checked
 
     @pytest.mark.parametrize("answer", [NOT_ASKED, TIMEOUT])
     def test_an_agent_that_never_read_it_waits(self, answer: Any) -> None:
         example, _ = CASES["removing"]
         never = example.seeing(hold=answer).remembering(hold=TIMEOUT)
-        assert never.action == Wait(Blocker.HOLD)
+        assert never.action == actions.Wait(Blocker.HOLD)
         assert "could not be read yet" in never.checked.because
         assert any("the hold state is known" in each for each in never.checks_against(example.action))
 
     def test_etcd_is_still_restarted(self) -> None:
         never = cluster.a_stopped_member(B).remembering(hold=TIMEOUT)
-        assert isinstance(never.action, StartEtcd)
+        assert isinstance(never.action, actions.StartEtcd)
 
 
 def test_rounds_on_hold_use_the_normal_interval() -> None:
     example, _ = CASES["removing"]
     decision = held(example).checked
-    pause = pause_after(decision, Result(Outcome.DONE), example.o, example.memory, example.policy)
+    pause = pause_after(decision, actions.Result(actions.Outcome.DONE), example.o, example.memory, example.policy)
     assert pause == example.policy.loop_interval
 
 
@@ -255,4 +236,4 @@ def test_the_read_interval_of_an_idle_agent(hold: Any, seconds: int, asked: bool
 def test_a_joining_member_does_not_start() -> None:
     empty = Disk(cluster.identity(D, Stage.JOINING), Data.EMPTY)
     example = held(cluster.an_added_learner(D)).seeing(disk=empty, process=EtcdStopped())
-    assert not isinstance(example.action, StartEtcd)
+    assert not isinstance(example.action, actions.StartEtcd)

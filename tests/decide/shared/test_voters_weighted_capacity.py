@@ -9,14 +9,7 @@ import pytest
 
 from agent.decide.shared.voters import voters_wanted
 from agent.model.aws.fleet import Fleet, FleetDescription, Group, Transition
-from agent.model.decision.actions import (
-    AlertOperator,
-    CompleteHook,
-    CreateGeneration,
-    NoAction,
-    PromoteMember,
-    RemoveMember,
-)
+from agent.model.decision import actions
 from agent.model.decision.reasons import Reason
 from agent.model.etcd.cluster import Member
 from agent.model.ids import InstanceId, MemberId
@@ -50,9 +43,9 @@ def weighted(listed: Fleet) -> Fleet:
 
 def test_no_first_generation_is_written() -> None:
     example = before_the_first_generation(A)
-    created = example.action_as(CreateGeneration)
+    created = example.action_as(actions.CreateGeneration)
     refused = example.seeing(fleet=weighted(fleet(instance(A), instance(B), instance(C))))
-    assert refused.action_as(AlertOperator).reason is Reason.UNCOUNTED_CAPACITY
+    assert refused.action_as(actions.AlertOperator).reason is Reason.UNCOUNTED_CAPACITY
     assert "group group: its desired capacity counts weights" in refused.decided.because
     assert "cannot confirm that the desired capacity is known" in refused.checks_against(created)
 
@@ -61,7 +54,7 @@ def test_no_first_generation_is_written() -> None:
 def test_a_lost_voter_is_replaced_and_none_is_added(voters: tuple[InstanceId, ...], promoted: bool) -> None:
     listed = weighted(fleet(*map(instance, (*voters, D))))
     example = a_learner().seeing(membership=membership(*map(voter, voters), learner(D)), fleet=listed)
-    assert example.action == (PromoteMember(MEMBERS[D]) if promoted else NoAction())
+    assert example.action == (actions.PromoteMember(MEMBERS[D]) if promoted else actions.NoAction())
     assert promoted or "the number wanted is not known" in example.decided.because
 
 
@@ -69,7 +62,7 @@ def test_the_voter_count_is_kept_while_voters_are_replaced() -> None:
     """Two of three were terminating and one has left. The cluster must not shrink to one voter."""
     listed = weighted(fleet(instance(A, lifecycle="Terminating:Wait"), instance(B), instance(D)))
     example = a_learner().seeing(membership=membership(voter(A), voter(B), learner(D)), fleet=listed)
-    assert example.action == PromoteMember(MEMBERS[D])
+    assert example.action == actions.PromoteMember(MEMBERS[D])
 
 
 @pytest.mark.parametrize(
@@ -107,7 +100,7 @@ def test_a_terminating_member_does_not_wait_for_one_voter_per_weight() -> None:
     seen = weighted(fleet(instance(A), instance(B, lifecycle="Terminating:Wait"), instance(C)))
     leaves = a_healthy_three(B).seeing(lifecycle_target="Terminated", fleet=seen, answers=answers(A, B, C))
     leaves = leaves.remembering(group_terminates_since=NOW - timedelta(seconds=1), heartbeat_at=NOW)
-    assert leaves.action == RemoveMember(MEMBERS[B])
+    assert leaves.action == actions.RemoveMember(MEMBERS[B])
 
 
 def test_one_instance_at_a_time_completes_its_launch_beside_a_standby_learner() -> None:
@@ -121,5 +114,5 @@ def test_one_instance_at_a_time_completes_its_launch_beside_a_standby_learner() 
         waits = a_new_instance(E).seeing(membership=four, answers=statuses, fleet=listed)
         return waits.remembering(fleet=listed, fleet_read_at=NOW, launching_since=NOW, heartbeat_at=NOW)
 
-    assert seen().action == CompleteHook(Transition.LAUNCHING)
-    assert not isinstance(seen(InstanceId("i-another")).action, CompleteHook)
+    assert seen().action == actions.CompleteHook(Transition.LAUNCHING)
+    assert not isinstance(seen(InstanceId("i-another")).action, actions.CompleteHook)

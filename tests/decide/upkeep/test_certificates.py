@@ -32,50 +32,20 @@ from agent.model.host.tls import PeerTls, Refusal
 from agent.model.ids import InstanceId
 from agent.model.known import Unknown, UnknownReason
 from agent.model.memory import Memory, remember, remember_result
+from tests.kit.examples import cluster
 from tests.kit.examples.certificates import BOTH, DAY, NEW, OLD, certified, issued, trusts
-from tests.kit.examples.cluster import (
-    IPS,
-    LONG_AGO,
-    MEMBERS,
-    NOW,
-    SILENT,
-    THROTTLED,
-    TIMEOUT,
-    A,
-    B,
-    C,
-    D,
-    Example,
-    a_certificate,
-    a_healthy_three,
-    a_learner,
-    a_moved_member,
-    a_new_instance,
-    a_stopped_member,
-    answers,
-    before_the_first_generation,
-    fleet,
-    identity,
-    instance,
-    learner,
-    local_tls,
-    membership,
-    snapshot_name,
-    stalled,
-    status,
-    voter,
-)
+from tests.kit.examples.cluster import IPS, MEMBERS, NOW, SILENT, TIMEOUT, A, B, C, D, Example
 from tests.kit.examples.memories import memory_with
 
 # ---- issuing
 
 
 def test_fresh_certificates_of_the_right_authority_are_left_alone() -> None:
-    assert certified(a_healthy_three()).action == NoAction()
+    assert certified(cluster.a_healthy_three()).action == NoAction()
 
 
 def test_other_tls_modes_issue_and_read_nothing() -> None:
-    example = a_healthy_three().seeing(issued=None, authorities=NEW)
+    example = cluster.a_healthy_three().seeing(issued=None, authorities=NEW)
     assert example.action == NoAction()
     assert not {Reads.AUTHORITIES, Reads.TRUSTING} & facts_to_read(*example.values)
 
@@ -93,14 +63,14 @@ def test_other_tls_modes_issue_and_read_nothing() -> None:
     ids=["none", "two thirds used", "expired", "moved", "another's disk", "another authority"],
 )
 def test_certificates_are_issued_when_needed(held: IssuedCertificates | None) -> None:
-    for example in (a_healthy_three(), a_stopped_member(A)):
+    for example in (cluster.a_healthy_three(), cluster.a_stopped_member(A)):
         assert certified(example, issued=held).action == IssueCertificates(OLD)
 
 
 @pytest.mark.parametrize("carried", [(), ("old.example.internal",), None], ids=["none", "others", "not recorded"])
 def test_new_names_in_the_settings_cause_an_issue_at_once(carried: tuple[str, ...] | None) -> None:
     wanted = ("etcd.example.internal",)
-    named = certified(a_healthy_three(), issued=replace(issued(A), names=carried))
+    named = certified(cluster.a_healthy_three(), issued=replace(issued(A), names=carried))
     named = named.with_policy(certificate_names=wanted)
     assert named.action == IssueCertificates(OLD)
     lately = named.remembering(asked_at={Reads.AUTHORITIES: NOW - timedelta(seconds=20)})
@@ -113,35 +83,35 @@ def test_new_names_in_the_settings_cause_an_issue_at_once(carried: tuple[str, ..
 def test_an_outdated_list_of_authorities_is_ignored() -> None:
     issuing = Authorities((1, 2), 2)
     for late, held in ((BOTH, issuing), (issuing, NEW), (OLD, NEW)):
-        assert certified(a_healthy_three(), issued=issued(A, held), authorities=late).action == NoAction()
+        assert certified(cluster.a_healthy_three(), issued=issued(A, held), authorities=late).action == NoAction()
     worn = issued(A, NEW, age=5 * DAY, left=DAY)
-    assert certified(a_healthy_three(), issued=worn, authorities=NEW).action == IssueCertificates(NEW)
+    assert certified(cluster.a_healthy_three(), issued=worn, authorities=NEW).action == IssueCertificates(NEW)
 
 
 def test_renewal_begins_with_a_third_of_its_life_left() -> None:
-    assert certified(a_healthy_three(), issued=issued(A, age=4 * DAY, left=2.1 * DAY)).action == NoAction()
+    assert certified(cluster.a_healthy_three(), issued=issued(A, age=4 * DAY, left=2.1 * DAY)).action == NoAction()
 
 
-@pytest.mark.parametrize("unknown", [{"authorities": THROTTLED}, {"issued": TIMEOUT}])
+@pytest.mark.parametrize("unknown", [{"authorities": cluster.THROTTLED}, {"issued": TIMEOUT}])
 def test_nothing_is_issued_or_created_on_unknown_facts(unknown: dict[str, Any]) -> None:
-    for example in (a_healthy_three(), before_the_first_generation()):
+    for example in (cluster.a_healthy_three(), cluster.before_the_first_generation()):
         seen: dict[str, Any] = {"issued": None, **unknown}
         decided = certified(example, **seen).decided.action
         assert not isinstance(decided, IssueCertificates | CreateAuthority)
 
 
 def test_a_failed_issue_is_retried_after_a_pause() -> None:
-    worn = certified(a_healthy_three(), issued=issued(A, age=5 * DAY, left=DAY))
+    worn = certified(cluster.a_healthy_three(), issued=issued(A, age=5 * DAY, left=DAY))
     assert worn.remembering(issuing_failed_at=NOW).action == NoAction()
     assert worn.remembering(issuing_failed_at=NOW - ISSUE_RETRY_INTERVAL).action == IssueCertificates(OLD)
-    none = certified(a_new_instance(), issued=None).remembering(issuing_failed_at=NOW)
+    none = certified(cluster.a_new_instance(), issued=None).remembering(issuing_failed_at=NOW)
     assert none.action == Wait(Blocker.CERTIFICATES)
     assert none.remembering(issuing_failed_at=NOW - timedelta(seconds=5)).action == IssueCertificates(OLD)
 
 
 def test_renewal_continues_on_hold() -> None:
     held = Hold("anna", "maintenance")
-    worn = certified(a_healthy_three(), issued=issued(A, age=5 * DAY, left=DAY), hold=held)
+    worn = certified(cluster.a_healthy_three(), issued=issued(A, age=5 * DAY, left=DAY), hold=held)
     assert worn.action == IssueCertificates(OLD)
     assert worn.seeing(authorities=None, head=None, issued=None).checks_against(CreateAuthority())
 
@@ -150,31 +120,31 @@ def test_renewal_continues_on_hold() -> None:
 
 
 def test_the_first_authority_is_created_before_the_first_generation() -> None:
-    first = certified(before_the_first_generation(), issued=None, authorities=None)
+    first = certified(cluster.before_the_first_generation(), issued=None, authorities=None)
     assert first.action == CreateAuthority()
     assert not isinstance(first.remembering(issuing_failed_at=NOW).action, CreateAuthority)
 
 
 def test_safety_checks_for_creating_an_authority() -> None:
-    first = certified(before_the_first_generation(), issued=None, authorities=None)
+    first = certified(cluster.before_the_first_generation(), issued=None, authorities=None)
     assert first.checks_against(CreateAuthority()) == ()
-    assert first.seeing(authorities=THROTTLED).checks_against(CreateAuthority())
+    assert first.seeing(authorities=cluster.THROTTLED).checks_against(CreateAuthority())
     assert first.seeing(authorities=OLD).checks_against(CreateAuthority())
     assert first.seeing(head=TIMEOUT).checks_against(CreateAuthority())
-    assert certified(a_stopped_member(), authorities=None, head=None).checks_against(CreateAuthority())
+    assert certified(cluster.a_stopped_member(), authorities=None, head=None).checks_against(CreateAuthority())
 
 
-@pytest.mark.parametrize("changes", [{"head": THROTTLED}, {"head": TIMEOUT}])
+@pytest.mark.parametrize("changes", [{"head": cluster.THROTTLED}, {"head": TIMEOUT}])
 def test_no_authority_is_created_while_the_record_is_unknown(changes: dict[str, Any]) -> None:
-    first = certified(before_the_first_generation(), issued=None, authorities=None, **changes)
+    first = certified(cluster.before_the_first_generation(), issued=None, authorities=None, **changes)
     assert not isinstance(first.decided.action, CreateAuthority | AlertOperator)
 
 
 def test_a_missing_authority_raises_an_alert_once_certificates_are_needed() -> None:
-    assert isinstance(certified(a_new_instance(), issued=None, authorities=None).action, AlertOperator)
-    assert certified(a_healthy_three(), authorities=None).action == NoAction()
+    assert isinstance(certified(cluster.a_new_instance(), issued=None, authorities=None).action, AlertOperator)
+    assert certified(cluster.a_healthy_three(), authorities=None).action == NoAction()
     nearly = issued(A, age=6.5 * DAY, left=0.5 * DAY)
-    assert isinstance(certified(a_healthy_three(), authorities=None, issued=nearly).action, AlertOperator)
+    assert isinstance(certified(cluster.a_healthy_three(), authorities=None, issued=nearly).action, AlertOperator)
 
 
 @pytest.mark.parametrize("name", [A, B])
@@ -182,15 +152,19 @@ def test_the_alert_continues_after_the_certificates_expire(name: InstanceId) -> 
     """The local etcd then refuses the agent, so no rule after `wait-for-quorum` is reached."""
     refused = Unknown(UnknownReason.OURS, "CERTIFICATE_VERIFY_FAILED: certificate has expired")
     over = issued(name, age=7 * DAY, left=-timedelta(hours=2))
-    locked_out = certified(a_healthy_three(name), authorities=None, issued=over, local=refused, membership=refused)
-    action = locked_out.remembering(no_quorum_since=LONG_AGO, unsettled_since=LONG_AGO).action_as(AlertOperator)
+    locked_out = certified(
+        cluster.a_healthy_three(name), authorities=None, issued=over, local=refused, membership=refused
+    )
+    action = locked_out.remembering(no_quorum_since=cluster.LONG_AGO, unsettled_since=cluster.LONG_AGO).action_as(
+        AlertOperator
+    )
     assert action.reason is Reason.NO_AUTHORITY
 
 
 def test_certificates_from_a_clock_that_was_ahead_are_issued_anew() -> None:
     def issued_in(minutes: int) -> Example:
         ahead = timedelta(minutes=minutes)
-        return certified(a_healthy_three(B), issued=issued(B, age=-ahead, left=7 * DAY + ahead))
+        return certified(cluster.a_healthy_three(B), issued=issued(B, age=-ahead, left=7 * DAY + ahead))
 
     assert issued_in(6).rule == "issue-certificates"
     assert issued_in(4).rule != "issue-certificates"
@@ -199,11 +173,11 @@ def test_certificates_from_a_clock_that_was_ahead_are_issued_anew() -> None:
 def test_a_missing_authority_does_not_prevent_a_restart() -> None:
     """All certificates of a fleet expire at about the same time."""
     nearly = issued(B, age=6.5 * DAY, left=0.5 * DAY)
-    assert isinstance(certified(a_stopped_member(B), authorities=None, issued=nearly).action, StartEtcd)
+    assert isinstance(certified(cluster.a_stopped_member(B), authorities=None, issued=nearly).action, StartEtcd)
 
 
 def test_no_authority_is_created_beside_data_without_a_record() -> None:
-    odd = certified(a_stopped_member(), issued=None, authorities=None, head=None)
+    odd = certified(cluster.a_stopped_member(), issued=None, authorities=None, head=None)
     assert isinstance(odd.action, AlertOperator)
 
 
@@ -211,14 +185,18 @@ def test_no_authority_is_created_beside_data_without_a_record() -> None:
 
 
 def test_etcd_starts_with_expired_certificates_but_not_without_any() -> None:
-    assert certified(a_stopped_member(B), issued=None, authorities=THROTTLED).action == Wait(Blocker.CERTIFICATES)
-    assert certified(a_stopped_member(B), issued=TIMEOUT).action == Wait(Blocker.CERTIFICATES)
+    assert certified(cluster.a_stopped_member(B), issued=None, authorities=cluster.THROTTLED).action == Wait(
+        Blocker.CERTIFICATES
+    )
+    assert certified(cluster.a_stopped_member(B), issued=TIMEOUT).action == Wait(Blocker.CERTIFICATES)
     expired = issued(B, age=9 * DAY, left=-DAY)
-    assert isinstance(certified(a_stopped_member(B), issued=expired, authorities=THROTTLED).action, StartEtcd)
+    assert isinstance(
+        certified(cluster.a_stopped_member(B), issued=expired, authorities=cluster.THROTTLED).action, StartEtcd
+    )
 
 
 def test_a_member_that_moved_gets_its_certificates_first() -> None:
-    moved = certified(a_moved_member())
+    moved = certified(cluster.a_moved_member())
     moved = moved.seeing(me=replace(moved.o.me, private_ip=IPS[D]))
     assert moved.action == IssueCertificates(OLD)
 
@@ -228,8 +206,10 @@ def test_a_member_that_moved_gets_its_certificates_first() -> None:
 
 def rotating(name: InstanceId, **trusting: int | tuple[int, ...]) -> Example:
     """Every agent's certificates trust authorities 1 and 2. `trusting` is what each running etcd trusts."""
-    example = certified(a_healthy_three(name), issued=issued(name, BOTH), authorities=BOTH, trusting=trusts(**trusting))
-    example = example.seeing(tls=local_tls(), peers_tls=accepting(*{A, B, C} - {name}))
+    example = certified(
+        cluster.a_healthy_three(name), issued=issued(name, BOTH), authorities=BOTH, trusting=trusts(**trusting)
+    )
+    example = example.seeing(tls=cluster.local_tls(), peers_tls=accepting(*{A, B, C} - {name}))
     return example.remembering(all_answer_since=NOW - HEALTHY_FOR, must_reload=True)
 
 
@@ -256,18 +236,18 @@ def test_followers_reload_in_the_order_of_their_ids_and_the_leader_last() -> Non
 @pytest.mark.parametrize(
     "changes",
     [
-        {"answers": answers(A, B, silent=(C,))},
-        {"answers": answers(A, B)},
+        {"answers": cluster.answers(A, B, silent=(C,))},
+        {"answers": cluster.answers(A, B)},
         {"trusting": TIMEOUT},
         {"trusting": {}},
         {"trusting": {MEMBERS[B]: TIMEOUT}},
         {"membership": TIMEOUT},
         {"local": TIMEOUT},
-        {"authorities": THROTTLED},
+        {"authorities": cluster.THROTTLED},
         {"authorities": NEW},
         {"issued": None},
         {"lifecycle_target": "Terminated"},
-        {"work": TaskRunning(RestoreTest(snapshot_name()), NOW)},
+        {"work": TaskRunning(RestoreTest(cluster.snapshot_name()), NOW)},
     ],
 )
 def test_no_reload_while_a_member_is_absent_or_a_fact_is_unknown(changes: dict[str, Any]) -> None:
@@ -278,21 +258,21 @@ def test_no_reload_while_a_member_is_absent_or_a_fact_is_unknown(changes: dict[s
 def test_a_standby_learner_reloads_too() -> None:
     """Otherwise the members after it would wait, and the rotation would never end."""
     names = (A, B, C, D)
-    members = membership(voter(A), voter(B), voter(C), learner(D))
-    standby = certified(a_learner(D), issued=issued(D, BOTH), authorities=BOTH)
+    members = cluster.membership(cluster.voter(A), cluster.voter(B), cluster.voter(C), cluster.learner(D))
+    standby = certified(cluster.a_learner(D), issued=issued(D, BOTH), authorities=BOTH)
     standby = standby.seeing(
         membership=members,
-        fleet=fleet(*(instance(each) for each in names)),
-        answers=answers(*names),
+        fleet=cluster.fleet(*(cluster.instance(each) for each in names)),
+        answers=cluster.answers(*names),
         trusting={MEMBERS[each]: frozenset((1,) if each == D else (1, 2)) for each in names},
-        tls=local_tls(),
+        tls=cluster.local_tls(),
         peers_tls=accepting(A, B, C),
     )
     assert reloads(standby.remembering(all_answer_since=NOW - HEALTHY_FOR, must_reload=True))
 
 
 def test_no_reload_while_a_member_lags_or_has_no_leader() -> None:
-    for odd in (stalled(C), status(C, leader=None)):
+    for odd in (cluster.stalled(C), cluster.status(C, leader=None)):
         assert not reloads(rotating(B, a=1, b=1, c=1).answering(C, odd))
 
 
@@ -309,24 +289,24 @@ def test_a_hold_keeps_every_etcd_running() -> None:
 @pytest.mark.parametrize(
     "changes",
     [
-        {"answers": answers(A, B, silent=(C,))},
+        {"answers": cluster.answers(A, B, silent=(C,))},
         {"membership": TIMEOUT},
         {"tls": TIMEOUT},
-        {"tls": local_tls(a_certificate(left=-DAY))},
-        {"tls": local_tls(a_certificate(valid_from=NOW + DAY))},
-        {"tls": local_tls(unusable="it is empty")},
+        {"tls": cluster.local_tls(cluster.a_certificate(left=-DAY))},
+        {"tls": cluster.local_tls(cluster.a_certificate(valid_from=NOW + DAY))},
+        {"tls": cluster.local_tls(unusable="it is empty")},
         {"peers_tls": TIMEOUT},
         {"peers_tls": accepting(A)},
         {"peers_tls": accepting(A) | {MEMBERS[C]: PeerTls(Refusal("expired"))}},
         {"peers_tls": accepting(A) | {MEMBERS[C]: PeerTls(TIMEOUT)}},
-        {"answers": answers(A, C, silent=(B,))},
+        {"answers": cluster.answers(A, C, silent=(B,))},
     ],
 )
 def test_safety_checks_for_a_reload(changes: dict[str, Any]) -> None:
     example = rotating(B, a=1, b=1, c=1)
     assert example.checks_against(ReloadEtcd()) == ()
     assert example.seeing(**changes).checks_against(ReloadEtcd())
-    fenced = Disk(identity(B, Stage.FENCED), Data.PRESENT)
+    fenced = Disk(cluster.identity(B, Stage.FENCED), Data.PRESENT)
     assert example.seeing(disk=fenced).checks_against(ReloadEtcd())
 
 
@@ -338,7 +318,7 @@ def asks(example: Example) -> set[Reads]:
 
 
 def test_authorities_are_read_often_only_while_work_is_pending() -> None:
-    example = certified(a_healthy_three(), authorities=THROTTLED)
+    example = certified(cluster.a_healthy_three(), authorities=cluster.THROTTLED)
     assert asks(example) == {Reads.AUTHORITIES, Reads.TRUSTING}
     lately = example.remembering(asked_at=dict.fromkeys(Reads, NOW - timedelta(seconds=20)))
     assert asks(lately) == set()
@@ -355,7 +335,7 @@ def test_a_pending_reload_is_remembered_and_restarts_the_health_timer() -> None:
     assert (begins.etcd.must_reload, begins.cluster.all_answer_since) == (True, None)
     then = remember(begins, o, policy)
     assert then.cluster.all_answer_since == NOW
-    silent = remember(then, replace(o, answers=answers(A, B, silent=(C,))), policy)
+    silent = remember(then, replace(o, answers=cluster.answers(A, B, silent=(C,))), policy)
     assert silent.cluster.all_answer_since is None
     unknown: tuple[dict[str, Any], ...] = (
         {"trusting": TIMEOUT},

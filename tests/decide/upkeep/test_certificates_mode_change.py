@@ -12,16 +12,7 @@ from agent.decide.formation.initial_members import left_out
 from agent.loop.facts import Reads, facts_to_read
 from agent.model.aws.fleet import InstanceState, Transition
 from agent.model.bucket.generation import Report
-from agent.model.decision.actions import (
-    AddLearner,
-    AlertOperator,
-    CreateAuthority,
-    FileReport,
-    HeartbeatHook,
-    StartEtcd,
-    UpdatePeerUrl,
-    Wait,
-)
+from agent.model.decision import actions
 from agent.model.decision.reasons import Blocker, Reason
 from agent.model.etcd.cluster import Member
 from agent.model.host.certificates import UNKNOWN_AUTHORITY
@@ -117,7 +108,7 @@ class TestJoining:
         [(CA_OFF, (OFF, CA_OFF)), (CA, (CA_OFF, CA)), (CA_OFF, (CA, CA_OFF)), (OFF, (CA_OFF, OFF))],
     )
     def test_the_next_step_joins(self, ours: Step, theirs: tuple[Step, Step]) -> None:
-        assert isinstance(at(ours, about_to_join(), *map(member_at, theirs, (A, B))).action, AddLearner)
+        assert isinstance(at(ours, about_to_join(), *map(member_at, theirs, (A, B))).action, actions.AddLearner)
 
     @pytest.mark.parametrize(
         ("ours", "theirs", "said"),
@@ -133,7 +124,7 @@ class TestJoining:
         example = at(CA_FILES, about_to_join(), member_at(FILES_CA, A), member_at(FILES, B))
         barred = example.seeing(distrust={MEMBERS[B]: "does not accept it"})
         assert barred.decided.because.endswith(f'"ca" with tls.also = "files" here, and {voter(B)} does not accept it')
-        assert isinstance(example.seeing(distrust={}).action, AddLearner)
+        assert isinstance(example.seeing(distrust={}).action, actions.AddLearner)
 
     def test_an_unmanaged_member_with_plain_peers_needs_a_plain_peer_url(self) -> None:
         old = replace(member_at(FILES, B), peer_urls=(peer(B),), in_handover=True)
@@ -143,11 +134,13 @@ class TestJoining:
 
     def test_a_member_that_moves_is_checked_and_its_own_old_entry_is_not(self) -> None:
         moved = at(CA, a_moved_member(B), member_at(CA_OFF, A), voter(B), member_at(CA_OFF, C))
-        assert isinstance(moved.action, UpdatePeerUrl)
+        assert isinstance(moved.action, actions.UpdatePeerUrl)
         assert alert_reason(moved.seeing(membership=membership(member_at(CA_OFF, A), voter(B), voter(C))))
 
     def test_a_restart_in_place_is_never_barred(self) -> None:
-        assert isinstance(at(OFF, a_stopped_member(B), member_at(CA, A), voter(B), member_at(CA, C)).action, StartEtcd)
+        assert isinstance(
+            at(OFF, a_stopped_member(B), member_at(CA, A), voter(B), member_at(CA, C)).action, actions.StartEtcd
+        )
 
     @pytest.mark.parametrize("target", ["Terminated", "Warmed:Stopped"])
     def test_an_instance_that_does_not_stay_completes_its_hook(self, target: str) -> None:
@@ -166,7 +159,7 @@ class TestASilentMember:
         no_handshake=with_a_silent_member(CA_OFF).seeing(distrust=TIMEOUT),
     )
     def test_is_waited_for_while_authorities_may_change(self, example: Example) -> None:
-        assert (example.rule, example.action) == ("check-tls-step", Wait(Blocker.UNKNOWN_FACT))
+        assert (example.rule, example.action) == ("check-tls-step", actions.Wait(Blocker.UNKNOWN_FACT))
 
     def test_is_not_waited_for_by_a_member_that_has_lost_its_data(self) -> None:
         members = (member_at(CA_FILES, each) for each in (A, B, D))
@@ -175,7 +168,7 @@ class TestASilentMember:
 
     def test_bars_nothing_outside_a_change_even_with_a_bad_certificate(self) -> None:
         example = with_a_silent_member(FILES).seeing(distrust={MEMBERS[B]: "does not accept it"})
-        assert isinstance(example.seeing(trusts_both=False).action, AddLearner)
+        assert isinstance(example.seeing(trusts_both=False).action, actions.AddLearner)
         assert alert_reason(example.seeing(trusts_both=True)) is Reason.SETTINGS_DIFFER
 
     @pytest.mark.parametrize("end", [{"lifecycle": "Terminating:Wait"}, {"state": InstanceState.TERMINATED}])
@@ -203,7 +196,7 @@ class TestTheRecordOfAnotherMode:
 
 
 def test_a_recovery_takes_neighbouring_steps_as_initial_members() -> None:
-    report = at(CA_OFF, a_lost_three(D)).action_as(FileReport).report
+    report = at(CA_OFF, a_lost_three(D)).action_as(actions.FileReport).report
     both = Report.from_json(report.to_json())
     assert left_out([empty_report(C), both], record(A, B)) == {}
     assert left_out([both, over_tls(E, "ca")], record(A, B)) == {}
@@ -221,17 +214,17 @@ class TestTheFirstAuthority:
     @pytest.mark.parametrize("step", [CA_OFF, FILES_CA])
     def test_is_created_if_no_member_trusts_one(self, step: Step) -> None:
         example = without_an_authority(step)
-        assert example.action == CreateAuthority()
+        assert example.action == actions.CreateAuthority()
         assert Reads.TRUSTING in facts_to_read(*example.values)
-        assert example.remembering(issuing_failed_at=NOW).action == Wait(Blocker.CERTIFICATES)
+        assert example.remembering(issuing_failed_at=NOW).action == actions.Wait(Blocker.CERTIFICATES)
 
     def test_is_created_by_a_member_that_waits_to_restart(self) -> None:
-        assert without_an_authority(example=a_stopped_member(C)).action == CreateAuthority()
+        assert without_an_authority(example=a_stopped_member(C)).action == actions.CreateAuthority()
 
     def test_is_not_created_if_a_member_trusts_a_lost_one(self) -> None:
         example = without_an_authority().seeing(trusting=NONE | {MEMBERS[B]: frozenset({UNKNOWN_AUTHORITY})})
         assert alert_reason(example) is Reason.NO_AUTHORITY
-        assert example.checks_against(CreateAuthority())
+        assert example.checks_against(actions.CreateAuthority())
 
     @pytest.mark.parametrize(
         "seen",
@@ -244,23 +237,23 @@ class TestTheFirstAuthority:
     )
     def test_waits_for_every_members_answer(self, seen: dict[str, Any]) -> None:
         example = without_an_authority().seeing(**seen)
-        assert example.decided.action == Wait(Blocker.CERTIFICATES)
-        assert example.checks_against(CreateAuthority())
+        assert example.decided.action == actions.Wait(Blocker.CERTIFICATES)
+        assert example.checks_against(actions.CreateAuthority())
 
     def test_is_missed_if_no_quorum_answers_for_long(self) -> None:
-        alert = cut_off(without_an_authority()).action_as(AlertOperator)
+        alert = cut_off(without_an_authority()).action_as(actions.AlertOperator)
         assert alert.reason is Reason.NO_AUTHORITY
         assert "tls init --number 1" in alert.hint
 
     def test_is_missed_by_a_volume_with_another_instances_certificates(self) -> None:
         example = without_an_authority(example=a_stopped_member(C)).seeing(issued=issued(E))
         assert alert_reason(example) is Reason.NO_AUTHORITY
-        assert example.seeing(authorities=NOT_ASKED).action == Wait(Blocker.CERTIFICATES)
+        assert example.seeing(authorities=NOT_ASKED).action == actions.Wait(Blocker.CERTIFICATES)
 
     def test_is_not_created_beside_certificates_of_an_earlier_one(self) -> None:
         example = without_an_authority().seeing(issued=issued(D))
-        assert example.decided.action != CreateAuthority()
-        assert example.checks_against(CreateAuthority())
+        assert example.decided.action != actions.CreateAuthority()
+        assert example.checks_against(actions.CreateAuthority())
 
 
 @for_each(
@@ -270,4 +263,4 @@ class TestTheFirstAuthority:
 )
 def test_an_instance_that_cannot_join_yet_keeps_its_launching_hook(example: Example) -> None:
     """A hook that times out with CONTINUE would let the refresh terminate a healthy voter."""
-    assert example.remembering(launching_since=LONG_AGO).action == HeartbeatHook(Transition.LAUNCHING)
+    assert example.remembering(launching_since=LONG_AGO).action == actions.HeartbeatHook(Transition.LAUNCHING)

@@ -19,21 +19,7 @@ from agent.model.etcd.cluster import Alarm, AlarmKind, Answers
 from agent.model.ids import InstanceId
 from agent.model.memory import Memory, remember, remember_result
 from tests.kit.examples import cluster
-from tests.kit.examples.cluster import (
-    LONG_AGO,
-    MEMBERS,
-    NOW,
-    SILENT,
-    TIMEOUT,
-    A,
-    B,
-    C,
-    D,
-    E,
-    Example,
-    a_snapshot,
-    snapshot_name,
-)
+from tests.kit.examples.cluster import MEMBERS, NOW, SILENT, TIMEOUT, A, B, C, D, E, Example
 from tests.kit.examples.decisions import orders
 from tests.kit.examples.memories import memory_with
 
@@ -49,7 +35,7 @@ def databases(size: int, used: int, **changes: Any) -> Example:
     """The leader's agent sees three long-healthy members. Each database has `size` MB, of which `used` are in use."""
     said = {MEMBERS[each]: sized(each, size, used, **changes) for each in (A, B, C)}
     example = cluster.a_healthy_three().seeing(answers=Answers(said), local=sized(A, size, used))
-    return example.remembering(serving_since=LONG_AGO)
+    return example.remembering(serving_since=cluster.LONG_AGO)
 
 
 def with_standby(example: Example, size: int, used: int) -> Example:
@@ -215,7 +201,9 @@ class TestAFullDatabase:
         assert full().remembering(head=None).seeing(head=TIMEOUT).action == Wait(Blocker.MAINTENANCE)
 
     def test_nothing_is_compacted_for_a_snapshot_of_an_undone_history(self) -> None:
-        assert full().remembering(snapshots=(a_snapshot(snapshot_name(2800)),)).action == Wait(Blocker.MAINTENANCE)
+        assert full().remembering(snapshots=(cluster.a_snapshot(cluster.snapshot_name(2800)),)).action == Wait(
+            Blocker.MAINTENANCE
+        )
 
     def test_it_waits_while_a_member_is_unhealthy(self) -> None:
         unwell = full().answering(C, SILENT)

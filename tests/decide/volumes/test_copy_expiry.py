@@ -18,41 +18,15 @@ from agent.model.hold import Hold
 from agent.model.host.disk import Data, Disk, Stage
 from agent.model.ids import VolumeId
 from agent.model.known import NOT_ASKED
-from tests.kit.examples.cluster import (
-    NOW,
-    OTHER_CLUSTER,
-    TIMEOUT,
-    A,
-    B,
-    Example,
-    a_snapshot,
-    for_each,
-    identity,
-    manifest,
-    seed,
-    snapshot_name,
-    status,
-)
+from tests.kit.examples import cluster, quarantine
+from tests.kit.examples.cluster import NOW, TIMEOUT, A, B, Example
 from tests.kit.examples.fencing import fenced
-from tests.kit.examples.quarantine import (
-    DISK,
-    NEW,
-    OF_FIRST,
-    OF_SECOND,
-    OLD,
-    OTHER_VOLUME,
-    OWN,
-    SECOND,
-    THIRD,
-    VOLUME,
-    after_two_nights,
-    listing,
-)
+from tests.kit.examples.quarantine import DISK, NEW, OLD, OWN, SECOND, THIRD, VOLUME
 
 EXPIRY = ExpireCopies((OLD.name,))
 
 
-READY = after_two_nights()
+READY = quarantine.after_two_nights()
 
 
 def with_copy(**changes: Any) -> Example:
@@ -68,29 +42,29 @@ def with_source(source: Manifest) -> Example:
 
 
 def scheduled(term: int = 7, index: int = 1000) -> Example:
-    return with_source(replace(OF_FIRST, rescued=None, raft_term=term, raft_index=index))
+    return with_source(replace(quarantine.OF_FIRST, rescued=None, raft_term=term, raft_index=index))
 
 
-@for_each(
+@cluster.for_each(
     the_rescued_log=READY,
     a_follower_that_lagged=with_log(7, 990, 985),
     a_member_that_stopped_in_an_earlier_term=with_log(4, 700, 690),
     a_log_within_the_rescued_raft_snapshot=with_log(3, 400, 390),
     a_committed_log_before_all_known_terms=with_log(2, 100, 100),
     a_snapshot_of_the_idle_cluster=scheduled(),
-    a_standby_learner=READY.seeing(local=replace(status(A, leader=B), is_learner=True)),
+    a_standby_learner=READY.seeing(local=replace(cluster.status(A, leader=B), is_learner=True)),
 )
 def test_an_older_copy_expires_once_the_newest_generation_has_its_whole_log(example: Example) -> None:
     assert example.action == EXPIRY
-    assert f"{OF_FIRST.name} has the whole raft log of {OLD.name}" in example.checked.because
+    assert f"{quarantine.OF_FIRST.name} has the whole raft log of {OLD.name}" in example.checked.because
 
 
 HOLD = Hold("an operator", "", NOW)
-UNDONE = a_snapshot(snapshot_name(820, 1), bad=True, undone=True)
-FROM_BEFORE = replace(THIRD, source=seed(manifest(snapshot_name(700, 1))), manifest=None)
+UNDONE = cluster.a_snapshot(cluster.snapshot_name(820, 1), bad=True, undone=True)
+FROM_BEFORE = replace(THIRD, source=cluster.seed(cluster.manifest(cluster.snapshot_name(700, 1))), manifest=None)
 
 
-@for_each(
+@cluster.for_each(
     a_longer_log=with_log(7, 1001, 998),
     a_tail_that_another_leader_replaced=with_log(4, 701, 700),
     a_term_that_the_rescued_log_lacks=with_log(5, 710, 700),
@@ -98,28 +72,30 @@ FROM_BEFORE = replace(THIRD, source=seed(manifest(snapshot_name(700, 1))), manif
     a_later_term=with_log(8, 900, 890),
     an_uncommitted_tail_before_all_known_terms=with_log(2, 100, 99),
     a_higher_revision=with_copy(revision=801),
-    another_cluster=with_copy(cluster_id=OTHER_CLUSTER),
-    another_volume=with_copy(volume=OTHER_VOLUME),
+    another_cluster=with_copy(cluster_id=cluster.OTHER_CLUSTER),
+    another_volume=with_copy(volume=quarantine.OTHER_VOLUME),
     a_generation_outside_the_history=with_copy(generation=0),
     a_snapshot_behind_the_copy=scheduled(index=999),
     a_snapshot_ahead_of_the_copy=scheduled(index=1001),
     a_snapshot_of_a_later_term=scheduled(term=8),
     a_snapshot_of_another_revision=scheduled().seeing(copies=(replace(OLD, revision=799), NEW)),
-    another_snapshot_under_that_name=with_source(replace(OF_FIRST, sha256="f" * 64)),
+    another_snapshot_under_that_name=with_source(replace(quarantine.OF_FIRST, sha256="f" * 64)),
     the_manifest_is_gone=READY.seeing(ancestry=(THIRD, replace(SECOND, manifest=None))),
-    the_source_is_bad=READY.seeing(snapshots=listing(first={"bad": True})),
-    the_source_has_no_data=READY.seeing(snapshots=listing(first={"stored_bytes": None})),
-    the_next_generation_has_no_snapshot=READY.seeing(snapshots=listing(second={"bad": True})),
-    the_newest_generation_has_no_snapshot=READY.seeing(snapshots=listing()[:2], manifest=OF_SECOND),
-    its_snapshot_is_of_another_cluster=READY.seeing(manifest=replace(OWN, cluster_id=OTHER_CLUSTER)),
-    a_rollback=READY.seeing(snapshots=(*listing(), UNDONE)),
+    the_source_is_bad=READY.seeing(snapshots=quarantine.listing(first={"bad": True})),
+    the_source_has_no_data=READY.seeing(snapshots=quarantine.listing(first={"stored_bytes": None})),
+    the_next_generation_has_no_snapshot=READY.seeing(snapshots=quarantine.listing(second={"bad": True})),
+    the_newest_generation_has_no_snapshot=READY.seeing(
+        snapshots=quarantine.listing()[:2], manifest=quarantine.OF_SECOND
+    ),
+    its_snapshot_is_of_another_cluster=READY.seeing(manifest=replace(OWN, cluster_id=cluster.OTHER_CLUSTER)),
+    a_rollback=READY.seeing(snapshots=(*quarantine.listing(), UNDONE)),
     an_operator_replaced_its_generation=READY.seeing(ancestry=(THIRD, replace(SECOND, cause="operator"))),
     an_operator_replaced_a_later_one=READY.seeing(ancestry=(replace(THIRD, cause="operator"), SECOND)),
     a_later_recovery_went_further_back=READY.seeing(ancestry=(FROM_BEFORE, SECOND)),
     a_later_generation_began_empty=READY.seeing(ancestry=(replace(THIRD, source=None), SECOND)),
     a_record_is_missing=READY.seeing(ancestry=(SECOND,)),
     the_only_copy=READY.seeing(copies=(OLD,)),
-    the_newest_by_name=READY.seeing(copies=(OLD, replace(NEW, name="2025", cluster_id=OTHER_CLUSTER))),
+    the_newest_by_name=READY.seeing(copies=(OLD, replace(NEW, name="2025", cluster_id=cluster.OTHER_CLUSTER))),
     the_newest_by_generation=READY.seeing(copies=(OLD, replace(NEW, generation=0))),
     it_has_changed=READY.seeing(copies=(NEW,)),
     a_disk_that_is_not_kept=READY.seeing(disk=replace(DISK, volume=None)),
@@ -156,9 +132,9 @@ def test_the_facts_are_read_together_and_ever_more_rarely() -> None:
     assert pauses == [timedelta(seconds=5), timedelta(minutes=5), timedelta(hours=1)]
 
 
-@for_each(
+@cluster.for_each(
     one_copy=READY.seeing(disk=replace(DISK, noted_copies=1)),
-    no_leader=READY.seeing(local=status(A, leader=None)),
+    no_leader=READY.seeing(local=cluster.status(A, leader=None)),
     an_emptied_bucket=READY.seeing(head=None).after_round().seeing(head=NOT_ASKED),
 )
 def test_nothing_is_read_while_nothing_can_expire(example: Example) -> None:
@@ -170,7 +146,7 @@ def test_nothing_is_read_while_nothing_can_expire(example: Example) -> None:
     [
         (VOLUME, VOLUME, 0, True),
         (VOLUME, VOLUME, 8, False),
-        (OTHER_VOLUME, VOLUME, 0, False),
+        (quarantine.OTHER_VOLUME, VOLUME, 0, False),
         (VOLUME, None, 0, False),
         (None, None, 0, False),
     ],
@@ -178,6 +154,6 @@ def test_nothing_is_read_while_nothing_can_expire(example: Example) -> None:
 def test_only_sound_data_on_its_own_kept_volume_may_ever_expire(
     written_on: VolumeId | None, mounted: VolumeId | None, exits: int, may_expire: bool
 ) -> None:
-    disk = Disk(replace(identity(A, Stage.FENCED), volume=written_on), Data.PRESENT, volume=mounted)
+    disk = Disk(replace(cluster.identity(A, Stage.FENCED), volume=written_on), Data.PRESENT, volume=mounted)
     example = fenced(running=False).seeing(disk=disk).remembering(quick_exits=exits)
     assert example.action_as(Quarantine).may_expire is may_expire

@@ -23,27 +23,8 @@ from agent.model.decision.reasons import Blocker
 from agent.model.host.disk import Data, Disk, EtcdRunning, EtcdStopped, Stage
 from agent.model.known import NOT_ASKED
 from agent.model.memory.health import Standstill
-from tests.kit.examples.cluster import (
-    A_MINUTE_AGO,
-    MEMBERS,
-    NOW,
-    SILENT,
-    TIMEOUT,
-    A,
-    B,
-    C,
-    D,
-    E,
-    Example,
-    answers,
-    for_each,
-    identity,
-    learner,
-    membership,
-    peer,
-    reclaimed,
-    voter,
-)
+from tests.kit.examples import cluster
+from tests.kit.examples.cluster import MEMBERS, NOW, SILENT, TIMEOUT, A, B, C, D, E, Example
 from tests.kit.examples.kept_volumes import (
     VOLUMES,
     a_kept_three,
@@ -56,13 +37,13 @@ from tests.kit.examples.kept_volumes import (
     terminating,
 )
 
-START = StartEtcd(Launch(D, peer(D), "existing", "", ()))
+START = StartEtcd(Launch(D, cluster.peer(D), "existing", "", ()))
 MOVE = StopEtcd(StopReason.MOVE)
 
 
 class TestHandingOver:
     stopped = after(terminating().seeing(process=EtcdStopped(), local=NOT_ASKED), MOVE)
-    leaderless = terminating().seeing(membership=SILENT).remembering(leaderless_since=A_MINUTE_AGO)
+    leaderless = terminating().seeing(membership=SILENT).remembering(leaderless_since=cluster.A_MINUTE_AGO)
 
     def test_the_leadership_goes_first_then_etcd_stops_then_the_volume_is_handed_over(self) -> None:
         assert isinstance(terminating(A).action, MoveLeader)
@@ -76,18 +57,19 @@ class TestHandingOver:
 
     def test_an_only_voter_on_spot_saves_its_log(self) -> None:
         stopped = a_kept_three(B).seeing(process=EtcdStopped(), local=NOT_ASKED, membership=SILENT, survey=files_of(B))
-        assert after(reclaimed(stopped, left=40, ago=80), StopEtcd(StopReason.LEAVE)).rule == "save-last-log"
+        assert after(cluster.reclaimed(stopped, left=40, ago=80), StopEtcd(StopReason.LEAVE)).rule == "save-last-log"
 
     def test_after_a_crash_etcd_restarts(self) -> None:
         assert after(self.stopped, START).rule == "restart-in-place"
 
-    @for_each(
-        another_voter_is_down=terminating().seeing(answers=answers(A, B, silent=(C,))),
+    @cluster.for_each(
+        another_voter_is_down=terminating().seeing(answers=cluster.answers(A, B, silent=(C,))),
         another_voter_goes_first=terminating(C, B),
         the_termination_is_new=terminating(seconds=4),
         the_fleet_was_not_read=terminating().seeing(fleet=NOT_ASKED),
         one_of_five_is_down=terminating(desired=5).seeing(
-            membership=membership(*map(voter, (A, B, C, D, E))), answers=answers(A, B, C, D, silent=(E,))
+            membership=cluster.membership(*map(cluster.voter, (A, B, C, D, E))),
+            answers=cluster.answers(A, B, C, D, silent=(E,)),
         ),
     )
     def test_it_waits(self, example: Example) -> None:
@@ -95,12 +77,12 @@ class TestHandingOver:
 
     def test_a_long_wait_ends_only_if_the_quorum_survives(self) -> None:
         assert terminating(C, B, seconds=901).action == MOVE
-        needed = terminating(seconds=901).seeing(answers=answers(A, B, silent=(C,)))
+        needed = terminating(seconds=901).seeing(answers=cluster.answers(A, B, silent=(C,)))
         assert needed.decided.action == Wait(Blocker.TERMINATING)
         assert needed.checks_against(MOVE)
 
-    @for_each(
-        at_capacity_zero=terminating(A, B, C, desired=0).seeing(answers=answers(A, silent=(B, C))),
+    @cluster.for_each(
+        at_capacity_zero=terminating(A, B, C, desired=0).seeing(answers=cluster.answers(A, silent=(B, C))),
         without_a_leader=leaderless,
     )
     def test_it_stops(self, example: Example) -> None:
@@ -114,24 +96,32 @@ class TestHandingOver:
     def test_a_short_outage_does_not_stop_it(self) -> None:
         assert self.leaderless.remembering(leaderless_since=NOW).rule == "wait-for-quorum"
 
-    @for_each(
+    @cluster.for_each(
         a_surplus_voter=terminating(desired=1),
-        a_stalled_voter=terminating().remembering(standstills={MEMBERS[B]: Standstill(999, A_MINUTE_AGO, (peer(B),))}),
-        one_of_two_voters=terminating(desired=2).seeing(membership=membership(voter(A), voter(B))),
-        a_learner=terminating().seeing(membership=membership(voter(A), learner(B), voter(C))),
-        on_a_spot_notice=reclaimed(a_kept_three(B), left=110, ago=10),
+        a_stalled_voter=terminating().remembering(
+            standstills={MEMBERS[B]: Standstill(999, cluster.A_MINUTE_AGO, (cluster.peer(B),))}
+        ),
+        one_of_two_voters=terminating(desired=2).seeing(
+            membership=cluster.membership(cluster.voter(A), cluster.voter(B))
+        ),
+        a_learner=terminating().seeing(
+            membership=cluster.membership(cluster.voter(A), cluster.learner(B), cluster.voter(C))
+        ),
+        on_a_spot_notice=cluster.reclaimed(a_kept_three(B), left=110, ago=10),
         into_the_warm_pool=terminating().seeing(lifecycle_target="Warmed:Stopped"),
     )
     def test_it_is_removed(self, example: Example) -> None:
         assert example.action == RemoveMember(MEMBERS[B])
 
     def test_a_standby_learner_takes_its_place(self) -> None:
-        members = membership(voter(A), voter(B), voter(C), learner(D))
-        assert terminating().seeing(membership=members, answers=answers(A, B, C, D)).action == PromoteMember(MEMBERS[D])
+        members = cluster.membership(cluster.voter(A), cluster.voter(B), cluster.voter(C), cluster.learner(D))
+        assert terminating().seeing(membership=members, answers=cluster.answers(A, B, C, D)).action == PromoteMember(
+            MEMBERS[D]
+        )
 
     def test_imds_alone_is_not_enough(self) -> None:
         for example in (self.leaderless, self.stopped):
-            unconfirmed = example.seeing(fleet=NOT_ASKED).remembering(fleet_read_at=A_MINUTE_AGO)
+            unconfirmed = example.seeing(fleet=NOT_ASKED).remembering(fleet_read_at=cluster.A_MINUTE_AGO)
             assert unconfirmed.action == Wait(Blocker.UNKNOWN_FACT)
 
     def test_an_empty_volume_is_retired_before_the_hook_is_completed(self) -> None:
@@ -146,7 +136,7 @@ class TestHandingOver:
         assert self.stopped.seeing(disk=disk, volumes=ledger(retirement(first_use(B)))).rule == "leave"
 
     def test_the_safety_checks_need_a_kept_volume_a_termination_and_a_stopped_etcd(self) -> None:
-        ordinary = Disk(identity(B), Data.PRESENT)
+        ordinary = Disk(cluster.identity(B), Data.PRESENT)
         assert terminating().seeing(disk=ordinary).checks_against(MOVE)
         assert a_kept_three(B).checks_against(MOVE)
         for action in (HandOverVolume(), CompleteHook(Transition.TERMINATING)):

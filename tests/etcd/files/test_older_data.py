@@ -16,18 +16,10 @@ from agent.host.scratch_etcd import scratch_etcd
 from agent.model.bucket.snapshot import RestoreTestResult
 from agent.model.etcd.members import LogEnd
 from agent.model.etcd.versions import minor_of
+from tests.kit.etcd import files
 from tests.kit.etcd.calls import hash_by_etcdctl
 from tests.kit.etcd.cluster import running
 from tests.kit.etcd.data_of_3_4.generator import DATA, FACTS, IN_SNAPSHOT, KEYS, SNAPSHOT
-from tests.kit.etcd.files import (
-    await_cluster_version,
-    inspected,
-    keys,
-    put,
-    put_v2,
-    restart_on,
-    restore_as_one_of_three,
-)
 from tests.kit.etcd.versions import LINES, EtcdVersion, of_line
 from tests.kit.selection import only
 from tests.kit.task_rig import moved_in, rig_at, run_restore_test, served_again
@@ -39,14 +31,14 @@ OF_3_4 = json.loads(FACTS.read_text())
 
 def rescued_keys(version: EtcdVersion, data: Path, folder: Path) -> list[str]:
     """Rescue the data with this etcd, restore the result, and return its keys."""
-    rig, original = rig_at(folder / "root", version), inspected(data)
+    rig, original = rig_at(folder / "root", version), files.inspected(data)
     task, _ = moved_in(rig, data)
     manifest = rig.run(task)
     assert manifest is not None
     assert manifest.cluster_id == original.cluster_id
     assert minor_of(manifest.etcd_version) == minor_of(bolt.read(rig.root.data / "member/snap/db").cluster_version)
     with served_again(rig, version, manifest, folder) as endpoint:
-        return sorted(key.decode() for key in keys(endpoint))
+        return sorted(key.decode() for key in files.keys(endpoint))
 
 
 @pytest.fixture
@@ -58,7 +50,7 @@ def data_of_3_4(tmp_path: Path) -> Path:
 
 
 def test_the_inspection_of_3_4_matches_what_3_4_reported(data_of_3_4: Path) -> None:
-    found, raft = inspected(data_of_3_4), OF_3_4["raft"]
+    found, raft = files.inspected(data_of_3_4), OF_3_4["raft"]
     assert (found.cluster_id, found.member_id) == (OF_3_4["cluster_id"], OF_3_4["member_id"])
     assert {each.name: each.id for each in found.members if not each.is_learner} == OF_3_4["members"]
     assert found.position.end == LogEnd(raft["lastterm"], raft["lastindex"])
@@ -73,9 +65,9 @@ def test_3_5_rescues_every_acknowledged_write_of_3_4(data_of_3_4: Path, tmp_path
 def test_a_snapshot_of_3_4_is_restored_with_the_same_hash(version: EtcdVersion, tmp_path: Path) -> None:
     snapshot = tmp_path / "snapshot.db"
     snapshot.write_bytes(lzma.decompress(SNAPSHOT.read_bytes()))
-    data = restore_as_one_of_three(version, snapshot, tmp_path / "data")
+    data = files.restore_as_one_of_three(version, snapshot, tmp_path / "data")
     with scratch_etcd(version.etcd, data, "a", force_new_cluster=True) as endpoint:
-        assert keys(endpoint) == {key.encode() for key in KEYS[:IN_SNAPSHOT]}
+        assert files.keys(endpoint) == {key.encode() for key in KEYS[:IN_SNAPSHOT]}
         assert hash_by_etcdctl(version, endpoint, IN_SNAPSHOT + 1)[0] == OF_3_4["snapshot_hash"]
 
 
@@ -85,8 +77,8 @@ def test_the_next_line_rescues_a_voter_and_passes_the_restore_test_of_its_snapsh
 ) -> None:
     with running(of_line(older).etcd, tmp_path, 3, ETCD_SNAPSHOT_COUNT="25") as cluster:
         server = cluster.servers[0]
-        await_cluster_version(server, of_line(older))
-        put(server.client_url, KEYS)
+        files.await_cluster_version(server, of_line(older))
+        files.put(server.client_url, KEYS)
         rig = rig_at(tmp_path, of_line(newer), server.client_url)
         manifest = rig.take()
     assert run_restore_test(rig, manifest) == (
@@ -99,10 +91,10 @@ def test_the_next_line_rescues_a_voter_and_passes_the_restore_test_of_its_snapsh
 def test_3_7_rescues_a_log_of_3_6_that_still_holds_the_v2_requests_of_3_5(tmp_path: Path) -> None:
     with running(of_line("3.5").etcd, tmp_path, 1) as cluster:
         (server,) = cluster.servers
-        put(server.client_url, ["a"])
-        await_cluster_version(server, of_line("3.5"))
-        restart_on(of_line("3.6"), server)
-        put(server.client_url, ["b"])
+        files.put(server.client_url, ["a"])
+        files.await_cluster_version(server, of_line("3.5"))
+        files.restart_on(of_line("3.6"), server)
+        files.put(server.client_url, ["b"])
     assert v2_requests_to_replay(server.data) > 0
     assert rescued_keys(of_line("3.7"), server.data, tmp_path) == ["a", "b"]
 
@@ -110,7 +102,7 @@ def test_3_7_rescues_a_log_of_3_6_that_still_holds_the_v2_requests_of_3_5(tmp_pa
 def test_3_6_rescues_a_log_with_a_v2_request_that_it_would_panic_at(tmp_path: Path) -> None:
     with running(of_line("3.5").etcd, tmp_path, 1, ETCD_ENABLE_V2="true") as cluster:
         (server,) = cluster.servers
-        await_cluster_version(server, of_line("3.5"))
-        put_v2(server)
-        put(server.client_url, ["a"])
+        files.await_cluster_version(server, of_line("3.5"))
+        files.put_v2(server)
+        files.put(server.client_url, ["a"])
     assert rescued_keys(of_line("3.6"), server.data, tmp_path) == ["a"]

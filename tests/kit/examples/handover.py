@@ -15,21 +15,8 @@ from agent.model.bucket.handover import UNMANAGED, Direction, Handover, Phase
 from agent.model.etcd.cluster import Answers, Member, MemberStatus
 from agent.model.etcd.members import UnmanagedMember
 from agent.model.ids import ClientUrl, GenerationNumber, MemberId, PeerUrl
-from tests.kit.examples.cluster import (
-    NOW,
-    POSITION,
-    A,
-    B,
-    C,
-    Example,
-    fleet,
-    formed,
-    instance,
-    membership,
-    record,
-    status,
-    voter,
-)
+from tests.kit.examples import cluster
+from tests.kit.examples.cluster import NOW, A, B, C, Example
 
 ADOPT, RELEASE = Direction.ADOPT, Direction.RELEASE
 
@@ -41,7 +28,7 @@ def static(number: int, **changes: Any) -> Member:
 
 
 OLD = tuple(map(static, (1, 2, 3)))
-OWN = tuple(map(voter, (A, B, C)))
+OWN = tuple(map(cluster.voter, (A, B, C)))
 
 
 def unmanaged(member: Member) -> UnmanagedMember:
@@ -59,7 +46,7 @@ def handover(phase: Phase, *members: Member, direction: Direction = ADOPT, **cha
 
 def adopted(*members: Member) -> GenerationRecord:
     urls = {each.id: each.client_urls[0] for each in members}
-    return replace(record(A), founders={}, cause=adoption(membership(*members), urls))
+    return replace(cluster.record(A), founders={}, cause=adoption(cluster.membership(*members), urls))
 
 
 @dataclass(frozen=True)
@@ -85,20 +72,20 @@ class Scene:
         found = Facts(
             now=NOW,
             record=adopted(*OLD),
-            formed=formed(A),
+            formed=cluster.formed(A),
             last=self.entry,
             entry=self.entry,
             snapshot_age=timedelta(minutes=1),
             hold=None,
-            fleet=fleet(instance(A), instance(B), instance(C)),
-            membership=membership(*self.members),
+            fleet=cluster.fleet(cluster.instance(A), cluster.instance(B), cluster.instance(C)),
+            membership=cluster.membership(*self.members),
             statuses={each.id: self._status(each) for each in answering},
             urls={each.id: each.client_urls[0] for each in answering},
         )
         return replace(found, **self.other)
 
     def _status(self, member: Member) -> MemberStatus:
-        said = replace(status(A), member_id=member.id, leader=self.leader.id, is_learner=member.is_learner)
+        said = replace(cluster.status(A), member_id=member.id, leader=self.leader.id, is_learner=member.is_learner)
         return replace(said, applied_index=0) if member in self.behind else said
 
     def next(self, goal: Goal, direction: Direction | None = None, **request: Any) -> Next:
@@ -119,11 +106,11 @@ def sharing(phase: Phase = Phase.SHARED, *old: Member, own: tuple[Member, ...] =
 def during(entry: Handover | None, example: Example, *members: Member) -> Example:
     """Return the example with this entry and, if they are given, these members, who all answer."""
     if members:
-        answers = Answers({each.id: replace(status(A), member_id=each.id) for each in members if each.started})
-        example = example.seeing(membership=membership(*members), answers=answers)
+        answers = Answers({each.id: replace(cluster.status(A), member_id=each.id) for each in members if each.started})
+        example = example.seeing(membership=cluster.membership(*members), answers=answers)
     example = example.seeing(handover=entry).remembering(handover=entry)
     o = with_unmanaged_members(example.o, example.memory)
     return replace(example, o=o).remembering(membership=o.membership) if members else replace(example, o=o)
 
 
-EXCLUDED = Exclusion(UNMANAGED, "they are gone", "ops", NOW, POSITION.end)
+EXCLUDED = Exclusion(UNMANAGED, "they are gone", "ops", NOW, cluster.POSITION.end)

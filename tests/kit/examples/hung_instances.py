@@ -9,46 +9,29 @@ from typing import Any
 from agent.model.aws.fleet import Fleet
 from agent.model.aws.hazards import AwsSettings, GroupSettings
 from agent.model.ids import InstanceId
-from tests.kit.examples.cluster import (
-    NOW,
-    A,
-    B,
-    C,
-    D,
-    Example,
-    a_lost_three,
-    a_new_instance,
-    a_snapshot,
-    answers,
-    data_report,
-    empty_report,
-    fleet,
-    fresh,
-    instance,
-    membership,
-    voter,
-)
+from tests.kit.examples import cluster
+from tests.kit.examples.cluster import NOW, A, B, C, D, Example
 
 GRACE = timedelta(minutes=5)
 SINCE = NOW - timedelta(minutes=6)
 
 
 def settings(**changes: Any) -> AwsSettings:
-    return AwsSettings((GroupSettings(str(instance(A).group), 3, **changes),))
+    return AwsSettings((GroupSettings(str(cluster.instance(A).group), 3, **changes),))
 
 
 def listing(example: Example, name: InstanceId, **changes: Any) -> Example:
     """Return the example with one instance changed in the listing, or added to it as a healthy one."""
     listed = example.o.fleet
     assert isinstance(listed, Fleet)
-    changed = replace(listed.find(name) or replace(instance(name), healthy=True), **changes)
+    changed = replace(listed.find(name) or replace(cluster.instance(name), healthy=True), **changes)
     instances = sorted((*(each for each in listed.instances if each.id != name), changed), key=lambda each: each.id)
     listed = replace(listed, instances=tuple(instances))
     return example.seeing(fleet=listed).remembering(fleet=listed)
 
 
 def _replacing(example: Example, *hung: InstanceId) -> Example:
-    example = example.seeing(fleet=fleet(), aws_settings=settings(), hold=None)
+    example = example.seeing(fleet=cluster.fleet(), aws_settings=settings(), hold=None)
     for name in (A, B, C):
         example = listing(example, name, healthy=name not in hung)
     return listing(example, D, lifecycle="Pending:Wait").remembering(
@@ -58,19 +41,22 @@ def _replacing(example: Example, *hung: InstanceId) -> Example:
 
 def two_hang() -> Example:
     """A survives. B and C have been listed as unhealthy for six minutes, and the grace is set to five."""
-    reports = fresh(data_report(A, B, C), empty_report(D))
-    example = a_lost_three(D).seeing(reports=reports, snapshots=(a_snapshot(age_seconds=900),))
+    reports = cluster.fresh(cluster.data_report(A, B, C), cluster.empty_report(D))
+    example = cluster.a_lost_three(D).seeing(reports=reports, snapshots=(cluster.a_snapshot(age_seconds=900),))
     return reporting(_replacing(example, B, C).with_policy(hung_grace=GRACE))
 
 
 def all_hang() -> Example:
-    return _replacing(two_hang().seeing(reports=fresh(empty_report(D))), A, B, C)
+    return _replacing(two_hang().seeing(reports=cluster.fresh(cluster.empty_report(D))), A, B, C)
 
 
 def one_hangs() -> Example:
     """A and B have a quorum."""
-    seen = {"membership": membership(*map(voter, (A, B, C))), "answers": answers(A, B, silent=(C,))}
-    return _replacing(a_new_instance(D).seeing(**seen), C)
+    seen = {
+        "membership": cluster.membership(*map(cluster.voter, (A, B, C))),
+        "answers": cluster.answers(A, B, silent=(C,)),
+    }
+    return _replacing(cluster.a_new_instance(D).seeing(**seen), C)
 
 
 def reporting(example: Example) -> Example:

@@ -15,40 +15,15 @@ from agent.model.host.disk import Data, Disk, EtcdStopped
 from agent.model.ids import InstanceId, VolumeId
 from agent.model.known import NOT_ASKED
 from agent.model.memory.attempts import Attempt
-from tests.kit.examples.cluster import (
-    CLUSTER,
-    LONG_AGO,
-    MEMBERS,
-    NOW,
-    POSITION,
-    A,
-    B,
-    C,
-    D,
-    E,
-    Example,
-    a_healthy_three,
-    a_lost_three,
-    a_stopped_member,
-    answers,
-    data_report,
-    empty_report,
-    entry,
-    fleet,
-    fresh,
-    identity,
-    instance,
-    me,
-    peer,
-    with_member_down,
-)
+from tests.kit.examples import cluster
+from tests.kit.examples.cluster import CLUSTER, MEMBERS, NOW, A, B, C, D, E, Example
 
 VOLUMES = {name: VolumeId(f"vol-0000000{name[-1]}") for name in (A, B, C, D, E)}
 ENDED = InstanceState.TERMINATED
 
 
 def first_use(name: InstanceId, **changes: Any) -> VolumeEntry:
-    found = VolumeEntry(VOLUMES[name], 1, f"zone-{name[-1]}", FIRST_GENERATION, name, None, LONG_AGO)
+    found = VolumeEntry(VOLUMES[name], 1, f"zone-{name[-1]}", FIRST_GENERATION, name, None, cluster.LONG_AGO)
     return replace(found, **changes)
 
 
@@ -62,15 +37,17 @@ def ledger(*changed: VolumeEntry) -> Ledger:
 
 def disk_of(name: InstanceId, data: Data = Data.PRESENT, **changes: Any) -> Disk:
     """Return the volume on which this instance wrote its member's data. `changes` apply to the identity file."""
-    return Disk(replace(identity(name), **{"volume": VOLUMES[name], **changes}), data, volume=VOLUMES[name])
+    return Disk(replace(cluster.identity(name), **{"volume": VOLUMES[name], **changes}), data, volume=VOLUMES[name])
 
 
 def in_zone_of(old: InstanceId, new: InstanceId) -> Instance:
-    return replace(instance(new), zone=instance(old).zone)
+    return replace(cluster.instance(new), zone=cluster.instance(old).zone)
 
 
 def files_of(name: InstanceId, *others: InstanceId) -> DataInspection:
-    return DataInspection(CLUSTER, MEMBERS[name], tuple(map(entry, sorted((name, *others)))), POSITION, 900)
+    return DataInspection(
+        CLUSTER, MEMBERS[name], tuple(map(cluster.entry, sorted((name, *others)))), cluster.POSITION, 900
+    )
 
 
 def after(example: Example, action: Action, seconds: float = 1, outcome: Outcome = Outcome.DONE) -> Example:
@@ -79,50 +56,52 @@ def after(example: Example, action: Action, seconds: float = 1, outcome: Outcome
 
 
 def a_kept_three(seen_by: InstanceId = A) -> Example:
-    return a_healthy_three(seen_by).seeing(disk=disk_of(seen_by), volumes=ledger())
+    return cluster.a_healthy_three(seen_by).seeing(disk=disk_of(seen_by), volumes=ledger())
 
 
 def with_a_moving_member(seconds: float = 30, seen_by: InstanceId = A) -> Example:
     """C was terminated `seconds` ago, and no instance has been launched for it yet."""
-    example = with_member_down(a_kept_three(seen_by), C, ENDED)
+    example = cluster.with_member_down(a_kept_three(seen_by), C, ENDED)
     since = NOW - timedelta(seconds=seconds)
     return example.remembering(silent_since={MEMBERS[C]: since}, ended_since={C: since})
 
 
 def an_arrived_volume() -> Example:
     """D has B's volume and has written its entry. A and C have a quorum."""
-    listed = fleet(instance(A), instance(B, ENDED), instance(C), in_zone_of(B, D))
-    return a_stopped_member(B).seeing(
-        me=replace(me(D), zone="zone-b"),
+    listed = cluster.fleet(cluster.instance(A), cluster.instance(B, ENDED), cluster.instance(C), in_zone_of(B, D))
+    return cluster.a_stopped_member(B).seeing(
+        me=replace(cluster.me(D), zone="zone-b"),
         disk=disk_of(B),
         volumes=ledger(taken_over(B, D)),
-        answers=answers(A, C, silent=(B,)),
+        answers=cluster.answers(A, C, silent=(B,)),
         fleet=listed,
     )
 
 
 def parked_report(old: InstanceId, new: InstanceId, **changes: Any) -> Report:
-    report = data_report(old, *({A, B, C} - {old}), instance=new, peer_url=peer(new), running=False)
-    return replace(report, **{"volume": VOLUMES[old], "parked": True, "moved_from": peer(old), **changes})
+    report = cluster.data_report(old, *({A, B, C} - {old}), instance=new, peer_url=cluster.peer(new), running=False)
+    return replace(report, **{"volume": VOLUMES[old], "parked": True, "moved_from": cluster.peer(old), **changes})
 
 
 def with_two_parked(*reports: Report) -> Example:
     """D has B's volume and no quorum. By default A, D and E have reported, and E has C's volume."""
-    everyone = data_report(A, B, C, volume=VOLUMES[A]), parked_report(B, D), parked_report(C, E)
-    return a_lost_three(D).seeing(
+    everyone = cluster.data_report(A, B, C, volume=VOLUMES[A]), parked_report(B, D), parked_report(C, E)
+    return cluster.a_lost_three(D).seeing(
         disk=disk_of(B),
         process=EtcdStopped(),
         local=NOT_ASKED,
         survey=files_of(B, A, C),
         volumes=ledger(taken_over(B, D), taken_over(C, E)),
-        reports=fresh(*(reports or everyone)),
+        reports=cluster.fresh(*(reports or everyone)),
     )
 
 
 def terminating(name: InstanceId = B, *also: InstanceId, seconds: float = 10, desired: int = 3) -> Example:
     """The group has been terminating this voter's instance for `seconds`, and those in `also`."""
     states = {each: "Terminating:Wait" if each in (name, *also) else "InService" for each in (A, B, C)}
-    listed = fleet(*(instance(each, lifecycle=state) for each, state in states.items()), desired=desired)
+    listed = cluster.fleet(
+        *(cluster.instance(each, lifecycle=state) for each, state in states.items()), desired=desired
+    )
     return (
         a_kept_three(name)
         .seeing(lifecycle_target="Terminated", fleet=listed)
@@ -133,7 +112,7 @@ def terminating(name: InstanceId = B, *also: InstanceId, seconds: float = 10, de
 def with_a_missing_volume() -> Example:
     """No instance reports the volume of C."""
     return with_two_parked(
-        data_report(A, B, C, volume=VOLUMES[A]), parked_report(B, D), empty_report(E, volume=VOLUMES[E])
+        cluster.data_report(A, B, C, volume=VOLUMES[A]), parked_report(B, D), cluster.empty_report(E, volume=VOLUMES[E])
     ).seeing(volumes=ledger(taken_over(B, D)))
 
 

@@ -12,19 +12,8 @@ from agent.model.bucket.snapshot import Manifest, Origin, Replayed
 from agent.model.etcd.members import LogEnd
 from agent.model.ids import GenerationNumber, InstanceId
 from agent.model.known import NOT_ASKED
-from tests.kit.examples.cluster import (
-    CLUSTER,
-    NOW,
-    B,
-    D,
-    E,
-    Example,
-    all_terminated,
-    empty_report,
-    fresh,
-    manifest,
-    snapshot_name,
-)
+from tests.kit.examples import cluster
+from tests.kit.examples.cluster import CLUSTER, NOW, B, D, E, Example
 
 SERIES = Series(first_chunk=1, first_index=10, cluster_id=CLUSTER, etcd_version="3.5.30")
 
@@ -43,13 +32,13 @@ def ending_with(last: ChunkHeader) -> ArchiveEnd:
 def replay_of(last: ChunkHeader, index: int | None = None, stopped: str = "") -> Manifest:
     """Return the manifest of D's replay up to this chunk, which reached `index`."""
     index = index or last.end.index
-    return manifest(
-        snapshot_name(index - 50, minutes_ago=0),
+    return cluster.manifest(
+        cluster.snapshot_name(index - 50, minutes_ago=0),
         origin=Origin.RESCUE,
         instance=D,
         raft_term=last.end.term,
         raft_index=index,
-        replayed=Replayed(snapshot_name(), last.number, last.at, stopped),
+        replayed=Replayed(cluster.snapshot_name(), last.number, last.at, stopped),
     )
 
 
@@ -58,11 +47,13 @@ LAST = header()
 
 def lost_with_archive(seen_by: InstanceId = D, last: ChunkHeader = LAST) -> Example:
     """Every disk is lost. The snapshot ends at index 850, and the archive goes on."""
-    return all_terminated(seen_by).seeing(log_archive=ending_with(last))
+    return cluster.all_terminated(seen_by).seeing(log_archive=ending_with(last))
 
 
 def within_the_grace(seen_by: InstanceId = D, sight: LeaderView = LeaderView.LEADERLESS) -> Example:
     since = NOW - timedelta(seconds=10)
-    own, other = (empty_report(each, sight=LeaderView.LEADERLESS, leaderless_since=since) for each in (D, E))
-    example = lost_with_archive(seen_by).seeing(reports=fresh(own, replace(other, sight=sight)), fleet=NOT_ASKED)
+    own, other = (cluster.empty_report(each, sight=LeaderView.LEADERLESS, leaderless_since=since) for each in (D, E))
+    example = lost_with_archive(seen_by).seeing(
+        reports=cluster.fresh(own, replace(other, sight=sight)), fleet=NOT_ASKED
+    )
     return example.remembering(leaderless_since=since)

@@ -10,23 +10,8 @@ from agent.model.aws.fleet import Fleet, InstanceState
 from agent.model.bucket.generation import Exclusion, Report
 from agent.model.ids import InstanceId
 from agent.model.policy import Policy
-from tests.kit.examples.cluster import (
-    NOW,
-    POSITION,
-    A,
-    B,
-    C,
-    Example,
-    a_lost_three,
-    all_terminated,
-    data_report,
-    fleet,
-    fresh,
-    instance,
-    membership,
-    peer,
-    voter,
-)
+from tests.kit.examples import cluster
+from tests.kit.examples.cluster import NOW, A, B, C, Example
 from tests.kit.examples.memories import memory_with
 
 
@@ -47,30 +32,35 @@ def recovery_report_of(example: Example, **changes: Any) -> RecoveryReport:
         filed=o.reports,
         listed=o.snapshots,
         exclusions=o.exclusions,
-        peer_urls={each.id: peer(each.id) for each in o.fleet.up},
+        peer_urls={each.id: cluster.peer(each.id) for each in o.fleet.up},
     )
     return replace(found, **changes)
 
 
 def seeing(*reports: Report, within: Fleet | None = None, age_seconds: float = 1.0, **changes: Any) -> RecoveryReport:
     """Return the recovery report of a lost cluster with these reports, in the fleet `within`."""
-    example = a_lost_three(A).seeing(reports=fresh(*reports, age_seconds=age_seconds))
+    example = cluster.a_lost_three(A).seeing(reports=cluster.fresh(*reports, age_seconds=age_seconds))
     return recovery_report_of(example if within is None else example.seeing(fleet=within), **changes)
 
 
 def two_of_three_unknown() -> RecoveryReport:
     """A reports, B runs without reporting, and C is stopped."""
-    return seeing(data_report(A, B, C), within=fleet(instance(A), instance(B), instance(C, InstanceState.STOPPED)))
+    return seeing(
+        cluster.data_report(A, B, C),
+        within=cluster.fleet(cluster.instance(A), cluster.instance(B), cluster.instance(C, InstanceState.STOPPED)),
+    )
 
 
 def excluded(name: InstanceId) -> Exclusion:
-    return Exclusion(name, "gone", "alice", NOW, POSITION.end)
+    return Exclusion(name, "gone", "alice", NOW, cluster.POSITION.end)
 
 
-ALIVE = recovery_report_of(a_lost_three(A).seeing(membership=membership(voter(A), voter(B), voter(C))))
+ALIVE = recovery_report_of(
+    cluster.a_lost_three(A).seeing(membership=cluster.membership(cluster.voter(A), cluster.voter(B), cluster.voter(C)))
+)
 SURVIVOR, NO_DATA, UNPROVEN = (
-    recovery_report_of(a_lost_three(A)),
-    recovery_report_of(all_terminated()),
+    recovery_report_of(cluster.a_lost_three(A)),
+    recovery_report_of(cluster.all_terminated()),
     two_of_three_unknown(),
 )
 EMPTY_BUCKET = seeing(head=None, listed=())

@@ -14,36 +14,21 @@ from typing import Any
 from agent.lab.client import Instance, Lab
 from agent.lab.etcd.ledger import Write
 from agent.lab.spec import LabSpec
+from tests.kit.lab import recovery
 from tests.kit.lab.evidence import Document, etcd_pids, log_size, member_id, quarantined, starts_as_new
 from tests.kit.lab.harness import agent_status, cluster_ids, wait_until, wait_whole
-from tests.kit.lab.recovery import (
-    PACE,
-    TIMING_UNDER_LOAD,
-    acted,
-    document,
-    formed_key,
-    generations,
-    keys_on_disk,
-    manifests,
-    report,
-    roles,
-    set_aside,
-    terminate_together,
-    wait_formed,
-    wait_snapshot,
-)
 from tests.kit.load import Writer, under_load
 
 PATIENCE_S = 240.0
 """The limit of any one wait, on a busy machine."""
 
 SETTINGS: dict[str, dict[str, Any]] = {
-    "timing": TIMING_UNDER_LOAD,
+    "timing": recovery.TIMING_UNDER_LOAD,
     # Each generation gets only its first snapshot, so no later one can hide a raft log that was not saved.
     "snapshots": {"interval": "1h", "drill_interval": "0s"},
 }
 
-SPEC = LabSpec(settings=SETTINGS, pace=PACE, terminate_hook_s=600)
+SPEC = LabSpec(settings=SETTINGS, pace=recovery.PACE, terminate_hook_s=600)
 
 
 def live_a_whole_life(lab: Lab) -> None:
@@ -65,7 +50,7 @@ def live_a_whole_life(lab: Lab) -> None:
             step()
             life.check()
             counts = f"{len(load.acknowledged)} writes acknowledged, {len(life.destroyed)} destroyed with their disks"
-            report(f"{step.__name__}: {time.monotonic() - began:.0f} s; so far {counts}")
+            recovery.report(f"{step.__name__}: {time.monotonic() - began:.0f} s; so far {counts}")
 
 
 @dataclass
@@ -82,24 +67,26 @@ class Life:
         """Assert that there is one cluster, of the expected generation, that takes writes and has lost none."""
         self._voters()
         self.load.grows(10)
-        assert generations(self.lab) == list(range(1, self.generation + 1))
-        assert cluster_ids(self.lab) == {int(document(self.lab, formed_key(self.generation))["cluster_id"], 16)}
+        assert recovery.generations(self.lab) == list(range(1, self.generation + 1))
+        assert cluster_ids(self.lab) == {
+            int(recovery.document(self.lab, recovery.formed_key(self.generation))["cluster_id"], 16)
+        }
         for address in self.lab.addresses():
             assert set(self.load.missing(address)) - self.destroyed == set()
 
     def form(self) -> None:
-        wait_formed(self.lab, 1, PATIENCE_S)
-        wait_snapshot(self.lab, 1)
+        recovery.wait_formed(self.lab, 1, PATIENCE_S)
+        recovery.wait_snapshot(self.lab, 1)
 
     def replace_the_leader(self) -> None:
-        before, gone = self._voters(), roles(self.lab).leader
+        before, gone = self._voters(), recovery.roles(self.lab).leader
         self.lab.terminate(gone.id)
         wait_until(lambda: not etcd_pids(gone.id), PATIENCE_S, "the leader's etcd to end")
         assert self._removed_since(before) == {gone.id}
 
     def wipe_one(self) -> None:
         """The instance joins as a new member: its old ID must not come back with an empty raft log."""
-        before, victim = self._voters(), roles(self.lab).one
+        before, victim = self._voters(), recovery.roles(self.lab).one
         logged = log_size(victim)
         self.lab.wipe(victim.id)
         assert self._removed_since(before) == {victim.id}
@@ -108,14 +95,14 @@ class Life:
 
     def kill_etcd_three_times(self) -> None:
         """From the second kill on the agent inspects etcd's files, and must find them sound."""
-        before, victim = self._voters(), roles(self.lab).leader
+        before, victim = self._voters(), recovery.roles(self.lab).leader
         logged = log_size(victim)
         for _ in range(3):
             wait_until(lambda: _agent_sees_etcd_run(victim), PATIENCE_S, "the agent to see its etcd run")
             self._kill_etcd(victim)
             assert wait_until(lambda: member_id(victim), PATIENCE_S, "etcd to answer again") == before[victim.id]
         assert self._voters() == before
-        assert acted(victim, "RemoveMember", logged) == []
+        assert recovery.acted(victim, "RemoveMember", logged) == []
         assert quarantined(victim) == []
 
     def reboot_all(self) -> None:
@@ -137,27 +124,29 @@ class Life:
         """The terminating hook holds the last voter until its raft log is in the bucket."""
         self.lab.scale(0)
         wait_until(lambda: not self.lab.instances(), PATIENCE_S, "the last instance to be terminated")
-        scheduled = [each["revision"] for each in manifests(self.lab, self.generation) if each["origin"] != "rescue"]
+        scheduled = [
+            each["revision"] for each in recovery.manifests(self.lab, self.generation) if each["origin"] != "rescue"
+        ]
         assert any(each.revision > max(scheduled) for each in self.load.acknowledged), "no write was unsaved"
         self.lab.scale(3)
         self._next_generation()
 
     def lose_the_majority(self) -> None:
         """A follower survives. Every write in its files must be kept."""
-        wait_snapshot(self.lab, self.generation)  # a snapshot of the whole log would be restored in its place
-        three, lost, replicated = roles(self.lab), self.generation, self.load.acknowledged
+        recovery.wait_snapshot(self.lab, self.generation)  # a snapshot of the whole log would be restored in its place
+        three, lost, replicated = recovery.roles(self.lab), self.generation, self.load.acknowledged
         self.check()  # a linearizable read through the survivor: it has applied all of `replicated`
-        terminate_together(self.lab, three.leader, three.other)
+        recovery.terminate_together(self.lab, three.leader, three.other)
         seed = self._next_generation()
         assert seed["source"] == f"survivor {three.one.id}"
-        on_disk = keys_on_disk(set_aside(three.one, lost))
+        on_disk = recovery.keys_on_disk(recovery.set_aside(three.one, lost))
         self._allow_loss(seed, lambda write: write.key not in on_disk)
         assert self.destroyed.isdisjoint(replicated)
 
     def lose_all_disks(self) -> None:
         """Every write up to the revision of the newest snapshot must be kept."""
-        newest = wait_snapshot(self.lab, self.generation)
-        terminate_together(self.lab, *self.lab.instances())
+        newest = recovery.wait_snapshot(self.lab, self.generation)
+        recovery.terminate_together(self.lab, *self.lab.instances())
         seed = self._next_generation()
         assert seed["source"] == "snapshot"
         self._allow_loss(seed, lambda write: write.revision > newest["revision"])
@@ -180,13 +169,13 @@ class Life:
     def _next_generation(self) -> Document:
         """Wait for three voters of the next generation; return what its record says of the source snapshot."""
         self.generation += 1
-        seed: Document = wait_formed(self.lab, self.generation, PATIENCE_S)["seed"]
+        seed: Document = recovery.wait_formed(self.lab, self.generation, PATIENCE_S)["seed"]
         self._voters()
         return seed
 
     def _allow_loss(self, seed: Document, has_no_copy: Callable[[Write], bool]) -> None:
         """Allow the loss of writes from before the restore. The revision bump separates them from later ones."""
-        restored_at = document(self.lab, seed["manifest"])["revision"] + seed["bump_revision"]
+        restored_at = recovery.document(self.lab, seed["manifest"])["revision"] + seed["bump_revision"]
         earlier = (each for each in self.load.acknowledged if each.revision < restored_at)
         self.destroyed.update(filter(has_no_copy, earlier))
 

@@ -7,21 +7,14 @@ from dataclasses import replace
 import pytest
 from botocore.loaders import Loader
 
-from agent.model.aws.lifecycle import (
-    IN_WARM_POOL,
-    PHASES,
-    TERMINATING_OR_IN_WARM_POOL,
-    LifecyclePhase,
-    awaits_a_hook,
-    phase_of,
-)
+from agent.model.aws import lifecycle
 from agent.model.known import NOT_ASKED
 from tests.kit.examples.cluster import A, instance
 
 
 def test_the_table_has_every_state_of_the_api_and_no_other() -> None:
     shapes = Loader().load_service_model("autoscaling", "service-2")["shapes"]
-    assert set(shapes["LifecycleState"]["enum"]) == set(PHASES)
+    assert set(shapes["LifecycleState"]["enum"]) == set(lifecycle.PHASES)
 
 
 @pytest.mark.parametrize(
@@ -50,7 +43,10 @@ def test_the_table_has_every_state_of_the_api_and_no_other() -> None:
 )
 def test_which_states_are_terminating_or_in_the_warm_pool(state: str, leaves: bool, in_warm_pool: bool) -> None:
     """The last state is invented: nothing follows from a state that AWS adds later."""
-    assert ((phase_of(state) in TERMINATING_OR_IN_WARM_POOL), (phase_of(state) in IN_WARM_POOL)) == (
+    assert (
+        (lifecycle.phase_of(state) in lifecycle.TERMINATING_OR_IN_WARM_POOL),
+        (lifecycle.phase_of(state) in lifecycle.IN_WARM_POOL),
+    ) == (
         leaves,
         in_warm_pool,
     )
@@ -59,20 +55,20 @@ def test_which_states_are_terminating_or_in_the_warm_pool(state: str, leaves: bo
 
 
 def test_a_missing_state_has_no_phase() -> None:
-    assert phase_of(None) is None
-    assert phase_of(NOT_ASKED) is None
+    assert lifecycle.phase_of(None) is None
+    assert lifecycle.phase_of(NOT_ASKED) is None
     assert not replace(instance(A), lifecycle=None).terminating_or_in_warm_pool
     assert not replace(instance(A), lifecycle=None).in_warm_pool
 
 
 def test_five_states_await_a_hook() -> None:
-    waiting = {state: PHASES[state] for state in PHASES if awaits_a_hook(state)}
+    waiting = {state: lifecycle.PHASES[state] for state in lifecycle.PHASES if lifecycle.awaits_a_hook(state)}
     assert waiting == {
-        "Pending:Wait": LifecyclePhase.LAUNCHING,
-        "Terminating:Wait": LifecyclePhase.TERMINATING,
-        "ReplacingRootVolume:Wait": LifecyclePhase.REPLACING,
-        "Warmed:Pending:Wait": LifecyclePhase.WARMED,
-        "Warmed:Terminating:Wait": LifecyclePhase.WARMED_TERMINATING,
+        "Pending:Wait": lifecycle.LifecyclePhase.LAUNCHING,
+        "Terminating:Wait": lifecycle.LifecyclePhase.TERMINATING,
+        "ReplacingRootVolume:Wait": lifecycle.LifecyclePhase.REPLACING,
+        "Warmed:Pending:Wait": lifecycle.LifecyclePhase.WARMED,
+        "Warmed:Terminating:Wait": lifecycle.LifecyclePhase.WARMED_TERMINATING,
     }
-    assert not awaits_a_hook(None)
-    assert not awaits_a_hook("Unheard:Wait")
+    assert not lifecycle.awaits_a_hook(None)
+    assert not lifecycle.awaits_a_hook("Unheard:Wait")

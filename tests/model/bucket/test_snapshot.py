@@ -8,23 +8,17 @@ from typing import Any
 
 import pytest
 
-from agent.model.bucket.snapshot import (
-    Fingerprint,
-    ListedSnapshot,
-    RestoreTestRecord,
-    RestoreTestResult,
-    SnapshotName,
-)
+from agent.model.bucket import snapshot
 from agent.model.etcd.members import LogPosition
 from agent.model.ids import GenerationNumber, InstanceId
 from tests.kit.examples.cluster import A, data_report, manifest, rescue_of
 
-NAME = SnapshotName(GenerationNumber(1), 123_456, datetime(2026, 11, 22, 7, tzinfo=UTC))
+NAME = snapshot.SnapshotName(GenerationNumber(1), 123_456, datetime(2026, 11, 22, 7, tzinfo=UTC))
 TEXT = "snapshots/000001/00000000000000123456-20261122T070000Z"
-MANIFEST = replace(manifest(NAME), fingerprint=Fingerprint(12, 0xFFFF_FFFF, 3))
+MANIFEST = replace(manifest(NAME), fingerprint=snapshot.Fingerprint(12, 0xFFFF_FFFF, 3))
 RESCUE = rescue_of(data_report(A, position=LogPosition(7, 12, 10, pending_changes=True)))
 IMPORTED = replace(manifest(NAME), cluster_id=None, member_id=None, members=())
-RESTORE_TEST = RestoreTestRecord(NAME, A, RestoreTestResult.FAILED, "revision 3 instead of 4", 1.5)
+RESTORE_TEST = snapshot.RestoreTestRecord(NAME, A, snapshot.RestoreTestResult.FAILED, "revision 3 instead of 4", 1.5)
 
 
 class TestNames:
@@ -32,7 +26,7 @@ class TestNames:
         assert str(NAME) == TEXT
         assert (NAME.data_key, NAME.manifest_key, NAME.bad_key) == (f"{TEXT}.db.zst", f"{TEXT}.json", f"{TEXT}.bad")
         assert NAME.undone_key == f"{TEXT}.undone"
-        assert SnapshotName.parse(TEXT) == NAME
+        assert snapshot.SnapshotName.parse(TEXT) == NAME
 
     def test_times_are_written_in_utc(self) -> None:
         local = replace(NAME, taken_at=NAME.taken_at.astimezone(timezone(timedelta(hours=5))))
@@ -51,12 +45,12 @@ class TestNames:
         ],
     )
     def test_other_keys_are_not_names(self, text: str) -> None:
-        assert SnapshotName.parse(text) is None
+        assert snapshot.SnapshotName.parse(text) is None
 
     def test_they_order_by_generation_first_and_then_by_revision(self) -> None:
         """An older generation may have a higher revision and a later time."""
-        fenced = SnapshotName(GenerationNumber(1), 999_999, NAME.taken_at + timedelta(days=1))
-        restored = SnapshotName(GenerationNumber(2), 5, NAME.taken_at)
+        fenced = snapshot.SnapshotName(GenerationNumber(1), 999_999, NAME.taken_at + timedelta(days=1))
+        restored = snapshot.SnapshotName(GenerationNumber(2), 5, NAME.taken_at)
         assert sorted([restored, fenced, NAME]) == [NAME, fenced, restored]
         assert sorted([str(each) for each in (restored, fenced, NAME)]) == [str(NAME), str(fenced), str(restored)]
 
@@ -78,4 +72,4 @@ class TestDocuments:
     [({}, True), ({"bad": True}, False), ({"committed": False}, False), ({"stored_bytes": None}, False)],
 )
 def test_usable_needs_data_a_manifest_and_no_bad_mark(changes: dict[str, Any], usable: bool) -> None:
-    assert replace(ListedSnapshot(NAME, 1.0, 100, committed=True), **changes).sound is usable
+    assert replace(snapshot.ListedSnapshot(NAME, 1.0, 100, committed=True), **changes).sound is usable

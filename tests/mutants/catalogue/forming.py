@@ -62,7 +62,7 @@ MUTANTS = (
         replaces(
             "start_initial_member",
             "_claim_the_start(...)",
-            "do(WriteClaim(record.generation, Claim(s.me.instance, s.o.nonce)), 'claim first')",
+            "do(actions.WriteClaim(record.generation, Claim(s.me.instance, s.o.nonce)), 'claim first')",
         ),
         replaces(
             "start_initial_member",
@@ -72,7 +72,7 @@ MUTANTS = (
             "    fresh = Identity(\n"
             "        s.policy.cluster, me.instance, record.generation, Stage.STARTING, nonce, me.peer_url\n"
             "    )\n"
-            "    return do(StampIdentity(fresh, prepare=True), 'then the identity')",
+            "    return do(actions.StampIdentity(fresh, prepare=True), 'then the identity')",
         ),
         replaces("_check_action", "check_claim(...)", "()"),
         times=MANY,

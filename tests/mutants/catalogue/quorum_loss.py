@@ -127,7 +127,7 @@ MUTANTS = (
         "Recovery ignores damaged data that an operator could repair and that would complete a quorum.",
         "test_damaged_data_of_a_quorum_may_be_repaired_and_is_waited_for",
         replaces("_Facts.with_data", "... is not ReportedData.NONE", "... is ReportedData.INTACT"),
-        replaces("reports_with_data", "... is not ReportedData.NONE", "... is ReportedData.INTACT"),
+        replaces("reports_with_data", "... is not ReportedData.NONE", "... is generation.ReportedData.INTACT"),
     ),
     Mutant(
         "reports-from-before-an-end-count",

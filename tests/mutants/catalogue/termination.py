@@ -18,7 +18,7 @@ MUTANTS = (
         "the-last-voter-removes-itself",
         "The only voter removes itself although the group still wants an instance.",
         "tests/decide/lifecycle/test_termination.py",
-        replaces("_next_leave_step", "_leave_as_only_voter(...)", "do(RemoveMember(entry.id), 'leaving')"),
+        replaces("_next_leave_step", "_leave_as_only_voter(...)", "do(actions.RemoveMember(entry.id), 'leaving')"),
         sets("check_remove_member", "a_quorum_of_the_remaining_voters_works", "True"),
     ),
     Mutant(

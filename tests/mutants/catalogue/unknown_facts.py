@@ -81,6 +81,6 @@ MUTANTS = (
         "maybe-is-done",
         "All agents retry without a pause against a store that answers no write.",
         "test_a_store_that_answers_no_write_is_not_hammered",
-        replaces("act", "Outcome.MAYBE", "Outcome.DONE"),
+        replaces("act", "Outcome.MAYBE", "actions.Outcome.DONE"),
     ),
 )

@@ -9,13 +9,7 @@ from collections.abc import Iterable
 from dataclasses import dataclass, replace
 from urllib.parse import urlsplit
 
-from agent.cli.adopt.plan.values import (
-    Await,
-    Change,
-    Facts,
-    Request,
-    Step,
-)
+from agent.cli.adopt.plan import values
 from agent.cli.switchover.plan import Candidates, why_unfit
 from agent.decide.shared.voters import has_no_room, voters_wanted
 from agent.model.aws.fleet import Fleet
@@ -29,7 +23,7 @@ from agent.model.known import Unknown
 class Cluster:
     """The facts, once a quorum, the leader and EC2 have answered."""
 
-    facts: Facts
+    facts: values.Facts
     membership: Membership
     fleet: Fleet
     leader: Member
@@ -46,18 +40,18 @@ class Cluster:
     def fit(self, members: Iterable[Member]) -> list[Member]:
         return [each for each in members if self.why_unfit(each) is None]
 
-    def step(self, change: Change, text: str) -> Step:
-        return Step(change, text, self.facts.urls[self.leader.id])
+    def step(self, change: values.Change, text: str) -> values.Step:
+        return values.Step(change, text, self.facts.urls[self.leader.id])
 
 
-def cluster_of(facts: Facts) -> Cluster | Await:
+def cluster_of(facts: values.Facts) -> Cluster | values.Await:
     if isinstance(facts.membership, Unknown):
-        return Await(f"no quorum answers: {facts.membership.detail}")
+        return values.Await(f"no quorum answers: {facts.membership.detail}")
     if isinstance(facts.fleet, Unknown):
-        return Await(f"EC2 did not list the group: {facts.fleet.detail}")
+        return values.Await(f"EC2 did not list the group: {facts.fleet.detail}")
     leader = Candidates(facts.membership, facts.statuses, None).leader
     if leader is None:
-        return Await("the leader does not answer, or an election is under way")
+        return values.Await("the leader does not answer, or an election is under way")
     return Cluster(facts, replace(facts.membership, members=facts.members), facts.fleet, leader)
 
 
@@ -106,7 +100,7 @@ def why_fleet_is_not_ready(c: Cluster, one_zone: bool) -> str | None:
     return "the group's voters are all in one zone: give the group another zone, or accept that with --one-zone"
 
 
-def why_release_is_incomplete(c: Cluster, request: Request) -> str | None:
+def why_release_is_incomplete(c: Cluster, request: values.Request) -> str | None:
     entry = c.facts.entry
     if request.direction is Direction.ADOPT or entry is None:
         return None

@@ -18,16 +18,7 @@ from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import replace
 from datetime import timedelta
 
-from agent.cli.adopt.plan.readiness import (
-    Cluster,
-    cluster_of,
-    names_of,
-    why_clashing,
-    why_fleet_is_not_ready,
-    why_others_are_not_ready,
-    why_release_is_incomplete,
-    why_voters_are_missing,
-)
+from agent.cli.adopt.plan import readiness
 from agent.cli.adopt.plan.unmanaged import refreshed
 from agent.cli.adopt.plan.values import (
     COMMANDS,
@@ -69,14 +60,14 @@ def _next_step(facts: Facts, request: Request) -> Next:
     ended = _without_a_step(facts, request)
     if ended is not None:
         return ended
-    cluster = cluster_of(facts)
+    cluster = readiness.cluster_of(facts)
     if isinstance(cluster, Await):
         return cluster
     if not cluster.fleet.groups:
         return Refusal(
             "EC2 lists no Auto Scaling group of this cluster: check discovery.tags, the region and the account"
         )
-    clash = next(filter(None, (why_clashing(cluster, each) for each in request.newcomers)), None)
+    clash = next(filter(None, (readiness.why_clashing(cluster, each) for each in request.newcomers)), None)
     if clash is not None:
         return Refusal(clash)
     if facts.formed is None:
@@ -87,7 +78,7 @@ def _next_step(facts: Facts, request: Request) -> Next:
     if facts.entry is None or facts.phase is not entry.phase:
         return _begin(cluster, request, entry)
     if (entry.members, entry.removed) != (facts.entry.members, facts.entry.removed):
-        return Step(entry, f"record the unmanaged members: {names_of(entry.members) or 'none are left'}")
+        return Step(entry, f"record the unmanaged members: {readiness.names_of(entry.members) or 'none are left'}")
     if request.goal is Goal.SHARE:
         return (
             _await_agents(cluster) if request.direction is Direction.ADOPT else _add_newcomers(cluster, request, entry)
@@ -134,7 +125,7 @@ _OUTCOMES = {
 }
 
 
-def _wanted_entry(c: Cluster, request: Request) -> Handover:
+def _wanted_entry(c: readiness.Cluster, request: Request) -> Handover:
     """Return the entry that would follow the last one, in the goal's first phase."""
     entry, record = c.facts.entry, c.facts.record
     known = named_members(record, entry)
@@ -151,7 +142,7 @@ def _wanted_entry(c: Cluster, request: Request) -> Handover:
     )
 
 
-def _begin(c: Cluster, request: Request, entry: Handover) -> Step | Refusal:
+def _begin(c: readiness.Cluster, request: Request, entry: Handover) -> Step | Refusal:
     """Write the goal's first phase, unless the goal is out of reach."""
     if request.goal is Goal.SHARE:
         if pair := clash({Feature.HANDOVER}, of_members(c.facts.statuses.values())):
@@ -161,18 +152,22 @@ def _begin(c: Cluster, request: Request, entry: Handover) -> Step | Refusal:
             source = min(c.fit(c.membership.voters) or [c.leader], key=lambda each: (each == c.leader, each.id))
             return Step(StoreSnapshot(source.id), f"store a snapshot of {source}")
         verb = "undo the removal of the group's members" if c.facts.phase is Phase.HANDING_OVER else "open the handover"
-        return Step(entry, f"{verb}; members without an agent: {names_of(entry.members) or 'none yet'}")
+        return Step(entry, f"{verb}; members without an agent: {readiness.names_of(entry.members) or 'none yet'}")
     if request.goal is Goal.TAKE_OVER:
         loses_voters = c.membership.voters != c.membership.managed_voters
-        why = why_fleet_is_not_ready(c, request.one_zone) if loses_voters and not _made_room(c, request) else None
+        why = (
+            readiness.why_fleet_is_not_ready(c, request.one_zone)
+            if loses_voters and not _made_room(c, request)
+            else None
+        )
         step = c.step(entry, "record that the unmanaged members leave")
     else:
-        why = why_others_are_not_ready(c) or why_release_is_incomplete(c, request)
+        why = readiness.why_others_are_not_ready(c) or readiness.why_release_is_incomplete(c, request)
         step = Step(entry, "record that the group's members leave: no agent joins now")
     return step if why is None else Refusal(why)
 
 
-def _made_room(c: Cluster, request: Request) -> bool:
+def _made_room(c: readiness.Cluster, request: Request) -> bool:
     """Return whether a release may have removed a voter for its learner. No agent joins until that learner is gone."""
     own = c.membership.managed_voters
     blocked = any(each.is_unmanaged for each in c.membership.learners) and len(c.fit(own)) == len(own) > 0
@@ -182,8 +177,8 @@ def _made_room(c: Cluster, request: Request) -> bool:
 # ---- sharing ---------------------------------------------------------------------------------------------------------
 
 
-def _await_agents(c: Cluster) -> Await | Done | Refusal:
-    why = why_voters_are_missing(c)
+def _await_agents(c: readiness.Cluster) -> Await | Done | Refusal:
+    why = readiness.why_voters_are_missing(c)
     if why is None:
         voters = len(c.membership.managed_voters)
         return Done(f"voters of the group: {voters}; move the clients, then run `adopt --finish`")
@@ -196,7 +191,7 @@ def _await_agents(c: Cluster) -> Await | Done | Refusal:
     return Await("; ".join([why, *(f"{name} alerts: {each.because}" for name, each in c.facts.alerts.items())]))
 
 
-def _add_newcomers(c: Cluster, request: Request, entry: Handover) -> Next:
+def _add_newcomers(c: readiness.Cluster, request: Request, entry: Handover) -> Next:
     """Bring in one member after another. etcd allows one learner at a time."""
     learner = next(iter(c.membership.learners), None)
     if learner is not None and not learner.is_unmanaged:
@@ -217,13 +212,13 @@ def _add_newcomers(c: Cluster, request: Request, entry: Handover) -> Next:
     return Done(f"voters without an agent: {voters}; move the clients, then run `release --finish`")
 
 
-def _free_learner_slot(c: Cluster, learner: Member) -> Step | Await:
-    if not learner.started or why_voters_are_missing(c) is not None:
+def _free_learner_slot(c: readiness.Cluster, learner: Member) -> Step | Await:
+    if not learner.started or readiness.why_voters_are_missing(c) is not None:
         return Await(f"{learner} joins first: etcd allows one learner")
     return c.step(RemoveMember(learner.id), f"remove the standby learner {learner}: etcd allows one learner")
 
 
-def _promote(c: Cluster, learner: Member, name: str) -> Step | Await:
+def _promote(c: readiness.Cluster, learner: Member, name: str) -> Step | Await:
     if not learner.started and not c.answers(learner):
         return Await(f"{name} is not running", learner)
     if (why := why_not_serving(learner.id, Answers(c.facts.statuses), c.facts.tracks)) is not None:
@@ -240,7 +235,7 @@ def _promote(c: Cluster, learner: Member, name: str) -> Step | Await:
 # ---- removing one side -----------------------------------------------------------------------------------------------
 
 
-def _take_over(c: Cluster, request: Request, entry: Handover) -> Step | Await:
+def _take_over(c: readiness.Cluster, request: Request, entry: Handover) -> Step | Await:
     to_remove = [each for each in c.membership.members if each.is_unmanaged]
     if not to_remove:
         return _await_unlisted(c) or Step(
@@ -248,22 +243,22 @@ def _take_over(c: Cluster, request: Request, entry: Handover) -> Step | Await:
         )
     # A silent or stalled voter adds nothing to the quorum, and etcd may let no agent join while it is listed.
     useless = [each for each in to_remove if each.is_learner or not c.works(each)]
-    why = None if useless else why_fleet_is_not_ready(c, request.one_zone)
+    why = None if useless else readiness.why_fleet_is_not_ready(c, request.one_zone)
     return _remove_next(c, useless or to_remove) if why is None else Await(why)
 
 
-def _hand_over(c: Cluster, entry: Handover) -> Step | Await:
+def _hand_over(c: readiness.Cluster, entry: Handover) -> Step | Await:
     to_remove = [each for each in c.membership.members if not each.is_unmanaged]
     if not to_remove:
         return Step(replace(entry, phase=Phase.HANDED_OVER), "record that no member has an agent")
-    why = why_others_are_not_ready(c)
+    why = readiness.why_others_are_not_ready(c)
     return Await(why) if why is not None else _await_unlisted(c) or _remove_next(c, to_remove)
 
 
-def _await_unlisted(c: Cluster) -> Await | None:
+def _await_unlisted(c: readiness.Cluster) -> Await | None:
     """Wait for a silent voter that the fleet lacks. It may be another tool's, or that of a terminated instance."""
     named = ((each, instance_of(each, c.facts.record, c.facts.formed)) for each in c.membership.managed_voters)
-    unlisted = names_of(each for each, name in named if not c.fleet.mentions(name))
+    unlisted = readiness.names_of(each for each, name in named if not c.fleet.mentions(name))
     why = f"{unlisted} does not answer, and is not in the group: start it, or remove it with `etcdctl member remove`"
     return Await(why) if unlisted else None
 
@@ -275,7 +270,7 @@ def in_order(to_remove: Iterable[Member], statuses: Mapping[MemberId, MemberStat
     return sorted(to_remove, key=lambda each: (not each.is_learner, each.id in working, each.id in leaders, each.id))
 
 
-def _remove_next(c: Cluster, to_remove: Sequence[Member]) -> Step | Await:
+def _remove_next(c: readiness.Cluster, to_remove: Sequence[Member]) -> Step | Await:
     member = in_order(to_remove, c.facts.statuses)[0]
     if member.id == c.leader.id:
         staying = c.fit(each for each in c.membership.voters if each.is_unmanaged != member.is_unmanaged)

@@ -11,17 +11,9 @@ from collections.abc import Collection, Iterator, Mapping
 from dataclasses import dataclass, field, replace
 from typing import assert_never
 
-from agent.cli.recover.plan import imports, suggestions
+from agent.cli.recover.plan import imports, points, suggestions
 from agent.cli.recover.plan.agents import following_warnings, why_agents_would_not_follow
 from agent.cli.recover.plan.older_snapshot import lost_by, newest_readable
-from agent.cli.recover.plan.points import (
-    describe_undone,
-    last_known_revision,
-    living_cluster,
-    point_warnings,
-    whole_seconds,
-    why_refused,
-)
 from agent.cli.recover.plan.report import Liveness, RecoveryReport, liveness_of, silent
 from agent.cli.snapshot.points import Reached, in_utc, reach_of
 from agent.decide.formation.first_generation import choose_by_peer_url
@@ -427,8 +419,8 @@ def _plan_replacement(
             return _plan_saving(facts, source, to_import.name, to_import.imported)
         return Refusal(refusal)
     point = source.reached if isinstance(source, FromPoint) else None
-    stops = None if point is None else living_cluster(facts)
-    if point is not None and (refusal := why_refused(facts, point, stops)) is not None:
+    stops = None if point is None else points.living_cluster(facts)
+    if point is not None and (refusal := points.why_refused(facts, point, stops)) is not None:
         return Refusal(refusal)
     members = _initial_members(facts, exclude | facts.excluded_ids)
     if isinstance(members, Refusal):
@@ -463,7 +455,7 @@ def _plan_replacement(
             *(_unread_versions(facts, source, members) if risk else ()),
             *(unknown_revisions(facts.o, newest_answers=bool(facts.answers)) if bump else ()),
             *_replacement_warnings(facts, source, members),
-            *(() if point is None else point_warnings(point, state, stops)),
+            *(() if point is None else points.point_warnings(point, state, stops)),
         ),
         risk=risk,
         serves=state is Liveness.SERVES,
@@ -598,13 +590,13 @@ def _losses(facts: RecoveryReport, source: Replacement, number: GenerationNumber
             yield f"generation {number} begins with what is in {url}: every later write is lost"
         case FromPoint(reached=reached):
             yield f"generation {number} begins at {reached.asked}: that is {reached}"
-            yield from describe_undone(facts, reached)
+            yield from points.describe_undone(facts, reached)
         case FromSnapshot(manifest=Manifest(imported=Imported() as imported, name=name)):
             yield f"generation {number} begins with {imports.describe(imported, name.revision)}"
             yield f"what was written after revision {name.revision} is lost"
         case FromSnapshot(manifest=manifest):
             name = manifest.name
-            age = whole_seconds(facts.o.now - name.taken_at)
+            age = points.whole_seconds(facts.o.now - name.taken_at)
             yield f"generation {number} begins with {name}, taken {age} ago by {manifest.instance}"
             if manifest.replayed is not None:
                 yield f"it is a replay of the log archive, as of {in_utc(manifest.replayed.at)}"
@@ -627,7 +619,7 @@ def _losses(facts: RecoveryReport, source: Replacement, number: GenerationNumber
 
 def _describe_lost_revisions(facts: RecoveryReport, revision: int, generation: GenerationNumber) -> str:
     """Return a message suffix with the number of revisions known to be lost, or ""."""
-    more = last_known_revision(facts, generation) - revision
+    more = points.last_known_revision(facts, generation) - revision
     return f": at least {more} revisions" if more > 0 else ""
 
 
@@ -645,7 +637,7 @@ def _end_of_old_members(facts: RecoveryReport, number: GenerationNumber, stops: 
         yield "first, the cluster is put on hold and stops taking writes, and its last entry is archived"
         yield "if this command is killed meanwhile, `hold off` brings the cluster back"
     elif number > 1:
-        serving = whole_seconds(facts.policy.head_interval)
+        serving = points.whole_seconds(facts.policy.head_interval)
         yield f"members of older generations stop when their agents read the record: within {serving} if serving"
     if number > 1:
         yield "their data goes to quarantine/ below etcd.data_root on each instance; nothing is deleted"

@@ -15,22 +15,8 @@ from agent.model.bucket.handover import NEXT_PHASES, Direction, Handover, Phase
 from agent.model.decision.actions import AddLearner, MoveLeader, PromoteMember, RemoveMember, WriteFormed
 from agent.model.etcd.cluster import Member
 from agent.model.hold import Hold
-from tests.kit.examples.cluster import (
-    CLUSTER,
-    SILENT,
-    THROTTLED,
-    A,
-    B,
-    C,
-    D,
-    E,
-    fleet,
-    instance,
-    learner,
-    record,
-    unstarted,
-    voter,
-)
+from tests.kit.examples import cluster
+from tests.kit.examples.cluster import CLUSTER, SILENT, A, B, C, D, E
 from tests.kit.examples.handover import (
     ADOPT,
     OLD,
@@ -46,7 +32,7 @@ from tests.kit.examples.handover import (
 )
 
 SHARE, TAKE_OVER, HAND_OVER = Goal
-FIVE = fleet(*map(instance, (A, B, C, D, E)), desired=5)
+FIVE = cluster.fleet(*map(cluster.instance, (A, B, C, D, E)), desired=5)
 
 
 def text_of(kind: type[Await | Done | Refusal], chosen: Next) -> str:
@@ -55,7 +41,7 @@ def text_of(kind: type[Await | Done | Refusal], chosen: Next) -> str:
 
 
 def test_the_record_says_which_cluster_it_adopts_and_where_that_answers() -> None:
-    assert (adopted(*OLD).adopted_cluster, record(A).adopted_cluster) == (CLUSTER, None)
+    assert (adopted(*OLD).adopted_cluster, cluster.record(A).adopted_cluster) == (CLUSTER, None)
     assert unmanaged_urls(adopted(*OLD), None) == {each.client_urls[0] for each in OLD}
     assert unmanaged_urls(adopted(*OLD), handover(Phase.SHARED, OLD[0])) == {OLD[0].client_urls[0]}
 
@@ -109,7 +95,11 @@ class TestBeginning:
 
     @pytest.mark.parametrize(
         ("facts", "why"),
-        [({"membership": SILENT}, "no quorum"), ({"fleet": THROTTLED}, "EC2"), ({"statuses": {}}, "the leader")],
+        [
+            ({"membership": SILENT}, "no quorum"),
+            ({"fleet": cluster.THROTTLED}, "EC2"),
+            ({"statuses": {}}, "the leader"),
+        ],
     )
     @pytest.mark.parametrize("goal", Goal)
     def test_nothing_is_done_on_a_fact_that_is_unknown(self, goal: Goal, facts: dict[str, Any], why: str) -> None:
@@ -120,7 +110,7 @@ class TestBeginning:
         assert text_of(Refusal, self.recorded.next(TAKE_OVER)) == "no agent has joined yet: go on with `adopt`"
 
     def test_a_cluster_that_agents_formed_has_nothing_to_finish(self) -> None:
-        own = Scene(OWN, None, OWN[0]).reading(record=record(A, B, C))
+        own = Scene(OWN, None, OWN[0]).reading(record=cluster.record(A, B, C))
         assert "no handover has begun" in text_of(Refusal, own.next(TAKE_OVER))
         assert "has not formed" in text_of(Refusal, own.reading(formed=None).next(SHARE, RELEASE))
 
@@ -144,9 +134,9 @@ class TestJoining:
         assert sharing().reading(**held).change(HAND_OVER).phase is Phase.HANDING_OVER
 
     def test_seven_voters_and_a_learner_are_all_that_fits(self) -> None:
-        four = (*OWN, voter(D))
+        four = (*OWN, cluster.voter(D))
         assert isinstance(sharing(own=four).reading(fleet=FIVE).next(SHARE), Await)
-        assert isinstance(sharing(own=(*four, learner(E))).reading(fleet=FIVE).next(SHARE), Done)
+        assert isinstance(sharing(own=(*four, cluster.learner(E))).reading(fleet=FIVE).next(SHARE), Done)
 
 
 class TestTakingOver:
@@ -159,18 +149,20 @@ class TestTakingOver:
         assert "`etcdctl member remove 3`" in text_of(Refusal, scene.next(TAKE_OVER))
 
     def test_a_terminating_instance_is_no_healthy_voter(self) -> None:
-        listed = fleet(instance(A), instance(B), instance(C, lifecycle="Terminating:Wait"))
+        listed = cluster.fleet(
+            cluster.instance(A), cluster.instance(B), cluster.instance(C, lifecycle="Terminating:Wait")
+        )
         assert "is leaving" in text_of(Await, sharing(Phase.TAKING_OVER).reading(fleet=listed).next(TAKE_OVER))
 
     def test_one_zone_needs_the_operators_consent_at_every_step(self) -> None:
-        listed = fleet(*(replace(instance(each), zone="a") for each in (A, B, C)), instance(D))
+        listed = cluster.fleet(*(replace(cluster.instance(each), zone="a") for each in (A, B, C)), cluster.instance(D))
         assert "--one-zone" in text_of(Refusal, sharing().reading(fleet=listed).next(TAKE_OVER))
         under_way = sharing(Phase.TAKING_OVER).reading(fleet=listed)
         assert "--one-zone" in text_of(Await, under_way.next(TAKE_OVER))
         assert under_way.change(TAKE_OVER, one_zone=True) == RemoveMember(OLD[1].id)
 
     def test_seven_old_voters_make_room_for_the_first_of_the_fleet(self) -> None:
-        scene = sharing(Phase.TAKING_OVER, *map(static, range(1, 8)), own=(learner(A),))
+        scene = sharing(Phase.TAKING_OVER, *map(static, range(1, 8)), own=(cluster.learner(A),))
         assert scene.change(TAKE_OVER) == RemoveMember(OLD[1].id)
 
     def test_the_leader_goes_last_and_hands_over_first(self) -> None:
@@ -241,12 +233,12 @@ class TestHandingOver:
         assert "every voter has an agent" in text_of(Refusal, scene.next(HAND_OVER))
 
     def test_learners_go_first_then_silent_voters_and_the_leader_last(self) -> None:
-        scene = sharing(Phase.HANDING_OVER, own=(*OWN, unstarted(D))).but(leader=OWN[0], silent=OWN[2:])
+        scene = sharing(Phase.HANDING_OVER, own=(*OWN, cluster.unstarted(D))).but(leader=OWN[0], silent=OWN[2:])
         order = []
         while isinstance(change := scene.change(HAND_OVER), RemoveMember):
             order.append(change.member)
             scene = scene.but(members=tuple(each for each in scene.members if each.id != change.member))
-        assert (order, change) == ([unstarted(D).id, OWN[2].id, OWN[1].id], MoveLeader(OLD[0].id))
+        assert (order, change) == ([cluster.unstarted(D).id, OWN[2].id, OWN[1].id], MoveLeader(OLD[0].id))
 
     def test_it_ends_without_a_member_of_the_fleet_and_can_begin_again(self) -> None:
         end = sharing(Phase.HANDING_OVER, own=()).change(HAND_OVER)
@@ -266,7 +258,7 @@ class TestReleasing:
     asked = handover(Phase.SHARED, direction=RELEASE, members=(pending(new),))
 
     def scene(self, *members: Member, entry: Handover | None = None) -> Scene:
-        return Scene((*OWN, *members), entry or self.asked, OWN[0]).reading(record=record(A, B, C))
+        return Scene((*OWN, *members), entry or self.asked, OWN[0]).reading(record=cluster.record(A, B, C))
 
     def test_the_member_is_recorded_before_it_is_added(self) -> None:
         first = self.scene().but(entry=None).change(SHARE, RELEASE, newcomers=(pending(self.new),))
@@ -302,9 +294,9 @@ class TestReleasing:
         assert (entry.direction, entry.phase, entry.removed) == (RELEASE, Phase.SHARED, (OLD[0].id,))
 
     def test_a_standby_learner_makes_way_but_one_that_is_needed_does_not(self) -> None:
-        four = fleet(*map(instance, (A, B, C, D)), desired=4)
-        assert self.scene(learner(D)).reading(fleet=four).change(SHARE) == RemoveMember(learner(D).id)
-        assert "joins first" in text_of(Await, self.scene(learner(D)).reading(fleet=FIVE).next(SHARE))
+        four = cluster.fleet(*map(cluster.instance, (A, B, C, D)), desired=4)
+        assert self.scene(cluster.learner(D)).reading(fleet=four).change(SHARE) == RemoveMember(cluster.learner(D).id)
+        assert "joins first" in text_of(Await, self.scene(cluster.learner(D)).reading(fleet=FIVE).next(SHARE))
 
     def test_a_voter_of_the_fleet_leaves_before_an_eighth_is_promoted(self) -> None:
         others = (*map(static, (5, 6, 7, 8)), self.running)
@@ -314,7 +306,7 @@ class TestReleasing:
         assert "stays a learner" in text_of(Await, full.next(SHARE))
 
     def test_it_can_go_back_after_a_voter_of_the_fleet_has_made_room(self) -> None:
-        scene = sharing(own=(*OWN, voter(D)), direction=RELEASE).reading(fleet=FIVE)
+        scene = sharing(own=(*OWN, cluster.voter(D)), direction=RELEASE).reading(fleet=FIVE)
         entry = scene.change(TAKE_OVER)
         assert entry.phase is Phase.TAKING_OVER
         assert "4 healthy voters" in text_of(Await, scene.but(entry=entry).next(TAKE_OVER))
@@ -338,7 +330,7 @@ class TestReleasing:
         scene = self.scene(static(5, name="i-0other"))
         assert [each.is_unmanaged for each in scene.facts.members] == [False, False, False, True]
         assert not scene.reading(membership=SILENT).facts.members
-        assert not scene.reading(fleet=THROTTLED).facts.members[-1].is_unmanaged
+        assert not scene.reading(fleet=cluster.THROTTLED).facts.members[-1].is_unmanaged
 
     def test_going_back_forgets_members_that_were_never_added(self) -> None:
         entry = self.scene().change(TAKE_OVER)

@@ -11,22 +11,8 @@ from agent.cli.recover.plan.report import AgentCondition, Obstacle, RecoveryRepo
 from agent.model.hold import Hold
 from agent.model.host.disk import Data, Disk, EtcdStopped, Stage
 from agent.model.known import NOT_ASKED, Unknown, UnknownReason
-from tests.kit.examples.cluster import (
-    OTHER_CLUSTER,
-    SILENT,
-    A,
-    B,
-    C,
-    Example,
-    a_healthy_three,
-    a_snapshot,
-    for_each,
-    identity,
-    manifest,
-    record,
-    snapshot_name,
-    status,
-)
+from tests.kit.examples import cluster
+from tests.kit.examples.cluster import SILENT, A, B, C, Example
 from tests.kit.examples.points import POINT, living, seeing_too
 
 ALARM = ("memberID:12 alarm:CORRUPT ",)
@@ -37,7 +23,7 @@ AT = FromPoint(POINT)
 
 
 def with_agents(*agents: AgentCondition | Unknown, **changes: object) -> RecoveryReport:
-    answers = {each: replace(status(each), **changes) for each in (A, B, C)}
+    answers = {each: replace(cluster.status(each), **changes) for each in (A, B, C)}
     return replace(living(), answers=answers, agents=dict(zip((A, B, C), agents, strict=True)))
 
 
@@ -53,7 +39,7 @@ def warnings(report: RecoveryReport) -> str:
     return "\n".join(found.warnings)
 
 
-@pytest.mark.parametrize("source", [AT, FromSnapshot(manifest()), FromNothing()])
+@pytest.mark.parametrize("source", [AT, FromSnapshot(cluster.manifest()), FromNothing()])
 @pytest.mark.parametrize("others", [OLD, SILENT])
 def test_a_corrupt_cluster_is_refused_unless_most_agents_are_known_to_follow(
     source: Source, others: AgentCondition | Unknown
@@ -81,9 +67,9 @@ def test_the_agents_count_also_if_the_cluster_id_is_not_recorded(formed: Unknown
 
 
 def test_another_cluster_id_counts_only_if_a_later_generation_has_lost_its_record() -> None:
-    report = with_agents(DOWN, DOWN, NEW, cluster_id=OTHER_CLUSTER)
+    report = with_agents(DOWN, DOWN, NEW, cluster_id=cluster.OTHER_CLUSTER)
     assert not isinstance(plan_recovery(report, FromNothing(), (), None), Refusal)
-    later = replace(report, listed=(a_snapshot(snapshot_name(generation=2)),))
+    later = replace(report, listed=(cluster.a_snapshot(cluster.snapshot_name(generation=2)),))
     assert "does not run" in refusal(later, FromNothing())
 
 
@@ -109,20 +95,20 @@ def test_a_tag_that_holds_the_next_generation_is_named(value: str, holds: bool) 
     assert ("once this tag is removed" in warnings(replace(living(), fleet=tagged))) is holds
 
 
-NEXT = record(A, B, C, generation=2)
-CORRUPT = a_healthy_three().seeing(local=replace(status(A), errors=ALARM))
+NEXT = cluster.record(A, B, C, generation=2)
+CORRUPT = cluster.a_healthy_three().seeing(local=replace(cluster.status(A), errors=ALARM))
 
 
-@for_each(alarm=CORRUPT, version=a_healthy_three().seeing(etcd_version="3.5.2"))
+@cluster.for_each(alarm=CORRUPT, version=cluster.a_healthy_three().seeing(etcd_version="3.5.2"))
 def test_an_alert_on_corruption_does_not_keep_a_replaced_member_serving(example: Example) -> None:
     assert example.rule.startswith("corrupt")
     assert example.remembering(head=NEXT).seeing(head=NOT_ASKED).rule.startswith("corrupt")
     example = example.seeing(head=NEXT).remembering(head=NEXT, formed=None)
     assert example.rule == "fence-older-generation"
-    example = example.seeing(disk=Disk(identity(A, Stage.FENCED), Data.PRESENT), head=NOT_ASKED)
+    example = example.seeing(disk=Disk(cluster.identity(A, Stage.FENCED), Data.PRESENT), head=NOT_ASKED)
     assert example.rule == "stop-fenced"
     assert example.seeing(process=EtcdStopped()).rule == "quarantine-fenced"
 
 
 def test_a_removed_member_is_left_alone_under_the_alarm() -> None:
-    assert CORRUPT.seeing(disk=Disk(identity(A, Stage.FENCED), Data.PRESENT)).rule == "corruption"
+    assert CORRUPT.seeing(disk=Disk(cluster.identity(A, Stage.FENCED), Data.PRESENT)).rule == "corruption"

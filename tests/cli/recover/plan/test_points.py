@@ -24,30 +24,12 @@ from agent.model.bucket.log_archive import AtTime, ChunkHeader
 from agent.model.bucket.snapshot import Manifest, Replayed
 from agent.model.etcd.members import LogEnd
 from agent.model.ids import InstanceId
-from tests.kit.examples.cluster import (
-    NOW,
-    OTHER_CLUSTER,
-    SILENT,
-    TIMEOUT,
-    A,
-    B,
-    C,
-    a_lost_three,
-    a_snapshot,
-    all_terminated,
-    formed,
-    manifest,
-    membership,
-    record,
-    seed,
-    snapshot_name,
-    status,
-    voter,
-)
+from tests.kit.examples import cluster
+from tests.kit.examples.cluster import NOW, SILENT, TIMEOUT, A, B, C
 from tests.kit.examples.points import LAST, OF_THE_POINT, POINT, SERIES, living, seeing_too, with_archive
 from tests.kit.examples.recovery import recovery_report_of
 
-LOST = with_archive(recovery_report_of(all_terminated()))
+LOST = with_archive(recovery_report_of(cluster.all_terminated()))
 AT = FromPoint(POINT)
 
 
@@ -79,12 +61,17 @@ def test_a_living_cluster_is_stopped_first() -> None:
         "a gap",
     ):
         assert part in text
-    assert "a single voter refuses puts" in said(seeing_too(living(), membership=membership(voter(A))))
-    assert planned(living(), FromSnapshot(manifest())).stops is None
+    assert "a single voter refuses puts" in said(seeing_too(living(), membership=cluster.membership(cluster.voter(A))))
+    assert planned(living(), FromSnapshot(cluster.manifest())).stops is None
 
 
 @pytest.mark.parametrize(
-    "changes", [{"membership": SILENT}, {"formed": None}, {"formed": replace(formed(A), cluster_id=OTHER_CLUSTER)}]
+    "changes",
+    [
+        {"membership": SILENT},
+        {"formed": None},
+        {"formed": replace(cluster.formed(A), cluster_id=cluster.OTHER_CLUSTER)},
+    ],
 )
 def test_only_a_quorum_of_the_newest_generation_can_be_stopped(changes: dict[str, Any]) -> None:
     report = seeing_too(living(), **changes)
@@ -112,14 +99,16 @@ def test_a_point_that_needs_a_newer_etcd_than_an_instances_is_refused() -> None:
 
 
 def running(version: str, *instances: InstanceId) -> RecoveryReport:
-    changed = {each: replace(status(each), version=version) for each in instances}
+    changed = {each: replace(cluster.status(each), version=version) for each in instances}
     return replace(living(), answers={**living().answers, **changed})
 
 
-@pytest.mark.parametrize("stored", [OF_THE_POINT, manifest()], ids=["a point", "a snapshot from before a downgrade"])
+@pytest.mark.parametrize(
+    "stored", [OF_THE_POINT, cluster.manifest()], ids=["a point", "a snapshot from before a downgrade"]
+)
 def test_a_snapshot_that_no_quorum_can_read_replaces_no_living_cluster(stored: Manifest) -> None:
     def saying(report: RecoveryReport) -> str:
-        listing = replace(report, listed=(*report.listed, a_snapshot(stored.name)))
+        listing = replace(report, listed=(*report.listed, cluster.a_snapshot(stored.name)))
         return said(listing, FromSnapshot(replace(stored, etcd_version="3.6.0")))
 
     warning = f"{C} has etcd 3.5.30, and needs 3.6.0 or later to read this snapshot"
@@ -133,14 +122,14 @@ def test_a_snapshot_that_no_quorum_can_read_replaces_no_living_cluster(stored: M
     assert "needs 3.6.0 or later" in saying(LOST)
 
 
-@pytest.mark.parametrize("source", [AT, FromSnapshot(manifest()), FromUrl("s3://b/k")])
+@pytest.mark.parametrize("source", [AT, FromSnapshot(cluster.manifest()), FromUrl("s3://b/k")])
 def test_revisions_are_raised_only_if_every_initial_member_can(source: Source) -> None:
     assert planned(living(), source).bump_revision
     assert not planned(running("3.5.9", C), source).bump_revision
 
 
 def test_a_living_cluster_whose_archive_continues_no_snapshot_is_refused() -> None:
-    after_a_gap = replace(LAST, series=replace(SERIES, first_index=manifest().raft_index + 1))
+    after_a_gap = replace(LAST, series=replace(SERIES, first_index=cluster.manifest().raft_index + 1))
     for report in (with_archive(living(), after_a_gap), seeing_too(living(), manifest=TIMEOUT)):
         assert "could not be reached again: run `snapshot take`" in said(report)
     planned(with_archive(LOST, after_a_gap))
@@ -148,9 +137,9 @@ def test_a_living_cluster_whose_archive_continues_no_snapshot_is_refused() -> No
 
 def test_a_point_belongs_to_its_own_generation() -> None:
     """Its snapshot is stored under generation 0."""
-    head = replace(record(A, B, C, generation=3), seed=seed(manifest(), bump=2 * 10**9))
-    report = seeing_too(living(), head=head, earlier_records=(record(A, B, C, generation=2),))
-    report = replace(report, head=head, listed=(*living().listed, a_snapshot(OF_THE_POINT.name)))
+    head = replace(cluster.record(A, B, C, generation=3), seed=cluster.seed(cluster.manifest(), bump=2 * 10**9))
+    report = seeing_too(living(), head=head, earlier_records=(cluster.record(A, B, C, generation=2),))
+    report = replace(report, head=head, listed=(*living().listed, cluster.a_snapshot(OF_THE_POINT.name)))
     for source in (AT, FromPoint(POINT, OF_THE_POINT), FromSnapshot(OF_THE_POINT)):
         assert planned(report, source).bump_revision == 800 - 820 + 3 * 10**9
     assert "every later write of generation 1, and all of the generations up to 3" in said(report)
@@ -166,11 +155,11 @@ def test_a_point_belongs_to_its_own_generation() -> None:
 USED = replace(LAST, at=NOW - timedelta(minutes=10))
 SOON, LATE = (replace(LAST, number=51, at=NOW + timedelta(seconds=each)) for each in (1, 600))
 ANEW = replace(SOON, series=replace(SERIES, first_chunk=51))
-BETWEEN = snapshot_name(895, minutes_ago=4)
+BETWEEN = cluster.snapshot_name(895, minutes_ago=4)
 
 
 def gaps(following: ChunkHeader | None, revision: int = 895, minutes_ago: float = 4, *, damaged: bool = False) -> str:
-    listed = [a_snapshot(snapshot_name(revision, minutes_ago=minutes_ago))]
+    listed = [cluster.a_snapshot(cluster.snapshot_name(revision, minutes_ago=minutes_ago))]
     return "\n".join(gap_warnings(AtTime(NOW), USED, 890, following, listed, damaged=damaged))
 
 
@@ -197,20 +186,20 @@ def replays(report: RecoveryReport) -> bool:
 
 def test_the_outlook_names_the_archive_only_if_the_agents_would_replay_it() -> None:
     assert "replay the log archive to 2026-01-01 11:59:40 UTC (at least revision 890)" in describe_outlook(LOST)[0]
-    survivor = recovery_report_of(a_lost_three(A))
+    survivor = recovery_report_of(cluster.a_lost_three(A))
     assert replays(with_archive(survivor, replace(LAST, end=LogEnd(7, 1001))))
     assert not replays(with_archive(survivor))
     assert not replays(replace(LOST, policy=replace(LOST.policy, archive_interval=timedelta(0))))
-    assert not replays(seeing_too(LOST, manifest=manifest(raft_index=1000)))
-    assert not replays(seeing_too(LOST, manifest=manifest(replayed=Replayed(POINT.base, 50, NOW, "damaged"))))
+    assert not replays(seeing_too(LOST, manifest=cluster.manifest(raft_index=1000)))
+    assert not replays(seeing_too(LOST, manifest=cluster.manifest(replayed=Replayed(POINT.base, 50, NOW, "damaged"))))
 
 
 def test_an_unreadable_archive_is_not_taken_for_none() -> None:
     report = seeing_too(LOST, log_archive=TIMEOUT)
     assert "the log archive may have later writes" in describe_outlook(report)[-1]
-    assert "the log archive may have later writes" in said(report, FromSnapshot(manifest()))
+    assert "the log archive may have later writes" in said(report, FromSnapshot(cluster.manifest()))
 
 
 def test_a_snapshot_that_the_archive_extends_comes_with_the_way_to_keep_more() -> None:
-    assert "`recover --at 2026-01-01T11:59:40.000000Z` would keep it" in said(LOST, FromSnapshot(manifest()))
-    assert "log archive" not in said(LOST, FromSnapshot(manifest(raft_index=1000)))
+    assert "`recover --at 2026-01-01T11:59:40.000000Z` would keep it" in said(LOST, FromSnapshot(cluster.manifest()))
+    assert "log archive" not in said(LOST, FromSnapshot(cluster.manifest(raft_index=1000)))

@@ -26,13 +26,7 @@ from agent.cli.volumes.plan.attachment import (
     Wait,
     next_step,
 )
-from agent.model.aws.ebs import (
-    RETIRED_TAG,
-    AttachmentState,
-    EbsVolume,
-    Owner,
-    VolumeState,
-)
+from agent.model.aws import ebs
 from agent.model.aws.fleet import FleetDescription, Group, Instance, InstanceState
 from agent.model.ids import InstanceId, VolumeId
 from agent.model.known import Unknown, UnknownReason
@@ -69,7 +63,7 @@ def waited(topic: Topic, minutes: float, **more: Any) -> Progress:
     return Progress(waited={topic: timedelta(minutes=minutes)}, **more)
 
 
-def step(*volumes: EbsVolume, progress: Progress | None = None, **changes: Any) -> Step:
+def step(*volumes: ebs.EbsVolume, progress: Progress | None = None, **changes: Any) -> Step:
     """By default the ledger has V in use, by an instance that the fleet no longer lists."""
     facts = Facts(volumes, records(entry()) if volumes else records(), fleet(), "InService")
     return next_step(NEWCOMER, replace(facts, **changes), progress or Progress())
@@ -117,7 +111,7 @@ def test_an_attached_multi_attach_volume_is_refused() -> None:
 
 
 @pytest.mark.parametrize("state", [ATTACHING, DETACHING, BUSY])
-def test_an_unfinished_attachment_is_awaited_until_it_counts_as_stuck(state: AttachmentState) -> None:
+def test_an_unfinished_attachment_is_awaited_until_it_counts_as_stuck(state: ebs.AttachmentState) -> None:
     both = (attached_to(ME, state), volume(W, None))
     assert topic(step(*both, progress=waited(Topic.ATTACHMENT, 4.9))) is Topic.ATTACHMENT
     assert f"stuck in the state {state}" in failure(step(*both, progress=waited(Topic.ATTACHMENT, 5)))
@@ -160,19 +154,19 @@ def test_the_order_in_which_free_volumes_are_taken() -> None:
         (volume(), records(entry(retired="it found no instance"))),
         (volume(), records()),
         (volume(multi_attach=True), records(entry())),
-        (volume(state=VolumeState.ERROR), records(entry())),
-        (volume(state=VolumeState.DELETING), records(entry())),
-        (volume(tags=Owner("test", "acme/etcd").tags), records()),
-        (volume(tags=Owner("prod", "acme").tags), records()),
+        (volume(state=ebs.VolumeState.ERROR), records(entry())),
+        (volume(state=ebs.VolumeState.DELETING), records(entry())),
+        (volume(tags=ebs.Owner("test", "acme/etcd").tags), records()),
+        (volume(tags=ebs.Owner("prod", "acme").tags), records()),
         (volume(created_for=None, zone="eu-west-1b"), records()),
     ],
 )
-def test_volumes_that_are_never_taken(free: EbsVolume, ledger: Records) -> None:
+def test_volumes_that_are_never_taken(free: ebs.EbsVolume, ledger: Records) -> None:
     assert step(free, records=ledger) == Create(0, f"no volume of the cluster is free in {ZONE}")
 
 
 def test_the_retired_tag_decides_nothing() -> None:
-    assert taken(step(volume(tags=OWNER.tags | {RETIRED_TAG: "true"}))) == (V, SDF)
+    assert taken(step(volume(tags=OWNER.tags | {ebs.RETIRED_TAG: "true"}))) == (V, SDF)
 
 
 def test_without_a_generation_an_unrecorded_volume_is_taken_unless_its_instance_wants_it() -> None:
@@ -230,12 +224,14 @@ def test_the_next_name_is_used_only_if_the_first_is_known_to_hold_something_else
         (attached_to(OLD, BUSY), fleet(instance(OLD)), "it is busy on i-1"),
         (attached_to(OLD), fleet(instance(OLD, state=InstanceState.SHUTTING_DOWN)), "i-1 is shutting-down"),
         (attached_to(OLD), fleet(instance(OLD, None, state=InstanceState.TERMINATED)), "i-1 is terminated"),
-        (volume(state=VolumeState.CREATING), fleet(), "it is creating"),
+        (volume(state=ebs.VolumeState.CREATING), fleet(), "it is creating"),
         (volume(W), fleet(), "EC2 does not list it"),
         (volume(W), fleet(instance(OLD, None, state=InstanceState.TERMINATED)), "EC2 does not list it"),
     ],
 )
-def test_a_volume_that_is_about_to_be_free_is_awaited(listed: EbsVolume, others: FleetDescription, why: str) -> None:
+def test_a_volume_that_is_about_to_be_free_is_awaited(
+    listed: ebs.EbsVolume, others: FleetDescription, why: str
+) -> None:
     found = step(listed, fleet=others, progress=waited(Topic.VOLUME, 9.9))
     assert isinstance(found, Wait)
     assert f"{V} ({why}" in found.why
@@ -272,7 +268,7 @@ def test_the_hook_of_an_unhealthy_instance_is_awaited_for_an_hour_more(lifecycle
         (volume(W), replace(fleet(), undescribed=((OLD, "InService"),))),
     ],
 )
-def test_a_volume_that_stays_where_it_is_is_not_awaited(listed: EbsVolume, others: FleetDescription) -> None:
+def test_a_volume_that_stays_where_it_is_is_not_awaited(listed: ebs.EbsVolume, others: FleetDescription) -> None:
     assert isinstance(step(listed, fleet=others), Create)
 
 
@@ -304,7 +300,7 @@ def test_instances_that_do_not_want_the_volume_displace_no_newcomer() -> None:
 
 
 def test_a_new_volume_is_awaited_and_not_created_twice() -> None:
-    creating = volume(W, ME, state=VolumeState.CREATING)
+    creating = volume(W, ME, state=ebs.VolumeState.CREATING)
     assert topic(step(progress=Progress(created=W))) is Topic.CREATION
     assert topic(step(creating, records=records())) is Topic.CREATION
     assert topic(step(volume(W, ME), records=records(), progress=Progress(refused=frozenset({W})))) is Topic.CREATION
@@ -312,11 +308,11 @@ def test_a_new_volume_is_awaited_and_not_created_twice() -> None:
 
 def test_a_new_volume_that_fails_or_vanishes_names_the_key() -> None:
     assert "KMS key" in failure(step(progress=waited(Topic.CREATION, 5, created=W)))
-    assert "KMS key" in failure(step(volume(W, ME, state=VolumeState.ERROR), progress=Progress(created=W)))
+    assert "KMS key" in failure(step(volume(W, ME, state=ebs.VolumeState.ERROR), progress=Progress(created=W)))
 
 
 def test_each_unusable_volume_of_this_instance_advances_the_token() -> None:
-    broken = [volume(VolumeId(f"vol-{number}"), ME, state=VolumeState.ERROR) for number in range(3)]
+    broken = [volume(VolumeId(f"vol-{number}"), ME, state=ebs.VolumeState.ERROR) for number in range(3)]
     found = step(*broken[:2], progress=Progress(spent_tokens=3))
     assert isinstance(found, Create)
     assert found.number == 5

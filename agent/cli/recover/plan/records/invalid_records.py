@@ -19,13 +19,7 @@ from collections.abc import Iterator, Mapping
 from dataclasses import replace
 
 from agent.cli.recover.plan.choice import Refusal
-from agent.cli.recover.plan.records.with_quorum import (
-    Records,
-    Remains,
-    Skipped,
-    groups_without_an_agent,
-    rewritten_cause,
-)
+from agent.cli.recover.plan.records import with_quorum
 from agent.cli.recover.plan.report import RecoveryReport
 from agent.decide.formation.first_generation import record_of
 from agent.model.bucket.generation import REWRITTEN, SUPERSEDES, Cause, Claim, Formed, GenerationRecord
@@ -50,19 +44,19 @@ def presumed_record(
     return record_of(replace(o, head=valid), policy, formed, {}, Cause(REWRITTEN, {}), None)
 
 
-def claims_to_spend(facts: RecoveryReport) -> tuple[Skipped, ...]:
+def claims_to_spend(facts: RecoveryReport) -> tuple[with_quorum.Skipped, ...]:
     """Return each instance that could be an initial member of a skipped generation, with that generation."""
     instances = sorted({*(each.id for each in facts.fleet.live), *facts.unlisted})
     skipped = (each for each in sorted(facts.invalid) if facts.head is not None and each > facts.head.generation)
-    return tuple(Skipped(generation, Claim(name, SPENT)) for generation in skipped for name in instances)
+    return tuple(with_quorum.Skipped(generation, Claim(name, SPENT)) for generation in skipped for name in instances)
 
 
 def plan_superseding(
     facts: RecoveryReport,
-    left: Remains,
+    left: with_quorum.Remains,
     claimed: Mapping[InstanceId, GenerationNumber],
     operator: Mapping[str, str],
-) -> Records | Refusal:
+) -> with_quorum.Records | Refusal:
     """Return the record that stands in for `facts.head`. `claimed`: the real claims to skipped generations."""
     head, newest = facts.head, max(facts.invalid)
     if head is None:
@@ -73,8 +67,8 @@ def plan_superseding(
     cause = head.cause
     if head.generation in facts.invalid:
         members = facts.o.membership
-        agentless = groups_without_an_agent(facts, members) if isinstance(members, Membership) else []
-        cause = rewritten_cause(facts, head.generation, cause, operator, agentless)
+        agentless = with_quorum.groups_without_an_agent(facts, members) if isinstance(members, Membership) else []
+        cause = with_quorum.rewritten_cause(facts, head.generation, cause, operator, agentless)
     note = {**operator, "at": facts.o.wall.isoformat(), "records": sorted(facts.invalid)}
     cause = Cause(cause.kind, {**cause.evidence, SUPERSEDES: note})
     record = replace(head, filed_as=GenerationNumber(newest + 1), nonce=facts.o.nonce, cause=cause)
@@ -84,11 +78,14 @@ def plan_superseding(
         "if a newer agent wrote that record, upgrade this one instead",
         "agents of release 0.2.0 or older still alert and start no etcd: upgrade them, or use `recover --from`",
     )
-    return Records(record, (), None, (), None, warnings, summary, skipped)
+    return with_quorum.Records(record, (), None, (), None, warnings, summary, skipped)
 
 
 def _doubts(
-    facts: RecoveryReport, head: GenerationRecord, left: Remains, claimed: Mapping[InstanceId, GenerationNumber]
+    facts: RecoveryReport,
+    head: GenerationRecord,
+    left: with_quorum.Remains,
+    claimed: Mapping[InstanceId, GenerationNumber],
 ) -> Iterator[str]:
     """Yield each sign that another generation than this one may have started, or has members that are unknown."""
     if facts.o.is_foreign:

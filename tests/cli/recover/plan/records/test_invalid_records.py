@@ -17,33 +17,20 @@ from agent.model.aws.location import Location
 from agent.model.bucket.generation import Formed, GenerationRecord
 from agent.model.decision.actions import AlertOperator, CreateGeneration
 from agent.model.known import Unknown, UnknownReason
-from tests.kit.examples.cluster import (
-    CLUSTER,
-    MEMBERS,
-    OTHER_CLUSTER,
-    A,
-    B,
-    C,
-    a_healthy_three,
-    a_snapshot,
-    a_stopped_member,
-    formed,
-    record,
-    snapshot_name,
-    status,
-)
+from tests.kit.examples import cluster
+from tests.kit.examples.cluster import CLUSTER, MEMBERS, A, B, C
 from tests.kit.examples.kept_volumes import first_use
 
 GARBAGE = Unknown(UnknownReason.MALFORMED, "it is no JSON")
-VALID = record(A, B, C)
+VALID = cluster.record(A, B, C)
 
 
 def found(*invalid: int, valid: GenerationRecord | None = VALID, ran: int | None = None, **seen: Any) -> RecoveryReport:
     """A, B and C serve."""
-    example = a_healthy_three()
+    example = cluster.a_healthy_three()
     head = presumed_record(example.o, example.policy, valid, ran)
-    o = example.seeing(**{"head": head, "formed": formed(A, B, C), "snapshots": (), **seen}).o
-    urls, answers = dict(VALID.founders), {each: status(each) for each in (A, B, C)}
+    o = example.seeing(**{"head": head, "formed": cluster.formed(A, B, C), "snapshots": (), **seen}).o
+    urls, answers = dict(VALID.founders), {each: cluster.status(each) for each in (A, B, C)}
     report = RecoveryReport(o, example.memory, example.policy, head, o.fleet, (), o.snapshots, (), urls, answers)
     return replace(report, invalid=dict.fromkeys(invalid, GARBAGE))
 
@@ -82,14 +69,14 @@ def test_no_record_stands_in_for_a_later_generation() -> None:
 
 
 ELSEWHERE = {"location": Location("222222222222", "us-east-1")}
-HERE = replace(a_healthy_three().o.me, location=Location("111111111111", "eu-west-1"))
+HERE = replace(cluster.a_healthy_three().o.me, location=Location("111111111111", "eu-west-1"))
 
 REFUSED = {
     "no generation is known to have formed": planned(found(1, valid=None)),
     f"a claim of {A}": planned(found(2), {A: 2}),
-    "it has snapshot": planned(found(2, snapshots=(a_snapshot(snapshot_name(generation=2)),))),
+    "it has snapshot": planned(found(2, snapshots=(cluster.a_snapshot(cluster.snapshot_name(generation=2)),))),
     "a ledger entry": planned(found(2), ledger=(first_use(B), first_use(A, generation=2))),
-    "which is not generation 1, answers": planned(found(2, formed=Formed(OTHER_CLUSTER, {MEMBERS[A]: A}))),
+    "which is not generation 1, answers": planned(found(2, formed=Formed(cluster.OTHER_CLUSTER, {MEMBERS[A]: A}))),
     "that of an adoption": planned(found(1, valid=None, ran=1, formed=Formed(CLUSTER, {MEMBERS[A]: ""}))),
     "the cluster belongs to": planned(found(2, me=HERE, **ELSEWHERE)),
 }
@@ -109,11 +96,11 @@ def test_a_source_that_the_operator_names_begins_after_the_invalid_records_and_m
 
 
 def test_the_alert_names_the_command() -> None:
-    assert "`etcd-asg-agent recover`" in a_stopped_member(B).seeing(head=GARBAGE).action_as(AlertOperator).hint
+    assert "`etcd-asg-agent recover`" in cluster.a_stopped_member(B).seeing(head=GARBAGE).action_as(AlertOperator).hint
 
 
 def test_the_safety_check_keeps_the_next_generation_from_a_number_that_is_skipped() -> None:
-    example = a_healthy_three().seeing(head=replace(VALID, filed_as=3), reports=())
+    example = cluster.a_healthy_three().seeing(head=replace(VALID, filed_as=3), reports=())
 
     def is_next(generation: int) -> bool:
         failed = example.checks_against(CreateGeneration(replace(VALID, generation=generation)))
