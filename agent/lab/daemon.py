@@ -73,7 +73,7 @@ from agent.lab.routing.endpoints import Endpoints, with_certificate_names
 from agent.lab.spec import ACCOUNT, CLOUD_PORT, OPERATOR_KEY, REGION, ROLE, LabError, LabSpec, Pace
 from agent.system import signals
 
-log = logging.getLogger("agent.lab.daemon")
+log = logging.getLogger("agent.lab.cloud")
 
 TICK_S = 0.1
 TARGET = "meta-data/autoscaling/target-lifecycle-state"

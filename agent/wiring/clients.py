@@ -151,11 +151,20 @@ class Wiring:
         storage = self.settings.storage
         return storage.bucket, storage.prefix, self.settings.cluster.name, storage.kms_key_id
 
-    def archive_tasks(self, scratch: Path, chunks: S3ChunkStore | None = None) -> ArchiveTasks:
-        """Return the work on the log archive, even if the archive is off now. Its folders are below `scratch`."""
-        bucket, replays = self.bucket, local_etcd.replay_etcd(self.settings)
-        parts = (self.store, chunks or self.chunks, bucket.manifest, bucket.generations)
-        return ArchiveTasks(self.policy, self.me.instance, self.clock, *parts, replays, scratch)
+    def archive_tasks(self, scratch: Path) -> ArchiveTasks:
+        """Return a command's work on the log archive, even if the archive is off now. Its folders are below `scratch`.
+
+        It has its own retries: after a failed transfer, `recover` needs the others to let the cluster write again.
+        """
+        aws, place = self.aws.with_on_call(self._counter.aws_call, self._new_retries()), self._place
+        chunks = S3ChunkStore(Objects(aws, *place))
+        return self._archive_tasks(S3Bucket(aws, *place), SnapshotStore(aws, *place), chunks, scratch)
+
+    def _archive_tasks(
+        self, bucket: S3Bucket, store: SnapshotStore, chunks: S3ChunkStore, scratch: Path
+    ) -> ArchiveTasks:
+        parts = (store, chunks, bucket.manifest, bucket.generations, local_etcd.replay_etcd(self.settings))
+        return ArchiveTasks(self.policy, self.me.instance, self.clock, *parts, scratch)
 
     # ---- the cluster -------------------------------------------------------------------------------------------------
 

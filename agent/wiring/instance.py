@@ -106,7 +106,9 @@ class InstanceWiring(Wiring):
         context = TaskContext(
             settings.cluster.name, me.instance, __version__, endpoint, settings.etcd.binary, self.policy.quota_bytes
         )
-        replays = self.archive_tasks(disk.scratch, self._background_chunks) if self.policy.archive_interval else None
+        replays = None
+        if self.policy.archive_interval:
+            replays = self._archive_tasks(self.bucket, self.store, self._background_chunks, disk.scratch)
         return Tasks(context, self.clock, self.bucket, self.store, self.etcd, disk, replays)
 
     @cached_property

@@ -40,9 +40,19 @@ def test_with_a_region_the_bucket_and_the_volumes_need_no_imds(
 
 def test_imds_is_asked_once_for_the_region_and_once_for_the_instance(imds: LabImds, tmp_path: Path) -> None:
     wiring = Wiring(settings(tmp_path)).require_discovery()
-    assert wiring.archive_tasks(tmp_path).chunks is wiring.chunks
+    wiring.archive_tasks(tmp_path)
     assert wiring.me.instance == IDENTITY["instanceId"]
     assert len(imds.gateway.requests(DOCUMENT)) == 2
+
+
+def test_a_commands_transfers_cannot_use_up_the_retries_of_its_other_requests(tmp_path: Path) -> None:
+    wiring = Wiring(settings(tmp_path))
+    transfers, others = (
+        each._objects.aws._s3_retries for each in (wiring.archive_tasks(tmp_path).store, wiring.bucket)
+    )
+    while transfers.transfer_retry_delay(1) is not None:
+        pass
+    assert others.transfer_retry_delay(1) is not None
 
 
 def test_elsewhere_the_fleet_needs_first_a_region_and_then_tags(imds: LabImds, tmp_path: Path) -> None:

@@ -24,7 +24,7 @@ from agent.lab.aws.faults import HANG_LIMIT_S, Fault, FaultInjector, FaultMatch
 from agent.lab.aws.iam.bulk_deletes import NOTHING_DELETED, take_out_denied, with_errors
 from agent.lab.aws.refusals.ec2 import Reply
 
-log = logging.getLogger(__name__)
+log = logging.getLogger("agent.lab.gateway")
 
 Headers = list[tuple[str, str]]
 Environ = dict[str, Any]

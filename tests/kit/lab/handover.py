@@ -328,7 +328,7 @@ class Traffic:
 
     def grows(self) -> None:
         wanted = len(self.acknowledged) + 10
-        wait_until(lambda: len(self.acknowledged) >= wanted, 60, "10 more acknowledged writes")
+        wait_until(lambda: len(self.acknowledged) >= wanted, 30, "10 more acknowledged writes")
 
     def missing(self, address: str) -> list[Write]:
         return [write for each in self.writers for write in each.missing(address)]
