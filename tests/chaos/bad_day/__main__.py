@@ -17,7 +17,7 @@ from itertools import cycle
 from agent.lab.client import Instance, Lab
 from agent.lab.machines import sweep
 from agent.lab.spec import LabError, LabSpec
-from tests.chaos.bad_day import judge, measuring
+from tests.chaos.bad_day import judge, measurements
 from tests.chaos.bad_day.judge import Figures, Usage
 from tests.chaos.bad_day.troubles import PATIENCE_S, TROUBLES, Day
 from tests.chaos.clients import Crowd
@@ -84,7 +84,7 @@ def main() -> int:
 
 def _run(lab: Lab, wanted: argparse.Namespace) -> Iterator[Figures]:
     wait_whole(lab, 3, PATIENCE_S)
-    chance, logs = random.Random(0), measuring.Logs()
+    chance, logs = random.Random(0), measurements.Logs()
     day = Day(Scene(lab, Crowd(lab, chance), chance), *lab.instances()[:2])
     with Writer(lab, pause_s=0.5, through=(day.leader.address, day.follower.address)) as writer:
         for each in (day.follower, day.leader):
@@ -134,13 +134,13 @@ def _usage(day: Day) -> dict[int, Usage]:
     for _ in range(SAMPLES):
         time.sleep(1)
         try:
-            samples.append({pid: measuring.usage(pid, disk) for pid, disk in disks.items()})
+            samples.append({pid: measurements.usage(pid, disk) for pid, disk in disks.items()})
         except OSError as error:
             raise AssertionError(f"a veteran's agent process has ended ({error})") from None
-    return {pid: measuring.lowest(each[pid] for each in samples) for pid in disks}
+    return {pid: measurements.lowest(each[pid] for each in samples) for pid in disks}
 
 
-def _count_lines(logs: measuring.Logs, name: str) -> dict[str, int]:
+def _count_lines(logs: measurements.Logs, name: str) -> dict[str, int]:
     """Count each agent's new lines, and keep them in a file of this name."""
     files = sorted((FOLDER / sweep.MACHINES).glob("*/agent.log"))
     new = {each.parent.name: judge.counted(logs.new_lines(each)) for each in files}
