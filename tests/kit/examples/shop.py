@@ -9,6 +9,8 @@ import json
 from base64 import b64decode
 from pathlib import Path
 
+from agent.cli.give_back.kubernetes import decode
+
 _STORED = json.loads(Path(__file__).with_suffix(".json").read_text())
 _ALL = {key.encode(): b64decode(value) for key, value in _STORED["active"].items()}
 
@@ -29,3 +31,7 @@ def as_json(uid: str, *owners: str, **spec: object) -> bytes:
     return json.dumps(
         {"metadata": {"uid": uid, "ownerReferences": [{"uid": each} for each in owners]}, "spec": spec}
     ).encode()
+
+
+SECRET = SHOP[only("secrets")]
+DELETED_AT = decode(TERMINATING).deleted_at

@@ -1,4 +1,4 @@
-"""Which keys a namespace has, when its deletion began, and in which order its objects return."""
+"""In which order a namespace's objects return."""
 
 from __future__ import annotations
 
@@ -6,107 +6,14 @@ import json
 import sqlite3
 from collections.abc import Mapping
 from contextlib import closing
-from dataclasses import replace
 from itertools import groupby
 
-import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from agent.cli.give_back.kubernetes import CLAIMS, PROTOBUF, SECRETS, SERVICES, Namespace, Object, Owner, decode
-from agent.cli.give_back.moment import Moment, Unreadable, moment_in
+from agent.cli.give_back.kubernetes import PROTOBUF, SECRETS, Namespace, Owner, decode
 from agent.cli.give_back.order import EDGES, INHERITED, TABLES, Item, Order
-from agent.etcd.key_value import KeyValue
-from tests.kit.examples.shop import ACTIVE, NAMESPACE, SERVICE, SHOP, TERMINATING, as_json, only
-
-SECRET = SHOP[only("secrets")]
-DELETED_AT = decode(TERMINATING).deleted_at
-
-
-@pytest.mark.parametrize(
-    ("name", "key", "is_inside"),
-    [
-        ("shop", "/registry/namespaces/shop", True),
-        ("shop", "/registry/pods/shop/web", True),
-        ("shop", "/registry/services/specs/shop/web", True),
-        ("shop", "/registry/example.com/carts/shop/big", True),
-        ("shop", "/registry/namespaces/shop-2", False),
-        ("shop", "/registry/pods/shop-2/web", False),
-        ("shop", "/registry/pods/other/shop", False),
-        ("shop", "/registry/clusterroles/shop", False),
-        ("shop", "/registry/services/specs/other/shop", False),
-        ("shop", "/registry/example.com/regions/shop", False),
-        ("shop", "/registry/example.com/namespaces/shop", False),
-        ("shop", "/registry/shop.example.com/shop/other/x", False),
-        ("shop", "/registry-2/pods/shop/web", False),
-        ("shop", "pods/shop/web", False),
-        ("regions", "/registry/example.com/regions/north", False),
-        ("apiservices", "/registry/apiregistration.k8s.io/apiservices/v1.", False),
-        ("specs", "/registry/services/specs/other/web", False),
-        ("specs", "/registry/services/specs/specs/web", True),
-    ],
-)
-def test_the_keys_of_a_namespace(name: str, key: str, is_inside: bool) -> None:
-    assert Namespace(name.encode()).has(key.encode()) is is_inside
-
-
-def test_the_api_servers_values_are_read() -> None:
-    deployment, replicas, pod = (decode(SHOP[only(each)]) for each in ("deployments", "replicasets", "pods"))
-    assert (deployment.owners, replicas.owners, pod.owners) == (
-        (),
-        (Owner(deployment.uid, "Deployment", "web"),),
-        (Owner(replicas.uid, "ReplicaSet", only("replicasets").rpartition(b"/")[2].decode()),),
-    )
-    assert decode(SHOP[b"/registry/configmaps/shop/of-the-cart"]).owners[0].uid == decode(SHOP[only("example.com")]).uid
-    assert decode(SHOP[SERVICE], SERVICES).addresses == ("IP address 10.96.0.50", "node port 30080")
-    assert decode(SHOP[only("persistentvolumeclaims")], CLAIMS).volume == "disk-1"
-    assert (decode(ACTIVE).deleted_at, DELETED_AT.year, decode(SECRET)) == (None, 2026, None)
-
-
-def test_json_is_read_as_protobuf_is() -> None:
-    service = as_json("a", "b", clusterIP="None", ports=[{"nodePort": 30080}, {}], healthCheckNodePort=30081)
-    assert decode(service, SERVICES) == Object("a", (Owner("b"),), None, ("node port 30080", "node port 30081"))
-    assert decode(as_json("a", ports=7, volumeName="x"), b"example.com/carts") == Object("a")
-    assert decode(b'{"metadata": {"uid": "a", "deletionTimestamp": "2026-01-01T00:00:00Z"}}').deleted_at is not None
-
-
-@given(st.sampled_from([b"", PROTOBUF, b'{"metadata":', SHOP[SERVICE][:60]]), st.binary())
-def test_other_values_are_no_error(start: bytes, rest: bytes) -> None:
-    assert isinstance(decode(start + rest, SERVICES), Object | None)
-
-
-ONCE = [(5, ACTIVE), (8, ACTIVE), (20, TERMINATING), (28, TERMINATING), (30, None)]
-TWICE = [*ONCE, (40, ACTIVE), (50, TERMINATING), (60, None)]
-
-
-@pytest.mark.parametrize(
-    ("versions", "first", "last", "expected"),
-    [
-        (ONCE, 0, 99, Moment(19, True, DELETED_AT)),
-        (ONCE, 19, 25, Moment(19, True, DELETED_AT)),
-        (ONCE, 20, 99, None),
-        (ONCE[2:], 0, 99, None),
-        (ONCE, 0, 15, Moment(15, False)),
-        (ONCE, 16, 15, None),
-        (ONCE, 0, 4, None),
-        (TWICE, 0, 99, Moment(49, True, DELETED_AT)),
-        (TWICE, 0, 39, Moment(19, True, DELETED_AT)),
-        ([(5, ACTIVE), (9, None)], 0, 99, Moment(8, True)),
-        ([(5, ACTIVE), (7, SECRET)], 0, 99, Unreadable((7,), exists=True)),
-        ([(5, SECRET), (7, SECRET), (9, None)], 0, 99, Unreadable((5, 7), exists=False)),
-        ([(2, SECRET), *ONCE], 0, 99, Moment(19, True, DELETED_AT)),
-    ],
-)
-def test_the_moment_before_the_last_deletion(versions: list, first: int, last: int, expected: object) -> None:
-    pairs = [(at, value and KeyValue(NAMESPACE, value, 1)) for at, value in versions]
-    found = moment_in(pairs, first, last)
-    assert (replace(found, has_before=False) if isinstance(found, Moment) else found) == expected
-
-
-@pytest.mark.parametrize(("first", "has_before"), [(39, True), (40, False)])
-def test_the_revision_before_the_creation_outlasts_a_compaction(first: int, has_before: bool) -> None:
-    versions = [(45, KeyValue(NAMESPACE, ACTIVE, 40)), (50, None)]
-    assert moment_in(versions, first, 99) == Moment(49, True, None, 39, has_before)
+from tests.kit.examples.shop import NAMESPACE, SECRET, SERVICE, SHOP, as_json, only
 
 
 def order_of(pairs: Mapping[bytes, bytes], *refused: bytes) -> closing[Order]:
