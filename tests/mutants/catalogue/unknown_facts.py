@@ -83,4 +83,10 @@ MUTANTS = (
         "test_a_store_that_answers_no_write_is_not_hammered",
         replaces("act", "Outcome.MAYBE", "actions.Outcome.DONE"),
     ),
+    Mutant(
+        "an-unknown-disk-stops-no-action",
+        "A rule that runs without the disk's state moves a member to a copy of a disk that is still in use.",
+        "tests/safety/test_unknown_facts.py",
+        returns("_check_local_state", "()"),
+    ),
 )
