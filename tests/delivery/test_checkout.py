@@ -83,7 +83,7 @@ def is_ci(command: str) -> bool:
 def test_a_contributor_checks_the_code_and_reads_a_seeds_story(shell: Shell, blocks: Blocks, clone: Path) -> None:
     for command in (command for block in blocks for command in block.commands if not is_ci(command)):
         shell(command)
-    assert "Rest" in (clone / "story.txt").read_text()
+    assert "Rest" in (clone / ".cache" / "story.txt").read_text()
     assert shell("git diff '*.py'") == "", "`make format` changed the code"
 
 

@@ -1,6 +1,6 @@
 """A failed read or an unanswered write is taken for a definite answer."""
 
-from tests.mutants.mutant import MANY, WALKS, Mutant, replaces
+from tests.mutants.mutant import MANY, WALKS, Mutant, replaces, returns
 
 MUTANTS = (
     Mutant(
