@@ -77,7 +77,7 @@ def test_only_the_tests_that_depend_on_the_line_are_repeated_on_each(tmp_path):
 
 
 def test_a_name_has_the_same_shard_everywhere():
-    assert [n for n in range(1, 17) if Shard(n, 16).has("tests/end_to_end/test_doctor.py")] == [10]
+    assert [n for n in range(1, 17) if Shard(n, 16).has("tests/lab/test_doctor.py")] == [10]
 
 
 @pytest.mark.parametrize("text", ["0/16", "17/16", "3", "3/0", "a/b", "-1/4", "1/2/3", ""])

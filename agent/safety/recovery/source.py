@@ -3,8 +3,7 @@
 The proof against a raft log is its report's `trouble`, against a snapshot its listing, and against the log archive a
 replay that ended. An operator's exclusion removes a report before this check.
 
-An unknown listing or log archive is rejected, and so is a failed read of the manifest. Without a sound snapshot, no
-manifest is read.
+An unknown listing or log archive is rejected, and so is an unknown manifest if the lost generation has a snapshot.
 """
 
 from __future__ import annotations
@@ -14,7 +13,7 @@ from agent.model.bucket.log_archive import ArchiveEnd, UnreadEnd
 from agent.model.bucket.rollback import not_undone
 from agent.model.bucket.snapshot import Manifest
 from agent.model.decision.tasks import ReplayArchive
-from agent.model.known import NOT_ASKED, Unknown, known_or
+from agent.model.known import Unknown, known_or
 from agent.model.memory import Memory
 from agent.model.observation import Observation
 from agent.safety.truth import failing
@@ -74,15 +73,16 @@ def _has_all_of(manifest: Manifest | Unknown | None, survivor: Report, record: G
 
 def _no_snapshot_is_ahead(chosen: Report | None, record: GenerationRecord, o: Observation) -> bool:
     """Compare a raft log with the newest snapshot by raft's rule, and a snapshot with all others by revision."""
-    if isinstance(o.snapshots, Unknown) or (isinstance(o.manifest, Unknown) and o.manifest != NOT_ASKED):
+    if isinstance(o.snapshots, Unknown):
         return False
-    lost = _lost(o)
+    revisions = [each.name.revision for each in not_undone(o.snapshots) if each.name.generation == _lost(o)]
+    if revisions and isinstance(o.manifest, Unknown):
+        return False
     if chosen is not None and chosen.position is not None:
         newest = o.manifest
         if not isinstance(newest, Manifest) or newest.rescued is not None:  # a rescue may end in an uncommitted branch
             return True
         return newest.cluster_id != chosen.cluster_id or newest.end <= chosen.position.end
-    revisions = [each.name.revision for each in not_undone(o.snapshots) if each.name.generation == lost]
     return _revision_of_the_lost(record, o) >= max(revisions, default=0)
 
 
