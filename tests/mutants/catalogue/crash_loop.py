@@ -48,8 +48,8 @@ MUTANTS = (
     ),
     Mutant(
         "no-start-after-the-cause-is-fixed",
-        "The disk has room again, but the member is removed before its etcd gets another start.",
-        "test_what_any_etcd_would_meet_there_changes_no_membership",
+        "The disk has room again, but a learner is removed before its etcd gets another start.",
+        "tests/model/memory/test_update.py",
         never("LocalEtcdMemory.after", "StartFailure"),
     ),
     Mutant(
