@@ -1,8 +1,10 @@
 """The entry point of the emulated AWS: parses every API call, applies injected faults, and logs the call.
 
-- Calls to EC2, Auto Scaling and ELB run one at a time under the cloud's lock. The cloud settles before it is released.
+- Calls to EC2, Auto Scaling, ELB and IAM run one at a time under the cloud's lock, because the lab reads their state.
+  The cloud settles before the lock is released.
 - S3 calls on one object run one at a time. Conditional writes must be atomic, and moto closes the file of an
   overwritten object even while it is being read.
+- Calls to any other service run one at a time for that service. moto changes its dictionaries without a lock.
 - A failure in moto becomes a well-formed AWS error, never an HTML page.
 """
 
@@ -30,7 +32,7 @@ Headers = list[tuple[str, str]]
 Environ = dict[str, Any]
 StartResponse = Callable[..., Any]
 App = Callable[[Environ, StartResponse], Iterable[bytes]]
-SERIALISED = frozenset({"ec2", "autoscaling", "elasticloadbalancing"})
+SERIALISED = frozenset({"ec2", "autoscaling", "elasticloadbalancing", "iam"})
 MULTIPART = frozenset({"UploadPart", "CompleteMultipartUpload", "AbortMultipartUpload"})
 LISTINGS_REMEMBERED = 500
 
@@ -78,7 +80,7 @@ class Gateway:
         self.faults = FaultInjector()
         self.calls = CallLog()
         self.honours_preconditions = True
-        self._object_locks: dict[str, threading.Lock] = {}
+        self._locks: dict[tuple[str, str], threading.Lock] = {}
         self._state_lock = threading.Lock()
         self._last_listings: OrderedDict[str, Answer] = OrderedDict()
         self._upload_times: dict[str, datetime] = {}
@@ -147,13 +149,18 @@ class Gateway:
         """Return the lock that this call must hold. Strip its preconditions if the store is to ignore them."""
         if call.service in SERIALISED:
             return self._lock
-        if call.service == "s3" and not call.is_listing:
-            if not self.honours_preconditions:
-                environ.pop("HTTP_IF_NONE_MATCH", None)
-                environ.pop("HTTP_IF_MATCH", None)
-            with self._state_lock:
-                return self._object_locks.setdefault(call.resource, threading.Lock())
-        return nullcontext()
+        if call.service != "s3":
+            return self._lock_of(call.service, "")
+        if call.is_listing:
+            return nullcontext()
+        if not self.honours_preconditions:
+            environ.pop("HTTP_IF_NONE_MATCH", None)
+            environ.pop("HTTP_IF_MATCH", None)
+        return self._lock_of(call.service, call.resource)
+
+    def _lock_of(self, service: str, resource: str) -> threading.Lock:
+        with self._state_lock:
+            return self._locks.setdefault((service, resource), threading.Lock())
 
     def _call_moto(self, environ: Environ, call: Call) -> Answer:
         """Pass the request to moto and return its response. An exception becomes an AWS error response."""

@@ -5,6 +5,8 @@ from __future__ import annotations
 import threading
 from typing import Any
 
+import pytest
+
 from agent.lab.aws.gateway import Gateway
 from tests.lab.aws.signed_requests import request
 
@@ -25,3 +27,44 @@ def test_a_call_is_answered_although_settling_fails_afterwards() -> None:
     form["CONTENT_TYPE"] = "application/x-www-form-urlencoded"
     assert gateway(form, lambda status, _: statuses.append(status)) == [b"<done/>"]
     assert statuses == ["200 Lab"]
+
+
+def _call_to(service: str) -> dict[str, Any]:
+    form = request("POST", "/", body="Action=ListRoles", service=service)
+    return {**form, "CONTENT_TYPE": "application/x-www-form-urlencoded"}
+
+
+def test_iam_changes_only_under_the_lock_under_which_the_lab_reads_it() -> None:
+    lock, held = threading.Lock(), []
+
+    def moto(_: dict[str, Any], start: Any) -> list[bytes]:
+        held.append(lock.locked())
+        start("200 OK", [])
+        return []
+
+    Gateway(moto, control=moto, lock=lock, settle=lambda: None, caller_of=str)(_call_to("iam"), lambda *_: None)
+    assert held == [True]
+
+
+@pytest.mark.parametrize("service", ["ssm", "kms", "sts", "route53"])
+def test_a_second_call_to_a_service_waits_for_the_first(service: str) -> None:
+    inside, overlapped, others = [], [], []
+
+    def call() -> None:
+        gateway(_call_to(service), lambda *_: None)
+
+    def moto(_: dict[str, Any], start: Any) -> list[bytes]:
+        overlapped.append(bool(inside))
+        inside.append(service)
+        if not others:
+            others.append(threading.Thread(target=call))
+            others[0].start()
+            others[0].join(0.2)  # only a gateway without a lock lets it end
+        inside.pop()
+        start("200 OK", [])
+        return []
+
+    gateway = Gateway(moto, control=moto, lock=threading.Lock(), settle=lambda: None, caller_of=str)
+    call()
+    others[0].join()
+    assert overlapped == [False, False]
