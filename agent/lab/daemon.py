@@ -37,11 +37,7 @@ from moto.autoscaling.models import autoscaling_backends
 from moto.ec2.models import ec2_backends
 from moto.elbv2.models import elbv2_backends
 from moto.iam.models import iam_backends
-from moto.moto_server.werkzeug_app import (
-    DomainDispatcherApplication,
-    MotoRequestHandler,
-    create_backend_app,
-)
+from moto.moto_server.werkzeug_app import DomainDispatcherApplication, create_backend_app
 from moto.s3.models import s3_backends
 from moto.sts.models import sts_backends
 from werkzeug.serving import make_server
@@ -63,6 +59,7 @@ from agent.lab.aws.imds import interruptions, metadata
 from agent.lab.aws.imds.server import ImdsFault, Leaves
 from agent.lab.aws.refusals import archives, targets
 from agent.lab.aws.refusals import ec2 as ec2_refusals
+from agent.lab.aws.request_handler import RequestHandler
 from agent.lab.control import Control
 from agent.lab.machines import processes, sweep
 from agent.lab.machines.fleet import Fleet
@@ -77,13 +74,6 @@ log = logging.getLogger("agent.lab.cloud")
 
 TICK_S = 0.1
 TARGET = "meta-data/autoscaling/target-lifecycle-state"
-
-
-class QuietHandler(MotoRequestHandler):
-    """A request handler that does not log requests."""
-
-    def log(self, type: str, message: str, *args: Any) -> None:  # noqa: A002 - the base class's parameter name
-        """Do nothing: the call log records every request."""
 
 
 class Dispatcher(DomainDispatcherApplication):
@@ -140,7 +130,7 @@ class Cloud:
             CLOUD_PORT,
             self.gateway,
             threaded=True,
-            request_handler=QuietHandler,
+            request_handler=RequestHandler,
             fd=listener.fileno(),
         )
 
