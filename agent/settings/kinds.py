@@ -12,11 +12,16 @@ from datetime import timedelta
 from pathlib import Path
 from typing import Protocol
 
+from agent.model.quantities import NotAQuantity, read_duration, read_size
 from agent.settings import toml as settings_toml
 
 
 class InvalidValue(ValueError):
-    """A value that is not of the expected kind. `str()` describes what was expected."""
+    """A value that is not of the expected kind. `str()` describes what was expected, and then the cause, if known."""
+
+    def __init__(self, expected: str, cause: str = "") -> None:
+        super().__init__(f"{expected}; {cause}" if cause else expected)
+        self.cause = cause
 
 
 class Kind(Protocol):
@@ -150,7 +155,7 @@ _SIZES = {"KiB": 1 << 10, "MiB": 1 << 20, "GiB": 1 << 30}
 
 @dataclass(frozen=True, slots=True)
 class Size:
-    """A size in bytes, written as an integer or as text such as "8GiB"."""
+    """A size in bytes, written as an integer or as text such as "8GiB", "8Gi" or "8 GB"."""
 
     minimum: int
     maximum: int
@@ -164,15 +169,17 @@ class Size:
     def read(self, raw: object) -> int:
         if isinstance(raw, str):
             return self.read_text(raw)
-        if not isinstance(raw, int) or isinstance(raw, bool) or not self.minimum <= raw <= self.maximum:
+        if not isinstance(raw, int) or isinstance(raw, bool):
             raise InvalidValue(self.expected)
+        if not self.minimum <= raw <= self.maximum:
+            raise InvalidValue(self.expected, f"that is {raw:,} bytes" if 0 < raw < 1 << 60 else "")
         return raw
 
     def read_text(self, text: str) -> int:
-        parts = re.fullmatch(r"([0-9]{1,18})(KiB|MiB|GiB)?", text, re.ASCII)
-        if not parts:
-            raise InvalidValue(self.expected)
-        return self.read(int(parts[1]) * _SIZES.get(parts[2] or "", 1))
+        try:
+            return self.read(read_size(text))
+        except NotAQuantity as cause:
+            raise InvalidValue(self.expected, str(cause)) from None
 
     def toml(self, value: object) -> str:
         assert isinstance(value, int)
@@ -193,10 +200,14 @@ _MILLISECONDS = {"d": 86_400_000, "h": 3_600_000, "m": 60_000, "s": 1_000, "ms":
 
 @dataclass(frozen=True, slots=True)
 class Duration:
-    """A duration from `minimum` to `maximum`, written like "500ms", "5s", "2m" or "1h30m"."""
+    """A duration from `minimum` to `maximum`, written like "500ms", "1h30m", "1.5h" or "2 min"."""
 
     minimum: timedelta
     maximum: timedelta
+    bare_unit: str = ""
+    """The unit of a number that has none, if only one is usual."""
+    whole_milliseconds: bool = False
+    """Whether to refuse what `toml` could not write."""
 
     @property
     def expected(self) -> str:
@@ -204,17 +215,19 @@ class Duration:
         return f'a duration from {low} to {high}, such as "500ms", "5s" or "2m"'
 
     def read(self, raw: object) -> timedelta:
-        if not isinstance(raw, str):
+        if not isinstance(raw, str) and not (isinstance(raw, int | float) and abs(raw) < 1 << 60):
             raise InvalidValue(self.expected)
-        return self.read_text(raw)
+        return self.read_text(str(raw))
 
     def read_text(self, text: str) -> timedelta:
-        if len(text) > 40 or not re.fullmatch(r"([0-9]{1,7}(d|h|ms|m|s))+", text, re.ASCII):
-            raise InvalidValue(self.expected)
-        parts = re.findall(r"([0-9]+)(d|h|ms|m|s)", text)
-        duration = timedelta(milliseconds=sum(int(number) * _MILLISECONDS[unit] for number, unit in parts))
+        try:
+            duration = read_duration(text, self.bare_unit)
+        except NotAQuantity as cause:
+            raise InvalidValue(self.expected, str(cause)) from None
         if not self.minimum <= duration <= self.maximum:
             raise InvalidValue(self.expected)
+        if self.whole_milliseconds and duration.microseconds % 1000:
+            raise InvalidValue(self.expected, "that is no whole number of milliseconds")
         return duration
 
     def toml(self, value: object) -> str:
@@ -235,8 +248,8 @@ class DurationOrAuto:
     def read(self, raw: object) -> timedelta | None:
         try:
             return None if raw == "auto" else self.duration.read(raw)
-        except InvalidValue:
-            raise InvalidValue(self.expected) from None
+        except InvalidValue as error:
+            raise InvalidValue(self.expected, error.cause) from None
 
     def read_text(self, text: str) -> timedelta | None:
         return self.read(text)

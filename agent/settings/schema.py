@@ -12,6 +12,7 @@ from datetime import timedelta
 from pathlib import Path
 from types import MappingProxyType
 
+from agent.model.quantities import read_duration
 from agent.settings import kinds
 from agent.settings.declaration import Declaration, declarations, required, setting
 from agent.settings.problems import Problem, SettingsError
@@ -19,9 +20,8 @@ from agent.settings.problems import Problem, SettingsError
 __all__ = ["DECLARED", "SECTIONS", "Problem", "Settings", "SettingsError", "Timing"]
 
 
-def _duration(minimum: str, maximum: str) -> kinds.Duration:
-    any_duration = kinds.Duration(timedelta(0), timedelta(days=366))
-    return kinds.Duration(any_duration.read_text(minimum), any_duration.read_text(maximum))
+def _duration(minimum: str, maximum: str, bare_unit: str = "") -> kinds.Duration:
+    return kinds.Duration(read_duration(minimum), read_duration(maximum), bare_unit, whole_milliseconds=True)
 
 
 def _seconds(seconds: float) -> timedelta:
@@ -503,7 +503,9 @@ class Dns:
         "the name of the A or AAAA records; SRV records go to _etcd-client._tcp.NAME (TLS: _etcd-client-ssl._tcp)",
     )
     ttl: timedelta = setting(
-        _duration("1s", "1d"), _seconds(30), "the TTL of the records; longer: clients find a new voter later"
+        _duration("1s", "1d", bare_unit="s"),
+        _seconds(30),
+        "the TTL of the records; longer: clients find a new voter later",
     )
 
 
