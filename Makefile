@@ -25,8 +25,9 @@ export PATH := $(CURDIR)/.cache/go/bin:$(CURDIR)/.cache/tools/terraform/bin:$(CU
 
 PLANS := $(basename $(wildcard agent/cli/*/plan agent/cli/*/plan.py))
 PURE := agent.model agent.decide agent.safety agent.loop.facts agent.summary.last_known_members agent.cli.snapshot.points \
-	$(subst /,.,$(PLANS))
-LOGIC := tests/model tests/decide tests/safety tests/telemetry tests/summary $(wildcard tests/cli/*/plan tests/cli/*/test_plan.py)
+	agent.cli.shared.fitness $(subst /,.,$(PLANS))
+LOGIC := tests/model tests/decide tests/safety tests/telemetry tests/summary tests/cli/shared/test_fitness.py \
+	$(wildcard tests/cli/*/plan tests/cli/*/test_plan.py)
 comma := ,
 PROGRESS := tests/progress
 STEP = @printf '\n== %s\n' "$(1)"

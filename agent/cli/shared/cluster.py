@@ -5,13 +5,13 @@ Each command chooses the addresses that it asks, and which answers it accepts. `
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Sequence
+from collections.abc import Callable, Iterable, Sequence
 from functools import partial
 
 from agent.interfaces import Etcd
 from agent.model.etcd.cluster import Membership, MemberStatus
 from agent.model.faults import Refused, Unavailable, try_read
-from agent.model.ids import ClientUrl
+from agent.model.ids import ClientUrl, MemberId
 from agent.model.known import Unknown, UnknownReason
 from agent.model.policy import Policy
 
@@ -48,3 +48,17 @@ def require_one_quorum(etcd: Etcd, endpoints: Sequence[ClientUrl]) -> Membership
     failure = next((each for each in (found, *statuses.values()) if isinstance(each, Unknown)), None)
     detail = "" if failure is None else f" ({failure.detail})"
     raise Unavailable(UnknownReason.UNREACHABLE, f"nothing was changed: no quorum answers{detail}; see `status`")
+
+
+def read_statuses(
+    etcd: Etcd, membership: Membership, preferred: Callable[[Sequence[ClientUrl]], ClientUrl], *, probe: bool = False
+) -> dict[MemberId, MemberStatus]:
+    """Return the answers by member. An answer from another member at a reused address does not count.
+
+    `preferred` chooses among a member's URLs. A probe first commits an entry, so that a hung disk shows.
+    """
+    urls = {each.id: preferred(each.client_urls) for each in membership.members if each.client_urls}
+    ask = partial(etcd.probe, membership.via) if probe else etcd.statuses
+    answers = ask(sorted(set(urls.values())))
+    found = {id_: answers[url] for id_, url in urls.items()}
+    return {id_: each for id_, each in found.items() if isinstance(each, MemberStatus) and each.member_id == id_}

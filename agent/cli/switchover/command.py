@@ -6,16 +6,16 @@ import argparse
 import json
 import sys
 from collections.abc import Callable, Sequence
-from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass, replace
 from datetime import timedelta
 from functools import partial
-from urllib.parse import urlsplit
 
-from agent.cli.shared.cluster import client_urls, require_one_quorum
+from agent.cli.shared import spot_notices
+from agent.cli.shared.cluster import client_urls, read_statuses, require_one_quorum
+from agent.cli.shared.fitness import Fitness
 from agent.cli.shared.holds import cluster_holds
 from agent.cli.shared.settings_arguments import add_settings_arguments, load_settings
-from agent.cli.switchover.plan import Candidates, NoTransfer, Transfer, choose
+from agent.cli.switchover.plan import NoTransfer, Transfer, choose
 from agent.interfaces import Etcd
 from agent.model.aws.fleet import FleetDescription
 from agent.model.aws.partial_listing import described
@@ -24,12 +24,9 @@ from agent.model.faults import Refused, Unavailable, try_read
 from agent.model.hold import Hold
 from agent.model.ids import ClientUrl, MemberId
 from agent.model.known import Unknown, UnknownReason
-from agent.settings.kinds import Address
-from agent.settings.schema import Settings
 from agent.system.terminal import one_line
 from agent.telemetry.json_values import plain
 from agent.wiring.clients import Wiring
-from agent.wiring.status_client import read_agent_status
 
 CHECKS = 20
 CHECK_PAUSE = timedelta(milliseconds=250)
@@ -56,7 +53,7 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
 def _switchover(args: argparse.Namespace) -> int:
     settings = load_settings(args)
     clients = Wiring(settings).require_discovery()
-    return switchover_with(args, clients, partial(_with_spot_notice, settings, clients.me.instance))
+    return switchover_with(args, clients, partial(spot_notices.with_spot_notice, settings, clients.me.instance))
 
 
 def switchover_with(
@@ -106,7 +103,7 @@ class Switchover:
         wanted: str | None,
     ) -> Transfer:
         """Choose the new leader, and return once it leads. Raise a CallError otherwise."""
-        candidates = Candidates(membership, self._statuses(membership), fleet, spot_interrupted)
+        candidates = Fitness(membership, self._statuses(membership), fleet, spot_interrupted)
         choice = choose(candidates, wanted)
         if isinstance(choice, Transfer) and choice.new_leader != choice.old_leader:
             choice = choose(replace(candidates, statuses=self._statuses(membership, probe=True)), wanted)
@@ -128,35 +125,14 @@ class Switchover:
         for number in range(checks):
             if number:
                 self.pause()
-            leader = Candidates(membership, self._statuses(membership), None).leader
+            leader = Fitness(membership, self._statuses(membership), None).leader
             if leader == to:
                 return
         now = "no member that answers leads" if leader is None else f"{leader} leads"
         raise Unavailable(UnknownReason.FAILED, f"{to} has not taken over, and {now} ({reply}); check `members`")
 
     def _statuses(self, membership: Membership, *, probe: bool = False) -> dict[MemberId, MemberStatus]:
-        """Return the answers by member. An answer from another member at a reused address does not count."""
-        urls = {each.id: self.preferred(each.client_urls) for each in membership.members if each.client_urls}
-        ask = partial(self.etcd.probe, membership.via) if probe else self.etcd.statuses
-        answers = ask(sorted(set(urls.values())))
-        found = {id_: answers[url] for id_, url in urls.items()}
-        return {id_: each for id_, each in found.items() if isinstance(each, MemberStatus) and each.member_id == id_}
-
-
-def _with_spot_notice(settings: Settings, me: str, voters: Sequence[Member]) -> frozenset[MemberId]:
-    """Return the voters whose agents report a notice. If an agent does not answer, no notice is known."""
-
-    def has_notice(voter: Member) -> bool:
-        there = Address(urlsplit(voter.peer_urls[0]).hostname or "", settings.http.listen.port)
-        asked = settings if voter.name == me else replace(settings, http=replace(settings.http, listen=there))
-        match try_read(partial(read_agent_status, asked)):
-            case {"instance": voter.name, "observation": {"spot": {"action": _}}}:
-                return True
-            case _:
-                return False
-
-    with ThreadPoolExecutor(len(voters)) as pool:
-        return frozenset(each.id for each, found in zip(voters, pool.map(has_notice, voters), strict=True) if found)
+        return read_statuses(self.etcd, membership, self.preferred, probe=probe)
 
 
 def _read_hold(clients: Wiring, fleet: FleetDescription | None) -> Hold | Unknown | None:

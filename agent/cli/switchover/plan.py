@@ -2,31 +2,10 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping
 from dataclasses import dataclass
 
-from agent.decide.shared.failover import FAR_BEHIND
-from agent.model.aws.fleet import UP, FleetDescription
-from agent.model.aws.lifecycle import TERMINATING_OR_IN_WARM_POOL, LifecyclePhase, phase_of
-from agent.model.etcd.cluster import Member, Membership, MemberStatus
-from agent.model.ids import MemberId
-
-
-@dataclass(frozen=True, slots=True)
-class Candidates:
-    """The members, and what is known about their fitness to lead."""
-
-    membership: Membership
-    statuses: Mapping[MemberId, MemberStatus]  # of the members that answer
-    fleet: FleetDescription | None  # None: EC2 did not answer
-    spot_interrupted: frozenset[MemberId] = frozenset()  # their agents report a spot interruption notice
-
-    @property
-    def leader(self) -> Member | None:
-        """The member that says that it leads. A deposed leader may still say so, in an older term."""
-        term = max((each.raft_term for each in self.statuses.values()), default=0)
-        leading = (each.member_id for each in self.statuses.values() if each.leads and each.raft_term == term)
-        return self.membership.find(next(leading, None))
+from agent.cli.shared.fitness import Fitness, why_unfit
+from agent.model.etcd.cluster import Member
 
 
 @dataclass(frozen=True, slots=True)
@@ -44,7 +23,7 @@ class NoTransfer:
     why: str
 
 
-def choose(c: Candidates, wanted: str | None) -> Transfer | NoTransfer:
+def choose(c: Fitness, wanted: str | None) -> Transfer | NoTransfer:
     """Return the transfer to the member that `wanted` names, or else to the fit voter that has applied the most."""
     leader = c.leader
     if leader is None:
@@ -59,7 +38,7 @@ def choose(c: Candidates, wanted: str | None) -> Transfer | NoTransfer:
     return NoTransfer(f"no other voter can lead: {reasons}")
 
 
-def _to_named(c: Candidates, leader: Member, wanted: str) -> Transfer | NoTransfer:
+def _to_named(c: Fitness, leader: Member, wanted: str) -> Transfer | NoTransfer:
     members = c.membership.members
     text = wanted.strip().lower()
     begin_so = [each for each in members if text and (each.name.startswith(text) or str(each.id).startswith(text))]
@@ -72,34 +51,3 @@ def _to_named(c: Candidates, leader: Member, wanted: str) -> Transfer | NoTransf
     if why is not None:
         return NoTransfer(f"{found[0]} cannot lead: it {why}. Name another voter, or omit --to")
     return Transfer(leader, found[0])
-
-
-def why_unfit(c: Candidates, leader: Member, member: Member) -> str | None:
-    """Return why the member should not lead, as a phrase that follows its name. None if it may."""
-    status = c.statuses.get(member.id)
-    if member.is_learner:
-        return "is a learner"
-    if status is None:
-        return "does not answer"
-    if status.leader != leader.id:
-        return "does not follow the leader"
-    behind = c.statuses[leader.id].committed_index - status.applied_index
-    if behind >= FAR_BEHIND:
-        return f"is {behind} raft entries behind the leader"
-    if not status.works:
-        return "does not apply what the leader commits"
-    if member.id in c.spot_interrupted:
-        return "has a spot interruption notice"
-    return None if c.fleet is None else _why_shutting_down(c.fleet, member)
-
-
-def _why_shutting_down(fleet: FleetDescription, member: Member) -> str | None:
-    instance = fleet.find(member.name)
-    lifecycle = fleet.lifecycle_of(member.name)
-    if phase_of(lifecycle) in TERMINATING_OR_IN_WARM_POOL:
-        return f"is leaving its Auto Scaling group ({lifecycle})"
-    if phase_of(lifecycle) is LifecyclePhase.REPLACING:
-        return f"is about to reboot ({lifecycle})"
-    if instance is not None and instance.state not in UP:
-        return f"is {instance.state} according to EC2"
-    return None

@@ -5,12 +5,13 @@ from typing import Any
 
 import pytest
 
-from agent.cli.switchover.plan import Candidates, NoTransfer, Transfer, choose
+from agent.cli.shared.fitness import Fitness
+from agent.cli.switchover.plan import NoTransfer, Transfer, choose
 from agent.model.aws.fleet import InstanceState
 from agent.model.ids import InstanceId, MemberId
 from tests.kit.examples.cluster import MEMBERS, A, B, C, D, fleet, instance, learner, membership, status, voter
 
-LED_BY_A = Candidates(
+LED_BY_A = Fitness(
     membership(voter(A), voter(B), voter(C), learner(D)),
     {MEMBERS[each]: status(each) for each in (A, B, C, D)},
     fleet(*map(instance, (A, B, C, D))),
@@ -18,19 +19,19 @@ LED_BY_A = Candidates(
 INDEX = status(A).committed_index
 
 
-def answering(name: InstanceId, **changes: Any) -> Candidates:
+def answering(name: InstanceId, **changes: Any) -> Fitness:
     return replace(LED_BY_A, statuses={**LED_BY_A.statuses, MEMBERS[name]: replace(status(name), **changes)})
 
 
-def silent(*names: InstanceId) -> Candidates:
+def silent(*names: InstanceId) -> Fitness:
     return replace(LED_BY_A, statuses={MEMBERS[each]: status(each) for each in (A, B, C, D) if each not in names})
 
 
-def b_in_ec2(**how: Any) -> Candidates:
+def b_in_ec2(**how: Any) -> Fitness:
     return replace(LED_BY_A, fleet=fleet(instance(A), instance(B, **how), instance(C)))
 
 
-def refusal(candidates: Candidates, wanted: str | None = None) -> str:
+def refusal(candidates: Fitness, wanted: str | None = None) -> str:
     found = choose(candidates, wanted)
     assert isinstance(found, NoTransfer)
     return found.why

@@ -10,7 +10,7 @@ from dataclasses import dataclass, replace
 from urllib.parse import urlsplit
 
 from agent.cli.adopt.plan import values
-from agent.cli.switchover.plan import Candidates, why_unfit
+from agent.cli.shared.fitness import Fitness, why_unfit
 from agent.decide.shared.voters import has_no_room, voters_wanted
 from agent.model.aws.fleet import Fleet
 from agent.model.bucket.handover import Direction
@@ -35,7 +35,7 @@ class Cluster:
         return self.answers(member) and self.facts.statuses[member.id].works
 
     def why_unfit(self, member: Member) -> str | None:
-        return why_unfit(Candidates(self.membership, self.facts.statuses, self.fleet), self.leader, member)
+        return why_unfit(Fitness(self.membership, self.facts.statuses, self.fleet), self.leader, member)
 
     def fit(self, members: Iterable[Member]) -> list[Member]:
         return [each for each in members if self.why_unfit(each) is None]
@@ -49,7 +49,7 @@ def cluster_of(facts: values.Facts) -> Cluster | values.Await:
         return values.Await(f"no quorum answers: {facts.membership.detail}")
     if isinstance(facts.fleet, Unknown):
         return values.Await(f"EC2 did not list the group: {facts.fleet.detail}")
-    leader = Candidates(facts.membership, facts.statuses, None).leader
+    leader = Fitness(facts.membership, facts.statuses, None).leader
     if leader is None:
         return values.Await("the leader does not answer, or an election is under way")
     return Cluster(facts, replace(facts.membership, members=facts.members), facts.fleet, leader)

@@ -1,0 +1,38 @@
+"""Waits for a change of the cluster, and shows on standard error what it waits for."""
+
+from __future__ import annotations
+
+import sys
+from collections.abc import Callable, Sequence
+from datetime import timedelta
+
+from agent.interfaces import Clock
+from agent.model.faults import Unavailable, try_read
+from agent.model.known import Unknown, UnknownReason
+from agent.summary.wording import duration
+from agent.system.terminal import one_line
+
+PAUSE = timedelta(seconds=2)
+
+
+def wait_for(awaited: Callable[[], Sequence[str]], clock: Clock, timeout: timedelta, afterwards: str) -> None:
+    """Return once `awaited` names nothing. Each line that it names is printed when it appears.
+
+    A failed read is shown and repeated. After `timeout`, raise Unavailable with the last lines and `afterwards`.
+    """
+    began = clock.now()
+    shown: Sequence[str] = ()
+    while True:
+        found = try_read(awaited)
+        lines = [f"cannot tell: {found.detail}"] if isinstance(found, Unknown) else found
+        if not lines:
+            return
+        waited = clock.now() - began
+        for line in (each for each in lines if each not in shown):
+            print(one_line(f"{duration(waited):>7}  {line}"), file=sys.stderr, flush=True)
+        if waited >= timeout:
+            raise Unavailable(
+                UnknownReason.TIMEOUT, f"not done after {duration(waited)}: {'; '.join(lines)}. {afterwards}"
+            )
+        shown = lines
+        clock.sleep(PAUSE)
