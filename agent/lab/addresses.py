@@ -47,6 +47,10 @@ class Block:
     def balancer(self) -> str:
         return f"127.{self.x}.0.3"
 
+    def own_machine(self, *, has_route: bool) -> str:
+        """Return the address that stands for a user's own machine. Only its group ID is used."""
+        return f"127.{self.x}.0.{4 if has_route else 5}"
+
     def subnet(self, zone: str) -> str:
         return f"127.{self.x}.{ZONES.index(zone) + 1}.0/24"
 

@@ -26,6 +26,7 @@ from urllib.parse import urlsplit
 
 import agent
 from agent.lab import capacity_units, refusals
+from agent.lab.addresses import Block
 from agent.lab.binaries import beside
 from agent.lab.etcd import members
 from agent.lab.etcd.members import ClientTls
@@ -165,6 +166,7 @@ class Lab:
         self.page: str = state.get("page", "")
         """The URL of the status page, which any agent that answers serves."""
         self.pid: int = state["pid"]
+        self.block = Block(state["block"])
         self._daemon = daemon
         if daemon is not None:  # reap the daemon as soon as it exits, whatever stops it
             threading.Thread(target=daemon.wait, name="lab-daemon", daemon=True).start()

@@ -47,7 +47,7 @@ from agent.lab.addresses import Block, claim_block
 from agent.lab.aws import foundation
 from agent.lab.aws.autoscaling import api as autoscaling_api
 from agent.lab.aws.autoscaling import attached_targets, hazards, lifecycle
-from agent.lab.aws.calls import Call
+from agent.lab.aws.calls import USER, Call
 from agent.lab.aws.ec2 import launch_volumes
 from agent.lab.aws.ec2.ebs import Ebs
 from agent.lab.aws.ec2.power import StateTransitions
@@ -252,7 +252,11 @@ class Cloud:
     def _caller_of(self, access_key_id: str) -> str:
         if access_key_id == OPERATOR_KEY:
             return "operator"
-        return self.keys.owner(access_key_id) or access_key_id
+        if instance_id := self.keys.owner(access_key_id):
+            return instance_id
+        with self.lock:
+            user = self.iam.get_user_from_access_key_id(access_key_id)
+        return f"{USER}{user.name}" if user else access_key_id
 
     # ---- the control API ----
 

@@ -16,6 +16,7 @@ from typing import Any
 from urllib.parse import parse_qs, parse_qsl, unquote
 
 MAX_ENTRIES = 50_000
+USER = "user/"
 S3_PLAIN = {
     ("GET", True): "GetObject",
     ("HEAD", True): "HeadObject",
@@ -46,7 +47,7 @@ ROUTE_53 = {("GET", "rrset"): "ListResourceRecordSets", ("POST", "rrset"): "Chan
 
 @dataclass(frozen=True)
 class Call:
-    """One request. `caller` is an instance ID, "operator", or an unknown access key ID."""
+    """One request. `caller` is an instance ID, "operator", "user/NAME", or an unknown access key ID."""
 
     service: str
     operation: str

@@ -66,6 +66,7 @@ def create_resources(endpoint: str, spec: LabSpec, subnets: Mapping[str, str], t
         LaunchTemplateData=_template(spec),
     )["LaunchTemplate"]["LaunchTemplateId"]
     autoscaling = client("autoscaling", endpoint)
+    group_only = {**_owner(spec).tags, **({HOLD_TAG: spec.hold} if spec.hold else {})}
     for name, zones, size in zip(spec.group_names, _zones(spec), shares(spec.instances, spec.asgs), strict=True):
         autoscaling.create_auto_scaling_group(
             AutoScalingGroupName=name,
@@ -80,7 +81,7 @@ def create_resources(endpoint: str, spec: LabSpec, subnets: Mapping[str, str], t
             Tags=[
                 _tag(name, "etcd-cluster", spec.cluster),
                 _tag(name, "Name", f"{spec.cluster}-etcd"),
-                *([_tag(name, HOLD_TAG, spec.hold) | {"PropagateAtLaunch": False}] if spec.hold else []),
+                *(_tag(name, key, value) | {"PropagateAtLaunch": False} for key, value in group_only.items()),
             ],
         )
 
@@ -96,10 +97,19 @@ def _template(spec: LabSpec) -> dict[str, Any]:
     return {"ImageId": IMAGE, "InstanceType": "t3.micro", **(kept if spec.kept_volumes else {})}
 
 
+def _storage(spec: LabSpec) -> dict[str, Any]:
+    return {"bucket": spec.bucket, "prefix": spec.prefix, **spec.settings.get("storage", {})}
+
+
+def _owner(spec: LabSpec) -> Owner:
+    """Return the cluster's name and its place in S3, as the agents' settings have them."""
+    storage = _storage(spec)
+    return Owner.of(spec.settings.get("cluster", {}).get("name", spec.cluster), storage["bucket"], storage["prefix"])
+
+
 def grant(endpoint: str, spec: LabSpec) -> None:
     """Give the instances' role the policy that `iam-policy` prints for their settings."""
-    storage = {"bucket": spec.bucket, "prefix": spec.prefix, **spec.settings.get("storage", {})}
-    cluster = spec.settings.get("cluster", {}).get("name", spec.cluster)
+    storage, cluster = _storage(spec), _owner(spec).cluster
     tls, autoscaling = spec.settings.get("tls", {}), spec.settings.get("autoscaling", {})
     volumes = spec.settings.get("volumes", {})
     is_kept = spec.kept_volumes or volumes.get("kept") is True
@@ -114,7 +124,7 @@ def grant(endpoint: str, spec: LabSpec) -> None:
         parameters=f"/etcd-asg-agent/{cluster}" if "ca" in (tls.get("mode"), tls.get("also")) else "",
         parameters_key_id=tls.get("kms_key_id", ""),
         target_groups=tuple(spec.settings.get("load_balancer", {}).get("target_groups", ())),
-        volumes=Owner.of(cluster, storage["bucket"], storage["prefix"]) if is_kept else None,
+        volumes=_owner(spec) if is_kept else None,
         volumes_key_id=volumes.get("kms_key_id", ""),
     )
     document = json.dumps(policy(scope))

@@ -3,6 +3,8 @@
 Each machine runs with its own group ID. A new connection inside the lab's block is marked with the machine that opened
 it. Isolation therefore drops whole connections, old and new, in both directions, while a machine still reaches its own
 address (its etcd and its IMDS). This needs root and `nft`. Without them, `isolate` raises an error.
+
+A user's own machine has a group ID too. It reaches only loopback, and without a route only the emulated AWS of the lab.
 """
 
 from __future__ import annotations
@@ -14,7 +16,7 @@ import subprocess
 from collections.abc import Sequence
 
 from agent.lab.addresses import Block, group_id_of
-from agent.lab.spec import LabError
+from agent.lab.spec import CLOUD_PORT, LabError
 
 SKELETON = """
 table ip {table} {{
@@ -22,6 +24,11 @@ table ip {table} {{
   chain birth {{
     type filter hook output priority mangle; policy accept;
     ip daddr {cidr} ct state new ct mark set meta skgid map @machines
+  }}
+  chain own_machines {{
+    type filter hook output priority filter; policy accept;
+    meta skgid {{ {routed}, {unrouted} }} ip daddr != 127.0.0.0/8 drop
+    meta skgid {unrouted} ip daddr {cidr} ip daddr . tcp dport != {{ {cloud} . {cloud_port} }} drop
   }}
   chain severed {{
     type filter hook output priority filter; policy accept;
@@ -56,7 +63,10 @@ class Firewall:
 
     def _set_up(self) -> None:
         remove_table(self.table)
-        error = _nft(SKELETON.format(table=self.table, cidr=self._block.cidr))
+        block = self._block
+        routed, unrouted = (group_id_of(block.own_machine(has_route=each)) for each in (True, False))
+        places = {"cidr": block.cidr, "cloud": block.cloud, "cloud_port": CLOUD_PORT}
+        error = _nft(SKELETON.format(table=self.table, routed=routed, unrouted=unrouted, **places))
         if error:
             self.missing = f"nft refused the lab's rules ({error})"
 

@@ -1,4 +1,4 @@
-"""IAM enforcement for the emulated AWS: an instance's call must be allowed by its role and not denied by the bucket.
+"""IAM enforcement for the emulated AWS: a call must be allowed for its role or IAM user, and not denied by the bucket.
 
 moto checks actions, but hardly any resources or conditions. So `policies` evaluates each call before moto sees it,
 with the resource and condition keys that AWS would use. The operator may do all that the bucket policy does not deny.
@@ -24,7 +24,7 @@ from urllib.parse import parse_qs
 from moto.iam.access_control import PermissionResult
 from moto.s3.models import FakeBucket, FakeDeleteMarker
 
-from agent.lab.aws.calls import Call, form_parameters
+from agent.lab.aws.calls import USER, Call, form_parameters
 from agent.lab.aws.iam import ebs_requests
 from agent.lab.aws.iam.policies import Request, Statement, allowed, denied
 from agent.lab.spec import ACCOUNT, REGION
@@ -76,10 +76,7 @@ class Enforcement:
         """Return AWS's message if it would deny the call, else None. A `role` of None means the operator."""
         if (call.service, call.operation) == ("sts", "GetCallerIdentity"):
             return None  # it needs no permission (AWS, "GetCallerIdentity")
-        granted = None if role is None else self._granted(role)
-        principal = (
-            f"arn:aws:iam::{ACCOUNT}:user/operator" if role is None else f"arn:aws:sts::{ACCOUNT}:assumed-role/{role}"
-        )
+        principal, granted = self._identity(call.caller, role)
         sent = {} if call.service == "s3" else form_parameters(cast("dict[str, Any]", environ))
         if call.service == "ssm":
             requests: Iterable[Request] = _ssm_requests(call)
@@ -94,7 +91,7 @@ class Enforcement:
                 return f"User: {principal} {_not_authorized(request)} with an explicit deny in a resource-based policy"
             if granted is not None and not allowed(request, granted):
                 because = f"because no identity-based policy allows the {request.action} action"
-                return f"User: {principal}/{call.caller} {_not_authorized(request)} {because}"
+                return f"User: {principal} {_not_authorized(request)} {because}"
         return None
 
     # ---- what a call needs -------------------------------------------------------------------------------------------
@@ -152,18 +149,30 @@ class Enforcement:
 
     # ---- what the policies grant -------------------------------------------------------------------------------------
 
-    def _granted(self, role: str) -> list[Statement]:
-        found = next((each for each in self._backends.iam.roles.values() if each.name == role), None)
-        if found is None:
-            return []
-        documents = [*found.policies.values(), *(each.document for each in found.managed_policies.values())]
-        return [statement for each in documents for statement in _statements(each)]
+    def _identity(self, caller: str, role: str | None) -> tuple[str, list[Statement] | None]:
+        """Return the caller's ARN and the statements of its policies. None: the operator, which needs no policy."""
+        iam = self._backends.iam
+        if role is None:
+            return f"arn:aws:iam::{ACCOUNT}:user/operator", None
+        if caller.startswith(USER):
+            return f"arn:aws:iam::{ACCOUNT}:{caller}", _granted(iam.users.get(caller.removeprefix(USER)))
+        found = next((each for each in iam.roles.values() if each.name == role), None)
+        return f"arn:aws:sts::{ACCOUNT}:assumed-role/{role}/{caller}", _granted(found)
 
     def _bucket_policy(self, call: Call) -> Sequence[Statement]:
         if call.service != "s3":
             return ()
         bucket = self._backends.s3.buckets.get(call.resource.strip("/").partition("/")[0].partition("?")[0])
         return () if bucket is None or bucket.policy is None else _statements(bucket.policy)
+
+
+def _granted(identity: Any) -> list[Statement]:
+    """Return the statements of a role's or user's policies. An identity that does not exist has none."""
+    if identity is None:
+        return []
+    versions = (version for each in identity.managed_policies.values() for version in each.versions)
+    documents = [*identity.policies.values(), *(each.document for each in versions if each.is_default)]
+    return [statement for each in documents for statement in _statements(each)]
 
 
 def _ssm_requests(call: Call) -> Iterator[Request]:
