@@ -18,11 +18,11 @@ from functools import partial
 from itertools import islice
 from typing import Any
 
-from agent.aws.ec2_instances import GROUP_TAG, Filters, Instances, tags_of, weight_of
+from agent.aws.ec2_instances import Filters, Instances, tags_of, weight_of
 from agent.aws.errors import ApiCall
 from agent.aws.pages import items
 from agent.aws.session import Aws
-from agent.model.aws.fleet import Fleet, FleetDescription, Group, Instance, Transition, why_uncounted
+from agent.model.aws.fleet import GROUP_TAG, Fleet, FleetDescription, Group, Instance, Transition, why_uncounted
 from agent.model.aws.partial_listing import NoListing
 from agent.model.faults import Refused, Unavailable
 from agent.model.hold import HOLD_TAG, from_tag

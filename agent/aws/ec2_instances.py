@@ -15,13 +15,12 @@ from typing import Any
 from agent.aws.errors import ApiCall, NoSuchInstances
 from agent.aws.pages import items
 from agent.aws.session import Aws
-from agent.model.aws.fleet import Instance, InstanceState
+from agent.model.aws.fleet import GROUP_TAG, Instance, InstanceState
 from agent.model.faults import Unavailable
 from agent.model.hold import HOLD_TAG, from_tag
 from agent.model.ids import InstanceId
 from agent.model.known import UnknownReason
 
-GROUP_TAG = "aws:autoscaling:groupName"
 IDS_PER_CALL = 200
 """EC2's limit on the values in one filter."""
 MAX_ATTEMPTS = 3

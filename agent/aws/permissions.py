@@ -1,8 +1,8 @@
-"""The table of IAM permissions that the agent's calls need. Pure.
+"""The table of IAM permissions that an instance, a viewer and an operator need. Pure.
 
-`etcd-asg-agent iam-policy` prints the instance role's policy from it, and `agent.aws.errors` uses it to name the
-missing statement of a denied call. Resources are as narrow as IAM allows: objects by prefix, groups by tag or name. The
-Describe calls of EC2 and Auto Scaling take no resource (AWS's "Service Authorization Reference").
+`etcd-asg-agent iam-policy` prints their policies from it, and `agent.aws.errors` uses it to name the missing statement
+of a denied call. Resources are as narrow as IAM allows: objects by prefix, groups by tag or name. The Describe calls of
+EC2 and Auto Scaling take no resource (AWS's "Service Authorization Reference").
 
 These choices are deliberate:
 - s3:ListBucket is limited with `StringLikeIfExists`. Forming a cluster relies on a 404 for a missing record. S3 returns
@@ -16,21 +16,26 @@ These choices are deliberate:
 - AttachVolume and DetachVolume are authorized for the volume and for the instance. The credentials of an instance have
   the `aws:userid` ROLE-ID:INSTANCE-ID, which limits them to that instance. The role cannot put the cluster's tags on an
   existing volume, create one from a snapshot, or delete one.
+- A viewer reads no chunk of the log archive, not even its header: IAM cannot limit a GET to a range. It reads no
+  parameter, because AWS's own KMS key decrypts one for any principal that may read it.
 """
 
 from __future__ import annotations
 
 import json
-from collections.abc import Mapping
-from dataclasses import dataclass
+from collections.abc import Iterable, Mapping
+from dataclasses import dataclass, replace
 from enum import StrEnum
+from fnmatch import fnmatchcase
 from typing import Any
 
 from agent.model.aws.ebs import BUCKET_TAG, CLUSTER_TAG, CREATED_FOR_TAG, NAME_TAG, RETIRED_TAG, Owner
+from agent.model.aws.fleet import GROUP_TAG
 
 ACTIONS = {
     "s3:ListObjectsV2": "s3:ListBucket",
     "s3:ListMultipartUploads": "s3:ListBucketMultipartUploads",
+    "s3:ListObjectVersions": "s3:ListBucketVersions",
     "s3:DeleteObjects": "s3:DeleteObject",
     "s3:HeadObject": "s3:GetObject",
     "s3:CreateMultipartUpload": "s3:PutObject",
@@ -51,6 +56,20 @@ IMAGE_CALLS = ("ec2:DescribeVolumes",)
 UPLOAD_CALLS = ("s3:PutObject", "s3:CreateMultipartUpload", "s3:UploadPart", "s3:CompleteMultipartUpload")
 
 
+class Holder(StrEnum):
+    """Whose policy a statement is in."""
+
+    INSTANCE = "instance"
+    VIEWER = "viewer"
+    OPERATOR = "operator"
+
+
+ALL = (Holder.INSTANCE, Holder.VIEWER, Holder.OPERATOR)
+WRITERS = (Holder.INSTANCE, Holder.OPERATOR)
+VIEWER = (Holder.VIEWER,)
+OPERATOR = (Holder.OPERATOR,)
+
+
 class Resource(StrEnum):
     """The kind of resource that a statement applies to."""
 
@@ -64,6 +83,9 @@ class Resource(StrEnum):
     PARAMETERS_KEY = "the key of parameters"
     TARGET_GROUPS = "target groups"
     OWN_INSTANCE = "own instance"
+    INSTANCES = "instances"  # those of the cluster
+    SHELL = "shell"  # the document of Session Manager's default session
+    OWN_SESSIONS = "own sessions"
     VOLUMES = "volumes"  # those that have the cluster's tags
     NEW_VOLUMES = "new volumes"
     VOLUMES_KEY = "the key of volumes"
@@ -94,12 +116,13 @@ class Permission:
     on: Resource
     calls: tuple[str, ...]
     under: tuple[str, ...] = ()
-    """Keys and prefixes (ending in a slash) relative to the cluster's root. Empty means all of them."""
+    """Keys, patterns and prefixes (ending in a slash) relative to the cluster's root. Empty means all of them."""
     once: bool = False
     """Whether only creation is allowed: with `If-None-Match` in S3, without `Overwrite` in SSM."""
     only: Feature | None = None
     informational: bool = False
     """Whether a role may lack the statement. Operators then see less, and must end hung instances themselves."""
+    holders: tuple[Holder, ...] = (Holder.INSTANCE,)
 
     @property
     def actions(self) -> tuple[str, ...]:
@@ -114,21 +137,23 @@ class Permission:
 
 
 def _matches(place: str, key: str) -> bool:
-    return key.startswith(place) if place.endswith("/") else key == place
+    return key.startswith(place) if place.endswith("/") else fnmatchcase(key, place)
 
 
-PERMISSIONS = (
+TABLE = (
     Permission(
         "SeeInstances",
         "list the fleet's instances and their states",
         Resource.EVERYTHING,
         ("ec2:DescribeInstances",),
+        holders=ALL,
     ),
     Permission(
         "SeeVolumes",
         "the image formats a data volume only if EC2 says that it is new",
         Resource.EVERYTHING,
         IMAGE_CALLS,
+        holders=ALL,
     ),
     Permission(
         "SeeGroups",
@@ -140,6 +165,7 @@ PERMISSIONS = (
             "autoscaling:DescribeScalingActivities",
             "autoscaling:DescribeWarmPool",
         ),
+        holders=ALL,
     ),
     Permission(
         "SeeHazards",
@@ -153,6 +179,7 @@ PERMISSIONS = (
             "ec2:DescribeApplicationStatusChecks",
         ),
         informational=True,
+        holders=ALL,
     ),
     Permission(
         "AnswerHooks",
@@ -165,9 +192,22 @@ PERMISSIONS = (
         "check that no lifecycle rule expires generation records",
         Resource.BUCKET,
         ("s3:GetBucketLifecycleConfiguration",),
+        holders=WRITERS,
     ),
-    Permission("ListObjects", "list objects, and get a 404 for a missing one", Resource.BUCKET, ("s3:ListObjectsV2",)),
-    Permission("ReadObjects", "read the cluster's objects", Resource.OBJECTS, ("s3:GetObject", "s3:HeadObject")),
+    Permission(
+        "ListObjects",
+        "list objects, and get a 404 for a missing one",
+        Resource.BUCKET,
+        ("s3:ListObjectsV2",),
+        holders=ALL,
+    ),
+    Permission(
+        "ReadObjects",
+        "read the cluster's objects",
+        Resource.OBJECTS,
+        ("s3:GetObject", "s3:HeadObject"),
+        holders=WRITERS,
+    ),
     Permission(
         "WriteOnce",
         "write generation records, claims and the bucket probe",
@@ -175,6 +215,7 @@ PERMISSIONS = (
         ("s3:PutObject",),
         under=("generations/", "probe.json"),
         once=True,
+        holders=WRITERS,
     ),
     Permission(
         "WriteReports",
@@ -184,7 +225,12 @@ PERMISSIONS = (
         ("assembly/",),
     ),
     Permission(
-        "WriteSnapshots", "write snapshots, manifests and markers", Resource.OBJECTS, UPLOAD_CALLS, ("snapshots/",)
+        "WriteSnapshots",
+        "write snapshots, manifests and markers",
+        Resource.OBJECTS,
+        UPLOAD_CALLS,
+        ("snapshots/",),
+        holders=WRITERS,
     ),
     Permission(
         "FileDrills",
@@ -193,6 +239,7 @@ PERMISSIONS = (
         ("s3:PutObject",),
         ("drills/",),
         only=Feature.RESTORE_TESTS,
+        holders=WRITERS,
     ),
     Permission(
         "WriteLogArchive",
@@ -210,9 +257,19 @@ PERMISSIONS = (
         ("s3:DeleteObjects",),
         ("log/",),
         only=Feature.LOG_ARCHIVE,
+        holders=WRITERS,
     ),
-    Permission("WriteHold", "run `hold` on an instance", Resource.OBJECTS, ("s3:PutObject",), ("hold.json",)),
-    Permission("DeleteSnapshots", "delete expired snapshots", Resource.OBJECTS, ("s3:DeleteObject",), ("snapshots/",)),
+    Permission(
+        "WriteHold", "run `hold` on an instance", Resource.OBJECTS, ("s3:PutObject",), ("hold.json",), holders=WRITERS
+    ),
+    Permission(
+        "DeleteSnapshots",
+        "delete expired snapshots",
+        Resource.OBJECTS,
+        ("s3:DeleteObject",),
+        ("snapshots/",),
+        holders=WRITERS,
+    ),
     Permission("FindUploads", "list uploads that a killed agent left", Resource.BUCKET, ("s3:ListMultipartUploads",)),
     Permission(
         "EndUploads",
@@ -220,6 +277,7 @@ PERMISSIONS = (
         Resource.OBJECTS,
         ("s3:AbortMultipartUpload",),
         ("snapshots/",),
+        holders=WRITERS,
     ),
     Permission(
         "UseKey",
@@ -227,6 +285,7 @@ PERMISSIONS = (
         Resource.KEY,
         ("kms:Decrypt", "kms:GenerateDataKey"),
         only=Feature.BUCKET_KMS_KEY,
+        holders=WRITERS,
     ),
     Permission(
         "ProtectVoters",
@@ -255,6 +314,7 @@ PERMISSIONS = (
         Resource.PARAMETERS,
         ("ssm:GetParametersByPath",),
         only=Feature.CERTIFICATE_AUTHORITY,
+        holders=WRITERS,
     ),
     Permission(
         "CreateAuthority",
@@ -271,6 +331,7 @@ PERMISSIONS = (
         Resource.PARAMETERS_KEY,
         ("kms:Decrypt", "kms:Encrypt"),
         only=Feature.AUTHORITY_KMS_KEY,
+        holders=WRITERS,
     ),
     Permission(
         "SeeTargets",
@@ -341,12 +402,93 @@ PERMISSIONS = (
         ("kms:CreateGrant",),
         only=Feature.VOLUMES_KMS_KEY,
     ),
+    Permission(
+        "ReadRecords",
+        "read the objects that contain no data of etcd",
+        Resource.OBJECTS,
+        ("s3:GetObject", "s3:HeadObject"),
+        ("generations/", "assembly/", "drills/", "hold.json", "snapshots/*.json", "snapshots/*.bad"),
+        holders=VIEWER,
+    ),
+    Permission(
+        "DecryptRecords",
+        "let S3 decrypt the objects that the viewer may read",
+        Resource.KEY,
+        ("kms:Decrypt",),
+        only=Feature.BUCKET_KMS_KEY,
+        holders=VIEWER,
+    ),
+    Permission(
+        "CheckBucket",
+        "read the settings of the bucket that `doctor` checks",
+        Resource.BUCKET,
+        ("s3:GetBucketEncryption", "s3:GetBucketVersioning", "s3:GetPublicAccessBlock"),
+        holders=OPERATOR,
+    ),
+    Permission(
+        "RotateAuthority",
+        "add a certificate authority, and record the steps of its rotation",
+        Resource.PARAMETERS,
+        ("ssm:PutParameter",),
+        ("*",),
+        once=True,
+        only=Feature.CERTIFICATE_AUTHORITY,
+        holders=OPERATOR,
+    ),
+    Permission("DeleteVolumes", "run `volumes delete`", Resource.VOLUMES, ("ec2:DeleteVolume",), holders=OPERATOR),
+    Permission(
+        "ReplaceInstances",
+        "run `replace`",
+        Resource.GROUPS,
+        ("autoscaling:TerminateInstanceInAutoScalingGroup",),
+        holders=OPERATOR,
+    ),
+    # The AWS CLI makes the remaining calls, in commands that the runbook or a message gives.
+    Permission(
+        "SuspendGroups",
+        "keep a group from terminating members while there is no quorum",
+        Resource.GROUPS,
+        ("autoscaling:ResumeProcesses", "autoscaling:SuspendProcesses"),
+        holders=OPERATOR,
+    ),
+    Permission(
+        "EndHungInstances",
+        "reboot or terminate a hung instance",
+        Resource.INSTANCES,
+        ("ec2:RebootInstances", "ec2:TerminateInstances"),
+        holders=OPERATOR,
+    ),
+    Permission("ListVersions", "find a deleted object", Resource.BUCKET, ("s3:ListObjectVersions",), holders=OPERATOR),
+    Permission(
+        "RestoreObjects",
+        "read an object that was deleted, or that S3 has archived",
+        Resource.OBJECTS,
+        ("s3:GetObjectVersion", "s3:RestoreObject"),
+        holders=OPERATOR,
+    ),
+    Permission("StartSessions", "log in to an instance", Resource.INSTANCES, ("ssm:StartSession",), holders=OPERATOR),
+    Permission("UseShell", "get a shell in that session", Resource.SHELL, ("ssm:StartSession",), holders=OPERATOR),
+    Permission(
+        "UseOwnSessions",
+        "connect to that session, and end it",
+        Resource.OWN_SESSIONS,
+        ("ssm:ResumeSession", "ssm:TerminateSession", "ssmmessages:OpenDataChannel"),
+        holders=OPERATOR,
+    ),
 )
 
 
-def permission_for(call: str, key: str = "") -> Permission | None:
-    """Return the statement that allows the call on this key, or None if agents should never make it."""
-    return next((each for each in PERMISSIONS if call in each.calls and each.covers(key)), None)
+def permissions_of(holder: Holder) -> tuple[Permission, ...]:
+    return tuple(each for each in TABLE if holder in each.holders)
+
+
+PERMISSIONS = permissions_of(Holder.INSTANCE)
+"""The statements of the instance role."""
+
+
+def permission_for(call: str, key: str = "", holder: Holder = Holder.INSTANCE) -> Permission | None:
+    """Return the statement that allows the call on this key, or None if the holder should never make it."""
+    return next((each for each in permissions_of(holder) if call in each.calls and each.covers(key)), None)
 
 
 def permission_for_action(action: str, service: str = "s3") -> Permission | None:
@@ -384,6 +526,14 @@ class Scope:
     volumes: Owner | None = None
     """The cluster as the tags of its kept volumes name it. None if volumes are not kept."""
     volumes_key_id: str = ""
+    region: str = "*"
+    """Another region may have a cluster with the same name, tags and parameters."""
+
+    @property
+    def owner(self) -> Owner:
+        """The cluster as tags name it. Volumes may remain from a time when they were kept."""
+        prefix, _, cluster = self.root.rstrip("/").rpartition("/")
+        return self.volumes or Owner.of(cluster, self.bucket, prefix)
 
     def has(self, only: Feature | None) -> bool:
         """Return whether the feature is in use. None stands for a permission that is always needed."""
@@ -412,12 +562,22 @@ class Scope:
         }
 
 
-def policy(scope: Scope) -> dict[str, Any]:
-    """Return the instance role's policy: the statements that these settings need, in the order of `PERMISSIONS`."""
-    return {
-        "Version": "2012-10-17",
-        "Statement": [statement(each, scope) for each in PERMISSIONS if scope.has(each.only)],
-    }
+def policy(scope: Scope, holder: Holder = Holder.INSTANCE) -> dict[str, Any]:
+    """Return the holder's policy: the statements that these settings need, in the order of `TABLE`."""
+    if holder is Holder.OPERATOR:  # `snapshot drill` and `snapshot prune` also work where the agents do neither
+        scope = replace(scope, restore_tests=True, archives=True)
+    statements = [statement(each, scope) for each in permissions_of(holder) if scope.has(each.only)]
+    return {"Version": "2012-10-17", "Statement": statements if holder is Holder.INSTANCE else _merged(statements)}
+
+
+def _merged(statements: Iterable[dict[str, Any]]) -> list[dict[str, Any]]:
+    """Join the statements that differ only in their actions, so that they fit into a managed policy."""
+    found: dict[str, dict[str, Any]] = {}
+    for each in statements:
+        first = found.setdefault(json.dumps([each["Resource"], each.get("Condition")]), each)
+        if first is not each:
+            first.update(Sid=f"{first['Sid']}And{each['Sid']}", Action=sorted({*first["Action"], *each["Action"]}))
+    return list(found.values())
 
 
 def statements_for(feature: Feature, scope: Scope) -> tuple[str, ...]:
@@ -444,7 +604,7 @@ def _resources(need: Permission, scope: Scope) -> list[str]:
         case Resource.EVERYTHING:
             return ["*"]
         case Resource.GROUPS:
-            prefix = f"arn:{scope.partition}:autoscaling:*:*:autoScalingGroup:*:autoScalingGroupName/"
+            prefix = f"arn:{scope.partition}:autoscaling:{scope.region}:*:autoScalingGroup:*:autoScalingGroupName/"
             return [prefix + name for name in scope.groups or ("*",)]
         case Resource.BUCKET:
             return [f"arn:{scope.partition}:s3:::{scope.bucket}"]
@@ -453,16 +613,26 @@ def _resources(need: Permission, scope: Scope) -> list[str]:
         case Resource.KEY | Resource.PARAMETERS_KEY | Resource.VOLUMES_KEY:
             return [_key_arn(scope.keys[need.on][0], scope.partition)]
         case Resource.PARAMETERS:
-            path = f"arn:{scope.partition}:ssm:*:*:parameter{scope.parameters}"
+            path = f"arn:{scope.partition}:ssm:{scope.region}:*:parameter{scope.parameters}"
             return [f"{path}/{each}" for each in need.under] or [path, f"{path}/*"]
         case Resource.ZONE:
             return [f"arn:{scope.partition}:route53:::hostedzone/{scope.zone_id}"]
         case Resource.TARGET_GROUPS:
             return list(scope.target_groups)
-        case Resource.OWN_INSTANCE:
-            return [f"arn:{scope.partition}:ec2:*:*:instance/*"]
-        case Resource.VOLUMES | Resource.NEW_VOLUMES:
-            return [f"arn:{scope.partition}:ec2:*:*:volume/*"]
+        case _:
+            service, name = _FIXED_RESOURCES[need.on]
+            return [f"arn:{scope.partition}:{service}:{scope.region}:*:{name}"]
+
+
+_FIXED_RESOURCES = {
+    Resource.OWN_INSTANCE: ("ec2", "instance/*"),
+    Resource.INSTANCES: ("ec2", "instance/*"),
+    Resource.VOLUMES: ("ec2", "volume/*"),
+    Resource.NEW_VOLUMES: ("ec2", "volume/*"),
+    Resource.SHELL: ("ssm", "document/SSM-SessionManagerRunShell"),
+    Resource.OWN_SESSIONS: ("ssm", "session/*"),
+}
+"""The service and name of the resources that are the same for all clusters. Conditions narrow the wildcards."""
 
 
 def object_arn(bucket: str, root: str, under: str, partition: str = "aws") -> str:
@@ -483,15 +653,20 @@ def _conditions(need: Permission, scope: Scope) -> Mapping[str, Any]:
     """Return the `Condition` block of the permission's statement, or an empty one if it needs none."""
     if need.on is Resource.GROUPS and scope.tags:
         return {"StringEquals": {f"aws:ResourceTag/{key}": value for key, value in scope.tags}}
+    if need.on is Resource.INSTANCES:
+        return _instance_conditions(need, scope)
+    if need.on is Resource.OWN_SESSIONS:  # unlike the session's ID, this tag also identifies a federated user
+        return {"StringLike": {"ssm:resourceTag/aws:ssmmessages:session-id": "${aws:userid}*"}}
+    if "s3:ListObjectVersions" in need.calls:
+        return {"StringLike": {"s3:prefix": f"{scope.root}*"}}
     if "s3:ListObjectsV2" in need.calls:
         return {"StringLikeIfExists": {"s3:prefix": f"{scope.root}*"}}
     if need.once and need.on is Resource.PARAMETERS:
         return {"StringNotEquals": {"ssm:Overwrite": "true"}}
     if need.once:
         return {"Null": {"s3:if-none-match": "false"}}
-    if need.only is Feature.KEPT_VOLUMES:
-        assert scope.volumes is not None
-        return _volume_conditions(need, scope.volumes)
+    if need.on in (Resource.OWN_INSTANCE, Resource.VOLUMES, Resource.NEW_VOLUMES):
+        return _volume_conditions(need, scope.owner)
     if need.on in scope.keys:
         key, service = scope.keys[need.on]
         domain = "amazonaws.com.cn" if scope.partition == "aws-cn" else "amazonaws.com"
@@ -501,6 +676,14 @@ def _conditions(need: Permission, scope: Scope) -> Mapping[str, Any]:
         alias = key[key.find("alias/") :] if "alias/" in key else ""
         return {**via, "ForAnyValue:StringEquals": {"kms:ResourceAliases": alias}} if alias else via
     return {}
+
+
+def _instance_conditions(need: Permission, scope: Scope) -> Mapping[str, Any]:
+    """Return the `Condition` block that confines a call to the instances with the cluster's tags, or of its groups."""
+    assert scope.tags or scope.groups
+    tag = "ssm:resourceTag" if "ssm:StartSession" in need.calls else "aws:ResourceTag"
+    wanted: Mapping[str, object] = dict(scope.tags) if scope.tags else {GROUP_TAG: list(scope.groups)}
+    return {"StringEquals": {f"{tag}/{key}": value for key, value in wanted.items()}}
 
 
 def _volume_conditions(need: Permission, owner: Owner) -> Mapping[str, Any]:

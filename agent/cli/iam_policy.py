@@ -1,22 +1,41 @@
-"""`etcd-asg-agent iam-policy`: prints the least IAM policy that the instance role needs for these settings."""
+"""`etcd-asg-agent iam-policy`: prints the least IAM policy that an instance, a viewer or an operator needs."""
 
 from __future__ import annotations
 
 import argparse
 import json
+import sys
 
-from agent.aws.permissions import policy
+from agent.aws.permissions import Holder, policy
 from agent.cli.shared.settings_arguments import add_settings_arguments, load_settings
+from agent.model.faults import Refused
+from agent.model.known import UnknownReason
 from agent.wiring.iam_scope import iam_scope
 
 DESCRIPTION = """\
-Prints JSON for `aws iam put-role-policy --policy-document`, with one statement for each kind of call that the agent
-makes with these settings. The policy allows completing lifecycle hooks in groups that have discovery.tags. If the
-groups lack these tags, name them with --group. When AWS denies a call, the agent's log names the statement."""
+Prints the policy that these settings need, as JSON for `aws iam put-role-policy` or `aws iam create-policy`.
+
+  instance  The instance role. When AWS denies a call, the agent's log names the statement.
+  viewer    Runs clusters, status, members, plan, history, `snapshot list`, `volumes list`, and `hold` without
+            arguments. Writes nothing, and reads neither etcd's data nor the certificate authority's key.
+  operator  Runs every command, and starts sessions on the cluster's instances.
+
+The policy finds the cluster's groups by discovery.tags. If the groups lack these tags, name them with --group."""
+
+MANAGED_POLICY_CHARACTERS = 6144
+"""IAM's limit, without white space. The inline policies of a role may have 10,240 in all."""
 
 
 def add_arguments(parser: argparse.ArgumentParser) -> None:
     parser.description = DESCRIPTION
+    parser.formatter_class = argparse.RawDescriptionHelpFormatter
+    parser.add_argument(
+        "--for",
+        dest="holder",
+        default=Holder.INSTANCE.value,
+        choices=[each.value for each in Holder],
+        help="whose policy to print (default: %(default)s)",
+    )
     add_settings_arguments(parser)
     parser.add_argument(
         "--group", action="append", default=[], metavar="NAME", help="an Auto Scaling group; repeatable"
@@ -29,5 +48,17 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
 
 def show_policy(args: argparse.Namespace) -> int:
     """Print the policy, and nothing else, on standard output."""
-    print(json.dumps(policy(iam_scope(load_settings(args), tuple(args.group), args.partition)), indent=2))
+    holder, scope = Holder(args.holder), iam_scope(load_settings(args), tuple(args.group), args.partition)
+    if holder is Holder.OPERATOR and not (scope.tags or scope.groups):
+        why = "cannot tell which instances an operator may terminate and log in to"
+        raise Refused(f"{why}: set discovery.tags, or name the cluster's groups with --group", UnknownReason.OURS)
+    document = policy(scope, holder)
+    print(json.dumps(document, indent=2))
+    size = len(json.dumps(document, separators=(",", ":")))
+    if holder is not Holder.INSTANCE and size > MANAGED_POLICY_CHARACTERS:
+        print(
+            f"etcd-asg-agent: the policy has {size} characters, and a managed policy may have "
+            f"{MANAGED_POLICY_CHARACTERS}: add it to a role with `aws iam put-role-policy`, or divide its statements",
+            file=sys.stderr,
+        )
     return 0

@@ -58,7 +58,7 @@ COMMANDS = (
     ("volumes", "list or delete the data volumes that outlive their instances", "agent.cli.volumes.command"),
     ("upgrade", "plan an etcd upgrade, or downgrade by one minor version", "agent.cli.upgrade.command"),
     ("config", "check or show the settings, or print an example file", "agent.cli.config"),
-    ("iam-policy", "print the IAM policy that the instance role needs", "agent.cli.iam_policy"),
+    ("iam-policy", "print the IAM policy of an instance, a viewer or an operator", "agent.cli.iam_policy"),
     ("doctor", "check this machine for problems that would affect the agent", "agent.cli.doctor.command"),
     ("tls", "show or rotate the certificate authority, or issue client certificates", "agent.cli.tls.command"),
     ("auth", "show etcd's authentication, or switch it on or off", "agent.cli.auth.command"),

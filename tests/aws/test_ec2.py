@@ -9,11 +9,10 @@ from typing import Any
 import pytest
 
 from agent.aws.ec2 import Ec2Cloud, _group
-from agent.aws.ec2_instances import GROUP_TAG
 from agent.aws.session import Aws
 from agent.interfaces import Cloud
 from agent.model.addresses import Family
-from agent.model.aws.fleet import Group, Transition
+from agent.model.aws.fleet import GROUP_TAG, Group, Transition
 from agent.model.aws.partial_listing import NoListing
 from agent.model.faults import Refused, Unavailable
 from agent.model.hold import HOLD_TAG

@@ -11,6 +11,9 @@ from agent.model.aws.lifecycle import IN_WARM_POOL, TERMINATING_OR_IN_WARM_POOL,
 from agent.model.hold import Hold
 from agent.model.ids import InstanceId
 
+GROUP_TAG = "aws:autoscaling:groupName"
+"""Auto Scaling puts this tag on each instance of a group."""
+
 
 class InstanceState(StrEnum):
     """EC2's `instance-state-name`."""

@@ -7,10 +7,9 @@ from typing import Any
 from uuid import uuid4
 
 from agent.aws.ec2 import Ec2Cloud
-from agent.aws.ec2_instances import GROUP_TAG
 from agent.aws.session import Aws
 from agent.interfaces import Cloud
-from agent.model.aws.fleet import Fleet, Transition
+from agent.model.aws.fleet import GROUP_TAG, Fleet, Transition
 from agent.model.ids import InstanceId
 from tests.kit.aws.moto_server import Calls, Gateway, asg_answer, client, ec2_error
 

@@ -1,0 +1,136 @@
+"""`iam-policy --for viewer` and `--for operator`, judged by the lab's evaluator of policies."""
+
+import json
+from dataclasses import replace
+
+import pytest
+
+from agent.aws.permissions import Holder, Scope, policy
+from agent.cli.iam_policy import MANAGED_POLICY_CHARACTERS
+from agent.cli.main import main
+from agent.lab.aws.iam.policies import Request, allowed
+from agent.model.aws.ebs import Owner
+
+KEY = "arn:aws:kms:ap-southeast-1:123456789012:key/1234abcd-12ab-34cd-56ef-1234567890ab"
+SCOPE = Scope("acme", "etcd/prod/", (("etcd-cluster", "prod"),), kms_key_id=KEY, parameters="/etcd-asg-agent/prod")
+SNAPSHOT = "snapshots/000001/00000000000000123456-20261122T070000Z"
+INSTANCE = "arn:aws:ec2:eu-west-1:1:instance/i-0abc"
+GROUP = "arn:aws:autoscaling:eu-west-1:1:autoScalingGroup:uuid:autoScalingGroupName/"
+PARAMETER = "arn:aws:ssm:eu-west-1:1:parameter/etcd-asg-agent/"
+NEW = {"s3:if-none-match": "*"}
+
+
+def may(holder, action, resource, context=None, scope=SCOPE):
+    keys = {key.lower(): [value] for key, value in (context or {}).items()}
+    arn = resource if resource.startswith("arn:") else f"arn:aws:s3:::acme/etcd/prod/{resource}"
+    return allowed(Request(action, arn, keys), policy(scope, holder)["Statement"])
+
+
+@pytest.mark.parametrize(
+    ("key", "viewer"),
+    [
+        ("generations/000001.json", True),
+        ("generations/settings/000001.json", True),
+        ("assembly/000001/i-0abc.json", True),
+        ("drills/000001/x.json", True),
+        ("hold.json", True),
+        (f"{SNAPSHOT}.json", True),
+        (f"{SNAPSHOT}.bad", True),
+        (f"{SNAPSHOT}.db.zst", False),
+        ("log/000001/999999999998.zst", False),
+        ("imports/backup.db", False),
+    ],
+)
+def test_only_an_operator_reads_data(key, viewer):
+    assert may(Holder.VIEWER, "s3:GetObject", key) is viewer
+    assert may(Holder.OPERATOR, "s3:GetObject", key)
+    for holder in Holder:
+        assert not may(holder, "s3:GetObject", f"arn:aws:s3:::acme/etcd/prod2/{key}")
+
+
+def test_a_viewer_writes_nothing_and_reads_no_parameter():
+    everything = replace(SCOPE, parameters_key_id="other", volumes=Owner("prod", "acme/etcd"), zone_id="Z1")
+    statements = policy(everything, Holder.VIEWER)["Statement"]
+    actions = {action for each in statements for action in each["Action"] if ":Describe" not in action}
+    assert actions == {"s3:GetObject", "s3:ListBucket", "kms:Decrypt"}
+    for service, works in (("s3", True), ("ssm", False), ("ec2", False)):
+        assert may(Holder.VIEWER, "kms:Decrypt", KEY, {"kms:ViaService": f"{service}.x.amazonaws.com"}) is works
+
+
+def test_an_operator_changes_no_record_and_no_authority():
+    assert may(Holder.OPERATOR, "s3:PutObject", "generations/000002.json", NEW)
+    assert not may(Holder.OPERATOR, "s3:PutObject", "generations/000002.json")
+    assert not may(Holder.OPERATOR, "s3:DeleteObject", "generations/000002.json")
+    for name, overwrite, works in (("prod", "false", True), ("prod", "true", False), ("prod2", "false", False)):
+        step = f"{PARAMETER}{name}/000002/issues"
+        assert may(Holder.OPERATOR, "ssm:PutParameter", step, {"ssm:Overwrite": overwrite}) is works
+
+
+def test_an_operator_runs_by_hand_what_the_agents_have_switched_off():
+    off = replace(SCOPE, restore_tests=False, archives=False)
+    assert may(Holder.OPERATOR, "s3:PutObject", "drills/x.json", scope=off)
+    assert may(Holder.OPERATOR, "s3:DeleteObject", "log/000001/x.zst", scope=off)
+    for bucket, works in (("acme/etcd", True), ("acme/other", False)):
+        tags = {f"aws:ResourceTag/{key}": value for key, value in Owner("prod", bucket).tags.items()}
+        assert may(Holder.OPERATOR, "ec2:DeleteVolume", "arn:aws:ec2:x:1:volume/vol-1", tags, off) is works
+
+
+@pytest.mark.parametrize("cluster", ["prod", "test"])
+@pytest.mark.parametrize(
+    ("scope", "tag"),
+    [(SCOPE, "etcd-cluster"), (replace(SCOPE, tags=(), groups=("prod", "prod-b")), "aws:autoscaling:groupName")],
+)
+def test_an_operator_reaches_only_the_clusters_instances(scope, tag, cluster):
+    for action, resource, key in (
+        ("ssm:StartSession", INSTANCE, "ssm:resourceTag"),
+        ("ec2:TerminateInstances", INSTANCE, "aws:ResourceTag"),
+        ("autoscaling:TerminateInstanceInAutoScalingGroup", GROUP + cluster, "aws:ResourceTag"),
+    ):
+        assert may(Holder.OPERATOR, action, resource, {f"{key}/{tag}": cluster}, scope) is (cluster == "prod")
+
+
+@pytest.mark.parametrize(("starter", "works"), [("AROA1:ann", True), ("AROA1:bob", False)])
+def test_an_operator_uses_only_sessions_of_the_same_identity(starter, works):
+    """A session's ID begins with the name of the role session, so `session/${aws:userid}-*` would match none."""
+    context = {"aws:userid": "AROA1:ann", "ssm:resourceTag/aws:ssmmessages:session-id": starter}
+    for action in ("ssm:TerminateSession", "ssmmessages:OpenDataChannel"):
+        assert may(Holder.OPERATOR, action, "arn:aws:ssm:eu-west-1:1:session/ann-0abc", context) is works
+
+
+# ---- the command ----------------------------------------------------------------------------------------------------
+
+
+@pytest.fixture
+def printed(tmp_path, capsys):
+    config = tmp_path / "config.toml"
+    config.write_text('[cluster]\nname = "prod"\n[storage]\nbucket = "acme"\n')
+    return lambda *more: (main(["iam-policy", "--config", str(config), *more]), *capsys.readouterr())
+
+
+def test_the_default_is_the_instance(printed):
+    assert printed() == printed("--for", "instance") != printed("--for", "viewer")
+
+
+def test_no_policy_lets_an_operator_end_every_instance_of_the_account(printed):
+    code, out, err = printed("--for", "operator")
+    assert (code, out) == (1, "")
+    assert "set discovery.tags, or name the cluster's groups with --group" in err
+    assert printed("--for", "operator", "--group", "prod")[0] == 0
+
+
+def test_with_every_feature_and_the_modules_longest_name_it_fits_a_managed_policy(printed):
+    name = "n" * 24
+    settings = [f"cluster.name={name}", f"storage.bucket={name}-etcd-123456789012", "storage.prefix=etcd"]
+    settings += ["tls.mode=ca", "volumes.kept=true", *(f"{each}.kms_key_id={KEY}" for each in ("storage", "tls"))]
+    groups = [f"--group={name}-ap-southeast-1{zone}" for zone in "abc"]
+    for more in (groups, [f"--set=discovery.tags=etcd-cluster={name}"]):
+        code, out, err = printed("--for", "operator", *(f"--set={each}" for each in settings), *more)
+        assert (code, err) == (0, "")
+        assert len("".join(out.split())) <= MANAGED_POLICY_CHARACTERS
+
+
+def test_a_policy_that_is_too_long_is_printed_with_a_warning(printed):
+    code, out, err = printed("--for", "operator", *(f"--group={each * 250}" for each in "abcde"))
+    assert code == 0
+    assert json.loads(out)["Statement"]
+    assert f"has {len(''.join(out.split()))} characters, and a managed policy may have 6144" in err
