@@ -290,7 +290,8 @@ class Ec2Cloud:
             tagged = self._described_groups({"Filters": self._tag_filters()})
             raw.update((name, group) for name, group in tagged.items() if self._has_other_tags(group))
         own = self._group_from(listed)
-        named = {name for name in (own, *(each.group for each in listed.values())) if name} - set(raw)
+        by_tag = dict(self._tags).get(GROUP_TAG)  # only its instances have this tag, and it may have none
+        named = {name for name in (own, by_tag, *(each.group for each in listed.values())) if name} - set(raw)
         if named:
             raw.update(self._described_groups({"AutoScalingGroupNames": sorted(named)}))
         if own is not None and own not in raw:  # a missing group would look like a desired capacity of 0

@@ -97,7 +97,7 @@ DIAGNOSTICS = {
 }
 """Further operations that only `doctor` uses. The instance role does not need to allow them."""
 
-OPERATORS = {"DeleteVolume": "delete_volume"}
+OPERATORS = {"DeleteVolume": "delete_volume", "GetCallerIdentity": "get_caller_identity"}
 """Operations that only an operator's credentials allow."""
 
 BULK = (
@@ -112,6 +112,9 @@ BULK = (
 
 WRITES = ("Put", "Change", "Complete", "Record", "Set", "Register", "Deregister", "Attach", "Detach", "DeleteVolume")
 """Prefixes of the operations that `RETRY_CLOSED_CONNECTION` must not repeat."""
+
+ASSUMED_ROLES: dict[str, Any] = {}
+"""The credentials of a profile's role, shared by a process's sessions, so that a command asks once for an MFA code."""
 
 STARTED_AT = "etcd_asg_agent_began"
 
@@ -144,9 +147,11 @@ class Aws:
         *,
         s3_retries: Retries | None = None,
         s3_encryption: str = "",
+        profile: str = "",
     ) -> None:
         assert region, "a region is required"
-        core = botocore.session.Session()
+        self.region = region
+        core = botocore.session.Session(profile=profile or None)  # as in the AWS CLI, it overrides keys in variables
         core.set_config_variable("metadata_service_timeout", 2)
         core.set_config_variable("metadata_service_num_attempts", 1)  # without credentials, each call tries again
         extra_paths = filter(None, (core.get_config_variable("data_path") or "").split(os.pathsep))
@@ -155,6 +160,7 @@ class Aws:
             core.register(f"before-parameter-build.s3.{upload}", partial(_encrypt, s3_encryption))
         self._s3_retries = s3_retries
         self._session = boto3.Session(botocore_session=core, region_name=region)
+        core.get_component("credential_provider").get_provider("assume-role").cache = ASSUMED_ROLES
         self._config = Config(
             region_name=region,
             connect_timeout=connect_timeout.total_seconds(),
@@ -248,6 +254,11 @@ class Aws:
             raise NoCredentialsError  # a client resolves credentials only when it is created, so it would never get any
         make: Any = self._session.client
         return make(service, api_version=API_VERSIONS.get(service), config=config)
+
+
+def region_of_profile(profile: str) -> str:
+    """Return the region that the AWS config file names for this profile, or for the default one. Empty if none."""
+    return str(botocore.session.Session(profile=profile or None).get_scoped_config().get("region", ""))
 
 
 def _encrypt(how: str, params: dict[str, Any], **_: object) -> None:

@@ -3,7 +3,6 @@
 import argparse
 import json
 import sys
-import tomllib
 
 from agent.cli.shared.settings_arguments import add_settings_arguments, load_settings, print_problems
 from agent.model.etcd.risky_flags import risky_flags
@@ -89,8 +88,7 @@ def config_show(args: argparse.Namespace) -> int:
         return print_problems(error, as_json=args.json)
     shown = {key: (settings.toml(key), settings.origins[key]) for key in DECLARED}
     if args.json:
-        values = {key: tomllib.loads(f"value = {toml}")["value"] for key, (toml, _) in shown.items()}
-        print(json.dumps({k: {"value": values[k], "source": source} for k, (_, source) in shown.items()}, indent=2))
+        print(json.dumps({k: {"value": settings.plain(k), "source": settings.origins[k]} for k in shown}, indent=2))
         return 0
     widest = max(len(f"{key} = {value}") for key, (value, source) in shown.items() if source == "default")
     for key, (value, source) in shown.items():

@@ -16,7 +16,7 @@ DESCRIPTION = "Runs the agent until SIGTERM. Stopping the agent does not stop et
 
 def add_arguments(parser: argparse.ArgumentParser) -> None:
     parser.description = DESCRIPTION
-    add_settings_arguments(parser)
+    add_settings_arguments(parser, for_units=True)
     parser.set_defaults(command=_run)
 
 

@@ -24,6 +24,7 @@ from agent.aws.retries import RETRY_WITHIN
 from agent.daemon import disk_watch
 from agent.daemon.files_check import FilesChecker
 from agent.daemon.hazard_watch import HazardWatch
+from agent.daemon.publisher import Publisher
 from agent.daemon.readiness_watch import ReadinessWatch
 from agent.daemon.shipping import shipping
 from agent.daemon.summariser import Summariser
@@ -205,6 +206,11 @@ def _run_loop(startup: _Startup, reporter: Reporter, watch: SummaryWatch, readin
         return EXIT_REFUSED
     startup.notifier.ready("the first round is under way")
 
+    publisher = Publisher(wiring.publication, wiring.publications, startup.clock)
+    threading.Thread(
+        target=publisher.run, args=(startup.stop.is_set, log_exception), name="publisher", daemon=True
+    ).start()
+
     def on_round(outcome: Round | Exception) -> None:
         if isinstance(outcome, Exception):
             reporter.record_failed_round(outcome)
@@ -216,6 +222,7 @@ def _run_loop(startup: _Startup, reporter: Reporter, watch: SummaryWatch, readin
             attempt(Where.OTHER, lambda: version_note.keep(root, local.version), log_exception)
         reporter.report_round(outcome)
         watch.note(outcome, reporter.proof)
+        publisher.note(outcome.observation)
 
     assert wiring.clients.hazards is not None, "the wiring always creates it"
     hazards = HazardWatch(reporter.groups, wiring.clients.hazards.look, reporter.looked, startup.clock)

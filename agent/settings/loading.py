@@ -6,11 +6,14 @@
 import difflib
 import reprlib
 from collections.abc import Callable, Mapping
-from dataclasses import dataclass, field
+from contextlib import suppress
+from dataclasses import dataclass, field, replace
 from pathlib import Path
 from types import MappingProxyType
 from typing import Any
 
+from agent.model.settings.named_cluster import NamedCluster, TaggedCluster
+from agent.settings import published
 from agent.settings import toml as settings_toml
 from agent.settings.declaration import ENVIRONMENT_PREFIX, Declaration
 from agent.settings.kinds import InvalidValue
@@ -22,24 +25,54 @@ DEFAULT_PATH = Path("/etc/etcd-asg-agent/config.toml")
 
 
 def load(
-    path: Path | None, env: Mapping[str, str] = MappingProxyType({}), flags: Mapping[str, str] = MappingProxyType({})
+    path: Path | None,
+    env: Mapping[str, str] = MappingProxyType({}),
+    flags: Mapping[str, str] = MappingProxyType({}),
+    named: NamedCluster | None = None,
 ) -> Settings:
-    """Read the file, then the environment, then `flags` (dotted key to text). The last value for a key wins.
+    """Read what is published, the file, the environment, then `flags` (dotted key to text). The last value wins.
 
     Only the file at the default path may be missing. Raise SettingsError with all problems.
     """
     loader = Loader(DECLARED)
+    if named is not None:
+        loader.publication(named)
     if path is not None:
         loader.file(path)
     loader.environment(env)
     loader.flags(flags)
     loader.missing()
     sections: dict[str, Any] = {name: kind(**loader.section(name)) for name, kind in SECTIONS.items()}
-    settings = Settings(**sections, origins=MappingProxyType(loader.origins()))
+    settings = Settings(**sections, origins=MappingProxyType(loader.origins()), named=named)
+    if named is not None:  # this machine needs the instances' files only for some commands
+        loader.failed_keys |= published.OF_THE_MACHINE - loader.values.keys()
+        loader.problems += _other_place(settings, load_place(named.tagged))
     problems = [*loader.problems, *(p for p in conflicts(settings) if p.key not in loader.failed_keys)]
     if problems:
         raise SettingsError(tuple(dict.fromkeys(problems)))
     return settings
+
+
+def load_place(tagged: TaggedCluster) -> Settings:
+    """Return settings that have only the cluster's name, bucket and prefix. Raise SettingsError if one is invalid."""
+    try:
+        return load(None, flags=_place_of(tagged))
+    except SettingsError as error:
+        raise SettingsError(tuple(replace(each, source=_printable(tagged.url)) for each in error.problems)) from None
+
+
+def _place_of(tagged: TaggedCluster) -> dict[str, str]:
+    bucket, _, prefix = tagged.owner.bucket.partition("/")
+    return dict(zip(published.PLACE, (tagged.name, bucket, prefix), strict=True))
+
+
+def _other_place(settings: Settings, place: Settings) -> list[Problem]:
+    """Return a problem if the operator's own values point to another cluster than the named one."""
+    differing = (key for key in published.PLACE if settings.value(key) != place.value(key))
+    return [
+        Problem(key, settings.origins[key], settings.toml(key), f"{place.toml(key)}, as in the cluster that was named")
+        for key in differing
+    ]
 
 
 @dataclass(slots=True)
@@ -66,6 +99,16 @@ class Loader:
 
     def origins(self) -> dict[str, str]:
         return {key: self.sources.get(key, "default") for key in self.declared}
+
+    def publication(self, named: NamedCluster) -> None:
+        """Read the published values. One that this version does not know or cannot read counts as not published."""
+        for key, text in _place_of(named.tagged).items():
+            self._store(self.declared[key], "--cluster", text, self.declared[key].kind.read_text)
+        for key, raw in named.publication.values.items():
+            if key in published.PUBLISHED:
+                with suppress(InvalidValue):
+                    self.values[key] = self.declared[key].kind.read(raw)
+                    self.sources[key] = f"published by {named.publication.instance}"
 
     def file(self, path: Path) -> None:
         """Read the values of a TOML file, or record why it is unreadable. Only the default file may be absent."""

@@ -6,6 +6,7 @@
 - No setting is a secret: AWS credentials come from the instance role or the SDK's usual sources.
 """
 
+import tomllib
 from collections.abc import Mapping
 from dataclasses import dataclass, field
 from datetime import timedelta
@@ -13,6 +14,7 @@ from pathlib import Path
 from types import MappingProxyType
 
 from agent.model.quantities import read_duration
+from agent.model.settings.named_cluster import NamedCluster
 from agent.settings import kinds
 from agent.settings.declaration import Declaration, declarations, required, setting
 from agent.settings.problems import Problem, SettingsError
@@ -533,6 +535,14 @@ class Log:
 
 
 @dataclass(frozen=True, slots=True)
+class AwsOptions:
+    """`--profile` and `--region`. They are no settings: empty ones are found as the AWS CLI finds them."""
+
+    profile: str = ""
+    region: str = ""
+
+
+@dataclass(frozen=True, slots=True)
 class Settings:
     """A complete and valid set of settings. `origins` maps each key to the source of its value."""
 
@@ -552,6 +562,8 @@ class Settings:
     log: Log = field(default_factory=Log)
     auth: Auth = field(default_factory=Auth)
     origins: Mapping[str, str] = field(default_factory=lambda: MappingProxyType({}), compare=False, repr=False)
+    named: NamedCluster | None = field(default=None, compare=False, repr=False)  # None: loaded from a file
+    aws: AwsOptions = field(default_factory=AwsOptions, compare=False, repr=False)
 
     @property
     def scheme(self) -> str:
@@ -578,6 +590,10 @@ class Settings:
     def toml(self, key: str) -> str:
         """Return the value of a dotted key as it is written in a config file."""
         return DECLARED[key].kind.toml(self.value(key))
+
+    def plain(self, key: str) -> object:
+        """Return the value of a dotted key as a parser of that file returns it, which JSON can hold too."""
+        return tomllib.loads(f"value = {self.toml(key)}")["value"]
 
 
 SECTIONS: Mapping[str, type] = MappingProxyType(

@@ -18,7 +18,6 @@ from __future__ import annotations
 import base64
 import json
 import os
-import re
 import shutil
 from collections.abc import Callable, Mapping, Sequence
 from contextlib import suppress
@@ -34,11 +33,12 @@ from agent.model.faults import CallError, Refused, Unavailable
 from agent.model.host.certificates import UNKNOWN_AUTHORITY, Authorities, IssuedCertificates
 from agent.model.ids import ClientUrl, Nonce
 from agent.model.known import Unknown, UnknownReason
-from agent.model.limits import DOCUMENT, PEM_FILE
+from agent.model.limits import DOCUMENT
 from agent.model.settings.shared_settings import is_tls
 from agent.system import bounded_reads, durable_files
 from agent.tls.authorities import FIRST, AuthorityStore, Keys
 from agent.tls.handshake import read_handshake
+from agent.tls.pem import PEM_CERTIFICATE, read_pem
 from agent.tls.signing import CertificateSpec, Pair, expiry_of, issue, subject_of
 
 LOOPBACK = ("127.0.0.1", "::1")
@@ -47,7 +47,6 @@ AGENT = "root"
 
 BOTH_CLIENTS, BOTH_PEERS = "both-clients-ca.crt", "both-peers-ca.crt"
 OWN_PART = {BOTH_CLIENTS: "clients-ca.crt", BOTH_PEERS: "peers-ca.crt"}
-PEM_CERTIFICATE = re.compile(r"-----BEGIN CERTIFICATE-----([A-Za-z0-9+/=\s]+)-----END CERTIFICATE-----")
 
 AUTHORITY_REPLACED = (
     "certificate authority {number} was replaced by another, so members would reject each other: restore the original, "
@@ -238,16 +237,6 @@ def trusting_both(files: ServerTls, root: Path) -> ServerTls:
     """Return these files with the authorities of the modes `ca` and `files` together."""
     here = root / "tls" / "current"
     return replace(files, ca=here / BOTH_CLIENTS, peer_ca=here / BOTH_PEERS)
-
-
-def read_pem(path: Path) -> str:
-    """Return the certificates in a PEM file, without anything else that it holds. Raise Refused if there is none."""
-    with durable_files.refusing(f"reading {path}"):
-        bounded_reads.checked(path, PEM_FILE)
-        found = [each[0] for each in PEM_CERTIFICATE.finditer(path.read_text("ascii", errors="replace"))]
-    if not found:
-        raise Refused(f"{path} holds no certificate in PEM", UnknownReason.OURS)
-    return "".join(f"{each}\n" for each in found)
 
 
 def _der_in(pem: str) -> bytes:

@@ -11,16 +11,15 @@ from functools import cached_property
 from pathlib import Path
 from typing import TYPE_CHECKING, Self
 
-from botocore.exceptions import BotoCoreError
-
 from agent.aws.ebs import Ebs
+from agent.aws.ec2_instances import GROUP_TAG
+from agent.aws.errors import ApiCall
 from agent.aws.imds import Imds, endpoint_from
 from agent.aws.objects import Objects
-from agent.aws.proxies import imds_without_proxy
-from agent.aws.retries import Retries
 from agent.aws.session import Aws
 from agent.bucket.chunk_store import S3ChunkStore
 from agent.bucket.client import S3Bucket
+from agent.bucket.publications import Publications
 from agent.bucket.snapshot_store import SnapshotStore
 from agent.etcd.client import Deadlines
 from agent.host.etcd_restore import can_bump_revisions, restore_tool
@@ -32,13 +31,14 @@ from agent.model.observation import OPERATOR, Me
 from agent.settings.policy import policy
 from agent.settings.schema import Settings
 from agent.system.clock import SystemClock
-from agent.system.routes import botocore_environment, routes
 from agent.tasks.replay import ArchiveTasks
 from agent.wiring import local_etcd
 from agent.wiring.addressed_cloud import AddressedCloud, EtcdAtAnyAddress
 from agent.wiring.call_counter import CallCounter, NullCounter
 from agent.wiring.credentials import login
 from agent.wiring.iam_scope import volume_owner
+from agent.wiring.place import may_be_an_instance, may_be_ec2
+from agent.wiring.sessions import find_region, new_retries, open_session
 from agent.wiring.tls_files import client_tls_files
 
 if TYPE_CHECKING:
@@ -48,15 +48,19 @@ if TYPE_CHECKING:
 class Wiring:
     """The clients of one process. The first use of one may raise a CallError that says what to configure.
 
-    `region` is for a caller that has already found it.
+    `region` is for a caller that has already found it, and `aws` for one that reads many clusters in one session.
     """
 
-    def __init__(self, settings: Settings, counter: CallCounter | None = None, *, region: str = "") -> None:
+    def __init__(
+        self, settings: Settings, counter: CallCounter | None = None, *, region: str = "", aws: Aws | None = None
+    ) -> None:
         self.settings = settings
         self.policy = policy(settings)
         self.clock = SystemClock()  # a stop signal does not cut its sleeps short, so started work can finish
         self._counter = counter or NullCounter()
         self._given_region = region
+        if aws is not None:
+            self.aws = aws
 
     # ---- this machine ------------------------------------------------------------------------------------------------
 
@@ -73,7 +77,9 @@ class Wiring:
 
     @cached_property
     def me(self) -> Me:
-        """This instance, or `OPERATOR` if IMDS does not answer."""
+        """This instance, or `OPERATOR` on another machine or if IMDS does not answer."""
+        if not may_be_an_instance(self.settings):
+            return OPERATOR
         try:
             return self.imds.me()
         except CallError:
@@ -88,33 +94,22 @@ class Wiring:
     @cached_property
     def aws(self) -> Aws:
         """The session. Only the routes decide by which address family it reaches AWS."""
-        named = self._given_region or os.environ.get("AWS_REGION") or os.environ.get("AWS_DEFAULT_REGION")
-        try:
-            region = named or self.imds.region()
-        except CallError as trouble:
-            raise Refused(f"set AWS_REGION: the region is unknown ({trouble})", UnknownReason.OURS) from trouble
+        of_this_machine = (lambda: self.imds.region()) if may_be_ec2() else None  # noqa: PLW0108 - `imds` is lazy
+        region = self._given_region or find_region(self.settings.aws, of_this_machine, machine_first=True)
         return self._new_session(region, Family.IPV6)
 
     def _new_session(self, region: str, family: Family) -> Aws:
-        """Raise Refused if the environment names a missing profile or an invalid config file."""
-        timing, encryption = self.settings.timing, self.settings.storage.encryption
-        os.environ.update(botocore_environment(os.environ, routes(), family) | imds_without_proxy(os.environ))
-        try:
-            return Aws(
-                region,
-                timing.aws_connect_timeout,
-                timing.aws_read_timeout,
-                self._counter.aws_call,
-                s3_retries=self._new_retries(),
-                s3_encryption="" if encryption == "auto" else encryption,
-            )
-        except BotoCoreError as error:
-            raise Refused(
-                f"invalid AWS configuration (AWS_PROFILE, AWS_CONFIG_FILE): {error}", UnknownReason.OURS
-            ) from error
+        s = self.settings
+        return open_session(s.aws, region, s.timing, self._counter.aws_call, family, s.storage.encryption)
 
-    def _new_retries(self) -> Retries:
-        return Retries(self.clock.sleep, self.clock.elapsed, self.clock.jitter)
+    def account(self) -> str:
+        """Return the account in which this process acts. Raise CallError if it cannot be read."""
+        named = self.settings.named
+        if named is not None and named.tagged.account:
+            return named.tagged.account
+        if self.me.location is not None and not self.settings.aws.profile:
+            return self.me.location.account
+        return str(self.aws.call(ApiCall("sts", "GetCallerIdentity")).get("Account", ""))
 
     @cached_property
     def ebs(self) -> Ebs:
@@ -146,6 +141,10 @@ class Wiring:
     def chunks(self) -> S3ChunkStore:
         return S3ChunkStore(Objects(self.aws, *self._place))
 
+    @cached_property
+    def publications(self) -> Publications:
+        return Publications(Objects(self.aws, *self._place))
+
     @property
     def _place(self) -> tuple[str, str, str, str]:
         storage = self.settings.storage
@@ -156,7 +155,7 @@ class Wiring:
 
         It has its own retries: after a failed transfer, `recover` needs the others to let the cluster write again.
         """
-        aws, place = self.aws.with_on_call(self._counter.aws_call, self._new_retries()), self._place
+        aws, place = self.aws.with_on_call(self._counter.aws_call, new_retries()), self._place
         chunks = S3ChunkStore(Objects(aws, *place))
         return self._archive_tasks(S3Bucket(aws, *place), SnapshotStore(aws, *place), chunks, scratch)
 
@@ -180,7 +179,7 @@ class Wiring:
     def cloud(self) -> AddressedCloud:
         """The client for EC2 and Auto Scaling. With `discovery.tags`, the tags alone say what belongs to the fleet."""
         _ = self.aws  # a missing region is reported first
-        me, tags = self.me, self.settings.discovery.tags
+        me, tags = self.me, self._fleet_tags
         if me is OPERATOR and not tags:
             hint = "set discovery.tags, or run this on an instance of the cluster"
             raise Refused(f"cannot tell which instances belong to the cluster: {hint}", UnknownReason.OURS)
@@ -191,9 +190,13 @@ class Wiring:
         settings = self.settings
         instance = None if me is OPERATOR else me.instance
         family = family_of(me.private_ip) if me.private_ip else wanted(settings.etcd.address_family, None).family
-        return AddressedCloud(
-            self.aws, instance, family or Family.IPV4, settings.discovery.tags, settings.autoscaling.hooks
-        )
+        return AddressedCloud(self.aws, instance, family or Family.IPV4, self._fleet_tags, settings.autoscaling.hooks)
+
+    @property
+    def _fleet_tags(self) -> tuple[tuple[str, str], ...]:
+        """Without `discovery.tags`, the agents' fleet is their own group. Of a named cluster, that is its only one."""
+        tags, named = self.settings.discovery.tags, self.settings.named
+        return ((GROUP_TAG, named.groups[0]),) if not tags and named and len(named.groups) == 1 else tags
 
     @cached_property
     def etcd(self) -> EtcdAtAnyAddress:

@@ -18,12 +18,15 @@ from agent.aws.objects import Objects
 from agent.aws.route53 import Route53
 from agent.aws.session import Aws
 from agent.bucket.chunk_store import S3ChunkStore
+from agent.bucket.publications import Publications
 from agent.etcd.files.tail import LogTail
 from agent.host.client import InstanceHost
 from agent.host.disk import DataRoot
 from agent.interfaces import Clients, LogArchive, TlsProbe
 from agent.model.addresses import family_of
+from agent.model.bucket.publication import Publication
 from agent.model.observation import Me
+from agent.settings import published
 from agent.settings.schema import Settings
 from agent.system.clock import SystemClock
 from agent.system.root_volume import is_on_root_volume
@@ -31,11 +34,13 @@ from agent.tasks.context import TaskContext
 from agent.tasks.dispatch import Tasks
 from agent.tasks.runner import ThreadTaskRunner
 from agent.tls.mutual_handshakes import MutualHandshakes
+from agent.tls.pem import read_pem
 from agent.wiring import local_etcd
 from agent.wiring.addressed_cloud import AddressedCloud
 from agent.wiring.call_counter import CallCounter, count_refusals_separately
 from agent.wiring.clients import Wiring
 from agent.wiring.other_agents import HttpAgents
+from agent.wiring.sessions import new_retries
 from agent.wiring.tls_files import client_tls_files, operators_authorities, server_tls_files
 
 if TYPE_CHECKING:
@@ -65,7 +70,8 @@ class InstanceWiring(Wiring):
     @cached_property
     def aws(self) -> Aws:
         family = family_of(self.me.private_ip)
-        return self._new_session(os.environ.get("AWS_REGION") or self._own_region(), family)
+        named = self.settings.aws.region or os.environ.get("AWS_REGION")
+        return self._new_session(named or self._own_region(), family)
 
     def _own_region(self) -> str:
         return self.imds.region()
@@ -122,9 +128,27 @@ class InstanceWiring(Wiring):
 
     @cached_property
     def _background_chunks(self) -> S3ChunkStore:
-        """The chunks for the shipper and for replays, with their own retries, so that they cannot use up the loop's."""
-        aws = self.aws.with_on_call(count_refusals_separately(self._counter.aws_call), self._new_retries())
-        return S3ChunkStore(Objects(aws, *self._place))
+        """The chunks for the shipper and for replays."""
+        return S3ChunkStore(self._background_objects())
+
+    @cached_property
+    def publications(self) -> Publications:
+        return Publications(self._background_objects())
+
+    def _background_objects(self) -> Objects:
+        """Return the bucket with its own retries, so that another thread cannot use up the loop's."""
+        aws = self.aws.with_on_call(count_refusals_separately(self._counter.aws_call), new_retries())
+        return Objects(aws, *self._place)
+
+    def publication(self) -> Publication:
+        """Return what this agent publishes. Raise Refused if the file of the authorities cannot be read."""
+        files = server_tls_files(self.settings)
+        authorities = "" if files is None else read_pem(files.ca)
+        return Publication(self._published_values, authorities, self.me.instance, __version__, self.clock.wall())
+
+    @cached_property
+    def _published_values(self) -> dict[str, object]:
+        return published.values_of(self.settings)
 
     @cached_property
     def _disk(self) -> DataRoot:

@@ -13,10 +13,12 @@ from pathlib import Path
 import pytest
 
 from agent.cli import main as cli
+from agent.model.aws.ebs import Owner
 from agent.model.bucket.generation import GenerationRecord, Report, ReportedData
+from agent.model.bucket.publication import Publication
 from agent.model.bucket.snapshot import Manifest, Origin, SnapshotName
 from agent.model.ids import GenerationNumber, InstanceId, PeerUrl
-from agent.settings import loading
+from agent.settings import loading, published
 from agent.wiring.clients import Wiring
 from tests.kit.aws.moto_server import REAL, REGION, Gateway, client, moto_behind_a_gateway
 from tests.kit.examples.cluster import record
@@ -52,6 +54,21 @@ class Desk:
 
     def run(self, *words: str) -> int:
         return cli.main([*words, "--config", str(self.config)])
+
+    def by_name(self, *words: str) -> int:
+        return cli.main([*words, "--cluster", self.cluster])
+
+    def publish(self, changes: dict[str, object] | None = None, without: tuple[str, ...] = ()) -> None:
+        """Publish the file's settings as an agent does, with these values changed."""
+        values = {**published.values_of(loading.load(self.config)), **(changes or {})}
+        values = {key: value for key, value in values.items() if key not in without}
+        assert self.side.publications.publish(Publication(values, "", "i-0a", "0.3.0", datetime.now(UTC)))
+
+    def tag(self, bucket: str = f"{REAL}/etcd", group: str = "") -> None:
+        """Tag the group of `instances` as the module does."""
+        on = {"ResourceId": group or self.cluster, "ResourceType": "auto-scaling-group", "PropagateAtLaunch": False}
+        tags = [{"Key": key, "Value": value, **on} for key, value in Owner(self.cluster, bucket).tags.items()]
+        client("autoscaling").create_or_update_tags(Tags=tags)
 
     def instances(self, count: int) -> tuple[InstanceId, ...]:
         """Create a tagged group of this size. Return its instances."""

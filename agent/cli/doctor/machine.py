@@ -44,8 +44,8 @@ def read_machine(settings: Settings, units_account: Account | None) -> Machine:
 
 
 def read_region(machine: Machine) -> str | Unknown:
-    """Return the region that the environment names, or else the one that IMDS names."""
-    if named := os.environ.get("AWS_REGION") or os.environ.get("AWS_DEFAULT_REGION"):
+    """Return the region that `--region` or the environment names, or else the one that IMDS names."""
+    if named := machine.settings.aws.region or os.environ.get("AWS_REGION") or os.environ.get("AWS_DEFAULT_REGION"):
         return named
     imds = machine.imds
     return Unknown(UnknownReason.OURS, imds.detail) if isinstance(imds, Unknown) else known(imds.region)

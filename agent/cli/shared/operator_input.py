@@ -8,8 +8,10 @@ from collections.abc import Callable
 from datetime import timedelta
 from typing import TypeVar
 
-from agent.model.faults import Refused
+from agent.model.faults import Refused, try_read
+from agent.model.known import known_or
 from agent.settings.kinds import Duration, Integer, InvalidValue
+from agent.settings.schema import Settings
 
 T = TypeVar("T")
 
@@ -34,6 +36,15 @@ def confirm(word: str, *, yes: bool) -> None:
     """Return if `--yes` was given, or the operator types the word. Raise Refused otherwise."""
     if not yes and not has_typed(word):
         raise Refused("nothing was changed" if sys.stdin.isatty() else f"nothing was changed: {NO_TERMINAL}")
+
+
+def subject(settings: Settings) -> str:
+    """Return the cluster with its account and region, which a destructive command names before it asks."""
+    from agent.wiring.clients import Wiring
+
+    wiring = Wiring(settings)
+    account, region = (known_or(try_read(each), "unknown") for each in (wiring.account, lambda: wiring.aws.region))
+    return f"cluster {settings.cluster.name} in account {account}, region {region}"
 
 
 def timeout_argument(text: str) -> timedelta:

@@ -6,21 +6,31 @@ import argparse
 import json
 import os
 import sys
+from collections.abc import Sequence
+from dataclasses import replace
 from pathlib import Path
 
 from agent.cli.shared.exit_codes import EXIT_USAGE
-from agent.settings import loading
+from agent.model.settings.named_cluster import NamedCluster
+from agent.settings import loading, published
 from agent.settings.loading import DEFAULT_PATH
 from agent.settings.problems import Problem, SettingsError
-from agent.settings.schema import Settings
+from agent.settings.schema import AwsOptions, Settings
+
+CLUSTER_VARIABLE = "ETCD_ASG_AGENT_CLUSTER"
 
 
-def add_settings_arguments(parser: argparse.ArgumentParser) -> None:
-    """Add `--config PATH` and `--set KEY=VALUE`."""
-    parser.add_argument(
+def add_settings_arguments(parser: argparse.ArgumentParser, *, for_units: bool = False) -> None:
+    """Add `--config` and `--set`, and unless only systemd's units run the command, `--cluster` and AWS's options."""
+    group = parser.add_argument_group("which cluster")
+    if not for_units:
+        text = f"its name, or s3://BUCKET/PREFIX/NAME: use its published settings (default: ${CLUSTER_VARIABLE})"
+        group.add_argument("--cluster", type=_not_empty, metavar="NAME", help=text)
+        add_aws_arguments(group)
+    group.add_argument(
         "--config", type=Path, default=DEFAULT_PATH, metavar="PATH", help="settings file (default: %(default)s)"
     )
-    parser.add_argument(
+    group.add_argument(
         "--set",
         action="append",
         default=[],
@@ -30,21 +40,69 @@ def add_settings_arguments(parser: argparse.ArgumentParser) -> None:
     )
 
 
-def load_settings(args: argparse.Namespace) -> Settings:
-    """Load the settings from the file, the environment and `--set`. Raise SettingsError with all problems."""
+def add_aws_arguments(parser: argparse._ActionsContainer) -> None:
+    parser.add_argument("--profile", type=_not_empty, metavar="NAME", help="a profile of the AWS CLI")
+    parser.add_argument("--region", type=_not_empty, metavar="NAME", help="the AWS region, such as eu-west-1")
+
+
+def _not_empty(text: str) -> str:
+    """An unset variable of a script must not choose another cluster or account."""
+    if not text.strip():
+        raise argparse.ArgumentTypeError("expected a name, got nothing")
+    return text
+
+
+def aws_options(args: argparse.Namespace) -> AwsOptions:
+    return AwsOptions(getattr(args, "profile", None) or "", getattr(args, "region", None) or "")
+
+
+def same_cluster(args: argparse.Namespace) -> list[str]:
+    """Return the arguments that a printed command must repeat to reach the same cluster in the same way."""
+    given = [(f"--{name}", getattr(args, name, None)) for name in ("cluster", "profile", "region")]
+    given += [("--config", _own_file(args)), *(("--set", each) for each in args.settings)]
+    return [str(word) for pair in given if pair[1] for word in pair]
+
+
+def load_settings(args: argparse.Namespace, needs: Sequence[str] = ()) -> Settings:
+    """Load the settings of the named cluster or the file, then the environment and `--set`.
+
+    Raise SettingsError with all problems. By name, it is one if a key of `needs` has only this version's default.
+    """
     pairs = [given.partition("=") for given in args.settings]
     malformed = tuple(
         Problem("", "flag --set", repr(key), "KEY=VALUE, such as log.level=debug")
         for key, equals, _ in pairs
         if not equals
     )
+    named, options = _find_named(args)
+    path = args.config if named is None else _own_file(args)
     try:
-        settings = loading.load(args.config, os.environ, {key: value for key, equals, value in pairs if equals})
+        settings = loading.load(path, os.environ, {key: value for key, equals, value in pairs if equals}, named)
     except SettingsError as error:
         raise SettingsError(malformed + error.problems) from None
-    if malformed:
-        raise SettingsError(malformed)
-    return settings
+    if problems := (*malformed, *published.lacking(settings, needs)):
+        raise SettingsError(problems)
+    return replace(settings, aws=options)
+
+
+def _own_file(args: argparse.Namespace) -> Path | None:
+    """Return the file that `--config` names, or None if the flag is absent."""
+    return None if args.config is DEFAULT_PATH else Path(args.config)
+
+
+def _find_named(args: argparse.Namespace) -> tuple[NamedCluster | None, AwsOptions]:
+    """Return the cluster that the flag names, or without `--config` the variable, and the region where it was found."""
+    options = aws_options(args)
+    by_variable = os.environ.get(CLUSTER_VARIABLE) if _own_file(args) is None else None
+    given = (args.cluster or by_variable) if "cluster" in args else None
+    if not given:
+        return None, options
+    from agent.aws.tagged_groups import tagged_clusters  # late, because `status` on an instance needs no boto3
+    from agent.wiring import named_cluster
+
+    aws = named_cluster.operators_session(options)
+    tagged = named_cluster.choose(given, tagged_clusters(aws), aws.region)
+    return named_cluster.read_named(aws, tagged), replace(options, region=aws.region)
 
 
 def print_problems(error: SettingsError, *, as_json: bool = False) -> int:

@@ -227,7 +227,7 @@ def _bundle(args: argparse.Namespace) -> int:
 
 def _clients_bundle(settings: Settings, authorities: Authorities, keys: Mapping[int, Keys]) -> str:
     """Return the authorities that sign the members' certificates. During a change, the operator's are among them."""
-    from agent.tls.certificates import read_pem
+    from agent.tls.pem import read_pem
 
     own = "".join(keys[each].clients.certificate for each in authorities.trusted)
     return own if settings.tls.ca is None else own + read_pem(settings.tls.ca)

@@ -58,7 +58,7 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
     delete.add_argument("volumes", nargs="+", type=volume_id, metavar="VOLUME", help="an ID from `volumes list`")
     delete.add_argument("--yes", action="store_true", help="do not ask for confirmation")
     for verb, command in ((attach, _attach), (detach, _detach), (listing, _list), (delete, _delete)):
-        add_settings_arguments(verb)
+        add_settings_arguments(verb, for_units=verb in (attach, detach))
         verb.set_defaults(command=command)
 
 

@@ -33,7 +33,7 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
         "--wait", type=seconds, default=0, metavar="SECONDS", help="how long to retry if AWS fails or denies the call"
     )
     parser.add_argument("--boots", type=Path, help=argparse.SUPPRESS)
-    add_settings_arguments(parser)
+    add_settings_arguments(parser, for_units=True)
     parser.set_defaults(command=_new_volume)
 
 

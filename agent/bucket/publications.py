@@ -1,0 +1,59 @@
+"""Reads and appends to the published settings (`agent.model.bucket.publication`). The highest number counts."""
+
+from __future__ import annotations
+
+import re
+
+from agent.aws.objects import Objects
+from agent.model.bucket.publication import Publication
+from agent.model.faults import Refused, Unavailable
+from agent.model.known import UnknownReason
+
+FOLDER = "generations/settings/"
+ENTRY = re.compile(rf"{FOLDER}(\d{{6}}|[1-9]\d{{6,}})\.json")
+
+
+class Publications:
+    """Entries are written once, as everything below `generations/`, so a role needs no further permission."""
+
+    def __init__(self, objects: Objects) -> None:
+        self._objects = objects
+
+    def newest(self) -> Publication | None:
+        """Return None if no agent has published. Raise Unavailable if the newest entry is invalid."""
+        number = self._last_number()
+        return self._entry(number) if number else None
+
+    def publish(self, publication: Publication, *, only_first: bool = False) -> bool:
+        """Append the entry unless the newest says the same. Return whether it was written."""
+        number = self._last_number()
+        if number and (only_first or self._says_the_same(number, publication)):
+            return False
+        found = self._objects.put_once(_key(number + 1), publication.to_json(), Publication.from_json)
+        if found is None or only_first or found.says_the_same(publication):
+            return found in (None, publication)
+        raise Unavailable(UnknownReason.FAILED, "another agent has published other settings at the same time")
+
+    def _says_the_same(self, number: int, publication: Publication) -> bool:
+        """An entry that is invalid, or encrypted with a key that was given up, is superseded."""
+        try:
+            return self._entry(number).says_the_same(publication)
+        except Unavailable as error:
+            if error.unknown.why is not UnknownReason.MALFORMED:
+                raise
+        except Refused:
+            pass
+        return False
+
+    def _last_number(self) -> int:
+        return max((int(match[1]) for key in self._objects.keys(FOLDER) if (match := ENTRY.fullmatch(key))), default=0)
+
+    def _entry(self, number: int) -> Publication:
+        found = self._objects.read(_key(number), Publication.from_json)
+        if found is None:
+            raise Unavailable(UnknownReason.FAILED, f"{self._objects.root}{_key(number)} is listed but does not exist")
+        return found
+
+
+def _key(number: int) -> str:
+    return f"{FOLDER}{number:06d}.json"

@@ -1,0 +1,76 @@
+"""Publishes this agent's settings for `--cluster`, on a thread of its own. It affects no decision.
+
+An agent compares them with the bucket when its member begins to lead, and when its authorities change. So an idle
+cluster makes no call. An agent that finds no quorum publishes only if nothing is published, so that a cluster that
+cannot form can be examined too.
+"""
+
+from __future__ import annotations
+
+import logging
+from collections.abc import Callable
+from dataclasses import dataclass
+from datetime import datetime, timedelta
+
+from agent.bucket.publications import Publications
+from agent.interfaces import Clock
+from agent.model.bucket.publication import Publication
+from agent.model.containment import OnException, Where, attempt
+from agent.model.etcd.cluster import MemberStatus
+from agent.model.faults import CallError
+from agent.model.observation import Observation
+from agent.telemetry.log import facts
+
+log = logging.getLogger("agent.daemon")
+
+INTERVAL = timedelta(seconds=2)
+AFTER_FAILURE = timedelta(minutes=1)
+LEADERLESS_FOR = timedelta(minutes=1)
+
+
+@dataclass(slots=True)
+class Publisher:
+    """The loop's thread calls `note`, and another thread `run`. `current` returns what this agent would publish."""
+
+    current: Callable[[], Publication]
+    publications: Publications
+    clock: Clock
+    _leads_in: int | None = None  # the raft term
+    _leaderless_for_long: bool = False
+    _leaderless_since: datetime | None = None
+    _checked: tuple[int | None, str] | None = None  # the term and the authorities
+    _has_warned: bool = False
+
+    def note(self, o: Observation) -> None:
+        local, now = o.local, o.now
+        self._leads_in = local.raft_term if isinstance(local, MemberStatus) and local.leads else None
+        if isinstance(local, MemberStatus) and local.sees_a_leader:
+            self._leaderless_since = None
+        elif self._leaderless_since is None:
+            self._leaderless_since = now
+        since = self._leaderless_since
+        self._leaderless_for_long = since is not None and now - since >= LEADERLESS_FOR
+
+    def run(self, stopping: Callable[[], bool], on_exception: OnException) -> None:
+        while not stopping():
+            pause = attempt(Where.OTHER, self.once, on_exception)
+            self.clock.sleep(pause if isinstance(pause, timedelta) else AFTER_FAILURE)
+
+    def once(self) -> timedelta:
+        """Publish if that is due, and return the next pause."""
+        term = self._leads_in
+        if term is None and (self._checked is not None or not self._leaderless_for_long):
+            return INTERVAL
+        try:
+            publication = self.current()
+            state = term, publication.authorities
+            if state != self._checked and self.publications.publish(publication, only_first=term is None):
+                log.info("settings published")
+        except CallError as trouble:
+            if not self._has_warned:
+                hint = "`--cluster` finds none, or older ones; the agent tries again each minute"
+                log.warning("the settings cannot be published", extra=facts(because=str(trouble), hint=hint))
+            self._has_warned = True
+            return AFTER_FAILURE
+        self._checked, self._has_warned = state, False
+        return INTERVAL

@@ -1,0 +1,39 @@
+"""The settings that an agent publishes for operators, in `generations/settings/NNNNNN.json`. No agent acts on them."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from dataclasses import dataclass
+from datetime import datetime
+from typing import Any
+
+from agent.model.documents import Document, dump
+
+
+@dataclass(frozen=True, slots=True)
+class Publication:
+    """One agent's effective settings."""
+
+    values: Mapping[str, Any]  # by dotted key, as TOML has them
+    authorities: str  # the certificates that sign those of etcd's client port, as PEM; empty without TLS
+    instance: str
+    agent_version: str
+    written_at: datetime
+
+    def says_the_same(self, other: Publication) -> bool:
+        return (self.values, self.authorities) == (other.values, other.authorities)
+
+    def to_json(self) -> str:
+        return dump(
+            instance=self.instance,
+            agent_version=self.agent_version,
+            written_at=self.written_at.isoformat(),
+            settings=dict(self.values),
+            authorities=self.authorities,
+        )
+
+    @classmethod
+    def from_json(cls, text: str) -> Publication:
+        doc = Document(text)
+        written = doc.name("instance"), doc.name("agent_version"), doc.time("written_at")
+        return cls(doc.mapping("settings"), doc.text("authorities"), *written)

@@ -1,0 +1,67 @@
+"""Finds a cluster by its name, and reads the settings that its agents have published."""
+
+from __future__ import annotations
+
+import os
+from collections.abc import Sequence
+
+from agent.aws.imds import Imds, endpoint_from
+from agent.aws.objects import Objects
+from agent.aws.session import Aws
+from agent.bucket.publications import Publications
+from agent.model.aws.ebs import BUCKET_TAG, CLUSTER_TAG, Owner
+from agent.model.faults import Refused
+from agent.model.known import UnknownReason
+from agent.model.settings.named_cluster import NamedCluster, TaggedCluster
+from agent.settings import loading
+from agent.settings.schema import AwsOptions, Etcd, Timing
+from agent.wiring.place import may_be_ec2
+from agent.wiring.sessions import find_region, open_session
+
+MOST_NAMED = 10
+
+
+def operators_session(options: AwsOptions) -> Aws:
+    """Return a session that needs no settings. IMDS is asked only for a region that nothing else names."""
+
+    def of_this_machine() -> str:
+        return Imds(endpoint_from(os.environ), "http", Etcd().peer_port).region()
+
+    return open_session(options, find_region(options, of_this_machine if may_be_ec2() else None), Timing())
+
+
+def choose(given: str, tagged: Sequence[TaggedCluster], region: str) -> TaggedCluster:
+    """Return the cluster with this name or URL. A URL needs no group. Raise Refused unless exactly one is meant."""
+    if given.startswith("s3://"):
+        bucket, _, name = given.removeprefix("s3://").rstrip("/").rpartition("/")
+        if not bucket:
+            raise Refused(f"{given} names no cluster: write s3://BUCKET/PREFIX/NAME", UnknownReason.OURS)
+        owner = Owner(name, bucket)
+        return next((each for each in tagged if each.owner == owner), TaggedCluster(owner))
+    found = [each for each in tagged if each.name == given]
+    if len(found) > 1:
+        ways = " or ".join(f"--cluster {each.url}" for each in found)
+        raise Refused(f"{len(found)} clusters in {region} are called {given}: say {ways}", UnknownReason.OURS)
+    if not found:
+        names = sorted({each.name for each in tagged})
+        others = "see `etcd-asg-agent clusters`" if len(names) > MOST_NAMED else f"found: {', '.join(names) or 'none'}"
+        raise Refused(
+            f"no cluster {given!r} in {region} ({others}). Check --region and --profile. A cluster's Auto Scaling "
+            f"groups need the tags {CLUSTER_TAG} and {BUCKET_TAG}; without them, say --cluster s3://BUCKET/PREFIX/NAME",
+            UnknownReason.OURS,
+        )
+    return found[0]
+
+
+def read_named(aws: Aws, tagged: TaggedCluster) -> NamedCluster:
+    """Return the cluster with its newest publication, for `loading.load`. Raise Refused if it has none."""
+    place = loading.load_place(tagged)
+    objects = Objects(aws, place.storage.bucket, place.storage.prefix, place.cluster.name)
+    publication = Publications(objects).newest()
+    if publication is None:
+        raise Refused(
+            f"no settings are published in {tagged.url}: its agents are older than 0.3.0, or have not run yet. "
+            "Give its settings file with --config",
+            UnknownReason.OURS,
+        )
+    return NamedCluster(tagged, publication)

@@ -1,0 +1,74 @@
+"""Finds the region, and opens the session with AWS."""
+
+from __future__ import annotations
+
+import os
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager
+
+from botocore.exceptions import BotoCoreError
+
+from agent.aws.proxies import imds_without_proxy
+from agent.aws.retries import Retries
+from agent.aws.session import Aws, OnCall, region_of_profile
+from agent.model.addresses import Family
+from agent.model.faults import CallError, Refused
+from agent.model.known import UnknownReason
+from agent.settings.schema import AwsOptions, Timing
+from agent.system.clock import SystemClock
+from agent.system.routes import botocore_environment, routes
+
+
+def find_region(options: AwsOptions, of_this_machine: Callable[[], str] | None, *, machine_first: bool = False) -> str:
+    """Return the region as the AWS CLI finds it. With `machine_first`, IMDS comes before the default profile."""
+    named = options.region or os.environ.get("AWS_REGION") or os.environ.get("AWS_DEFAULT_REGION")
+    if named:
+        return named
+    with _explaining_configuration():
+        configured = region_of_profile(options.profile)
+    why = ""
+    if of_this_machine and (not configured or (machine_first and not options.profile)):
+        try:
+            return of_this_machine()
+        except CallError as trouble:
+            why = f" ({trouble})"
+    if not configured:
+        raise Refused(f"pass --region, or set AWS_REGION: the region is unknown{why}", UnknownReason.OURS)
+    return configured
+
+
+def open_session(
+    options: AwsOptions,
+    region: str,
+    timing: Timing,
+    on_call: OnCall = lambda *_: None,
+    family: Family = Family.IPV6,
+    encryption: str = "auto",
+) -> Aws:
+    """Return a session. With the default `family`, only the routes decide how it reaches AWS."""
+    os.environ.update(botocore_environment(os.environ, routes(), family) | imds_without_proxy(os.environ))
+    with _explaining_configuration():
+        return Aws(
+            region,
+            timing.aws_connect_timeout,
+            timing.aws_read_timeout,
+            on_call,
+            s3_retries=new_retries(),
+            s3_encryption="" if encryption == "auto" else encryption,
+            profile=options.profile,
+        )
+
+
+def new_retries() -> Retries:
+    clock = SystemClock()
+    return Retries(clock.sleep, clock.elapsed, clock.jitter)
+
+
+@contextmanager
+def _explaining_configuration() -> Iterator[None]:
+    """Raise Refused for a missing profile or an invalid config file."""
+    try:
+        yield
+    except BotoCoreError as error:
+        message = f"invalid AWS configuration (--profile, AWS_PROFILE, AWS_CONFIG_FILE): {error}"
+        raise Refused(message, UnknownReason.OURS) from error

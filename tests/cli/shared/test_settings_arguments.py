@@ -1,0 +1,154 @@
+"""`--cluster`, `--profile` and `--region`, with the real clients against moto."""
+
+from __future__ import annotations
+
+import json
+
+import pytest
+
+from agent.cli import main as cli
+from agent.cli.shared.on_an_instance import require_an_instance
+from agent.cli.shared.operator_input import subject
+from agent.cli.shared.settings_arguments import load_settings, same_cluster
+from agent.model.faults import Refused
+from agent.model.observation import OPERATOR
+from agent.settings import loading, published
+from agent.settings.problems import SettingsError
+from agent.wiring.clients import Wiring
+from tests.cli import operators_machine
+from tests.cli.operators_machine import Desk
+from tests.kit.aws.moto_server import REAL, REGION, client
+
+pytestmark = pytest.mark.slow
+
+gateway, desk = operators_machine.gateway, operators_machine.desk
+
+
+def arguments(*words):
+    return cli.parser_for(["config"]).parse_args(["config", "show", *words])
+
+
+def loaded(*words, needs=()):
+    return load_settings(arguments(*words), needs)
+
+
+@pytest.fixture
+def tagged(desk: Desk) -> Desk:
+    desk.instances(0)
+    desk.tag()
+    return desk
+
+
+def test_a_name_gives_the_settings_of_the_file(tagged: Desk, monkeypatch) -> None:
+    tagged.config.write_text(tagged.config.read_text() + "[snapshots]\nkeep_daily = 90\n")
+    tagged.publish()
+    expected = loading.load(tagged.config)
+    assert loaded("--cluster", tagged.cluster) == expected
+    assert loaded("--cluster", f"s3://{REAL}/etcd/{tagged.cluster}/") == expected
+    monkeypatch.setenv("ETCD_ASG_AGENT_CLUSTER", tagged.cluster)
+    assert loaded() == expected
+    assert loaded("--config", str(tagged.config)).named is None, "a flag comes before the variable"
+    assert load_settings(cli.parser_for(["run"]).parse_args(["run", "--config", str(tagged.config)])).named is None
+    assert subject(loaded()) == f"cluster {tagged.cluster} in account 123456789012, region {REGION}"
+    assert subject(expected) == subject(loaded())
+    assert Wiring(loaded()).me is OPERATOR
+
+
+def test_no_program_path_or_bucket_is_taken_from_what_is_published(tagged: Desk) -> None:
+    planted = {"etcd.binary": "/tmp/x", "etcd.data_root": "/home", "auth.password_file": "/etc/shadow"}
+    planted |= {"storage.bucket": "another", "storage.prefix": "x", "cluster.name": "x", "storage.endpoint": "http://x"}
+    tagged.publish({**planted, "etcd.extra": {"log-outputs": "/x"}, "etcd.supervisor": "process"})
+    assert loaded("--cluster", tagged.cluster) == loading.load(tagged.config)
+
+
+def test_the_files_of_the_instances_are_not_required(tagged: Desk) -> None:
+    tagged.publish({"tls.mode": "files", "auth.user": "agent"})
+    settings = loaded("--cluster", tagged.cluster, "--set", "tls.cert=/home/me/etcd.crt")
+    assert (settings.tls.mode, str(settings.tls.cert), settings.tls.key) == ("files", "/home/me/etcd.crt", None)
+
+
+def test_a_needed_value_is_never_a_default(tagged: Desk) -> None:
+    tagged.publish({"snapshots.keep_hourly": "many"}, without=("snapshots.keep_daily",))
+    needs = ("snapshots.keep_newest", "snapshots.keep_hourly", "snapshots.keep_daily")
+    assert loaded("--cluster", tagged.cluster).named is not None
+    with pytest.raises(SettingsError) as raised:
+        loaded("--cluster", tagged.cluster, needs=needs)
+    assert [each.key for each in raised.value.problems] == list(needs[1:])
+    given = ("--set", "snapshots.keep_hourly=1", "--set", "snapshots.keep_daily=2")
+    assert loaded("--cluster", tagged.cluster, *given, needs=needs).snapshots.keep_daily == 2
+    tagged.publish(without=published.ALWAYS_NEEDED)
+    with pytest.raises(SettingsError, match=r"add --set storage\.kms_key_id=VALUE"):
+        loaded("--cluster", tagged.cluster)
+
+
+def test_own_values_cannot_point_to_another_cluster(tagged: Desk, monkeypatch) -> None:
+    tagged.publish()
+    monkeypatch.setenv("ETCD_ASG_AGENT__CLUSTER__NAME", "other")
+    with pytest.raises(SettingsError, match=f'got "other"; expected "{tagged.cluster}"'):
+        loaded("--cluster", tagged.cluster)
+
+
+def test_what_cannot_be_found_is_explained(tagged: Desk, capsys) -> None:
+    assert tagged.by_name("snapshot", "list") == 1
+    assert "Give its settings file with --config" in capsys.readouterr().err
+    assert cli.main(["snapshot", "list", "--cluster", "nowhere"]) == 1
+    assert f"no cluster 'nowhere' in {REGION}" in capsys.readouterr().err
+    assert cli.main(["snapshot", "list", "--cluster", "s3://a b/../x"]) == 2
+    assert "storage.bucket (s3://a b/../x)" in capsys.readouterr().err
+    tagged.publish()
+    key = f"etcd/{tagged.cluster}/generations/settings/000002.json"
+    client("s3").put_object(Bucket=REAL, Key=key, Body=b"{")
+    assert tagged.by_name("snapshot", "list") == 1
+    assert key in capsys.readouterr().err
+    tagged.publish()
+    assert tagged.by_name("snapshot", "list", "--json") == 0
+    assert json.loads(capsys.readouterr().out)["snapshots"] == []
+
+
+def test_two_clusters_of_one_name_need_their_urls(tagged: Desk, tmp_path) -> None:
+    tagged.publish()
+    twin = Desk(f"{tagged.cluster}-twin", tmp_path)
+    twin.instances(0)
+    tagged.tag(f"{REAL}/elsewhere", twin.cluster)
+    url = f"s3://{REAL}/etcd/{tagged.cluster}"
+    with pytest.raises(Refused, match=f"--cluster s3://{REAL}/elsewhere/{tagged.cluster} or --cluster {url}$"):
+        loaded("--cluster", tagged.cluster)
+    assert loaded("--cluster", url).named.groups == (tagged.cluster,)
+
+
+@pytest.mark.parametrize("size", [0, 2])
+def test_without_discovery_tags_the_fleet_is_the_tagged_group(desk: Desk, size: int) -> None:
+    instances = desk.instances(size)
+    desk.tag()
+    desk.publish({"discovery.tags": {}})
+    fleet = Wiring(loaded("--cluster", desk.cluster)).cloud.fleet(frozenset(), True)
+    assert tuple(each.id for each in fleet.instances) == instances
+    assert [(each.name, each.desired_capacity) for each in fleet.groups] == [(desk.cluster, size)]
+
+
+def test_a_profile_gives_the_region_and_comes_before_keys_in_variables(desk, gateway, tmp_path, monkeypatch) -> None:
+    (instance,) = desk.instances(1)
+    desk.tag()
+    desk.publish()
+    (tmp_path / "aws").write_text(f"[profile ops]\nregion={REGION}\naws_access_key_id=OPS\naws_secret_access_key=x\n")
+    monkeypatch.setenv("AWS_CONFIG_FILE", str(tmp_path / "aws"))
+    monkeypatch.delenv("AWS_REGION")
+    words = ["--cluster", desk.cluster, "--profile", "ops"]
+    settings = loaded(*words)
+    assert Wiring(settings).aws._session.get_credentials().access_key == "OPS"
+    assert same_cluster(arguments(*words)) == words
+    with pytest.raises(Refused, match=f"aws ssm start-session --target {instance} --region {REGION} --profile ops$"):
+        require_an_instance(settings, "`quarantine`")
+    with pytest.raises(Refused, match=r"no cluster .* in us-west-2"):
+        loaded(*words, "--region", "us-west-2")
+    with pytest.raises(Refused, match=r"profile \(nobody\) could not be found"):
+        loaded("--cluster", desk.cluster, "--profile", "nobody")
+    with pytest.raises(Refused, match="pass --region"):
+        loaded("--cluster", desk.cluster)
+
+
+@pytest.mark.parametrize("flag", ["--cluster", "--profile", "--region"])
+def test_an_unset_variable_of_a_script_chooses_nothing(flag: str, capsys) -> None:
+    with pytest.raises(SystemExit):
+        arguments(flag, "")
+    assert "got nothing" in capsys.readouterr().err
