@@ -12,7 +12,6 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Self
 
 from agent.aws.ebs import Ebs
-from agent.aws.ec2_instances import GROUP_TAG
 from agent.aws.errors import ApiCall
 from agent.aws.imds import Imds, endpoint_from
 from agent.aws.objects import Objects
@@ -24,6 +23,7 @@ from agent.bucket.snapshot_store import SnapshotStore
 from agent.etcd.client import Deadlines
 from agent.host.etcd_restore import can_bump_revisions, restore_tool
 from agent.model.addresses import Family, family_of, url_of, wanted
+from agent.model.aws.fleet import GROUP_TAG
 from agent.model.faults import CallError, Refused
 from agent.model.ids import PeerUrl
 from agent.model.known import UnknownReason
