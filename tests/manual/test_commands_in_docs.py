@@ -15,9 +15,10 @@ import botocore.session
 import pytest
 from botocore import xform_name
 
-from agent.cli.main import COMMANDS, parser_for
+from agent.cli.main import parser_for
 from tests.kit.checkout import ROOT
 from tests.kit.etcd import versions
+from tests.kit.manual.calls import calls_of
 from tests.kit.manual.pages import NOT_RUN, all_blocks, blocks_to_run, tokens
 
 # ---- blocks ---------------------------------------------------------------------------------------------------------
@@ -68,33 +69,6 @@ def test_every_block_is_valid_shell() -> None:
 # ---- single commands, in blocks and in prose ------------------------------------------------------------------------
 
 PLACEHOLDERS = {"N": "1", "VOLUME": "vol-0123456789abcdef0"}
-MESSAGES = ("status page failed", "members without an agent may still serve (`--exclude unmanaged` excludes them)")
-"""Quoted messages that begin like a command."""
-
-
-def commands() -> list[tuple[str, str]]:
-    """Return the section and the text of each command in a block, and of each code span that is or may be one."""
-    found = [(block.section, command) for block in all_blocks() for command in block.commands]
-    for section, token in tokens():
-        for span in (each.content for each in token.children or () if each.type == "code_inline"):
-            if span in MESSAGES or " " not in span or " = " in span:
-                continue
-            if span.split()[0] in {name for name, *_ in COMMANDS}:
-                found.append((section, f"etcd-asg-agent {span}"))
-            elif section == "lab.md#commands" and re.match(r"[a-z-]+ (ID|N|--)", span):
-                found.append((section, f"etcd-asg-agent lab {span}"))
-            else:
-                found.append((section, span))
-    return found
-
-
-def calls_of(program: str) -> list[tuple[str, list[str]]]:
-    """Return the section and the arguments of each call of a program, up to a pipe, a redirection or an ellipsis."""
-    call = re.compile(rf"(?:^|\bsudo | -- )(?:\S*/)?{program} (.*?)(?:\s[|<>]|…|$)")
-    found = [(section, call.search(re.sub(r"\$\(.*\)", "1", text))) for section, text in commands()]
-    calls = [(section, shlex.split(each[1])) for section, each in found if each]
-    assert calls, f"no page calls {program}"
-    return calls
 
 
 def test_the_agent_knows_each_command_and_option(capsys: pytest.CaptureFixture[str]) -> None:

@@ -53,7 +53,6 @@ def _session() -> boto3.session.Session:
 
 def create_resources(endpoint: str, spec: LabSpec, subnets: Mapping[str, str], target_groups: list[str]) -> None:
     """Create the role, the bucket and the launch template, and then the groups at their desired capacity."""
-    ec2 = client("ec2", endpoint)
     if spec.enforces_iam:
         client("iam", endpoint).create_role(RoleName=ROLE, AssumeRolePolicyDocument=json.dumps(TRUST))
         grant(endpoint, spec)
@@ -61,9 +60,16 @@ def create_resources(endpoint: str, spec: LabSpec, subnets: Mapping[str, str], t
     s3.create_bucket(Bucket=spec.bucket, CreateBucketConfiguration={"LocationConstraint": REGION})
     if spec.keeps_versions:
         s3.put_bucket_versioning(Bucket=spec.bucket, VersioningConfiguration={"Status": "Enabled"})
-    template = ec2.create_launch_template(
+    create_groups(endpoint, spec, subnets, target_groups)
+
+
+def create_groups(
+    endpoint: str, spec: LabSpec, subnets: Mapping[str, str], target_groups: list[str], **in_template: Any
+) -> None:
+    """Create a cluster's launch template, with these further fields, and its groups."""
+    template = client("ec2", endpoint).create_launch_template(
         LaunchTemplateName=spec.cluster,
-        LaunchTemplateData=_template(spec),
+        LaunchTemplateData=_template(spec) | in_template,
     )["LaunchTemplate"]["LaunchTemplateId"]
     autoscaling = client("autoscaling", endpoint)
     group_only = {**_owner(spec).tags, **({HOLD_TAG: spec.hold} if spec.hold else {})}
@@ -107,7 +113,7 @@ def _owner(spec: LabSpec) -> Owner:
     return Owner.of(spec.settings.get("cluster", {}).get("name", spec.cluster), storage["bucket"], storage["prefix"])
 
 
-def grant(endpoint: str, spec: LabSpec) -> None:
+def grant(endpoint: str, spec: LabSpec, role: str = ROLE) -> None:
     """Give the instances' role the policy that `iam-policy` prints for their settings."""
     storage, cluster = _storage(spec), _owner(spec).cluster
     tls, autoscaling = spec.settings.get("tls", {}), spec.settings.get("autoscaling", {})
@@ -128,7 +134,7 @@ def grant(endpoint: str, spec: LabSpec) -> None:
         volumes_key_id=volumes.get("kms_key_id", ""),
     )
     document = json.dumps(policy(scope))
-    client("iam", endpoint).put_role_policy(RoleName=ROLE, PolicyName=ROLE, PolicyDocument=document)
+    client("iam", endpoint).put_role_policy(RoleName=role, PolicyName=ROLE, PolicyDocument=document)
 
 
 def create_network(endpoint: str, block: Block) -> dict[str, str]:

@@ -21,7 +21,7 @@ from agent.lab.client import Instance, Lab
 from agent.lab.etcd import members
 from agent.lab.etcd.members import Member, Status
 from agent.lab.machines import sweep, volume_units
-from agent.lab.spec import IMDS_PORT, OPERATOR_KEY, ROLE, LabSpec
+from agent.lab.spec import IMDS_PORT, OPERATOR_KEY, LabSpec
 from tests.kit.etcd.cluster import PATIENCE_S
 
 T = TypeVar("T")
@@ -293,7 +293,8 @@ def read_imds(instance: Instance, path: str) -> tuple[int, str]:
 
 def role_keys(instance: Instance) -> dict[str, str]:
     """Return the keys of an instance's role, as boto3 takes them."""
-    _, text = read_imds(instance, f"meta-data/iam/security-credentials/{ROLE}")
+    _, role = read_imds(instance, "meta-data/iam/security-credentials/")
+    _, text = read_imds(instance, f"meta-data/iam/security-credentials/{role.strip()}")
     keys: dict[str, str] = json.loads(text)
     return {
         "aws_access_key_id": keys["AccessKeyId"],
