@@ -15,6 +15,7 @@ import os
 import sys
 from collections.abc import Collection, Sequence
 from importlib import import_module
+from itertools import chain
 from types import ModuleType
 
 from agent import __version__
@@ -26,52 +27,80 @@ from agent.system.terminal import escaping, one_line
 
 DESCRIPTION = """\
 Forms, repairs and backs up an etcd cluster on AWS Auto Scaling groups.
-systemd runs `etcd-asg-agent run` on each instance. The other commands are for operators."""
+Run a command on an instance, or anywhere with AWS credentials and
+--cluster NAME. Each has --help and --json."""
 
 EPILOG = """\
-To try it without an AWS account, run `etcd-asg-agent lab demo`: a real cluster on an emulated AWS."""
+To try it without an AWS account, run `etcd-asg-agent lab demo`."""
 
-COMMANDS = (
+TASKS = {
+    "Look": (
+        ("status", "show the cluster's health, what is wrong, and what to do", "agent.cli.status.command"),
+        ("members", "list the members with their instances and raft progress", "agent.cli.members"),
+        ("history", "show what changed: generations, members, leader and backups", "agent.cli.history.command"),
+        ("plan", "show what the agent would do now and why, without doing it", "agent.cli.plan"),
+        ("space", "show what fills the database, and when its quota is reached", "agent.cli.space.command"),
+        ("runbook", "print what an alert or a message means, and what to do", "agent.cli.runbook"),
+    ),
+    "Maintain": (
+        ("hold", "pause or resume changes to the cluster; etcd keeps serving", "agent.cli.hold"),
+        ("switchover", "transfer etcd's leadership to another voter", "agent.cli.switchover.command"),
+        ("upgrade", "plan an etcd upgrade, or downgrade by one minor version", "agent.cli.upgrade.command"),
+        ("quarantine", "list or delete quarantined data directories", "agent.cli.quarantine"),
+        ("volumes", "list or delete the data volumes that outlive their instances", "agent.cli.volumes.command"),
+    ),
+    "Back up and restore": (
+        ("snapshot", "take, save, list, verify, prune, test or read snapshots", "agent.cli.snapshot.command"),
+        ("give-back", "write deleted keys, or a Kubernetes namespace, back", "agent.cli.give_back.command"),
+        ("recover", "recover manually: exclude lost instances, or restore a backup", "agent.cli.recover.command"),
+    ),
+    "Move in or out": (
+        ("adopt", "move a running cluster into this group, without downtime", "agent.cli.adopt.command"),
+        ("release", "move the cluster to members without an agent", "agent.cli.adopt.release"),
+    ),
+    "Secure": (
+        ("tls", "show or rotate the authority, or issue client certificates", "agent.cli.tls.command"),
+        ("auth", "show etcd's authentication, or switch it on or off", "agent.cli.auth.command"),
+        ("iam-policy", "print the IAM policy of an instance, a viewer or an operator", "agent.cli.iam_policy"),
+    ),
+    "Set up and try": (
+        ("config", "check or show the settings, or print an example file", "agent.cli.config"),
+        ("doctor", "check this machine for problems that would affect the agent", "agent.cli.doctor.command"),
+        ("completion", "print a completion script for bash or zsh", "agent.cli.completion"),
+        ("lab", "run a whole cluster on this computer, on an emulated AWS", "agent.lab.commands.main"),
+    ),
+}
+"""The name, one-line help and module of each operator's command, as `--help` groups them."""
+
+FOR_UNITS = (
     ("run", "run the agent, which manages this instance's etcd member", "agent.cli.run"),
-    ("plan", "show what the agent would do now and why, without doing it", "agent.cli.plan"),
-    ("status", "show whether the cluster is healthy, what is wrong, and what to do", "agent.cli.status.command"),
-    ("members", "list the members with their instances and raft progress", "agent.cli.members"),
-    ("runbook", "print what an alert or a message means, and what to do", "agent.cli.runbook"),
-    (
-        "history",
-        "show what changed: generations, members, leader, snapshots and restore tests",
-        "agent.cli.history.command",
-    ),
-    ("switchover", "transfer etcd's leadership to another voter", "agent.cli.switchover.command"),
-    ("snapshot", "take, list, verify, prune or test snapshots, or read their keys", "agent.cli.snapshot.command"),
-    ("space", "show which prefixes fill the database, and when its quota is reached", "agent.cli.space.command"),
-    (
-        "give-back",
-        "write deleted keys, or a Kubernetes namespace, back to the running cluster",
-        "agent.cli.give_back.command",
-    ),
-    ("recover", "recover manually: exclude lost instances, or start the next generation", "agent.cli.recover.command"),
-    ("adopt", "move a running cluster into this group, without downtime", "agent.cli.adopt.command"),
-    ("release", "move the cluster to members without an agent, without downtime", "agent.cli.adopt.release"),
-    ("hold", "pause or resume changes to the cluster; etcd and snapshots continue", "agent.cli.hold"),
-    ("quarantine", "list or delete quarantined data directories", "agent.cli.quarantine"),
-    ("volumes", "list or delete the data volumes that outlive their instances", "agent.cli.volumes.command"),
-    ("upgrade", "plan an etcd upgrade, or downgrade by one minor version", "agent.cli.upgrade.command"),
-    ("config", "check or show the settings, or print an example file", "agent.cli.config"),
-    ("iam-policy", "print the IAM policy of an instance, a viewer or an operator", "agent.cli.iam_policy"),
-    ("doctor", "check this machine for problems that would affect the agent", "agent.cli.doctor.command"),
-    ("tls", "show or rotate the certificate authority, or issue client certificates", "agent.cli.tls.command"),
-    ("auth", "show etcd's authentication, or switch it on or off", "agent.cli.auth.command"),
     (
         "new-volume",
         "check whether EC2 created a volume for this launch of the instance",
         "agent.cli.volumes.new_volume",
     ),
-    ("lab", "run a whole cluster on this computer, on an emulated AWS", "agent.lab.commands.main"),
-    ("completion", "print a completion script for bash or zsh", "agent.cli.completion"),
 )
-"""The name, one-line help and module of each command, in the order of `--help`."""
+"""The commands that only systemd's units call. `--help` leaves them out."""
 
+COMMANDS = (*chain.from_iterable(TASKS.values()), *FOR_UNITS)
+
+RESTORE = "`recover` replaces the cluster with a backup, and `give-back` writes deleted keys back"
+BACKUP = "`snapshot take` takes one now, `snapshot list` lists them, and `snapshot save` writes a file"
+LIST = "`clusters`, `members`, `snapshot list` and `volumes list` list things"
+OTHER_WORDS = {
+    "restore": RESTORE,
+    "rollback": RESTORE,
+    "backup": BACKUP,
+    "backups": BACKUP,
+    "failover": "`switchover` moves the leadership, and `recover` starts again after a lost quorum",
+    "pause": "`hold on --why TEXT` pauses changes to the cluster",
+    "resume": "`hold off` ends a hold",
+    "list": LIST,
+    "ls": LIST,
+    "health": "`status --check` gives the health as its exit code",
+    "remove": "`replace INSTANCE` retires a member; lower the group's capacity to have fewer",
+}
+"""What other tools call a task, and the commands for it. None is run in its place: most have two meanings."""
 
 NO_ROOM = (errno.ENOSPC, errno.EDQUOT, errno.EFBIG)
 """Errors of standard output. Those of other files are translated where they occur."""
@@ -109,11 +138,10 @@ def _dispatch(argv: Sequence[str]) -> int:
 
 def parser_for(chosen: Collection[str]) -> argparse.ArgumentParser:
     """Return a parser that lists all commands, but knows the arguments of only the chosen ones."""
-    parser = SuggestingParser(
-        "etcd-asg-agent", description=DESCRIPTION, epilog=EPILOG, formatter_class=argparse.RawDescriptionHelpFormatter
-    )
+    parser = SuggestingParser("etcd-asg-agent", description=DESCRIPTION, epilog=EPILOG, formatter_class=_ByTask)
+    parser.other_words = OTHER_WORDS
     parser.add_argument("--version", action="version", version=f"%(prog)s {__version__}")
-    commands = parser.add_subparsers(metavar="COMMAND", required=True)
+    commands = parser.add_subparsers(title="commands", metavar="COMMAND", required=True)
     for name, text, module in COMMANDS:
         if name not in chosen:
             commands.add_parser(name, help=text)
@@ -123,6 +151,18 @@ def parser_for(chosen: Collection[str]) -> argparse.ArgumentParser:
         else:
             _import(module).add_arguments(commands.add_parser(name, help=text))
     return parser
+
+
+class _ByTask(argparse.RawDescriptionHelpFormatter):
+    """Lists the operators' commands below their tasks."""
+
+    def _format_action(self, action: argparse.Action) -> str:
+        if not isinstance(action.choices, dict):
+            return super()._format_action(action)
+        lines = []
+        for task, commands in TASKS.items():
+            lines += ["", f"  {task}", *(f"    {name:<12}{text}" for name, text, _ in commands)]
+        return "\n".join([*lines[1:], ""])
 
 
 def _import(module: str) -> ModuleType:

@@ -8,8 +8,9 @@ cannot form can be examined too.
 from __future__ import annotations
 
 import logging
+import threading
 from collections.abc import Callable
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from datetime import datetime, timedelta
 
 from agent.bucket.publications import Publications
@@ -23,7 +24,6 @@ from agent.telemetry.log import facts
 
 log = logging.getLogger("agent.daemon")
 
-INTERVAL = timedelta(seconds=2)
 AFTER_FAILURE = timedelta(minutes=1)
 LEADERLESS_FOR = timedelta(minutes=1)
 
@@ -40,6 +40,7 @@ class Publisher:
     _leaderless_since: datetime | None = None
     _checked: tuple[int | None, str] | None = None  # the term and the authorities
     _has_warned: bool = False
+    _noted: threading.Event = field(default_factory=threading.Event)
 
     def note(self, o: Observation) -> None:
         local, now = o.local, o.now
@@ -50,17 +51,19 @@ class Publisher:
             self._leaderless_since = now
         since = self._leaderless_since
         self._leaderless_for_long = since is not None and now - since >= LEADERLESS_FOR
+        self._noted.set()
 
     def run(self, stopping: Callable[[], bool], on_exception: OnException) -> None:
-        while not stopping():
-            pause = attempt(Where.OTHER, self.once, on_exception)
-            self.clock.sleep(pause if isinstance(pause, timedelta) else AFTER_FAILURE)
+        while self._noted.wait() and not stopping():
+            self._noted.clear()
+            if attempt(Where.OTHER, self.once, on_exception) is not True:
+                self.clock.sleep(AFTER_FAILURE)
 
-    def once(self) -> timedelta:
-        """Publish if that is due, and return the next pause."""
+    def once(self) -> bool:
+        """Publish if that is due. Return False after a failure."""
         term = self._leads_in
         if term is None and (self._checked is not None or not self._leaderless_for_long):
-            return INTERVAL
+            return True
         try:
             publication = self.current()
             state = term, publication.authorities
@@ -71,6 +74,6 @@ class Publisher:
                 hint = "`--cluster` finds none, or older ones; the agent tries again each minute"
                 log.warning("the settings cannot be published", extra=facts(because=str(trouble), hint=hint))
             self._has_warned = True
-            return AFTER_FAILURE
+            return False
         self._checked, self._has_warned = state, False
-        return INTERVAL
+        return True

@@ -623,7 +623,7 @@ def _require_tools(spec: LabSpec) -> None:
         raise LabError(f"there is no {spec.etcd}: install etcd or pass --etcd PATH")
     missing = [name for name in ("moto", "flask", "flask_cors", "dns") if not _importable(name)]
     if missing:
-        raise LabError(f"the lab needs {', '.join(missing)}: pip install 'etcd-asg-agent[lab]'")
+        raise LabError(f"the lab needs {', '.join(missing)}: run `pip install '.[lab]'` in a checkout")
 
 
 def _importable(name: str) -> bool:

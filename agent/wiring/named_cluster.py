@@ -60,8 +60,8 @@ def read_named(aws: Aws, tagged: TaggedCluster) -> NamedCluster:
     publication = Publications(objects).newest()
     if publication is None:
         raise Refused(
-            f"no settings are published in {tagged.url}: its agents are older than 0.3.0, or have not run yet. "
-            "Give its settings file with --config",
+            f"no settings are published in {tagged.url}: its agents are older than 0.3.0 or have not run yet, or "
+            "objects were deleted. Give its settings file with --config",
             UnknownReason.OURS,
         )
     return NamedCluster(tagged, publication)

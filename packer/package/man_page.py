@@ -22,6 +22,7 @@ LISTS = {
     },
     "ENVIRONMENT": {
         "ETCD_ASG_AGENT__SECTION__KEY": "Sets section.key and overrides the file: ETCD_ASG_AGENT__LOG__LEVEL=debug.",
+        "ETCD_ASG_AGENT_CLUSTER": "The default of --cluster, unless --config is given.",
         "NO_COLOR": "Turns colour off.",
     },
     "FILES": {

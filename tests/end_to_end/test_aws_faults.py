@@ -222,7 +222,7 @@ def test_an_emptied_bucket_stops_nothing_and_alerts(restarted: bool, healthy: La
                 harness.restart_agents(healthy)
             calling = 3 if restarted else 1  # in a healthy cluster only the leader's agent reads every record
             harness.wait_until(lambda: observation.sample(healthy, "needs_human") >= calling, 60, "an alert")
-            generations = [key for key in delete_everything(healthy) if "/generations/" in key]
-            assert not generations, "a second cluster was formed"
+            written = [key for key in delete_everything(healthy) if "/generations/" in key]
+            assert all("/generations/settings/" in key for key in written), "a second cluster was formed"
         finally:
             put_back(healthy, held)

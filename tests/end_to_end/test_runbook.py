@@ -232,7 +232,10 @@ def test_the_records_of_an_emptied_bucket_are_written_anew(make_lab: MakeLab, bl
     def keys() -> set[str]:
         return {each["Key"] for each in s3.list_objects_v2(Bucket=bucket.bucket).get("Contents", ())}
 
-    records = {key for key in keys() if "generations/" in key}
+    def records() -> set[str]:
+        return {key for key in keys() if "generations/" in key and "generations/settings/" not in key}
+
+    recorded = records()
     for key in keys():
         s3.delete_object(Bucket=bucket.bucket, Key=key)
     rebooted = lab.instance("follower")
@@ -240,7 +243,7 @@ def test_the_records_of_an_emptied_bucket_are_written_anew(make_lab: MakeLab, bl
     wait_until(lambda: set(lab.instance(rebooted.id).etcd_pids) - set(rebooted.etcd_pids), 60, "etcd's restart")
     wait_until(lambda: sample(lab, "needs_human") >= 1, 60, "an alert")
     assert "it is generation 1" in type_on(lab, rebooted.id, block, answers=["yes"])
-    assert {key for key in keys() if "generations/" in key} == records
+    assert records() == recorded
     wait_until(lambda: sample(lab, "needs_human") == 0 and all_ready(lab), 60, "the end of the alert")
     lab.terminate(rebooted.id)
     wait_replaced(lab, rebooted.id)

@@ -3,7 +3,8 @@
 from __future__ import annotations
 
 import argparse
-from collections.abc import Collection
+from collections.abc import Collection, Mapping
+from types import MappingProxyType
 from typing import Any
 
 MOST = 3
@@ -25,10 +26,15 @@ def did_you_mean(typed: str, known: Collection[str]) -> str:
 class SuggestingParser(argparse.ArgumentParser):
     """A parser whose errors suggest a correction. Its subparsers are of this class too."""
 
+    other_words: Mapping[str, str] = MappingProxyType({})
+    """Words that are no choice, each with what to use instead."""
+
     def _check_value(self, action: argparse.Action, value: Any) -> None:
         try:
             super()._check_value(action, value)
         except argparse.ArgumentError:
+            if instead := self.other_words.get(str(value).lower()):
+                raise argparse.ArgumentError(action, f"there is no command {value!r}: {instead}") from None
             known = [*map(str, action.choices or ()), *{"--help", "--version"} & set(self._option_string_actions)]
             if question := did_you_mean(str(value), known):
                 raise argparse.ArgumentError(action, f"invalid choice: {value!r}.{question}") from None

@@ -1,0 +1,87 @@
+"""When an agent publishes its settings, with the real client against moto."""
+
+from __future__ import annotations
+
+from dataclasses import replace
+from datetime import UTC, datetime, timedelta
+
+import pytest
+
+from agent.daemon.publisher import Publisher
+from agent.model.bucket.publication import Publication
+from agent.model.faults import Refused
+from agent.system.clock import SystemClock
+from tests.cli import operators_machine
+from tests.kit.aws.moto_server import REAL, client
+from tests.kit.examples.cluster import A, B, a_healthy_three, a_stopped_member
+
+pytestmark = pytest.mark.slow
+
+gateway, desk = operators_machine.gateway, operators_machine.desk
+
+LEADING, FOLLOWING, STOPPED = (each.values[0] for each in (a_healthy_three(A), a_healthy_three(B), a_stopped_member()))
+FIRST = Publication({"snapshots.keep_daily": 7}, "", "i-0a", "0.3.0", datetime(2026, 1, 1, tzinfo=UTC))
+OTHER = replace(FIRST, values={"snapshots.keep_daily": 9}, instance="i-0b")
+
+
+def publisher_of(desk, current) -> Publisher:
+    return Publisher(current, desk.side.publications, SystemClock())
+
+
+def after(publisher: Publisher, *observations) -> bool:
+    for each in observations:
+        publisher.note(each)
+    return publisher.once()
+
+
+def entries(desk) -> int:
+    return client("s3").list_objects_v2(Bucket=REAL, Prefix=f"etcd/{desk.cluster}/generations/settings/")["KeyCount"]
+
+
+def test_the_leaders_agent_publishes_what_has_changed(desk) -> None:
+    after(publisher_of(desk, lambda: OTHER), FOLLOWING)
+    assert desk.side.publications.newest() is None
+    after(publisher_of(desk, lambda: FIRST), LEADING)
+    after(publisher_of(desk, lambda: replace(FIRST, instance="i-0c", agent_version="0.3.1")), LEADING)
+    assert (desk.side.publications.newest(), entries(desk)) == (FIRST, 1)
+    after(publisher_of(desk, lambda: OTHER), LEADING)
+    assert (desk.side.publications.newest(), entries(desk)) == (OTHER, 2)
+    assert desk.side.bucket.head(None) is None, "an entry is no generation"
+
+
+def test_a_leader_looks_again_only_in_a_new_term_or_with_other_authorities(desk) -> None:
+    current = [FIRST]
+    publisher = publisher_of(desk, lambda: current[0])
+    after(publisher, LEADING)
+    desk.side.publications.publish(OTHER)
+    after(publisher, LEADING)
+    assert desk.side.publications.newest() == OTHER
+    again = replace(LEADING, local=replace(LEADING.local, raft_term=LEADING.local.raft_term + 2))
+    after(publisher, FOLLOWING, again)
+    assert desk.side.publications.newest() == FIRST
+    current[0] = replace(FIRST, authorities="rotated")
+    after(publisher, again)
+    assert desk.side.publications.newest().authorities == "rotated"
+
+
+def test_without_a_leader_an_agent_publishes_only_the_first_entry_and_only_after_a_minute(desk) -> None:
+    later = replace(STOPPED, now=STOPPED.now + timedelta(minutes=1))
+    after(publisher_of(desk, lambda: FIRST), STOPPED, FOLLOWING, later)
+    assert entries(desk) == 0
+    after(publisher_of(desk, lambda: FIRST), STOPPED, later)
+    after(publisher_of(desk, lambda: OTHER), STOPPED, later)
+    assert desk.side.publications.newest() == FIRST
+
+
+def test_a_failure_is_logged_once_and_tried_again(desk, caplog) -> None:
+    failures = [Refused("no certificate yet")] * 2
+
+    def current() -> Publication:
+        if failures:
+            raise failures.pop()
+        return FIRST
+
+    publisher = publisher_of(desk, current)
+    assert [after(publisher, LEADING) for _ in range(3)] == [False, False, True]
+    assert caplog.messages.count("the settings cannot be published") == 1
+    assert desk.side.publications.newest() == FIRST
