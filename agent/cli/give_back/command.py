@@ -26,14 +26,22 @@ from agent.cli.give_back.search import Found, Search
 from agent.cli.give_back.source import Past
 from agent.cli.give_back.target import Target, find_target
 from agent.cli.give_back.writer import Outcome, Writer
-from agent.cli.keys.download import NAME_HELP, Source, add_base64_argument, key_bytes, source_argument
+from agent.cli.keys.download import Source, add_base64_argument, key_bytes
 from agent.cli.keys.index import KeyIndex
 from agent.cli.shared.etcd_arguments import add_tls_arguments, check_tls_arguments, is_client_url, tls_files
 from agent.cli.shared.exit_codes import EXIT_INTERRUPTED
 from agent.cli.shared.operator_input import number_up_to
 from agent.cli.shared.progress import KEYS, print_above, progress
 from agent.cli.shared.settings_arguments import add_settings_arguments, load_settings
-from agent.cli.snapshot.point_argument import HELP, METAVAR, point_argument
+from agent.cli.snapshot import states
+from agent.cli.snapshot.point_argument import (
+    HELP,
+    HISTORY_HELP,
+    METAVAR,
+    SELECTOR_METAVAR,
+    point_argument,
+    selector_argument,
+)
 from agent.model.bucket.log_archive import Point
 from agent.model.faults import CallError, Refused, Unavailable
 from agent.model.ids import ClientUrl
@@ -78,8 +86,8 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
         "--namespace", type=_namespace_name, metavar="NAME", help="the objects of this Kubernetes namespace"
     )
     source = parser.add_mutually_exclusive_group()
-    source.add_argument("--from", dest="source", type=source_argument, metavar="NAME", help=NAME_HELP)
-    source.add_argument("--at", dest="source", type=point_argument, metavar=METAVAR, help=HELP)
+    source.add_argument("--from", dest="source", type=selector_argument, metavar=SELECTOR_METAVAR, help=HISTORY_HELP)
+    source.add_argument("--at", type=point_argument, metavar=METAVAR, help=HELP)
 
     mode = parser.add_mutually_exclusive_group()
     mode.add_argument("--only-missing", action="store_true", help="write only keys that the cluster lacks (default)")
@@ -131,7 +139,7 @@ def _namespace_name(text: str) -> bytes:
 def _selection(parser: argparse.ArgumentParser, args: argparse.Namespace) -> Selection:
     named = {key_bytes(each, args) for each in args.prefix}
     if args.namespace is None:
-        if not named or args.source is None:
+        if not named or (args.source is None and args.at is None):
             parser.error("pass --prefix with --from or --at, or pass --namespace")
         return Selection(sorted(each for each in named if not each.startswith(tuple(named - {each}))))
     if len(named) > 1:
@@ -147,11 +155,12 @@ def _give_back(parser: argparse.ArgumentParser, args: argparse.Namespace, elapse
     settings = load_settings(args)
     clients = Wiring(settings)
     past = Past(clients)
+    source = args.at if args.source is None else states.choose(clients, args.source)
     with ExitStack() as stack:
         tls = tls_files(args) or client_tls_files(settings)
         etcd = stack.enter_context(closing(KeyClient(tls, login=login(settings))))
         find = partial(find_target, etcd, args.endpoint, selection.prefixes[0], clients)
-        found = stack.enter_context(_source(past, selection, args.source, find()))  # it fails before any download
+        found = stack.enter_context(_source(past, selection, source, find()))  # it fails before any download
         index = stack.enter_context(found.copy.index(found.revision, selection.has))
         notes = found.notes + _without_keys(index, selection)
         if found.is_as_named:

@@ -15,11 +15,12 @@ from typing import NamedTuple
 
 from agent.cli.give_back.kubernetes import Namespace, decode
 from agent.cli.give_back.newer_state import Newer
-from agent.cli.give_back.source import Copy, Past, Place
+from agent.cli.give_back.source import Past, Place
 from agent.cli.keys.diff import Kind, differences
 from agent.cli.keys.index import KeyIndex
 from agent.cli.shared.progress import Unit, progress
 from agent.cli.snapshot.points import at_option, in_utc
+from agent.cli.snapshot.states import Copy
 from agent.etcd.files.key_requests import KeyRequest, key_requests
 from agent.etcd.key_value import KeyValue
 from agent.model.bucket.log_archive import ChunkHeader

@@ -14,10 +14,11 @@ from typing import NamedTuple
 
 from agent.cli.give_back.kubernetes import Namespace
 from agent.cli.give_back.moment import Moment, Unreadable, moment_in
-from agent.cli.give_back.source import Copy, Past, Place
+from agent.cli.give_back.source import Past, Place
 from agent.cli.give_back.stretches import Stretch
 from agent.cli.keys.download import Source
 from agent.cli.snapshot.points import in_utc
+from agent.cli.snapshot.states import Copy
 from agent.etcd.files.key_requests import is_compaction, key_requests
 from agent.model.bucket.log_archive import Point
 from agent.model.faults import CallError, Refused

@@ -9,7 +9,7 @@ from collections.abc import Callable, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
 from dataclasses import dataclass, field
-from datetime import UTC, datetime, timedelta
+from datetime import datetime
 from pathlib import Path
 
 from agent.bucket.client import S3Bucket
@@ -17,13 +17,13 @@ from agent.cli.history import timeline
 from agent.cli.history.timeline import Entry
 from agent.cli.shared.exit_codes import EXIT_FAILED
 from agent.cli.shared.settings_arguments import add_settings_arguments, load_settings
+from agent.cli.shared.times import EXAMPLES, read_time
 from agent.host import history_file
 from agent.host.disk import DataRoot
 from agent.model.change import GENERATION, REPLAY, UNUSED_DATA, Change
-from agent.model.documents import YEARS
 from agent.model.faults import try_read
 from agent.model.known import Unknown, UnknownReason
-from agent.settings.kinds import Duration, InvalidValue
+from agent.model.units import timestamp
 from agent.system.clock import SystemClock
 from agent.system.layout import table
 from agent.system.terminal import one_line
@@ -33,7 +33,6 @@ from agent.wiring.clients import Wiring
 DEFAULT_LINES = 30
 RESTORE_TESTS = 200
 """The most records to read. Each is one request, and they never expire."""
-AGO = Duration(timedelta(0), timedelta(days=36500))
 
 DESCRIPTION = f"""\
 Shows what changed, oldest first, with times in UTC.
@@ -69,7 +68,7 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
     parser.formatter_class = argparse.RawDescriptionHelpFormatter
     text = f"show the newest N lines (default: {DEFAULT_LINES}, or all with --since or --all)"
     parser.add_argument("-n", "--lines", type=_count, metavar="N", help=text)
-    text = "start at a time such as 2026-03-01 or 2026-03-01T14:30 (UTC), or this long ago, such as 90m or 7d"
+    text = f"start at a time such as {EXAMPLES}; without a zone, 2026-03-01 and 2026-03-01T14:30 are UTC"
     parser.add_argument("--since", type=_moment, metavar="WHEN", help=text)
     parser.add_argument("--all", action="store_true", help="give every snapshot and restore test its own line")
     add_settings_arguments(parser)
@@ -85,15 +84,15 @@ def _count(text: str) -> int:
 
 
 def _moment(text: str) -> datetime:
-    with suppress(InvalidValue):
-        return SystemClock().wall() - AGO.read_text(text)
-    with suppress(ValueError):
-        moment = datetime.fromisoformat(text)
-        if moment.year in YEARS:
-            return moment if moment.tzinfo else moment.replace(tzinfo=UTC)
-    raise argparse.ArgumentTypeError(
-        f"{text!r} is neither a duration such as 90m or 7d, nor a time such as 2026-03-01T14:30"
-    )
+    now = SystemClock().wall()
+    try:
+        reading = read_time(text, now, iso_is_utc=True)
+    except ValueError as error:
+        raise argparse.ArgumentTypeError(str(error)) from error
+    print(reading.echo(now), file=sys.stderr)
+    if reading.moment > now:
+        print("warning: nothing can have changed since a time in the future: check the zone", file=sys.stderr)
+    return reading.moment
 
 
 def show_history(args: argparse.Namespace) -> int:
@@ -119,8 +118,8 @@ def show_history(args: argparse.Namespace) -> int:
 def _print_table(entries: Sequence[Entry], older: int) -> None:
     if older:
         print(f"Older lines are left out ({older}): use -n or --since.")
-    rows = [(f"{each.at:%F %T}", each.text) for each in entries]
-    print(*(table([("time (UTC)", "change"), *rows]) if rows else ["No change is recorded."]), sep="\n")
+    rows = [(timestamp(each.at), each.text) for each in entries]
+    print(*(table([("time", "change"), *rows]) if rows else ["No change is recorded."]), sep="\n")
 
 
 def _local_changes(root: Path, cluster: str) -> tuple[Change, ...] | Unknown:

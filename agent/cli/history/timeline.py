@@ -18,6 +18,7 @@ from agent.model.bucket.snapshot import (
     RestoreTestResult,
 )
 from agent.model.change import CAUSES, GENERATION, REPLAY, UNUSED_DATA, Change
+from agent.model.units import timestamp
 from agent.summary.replays import passed_over_in, replay_in
 
 SNAPSHOT, RESTORE_TEST = "snapshot", "restore test"
@@ -117,5 +118,5 @@ def folded(entries: Sequence[Entry]) -> list[Entry]:
 
 
 def _newest(run: Sequence[Entry]) -> Entry:
-    more = f" (and {len(run) - 1} more since {run[0].at:%F %T})" if len(run) > 1 else ""
+    more = f" (and {len(run) - 1} more since {timestamp(run[0].at)})" if len(run) > 1 else ""
     return replace(run[-1], text=run[-1].text + more, count=len(run))

@@ -5,10 +5,10 @@ from __future__ import annotations
 import argparse
 import base64
 import os
-import re
 import sys
 from collections.abc import Callable, Iterator
 from contextlib import closing, contextmanager
+from datetime import datetime
 from typing import IO, TYPE_CHECKING, NamedTuple
 
 from agent.cli.keys.index import KeyIndex
@@ -22,8 +22,6 @@ from agent.system.terminal import one_line
 if TYPE_CHECKING:
     from agent.wiring.clients import Wiring
 
-NAME_HELP = "a name from `snapshot list`, or `latest`; NAME@REVISION reads an earlier revision in its history"
-
 
 class Source(NamedTuple):
     """A snapshot as the operator names it."""
@@ -31,12 +29,8 @@ class Source(NamedTuple):
     name: str
     revision: int | None = None  # None: its newest
 
-
-def source_argument(text: str) -> Source:
-    name, at, revision = text.partition("@")
-    if at and not re.fullmatch(r"[1-9][0-9]{0,17}", revision):
-        raise argparse.ArgumentTypeError(f"expected a revision after the @, as in latest@812, got {text!r}")
-    return Source(name, int(revision) if at else None)
+    def __str__(self) -> str:
+        return self.name if self.revision is None else f"{self.name}@{self.revision}"
 
 
 def add_base64_argument(parser: argparse.ArgumentParser) -> None:
@@ -89,10 +83,14 @@ class Snapshots:
 
 @contextmanager
 def indexed(
-    manifest: Manifest, file: IO[bytes], revision: int | None, wanted: Callable[[bytes], bool]
+    manifest: Manifest,
+    file: IO[bytes],
+    revision: int | None,
+    wanted: Callable[[bytes], bool],
+    replayed_until: datetime | None = None,
 ) -> Iterator[KeyIndex]:
     """Provide an index of the wanted keys in a database, at this revision or else its newest."""
-    with closing(KeyIndex(manifest, file.fileno(), revision)) as index:
+    with closing(KeyIndex(manifest, file.fileno(), revision, replayed_until)) as index:
         with progress("reading keys", index.database.size_bytes, sys.stderr) as on_bytes:
             index.build(wanted, on_bytes)
         yield index

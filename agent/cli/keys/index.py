@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Iterator
 from contextlib import contextmanager
+from datetime import datetime
 from itertools import starmap
 from typing import Any, NamedTuple
 
@@ -43,10 +44,16 @@ class Entry(NamedTuple):
 class KeyIndex:
     """The keys of a snapshot at one revision. Methods raise Refused if the snapshot or a temporary file fails."""
 
-    def __init__(self, manifest: Manifest, descriptor: int, revision: int | None = None) -> None:
-        """Open the database. `revision` is one in its history; by default the newest."""
+    def __init__(
+        self, manifest: Manifest, descriptor: int, revision: int | None = None, replayed_until: datetime | None = None
+    ) -> None:
+        """Open the database. `revision` is one in its history; by default the newest.
+
+        With `replayed_until`, the database is a replay of the log archive on the snapshot.
+        """
         self.name = name = manifest.name
-        self.as_of = name.taken_at if manifest.replayed is None else manifest.replayed.at
+        self.is_replayed = replayed_until is not None
+        self.as_of = replayed_until or (name.taken_at if manifest.replayed is None else manifest.replayed.at)
         with self._translating():
             self.database = KeyVersions(descriptor)
             self.revision = revision or self.database.revision
@@ -58,7 +65,8 @@ class KeyIndex:
             self._tables = scratch.temporary_tables()
 
     def __str__(self) -> str:
-        return f"{self.name} at revision {self.revision}"
+        what = f"the log archive of generation {self.name.generation}" if self.is_replayed else self.name
+        return f"{what} at revision {self.revision}"
 
     def build(self, wanted: Callable[[bytes], bool], on_bytes: Callable[[int], None] = lambda _: None) -> None:
         """Read the whole snapshot once, and sort the wanted keys."""

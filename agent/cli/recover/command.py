@@ -58,6 +58,7 @@ Name a kept volume in the same way. The agents then recover from the best disk, 
 The other sources start the next generation. If the old one still runs, it stops when its agents read the new record.
   latest           the newest snapshot, without the later writes that the log archive or a disk has
   MANIFEST         the snapshot with this name or key (see `snapshot list`)
+  TIME, REVISION   as --at; where the log archive does not reach a time, the newest snapshot before it
   PATH             a data directory or an entry of quarantine/, with its whole raft log; it is only read
   FILE             a file from `etcdctl snapshot save`, or a copy of member/snap/db
   s3://BUCKET/KEY  such a file in S3
@@ -106,7 +107,10 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
     add_settings_arguments(parser)
     source = parser.add_mutually_exclusive_group()
     source.add_argument(
-        "--from", dest="source", metavar="SOURCE", help="survivor, latest, MANIFEST, a path, a URL, empty"
+        "--from",
+        dest="source",
+        metavar="SOURCE",
+        help="survivor, latest, MANIFEST, a time, a revision, a path, a URL, empty",
     )
     source.add_argument("--at", type=point_argument, metavar=METAVAR, help=HELP)
     source.add_argument("--records", action="store_true", help="write lost or invalid records anew; stop nothing")
@@ -133,6 +137,7 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
 def _recover(parser: argparse.ArgumentParser, args: argparse.Namespace) -> int:
     from agent.cli.recover.locks.databases import databases_with
     from agent.cli.recover.replaced_cluster import AccountReader
+    from agent.cli.recover.source_option import source_or_point
     from agent.cli.recover.sources import sources_with
     from agent.cli.snapshot.point_replay import replay_with
     from agent.wiring.clients import Wiring
@@ -141,6 +146,10 @@ def _recover(parser: argparse.ArgumentParser, args: argparse.Namespace) -> int:
     check_tls_arguments(parser, args)
     settings = load_settings(args)
     clients = Wiring(settings).require_discovery()
+    try:
+        args.source, args.at = source_or_point(clients, args.source) if args.source else (args.source, args.at)
+    except argparse.ArgumentTypeError as error:
+        parser.error(f"argument --from: {error}")
     database = settings.etcd.data_root / "data" / "member" / "snap" / "db"
     here = ThisMachine(
         access=access_of_the_agents(args, settings, on_an_instance=clients.me is not OPERATOR),

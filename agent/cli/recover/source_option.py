@@ -7,24 +7,42 @@ from contextlib import suppress
 from dataclasses import replace
 from typing import TYPE_CHECKING
 
+from agent.cli.keys.download import Source
 from agent.cli.recover.plan import choice, suggestions
 from agent.cli.recover.plan.older_snapshot import lost_by, newest_readable
 from agent.cli.recover.plan.report import Liveness, RecoveryReport, liveness_of
 from agent.cli.recover.request import Request, Rewind
 from agent.cli.shared.progress import progress
 from agent.cli.shared.snapshot_names import is_outside_the_bucket, resolve_name
+from agent.cli.snapshot.point_argument import is_point, point_argument
 from agent.cli.snapshot.points import Reached
+from agent.cli.snapshot.states import choose
 from agent.decide.recovery import archived_snapshot
+from agent.model.bucket.log_archive import Point
 from agent.model.bucket.snapshot import BackupInspection, SnapshotName
 from agent.model.etcd.cluster import Membership
 from agent.model.faults import CallError, Refused
 from agent.model.hold import Hold
+from agent.system.terminal import one_line
 
 if TYPE_CHECKING:
     from agent.bucket.snapshot_store import SnapshotStore
     from agent.cli.recover.sources import OpenedSource
     from agent.cli.snapshot.point_replay import ReplayedPoint
     from agent.wiring.clients import Wiring
+
+
+def source_or_point(clients: Wiring, text: str) -> tuple[str | None, Point | None]:
+    """Return the values of `--from` and `--at` that `--from TEXT` stands for. A path comes before a point."""
+    from agent.cli.recover.operators_data import find_path
+
+    if not is_point(text):
+        return text, None
+    if (path := find_path(text, clients.settings.etcd.data_root)) is not None:
+        print(one_line(f"{text!r} is the path {path}: for a time or a revision, use --at"), file=sys.stderr)
+        return text, None
+    chosen = choose(clients, point_argument(text), in_history=False)
+    return (chosen.name, None) if isinstance(chosen, Source) else (None, chosen)
 
 
 def prepare_source(
@@ -79,7 +97,7 @@ def _source(clients: Wiring, report: RecoveryReport, request: Request, opened: O
     if text.startswith("s3://"):
         return choice.FromUrl(text)
     if is_outside_the_bucket(text):
-        kinds = "a snapshot name, a file or folder on this machine, or an entry of its quarantine/"
+        kinds = "a snapshot name, a time, a revision, a file or folder on this machine, or an entry of its quarantine/"
         hint = "see `snapshot list` and `quarantine list`; a member's URL begins with http:// or https://"
         raise Refused(f"{text!r} is not {kinds}: {hint}")
     name = resolve_name(text, report.head, report.listed)

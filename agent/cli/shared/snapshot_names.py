@@ -46,7 +46,7 @@ def resolve_name(text: str, head: GenerationRecord | None, listed: Sequence[List
         return found
     name = parse_name(text)
     if name is None:
-        raise Refused(f"{text!r} is not a snapshot name: `etcd-asg-agent snapshot list` prints them")
+        raise Refused(f"{text!r} is not a snapshot name, a time or a revision: see `etcd-asg-agent snapshot list`")
     if name not in {each.name for each in listed}:
         raise Refused(f"there is no {name} in the bucket: see `etcd-asg-agent snapshot list`")
     return name

@@ -18,7 +18,15 @@ from agent.cli.snapshot import keys
 from agent.cli.snapshot.creation import local_voter, take, take_at
 from agent.cli.snapshot.expiry import prune
 from agent.cli.snapshot.listing import show_list
-from agent.cli.snapshot.point_argument import HELP, METAVAR, point_argument
+from agent.cli.snapshot.point_argument import (
+    HELP,
+    METAVAR,
+    SELECTOR_HELP,
+    SELECTOR_METAVAR,
+    point_argument,
+    selector_argument,
+)
+from agent.cli.snapshot.states import stored
 from agent.cli.snapshot.verification import restore_test, verify
 from agent.model.faults import CallError
 
@@ -31,7 +39,8 @@ The agents take, expire and test snapshots automatically. These commands do the 
 compressed below PREFIX/CLUSTER/snapshots/. A snapshot is complete once its manifest exists, which is written last.
 
 NAME is a name from `snapshot list`, such as snapshots/000001/00000000000000000812-20261122T070000Z, or `latest` for
-the snapshot that a recovery would use now."""
+the snapshot that a recovery would use now. A time or a revision may stand in its place: `verify` and `drill` then take
+the newest snapshot up to that point, and the verbs that read keys take the state at that point."""
 
 _TAKE = """Streams a snapshot of the local etcd into the bucket, verifies it, and prints its name, revision and size. It
 needs a working cluster. After a quorum loss, the agents save the data of the surviving members (see `recover`).
@@ -74,13 +83,20 @@ def _add_options(verb: str, parser: argparse.ArgumentParser) -> None:
         parser.add_argument("--at", type=point_argument, metavar=METAVAR, help=HELP)
     elif verb == "verify":
         which = parser.add_mutually_exclusive_group(required=True)
-        which.add_argument("name", nargs="?", metavar="NAME", help="a snapshot name, or `latest`")
+        which.add_argument("name", nargs="?", type=selector_argument, metavar=SELECTOR_METAVAR, help=SELECTOR_HELP)
         which.add_argument("--all", action="store_true", help="verify every snapshot that has a manifest")
         parser.add_argument("--mark", action="store_true", help="mark bad snapshots in the bucket")
     elif verb == "prune":
         parser.add_argument("--dry-run", action="store_true", help="show what would be deleted, and delete nothing")
     elif verb == "drill":
-        parser.add_argument("name", nargs="?", default="latest", metavar="NAME", help="the snapshot (default: latest)")
+        parser.add_argument(
+            "name",
+            nargs="?",
+            default="latest",
+            type=selector_argument,
+            metavar=SELECTOR_METAVAR,
+            help=f"{SELECTOR_HELP} (default: latest)",
+        )
 
 
 def _list(args: argparse.Namespace) -> int:
@@ -99,7 +115,7 @@ def _verify(args: argparse.Namespace) -> int:
     from agent.wiring.clients import Wiring
 
     clients = Wiring(load_settings(args))
-    name = None if args.all else args.name
+    name = None if args.all else str(stored(clients, args.name))
     return verify(clients.bucket, clients.store, name, mark=args.mark, as_json=args.json)
 
 
@@ -132,7 +148,8 @@ def _restore_test(args: argparse.Namespace) -> int:
     from agent.wiring.status_client import refuse_if_agent_is_busy
 
     settings = load_settings(args)
-    bucket = Wiring(settings).bucket
+    clients = Wiring(settings)
+    bucket = clients.bucket
     wiring = wire(settings)
     refuse_if_agent_is_busy(settings)
-    return restore_test(bucket, wiring.tasks, args.name, wiring.me.instance, as_json=args.json)
+    return restore_test(bucket, wiring.tasks, str(stored(clients, args.name)), wiring.me.instance, as_json=args.json)

@@ -1,4 +1,4 @@
-"""`etcd-asg-agent snapshot get | export | diff`: prints keys of snapshots. It needs only the bucket."""
+"""`etcd-asg-agent snapshot get | export | diff`: prints keys of the past. Only a replay needs more than the bucket."""
 
 from __future__ import annotations
 
@@ -9,17 +9,13 @@ from collections import Counter
 from typing import Any
 
 from agent.cli.keys.diff import Difference, Kind, differences
-from agent.cli.keys.download import (
-    NAME_HELP,
-    Snapshots,
-    add_base64_argument,
-    key_bytes,
-    source_argument,
-    starting_with,
-)
+from agent.cli.keys.download import Snapshots, Source, add_base64_argument, key_bytes, starting_with
 from agent.cli.keys.index import Entry, KeyIndex
 from agent.cli.shared.settings_arguments import add_settings_arguments, load_settings
+from agent.cli.snapshot.point_argument import HISTORY_HELP, SELECTOR_METAVAR, Selector, selector_argument
+from agent.cli.snapshot.states import States, choose
 from agent.etcd.key_value import KeyValue, lease_text
+from agent.model.bucket.log_archive import Point
 from agent.model.faults import Refused
 from agent.summary.wording import counted, duration
 from agent.system import durable_files
@@ -44,11 +40,16 @@ def add_verbs(verbs: argparse._SubParsersAction[argparse.ArgumentParser]) -> Non
     export = verbs.add_parser("export", help="print keys of a snapshot as lines of JSON", description=_EXPORT)
     for verb in (get, export):
         verb.add_argument(
-            "--from", dest="source", type=source_argument, default="latest", metavar="NAME", help=NAME_HELP
+            "--from",
+            dest="source",
+            type=selector_argument,
+            default="latest",
+            metavar=SELECTOR_METAVAR,
+            help=HISTORY_HELP,
         )
     diff = verbs.add_parser("diff", help="list the keys that differ between two snapshots", description=_DIFF)
-    diff.add_argument("first", type=source_argument, metavar="A", help=NAME_HELP)
-    diff.add_argument("second", type=source_argument, metavar="B", help="the same, usually for a later snapshot")
+    diff.add_argument("first", type=selector_argument, metavar="A", help=HISTORY_HELP)
+    diff.add_argument("second", type=selector_argument, metavar="B", help="the same, usually for a later snapshot")
     diff.add_argument("--json", action="store_true", help="print one line of JSON for each key, with both values")
     for verb in (export, diff):
         verb.add_argument("--prefix", default="", metavar="P", help="only keys that begin with this (default: all)")
@@ -58,10 +59,16 @@ def add_verbs(verbs: argparse._SubParsersAction[argparse.ArgumentParser]) -> Non
         verb.set_defaults(command=command)
 
 
-def _snapshots(args: argparse.Namespace) -> Snapshots:
+def _find(args: argparse.Namespace, *selectors: Selector) -> tuple[States, list[Source | Point]]:
+    """Look up every selector first: a wrong one should not cost a download."""
     from agent.wiring.clients import Wiring
 
-    return Snapshots(Wiring(load_settings(args)))
+    clients = Wiring(load_settings(args))
+    states, chosen = States(clients), [choose(clients, each) for each in selectors]
+    for each in chosen:
+        if isinstance(each, Source):
+            states.snapshots.resolve(each)
+    return states, chosen
 
 
 def _get(args: argparse.Namespace) -> int:
@@ -69,11 +76,11 @@ def _get(args: argparse.Namespace) -> int:
     key = key_bytes(args.key, args)
     if args.raw and sys.stdout.isatty():
         raise Refused("a terminal would interpret the bytes: redirect --raw to a file or a pipe, or leave it out")
-    snapshots = _snapshots(args)
-    with snapshots.open(args.source, key.__eq__) as index:
+    states, (source,) = _find(args, args.source)
+    with states.keys(source, key.__eq__) as index:
         entry = next(index.entries(), None)
         if entry is None or entry.deleted:
-            raise Refused(f"{abridged(key)} is not in {index}: {_why_absent(entry, index, snapshots)}")
+            raise Refused(f"{abridged(key)} is not in {index}: {_why_absent(entry, index, states.snapshots)}")
         pair = index.read(entry)
         if args.raw:
             durable_files.write_fully(sys.stdout.buffer, pair.value)
@@ -89,11 +96,15 @@ def _why_absent(deletion: Entry | None, index: KeyIndex, snapshots: Snapshots) -
     """Return when the key was deleted, if that is known, and where its last value may be."""
     compacted = index.database.compact_revision
     if deletion is not None and deletion.revision > compacted:
-        last = f"{index.name}@{deletion.revision - 1}"
+        last = deletion.revision - 1 if index.is_replayed else f"{index.name}@{deletion.revision - 1}"
         return f"it was deleted at revision {deletion.revision}; --from {last} has its last value"
     if not compacted:
         return "it was never written up to that revision"
-    sound = (each.name for each in snapshots.listed if each.sound and each.name < index.name)
+    sound = (
+        each.name
+        for each in snapshots.listed
+        if each.sound and (each.name < index.name or (index.is_replayed and each.name == index.name))
+    )
     older = max((each for each in sound if each.revision < compacted), default=None)
     hint = "the bucket has no snapshot from before that" if older is None else f"try --from {older}"
     if deletion is not None:
@@ -119,7 +130,8 @@ def _facts(pair: KeyValue, index: KeyIndex) -> dict[str, str]:
 
 def _export(args: argparse.Namespace) -> int:
     prefix = key_bytes(args.prefix, args)
-    with _snapshots(args).open(args.source, starting_with(prefix)) as index:
+    states, (source,) = _find(args, args.source)
+    with states.keys(source, starting_with(prefix)) as index:
         count = 0
         for pair in index.pairs():
             print(json.dumps(_pair_as_json(pair)))
@@ -131,10 +143,9 @@ def _export(args: argparse.Namespace) -> int:
 def _diff(args: argparse.Namespace) -> int:
     """Print each key that was added, changed or deleted between two snapshots, then the counts."""
     wanted = starting_with(key_bytes(args.prefix, args))
-    snapshots = _snapshots(args)
-    snapshots.resolve(args.second)  # a wrong name should not cost a download
+    states, (a, b) = _find(args, args.first, args.second)
     counts = Counter[Kind]()
-    with snapshots.open(args.first, wanted) as first, snapshots.open(args.second, wanted) as second:
+    with states.keys(a, wanted) as first, states.keys(b, wanted) as second:
         compacted = second.database.compact_revision
         dropped = (first.revision + 1, compacted) if first.revision < compacted else None
         recovered = first.name.generation != second.name.generation

@@ -1,90 +1,95 @@
-"""Reads the value of `--at`: a revision, or a time with or without a zone. It never guesses which time is meant."""
+"""Reads the options that name a state in the past: `--at` takes a point, and a selector also takes a snapshot.
+
+A point is a time or a revision. Each argument type says on standard error how it has read a point.
+"""
 
 from __future__ import annotations
 
 import argparse
 import re
-from datetime import UTC, datetime, tzinfo
-from zoneinfo import ZoneInfo
+import sys
+from datetime import datetime, timedelta, tzinfo
 
+from agent.cli.keys.download import Source
+from agent.cli.shared.snapshot_names import parse_name
+from agent.cli.shared.times import EXAMPLES, NotATime, describe_time, read_time
 from agent.model.bucket.log_archive import AtRevision, AtTime, Point
 from agent.model.faults import Refused
+from agent.model.units import timestamp
+from agent.system.clock import SystemClock
 
-METAVAR = "TIME|REVISION"
-FORMS = '"2026-12-18 14:03", "2026-12-18 14:03:30 Europe/Berlin", 2026-12-18T13:03:30Z, or a revision such as 812'
+Selector = Source | Point
+"""`states.choose` and `states.stored` find it in the bucket."""
+
+METAVAR, SELECTOR_METAVAR = "TIME|REVISION", "NAME|TIME|REVISION"
+FORMS = f"{EXAMPLES}, or a revision such as 812"
 HELP = f"a point in the past: {FORMS}; a time without a zone is local time"
+SELECTOR_HELP = 'a name from `snapshot list`, `latest`, a time such as "10m" or "yesterday 14:00", or a revision'
+HISTORY_HELP = f"{SELECTOR_HELP}; NAME@REVISION reads an earlier revision in a snapshot's history"
 
-REVISION = re.compile(r"[0-9]{1,19}")
-TIME = re.compile(
-    r"(?P<time>\d{4}-\d\d-\d\d[T ]\d\d:\d\d(:\d\d([.,]\d+)?)?|\d{8}T\d{6})"
-    r" ?((?P<offset>Z|[+-]\d\d(:?[0-5]\d)?)|(?P<zone>[A-Za-z][\w/+-]*))?",
-    re.ASCII,
-)
+YEAR = timedelta(days=365)
 
 
 def point_argument(text: str) -> Point:
-    """`parse_point` for argparse."""
+    """The argument type of `--at`."""
     try:
-        return parse_point(text)
+        point, echo = parse_point(text, SystemClock().wall())
     except ValueError as error:
         raise argparse.ArgumentTypeError(str(error)) from error
+    print(echo, file=sys.stderr)
+    return point
 
 
-def parse_point(text: str, local: tzinfo | None = None) -> Point:
-    """Return the point, or raise ValueError. A time without a zone is in `local`, by default this machine's zone."""
-    text = " ".join(text.split())
-    if REVISION.fullmatch(text):
-        if int(text) == 0:
-            raise ValueError("there is no revision 0: an empty etcd has revision 1")
-        return AtRevision(int(text))
-    match = TIME.fullmatch(text)
-    if match is None:
-        raise ValueError(f"{text!r} is neither a date with a time nor a revision: write {FORMS}")
+def selector_argument(text: str) -> Selector:
+    """The argument type of every option that takes a snapshot. Only the bucket can tell whether a name is wrong."""
+    if is_point(text):
+        return point_argument(text)
+    name, at, revision = text.partition("@")
+    if at and not re.fullmatch(r"[1-9][0-9]{0,17}", revision):
+        raise argparse.ArgumentTypeError(f"expected a revision after the @, as in latest@812, got {text!r}")
+    return Source(name, int(revision) if at else None)
+
+
+def is_point(text: str) -> bool:
+    """Return whether the text has the form of a time or a revision, valid or not, and is no snapshot's name."""
     try:
-        time = datetime.fromisoformat(match["time"] + (match["offset"] or ""))
+        parse_point(text, SystemClock().wall())
     except ValueError as error:
-        raise ValueError(f"{text!r} is not a valid time: {error}") from error
-    if not 2000 <= time.year < 9999:  # zones cannot be applied near the limits of `datetime`
-        raise ValueError(f"{text!r} cannot be in a log archive: check the year")
-    if time.tzinfo is not None:
-        return AtTime(time)
-    return AtTime(_in_zone(time, _zone(match["zone"]) if match["zone"] else local))
+        return not isinstance(error, NotATime) and parse_name(text) is None
+    return parse_name(text) is None
 
 
-def _zone(name: str) -> tzinfo:
-    if name.upper() in ("UTC", "Z"):  # these need no zone database
-        return UTC
+def parse_point(text: str, now: datetime, local: tzinfo | None = None) -> tuple[Point, str]:
+    """Return the point, and the line that says how it was read. Raise ValueError, or NotATime for an unknown form."""
+    if re.fullmatch(r"[0-9]{1,19}", text.strip()):
+        revision = int(text)
+        if revision == 0:
+            raise ValueError("there is no revision 0: an empty etcd has revision 1")
+        return AtRevision(revision), f"{text!r} is revision {revision}{_unix_hint(revision, now)}"
     try:
-        return ZoneInfo(name)
-    except (LookupError, ValueError, OSError) as error:
-        hint = "write a name such as Europe/Berlin, or an offset such as +01:00"
-        raise ValueError(f"this machine does not know the time zone {name!r}: {hint}") from error
+        reading = read_time(text, now, local)
+    except NotATime:
+        raise NotATime(f"{text!r} is neither a time nor a revision: write {FORMS}") from None
+    if reading.is_whole_day:
+        raise ValueError(f'{text!r} is a whole day: add the time of day, as in "{reading.moment:%F} 14:00"')
+    if reading.moment.year < 2000:
+        raise ValueError(f"{text!r} is {timestamp(reading.moment)}, which no bucket reaches: check the year")
+    return AtTime(reading.moment), reading.echo(now)
 
 
-def _in_zone(time: datetime, zone: tzinfo | None) -> datetime:
-    """Return the one moment at which the zone's clocks showed this time."""
-    moments = sorted({time.replace(tzinfo=zone, fold=fold).timestamp() for fold in (0, 1)})
-    readings = [datetime.fromtimestamp(each, UTC).astimezone(zone) for each in moments]
-    if len(readings) == 1:
-        return readings[0]
-    if readings[0].replace(tzinfo=None) != time:
-        raise ValueError(f"{time} does not exist in that zone, because the clocks were put forward: give it in UTC")
-    either = " or ".join(each.isoformat() for each in readings)
-    raise ValueError(f"{time} occurs twice in that zone, because the clocks were put back: write {either}")
+def _unix_hint(number: int, now: datetime) -> str:
+    """Only a recent time gets the hint: recoveries raise revisions into the same range."""
+    for seconds in (number, number // 1000):
+        if (now - 5 * YEAR).timestamp() <= seconds <= (now + YEAR).timestamp():
+            return f": a bare number is a revision, so write @{seconds} if you mean Unix time"
+    return ""
 
 
 def reject_future_time(point: Point, now: datetime) -> None:
     """Raise Refused for a time after `now`."""
     if isinstance(point, AtTime) and point.time > now:
-        raise Refused(f"{describe_point(point)} is in the future: it is {now.astimezone(UTC):%F %X} UTC now")
+        raise Refused(f"{describe_point(point)} is in the future: it is {timestamp(now)} now")
 
 
 def describe_point(point: Point) -> str:
-    """Return the point in words. A time names its zone, and is repeated in UTC."""
-    if isinstance(point, AtRevision):
-        return f"revision {point.revision}"
-    time = point.time
-    in_utc = f"{point.time.astimezone(UTC):%F %X} UTC"
-    if not time.utcoffset():
-        return in_utc
-    return f"{time:%F %X} {time.tzinfo if isinstance(time.tzinfo, ZoneInfo) else time.tzname()} ({in_utc})"
+    return f"revision {point.revision}" if isinstance(point, AtRevision) else describe_time(point.time)

@@ -16,7 +16,7 @@ from typing import TYPE_CHECKING
 from agent.cli.shared.progress import progress
 from agent.cli.shared.scratch import scratch_directory
 from agent.cli.snapshot.point_argument import describe_point, reject_future_time
-from agent.cli.snapshot.points import Reached, gap_warnings, generation_at
+from agent.cli.snapshot.points import Reached, gap_warnings, generation_at, newest_before
 from agent.model.bucket.log_archive import AtTime, ChunkHeader, Point
 from agent.model.bucket.snapshot import IMPORTED_GENERATION, BackupInspection, Manifest, Origin
 from agent.model.faults import Refused
@@ -75,7 +75,13 @@ def reach(
     reject_future_time(point, tasks.clock.wall())
     print(f"replaying the log archive to {describe_point(point)} ...", file=sys.stderr)
     generation = generation_at(point.time, tasks.records()) if isinstance(point, AtTime) else None
-    replay = replayer.to_point(point, generation)
+    try:
+        replay = replayer.to_point(point, generation)
+    except Refused as refused:
+        before = newest_before(point, replayer.listed, generation)
+        if before is None:
+            raise
+        raise Refused(f"{refused}; the newest snapshot up to that point is {before}", refused.unknown.why) from refused
     if replay.stopped:
         nearest = f"the nearest point before it is --at {replay.database.revision}"
         raise Refused(f"{describe_point(point)} cannot be reached: {replay.stopped}; {nearest}")

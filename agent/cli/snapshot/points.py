@@ -1,4 +1,4 @@
-"""Describes a point in time that a replay of the log archive has reached, and how exact it is. Pure."""
+"""Finds the snapshots around a point in the past, and describes how exactly a replay has reached it. Pure."""
 
 from __future__ import annotations
 
@@ -7,8 +7,9 @@ from dataclasses import dataclass
 from datetime import UTC, datetime
 
 from agent.model.bucket.generation import GenerationRecord
-from agent.model.bucket.log_archive import CLEARLY_AFTER, AtTime, ChunkHeader
-from agent.model.bucket.snapshot import ListedSnapshot, SnapshotName
+from agent.model.bucket.log_archive import CLEARLY_AFTER, AtRevision, AtTime, ChunkHeader, Point
+from agent.model.bucket.rollback import not_undone
+from agent.model.bucket.snapshot import IMPORTED_GENERATION, ListedSnapshot, SnapshotName
 from agent.model.faults import Refused
 from agent.model.ids import GenerationNumber
 from agent.model.known import Unknown
@@ -45,6 +46,34 @@ def generation_at(time: datetime, records: Iterable[GenerationRecord | Unknown])
         if record.serving_since <= time:
             return record.generation
     return None
+
+
+def newest_before(
+    point: Point, listed: Iterable[ListedSnapshot], generation: GenerationNumber | None = None
+) -> SnapshotName | None:
+    """Return the newest sound snapshot up to the point, of this generation if one is given."""
+    names = (each for each in _past(listed) if generation in (None, each.generation))
+    if isinstance(point, AtTime):
+        return max((each for each in names if each.taken_at <= point.time), default=None)
+    return max((each for each in names if each.revision <= point.revision), default=None)
+
+
+def oldest_after(
+    point: AtRevision, before: SnapshotName | None, listed: Iterable[ListedSnapshot]
+) -> SnapshotName | None:
+    """Return the first sound snapshot that has reached the revision, in the generation of the snapshot `before` it.
+
+    Without one before it, the newest generation counts: an older one may have that revision from undone writes.
+    """
+    names = _past(listed)
+    generation = max((each.generation for each in names), default=None) if before is None else before.generation
+    reached = (each for each in names if each.generation == generation and each.revision >= point.revision)
+    return min(reached, default=None)
+
+
+def _past(listed: Iterable[ListedSnapshot]) -> list[SnapshotName]:
+    """The time in the name of an import is not the time of its data."""
+    return [each.name for each in not_undone(listed) if each.name.generation != IMPORTED_GENERATION]
 
 
 def in_utc(time: datetime) -> str:

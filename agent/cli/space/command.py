@@ -11,11 +11,13 @@ from collections.abc import Iterator
 from contextlib import ExitStack
 from dataclasses import asdict
 from datetime import datetime
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
 from agent.cli.keys.download import Snapshots, Source, add_base64_argument, key_bytes, starting_with
 from agent.cli.shared.operator_input import number_up_to
 from agent.cli.shared.settings_arguments import add_settings_arguments, load_settings
+from agent.cli.snapshot.point_argument import SELECTOR_HELP, SELECTOR_METAVAR, Selector, selector_argument
+from agent.cli.snapshot.states import stored
 from agent.cli.space import pace
 from agent.cli.space.present_size import Present, compared, read_present
 from agent.cli.space.report import Measured, SpaceReport, space_report
@@ -27,10 +29,13 @@ from agent.system.clock import SystemClock
 from agent.system.layout import labelled, table
 from agent.system.quoting import abridged, as_json
 
+if TYPE_CHECKING:
+    from agent.wiring.clients import Wiring
+
 DESCRIPTION = """Shows which prefixes fill the database and how they have grown, what compaction and defragmentation
 would free, and when the quota is reached at the current pace. It reads snapshots from the bucket, so it puts no load on
 the cluster. On an instance it says whether the database has changed since. For the state of this minute, run
-`snapshot take` first."""
+`snapshot take` first. A time or a revision stands for the newest snapshot up to that point."""
 
 NONE = "none"
 MOST_LEVELS, MOST_ROWS = 100, 1_000_000
@@ -39,8 +44,19 @@ MOST_LEVELS, MOST_ROWS = 100, 1_000_000
 def add_arguments(parser: argparse.ArgumentParser) -> None:
     parser.description = DESCRIPTION
     add = parser.add_argument
-    add("--snapshot", default="latest", metavar="NAME", help="a name from `snapshot list` (default: %(default)s)")
-    add("--since", metavar="NAME", help=f"the earlier snapshot, or `{NONE}` (default: a day older, or else the oldest)")
+    add(
+        "--snapshot",
+        type=selector_argument,
+        default="latest",
+        metavar=SELECTOR_METAVAR,
+        help=f"{SELECTOR_HELP} (default: latest)",
+    )
+    add(
+        "--since",
+        type=selector_argument,
+        metavar=SELECTOR_METAVAR,
+        help=f"the earlier snapshot, or `{NONE}` (default: a day older, or else the oldest)",
+    )
     add(
         "--depth",
         type=number_up_to(MOST_LEVELS),
@@ -75,11 +91,14 @@ def _space(args: argparse.Namespace) -> int:
     from agent.wiring.clients import Wiring
 
     settings = load_settings(args)
-    snapshots = Snapshots(Wiring(settings))
-    source = Source(args.snapshot)
-    since = _earlier(snapshots, snapshots.resolve(source), args.since)
+    clients = Wiring(settings)
+    snapshots = Snapshots(clients)
+    name = _name(clients, snapshots, args.snapshot)
+    since = pace.earlier_than(name, snapshots.listed) if args.since is None else None
+    if args.since not in (None, Source(NONE)):
+        since = _name(clients, snapshots, args.since)
     with ExitStack() as stack:
-        now = stack.enter_context(snapshots.open(source, lambda _: True))
+        now = stack.enter_context(snapshots.open(Source(str(name)), lambda _: True))
         then = None if since is None else stack.enter_context(snapshots.open(Source(str(since)), starting_with(prefix)))
         if then is not None and (then.as_of, then.name) >= (now.as_of, now.name):
             raise Refused(f"{then.name} is not earlier than {now.name}: pass --since with an older one, or `{NONE}`")
@@ -94,10 +113,9 @@ def _space(args: argparse.Namespace) -> int:
     return 0
 
 
-def _earlier(snapshots: Snapshots, name: SnapshotName, since: str | None) -> SnapshotName | None:
-    if since is None:
-        return pace.earlier_than(name, snapshots.listed)
-    return None if since == NONE else snapshots.resolve(Source(since))
+def _name(clients: Wiring, snapshots: Snapshots, selector: Selector) -> SnapshotName:
+    """NAME@REVISION is refused as a wrong name: only a whole database has a size."""
+    return snapshots.resolve(Source(str(stored(clients, selector))))
 
 
 # ---- text -----------------------------------------------------------------------------------------------------------

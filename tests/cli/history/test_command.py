@@ -100,8 +100,8 @@ def test_routine_entries_between_two_others_take_two_lines_at_most() -> None:
     entries = [Entry(minute(n), "snapshot" if n % 10 else "restore test", str(n), routine=True) for n in range(100)]
     entries[98] = Entry(minute(98), "leader", "moved")
     assert [(each.text, each.count) for each in timeline.folded(entries)] == [
-        ("90 (and 9 more since 2026-01-01 12:00:00)", 10),
-        ("97 (and 87 more since 2026-01-01 12:01:00)", 88),
+        ("90 (and 9 more since 2026-01-01 12:00:00 UTC)", 10),
+        ("97 (and 87 more since 2026-01-01 12:01:00 UTC)", 88),
         ("moved", 1),
         ("99", 1),
     ]
@@ -140,7 +140,8 @@ def test_an_operators_machine_shows_the_buckets_part_and_says_so(machine: Machin
     assert code == 0
     assert "  generation 1 was created as the first cluster" in generation
     assert snapshots == (
-        "2026-01-01 12:03:00  snapshot taken at revision 30 of generation 1 (and 2 more since 2026-01-01 12:01:00)"
+        "2026-01-01 12:03:00 UTC  snapshot taken at revision 30 of generation 1 "
+        "(and 2 more since 2026-01-01 12:01:00 UTC)"
     )
     assert test.endswith(r": no\nmatch")
     assert "not shown: changes of members, leader and hold: " in err
@@ -187,7 +188,7 @@ def test_the_file_of_another_cluster_is_left_out(machine: Machine) -> None:
     assert "belongs to cluster other" in machine.run()[2]
 
 
-@pytest.mark.parametrize("words", ["-n=0", "-n=x", "--since=yesterday", "--since=5", "--since=0001-01-01T00:00+05:00"])
+@pytest.mark.parametrize("words", ["-n=0", "-n=x", "--since=03/04/2026", "--since=5", "--since=0001-01-01T00:00+05:00"])
 def test_a_wrong_option_is_a_usage_error(desk: Desk, capsys: Capture, words: str) -> None:
     with pytest.raises(SystemExit, match="2"):
         desk.run("history", words)

@@ -246,7 +246,7 @@ def test_without_survivors_it_refuses_and_shows_what_the_agents_will_do(
 REFUSED: dict[str, tuple[RecoveryReport, dict[str, Any], str]] = {
     "no source": (EMPTY_BUCKET, {}, "--from MANIFEST"),
     "no snapshot": (recovery_report_of(all_terminated(), listed=()), {"source": "latest"}, "no sound snapshot"),
-    "no name": (NO_DATA, {"source": "yesterday"}, "is not a snapshot name"),
+    "no name": (NO_DATA, {"source": "nonsense"}, "is not a snapshot name"),
     "not there": (NO_DATA, {"source": str(snapshot_name(1))}, "there is no snapshots/"),
     "no manifest": (
         recovery_report_of(all_terminated(), listed=(a_snapshot(snapshot_name(1), committed=False),)),

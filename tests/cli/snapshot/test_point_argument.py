@@ -16,6 +16,7 @@ from agent.model.bucket.log_archive import AtRevision, AtTime
 from agent.model.faults import Refused
 
 BERLIN = ZoneInfo("Europe/Berlin")
+NOW = datetime(2026, 12, 30, 12, tzinfo=UTC)
 
 
 @pytest.mark.parametrize(
@@ -27,42 +28,45 @@ BERLIN = ZoneInfo("Europe/Berlin")
         ("2026-12-18T14:03:30.25Z", "2026-12-18 14:03:30 UTC"),
         ("2026-12-18 14:03 utc", "2026-12-18 14:03:00 UTC"),
         ("20261218T140330Z", "2026-12-18 14:03:30 UTC"),
-        ("2026-12-18 14:03 -0530", "2026-12-18 14:03:00 UTC-05:30 (2026-12-18 19:33:00 UTC)"),
-        ("2026-10-25T02:30+01:00", "2026-10-25 02:30:00 UTC+01:00 (2026-10-25 01:30:00 UTC)"),
+        ("2026-12-18 14:03 -0530", "2026-12-18 14:03:00 -05:30 (2026-12-18 19:33:00 UTC)"),
+        ("2026-10-25T02:30+01:00", "2026-10-25 02:30:00 +01:00 (2026-10-25 01:30:00 UTC)"),
         ("2026-12-18 14:03 America/New_York", "2026-12-18 14:03:00 America/New_York (2026-12-18 19:03:00 UTC)"),
     ],
 )
 def test_a_point_is_said_back_with_its_zone_and_in_utc(text: str, said: str) -> None:
-    assert describe_point(parse_point(text, BERLIN)) == said
+    assert describe_point(parse_point(text, NOW, BERLIN)[0]) == said
 
 
 @pytest.mark.parametrize(
     ("text", "said"),
     [
-        *((each, "neither a date with a time") for each in ("", "-1", "14:03", "2026-12-18", "yesterday", "٨١٢")),
+        *((each, "neither a time nor a revision") for each in ("", "-1", "noon", "٨١٢")),
+        *((each, "is a whole day") for each in ("2026-12-18", "yesterday")),
+        ("@812", "check the year"),
+        ("2026-12-18 14:03 CEST", "not in use on that date"),
         ("0", "no revision 0"),
         ("2026-02-30 14:03", "not a valid time"),
         ("2026-12-18 14:03+25:00", "not a valid time"),
-        *((f"2026-12-18 14:03 {each}", "does not know the time zone") for each in ("CEST", "Europe", "PM")),
+        *((f"2026-12-18 14:03 {each}", "does not know the time zone") for each in ("Europe", "PM")),
         ("2026-03-29 02:30", "does not exist"),
         ("2026-10-25 02:30", r"occurs twice .* 2026-10-25T02:30:00\+02:00 or 2026-10-25T02:30:00\+01:00"),
     ],
 )
 def test_what_names_no_single_moment_is_refused(text: str, said: str) -> None:
     with pytest.raises(ValueError, match=said):
-        parse_point(text, BERLIN)
+        parse_point(text, NOW, BERLIN)
 
 
 @pytest.mark.parametrize(
     ("text", "said"),
     [
-        ("2026-07-18 14:03", "14:03:00 CEST (2026-07-18 12:03:00 UTC)"),
+        ("2026-07-18 14:03", "14:03:00 +02:00 (2026-07-18 12:03:00 UTC)"),
         ("2026-10-25 02:30", "occurs twice"),
         ("2026-03-29 02:30", "does not exist"),
     ],
 )
 def test_a_time_without_a_zone_is_in_this_machines(text: str, said: str) -> None:
-    script = f"from agent.cli.snapshot.point_argument import *; print(describe_point(parse_point({text!r})))"
+    script = f"from agent.cli.snapshot.point_argument import *; print(point_argument({text!r}))"
     environment = os.environ | {"TZ": "CET-1CEST,M3.5.0,M10.5.0/3"}
     done = subprocess.run([sys.executable, "-c", script], env=environment, capture_output=True, text=True, check=False)
     assert said in done.stdout + done.stderr
@@ -80,7 +84,7 @@ def test_the_future_is_refused() -> None:
     ("words", "said"),
     [
         (["recover", "--at", "812", "--from", "latest"], "not allowed with"),
-        (["snapshot", "take", "--at", "noon"], "neither a date with a time nor a revision"),
+        (["snapshot", "take", "--at", "noon"], "neither a time nor a revision"),
         (["recover", "--at", "0001-01-01 00:00+01:00"], "argument --at"),
     ],
 )

@@ -60,7 +60,7 @@ def test_a_time_and_a_revision_become_imported_snapshots(rig: ArchiveRig, capsys
     assert (manifest.name.generation, manifest.name.revision) == (IMPORTED_GENERATION, first)
     assert manifest.replayed is not None
     assert manifest.replayed.base == base.name
-    assert f"UTC+02:00 ({between.astimezone(UTC):%F %X} UTC)" in err
+    assert f" +02:00 ({between.astimezone(UTC):%F %X} UTC)" in err
     rig.store.verify(manifest)
 
     assert snapshot(rig, "take", "--at", str(first + 2)) == 0

@@ -1,0 +1,192 @@
+"""Reads a time as an operator types or pastes it. Every option that takes a time uses `read_time`.
+
+A text must match one of the forms in full, and have one meaning. The module reads no clock.
+"""
+
+from __future__ import annotations
+
+import re
+from contextlib import suppress
+from dataclasses import dataclass, replace
+from datetime import UTC, date, datetime, time, timedelta, tzinfo
+from zoneinfo import ZoneInfo
+
+from agent.cli.shared.time_zones import in_zone, with_zone
+from agent.model.documents import YEARS
+from agent.model.units import duration, timestamp
+from agent.settings.kinds import Duration, InvalidValue
+
+EXAMPLES = '"10m", "yesterday 14:00", "2026-12-18 14:03 Europe/Berlin", 2026-12-18T13:03:30Z'
+LOCAL = "it has no zone, so it is this machine's local time"
+ISO_IN_UTC = "it has no zone, and this option reads that form as UTC"
+
+MONTHS = "january february march april may june july august september october november december".split()  # noqa: SIM905
+WEEKDAYS = "monday tuesday wednesday thursday friday saturday sunday".split()  # noqa: SIM905
+AGO = Duration(timedelta(0), timedelta(days=36500))
+AHEAD = timedelta(days=2)
+"""A date without a year that is up to this far ahead is a mistake in the zone or the day, not one of last year."""
+
+
+def _names(names: list[str]) -> str:
+    return "|".join(f"{each[:3]}(?:{each[3:]})?" for each in names)
+
+
+_WEEKDAY = rf"(?:(?P<weekday>{_names(WEEKDAYS)}),? )?"
+_MONTH, _DAY, _YEAR = rf"(?P<month>{_names(MONTHS)})", r"(?P<day>\d\d?)", r"(?P<year>\d{4})"
+_SECOND = r"(?::(?P<second>\d\d)(?:[.,](?P<fraction>\d+))?)?"
+_CLOCK = rf"(?P<hour>\d\d?):(?P<minute>\d\d){_SECOND}(?: ?(?P<half>[ap]m)\b)?"
+_ZONE = r"(?: ?(?P<zone>(?:UTC(?=.\d\d:))?[+-]\d\d(?::?[0-5]\d)?|[a-z][\w/+-]*))?"
+_ISO_DATE = rf"{_YEAR}-(?P<month>\d\d)-(?P<day>\d\d)"
+_STAMP = rf"{_YEAR}(?P<month>\d\d)(?P<day>\d\d)T(?P<hour>\d\d)(?P<minute>\d\d)(?P<second>\d\d)"
+_DATES = (rf"{_WEEKDAY}{_MONTH} {_DAY}", rf"{_WEEKDAY}{_DAY} {_MONTH}")
+
+ISO_FORMS = (
+    rf"{_ISO_DATE}[T ](?P<hour>\d\d):(?P<minute>\d\d){_SECOND}{_ZONE}",  # RFC 3339, journalctl's short-iso
+    rf"(?:snapshots/\d+/\d+-)?{_STAMP}{_ZONE}",  # as in the names of snapshots
+)
+OTHER_FORMS = (
+    rf"{_ISO_DATE}(?: (?=[a-z]){_ZONE})?",
+    rf"{_ISO_DATE}T(?P<hour>\d\d)(?=[Z+-]){_ZONE}",  # date -Ihours
+    rf"(?=[a-z]){_WEEKDAY}{_ISO_DATE} {_CLOCK}{_ZONE}",  # journalctl's short-full
+    *(rf"{each} {_CLOCK}{_ZONE}(?: {_YEAR})?" for each in _DATES),  # date, journalctl's short and short-precise
+    *(rf"{each},? {_YEAR},? {_CLOCK}{_ZONE}" for each in _DATES),  # date -R, date in some locales
+    rf"{_DATES[0]} {_CLOCK} {_YEAR}{_ZONE}",  # openssl, git
+    rf"(?:(?P<named_day>today|yesterday) (?:at )?)?{_CLOCK}{_ZONE}",
+    r"(?P<named_day>today|yesterday)",
+)
+UNIX = r"@(\d{1,19}(?:\.\d+)?)|(\d{10}\.\d+)"  # the latter is journalctl's short-unix
+RELATIVE = r"(?:-|(?P<ahead>\+|in ))?(?P<length>\d.*?[a-z])(?P<ago> ago| old)?"
+
+
+class NotATime(ValueError):
+    """The text has none of the forms, so it may be something else, such as a name."""
+
+
+@dataclass(frozen=True, slots=True)
+class Reading:
+    """What a text was understood as."""
+
+    text: str
+    moment: datetime  # in the zone that it was read in
+    assumed: str = ""  # what the text left open
+    is_whole_day: bool = False  # the text has no time of day, and `moment` is the day's start
+
+    def echo(self, now: datetime) -> str:
+        """Return the line that tells the operator how the text was read."""
+        age = duration(abs(now - self.moment))
+        when = f"{age} ago" if self.moment <= now else f"{age} in the future"
+        return f"{self.text!r} is {describe_time(self.moment)}, {when}{f': {self.assumed}' if self.assumed else ''}"
+
+
+def describe_time(moment: datetime) -> str:
+    """Return the time in its own zone, and in UTC if that differs. Other machines may not know an abbreviation."""
+    if not moment.utcoffset():
+        return timestamp(moment)
+    zone = moment.tzinfo if isinstance(moment.tzinfo, ZoneInfo) else re.sub(r"(\d\d)$", r":\1", f"{moment:%z}")
+    return f"{moment:%F %T} {zone} ({timestamp(moment)})"
+
+
+def read_time(text: str, now: datetime, local: tzinfo | None = None, *, iso_is_utc: bool = False) -> Reading:
+    """Return the one moment that the text means. Raise ValueError with the reason, or NotATime.
+
+    A time without a zone is in `local`, by default this machine's zone. With `iso_is_utc`, one in ISO 8601 is in UTC.
+    """
+    text = " ".join(text.split())
+    try:
+        return (_iso_in_utc(text) if iso_is_utc else None) or _read(text, now, local)
+    except NotATime:
+        raise
+    except (ValueError, OverflowError) as error:
+        raise ValueError(f"{text!r} is not a valid time: {error}") from error
+
+
+def _iso_in_utc(text: str) -> Reading | None:
+    with suppress(ValueError):
+        moment = datetime.fromisoformat(text)
+        if moment.year in YEARS:
+            return Reading(text, moment) if moment.tzinfo else Reading(text, moment.replace(tzinfo=UTC), ISO_IN_UTC)
+    return None
+
+
+def _read(text: str, now: datetime, local: tzinfo | None) -> Reading:
+    if text.lower() == "now":
+        return Reading(text, now)
+    if match := _match(UNIX, text):
+        return Reading(text, _unix_time(match[1] or match[2]))
+    for form in (*ISO_FORMS, *OTHER_FORMS):
+        if match := _match(form, text):
+            parts = {name: value for name, value in match.groupdict().items() if value is not None}
+            return _from_parts(text, parts, now, local, is_iso=form in ISO_FORMS)
+    if (match := _match(RELATIVE, text)) and not (match["ahead"] and match["ago"]):
+        with suppress(InvalidValue):
+            length = AGO.read_text(match["length"])
+            return Reading(text, now.astimezone(UTC) + (length if match["ahead"] else -length))
+    if match := _match(r"([^()]+) \(([^()]+ UTC)\)", text):  # as `describe_time` prints it
+        first, second = (_read(each, now, local) for each in match.groups())
+        if first.moment.astimezone(UTC) != second.moment:
+            raise ValueError("its two times differ: give one of them")
+        return replace(first, text=text)
+    if _match(r"\d\d?([/.-])\d\d?\1\d\d(\d\d)?\b.*", text):
+        raise ValueError("countries order the day and the month differently: write the date as YYYY-MM-DD")
+    if _match(r"\d+", text):
+        raise NotATime(f"{text!r} is only a number: add a unit, as in 10m, or write @{text} for Unix time")
+    raise NotATime(f"{text!r} is not a time: write one such as {EXAMPLES}")
+
+
+def _match(form: str, text: str) -> re.Match[str] | None:
+    return re.fullmatch(form, text, re.ASCII | re.IGNORECASE)
+
+
+def _unix_time(number: str) -> datetime:
+    seconds, _, fraction = number.partition(".")
+    if len(seconds) > 11:
+        raise ValueError("Unix time counts seconds, not milliseconds or less")
+    return datetime.fromtimestamp(int(seconds), UTC).replace(microsecond=_microseconds(fraction))
+
+
+def _microseconds(fraction: str) -> int:
+    return int(fraction[:6].ljust(6, "0"))
+
+
+def _from_parts(text: str, parts: dict[str, str], now: datetime, local: tzinfo | None, *, is_iso: bool) -> Reading:
+    """Return the moment of a form's named groups."""
+    clock, zone = _time_of_day(parts), parts.get("zone")
+
+    def place(shown: datetime) -> datetime:
+        if shown.year not in YEARS:
+            raise ValueError("check the year")
+        return in_zone(shown, local) if zone is None else with_zone(shown, zone, local, prefer_zone=is_iso)
+
+    if "year" in parts:
+        day, assumed = date(int(parts["year"]), _month(parts["month"]), int(parts["day"])), []
+    elif "month" in parts:
+        day = _last_date(_month(parts["month"]), int(parts["day"]), (now + AHEAD).date())
+        assumed = [f"it has no year, so it is in {day.year}"]
+    else:
+        noon = place(datetime.combine(now.date(), time(12)))  # only to learn the zone
+        today = now.astimezone(local if zone is None else noon.tzinfo).date()
+        day = today - timedelta(days=parts.get("named_day", "").lower() == "yesterday")
+        assumed = [] if "named_day" in parts else ["it has no date, so it is today"]
+    weekday = WEEKDAYS[day.weekday()]
+    if not weekday.startswith(parts.get("weekday", "").lower()):
+        raise ValueError(f"{day} is a {weekday.title()}: correct the date or the weekday")
+    assumed += [LOCAL] * (zone is None)
+    return Reading(text, place(datetime.combine(day, clock)), "; ".join(assumed), is_whole_day="hour" not in parts)
+
+
+def _time_of_day(parts: dict[str, str]) -> time:
+    hour, minute, second = (int(parts.get(each, 0)) for each in ("hour", "minute", "second"))
+    if "half" in parts:
+        if not 1 <= hour <= 12:
+            raise ValueError(f"with {parts['half']}, the hour must be in 1..12")
+        hour = hour % 12 + 12 * (parts["half"].lower() == "pm")
+    return time(hour, minute, second, _microseconds(parts.get("fraction", "")))
+
+
+def _month(text: str) -> int:
+    return int(text) if text.isdigit() else [each[:3] for each in MONTHS].index(text[:3].lower()) + 1
+
+
+def _last_date(month: int, day: int, limit: date) -> date:
+    """Return the last date up to `limit` with this month and day."""
+    return date(limit.year - ((month, day) > (limit.month, limit.day)), month, day)

@@ -1,0 +1,179 @@
+"""Finds and opens the state that a selector names: a snapshot, or a replay of the log archive on one.
+
+A time means the last state that the bucket has up to then. A revision is exact, except where only a stored snapshot
+will do. If a snapshot stands in for a point, standard error says so.
+"""
+
+from __future__ import annotations
+
+import sys
+from collections.abc import Callable, Iterator
+from contextlib import AbstractContextManager, ExitStack, contextmanager
+from dataclasses import dataclass
+from datetime import datetime
+from typing import IO, TYPE_CHECKING
+
+from agent.archive.search import valid_manifests
+from agent.cli.keys.download import Snapshots, Source, indexed
+from agent.cli.keys.index import KeyIndex
+from agent.cli.shared import scratch
+from agent.cli.snapshot.point_argument import Selector, describe_point, reject_future_time
+from agent.cli.snapshot.point_replay import reach
+from agent.cli.snapshot.points import generation_at, newest_before, oldest_after
+from agent.cli.snapshot.reach import periods
+from agent.model.bucket.log_archive import AtRevision, AtTime, Point
+from agent.model.bucket.snapshot import ListedSnapshot, Manifest, SnapshotName
+from agent.model.faults import Refused
+from agent.model.ids import GenerationNumber
+from agent.model.units import timestamp
+from agent.system.signals import interrupted_by_signals
+from agent.system.terminal import one_line
+
+if TYPE_CHECKING:
+    from agent.archive.replay import Replay, Replayer
+    from agent.host.scratch_database import ScratchDatabase
+    from agent.tasks.replay import ArchiveTasks
+    from agent.wiring.clients import Wiring
+
+
+# ---- finding --------------------------------------------------------------------------------------------------------
+
+
+def stored(clients: Wiring, selector: Selector) -> Source:
+    """Return the snapshot that is named, or else the newest up to the point. Raise Refused if there is none."""
+    if isinstance(selector, Source):
+        return selector
+    name = _before(clients, selector, _own_snapshots(clients))
+    if name is None:
+        why = f"there is no sound snapshot up to {describe_point(selector)}"
+        raise Refused(f"{why}: `etcd-asg-agent snapshot list` shows what there is")
+    _say(f"the newest snapshot up to {describe_point(selector)} is {name}")
+    return Source(str(name))
+
+
+def choose(clients: Wiring, selector: Selector, *, in_history: bool = True) -> Source | Point:
+    """Return the snapshot to read, or the point to replay the log archive to.
+
+    With `in_history`, a revision is read from a snapshot's history if one has it, which needs no etcd on this machine.
+    """
+    if isinstance(selector, Source):
+        return selector
+    listed = _own_snapshots(clients)
+    before = _before(clients, selector, listed)
+    if isinstance(selector, AtRevision) and in_history:
+        after = oldest_after(selector, before, listed)
+        if after is not None and _has_revision(clients, after, selector.revision):
+            return Source(str(after), selector.revision)
+    if before is None or _is_continued(clients, before, selector):
+        return selector  # the replay says why if it cannot reach the point
+    if isinstance(selector, AtTime):
+        lacks = f"the log archive has no writes between {timestamp(before.taken_at)} and {describe_point(selector)}"
+        _say(f"warning: {lacks}, so this is the newest snapshot up to then: {before}")
+    elif before.revision == selector.revision:
+        _say(f"revision {selector.revision} is {before}")
+    else:
+        return selector
+    return Source(str(before))
+
+
+def _own_snapshots(clients: Wiring) -> list[ListedSnapshot]:
+    """A snapshot of a generation without a record may be another cluster's."""
+    head = clients.bucket.head(None)
+    return [each for each in clients.bucket.snapshots() if head is None or each.name.generation <= head.generation]
+
+
+def _before(clients: Wiring, point: Point, listed: list[ListedSnapshot]) -> SnapshotName | None:
+    reject_future_time(point, clients.clock.wall())
+    generation = generation_at(point.time, clients.bucket.generations()) if isinstance(point, AtTime) else None
+    return newest_before(point, listed, generation)
+
+
+def _has_revision(clients: Wiring, name: SnapshotName, revision: int) -> bool:
+    return any(
+        name.revision == revision or (each.fingerprint is not None and each.fingerprint.compact_revision <= revision)
+        for each in valid_manifests(clients.bucket.manifest, [name])
+    )
+
+
+def _is_continued(clients: Wiring, name: SnapshotName, point: Point) -> bool:
+    """Return whether the log archive continues this snapshot, and began to by the time of the point."""
+    found = periods(clients.chunks, list(valid_manifests(clients.bucket.manifest, [name])))
+    return any(isinstance(point, AtRevision) or each.since <= point.time for each in found)
+
+
+def _say(line: str) -> None:
+    print(one_line(line), file=sys.stderr)
+
+
+# ---- opening --------------------------------------------------------------------------------------------------------
+
+
+@dataclass(frozen=True, slots=True)
+class Copy:
+    """A database in a file without a name. It has the history since its last compaction."""
+
+    base: Manifest
+    file: IO[bytes]
+    entry: int  # the index of its last raft entry, at least
+    replayed_until: datetime | None = None  # None: this command has replayed nothing on `base`
+
+    @property
+    def generation(self) -> GenerationNumber:
+        """The generation whose state it is, also for the result of `snapshot take --at`."""
+        return (self.base.name if self.base.replayed is None else self.base.replayed.base).generation
+
+    def index(self, revision: int | None, wanted: Callable[[bytes], bool]) -> AbstractContextManager[KeyIndex]:
+        return indexed(self.base, self.file, revision, wanted, self.replayed_until)
+
+    def describe(self, revision: int) -> str:
+        what = f"the log archive of generation {self.generation}" if self.replayed_until else self.base.name
+        return f"{what} at revision {revision}"
+
+    def option(self, revision: int) -> str:
+        """Return the option that names this state for good: `latest` may by then be another snapshot."""
+        return f"--at {revision}" if self.replayed_until else f"--from {self.base.name}@{revision}"
+
+
+class States:
+    """The bucket's snapshots and log archive. A replay also needs etcd and its restore tool on this machine."""
+
+    def __init__(self, clients: Wiring, warn: Callable[[str], None] = _say) -> None:
+        self._clients, self._warn = clients, warn
+        self.snapshots = Snapshots(clients)
+
+    @contextmanager
+    def keys(self, chosen: Source | Point, wanted: Callable[[bytes], bool]) -> Iterator[KeyIndex]:
+        """Provide an index of the wanted keys in what `choose` has returned."""
+        with self.named(chosen) as (copy, revision), copy.index(revision, wanted) as index:
+            yield index
+
+    @contextmanager
+    def named(self, chosen: Source | Point) -> Iterator[tuple[Copy, int | None]]:
+        """Provide a snapshot or a replay, and the revision to read unless that is the copy's newest."""
+        if isinstance(chosen, Source):
+            with self.snapshots.download(self.snapshots.resolve(chosen)) as (manifest, file):
+                yield Copy(manifest, file, manifest.end.index), chosen.revision
+            return
+
+        def replay(tasks: ArchiveTasks, replayer: Replayer[ScratchDatabase]) -> Replay[ScratchDatabase]:
+            result, reached = reach(tasks, replayer, chosen)
+            for warning in reached.warnings:
+                self._warn(one_line(f"warning: {warning}"))
+            return result
+
+        with self._replayed(replay) as copy:
+            yield copy, None
+
+    @contextmanager
+    def _replayed(
+        self, run: Callable[[ArchiveTasks, Replayer[ScratchDatabase]], Replay[ScratchDatabase]]
+    ) -> Iterator[Copy]:
+        """The replay's folder is deleted at once, and the open file keeps the result."""
+        with ExitStack() as stack:
+            with interrupted_by_signals(), scratch.scratch_directory(self._clients.settings.etcd.data_root) as folder:
+                tasks = self._clients.archive_tasks(folder)
+                with tasks.replayer(on_bytes=lambda _: None) as replayer:
+                    replay = run(tasks, replayer)
+                    with scratch.refusing():
+                        file = stack.enter_context(replay.database.path.open("rb", buffering=0))
+            yield Copy(replay.base, file, replay.index, replay.facts.at)

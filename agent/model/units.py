@@ -1,0 +1,32 @@
+"""Prints durations, sizes and times for people. Options and settings read each of these texts back.
+
+JSON, metrics and stored documents have formats of their own.
+"""
+
+from __future__ import annotations
+
+from datetime import UTC, datetime, timedelta
+
+
+def duration(length: timedelta) -> str:
+    """Return the length, rounded down, in the largest unit of which it has at least 2."""
+    seconds = max(0, length // timedelta(seconds=1))
+    for scale, unit in ((86400, "days"), (3600, "h"), (60, "min")):
+        if seconds >= 2 * scale:
+            return f"{seconds // scale} {unit}"
+    return f"{seconds} s"
+
+
+def size(count: int) -> str:
+    """Return the number of bytes in the largest binary unit that it reaches."""
+    for scale, unit in ((1 << 40, "TiB"), (1 << 30, "GiB"), (1 << 20, "MiB")):
+        if count >= scale:
+            return f"{count / scale:.{int(count < 10 * scale)}f}".removesuffix(".0") + f" {unit}"
+    return f"{count >> 10} KiB" if count >= 1 << 10 else f"{count} byte{'s' * (count != 1)}"
+
+
+def timestamp(moment: datetime, now: datetime | None = None) -> str:
+    """Return the time in UTC, with its zone. With `now`, today's date is left out."""
+    moment = moment.astimezone(UTC)
+    is_today = now is not None and moment.date() == now.astimezone(UTC).date()
+    return f"{moment:%T} UTC" if is_today else f"{moment:%F %T} UTC"
