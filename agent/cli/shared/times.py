@@ -13,8 +13,8 @@ from zoneinfo import ZoneInfo
 
 from agent.cli.shared.time_zones import in_zone, with_zone
 from agent.model.documents import YEARS
+from agent.model.quantities import NotAQuantity, read_duration
 from agent.model.units import duration, timestamp
-from agent.settings.kinds import Duration, InvalidValue
 
 EXAMPLES = '"10m", "yesterday 14:00", "2026-12-18 14:03 Europe/Berlin", 2026-12-18T13:03:30Z'
 LOCAL = "it has no zone, so it is this machine's local time"
@@ -22,7 +22,6 @@ ISO_IN_UTC = "it has no zone, and this option reads that form as UTC"
 
 MONTHS = "january february march april may june july august september october november december".split()  # noqa: SIM905
 WEEKDAYS = "monday tuesday wednesday thursday friday saturday sunday".split()  # noqa: SIM905
-AGO = Duration(timedelta(0), timedelta(days=36500))
 AHEAD = timedelta(days=2)
 """A date without a year that is up to this far ahead is a mistake in the zone or the day, not one of last year."""
 
@@ -109,18 +108,14 @@ def _iso_in_utc(text: str) -> Reading | None:
 
 
 def _read(text: str, now: datetime, local: tzinfo | None) -> Reading:
-    if text.lower() == "now":
-        return Reading(text, now)
     if match := _match(UNIX, text):
         return Reading(text, _unix_time(match[1] or match[2]))
     for form in (*ISO_FORMS, *OTHER_FORMS):
         if match := _match(form, text):
             parts = {name: value for name, value in match.groupdict().items() if value is not None}
             return _from_parts(text, parts, now, local, is_iso=form in ISO_FORMS)
-    if (match := _match(RELATIVE, text)) and not (match["ahead"] and match["ago"]):
-        with suppress(InvalidValue):
-            length = AGO.read_text(match["length"])
-            return Reading(text, now.astimezone(UTC) + (length if match["ahead"] else -length))
+    if (offset := _from_now(text)) is not None:
+        return Reading(text, now.astimezone(UTC) + offset)
     if match := _match(r"([^()]+) \(([^()]+ UTC)\)", text):  # as `describe_time` prints it
         first, second = (_read(each, now, local) for each in match.groups())
         if first.moment.astimezone(UTC) != second.moment:
@@ -131,6 +126,19 @@ def _read(text: str, now: datetime, local: tzinfo | None) -> Reading:
     if _match(r"\d+", text):
         raise NotATime(f"{text!r} is only a number: add a unit, as in 10m, or write @{text} for Unix time")
     raise NotATime(f"{text!r} is not a time: write one such as {EXAMPLES}")
+
+
+def _from_now(text: str) -> timedelta | None:
+    """Return how far a relative time is ahead, or None for another form. A plain duration is in the past."""
+    match = _match(RELATIVE, text)
+    if match is None or (match["ahead"] and match["ago"]):
+        return timedelta(0) if text.lower() == "now" else None
+    try:
+        return read_duration(match["length"]) * (1 if match["ahead"] else -1)
+    except NotAQuantity as cause:
+        if match["ago"] and str(cause):  # without that word it may be a name
+            raise
+        return None
 
 
 def _match(form: str, text: str) -> re.Match[str] | None:
