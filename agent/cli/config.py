@@ -4,6 +4,7 @@ import argparse
 import json
 import sys
 
+from agent.cli.shared.json_result import add_json_result, record
 from agent.cli.shared.settings_arguments import add_settings_arguments, load_settings, print_problems
 from agent.model.etcd.risky_flags import risky_flags
 from agent.settings.printing import example
@@ -23,7 +24,9 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
         verb.add_argument("--json", action="store_true", help="print JSON")
         verb.set_defaults(command=command)
     text = "print a settings file with every setting explained"
-    verbs.add_parser("example", help=text, description=text).set_defaults(command=config_example)
+    verb = verbs.add_parser("example", help=text, description=text)
+    verb.set_defaults(command=config_example)
+    add_json_result(verb)
 
 
 def config_check(args: argparse.Namespace) -> int:
@@ -98,5 +101,6 @@ def config_show(args: argparse.Namespace) -> int:
 
 def config_example(_args: argparse.Namespace) -> int:
     """Print a config file that explains every setting."""
+    record(settings={key: {"meaning": each.doc, "expected": each.kind.expected} for key, each in DECLARED.items()})
     print(example(), end="")
     return 0

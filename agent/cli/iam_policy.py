@@ -43,6 +43,7 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
     parser.add_argument(
         "--partition", default="aws", choices=("aws", "aws-cn", "aws-us-gov"), help="default: %(default)s"
     )
+    parser.add_argument("--json", action="store_true", help="print JSON, as without it")
     parser.set_defaults(command=show_policy)
 
 

@@ -18,6 +18,7 @@ from typing import TYPE_CHECKING
 from urllib.parse import unquote
 
 from agent.cli.shared.exit_codes import EXIT_USAGE
+from agent.cli.shared.json_result import add_json_result, record
 from agent.cli.shared.suggestions import did_you_mean
 from agent.model.faults import Refused
 from agent.system.terminal import one_line
@@ -54,6 +55,7 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
     parser.formatter_class = argparse.RawDescriptionHelpFormatter
     parser.add_argument("entry", nargs="?", default="", metavar="ENTRY", help="an entry's name or link, or a page")
     parser.set_defaults(command=_runbook)
+    add_json_result(parser)
 
 
 def names() -> list[str]:
@@ -68,18 +70,21 @@ def _runbook(args: argparse.Namespace) -> int:
     width = max(40, min(shutil.get_terminal_size().columns, WIDEST))
     given = unquote(args.entry).strip().removeprefix("runbook=").strip("\"'`<>(),.")
     if not given:
+        record(entries=names())
         print(*_listing(width), sep="\n")
         return 0
     page, anchor = _page_and_anchor(given)
     if page.suffix != ".md":
-        print(page.read_text(encoding="utf-8"), end="")  # unchanged, so that it can be redirected to a file
+        text = page.read_text(encoding="utf-8")  # unchanged, so that it can be redirected to a file
     elif section := _find(page, anchor) if anchor else _sections(page)[0]:
-        print("\n".join(_lines(section.tokens, page, width)).strip())
+        text = "\n".join(_lines(section.tokens, page, width)).strip() + "\n"
     else:
         known = names() if page.name == RUNBOOK else [each.anchor for each in _sections(page)]
         problem = f"docs/{page.name} has no entry '{anchor}'.{did_you_mean(_slug(anchor), known)}"
         print(one_line(f"etcd-asg-agent: {problem} `etcd-asg-agent runbook` lists the entries."), file=sys.stderr)
         return EXIT_USAGE
+    record(page=page.name, text=text)
+    print(text, end="")
     return 0
 
 

@@ -14,6 +14,7 @@ from functools import partial
 from agent.cli.auth import clients as auth_clients
 from agent.cli.auth.plan import AuthFacts, auth_blockers, has_quorum_since
 from agent.cli.shared.cluster import require_one_quorum
+from agent.cli.shared.json_result import add_json_result, record
 from agent.cli.shared.operator_input import confirm, timeout_argument
 from agent.cli.shared.settings_arguments import add_settings_arguments, load_settings
 from agent.cli.tls.plan import gateway_risks
@@ -72,6 +73,8 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
     for verb, command in ((status, _status), (enable, _enable), (disable, _disable)):
         add_settings_arguments(verb)
         verb.set_defaults(command=command)
+    for verb in (enable, disable):
+        add_json_result(verb)
 
 
 def _status(args: argparse.Namespace) -> int:
@@ -190,6 +193,7 @@ class AuthSwitch:
             self._prepare_root(facts)
             self._switch_on(facts, timeout)
         self.etcd.delete_user(via, FALLBACK_USER)
+        record(enabled=True)
         _say("Authentication is on, and every agent reaches a quorum.")
 
     def disable(self, ask_operator: Callable[[], None]) -> None:
@@ -199,6 +203,7 @@ class AuthSwitch:
             ask_operator()
             self.etcd.set_authentication(via, enabled=False)
         self.etcd.delete_user(via, FALLBACK_USER)
+        record(enabled=False)
         _say("Authentication is off. Users and roles are kept.")
 
     def _membership(self) -> Membership:

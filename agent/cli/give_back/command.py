@@ -30,6 +30,7 @@ from agent.cli.keys.download import Source, add_base64_argument, key_bytes
 from agent.cli.keys.index import KeyIndex
 from agent.cli.shared.etcd_arguments import add_tls_arguments, check_tls_arguments, is_client_url, tls_files
 from agent.cli.shared.exit_codes import EXIT_INTERRUPTED
+from agent.cli.shared.json_result import add_json_result, record
 from agent.cli.shared.operator_input import number_up_to
 from agent.cli.shared.progress import KEYS, print_above, progress
 from agent.cli.shared.settings_arguments import add_settings_arguments, load_settings
@@ -122,6 +123,7 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
     add_base64_argument(parser)
     add_settings_arguments(parser)
     parser.set_defaults(command=partial(_give_back, parser, elapsed=SystemClock().elapsed))
+    add_json_result(parser)
 
 
 def _endpoint(text: str) -> ClientUrl:
@@ -181,6 +183,7 @@ def _give_back(parser: argparse.ArgumentParser, args: argparse.Namespace, elapse
             comparison = Comparison(index, get, on_keys, entries)
         print(f"from {found.copy.describe(index.revision)}")
         print(f"  to cluster {target.cluster_id} at {url}, revision {revision}")
+        record(source_revision=index.revision, cluster_id=str(target.cluster_id), written=0)
         choice = choose(comparison, target, args, notes)
         if choice is None:
             return 0
@@ -265,6 +268,8 @@ def _follow(outcomes: Iterator[tuple[bytes, Outcome]], total: int, repeat: str) 
     except CallError as trouble:
         raise Unavailable(UnknownReason.FAILED, f"{trouble}. Once that is fixed: {repeat}") from trouble
     finally:
+        left_out = {each.name.lower(): counts[each] for each in Outcome if each is not Outcome.WRITTEN}
+        record(written=counts[Outcome.WRITTEN], not_written=left_out)
         others = (f"; {counts[each]:,} {each}" for each in Outcome if each is not Outcome.WRITTEN and counts[each])
         print(f"{counts[Outcome.WRITTEN]:,} of {counted(total, 'key')} written{''.join(others)}.", flush=True)
     if counts.total() < total:

@@ -11,6 +11,7 @@ from itertools import islice
 
 from agent.cli.give_back.comparison import Choice, Compared, Comparison, Leases, State
 from agent.cli.give_back.target import Target
+from agent.cli.shared.json_result import record
 from agent.cli.shared.operator_input import confirm, prompt
 from agent.etcd.key_value import lease_text
 from agent.model.faults import Refused
@@ -47,6 +48,7 @@ def choose(comparison: Comparison, target: Target, args: argparse.Namespace, not
     if not states and args.namespace is None:
         raise Refused("the source has no key with this prefix: check it with `space`, or use an older snapshot")
     count = sum(map(choice.selects, comparison))
+    record(keys={str(each): states[each] for each in State}, to_write=count, notes=list(notes))
     if not count:
         print("Nothing to write.")
         return None

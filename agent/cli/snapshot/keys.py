@@ -47,6 +47,7 @@ def add_verbs(verbs: argparse._SubParsersAction[argparse.ArgumentParser]) -> Non
             metavar=SELECTOR_METAVAR,
             help=HISTORY_HELP,
         )
+    export.add_argument("--json", action="store_true", help="print lines of JSON, as without it")
     diff = verbs.add_parser("diff", help="list the keys that differ between two snapshots", description=_DIFF)
     diff.add_argument("first", type=selector_argument, metavar="A", help=HISTORY_HELP)
     diff.add_argument("second", type=selector_argument, metavar="B", help="the same, usually for a later snapshot")

@@ -17,6 +17,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
 from agent.cli.shared.exit_codes import EXIT_USAGE
+from agent.cli.shared.json_result import add_json_result, record
 from agent.cli.shared.settings_arguments import add_settings_arguments, load_settings
 from agent.cli.shared.whoami import whoami
 from agent.cli.tls import plan
@@ -81,7 +82,7 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
 
     status = verb("status", _status, "show the trusted authorities, and what each member trusts and presents")
     status.add_argument("--json", action="store_true", help="print JSON")
-    verb("bundle", _bundle, "print the CA certificates (PEM) with which clients verify the members")
+    bundle = verb("bundle", _bundle, "print the CA certificates (PEM) with which clients verify the members")
     issue = verb("issue", _issue, "create a key and a certificate for a client")
     issue.add_argument(
         "--client", required=True, metavar="NAME", help="the CN, which etcd's RBAC uses as the user name"
@@ -97,6 +98,8 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
     rotate.add_argument("--dry-run", action="store_true", help="only show the next step and whether it is safe")
     init = verb("init", _init, "create the authority for a cluster that has none or has lost it")
     init.add_argument("--number", type=int, metavar="N", help=NUMBER_HELP)
+    for each in (bundle, issue, rotate, init):
+        add_json_result(each)
 
 
 STEP_TEXT = {
@@ -221,7 +224,9 @@ def _member_as_json(member: plan.Handshakes | plan.Unchecked) -> dict[str, Any]:
 
 def _bundle(args: argparse.Namespace) -> int:
     settings = _settings(args)
-    print(_clients_bundle(settings, *_read(_store(settings))), end="")
+    bundle = _clients_bundle(settings, *_read(_store(settings)))
+    record(bundle=bundle)
+    print(bundle, end="")
     return 0
 
 
@@ -251,6 +256,8 @@ def _issue(args: argparse.Namespace) -> int:
     wanted = CertificateSpec(args.client, has_common_name=not args.no_common_name)
     until = issue_client(keys[authorities.issuer], bundle, wanted, args.out, SystemClock().wall(), life)
     print(f"{args.out}/{args.client}.crt, .key and {args.out}/ca.crt: valid until {until:%Y-%m-%dT%H:%M:%SZ}")
+    files = {"certificate": f"{args.client}.crt", "key": f"{args.client}.key", "bundle": "ca.crt"}
+    record(**{what: str(args.out / name) for what, name in files.items()}, expires_at=until.isoformat())
     if args.no_common_name:
         print(NAMES_NO_USER)
     if authorities.issuer != authorities.trusted[-1]:
@@ -288,6 +295,7 @@ def _rotate(args: argparse.Namespace) -> int:
     authorities, keys = _read(store)
     members = check_members(_membership(settings), settings.etcd.peer_port, keys)
     number, step, waits = plan.next_step(authorities, members)
+    record(authority=number, step=step, waits=list(waits), changed=False)
     print(f"{authorities}\nnext step: {STEP_TEXT[step].format(number)}")
     _print_warnings(plan.missing_chains(members))
     if waits or args.dry_run:
@@ -302,6 +310,7 @@ def _rotate(args: argparse.Namespace) -> int:
     else:
         chain = chain_to(keys[authorities.issuer], keys[number], SystemClock().wall()) if step == "issues" else ()
         written = store.record_step(number, step, whoami(), chain)
+    record(changed=written)
     print(f"{'Done' if written else DONE_BEFORE}. {AFTER_STEP[step]}")
     _print_clients_need("Before you rotate again", NEXT_STEP.get(step), authorities, keys)
     return 0
@@ -322,6 +331,7 @@ def _init(args: argparse.Namespace) -> int:
         )
     number = first_unused(read_issued(settings.etcd.data_root), args.number)
     written = store.create(number, whoami())
+    record(authority=number, changed=written)
     print(f"{'Done' if written else DONE_BEFORE}: authority {number}. The agents now issue certificates from it.")
     return 0
 

@@ -17,6 +17,7 @@ from urllib.parse import urlsplit
 
 from agent.cli.recover.reading import read_recovery_report
 from agent.cli.shared.exit_codes import EXIT_FAILED
+from agent.cli.shared.json_result import add_json_result, record
 from agent.cli.shared.output import age
 from agent.cli.shared.settings_arguments import add_settings_arguments, load_settings
 from agent.cli.upgrade import plan
@@ -71,6 +72,7 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
     what.add_argument("--cancel", action="store_true", help="end a downgrade and stay on the newer version")
     back.add_argument("--no-wait", action="store_true", help="return as soon as the older etcd may be rolled out")
     back.set_defaults(command=_back)
+    add_json_result(back)
     for verb in (ahead, back):
         add_settings_arguments(verb)
 
@@ -257,6 +259,7 @@ class Downgrader:
         while True:
             cluster = try_read(self.read)
             stage = None if isinstance(cluster, Unknown) else plan.downgrade_stage(cluster, older)
+            record(to=dotted(older), stage=stage and stage.name.lower())
             if stage is plan.Downgrade.NOT_BEGUN:
                 raise Refused("the downgrade has ended early: it was cancelled, or no member of the older etcd is left")
             if isinstance(cluster, plan.Running) and stage is plan.Downgrade.DONE:
@@ -282,6 +285,7 @@ class Downgrader:
         self.pause()
         if self.read().downgrade_to is not None:
             raise Refused("a member still reports the downgrade: check `members`, and run this command again")
+        record(to=None, stage="cancelled")
         print("No downgrade is enabled now.")
         print(f"The cluster's version is {dotted(max(cluster.lines))} once every member runs it.")
         return 0

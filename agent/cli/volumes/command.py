@@ -10,6 +10,7 @@ from datetime import timedelta
 from pathlib import Path
 from typing import TYPE_CHECKING
 
+from agent.cli.shared.json_result import add_json_result, record
 from agent.cli.shared.operator_input import has_typed
 from agent.cli.shared.settings_arguments import add_settings_arguments, load_settings
 from agent.cli.volumes.new_volume import seconds, volume_id
@@ -60,6 +61,7 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
     for verb, command in ((attach, _attach), (detach, _detach), (listing, _list), (delete, _delete)):
         add_settings_arguments(verb, for_units=verb in (attach, detach))
         verb.set_defaults(command=command)
+    add_json_result(delete)
 
 
 # ---- on an instance --------------------------------------------------------------------------------------------------
@@ -157,9 +159,10 @@ def _delete(args: argparse.Namespace) -> int:
     selected = _deletable(read_inventory(clients).items(), names, "nothing was deleted")
     if not args.yes and not _confirmed(selected):
         raise Refused("nothing was deleted: type `delete` on a terminal, or pass --yes")
-    for name in names:  # an instance may have used a volume since the last read
+    for done, name in enumerate(names, start=1):  # an instance may have used a volume since the last read
         _deletable(read_inventory(clients).items(), [name], "it was not deleted")
         clients.ebs.delete(name)
+        record(deleted=names[:done])
         print(f"deleted {name}")
     return 0
 

@@ -1,0 +1,65 @@
+"""`--json` on every command."""
+
+import argparse
+import json
+import sys
+
+import pytest
+
+from agent.cli.completion import all_parsers
+from agent.cli.main import main
+from agent.cli.shared.json_result import add_json_result, record
+from agent.model.faults import Refused
+
+
+@pytest.mark.slow
+def test_every_command_of_an_operator_has_it() -> None:
+    """The lab's verbs break machines or pass a program's output on; `lab status` has it."""
+    leaves = [each for each in all_parsers() if each._subparsers is None]
+    lacking = {each.prog.partition(" ")[2] for each in leaves if "--json" not in each._option_string_actions}
+    for_units = {"run", "new-volume", "volumes attach", "volumes detach"}
+    assert {each for each in lacking if not each.startswith("lab ")} == for_units
+
+
+def run(command, *words):
+    parser = argparse.ArgumentParser()
+    parser.set_defaults(command=command)
+    add_json_result(parser)
+    args = parser.parse_args(words)
+    return args.command(args)
+
+
+def test_the_text_moves_to_standard_error(capsys) -> None:
+    def command(_):
+        sys.stdout.write("deleted one\n")
+        record(deleted=["one"])
+        return 0
+
+    assert run(command) == 0
+    assert capsys.readouterr() == ("deleted one\n", "")
+    assert run(command, "--json") == 0
+    out, err = capsys.readouterr()
+    assert (json.loads(out), err) == ({"ok": True, "deleted": ["one"]}, "deleted one\n")
+
+
+def test_a_failure_keeps_what_was_done(capsys) -> None:
+    def command(_):
+        record(deleted=["one"])
+        raise Refused("two is in use")
+
+    with pytest.raises(Refused):
+        run(command, "--json")
+    assert json.loads(capsys.readouterr().out) == {"ok": False, "error": "two is in use", "deleted": ["one"]}
+
+
+@pytest.mark.parametrize(
+    ("words", "field", "inside"),
+    [
+        ("runbook", "entries", "disk-full"),
+        ("runbook tls", "text", "authority"),
+        ("config example", "settings", "storage.bucket"),
+    ],
+)
+def test_a_page_is_one_object(words, field, inside, capsys) -> None:
+    assert main([*words.split(), "--json"]) == 0
+    assert inside in json.loads(capsys.readouterr().out)[field]
