@@ -45,6 +45,10 @@ AUTH_DISABLED: Final = "authentication is not enabled"
 NOT_PERMITTED: Final = ("etcdserver: permission denied", "auth: permission denied", "name not found", "user not found")
 IS_A_LEARNER: Final = "rpc not supported for learner"
 
+HOW_TO_LOG_IN: Final = (
+    "put it into a file (mode 0600), and add --set auth.password_file=PATH, or set ETCD_ASG_AGENT__AUTH__PASSWORD_FILE"
+)
+
 GROUP_AND_OTHER_BITS: Final = stat.S_IRWXG | stat.S_IRWXO
 
 
@@ -53,11 +57,13 @@ class Login:
     """An etcd user with the root role, and the file whose first line is its password."""
 
     user: str
-    password_file: Path
+    password_file: Path | None  # None: the cluster was named, and its settings are published without paths
 
     def password(self) -> str:
         """Read the password. Raise Unavailable(OURS) if the file is unreadable, empty or open to other users."""
         path = self.password_file
+        if path is None:
+            raise LoginRefused(f"etcd needs the password of its user {self.user!r}: {HOW_TO_LOG_IN}")
         try:
             with path.open("rb") as file:
                 mode = stat.S_IMODE(path.stat().st_mode)

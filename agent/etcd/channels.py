@@ -10,7 +10,8 @@ import os
 import ssl
 import threading
 from collections import OrderedDict
-from dataclasses import dataclass
+from collections.abc import Callable
+from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any, Final, Generic, TypeVar
 from urllib.parse import urlsplit
@@ -68,6 +69,7 @@ class TlsFiles:
     cert: Path | None = None
     key: Path | None = None
     first_ca: Path | None = None  # stands in for `ca` until that file is written
+    prepare: Callable[[], None] | None = field(default=None, compare=False)  # writes the files, or raises Unavailable
 
     def __post_init__(self) -> None:
         assert (self.cert is None) == (self.key is None), "a certificate and its key go together"
@@ -78,7 +80,9 @@ class TlsFiles:
         return self.ca if self.first_ca is None or os.access(self.ca, os.F_OK) else self.first_ca
 
     def stamp(self) -> tuple[tuple[int, int, int], ...]:
-        """Return a value that changes when any of the files is written or replaced."""
+        """Return a value that changes when any of the files is written or replaced. Every use begins with it."""
+        if self.prepare is not None:
+            self.prepare()
         paths = (path for path in (self.trusted, self.cert, self.key) if path is not None)
         files = (bounded_reads.checked(path, PEM_FILE) for path in paths)
         return tuple((each.st_mtime_ns, each.st_ino, each.st_size) for each in files)

@@ -20,6 +20,7 @@ from agent.bucket.chunk_store import S3ChunkStore
 from agent.bucket.client import S3Bucket
 from agent.bucket.publications import Publications
 from agent.bucket.snapshot_store import SnapshotStore
+from agent.etcd.channels import TlsFiles
 from agent.etcd.client import Deadlines
 from agent.host.etcd_restore import can_bump_revisions, restore_tool
 from agent.model.addresses import Family, family_of, url_of, wanted
@@ -208,7 +209,21 @@ class Wiring:
         """Return a separate client, with its own connections."""
         settings, timing = self.settings, self.settings.timing
         deadlines = Deadlines(timing.etcd_status_timeout, timing.etcd_read_timeout, timing.etcd_membership_timeout)
-        return EtcdAtAnyAddress(client_tls_files(settings), deadlines, counter.etcd_call, login(settings))
+        return EtcdAtAnyAddress(self.client_tls, deadlines, counter.etcd_call, login(settings))
+
+    @cached_property
+    def client_tls(self) -> TlsFiles | None:
+        """The files with which this process connects to etcd's client port: the agent's, or else an operator's."""
+        settings = self.settings
+        if settings.tls.mode == "off":
+            return None
+        if settings.named is None:
+            own = client_tls_files(settings)
+            if own is None or settings.tls.mode != "ca" or os.access(own.ca, os.F_OK) or self.me is not OPERATOR:
+                return own
+        from agent.wiring.operator_tls import operator_tls_files  # late, because the signing library costs memory
+
+        return operator_tls_files(settings, lambda: self.authorities, self.clock.wall)
 
     def peer_url(self, address: str) -> PeerUrl:
         """Return the peer URL of the etcd at this address."""

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from agent.etcd.auth import Login
+from agent.etcd.channels import TlsFiles
 from agent.model.etcd.credentials import AgentAuth, Credentials
 from agent.model.faults import Unavailable
 from agent.model.limits import PEM_FILE
@@ -13,18 +14,20 @@ from agent.system.clock import SystemClock
 from agent.wiring.tls_files import client_tls_files
 
 
-def credentials_of(settings: Settings) -> Credentials:
-    """Return the users of the certificate and of the password, as their files are now."""
+def credentials_of(settings: Settings, files: TlsFiles | None = None) -> Credentials:
+    """Return the users of the certificate and of the password, as their files are now. Without `files`, the agent's."""
     certificate_user, login_user, problem = None, None, ""
-    files = client_tls_files(settings)
+    files = files or client_tls_files(settings)
     password = login(settings)
     if files is not None and files.cert is not None:
         from agent.tls.signing import common_name_of  # late, because the signing library costs memory
 
         try:
+            if files.prepare is not None:
+                files.prepare()
             bounded_reads.checked(files.cert, PEM_FILE)
             certificate_user = common_name_of(files.cert.read_bytes())
-        except (OSError, ValueError) as error:
+        except (OSError, ValueError, Unavailable) as error:
             problem = f"its certificate {files.cert} cannot be read: {error}"
     if password is not None:
         try:
@@ -46,4 +49,4 @@ def agent_auth(settings: Settings, view: AgentView | None) -> AgentAuth | None:
 def login(settings: Settings) -> Login | None:
     """Return the agent's login to etcd, or None if it has no password."""
     auth = settings.auth
-    return Login(auth.user, auth.password_file) if auth.password_file is not None else None
+    return Login(auth.user, auth.password_file) if auth.user else None

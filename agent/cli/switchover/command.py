@@ -14,6 +14,7 @@ from agent.cli.shared import spot_notices
 from agent.cli.shared.cluster import client_urls, read_statuses, require_one_quorum
 from agent.cli.shared.fitness import Fitness
 from agent.cli.shared.holds import cluster_holds
+from agent.cli.shared.reachability import require_members
 from agent.cli.shared.settings_arguments import add_settings_arguments, load_settings
 from agent.cli.switchover.plan import NoTransfer, Transfer, choose
 from agent.interfaces import Etcd
@@ -53,6 +54,7 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
 def _switchover(args: argparse.Namespace) -> int:
     settings = load_settings(args)
     clients = Wiring(settings).require_discovery()
+    require_members(clients, "`switchover`")
     return switchover_with(args, clients, partial(spot_notices.with_spot_notice, settings, clients.me.instance))
 
 

@@ -1,0 +1,72 @@
+"""Tells whether another machine than an instance can talk to the members. If not, their silence shows nothing."""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Sequence
+from functools import partial
+
+from agent.cli.shared.cluster import client_urls
+from agent.cli.shared.on_an_instance import session_line
+from agent.etcd.listeners import accepting
+from agent.model.addresses import url_of
+from agent.model.aws.fleet import Fleet
+from agent.model.etcd.cluster import MemberStatus
+from agent.model.faults import Refused, try_read
+from agent.model.ids import ClientUrl
+from agent.model.known import Unknown, UnknownReason
+from agent.model.settings.lockout import LockedOut
+from agent.wiring.clients import Wiring
+
+
+def require_members(clients: Wiring, what: str, also: Collection[ClientUrl] = (), *, logs_in: bool = True) -> None:
+    """Raise Refused within seconds if a cluster was named, and this machine cannot talk to its members.
+
+    `what` is the subject of the message, such as "`switchover`". See `why_unreachable` for the rest.
+    """
+    if clients.settings.named is not None:
+        fleet = clients.cloud.fleet(frozenset(), desired_capacity_too=False)
+        if why := why_unreachable(clients, fleet, also, logs_in=logs_in):
+            message = f"{what} needs the members, but {why}. {run_it_there(clients)}"
+            raise Refused(message, UnknownReason.OURS)
+
+
+def run_it_there(clients: Wiring) -> str:
+    return f"Run it on an instance: {session_line(clients.settings)}"
+
+
+def why_unreachable(clients: Wiring, fleet: Fleet, also: Collection[ClientUrl] = (), *, logs_in: bool = True) -> str:
+    """Return why this machine cannot talk to any member, or "" if it can, or no instance is up.
+
+    `also` are the URLs of members without an agent. Without `logs_in`, only the route is checked.
+    """
+    settings, addresses = clients.settings, [each.private_ip for each in fleet.up if each.private_ip]
+    members = [*client_urls(clients.policy, addresses), *also]
+    agents = [ClientUrl(url_of("http", each, settings.http.listen.port)) for each in addresses]
+    found = accepting([*members, *agents], settings.timing.etcd_status_timeout) if addresses else []
+    if addresses and not found:
+        ports = f"{settings.etcd.client_port} or {settings.http.listen.port}"
+        return (
+            f"this machine has no route to the instances, or they are down: none accepts a connection on port {ports}"
+        )
+    listening = [each for each in found if each in members]
+    if found and not listening:
+        return f"no etcd runs (see `status`), or port {settings.etcd.client_port} is closed to this machine"
+    return _why_unusable(clients, fleet, listening, also) if logs_in else ""
+
+
+def _why_unusable(clients: Wiring, fleet: Fleet, urls: Sequence[ClientUrl], also: Collection[ClientUrl]) -> str:
+    """Check the credentials, and that the route does not lead to another network with the same private addresses."""
+    etcd, auth = clients.etcd, clients.settings.auth
+    statuses = etcd.statuses(urls)
+    voters = [url for url, each in statuses.items() if isinstance(each, MemberStatus) and not each.is_learner]
+    if not voters:
+        failures = (each for each in statuses.values() if isinstance(each, Unknown))
+        return next((each.detail for each in failures if each.why is UnknownReason.OURS), "")
+    for url in (each for each in voters if each not in also):
+        listed = try_read(partial(etcd.local_member_list, url))
+        if not isinstance(listed, Unknown) and not any(fleet.mentions(each.name) for each in listed):
+            return f"the etcd at {url} has no member on this cluster's instances: the route leads to another network"
+    if auth.user and auth.password_file is None:  # only etcd knows whether it needs one
+        checked = try_read(partial(etcd.require_root, voters[0]))
+        return checked.detail if isinstance(checked, LockedOut) else ""
+    return ""

@@ -1,0 +1,93 @@
+"""The TLS files with which a command reaches etcd from a machine that has no agent's certificate.
+
+If the cluster has its own authority, the command signs a certificate for itself, as `tls issue` does. It names the
+user root like the agents', so it works with authentication on. With `files`, the operator names a certificate.
+Nothing is read or refused before the first connection, because many commands work without etcd.
+"""
+
+from __future__ import annotations
+
+import threading
+from collections.abc import Callable
+from datetime import datetime, timedelta
+
+from agent.etcd.channels import TlsFiles
+from agent.model.faults import Refused, Unavailable
+from agent.model.known import UnknownReason
+from agent.settings.schema import Settings
+from agent.system import durable_files
+from agent.system.transient_files import transient_file
+from agent.tls.authorities import AuthorityStore
+from agent.tls.certificates import AGENT
+from agent.tls.pem import read_pem
+from agent.tls.signing import CertificateSpec, issue
+
+LIFE = timedelta(hours=1)
+"""A command that runs for more than half of it signs another certificate."""
+
+NAME_A_CERTIFICATE = (
+    'etcd needs a client certificate, and with tls.mode = "files" only your own authority has one: add '
+    "--set tls.cert=PATH --set tls.key=PATH, or set ETCD_ASG_AGENT__TLS__CERT and ETCD_ASG_AGENT__TLS__KEY"
+)
+NAME_THE_AUTHORITY = "the authority of etcd's certificates is not published: add --set tls.ca=PATH"
+NOT_AN_OPERATOR = (
+    "etcd needs a client certificate, and these AWS credentials may not read the authority that signs it. A viewer "
+    "may not: use credentials with the policy of `iam-policy --for operator`"
+)
+
+
+def operator_tls_files(
+    settings: Settings, store: Callable[[], AuthorityStore], now: Callable[[], datetime]
+) -> TlsFiles:
+    """Return files that are written when a connection needs them. That raises Unavailable if they cannot be."""
+    files = _Files(settings, store, now)
+    return TlsFiles(files.ca, settings.tls.cert or files.cert, settings.tls.key or files.key, prepare=files.prepare)
+
+
+class _Files:
+    def __init__(self, settings: Settings, store: Callable[[], AuthorityStore], now: Callable[[], datetime]) -> None:
+        self._settings, self._store, self._now = settings, store, now
+        self._lock = threading.Lock()
+        self._written_at: datetime | None = None
+        with durable_files.refusing("making a file for this command's certificate"):
+            self.ca, self.cert, self.key = transient_file(), transient_file(), transient_file()
+
+    def prepare(self) -> None:
+        """Write the files, unless they are recent. A failure is this machine's, and says nothing about a member."""
+        with self._lock:
+            now = self._now()
+            if self._written_at is not None and now - self._written_at < LIFE / 2:
+                return
+            try:
+                self._write(now)
+            except (Refused, Unavailable) as trouble:
+                raise Unavailable(UnknownReason.OURS, str(trouble)) from trouble
+            self._written_at = now
+
+    def _write(self, now: datetime) -> None:
+        tls, named = self._settings.tls, self._settings.named
+        trusted = read_pem(tls.ca) if tls.ca is not None else "" if named is None else named.authorities
+        if tls.cert is None or tls.key is None:
+            if tls.cert or tls.key or not tls.uses("ca"):
+                raise Refused(NAME_A_CERTIFICATE)
+            trusted += self._sign(now)
+        if not trusted:
+            raise Refused(NAME_THE_AUTHORITY)
+        self.ca.write_text(trusted)
+
+    def _sign(self, now: datetime) -> str:
+        """Write a new certificate and its key, and return the certificates of the trusted authorities."""
+        store = self._store()
+        try:
+            authorities = store.authorities()
+            keys = {} if authorities is None else store.keys(authorities.trusted)
+        except (Refused, Unavailable) as trouble:
+            if trouble.unknown.why is not UnknownReason.DENIED:
+                raise
+            raise Refused(f"{NOT_AN_OPERATOR} ({trouble})") from trouble
+        if authorities is None:
+            raise Refused(f"there is no authority at {self._settings.authority_path} to sign a client certificate")
+        pair = issue(CertificateSpec(AGENT), keys[authorities.issuer].clients, now, LIFE)
+        self.cert.write_text(pair.certificate)
+        self.key.write_text(pair.key)
+        return "".join(each.clients.certificate for each in keys.values())

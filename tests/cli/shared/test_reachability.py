@@ -1,0 +1,99 @@
+"""How a command reaches a real etcd by the cluster's name, and what it says if it cannot."""
+
+from __future__ import annotations
+
+import socket
+from datetime import UTC, datetime, timedelta
+
+import pytest
+from cryptography import x509
+
+from agent.cli.shared.reachability import require_members
+from agent.model.faults import Refused
+from agent.wiring.operator_tls import LIFE, operator_tls_files
+from tests.cli import operators_machine
+from tests.cli.named_cluster import Named, named_cluster
+from tests.kit.aws.moto_server import REGION
+
+pytestmark = [pytest.mark.slow, pytest.mark.etcd]
+
+gateway, desk = operators_machine.gateway, operators_machine.desk
+
+
+@pytest.fixture
+def named(desk, tmp_path):
+    with named_cluster(desk, tmp_path) as found:
+        yield found
+
+
+def refusal(named: Named, *words: str) -> str:
+    with pytest.raises(Refused) as raised:
+        require_members(named.clients(*words), "`it`")
+    assert str(raised.value).endswith(f"aws ssm start-session --target {named.instance} --region {REGION}")
+    return str(raised.value)
+
+
+def switch_authentication_on(named: Named, password: str | None) -> None:
+    etcd, url = named.clients().etcd, named.server.client_url
+    etcd.add_user(url, "root", password)
+    etcd.grant_role(url, "root", "root")
+    etcd.set_authentication(url, enabled=True)
+
+
+def test_a_missing_route_is_told_from_a_closed_port(named: Named) -> None:
+    assert "no route to the instances" in refusal(named)
+    with socket.create_server((named.server.address, 9379)):
+        assert "no etcd runs (see `status`), or port 2379 is closed" in refusal(named)
+
+
+def test_an_operator_signs_a_certificate_of_the_administrator_and_a_viewer_cannot(named: Named, gateway) -> None:
+    named.start("ca")
+    switch_authentication_on(named, None)
+    clients = named.clients()
+    require_members(clients, "`it`")
+    clients.etcd.require_root(named.server.client_url)
+    assert clients.client_tls.key.stat().st_nlink == 0, "the key is in no folder"
+    denied = b'{"__type": "AccessDeniedException", "message": "not authorized"}'
+    gateway.spoil("WithDecryption", 400, denied, times=100)
+    assert "A viewer may not: use credentials with the policy of `iam-policy --for operator`" in refusal(named)
+
+
+def test_the_certificate_is_signed_when_it_is_needed_and_renewed_before_it_ends(named: Named) -> None:
+    named.publish({"tls.mode": "ca"})
+    clients, times = named.clients(), [datetime.now(UTC).replace(microsecond=0)]
+    files = operator_tls_files(clients.settings, lambda: clients.authorities, lambda: times[-1])
+    clients.authorities.create(1, "test")
+    for later, ends in ((timedelta(0), LIFE), (LIFE / 3, LIFE), (LIFE / 2, LIFE * 1.5)):
+        times.append(times[0] + later)
+        files.context()
+        assert x509.load_pem_x509_certificate(files.cert.read_bytes()).not_valid_after_utc == times[0] + ends
+
+
+@pytest.mark.long
+def test_with_files_the_operator_names_only_a_certificate(named: Named, monkeypatch) -> None:
+    named.start("files")
+    said, pair = refusal(named), named.authority.issue("anna")
+    assert "--set tls.cert=PATH --set tls.key=PATH" in said
+    for variable, path in (("ETCD_ASG_AGENT__TLS__CERT", pair.cert), ("ETCD_ASG_AGENT__TLS__KEY", pair.key)):
+        assert variable in said
+        monkeypatch.setenv(variable, str(path))
+    assert named.run("switchover", "--to", named.instance) == 0
+
+
+@pytest.mark.long
+def test_a_password_is_asked_for_only_if_etcd_needs_it(named: Named, tmp_path) -> None:
+    named.start()
+    named.publish({"auth.user": "root"})
+    require_members(named.clients(), "`it`")
+    switch_authentication_on(named, "secret")
+    assert "--set auth.password_file=PATH, or set ETCD_ASG_AGENT__AUTH__PASSWORD_FILE" in refusal(named)
+    (tmp_path / "password").touch(0o600)
+    (tmp_path / "password").write_text("secret\n")
+    assert named.run("switchover", "--to", named.instance, "--set", f"auth.password_file={tmp_path}/password") == 0
+
+
+@pytest.mark.long
+def test_another_etcd_at_the_same_private_address_is_not_taken_for_the_cluster(named: Named) -> None:
+    named.server.name = "i-0123456789abcdef0"
+    named.start()
+    assert "the route leads to another network" in refusal(named)
