@@ -158,6 +158,9 @@ class Ec2Cloud:
 
     # ---- lifecycle hooks ---------------------------------------------------------------------------------------------
 
+    def has_hook(self, transition: Transition) -> bool:
+        return bool(self._hooks(transition))
+
     def complete_hook(self, transition: Transition) -> None:
         self._heartbeat_hooks.pop(transition, None)
         self._end_hooks(self._hooks(transition), "CONTINUE")

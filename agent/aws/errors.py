@@ -322,6 +322,10 @@ def _remedy(error: aws.ClientError, request: ApiCall) -> str:
     message = " ".join((error.response.get("Error", {}).get("Message") or "").split())
     if request.operation == "DeleteVolume":
         return "the instance role may not delete volumes; use an operator's credentials"
+    if request.operation == "TerminateInstanceInAutoScalingGroup":
+        return (
+            "the instance role may not terminate instances; use an operator's credentials (`iam-policy --for operator`)"
+        )
     denied = DENIED_BY.search(message)
     not_allowed = NOT_ALLOWED_BY.search(message)
     if not_allowed is not None:

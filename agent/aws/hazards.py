@@ -79,7 +79,7 @@ def _group(
         replaces_in_a_shifted_zone=bool(zones.get("ZonalShiftEnabled")) and replaces,
         deletion_protection=str(raw.get("DeletionProtection") or "none"),
         has_terminating_hook=try_read(lambda: _has_terminating_hook(aws, name)),
-        refreshes=_if_permitted(lambda: _refreshes(aws, name)),
+        refreshes=_if_permitted(lambda: refreshes_of(aws, name)),
         checks=checks if isinstance(checks, Unknown) else _if_permitted(lambda: _checks_of(aws, raw, checks)),
     )
 
@@ -136,7 +136,7 @@ def _has_terminating_hook(aws: Aws, group: str) -> bool:
     return any(each.get("LifecycleTransition") == "autoscaling:EC2_INSTANCE_TERMINATING" for each in found)
 
 
-def _refreshes(aws: Aws, group: str) -> tuple[Refresh, ...]:
+def refreshes_of(aws: Aws, group: str) -> tuple[Refresh, ...]:
     """Return the instance refreshes in progress. A group runs one at a time, so the newest ten are enough to read."""
     request = ApiCall("autoscaling", "DescribeInstanceRefreshes", f"group {group}")
     newest = islice(_items(aws, request, "InstanceRefreshes", AutoScalingGroupName=group), 10)

@@ -440,7 +440,7 @@ TABLE = (
         "ReplaceInstances",
         "run `replace`",
         Resource.GROUPS,
-        ("autoscaling:TerminateInstanceInAutoScalingGroup",),
+        ("autoscaling:CompleteLifecycleAction", "autoscaling:TerminateInstanceInAutoScalingGroup"),
         holders=OPERATOR,
     ),
     # The AWS CLI makes the remaining calls, in commands that the runbook or a message gives.

@@ -97,7 +97,11 @@ DIAGNOSTICS = {
 }
 """Further operations that only `doctor` uses. The instance role does not need to allow them."""
 
-OPERATORS = {"DeleteVolume": "delete_volume", "GetCallerIdentity": "get_caller_identity"}
+OPERATORS = {
+    "DeleteVolume": "delete_volume",
+    "GetCallerIdentity": "get_caller_identity",
+    "TerminateInstanceInAutoScalingGroup": "terminate_instance_in_auto_scaling_group",
+}
 """Operations that only an operator's credentials allow."""
 
 BULK = (
@@ -110,7 +114,10 @@ BULK = (
 )
 """The operations called through `bulk_s3`. The instance role must allow these and `METHODS`, and nothing else."""
 
-WRITES = ("Put", "Change", "Complete", "Record", "Set", "Register", "Deregister", "Attach", "Detach", "DeleteVolume")
+WRITES = (
+    "Put", "Change", "Complete", "Record", "Set", "Register", "Deregister", "Attach", "Detach", "DeleteVolume",
+    "Terminate",
+)  # fmt: skip
 """Prefixes of the operations that `RETRY_CLOSED_CONNECTION` must not repeat."""
 
 ASSUMED_ROLES: dict[str, Any] = {}

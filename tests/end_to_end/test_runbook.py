@@ -20,6 +20,7 @@ from agent.lab.spec import LabSpec
 from tests.kit.lab import recovery
 from tests.kit.lab.cluster_bucket import ClusterBucket
 from tests.kit.lab.fixtures import MakeLab
+from tests.kit.lab.group import wait_in_service
 from tests.kit.lab.harness import (
     agent_status,
     all_ready,
@@ -156,11 +157,15 @@ def test_the_lead_is_handed_over(prod: Lab, blocks: Blocks) -> None:
 
 
 @runs("everyday.md#replace-an-instance")
-def test_an_instance_is_replaced(prod: Lab, blocks: Blocks) -> None:
-    (block,) = blocks
-    cast = recovery.roles(prod)
-    type_on(prod, cast.other.id, block.filled({INSTANCE: cast.one.id}))
-    wait_replaced(prod, cast.one.id)
+def test_an_instance_is_replaced(make_lab: MakeLab, blocks: Blocks) -> None:
+    command, by_hand = blocks
+    lab = make_lab(launch_hook_s=120, terminate_hook_s=120, settings=recovery.QUICK, **NAMES)
+    wait_in_service(lab, 3)
+    first, second, stays = (each.id for each in lab.instances())
+    type_on(lab, stays, command.filled({INSTANCE: first}), answers=["replace"])
+    assert first not in {each.id for each in lab.instances()}
+    type_on(lab, stays, by_hand.filled({INSTANCE: second}))
+    wait_replaced(lab, second)
 
 
 def wait_replaced(lab: Lab, instance: str) -> None:

@@ -15,6 +15,8 @@ from agent.model.ids import ClientUrl, MemberId
 from agent.model.known import Unknown, UnknownReason
 from agent.model.policy import Policy
 
+NOTHING_CHANGED = "nothing was changed: "
+
 
 def client_urls(policy: Policy, addresses: Iterable[str | None]) -> list[ClientUrl]:
     """Return where etcd may answer at these addresses. URLs with the configured scheme come first."""
@@ -41,13 +43,13 @@ def require_one_quorum(etcd: Etcd, endpoints: Sequence[ClientUrl]) -> Membership
     answers = {url: each for url, each in statuses.items() if isinstance(each, MemberStatus)}
     clusters = sorted({str(each.cluster_id) for each in answers.values() if each.sees_a_leader})
     if len(clusters) > 1:
-        raise Refused(f"nothing was changed: several clusters answer ({', '.join(clusters)}); see `status`")
+        raise Refused(f"{NOTHING_CHANGED}several clusters answer ({', '.join(clusters)}); see `status`")
     found = read_membership(etcd, answers.items())
     if isinstance(found, Membership):
         return found
     failure = next((each for each in (found, *statuses.values()) if isinstance(each, Unknown)), None)
     detail = "" if failure is None else f" ({failure.detail})"
-    raise Unavailable(UnknownReason.UNREACHABLE, f"nothing was changed: no quorum answers{detail}; see `status`")
+    raise Unavailable(UnknownReason.UNREACHABLE, f"{NOTHING_CHANGED}no quorum answers{detail}; see `status`")
 
 
 def read_statuses(

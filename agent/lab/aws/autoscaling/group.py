@@ -28,6 +28,7 @@ class Activity:
     auto_scaling_group_name: str
     auto_scaling_group_arn: str
     status_code: str = "InProgress"
+    status_message: str | None = None
     progress: int = 0
     start_time: datetime = field(default_factory=lambda: datetime.now(UTC))
     end_time: datetime | None = None

@@ -23,6 +23,7 @@ GONE = frozenset({"shutting-down", "terminated"})
 POWERED = frozenset({"pending", "running"})
 HEALTH_CHECK = "an instance was taken out of service in response to a health check."
 REFRESH = "an instance was taken out of service in response to an instance refresh."
+NO_CAPACITY = "We currently do not have sufficient capacity in the Availability Zone you requested."
 HOOKS_OF = {
     "Pending": "LAUNCHING",
     "Terminating": "TERMINATING",
@@ -191,9 +192,10 @@ def _scale_in_candidates(staying: list[Member], count: int) -> list[Member]:
 
 
 def _launch(group: Group, assign_address: AssignAddress, state: str = "Pending") -> None:
-    """Launch one instance into the group's emptiest subnet. Do nothing if that subnet is down."""
+    """Launch one instance into the group's emptiest subnet. If that subnet is down, the launch fails."""
     subnet = _emptiest_subnet(group)
     if subnet in group.subnets_down:
+        _fail_launch(group)
         return
     tags = {**group.get_propagated_tags(), **group.instance_tags, models.ASG_NAME_TAG: group.name}
     template = group.ec2_launch_template
@@ -221,6 +223,16 @@ def _launch(group: Group, assign_address: AssignAddress, state: str = "Pending")
         f"increasing the capacity to {group.desired_capacity}.",
     )
     group.instance_states.append(Member(group, instance, activity, state))
+
+
+def _fail_launch(group: Group) -> None:
+    """Record one failure for a series of attempts, of which the lab makes ten a second."""
+    if not group.activities or group.activities[0].status_code != "Failed":
+        activity = group.begin(
+            f"Launching a new EC2 instance.  Status Reason: {NO_CAPACITY}", "an instance is missing."
+        )
+        activity.status_message = NO_CAPACITY
+        activity.end("Failed")
 
 
 def _emptiest_subnet(group: Group) -> str | None:

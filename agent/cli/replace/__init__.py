@@ -1,0 +1,1 @@
+"""`replace`: retires one member, and waits for its successor."""

@@ -1,0 +1,163 @@
+"""`etcd-asg-agent replace INSTANCE`: terminates one instance through its group, and waits for its successor."""
+
+from __future__ import annotations
+
+import argparse
+import sys
+from collections.abc import Callable, Collection
+from dataclasses import dataclass
+from datetime import datetime, timedelta
+
+from agent.cli.replace import plan
+from agent.cli.replace.reading import Reader
+from agent.cli.shared.cluster import NOTHING_CHANGED
+from agent.cli.shared.operator_input import confirm, subject, timeout_argument
+from agent.cli.shared.output import print_json
+from agent.cli.shared.settings_arguments import add_settings_arguments, load_settings
+from agent.cli.shared.waiting import wait_for
+from agent.interfaces import Clock
+from agent.model.aws.scaling_activity import ScalingActivity
+from agent.model.faults import Refused, Unavailable, try_read
+from agent.model.ids import InstanceId, is_instance_id
+from agent.model.known import Unknown, known_or
+from agent.system.terminal import one_line
+from agent.wiring.clients import Wiring
+
+DESCRIPTION = """\
+Terminates one instance through its Auto Scaling group, and waits until the cluster is whole again. The agents
+move the leadership, retire the member and admit its successor. With kept volumes, the same member returns.
+
+It refuses unless at least two other voters remain, all of them keep up, and nothing else is changing. The member
+itself may be broken. If its agent does not answer, this command completes the terminating hook.
+
+It needs a route to the members, and an operator's credentials: the instance role allows only --dry-run, and to
+follow a termination that has begun. You can interrupt it and run it again. Exit code 0 once the cluster is whole."""
+
+GOES_ON = "The group and the agents go on: see `status`, or run this command again to follow them"
+
+
+def add_arguments(parser: argparse.ArgumentParser) -> None:
+    parser.description = DESCRIPTION
+    parser.formatter_class = argparse.RawDescriptionHelpFormatter
+    parser.add_argument("instance", type=_instance_id, metavar="INSTANCE", help="a whole instance ID from `members`")
+    parser.add_argument("--dry-run", action="store_true", help="check and show what would happen, and change nothing")
+    parser.add_argument("--yes", action="store_true", help="do not ask for confirmation")
+    text = "how long to wait for the successor (default: %(default)s)"
+    parser.add_argument("--timeout", type=timeout_argument, default="30m", metavar="DURATION", help=text)
+    add_settings_arguments(parser)
+    parser.add_argument("--json", action="store_true", help="print JSON")
+    parser.set_defaults(command=_replace)
+
+
+def _instance_id(text: str) -> InstanceId:
+    """A member ID or a prefix could name the successor when the command is repeated."""
+    if not is_instance_id(name := text.strip().lower()):
+        raise argparse.ArgumentTypeError(f"expected an instance ID as `members` prints it, got {text!r}")
+    return InstanceId(name)
+
+
+def _replace(args: argparse.Namespace) -> int:
+    settings = load_settings(args, needs=("autoscaling.hooks",))
+    clients = Wiring(settings).require_discovery()
+    reader = Reader(clients, args.instance)
+    return replace_with(args, reader, clients.clock, subject(settings), lambda: confirm("replace", yes=args.yes))
+
+
+def replace_with(args: argparse.Namespace, reader: Reader, clock: Clock, cluster: str, ask: Callable[[], None]) -> int:
+    """Check, ask, check again, terminate and wait. For an instance that is already terminating, only ask and wait."""
+    state, setup = _checked(reader)
+    screen = sys.stderr if args.json else sys.stdout
+    print(one_line(f"Replacing {state.instance} of {cluster}."), file=screen)
+    for line in plan.consequences(state, setup):
+        print(one_line(line), file=screen, flush=True)
+    if args.dry_run:
+        return _report(args, state, "Nothing was changed (--dry-run).")
+    if state.exists:
+        ask()
+        state, _ = _checked(reader)
+    follower = Follower(reader, clock, state)
+    try:
+        if not state.has_begun:
+            _begin(reader)
+        follower.wait(args.timeout)
+    except KeyboardInterrupt:
+        print(f"Interrupted. {GOES_ON}.", file=sys.stderr)
+        raise
+    return _report_end(args, state, follower, None if state.has_begun else [each.id for each in state.fleet.up])
+
+
+def _checked(reader: Reader) -> tuple[plan.State, plan.Setup]:
+    state, setup = reader.before_a_change()
+    if not state.has_begun and (found := plan.obstacles(state, setup)):
+        raise Refused(f"{NOTHING_CHANGED}{state.instance} cannot be replaced now: {'; '.join(found)}")
+    return state, setup
+
+
+def _begin(reader: Reader) -> None:
+    try:
+        reader.termination.begin()
+    except Unavailable as error:
+        again = "The termination may have begun. Run this command again: it terminates no other instance"
+        raise Unavailable(error.unknown.why, f"{error}. {again}") from error
+
+
+@dataclass(slots=True)
+class Follower:
+    """Follows a termination. It completes the hook for an agent that cannot, which would block the successor's join."""
+
+    reader: Reader
+    clock: Clock
+    state: plan.State
+    activities: tuple[ScalingActivity, ...] = ()
+    abandoned_since: datetime | None = None
+
+    def wait(self, timeout: timedelta) -> None:
+        wait_for(self._awaited, self.clock, timeout, GOES_ON)
+
+    def _awaited(self) -> list[str]:
+        since, self.abandoned_since = self.abandoned_since, None  # a failed read starts the wait anew
+        self.state = self.reader.state()
+        self.activities = known_or(try_read(self.reader.termination.activities), self.activities)
+        lines = plan.awaited(self.state, self.activities)
+        if not self.state.is_abandoned:
+            return lines
+        self.abandoned_since = since or self.clock.now()
+        is_due = self.clock.now() - self.abandoned_since >= plan.ABANDONED_AFTER
+        outcome = try_read(self._complete_hook) if is_due else "the hook waits for it"
+        outcome = f"the hook was not completed: {outcome.detail}" if isinstance(outcome, Unknown) else outcome
+        return [*lines, f"the agent of {self.state.instance} does not answer, and {outcome}"]
+
+    def _complete_hook(self) -> str:
+        state, setup = self.reader.before_a_change()
+        if found := list(plan.risks(state, setup)):
+            raise Refused("; ".join(found))
+        if not state.is_abandoned:
+            return "the hook waits for it"
+        self.reader.termination.complete_hook()
+        return "this command has completed the hook"
+
+
+def _report_end(args: argparse.Namespace, first: plan.State, follower: Follower, before: Collection[str] | None) -> int:
+    new = plan.successor(follower.state, follower.activities, before)
+    if new is None:
+        return _report(args, first, f"Done: {first.instance} is gone, and the cluster is whole.")
+    member = follower.state.member_on(new.id)
+    moved = member is not None and first.member is not None and member.id == first.member.id
+    role = "no member" if member is None else f"{'the same' if moved else 'the'} member {member.id}"
+    text = f"Done: {new.id} has replaced {first.instance}, with {role}. The cluster is whole."
+    return _report(args, first, text, {"instance": new.id, "member": member and str(member.id)})
+
+
+def _report(args: argparse.Namespace, first: plan.State, text: str, successor: object = None) -> int:
+    if args.json:
+        print_json(
+            instance=first.instance,
+            member=first.member and str(first.member.id),
+            group=first.group,
+            dry_run=args.dry_run,
+            had_begun=first.has_begun,
+            successor=successor,
+        )
+    else:
+        print(text)
+    return 0

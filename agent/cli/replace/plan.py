@@ -1,0 +1,220 @@
+"""Decides whether `replace` may terminate an instance, and what it still waits for afterwards.
+
+The agents retire the member and admit its successor. No state is kept: each read of the cluster gives the stage.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Iterator, Mapping, Sequence
+from dataclasses import dataclass, field
+from datetime import timedelta
+
+from agent.cli.shared.fitness import Fitness, why_needed, why_unwell
+from agent.decide.shared.voters import has_enough_voters, voters_wanted
+from agent.model.aws.fleet import Fleet, Instance
+from agent.model.aws.hazards import Refresh
+from agent.model.aws.lifecycle import LifecyclePhase, awaits_a_hook, phase_of
+from agent.model.aws.scaling_activity import ScalingActivity
+from agent.model.etcd.cluster import Member
+from agent.model.hold import Hold
+from agent.model.ids import InstanceId, VolumeId
+from agent.model.known import Unknown
+from agent.summary.values import AgentState
+
+ABANDONED_AFTER = timedelta(minutes=1)
+"""How long a hook waits for an agent that does not answer. The handover of a kept volume stops the agent meanwhile."""
+
+IDLE_AGENT = frozenset({AgentState.DOWN, AgentState.STUCK})
+
+
+@dataclass(frozen=True, slots=True)
+class State:
+    """The cluster at one moment, and the instance that is to go."""
+
+    instance: InstanceId
+    group: str
+    fleet: Fleet
+    members: Fitness | Unknown
+    hold: Hold | Unknown | None = None  # of the cluster, or of one of its instances
+    agent: AgentState = AgentState.RUNNING  # on `instance`
+    doing: Mapping[str, str] = field(default_factory=dict)  # by instance: the reason for its agent's last decision
+
+    @property
+    def member(self) -> Member | None:
+        return self.member_on(self.instance)
+
+    def member_on(self, instance: str) -> Member | None:
+        return None if isinstance(self.members, Unknown) else next(iter(self.members.membership.named(instance)), None)
+
+    @property
+    def member_answers(self) -> bool:
+        return isinstance(self.members, Fitness) and self.member is not None and self.member.id in self.members.statuses
+
+    @property
+    def exists(self) -> bool:
+        """Whether EC2 has not yet begun to terminate the instance."""
+        return any(each.id == self.instance for each in self.fleet.live)
+
+    @property
+    def has_begun(self) -> bool:
+        return not self.exists or phase_of(self.fleet.lifecycle_of(self.instance)) is LifecyclePhase.TERMINATING
+
+    @property
+    def lacks_agent(self) -> bool:
+        """Whether no agent works on the instance. Beside a member that answers, silence may be a firewall's."""
+        return self.agent in IDLE_AGENT or (self.agent is AgentState.UNKNOWN and not self.member_answers)
+
+    @property
+    def is_abandoned(self) -> bool:
+        """Whether the terminating hook waits for an agent that will not complete it."""
+        return self.has_begun and awaits_a_hook(self.fleet.lifecycle_of(self.instance)) and self.lacks_agent
+
+
+@dataclass(frozen=True, slots=True)
+class Setup:
+    """What is read only before a change."""
+
+    has_hook: bool
+    refreshes: tuple[Refresh, ...] = ()
+    in_handover: bool = False
+    volume: VolumeId | None = None  # the instance's kept volume
+
+
+def why_foreign(fleet: Fleet, instance: InstanceId) -> str | None:
+    """Return why no group of this cluster can replace the instance, or None if one can."""
+    found = fleet.find(instance)
+    if found is None or found.outsider:
+        return f"{instance} is no instance of this cluster, which has {', '.join(e.id for e in fleet.live) or 'none'}"
+    if found.group not in [each.name for each in fleet.groups] or found.in_warm_pool:
+        return f"{instance} is not in service in an Auto Scaling group, so no successor would be launched"
+    return None
+
+
+def obstacles(s: State, setup: Setup) -> list[str]:
+    """Return every reason not to begin."""
+    found = [*risks(s, setup), *_changes(s)]
+    if (state := s.fleet.lifecycle_of(s.instance)) != "InService":
+        found.append(f"{s.instance} is not in service ({state or 'its group does not list it'})")
+    found += (f"the instance refresh {each.id} is under way: let it end, or cancel it" for each in setup.refreshes)
+    if not setup.has_hook:
+        found.append(f"group {s.group} has no terminating hook for the agent, so the member could not leave first")
+    if s.member_answers and s.lacks_agent:
+        fix = "run `systemctl restart etcd-asg-agent` there, or stop its etcd if the agent is beyond repair"
+        found.append(f"the agent of {s.instance} is {s.agent}, so its member could not leave first: {fix}")
+    return [*found, *_suspension(s)]
+
+
+def risks(s: State, setup: Setup) -> Iterator[str]:
+    """Yield the reasons why the instance must not end now."""
+    yield from _hold(s)
+    if isinstance(s.members, Unknown):
+        yield s.members.detail
+        return
+    yield from why_needed(s.members, s.member)
+    if setup.in_handover or s.members.membership.has_unmanaged:
+        yield "a handover is open, or a member has no agent: finish `adopt` or `release` first"
+    if any(each.is_corrupt for each in s.members.statuses.values()):
+        yield "etcd has a CORRUPT alarm, and this member may be the one with the right data: see `status`"
+
+
+def _hold(s: State) -> Iterator[str]:
+    if isinstance(s.hold, Unknown):
+        yield f"it is unknown whether the cluster is on hold: {s.hold.detail}"
+    elif s.hold is not None:
+        yield f"the agents change no member while they are {s.hold}"
+
+
+def _suspension(s: State) -> Iterator[str]:
+    if any(each.name == s.group and not each.launches for each in s.fleet.groups):
+        resume = f"aws autoscaling resume-processes --auto-scaling-group-name {s.group} --scaling-processes Launch"
+        yield f"group {s.group} launches no successor until you run `{resume}`"
+
+
+def _changes(s: State) -> Iterator[str]:
+    """Yield what is changing apart from the instance. A standby learner that keeps up is no change."""
+    for each in s.fleet.live:
+        if each.id != s.instance and each.lifecycle not in (None, "InService"):
+            yield _with_agent(s, each.id, f"{each.id} is not in service ({each.lifecycle})")
+    if s.fleet.uncounted is None and (surplus := s.fleet.surplus):
+        wanted = s.fleet.desired_capacity
+        yield f"the desired capacity is {wanted}, and Auto Scaling has {wanted + surplus}"
+    if isinstance(s.members, Fitness) and (leader := s.members.leader):
+        membership = s.members.membership
+        for learner in (each for each in membership.learners if each != s.member):
+            if not has_enough_voters(membership, s.fleet) or why_unwell(s.members, leader, learner):
+                yield f"the learner {learner} is still joining"
+
+
+def _with_agent(s: State, instance: str, text: str) -> str:
+    return f"{text}; its agent says: {s.doing[instance]}" if instance in s.doing else text
+
+
+def consequences(s: State, setup: Setup) -> Iterator[str]:
+    """Yield the sentences that an operator confirms."""
+    minute = f"{ABANDONED_AFTER.total_seconds():g} s"
+    if not s.exists:
+        yield f"{s.instance} is already terminated."
+        return
+    if s.has_begun:
+        yield f"{s.instance} is already terminating, and no other instance is terminated."
+        yield f"If its agent does not answer for {minute}, this command completes the terminating hook."
+        return
+    assert isinstance(s.members, Fitness)
+    others = [each.name for each in s.members.membership.voters if each != s.member]
+    yield f"Group {s.group} terminates {s.instance}, and launches a successor. {' and '.join(others)} keep the quorum."
+    if s.member is None:
+        yield "It has no member."
+    elif s.member == s.members.leader:
+        yield f"Its member {s.member.id} is the leader, and hands over first. Clients may have to retry one write."
+    elif not s.member_answers:
+        yield f"Its member {s.member.id} does not answer."
+    if s.lacks_agent:
+        yield f"Its agent does not answer, so this command completes the terminating hook after {minute}."
+    if setup.volume is None:
+        yield "Its disk ends with it, with any quarantined data. The successor copies the database."
+    else:
+        yield f"Its volume {setup.volume} is kept: the member moves with it if it can, or else the volume is retired."
+
+
+def awaited(s: State, activities: Sequence[ScalingActivity]) -> list[str]:
+    """Return what is still missing, or nothing if the instance is gone and the cluster is whole."""
+    found = []
+    if s.exists:
+        found.append(_with_agent(s, s.instance, f"{s.instance} is leaving ({s.fleet.lifecycle_of(s.instance)})"))
+    found += (*_changes(s), *_missing_members(s))
+    if not found:
+        return found
+    failed = [each for each in _since_termination(s, activities) if each.is_failed_launch]
+    if failed:
+        newest = max(failed, key=lambda each: each.began_at)
+        found.append(f"group {s.group} failed to launch a successor: {newest.message or newest.description}")
+    return [*found, *_suspension(s), *_hold(s)]
+
+
+def _missing_members(s: State) -> Iterator[str]:
+    if isinstance(s.members, Unknown):
+        yield s.members.detail
+        return
+    membership = s.members.membership
+    voters = voters_wanted(membership, s.fleet)
+    with_standby = voters if s.fleet.uncounted else min(s.fleet.desired_capacity, voters + 1)
+    if s.member is not None:
+        yield f"member {s.member.id} is still listed on {s.instance}"
+    elif len(membership.voters) < voters:
+        yield f"{len(membership.voters)} of {voters} members vote"
+    elif len(membership.members) < with_standby:
+        yield "the standby learner has not joined"
+    else:
+        yield from why_needed(s.members, None) if voters > 1 else ()
+
+
+def _since_termination(s: State, activities: Sequence[ScalingActivity]) -> list[ScalingActivity]:
+    began = min((each.began_at for each in activities if each.terminates(s.instance)), default=None)
+    return [each for each in activities if began is not None and each.began_at >= began]
+
+
+def successor(s: State, activities: Sequence[ScalingActivity], before: Collection[str] | None) -> Instance | None:
+    """Return the group's new instance. `before` are the earlier ones, if this run began the termination."""
+    named = {word for each in _since_termination(s, activities) for word in each.description.split()}
+    ours = (each for each in s.fleet.up if each.group == s.group)
+    return next((each for each in ours if (each.id in named if before is None else each.id not in before)), None)

@@ -1,0 +1,100 @@
+"""Reads the facts by which `replace` decides, from EC2, the bucket, etcd and the agents. It changes no key."""
+
+from __future__ import annotations
+
+from dataclasses import replace
+from functools import partial
+
+from agent.aws.termination import Termination
+from agent.cli.replace.plan import Setup, State, why_foreign
+from agent.cli.shared.cluster import NOTHING_CHANGED, client_urls, read_statuses, require_one_quorum
+from agent.cli.shared.fitness import Fitness
+from agent.cli.shared.holds import cluster_holds
+from agent.cli.shared.on_an_instance import session_line
+from agent.cli.shared.spot_notices import with_spot_notice
+from agent.model.aws.fleet import Fleet
+from agent.model.bucket.handover import applying_to, may_have_unmanaged_members
+from agent.model.faults import Refused, Unavailable, try_read
+from agent.model.hold import in_force
+from agent.model.ids import InstanceId
+from agent.model.known import Unknown
+from agent.summary.values import AgentState
+from agent.wiring.clients import Wiring
+from agent.wiring.place import may_be_an_instance
+from agent.wiring.status_client import ask_for_view
+
+
+class Reader:
+    """The reads about one instance. It is created only for an instance of this cluster's groups."""
+
+    def __init__(self, clients: Wiring, instance: InstanceId) -> None:
+        self._clients, self._instance = clients, instance
+        fleet = self._fleet()
+        if why := why_foreign(fleet, instance):
+            raise Refused(f"{NOTHING_CHANGED}{why}")
+        self._group = next(str(each.group) for each in fleet.instances if each.id == instance)
+        self.termination = Termination(clients.aws, instance, self._group, clients.settings.autoscaling.hooks)
+
+    def state(self) -> State:
+        """Return what changes during a replacement. Raise a CallError if EC2 does not list the instances."""
+        clients, fleet = self._clients, self._fleet()
+        changing = (each for each in fleet.up if each.id == self._instance or each.lifecycle != "InService")
+        agents = {
+            each.id: ask_for_view(clients.settings, each.private_ip, own_address=clients.me.private_ip)
+            for each in changing
+            if each.private_ip
+        }
+        members = try_read(partial(self._members, fleet))
+        if isinstance(members, Unknown):
+            members = replace(members, detail=members.detail.removeprefix(NOTHING_CHANGED))
+        tags = in_force(*(each.hold for each in fleet.live), has_generation=True)
+        in_bucket = try_read(clients.bucket.hold)
+        return State(
+            self._instance,
+            self._group,
+            fleet,
+            members,
+            hold=next(iter((*cluster_holds(fleet, has_generation=True), *tags)), in_bucket),
+            agent=agents[self._instance].state if self._instance in agents else AgentState.UNKNOWN,
+            doing={name: each.view.activity.because for name, each in agents.items() if each.view is not None},
+        )
+
+    def before_a_change(self) -> tuple[State, Setup]:
+        """Return all facts, the members last. Raise a CallError unless a quorum of the newest generation answers."""
+        clients, bucket = self._clients, self._clients.bucket
+        head = bucket.head(None)
+        formed = None if head is None else bucket.formed(head.generation)
+        if head is None or formed is None:
+            raise Refused(f"{NOTHING_CHANGED}the cluster is forming or recovering; see `status`")
+        kept = (each for each in bucket.volumes() if each.is_in_use(head.generation))
+        setup = Setup(
+            self.termination.has_hook(),
+            self.termination.refreshes(),
+            may_have_unmanaged_members(head, applying_to(head, bucket.handover())),
+            next((each.volume for each in kept if each.instance == self._instance), None),
+        )
+        state = self.state()
+        if isinstance(state.members, Unknown):
+            raise Unavailable(state.members.why, f"{NOTHING_CHANGED}{state.members.detail}{self._without_a_route()}")
+        membership = state.members.membership
+        if membership.cluster_id != formed.cluster_id:
+            raise Refused(f"{NOTHING_CHANGED}the members are not those of generation {head.generation}; see `status`")
+        noticed = with_spot_notice(clients.settings, clients.me.instance, membership.voters)
+        return replace(state, members=replace(state.members, spot_interrupted=noticed)), setup
+
+    def _without_a_route(self) -> str:
+        settings = self._clients.settings
+        if may_be_an_instance(settings):
+            return ""
+        return (
+            f". If this machine has no route to the members, run `replace {self._instance} --dry-run` on an instance "
+            f"(`{session_line(settings)}`), and then terminate it through its group (docs/everyday.md)"
+        )
+
+    def _fleet(self) -> Fleet:
+        return self._clients.cloud.fleet(frozenset(), desired_capacity_too=True)
+
+    def _members(self, fleet: Fleet) -> Fitness:
+        etcd, policy = self._clients.etcd, self._clients.policy
+        membership = require_one_quorum(etcd, client_urls(policy, (each.private_ip for each in fleet.up)))
+        return Fitness(membership, read_statuses(etcd, membership, policy.preferred, probe=True), fleet)

@@ -1,0 +1,24 @@
+"""An entry in the history of an Auto Scaling group."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass
+from datetime import datetime
+
+
+@dataclass(frozen=True, slots=True)
+class ScalingActivity:
+    """A launch, a termination or another change, in Auto Scaling's words."""
+
+    began_at: datetime
+    description: str
+    status: str  # its StatusCode
+    message: str = ""  # why it failed
+
+    def terminates(self, instance: str) -> bool:
+        return self.description.startswith("Terminating") and instance in self.description.split()
+
+    @property
+    def is_failed_launch(self) -> bool:
+        """Whether EC2 started no instance, or the instance did not pass the launching hook."""
+        return self.description.startswith("Launching") and self.status in ("Failed", "Cancelled")
