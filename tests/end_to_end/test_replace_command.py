@@ -5,6 +5,7 @@ import json
 import pytest
 
 from tests.kit.lab import recovery
+from tests.kit.lab.all_features import everything_on
 from tests.kit.lab.group import wait_in_service
 from tests.kit.lab.harness import a_follower, is_whole, stop_agent, the_leader, voters, wait_until
 from tests.kit.lab.kept_volumes import GROUP, kept_lab, members_by_volume, no_launches, wait_settled
@@ -142,3 +143,11 @@ def test_each_refusal_leaves_the_instance_running(make_lab):
         assert "has no terminating hook" in refusal()
         assert "aws ssm start-session" in replace(machine.without_route(), old.id, "--yes", code=1).stderr
     assert lab.instance(old.id).lifecycle == "InService"
+
+
+def test_with_every_feature_on_no_write_is_lost(make_lab, tmp_path):
+    cluster = everything_on(make_lab, tmp_path)
+    with own_machine(cluster.lab) as anyone, cluster.under_load():
+        done = replace(as_operator(anyone), cluster.lab.instances()[0].id, "--yes")
+    assert "with the same member" in done.stdout
+    assert cluster.missing() == set()

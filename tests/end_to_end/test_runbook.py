@@ -138,6 +138,14 @@ def test_snapshots_are_taken_and_tested(prod: Lab, blocks: Blocks) -> None:
         assert "passed" in said
 
 
+@runs("backups.md#save-a-file")
+def test_a_saved_file_is_restored_by_hand(prod: Lab, blocks: Blocks, etcd_binary: str) -> None:
+    (block,) = blocks
+    chosen = prod.instance("any")
+    type_on(prod, chosen.id, block, first=f'PATH="$PATH:{Path(etcd_binary).parent}"')
+    assert (chosen.folder / "restored/member/snap/db").is_file()
+
+
 @runs("operate.md#bucket-behind-disk", "everyday.md#hold")
 def test_a_hold_is_set_and_released(prod: Lab, blocks: Blocks) -> None:
     sets, sets_and_releases = blocks

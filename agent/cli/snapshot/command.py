@@ -3,7 +3,7 @@
 - `list`, `verify` and `prune` use only the bucket, so they work on any machine with AWS credentials.
 - `take --at` also needs etcd's programs, but no running member.
 - Plain `take` and `drill` need this instance's etcd and disk. They refuse to run while the agent runs a task.
-- `get`, `export` and `diff` are in `snapshot_keys`.
+- `get`, `export` and `diff` are in `keys`, and `save` is in `saving`.
 - Each verb is a function that takes its clients as arguments and returns the exit code.
 """
 
@@ -14,7 +14,7 @@ from contextlib import suppress
 from typing import TYPE_CHECKING
 
 from agent.cli.shared.settings_arguments import add_settings_arguments, load_settings
-from agent.cli.snapshot import keys
+from agent.cli.snapshot import keys, saving
 from agent.cli.snapshot.creation import local_voter, take, take_at
 from agent.cli.snapshot.expiry import prune
 from agent.cli.snapshot.listing import show_list
@@ -75,6 +75,7 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
         verb.add_argument("--json", action="store_true", help="print JSON")
         verb.set_defaults(command=command)
         _add_options(name, verb)
+    saving.add_verb(verbs)
     keys.add_verbs(verbs)
 
 

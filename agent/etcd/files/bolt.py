@@ -8,7 +8,7 @@ from dataclasses import dataclass, replace
 from hashlib import sha256
 from pathlib import Path
 from time import perf_counter
-from typing import TypeVar
+from typing import IO, TypeVar
 
 from agent.etcd.files.btree import META_PAGES, Tree, errors_as_damage
 from agent.etcd.files.damage import Damage
@@ -139,16 +139,22 @@ def as_snapshot(path: Path) -> Iterator[bytes]:
     Unlike etcd's Snapshot call, this works when authentication rejects the loopback client. Raise Damage or OSError.
     """
     with path.open("rb", buffering=0) as file:
-        digest = sha256()
-        left = Tree(file.fileno()).meta.size_bytes
-        while left > 0:
-            chunk = file.read(min(left, CHUNK_BYTES))
-            if not chunk:
-                raise Damage(f"database: it ends {left} bytes before its last page in use")
-            digest.update(chunk)
-            left -= len(chunk)
-            yield chunk
-        yield digest.digest()
+        yield from snapshot_of(file)
+
+
+def snapshot_of(file: IO[bytes]) -> Iterator[bytes]:
+    """`as_snapshot` for an open file."""
+    digest = sha256()
+    left = Tree(file.fileno()).meta.size_bytes
+    file.seek(0)
+    while left > 0:
+        chunk = file.read(min(left, CHUNK_BYTES))
+        if not chunk:
+            raise Damage(f"database: it ends {left} bytes before its last page in use")
+        digest.update(chunk)
+        left -= len(chunk)
+        yield chunk
+    yield digest.digest()
 
 
 def contents(tree: Tree) -> Contents:

@@ -1,0 +1,81 @@
+"""Creates a file that an operator has named. It appears whole or not at all, and only its owner may read it."""
+
+from __future__ import annotations
+
+import errno
+import os
+import shutil
+import tempfile
+from collections.abc import Iterator
+from contextlib import contextmanager
+from dataclasses import dataclass
+from pathlib import Path
+from typing import IO
+
+from agent.cli.shared.scratch import SPARE_BYTES
+from agent.model.faults import Refused
+from agent.model.known import UnknownReason
+from agent.model.units import size
+from agent.system import durable_files
+from agent.system.signals import interrupted_by_signals
+
+NO_HARD_LINKS = (errno.EPERM, errno.ENOTSUP, errno.EOPNOTSUPP, errno.ENOSYS)
+"""What filesystems such as exFAT answer."""
+
+
+@dataclass(frozen=True, slots=True)
+class NewFile:
+    """The methods raise Refused, and then leave the folder as it was."""
+
+    path: Path
+    overwrite: bool = False
+
+    def check(self, size_bytes: int = 0) -> None:
+        """Refuse early what `writing` would refuse, and a file that would nearly fill a disk which etcd may use."""
+        path, folder = self.path, self.path.parent
+        with durable_files.refusing(f"cannot write {path}"):
+            if os.path.lexists(path) and (path.is_symlink() or not path.is_file()):
+                raise _refused(f"{path} is no regular file: name a file to create")
+            self._refuse_existing()
+            free = shutil.disk_usage(folder).free
+        if not os.access(folder, os.W_OK | os.X_OK):
+            raise _refused(f"cannot write {path}: {folder} is no folder that this user may write to")
+        if free < size_bytes + SPARE_BYTES:
+            needs = f"the file needs {size(size_bytes)}, with {size(SPARE_BYTES)} to spare"
+            raise _refused(f"cannot write {path}: {size(free)} are free there, and {needs}; name another folder")
+
+    @contextmanager
+    def writing(self) -> Iterator[IO[bytes]]:
+        """Provide a hidden file beside the path, and give it the name if the block succeeds."""
+        with (
+            interrupted_by_signals(),
+            durable_files.refusing(f"{self.path} was not written"),
+            tempfile.TemporaryDirectory(prefix=".etcd-asg-agent-", dir=self.path.parent) as folder,
+        ):
+            partial = Path(folder) / "partial"
+            with os.fdopen(os.open(partial, os.O_RDWR | os.O_CREAT | os.O_EXCL, 0o600), "r+b", buffering=0) as file:
+                yield file
+                os.fsync(file.fileno())
+            self._name(partial)
+        durable_files.sync_after(self.path.parent, f"{self.path} is written, but may not survive a power loss")
+
+    def _name(self, partial: Path) -> None:
+        """Unlike a rename, a link fails if another process has created the file meanwhile."""
+        if not self.overwrite:
+            try:
+                os.link(partial, self.path)
+            except OSError as error:
+                self._refuse_existing()
+                if error.errno not in NO_HARD_LINKS:
+                    raise
+            else:
+                return
+        partial.replace(self.path)
+
+    def _refuse_existing(self) -> None:
+        if not self.overwrite and os.path.lexists(self.path):
+            raise _refused(f"{self.path} exists, and is unchanged: name another file, or pass --overwrite")
+
+
+def _refused(why: str) -> Refused:
+    return Refused(why, UnknownReason.OURS)

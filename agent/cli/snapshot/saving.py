@@ -1,0 +1,128 @@
+"""`snapshot save FILE`: writes a snapshot or a point in time as a file in the format of `etcdctl snapshot save`."""
+
+from __future__ import annotations
+
+import argparse
+import shlex
+import sys
+from collections.abc import Iterator
+from functools import partial
+from pathlib import Path
+from typing import IO
+
+from agent.cli.keys.download import Source
+from agent.cli.shared.output import print_json
+from agent.cli.shared.progress import progress
+from agent.cli.shared.settings_arguments import add_settings_arguments, load_settings
+from agent.cli.snapshot.new_file import NewFile
+from agent.cli.snapshot.point_argument import SELECTOR_HELP, SELECTOR_METAVAR, selector_argument
+from agent.cli.snapshot.states import Copy, States, choose
+from agent.etcd.files import bolt
+from agent.etcd.files.btree import Tree
+from agent.etcd.files.snapshot_digest import TRAILER_BYTES, SnapshotDigest
+from agent.model.etcd.versions import dotted, minor_of
+from agent.model.faults import Refused
+from agent.model.known import UnknownReason
+from agent.model.units import size, timestamp
+from agent.system import durable_files
+from agent.system.terminal import one_line
+
+DESCRIPTION = """Writes a snapshot, or the state at a time or a revision, as a file that `etcdutl snapshot restore`
+accepts. The file is verified, and only its owner may read it. It needs room for a second copy in TMPDIR (default:
+/var/tmp). A point between two snapshots also needs etcd and etcdutl on this machine. The cluster is not touched."""
+
+BY_HAND = """\
+To restore it by hand:
+  etcdutl snapshot restore {file} --bump-revision 1000000000 --mark-compacted
+Without these two flags the revision goes back, and clients that watch, such as Kubernetes, miss changes.
+The result is a new cluster, which no agent repairs or backs up. To restore this cluster, use `recover --from`."""
+
+
+def add_verb(verbs: argparse._SubParsersAction[argparse.ArgumentParser]) -> None:
+    save = verbs.add_parser("save", help="write a snapshot or a point in time to a file", description=DESCRIPTION)
+    save.add_argument("file", type=_file_argument, metavar="FILE", help="the file to create")
+    text = f"{SELECTOR_HELP} (default: latest)"
+    save.add_argument(
+        "--from", "--at", dest="source", type=selector_argument, default="latest", metavar=SELECTOR_METAVAR, help=text
+    )
+    save.add_argument("--overwrite", action="store_true", help="replace FILE if it exists")
+    save.add_argument("--dry-run", action="store_true", help="fetch and describe the state, and write no FILE")
+    add_settings_arguments(save)
+    save.add_argument("--json", action="store_true", help="print JSON")
+    save.set_defaults(command=_save)
+
+
+def _file_argument(text: str) -> Path:
+    if text in ("", "-") or text.endswith("/") or "://" in text:
+        raise argparse.ArgumentTypeError(f"expected the name of a local file, such as backup.db, got {text!r}")
+    return Path(text)
+
+
+def _save(args: argparse.Namespace) -> int:
+    from agent.wiring.clients import Wiring
+
+    target = NewFile(args.file, args.overwrite)
+    target.check()
+    clients = Wiring(load_settings(args))
+    chosen = choose(clients, args.source, in_history=False)
+    if isinstance(chosen, Source) and chosen.revision is not None:
+        raise Refused(
+            f"a file has a snapshot's whole history: for revision {chosen.revision}, write --at {chosen.revision}"
+        )
+    with States(clients).named(chosen) as (copy, _):
+        with copy.index(None, lambda _: True) as index:
+            keys = sum(1 for _ in index.existing())
+        size_bytes = index.database.size_bytes + TRAILER_BYTES if copy.replayed_until else copy.base.size_bytes
+        version = bolt.contents(Tree(copy.file.fileno())).format_version or copy.base.etcd_version
+        target.check(size_bytes)
+        if not args.dry_run:
+            with target.writing() as file:
+                _write(copy, file, size_bytes)
+                _verify(file, size_bytes, target.path)
+    line = minor_of(version)
+    if args.json:
+        print_json(
+            file=str(target.path),
+            dry_run=args.dry_run,
+            cluster=copy.base.cluster,
+            snapshot=str(copy.base.name),
+            replayed=index.is_replayed,
+            generation=copy.generation,
+            revision=index.revision,
+            as_of=index.as_of.isoformat(),
+            keys=keys,
+            size_bytes=size_bytes,
+            etcd_version=line and dotted(line),
+        )
+        return 0
+    print(one_line(f"{'Would write' if args.dry_run else 'Wrote'} {target.path}: {size(size_bytes)}, verified"))
+    print(f"    source  {index}")
+    print(f"     as of  {timestamp(index.as_of)}")
+    print(f"      keys  {keys:,}")
+    print(f"      etcd  {f'{dotted(line)} or later' if line else 'unknown'}")
+    print("Nothing was written (--dry-run)." if args.dry_run else BY_HAND.format(file=shlex.quote(str(target.path))))
+    return 0
+
+
+def _write(copy: Copy, file: IO[bytes], size_bytes: int) -> None:
+    """A stored snapshot keeps the digest that etcd gave it. The result of a replay has none yet."""
+    with progress("writing", size_bytes, sys.stderr) as on_bytes:
+        for piece in bolt.snapshot_of(copy.file) if copy.replayed_until else _pieces(copy.file):
+            durable_files.write_fully(file, piece)
+            on_bytes(file.tell())
+
+
+def _verify(file: IO[bytes], size_bytes: int, path: Path) -> None:
+    """Read the file again, and check it as etcdutl does."""
+    digest = SnapshotDigest()
+    with progress("verifying", size_bytes, sys.stderr) as on_bytes:
+        for piece in _pieces(file):
+            digest.update(piece)
+            on_bytes(digest.size_bytes)
+    if not (digest.has_trailer and digest.agrees):
+        raise Refused(f"{path} was not written: the copy differs from its digest; check the disk", UnknownReason.OURS)
+
+
+def _pieces(file: IO[bytes]) -> Iterator[bytes]:
+    file.seek(0)
+    return iter(partial(file.read, bolt.CHUNK_BYTES), b"")

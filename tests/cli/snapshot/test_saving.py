@@ -1,0 +1,98 @@
+"""`snapshot save` against real etcd and moto's S3. The real etcdutl restores each file, with its check of the hash."""
+
+import json
+import subprocess
+from datetime import UTC, datetime
+
+import pytest
+
+from agent.cli.main import main
+from agent.etcd.files import bolt
+from tests.kit.archive_rig import ArchiveRig, data_in
+from tests.kit.aws.moto_server import REAL, REGION, client
+from tests.kit.etcd.cluster import running
+from tests.kit.etcd.files import put
+
+pytestmark = pytest.mark.etcd
+
+
+@pytest.fixture
+def rig(version, tmp_path, gateway, monkeypatch):
+    monkeypatch.setenv("AWS_REGION", REGION)
+    monkeypatch.setenv("TMPDIR", str(tmp_path))
+    gateway.clear()
+    (tmp_path / "out").mkdir()
+    with running(version.etcd, tmp_path, 1) as cluster:
+        yield ArchiveRig(cluster.servers[0], tmp_path / "root")
+
+
+def save(rig, file, *words):
+    config = rig.where.root / "config.toml"
+    config.write_text(
+        f'[cluster]\nname = "{rig.where.cluster}"\n[storage]\nbucket = "{REAL}"\nprefix = "etcd"\n'
+        f'[etcd]\nbinary = "{rig.where.binary}"\ndata_root = "{rig.where.root}/absent"\n'
+    )
+    return main(["snapshot", "save", str(file), *words, "--config", str(config)])
+
+
+def restored(version, file, *flags):
+    """Return the database that etcdutl makes of the file."""
+    folder = file.with_suffix(".etcd")
+    command = [version.etcdutl, "snapshot", "restore", file, "--data-dir", folder, *flags]
+    done = subprocess.run(command, capture_output=True, text=True, check=False)
+    assert done.returncode == 0, done.stderr
+    return folder / "member/snap/db"
+
+
+def test_etcdutl_restores_a_snapshot_a_revision_and_a_time(rig, version, tmp_path, capsys):
+    put(rig.server.client_url, ["first", "second", "first"])
+    base = rig.begin()
+    put(rig.server.client_url, ["third", "fourth"])
+    then = rig.ship().revision
+    between = datetime.now(UTC)
+    put(rig.server.client_url, ["too late"])
+    rig.ship()
+
+    for name, words, revision, keys in (
+        ("latest", [], base.name.revision, 2),
+        ("revision", ["--from", str(then - 1)], then - 1, 3),
+        ("time", ["--at", between.isoformat()], then, 4),
+    ):
+        file = tmp_path / "out" / f"{name}.db"
+        assert save(rig, file, *words, "--json") == 0
+        said = json.loads(capsys.readouterr().out)
+        assert (said["revision"], said["keys"], said["size_bytes"]) == (revision, keys, file.stat().st_size)
+        assert said["etcd_version"] == str(version).rpartition(".")[0]
+        database = restored(version, file)
+        assert bolt.read(database).revision == revision
+        assert b"too late" not in b"".join(data_in(database)[b"key"].values())
+    assert len(rig.store.listed()) == 1
+
+
+@pytest.mark.long
+def test_the_printed_restore_works_and_no_mistake_leaves_a_file(rig, version, tmp_path, capsys):
+    put(rig.server.client_url, ["first"])
+    name, file = rig.take().name, tmp_path / "out" / "backup.db"
+    for words, code, said in (
+        (["--dry-run"], 0, "Would write"),
+        (["--from", "latest@1"], 1, "write --at 1"),
+        (["--from", "snapshots/nothing"], 1, "not a snapshot name"),
+        (["--at", "99"], 1, "99"),
+    ):
+        assert save(rig, file, *words) == code
+        assert said in "".join(capsys.readouterr())
+        assert list(file.parent.iterdir()) == []
+
+    file.write_text("old")
+    assert (save(rig, file), file.read_text()) == (1, "old")
+    assert save(rig, file, "--overwrite") == 0
+    out = capsys.readouterr().out
+    assert f"{name} at revision {name.revision}" in out
+    flags = next(each for each in out.splitlines() if "etcdutl" in each).split()[4:]
+    assert bolt.read(restored(version, file, *flags)).revision > 10**9
+
+    saved, where = file.read_bytes(), {"Bucket": REAL, "Key": f"etcd/{rig.where.cluster}/{name.data_key}"}
+    body = bytearray(client("s3").get_object(**where)["Body"].read())
+    body[len(body) // 2] ^= 1
+    client("s3").put_object(**where, Body=bytes(body))
+    assert (save(rig, file, "--overwrite"), file.read_bytes()) == (1, saved)
