@@ -127,7 +127,7 @@ def test_an_alert_links_to_its_runbook_entry_everywhere(prod: Lab) -> None:
 # ---- everyday work --------------------------------------------------------------------------------------------------
 
 
-@runs("backups.md", "operate.md#etcddrillfailed")
+@runs("backups.md#snapshots-and-restore-tests", "operate.md#etcddrillfailed")
 def test_snapshots_are_taken_and_tested(prod: Lab, blocks: Blocks) -> None:
     bucket = ClusterBucket(prod)
     for block in blocks:
