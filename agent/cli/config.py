@@ -3,6 +3,7 @@
 import argparse
 import json
 import sys
+from collections.abc import Iterable
 
 from agent.cli.shared.json_result import add_json_result, record
 from agent.cli.shared.settings_arguments import add_settings_arguments, load_settings, print_problems
@@ -43,14 +44,19 @@ def config_check(args: argparse.Namespace) -> int:
     given_count = sum(source != "default" for source in settings.origins.values())
     risks = risky_flags(dict(settings.etcd.extra), None)  # a line that ignores such a flag was a problem above
     warnings = [f"etcd.extra has {flag}: {risk.impact}; {risk.fix}" for flag, risk in risks.items()]
+    warnings += map(str, settings.doubts)
     if args.json:
         notes = {name: found for name, found in (("unchecked", unchecked), ("warnings", warnings)) if found}
         print(json.dumps({"ok": True, "problems": [], **notes}, indent=2))
     else:
-        for each in warnings:
-            print(f"Warning: {each}.", file=sys.stderr)
+        _warn(warnings)
         print(f"The settings are good: {given_count} given, {len(DECLARED) - given_count} left at their defaults.")
     return 0
+
+
+def _warn(warnings: Iterable[object]) -> None:
+    for each in warnings:
+        print(f"Warning: {each}.", file=sys.stderr)
 
 
 def _check_etcd_flags(settings: Settings) -> tuple[list[Problem], list[str]]:
@@ -89,6 +95,7 @@ def config_show(args: argparse.Namespace) -> int:
         settings = load_settings(args)
     except SettingsError as error:
         return print_problems(error, as_json=args.json)
+    _warn(settings.doubts)
     shown = {key: (settings.toml(key), settings.origins[key]) for key in DECLARED}
     if args.json:
         print(json.dumps({k: {"value": settings.plain(k), "source": settings.origins[k]} for k in shown}, indent=2))

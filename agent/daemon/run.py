@@ -123,6 +123,7 @@ def run(settings: Settings) -> int:
         host = bind_address(listen.host, routes())
         with StatusServer(host, listen.port, sources, _https_files(settings)):
             log.info("agent started", extra=facts(version=__version__, cluster=settings.cluster.name))
+            _warn_of_doubts(settings)
             _warn_if_watchdog_is_short(notifier.watchdog, settings.timing)
             disk_watch.start(root, metrics, stop)
             readiness.start(stop, partial(running_etcd_address, settings))
@@ -164,6 +165,12 @@ def slowest_round(timing: Timing) -> timedelta:
     etcd = 2 * (timing.etcd_status_timeout + timing.etcd_read_timeout + timing.etcd_membership_timeout)
     call = RETRY_WITHIN + timing.aws_connect_timeout + timing.aws_read_timeout
     return MAX_AWS_CALLS * call + etcd + timing.etcd_stop_timeout
+
+
+def _warn_of_doubts(settings: Settings) -> None:
+    for each in settings.doubts:
+        because = f"{each.found}: {each.consequence}"
+        log.warning("a setting may not do what was meant", extra=facts(because=because, hint=each.fix))
 
 
 def _warn_if_watchdog_is_short(watchdog: timedelta | None, timing: Timing) -> None:

@@ -7,6 +7,8 @@ from typing import Any
 from agent.settings.kinds import Kind
 
 ENVIRONMENT_PREFIX = "ETCD_ASG_AGENT__"
+CLUSTER_VARIABLE = "ETCD_ASG_AGENT_CLUSTER"
+"""The variable for `--cluster`. It is no setting."""
 
 
 def setting(kind: Kind, default: object, doc: str) -> Any:

@@ -2,11 +2,14 @@
 
 `read` takes any TOML value, and `read_text` any string from an environment variable or a flag. Both return the value or
 raise `InvalidValue`, and nothing else. `expected` is one phrase that serves both error messages and the documentation.
+A kind reads every form that has one meaning. `toml` writes the normal form, which the agents of all releases read.
 """
 
 import ipaddress
 import re
 import reprlib
+from collections.abc import Callable
+from contextlib import suppress
 from dataclasses import dataclass
 from datetime import timedelta
 from pathlib import Path
@@ -53,6 +56,11 @@ def quoted(text: str) -> str:
     return '"' + "".join(c if c.isprintable() else f"\\U{ord(c):08X}" for c in escaped) + '"'
 
 
+def _cause(text: str, causes: tuple[tuple[str, str], ...]) -> str:
+    """Return the cause of the first pattern that matches the text in full, or ""."""
+    return next((found.expand(cause) for pattern, cause in causes if (found := re.fullmatch(pattern, text))), "")
+
+
 @dataclass(frozen=True, slots=True)
 class Text:
     """A one-line string that matches `pattern` in full and contains no match of `refuse`."""
@@ -61,13 +69,24 @@ class Text:
     pattern: str = r".+"
     refuse: str | None = None
     max_length: int = 1024
+    normal: Callable[[str], str] = str
+    """Returns the normal form of a text that is not valid as it is."""
+    causes: tuple[tuple[str, str], ...] = ()
+    """Patterns of invalid texts, each with its cause, which may refer to the pattern's groups."""
 
     def read(self, raw: object) -> str:
-        if not isinstance(raw, str) or len(raw) > self.max_length or not raw.isprintable():
+        if not isinstance(raw, str) or not raw.isprintable():
             raise InvalidValue(self.expected)
-        if not re.fullmatch(self.pattern, raw) or (self.refuse and re.search(self.refuse, raw)):
-            raise InvalidValue(self.expected)
-        return raw
+        if self._is_valid(raw):
+            return raw
+        text = self.normal(raw)
+        if not self._is_valid(text):
+            raise InvalidValue(self.expected, _cause(text, self.causes))
+        return text
+
+    def _is_valid(self, text: str) -> bool:
+        fits = len(text) <= self.max_length and re.fullmatch(self.pattern, text) is not None
+        return fits and not (self.refuse and re.search(self.refuse, text))
 
     def read_text(self, text: str) -> str:
         return self.read(text)
@@ -78,22 +97,20 @@ class Text:
 
 @dataclass(frozen=True, slots=True)
 class Choice:
-    """One of a few words. `refused` lists words that are known but not allowed, each with the reason."""
+    """One of a few words, in any case. `aliases` lists other words, each with the word that it stands for."""
 
     words: tuple[str, ...]
-    refused: tuple[tuple[str, str], ...] = ()
+    aliases: tuple[tuple[str, str], ...] = ()
 
     @property
     def expected(self) -> str:
         return " or ".join(f'"{word}"' for word in self.words)
 
     def read(self, raw: object) -> str:
-        for word, reason in self.refused:
-            if raw == word:
-                raise InvalidValue(f"{self.expected} ({reason})")
-        if not isinstance(raw, str) or raw not in self.words:
+        known = {word.lower(): word for word in self.words} | dict(self.aliases)
+        if not isinstance(raw, str) or raw.lower() not in known:
             raise InvalidValue(self.expected)
-        return raw
+        return known[raw.lower()]
 
     def read_text(self, text: str) -> str:
         return self.read(text)
@@ -102,21 +119,26 @@ class Choice:
         return quoted(str(value))
 
 
+TRUE_WORDS = ("true", "yes", "on", "1")
+"""packer/image/data_volume.py reads `volumes.kept` without this package, and has the same words."""
+FALSE_WORDS = ("false", "no", "off", "0")
+
+
 @dataclass(frozen=True, slots=True)
 class Boolean:
-    """`true` or `false`."""
+    """`true` or `false`, or another word for them in any case."""
 
     expected: str = "true or false"
 
     def read(self, raw: object) -> bool:
-        if not isinstance(raw, bool):
+        if not isinstance(raw, str | int) or (isinstance(raw, int) and raw not in (0, 1)):
             raise InvalidValue(self.expected)
-        return raw
+        return self.read_text(str(raw))
 
     def read_text(self, text: str) -> bool:
-        if text not in ("true", "false"):
+        if text.lower() not in (*TRUE_WORDS, *FALSE_WORDS):
             raise InvalidValue(self.expected)
-        return text == "true"
+        return text.lower() in TRUE_WORDS
 
     def toml(self, value: object) -> str:
         return "true" if value else "false"
@@ -124,7 +146,7 @@ class Boolean:
 
 @dataclass(frozen=True, slots=True)
 class Integer:
-    """An integer from `minimum` to `maximum`, counted in `unit`."""
+    """An integer from `minimum` to `maximum`, counted in `unit`. Text may name the unit: "50%", "14 days", "2w"."""
 
     minimum: int
     maximum: int
@@ -135,14 +157,21 @@ class Integer:
         return " ".join(f"a whole number from {self.minimum} to {self.maximum} {self.unit}".split())
 
     def read(self, raw: object) -> int:
+        if isinstance(raw, str):
+            return self.read_text(raw)
         if not isinstance(raw, int) or isinstance(raw, bool) or not self.minimum <= raw <= self.maximum:
             raise InvalidValue(self.expected)
         return raw
 
     def read_text(self, text: str) -> int:
-        if not re.fullmatch(r"-?[0-9]{1,18}", text, re.ASCII):
-            raise InvalidValue(self.expected)
-        return self.read(int(text))
+        parts = re.fullmatch(r"(-?[0-9]{1,18}(?:_[0-9]{3}){0,5}) ?(.*)", text)
+        if parts and parts[2].replace("%", "percent") in ("", self.unit):
+            return self.read(int(parts[1]))
+        with suppress(NotAQuantity):  # also if `unit` is no unit of time
+            count, rest = divmod(read_duration(text), read_duration(f"1 {self.unit}"))
+            if not rest:
+                return self.read(count)
+        raise InvalidValue(self.expected)
 
     def toml(self, value: object) -> str:
         return str(value)
@@ -247,7 +276,7 @@ class DurationOrAuto:
 
     def read(self, raw: object) -> timedelta | None:
         try:
-            return None if raw == "auto" else self.duration.read(raw)
+            return None if isinstance(raw, str) and raw.lower() == "auto" else self.duration.read(raw)
         except InvalidValue as error:
             raise InvalidValue(self.expected, error.cause) from None
 
@@ -295,22 +324,34 @@ class AbsolutePath:
         return quoted("" if value is None else str(value))
 
 
+_NO_LISTEN_ADDRESS = (
+    (r"([0-9]{1,5})", r'a port alone does not say who may connect: write ":\1" for all, or "127.0.0.1:\1"'),
+    (r"localhost:([0-9]{1,5})", r'localhost has two addresses: write "127.0.0.1:\1" or "[::1]:\1"'),
+    (r"https?://.*", "leave out the scheme: http.tls selects it"),
+    (r"[0-9a-fA-F]*:[0-9a-fA-F]*:[0-9a-fA-F:]*", "an IPv6 address needs brackets, or the port could be part of it"),
+)
+
+
 @dataclass(frozen=True, slots=True)
 class ListenAddress:
-    """An IP address and a port."""
+    """An IP address and a port. ":9379" and "*:9379" mean the default address, which is all of them."""
 
     expected: str = 'an IP address and a port, such as "0.0.0.0:9379" or "[::1]:9379"'
 
     def read(self, raw: object) -> Address:
-        parts = re.fullmatch(r"(\[[^\]]+\]|[^:]+):([0-9]{1,5})", raw, re.ASCII) if isinstance(raw, str) else None
-        if not parts or not 1 <= int(parts[2]) <= 65535:
+        if not isinstance(raw, str) and not (isinstance(raw, int) and 1 <= raw <= 65535):
             raise InvalidValue(self.expected)
+        text = re.sub(r"^\*?:(?=[0-9]+$)", "0.0.0.0:", str(raw))
+        invalid = InvalidValue(self.expected, _cause(text, _NO_LISTEN_ADDRESS))
+        parts = re.fullmatch(r"(\[[^\]]+\]|[^:]+):([0-9]{1,5})", text, re.ASCII)
+        if not parts or not 1 <= int(parts[2]) <= 65535:
+            raise invalid
         try:
             host = ipaddress.ip_address(parts[1].strip("[]"))
         except ValueError:
-            raise InvalidValue(self.expected) from None
+            raise invalid from None
         if (host.version == 6) != parts[1].startswith("["):
-            raise InvalidValue(self.expected)
+            raise invalid
         return Address(str(host), int(parts[2]))
 
     def read_text(self, text: str) -> Address:
@@ -329,13 +370,16 @@ class TextList:
     max_entries: int = 50
 
     def read(self, raw: object) -> tuple[str, ...]:
+        if isinstance(raw, str):
+            return self.read_text(raw)
         if not isinstance(raw, list) or len(raw) > self.max_entries:
             raise InvalidValue(self.expected)
         for text in raw:
             try:
                 self.each.read(text)
             except InvalidValue as error:
-                raise InvalidValue(f"{self.expected}; for {reprlib.repr(text)}: {error}") from None
+                which = f"for {reprlib.repr(text)}: " if isinstance(text, str) else ""
+                raise InvalidValue(self.expected, f"{which}{error}") from None
         return tuple(dict.fromkeys(raw))
 
     def read_text(self, text: str) -> tuple[str, ...]:
@@ -354,42 +398,22 @@ class TextList:
 
 
 @dataclass(frozen=True, slots=True)
-class Table:
-    """A mapping of strings to strings. As plain text: `a=1,b=2`, or a TOML inline table."""
+class CommaSeparated:
+    """One string with commas between its parts. The parts may also be given as an array."""
 
-    expected: str
-    key: Text
-    value: Text
-    refused_keys: str | None = None
-    max_entries: int = 50
+    joined: Text
 
-    def read(self, raw: object) -> tuple[tuple[str, str], ...]:
-        if not isinstance(raw, dict) or len(raw) > self.max_entries:
-            raise InvalidValue(self.expected)
-        for key, value in raw.items():
-            try:
-                self.key.read(key)
-                self.value.read(value)
-            except InvalidValue as error:
-                raise InvalidValue(f"{self.expected}; for {reprlib.repr(key)}: {error}") from None
-            if self.refused_keys and re.fullmatch(self.refused_keys, key):
-                raise InvalidValue(f"{self.expected}; the agent sets {key} itself")
-        return tuple(sorted(raw.items()))
+    @property
+    def expected(self) -> str:
+        return self.joined.expected
 
-    def read_text(self, text: str) -> tuple[tuple[str, str], ...]:
-        if text.lstrip().startswith("{"):
-            try:
-                return self.read(settings_toml.parse(f"table = {text}")["table"])
-            except InvalidValue:
-                raise
-            except ValueError:
-                raise InvalidValue(self.expected) from None
-        pairs = [part.split("=", 1) for part in text.split(",") if part.strip()]
-        if any(len(pair) != 2 for pair in pairs):
-            raise InvalidValue(self.expected)
-        return self.read({key.strip(): value.strip() for key, value in pairs})
+    def read(self, raw: object) -> str:
+        if isinstance(raw, list) or (isinstance(raw, str) and raw.lstrip().startswith("[")):
+            raw = ",".join(TextList(self.expected, Text("a text")).read(raw))
+        return self.joined.read(raw)
+
+    def read_text(self, text: str) -> str:
+        return self.read(text)
 
     def toml(self, value: object) -> str:
-        assert isinstance(value, tuple)
-        inside = ", ".join(f"{quoted(k)} = {quoted(v)}" for k, v in value)
-        return f"{{ {inside} }}" if inside else "{}"
+        return self.joined.toml(value)

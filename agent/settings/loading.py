@@ -13,11 +13,11 @@ from types import MappingProxyType
 from typing import Any
 
 from agent.model.settings.named_cluster import NamedCluster, TaggedCluster
-from agent.settings import published
+from agent.settings import doubts, published
 from agent.settings import toml as settings_toml
 from agent.settings.declaration import ENVIRONMENT_PREFIX, Declaration
 from agent.settings.kinds import InvalidValue
-from agent.settings.problems import Problem, SettingsError
+from agent.settings.problems import Doubt, Problem, SettingsError
 from agent.settings.schema import DECLARED, SECTIONS, Settings
 from agent.settings.validation import conflicts
 
@@ -43,7 +43,7 @@ def load(
     loader.flags(flags)
     loader.missing()
     sections: dict[str, Any] = {name: kind(**loader.section(name)) for name, kind in SECTIONS.items()}
-    settings = Settings(**sections, origins=MappingProxyType(loader.origins()), named=named)
+    settings = Settings(**sections, origins=MappingProxyType(loader.origins()), doubts=loader.doubts(), named=named)
     if named is not None:  # this machine needs the instances' files only for some commands
         loader.failed_keys |= published.OF_THE_MACHINE - loader.values.keys()
         loader.problems += _other_place(settings, load_place(named.tagged))
@@ -83,6 +83,9 @@ class Loader:
     values: dict[str, object] = field(default_factory=dict)
     sources: dict[str, str] = field(default_factory=dict)
     problems: list[Problem] = field(default_factory=list)
+    ignored: list[Doubt] = field(default_factory=list)
+    misread: dict[str, Doubt | None] = field(default_factory=dict)
+    """The doubt about the last value of each key."""
     failed_keys: set[str] = field(default_factory=set)
     """Keys that already have a problem. No second problem is reported for them."""
     unreadable: bool = False
@@ -109,6 +112,9 @@ class Loader:
                 with suppress(InvalidValue):
                     self.values[key] = self.declared[key].kind.read(raw)
                     self.sources[key] = f"published by {named.publication.instance}"
+
+    def doubts(self) -> tuple[Doubt, ...]:
+        return (*self.ignored, *filter(None, self.misread.values()))
 
     def file(self, path: Path) -> None:
         """Read the values of a TOML file, or record why it is unreadable. Only the default file may be absent."""
@@ -151,6 +157,7 @@ class Loader:
                     self._unknown(f"{section}.{name}", source, raw, _suggestion(f"{section}.{name}", self.declared))
 
     def environment(self, env: Mapping[str, str]) -> None:
+        self.ignored += doubts.ignored_variables(env, self.declared)
         variables = {each.variable: each for each in self.declared.values()}
         for variable, text in sorted(env.items()):
             if not variable.startswith(ENVIRONMENT_PREFIX):
@@ -172,12 +179,14 @@ class Loader:
     def missing(self) -> None:
         for key, each in self.declared.items():
             if each.required and key not in self.values and key not in self.failed_keys and not self.unreadable:
-                self.problems.append(Problem(key, "required", "nothing", each.kind.expected))
+                causes = (f"{doubt.found}: {doubt.fix}" for doubt in self.ignored if doubt.key == key)
+                self.problems.append(Problem(key, "required", "nothing", "; ".join((each.kind.expected, *causes))))
 
     def _store(self, declared: Declaration, source: str, raw: Any, read: Callable[[Any], object]) -> None:
         try:
             self.values[declared.key] = read(raw)
             self.sources[declared.key] = source
+            self.misread[declared.key] = doubts.of_value(declared, source, raw, self.values[declared.key])
         except InvalidValue as error:
             self.problems.append(Problem(declared.key, source, _short_repr(raw), str(error)))
             self.failed_keys.add(declared.key)

@@ -1,4 +1,4 @@
-"""The error that invalid settings raise."""
+"""What can be wrong with the settings: problems, which are refused, and doubts, which get a warning."""
 
 from dataclasses import dataclass
 
@@ -15,6 +15,19 @@ class Problem:
     def __str__(self) -> str:
         where = " ".join(filter(None, (self.key, f"({self.source})")))
         return f"{where}: got {self.got}; expected {self.expected}"
+
+
+@dataclass(frozen=True, slots=True)
+class Doubt:
+    """A setting that is ignored or was probably meant otherwise: what was found, what it means, and what to do."""
+
+    key: str
+    found: str
+    consequence: str
+    fix: str
+
+    def __str__(self) -> str:
+        return f"{self.found}: {self.consequence}; {self.fix}"
 
 
 class SettingsError(Exception):

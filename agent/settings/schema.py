@@ -15,9 +15,10 @@ from types import MappingProxyType
 
 from agent.model.quantities import read_duration
 from agent.model.settings.named_cluster import NamedCluster
-from agent.settings import kinds
+from agent.settings import kinds, spellings
 from agent.settings.declaration import Declaration, declarations, required, setting
-from agent.settings.problems import Problem, SettingsError
+from agent.settings.problems import Doubt, Problem, SettingsError
+from agent.settings.table import Table
 
 __all__ = ["DECLARED", "SECTIONS", "Problem", "Settings", "SettingsError", "Timing"]
 
@@ -34,55 +35,72 @@ _CLUSTER_NAME = kinds.Text(
     "1 to 63 lower-case letters, digits and hyphens, beginning and ending with a letter or digit",
     r"[a-z0-9]([a-z0-9-]{0,61}[a-z0-9])?",
 )
+# A guess could select an empty place in the bucket, and the agents would form a second cluster there.
+_PATH_AFTER_THE_BUCKET = (
+    r'a path may or may not end with the name of the cluster: write "\1" here, '
+    "and the path without that name as storage.prefix"
+)
 _BUCKET = kinds.Text(
-    "a bucket's name: 3 to 63 lower-case letters, digits, dots and hyphens, no address and no URL",
+    "a bucket's name: 3 to 63 lower-case letters, digits, dots and hyphens, and no address",
     r"[a-z0-9][a-z0-9.-]{1,61}[a-z0-9]",
     refuse=r"\.\.|^xn--|^sthree-|-s3alias$|--ol-s3$|^[0-9.]+$",
+    normal=spellings.bucket,
+    causes=((r"([a-z0-9.-]{3,63})/.+", _PATH_AFTER_THE_BUCKET),),
 )
 _PREFIX = kinds.Text(
-    'a prefix such as "etcd" or "team/etcd": no slash at either end, no "//", letters, digits and !_.*\'()- only',
+    'a prefix such as "etcd" or "team/etcd": no "//", letters, digits and !_.*\'()- only',
     r"([A-Za-z0-9!_.*'()-]+(/[A-Za-z0-9!_.*'()-]+)*)?",
     refuse=r"(^|/)\.{1,2}(/|$)",
     max_length=512,
+    normal=spellings.prefix,
+    causes=((r"(?i:s3)://.*", "give only the path here, and the bucket as storage.bucket"),),
 )
 _KMS_KEY = kinds.Text("a KMS key's ID, ARN or alias, or nothing", r"([A-Za-z0-9:/_-]+)?", refuse=r"^https?:")
 _BINARY = kinds.Text(
     'a command\'s name or absolute path, such as "etcd"', r"/?[A-Za-z0-9_.+@-]+(/[A-Za-z0-9_.+@-]+)*", r"/\.\.?/"
 )
-_TAGS = kinds.Table(
+_TAGS = Table(
     'tags and their values, such as { etcd-cluster = "prod" }, without the wildcards * and ?',
     key=kinds.Text("a tag's key of 1 to 128 characters", r"[^*?\\]+", max_length=128),
     value=kinds.Text("a tag's value of at most 256 characters without * and ?", r"[^*?\\]*", max_length=256),
 )
 # Flags that the agent sets are refused. With another identity, address or directory, a member could start in the wrong
 # cluster or on the wrong disk.
-_EXTRA = kinds.Table(
-    'etcd\'s flags without dashes in front and their values, such as { snapshot-count = "10000" }',
-    key=kinds.Text("a flag's name in lower-case letters, digits and hyphens", r"[a-z][a-z0-9-]*[a-z0-9]"),
+_EXTRA = Table(
+    'etcd\'s flags and their values, such as { snapshot-count = "10000" }',
+    key=kinds.Text(
+        "a flag's name in lower-case letters, digits and hyphens", r"[a-z][a-z0-9-]*[a-z0-9]", normal=spellings.flag
+    ),
     value=kinds.Text("a text of one line", r".*"),
     refused_keys=(
         r"name|data-dir|wal-dir|config-file|initial-(?!corrupt-check|election-tick-advance).*|listen-.*|advertise-.*"
         r"|force-new-cluster|discovery.*|proxy.*|heartbeat-interval|election-timeout|quota-backend-bytes"
         r"|auto-compaction-.*|(peer-)?(client-)?(trusted-ca|cert|key)-file|(peer-)?client-cert-auth|(peer-)?auto-tls"
     ),
+    exact_values=False,
 )
 
 
 _PARAMETERS = kinds.Text(
-    'a path such as "/team/etcd/prod": no slash at its end, letters, digits and _.- only, or nothing',
+    'a path such as "/team/etcd/prod": letters, digits and _.- only, or nothing',
     r"((/[A-Za-z0-9_.-]+){1,12})?",
     refuse=r"^/(?i:aws|ssm)",
     max_length=900,
+    normal=spellings.parameter_path,
 )
 _HOST_NAMES = kinds.Text(
-    "names in lower case with commas between, such as etcd.example.internal,*.etcd.example.internal, or nothing",
+    "DNS names with commas between, such as etcd.example.internal,*.etcd.example.internal, or nothing",
     r"((\*\.)?[a-z0-9-]+(\.[a-z0-9-]+)*(, ?(\*\.)?[a-z0-9-]+(\.[a-z0-9-]+)*)*)?",
+    normal=spellings.dns_names,
 )
-_ZONE_ID = kinds.Text("a hosted zone's ID such as Z0123456789ABC, or nothing", r"([A-Z0-9]{1,32})?")
+_ZONE_ID = kinds.Text(
+    "a hosted zone's ID such as Z0123456789ABC, or nothing", r"([A-Z0-9]{1,32})?", normal=spellings.zone_id
+)
 _DNS_NAME = kinds.Text(
-    "a name in lower case such as etcd.example.internal, without a dot at its end, or nothing",
+    "a DNS name such as etcd.example.internal, or nothing",
     r"([a-z0-9]([a-z0-9-]{0,61}[a-z0-9])?(\.[a-z0-9]([a-z0-9-]{0,61}[a-z0-9])?)+)?",
     max_length=200,
+    normal=spellings.dns_name,
 )
 _HOOKS = kinds.TextList(
     'names of lifecycle hooks, such as ["launching", "terminating"]',
@@ -407,7 +425,7 @@ class Tls:
         'mode "ca": the lifetime of a certificate; it is renewed with a third left, to outlast an SSM outage',
     )
     names: str = setting(
-        _HOST_NAMES,
+        kinds.CommaSeparated(_HOST_NAMES),
         "",
         'mode "ca": more DNS names for the certificates, such as a load balancer\'s; dns.name is always included',
     )
@@ -526,7 +544,11 @@ class LoadBalancer:
 class Log:
     """The agent's log, on standard error."""
 
-    level: str = setting(kinds.Choice(("debug", "info", "warning", "error")), "info", "the lowest level that is logged")
+    level: str = setting(
+        kinds.Choice(("debug", "info", "warning", "error"), aliases=(("warn", "warning"), ("err", "error"))),
+        "info",
+        "the lowest level that is logged",
+    )
     format: str = setting(
         kinds.Choice(("auto", "text", "json")),
         "auto",
@@ -562,6 +584,8 @@ class Settings:
     log: Log = field(default_factory=Log)
     auth: Auth = field(default_factory=Auth)
     origins: Mapping[str, str] = field(default_factory=lambda: MappingProxyType({}), compare=False, repr=False)
+    doubts: tuple[Doubt, ...] = field(default=(), compare=False, repr=False)
+    """What is ignored, or was probably meant otherwise. `config`, `doctor` and the agent's log warn of each."""
     named: NamedCluster | None = field(default=None, compare=False, repr=False)  # None: loaded from a file
     aws: AwsOptions = field(default_factory=AwsOptions, compare=False, repr=False)
 

@@ -45,6 +45,12 @@ ROOT_DISK = "none"
 KEPT = "kept"
 """The value of DEVICE that selects the volume that `etcd-asg-agent volumes attach` attached."""
 
+TRUE_WORDS = ("true", "yes", "on", "1")
+"""The values of `volumes.kept` that the agent reads as true, in any case."""
+
+ASSIGNMENT = re.compile(r"^\s*(export[ \t]+)?DEVICE\s*=[ \t]*(.*?)\s*$", re.MULTILINE)
+COMMENTED = re.compile(r"""(?:("[^"]*"|'[^']*'|[^\s"'#]+)[ \t]+)?#.*""")
+
 MIB = 1 << 20
 EDGE = 16 * MIB
 """Bytes checked at each end. Superblocks, partition tables and the labels of LVM, RAID, LUKS and ZFS are at the front,
@@ -83,15 +89,36 @@ class GivenUp(Exception):
 
 
 def asked_for(config: Path) -> str | None:
-    """Return the name in the last line of the form DEVICE=NAME, or None if none is configured."""
+    """Return the name in the last line of the form DEVICE=NAME, or None if none is configured.
+
+    Released images ignore a line with `export`. If they run with the name in an earlier line, that name still counts,
+    so that the same user data never selects another disk. Each line that is ignored gets a warning.
+    """
     try:
         text = _text_of(config)
     except FileNotFoundError:
         return None
     except (OSError, UnicodeDecodeError) as error:
         raise GivenUp(f"{config} cannot be read: {error}") from error
-    named = re.findall(r"^\s*DEVICE\s*=[ \t]*(.*?)\s*$", text, re.MULTILINE)
-    return named[-1].strip("\"'") or None if named else None
+    for line in map(str.strip, ASSIGNMENT.sub("", text).splitlines()):
+        if line and not line.startswith("#"):
+            print(f"Warning: {config}: {line!r} is ignored: only DEVICE=NAME is read", file=sys.stderr)
+    assignments = [("", ""), *ASSIGNMENT.findall(text)]
+    plain = [value for export, value in assignments if not export][-1]
+    name, last = _name_in(plain), _name_in(assignments[-1][1])
+    if name and name != last:
+        both = f"{config} has DEVICE={name} and then export DEVICE={last}"
+        if name != plain.strip("\"'"):
+            raise GivenUp(f"{both}. No etcd starts on this instance. Remove one of these lines")
+        print(f"Warning: {both}, which is ignored. Remove one of these lines", file=sys.stderr)
+    return name or last or None
+
+
+def _name_in(value: str) -> str:
+    """Return what follows DEVICE=, without its quotes and its comment."""
+    commented = COMMENTED.fullmatch(value)
+    name = ((commented[1] or "") if commented else value).strip("\"'")
+    return name.lower() if name.lower() in (ROOT_DISK, KEPT) else name
 
 
 def _text_of(file: Path) -> str:
@@ -122,9 +149,9 @@ def found(device: str, wait_seconds: float) -> Path:
         if real:
             return real.pop()
         if time.monotonic() >= deadline:
-            raise GivenUp(
-                f"{device} is not attached after {wait_seconds:.0f} s (looked for {_listed(names_of(device))})"
-            )
+            missing = f"{device} is not attached after {wait_seconds:.0f} s (looked for {_listed(names_of(device))})"
+            form = "DEVICE takes one whole path, such as /dev/xvdb, without variables. A comment needs a space before #"
+            raise GivenUp(missing if re.fullmatch(r"/[\w/.:-]+", device) else f"{missing}. {form}")
         time.sleep(0.2)
 
 
@@ -147,7 +174,7 @@ def id_file_for(device: str, settings: Path) -> Path | None:
             return None
         raise GivenUp(f"DEVICE={KEPT} needs the agent's settings, but {settings} cannot be read: {error}") from error
     volumes = section if isinstance(section, dict) else {}
-    is_kept = volumes.get("kept") is True
+    is_kept = str(volumes.get("kept")).lower() in TRUE_WORDS
     if is_kept != (device == KEPT):
         has = "has" if is_kept else "does not have"
         raise GivenUp(

@@ -24,6 +24,17 @@ def test_good_settings(config: Path, capsys: pytest.CaptureFixture[str]) -> None
     assert json.loads(capsys.readouterr().out) == {"ok": True, "problems": []}
 
 
+def test_a_doubt_is_a_warning_and_changes_no_exit_code(config: Path, capsys: pytest.CaptureFixture[str]) -> None:
+    given = ("--set", "discovery.tags=Key=a,Value=b")
+    said = 'discovery.tags (flag) is read as { "Key" = "a", "Value" = "b" }: '
+    for command in (config_check, config_show):
+        assert command(parsed_arguments(*given, config=config)) == 0
+        assert capsys.readouterr().err.startswith(f"Warning: {said}")
+    assert config_check(parsed_arguments(*given, config=config, as_json=True)) == 0
+    (warning,) = json.loads(capsys.readouterr().out)["warnings"]
+    assert warning.startswith(said)
+
+
 def test_bad_settings_exit_2_and_list_every_problem(config: Path, capsys: pytest.CaptureFixture[str]) -> None:
     given = ("--set", "log.level=loud", "--set", "nonsense", "--set", "etcd.client_port=0")
     assert config_check(parsed_arguments(*given, config=config)) == 2

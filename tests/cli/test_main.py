@@ -45,8 +45,8 @@ def typed(capsys: pytest.CaptureFixture[str]) -> Typed:
 
 MISTAKES = {
     "cluster.name": ("Prod!", "lower-case"),
-    "storage.bucket": ("s3://acme", "bucket"),
-    "storage.prefix": ("/etcd/", "slash"),
+    "storage.bucket": ("s3://acme/etcd", "storage.prefix"),
+    "storage.prefix": ("team//etcd", "//"),
     "etcd.client_port": ("99999", "65535"),
     "etcd.supervisor": ("docker", "systemd"),
     "timing.loop_interval": ("3", "s"),

@@ -13,7 +13,8 @@ from pathlib import Path
 import pytest
 
 from agent.host.kept_volume import request_handover
-from agent.settings.loading import DEFAULT_PATH
+from agent.settings.kinds import FALSE_WORDS, TRUE_WORDS
+from agent.settings.loading import DEFAULT_PATH, load
 from packer.image import data_volume, manifest, volume_handover
 from packer.image.data_volume import EDGE, MIB, SAMPLE, STRIDE, GivenUp, NotBlank, Signature
 from tests.delivery.paths import PACKER
@@ -173,11 +174,46 @@ def test_every_path_that_the_manifest_skips_has_a_reason() -> None:
         ("DEVICE=/dev/xvdb\nDEVICE=/dev/xvdc\n", "/dev/xvdc"),
         ('  DEVICE = "/dev/xvdb"  \n', "/dev/xvdb"),
         ("DEVICE=none\n", "none"),
+        ("DEVICE=None\n", "none"),
+        ("DEVICE=/dev/xvdb # not /dev/xvdc\n", "/dev/xvdb"),
+        ("DEVICE='/dev/xvdb'\t# it's \"data\"\r\n", "/dev/xvdb"),
+        ('DEVICE="kept" # see volumes.kept\n', "kept"),
+        ("DEVICE= # /dev/xvdb\n", None),
+        ('DEVICE="/dev/xvdb #2"\n', "/dev/xvdb #2"),
+        ("DEVICE=/dev/xvdb#2\n", "/dev/xvdb#2"),
+        ("DEVICE=/dev/xvdb /dev/xvdc # two\n", "/dev/xvdb /dev/xvdc # two"),
+        ("export DEVICE=/dev/xvdb\n", "/dev/xvdb"),
+        ("DEVICE=\nexport DEVICE='/dev/xvdb' # appended to the image's file\n", "/dev/xvdb"),
+        ("export DEVICE=/dev/xvdb\nDEVICE=/dev/xvdc\n", "/dev/xvdc"),
+        ("export DEVICE=/dev/xvdb\nDEVICE=\n", None),
+        ("DEVICE=/dev/xvdb\nexport DEVICE=/dev/xvdb\n", "/dev/xvdb"),
     ],
 )
-def test_the_device_setting_is_parsed(tmp_path: Path, text: str, device: str | None) -> None:
+def test_the_device_setting_is_parsed(tmp_path: Path, capsys, text: str, device: str | None) -> None:
     (tmp_path / "data-volume").write_text(text)
     assert data_volume.asked_for(tmp_path / "data-volume") == device
+    assert capsys.readouterr().err == ""
+
+
+@pytest.mark.parametrize("line", ["export DEVICE=/dev/xvdc", "export DEVICE=", "device=/dev/xvdc", "/dev/xvdc"])
+def test_a_line_that_released_images_ignore_selects_no_other_disk(tmp_path: Path, capsys, line: str) -> None:
+    (tmp_path / "data-volume").write_text(f"DEVICE=/dev/xvdb\n{line}\n")
+    assert data_volume.asked_for(tmp_path / "data-volume") == "/dev/xvdb"
+    (warning,) = capsys.readouterr().err.splitlines()
+    assert line in warning
+    assert "is ignored" in warning
+
+
+def test_two_devices_with_which_no_released_image_ran_are_refused(tmp_path: Path) -> None:
+    (tmp_path / "data-volume").write_text("DEVICE=/dev/xvdb # old\nexport DEVICE=/dev/xvdc\n")
+    with pytest.raises(GivenUp, match="DEVICE=/dev/xvdb and then export DEVICE=/dev/xvdc"):
+        data_volume.asked_for(tmp_path / "data-volume")
+
+
+@pytest.mark.parametrize("device", ["xvdzz", "$DISK", "/dev/xvdzz;", "/dev/xvdzz#2"])
+def test_a_device_that_is_no_plain_path_gets_the_cause(device: str) -> None:
+    with pytest.raises(GivenUp, match="DEVICE takes one whole path"):
+        data_volume.found(device, wait_seconds=0)
 
 
 def test_a_missing_settings_file_names_no_device_and_an_unreadable_one_fails(tmp_path: Path) -> None:
@@ -236,11 +272,19 @@ def test_settings_that_fit_the_device(tmp_path: Path, device: str, content: byte
     assert data_volume.id_file_for(device, tmp_path / "settings") == id_file
 
 
+@pytest.mark.parametrize("value", ["true", "false", "1", "0", *(f'"{w.title()}"' for w in (*TRUE_WORDS, *FALSE_WORDS))])
+def test_the_script_and_the_agent_agree_on_whether_volumes_are_kept(tmp_path: Path, value: str) -> None:
+    settings = tmp_path / "settings"
+    settings.write_text(f'cluster.name = "prod"\nstorage.bucket = "acme"\nvolumes.kept = {value}')
+    kept = load(settings).volumes.kept
+    assert data_volume.id_file_for("kept" if kept else "/dev/xvdb", settings) == (data_volume.ID_FILE if kept else None)
+
+
 @pytest.mark.parametrize(
     ("device", "text", "why"),
     [
         ("kept", "", "does not have volumes.kept = true"),
-        ("kept", '[volumes]\nkept = "true"', "does not have volumes.kept = true"),
+        ("kept", '[volumes]\nkept = "no"', "does not have volumes.kept = true"),
         ("kept", "[not toml", "cannot be read"),
         ("/dev/xvdb", KEEPS, "DEVICE=/dev/xvdb contradicts"),
         ("none", KEEPS, "DEVICE=none contradicts"),

@@ -39,7 +39,7 @@ from tests.kit.lab.harness import (
     wait_whole,
 )
 from tests.kit.lab.observation import SETTINGS, checked_lab, wait_idle
-from tests.kit.lab.recovery import environment_of, wait_snapshot
+from tests.kit.lab.recovery import environment_of, on_machine, wait_snapshot
 from tests.kit.manual.pages import Blocks, runs
 
 pytestmark = [pytest.mark.lab, pytest.mark.timeout(400)]
@@ -442,6 +442,23 @@ def test_a_missing_bucket_is_one_line_that_names_it(fresh: Lab) -> None:
         )[0]
         assert "s3:PutObject on s3://no-such-bucket/" in said
         assert "storage.bucket" in said
+    finally:
+        fresh.change(settings=SETTINGS)
+
+
+@pytest.mark.long
+def test_an_agent_starts_with_a_misread_setting_and_warns_of_it(fresh: Lab) -> None:
+    instance = fresh.instances()[0]
+    fresh.clear_faults()
+    written = {"etcd": {"auto_compaction_retention": "0.5s"}}
+    fresh.change(settings={**SETTINGS, **written})
+    start = len(events(instance))
+    try:
+        fresh.wipe(instance.id)
+        said = wait_until(lambda: warnings_about(instance, start, "never compacts"), 30, "the warning in the log")[0]
+        assert said.startswith("etcd.auto_compaction_retention (")
+        findings = json.loads(on_machine(fresh, instance, "doctor", "--json").stdout)["findings"]
+        assert [each["level"] for each in findings if each["check"] == "settings-meaning"] == ["warning"]
     finally:
         fresh.change(settings=SETTINGS)
 

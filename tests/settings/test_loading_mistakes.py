@@ -41,7 +41,7 @@ def problems_of(tmp_path: Path) -> Problems:
 
 # One mistake each: the text added to GOOD, the key, and a part of what was expected.
 IN_THE_FILE = [
-    ('[etcd]\nclient_port = "2379"', "etcd.client_port", "a whole number from 1 to 65535"),
+    ('[etcd]\nclient_port = "2,379"', "etcd.client_port", "a whole number from 1 to 65535"),
     ("[etcd]\nclient_port = 0", "etcd.client_port", "from 1 to 65535"),
     ("[etcd]\nclient_port = 65536", "etcd.client_port", "from 1 to 65535"),
     ("[etcd]\nclient_port = true", "etcd.client_port", "a whole number"),
@@ -50,7 +50,7 @@ IN_THE_FILE = [
     ("[etcd]\nmetrics_port = 2380", "etcd.metrics_port", "a port that etcd.peer_port does not use"),
     ('[http]\nlisten = "0.0.0.0:2381"', "http.listen", "a port that etcd.metrics_port does not use"),
     ('[http]\nlisten = "9379"', "http.listen", "an IP address and a port"),
-    ('[http]\nlisten = ":9379"', "http.listen", "an IP address and a port"),
+    ('[http]\nlisten = ":"', "http.listen", "an IP address and a port"),
     ('[http]\nlisten = "0.0.0.0:0"', "http.listen", "an IP address and a port"),
     ('[http]\nlisten = "0.0.0.0:99999"', "http.listen", "an IP address and a port"),
     ('[http]\nlisten = "example:9379"', "http.listen", "an IP address and a port"),
@@ -69,7 +69,6 @@ IN_THE_FILE = [
     ('[etcd]\nbinary = "etcd --force"', "etcd.binary", "a command's name"),
     ('[etcd]\nbinary = "etcd\\nrm"', "etcd.binary", "a command's name"),
     ('[etcd]\nsupervisor = "docker"', "etcd.supervisor", '"systemd" or "process"'),
-    ('[etcd]\nsupervisor = "Systemd"', "etcd.supervisor", '"systemd" or "process"'),
     ("[etcd]\nquota_backend_bytes = 1", "etcd.quota_backend_bytes", "a size from 16MiB to 64GiB"),
     ('[etcd]\nquota_backend_bytes = "8G"', "etcd.quota_backend_bytes", 'write "8GB" or "8GiB"'),
     ("[etcd]\nquota_backend_bytes = true", "etcd.quota_backend_bytes", "a size"),
@@ -88,10 +87,10 @@ IN_THE_FILE = [
     ('[etcd.extra]\nforce-new-cluster = "true"', "etcd.extra", "the agent sets force-new-cluster itself"),
     ('[etcd.extra]\npeer-trusted-ca-file = "/x"', "etcd.extra", "the agent sets peer-trusted-ca-file itself"),
     ('[etcd.extra]\nETCD_NAME = "x"', "etcd.extra", "a flag's name in lower-case letters"),
-    ("[etcd.extra]\nsnapshot-count = 10000", "etcd.extra", "a text of one line"),
+    ("[etcd.extra]\nsnapshot-count = {}", "etcd.extra", "a text of one line"),
     ('[etcd]\nextra = "x"', "etcd.extra", "etcd's flags"),
-    ('[discovery]\ntags = "etcd-cluster=prod"', "discovery.tags", "tags and their values"),
-    ("[discovery.tags]\nteam = 3", "discovery.tags", "a tag's value"),
+    ('[discovery]\ntags = "etcd-cluster"', "discovery.tags", "must be NAME=VALUE"),
+    ("[discovery.tags]\nteam = [3]", "discovery.tags", "a tag's value"),
     ('[discovery.tags]\nteam = "prod-*"', "discovery.tags", "without * and ?"),
     ('[discovery.tags]\n"" = "x"', "discovery.tags", "a tag's key"),
     ('[snapshots]\ninterval = "1s"', "snapshots.interval", "from 10s to 7d"),
@@ -124,7 +123,7 @@ IN_THE_FILE = [
     ("[http]\ntls = true", "http.tls", 'tls.mode = "files" or "ca"'),
     ('[tls]\nmode = "ca"\nlife = "1s"', "tls.life", "30s"),
     ('[tls]\nparameters = "/aws/etcd"', "tls.parameters", "a path such as"),
-    ('[tls]\nnames = "Etcd Prod"', "tls.names", "names in lower case"),
+    ('[tls]\nnames = "Etcd Prod"', "tls.names", "commas between"),
     ('[tls]\nmode = "on"', "tls.mode", '"off" or "files" or "ca"'),
     ('[tls]\nca = "/etc/ca.pem"', "tls.ca", 'tls.mode = "files"'),
     ('[log]\nlevel = "loud"', "log.level", '"debug" or "info"'),
@@ -151,10 +150,10 @@ VALID_NAMES = {"cluster.name": ["a", "prod-2", "a" * 63], "storage.bucket": ["ac
 INVALID_NAMES = {
     "cluster.name": ["Prod", "", "-prod", "prod-", "a.b", "a/b", "a" * 64],
     "storage.bucket": [
-        *("ab", "a" * 64, "Acme", "acme_etcd", "acme..etcd", "-acme", "acme-", "s3://acme", "acme/etcd"),
+        *("ab", "a" * 64, "Acme", "acme_etcd", "acme..etcd", "-acme", "acme-", "s3://", "acme/etcd"),
         *("192.168.1.1", "xn--acme", "sthree-acme", "acme-s3alias", "acme--ol-s3"),  # reserved by S3
     ],
-    "storage.prefix": ["/etcd", "etcd/", "a//b", "a/../b", ".", "a b", "é", "x" * 513, "s3://x"],
+    "storage.prefix": ["//", "etcd//", "a//b", "a/../b", ".", "a b", "é", "x" * 513, "s3://x"],
 }
 
 
@@ -219,7 +218,7 @@ def test_an_unknown_variable_gets_a_suggestion(problems_of: Problems) -> None:
 IN_THE_ENVIRONMENT = {
     "etcd.client_port": ["port", "", "٣", "9" * 5000],
     "timing.loop_interval": ["5"],
-    "discovery.tags": ["prod", "{ a = 1 }", "{ a = "],
+    "discovery.tags": ["prod", "{ a = 1.10 }", "{ a = "],
     "load_balancer.target_groups": ["etcd", "[1]", "[", "arn:aws:elasticloadbalancing:eu-west-1:1:loadbalancer/x"],
     "autoscaling.hooks": ["a hook"],
     "storage.bucket": ["\udc80"],

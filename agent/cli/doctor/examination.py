@@ -11,7 +11,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING
 
 from agent.cli.doctor import installation
-from agent.cli.doctor.finding import Finding, unknown
+from agent.cli.doctor.finding import Finding, unknown, warning
 from agent.cli.doctor.known import known
 from agent.model.known import Unknown, known_or
 from agent.settings.schema import Problem, Settings
@@ -25,6 +25,7 @@ def examine_image(settings: Settings, settings_file: Path, missing: Sequence[Pro
     data_root = settings.etcd.data_root
     installed = installation.read(settings_file, data_root)
     yield from installation.check_image_settings(missing)
+    yield from _settings_meaning(settings)
     yield from _versions(settings, installed)
     yield from installation.check(installed, data_root, by_systemd=settings.etcd.supervisor == "systemd")
     yield from installation.check_image_data_root(installed.data_root, data_root)
@@ -42,6 +43,7 @@ def examine_instance(settings: Settings, settings_file: Path) -> Iterator[Findin
     disk.lower_priority()
     installed = installation.read(settings_file, settings.etcd.data_root)
     machine = read_machine(settings, installed.account)
+    yield from _settings_meaning(settings)
     yield from _versions(settings, installed)
     yield from installation.examine(settings, installed)
     yield from disk.examine(machine)
@@ -53,6 +55,11 @@ def examine_instance(settings: Settings, settings_file: Path) -> Iterator[Findin
     yield from clock.examine(machine, region)
     yield from _aws(machine, region)
     yield from log_archive.examine(machine)
+
+
+def _settings_meaning(settings: Settings) -> Iterator[Finding]:
+    for each in settings.doubts:
+        yield warning("settings-meaning", each.found, each.consequence, each.fix)
 
 
 def _versions(settings: Settings, installed: installation.Installation) -> Iterator[Finding]:

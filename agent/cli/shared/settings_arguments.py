@@ -13,11 +13,10 @@ from pathlib import Path
 from agent.cli.shared.exit_codes import EXIT_USAGE
 from agent.model.settings.named_cluster import NamedCluster
 from agent.settings import loading, published
+from agent.settings.declaration import CLUSTER_VARIABLE
 from agent.settings.loading import DEFAULT_PATH
 from agent.settings.problems import Problem, SettingsError
 from agent.settings.schema import AwsOptions, Settings
-
-CLUSTER_VARIABLE = "ETCD_ASG_AGENT_CLUSTER"
 
 
 def add_settings_arguments(parser: argparse.ArgumentParser, *, for_units: bool = False) -> None:

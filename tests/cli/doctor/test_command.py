@@ -37,6 +37,12 @@ def test_an_images_settings_may_lack_their_names(tmp_path: Path, capsys: pytest.
     assert sum(said["counts"].values()) == len(said["findings"])
 
 
+def test_a_doubt_about_a_setting_is_a_warning(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
+    image(tmp_path, 'discovery.tags = { Key = "a", Value = "b" }', "--json", "--set", "etcd.binary=/nowhere/etcd")
+    (found,) = (each for each in json.loads(capsys.readouterr().out)["findings"] if each["check"] == "settings-meaning")
+    assert (found["level"], found["found"].split()[0]) == ("warning", "discovery.tags")
+
+
 def test_other_mistakes_in_the_settings_end_with_2(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
     assert image(tmp_path, "[etcd]\nclient_prot = 2379\n") == 2
     assert "etcd.client_port" in capsys.readouterr().err

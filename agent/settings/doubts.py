@@ -1,0 +1,62 @@
+"""Finds settings that are ignored, or are read otherwise than they were probably meant.
+
+A cluster may run with any of them. So each keeps its meaning, and gets a warning instead of a refusal.
+"""
+
+import difflib
+import re
+from collections.abc import Iterator, Mapping
+from datetime import timedelta
+
+from agent.settings.declaration import CLUSTER_VARIABLE, ENVIRONMENT_PREFIX, Declaration
+from agent.settings.problems import Doubt
+from agent.settings.table import Table
+
+_OUR_VARIABLE = re.compile(r"ETCD[-_]ASG[-_]AGENT[-_.]+([-\w.]{1,100})", re.IGNORECASE | re.ASCII)
+_EVERY_INSTANCE = "a correction changes what is read, so make it on all instances together"
+
+
+def ignored_variables(env: Mapping[str, str], declared: Mapping[str, Declaration]) -> Iterator[Doubt]:
+    """Yield a doubt for each variable that looks like the agent's, and that nothing reads.
+
+    Its key is the setting that was probably meant, or "". The value is not shown, because it may be a password.
+    """
+    for variable in sorted(env):
+        ours = _OUR_VARIABLE.fullmatch(variable)
+        if not ours or variable.startswith(ENVIRONMENT_PREFIX) or variable == CLUSTER_VARIABLE:
+            continue
+        key = _meant(re.sub(r"[-_.]+", "_", ours[1].lower()), declared)
+        name = declared[key].variable if key else f"{ENVIRONMENT_PREFIX}SECTION__KEY"
+        yield Doubt(
+            key,
+            f"the variable {variable} is ignored",
+            f"it does not set {key or 'anything'}",
+            f"remove it, or name it {name} (with double underscores) if its value is to apply",
+        )
+
+
+def _meant(name: str, declared: Mapping[str, Declaration]) -> str:
+    """Return the key that resembles a name such as "cluster_name" or "bucket", or ""."""
+    keys = {key.replace(".", "_"): key for key in declared}
+    close = [keys[each] for each in difflib.get_close_matches(name, keys, n=1, cutoff=0.9)]
+    found = close or [key for key, each in declared.items() if each.name == name]
+    return found[0] if len(found) == 1 else ""
+
+
+def of_value(declared: Declaration, source: str, raw: object, value: object) -> Doubt | None:
+    """Return the doubt about a setting that was given as `raw` and read as `value`, if there is one."""
+    match declared.key, declared.kind, value:
+        case _, Table() as table, tuple() if cause := table.doubt(value, raw):
+            fix = f'write a table such as {{ a = "b", c = "d" }}; {_EVERY_INSTANCE}'
+        case "storage.prefix", _, str() if re.fullmatch("'.*'", value):
+            cause = "the quotes are part of every key in the bucket"
+            fix = "remove them only before the cluster is formed: with another prefix, the agents find no records"
+        case "tls.names", _, str() if re.search(r"(^|, ?)[0-9]+(\.[0-9]+){3}(,|$)", value):
+            cause = "an IP address becomes a DNS name of the certificates, which clients do not match with an address"
+            fix = "remove the address, and give the clients a DNS name"
+        case "etcd.auto_compaction_retention", _, timedelta() if timedelta(0) < value < timedelta(seconds=1):
+            cause = "etcd is given whole seconds, and never compacts with 0"
+            fix = 'write at least "1s", or "0s" to keep all history'
+        case _:
+            return None
+    return Doubt(declared.key, f"{declared.key} ({source}) is read as {declared.kind.toml(value)}", cause, fix)
