@@ -24,6 +24,7 @@ from agent.model.host.disk import DAMAGE
 from agent.model.ids import GenerationNumber
 from agent.model.known import UnknownReason
 from agent.model.limits import clipped
+from agent.model.units import timestamp
 
 D = TypeVar("D", bound=Database)
 
@@ -153,7 +154,7 @@ class Replayer(Generic[D]):
                 replay = self._from(base, wanted, None, problems)
                 if replay is not None and replay.index <= wanted.end.index:
                     return replay
-        raise _refused(problems, f"no snapshot from before {wanted.at:%FT%XZ} is continued by the log archive")
+        raise _refused(problems, f"no snapshot from before {timestamp(wanted.at)} is continued by the log archive")
 
     def _to_revision(self, end: ChunkHeader, point: AtRevision) -> Replay[D] | None:
         """Prefer a result without a CORRUPT alarm: a snapshot may have both the revision and the alarm after it."""

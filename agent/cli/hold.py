@@ -9,13 +9,14 @@ import argparse
 import json
 import sys
 from collections.abc import Callable
-from datetime import datetime, timedelta
+from datetime import datetime
 from typing import TYPE_CHECKING
 
 from agent.cli.shared.exit_codes import EXIT_USAGE
 from agent.cli.shared.settings_arguments import add_settings_arguments, load_settings
 from agent.cli.shared.whoami import whoami
 from agent.model.hold import HOLD_TAG, Hold
+from agent.model.units import duration
 from agent.system.terminal import one_line
 from agent.telemetry.json_values import plain
 
@@ -85,4 +86,4 @@ def hold(store: S3Bucket, state: str | None, who: str, why: str, now: datetime, 
 
 
 def _age_suffix(found: Hold, now: datetime) -> str:
-    return "" if found.since is None else f" ({max(timedelta(0), now - found.since)} ago)"
+    return "" if found.since is None else f" ({duration(now - found.since)} ago)"

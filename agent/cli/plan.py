@@ -5,6 +5,7 @@ from __future__ import annotations
 import argparse
 import json
 from collections.abc import Iterator
+from datetime import timedelta
 from typing import Any
 
 from agent.cli.shared.planned_round import plan_round
@@ -18,6 +19,7 @@ from agent.model.known import NOT_ASKED, Unknown
 from agent.model.observation import Observation
 from agent.model.policy import Policy
 from agent.model.round import Round
+from agent.model.units import duration
 from agent.summary.assembly import summarise
 from agent.summary.document import reasons, unknown_facts
 from agent.summary.evidence import Evidence
@@ -110,6 +112,10 @@ def _evidence_lines(o: Observation, name: str, value: Any, policy: Policy) -> li
         return [report_line(each, policy) for each in o.reports]
     if name == "snapshots" and not isinstance(o.snapshots, Unknown) and o.snapshots:
         sound = [each for each in o.snapshots if each.sound]
-        newest = f"; the newest is {sound[-1].name}, {sound[-1].age_seconds:.0f} s old" if sound else ""
+        newest = (
+            f"; the newest is {sound[-1].name}, {duration(timedelta(seconds=sound[-1].age_seconds))} old"
+            if sound
+            else ""
+        )
         return [f"{len(sound)} of {len(o.snapshots)} are sound{newest}"]
     return [value if isinstance(value, str) else json.dumps(value)]

@@ -12,6 +12,7 @@ from agent.cli.shared.operator_input import has_typed
 from agent.cli.shared.settings_arguments import add_settings_arguments, load_settings
 from agent.host import quarantine
 from agent.host.quarantine import Entry
+from agent.model import units
 from agent.model.faults import Refused
 from agent.system import durable_files
 from agent.system.terminal import one_line
@@ -46,8 +47,8 @@ def _list(args: argparse.Namespace) -> int:
         return 0
     for each in found:
         print(_line(each))
-    content = f"takes {_mb(sum(each.size_bytes for each in found))}" if found else "is empty"
-    print(f"{root / quarantine.NAME} {content}; {_mb(free)} of {_mb(size)} are free.")
+    content = f"takes {units.size(sum(each.size_bytes for each in found))}" if found else "is empty"
+    print(f"{root / quarantine.NAME} {content}; {units.size(free)} of {units.size(size)} are free.")
     return 0
 
 
@@ -90,8 +91,4 @@ def _as_json(found: Sequence[Entry]) -> list[dict[str, object]]:
 
 
 def _line(entry: Entry) -> str:
-    return f"{_mb(entry.size_bytes):>11}  {one_line(entry.path.name)}"
-
-
-def _mb(size_bytes: int) -> str:
-    return f"{size_bytes / 1e6:.1f} MB"
+    return f"{units.size(entry.size_bytes):>11}  {one_line(entry.path.name)}"

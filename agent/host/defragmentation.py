@@ -17,6 +17,7 @@ from agent.host.scratch import translate_copy_errors
 from agent.host.scratch_etcd import timeout_for
 from agent.model.faults import CallError, Unavailable
 from agent.model.known import UnknownReason
+from agent.model.units import size
 
 log = logging.getLogger("agent.world.errands")
 
@@ -42,7 +43,7 @@ def _rewrite(binary: str, database: Path, used_bytes: int) -> None:
     """Run the tool on a link in a directory of its own, which takes the tool's unfinished files with it."""
     free = shutil.disk_usage(database.parent).free
     if free < used_bytes + HEADROOM_BYTES:
-        why = f"{free / 1e6:.0f} MB are free, and it takes {(used_bytes + HEADROOM_BYTES) / 1e6:.0f} MB"
+        why = f"{size(free)} are free, and it takes {size(used_bytes + HEADROOM_BYTES)}"
         raise Unavailable(UnknownReason.OURS, why)
     with tempfile.TemporaryDirectory(dir=database.parent) as data:
         link = Path(data) / "member" / "snap" / "db"

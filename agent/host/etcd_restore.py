@@ -22,6 +22,7 @@ from agent.host.scratch_etcd import inherited_environment, timeout_for
 from agent.model.faults import Refused, Unavailable
 from agent.model.ids import PeerUrl
 from agent.model.known import UnknownReason
+from agent.model.units import size
 from agent.system import durable_files, linux
 from agent.system.child_process import attached
 
@@ -161,9 +162,7 @@ def _check_free_space(folder: Path, size_bytes: int) -> None:
     free = shutil.disk_usage(folder).free
     wanted = size_bytes + HEADROOM_BYTES
     if free < wanted:
-        detail = (
-            f"{free / 1e6:.0f} MB are free on {folder}, and a copy that etcd can run on takes {wanted / 1e6:.0f} MB"
-        )
+        detail = f"{size(free)} are free on {folder}, and a copy that etcd can run on takes {size(wanted)}"
         raise Refused(detail, UnknownReason.OURS)
 
 

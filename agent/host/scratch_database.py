@@ -30,6 +30,7 @@ from agent.model.etcd.versions import is_newer_minor, version_needed
 from agent.model.faults import CallError, Refused, Unavailable
 from agent.model.ids import PeerUrl
 from agent.model.known import UnknownReason
+from agent.model.units import size
 
 log = logging.getLogger("agent.world.taking")
 
@@ -130,7 +131,7 @@ def require_room(folder: Path, size_bytes: int) -> int:
         free = shutil.disk_usage(folder).free
         needed = size_bytes + 2 * HEADROOM_BYTES
     if free < needed:
-        why = f"{free / 1e6:.0f} MB are free on {folder}, and a replay takes {needed / 1e6:.0f} MB"
+        why = f"{size(free)} are free on {folder}, and a replay takes {size(needed)}"
         raise Refused(why, UnknownReason.OURS)
     return free - needed
 

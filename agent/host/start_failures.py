@@ -21,6 +21,7 @@ from agent.model.faults import Refused, Unavailable
 from agent.model.host.disk import StartFailure, StartFailureKind
 from agent.model.ids import PeerUrl
 from agent.model.known import Unknown
+from agent.model.units import size
 from agent.system import durable_files
 
 MIN_FREE_BYTES = 96 << 20
@@ -100,9 +101,7 @@ def _disk_failure(root: Path) -> StartFailure | None:
         raise durable_files.refused(doing, error) from error
     free = found.f_bavail * found.f_frsize
     if free < MIN_FREE_BYTES:
-        return StartFailure(
-            StartFailureKind.FULL, f"{root}: only {free >> 20} MiB are free, and etcd's log grows by 64 MB"
-        )
+        return StartFailure(StartFailureKind.FULL, f"{root}: only {size(free)} are free, and etcd's log grows by 64 MB")
     return None
 
 

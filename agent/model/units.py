@@ -30,3 +30,11 @@ def timestamp(moment: datetime, now: datetime | None = None) -> str:
     moment = moment.astimezone(UTC)
     is_today = now is not None and moment.date() == now.astimezone(UTC).date()
     return f"{moment:%T} UTC" if is_today else f"{moment:%F %T} UTC"
+
+
+def timestamp_in(field: object) -> str:
+    """Return `timestamp` for a field of a JSON document, or the field as it is if that is no time."""
+    try:
+        return timestamp(datetime.fromisoformat(str(field)))
+    except (ValueError, OverflowError):
+        return str(field)

@@ -12,6 +12,7 @@ import msgspec
 
 from agent.model.decision import plain_names
 from agent.model.known import UnknownReason, cause_in_words
+from agent.model.units import size, timestamp_in
 from agent.summary.values import HandoverPhase, Summary
 
 
@@ -49,7 +50,7 @@ def _agent_facts(status: Mapping[str, Any]) -> Iterator[tuple[str, list[str]]]:
         yield "HELD", [f"by {hold['who']}: {hold['why'] or 'no reason given'}"]
     yield from _decision(status, recovery, summary)
     if recovery and recovery.get("since") and not status.get("summary"):
-        yield "no quorum since", [recovery["since"]]
+        yield "no quorum since", [timestamp_in(recovery["since"])]
     yield "work", _running_task(observation)
     yield "etcd version", list(status.get("version_notes") or ())
     if summary is None or summary.phase is not HandoverPhase.HANDED_OVER:
@@ -75,7 +76,7 @@ def _running_task(observation: Mapping[str, Any]) -> list[str]:
     work = observation.get("work") or {}
     if work.get("state") != "working":
         return []
-    return [f"{plain_names.activity(work['task'])}, {work['bytes_done'] / 1e6:.0f} MB so far"]
+    return [f"{plain_names.activity(work['task'])}, {size(work['bytes_done'])} so far"]
 
 
 def unknown_facts(observation: Mapping[str, Any], recovery: Mapping[str, Any] | None) -> list[str]:

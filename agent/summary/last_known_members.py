@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 from dataclasses import dataclass, replace
+from datetime import timedelta
 
 from agent.model.bucket.generation import Formed, GenerationRecord
 from agent.model.bucket.member_instance import instance_of
@@ -13,6 +14,7 @@ from agent.model.etcd.members import DataInspection, MemberEntry
 from agent.model.ids import ClusterId
 from agent.model.known import Unknown, known_or
 from agent.model.observation import Observation
+from agent.model.units import duration, timestamp
 
 
 @dataclass(frozen=True, slots=True)
@@ -44,11 +46,11 @@ def _lists(o: Observation) -> Iterator[LastKnownMembers]:
         yield LastKnownMembers("this instance's data", data.cluster_id, data.position.committed_index, data.members)
     for filed in known_or(o.reports, ()):
         report = filed.report
-        source = f"the report of {report.instance}, {filed.age_seconds:.0f} s old"
+        source = f"the report of {report.instance}, {duration(timedelta(seconds=filed.age_seconds))} old"
         index = 0 if report.position is None else report.position.committed_index
         yield LastKnownMembers(source, report.cluster_id, index, report.members)
     if isinstance(manifest := o.manifest, Manifest):
-        source = f"the snapshot of {manifest.name.taken_at:%FT%XZ}"
+        source = f"the snapshot of {timestamp(manifest.name.taken_at)}"
         yield LastKnownMembers(source, manifest.cluster_id, manifest.end.index, manifest.members)
     if isinstance(o.formed, Formed) and isinstance(o.head, GenerationRecord):
         urls = {name: (url,) for name, url in o.head.founders.items()}

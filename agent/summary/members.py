@@ -11,11 +11,11 @@ from agent.model.decision.advice import Advice, Do, Step, repair, run, start, te
 from agent.model.decision.reasons import Reason
 from agent.model.etcd.cluster import MOST_VOTERS, quorum_of
 from agent.model.settings.lockout import LockedOut, remedy_for_lockout
+from agent.model.units import duration
 from agent.summary import steps
 from agent.summary.evidence import Evidence
 from agent.summary.steps import AGENTS, BEYOND_REPAIR, GROUP, doctor, if_late, wait
 from agent.summary.values import AgentState, EtcdState, HandoverPhase, Problem, Role, Row, Summary, Volume
-from agent.summary.wording import duration
 
 TOO_FAR_BEHIND = 5000
 """Raft entries. etcd refuses writes on a member that has this many left to apply."""

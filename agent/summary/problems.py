@@ -12,6 +12,7 @@ from agent.model.decision.advice import Step, repair, run
 from agent.model.etcd.risky_flags import RISKS
 from agent.model.known import UnknownReason
 from agent.model.settings.combinations import Feature, clash
+from agent.model.units import duration
 from agent.summary import members, steps
 from agent.summary.evidence import Evidence
 from agent.summary.foreign_advice import unconfirmed
@@ -31,7 +32,7 @@ from agent.summary.values import (
 )
 from agent.summary.views import Generation
 from agent.summary.waits import with_ends
-from agent.summary.wording import LABELS, answering, counted, duration, label, since
+from agent.summary.wording import LABELS, answering, counted, label, since
 
 NEARLY_FULL = 0.9
 """The share of its quota above which a database is a problem."""

@@ -2,12 +2,11 @@
 
 from __future__ import annotations
 
-from contextlib import suppress
 from dataclasses import dataclass
-from datetime import UTC, datetime
 
 from agent.model.bucket.generation import PASSED_OVER, GenerationRecord
 from agent.model.limits import clipped
+from agent.model.units import timestamp_in
 
 LONGEST_REASON = 500
 
@@ -32,9 +31,7 @@ def replay_in(record: GenerationRecord) -> Replay | None:
     stopped = clipped(str(evidence.get("stopped") or ""), LONGEST_REASON)
     if until is None:
         return Replay(f"{subject} COULD NOT REPLAY the log archive: {stopped}", ended_early=True) if stopped else None
-    with suppress(ValueError, OverflowError):
-        until = f"{datetime.fromisoformat(str(until)).astimezone(UTC):%F %X} UTC"
-    text = f"{subject} replayed the log archive up to {until}"
+    text = f"{subject} replayed the log archive up to {timestamp_in(until)}"
     return Replay(f"{text}, and ENDED EARLY, so later writes are lost: {stopped}", True) if stopped else Replay(text)
 
 

@@ -7,11 +7,12 @@ from dataclasses import replace
 from datetime import timedelta
 
 from agent.model.decision.advice import Step, repair, run, wait
+from agent.model.units import duration, timestamp
 from agent.summary.evidence import Evidence
 from agent.summary.steps import AGENTS, AS_OPERATOR
 from agent.summary.values import Problem, Summary
 from agent.summary.views import TlsView
-from agent.summary.wording import PEER_TLS_FAILS, TLS_FAILS, clock, duration
+from agent.summary.wording import PEER_TLS_FAILS, TLS_FAILS
 
 RELOADS_WITHIN = timedelta(hours=1)
 """As in the alert EtcdReloadWaits."""
@@ -53,7 +54,7 @@ def tls_warnings(s: Summary, e: Evidence) -> Iterator[Problem]:
         if due:
             at, name, what = min(due)
             when = f"expires in {duration(at - s.at)}, at" if at > s.at else "expired at"
-            expires = Problem(f"on {name}, {what} {when} {clock(at, s.at)}", entry=entry, degrades=False)
+            expires = Problem(f"on {name}, {what} {when} {timestamp(at, s.at)}", entry=entry, degrades=False)
             yield expires.advising(step or repair(_renew(e), name))
 
 

@@ -12,10 +12,10 @@ from dataclasses import replace
 from datetime import timedelta
 
 from agent.model.decision.advice import Advice, Do, Step
+from agent.model.units import duration
 from agent.summary import steps
 from agent.summary.evidence import Evidence
 from agent.summary.values import Awaited, Problem, Summary
-from agent.summary.wording import duration
 
 LONGEST_GAP = timedelta(seconds=90)
 """Between two summaries. After a longer one, or a step of the clock, the earlier one no longer counts."""

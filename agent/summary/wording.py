@@ -3,12 +3,13 @@
 from __future__ import annotations
 
 from collections.abc import Iterator
-from datetime import UTC, datetime, timedelta
+from datetime import datetime, timedelta
 from enum import StrEnum
 from typing import NamedTuple
 
 from agent.model.bucket.log_archive import ShippingState
 from agent.model.etcd.cluster import quorum_of
+from agent.model.units import duration, size, timestamp
 from agent.summary import values
 
 TLS_FAILS, PEER_TLS_FAILS = "EtcdClientTlsFails", "EtcdPeerTlsFails"
@@ -60,30 +61,9 @@ def counted(count: int, noun: str) -> str:
     return f"{count:,} {noun}{'' if count == 1 else 's'}"
 
 
-def duration(length: timedelta) -> str:
-    seconds = max(0, int(length.total_seconds()))
-    for size, unit in ((86400, "days"), (3600, "h"), (60, "min")):
-        if seconds >= 2 * size:
-            return f"{seconds // size} {unit}"
-    return f"{seconds} s"
-
-
-def clock(moment: datetime, now: datetime) -> str:
-    """Return the time in UTC, with the date unless it is today's."""
-    moment = moment.astimezone(UTC)
-    return f"{moment:%X} UTC" if moment.date() == now.astimezone(UTC).date() else f"{moment:%F %X} UTC"
-
-
 def since(moment: datetime | None, now: datetime) -> str:
     """Return the end of a sentence that says since when it has held, or "" if that is unknown."""
-    return "" if moment is None else f" since {clock(moment, now)} ({duration(now - moment)})"
-
-
-def size(count: int) -> str:
-    for scale, unit in ((1 << 30, "GiB"), (1 << 20, "MiB")):
-        if count >= scale:
-            return f"{round(count / scale, 1 if count < 10 * scale else 0):g} {unit}"
-    return f"{count >> 10} KiB" if count >= 1 << 10 else counted(count, "byte")
+    return "" if moment is None else f" since {timestamp(moment, now)} ({duration(now - moment)})"
 
 
 def answering(s: values.Summary) -> str:

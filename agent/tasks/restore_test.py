@@ -29,6 +29,7 @@ from agent.model.etcd.versions import is_newer_minor
 from agent.model.faults import TRANSIENT_REASONS, Refused, Unavailable
 from agent.model.ids import PeerUrl
 from agent.model.known import Unknown, UnknownReason
+from agent.model.units import size
 from agent.tasks.context import TaskContext
 from agent.tasks.replay import ArchiveTasks
 from agent.tasks.runner import OnBytes
@@ -76,7 +77,7 @@ class RestoreTests:
     def _test(self, manifest: Manifest, on_bytes: OnBytes) -> tuple[RestoreTestResult, str]:
         free = shutil.disk_usage(self._root.scratch.parent).free
         if free < TEST_SPACE * 2 * manifest.size_bytes:
-            room = f"{free / 1e6:.0f} MB are free, and {TEST_SPACE * 2} times {manifest.size_bytes / 1e6:.0f} MB wanted"
+            room = f"{size(free)} are free, and {TEST_SPACE * 2} times {size(manifest.size_bytes)} wanted"
             return RestoreTestResult.SKIPPED, f"there is no room to try a restore: {room}"
         try:
             with working_folder(self._root.scratch, "drill") as folder:

@@ -125,7 +125,7 @@ class Text(_Lines):
         return f"{line}\n{traceback}" if traceback else line
 
     def _when(self, record: logging.LogRecord) -> str:
-        return "" if self._journal else datetime.fromtimestamp(record.created, UTC).strftime("%H:%M:%S.%f")[:-3] + " "
+        return "" if self._journal else datetime.fromtimestamp(record.created, UTC).strftime("%H:%M:%S.%f")[:-3] + "Z "
 
     def sentence(self, record: logging.LogRecord) -> str:
         """Return the message and its fields as one line."""

@@ -13,6 +13,7 @@ from importlib.resources import files
 from itertools import groupby
 from typing import Any
 
+from agent.model.units import timestamp
 from agent.summary import wording
 from agent.summary.document import agent_facts, summary_in, without_summary
 from agent.summary.values import Row, Summary
@@ -29,7 +30,7 @@ def page(alive: tuple[bool, str], ready: tuple[bool, str], status: Mapping[str, 
     cluster = escape(str(status.get("cluster", "")))
     label = "Unknown" if summary is None else wording.label(summary)
     refresh = "" if paused else f'<meta http-equiv="refresh" content="{REFRESH_SECONDS}">'
-    as_of = "" if summary is None else f"As of {summary.at:%F} {wording.clock(summary.at, summary.at)}. "
+    as_of = "" if summary is None else f"As of {timestamp(summary.at)}. "
     control = 'Paused. <a href="./">Resume the refresh</a>' if paused else _PAUSE
     raw = escape(json.dumps(status, indent=2))
     parts = (
@@ -102,7 +103,7 @@ def _agent_facts(
 
 def _changes(s: Summary) -> str:
     items = "".join(
-        f'<li><time datetime="{each.at.isoformat()}">{wording.clock(each.at, s.at)}</time> '
+        f'<li><time datetime="{each.at.isoformat()}">{timestamp(each.at, s.at)}</time> '
         f"<span>{_prose(each.text)}</span></li>"
         for each in reversed(s.changes)
     )

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from datetime import timedelta
 from typing import Any
 
 from agent.decide.recovery.loss import Lost, NotProven, judge_loss, one_for_each
@@ -9,6 +10,7 @@ from agent.model.bucket.generation import FiledReport, LeaderView, Report, Repor
 from agent.model.known import NOT_ASKED, Unknown
 from agent.model.policy import Policy
 from agent.model.round import Round
+from agent.model.units import duration, timestamp
 
 LEADER_VIEWS = {
     LeaderView.LEADER: "SEES A LEADER",
@@ -47,7 +49,7 @@ def report_line(filed: FiledReport, policy: Policy) -> str:
     No agent reports while its cluster works, so a disk that was empty at the last report may have the newest data.
     """
     report = filed.report
-    when = f"{report.instance}, {filed.age_seconds:.0f} s ago"
+    when = f"{report.instance}, {duration(timedelta(seconds=filed.age_seconds))} ago"
     if is_outdated(filed, policy):
         then = "" if report.data is ReportedData.NONE else f" (then: {_data(report)})"
         return f"{when}; too old to say what its disk has now{then}"
@@ -74,6 +76,6 @@ def _data(report: Report) -> str:
 
 def _leader_view(report: Report) -> str:
     since = report.leaderless_since
-    at = f" since {since:%FT%XZ}" if since is not None and report.sight is not LeaderView.LEADER else ""
+    at = f" since {timestamp(since)}" if since is not None and report.sight is not LeaderView.LEADER else ""
     briefly = ", which is less than the grace period" if report.sight is LeaderView.LEADERLESS else ""
     return f"{LEADER_VIEWS[report.sight]}{at}{briefly}"

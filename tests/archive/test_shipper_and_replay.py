@@ -145,7 +145,7 @@ def test_a_point_is_reached_exactly(one: ArchiveRig, version: EtcdVersion) -> No
 
 def test_a_snapshot_that_does_not_fit_on_the_disk_is_not_downloaded(one: ArchiveRig) -> None:
     huge, downloaded = replace(one.begin(), size_bytes=1 << 60), list[int]()
-    with one.archive.replayer(downloaded.append) as replayer, pytest.raises(Refused, match="MB are free") as refused:
+    with one.archive.replayer(downloaded.append) as replayer, pytest.raises(Refused, match="iB are free") as refused:
         replayer.load(huge)
     assert (refused.value.unknown.why, downloaded) == (UnknownReason.OURS, [])
 

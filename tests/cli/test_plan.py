@@ -120,7 +120,7 @@ def test_status_shows_the_blockers_and_the_time_of_the_loss() -> None:
     played = planned(OURS)
     found = list(status_lines(descriptions.round_status(played, judge(played, cluster.a_lost_three(A).policy))))
     assert f"    recovery waits  {D}: EC2 says running, and it has not reported" in found
-    assert "   no quorum since  2026-01-01T10:00:00+00:00" in found
+    assert "   no quorum since  2026-01-01 10:00:00 UTC" in found
 
 
 def test_status_shows_the_hint_the_work_and_what_is_unknown() -> None:
@@ -130,7 +130,7 @@ def test_status_shows_the_hint_the_work_and_what_is_unknown() -> None:
     status["decision"]["details"] = {"hint": "look"}
     found = list(status_lines(status))
     assert "        what to do  look" in found
-    assert "              work  testing a restore, 5 MB so far" in found
+    assert "              work  testing a restore, 4.8 MiB so far" in found
     assert "           unknown  EC2's instance listing: timed out" in found
 
 

@@ -24,7 +24,7 @@ def test_each_source_stands_in_for_the_more_direct_ones() -> None:
         ("this instance's etcd", "own_list"),
         ("this instance's data", "survey"),
         ("the report of i-a, 1 s old", "reports"),
-        ("the snapshot of 2026-01-01T11:56:00Z", "manifest"),
+        ("the snapshot of 2026-01-01 11:56:00 UTC", "manifest"),
         ("formed.json, which has only the first voters of generation 1", "formed"),
     ):
         assert shown(example) == (source, [A, B, C])

@@ -181,7 +181,7 @@ def test_missing_voters(scene: Scene) -> None:
     s = scene.summary()
     assert (s.advice[0].what, s.members[-1].role) == ("start the agent on i-d", Role.NONE)
     scene.states[D] = AgentState.STARTING
-    assert scene.summary().todo == "Wait: the agents will add the missing voters, by 12:11:20 UTC."
+    assert scene.summary().todo == "Wait: the agents will add the missing voters, by 2026-01-01 12:11:20 UTC."
     scene.quiet_round(B, membership=ex.membership(*map(ex.voter, (A, B, C)), ex.unstarted(D)))
     assert scene.summary().verdict.startswith("Degraded: i-d is joining since")
 

@@ -23,9 +23,8 @@ from agent.model.bucket.handover import Direction, Phase, applying_to
 from agent.model.etcd.cluster import MOST_VOTERS, MemberStatus, voter_target
 from agent.model.faults import Refused
 from agent.model.ids import ClientUrl
-from agent.settings.kinds import duration_text
+from agent.model.units import duration, size
 from agent.settings.schema import Settings
-from agent.summary.wording import size
 from agent.system.layout import table
 from agent.wiring.clients import Wiring
 from agent.wiring.tls_files import client_tls_files
@@ -170,7 +169,7 @@ def _steps(old: OldCluster) -> Iterator[str]:
     later = max(0, wanted + len(old.membership.voters) - MOST_VOTERS)
     yield "add and remove a learner that never starts, to see that the old members reach this instance"
     yield f"write the record that makes cluster {old.membership.cluster_id} this group's"
-    yield f"store a snapshot in the bucket, unless it has one of the last {duration_text(RECENT_SNAPSHOT)}"
+    yield f"store a snapshot in the bucket, unless it has one of the last {duration(RECENT_SNAPSHOT)}"
     yield f"{wanted - later} of the group's instances join as learners, one at a time, and vote once they are in sync"
     yield "you move the clients; `adopt status` shows those that are left, and `adopt --back` undoes the joins"
     yield f"`adopt --finish` removes {', '.join(each.name for each in in_order(old.membership.members, old.statuses))}"

@@ -29,7 +29,7 @@ from agent.model.etcd.members import UnmanagedMember
 from agent.model.faults import Refused, Unavailable
 from agent.model.ids import ClientUrl, GenerationNumber
 from agent.model.known import Unknown, UnknownReason
-from agent.settings.kinds import duration_text
+from agent.model.units import duration
 from agent.settings.schema import Settings
 from agent.system.terminal import one_line
 from agent.tasks.context import TaskContext
@@ -239,5 +239,5 @@ def _news(
             since = clients.clock.now()
             yield chosen, facts
         elif clients.clock.now() - since >= timeout:
-            why = f"no progress for {duration_text(timeout)}: {chosen.text}; run the command again to go on"
+            why = f"no progress for {duration(timeout)}: {chosen.text}; run the command again to go on"
             raise Unavailable(UnknownReason.TIMEOUT, why)

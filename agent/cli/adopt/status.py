@@ -13,6 +13,7 @@ from agent.etcd.channels import TlsFiles
 from agent.model.bucket.handover import Direction, Phase
 from agent.model.etcd.cluster import Member, MemberStatus
 from agent.model.known import Unknown
+from agent.model.units import timestamp
 from agent.system.layout import table
 from agent.system.terminal import one_line
 
@@ -96,7 +97,7 @@ def _headline(facts: Facts) -> str:
     if facts.entry is None:
         return "adopt: the record is written, and no agent joins yet"
     entry = facts.entry
-    return f"{entry.direction}: {entry.phase}, set by {entry.by} at {entry.at:%Y-%m-%dT%H:%M:%S}Z"
+    return f"{entry.direction}: {entry.phase}, set by {entry.by} at {timestamp(entry.at)}"
 
 
 def _row(member: Member, facts: Facts) -> tuple[str | None, ...]:

@@ -25,6 +25,7 @@ from agent.model.faults import Refused
 from agent.model.host.tls import warning_begins
 from agent.model.known import Unknown, UnknownReason
 from agent.model.limits import PEM_FILE
+from agent.model.units import timestamp
 from agent.settings.schema import Settings
 from agent.system import bounded_reads
 
@@ -203,7 +204,7 @@ def _pair(pair: Pair, now: datetime) -> Iterator[Finding]:
     elif handshake.valid_until is None or handshake.valid_from is None:
         yield unknown(check, f"{pair.settings}: no expiry date", "it may expire soon", "openssl x509 -enddate")
     else:
-        summary = f"{pair.settings}: for {', '.join(handshake.names)} until {handshake.valid_until:%Y-%m-%dT%H:%MZ}"
+        summary = f"{pair.settings}: for {', '.join(handshake.names)} until {timestamp(handshake.valid_until)}"
         if now > warning_begins(handshake.valid_from, handshake.valid_until):
             impact = "members and clients will refuse this instance; if all expire at once, the cluster is down"
             yield warning(check, summary, impact, "install renewed files: etcd and the agent reload them automatically")

@@ -29,6 +29,7 @@ from agent.model.addresses import url_of
 from agent.model.faults import Refused
 from agent.model.host.disk import EtcdRunning
 from agent.model.known import Unknown, UnknownReason
+from agent.model.units import size
 from agent.system.clock import SystemClock
 
 ADVISED_P99 = timedelta(milliseconds=10)
@@ -241,7 +242,7 @@ def _filesystem(found: Filesystem | Unknown, quota_bytes: int) -> Iterator[Findi
         yield unknown(check, found, "it may be full, or lose its data at a reboot", "run doctor as root")
         return
     free, total = found.free_bytes, found.size_bytes
-    summary = f"{found.kind} at {found.mount}, {size_text(free)} of {size_text(total)} free"
+    summary = f"{found.kind} at {found.mount}, {size(free)} of {size(total)} free"
     if found.read_only:
         yield failure(check, f"{summary}, read-only", "etcd cannot write", "check the kernel log; replace the instance")
     elif free < MIN_FREE_BYTES:
@@ -253,9 +254,7 @@ def _filesystem(found: Filesystem | Unknown, quota_bytes: int) -> Iterator[Findi
     elif found.kind in REMOTE:
         yield warning(check, summary, "its latency causes elections, and synced writes may be lost", OWN_VOLUME)
     elif free < quota_bytes:
-        impact = (
-            f"the database may grow to {size_text(quota_bytes)}, and a defragmentation or restore writes a second copy"
-        )
+        impact = f"the database may grow to {size(quota_bytes)}, and a defragmentation or restore writes a second copy"
         yield warning(check, summary, impact, "make the volume larger, or etcd.quota_backend_bytes smaller")
     else:
         yield ok(check, summary)
@@ -308,7 +307,3 @@ def _etcd_latency(found: EtcdSyncs | Unknown | None) -> Iterator[Finding]:
 
 def _ms(seconds: float) -> str:
     return f"{seconds * 1000:.3g} ms"
-
-
-def size_text(count: int) -> str:
-    return f"{count / (1 << 30):.1f} GiB" if count >= 1 << 30 else f"{count >> 20} MiB"

@@ -18,14 +18,15 @@ from agent.cli.give_back.newer_state import Newer
 from agent.cli.give_back.source import Past, Place
 from agent.cli.keys.diff import Kind, differences
 from agent.cli.keys.index import KeyIndex
-from agent.cli.shared.progress import Unit, progress
-from agent.cli.snapshot.points import at_option, in_utc
+from agent.cli.shared.progress import counting, progress
+from agent.cli.snapshot.points import at_option
 from agent.cli.snapshot.states import Copy
 from agent.etcd.files.key_requests import KeyRequest, key_requests
 from agent.etcd.key_value import KeyValue
 from agent.model.bucket.log_archive import ChunkHeader
 from agent.model.bucket.snapshot import IMPORTED_GENERATION, SnapshotName
 from agent.model.faults import CallError
+from agent.model.units import timestamp
 from agent.summary.wording import counted
 from agent.system.quoting import abridged
 
@@ -86,7 +87,7 @@ class NewerCheck:
             self._notes.append(f"warning: whether the bucket has newer values is unknown: {trouble}")
         if self._gap is not None:
             since, name = self._gap
-            when = f"between {in_utc(since)} and {in_utc(name.taken_at)}"
+            when = f"between {timestamp(since)} and {timestamp(name.taken_at)}"
             self._notes.append(f"Writes {when} that the log archive lacks were not checked for newer values.")
             self._notes.append(f"To include them, pass --from {name}, or an earlier one from `snapshot list`.")
         return self._notes
@@ -133,7 +134,7 @@ class NewerCheck:
                         return
         with (
             closing(self._entries()) as entries,
-            progress("checking for newer values", 0, sys.stderr, unit=Unit("entries", 1)) as on_entries,
+            progress("checking for newer values", 0, sys.stderr, unit=counting("entries")) as on_entries,
         ):
             for count, (archived, entry) in enumerate(entries):
                 if not count:
@@ -144,7 +145,7 @@ class NewerCheck:
                         yield archived, request
                 if self._is_late():
                     chunk = archived.chunk
-                    self._note_unchecked(f"The log archive after {in_utc(chunk.at)}", at_option(chunk))
+                    self._note_unchecked(f"The log archive after {timestamp(chunk.at)}", at_option(chunk))
                     return
 
     def _entries(self) -> Generator[tuple[Archived, bytes], None, None]:
@@ -172,7 +173,7 @@ class NewerCheck:
                 copy = self.copy if isinstance(best, int) else stack.enter_context(self.past.open(best.place))
             except CallError as trouble:
                 assert isinstance(best, Archived)
-                has = f"the log archive has later writes to these keys, until {in_utc(best.chunk.at)}"
+                has = f"the log archive has later writes to these keys, until {timestamp(best.chunk.at)}"
                 self._notes.append(
                     f"warning: {has}, but the replay failed: {trouble}. On an instance, this names that state."
                 )

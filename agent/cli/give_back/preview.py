@@ -15,7 +15,8 @@ from agent.cli.shared.json_result import record
 from agent.cli.shared.operator_input import confirm, prompt
 from agent.etcd.key_value import lease_text
 from agent.model.faults import Refused
-from agent.summary.wording import counted, size
+from agent.model.units import size
+from agent.summary.wording import counted
 from agent.system.quoting import abridged
 from agent.system.terminal import one_line
 

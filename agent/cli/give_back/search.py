@@ -17,11 +17,11 @@ from agent.cli.give_back.moment import Moment, Unreadable, moment_in
 from agent.cli.give_back.source import Past, Place
 from agent.cli.give_back.stretches import Stretch
 from agent.cli.keys.download import Source
-from agent.cli.snapshot.points import in_utc
 from agent.cli.snapshot.states import Copy
 from agent.etcd.files.key_requests import is_compaction, key_requests
 from agent.model.bucket.log_archive import Point
 from agent.model.faults import CallError, Refused
+from agent.model.units import timestamp
 from agent.system.quoting import abridged
 
 TAKE = "if it was deleted in the last five minutes, run `snapshot take` at once, and then this command again"
@@ -131,7 +131,7 @@ class Search:
 
     def _scan(self, stretch: Stretch) -> tuple[list[int], int | None]:
         if stretch.end is not None:
-            print(f"searching the log archive after {in_utc(stretch.base.name.taken_at)} ...", file=sys.stderr)
+            print(f"searching the log archive after {timestamp(stretch.base.name.taken_at)} ...", file=sys.stderr)
         entries = stretch.entries(self.past.snapshots.chunks, revision=self._last_in(stretch.base.name.generation))
         return stops_in(((index, entry) for index, entry, _ in entries), self.namespace.key)
 
@@ -160,7 +160,7 @@ class Search:
             raise Refused(
                 f"nothing was changed: {why}. {written}. Name a state from before the deletion with --at or --from"
             )
-        when = "" if moment.deleted_at is None else f", at {in_utc(moment.deleted_at)}"
+        when = "" if moment.deleted_at is None else f", at {timestamp(moment.deleted_at)}"
         notes = [f"The deletion of {self.namespace} began with revision {moment.revision + 1}{when}."]
         if not moment.is_exact:
             lacks = "The bucket does not show its deletion, so later changes are missing"

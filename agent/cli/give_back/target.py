@@ -12,7 +12,7 @@ from agent.model.etcd.cluster import AlarmKind
 from agent.model.faults import Refused, Unavailable, try_read
 from agent.model.ids import ClientUrl, ClusterId
 from agent.model.known import Unknown, UnknownReason
-from agent.summary.wording import size
+from agent.model.units import size
 from agent.wiring.clients import Wiring
 
 PAGE_OVERHEAD = 2

@@ -3,14 +3,15 @@
 from __future__ import annotations
 
 from collections.abc import Iterator
+from datetime import timedelta
 
 from agent.cli.recover.plan.report import Liveness, RecoveryReport, liveness_of, without_fresh_report
-from agent.cli.shared.output import age
 from agent.cli.shared.snapshot_names import latest
 from agent.cli.snapshot.points import reach_of
 from agent.decide.recovery import archived_snapshot
 from agent.decide.recovery.loss import NotProven, one_for_each
 from agent.model.known import NOT_ASKED, Unknown
+from agent.model.units import duration, timestamp
 from agent.telemetry.recovery import is_outdated, report_line
 
 MAX_LISTED = 5
@@ -30,7 +31,7 @@ def evidence_lines(report: RecoveryReport) -> Iterator[str]:
     yield f"cluster {report.policy.cluster}: {STATES[liveness]}: {why}"
     if report.head is not None:
         head = report.head
-        yield f"newest generation {head.generation}, of {head.created_at:%FT%XZ} ({head.cause.kind})"
+        yield f"newest generation {head.generation}, of {timestamp(head.created_at)} ({head.cause.kind})"
     yield from _report_lines(report, serves=liveness is Liveness.SERVES)
     if report.head is not None and liveness is not Liveness.SERVES:
         yield from _blocker_lines(report)
@@ -88,7 +89,7 @@ def _snapshot_lines(report: RecoveryReport) -> Iterator[str]:
     yield ""
     yield "sound snapshots:" if sound else "sound snapshots: none"
     for snapshot in sound[:MAX_LISTED]:
-        line = f"  {snapshot.name}, {age(snapshot.age_seconds)} old"
+        line = f"  {snapshot.name}, {duration(timedelta(seconds=snapshot.age_seconds))} old"
         if snapshot.name == latest_name:
             line += " (latest)"
         if archived := archived_snapshot.state_of(snapshot):

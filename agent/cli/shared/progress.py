@@ -9,8 +9,9 @@ import sys
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from time import perf_counter
-from typing import NamedTuple, TextIO
+from typing import TextIO
 
+from agent.model.units import size
 from agent.system.terminal import one_line, unfiltered
 
 OnBytes = Callable[[int], None]
@@ -20,17 +21,20 @@ WIDTH = 24
 CLEAR = "\r\x1b[K"
 
 
-class Unit(NamedTuple):
-    name: str
-    size: float
+Unit = Callable[[int], str]
+"""Prints an amount."""
 
 
-MEGABYTES, KEYS = Unit("MB", 1e6), Unit("keys", 1)
+def counting(noun: str) -> Unit:
+    return lambda count: f"{count} {noun}"
+
+
+KEYS = counting("keys")
 
 
 @contextmanager
 def progress(
-    label: str, total: int, stream: TextIO, elapsed: Callable[[], float] = perf_counter, unit: Unit = MEGABYTES
+    label: str, total: int, stream: TextIO, elapsed: Callable[[], float] = perf_counter, unit: Unit = size
 ) -> Iterator[OnBytes]:
     """Yield a callback that takes the number of bytes, or keys, that are done. `total` is 0 if it is unknown."""
     if not stream.isatty():
@@ -63,12 +67,11 @@ def print_above(line: str) -> None:
 
 def _bar(done: int, total: int, unit: Unit) -> str:
     if total <= 0:
-        return f"{done / unit.size:.0f} {unit.name}"
+        return unit(done)
     share = min(1.0, done / total)
     full = int(share * WIDTH)
-    amount = f"{done / unit.size:.0f} of {total / unit.size:.0f} {unit.name}"
-    return f"[{'#' * full}{'.' * (WIDTH - full)}] {share:4.0%}  {amount}"
+    return f"[{'#' * full}{'.' * (WIDTH - full)}] {share:4.0%}  {unit(done)} of {unit(total)}"
 
 
 def _rate(done: int, seconds: float, unit: Unit) -> str:
-    return f"{done / unit.size / seconds:.0f} {unit.name}/s" if seconds > 0 else ""
+    return f"{unit(round(done / seconds))}/s" if seconds > 0 else ""

@@ -13,6 +13,7 @@ from typing import IO
 
 from agent.model.faults import Refused
 from agent.model.known import UnknownReason
+from agent.model.units import size
 from agent.system import durable_files
 
 ON_DISK = "/var/tmp"  # noqa: S108 - /tmp is often in memory
@@ -35,7 +36,7 @@ def require_room(size_bytes: int) -> None:
     free = shutil.disk_usage(folder()).free
     needed = size_bytes + SPARE_BYTES
     if free < needed:
-        why = f"{free / 1e6:.0f} MB are free in {folder()}, and reading the snapshot needs {needed / 1e6:.0f} MB more"
+        why = f"{size(free)} are free in {folder()}, and reading the snapshot needs {size(needed)} more"
         raise NoRoom(f"{why}: {HINT}", UnknownReason.OURS)
 
 

@@ -9,7 +9,7 @@ from datetime import timedelta
 from agent.interfaces import Clock
 from agent.model.faults import Unavailable, try_read
 from agent.model.known import Unknown, UnknownReason
-from agent.summary.wording import duration
+from agent.model.units import duration
 from agent.system.terminal import one_line
 
 PAUSE = timedelta(seconds=2)

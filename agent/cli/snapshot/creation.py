@@ -6,12 +6,12 @@ import sys
 from typing import TYPE_CHECKING
 
 from agent.cli.shared.progress import progress
-from agent.cli.snapshot.points import in_utc
 from agent.model.bucket.snapshot import IMPORTED_GENERATION, Manifest, Origin
 from agent.model.etcd.cluster import MemberStatus
 from agent.model.faults import Refused, Unavailable
 from agent.model.host.disk import Disk
 from agent.model.ids import GenerationNumber
+from agent.model.units import size, timestamp
 from agent.system.terminal import one_line
 
 if TYPE_CHECKING:
@@ -74,7 +74,7 @@ def take_at(replayed: ReplayedPoint, *, as_json: bool) -> int:
         print(manifest.to_json(), end="")
         return 0
     _print_manifest(manifest, reached.generation)
-    print(f"     as of  {in_utc(reached.at)}, the time of its last chunk in the log archive")
+    print(f"     as of  {timestamp(reached.at)}, the time of its last chunk in the log archive")
     print(f"The cluster is unchanged. To return it to this state: etcd-asg-agent recover --from {manifest.name}")
     return 0
 
@@ -82,5 +82,5 @@ def take_at(replayed: ReplayedPoint, *, as_json: bool) -> int:
 def _print_manifest(manifest: Manifest, generation: GenerationNumber) -> None:
     print(manifest.name)
     print(f"  revision  {manifest.name.revision} of generation {generation}, etcd {manifest.etcd_version}")
-    print(f"      size  {manifest.size_bytes / 1e6:.1f} MB, {manifest.stored_bytes / 1e6:.1f} MB in the bucket")
+    print(f"      size  {size(manifest.size_bytes)}, {size(manifest.stored_bytes)} in the bucket")
     print(f"    sha256  {manifest.sha256}")

@@ -17,7 +17,8 @@ from agent.cli.snapshot.states import States, choose
 from agent.etcd.key_value import KeyValue, lease_text
 from agent.model.bucket.log_archive import Point
 from agent.model.faults import Refused
-from agent.summary.wording import counted, duration
+from agent.model.units import duration
+from agent.summary.wording import counted
 from agent.system import durable_files
 from agent.system.clock import SystemClock
 from agent.system.layout import labelled

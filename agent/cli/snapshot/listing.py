@@ -9,9 +9,8 @@ from dataclasses import asdict
 from datetime import timedelta
 from typing import TYPE_CHECKING, Any
 
-from agent.cli.shared.output import age, print_json
+from agent.cli.shared.output import print_json
 from agent.cli.shared.snapshot_names import latest
-from agent.cli.snapshot.points import in_utc
 from agent.cli.snapshot.reach import Period, periods
 from agent.decide.recovery import archived_snapshot
 from agent.decide.recovery.source import source_snapshot_of
@@ -21,6 +20,7 @@ from agent.model.bucket.snapshot import ListedSnapshot, Manifest, SnapshotName
 from agent.model.etcd.versions import is_newer_minor
 from agent.model.faults import CallError, Refused, Unavailable
 from agent.model.known import Unknown
+from agent.model.units import duration, size, timestamp, timestamp_in
 from agent.system.layout import table
 from agent.system.terminal import one_line
 
@@ -94,7 +94,7 @@ def _period_lines(reach: list[Period] | Unknown) -> Iterator[str]:
         return
     yield f"points in time for --at:{'' if reach else ' none, because the log archive continues no snapshot'}"
     for each in reach:
-        since, until = (in_utc(time + timedelta(microseconds=999_999)) for time in (each.since, each.until))
+        since, until = (timestamp(time + timedelta(microseconds=999_999)) for time in (each.since, each.until))
         revisions = f"revisions {each.first_revision} to {each.last_revision}"
         yield f"  generation {each.generation}: from {since} to {until}, {revisions}"
 
@@ -149,11 +149,12 @@ def _state(bucket: S3Bucket, each: ListedSnapshot) -> tuple[str, str]:
 def _cells(row: dict[str, Any]) -> Iterable[str]:
     notes = {"recovery_would_use": "recovery would use this", "seed_of_head": "source of the newest generation"}
     stored, replayed = row["stored_bytes"], row["replayed"]
-    made = [f"replay of generation {replayed['generation']} as of {replayed['at'][:19]}Z"] if replayed else []
+    as_of = replayed and timestamp_in(replayed["at"])
+    made = [f"replay of generation {replayed['generation']} as of {as_of}"] if replayed else []
     return (
         row["name"],
-        age(row["age_seconds"]),
-        "-" if stored is None else f"{stored / 1e6:.1f} MB",
+        duration(timedelta(seconds=row["age_seconds"])),
+        "-" if stored is None else size(stored),
         f"{row['state']}: {row['why']}" if row["why"] else row["state"],
         ", ".join([*(text for key, text in notes.items() if row[key]), *made]),
     )

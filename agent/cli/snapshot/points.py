@@ -13,6 +13,7 @@ from agent.model.bucket.snapshot import IMPORTED_GENERATION, ListedSnapshot, Sna
 from agent.model.faults import Refused
 from agent.model.ids import GenerationNumber
 from agent.model.known import Unknown
+from agent.model.units import timestamp
 
 
 @dataclass(frozen=True, slots=True)
@@ -32,7 +33,7 @@ class Reached:
         return self.base.generation
 
     def __str__(self) -> str:
-        return f"revision {self.revision} of generation {self.generation}, as of {in_utc(self.at)}"
+        return f"revision {self.revision} of generation {self.generation}, as of {timestamp(self.at)}"
 
 
 def generation_at(time: datetime, records: Iterable[GenerationRecord | Unknown]) -> GenerationNumber | None:
@@ -76,13 +77,9 @@ def _past(listed: Iterable[ListedSnapshot]) -> list[SnapshotName]:
     return [each.name for each in not_undone(listed) if each.name.generation != IMPORTED_GENERATION]
 
 
-def in_utc(time: datetime) -> str:
-    return f"{time.astimezone(UTC):%F %X} UTC"
-
-
 def reach_of(chunk: ChunkHeader) -> str:
     """Return how far the log archive reaches. A chunk's revision is a lower bound, and 0 if its agent knew none."""
-    return f"to {in_utc(chunk.at)}{f' (at least revision {chunk.revision})' if chunk.revision else ''}"
+    return f"to {timestamp(chunk.at)}{f' (at least revision {chunk.revision})' if chunk.revision else ''}"
 
 
 def at_option(chunk: ChunkHeader) -> str:
@@ -103,12 +100,12 @@ def gap_warnings(
 
     A pause between two chunks proves nothing, because an idle cluster ships none.
     """
-    missing = f"writes between {in_utc(used.at)} and that time"
+    missing = f"writes between {timestamp(used.at)} and that time"
     warnings = []
     if damaged:
         warnings.append(f"the next chunk of the log archive is damaged: {missing} may be missing")
     if following is not None and following.series != used.series:
-        warnings.append(f"the log archive has a gap until {in_utc(following.at)}: {missing} may be missing")
+        warnings.append(f"the log archive has a gap until {timestamp(following.at)}: {missing} may be missing")
     earlier = (each.name for each in listed if each.sound and each.name.taken_at <= point.time)
     ahead = [each for each in earlier if (each.generation, each.revision) > (used.generation, revision)]
     if ahead and (following is None or warnings or following.at - point.time > CLEARLY_AFTER):

@@ -13,6 +13,7 @@ from agent.model.bucket.snapshot import RestoreTestResult, SnapshotName
 from agent.model.faults import CallError, Refused, Unavailable
 from agent.model.ids import InstanceId
 from agent.model.known import UnknownReason
+from agent.model.units import size
 from agent.system.terminal import one_line
 
 if TYPE_CHECKING:
@@ -60,7 +61,7 @@ def _verify_one(bucket: S3Bucket, store: SnapshotStore, name: SnapshotName, *, m
 
 def _result_line(result: dict[str, Any]) -> str:
     if result["state"] == "sound":
-        return f"sound   {result['name']}  {result['size_bytes'] / 1e6:.1f} MB  sha256 {result['sha256']}"
+        return f"sound   {result['name']}  {size(result['size_bytes'])}  sha256 {result['sha256']}"
     marked = " (marked)" if result["marked"] else ""
     return f"{result['state']:<6}  {result['name']}  {result['why']}{marked}"
 

@@ -24,7 +24,8 @@ from agent.cli.space.report import Measured, SpaceReport, space_report
 from agent.cli.space.usage import Node, Shape, Usage
 from agent.model.bucket.snapshot import SnapshotName
 from agent.model.faults import Refused
-from agent.summary.wording import counted, duration, size
+from agent.model.units import duration, size, timestamp
+from agent.summary.wording import counted
 from agent.system.clock import SystemClock
 from agent.system.layout import labelled, table
 from agent.system.quoting import abridged, as_json
@@ -176,7 +177,7 @@ def _forecast(r: SpaceReport, now: datetime, present: Present | None) -> str:
     if r.full_at is None:
         return f"not reached within ten years {speed}"
     left = f"in {duration(r.full_at - now)}" if r.full_at > now else "which has passed"
-    return f"reached about {r.full_at:%F %H:%M} UTC, {left}, {speed}"
+    return f"reached about {timestamp(r.full_at)}, {left}, {speed}"
 
 
 def _rows(node: Node, level: int) -> Iterator[tuple[Usage, str]]:

@@ -8,10 +8,10 @@ from functools import partial
 from agent.cli.space.pace import Size
 from agent.model.faults import try_read
 from agent.model.known import Unknown
+from agent.model.units import size
 from agent.settings.schema import Settings
 from agent.summary.document import summary_in
 from agent.summary.values import Summary
-from agent.summary.wording import size
 from agent.wiring.status_client import read_agent_status
 
 TAKE = "for the present, run `etcd-asg-agent snapshot take`, then this command without --snapshot"

@@ -16,6 +16,7 @@ from typing import Any
 from agent.cli.shared.exit_codes import EXIT_FAILED
 from agent.cli.shared.settings_arguments import add_settings_arguments, load_settings
 from agent.model.faults import CallError, Unavailable
+from agent.model.units import timestamp
 from agent.settings.schema import Settings
 from agent.summary import wording
 from agent.summary.document import agent_facts, summary_in, without_summary
@@ -97,7 +98,7 @@ def screen(status: Mapping[str, Any]) -> Iterator[Text]:
         yield from map(Text, status_lines(status))
     if summary is not None:
         latest = reversed(summary.changes[-CHANGES_SHOWN:])
-        yield from map(Text, labelled("last changes", (f"{wording.clock(c.at, summary.at)}  {c.text}" for c in latest)))
+        yield from map(Text, labelled("last changes", (f"{timestamp(c.at, summary.at)}  {c.text}" for c in latest)))
 
 
 def _cluster(s: Summary) -> Iterator[Text]:

@@ -28,6 +28,7 @@ from agent.model.faults import Refused, Unavailable, try_read
 from agent.model.host.certificates import Authorities, IssuedCertificates
 from agent.model.known import Unknown, UnknownReason
 from agent.model.settings.combinations import Feature, clash, of_handover, of_tls, those
+from agent.model.units import timestamp
 from agent.settings.kinds import Duration, InvalidValue
 from agent.system.clock import SystemClock
 
@@ -131,9 +132,9 @@ def clients_need(step: str, number: int, issuer: Keys, now: datetime) -> str:
     older = inherited_chain(issuer, now)
     until = min(map(expiry_of, (issuer.clients.certificate, *older)))
     return (
-        f"{bundle} needs no restart until {until:%Y-%m-%d} if it read authority {number - len(older)} or later, and if "
-        "every agent is newer than release 0.2.0. This command checks neither. Otherwise restart it with the new "
-        "bundle before that step, or the step cuts it off from members."
+        f"{bundle} needs no restart until {timestamp(until)} if it read authority {number - len(older)} or later, "
+        "and if every agent is newer than release 0.2.0. This command checks neither. Otherwise restart it with the "
+        "new bundle before that step, or the step cuts it off from members."
     )
 
 
@@ -171,7 +172,7 @@ def _status(args: argparse.Namespace) -> int:
         return 0
     print(authorities or 'tls.mode is "files": the cluster has no authority of its own')
     for each, pairs in sorted(keys.items()):
-        print(f"authority {each} expires at {_expiry(pairs):%Y-%m-%dT%H:%M:%SZ}")
+        print(f"authority {each} expires at {timestamp(_expiry(pairs))}")
     for member in members:
         print(_line(member, numbered=authorities is not None))
     _print_warnings(warnings)
@@ -199,7 +200,7 @@ def _line(member: plan.Handshakes | plan.Unchecked, *, numbered: bool) -> str:
         else "has a certificate"
     )
     plain = "; still answers plain text" if member.answers_plain else ""
-    return f"{member.name}  {shown}, until {member.expires_at:%Y-%m-%dT%H:%M:%SZ}{plain}"
+    return f"{member.name}  {shown}, until {timestamp(member.expires_at)}{plain}"
 
 
 def _authorities_as_json(
@@ -255,7 +256,7 @@ def _issue(args: argparse.Namespace) -> int:
     bundle = _clients_bundle(settings, authorities, keys)
     wanted = CertificateSpec(args.client, has_common_name=not args.no_common_name)
     until = issue_client(keys[authorities.issuer], bundle, wanted, args.out, SystemClock().wall(), life)
-    print(f"{args.out}/{args.client}.crt, .key and {args.out}/ca.crt: valid until {until:%Y-%m-%dT%H:%M:%SZ}")
+    print(f"{args.out}/{args.client}.crt, .key and {args.out}/ca.crt: valid until {timestamp(until)}")
     files = {"certificate": f"{args.client}.crt", "key": f"{args.client}.key", "bundle": "ca.crt"}
     record(**{what: str(args.out / name) for what, name in files.items()}, expires_at=until.isoformat())
     if args.no_common_name:

@@ -11,6 +11,7 @@ import re
 from collections.abc import Callable, Iterator, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass, replace
+from datetime import timedelta
 from functools import partial
 from typing import TYPE_CHECKING
 from urllib.parse import urlsplit
@@ -18,7 +19,6 @@ from urllib.parse import urlsplit
 from agent.cli.recover.reading import read_recovery_report
 from agent.cli.shared.exit_codes import EXIT_FAILED
 from agent.cli.shared.json_result import add_json_result, record
-from agent.cli.shared.output import age
 from agent.cli.shared.settings_arguments import add_settings_arguments, load_settings
 from agent.cli.upgrade import plan
 from agent.decide.upgrade.checks import Problem
@@ -40,6 +40,7 @@ from agent.model.etcd.versions import (
 from agent.model.faults import Refused, Unavailable, try_read
 from agent.model.ids import ClientUrl
 from agent.model.known import Unknown, UnknownReason
+from agent.model.units import duration
 from agent.settings.schema import Settings
 from agent.summary.document import summary_in
 from agent.summary.wording import PEER_TLS_FAILS, TLS_FAILS
@@ -191,7 +192,7 @@ def show_plan(cluster: plan.Running, target: str, *, as_json: bool) -> int:
             print(f"{name}  {_state_of(version)}")
         if downgrade_to:
             print(f"a downgrade to {downgrade_to} is enabled: `etcd-asg-agent upgrade back` follows or cancels it")
-        print(f"newest snapshot: {'none' if seconds is None else f'{age(seconds)} old'}\n")
+        print(f"newest snapshot: {'none' if seconds is None else f'{duration(timedelta(seconds=seconds))} old'}\n")
         print("\n".join(_plan_lines(cluster, target, steps)))
     return 0 if ready else EXIT_FAILED
 

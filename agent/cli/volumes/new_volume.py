@@ -10,12 +10,14 @@ import argparse
 import math
 import re
 import sys
+from contextlib import suppress
 from pathlib import Path
 
 from agent.cli.shared.settings_arguments import add_settings_arguments, load_settings
 from agent.model.faults import Refused, Unavailable
 from agent.model.ids import VOLUME_ID, InstanceId, VolumeId
 from agent.model.known import UnknownReason
+from agent.model.quantities import NotAQuantity, read_duration
 
 RETRY_SECONDS = 5.0
 
@@ -48,8 +50,10 @@ def seconds(text: str) -> float:
         number = float(text)
     except ValueError:
         number = math.nan
+        with suppress(NotAQuantity):
+            number = read_duration(text).total_seconds()
     if not 0 <= number < math.inf:
-        raise argparse.ArgumentTypeError(f"{text!r} is not a number of seconds, such as 180")
+        raise argparse.ArgumentTypeError(f"{text!r} is not a number of seconds, such as 180, or a duration, such as 3m")
     return number
 
 

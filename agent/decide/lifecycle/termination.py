@@ -75,6 +75,7 @@ from agent.model.etcd.cluster import MOST_VOTERS, Member, Membership, MemberStat
 from agent.model.etcd.members import DataInspection
 from agent.model.host.disk import Stage
 from agent.model.known import Unknown
+from agent.model.units import duration
 
 PROMOTION_TIMEOUT = timedelta(seconds=30)
 """How long to retry a standby learner's promotion, which etcd may refuse. A spot notice allows two minutes in all."""
@@ -270,7 +271,7 @@ def _leave_as_only_voter(s: Situation, membership: Membership) -> actions.Decisi
     if _must_save_now(s):
         return do(
             actions.StopEtcd(actions.StopReason.LEAVE),
-            f"AWS reclaims the only voter in {s.time_left}: stopping to save its raft log",
+            f"AWS reclaims the only voter in {duration(s.time_left or timedelta(0))}: stopping to save its raft log",
         )
     if s.group_terminates and _only_disk_is_replaced(s):
         return do(

@@ -28,6 +28,7 @@ from agent.model.etcd.versions import (
 from agent.model.known import Unknown
 from agent.model.observation import Observation
 from agent.model.policy import Policy
+from agent.model.units import duration
 
 Statuses = Mapping[str, MemberStatus | None]
 """By member name. None: the member did not answer."""
@@ -158,7 +159,7 @@ def snapshot_problems(
     age = timedelta(seconds=round(newest.age_seconds))
     lacks_writes = any(not is_current(manifest, each) for each in answering(members))
     if age > FRESH_INTERVALS * policy.snapshot_interval and lacks_writes:
-        yield Problem(Blocker.UPGRADE, f"the newest snapshot is {age} old", fix)
+        yield Problem(Blocker.UPGRADE, f"the newest snapshot is {duration(age)} old", fix)
     elif minor_of(manifest.etcd_version) != running_minor:
         text = f"the newest snapshot was taken by etcd {manifest.etcd_version}, not {dotted(running_minor)}"
         yield Problem(Blocker.UPGRADE, text, fix)

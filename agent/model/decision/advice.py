@@ -8,11 +8,13 @@ from __future__ import annotations
 import shlex
 from collections.abc import Iterable
 from dataclasses import dataclass
-from datetime import UTC, datetime, timedelta
+from datetime import datetime, timedelta
 from enum import StrEnum
 from typing import Annotated
 
 from msgspec import Meta
+
+from agent.model.units import timestamp
 
 
 class Do(StrEnum):
@@ -47,7 +49,7 @@ class Step:
     @property
     def _order(self) -> str:
         names, effect = " and ".join(self.instances), f": {self.what}" if self.what else ""
-        by = "" if self.until is None else f", by {self.until.astimezone(UTC):%X} UTC"
+        by = "" if self.until is None else f", by {timestamp(self.until)}"
         return {
             Do.WAIT: f"wait: {self.who} will {self.what}{by}",
             Do.START: f"start {names}{effect}",

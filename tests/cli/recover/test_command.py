@@ -72,7 +72,7 @@ def test_a_dry_run_shows_the_evidence_and_the_plan_and_writes_nothing(capsys: py
     assert err == ""
     for said in (
         "cluster prod: LOST: it is proven",
-        "newest generation 1, of 2026-01-01T09:00:00Z (first)",
+        "newest generation 1, of 2026-01-01 09:00:00 UTC (first)",
         f"{A}, 1 s ago; intact data to term 7, index 1000 (committed 1000), revision 900; no leader since",
         f"{D}, 1 s ago; no data; no leader since",
         f"{NAME}, 4 min old (latest)",
@@ -480,7 +480,7 @@ def test_an_imported_file_without_a_record_is_never_restored() -> None:
 @pytest.mark.parametrize("dry_run", [True, False])
 def test_a_living_cluster_is_not_replaced_from_a_backup_over_the_quota(dry_run: bool) -> None:
     desk = Desk([ALIVE], SimulatedAws(manifest(size_bytes=3 << 30)))
-    with pytest.raises(Refused, match=r"3072.0 MiB .* 2048.0 MiB.* etcd.quota_backend_bytes"):
+    with pytest.raises(Refused, match=r"3 GiB .* 2 GiB.* etcd.quota_backend_bytes"):
         desk.recover(CERTAIN, source="latest", dry_run=dry_run)
     assert desk.written == []
 

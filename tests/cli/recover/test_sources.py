@@ -248,7 +248,7 @@ UNUSABLE: dict[str, tuple[Callable[[Path], Path], str]] = {
     "no log": (_without_log, "log: there is none.*--from .*member/snap/db"),
     "a corrupt log": (lambda data: corrupt_log(data) or data, "cannot be used.*--from .*member/snap/db"),
     "a corrupt database": (lambda data: os.truncate(data / DB, 9000) or data, "database: .*another member's data$"),
-    "no room": (_too_large, "MB are free in .* set TMPDIR"),
+    "no room": (_too_large, "iB are free in .* set TMPDIR"),
     "a pipe": (_piped, "is a device or a pipe"),
 }
 

@@ -23,17 +23,17 @@ def test_without_a_terminal_nothing_is_written() -> None:
 
 def test_the_bar_shows_the_share_and_the_rate() -> None:
     stream = Terminal()
-    with progress("taking", 100_000_000, stream, clock(0, 1, 1.1, 2)) as on_bytes:
-        for done in (25_000_000, 30_000_000, 200_000_000):
+    with progress("taking", 100 << 20, stream, clock(0, 1, 1.1, 2)) as on_bytes:
+        for done in (25 << 20, 30 << 20, 200 << 20):
             on_bytes(done)
     shown = stream.getvalue().split(CLEAR)
-    assert shown[1] == "taking  [######..................]  25%  25 of 100 MB  25 MB/s"
-    assert shown[2] == "taking  [########################] 100%  200 of 100 MB  100 MB/s", "the second came too soon"
+    assert shown[1] == "taking  [######..................]  25%  25 MiB of 100 MiB  25 MiB/s"
+    assert shown[2] == "taking  [########################] 100%  200 MiB of 100 MiB  100 MiB/s", "the second was early"
     assert shown[-1] == "", "the line is gone at the end"
 
 
 def test_an_unknown_total_shows_only_the_bytes() -> None:
     stream = Terminal()
     with progress("taking", 0, stream, clock(0, 0)) as on_bytes:
-        on_bytes(3_000_000)
-    assert "taking  3 MB" in stream.getvalue()
+        on_bytes(3 << 20)
+    assert "taking  3 MiB" in stream.getvalue()

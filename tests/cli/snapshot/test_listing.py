@@ -6,7 +6,6 @@ from dataclasses import replace
 
 import pytest
 
-from agent.cli.shared.output import age
 from agent.cli.shared.snapshot_names import latest, resolve_name
 from agent.cli.snapshot.listing import show_list
 from agent.model.aws.archived_objects import Archived
@@ -24,7 +23,7 @@ def test_the_list_is_newest_first_with_each_state(capsys: pytest.CaptureFixture[
     assert "unfinished: it has no manifest" in rows[0]
     assert "recovery would use this" in rows[1]
     assert "bad: its sha256 is another" in rows[2]
-    assert rows[3].split()[1:] == ["9", "min", "0.0", "MB", "sound"]
+    assert rows[3].split()[1:] == ["9", "min", "1", "byte", "sound"]
 
 
 def test_a_snapshot_of_a_newer_etcd_is_shown_with_its_version(capsys: pytest.CaptureFixture[str]) -> None:
@@ -107,8 +106,3 @@ def test_a_snapshot_is_named_by_any_of_its_keys(text: str) -> None:
 def test_an_unknown_name_is_refused(text: str, said: str) -> None:
     with pytest.raises(Refused, match=said):
         resolve_name(text, record(A), ())
-
-
-@pytest.mark.parametrize(("seconds", "said"), [(0, "0 s"), (119, "119 s"), (120, "2 min"), (7200, "2 h"), (2e5, "2 d")])
-def test_ages(seconds: float, said: str) -> None:
-    assert age(seconds) == said

@@ -126,7 +126,7 @@ class TestAFreshSnapshot:
         made = cluster.manifest(name, etcd_version=OLD, raft_index=850)
         old = joining(NEW, OLD, OLD).seeing(snapshots=(cluster.a_snapshot(name),), manifest=made)
         assert old.action == Wait(Blocker.UPGRADE)
-        assert "1:00:00 old" in old.checked.because
+        assert "60 min old" in old.checked.because
         assert isinstance(old.seeing(manifest=replace(made, raft_index=1000)).action, AddLearner)
 
     def test_one_from_the_new_version_does_not_count(self) -> None:

@@ -3,12 +3,14 @@
 from __future__ import annotations
 
 from collections.abc import Iterator
+from datetime import timedelta
 
 from agent.cli.adopt.checks.old_cluster import ClusterFacts
-from agent.cli.doctor.disk import filesystem, size_text
+from agent.cli.doctor.disk import filesystem
 from agent.cli.doctor.finding import Finding, failure, ok, unknown, warning
 from agent.cli.doctor.known import known
 from agent.host.start_failures import MIN_FREE_BYTES
+from agent.model import units
 from agent.model.known import Unknown
 from agent.settings.schema import Settings
 
@@ -39,7 +41,7 @@ def check(facts: ClusterFacts, quota_bytes: int, free_bytes: int | Unknown) -> I
     size = max((each.db_size_bytes for each in facts.statuses.values()), default=None)
     if size is None:
         return
-    found = f"{size_text(size)} of the group's quota of {size_text(quota_bytes)}"
+    found = f"{units.size(size)} of the group's quota of {units.size(quota_bytes)}"
     shrink = "or compact and defragment the old members"
     if size * 100 >= quota_bytes * FULL_PERCENT:
         impact = "the first member that reaches its quota stops the writes of the whole cluster"
@@ -49,8 +51,10 @@ def check(facts: ClusterFacts, quota_bytes: int, free_bytes: int | Unknown) -> I
     elif free_bytes < 2 * size + MIN_FREE_BYTES:
         finding = failure if free_bytes < size + MIN_FREE_BYTES else warning
         impact = "a member needs room for the database and the raft log, and for a second copy when it defragments"
-        yield finding(check, f"{found}; {size_text(free_bytes)} are free here", impact, f"use larger volumes, {shrink}")
+        yield finding(
+            check, f"{found}; {units.size(free_bytes)} are free here", impact, f"use larger volumes, {shrink}"
+        )
     else:
-        seconds = -(-size // TRANSFER_BYTES_PER_SECOND)
-        speed = f"about {seconds} s for each new member at {size_text(TRANSFER_BYTES_PER_SECOND)}/s"
-        yield ok(check, f"{found}; {size_text(free_bytes)} are free here; the transfer takes {speed}")
+        takes = timedelta(seconds=-(-size // TRANSFER_BYTES_PER_SECOND))
+        speed = f"about {units.duration(takes)} for each new member at {units.size(TRANSFER_BYTES_PER_SECOND)}/s"
+        yield ok(check, f"{found}; {units.size(free_bytes)} are free here; the transfer takes {speed}")

@@ -9,13 +9,14 @@ from __future__ import annotations
 
 from collections.abc import Collection, Iterator, Mapping
 from dataclasses import dataclass, field, replace
+from datetime import timedelta
 from typing import assert_never
 
 from agent.cli.recover.plan import imports, points, suggestions
 from agent.cli.recover.plan.agents import following_warnings, why_agents_would_not_follow
 from agent.cli.recover.plan.older_snapshot import lost_by, newest_readable
 from agent.cli.recover.plan.report import Liveness, RecoveryReport, liveness_of, silent
-from agent.cli.snapshot.points import Reached, in_utc, reach_of
+from agent.cli.snapshot.points import Reached, reach_of
 from agent.decide.formation.first_generation import choose_by_peer_url
 from agent.decide.formation.initial_members import left_out
 from agent.decide.recovery import archived_snapshot
@@ -49,6 +50,7 @@ from agent.model.etcd.versions import can_bump_revisions, is_newer_minor
 from agent.model.ids import ClientUrl, GenerationNumber, InstanceId, PeerUrl
 from agent.model.known import NOT_ASKED, Unknown, known_or
 from agent.model.observation import Observation
+from agent.model.units import duration, timestamp
 
 # ---- requests and plans ----------------------------------------------------------------------------------------------
 
@@ -310,8 +312,8 @@ def _describe_recovery(facts: RecoveryReport, verdict: Lost) -> str:
     name = None if facts.head is None else best_snapshot(facts.head, facts.listed)
     if name is None:
         return "no instance has usable data, and there is no sound snapshot: the agents alert the operator"
-    age = next(each.age_seconds for each in facts.listed if each.name == name)
-    return f"the agents begin the next generation from {name}, {age:.0f} s old: what was written since is lost"
+    age = duration(timedelta(seconds=next(each.age_seconds for each in facts.listed if each.name == name)))
+    return f"the agents begin the next generation from {name}, {age} old: what was written since is lost"
 
 
 def _to_be_replayed(facts: RecoveryReport) -> ChunkHeader | UnreadEnd | None:
@@ -596,10 +598,10 @@ def _losses(facts: RecoveryReport, source: Replacement, number: GenerationNumber
             yield f"what was written after revision {name.revision} is lost"
         case FromSnapshot(manifest=manifest):
             name = manifest.name
-            age = points.whole_seconds(facts.o.now - name.taken_at)
+            age = duration(facts.o.now - name.taken_at)
             yield f"generation {number} begins with {name}, taken {age} ago by {manifest.instance}"
             if manifest.replayed is not None:
-                yield f"it is a replay of the log archive, as of {in_utc(manifest.replayed.at)}"
+                yield f"it is a replay of the log archive, as of {timestamp(manifest.replayed.at)}"
             generation = place_in_history(source).generation
             more = _describe_lost_revisions(facts, name.revision, generation)
             yield f"what was written after revision {name.revision} is lost{more}"
@@ -637,7 +639,7 @@ def _end_of_old_members(facts: RecoveryReport, number: GenerationNumber, stops: 
         yield "first, the cluster is put on hold and stops taking writes, and its last entry is archived"
         yield "if this command is killed meanwhile, `hold off` brings the cluster back"
     elif number > 1:
-        serving = points.whole_seconds(facts.policy.head_interval)
+        serving = duration(facts.policy.head_interval)
         yield f"members of older generations stop when their agents read the record: within {serving} if serving"
     if number > 1:
         yield "their data goes to quarantine/ below etcd.data_root on each instance; nothing is deleted"

@@ -3,12 +3,12 @@
 from __future__ import annotations
 
 from collections.abc import Iterable
-from datetime import timedelta
 
 from agent.decide.recovery.source import history_order, is_in_history
 from agent.model.bucket.generation import GenerationRecord
 from agent.model.bucket.rollback import not_undone
 from agent.model.bucket.snapshot import ListedSnapshot, SnapshotName
+from agent.model.units import duration
 
 
 def newest_readable(record: GenerationRecord, listed: Iterable[ListedSnapshot]) -> ListedSnapshot | None:
@@ -19,7 +19,7 @@ def newest_readable(record: GenerationRecord, listed: Iterable[ListedSnapshot]) 
 
 def lost_by(older: SnapshotName, newest: SnapshotName) -> str:
     """Describe the writes that a recovery from the older snapshot loses."""
-    between = max(timedelta(0), newest.taken_at - older.taken_at)
+    between = duration(newest.taken_at - older.taken_at)
     revisions = newest.revision - older.revision
     if newest.generation == older.generation and revisions == 0:
         return f"no key was written between {older} and {newest}"

@@ -3,15 +3,15 @@
 from __future__ import annotations
 
 from collections.abc import Iterator
-from datetime import timedelta
 
 from agent.cli.recover.plan.report import Liveness, RecoveryReport
-from agent.cli.snapshot.points import Reached, in_utc
+from agent.cli.snapshot.points import Reached
 from agent.model.bucket.generation import Formed
 from agent.model.bucket.snapshot import Manifest
 from agent.model.etcd.cluster import Membership
 from agent.model.etcd.versions import is_newer_minor
 from agent.model.ids import GenerationNumber
+from agent.model.units import duration, timestamp
 
 DELETES_GO_ON = "refuses puts, but takes deletes and lease revocations until it is fenced; the last may not be archived"
 
@@ -72,11 +72,9 @@ def describe_undone(facts: RecoveryReport, reached: Reached) -> Iterator[str]:
     last = facts.last_chunk
     until = ""
     if living_cluster(facts) is not None:
-        until = f", written in the {whole_seconds(facts.o.wall - reached.at)} until now"
+        until = f", written in the {duration(facts.o.wall - reached.at)} until now"
     elif last is not None:
-        until = (
-            f", written in the {whole_seconds(last.at - reached.at)} until the log archive ends at {in_utc(last.at)}"
-        )
+        until = f", written in the {duration(last.at - reached.at)} until the log archive ends at {timestamp(last.at)}"
     newest = reached.generation if facts.head is None else facts.head.generation
     revisions = f"at least {count} revisions (up to {reached.revision + count})" if count else "no known revision"
     if newest > reached.generation:
@@ -87,10 +85,6 @@ def describe_undone(facts: RecoveryReport, reached: Reached) -> Iterator[str]:
     if reached.keys is not None:
         yield f"there were {reached.keys[0]} keys then, and there are {reached.keys[1]} now"
     yield "users, roles and (unless kept) leases also go back; another `--at` can reach what the log archive has"
-
-
-def whole_seconds(exact: timedelta) -> timedelta:
-    return timedelta(seconds=round(max(0.0, exact.total_seconds())))
 
 
 def deletes_go_on(stops: Membership) -> str:

@@ -5,10 +5,11 @@ from __future__ import annotations
 from collections.abc import Iterator
 
 from agent.cli.recover.plan.choice import FromPoint, FromSnapshot, place_in_history
-from agent.cli.recover.plan.points import last_known_revision, living_cluster, whole_seconds
+from agent.cli.recover.plan.points import last_known_revision, living_cluster
 from agent.cli.recover.plan.report import Liveness, RecoveryReport, liveness_of
 from agent.model.bucket.snapshot import IMPORTED_GENERATION, SnapshotName
 from agent.model.ids import GenerationNumber
+from agent.model.units import duration
 
 LARGE_BYTES = 250_000_000
 """To compare a larger database takes more than about ten seconds."""
@@ -86,5 +87,5 @@ def doubts(facts: RecoveryReport, present_revision: int) -> Iterator[str]:
         return
     newest = _newest_snapshot(facts) or (None if facts.o.formed is None else seed_as_present(facts))
     if newest is not None:
-        age = whole_seconds(facts.o.wall - newest.taken_at)
+        age = duration(facts.o.wall - newest.taken_at)
         yield f"without a log archive, THE LOCKS MAY BE STALE: the newest snapshot is {age} old. Check their holders"

@@ -15,7 +15,7 @@ from agent.model.bucket.snapshot import BackupInspection
 from agent.model.etcd.accounts import Accounts
 from agent.model.etcd.credentials import ROOT, Credentials
 from agent.model.known import Unknown
-from agent.model.limits import MIB
+from agent.model.units import size
 
 
 @dataclass(frozen=True, slots=True)
@@ -56,7 +56,7 @@ def _failures(found: BackupInspection, quota_bytes: int, access: Access) -> Iter
         )
     if found.size_bytes is not None and found.size_bytes >= quota_bytes:
         yield (
-            f"the backup's database has {found.size_bytes / MIB:.1f} MiB and the quota is {quota_bytes / MIB:.1f} MiB, "
+            f"the backup's database has {size(found.size_bytes)} and the quota is {size(quota_bytes)}, "
             "so etcd would refuse every write: raise etcd.quota_backend_bytes on every instance first"
         )
     if isinstance(found.users, tuple) and not access.logs_in:

@@ -12,6 +12,7 @@ from datetime import datetime, timedelta
 from agent.model.aws.ebs import EbsVolume, Owner
 from agent.model.bucket.kept_volumes import Ledger, entry_of
 from agent.model.ids import InstanceId
+from agent.model.units import timestamp
 
 EARLIEST = timedelta(seconds=-10)
 """How long before the launch a new volume may date from: launch times are whole seconds, and AWS's clocks differ."""
@@ -51,15 +52,15 @@ def why_not_new(volume: Volume, others: tuple[Volume, ...], launch: Launch) -> s
         return f"it was created from {volume.copy_of}"
     if volume.shared_with:
         return f"it is attached to {', '.join(volume.shared_with)}, too"
-    launched = f"{launch.instance} was launched at {_text(launch.at)}"
+    launched = f"{launch.instance} was launched at {timestamp(launch.at)}"
     if not _is_at_launch(launch, volume.created_at):
-        return f"it was created at {_text(volume.created_at)}, and {launched}"
+        return f"it was created at {timestamp(volume.created_at)}, and {launched}"
     for each in (volume, *others):
         if not _is_at_launch(launch, each.attached_at):
-            return f"{each.id} was attached at {_text(each.attached_at)}, and {launched}"
+            return f"{each.id} was attached at {timestamp(each.attached_at)}, and {launched}"
     boots = [each for each in launch.other_boots if each >= launch.at]  # earlier ones cannot have used this volume
     if boots:
-        return f"{launch.instance} has booted before, at {_text(min(boots))}"
+        return f"{launch.instance} has booted before, at {timestamp(min(boots))}"
     return None
 
 
@@ -81,7 +82,3 @@ def why_kept_is_not_new(volume: EbsVolume, owner: Owner, ledger: Ledger) -> str 
 
 def _is_at_launch(launch: Launch, moment: datetime) -> bool:
     return EARLIEST <= moment - launch.at <= LATEST
-
-
-def _text(moment: datetime) -> str:
-    return f"{moment:%Y-%m-%d %H:%M:%S} UTC"

@@ -120,7 +120,7 @@ def test_a_snapshots_locks_are_offered_with_its_age(capsys: Capture) -> None:
     assert FakeLockDatabases().from_snapshot(LOST, SURE) == 0
     assert "STALE" not in capsys.readouterr().out
     assert FakeLockDatabases().from_snapshot(report, operator) == 0
-    assert "THE LOCKS MAY BE STALE: the newest snapshot is 0:50:00 old" in capsys.readouterr().out
+    assert "THE LOCKS MAY BE STALE: the newest snapshot is 50 min old" in capsys.readouterr().out
     assert asked[0] == QUESTION_IN_DOUBT.strip()
 
 

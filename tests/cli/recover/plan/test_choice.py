@@ -161,7 +161,7 @@ def test_the_automatic_recovery_is_described() -> None:
     )
     assert f"from {snapshot_name()}, which has all that {A} has" in describe_automatic_recovery(returned)
     no_data = recovery_report_of(all_terminated())
-    assert f"from {snapshot_name()}, 240 s old: what was written since is lost" in describe_automatic_recovery(no_data)
+    assert f"from {snapshot_name()}, 4 min old: what was written since is lost" in describe_automatic_recovery(no_data)
     assert "alert the operator" in describe_automatic_recovery(replace(no_data, listed=()))
 
 
@@ -174,10 +174,10 @@ def test_the_plan_for_the_newest_snapshot() -> None:
     assert found.initial_members == {D: peer(D), E: peer(E)}
     assert found.bump_revision == BUMP
     assert found.risk == ""
-    assert f"generation 2 begins with {snapshot_name()}, taken 0:04:00 ago by {B}" in found.consequences
+    assert f"generation 2 begins with {snapshot_name()}, taken 4 min ago by {B}" in found.consequences
     assert "what was written after revision 800 is lost" in found.consequences
     assert f"its initial members are {D}, {E}; it serves once 2 of them have started" in found.consequences
-    assert "within 0:05:00 if serving" in text_of(found)
+    assert "within 5 min if serving" in text_of(found)
     assert "quarantine/" in text_of(found)
     assert found.warnings == ()
 

@@ -54,7 +54,7 @@ def test_a_living_cluster_is_stopped_first() -> None:
     text = said(living(), FromPoint(replace(POINT, keys=(5, 7), warnings=("a gap",))))
     for part in (
         "that is revision 820 of generation 1, as of 2026-01-01 11:57:00 UTC",
-        "UNDONE: at least 80 revisions (up to 900) of generation 1, written in the 0:03:00 until now",
+        "UNDONE: at least 80 revisions (up to 900) of generation 1, written in the 3 min until now",
         "there were 5 keys then, and there are 7 now",
         "`hold off` brings the cluster back",
         "if its agents are too old or down, the cluster refuses puts, but takes deletes",
@@ -81,7 +81,7 @@ def test_only_a_quorum_of_the_newest_generation_can_be_stopped(changes: dict[str
 
 def test_a_lost_cluster_is_undone_up_to_the_end_of_its_archive() -> None:
     assert (planned(LOST).stops, planned(LOST).risk, planned(LOST).warnings) == (None, "", ())
-    assert "70 revisions (up to 890) of generation 1, written in the 0:02:40 until the log archive ends" in said(LOST)
+    assert "70 revisions (up to 890) of generation 1, written in the 2 min until the log archive ends" in said(LOST)
     assert "UNDONE: no known revision of generation 1\n" in said(seeing_too(LOST, log_archive=None))
 
 

@@ -23,7 +23,7 @@ LOST, LIVING = RecoveryPlan(FIRST_GENERATION), RecoveryPlan(FIRST_GENERATION, ri
 @pytest.mark.parametrize(
     ("found", "access", "said", "certain"),
     [
-        (BackupInspection(18 << 20), Access(), "18.0 MiB and the quota is 16.0 MiB", True),
+        (BackupInspection(18 << 20), Access(), "18 MiB and the quota is 16 MiB", True),
         (BackupInspection(users=("root",)), Access(), "auth.password_file", True),
         (
             BackupInspection(users=tuple("abcd\x1bfg")),
