@@ -1,8 +1,8 @@
 """Publishes this agent's settings for `--cluster`, on a thread of its own. It affects no decision.
 
-An agent compares them with the bucket when its member begins to lead, and when its authorities change. So an idle
-cluster makes no call. An agent that finds no quorum publishes only if nothing is published, so that a cluster that
-cannot form can be examined too.
+An agent compares them with the bucket when its member begins to lead, when its authorities change, and every
+`CHECK_INTERVAL` while it leads, because the entries may have been deleted. An agent that finds no quorum publishes only
+if nothing is published, so that a cluster that cannot form can be examined too.
 """
 
 from __future__ import annotations
@@ -26,6 +26,7 @@ log = logging.getLogger("agent.daemon")
 
 AFTER_FAILURE = timedelta(minutes=1)
 LEADERLESS_FOR = timedelta(minutes=1)
+CHECK_INTERVAL = timedelta(minutes=15)
 
 
 @dataclass(slots=True)
@@ -38,7 +39,8 @@ class Publisher:
     _leads_in: int | None = None  # the raft term
     _leaderless_for_long: bool = False
     _leaderless_since: datetime | None = None
-    _checked: tuple[int | None, str] | None = None  # the term and the authorities
+    _period_began: datetime | None = None  # of `CHECK_INTERVAL`
+    _checked: tuple[int | None, str, datetime | None] | None = None  # the term, the authorities and the period
     _has_warned: bool = False
     _noted: threading.Event = field(default_factory=threading.Event)
 
@@ -51,6 +53,8 @@ class Publisher:
             self._leaderless_since = now
         since = self._leaderless_since
         self._leaderless_for_long = since is not None and now - since >= LEADERLESS_FOR
+        if self._period_began is None or now - self._period_began >= CHECK_INTERVAL:
+            self._period_began = now
         self._noted.set()
 
     def run(self, stopping: Callable[[], bool], on_exception: OnException) -> None:
@@ -66,7 +70,7 @@ class Publisher:
             return True
         try:
             publication = self.current()
-            state = term, publication.authorities
+            state = term, publication.authorities, self._period_began
             if state != self._checked and self.publications.publish(publication, only_first=term is None):
                 log.info("settings published")
         except CallError as trouble:

@@ -4,21 +4,28 @@ from __future__ import annotations
 
 import os
 from collections.abc import Sequence
+from dataclasses import replace
+from datetime import UTC, datetime
 
 from agent.aws.imds import Imds, endpoint_from
 from agent.aws.objects import Objects
 from agent.aws.session import Aws
 from agent.bucket.publications import Publications
 from agent.model.aws.ebs import BUCKET_TAG, CLUSTER_TAG, Owner
+from agent.model.bucket.publication import Publication
 from agent.model.faults import Refused
 from agent.model.known import UnknownReason
 from agent.model.settings.named_cluster import NamedCluster, TaggedCluster
 from agent.settings import loading
-from agent.settings.schema import AwsOptions, Etcd, Timing
+from agent.settings.schema import AwsOptions, Etcd, Settings, Timing
 from agent.wiring.place import may_be_ec2
 from agent.wiring.sessions import find_region, open_session
 
 MOST_NAMED = 10
+
+
+class NothingPublished(Refused):
+    """The bucket has no settings of this cluster."""
 
 
 def operators_session(options: AwsOptions) -> Aws:
@@ -59,9 +66,16 @@ def read_named(aws: Aws, tagged: TaggedCluster) -> NamedCluster:
     objects = Objects(aws, place.storage.bucket, place.storage.prefix, place.cluster.name)
     publication = Publications(objects).newest()
     if publication is None:
-        raise Refused(
+        raise NothingPublished(
             f"no settings are published in {tagged.url}: its agents are older than 0.3.0 or have not run yet, or "
             "objects were deleted. Give its settings file with --config",
             UnknownReason.OURS,
         )
     return NamedCluster(tagged, publication)
+
+
+def without_settings(tagged: TaggedCluster, options: AwsOptions) -> Settings:
+    """Return settings that are only good for listing the instances of the cluster's first group."""
+    nothing = Publication({}, "", "", "", datetime.min.replace(tzinfo=UTC))
+    named = NamedCluster(replace(tagged, groups=tagged.groups[:1]), nothing)
+    return replace(loading.load_place(tagged), named=named, aws=options)

@@ -49,7 +49,7 @@ def test_the_leaders_agent_publishes_what_has_changed(desk) -> None:
     assert desk.side.bucket.head(None) is None, "an entry is no generation"
 
 
-def test_a_leader_looks_again_only_in_a_new_term_or_with_other_authorities(desk) -> None:
+def test_a_leader_looks_again_at_once_only_in_a_new_term_or_with_other_authorities(desk) -> None:
     current = [FIRST]
     publisher = publisher_of(desk, lambda: current[0])
     after(publisher, LEADING)
@@ -62,6 +62,16 @@ def test_a_leader_looks_again_only_in_a_new_term_or_with_other_authorities(desk)
     current[0] = replace(FIRST, authorities="rotated")
     after(publisher, again)
     assert desk.side.publications.newest().authorities == "rotated"
+
+
+def test_a_leader_publishes_again_within_a_quarter_of_an_hour_if_the_entries_were_deleted(desk) -> None:
+    publisher = publisher_of(desk, lambda: FIRST)
+    after(publisher, LEADING)
+    client("s3").delete_object(Bucket=REAL, Key=f"etcd/{desk.cluster}/generations/settings/000001.json")
+    after(publisher, replace(LEADING, now=LEADING.now + timedelta(minutes=14)))
+    assert entries(desk) == 0
+    after(publisher, replace(LEADING, now=LEADING.now + timedelta(minutes=15)))
+    assert desk.side.publications.newest() == FIRST
 
 
 def test_without_a_leader_an_agent_publishes_only_the_first_entry_and_only_after_a_minute(desk) -> None:

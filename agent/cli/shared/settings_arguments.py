@@ -11,6 +11,9 @@ from dataclasses import replace
 from pathlib import Path
 
 from agent.cli.shared.exit_codes import EXIT_USAGE
+from agent.cli.shared.on_an_instance import session_line
+from agent.model.faults import Refused
+from agent.model.known import UnknownReason
 from agent.model.settings.named_cluster import NamedCluster
 from agent.settings import loading, published
 from agent.settings.declaration import CLUSTER_VARIABLE
@@ -101,7 +104,12 @@ def _find_named(args: argparse.Namespace) -> tuple[NamedCluster | None, AwsOptio
 
     aws = named_cluster.operators_session(options)
     tagged = named_cluster.choose(given, tagged_clusters(aws), aws.region)
-    return named_cluster.read_named(aws, tagged), replace(options, region=aws.region)
+    options = replace(options, region=aws.region)
+    try:
+        return named_cluster.read_named(aws, tagged), options
+    except named_cluster.NothingPublished as refusal:
+        there = session_line(named_cluster.without_settings(tagged, options))
+        raise Refused(f"{refusal}, or run the command on an instance: {there}", UnknownReason.OURS) from None
 
 
 def print_problems(error: SettingsError, *, as_json: bool = False) -> int:

@@ -105,6 +105,13 @@ def test_what_cannot_be_found_is_explained(tagged: Desk, capsys) -> None:
     assert json.loads(capsys.readouterr().out)["snapshots"] == []
 
 
+def test_without_published_settings_the_refusal_names_an_instance(desk: Desk) -> None:
+    desk.instances(1)
+    desk.tag()
+    with pytest.raises(Refused, match=rf"on an instance: aws ssm start-session --target i-\w+ --region {REGION}$"):
+        loaded("--cluster", desk.cluster)
+
+
 def test_two_clusters_of_one_name_need_their_urls(tagged: Desk, tmp_path) -> None:
     tagged.publish()
     twin = Desk(f"{tagged.cluster}-twin", tmp_path)
