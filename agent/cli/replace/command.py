@@ -20,6 +20,7 @@ from agent.model.aws.scaling_activity import ScalingActivity
 from agent.model.faults import Refused, Unavailable, try_read
 from agent.model.ids import InstanceId, is_instance_id
 from agent.model.known import Unknown, known_or
+from agent.model.units import duration
 from agent.system.terminal import one_line
 from agent.wiring.clients import Wiring
 
@@ -34,6 +35,7 @@ It needs a route to the members, and an operator's credentials: the instance rol
 follow a termination that has begun. You can interrupt it and run it again. Exit code 0 once the cluster is whole."""
 
 GOES_ON = "The group and the agents go on: see `status`, or run this command again to follow them"
+HOOK_WAITS = f"its hook gets {duration(plan.ABANDONED_AFTER)}"
 
 
 def add_arguments(parser: argparse.ArgumentParser) -> None:
@@ -123,16 +125,16 @@ class Follower:
             return lines
         self.abandoned_since = since or self.clock.now()
         is_due = self.clock.now() - self.abandoned_since >= plan.ABANDONED_AFTER
-        outcome = try_read(self._complete_hook) if is_due else "the hook waits for it"
+        outcome = try_read(self._complete_hook) if is_due else HOOK_WAITS
         outcome = f"the hook was not completed: {outcome.detail}" if isinstance(outcome, Unknown) else outcome
-        return [*lines, f"the agent of {self.state.instance} does not answer, and {outcome}"]
+        return [*lines, f"the agent of {self.state.instance} has stopped or is silent: {outcome}"]
 
     def _complete_hook(self) -> str:
         state, setup = self.reader.before_a_change()
         if found := list(plan.risks(state, setup)):
             raise Refused("; ".join(found))
         if not state.is_abandoned:
-            return "the hook waits for it"
+            return HOOK_WAITS
         self.reader.termination.complete_hook()
         return "this command has completed the hook"
 

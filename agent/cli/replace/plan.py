@@ -19,6 +19,7 @@ from agent.model.etcd.cluster import Member
 from agent.model.hold import Hold
 from agent.model.ids import InstanceId, VolumeId
 from agent.model.known import Unknown
+from agent.model.units import duration
 from agent.summary.values import AgentState
 
 ABANDONED_AFTER = timedelta(minutes=1)
@@ -151,7 +152,7 @@ def _with_agent(s: State, instance: str, text: str) -> str:
 
 def consequences(s: State, setup: Setup) -> Iterator[str]:
     """Yield the sentences that an operator confirms."""
-    minute = f"{ABANDONED_AFTER.total_seconds():g} s"
+    minute = duration(ABANDONED_AFTER)
     if not s.exists:
         yield f"{s.instance} is already terminated."
         return
@@ -160,8 +161,8 @@ def consequences(s: State, setup: Setup) -> Iterator[str]:
         yield f"If its agent does not answer for {minute}, this command completes the terminating hook."
         return
     assert isinstance(s.members, Fitness)
-    others = [each.name for each in s.members.membership.voters if each != s.member]
-    yield f"Group {s.group} terminates {s.instance}, and launches a successor. {' and '.join(others)} keep the quorum."
+    others = ", ".join(each.name for each in s.members.membership.voters if each != s.member)
+    yield f"Group {s.group} terminates {s.instance}, and launches a successor. These keep the quorum: {others}."
     if s.member is None:
         yield "It has no member."
     elif s.member == s.members.leader:

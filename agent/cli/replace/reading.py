@@ -11,6 +11,7 @@ from agent.cli.shared.cluster import NOTHING_CHANGED, client_urls, read_statuses
 from agent.cli.shared.fitness import Fitness
 from agent.cli.shared.holds import cluster_holds
 from agent.cli.shared.on_an_instance import session_line
+from agent.cli.shared.reachability import why_unreachable
 from agent.cli.shared.spot_notices import with_spot_notice
 from agent.model.aws.fleet import Fleet
 from agent.model.bucket.handover import applying_to, may_have_unmanaged_members
@@ -75,20 +76,22 @@ class Reader:
         )
         state = self.state()
         if isinstance(state.members, Unknown):
-            raise Unavailable(state.members.why, f"{NOTHING_CHANGED}{state.members.detail}{self._without_a_route()}")
+            why = self._why_unseen(state.fleet) or state.members.detail
+            raise Unavailable(state.members.why, f"{NOTHING_CHANGED}{why}")
         membership = state.members.membership
         if membership.cluster_id != formed.cluster_id:
             raise Refused(f"{NOTHING_CHANGED}the members are not those of generation {head.generation}; see `status`")
         noticed = with_spot_notice(clients.settings, clients.me.instance, membership.voters)
         return replace(state, members=replace(state.members, spot_interrupted=noticed)), setup
 
-    def _without_a_route(self) -> str:
+    def _why_unseen(self, fleet: Fleet) -> str:
+        """Return why this machine cannot talk to the members, and what to do instead. "" if it can."""
         settings = self._clients.settings
-        if may_be_an_instance(settings):
+        if may_be_an_instance(settings) or not (why := why_unreachable(self._clients, fleet)):
             return ""
         return (
-            f". If this machine has no route to the members, run `replace {self._instance} --dry-run` on an instance "
-            f"(`{session_line(settings)}`), and then terminate it through its group (docs/everyday.md)"
+            f"`replace` needs the members, but {why}. Run `etcd-asg-agent replace {self._instance} --dry-run` on an "
+            f"instance: {session_line(settings)}. If that passes, terminate it through its group (docs/everyday.md)"
         )
 
     def _fleet(self) -> Fleet:

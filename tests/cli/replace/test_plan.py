@@ -111,7 +111,7 @@ def test_only_an_instance_of_the_clusters_groups_is_taken(others, why):
 @pytest.mark.parametrize(
     ("s", "setup", "said"),
     [
-        (HEALTHY, HOOKED, f"{A} and {C} keep the quorum. Its disk ends with it"),
+        (HEALTHY, HOOKED, f"keep the quorum: {A}, {C}. Its disk ends with it"),
         (HEALTHY, replace(HOOKED, volume="vol-1"), "Its volume vol-1 is kept"),
         (B_LEADS, HOOKED, "is the leader"),
         (BROKEN, HOOKED, "does not answer. Its agent does not answer, so this command completes"),
