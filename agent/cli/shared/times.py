@@ -9,7 +9,6 @@ import re
 from contextlib import suppress
 from dataclasses import dataclass, replace
 from datetime import UTC, date, datetime, time, timedelta, tzinfo
-from zoneinfo import ZoneInfo
 
 from agent.cli.shared.time_zones import in_zone, with_zone
 from agent.model.documents import YEARS
@@ -34,7 +33,7 @@ _WEEKDAY = rf"(?:(?P<weekday>{_names(WEEKDAYS)}),? )?"
 _MONTH, _DAY, _YEAR = rf"(?P<month>{_names(MONTHS)})", r"(?P<day>\d\d?)", r"(?P<year>\d{4})"
 _SECOND = r"(?::(?P<second>\d\d)(?:[.,](?P<fraction>\d+))?)?"
 _CLOCK = rf"(?P<hour>\d\d?):(?P<minute>\d\d){_SECOND}(?: ?(?P<half>[ap]m)\b)?"
-_ZONE = r"(?: ?(?P<zone>(?:UTC(?=.\d\d:))?[+-]\d\d(?::?[0-5]\d)?|[a-z][\w/+-]*))?"
+_ZONE = r"(?: ?(?P<zone>(?:UTC(?=.\d\d:))?[+-]\d\d(?::?[0-5]\d)?|(?!Z[_\d-])[a-z][\w/+-]*))?"
 _ISO_DATE = rf"{_YEAR}-(?P<month>\d\d)-(?P<day>\d\d)"
 _STAMP = rf"{_YEAR}(?P<month>\d\d)(?P<day>\d\d)T(?P<hour>\d\d)(?P<minute>\d\d)(?P<second>\d\d)"
 _DATES = (rf"{_WEEKDAY}{_MONTH} {_DAY}", rf"{_WEEKDAY}{_DAY} {_MONTH}")
@@ -78,11 +77,11 @@ class Reading:
 
 
 def describe_time(moment: datetime) -> str:
-    """Return the time in its own zone, and in UTC if that differs. Other machines may not know an abbreviation."""
+    """Return the time with its own offset, and in UTC if that differs. A zone's name can be ambiguous."""
     if not moment.utcoffset():
         return timestamp(moment)
-    zone = moment.tzinfo if isinstance(moment.tzinfo, ZoneInfo) else re.sub(r"(\d\d)$", r":\1", f"{moment:%z}")
-    return f"{moment:%F %T} {zone} ({timestamp(moment)})"
+    offset = f"{moment:%z}"
+    return f"{moment:%F %T} {offset[:3]}:{offset[3:]} ({timestamp(moment)})"
 
 
 def read_time(text: str, now: datetime, local: tzinfo | None = None, *, iso_is_utc: bool = False) -> Reading:

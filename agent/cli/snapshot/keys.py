@@ -100,8 +100,9 @@ def _why_absent(deletion: Entry | None, index: KeyIndex, snapshots: Snapshots) -
     if deletion is not None and deletion.revision > compacted:
         last = deletion.revision - 1 if index.is_replayed else f"{index.name}@{deletion.revision - 1}"
         return f"it was deleted at revision {deletion.revision}; --from {last} has its last value"
+    later = "" if index.is_replayed else "; for later writes in the log archive, try --from now"
     if not compacted:
-        return "it was never written up to that revision"
+        return f"it was never written up to that revision{later}"
     sound = (
         each.name
         for each in snapshots.listed
@@ -111,9 +112,8 @@ def _why_absent(deletion: Entry | None, index: KeyIndex, snapshots: Snapshots) -
     hint = "the bucket has no snapshot from before that" if older is None else f"try --from {older}"
     if deletion is not None:
         return f"it was deleted at revision {deletion.revision}, and compaction has dropped its last value; {hint}"
-    return (
-        f"it was not written yet, or was deleted by revision {compacted}, up to which the history is compacted; {hint}"
-    )
+    deleted = f"was deleted by revision {compacted}, up to which the history is compacted"
+    return f"it was not written yet, or {deleted}; {hint}{later}"
 
 
 def _facts(pair: KeyValue, index: KeyIndex) -> dict[str, str]:

@@ -158,7 +158,11 @@ def test_an_instance_shows_one_timeline_that_can_be_narrowed(machine: Machine) -
     for since in ("2026-01-01T12:05", "2026-01-01 13:05:00+01:00"):
         assert machine.subjects("--since", since) == [B, "restore test"]
     assert machine.subjects("--since", "1h") == ["restore test"]
-    assert machine.run("--since", "8000-01-01")[:2] == (0, "No change is recorded.\n")
+    code, out, err = machine.run("--since", "8000-01-01")
+    assert (code, out) == (0, "No change is recorded.\n")
+    assert all(each in err for each in ("reads that form as UTC", "warning: nothing can have changed"))
+    printed = machine.run()[1].splitlines()[-2].split("  ")[0]
+    assert machine.subjects("--since", printed) == [B, "restore test"]
 
 
 def test_without_the_bucket_the_file_stands_in(machine: Machine, gateway: Gateway) -> None:

@@ -23,14 +23,14 @@ NOW = datetime(2026, 12, 30, 12, tzinfo=UTC)
     ("text", "said"),
     [
         ("812", "revision 812"),
-        ("2026-12-18 14:03", "2026-12-18 14:03:00 Europe/Berlin (2026-12-18 13:03:00 UTC)"),
-        (" 2026-07-18  14:03:30 ", "2026-07-18 14:03:30 Europe/Berlin (2026-07-18 12:03:30 UTC)"),
+        ("2026-12-18 14:03", "2026-12-18 14:03:00 +01:00 (2026-12-18 13:03:00 UTC)"),
+        (" 2026-07-18  14:03:30 ", "2026-07-18 14:03:30 +02:00 (2026-07-18 12:03:30 UTC)"),
         ("2026-12-18T14:03:30.25Z", "2026-12-18 14:03:30 UTC"),
         ("2026-12-18 14:03 utc", "2026-12-18 14:03:00 UTC"),
         ("20261218T140330Z", "2026-12-18 14:03:30 UTC"),
         ("2026-12-18 14:03 -0530", "2026-12-18 14:03:00 -05:30 (2026-12-18 19:33:00 UTC)"),
         ("2026-10-25T02:30+01:00", "2026-10-25 02:30:00 +01:00 (2026-10-25 01:30:00 UTC)"),
-        ("2026-12-18 14:03 America/New_York", "2026-12-18 14:03:00 America/New_York (2026-12-18 19:03:00 UTC)"),
+        ("2026-12-18 14:03 America/New_York", "2026-12-18 14:03:00 -05:00 (2026-12-18 19:03:00 UTC)"),
     ],
 )
 def test_a_point_is_said_back_with_its_zone_and_in_utc(text: str, said: str) -> None:
@@ -70,6 +70,14 @@ def test_a_time_without_a_zone_is_in_this_machines(text: str, said: str) -> None
     environment = os.environ | {"TZ": "CET-1CEST,M3.5.0,M10.5.0/3"}
     done = subprocess.run([sys.executable, "-c", script], env=environment, capture_output=True, text=True, check=False)
     assert said in done.stdout + done.stderr
+
+
+@pytest.mark.parametrize(
+    ("number", "hint"), [(812, False), (1_000_000_812, False), (1798364700, True), (1798364700123, True)]
+)
+def test_a_bare_number_is_a_revision_with_a_hint_if_it_looks_like_unix_time(number: int, hint: bool) -> None:
+    point, echo = parse_point(str(number), NOW)
+    assert (point, f"is revision {number}" in echo, "write @1798364700 " in echo) == (AtRevision(number), True, hint)
 
 
 def test_the_future_is_refused() -> None:

@@ -19,11 +19,11 @@ from agent.cli.recover.plan.choice import (
     plan_recovery,
 )
 from agent.cli.recover.plan.report import RecoveryReport
-from agent.cli.snapshot.points import gap_warnings
-from agent.model.bucket.log_archive import AtTime, ChunkHeader
-from agent.model.bucket.snapshot import Manifest, Replayed
+from agent.cli.snapshot.points import gap_warnings, newest_before, oldest_after
+from agent.model.bucket.log_archive import AtRevision, AtTime, ChunkHeader
+from agent.model.bucket.snapshot import Manifest, Replayed, SnapshotName
 from agent.model.etcd.members import LogEnd
-from agent.model.ids import InstanceId
+from agent.model.ids import GenerationNumber, InstanceId
 from tests.kit.examples import cluster
 from tests.kit.examples.cluster import NOW, SILENT, TIMEOUT, A, B, C
 from tests.kit.examples.points import LAST, OF_THE_POINT, POINT, SERIES, living, seeing_too, with_archive
@@ -203,3 +203,17 @@ def test_an_unreadable_archive_is_not_taken_for_none() -> None:
 def test_a_snapshot_that_the_archive_extends_comes_with_the_way_to_keep_more() -> None:
     assert "`recover --at 2026-01-01T11:59:40.000000Z` would keep it" in said(LOST, FromSnapshot(cluster.manifest()))
     assert "log archive" not in said(LOST, FromSnapshot(cluster.manifest(raft_index=1000)))
+
+
+def test_the_snapshots_around_a_point_are_of_the_clusters_own_past() -> None:
+    imported, first, undone, second, third = names = [
+        SnapshotName(GenerationNumber(generation), revision, cluster.NOW + timedelta(minutes=minute))
+        for generation, revision, minute in ((0, 15, 9), (1, 10, 1), (1, 30, 2), (2, 20, 4), (2, 40, 5))
+    ]
+    listed = [replace(cluster.a_snapshot(), name=each) for each in names]
+    assert newest_before(AtTime(imported.taken_at), listed) == third
+    assert newest_before(AtTime(imported.taken_at), listed, first.generation) == undone
+    assert [newest_before(AtRevision(each), listed) for each in (9, 15, 30)] == [None, first, second]
+    assert oldest_after(AtRevision(30), second, listed) == third
+    assert oldest_after(AtRevision(9), None, listed) == second
+    assert oldest_after(AtRevision(41), third, listed) is None

@@ -1,0 +1,122 @@
+"""Every option that takes a snapshot also takes a time or a revision."""
+
+from __future__ import annotations
+
+import json
+from dataclasses import replace
+from datetime import UTC, datetime
+
+import pytest
+
+from agent.cli.keys.download import Source
+from agent.cli.main import parser_for
+from agent.cli.recover.source_option import source_or_point
+from agent.cli.snapshot.states import choose, stored
+from agent.model.bucket.log_archive import AtRevision, AtTime
+from agent.model.faults import Refused
+from tests.cli import operators_machine
+from tests.kit.archive_rig import ArchiveRig
+from tests.kit.examples.cluster import A, next_record
+
+pytestmark = pytest.mark.slow
+
+desk, gateway = operators_machine.desk, operators_machine.gateway
+
+NO_ETCD = "--set=etcd.binary=/nonexistent/etcd"
+
+
+def at(minute):
+    return AtTime(datetime(2026, 1, 1, 12, minute, tzinfo=UTC))
+
+
+@pytest.mark.parametrize(
+    ("words", "option"),
+    [
+        ("snapshot verify", "name"),
+        ("snapshot drill", "name"),
+        ("snapshot get /k --from", "source"),
+        ("snapshot export --from", "source"),
+        ("snapshot diff latest", "second"),
+        ("give-back --from", "source"),
+        ("space --snapshot", "snapshot"),
+        ("space --since", "since"),
+    ],
+)
+def test_each_option_takes_each_kind_and_echoes_a_point(words, option, capsys):
+    parser = parser_for(words.split()[:1])
+    name = "snapshots/000001/00000000000000000812-20261122T070000Z"
+    for text, meant in (("812", AtRevision(812)), ("@1767268920", at(2)), (name, Source(name))):
+        found = getattr(parser.parse_args([*words.split(), text]), option)
+        out, err = capsys.readouterr()
+        assert (found, out, err.startswith(f"{text!r} is ")) == (meant, "", text != name)
+
+
+def test_without_the_archive_the_newest_snapshot_up_to_a_time_stands_in_aloud(desk, capsys):
+    desk.generation(A)
+    first, second = (Source(str(desk.snapshot(revision, minute))) for revision, minute in ((10, 1), (20, 5)))
+    clients = desk.side
+    assert [stored(clients, each) for each in (at(4), at(5), AtRevision(19), AtRevision(20))] == [first, second] * 2
+    assert f"up to revision 19 is {first.name}" in capsys.readouterr().err
+    assert choose(clients, at(4)) == first
+    assert "warning: the log archive has no writes between 2026-01-01 12:01:00 UTC and" in capsys.readouterr().err
+    assert choose(clients, AtRevision(20)) == second._replace(revision=20)
+    assert choose(clients, AtRevision(20), in_history=False) == second
+    assert choose(clients, AtRevision(21)) == AtRevision(21), "a revision is exact"
+    with pytest.raises(Refused, match="no sound snapshot up to 2026-01-01 12:00:00 UTC"):
+        stored(clients, at(0))
+    with pytest.raises(Refused, match="in the future"):
+        stored(clients, AtTime(datetime(2999, 1, 1, tzinfo=UTC)))
+    assert desk.run("snapshot", "verify", "2026-01-01 12:04 UTC") == 0
+    assert capsys.readouterr().out.startswith(f"sound   {first.name}")
+
+
+def test_no_snapshot_of_an_older_generation_stands_in_for_a_time_after_a_recovery(desk):
+    desk.generation(A)
+    before = desk.snapshot(10, minute=1)
+    record = replace(next_record(), cluster=desk.cluster, created_at=at(3).time)
+    assert desk.side.bucket.create_generation(record)
+    assert (stored(desk.side, at(2)), choose(desk.side, at(4))) == (Source(str(before)), at(4))
+
+
+def test_recover_takes_a_point_unless_a_file_has_that_name(desk, tmp_path, monkeypatch, capsys):
+    desk.generation(A)
+    name = str(desk.snapshot(10, minute=1))
+    monkeypatch.chdir(tmp_path)
+    assert source_or_point(desk.side, "2026-01-01 12:04 UTC") == (name, None)
+    assert source_or_point(desk.side, "812") == (None, AtRevision(812))
+    for text in (name, "latest", "empty", "s3://b/2026-01-01", "/tmp/a@b", "20261122T070000Z-g000001-fenced"):
+        assert source_or_point(desk.side, text) == (text, None)
+    (tmp_path / "812").touch()
+    assert source_or_point(desk.side, "812") == ("812", None)
+    assert f"'812' is the path {tmp_path}/812" in capsys.readouterr().err
+    with pytest.raises(SystemExit, match="2"):
+        desk.run("recover", "--from", "03/04/2026")
+    assert "argument --from: '03/04/2026' is not a valid time" in capsys.readouterr().err
+
+
+@pytest.mark.etcd
+def test_keys_are_read_and_given_back_at_a_point_that_only_the_archive_has(keys, tmp_path):
+    with keys.config.open("a") as config:
+        config.write(f'[etcd]\nbinary = "{keys.server.binary}"\ndata_root = "{tmp_path}/absent"\n')
+    archive = ArchiveRig(keys.server, tmp_path / "root", keys.config.read_text().split('"')[1])
+    early = keys.put({b"/a/1": b"early"})
+    keys.put({b"/a/1": b"old"})
+    base = archive.begin()
+    revision = keys.put({b"/a/2": b"new"})
+    archive.ship()
+    then = datetime.now(UTC).isoformat()
+    keys.delete(b"/a/")
+    archive.ship()
+
+    assert keys.run("snapshot", "get", "/a/1", "--raw", "--from", str(early), NO_ETCD).out == "early"
+    assert "try --from now" in keys.run("snapshot", "get", "/a/2").err
+    without_etcd = keys.run("snapshot", "export", "--from", then, NO_ETCD)
+    assert (without_etcd.code, f"the newest snapshot up to that point is {base.name}" in without_etcd.err) == (1, True)
+    diff = keys.run("snapshot", "diff", "latest", then)
+    assert diff.out.split()[:2] == ["added", "/a/2"]
+    assert f"to the log archive of generation 1 at revision {revision}: 1 added" in diff.err
+    assert str(base.name) in json.dumps(json.loads(keys.run("space", "--json", "--snapshot", "now").out))
+
+    give_back = ("give-back", "--endpoint", keys.server.client_url, "--yes", "--prefix=/a/", "--from")
+    assert keys.run(*give_back, then).code == 0
+    assert keys.values() == {b"/a/1": b"old", b"/a/2": b"new"}
