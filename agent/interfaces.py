@@ -25,6 +25,7 @@ from agent.model.bucket import log_archive
 from agent.model.bucket.generation import Claim, Exclusion, FiledReport, Formed, GenerationRecord, Report
 from agent.model.bucket.handover import Handover
 from agent.model.bucket.kept_volumes import Ledger, VolumeEntry
+from agent.model.bucket.restart_request import RestartRequest
 from agent.model.bucket.snapshot import ListedSnapshot, Manifest, RestoreTestRecord, SnapshotName
 from agent.model.decision.actions import Launch
 from agent.model.decision.tasks import Task, TaskState
@@ -192,6 +193,10 @@ class Bucket(Protocol):
 
     def hold(self) -> Hold | None:
         """Return the hold in `hold.json`, or None if it is absent or released. An invalid file counts as a hold."""
+        ...
+
+    def restart_request(self) -> RestartRequest | None:
+        """Return the operator's request to restart an etcd, or None if none is in force."""
         ...
 
     def handover(self) -> Handover | None:

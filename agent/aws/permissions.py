@@ -443,6 +443,14 @@ TABLE = (
         ("autoscaling:CompleteLifecycleAction", "autoscaling:TerminateInstanceInAutoScalingGroup"),
         holders=OPERATOR,
     ),
+    Permission(
+        "RequestRestarts",
+        "run `restart`",
+        Resource.OBJECTS,
+        ("s3:PutObject",),
+        ("assembly/restart.json",),
+        holders=OPERATOR,
+    ),
     # The AWS CLI makes the remaining calls, in commands that the runbook or a message gives.
     Permission(
         "SuspendGroups",

@@ -36,6 +36,7 @@ from agent.model.bucket.generation import (
 )
 from agent.model.bucket.handover import Handover
 from agent.model.bucket.kept_volumes import Ledger, VolumeEntry
+from agent.model.bucket.restart_request import WITHDRAWN, RestartRequest
 from agent.model.bucket.snapshot import ListedSnapshot, Manifest, RestoreTestRecord, SnapshotName
 from agent.model.faults import Refused, Unavailable
 from agent.model.hold import Hold, released
@@ -50,6 +51,7 @@ T = TypeVar("T")
 
 RECORD = re.compile(r"(\d{6,})\.json")
 HOLD = "hold.json"
+RESTART = "assembly/restart.json"
 HANDOVER = "generations/handover/"
 GUARDS = (f"/{kept_volumes.GUARD}", f"/{handover.GUARD}")
 
@@ -300,6 +302,19 @@ class S3Bucket:
         self._objects.put_once(_excluded(entry.generation) + handover.GUARD, handover.GUARD_TEXT, str)
         found = self._objects.put_once(_handover_key(entry), entry.to_json(), Handover.from_json)
         return found is None or found.to_json() == entry.to_json()
+
+    # ---- restarts ----------------------------------------------------------------------------------------------------
+
+    def restart_request(self) -> RestartRequest | None:
+        answer = self._objects.get(RESTART)
+        if answer is None:
+            return None
+        age_seconds = self._objects.age_seconds(RESTART, answer, answer.get("LastModified"))
+        return RestartRequest.in_force(answer["Body"].decode(errors="replace"), age_seconds)
+
+    def request_restart(self, request: RestartRequest | None) -> None:
+        """Replace the request. None withdraws it."""
+        self._objects.put(RESTART, WITHDRAWN if request is None else request.to_json(), once=False)
 
     # ---- holds and exclusions ----------------------------------------------------------------------------------------
 

@@ -46,6 +46,7 @@ TASKS = {
         ("hold", "pause or resume changes to the cluster; etcd keeps serving", "agent.cli.hold"),
         ("switchover", "transfer etcd's leadership to another voter", "agent.cli.switchover.command"),
         ("replace", "retire one member gracefully, and wait for its successor", "agent.cli.replace.command"),
+        ("restart", "restart the members' etcd in turn, the leader last", "agent.cli.restart.command"),
         ("upgrade", "plan an etcd upgrade, or downgrade by one minor version", "agent.cli.upgrade.command"),
         ("quarantine", "list or delete quarantined data directories", "agent.cli.quarantine"),
         ("volumes", "list or delete the data volumes that outlive their instances", "agent.cli.volumes.command"),

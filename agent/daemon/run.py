@@ -117,6 +117,7 @@ def run(settings: Settings) -> int:
         lambda: agent_auth(settings, summariser.view()),
         FilesChecker(partial(_check_files, summariser, root), clock.elapsed, log_exception).result,
         readiness.ready_by_round,
+        summariser.expect_restart,
     )
     try:
         listen = settings.http.listen

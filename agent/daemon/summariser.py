@@ -1,6 +1,6 @@
 """Gathers the evidence for the summary, and keeps what earlier rounds and summaries have shown.
 
-The loop's thread calls `note`, the HTTP server's thread `view`, and one other thread `refresh`.
+The loop's thread calls `note`, the HTTP server's thread `view` and `expect_restart`, and one other thread `refresh`.
 
 A refresh asks each member for its status and each agent for its view. It calls AWS only for an operator who is looking,
 so an unwatched cluster pays nothing for it.
@@ -167,6 +167,11 @@ class Summariser:
         with self._lock:
             found, self._outdated = self._outdated, frozenset()
         return found
+
+    def expect_restart(self) -> None:
+        """Have the next round read the request for a restart. Only that request, in the bucket, can cause one."""
+        with self._lock:
+            self._outdated |= {Reads.RESTART}
 
     def refresh(self, ask: Witnesses, *, watched: bool) -> Summary | None:
         """Return a new summary, or None before the first round. `watched` means that an operator waits for it."""

@@ -338,6 +338,11 @@ def hold_every(o: Observation, memory: Memory, policy: Policy) -> timedelta:
     return HOLD_HEAD_INTERVALS * policy.head_interval
 
 
+def restart_every(_o: Observation, memory: Memory, _policy: Policy) -> timedelta | None:
+    """The request for a restart is read only while the command keeps prompting for it."""
+    return EVERY_ROUND if "restart" in memory.polling.prompted else None
+
+
 def waiting_interval(o: Observation, memory: Memory, policy: Policy) -> timedelta:
     """Return the time between rounds while something is in progress. It grows with the duration of the wait."""
     if is_far_back_in_queue(o, memory):

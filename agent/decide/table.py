@@ -16,6 +16,7 @@ from agent.decide.lifecycle import (
     heartbeat,
     hung_instances,
     launch,
+    requested_restart,
     root_replacement,
     scale_in_protection,
     termination,
@@ -129,6 +130,7 @@ RULES: tuple[Rule, ...] = (
     Rule("take-first-snapshot", snapshots.take_first_snapshot),
     Rule("arrive", launch.complete_launch),
     Rule("reload-authorities", certificates.reload_authorities),
+    Rule("restart-on-request", requested_restart.restart_on_request),
     Rule("expire-copies", copy_expiry.expire_copies),  # before the rule with which a standby learner rests
     Rule("promote-myself", promotion.promote_local_learner),
     Rule("promote-waiting-learner", promotion.promote_waiting_learner),

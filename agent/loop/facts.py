@@ -40,6 +40,7 @@ class Reads(StrEnum):
     REPORTS = "reports"  # the other agents' reports, and everything that the proof of a loss needs
     SNAPSHOTS = "snapshots"
     HOLD = "hold"
+    RESTART = "restart"
     AUTHORITIES = "authorities"
     TRUSTING = "trusting"  # a handshake with every member
     VOLUMES = "volumes"  # also read with the reports and, if volumes are kept, with the fleet
@@ -100,6 +101,7 @@ POLLED: Mapping[Reads, Polled] = {
     Reads.REPORTS: Polled(polling.reports_every),
     Reads.SNAPSHOTS: Polled(polling.snapshots_every),
     Reads.HOLD: Polled(polling.hold_every),
+    Reads.RESTART: Polled(polling.restart_every),
     Reads.AUTHORITIES: Polled(polling.authorities_every),
     Reads.TRUSTING: Polled(polling.trusting_every),
     Reads.VOLUMES: Polled(polling.volumes_every),

@@ -43,8 +43,9 @@ def with_local_tls(clients: Clients, o: Observation, policy: Policy) -> Observat
 
 
 def with_peers_tls(clients: Clients, o: Observation, memory: Memory) -> Observation:
-    """While a reload is due, add what the local etcd would find after it, at each other member that answers."""
-    if clients.tls is None or not memory.etcd.must_reload or not isinstance(o.membership, Membership):
+    """While a restart is due, add what the local etcd would find after it, at each other member that answers."""
+    is_due = memory.etcd.must_reload or o.requested_restart is not None
+    if clients.tls is None or not is_due or not isinstance(o.membership, Membership):
         return o
     if not isinstance(o.tls, LocalTls) or not isinstance(o.disk, Disk) or o.disk.identity is None:
         return o

@@ -83,6 +83,7 @@ def observe(clients: Clients, me: Me, memory: Memory, policy: Policy) -> Observa
         o = with_polled_facts(clients, o, reads, policy)
     o = _with_aws_settings(clients, with_copies(clients, o) if Reads.COPIES in reads else o)
     o = with_hold(clients, o) if Reads.HOLD in reads or o.aws_settings != NOT_ASKED else o  # a hold stops the countdown
+    o = _with_restart_request(clients, o, memory, policy) if Reads.RESTART in reads else o
     o = _with_distrust(clients, _with_authorities(clients, o, reads, policy), policy)
     o = with_peers_tls(clients, o, memory)
     o = _with_volumes(clients, _with_reports(clients, o, reads, memory, policy), reads, memory)
@@ -339,6 +340,18 @@ def _with_aws_settings(clients: Clients, o: Observation) -> Observation:
     if clients.hazards is None or not isinstance(o.fleet, Fleet) or not group_awaits_launch(o.fleet, o.me.instance):
         return o
     return replace(o, aws_settings=try_read(partial(clients.hazards.look, o.fleet.groups)))
+
+
+def _with_restart_request(clients: Clients, o: Observation, memory: Memory, policy: Policy) -> Observation:
+    """Add the request. If it names the local etcd, add whether that would start, and the state of the other members.
+
+    The groups are read too: a follower's agent may not have seen their hold tags for a long time.
+    """
+    o = replace(o, restart=try_read(clients.bucket.restart_request))
+    if o.requested_restart is None:
+        return o
+    o = with_groups(clients, replace(o, obstacle=try_read(clients.host.start_failure)), memory)
+    return o if o.answers.of else with_others(clients, o, memory, policy)
 
 
 def _with_authorities(clients: Clients, o: Observation, reads: frozenset[Reads], policy: Policy) -> Observation:

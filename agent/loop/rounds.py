@@ -178,7 +178,7 @@ def _idle_pause(o: Observation, memory: Memory, policy: Policy) -> timedelta:
 
 def with_due(memory: Memory, facts: Collection[Reads]) -> Memory:
     for each in facts:
-        memory = replace(memory, polling=memory.polling.with_due(each))
+        memory = replace(memory, polling=memory.polling.with_prompt(each))
     return memory
 
 

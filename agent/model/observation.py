@@ -27,6 +27,7 @@ from agent.model.bucket.generation import Claim, Exclusion, FiledReport, Formed,
 from agent.model.bucket.handover import Handover
 from agent.model.bucket.kept_volumes import Ledger
 from agent.model.bucket.log_archive import ArchiveEnd, Shipping
+from agent.model.bucket.restart_request import RestartRequest
 from agent.model.bucket.snapshot import ListedSnapshot, Manifest, RestoreTestRecord
 from agent.model.decision.tasks import NoTask, TaskState
 from agent.model.etcd.cluster import Alarm, Answers, MemberMetrics, Membership, MemberStatus
@@ -149,6 +150,7 @@ class Observation:
     rebalance: datetime | Unknown | None = _from("imds")  # since when EC2 recommends replacing this spot instance
     hold: Hold | Unknown | None = _from("s3", keeps_schedule=True)  # from `hold.json`; None: the cluster is not on hold
     handover: Handover | Unknown | None = _from("s3", keeps_schedule=True)  # its last entry; None: there never was one
+    restart: RestartRequest | Unknown | None = _from("s3")  # read only when `restart` prompts it; None: none in force
     issued: IssuedCertificates | Unknown | None = _from("host")  # this instance's certificates; None: it has none
     authorities: Authorities | Unknown | None = _from("ssm")  # None: there is no certificate authority yet
     trusting: Mapping[MemberId, frozenset[int] | Unknown] | Unknown = _from("etcd")
@@ -158,7 +160,7 @@ class Observation:
     trusts_both: bool | Unknown = _from("etcd")
     """While a member is silent, too: whether another trusts the authorities of both `files` and `ca`."""
     tls: LocalTls | Unknown = _from("host")  # not read without TLS
-    peers_tls: Mapping[MemberId, PeerTls] | Unknown = _from("etcd")  # the other members, while a reload is due
+    peers_tls: Mapping[MemberId, PeerTls] | Unknown = _from("etcd")  # the other members, before a restart
 
     @property
     def wall(self) -> datetime:
@@ -167,6 +169,18 @@ class Observation:
     def dated(self, moment: datetime | None) -> datetime | None:
         """Return the wall time of a monotonic time."""
         return None if moment is None else moment + self.clock_step
+
+    @property
+    def process_name(self) -> str:
+        """The name of the running etcd process, which changes with each start. "" if none is known to run."""
+        process = self.process
+        return f"{self.me.instance}/{self.me.boot_id}/{process.pid}" if isinstance(process, EtcdRunning) else ""
+
+    @property
+    def requested_restart(self) -> RestartRequest | None:
+        """The request that this round has read, if it names the running etcd process."""
+        request, name = self.restart, self.process_name
+        return request if isinstance(request, RestartRequest) and name and request.process == name else None
 
     def tls_fault(self, port: Port) -> str:
         """Return why a new connection on this port of the local etcd fails, or "" if nothing shows that it does."""

@@ -16,7 +16,7 @@ from agent.model.decision.tasks import Defragment, RescueLog, RestoreSource
 from agent.model.memory import Memory
 from agent.model.observation import Observation
 from agent.safety import clients, failures, generations, handover, hold, upgrade, upkeep
-from agent.safety.lifecycle import hooks, hung_instances, termination
+from agent.safety.lifecycle import hooks, hung_instances, requested_restart, termination
 from agent.safety.membership import fencing, first_start, join, removal, restart, start_index
 from agent.safety.recovery import loss
 from agent.safety.shared import seen
@@ -70,6 +70,8 @@ def _check_action(action: actions.Action, o: Observation, memory: Memory) -> tup
             return hold.check_stop_follower(o, memory)
         case actions.StopEtcd(why=actions.StopReason.MOVE):
             return departure.check_stop_for_move(o, memory)
+        case actions.StopEtcd(why=actions.StopReason.RESTART):
+            return requested_restart.check_stop_for_restart(o)
         case actions.RecordVolume():
             return ledger.check_record_volume(action.entry, o)
         case actions.RetireVolume():

@@ -15,7 +15,7 @@ from agent.safety.truth import exists, failing, given
 
 
 def check_move_leader(action: MoveLeader, o: Observation, memory: Memory) -> tuple[str, ...]:
-    stops = (action.leader is None) & (seen.auto_scaling_terminates(o) | exists(o.spot))
+    stops = (action.leader is None) & (seen.auto_scaling_terminates(o) | exists(o.spot) | seen.restart_is_requested(o))
     is_sick = given(o.local, lambda local: has_sick_disk(local.leader, memory))
     is_voter = seen.member(action.to, o, lambda entry: not entry.is_learner)
     leads = given(o.local, lambda local: local.leader == action.to)

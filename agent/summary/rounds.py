@@ -6,11 +6,13 @@ from collections.abc import Collection
 from dataclasses import dataclass, replace
 from datetime import datetime, timedelta
 
+from agent.decide.lifecycle.requested_restart import why_it_would_stay_down, why_not_now
 from agent.decide.recovery.loss import Lost, NotProven, excluded_ids, missing_volumes
 from agent.decide.recovery.operator_steps import way_out
 from agent.decide.recovery.source import unrecorded
 from agent.decide.recovery.volume_whereabouts import awaited_volumes
 from agent.decide.shared.voters import voters_wanted
+from agent.decide.table import build_situation
 from agent.decide.upkeep.certificates import other_minor_installed, why_restart_would_fail
 from agent.decide.upkeep.snapshots import newest_snapshot
 from agent.model.aws.dns import endpoint_of
@@ -149,7 +151,13 @@ def view_of(round_: Round, proof: Lost | NotProven | None, policy: Policy) -> vi
         always_fences=True,
         cannot_run=is_damaged or memory.etcd.unexplained_exits >= CRASH_LOOP_EXITS,
         etcd_is_up=o.now - (memory.etcd.running_since or o.now) > policy.leaderless_grace,
+        restart=_restart(o, memory, policy),
     )
+
+
+def _restart(o: Observation, memory: Memory, policy: Policy) -> views.RestartView:
+    requested = o.requested_restart and build_situation(o, memory, policy)
+    return views.RestartView(o.process_name, why_it_would_stay_down(o), why_not_now(requested) if requested else "")
 
 
 def _tls(o: Observation, memory: Memory) -> views.TlsView | None:

@@ -234,6 +234,15 @@ class TlsView:
 
 
 @dataclass(frozen=True, slots=True)
+class RestartView:
+    """What `restart` needs to know of an instance's etcd. A text is empty if there is nothing to tell."""
+
+    process: str  # the name by which a request names it
+    obstacle: str = ""  # why it would not start again
+    delay: str = ""  # what a request that names it waits for
+
+
+@dataclass(frozen=True, slots=True)
 class AgentView:
     """One agent's last round, and what it knows of the cluster."""
 
@@ -264,6 +273,7 @@ class AgentView:
     cannot_run: bool = False  # its etcd keeps exiting, or its last report says that its data is damaged
     failure: Failure | None = None
     awaited: tuple[Awaited, ...] = ()
+    restart: RestartView | None = None  # None: its version restarts no etcd on request
 
 
 def has_valid_times(value: object) -> bool:

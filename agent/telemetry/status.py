@@ -70,6 +70,8 @@ class Sources:
     """A recent check of etcd's files, or None while one is under way."""
     ready_by_round: Callable[[], Verdict] = lambda: (False, "no round has ended yet")
     """Whether the member served the agent's last round, and that round is recent."""
+    expect_restart: Callable[[], None] = lambda: None
+    """Has the next round look in the bucket for a request to restart etcd."""
 
 
 class ServerFiles:
@@ -241,6 +243,8 @@ def _answer(sources: Sources, target: str) -> _Answer:
         return _html(page(sources.alive(), sources.ready(), _plain_status(sources), paused=paused))
     if route == "/readyz" and _has_flag(target, "agent"):
         return _verdict(sources.ready_by_round())
+    if route == "/view" and _has_flag(target, "restart"):
+        sources.expect_restart()
     if route in _ANSWERS:
         return _ANSWERS[route](sources)
     if (text := served_page(route)) is not None:

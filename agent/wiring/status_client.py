@@ -67,7 +67,12 @@ def agent_states(settings: Settings, fleet: Fleet) -> dict[InstanceId, AgentStat
 
 
 def ask_for_view(
-    settings: Settings, address: str, seconds: float = VIEW_TIMEOUT_SECONDS, *, own_address: str | None = None
+    settings: Settings,
+    address: str,
+    seconds: float = VIEW_TIMEOUT_SECONDS,
+    *,
+    own_address: str | None = None,
+    query: str = "",
 ) -> AgentAnswer:
     """Ask the agent at this IP address for its view. It is assumed to have the same `[http]` settings as this one."""
     host = settings.http.listen.host
@@ -76,7 +81,7 @@ def ask_for_view(
         return AgentAnswer(AgentState.UNKNOWN)  # its port would refuse the connection although the agent runs
     try:
         url = _url(settings, host if is_local_only else str(ip_address(address)))
-        code, body = _get(settings, f"{url}/view", DOCUMENT, seconds)
+        code, body = _get(settings, f"{url}/view{query}", DOCUMENT, seconds)
         if code in _WITHOUT_VIEW:
             return AgentAnswer(_WITHOUT_VIEW[HTTPStatus(code)], page=f"{url}/")
         view = msgspec.convert(load(body), AgentView)

@@ -14,6 +14,7 @@ from agent.interfaces import Bucket
 from agent.model.aws.archived_objects import Archived
 from agent.model.aws.location import Location
 from agent.model.bucket.generation import Claim, Formed
+from agent.model.bucket.restart_request import RestartRequest
 from agent.model.bucket.snapshot import SnapshotName
 from agent.model.faults import Refused, Unavailable
 from agent.model.hold import Hold, released
@@ -345,6 +346,14 @@ def test_the_last_restore_test_has_an_age(backend: Backend, bucket: Bucket) -> N
     assert found is not None
     assert 0 <= found.age_seconds < 60
     assert replace(found, age_seconds=0.0) == RESTORE_TEST
+
+
+def test_a_request_for_a_restart_is_overwritten_and_is_no_report(backend: Backend, bucket: Bucket) -> None:
+    assert bucket.restart_request() is None
+    for request in (RestartRequest("i-a/boot/1", "anna", "n"), RestartRequest("i-b/boot/2", "anna", "n"), None):
+        bucket.request_restart(request)
+        assert backend.another.restart_request() == request
+    assert (backend.keys(), bucket.reports(1)) == (["assembly/restart.json"], ())
 
 
 def test_anything_but_a_release_holds(backend: Backend, bucket: Bucket) -> None:

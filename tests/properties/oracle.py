@@ -349,6 +349,9 @@ def stop_is_sound(action: StopEtcd | Quarantine, example: Example) -> None:
         is_lost(example)
         assert isinstance(example.o.process, EtcdRunning)
         return
+    if isinstance(action, StopEtcd) and action.why == "restart":
+        restart_is_sound(example.o)
+        return
     if isinstance(action, StopEtcd) and action.why == "leave":
         _is_the_last(example.o)
         return
@@ -362,6 +365,18 @@ def stop_is_sound(action: StopEtcd | Quarantine, example: Example) -> None:
     assert identity.stage is Stage.FENCED, "only fenced data is stopped or quarantined"
     if isinstance(action, Quarantine):
         assert isinstance(example.o.process, EtcdStopped)
+
+
+def _is_asked_to_restart(o: Observation) -> bool:
+    named = getattr(o.restart, "process", None)
+    return isinstance(o.process, EtcdRunning) and named == f"{o.me.instance}/{o.me.boot_id}/{o.process.pid}"
+
+
+def restart_is_sound(o: Observation) -> None:
+    assert _is_asked_to_restart(o)
+    assert o.local.leader != o.local.member_id
+    voters = [each for each in o.membership.members if not each.is_learner]
+    assert 2 * sum(each.id != o.local.member_id and _works(each, o) for each in voters) > len(voters)
 
 
 def _is_the_last(o: Observation) -> None:
@@ -381,7 +396,7 @@ def handing_over_is_sound(action: MoveLeader, example: Example) -> None:
     o = example.o
     fleet = example.memory.ec2.fleet if isinstance(o.fleet, Unknown) else o.fleet
     reboots = fleet is not None and (fleet.lifecycle_of(o.me.instance) or "").startswith("ReplacingRootVolume")
-    assert is_told_to_go(o) or isinstance(o.spot, SpotNotice) or reboots
+    assert is_told_to_go(o) or isinstance(o.spot, SpotNotice) or reboots or _is_asked_to_restart(o)
     assert isinstance(o.local, MemberStatus)
     assert o.local.leader == o.local.member_id, "only the leader can transfer leadership"
     assert isinstance(o.membership, Membership)
@@ -930,7 +945,7 @@ def is_forbidden_while_held(action: Action, disk: Disk | Unknown) -> bool:
         case StampIdentity(identity=identity, prepare=prepare):
             return prepare or identity.stage in (Stage.STARTING, Stage.ADDING, Stage.JOINING)
         case StopEtcd(why=why):
-            return why in ("rescue", "leave", "move")
+            return why in ("rescue", "leave", "move", "restart")
         case BeginTask(task=tasks.RescueLog() | tasks.FetchSource() | tasks.RestoreSource() | tasks.Defragment()):
             return True
         case BeginTask(task=tasks.TakeSnapshot(rescued=rescued)):

@@ -36,6 +36,7 @@ from tests.kit.examples.hung_instances import one_hangs, reporting, two_hang
 from tests.kit.examples.log_archive import SERIES, ending_with, header, within_the_grace
 from tests.kit.examples.memories import FIELDS
 from tests.kit.examples.quarantine import after_two_nights
+from tests.kit.examples.restart import asked_to_restart
 from tests.properties.oracle import is_sound
 
 MANY = int(os.environ.get("CROSSBRED", "3000"))
@@ -54,6 +55,7 @@ BROKEN = Unknown(UnknownReason.MALFORMED, "its digest differs")
 
 PARENTS: tuple[Example, ...] = (
     *map(told.a_healthy_three, (A, B, C)),
+    *(asked_to_restart(told.a_healthy_three(each)) for each in (A, B)),
     *map(told.a_stopped_member, (A, B, C)),
     *map(told.a_moved_member, (A, B)),
     *(told.a_broken_member(who, lives, damaged) for who in (A, B) for lives, damaged in ((2, True), (8, False))),

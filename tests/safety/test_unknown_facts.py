@@ -32,6 +32,7 @@ from tests.kit.examples import hung_instances, kept_volumes
 from tests.kit.examples.cluster import IPS, LONG_AGO, MEMBERS, NOW, TIMEOUT, A, B, C, D, E, Example, peer
 from tests.kit.examples.handover import handover
 from tests.kit.examples.log_archive import ending_with, header
+from tests.kit.examples.restart import asked_to_restart
 from tests.kit.examples.safety import EXISTING, NEW
 
 HEALTHY, STOPPED = told.a_healthy_three(), told.a_stopped_member()
@@ -128,6 +129,7 @@ ALLOWED: dict[str, tuple[do.Action, Example]] = {
         do.ReloadEtcd(),
         HEALTHY.seeing(tls=told.local_tls(), peers_tls=dict.fromkeys(MEMBERS.values(), PeerTls(None))),
     ),
+    "stop on request": (do.StopEtcd(do.StopReason.RESTART), asked_to_restart(told.a_healthy_three(B))),
     "create an authority": (do.CreateAuthority(), told.before_the_first_generation().seeing(authorities=None)),
     "publish": (do.PublishRecords(frozenset({RecordSet("etcd.", RecordType.A, 5, frozenset({IPS[A]}))})), HEALTHY),
     "register": (do.RegisterTarget("arn"), HEALTHY),
@@ -188,6 +190,7 @@ PASSES_WITHOUT = {
     "defragment": "fleet",
     "disarm": "fleet",
     "reload": "fleet",
+    "stop on request": "fleet",
     "create an authority": "fleet",
     "deregister": "local",
     "fence saved data": "fleet",

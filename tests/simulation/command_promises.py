@@ -9,19 +9,21 @@ replaced cluster may also take writes until its agents fence it, unless `--at` h
 4. No revision is served twice, and no record is written beside a running member without an agent.
 5. A dry run changes nothing, and neither does a command that says so. A `recover` that fails either leaves the hold as
    it was, or tells the operator to run `hold off`.
+6. `restart` stops only the etcd process that a recent request names, and never a leader or one of two voters.
 """
 
 from __future__ import annotations
 
 from argparse import Namespace
 from dataclasses import dataclass
+from datetime import timedelta
 from typing import TYPE_CHECKING
 
 from agent.model.bucket.generation import REWRITTEN, GenerationRecord
 from agent.model.bucket.log_archive import AtRevision
 from agent.model.ids import GenerationNumber, InstanceId, Nonce
 from tests.simulation.logs import Entry, Lineage, acknowledged
-from tests.simulation.machines import START, Broken
+from tests.simulation.machines import START, Broken, Machine
 
 if TYPE_CHECKING:
     from tests.simulation.agents import Agent
@@ -75,6 +77,16 @@ class CommandPromises:
             return False
         hold, written_at = self.sim.objects.get("hold.json", ("", START))
         return STOPS in hold or written_at >= agent.round_began or agent.memory.bucket.stopped is not None
+
+    def may_restart(self, machine: Machine) -> bool:
+        """Return whether `restart` has recently asked for the end of this very process."""
+        request, written_at = self.sim.objects.get("assembly/restart.json", ("", START))
+        if f'"{machine.id}/{machine.boot}/{machine.starts}"' not in request:
+            return False
+        lineage = machine.data.lineage
+        if self.sim.leader(lineage) == machine.data.member or len(lineage.voters) < 3:
+            raise Broken(f"{machine.id} restarts an etcd that the cluster cannot spare")
+        return self.sim.agents[machine.id].round_began - written_at <= timedelta(seconds=30)
 
     def at_exclusion(self, generation: GenerationNumber, name: InstanceId) -> None:
         """Take the operator's word that this instance, volume or member will never return."""

@@ -20,6 +20,7 @@ from agent.cli import hold
 from agent.cli.main import parser_for
 from agent.cli.recover import command as recover
 from agent.cli.recover.plan.source_checks import Access
+from agent.cli.restart import command as restart
 from agent.cli.shared.exit_codes import EXIT_FAILED, EXIT_INTERRUPTED
 from agent.cli.snapshot.creation import local_voter, take, take_at
 from agent.cli.snapshot.point_replay import replay_to
@@ -30,7 +31,7 @@ from agent.model.faults import CallError
 from agent.model.ids import InstanceId
 from tests.simulation.machines import Broken, Crash
 from tests.simulation.shell import ArchiveTasks, CommandFaults, LockDatabases, Shell, SnapshotTasks
-from tests.simulation.status import Status
+from tests.simulation.status import AgentPorts, Status
 
 if TYPE_CHECKING:
     from tests.simulation.sim import Sim
@@ -135,6 +136,11 @@ def _recover(shell: Shell, args: Namespace) -> int:
     return recover.recover_with(args, shell.tools, here, WHO, asks=None)
 
 
+def _restart(shell: Shell, args: Namespace) -> int:
+    args.yes = True
+    return restart.restart_with(args, shell.tools, AgentPorts(shell), WHO, "the simulated cluster")
+
+
 def _switchover(shell: Shell, args: Namespace) -> int:
     def with_spot_notice(voters):
         noticed = {name for name, each in shell.sim.agents.items() if each.machine.notice is not None}
@@ -164,6 +170,7 @@ def _snapshot_drill(shell: Shell, args: Namespace) -> int:
 COMMANDS: dict[tuple[str, ...], Callable[[Shell, Namespace], int]] = {
     ("hold",): _hold,
     ("recover",): _recover,
+    ("restart",): _restart,
     ("switchover",): _switchover,
     ("upgrade", "back"): _upgrade_back,
     ("snapshot", "take"): _snapshot_take,

@@ -9,12 +9,13 @@ from datetime import datetime
 from functools import lru_cache
 from typing import TYPE_CHECKING, TypeVar
 
-from agent.bucket.client import HANDOVER
+from agent.bucket.client import HANDOVER, RESTART
 from agent.bucket.volume_ledger import VOLUMES
 from agent.model.aws.location import Location
 from agent.model.bucket.generation import Claim, Exclusion, FiledReport, Formed, GenerationRecord, Report
 from agent.model.bucket.handover import Handover
 from agent.model.bucket.kept_volumes import Ledger, VolumeEntry
+from agent.model.bucket.restart_request import WITHDRAWN, RestartRequest
 from agent.model.bucket.snapshot import BAD, DATA, MANIFEST, ListedSnapshot, Manifest, RestoreTestRecord, SnapshotName
 from agent.model.faults import Refused, Unavailable
 from agent.model.hold import Hold
@@ -219,6 +220,14 @@ class SimBucket(Fake):
     def hold(self) -> Hold | None:
         text = self._get("hold.json")
         return None if text is None else Hold.from_json(text)
+
+    def restart_request(self) -> RestartRequest | None:
+        text = self._get(RESTART)
+        return None if text is None else RestartRequest.in_force(text, self._age(self.agent.objects[RESTART][1]))
+
+    def request_restart(self, request: RestartRequest | None) -> None:
+        text = WITHDRAWN if request is None else request.to_json()
+        self.write(lambda: self.agent.objects.update({RESTART: (text, self.sim.now)}))
 
     def handover(self) -> Handover | None:
         return next((each for _, each, _ in reversed(self._below(HANDOVER, Handover.from_json))), None)

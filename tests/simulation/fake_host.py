@@ -164,7 +164,7 @@ class SimHost(Fake):
         self.read()
         machine = self.machine
         if machine.running:
-            return EtcdRunning(1, machine.listens_at)
+            return EtcdRunning(machine.starts, machine.listens_at)
         return EtcdStopped(machine.exit_code, machine.last_words)
 
     def start(self, launch: Launch) -> None:

@@ -222,7 +222,7 @@ class Promises:
                 raise Broken(f"member {other.data.member} starts on {machine.id}, and runs on {other.id}")
 
     def at_stop(self, machine: Machine) -> None:
-        """Allow a stop only for fenced data, a terminating single voter, new authorities, or a lost generation."""
+        """Allow a stop only for fenced data, a terminating single voter, a restart, or a lost generation."""
         if machine.data is None or _is_fenced(machine):
             self.may_be_set_aside(machine, "stops")
             return
@@ -230,6 +230,8 @@ class Promises:
             return
         if self.sim.command_promises.may_stop(self.sim.agents[machine.id]):
             return
+        if self.sim.command_promises.may_restart(machine):
+            return  # `working_quorum` checks the rest
         if self.sim.tls.is_reload(machine):
             return  # a restart in place; `they_believe_each_other` and the tests check the rest
         record = self.sim.record_of(machine.data.lineage)

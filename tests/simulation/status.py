@@ -9,6 +9,8 @@ from agent.daemon.summariser import Summariser, Witnesses
 from agent.decide.recovery.loss import Lost, NotProven
 from agent.model.bucket.generation import GenerationRecord
 from agent.model.etcd.cluster import Membership
+from agent.model.faults import Unavailable
+from agent.model.known import UnknownReason
 from agent.model.round import Round
 from agent.summary.values import AgentState, Summary
 from agent.summary.views import AgentAnswer
@@ -52,6 +54,26 @@ class Status:
             return AgentAnswer(AgentState.OLDER)
         view = other.status.summariser.view()
         return AgentAnswer(AgentState.STARTING if view is None else AgentState.RUNNING, view)
+
+
+class AgentPorts:
+    """`agent.cli.restart.agents.Agents`, for a command."""
+
+    def __init__(self, shell: Agent) -> None:
+        self.sim, self.ask = shell.sim, Status(shell).ask
+
+    def summary(self) -> Summary:
+        reached = (each for name, each in sorted(self.sim.agents.items()) if self.view(name).view)
+        found = next(filter(None, (each.summary() for each in reached)), None)
+        if found is None:
+            raise Unavailable(UnknownReason.UNREACHABLE, "no agent answers")
+        return found
+
+    def view(self, instance: str, *, prompt: bool = False) -> AgentAnswer:
+        answer = self.ask(self.sim.machines[instance].ip)
+        if prompt and answer.view is not None:
+            self.sim.agents[instance].status.summariser.expect_restart()
+        return answer
 
 
 def _at_once(call):

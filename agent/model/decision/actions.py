@@ -220,6 +220,7 @@ class StopReason(StrEnum):
     LEAVE = "leave"  # the last voter is terminating, and its raft log is saved
     MOVE = "move"  # the instance is terminating, and its kept volume moves on with the member
     HOLD = "hold"  # `recover --at` ends the quorum before it replaces the generation
+    RESTART = "restart"  # an operator has asked for it; the next round starts etcd again
 
 
 @dataclass(frozen=True, slots=True)
@@ -232,7 +233,7 @@ class StopEtcd(ActionTraits):
         return self.why not in (StopReason.FENCED, StopReason.HOLD)
 
     def relies_on_voters(self) -> bool:
-        return self.why is StopReason.MOVE
+        return self.why in (StopReason.MOVE, StopReason.RESTART)
 
 
 @dataclass(frozen=True, slots=True)

@@ -92,6 +92,7 @@ FACTS = {
     "lifecycle_target": "this instance's lifecycle state",
     "spot": "the spot interruption notice",
     "rebalance": "the rebalance recommendation",
+    "restart": "the request for a restart",
     "issued": "this instance's certificates",
     "authorities": "the certificate authorities",
     "trusting": "the authorities that the members trust",

@@ -24,6 +24,7 @@ class PollingMemory:
     as_of: datetime | None = None  # when the last round began
     asked_at: Mapping[str, datetime] = field(default_factory=dict)  # the last read of each fact, successful or not
     backoffs: Mapping[str, Backoff] = field(default_factory=dict)  # for throttled reads
+    prompted: frozenset[str] = frozenset()  # the facts that the next round reads because the summary asked for it
 
     def after(self, o: Observation, policy: Policy) -> PollingMemory:
         asked = {name: o.now for name in FACTS if getattr(o, name) != NOT_ASKED}
@@ -51,6 +52,9 @@ class PollingMemory:
 
     def with_due(self, fact: str) -> PollingMemory:
         return replace(self, asked_at={name: at for name, at in self.asked_at.items() if name != fact})
+
+    def with_prompt(self, fact: str) -> PollingMemory:
+        return replace(self.with_due(fact), prompted=self.prompted | {fact})
 
     def _with_unused_fleet_due(self, head: GenerationRecord | None) -> PollingMemory:
         """Make the fleet due again if this round read it, but spent its action on a report or a heartbeat.

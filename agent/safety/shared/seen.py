@@ -7,7 +7,7 @@ from __future__ import annotations
 
 from agent.model.aws.spot import SpotAction
 from agent.model.etcd.cluster import Member, Membership, MemberStatus
-from agent.model.host.disk import Data, EtcdStopped, Identity, Stage
+from agent.model.host.disk import Data, EtcdRunning, EtcdStopped, Identity, Stage
 from agent.model.ids import MemberId
 from agent.model.known import NOT_ASKED
 from agent.model.observation import Observation
@@ -35,6 +35,15 @@ def is_on_this_disk(member_id: MemberId, o: Observation) -> Truth:
 
 def etcd_has_stopped(o: Observation, condition: Condition[EtcdStopped] = lambda _: True) -> Truth:
     return given(o.process, lambda process: isinstance(process, EtcdStopped) and condition(process))
+
+
+def restart_is_requested(o: Observation) -> Truth:
+    """Return whether this round has read an operator's request that names the very process that runs."""
+
+    def is_named(process: EtcdRunning) -> Truth:
+        return exists(o.restart, lambda it: it.process.split("/") == [o.me.instance, o.me.boot_id, str(process.pid)])
+
+    return given(o.process, lambda process: isinstance(process, EtcdRunning) and is_named(process))
 
 
 # ---- this instance

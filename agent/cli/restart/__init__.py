@@ -1,0 +1,1 @@
+"""`restart`: restarts the members' etcd in turn."""

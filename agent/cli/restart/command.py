@@ -1,0 +1,89 @@
+"""`etcd-asg-agent restart [INSTANCE …]`: restarts the members' etcd in turn, the leader last."""
+
+from __future__ import annotations
+
+import argparse
+import sys
+from collections.abc import Sequence
+from datetime import timedelta
+from typing import TYPE_CHECKING
+
+from agent.cli.restart import plan
+from agent.cli.restart.agents import Agents, HttpAgents
+from agent.cli.restart.turns import Turns, why_busy
+from agent.cli.shared.operator_input import confirm, subject, timeout_argument
+from agent.cli.shared.output import print_json
+from agent.cli.shared.settings_arguments import add_settings_arguments, load_settings, same_cluster
+from agent.cli.shared.whoami import whoami
+from agent.model.faults import Refused
+from agent.summary.values import Role, Summary
+from agent.system.terminal import one_line
+from agent.telemetry.json_values import plain
+
+if TYPE_CHECKING:
+    from agent.wiring.clients import Wiring
+
+DESCRIPTION = """\
+Restarts etcd on one member after another, for example to apply new settings that the agents have loaded. Each must
+serve for 10 s before the next stops. The leader goes last, and hands over its leadership first. Clients of the member
+that restarts have to retry on another. The agents do the work, so it is safe to interrupt this command.
+
+It refuses during a hold, while a member does not work, and with fewer than three voters: one or two voters have no
+quorum while one restarts. It needs the bucket and a route to the agents' HTTP port, but no access to etcd."""
+
+
+def add_arguments(parser: argparse.ArgumentParser) -> None:
+    parser.description = DESCRIPTION
+    parser.formatter_class = argparse.RawDescriptionHelpFormatter
+    parser.add_argument("instances", nargs="*", metavar="INSTANCE", help="only the members on these (default: all)")
+    parser.add_argument("--dry-run", action="store_true", help="check, and show the order; change nothing")
+    parser.add_argument("--yes", action="store_true", help="do not ask for confirmation")
+    text = "how long to wait for each member (default: 10m)"
+    parser.add_argument("--timeout", type=timeout_argument, default=timedelta(minutes=10), metavar="TIME", help=text)
+    add_settings_arguments(parser)
+    parser.add_argument("--json", action="store_true", help="print JSON")
+    parser.set_defaults(command=_restart)
+
+
+def _restart(args: argparse.Namespace) -> int:
+    from agent.wiring.clients import Wiring
+
+    settings = load_settings(args)
+    clients = Wiring(settings).require_discovery()
+    return restart_with(args, clients, HttpAgents(clients), whoami(), subject(settings))
+
+
+def restart_with(args: argparse.Namespace, clients: Wiring, agents: Agents, who: str, cluster: str) -> int:
+    """Check the cluster, show the plan, and carry it out. Only the result goes to standard output."""
+    summary = agents.summary()
+    answers = {each.instance: agents.view(each.instance) for each in plan.members_of(summary)}
+    targets = plan.choose(summary, answers, args.instances)
+    if isinstance(targets, plan.NoRestart):
+        raise Refused(f"nothing was changed: {targets.why}")
+    if why := why_busy(clients.bucket.restart_request()):
+        raise Refused(f"nothing was changed: {why}")
+
+    screen = sys.stdout if args.dry_run and not args.json else sys.stderr
+    print("\n".join(map(one_line, _plan_lines(cluster, targets, summary))), file=screen)
+    turns = Turns(
+        agents, clients.bucket, clients.clock, who, clients.clock.nonce(), args.timeout, same_cluster(args), summary
+    )
+    if not args.dry_run:
+        confirm("restart", yes=args.yes)
+        turns.run(targets)
+
+    restarted, gone = ([each.instance for each in these] for these in (turns.restarted, turns.gone))
+    if args.json:
+        print_json(dry_run=args.dry_run, plan=plain(targets), restarted=restarted, left_the_cluster=gone)
+    elif args.dry_run:
+        print("Dry run: nothing was changed. Each agent tries its etcd's flags only when its turn has come.")
+    else:
+        print(one_line(f"Restarted etcd on {', '.join(restarted) or 'no instance'}."))
+    return 0
+
+
+def _plan_lines(cluster: str, targets: Sequence[plan.Target], summary: Summary) -> list[str]:
+    notes = {Role.LEADER: "the leader, which first hands over its leadership", Role.LEARNER: "a learner"}
+    order = (f"  {n}. {it.instance}: {notes.get(it.role, 'a follower')}" for n, it in enumerate(targets, start=1))
+    left_out = (f"{each.instance} has no agent, and is left out." for each in summary.members if each.unmanaged)
+    return [f"Restart etcd of {cluster}, in this order:", *order, *left_out]

@@ -1,0 +1,127 @@
+"""Chooses the members that `restart` restarts and their order, or says why it must not."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Mapping, Sequence
+from dataclasses import dataclass
+
+from agent.decide.shared.failover import FAR_BEHIND
+from agent.model.etcd.cluster import quorum_of
+from agent.summary.values import AgentState, Role, Row, Summary
+from agent.summary.views import AgentAnswer
+
+BY_HAND = "`systemctl stop etcd` on its instance, and the agent starts it again"
+
+_ORDER = (Role.LEARNER, Role.VOTER, Role.LEADER)
+_TOO_OLD = f"is too old for this command: upgrade it, or run {BY_HAND}"
+_AGENT_FAULTS = {
+    AgentState.RUNNING: _TOO_OLD,
+    AgentState.OLDER: _TOO_OLD,
+    AgentState.STARTING: "is starting: try again",
+    AgentState.STUCK: "makes no progress: see `status`",
+    AgentState.DOWN: "is not running: start it",
+    AgentState.UNKNOWN: "does not answer: this machine must reach every member's instance at http.listen",
+}
+
+
+@dataclass(frozen=True, slots=True)
+class Target:
+    """A member that is to restart. Its fields appear in `--json`."""
+
+    instance: str
+    member: str
+    role: Role  # when it was chosen
+    process: str  # the etcd that ran then
+
+
+@dataclass(frozen=True, slots=True)
+class NoRestart:
+    """A refusal."""
+
+    why: str
+
+
+def members_of(summary: Summary) -> list[Row]:
+    """Return the members that have an agent."""
+    return [each for each in summary.members if each.member is not None and not each.unmanaged]
+
+
+def choose(
+    summary: Summary, agents: Mapping[str, AgentAnswer], wanted: Sequence[str]
+) -> tuple[Target, ...] | NoRestart:
+    """Return the members on the `wanted` instances, or else all: learners first, and the leader last."""
+    if why := why_not_now(summary, wanted):
+        return NoRestart(why)
+    rows = {each.instance: each for each in members_of(summary)}
+    if not rows:
+        return NoRestart("no member has an agent")
+    if unknown := [each for each in wanted if each not in rows]:
+        return NoRestart(f"{unknown[0]!r} is no instance of a member with an agent: give one of {', '.join(rows)}")
+    targets, faults = [], []
+    for row in (rows[each] for each in sorted(set(wanted or rows))):
+        agent = agents[row.instance]
+        view = agent.view.restart if agent.view and agent.state is AgentState.RUNNING else None
+        if view is None:
+            faults.append(f"the agent on {row.instance} {_AGENT_FAULTS[agent.state]}")
+        elif view.obstacle:
+            faults.append(would_stay_down(row.instance, view.obstacle))
+        elif not view.process:
+            faults.append(f"the agent on {row.instance} has not seen its etcd run: try again")
+        else:
+            targets.append(Target(row.instance, str(row.member), row.role, view.process))
+    reloading = (name for name, each in agents.items() if each.view and each.view.tls and each.view.tls.reload_due)
+    faults += [f"the agent on {each} is about to restart its etcd for new authorities: wait" for each in reloading]
+    return NoRestart("; ".join(faults)) if faults else tuple(sorted(targets, key=lambda it: _ORDER.index(it.role)))
+
+
+def would_stay_down(instance: str, obstacle: str) -> str:
+    return f"etcd on {instance} might not start again: {obstacle}"
+
+
+def why_not_now(summary: Summary, instances: Sequence[str]) -> str:
+    """Return why the etcd of these instances, or of any if none is given, must not stop now, or ""."""
+    return next(_objections(summary, instances), "")
+
+
+def _objections(summary: Summary, instances: Sequence[str]) -> Iterator[str]:
+    if summary.no_quorum_since is not None or summary.replaced:
+        yield f"the cluster does not serve: {summary.verdict.rstrip('.')}; see `status`"
+    voters = sum(each.votes for each in summary.members)
+    if voters - 1 < quorum_of(voters):
+        count = "1 voter" if voters == 1 else f"{voters} voters"
+        yield (
+            f"with {count}, clients are not served while one restarts. Scale to three instances first, "
+            f"or accept that outage for each member in turn: run {BY_HAND}"
+        )
+    if summary.holds is None:
+        yield "whether the cluster is on hold is unknown: see `status`"
+    for hold in summary.holds or ():
+        if hold.instance is None or hold.instance in instances or not instances:
+            yield f"{hold.instance or 'the cluster'} is held by {hold.who}: {hold.why or 'no reason given'}"
+    for row in summary.members:
+        if row.member is not None and (fault := _fault(row)):
+            yield f"{row.instance} {fault}, and every member must work; see `status`"
+
+
+def _fault(row: Row) -> str:
+    if row.terminating:
+        return "is terminating"
+    if not row.works:
+        return "does not serve" if row.stalled_since is None else "is stalled"
+    if "CORRUPT" in row.alarms:
+        return "has a CORRUPT alarm"
+    return "is catching up" if (row.behind or 0) >= FAR_BEHIND else ""
+
+
+def row_of(target: Target, summary: Summary) -> Row | None:
+    """Return the member's row, or None if it has left the cluster or that instance."""
+    return next((it for it in summary.members if (it.instance, it.member) == (target.instance, target.member)), None)
+
+
+def next_of(left: Sequence[Target], summary: Summary) -> Target:
+    """Return the first that does not lead, if there is one. The leadership may have moved since they were chosen."""
+    return min(left, key=lambda each: (row := row_of(each, summary)) is not None and row.role is Role.LEADER)
+
+
+def serves(row: Row, summary: Summary) -> bool:
+    return summary.no_quorum_since is None and row.works and (row.behind or 0) < FAR_BEHIND

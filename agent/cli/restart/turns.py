@@ -1,0 +1,147 @@
+"""Restarts one member after another: asks its agent through the bucket, and waits until the new etcd serves.
+
+The agents stop and start etcd, and transfer the leadership. So the command needs no access to etcd, and a command that
+dies leaves no member down.
+"""
+
+from __future__ import annotations
+
+import shlex
+import sys
+from collections.abc import Sequence
+from contextlib import suppress
+from dataclasses import dataclass, field
+from datetime import datetime, timedelta
+from functools import partial
+from typing import TYPE_CHECKING
+
+from agent.cli.restart import plan
+from agent.cli.restart.agents import Agents
+from agent.cli.shared.waiting import wait_for
+from agent.decide.upkeep.certificates import HEALTHY_FOR
+from agent.interfaces import Clock
+from agent.model.bucket.restart_request import LAPSES_AFTER_SECONDS, RestartRequest
+from agent.model.faults import CallError, Refused
+from agent.model.ids import Nonce
+from agent.summary.values import AgentState, Role, Summary
+from agent.summary.views import AgentView
+from agent.summary.wording import duration
+from agent.system.terminal import one_line
+
+if TYPE_CHECKING:
+    from agent.bucket.client import S3Bucket
+
+RENEW_AFTER_SECONDS = LAPSES_AFTER_SECONDS / 3
+
+
+class _GiveUp(Exception):
+    """Waiting cannot help. It is no CallError, because `wait_for` tries again after those."""
+
+
+def why_busy(found: RestartRequest | None, own: Nonce | None = None) -> str:
+    """Return what is wrong if the request in force is that of another run of the command, or ""."""
+    if found is None or found.nonce == own:
+        return ""
+    return f"{found.who} runs `restart` too; if that command was killed, try again in {LAPSES_AFTER_SECONDS} s"
+
+
+@dataclass
+class Turns:
+    """One run of the command. `timeout` is for each member."""
+
+    agents: Agents
+    bucket: S3Bucket
+    clock: Clock
+    who: str
+    nonce: Nonce
+    timeout: timedelta
+    same_cluster: Sequence[str]  # the arguments that a printed command repeats
+    summary: Summary  # the last one
+    restarted: list[plan.Target] = field(default_factory=list)
+    gone: list[plan.Target] = field(default_factory=list)  # they left the cluster before their restart had ended
+    _serving: tuple[str, datetime] | None = None  # the new process, and since when it has served
+
+    def run(self, targets: Sequence[plan.Target]) -> None:
+        """Restart them all. If that ends early, say how to go on, and raise a CallError or KeyboardInterrupt."""
+        left = list(targets)
+        try:
+            while left:
+                target = plan.next_of(left, self.summary)
+                _say(f"[{len(targets) - len(left) + 1}/{len(targets)}] {target.instance}")
+                self._serving = None
+                wait_for(partial(self._awaited, target), self.clock, self.timeout, self._how_to_go_on(left))
+                left.remove(target)
+        except _GiveUp as error:
+            raise Refused(f"{error}. {self._how_to_go_on(left)}") from None
+        except KeyboardInterrupt:
+            _say(f"Interrupted. A restart that has begun ends by itself. {self._how_to_go_on(left)}")
+            raise
+        finally:
+            self._withdraw()
+
+    def _awaited(self, target: plan.Target) -> list[str]:
+        """Take the next step for this member, and return what it waits for. Nothing: its turn is over."""
+        serving, self._serving = self._serving, None
+        answer = self.agents.view(target.instance)
+        summary = self.summary = self.agents.summary()  # after the view: the old process must not pass for the new
+        row, view = plan.row_of(target, summary), answer.view
+        if row is None and summary.no_quorum_since is None:
+            _say(f"{target.instance} has left the cluster, and is skipped")
+            self.gone.append(target)
+            return []
+        if row is None or view is None or view.restart is None or answer.state is not AgentState.RUNNING:
+            return [f"waiting for the agent on {target.instance} ({answer.state}); see `status`"]
+        if view.restart.process == target.process and row.works:
+            return [self._ask(target, view, leads=row.role is Role.LEADER)]
+        if not view.restart.process or not plan.serves(row, summary):
+            return [f"waiting until etcd on {target.instance} serves again{_trouble(view)}"]
+        now = self.clock.now()
+        self._serving = serving if serving and serving[0] == view.restart.process else (view.restart.process, now)
+        if now - self._serving[1] < HEALTHY_FOR:
+            return [f"etcd on {target.instance} has restarted; waiting until it has served for {duration(HEALTHY_FOR)}"]
+        self.restarted.append(target)
+        return []
+
+    def _ask(self, target: plan.Target, view: AgentView, *, leads: bool) -> str:
+        """Keep the request in force and the agent reading it, unless the cluster cannot spare the member now."""
+        assert view.restart is not None
+        if view.restart.obstacle:
+            raise _GiveUp(plan.would_stay_down(target.instance, view.restart.obstacle))
+        if why := plan.why_not_now(self.summary, [target.instance]):
+            return f"waiting: {why}"
+        self._keep_in_force(RestartRequest(target.process, self.who, self.nonce))
+        self.agents.view(target.instance, prompt=True)
+        if view.restart.delay:
+            return f"the agent on {target.instance} waits: {view.restart.delay}"
+        what = "hand over the leadership, and restart etcd" if leads else "restart etcd"
+        return f"asking the agent on {target.instance} to {what}{_trouble(view)}"
+
+    def _keep_in_force(self, request: RestartRequest) -> None:
+        try:
+            found = self.bucket.restart_request()
+            if why := why_busy(found, self.nonce):
+                raise _GiveUp(why)
+            if found is None or found != request or found.age_seconds >= RENEW_AFTER_SECONDS:
+                self.bucket.request_restart(request)
+        except Refused as refusal:
+            raise _GiveUp(str(refusal)) from None
+
+    def _withdraw(self) -> None:
+        with suppress(CallError):  # it lapses anyway
+            found = self.bucket.restart_request()
+            if found is not None and found.nonce == self.nonce:
+                self.bucket.request_restart(None)
+
+    def _how_to_go_on(self, left: Sequence[plan.Target]) -> str:
+        done = ", ".join(each.instance for each in self.restarted) or "none"
+        command = shlex.join(("etcd-asg-agent", "restart", *(each.instance for each in left), *self.same_cluster))
+        return f"Restarted: {done}. To go on, run `{command}`"
+
+
+def _trouble(view: AgentView) -> str:
+    """Return what the agent waits for or alerts about, as a suffix."""
+    return "" if view.activity.entry is None else f" (its agent says: {view.activity.because})"
+
+
+def _say(line: str) -> None:
+    print(one_line(line), file=sys.stderr, flush=True)

@@ -1,0 +1,86 @@
+"""Restarts the local etcd at an operator's request (`agent.model.bucket.restart_request`).
+
+The rule only stops etcd, and the next round starts it as after any exit. A leader first transfers its leadership.
+The rule never waits, because the later rules may be what mends the cluster. `restart` shows its reasons instead.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+
+from agent.decide.lifecycle.termination import best_next_leader
+from agent.decide.situation import Situation, do
+from agent.decide.upgrade import checks
+from agent.decide.upkeep.certificates import other_minor_installed, why_restart_would_fail
+from agent.model.aws.lifecycle import LAUNCHING_OR_IN_SERVICE, phase_of
+from agent.model.decision.actions import Decision, MoveLeader, StopEtcd, StopReason
+from agent.model.decision.tasks import blocking_task
+from agent.model.etcd.cluster import Member, Membership, MemberStatus, quorum_of
+from agent.model.host.disk import StartFailure
+from agent.model.host.tls import LocalTls
+from agent.model.known import Unknown
+from agent.model.observation import Observation
+
+
+def restart_on_request(s: Situation) -> Decision | None:
+    """Stop the etcd that the request names, if it would start again and every other voter works."""
+    request = s.o.requested_restart
+    if request is None or why_it_would_stay_down(s.o) or why_not_now(s):
+        return None
+    if not s.o.local_is_leader:
+        return do(StopEtcd(StopReason.RESTART), f"{request.who} has asked for a restart")
+    best = best_next_leader(s, _other_voters(s))
+    if best is None or not s.may_try(MoveLeader):
+        return None
+    return do(MoveLeader(best.id), f"{request.who} has asked for a restart: leadership goes to {best}")
+
+
+def why_it_would_stay_down(o: Observation) -> str:
+    """Return what only an operator can mend, or "". Flags and the other members' TLS are tried only on a request."""
+    return next(filter(None, _obstacles(o)), "")
+
+
+def _obstacles(o: Observation) -> Iterator[str]:
+    if isinstance(o.etcd_version, Unknown):
+        yield f"the installed etcd's version is {o.etcd_version}"
+    elif isinstance(o.local, MemberStatus) and o.local.version != o.etcd_version:
+        if other_minor_installed(o):
+            yield f"etcd {o.local.version} runs and {o.etcd_version} is installed: see docs/upgrade.md for that step"
+        yield from (f"{each.fact}; {each.fix}" for each in checks.bad_version(o.etcd_version))
+    if isinstance(o.obstacle, StartFailure):
+        yield o.obstacle.why
+    if isinstance(o.tls, LocalTls):
+        yield why_restart_would_fail(o)
+
+
+def why_not_now(s: Situation) -> str:
+    """Return what a requested restart waits for, or ""."""
+    if isinstance(s.o.membership, Unknown) or isinstance(s.o.local, Unknown):
+        return "its etcd or the quorum does not answer"
+    return next(_delays(s, s.o.membership), "")
+
+
+def _delays(s: Situation, membership: Membership) -> Iterator[str]:
+    o, others = s.o, _other_voters(s)
+    if len(others) < quorum_of(len(membership.voters)):
+        yield "the other voters are no quorum"
+    yield from (f"{each} does not work" for each in others if not o.answers.works(each.id))
+    yield from (f"the instance of {each} is about to stop" for each in others if _is_about_to_stop(s, each))
+    if s.terminating:
+        yield "its instance is terminating"
+    if blocking_task(o.work) is not None:
+        yield "its agent's task has to end first"
+    if isinstance(o.obstacle, Unknown):
+        yield f"whether etcd can start is {o.obstacle}"
+
+
+def _other_voters(s: Situation) -> list[Member]:
+    assert isinstance(s.o.membership, Membership)
+    own = s.own_entry(s.o.membership)
+    return [each for each in s.o.membership.voters if each != own]
+
+
+def _is_about_to_stop(s: Situation, member: Member) -> bool:
+    fleet = s.recent_listing
+    phase = None if fleet is None else phase_of(fleet.lifecycle_of(member.name))
+    return phase is not None and phase not in LAUNCHING_OR_IN_SERVICE

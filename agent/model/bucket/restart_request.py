@@ -1,0 +1,41 @@
+"""`assembly/restart.json`: the request with which `restart` has one agent restart its etcd.
+
+It names one process, so it acts at most once. It lapses by S3's clock unless the command writes it again, so a command
+that was killed causes no later restart.
+"""
+
+from __future__ import annotations
+
+from contextlib import suppress
+from dataclasses import dataclass, field
+
+from agent.model.documents import Document, dump
+from agent.model.ids import Nonce
+from agent.model.limits import clipped
+
+LAPSES_AFTER_SECONDS = 30
+
+WITHDRAWN = dump(process=None)
+"""The document without a request. Neither an instance nor an operator needs the permission to delete it."""
+
+
+@dataclass(frozen=True, slots=True)
+class RestartRequest:
+    """An operator's request to restart one etcd."""
+
+    process: str  # see `Observation.process_name`
+    who: str
+    nonce: Nonce  # of the run of the command
+    age_seconds: float = field(default=0.0, compare=False)  # by S3's clock
+
+    def to_json(self) -> str:
+        return dump(process=self.process, who=clipped(self.who), nonce=self.nonce)
+
+    @staticmethod
+    def in_force(text: str, age_seconds: float) -> RestartRequest | None:
+        """Return the request, or None if it was withdrawn, has lapsed or is invalid."""
+        with suppress(ValueError):
+            doc = Document(text)
+            found = RestartRequest(doc.text("process"), clipped(doc.text("who")), Nonce(doc.name("nonce")), age_seconds)
+            return found if age_seconds <= LAPSES_AFTER_SECONDS else None
+        return None

@@ -1,0 +1,27 @@
+"""The safety check for stopping etcd because an operator has asked for a restart."""
+
+from __future__ import annotations
+
+from agent.model.etcd.cluster import Member
+from agent.model.known import NOT_ASKED
+from agent.model.observation import Observation
+from agent.safety.shared import seen
+from agent.safety.shared.members import others_commit
+from agent.safety.truth import Truth, exists, failing, given
+
+
+def check_stop_for_restart(o: Observation) -> tuple[str, ...]:
+    """Require that the others keep a quorum and a leader, and that this member can return."""
+
+    def accepts(member: Member) -> Truth:
+        probed = given(o.peers_tls, lambda peers: member.id in peers and peers[member.id].refusal is None)
+        return probed | member.is_learner | seen.is_on_this_disk(member.id, o)
+
+    keep_a_quorum = given(o.local, lambda local: others_commit(o, lambda member: member == local.member_id))
+    return failing(
+        an_operator_has_named_this_process=seen.restart_is_requested(o),
+        the_other_voters_commit_without_it=keep_a_quorum,
+        another_member_leads=given(o.local, lambda local: local.leader not in (None, local.member_id)),
+        etcd_accepts_its_settings=~exists(o.obstacle),
+        every_other_voter_accepts_a_new_connection=(o.tls == NOT_ASKED) | seen.every_member(o, accepts),
+    )

@@ -1,0 +1,105 @@
+"""The members that `restart` chooses, their order, and its refusals. tests/simulation/test_restart.py runs it."""
+
+from __future__ import annotations
+
+from dataclasses import replace
+
+import pytest
+
+from agent.cli.restart import plan
+from agent.summary.values import ActiveHold, AgentState, EtcdState, Role, Row
+from agent.summary.views import AgentAnswer, RestartView, TlsView
+from tests.kit.examples.cluster import NOW, A, B, C, D
+from tests.summary.scene import Scene
+
+SCENE = Scene()
+HEALTHY = SCENE.summary()
+AGENTS = {name: AgentAnswer(AgentState.RUNNING, each.view()) for name, each in SCENE.agents.items()}
+
+
+def with_row(name, summary=HEALTHY, **changes):
+    return replace(
+        summary, members=tuple(replace(it, **changes) if it.instance == name else it for it in summary.members)
+    )
+
+
+def with_view(**changes):
+    return {**AGENTS, C: replace(AGENTS[C], view=replace(AGENTS[C].view, **changes))}
+
+
+def order(summary=HEALTHY, agents=AGENTS, wanted=()):
+    return [each.instance for each in plan.choose(summary, agents, wanted)]
+
+
+def test_learners_go_first_and_the_leader_last():
+    assert order() == [B, C, A]
+    learner = Row(D, Role.LEARNER, "d", etcd=EtcdState.ANSWERS)
+    larger = replace(HEALTHY, members=(*HEALTHY.members, learner, Row("i-without-a-member", Role.NONE)))
+    assert order(larger, {**AGENTS, D: AGENTS[C]}) == [D, B, C, A]
+
+
+def test_only_the_named_members_and_their_agents_count():
+    held = replace(HEALTHY, holds=(ActiveHold("a tag", "", instance=C),))
+    assert order(held, with_view(restart=None), [A, B, A]) == [B, A]
+    assert order(with_row(C, unmanaged=True)) == [B, A]
+
+
+def test_a_full_database_is_no_reason_to_refuse():
+    assert order(with_row(C, alarms=("NOSPACE",))) == [B, C, A]
+
+
+def test_a_member_that_has_become_the_leader_goes_last():
+    targets = plan.choose(HEALTHY, AGENTS, ())
+    moved = with_row(B, with_row(A, role=Role.VOTER), role=Role.LEADER)
+    assert [plan.next_of(left, moved).instance for left in (targets, targets[:1])] == [C, B]
+
+
+def test_a_member_serves_once_it_has_caught_up():
+    row = HEALTHY.members[0]
+    assert [plan.serves(replace(row, behind=each), HEALTHY) for each in (999, 1000)] == [True, False]
+    assert not plan.serves(row, replace(HEALTHY, no_quorum_since=NOW))
+
+
+@pytest.mark.parametrize(
+    ("summary", "why"),
+    [
+        (replace(HEALTHY, no_quorum_since=NOW), "the cluster does not serve"),
+        (replace(HEALTHY, replaced=True), "the cluster does not serve"),
+        (replace(HEALTHY, members=HEALTHY.members[:1]), "with 1 voter, clients are not served"),
+        (with_row(C, role=Role.LEARNER), "with 2 voters, clients are not served"),
+        (replace(HEALTHY, holds=None), "on hold is unknown"),
+        (replace(HEALTHY, holds=(ActiveHold("ada", "ticket 1"),)), "the cluster is held by ada: ticket 1"),
+        (replace(HEALTHY, holds=(ActiveHold("a tag", "", instance=C),)), "i-c is held by a tag"),
+        (with_row(C, terminating=True), "i-c is terminating"),
+        (with_row(C, etcd=EtcdState.SILENT), "i-c does not serve"),
+        (with_row(C, etcd=EtcdState.SILENT, unmanaged=True), "i-c does not serve"),
+        (with_row(C, stalled_since=NOW), "i-c is stalled"),
+        (with_row(C, behind=1000), "i-c is catching up"),
+        (with_row(C, alarms=("CORRUPT",)), "CORRUPT"),
+        (replace(HEALTHY, members=tuple(replace(it, unmanaged=True) for it in HEALTHY.members)), "no member has an"),
+    ],
+)
+def test_a_cluster_that_cannot_spare_a_member_is_refused(summary, why):
+    assert why in plan.choose(summary, AGENTS, ()).why
+
+
+@pytest.mark.parametrize(
+    ("agents", "why"),
+    [
+        (with_view(restart=None), "i-c is too old"),
+        ({**AGENTS, C: AgentAnswer(AgentState.OLDER)}, "i-c is too old"),
+        ({**AGENTS, C: AgentAnswer(AgentState.UNKNOWN)}, "i-c does not answer"),
+        ({**AGENTS, C: AgentAnswer(AgentState.DOWN)}, "i-c is not running"),
+        ({**AGENTS, C: AgentAnswer(AgentState.STARTING)}, "i-c is starting"),
+        ({**AGENTS, C: replace(AGENTS[C], state=AgentState.STUCK)}, "i-c makes no progress"),
+        (with_view(restart=RestartView("")), "i-c has not seen its etcd run"),
+        (with_view(restart=RestartView("x", "it has expired")), "i-c might not start again: it has expired"),
+        (with_view(tls=TlsView(reload_due=True)), "i-c is about to restart its etcd"),
+    ],
+)
+def test_an_agent_that_would_not_restart_its_etcd_is_named_beforehand(agents, why):
+    assert why in plan.choose(HEALTHY, agents, ()).why
+
+
+def test_an_unknown_instance_is_refused_with_the_choices():
+    assert "give one of i-a, i-b, i-c" in plan.choose(HEALTHY, AGENTS, [B, "i-x"]).why
