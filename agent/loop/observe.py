@@ -82,8 +82,8 @@ def observe(clients: Clients, me: Me, memory: Memory, policy: Policy) -> Observa
     if o.head is not None:
         o = with_polled_facts(clients, o, reads, policy)
     o = _with_aws_settings(clients, with_copies(clients, o) if Reads.COPIES in reads else o)
-    o = with_hold(clients, o) if Reads.HOLD in reads or o.aws_settings != NOT_ASKED else o  # a hold stops the countdown
     o = _with_restart_request(clients, o, memory, policy) if Reads.RESTART in reads else o
+    o = with_hold(clients, o) if Reads.HOLD in reads or o.aws_settings != NOT_ASKED else o  # a hold stops the countdown
     o = _with_distrust(clients, _with_authorities(clients, o, reads, policy), policy)
     o = with_peers_tls(clients, o, memory)
     o = _with_volumes(clients, _with_reports(clients, o, reads, memory, policy), reads, memory)

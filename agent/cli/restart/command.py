@@ -5,7 +5,6 @@ from __future__ import annotations
 import argparse
 import sys
 from collections.abc import Sequence
-from datetime import timedelta
 from typing import TYPE_CHECKING
 
 from agent.cli.restart import plan
@@ -38,8 +37,8 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
     parser.add_argument("instances", nargs="*", metavar="INSTANCE", help="only the members on these (default: all)")
     parser.add_argument("--dry-run", action="store_true", help="check, and show the order; change nothing")
     parser.add_argument("--yes", action="store_true", help="do not ask for confirmation")
-    text = "how long to wait for each member (default: 10m)"
-    parser.add_argument("--timeout", type=timeout_argument, default=timedelta(minutes=10), metavar="TIME", help=text)
+    text = "how long to wait for each member (default: %(default)s)"
+    parser.add_argument("--timeout", type=timeout_argument, default="10m", metavar="DURATION", help=text)
     add_settings_arguments(parser)
     parser.add_argument("--json", action="store_true", help="print JSON")
     parser.set_defaults(command=_restart)

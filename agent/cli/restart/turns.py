@@ -23,9 +23,9 @@ from agent.interfaces import Clock
 from agent.model.bucket.restart_request import LAPSES_AFTER_SECONDS, RestartRequest
 from agent.model.faults import CallError, Refused
 from agent.model.ids import Nonce
+from agent.model.units import duration
 from agent.summary.values import AgentState, Role, Summary
 from agent.summary.views import AgentView
-from agent.summary.wording import duration
 from agent.system.terminal import one_line
 
 if TYPE_CHECKING:
