@@ -303,7 +303,7 @@ class Ec2Cloud:
         for name, group in raw.items():
             if group.get("WarmPoolConfiguration"):  # the group does not list its warm pool's instances
                 members += self._warm_pool(name)
-        groups = tuple(_group(name, group) for name, group in sorted(raw.items()))
+        groups = tuple(group_in(name, group) for name, group in sorted(raw.items()))
         by_id = {InstanceId(each["InstanceId"]): each for each in members}
         return Groups(
             groups,
@@ -365,7 +365,7 @@ def _ignoring_finished_action() -> Iterator[None]:
             raise
 
 
-def _group(name: str, raw: Mapping[str, Any]) -> Group:
+def group_in(name: str, raw: Mapping[str, Any]) -> Group:
     pool = (raw.get("WarmPoolConfiguration") or {}).get("InstanceReusePolicy") or {}
     held = from_tag(tags_of(raw).get(HOLD_TAG), f"group {name}")
     return Group(

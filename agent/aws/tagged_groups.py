@@ -2,20 +2,41 @@
 
 from __future__ import annotations
 
-from agent.aws.ec2_instances import tags_of
+from collections.abc import Mapping, Sequence
+from typing import Any
+
+from agent.aws.ec2 import group_in
+from agent.aws.ec2_instances import IDS_PER_CALL, Instances, tags_of
 from agent.aws.errors import ApiCall
 from agent.aws.pages import items
 from agent.aws.session import Aws
 from agent.model.aws.ebs import BUCKET_TAG, CLUSTER_TAG, Owner
+from agent.model.aws.fleet import GROUP_TAG, Fleet, Instance
+from agent.model.ids import InstanceId
 from agent.model.settings.named_cluster import TaggedCluster
+
+MODULES_TAG = "etcd-cluster"
+"""The only tag with which earlier releases of the Terraform module name the cluster."""
+
+Described = Mapping[str, Mapping[str, Any]]
+"""AWS's descriptions of groups, by name."""
+
+
+def described(aws: Aws, *tags: str) -> Described:
+    """Return the groups that have one of these tags."""
+    request = ApiCall("autoscaling", "DescribeAutoScalingGroups")
+    found = items(aws, request, "AutoScalingGroups", Filters=[{"Name": "tag-key", "Values": tags}], MaxRecords=100)
+    return {each["AutoScalingGroupName"]: each for each in found}
 
 
 def tagged_clusters(aws: Aws) -> list[TaggedCluster]:
+    return clusters_in(described(aws, CLUSTER_TAG))
+
+
+def clusters_in(groups: Described) -> list[TaggedCluster]:
     """Return the clusters by name. Those in different buckets may have the same one."""
-    request = ApiCall("autoscaling", "DescribeAutoScalingGroups")
-    tagged = [{"Name": "tag-key", "Values": [CLUSTER_TAG]}]
     found: dict[Owner, TaggedCluster] = {}
-    for group in items(aws, request, "AutoScalingGroups", Filters=tagged, MaxRecords=100):
+    for group in groups.values():
         tags = tags_of(group)
         if CLUSTER_TAG in tags and BUCKET_TAG in tags:
             owner = Owner(tags[CLUSTER_TAG], tags[BUCKET_TAG])
@@ -23,3 +44,29 @@ def tagged_clusters(aws: Aws) -> list[TaggedCluster]:
             account = "".join(group.get("AutoScalingGroupARN", "").split(":")[4:5])
             found[owner] = TaggedCluster(owner, tuple(sorted((*others, group["AutoScalingGroupName"]))), account)
     return sorted(found.values(), key=lambda each: (each.name, each.url))
+
+
+def without_tags(groups: Described) -> dict[str, list[str]]:
+    """Return the groups that name a cluster but not its bucket, by that name, unless another group names both."""
+    tags = {name: tags_of(groups[name]) for name in sorted(groups)}
+    complete = [each for each in tags.values() if CLUSTER_TAG in each and BUCKET_TAG in each]
+    listed = {None, *(each.get(key) for each in complete for key in (CLUSTER_TAG, MODULES_TAG))}
+    found: dict[str, list[str]] = {}
+    for group, each in tags.items():
+        if (name := each.get(CLUSTER_TAG, each.get(MODULES_TAG))) not in listed:
+            found.setdefault(str(name), []).append(group)
+    return found
+
+
+def fleets(aws: Aws, clusters: Sequence[TaggedCluster], groups: Described) -> dict[TaggedCluster, Fleet]:
+    """Return the instances of each cluster's groups, with one listing for 200 groups and without lifecycle states."""
+    names, listed = [name for each in clusters for name in each.groups], dict[InstanceId, Instance]()
+    for start in range(0, len(names), IDS_PER_CALL):
+        listed |= Instances(aws).listed([{"Name": f"tag:{GROUP_TAG}", "Values": names[start : start + IDS_PER_CALL]}])
+    return {
+        cluster: Fleet(
+            tuple(each for _, each in sorted(listed.items()) if each.group in cluster.groups),
+            tuple(group_in(name, groups[name]) for name in cluster.groups),
+        )
+        for cluster in clusters
+    }

@@ -11,7 +11,7 @@ import logging
 import re
 from collections.abc import Callable, Collection, Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
-from datetime import datetime
+from datetime import datetime, timedelta
 from functools import partial
 from typing import Any, TypeVar
 
@@ -232,8 +232,16 @@ class S3Bucket:
         """Return the reports. An invalid one is Unknown, and hides no other."""
         return _read_each(self._report, self._report_keys(generation))
 
+    def fresh_reports(self, generation: GenerationNumber, max_age: timedelta) -> tuple[FiledReport, ...]:
+        """Return the reports that describe the present. The older ones are not downloaded."""
+        listed = self._objects.listed(_reports(generation))
+        keys = [
+            each.key for each in listed if each.key.endswith(".json") and each.age_seconds <= max_age.total_seconds()
+        ]
+        return tuple(filter(None, map(self._report, keys)))
+
     def _report_keys(self, generation: GenerationNumber) -> list[str]:
-        return [key for key in self._objects.keys(f"assembly/{numbered(generation)}/") if key.endswith(".json")]
+        return [key for key in self._objects.keys(_reports(generation)) if key.endswith(".json")]
 
     def _report(self, key: str) -> FiledReport | None:
         """Return the report, or None if it was deleted after the listing."""
@@ -378,8 +386,12 @@ def _record_key(generation: GenerationNumber) -> str:
     return f"generations/{numbered(generation)}.json"
 
 
+def _reports(generation: GenerationNumber) -> str:
+    return f"assembly/{numbered(generation)}/"
+
+
 def _report_key(generation: GenerationNumber, instance: InstanceId) -> str:
-    return f"assembly/{numbered(generation)}/{instance}.json"
+    return f"{_reports(generation)}{instance}.json"
 
 
 def _claim_key(generation: GenerationNumber, instance: InstanceId) -> str:

@@ -35,6 +35,7 @@ To try it without an AWS account, run `etcd-asg-agent lab demo`."""
 
 TASKS = {
     "Look": (
+        ("clusters", "list the clusters of the account and region, with their health", "agent.cli.clusters"),
         ("status", "show the cluster's health, what is wrong, and what to do", "agent.cli.status.command"),
         ("members", "list the members with their instances and raft progress", "agent.cli.members"),
         ("history", "show what changed: generations, members, leader and backups", "agent.cli.history.command"),

@@ -10,25 +10,32 @@ from typing import Any
 from urllib.parse import urlsplit
 
 from agent.cli.shared.planned_round import plan_round
+from agent.cli.shared.remote_cluster import is_outside, look, read_fleet
 from agent.cli.shared.settings_arguments import add_settings_arguments, load_settings
 from agent.decide.situation import current_handover
+from agent.decide.upkeep.snapshots import newest_snapshot
 from agent.model.bucket.handover import Handover, is_unmanaged
 from agent.model.etcd.cluster import Member, Membership, MemberStatus
 from agent.model.etcd.members import MemberEntry
 from agent.model.faults import Unavailable, try_read
 from agent.model.host.disk import Data, Disk
-from agent.model.ids import ClientUrl, ClusterId, MemberId
-from agent.model.known import NOT_ASKED, Unknown
+from agent.model.ids import ClientUrl, ClusterId, MemberId, is_instance_id
+from agent.model.known import NOT_ASKED, Unknown, UnknownReason, known_or
 from agent.model.observation import Observation
-from agent.summary.last_known_members import last_known_members
+from agent.summary.deciding_agent import reaches_quorum
+from agent.summary.last_known_members import LastKnownMembers, last_known_members
+from agent.summary.member_list import answering, cluster_id_in, member_rows, silent_row
 from agent.system.layout import table
 from agent.system.terminal import one_line
+from agent.wiring.clients import Wiring
 from agent.wiring.instance import InstanceWiring, wire
 
 DESCRIPTION = """Reads the member list through a quorum and asks each member for its status. A member that does not
 answer is shown as silent, which does not mean that it is dead. Without a quorum, it shows the last known list with its
-source, and exits with code 1."""
+source, and exits with code 1. Off an instance it shows what the cluster's agents see. If none answers, it shows the
+last list in the bucket, and exits with code 1."""
 
+NO_QUORUM = "NO QUORUM"
 TITLES = {"db_mb": "database (MB)"}
 """The columns whose title is not their name in JSON."""
 
@@ -42,14 +49,17 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
 
 def show_members(args: argparse.Namespace) -> int:
     """Print a quorum's member list. Without a quorum, print the last known list and raise Unavailable."""
-    wiring = wire(load_settings(args))
+    settings = load_settings(args)
+    if is_outside(outside := Wiring(settings)):
+        return _show_from_outside(outside, as_json=args.json)
+    wiring = wire(settings)
     planned = plan_round(wiring)
     o = planned.observation
     handover = current_handover(planned.observation, planned.memory)
     if isinstance(found := o.membership, Membership):
         urls = {each.id: url for each in found.members if (url := wiring.policy.client_url_of(each))}
         rows = _rows(wiring, found.members, urls, handover)
-        _print(found.cluster_id, found.via, rows, confirmed=True, as_json=args.json)
+        _print(found.cluster_id, found.via, rows, None, as_json=args.json)
         return 0
     last = last_known_members(_with_local_lists(wiring, o))
     if last is None:
@@ -57,8 +67,37 @@ def show_members(args: argparse.Namespace) -> int:
     hosts = {each.id: urlsplit(url).hostname for each in last.members for url in each.peer_urls[:1]}
     urls = {id_: wiring.policy.client_url(host) for id_, host in hosts.items() if host}
     rows = _rows(wiring, last.members, urls, handover)
-    _print(last.cluster_id, last.source, rows, confirmed=False, as_json=args.json)
+    _print(last.cluster_id, last.source, rows, NO_QUORUM, as_json=args.json)
     raise Unavailable(found.why, f"no quorum answers, so this list may be outdated ({found.cause}); see `status`")
+
+
+def _show_from_outside(wiring: Wiring, *, as_json: bool) -> int:
+    """Print the deciding agent's list, or else the bucket's. Raise Unavailable unless a quorum confirms it."""
+    sight = look(wiring, read_fleet(wiring))
+    if (status := sight.agents.deciding) is not None:
+        source, rows = f"the agent on {status['instance']}", member_rows(status)
+        if rows:
+            _print(cluster_id_in(status), source, rows, None if reaches_quorum(status) else NO_QUORUM, as_json=as_json)
+        if rows and reaches_quorum(status):
+            return 0
+        result = "this list may be outdated" if rows else "the member list is unknown"
+        raise Unavailable(UnknownReason.UNREACHABLE, f"no quorum answers {source}, so {result}; see `status`")
+    assert sight.aws is not None
+    if (last := _last_in_bucket(wiring, sight.aws.o)) is not None:
+        rows = [_row(each, None) | {"answers": "unknown", "unmanaged": _is_foreign(each)} for each in last.members]
+        _print(last.cluster_id, last.source, rows, "NO AGENT ANSWERS", as_json=as_json)
+    raise sight.agents.failure(wiring.settings, "members")
+
+
+def _last_in_bucket(wiring: Wiring, o: Observation) -> LastKnownMembers | None:
+    head = known_or(o.head, None)
+    newest = None if head is None else newest_snapshot(head, known_or(o.snapshots, ()))
+    manifest = None if newest is None else try_read(lambda: wiring.bucket.manifest(newest.name))
+    return last_known_members(replace(o, manifest=manifest))
+
+
+def _is_foreign(member: MemberEntry) -> bool:
+    return bool(member.name) and not is_instance_id(member.name)
 
 
 def _with_local_lists(wiring: InstanceWiring, o: Observation) -> Observation:
@@ -91,32 +130,23 @@ def _rows(
 
 def _row(member: Member | MemberEntry, status: MemberStatus | Unknown | None) -> dict[str, Any]:
     """Return the member's columns. It counts as silent unless the status carries its own ID."""
-    row: dict[str, Any] = {
-        "instance": member.name or "(never started)",
-        "member": str(member.id),
-        "state": "learner" if member.is_learner else "voter",
-        "peer": ", ".join(member.peer_urls),
-    }
+    row = silent_row(member.name, str(member.id), member.peer_urls, is_learner=member.is_learner)
     if not isinstance(status, MemberStatus) or status.member_id != member.id:  # its address may have been reused
-        return row | {"answers": "silent", "version": "", "term": None, "applied": None, "db_mb": None}
-    return row | {
-        "answers": "leader" if status.leads else "yes",
-        "version": status.version,
-        "term": status.raft_term,
-        "applied": status.applied_index,
-        "db_mb": round(status.db_size_bytes / 1e6, 1),
-    }
+        return row
+    progress = (status.raft_term, status.applied_index)
+    return row | answering(status.version, status.db_size_bytes, *progress, leads=status.leads)
 
 
 def _print(
-    cluster_id: ClusterId | None, source: str, rows: list[dict[str, Any]], *, confirmed: bool, as_json: bool
+    cluster_id: ClusterId | str | None, source: str, rows: list[dict[str, Any]], doubt: str | None, *, as_json: bool
 ) -> None:
+    """`doubt` says why no quorum has confirmed the list, or is None if one has."""
     cluster = None if cluster_id is None else str(cluster_id)
     if as_json:
-        found = {"cluster_id": cluster, "confirmed": confirmed, "source": source, "members": rows}
+        found = {"cluster_id": cluster, "confirmed": doubt is None, "source": source, "members": rows}
         print(json.dumps(found, indent=2), flush=True)
         return
-    how = "read through" if confirmed else "NO QUORUM: last known list, from"
+    how = "read through" if doubt is None else f"{doubt}: last known list, from"
     heading = one_line(f"cluster {cluster or 'unknown'}, {how} {source}")
     columns = [each for each in rows[0] if each != "unmanaged"]
     titles = [TITLES.get(each, each) for each in columns]

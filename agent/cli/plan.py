@@ -4,16 +4,15 @@ from __future__ import annotations
 
 import argparse
 import json
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator, Mapping
 from datetime import timedelta
 from typing import Any
 
 from agent.cli.shared.planned_round import plan_round
+from agent.cli.shared.remote_cluster import ask_agents, is_outside, read_fleet, reader_of
 from agent.cli.shared.settings_arguments import add_settings_arguments, load_settings
 from agent.decide.shared.hold import current_hold
 from agent.model.decision import plain_names
-from agent.model.decision.actions import Action, AlertOperator
-from agent.model.decision.names import external_name
 from agent.model.hold import Hold
 from agent.model.known import NOT_ASKED, Unknown
 from agent.model.observation import Observation
@@ -21,7 +20,7 @@ from agent.model.policy import Policy
 from agent.model.round import Round
 from agent.model.units import duration
 from agent.summary.assembly import summarise
-from agent.summary.document import reasons, unknown_facts
+from agent.summary.document import reasons, summary_in, unknown_facts
 from agent.summary.evidence import Evidence
 from agent.summary.rounds import Roster, facts_of, view_of
 from agent.summary.values import AgentState, Volumes
@@ -30,12 +29,17 @@ from agent.summary.wording import volume_lines
 from agent.system.layout import labelled
 from agent.telemetry import descriptions
 from agent.telemetry.json_values import plain
-from agent.telemetry.recovery import judge, report_line, verdict
+from agent.telemetry.recovery import judge, report_line
+from agent.wiring.clients import Wiring
 from agent.wiring.instance import wire
 
 DESCRIPTION = """\
 Reads the same state and applies the same rules as the running agent. Prints the decision, its reason, any failed
-safety checks, and the facts that could not be read. It changes nothing, so it is safe while the agent runs."""
+safety checks, and the facts that could not be read. It changes nothing, so it is safe while the agent runs.
+Off an instance, it prints what each of the cluster's agents decided in its last round."""
+
+ROUND = ("instance", "at", "hold", "decision", "decided", "objections", "outcome", "detail", "recovery", "observation")
+"""The part of `/status` that is a round."""
 
 
 def add_arguments(parser: argparse.ArgumentParser) -> None:
@@ -49,7 +53,10 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
 
 
 def show_plan(args: argparse.Namespace) -> int:
-    wiring = wire(load_settings(args))
+    settings = load_settings(args)
+    if is_outside(outside := Wiring(settings)):
+        return _show_agents(outside, args)
+    wiring = wire(settings)
     planned = plan_round(wiring)
     if args.json:
         status = descriptions.round_status(planned, judge(planned, wiring.policy))
@@ -61,30 +68,73 @@ def show_plan(args: argparse.Namespace) -> int:
     return 0
 
 
+def _show_agents(wiring: Wiring, args: argparse.Namespace) -> int:
+    """Print the last round of each agent. In JSON, that of the deciding agent is also at the top."""
+    agents = ask_agents(wiring.settings, read_fleet(wiring), fresh=False, every=True)
+    first, reader = agents.deciding, reader_of(args, wiring.settings)
+    if first is None:
+        raise agents.failure(wiring.settings, "plan")
+    if args.json:
+        rounds = {name: {key: each[key] for key in ROUND if key in each} for name, each in agents.statuses.items()}
+        volumes = (first.get("summary") or {}).get("volumes")
+        top = rounds[first["instance"]] | ({} if volumes is None else {"volumes": volumes})
+        print(json.dumps({**top, "agents": rounds, "unanswered": plain(agents.unanswered)}, indent=2))
+        return 0
+    for name, status in sorted(agents.statuses.items()):
+        quoted = [(status.get("hold") or {}).get("why", "")]
+        lines = (*labelled("instance", [name]), *_last_round_lines(status, verbose=args.verbose))
+        print(*(reader.text(each, quoted) for each in lines), "", sep="\n")
+    for line in labelled("no answer", (f"{name}: {why.detail}" for name, why in agents.unanswered.items())):
+        print(line)
+    return 0
+
+
+def _last_round_lines(status: Mapping[str, Any], *, verbose: bool) -> Iterator[str]:
+    """Yield what `plan_lines` does, for the round in an agent's `/status`."""
+    hold, summary = status.get("hold") or {}, summary_in(status)
+    yield from labelled("round", [status.get("at", "unknown")])
+    yield from _decision_lines(status)
+    yield from labelled("HELD", [f"by {hold['who']}: {hold['why'] or 'no reason given'}"] if "who" in hold else [])
+    if summary is not None and summary.volumes is not None:
+        yield from labelled("volumes", [each.text for each in volume_lines(summary.volumes, summary.at)])
+    yield from _fact_lines(status, lambda _name, value: _as_json(value), verbose=verbose)
+
+
 def plan_lines(planned: Round, policy: Policy, *, verbose: bool) -> Iterator[str]:
     """Yield the decision and its reason, then the failed reads, and with `verbose` the whole observation."""
-    o = planned.observation
-    yield from labelled("decision", [plain_names.activity(external_name(planned.decided.action))])
-    judged = judge(planned, policy)
-    recovery = None if judged is None else verdict(judged)
-    for label, lines in reasons(planned.decided.because, recovery):
-        yield from labelled(label, lines)
-    yield from _what_to_do(planned.decided.action)
-    for check in planned.objections:
-        yield from labelled("rejected", [check])
+    o, status = planned.observation, descriptions.round_status(planned, judge(planned, policy))
+    yield from _decision_lines(status)
     hold = current_hold(o, planned.memory)
     yield from labelled("HELD", [str(hold)] if isinstance(hold, Hold) else [])
     volumes = kept_volumes(planned, policy)
     yield from labelled("volumes", [] if volumes is None else [each.text for each in volume_lines(volumes, o.wall)])
-    evidence = descriptions.evidence(o)
-    yield from labelled("unknown", unknown_facts(evidence, recovery))
+    yield from _fact_lines(status, lambda name, value: _evidence_lines(o, name, value, policy), verbose=verbose)
+
+
+def _decision_lines(status: Mapping[str, Any]) -> Iterator[str]:
+    decided = status["decided"]
+    hint, entry = decided["details"].get("hint"), decided.get("runbook")
+    yield from labelled("decision", [plain_names.activity(decided["action"])])
+    for label, lines in reasons(decided["because"], status.get("recovery")):
+        yield from labelled(label, lines)
+    yield from labelled("what to do", [hint] if hint else [])
+    yield from labelled("runbook", [entry] if entry else [])
+    for check in status["objections"]:
+        yield from labelled("rejected", [check])
+
+
+def _fact_lines(
+    status: Mapping[str, Any], lines_of: Callable[[str, Any], list[str]], *, verbose: bool
+) -> Iterator[str]:
+    evidence = status["observation"]
+    yield from labelled("unknown", unknown_facts(evidence, status.get("recovery")))
     if not verbose:
         yield from labelled("evidence", ["add -v to see every fact that was read"])
         return
     yield ""
-    yield from labelled("rule", [planned.decided.rule])
+    yield from labelled("rule", [status["decided"]["rule"]])
     for name, value in evidence.items():
-        yield from labelled(name, _evidence_lines(o, name, value, policy))
+        yield from labelled(name, lines_of(name, value))
 
 
 def kept_volumes(planned: Round, policy: Policy) -> Volumes | None:
@@ -100,12 +150,6 @@ def kept_volumes(planned: Round, policy: Policy) -> Volumes | None:
     return summarise(evidence, None).volumes
 
 
-def _what_to_do(action: Action) -> Iterator[str]:
-    entry = descriptions.runbook(action)
-    yield from labelled("what to do", [action.hint] if isinstance(action, AlertOperator) else [])
-    yield from labelled("runbook", [] if entry is None else [entry])
-
-
 def _evidence_lines(o: Observation, name: str, value: Any, policy: Policy) -> list[str]:
     """Return the lines for one observed fact. Reports get one line each, and snapshots are summarized."""
     if name == "reports" and not isinstance(o.reports, Unknown) and o.reports:
@@ -118,4 +162,8 @@ def _evidence_lines(o: Observation, name: str, value: Any, policy: Policy) -> li
             else ""
         )
         return [f"{len(sound)} of {len(o.snapshots)} are sound{newest}"]
+    return _as_json(value)
+
+
+def _as_json(value: Any) -> list[str]:
     return [value if isinstance(value, str) else json.dumps(value)]

@@ -118,6 +118,7 @@ def run(settings: Settings) -> int:
         FilesChecker(partial(_check_files, summariser, root), clock.elapsed, log_exception).result,
         readiness.ready_by_round,
         summariser.expect_restart,
+        lambda: summariser.history,
     )
     try:
         listen = settings.http.listen

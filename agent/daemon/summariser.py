@@ -46,6 +46,7 @@ from agent.summary.values import AgentState, HandoverPhase, Summary
 from agent.summary.views import CLOCK_SKEW, AgentAnswer, AgentView, Facts, LargestPrefix
 from agent.summary.waits import LONGEST_GAP
 from agent.system.quoting import quoted
+from agent.system.threads import on_a_thread
 
 T = TypeVar("T")
 
@@ -58,20 +59,6 @@ GROUPS_EVERY = timedelta(minutes=1)
 
 class Starter(Protocol):
     def __call__(self, call: Callable[[], T], /) -> Future[T]: ...
-
-
-def _on_a_thread(call: Callable[[], T]) -> Future[T]:
-    """Run the call on a daemon thread. An executor's threads would delay the agent's exit until AWS has answered."""
-    future: Future[T] = Future()
-
-    def run() -> None:
-        try:
-            future.set_result(call())
-        except Exception as error:  # noqa: BLE001 - `result` raises it
-            future.set_exception(error)
-
-    threading.Thread(target=run, name="summary-read", daemon=True).start()
-    return future
 
 
 @dataclass(frozen=True, slots=True)
@@ -87,7 +74,7 @@ class Witnesses:
     timeout_seconds: float = 2.5  # for AWS and the agents; a later answer of AWS counts in the next refresh
     archive_statements: tuple[str, ...] = ()  # to show if the role may not write the log archive
     largest_prefix: Callable[[], tuple[bytes, float] | None] = lambda: None  # in the local database, with its share
-    start: Starter = _on_a_thread  # each call to AWS or to an agent
+    start: Starter = on_a_thread  # each call to AWS or to an agent
 
 
 class Summariser:

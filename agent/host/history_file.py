@@ -10,8 +10,8 @@ import stat
 from collections.abc import Sequence
 from pathlib import Path
 
-from agent.model.change import Change
-from agent.model.documents import Document, dump, load
+from agent.model.change import Change, changes_in
+from agent.model.documents import dump, load
 from agent.model.faults import CallError
 from agent.model.known import Unknown, UnknownReason
 from agent.model.limits import DOCUMENT, clipped
@@ -27,7 +27,7 @@ def read(root: Path) -> tuple[Change, ...] | Unknown:
     """Return the changes, oldest first. Without a file there are none."""
     path = root / NAME
     try:
-        return Document(load(_content(path))).sequence("changes", _change)[-KEPT:]
+        return changes_in(load(_content(path)))[-KEPT:]
     except FileNotFoundError:
         return ()
     except OSError as error:
@@ -55,8 +55,3 @@ def _content(path: Path) -> bytes:
         raise ValueError(message)
     descriptor = os.open(path, os.O_RDONLY | os.O_NOFOLLOW | os.O_NONBLOCK)
     return bounded_reads.read_up_to(os.fdopen(descriptor, "rb", buffering=0), DOCUMENT)
-
-
-def _change(document: Document, key: str) -> Change:
-    entry = document.within(key)
-    return Change(entry.time("at"), entry.text("subject"), entry.text("text"))

@@ -2,8 +2,12 @@
 
 from __future__ import annotations
 
+from collections.abc import Mapping
 from dataclasses import dataclass
 from datetime import datetime
+from typing import Any
+
+from agent.model.documents import Document
 
 GENERATION = "generation"
 """The subject of a new generation."""
@@ -27,3 +31,9 @@ class Change:
     at: datetime  # wall time
     subject: str  # what changed, such as `leader` or `i-0abc etcd`; it relates the records of several agents
     text: str
+
+
+def changes_in(document: Mapping[str, Any]) -> tuple[Change, ...]:
+    """Return the changes in an agent's file or in its `/history`. Raise ValueError if they are invalid."""
+    entries = Document(document).sequence("changes", Document.within)
+    return tuple(Change(each.time("at"), each.text("subject"), each.text("text")) for each in entries)

@@ -563,6 +563,12 @@ class AwsOptions:
     profile: str = ""
     region: str = ""
 
+    @property
+    def arguments(self) -> tuple[str, ...]:
+        """The same, for a command of the AWS CLI."""
+        given = (("--region", self.region), ("--profile", self.profile))
+        return tuple(word for pair in given if pair[1] for word in pair)
+
 
 @dataclass(frozen=True, slots=True)
 class Settings:

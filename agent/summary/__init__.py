@@ -4,10 +4,13 @@ Every agent makes it in the same way, from the same sources: each member's answe
 other agent shares. All functions here are pure. No decision reads the summary.
 
     rounds.py     a round          -> Facts and AgentView (views.py)
-    combining.py  views, answers   -> Summary (values.py), with the verdict of problems.py
+    assembly.py   views, answers   -> Summary (values.py), with the verdict of problems.py
     loss.py       views, answers   -> the seconds of writes that are in no backup
     volumes.py    ledger, views    -> where each kept volume is
     handover.py   facts            -> the phase of a handover, and the next command
     changes.py    two summaries    -> the changes between them
     wording.py    a Summary        -> the texts that the terminal and the page lay out
+
+Off an instance, `deciding_agent.py` chooses among the agents' summaries, `remote_wording.py` rewords that one, and
+`without_agents.py` makes one from AWS if no agent answers.
 """

@@ -57,7 +57,7 @@ def summarise(e: Evidence, before: Summary | None) -> Summary:
         voters=_voters(voters, e.facts) if voters else None,
         no_quorum_since=no_quorum_since,
         backups=_backups(e, voters, statuses, before, serves=has_leader),
-        holds=_holds(e.facts),
+        holds=holds_in(e.facts),
         hold_read_at=e.facts.hold.read_at if e.facts.hold else None,
         volumes=kept_volumes,
         handover=open_handover(e.facts),
@@ -201,7 +201,7 @@ def _backups(
     return Backups(snapshots, unsaved, facts.restore_test, lost.seconds, lost.archive, lost.is_protected)
 
 
-def _holds(facts: Facts) -> tuple[ActiveHold, ...] | None:
+def holds_in(facts: Facts) -> tuple[ActiveHold, ...] | None:
     """Return the holds in the bucket and in tags. If none is known and one source was never read, return None."""
     in_bucket = facts.hold.hold if facts.hold else None
     on_instances = [each.hold for each in facts.machines.listed if each.expected] if facts.machines else []

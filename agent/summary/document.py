@@ -24,6 +24,12 @@ def summary_in(status: Mapping[str, Any]) -> Summary | None:
         return None
 
 
+def observed(status: Mapping[str, Any], fact: str) -> Mapping[str, Any]:
+    """Return a fact of the agent's last round that is an object. It is empty if that round has not read it."""
+    found = (status.get("observation") or {}).get(fact)
+    return found if isinstance(found, dict) else {}
+
+
 def without_summary(status: Mapping[str, Any]) -> str:
     """Return the verdict for a status that has no summary."""
     if "waiting" in status:

@@ -257,7 +257,7 @@ class Summary:
     """The cluster as one instance sees it."""
 
     at: Time
-    instance: str  # the one that made it
+    instance: str  # the one that made it; "": a command made it from EC2 and the bucket
     health: Health
     verdict: str  # one sentence
     todo: str

@@ -52,9 +52,13 @@ def label(s: values.Summary) -> str:
 
 
 def tone_of(s: values.Summary) -> Tone:
-    if s.health is values.Health.HEALTHY:
-        return Tone.WARNING if s.problems else Tone.GOOD
-    return Tone.BAD if s.health is values.Health.NO_QUORUM else Tone.WARNING
+    return tone_for(s.health, has_problems=bool(s.problems))
+
+
+def tone_for(health: values.Health, *, has_problems: bool) -> Tone:
+    if health is values.Health.HEALTHY:
+        return Tone.WARNING if has_problems else Tone.GOOD
+    return Tone.BAD if health is values.Health.NO_QUORUM else Tone.WARNING
 
 
 def counted(count: int, noun: str) -> str:
@@ -86,7 +90,7 @@ def impact(s: values.Summary) -> str:
     if any(each.entry == PEER_TLS_FAILS for each in s.problems):
         return "Clients are served, but the quorum depends on connections that cannot be made again."
     if s.no_quorum_since is not None or s.voters is None:
-        return "Clients of this instance may not be served."
+        return f"Clients of {s.instance} may not be served." if s.instance else "Clients may or may not be served."
     if any(each.alarms for each in s.members):
         return "A quorum answers, but etcd's alarm refuses writes."
     if s.voters.may_fail == 0:

@@ -72,6 +72,8 @@ class Sources:
     """Whether the member served the agent's last round, and that round is recent."""
     expect_restart: Callable[[], None] = lambda: None
     """Has the next round look in the bucket for a request to restart etcd."""
+    history: Callable[[], object] = tuple
+    """All changes that this agent has kept, oldest first."""
 
 
 class ServerFiles:
@@ -291,6 +293,7 @@ _ANSWERS: Mapping[str, Callable[[Sources], _Answer]] = {
     "/readyz": lambda sources: _verdict(sources.ready()),
     "/status": _status,
     "/view": lambda sources: _shared(sources.view()),
+    "/history": lambda sources: _shared({"changes": sources.history()}),
     "/auth": lambda sources: _shared(sources.auth()),
     "/files": lambda sources: _shared(sources.files(), "the check is under way: ask again"),
 }

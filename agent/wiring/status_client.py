@@ -1,4 +1,4 @@
-"""The client of the agents' HTTP port: reads the local agent's `/status`, and the other agents' `/view`."""
+"""The client of the agents' HTTP port: reads `/status`, `/view` and the other documents of an agent."""
 
 from __future__ import annotations
 
@@ -10,13 +10,14 @@ from datetime import timedelta
 from http import HTTPStatus
 from ipaddress import ip_address
 from pathlib import Path
-from typing import Any
+from typing import Any, TypedDict
 
 import msgspec
 import urllib3
 
 from agent.model.addresses import url_of
 from agent.model.aws.fleet import Fleet, Instance
+from agent.model.change import Change, changes_in
 from agent.model.documents import Document, load
 from agent.model.etcd.credentials import AgentAuth
 from agent.model.etcd.v2_data import FilesCheck
@@ -39,20 +40,88 @@ VIEW_TIMEOUT_SECONDS = 2.0
 FILES_SECONDS, FILES_POLL = 60.0, timedelta(milliseconds=250)
 
 _WITHOUT_VIEW = {HTTPStatus.NOT_FOUND: AgentState.OLDER, HTTPStatus.SERVICE_UNAVAILABLE: AgentState.STARTING}
+_LOOPBACK = ("127.0.0.1", "::1", "localhost")
 _FAILURES = (urllib3.exceptions.HTTPError, OSError, ValueError)
+
+
+class _Decision(TypedDict):
+    action: str
+    details: dict[str, Any]
+    rule: str
+    because: str
+
+
+class _Round(TypedDict):
+    """What `/status` has in every release, once a round has ended."""
+
+    hold: dict[str, Any] | None
+    decision: _Decision
+    decided: _Decision
+    objections: list[str]
+    observation: dict[str, Any]
 
 
 def read_agent_status(settings: Settings, *, fresh: bool = False) -> dict[str, Any]:
     """Return the local agent's `/status`, with a new summary if `fresh`. Raise Unavailable without a valid response."""
     host = settings.http.listen.host
     url = _url(settings, {"0.0.0.0": "127.0.0.1", "::": "::1"}.get(host, host)) + "/status"
-    query, seconds = ("?fresh", FRESH_TIMEOUT_SECONDS) if fresh else ("", TIMEOUT_SECONDS)
     try:
-        found = load(_get(settings, url + query, AGENT_STATUS, seconds)[1], AGENT_STATUS)
-        return Document({"/status": found}).mapping("/status")
+        return _status_at(settings, url, fresh=fresh)
     except _FAILURES as error:
         hint = "is it running? See `systemctl status etcd-asg-agent` and `journalctl -u etcd-asg-agent`"
         raise Unavailable(UnknownReason.UNREACHABLE, f"the agent does not answer at {url} ({error}); {hint}") from error
+
+
+def ask_for_status(settings: Settings, instance: str, address: str, *, fresh: bool) -> dict[str, Any]:
+    """Return the `/status` of this instance's agent. Raise Unavailable without it.
+
+    An agent answers `/livez` at once, so an address without an answer costs no more than a silent member does.
+    """
+    if settings.http.listen.host in _LOOPBACK:
+        raise Unavailable(UnknownReason.UNREACHABLE, "it listens only on loopback (http.listen)")
+    url, patience = _url(settings, address), settings.timing.etcd_status_timeout.total_seconds()
+    try:
+        _get(settings, f"{url}/livez", DOCUMENT, max(VIEW_TIMEOUT_SECONDS, patience))
+        status = _status_at(settings, f"{url}/status", fresh=fresh)
+    except _FAILURES as error:
+        raise _without_answer(url, error) from error
+    if status.get("cluster") != settings.cluster.name or status.get("instance", instance) != instance:
+        raise Unavailable(UnknownReason.MALFORMED, f"another agent answers at {url}")
+    if "instance" not in status:
+        raise Unavailable(UnknownReason.FAILED, f"it is starting, and waits {status.get('waiting')}")
+    try:
+        msgspec.convert(status, _Round)
+    except msgspec.ValidationError as error:
+        raise Unavailable(UnknownReason.MALFORMED, f"{url}/status is invalid ({error})") from error
+    return status
+
+
+def ask_for_history(settings: Settings, address: str) -> tuple[Change, ...] | None:
+    """Return the changes that the agent at this address has kept, or None if it is too old to share them."""
+    url = _url(settings, address)
+    try:
+        code, body = _get(settings, f"{url}/history", AGENT_STATUS, TIMEOUT_SECONDS)
+        return None if code == HTTPStatus.NOT_FOUND else changes_in(load(body, AGENT_STATUS))
+    except _FAILURES as error:
+        raise _without_answer(url, error) from error
+
+
+def _status_at(settings: Settings, url: str, *, fresh: bool) -> dict[str, Any]:
+    query, seconds = ("?fresh", FRESH_TIMEOUT_SECONDS) if fresh else ("", TIMEOUT_SECONDS)
+    found = load(_get(settings, url + query, AGENT_STATUS, seconds)[1], AGENT_STATUS)
+    return Document({"/status": found}).mapping("/status")
+
+
+def _without_answer(url: str, error: Exception) -> Unavailable:
+    if state_after(error) is AgentState.DOWN:
+        return Unavailable(UnknownReason.UNREACHABLE, f"{url} refuses connections: the agent may be down")
+    if isinstance(error, urllib3.exceptions.SSLError):
+        return Unavailable(UnknownReason.FAILED, f"TLS fails at {url} ({error})")
+    if isinstance(error, urllib3.exceptions.HTTPError):
+        return Unavailable(UnknownReason.UNREACHABLE, f"no answer at {url}")
+    if isinstance(error, FileNotFoundError):
+        return Unavailable(UnknownReason.OURS, f"http.tls needs the authority in {error.filename}, or --cluster")
+    return Unavailable(UnknownReason.FAILED, f"{url} was not read ({error})")
 
 
 def agent_states(settings: Settings, fleet: Fleet) -> dict[InstanceId, AgentState]:
@@ -76,7 +145,7 @@ def ask_for_view(
 ) -> AgentAnswer:
     """Ask the agent at this IP address for its view. It is assumed to have the same `[http]` settings as this one."""
     host = settings.http.listen.host
-    is_local_only = host in ("127.0.0.1", "::1", "localhost")
+    is_local_only = host in _LOOPBACK
     if is_local_only and address != own_address:
         return AgentAnswer(AgentState.UNKNOWN)  # its port would refuse the connection although the agent runs
     try:
@@ -139,10 +208,12 @@ def _url(settings: Settings, host: str) -> str:
     return url_of("http" if _authority(settings) is None else "https", host, settings.http.listen.port)
 
 
-def _authority(settings: Settings) -> Path | None:
-    """Return the file of the CA that signs the agents' certificates, or None if they serve plain HTTP."""
+def _authority(settings: Settings) -> Path | str | None:
+    """Return the CA that signs the agents' certificates, as a file or as PEM. None if they serve plain HTTP."""
     if not settings.http.tls:
         return None
+    if settings.named is not None:
+        return settings.named.authorities
     from agent.wiring.tls_files import server_tls_files  # late, because it loads every client
 
     files = server_tls_files(settings)
@@ -152,9 +223,15 @@ def _authority(settings: Settings) -> Path | None:
 def _get(settings: Settings, url: str, limit: Limit, seconds: float) -> tuple[int, bytes]:
     """Verify only the CA: an operator's certificate need not name the address."""
     ca = _authority(settings)
-    if ca is not None:
+    trust: dict[str, Any] = {} if ca is None else {"assert_hostname": False}
+    if isinstance(ca, Path):
         bounded_reads.checked(ca, PEM_FILE)
-    trust: dict[str, Any] = {} if ca is None else {"ca_certs": str(ca), "assert_hostname": False}
+        trust["ca_certs"] = str(ca)
+    elif ca is not None:
+        if not ca or not ca.isascii():  # without one, any certificate of a public authority would pass
+            message = "http.tls is on, but no valid authority is published"
+            raise ValueError(message)
+        trust["ca_cert_data"] = ca
     with urllib3.PoolManager(**trust) as pool:
         return fetch(pool, url, limit, seconds)
 

@@ -1,6 +1,6 @@
 """`make bench`: how fast the agent forms and replaces beside a bare etcd, and what an idle cluster costs.
 
-    python -m tests.bench [forming] [replacing] [moving] [snapshotting] [recovering] [archive] [keys] [idle], or all
+    python -m tests.bench [forming] [replacing] [moving] [snapshotting] [recovering] [archive] [keys] [listing] [idle]
     BENCH_ROUNDS=10 BENCH_IDLE_S=660 BENCH_SIZES_MB=0,107     how long (`forming`: 4 x the rounds), with how much data
     BENCH_MOVING_MB=100,1000,2000 BENCH_MOVING_ROUNDS=3       `moving`: the sizes, and the rounds at each
     BENCH_SNAPSHOT_MB=1000                                    the database of `snapshotting`
@@ -24,7 +24,7 @@ from collections.abc import Callable
 from datetime import UTC, datetime
 from pathlib import Path
 
-from tests.bench import forming, idle, keys, moving, recovering, replacing, replaying, shipping, snapshotting
+from tests.bench import forming, idle, keys, listing, moving, recovering, replacing, replaying, shipping, snapshotting
 from tests.bench.report import Table, write_section
 from tests.kit.checkout import ROOT
 from tests.kit.etcd import versions
@@ -57,6 +57,7 @@ def main() -> int:
             replaying.measure(etcd, log_rounds, log_chunks, log_mb),
         ),
         "keys": lambda: keys.measure(etcd, key_rounds, key_count, key_commands),
+        "listing": lambda: listing.measure(rounds),
         "idle": lambda: idle.measure(etcd, idle_s),
     }
     named = sys.argv[1:] or list(benches)

@@ -9,7 +9,7 @@ import pytest
 
 from agent.cli.plan import plan_lines
 from agent.cli.shared.planned_round import with_reported_leader_loss
-from agent.cli.status.command import status_lines
+from agent.cli.status.screen import status_lines
 from agent.model.bucket.generation import Report
 from agent.model.decision.actions import Outcome, Result, Wait
 from agent.model.decision.tasks import RestoreTest, TaskEnded, TaskRunning

@@ -9,7 +9,7 @@ from datetime import timedelta
 
 import pytest
 
-from agent.cli.status.command import status_lines
+from agent.cli.status.screen import status_lines
 from agent.daemon.hazard_watch import FIRST_DELAY, INTERVAL, HazardWatch
 from agent.model.aws.fleet import Fleet, Group
 from agent.model.aws.hazards import AwsSettings, GroupSettings, Hazard, HealthyRange

@@ -10,7 +10,7 @@ from typing import get_args
 import pytest
 
 from agent.cli.plan import plan_lines
-from agent.cli.status.command import screen
+from agent.cli.status.screen import screen
 from agent.model.decision import plain_names
 from agent.model.decision.actions import Action
 from agent.model.decision.names import external_name

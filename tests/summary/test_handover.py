@@ -9,7 +9,7 @@ from typing import Any
 import pytest
 
 from agent.cli.history import timeline
-from agent.cli.status.command import screen
+from agent.cli.status.screen import screen
 from agent.model.aws.fleet import Group
 from agent.model.bucket.generation import ADOPTED, FIRST_GENERATION, Cause
 from agent.model.bucket.handover import Direction, Handover, Phase

@@ -9,7 +9,7 @@ from typing import Any
 import msgspec
 import pytest
 
-from agent.cli.status.command import screen
+from agent.cli.status.screen import screen
 from agent.model.bucket.generation import Cause
 from agent.model.bucket.log_archive import ChunkHeader, Continuation, Shipping
 from agent.model.bucket.log_archive import ShippingState as State

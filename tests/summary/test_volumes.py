@@ -10,7 +10,7 @@ from typing import Any
 import pytest
 
 from agent.cli.plan import kept_volumes, plan_lines
-from agent.cli.status.command import screen
+from agent.cli.status.screen import screen
 from agent.decide.recovery.loss import Lost, judge_loss
 from agent.model.bucket.generation import Cause, Exclusion, GenerationRecord, Report, ReportedData
 from agent.model.decision.actions import Outcome, Result

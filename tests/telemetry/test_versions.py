@@ -5,7 +5,7 @@ from __future__ import annotations
 from dataclasses import replace
 from typing import Any
 
-from agent.cli.status.command import status_lines
+from agent.cli.status.screen import status_lines
 from agent.telemetry.versions import version_notes
 from tests.kit.examples import cluster as told
 from tests.kit.examples.memories import memory_with

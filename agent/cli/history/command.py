@@ -1,4 +1,4 @@
-"""`etcd-asg-agent history`: prints one timeline from the bucket and from this instance's file of changes."""
+"""`etcd-asg-agent history`: prints one timeline from the bucket and from the agents' records of changes."""
 
 from __future__ import annotations
 
@@ -10,19 +10,18 @@ from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
 from dataclasses import dataclass, field
 from datetime import datetime
-from pathlib import Path
 
 from agent.bucket.client import S3Bucket
 from agent.cli.history import timeline
+from agent.cli.history.changes import agents_changes
 from agent.cli.history.timeline import Entry
 from agent.cli.shared.exit_codes import EXIT_FAILED
 from agent.cli.shared.settings_arguments import add_settings_arguments, load_settings
 from agent.cli.shared.times import EXAMPLES, read_time
 from agent.host import history_file
-from agent.host.disk import DataRoot
 from agent.model.change import GENERATION, REPLAY, UNUSED_DATA, Change
 from agent.model.faults import try_read
-from agent.model.known import Unknown, UnknownReason
+from agent.model.known import Unknown
 from agent.model.units import timestamp
 from agent.system.clock import SystemClock
 from agent.system.layout import table
@@ -39,7 +38,7 @@ Shows what changed, oldest first, with times in UTC.
 
 From the bucket: generations and their replays, the kept snapshots, and the newest {RESTORE_TESTS} restore tests.
 From {history_file.NAME} in etcd.data_root: the newest {history_file.KEPT} changes that this instance's agent saw,
-such as those of members, the leader and the hold. A machine outside the cluster has only the bucket's part.
+such as those of members, the leader and the hold. Off an instance, the cluster's agents are asked for them.
 
 Sound snapshots and passed restore tests that follow each other share a line. A source that cannot be read is named on
 standard error. The exit code is 1 only if no source could be read."""
@@ -97,9 +96,8 @@ def _moment(text: str) -> datetime:
 
 def show_history(args: argparse.Namespace) -> int:
     """Print the newest entries and name the sources that were not read. Fail only if none was read."""
-    settings = load_settings(args)
-    local = _local_changes(settings.etcd.data_root, settings.cluster.name)
-    history = _read(try_read(lambda: Wiring(settings).bucket), local)
+    wiring = Wiring(load_settings(args))
+    history = _read(try_read(lambda: wiring.bucket), agents_changes(wiring))
     entries = sorted((e for e in history.entries if args.since is None or e.at >= args.since), key=lambda e: e.at)
     entries = entries if args.all else timeline.folded(entries)
     most = args.lines or (len(entries) if args.since or args.all else DEFAULT_LINES)
@@ -122,33 +120,16 @@ def _print_table(entries: Sequence[Entry], older: int) -> None:
     print(*(table([("time", "change"), *rows]) if rows else ["No change is recorded."]), sep="\n")
 
 
-def _local_changes(root: Path, cluster: str) -> tuple[Change, ...] | Unknown:
-    """Return the changes that this machine's agent saw in this cluster."""
-    changes = history_file.read(root)
-    if isinstance(changes, Unknown):
-        return changes
-    if not changes:
-        return Unknown(
-            UnknownReason.OURS, f"no agent has recorded any in {root}; run this on an instance of the cluster"
-        )
-    disk = try_read(DataRoot(root, SystemClock(), boot_id="").read)
-    if not isinstance(disk, Unknown) and disk.identity is not None and disk.identity.cluster != cluster:
-        return Unknown(UnknownReason.OURS, f"{root} belongs to cluster {disk.identity.cluster}")
-    return changes
-
-
-def _read(bucket: S3Bucket | Unknown, local_changes: tuple[Change, ...] | Unknown) -> History:
-    """Merge the bucket's history with the changes that the local agent recorded."""
+def _read(bucket: S3Bucket | Unknown, changes: Sequence[Change | Unknown]) -> History:
+    """Merge the bucket's history with the changes that the agents recorded."""
     history = _read_bucket(bucket)
-    source = "changes of members, leader and hold"
-    if isinstance(local_changes, Unknown):
-        history.add(source, [local_changes])
-        return history
 
-    # The bucket has generations and replays too. The local entries stand in only if those could not be read.
+    # The bucket has generations and replays too. The agents' entries stand in only if those could not be read.
     generations_read = all(name not in ("the bucket", "generations") for name, _ in history.unread)
     duplicates = (GENERATION, REPLAY, UNUSED_DATA) if generations_read else ()
-    history.add(source, [timeline.of_change(each) for each in local_changes if each.subject not in duplicates])
+    found = (each for each in changes if isinstance(each, Unknown) or each.subject not in duplicates)
+    entries = [each if isinstance(each, Unknown) else timeline.of_change(each) for each in found]
+    history.add("changes of members, leader and hold", entries)
     return history
 
 

@@ -1,6 +1,7 @@
-"""`etcd-asg-agent status`: prints the cluster's summary, and the latest round of the agent on this instance.
+"""`etcd-asg-agent status`: prints the cluster's summary, and the latest round of one agent.
 
-It needs only one HTTP request. To start quickly, it imports the rules and the clients only if the agent is down.
+On an instance it needs only one HTTP request. To start quickly, it imports the rules and the clients only if that
+fails.
 """
 
 from __future__ import annotations
@@ -8,33 +9,29 @@ from __future__ import annotations
 import argparse
 import json
 import sys
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterator
 from datetime import timedelta
-from itertools import groupby
 from typing import Any
 
+from agent.cli.shared.colours import print_text
 from agent.cli.shared.exit_codes import EXIT_FAILED
 from agent.cli.shared.settings_arguments import add_settings_arguments, load_settings
-from agent.model.faults import CallError, Unavailable
-from agent.model.units import timestamp
+from agent.cli.status.screen import Shown, screen
+from agent.model.faults import Unavailable
 from agent.settings.schema import Settings
-from agent.summary import wording
-from agent.summary.document import agent_facts, summary_in, without_summary
-from agent.summary.values import Health, Summary
-from agent.summary.wording import Text, Tone
+from agent.summary.document import summary_in
+from agent.summary.values import Health
 from agent.system.clock import SystemClock
-from agent.system.layout import labelled, table
-from agent.system.terminal import Colour, clear_screen, one_line, print_in
-from agent.wiring.status_client import read_agent_status, state_after
+from agent.system.terminal import clear_screen, one_line
+from agent.wiring.status_client import read_agent_status
 
 DESCRIPTION = """Shows whether the cluster is healthy, what is wrong and what to do; then its members and backups, what
 the agent on this instance does, and the last changes. If that agent is down, this command reads etcd, EC2 and the
-bucket itself, and exits with 1."""
+bucket itself, and exits with 1. Off an instance it asks the cluster's agents. If none answers, it shows what EC2 and
+the bucket know, and what it could not see."""
 
 CHECK_EXITS = {Health.HEALTHY: 0, Health.DEGRADED: 3, Health.NO_QUORUM: 4, Health.UNKNOWN: EXIT_FAILED}
 WATCH_INTERVAL = timedelta(seconds=2)
-CHANGES_SHOWN = 3
-COLOURS = {Tone.PLAIN: None, Tone.GOOD: Colour.GREEN, Tone.WARNING: Colour.YELLOW, Tone.BAD: Colour.RED}
 
 
 def add_arguments(parser: argparse.ArgumentParser) -> None:
@@ -49,25 +46,25 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
 
 
 def show_status(args: argparse.Namespace) -> int:
-    settings = load_settings(args)
+    statuses = _statuses(load_settings(args), args)
     while args.watch:
-        _show(settings, args)
+        _show(next(statuses), args)
         sys.stdout.flush()
         SystemClock().sleep(WATCH_INTERVAL)
-    return _show(settings, args)
+    return _show(next(statuses), args)
 
 
-def _show(settings: Settings, args: argparse.Namespace) -> int:
-    """Print the status once, and return the exit code."""
-    status, trouble = _read(settings)
+def _show(shown: Shown, args: argparse.Namespace) -> int:
+    """Print the status, and return the exit code."""
+    status, lines, trouble = shown
     if args.watch and not args.json:
         clear_screen()
     if status is not None and args.json:
         print(json.dumps(status, indent=None if args.watch else 2))
     elif status is not None:
-        for line in screen(status):
-            print_in(COLOURS[line.tone], line.text)
-    if status is None or trouble is not None:
+        for line in lines:
+            print_text(line)
+    if status is None or trouble:
         sys.stdout.flush()
         print(one_line(f"etcd-asg-agent: {trouble}"), file=sys.stderr)
         return EXIT_FAILED
@@ -75,56 +72,22 @@ def _show(settings: Settings, args: argparse.Namespace) -> int:
     return CHECK_EXITS[Health.UNKNOWN if summary is None else summary.health] if args.check else 0
 
 
-def _read(settings: Settings) -> tuple[dict[str, Any] | None, Unavailable | None]:
-    """Return the agent's status. If it does not answer, return why, with a summary made here if that is possible."""
+def _statuses(settings: Settings, args: argparse.Namespace) -> Iterator[Shown]:
+    """Yield the local agent's status again and again. Without one, ask the cluster's agents or read what they would."""
+    fallback = None
+    while True:
+        local = None if settings.named else _ask_local_agent(settings)
+        if isinstance(local, dict) and local.get("cluster", settings.cluster.name) == settings.cluster.name:
+            yield Shown(local, screen(local))
+            continue
+        from agent.cli.status.fallback import Fallback
+
+        fallback = fallback or Fallback(settings, args)
+        yield fallback.status(local)
+
+
+def _ask_local_agent(settings: Settings) -> dict[str, Any] | Unavailable:
     try:
-        return read_agent_status(settings, fresh=True), None
+        return read_agent_status(settings, fresh=True)
     except Unavailable as trouble:
-        from agent.cli.status.fallback import status_without_agent
-
-        try:
-            return status_without_agent(settings, state_after(trouble)), trouble
-        except CallError:
-            return None, trouble
-
-
-def screen(status: Mapping[str, Any]) -> Iterator[Text]:
-    """Yield the lines of the screen. The first is the verdict, and the second says what to do."""
-    summary = summary_in(status)
-    yield from [Text(without_summary(status), Tone.WARNING), Text("")] if summary is None else _cluster(summary)
-    if status.get("agent_down"):
-        yield Text("The agent here does not answer, so this command read etcd, EC2 and the bucket itself.", Tone.BAD)
-    else:
-        yield from map(Text, status_lines(status))
-    if summary is not None:
-        latest = reversed(summary.changes[-CHANGES_SHOWN:])
-        yield from map(Text, labelled("last changes", (f"{timestamp(c.at, summary.at)}  {c.text}" for c in latest)))
-
-
-def _cluster(s: Summary) -> Iterator[Text]:
-    """Yield the summary's lines: the verdict and problems, the table of members, then the labelled facts."""
-    yield Text(s.verdict, wording.tone_of(s))
-    yield Text(s.todo)
-    yield Text(wording.impact(s))
-    if s.problems and s.problems[0].entry is not None:
-        yield Text(f"More: etcd-asg-agent runbook {s.problems[0].entry}")
-    for each in s.problems[1:]:
-        yield Text(f"Also: {wording.sentence(each, s)}", Tone.WARNING)
-    yield Text("")
-    if s.members:
-        rows = [wording.cells(each, s) for each in s.members]
-        head, *lines = table([wording.COLUMNS, *([cell.text for cell in row] for row in rows)])
-        yield Text(head)
-        for line, row in zip(lines, rows, strict=True):
-            yield Text(line, max((cell.tone for cell in row), key=list(Tone).index))
-        yield from map(Text, filter(None, [wording.table_note(s)]))
-        yield Text("")
-    for label, facts in groupby(wording.facts(s), key=lambda each: each[0]):
-        texts = [text for _, text in facts]
-        yield from map(Text, labelled(label, (each.text for each in texts)), (each.tone for each in texts))
-
-
-def status_lines(status: Mapping[str, Any]) -> Iterator[str]:
-    """Yield the lines about the local agent."""
-    for label, lines in agent_facts(status):
-        yield from labelled(label, lines)
+        return trouble

@@ -1,22 +1,50 @@
-"""Makes the summary for `status` while the local agent is down."""
+"""Makes the status without a local agent: because that is down, or because this machine is not in the cluster."""
 
 from __future__ import annotations
 
+import argparse
 from typing import Any
 
 from agent.cli.shared.planned_round import plan_round
+from agent.cli.shared.remote_cluster import is_outside, reader_of
+from agent.cli.status.remote import remote_status
+from agent.cli.status.screen import Shown, screen
 from agent.daemon.summariser import Summariser
 from agent.daemon.witnesses import witnesses
 from agent.host import history_file
+from agent.model.faults import CallError, Unavailable
 from agent.model.known import known_or
 from agent.settings.schema import Settings
 from agent.summary.values import AgentState
 from agent.telemetry.json_values import plain
 from agent.telemetry.recovery import judge
+from agent.wiring.clients import Wiring
 from agent.wiring.instance import wire
+from agent.wiring.status_client import state_after
 
 
-def status_without_agent(settings: Settings, state: AgentState) -> dict[str, Any]:
+class Fallback:
+    """It keeps one session of AWS, for `--watch`."""
+
+    def __init__(self, settings: Settings, args: argparse.Namespace) -> None:
+        self._wiring, self._reader = Wiring(settings), reader_of(args, settings)
+
+    def status(self, local: dict[str, Any] | Unavailable | None) -> Shown:
+        """`local` is what `http.listen` gave: another cluster's status, or no answer. None: it was not asked."""
+        if local is None or is_outside(self._wiring):
+            shown = remote_status(self._wiring, self._reader)
+            sees_nothing = bool(shown.trouble) and isinstance(local, Unavailable)
+            return Shown(None, (), f"{local}; {shown.trouble}") if sees_nothing else shown
+        if isinstance(local, dict):
+            return Shown(local, screen(local))
+        try:
+            status = _read_directly(self._wiring.settings, state_after(local))
+        except CallError:
+            return Shown(None, (), str(local))
+        return Shown(status, screen(status), str(local))
+
+
+def _read_directly(settings: Settings, state: AgentState) -> dict[str, Any]:
     """Read what the agent would, and change nothing. Raise Unavailable if IMDS does not answer."""
     wiring = wire(settings)
     history = known_or(history_file.read(settings.etcd.data_root), ())

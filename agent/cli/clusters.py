@@ -1,0 +1,143 @@
+"""`etcd-asg-agent clusters`: prints one line for each cluster of an account and region, as soon as it is known."""
+
+from __future__ import annotations
+
+import argparse
+import json
+import resource
+import sys
+from collections import Counter
+from collections.abc import Iterator, Mapping, Sequence
+from concurrent.futures import as_completed
+from contextlib import suppress
+from dataclasses import replace
+from functools import partial
+from itertools import chain, starmap
+from threading import Semaphore
+
+from agent.aws import tagged_groups
+from agent.aws.session import Aws
+from agent.cli.shared.colours import print_text
+from agent.cli.shared.remote_cluster import look, read_fleet
+from agent.cli.shared.settings_arguments import add_aws_arguments, aws_options
+from agent.model.aws.ebs import BUCKET_TAG, CLUSTER_TAG
+from agent.model.aws.fleet import Fleet
+from agent.model.faults import CallError, try_read
+from agent.model.known import Unknown
+from agent.model.settings.named_cluster import TaggedCluster
+from agent.settings import loading, published
+from agent.settings.problems import SettingsError
+from agent.summary import overview
+from agent.summary.overview import Overview
+from agent.summary.values import Health
+from agent.summary.without_agents import summary_from_aws
+from agent.summary.wording import Text
+from agent.system.threads import on_a_thread
+from agent.telemetry.json_values import plain
+from agent.wiring.clients import Wiring
+from agent.wiring.named_cluster import operators_session, read_named
+
+DESCRIPTION = """Lists the clusters of an AWS account and region: the verdict of `status`, the voters that answer, the
+versions of etcd and of the agents, and the writes that would be lost with all disks. It needs only credentials, and a
+route to the agents' port for a verdict. Lines appear in the order of the answers. A cluster that cannot be read has
+the cause in its line, and the exit code is 0 all the same."""
+
+AT_ONCE = 64
+OPEN_FILES = 4096
+"""Enough for a connection to each instance of that many clusters. macOS starts with a limit of 256."""
+
+WIDTHS = (11, 6, 7, 10, 7, 0)
+"""Of the columns after the name. A line is printed before the others are known."""
+
+
+def add_arguments(parser: argparse.ArgumentParser) -> None:
+    parser.description = DESCRIPTION
+    add_aws_arguments(parser)
+    parser.add_argument("--json", action="store_true", help="print JSON, with one line for each cluster")
+    parser.set_defaults(command=show_clusters)
+
+
+def show_clusters(args: argparse.Namespace) -> int:
+    aws = operators_session(aws_options(args))
+    groups = tagged_groups.described(aws, CLUSTER_TAG, tagged_groups.MODULES_TAG)
+    tagged, untagged = tagged_groups.clusters_in(groups), tagged_groups.without_tags(groups)
+    same_name = Counter(each.name for each in tagged)
+    names = {each.name if same_name[each.name] == 1 else each.url: each for each in tagged}
+    found = chain(starmap(_untagged, untagged.items()), _overviews(aws, names, groups))
+    if args.json:
+        _print_json(aws.region, found)
+    elif names or untagged:
+        _print_table(found, max(map(len, (overview.COLUMNS[0], *names, *untagged))))
+    else:
+        print(f"No Auto Scaling group in {aws.region} has the tag {CLUSTER_TAG}. Check --region and --profile.")
+    return 0
+
+
+def _untagged(name: str, groups: Sequence[str]) -> Overview:
+    fix = (
+        f"apply the current Terraform module, or add the tags {CLUSTER_TAG} and {BUCKET_TAG} to {' and '.join(groups)}"
+    )
+    return overview.of_failure(name, None, f"its bucket is unknown: {fix}. Until then, use `status --config FILE`")
+
+
+def _overviews(aws: Aws, names: Mapping[str, TaggedCluster], groups: tagged_groups.Described) -> Iterator[Overview]:
+    """Yield each cluster when it is known. All share one listing, or Auto Scaling would throttle their agents too."""
+    _allow_open_files()
+    fleets = on_a_thread(partial(try_read, partial(tagged_groups.fleets, aws, list(names.values()), groups)))
+    turn = Semaphore(AT_ONCE)
+
+    def one(name: str, tagged: TaggedCluster) -> Overview:
+        try:
+            with turn:
+                settings = loading.load(None, named=read_named(aws, tagged))
+                if lacking := tuple(published.lacking(settings)):
+                    raise SettingsError(lacking)
+                listed = fleets.result()
+                fleet = listed if isinstance(listed, Unknown) else listed[tagged]
+                return _overview(name, tagged.url, Wiring(settings, aws=aws), fleet)
+        except CallError as error:
+            return overview.of_failure(name, tagged.url, str(error))
+        except SettingsError as error:
+            return overview.of_failure(name, tagged.url, str(error.problems[0]))
+        except Exception as error:  # noqa: BLE001 - whatever one cluster has stored or answered must not hide the others
+            return overview.of_failure(name, tagged.url, f"it could not be read ({error!r})")
+
+    return (each.result() for each in as_completed([on_a_thread(partial(one, *each)) for each in names.items()]))
+
+
+def _overview(name: str, url: str, wiring: Wiring, fleet: Fleet | Unknown) -> Overview:
+    sight = look(wiring, fleet)
+    if (status := sight.agents.deciding) is not None:
+        return overview.of_agent(name, url, status)
+    state, summary = sight.aws, sight.summary
+    assert state is not None
+    assert summary is not None
+    if summary.health is Health.NO_QUORUM:  # the fleet may have instances outside the tagged groups
+        state = replace(state, o=replace(state.o, fleet=read_fleet(wiring)))
+        summary = summary_from_aws(state, wiring.policy)
+    return overview.of_aws(name, url, summary, state, sight.agents.why_none)
+
+
+def _allow_open_files() -> None:
+    soft, hard = resource.getrlimit(resource.RLIMIT_NOFILE)
+    if 0 <= soft < OPEN_FILES:
+        with suppress(ValueError):  # the hard limit is lower
+            resource.setrlimit(resource.RLIMIT_NOFILE, (OPEN_FILES, hard))
+
+
+def _print_table(found: Iterator[Overview], name_width: int) -> None:
+    def line(cells: Sequence[str]) -> str:
+        return "  ".join(map(str.ljust, cells, (name_width, *WIDTHS))).rstrip()
+
+    print(line(overview.COLUMNS), flush=True)
+    for each in found:
+        print_text(Text(line(overview.cells(each)), overview.tone(each)))
+        sys.stdout.flush()
+
+
+def _print_json(region: str, found: Iterator[Overview]) -> None:
+    """Print one document, of which each cluster is a whole line."""
+    print(f'{{"region": {json.dumps(region)}, "clusters": [', flush=True)
+    for number, each in enumerate(found):
+        print("," if number else " ", json.dumps(plain(each)), flush=True)
+    print("]}")

@@ -1,0 +1,151 @@
+"""Looks at a cluster from off its instances: asks its agents, and reads EC2 and the bucket."""
+
+from __future__ import annotations
+
+import argparse
+import os
+from collections.abc import Callable
+from concurrent.futures import Future, as_completed
+from dataclasses import dataclass, field, replace
+from functools import partial
+from typing import TypeVar
+
+from agent.cli.shared.on_an_instance import session_line
+from agent.cli.shared.settings_arguments import same_cluster
+from agent.model.aws.fleet import Fleet, InstanceState
+from agent.model.bucket.generation import FIRST_GENERATION
+from agent.model.faults import Unavailable, try_read
+from agent.model.ids import Nonce
+from agent.model.known import Unknown, UnknownReason
+from agent.model.observation import OPERATOR, Observation
+from agent.settings.schema import Settings
+from agent.summary.deciding_agent import Status, deciding, is_final
+from agent.summary.document import summary_in
+from agent.summary.evidence import MAX_ROWS
+from agent.summary.remote_wording import Reader
+from agent.summary.values import Summary
+from agent.summary.without_agents import AwsState, summary_from_aws
+from agent.system.threads import on_a_thread
+from agent.wiring.clients import Wiring
+from agent.wiring.status_client import ask_for_status
+
+T = TypeVar("T")
+
+
+@dataclass(frozen=True, slots=True)
+class Agents:
+    """What the agents on a cluster's running instances have answered, by instance."""
+
+    fleet: Fleet | Unknown
+    statuses: dict[str, Status] = field(default_factory=dict)
+    addresses: dict[str, str] = field(default_factory=dict)  # at which those have answered
+    unanswered: dict[str, Unknown] = field(default_factory=dict)
+
+    @property
+    def deciding(self) -> Status | None:
+        """The status that speaks for the cluster, or None if no agent has answered."""
+        return deciding(self.statuses[name] for name in sorted(self.statuses))
+
+    @property
+    def why_none(self) -> Unknown:
+        """Why no agent has answered, by the first instance."""
+        if isinstance(self.fleet, Unknown):
+            return replace(self.fleet, detail=f"the instances are unknown: {self.fleet.detail}")
+        first = next(iter(self.unanswered), None)
+        cause = "no instance runs" if first is None else f"{first}: {self.unanswered[first].detail}"
+        return Unknown(UnknownReason.UNREACHABLE, f"no agent answers ({cause})")
+
+    def failure(self, settings: Settings, command: str) -> Unavailable:
+        """Return the error of a command for which no agent has answered, with the way to an instance."""
+        why, first = self.why_none, next(iter(self.unanswered), None)
+        log_in = "" if first is None else f", or run `{command}` after `{session_line(settings, first)}`"
+        return Unavailable(why.why, f"{why.detail}. See `status` for what AWS knows{log_in}")
+
+
+@dataclass(frozen=True, slots=True)
+class Sight:
+    """What `status` and `clusters` have learnt of a cluster."""
+
+    agents: Agents
+    summary: Summary | None  # None: the deciding agent has none
+    aws: AwsState | None = None  # None: an agent has answered
+
+
+def reader_of(args: argparse.Namespace, settings: Settings) -> Reader:
+    """Return the options that advice must repeat."""
+    return Reader(tuple(same_cluster(args)), settings.aws.arguments)
+
+
+def read_fleet(wiring: Wiring) -> Fleet | Unknown:
+    """Return the fleet with its IPv4 addresses, at which agents listen by default whichever family etcd uses."""
+    fleet = try_read(lambda: wiring.cloud.fleet(frozenset(), True))
+    if isinstance(fleet, Unknown):
+        return fleet
+    ipv4 = {address: other for address, other in wiring.cloud.others.items() if ":" in address}
+    found = (replace(each, private_ip=ipv4.get(each.private_ip or "", each.private_ip)) for each in fleet.instances)
+    return replace(fleet, instances=tuple(found))
+
+
+def is_outside(wiring: Wiring) -> bool:
+    """Return whether this machine is none of the cluster's instances. It may be another instance, such as a bastion."""
+    if wiring.me is OPERATOR:
+        return True
+    if not wiring.settings.discovery.tags or os.path.lexists(wiring.settings.etcd.data_root):
+        return False
+    fleet = read_fleet(wiring)
+    return isinstance(fleet, Fleet) and bool(fleet.instances) and not fleet.mentions(wiring.me.instance)
+
+
+def look(wiring: Wiring, fleet: Fleet | Unknown) -> Sight:
+    """Return the deciding agent's new summary or, if no agent answers, one of what AWS knows."""
+    agents = ask_agents(wiring.settings, fleet, fresh=True)
+    if (status := agents.deciding) is not None:
+        return Sight(agents, summary_in(status))
+    state = read_aws(wiring, fleet)
+    return Sight(agents, summary_from_aws(state, wiring.policy), state)
+
+
+def ask_agents(settings: Settings, fleet: Fleet | Unknown, *, fresh: bool, every: bool = False) -> Agents:
+    """Ask them all at once. Unless `every`, wait for no other once the leader's agent has answered with a quorum."""
+    found = Agents(fleet)
+    asked = {
+        on_a_thread(partial(try_read, partial(ask_for_status, settings, name, address, fresh=fresh))): (name, address)
+        for name, address in ([] if isinstance(fleet, Unknown) else _addresses(fleet))
+    }
+    for future in as_completed(asked):
+        (name, address), status = asked[future], future.result()
+        if isinstance(status, Unknown):
+            found.unanswered.setdefault(name, status)
+            continue
+        found.statuses[name], found.addresses[name] = status, address
+        if not every and is_final(status):
+            break
+    return replace(found, unanswered={n: why for n, why in sorted(found.unanswered.items()) if n not in found.statuses})
+
+
+def _addresses(fleet: Fleet) -> list[tuple[str, str]]:
+    """Return both addresses of each running instance. Of a large fleet, the oldest are the likeliest members."""
+    running = sorted((each for each in fleet.up if each.state is InstanceState.RUNNING), key=lambda i: i.launched_at)
+    return [(each.id, address) for each in running[:MAX_ROWS] for address in {each.private_ip, each.ipv6} if address]
+
+
+def read_aws(wiring: Wiring, fleet: Fleet | Unknown) -> AwsState:
+    """Read what the bucket says of the cluster. A part that cannot be read is Unknown, and hides no other."""
+
+    def start(read: Callable[[], T]) -> Future[T | Unknown]:
+        return on_a_thread(partial(try_read, read))
+
+    o = Observation(wiring.clock.wall(), Nonce(""), OPERATOR, fleet=fleet)
+    if isinstance(bucket := try_read(lambda: wiring.bucket), Unknown):
+        return AwsState(replace(o, head=bucket, hold=bucket, handover=bucket, snapshots=bucket, last_drill=bucket))
+    hold, handover, snapshots = start(bucket.hold), start(bucket.handover), start(bucket.snapshots)
+    test, head = start(bucket.last_restore_test), try_read(partial(bucket.head, None))
+    state = AwsState(replace(o, head=head))
+    if not isinstance(head, Unknown):
+        number = FIRST_GENERATION if head is None else head.generation
+        formed = start(partial(bucket.formed, number))
+        reports = start(partial(bucket.fresh_reports, number, wiring.policy.report_max_age))
+        chunk = try_read(lambda: next(wiring.chunks.listed(number, page_size=1), None))
+        state = AwsState(replace(state.o, formed=formed.result(), reports=reports.result()), chunk)
+    o = replace(state.o, hold=hold.result(), handover=handover.result(), snapshots=snapshots.result())
+    return replace(state, o=replace(o, last_drill=test.result()))

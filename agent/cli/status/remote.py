@@ -1,0 +1,125 @@
+"""Makes the status off an instance: that of the deciding agent, or else what EC2 and the bucket know."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from datetime import timedelta
+from typing import Any
+
+from agent.cli.shared.on_an_instance import session_line
+from agent.cli.shared.remote_cluster import Agents, look, read_fleet
+from agent.cli.status.screen import Shown, fact_lines, screen, verdict_lines
+from agent.model.aws.fleet import UP, Fleet
+from agent.model.bucket.generation import GenerationRecord
+from agent.model.bucket.log_archive import ListedChunk
+from agent.model.decision.advice import Do
+from agent.model.ids import is_instance_id
+from agent.model.known import NOT_ASKED, Unknown, known_or
+from agent.model.policy import Policy
+from agent.model.units import duration, timestamp
+from agent.settings.schema import Settings
+from agent.summary import wording
+from agent.summary.deciding_agent import Status, reaches_quorum
+from agent.summary.document import unknown_facts
+from agent.summary.remote_wording import Reader
+from agent.summary.rounds import MAX_INSTANCES
+from agent.summary.values import Summary
+from agent.summary.without_agents import AwsState
+from agent.summary.wording import Text, Tone
+from agent.system.layout import table
+from agent.telemetry import descriptions
+from agent.telemetry.json_values import plain
+from agent.telemetry.recovery import report_line
+from agent.wiring.clients import Wiring
+
+FROM_AWS = ("fleet", "head", "formed", "reports", "snapshots", "last_drill", "hold", "handover")
+ONLY_AGENTS_KNOW = "the members, their leader and versions, and what would be lost: only the agents know them"
+
+
+def remote_status(wiring: Wiring, reader: Reader) -> Shown:
+    """It fails only if no agent answers, and neither EC2 nor the bucket does."""
+    sight = look(wiring, read_fleet(wiring))
+    agents, s, state, trouble = sight.agents, sight.summary, sight.aws, ""
+    if (status := agents.deciding) is not None:
+        unanswered = {} if reaches_quorum(status) else agents.unanswered  # a quorum's summary has their state
+        document, lines = {**status, "unanswered": plain(unanswered)}, [*screen(status), *_unanswered(unanswered)]
+    else:
+        assert s is not None and state is not None  # noqa: PT018
+        document = _document(wiring.policy, s, state, agents)
+        lines = [*verdict_lines(s), *_instances(state), *fact_lines(_facts(s, state, document, wiring.policy))]
+        lines += _unanswered(agents.unanswered)
+        if isinstance(state.o.fleet, Unknown) and isinstance(state.o.head, Unknown):
+            trouble = f"neither EC2 nor the bucket could be read: {state.o.head.cause}"
+    if "summary" in document:
+        document["summary"] = reader.summary(document["summary"])
+    reasons = [each.why for each in s.holds or ()] if s else []
+    lines = [Text(reader.text(each.text, reasons), each.tone) for each in lines]
+    return Shown(document, [*lines, *_log_in(s, wiring.settings)], trouble)
+
+
+def _unanswered(unanswered: dict[str, Unknown]) -> Iterator[Text]:
+    return fact_lines(("no answer", Text(f"{name}: {why.detail}", Tone.WARNING)) for name, why in unanswered.items())
+
+
+def _log_in(s: Summary | None, settings: Settings) -> Iterator[Text]:
+    """Yield how to reach each instance on which the advice runs a command."""
+    steps = (each for each in (s.advice if s else ()) if each.do is Do.RUN or "`etcd-asg-agent " in each.what)
+    names = dict.fromkeys(name for each in steps for name in each.instances if is_instance_id(name))
+    return fact_lines(("log in", Text(session_line(settings, name))) for name in names)
+
+
+def _document(policy: Policy, s: Summary, state: AwsState, agents: Agents) -> dict[str, Any]:
+    """Return the fields of an agent's `/status` that AWS can fill."""
+    facts = {name: value for name, value in descriptions.evidence(state.o).items() if name in FROM_AWS}
+    if state.chunk != NOT_ASKED:
+        facts["log_archive"] = {"unknown" if isinstance(state.chunk, Unknown) else "newest": plain(state.chunk)}
+    found = {"cluster": policy.cluster, "instance": None, "summary": plain(s), "observation": facts}
+    return found | {"unanswered": plain(agents.unanswered)}
+
+
+def _instances(state: AwsState) -> Iterator[Text]:
+    fleet, now = state.o.fleet, state.o.wall
+    if not isinstance(fleet, Fleet) or not fleet.instances:
+        return
+    listed = sorted(fleet.instances, key=lambda each: (not each.live, each.launched_at))
+    shown = sorted(listed[:MAX_INSTANCES], key=lambda each: each.id)
+    rows = [
+        (i.id, i.zone, i.state.value, i.lifecycle, i.private_ip or i.ipv6, f"{duration(now - i.launched_at)} ago")
+        for i in shown
+    ]
+    head, *lines = table([("instance", "zone", "EC2", "in its group", "address", "launched"), *rows])
+    yield Text(head)
+    for line, each in zip(lines, shown, strict=True):
+        yield Text(line, Tone.PLAIN if each.state in UP else Tone.WARNING)
+    if len(listed) > len(shown):
+        yield Text(f"{len(listed) - len(shown)} more are left out.")
+    yield Text("")
+
+
+def _facts(s: Summary, state: AwsState, document: Status, policy: Policy) -> Iterator[tuple[str, Text]]:
+    o = state.o
+    yield "read", Text(f"from AWS at {timestamp(s.at, s.at)}")
+    if isinstance(o.fleet, Fleet):
+        yield from (("groups", Text(f"{g.name}: desired capacity {g.desired_capacity}")) for g in o.fleet.groups)
+    yield "generation", Text(_generation(state))
+    reports = [report_line(each, policy) for each in known_or(o.reports, ())]
+    none = "unknown" if isinstance(o.reports, Unknown) else "none; only an agent without a working cluster writes one"
+    yield from (("fresh reports", Text(each)) for each in reports or [none])
+    for label, text in wording.facts(s):
+        yield label, Text(_newest_chunk(state)) if label == "log archive" else text
+    unseen = (ONLY_AGENTS_KNOW, *unknown_facts(document["observation"], None))
+    yield from (("not seen", Text(each, Tone.WARNING)) for each in unseen)
+
+
+def _generation(state: AwsState) -> str:
+    head, formed = state.o.head, state.o.formed
+    if not isinstance(head, GenerationRecord):
+        return "none yet" if head is None else "unknown"
+    age = duration(state.o.wall - head.created_at)
+    return f"{head.generation}, created {age} ago{', has not formed yet' if formed is None else ''}"
+
+
+def _newest_chunk(state: AwsState) -> str:
+    if isinstance(state.chunk, ListedChunk):
+        return f"newest chunk {duration(timedelta(seconds=state.chunk.age_seconds))} ago; an idle cluster ships none"
+    return "no chunk of this generation" if state.chunk is None else "unknown"

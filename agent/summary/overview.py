@@ -1,0 +1,89 @@
+"""Reduces a cluster's status to its line in `clusters`."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+from dataclasses import dataclass, replace
+from datetime import timedelta
+
+from agent.model.bucket.log_archive import ListedChunk
+from agent.model.known import Unknown
+from agent.model.units import duration
+from agent.summary import wording
+from agent.summary.deciding_agent import Status
+from agent.summary.document import summary_in, without_summary
+from agent.summary.remote_wording import Reader
+from agent.summary.values import Health, Summary, Voters
+from agent.summary.without_agents import AwsState
+from agent.summary.wording import Tone
+
+COLUMNS = ("cluster", "verdict", "voters", "etcd", "agent", "at risk", "detail")
+
+
+@dataclass(frozen=True, slots=True)
+class Overview:
+    """One cluster in `clusters --json`, so the field names must not change. None means unknown."""
+
+    cluster: str  # what `--cluster` takes
+    url: str | None
+    health: Health
+    label: str  # the verdict in a word or two
+    detail: str  # the first problem, or why the health is unknown; "": there is none
+    instance: str | None = None  # whose agent has answered; None: no agent has
+    voters: Voters | None = None
+    etcd_versions: tuple[str, ...] = ()
+    agent_versions: tuple[str, ...] = ()
+    unsaved_seconds: int | None = None
+
+
+def of_failure(cluster: str, url: str | None, why: str) -> Overview:
+    return Overview(cluster, url, Health.UNKNOWN, wording.LABELS[Health.UNKNOWN], why)
+
+
+def of_agent(cluster: str, url: str, status: Status) -> Overview:
+    s = summary_in(status)
+    found = of_failure(cluster, url, without_summary(status).partition(": ")[2]) if s is None else _of(cluster, url, s)
+    return replace(found, instance=status["instance"])
+
+
+def of_aws(cluster: str, url: str, s: Summary, state: AwsState, why_no_agent: Unknown) -> Overview:
+    """Return the line of a cluster of which no agent answers, with the age of its backups."""
+    found, snapshots = _of(cluster, url, s), s.backups.snapshots
+    notes = [why_no_agent.detail if s.health is Health.UNKNOWN and not s.stands_aside else found.detail]
+    notes += [each.what for each in s.problems[1:]]
+    if isinstance(state.o.head, Unknown):
+        notes.append(f"the bucket: {state.o.head.cause}")
+    if snapshots is not None:
+        newest = snapshots.newest
+        notes.append("no snapshot" if newest is None else f"snapshot {duration(s.at - newest.stored_at)} ago")
+    if isinstance(state.chunk, ListedChunk):
+        notes.append(f"chunk {duration(timedelta(seconds=state.chunk.age_seconds))} ago")
+    return replace(found, detail="; ".join(notes))
+
+
+def _of(cluster: str, url: str, s: Summary) -> Overview:
+    detail = "".join(Reader().text(f"{each.what}{wording.since(each.since, s.at)}") for each in s.problems[:1])
+    return replace(
+        Overview(cluster, url, s.health, wording.label(s), detail),
+        voters=s.voters,
+        etcd_versions=_distinct(each.etcd_version for each in s.members),
+        agent_versions=_distinct(each.agent_version for each in s.members),
+        unsaved_seconds=s.backups.unsaved_seconds,
+    )
+
+
+def _distinct(versions: Iterable[str | None]) -> tuple[str, ...]:
+    return tuple(sorted(set(filter(None, versions))))
+
+
+def cells(o: Overview) -> tuple[str, ...]:
+    """Return the texts under `COLUMNS`."""
+    voters = "?" if o.voters is None else f"{o.voters.answering} of {o.voters.present}"
+    versions = (",".join(each) or "?" for each in (o.etcd_versions, o.agent_versions))
+    seconds = o.unsaved_seconds
+    at_risk = "?" if seconds is None else duration(timedelta(seconds=seconds)) if seconds else "nothing"
+    return o.cluster, o.label, voters, *versions, at_risk, o.detail
+
+
+def tone(o: Overview) -> Tone:
+    return wording.tone_for(o.health, has_problems=bool(o.detail))

@@ -1,0 +1,130 @@
+"""Makes the summary from EC2 and the bucket alone, for a machine that reaches no agent.
+
+The agents of a working cluster write no report, so these facts can show that there is no quorum, and never that there
+is one.
+"""
+
+from __future__ import annotations
+
+from dataclasses import dataclass, replace
+from datetime import timedelta
+
+from agent.model.aws.fleet import UP, Fleet, InstanceState
+from agent.model.bucket.generation import LeaderView, Report, ReportedData
+from agent.model.bucket.log_archive import ListedChunk
+from agent.model.decision.advice import Advice, repair, run, start
+from agent.model.etcd.cluster import quorum_of, voter_target
+from agent.model.ids import is_instance_id
+from agent.model.known import NOT_ASKED, Unknown, known_or
+from agent.model.observation import Observation
+from agent.model.policy import Policy
+from agent.model.units import duration
+from agent.summary import rounds, views
+from agent.summary.assembly import holds_in
+from agent.summary.evidence import Evidence
+from agent.summary.handover import open_handover
+from agent.summary.problems import with_verdict_from_aws
+from agent.summary.values import Backups, Health, Problem, Summary
+from agent.summary.wording import counted
+
+
+@dataclass(frozen=True, slots=True)
+class AwsState:
+    """What a viewer can read of a cluster in AWS."""
+
+    o: Observation  # only its facts of EC2 and the bucket, and only the fresh reports
+    chunk: ListedChunk | Unknown | None = NOT_ASKED  # the newest of the newest generation; None: it has none
+
+
+def summary_from_aws(state: AwsState, policy: Policy) -> Summary:
+    """Return a summary without members, whose `instance` is empty."""
+    o, facts = state.o, _facts(state.o)
+    s = Summary(
+        at=o.wall,
+        instance="",
+        health=Health.UNKNOWN,
+        verdict="",
+        todo="",
+        problems=(),
+        generation=facts.generation.number if facts.generation else None,
+        members=(),
+        members_confirmed_at=None,
+        ec2_read_at=facts.machines.read_at if facts.machines else None,
+        voters=None,
+        no_quorum_since=None,
+        backups=Backups(facts.snapshots, None, facts.restore_test),
+        holds=holds_in(facts),
+        hold_read_at=facts.hold.read_at if facts.hold else None,
+        handover=open_handover(facts),
+    )
+    lost = None if s.handover is not None or isinstance(o.handover, Unknown) else _no_quorum(o)
+    found = Problem("no agent answers, and AWS does not show whether there is a quorum") if lost is None else lost
+    s = replace(s, health=Health.UNKNOWN if lost is None else Health.NO_QUORUM, no_quorum_since=found.since)
+    e = Evidence(o.wall, policy, "", rounds.Roster(), facts, {}, {})
+    return with_verdict_from_aws(s, e, found.advising(*_advice(o.fleet)))
+
+
+def _facts(o: Observation) -> views.Facts:
+    now, fleet, head = o.wall, known_or(o.fleet, None), known_or(o.head, None)
+    generation = views.Generation(now, 0) if o.head is None else None
+    if head is not None:
+        generation = rounds.generation_fact(head, known_or(o.formed, None), now)
+    listed = None if generation is None else known_or(o.snapshots, None)
+    return views.Facts(
+        machines=None if fleet is None else rounds.machines_fact(fleet, (), now),
+        groups=None if fleet is None else rounds.groups_fact(fleet, None, now),
+        hold=None if isinstance(o.hold, Unknown) else rounds.hold_fact(o.hold, now),
+        generation=generation,
+        snapshots=None if listed is None else rounds.snapshots_fact(listed, head, now),
+        restore_test=None if isinstance(o.last_drill, Unknown) else rounds.restore_test_fact(o.last_drill, now),
+        handover=None if isinstance(o.handover, Unknown) else rounds.handover_fact(o.handover, now),
+    )
+
+
+def _no_quorum(o: Observation) -> Problem | None:
+    """Return the proof that there is no quorum: too few instances are left that run and do not say so.
+
+    The members are not known for sure, so each such instance counts as a working voter.
+    """
+    fleet, filed = o.fleet, known_or(o.reports, ())
+    if isinstance(fleet, Unknown) or not fleet.groups:  # wrong tags also find no instance
+        return None
+    reports = [each.report for each in filed]
+    if any(each.sight is LeaderView.LEADER or _has_unmanaged(each) for each in reports):
+        return None
+    running = {each.id for each in fleet.instances if each.state in (*UP, InstanceState.SHUTTING_DOWN)}
+    running |= {name for name, _ in fleet.undescribed}
+    if not running:
+        return Problem("no instance runs", entry="EtcdNoQuorum")
+    without = [each for each in filed if each.report.instance in running and _is_without_leader(each.report)]
+    listed = [sum(not member.is_learner for member in each.members) for each in reports if each.members]
+    fewest_voters = min(voter_target(fleet.desired_capacity), min(listed, default=1))
+    if len(running) - len(without) >= quorum_of(fewest_voters) or not without:
+        return None
+    age = duration(timedelta(seconds=max(each.age_seconds for each in without)))
+    what = f"{len(without)} of {counted(len(running), 'running instance')} reported within the last {age}; no leader"
+    since = min(filter(None, (each.report.leaderless_since for each in without)), default=None)
+    return Problem(what, entry="EtcdNoQuorum", since=since)
+
+
+def _is_without_leader(report: Report) -> bool:
+    return report.sight is not LeaderView.UNKNOWN or report.data is ReportedData.NONE
+
+
+def _has_unmanaged(report: Report) -> bool:
+    return any(each.name and not is_instance_id(each.name) for each in report.members)
+
+
+def _advice(fleet: Fleet | Unknown) -> Advice:
+    if isinstance(fleet, Unknown):
+        return (repair("fix what keeps this command from listing the instances"),)
+    staying = [each for each in fleet.live if not each.terminating_or_in_warm_pool]
+    stopped = [each.id for each in staying if each.state is InstanceState.STOPPED]
+    running = sorted((each for each in fleet.up if each.state is InstanceState.RUNNING), key=lambda i: i.launched_at)
+    steps = (start(*stopped),) if stopped else ()
+    if running:
+        effect = "it shows the members, and what the agents wait for"
+        return *steps, run("etcd-asg-agent status", running[0].id, effect=effect)
+    if not fleet.groups:
+        return steps or (repair("check the cluster's tags: no Auto Scaling group has them"),)
+    return steps or (repair("check the Auto Scaling group's desired capacity and its activity history"),)

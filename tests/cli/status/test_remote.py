@@ -1,0 +1,230 @@
+"""`status`, `members`, `plan` and `history` off an instance: against moto, and the agents' real HTTP server."""
+
+from __future__ import annotations
+
+import json
+import re
+import shlex
+from dataclasses import replace
+from datetime import timedelta
+
+import pytest
+
+from agent.cli.main import main
+from agent.model.change import Change
+from agent.model.decision.actions import AlertOperator, Decision
+from agent.model.decision.reasons import Reason
+from agent.model.hold import Hold
+from agent.summary.values import AgentState
+from agent.telemetry.status import ServerFiles
+from tests.cli import operators_machine, served_cluster
+from tests.cli.operators_machine import ONE
+from tests.cli.served_cluster import status_of
+from tests.kit.aws.moto_server import REAL, REGION, client, ec2_error, s3_error
+from tests.kit.examples import cluster as ex
+from tests.kit.examples.cluster import NOW, A, B, C
+from tests.kit.tls_material import Authority
+from tests.summary.scene import Scene
+
+pytestmark = pytest.mark.slow
+
+gateway, served = operators_machine.gateway, served_cluster.served
+
+
+@pytest.fixture
+def typed(served, capsys):
+    """Run a command by name. Return its exit code and output, with the examples' names for the instances."""
+
+    def run(*words, by=served.by_name):
+        code, printed = by(*words), list(capsys.readouterr())
+        for name, real in served.ids.items():
+            printed = [each.replace(real, name) for each in printed]
+        assert (
+            not re.search(r"this instance|\bhere\b", "".join(printed).replace("not touch here", ""))
+            or "--json" in words
+        )
+        return code, *printed
+
+    return run
+
+
+def cut_off(name):
+    scene = Scene()
+    for other in {A, B, C} - {name}:
+        scene.answers[other], scene.states[other] = ex.SILENT, AgentState.UNKNOWN
+    scene.reports(name, leader=None)
+    return status_of(scene, name, ex.a_lost_three(name))
+
+
+@pytest.mark.long
+def test_the_leaders_agent_answers_by_name_and_with_a_settings_file(served, typed) -> None:
+    served.serve_all(Scene())
+    for by in (served.by_name, served.run):
+        code, out, err = typed("status", "--check", by=by)
+        assert (code, out.splitlines()[0], err) == (0, "Healthy: 3 of 3 voters answer.", "")
+        assert "          instance  i-a\n" in out
+    found = json.loads(typed("status", "--json")[1])
+    assert found == status_of(Scene(), A) | {"cluster": served.cluster, "unanswered": {}}
+
+
+def test_an_agent_that_is_cut_off_decides_only_if_no_other_answers(served, typed) -> None:
+    served.serve(A, cut_off(A))
+    code, out, _ = typed("status", "--check")
+    assert (code, out.split(":")[0]) == (4, "No quorum")
+    assert re.search(r"no answer  i-b: \S+ refuses connections", out)
+    code, out, err = typed("members")
+    assert (code, out.count("silent")) == (1, 2)
+    assert "NO QUORUM: last known list, from the agent on i-a" in out
+    assert "may be outdated" in err
+
+    scene = Scene()
+    scene.answers[A] = ex.SILENT
+    for each in (B, C):
+        scene.reports(each, leader=ex.status(B).member_id)
+    served.serve(C, status_of(scene, C))
+    code, out, _ = typed("status", "--check")
+    assert (code, out.split(":")[0]) == (3, "Degraded")
+
+
+@pytest.mark.long
+def test_an_answer_of_another_cluster_or_instance_does_not_count(served, typed) -> None:
+    served.serve(A, status_of(Scene(), A) | {"cluster": "other"})
+    served.serve(B, status_of(Scene(), A))
+    served.serve(C, status_of(Scene(), C) | {"decided": 5})
+    code, out, _ = typed("status", "--check", "--json")
+    found = json.loads(out)
+    assert (code, found["instance"], found["summary"]["health"]) == (1, None, "unknown")
+    assert [each["why"] for each in found["unanswered"].values()] == ["malformed"] * 3
+
+
+@pytest.mark.long
+def test_a_tunnel_to_another_cluster_is_not_taken_for_the_one_in_the_file(served, typed) -> None:
+    served.serve_all(Scene())
+    served.addresses["tunnel"] = "127.0.0.2"
+    served.serve("tunnel", cut_off(A) | {"cluster": "other"})
+    assert typed("status", "--check", f"--set=http.listen=127.0.0.2:{served.port}", by=served.run)[0] == 0
+
+
+def test_with_tls_only_the_published_authority_is_trusted(served, typed, tmp_path) -> None:
+    ours, other = Authority(tmp_path, "ours"), Authority(tmp_path, "other")
+    pair = ours.issue("agent")
+    served.serve(A, status_of(Scene(), A), ServerFiles(pair.cert, pair.key))
+    served.serve(B, status_of(Scene(), B))
+    for authorities, code, text in (
+        (ours.cert.read_text(), 0, "Healthy"),
+        (other.cert.read_text(), 1, "i-a: TLS fails at https://"),
+        ("", 1, "no valid authority is published"),
+    ):
+        served.publish_with(authorities, {"http.tls": True, "tls.mode": "files"})
+        found = typed("status", "--check")
+        assert (found[0], text in found[1]) == (code, True), found
+
+
+def test_advice_works_when_it_is_pasted(served, typed) -> None:
+    scene, hold = Scene(), Hold("anna", "do not touch here", NOW)
+    scene.aws.put(hold)
+    scene.passes(2)
+    served.side.bucket.put_on_hold(hold)
+    served.serve_all(scene)
+    out = typed("status", "--region", REGION)[1]
+    assert ": do not touch here" in out
+    command = shlex.split(re.search(r"run `etcd-asg-agent (hold off[^`]*)`", out)[1])
+    assert command == ["hold", "off", "--cluster", served.cluster, "--region", REGION]
+    assert (
+        json.loads(typed("status", "--region", REGION, "--json")[1])["summary"]["advice"][0]["command"][1:] == command
+    )
+    assert f"hold off --config {served.config}`" in typed("status", by=served.run)[1]
+    assert main(command) == 0
+    assert served.side.bucket.hold() is None
+
+
+@pytest.mark.long
+def test_an_agents_alert_is_not_about_the_readers_machine(served, typed) -> None:
+    scene = Scene()
+    alert = AlertOperator("restart the agent here", Reason.SETTINGS_DIFFER)
+    scene.quiet_round(B, Decision(alert, "this instance cannot join", "settings"))
+    served.serve(A, status_of(scene, A))
+    assert "i-b needs an operator: that instance cannot join" in typed("status")[1]
+
+
+def test_without_an_agent_it_shows_what_aws_knows(served, typed, gateway) -> None:
+    served.side.bucket.write_formed(ONE, ex.formed(A, B, C))
+    served.snapshot(10)
+    served.side.bucket.put_on_hold(Hold("anna", "moving", NOW))
+    client("s3").put_object(Bucket=REAL, Key=f"etcd/{served.cluster}/log/000001/999999999998.zst", Body=b"secret")
+    served.hang(A)
+    served.drop(B)
+    gateway.clear()
+    code, out, err = typed("status", "--set=timing.etcd_status_timeout=1s")
+    assert (code, err) == (0, "")
+    assert out.startswith("Unknown: no agent answers, and AWS does not show whether there is a quorum.\n")
+    for line in (
+        r"Run `etcd-asg-agent status` on i-.: ",
+        r"Also: on hold by anna",
+        r"i-c +eu-west-1a +running +InService +127\.0\.\S+ +\d+ s ago",
+        r"generation  1, created \d+ days ago\n",
+        r"snapshots  newest \d+ s ago",
+        r"log archive  newest chunk \d+ s ago",
+        r"at risk  unknown",
+        r"not seen  the members",
+        r"i-a: no answer at http://127",
+        r"i-b: no answer at http://127",
+        rf"log in  aws ssm start-session --target i-. --region {REGION}",
+    ):
+        assert re.search(line, out), (line, out)
+    assert not gateway.requests(r"^(PUT|DELETE)|\.zst|\.db"), "a viewer reads no data, and writes nothing"
+
+
+@pytest.mark.long
+def test_fresh_reports_can_show_that_there_is_no_quorum(served, typed) -> None:
+    for name in (A, B):
+        report = ex.data_report(name, *({A, B, C} - {name}))
+        served.side.bucket.file_report(ONE, replace(report, instance=served.ids[name]))
+    code, out, _ = typed("status", "--check")
+    assert (code, out.split(":")[0]) == (4, "No quorum")
+    assert re.search(r"fresh reports  i-a, \d+ s ago; intact data", out)
+    code, out, err = typed("members")
+    assert (code, out.count(" unknown ")) == (1, 3)
+    assert "NO AGENT ANSWERS: last known list, from the report of" in out
+    assert "aws ssm start-session --target i-a" in err
+
+
+@pytest.mark.long
+def test_what_cannot_be_read_is_named_and_hides_nothing_else(served, typed, gateway) -> None:
+    gateway.spoil("DescribeInstances", 403, ec2_error("UnauthorizedOperation"), times=99)
+    gateway.spoil("hold.json", 403, s3_error("AccessDenied"), times=99)
+    code, out, _ = typed("status")
+    assert code == 0
+    assert "generation  1" in out
+    assert "hold  unknown" in out
+    assert out.count("access denied") == 2
+    gateway.spoil("generations/", 403, s3_error("AccessDenied"), times=99)
+    code, out, err = typed("status", by=served.run)
+    assert (code, out) == (1, "")
+    assert "neither EC2 nor the bucket could be read" in err
+
+
+def test_members_and_plan_come_from_the_agents(served, typed) -> None:
+    assert "or run `plan` after `aws ssm start-session --target i-a" in typed("plan")[2]
+    for name in (A, B):
+        served.serve(name, status_of(Scene(), name))
+    found = json.loads(typed("members", "--json")[1])
+    assert (found["cluster_id"], found["confirmed"]) == (str(ex.status(A).cluster_id), True)
+    assert [(each["instance"], each["answers"], each["applied"], each["peer"]) for each in found["members"]] == [
+        (name, "leader" if name == A else "yes", ex.status(name).applied_index, ex.peer(name)) for name in (A, B, C)
+    ]
+    code, out, _ = typed("plan", "-v")
+    assert (code, out.count("decision  no action is needed"), out.count(" rule  ")) == (0, 2, 2)
+    assert "no answer  i-c: " in out
+    found = json.loads(typed("plan", "--json")[1])
+    assert (found["instance"], sorted(found["agents"]), list(found["unanswered"])) == (A, [A, B], [C])
+    assert found["decided"] == found["agents"][A]["decided"]
+
+
+def test_history_merges_what_the_agents_have_kept(served, typed) -> None:
+    old = [Change(NOW + timedelta(minutes=11 * each), "leader", f"change {each}") for each in range(30)]
+    served.serve(A, status_of(Scene(), A), history=lambda: old[:25])
+    served.serve(B, status_of(Scene(), B), history=lambda: old[20:])
+    code, out, err = typed("history", "--all", "--json")
+    assert (code, err) == (0, "")
+    assert [each["text"] for each in json.loads(out)["changes"] if each["source"] == "agent"] == [c.text for c in old]
