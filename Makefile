@@ -169,7 +169,7 @@ lint: setup ## ruff and the layers; shellcheck, gofmt and actionlint where they 
 	$(call STEP,layers: import-linter)
 	@$(BIN)/lint-imports --no-logo --cache-dir .cache/import-linter
 	$(call STEP,lint: shellcheck$(comma) gofmt and actionlint)
-	@if command -v shellcheck >/dev/null; then shellcheck packer/install-etcd packer/image/provision packer/image/check .ci/* $(GET_ETCD) $(PROGRESS) $(TOOLS); \
+	@if command -v shellcheck >/dev/null; then shellcheck packer/install-etcd packer/image/provision packer/image/check packer/image/install-ssm-agent .ci/* $(GET_ETCD) $(PROGRESS) $(TOOLS); \
 		else echo "SKIPPED shellcheck: not installed"; fi
 	@if command -v gofmt >/dev/null; then gofmt -d tests | { ! grep ''; }; else echo "SKIPPED gofmt: not installed"; fi
 	@if command -v actionlint >/dev/null; then actionlint .github/workflows/*.yml; else echo "SKIPPED actionlint: not installed"; fi

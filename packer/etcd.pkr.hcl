@@ -52,6 +52,12 @@ variable "etcd" {
   default     = ""
 }
 
+variable "session_manager" {
+  description = "Install AWS's SSM Agent, for logins with `aws ssm start-session`. The build then also downloads from S3."
+  type        = bool
+  default     = false
+}
+
 locals {
   at = regex_replace(timestamp(), "[- TZ:]", "")
 
@@ -59,6 +65,7 @@ locals {
   debian = "136693071363"
 
   uploaded = "/tmp/etcd-image"
+  options  = var.session_manager ? "${var.etcd} --session-manager" : var.etcd
 
   # abspath: fileset resolves paths relative to this template, everything else relative to Packer's working directory
   packages = [for each in fileset(abspath(var.packages), "*~debian12_*.deb") : "${var.packages}/${each}"]
@@ -149,7 +156,7 @@ build {
 
   # Installs everything, removes machine-specific state, and runs the self-check. A failed check fails the build.
   provisioner "shell" {
-    inline = ["sudo bash ${local.uploaded}/provision --packages ${local.uploaded} ${var.etcd}"]
+    inline = ["sudo bash ${local.uploaded}/provision --packages ${local.uploaded} ${local.options}"]
   }
 
   # Records the image's contents. Two images with equal manifests are identical.

@@ -55,6 +55,7 @@ module "etcd" {
   settings                  = var.settings
   client_cidr_blocks        = var.client_cidr_blocks
   metrics_cidr_blocks       = var.metrics_cidr_blocks
+  session_manager           = var.session_manager
   key_name                  = var.key_name
   ssh_cidr_blocks           = var.ssh_cidr_blocks
   load_balancer             = var.load_balancer

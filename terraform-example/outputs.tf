@@ -32,3 +32,13 @@ output "config_toml" {
   description = "The agent's settings on every instance. Also use them with `etcd-asg-agent --config` on an operator's machine."
   value       = module.etcd.config_toml
 }
+
+output "viewer_policy" {
+  description = "An IAM policy, as JSON, to look at the cluster: what `etcd-asg-agent iam-policy --for viewer` prints."
+  value       = module.etcd.viewer_policy
+}
+
+output "operator_policy" {
+  description = "An IAM policy, as JSON, to run every command: what `etcd-asg-agent iam-policy --for operator` prints."
+  value       = module.etcd.operator_policy
+}

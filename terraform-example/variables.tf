@@ -136,8 +136,14 @@ variable "metrics_cidr_blocks" {
   default     = []
 }
 
+variable "session_manager" {
+  description = "Let operators log in with `aws ssm start-session`. The image must be built with session_manager=true. Changing it replaces no instance."
+  type        = bool
+  default     = false
+}
+
 variable "key_name" {
-  description = "The EC2 key pair with which operators log in, as admin. Empty: no login."
+  description = "The EC2 key pair with which operators log in, as admin. Empty: no login by SSH."
   type        = string
   default     = ""
 }

@@ -1,4 +1,4 @@
-"""Writes the Terraform module's policy template from the agent's table of permissions: `python -m tests.render_policy`.
+"""Writes the Terraform module's policy templates from the table of permissions: `python -m tests.render_policy`.
 
 The table in the code is the only source; tests/delivery/test_terraform_policy.py fails where the template differs.
 """
@@ -6,9 +6,11 @@ The table in the code is the only source; tests/delivery/test_terraform_policy.p
 from __future__ import annotations
 
 import json
+import re
 from dataclasses import replace
+from typing import Any
 
-from agent.aws.permissions import Scope, policy
+from agent.aws.permissions import Holder, Scope, policy
 from agent.model.aws.ebs import Owner
 from tests.kit.checkout import ROOT
 
@@ -16,6 +18,7 @@ MODULE = ROOT / "terraform-example" / "modules" / "etcd-cluster"
 TEMPLATE = MODULE / "iam-policy.json.tftpl"
 AUTHORITY = MODULE / "iam-policy-authority.json.tftpl"
 VOLUMES = MODULE / "iam-policy-volumes.json.tftpl"
+PEOPLE = {holder: MODULE / f"iam-policy-{holder}.json.tftpl" for holder in (Holder.VIEWER, Holder.OPERATOR)}
 SCOPE = Scope(
     bucket="${bucket}",
     root="${root}",
@@ -27,26 +30,37 @@ SCOPE = Scope(
 
 def rendered() -> str:
     """The policy with Terraform's variables in it. The module always has a key, and restore tests are on by default."""
-    text = json.dumps(policy(SCOPE), indent=2)
-    return text.replace("arn:KEY", "${kms_key_arn}").replace("amazonaws.com", "${dns_suffix}") + "\n"
+    return _as_template(policy(SCOPE))
 
 
 def rendered_for_an_authority() -> str:
     """What `tls.mode = "ca"` needs besides, with AWS's own key."""
     scope = replace(SCOPE, parameters="/etcd-asg-agent/${cluster}")
     more = [each for each in policy(scope)["Statement"] if each not in policy(SCOPE)["Statement"]]
-    return json.dumps({**policy(scope), "Statement": more}, indent=2) + "\n"
+    return _as_template({**policy(scope), "Statement": more})
 
 
 def rendered_for_kept_volumes() -> str:
     """What `volumes.kept` needs besides, with a KMS key. `bucket_tag` is BUCKET/PREFIX, or BUCKET without a prefix."""
     scope = replace(SCOPE, volumes=Owner("${cluster}", "${bucket_tag}"), volumes_key_id="arn:KEY")
     more = [each for each in policy(scope)["Statement"] if each not in policy(SCOPE)["Statement"]]
-    text = json.dumps({**policy(scope), "Statement": more}, indent=2).replace("${ec2:", "$${ec2:")
+    return _as_template({**policy(scope), "Statement": more})
+
+
+def rendered_for(holder: Holder) -> str:
+    """A person's whole policy. The module leaves out the statements about an authority if it has none."""
+    scope = replace(SCOPE, root="${prefix}/${cluster}/", parameters="/etcd-asg-agent/${cluster}", region="${region}")
+    return _as_template(policy(scope, holder))
+
+
+def _as_template(document: dict[str, Any]) -> str:
+    text = re.sub(r"\$\{\w+:", r"$\g<0>", json.dumps(document, indent=2))  # IAM's variables are not Terraform's
     return text.replace("arn:KEY", "${kms_key_arn}").replace("amazonaws.com", "${dns_suffix}") + "\n"
 
 
 if __name__ == "__main__":
+    for person, file in PEOPLE.items():
+        file.write_text(rendered_for(person), encoding="utf-8")
     TEMPLATE.write_text(rendered(), encoding="utf-8")
     AUTHORITY.write_text(rendered_for_an_authority(), encoding="utf-8")
     VOLUMES.write_text(rendered_for_kept_volumes(), encoding="utf-8")

@@ -659,6 +659,8 @@ def _key_arn(key: str, partition: str) -> str:
 
 def _conditions(need: Permission, scope: Scope) -> Mapping[str, Any]:
     """Return the `Condition` block of the permission's statement, or an empty one if it needs none."""
+    if need.on is Resource.EVERYTHING and scope.region != "*":
+        return {"StringEquals": {"aws:RequestedRegion": scope.region}}
     if need.on is Resource.GROUPS and scope.tags:
         return {"StringEquals": {f"aws:ResourceTag/{key}": value for key, value in scope.tags}}
     if need.on is Resource.INSTANCES:

@@ -9,6 +9,10 @@ mock_provider "aws" {
     defaults = { partition = "aws", dns_suffix = "amazonaws.com" }
   }
 
+  mock_data "aws_region" {
+    defaults = { name = "eu-west-1" }
+  }
+
   mock_data "aws_iam_policy_document" {
     defaults = { json = "{\"Version\":\"2012-10-17\",\"Statement\":[]}" }
   }
@@ -78,6 +82,26 @@ variables {
     eu-west-1a = "subnet-0000000000000000a"
     eu-west-1b = "subnet-0000000000000000b"
     eu-west-1c = "subnet-0000000000000000c"
+  }
+}
+
+# First, because a formed cluster refuses another prefix.
+run "a_prefix_too_long_for_a_tag_only_warns" {
+  command = plan
+
+  module {
+    source = "./modules/etcd-cluster"
+  }
+
+  variables {
+    prefix = format("%0234d", 0) # with the bucket and a slash, 257 characters
+  }
+
+  expect_failures = [check.found_by_name]
+
+  assert {
+    condition     = !anytrue([for each in aws_autoscaling_group.this["prod"].tag : startswith(each.key, "etcd-asg-agent:")])
+    error_message = "AWS would refuse the tag, and with it every apply"
   }
 }
 
@@ -261,6 +285,60 @@ run "adopt" {
   assert {
     condition     = [for each in aws_vpc_security_group_ingress_rule.to_unmanaged : "${each.security_group_id} ${each.from_port}"] == ["sg-0old 2380", "sg-0old 4001"]
     error_message = "the group must reach the old members on their own ports"
+  }
+}
+
+run "found_by_name" {
+  command = apply
+
+  module {
+    source = "./modules/etcd-cluster"
+  }
+
+  assert {
+    condition = { for each in aws_autoscaling_group.this["prod"].tag : each.key => "${each.value} ${each.propagate_at_launch}" if startswith(each.key, "etcd-asg-agent:") } == {
+      "etcd-asg-agent:cluster" = "prod false"
+      "etcd-asg-agent:bucket"  = "prod-etcd-123456789012/etcd false"
+    }
+    error_message = "the group must name its cluster and bucket, and its instances must not inherit that"
+  }
+
+  assert {
+    condition     = length(coalesce(aws_autoscaling_group.this["prod"].instance_refresh[0].triggers, [])) == 0
+    error_message = "a new tag must start no refresh"
+  }
+
+  assert {
+    condition     = length(aws_iam_role_policy.session_manager) == 0
+    error_message = "no login unasked"
+  }
+
+  assert {
+    condition     = !strcontains(output.viewer_policy, "ssm:") && !strcontains(output.operator_policy, "Parameter") && strcontains(output.operator_policy, "$${aws:userid}")
+    error_message = "without an authority, no policy may name a parameter"
+  }
+}
+
+run "sessions" {
+  command = apply
+
+  module {
+    source = "./modules/etcd-cluster"
+  }
+
+  variables {
+    session_manager = true
+    tls             = "ca"
+  }
+
+  assert {
+    condition     = [for each in jsondecode(aws_iam_role_policy.session_manager[0].policy).Statement[0].Action : each if !can(regex("^ssmmessages:[A-Za-z]+Channel$", each))] == ["ssm:UpdateInstanceInformation"] && length(aws_iam_role_policy_attachment.more) == 0
+    error_message = "a session must need no access to parameters, and no managed policy"
+  }
+
+  assert {
+    condition     = !strcontains(output.viewer_policy, "ssm:") && strcontains(output.operator_policy, "arn:aws:ssm:eu-west-1:*:parameter/etcd-asg-agent/prod/*")
+    error_message = "only an operator may read the authority"
   }
 }
 

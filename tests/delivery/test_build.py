@@ -51,7 +51,11 @@ def test_make_alone_lists_every_target() -> None:
 
 
 COMMANDS = (".ci/run", "packer/install-etcd", "packer/image/provision", "packer/package/build")
-HOOKS = ("packer/image/check", *(f"packer/package/{name}" for name in ("postinstall", "preremove", "postremove")))
+HOOKS = (
+    "packer/image/check",
+    "packer/image/install-ssm-agent",
+    *(f"packer/package/{name}" for name in ("postinstall", "preremove", "postremove")),
+)
 
 
 @pytest.mark.parametrize("script", [*COMMANDS, *HOOKS])

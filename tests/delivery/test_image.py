@@ -93,6 +93,7 @@ def bare(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Path]:
         ("root/.ssh/id_rsa", "-----BEGIN OPENSSH PRIVATE KEY-----\n", "/root/.ssh/id_rsa holds a private key"),
         ("home/admin/notes", "AKIAABCDEFGHIJKLMNOP\n", "/home/admin/notes holds an AWS access key"),
         ("var/lib/etcd/data/member/snap/db", "x", "/var/lib/etcd"),
+        ("var/lib/amazon/ssm/registration", "i-0abc\n", "the SSM Agent has run"),
         ("etc/machine-id", "0123456789abcdef0123456789abcdef\n", "/etc/machine-id is not empty"),
         ("etc/etcd-asg-agent/data-volume", "DEVICE=/dev/xvdb\n", "names a device"),
         ("etc/systemd/system/etcd.service.d/x.conf", "[Service]\nNonsense=1\n", "systemd finds"),

@@ -86,6 +86,13 @@ def test_packages_are_taken_from_where_they_are_made_and_without_any_nothing_is_
     assert "There is no package for Debian 12 in that folder" in done.stdout + done.stderr
 
 
+@pytest.mark.delivery
+def test_the_ssm_agent_is_installed_only_on_request(checkout: Checkout) -> None:
+    for given, asked in (((), False), (("-var", "session_manager=true"), True)):
+        done = checkout.packer("console", "-var", SSH_FROM, *given, asked="local.options")
+        assert (done.returncode, done.stdout.split()) == (0, ["--session-manager"] * asked)
+
+
 def test_the_template_has_its_security_settings() -> None:
     """Debian's Packer is too old to validate these settings."""
     text = (PACKER / "etcd.pkr.hcl").read_text()

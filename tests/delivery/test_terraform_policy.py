@@ -4,8 +4,11 @@ from __future__ import annotations
 
 import json
 import re
+from dataclasses import replace
 from pathlib import Path
 from string import Template
+
+import pytest
 
 from agent.aws.bucket_lifecycle import expiring_rule
 from agent.aws.permissions import policy
@@ -15,9 +18,11 @@ from agent.wiring.iam_scope import iam_scope
 from tests.render_policy import (
     AUTHORITY,
     MODULE,
+    PEOPLE,
     TEMPLATE,
     VOLUMES,
     rendered,
+    rendered_for,
     rendered_for_an_authority,
     rendered_for_kept_volumes,
 )
@@ -25,6 +30,7 @@ from tests.render_policy import (
 GIVEN = {
     "partition": "aws",
     "dns_suffix": "amazonaws.com",
+    "region": "eu-west-1",
     "bucket": "acme-etcd",
     "root": "team/etcd/prod/",
     "cluster": "prod",
@@ -93,6 +99,18 @@ def test_with_kept_volumes_both_policies_equal_iam_policy(tmp_path: Path) -> Non
     assert settings.volumes.kept
     both = [each for file in (TEMPLATE, VOLUMES) for each in json.loads(filled(file.read_text()))["Statement"]]
     assert sorted(both, key=str) == sorted(policy(iam_scope(settings))["Statement"], key=str)
+
+
+@pytest.mark.parametrize("holder", PEOPLE)
+@pytest.mark.parametrize("conditions", [(), ("kept",), ('tls != "off"', "authority")])
+def test_a_persons_policy_equals_iam_policy(tmp_path, holder, conditions) -> None:
+    assert PEOPLE[holder].read_text() == rendered_for(holder), "python -m tests.render_policy writes it anew"
+    statements = json.loads(filled(PEOPLE[holder].read_text()))["Statement"]
+    as_in_the_module = [
+        each for each in statements if "authority" in conditions or not each["Sid"].endswith("Authority")
+    ]
+    scope = replace(iam_scope(settings_with(tmp_path, *conditions)), region=GIVEN["region"])
+    assert as_in_the_module == policy(scope, holder)["Statement"]
 
 
 def test_only_deleted_snapshots_and_chunks_expire() -> None:

@@ -19,6 +19,12 @@ locals {
 
   max_healthy_percentage = 110
 
+  # `etcd-asg-agent clusters` and `--cluster` find the groups by these. A tag's value has at most 256 characters.
+  cluster_tags = length(local.bucket_tag) > 256 ? {} : {
+    "etcd-asg-agent:cluster" = var.name
+    "etcd-asg-agent:bucket"  = local.bucket_tag
+  }
+
   keeps_volumes = var.data_volumes == "kept"
   has_authority = contains([var.tls, var.tls_also], "ca")
 
@@ -231,6 +237,15 @@ resource "aws_autoscaling_group" "this" {
     }
   }
 
+  dynamic "tag" {
+    for_each = local.cluster_tags
+    content {
+      key                 = tag.key
+      value               = tag.value
+      propagate_at_launch = false
+    }
+  }
+
   # This hold lapses once the cluster is adopted. On an instance, the same tag would hold that instance for good.
   dynamic "tag" {
     for_each = var.adopt ? ["adopt"] : []
@@ -245,6 +260,7 @@ resource "aws_autoscaling_group" "this" {
   depends_on = [
     aws_iam_role_policy.agent,
     aws_iam_role_policy.authority,
+    aws_iam_role_policy.session_manager,
     aws_iam_role_policy.volumes,
     aws_s3_bucket_lifecycle_configuration.this,
     aws_s3_bucket_policy.this,
@@ -261,6 +277,14 @@ resource "aws_autoscaling_group" "this" {
 
   timeouts {
     delete = "60m" # every member leaves through its hook first
+  }
+}
+
+# Only a warning: the prefix of a formed cluster cannot change.
+check "found_by_name" {
+  assert {
+    condition     = length(local.cluster_tags) > 0
+    error_message = "BUCKET/PREFIX is longer than the 256 characters of a tag, so `etcd-asg-agent clusters` and `--cluster` cannot find this cluster. Use the output config_toml with --config."
   }
 }
 

@@ -45,3 +45,13 @@ output "config_toml" {
   description = "The agent's settings on every instance. Also use them with `etcd-asg-agent --config` on an operator's machine."
   value       = local.config_toml
 }
+
+output "viewer_policy" {
+  description = "An IAM policy, as JSON, to look at the cluster: what `etcd-asg-agent iam-policy --for viewer` prints."
+  value       = local.policy_for["viewer"]
+}
+
+output "operator_policy" {
+  description = "An IAM policy, as JSON, to run every command: what `etcd-asg-agent iam-policy --for operator` prints."
+  value       = local.policy_for["operator"]
+}

@@ -55,8 +55,33 @@ resource "aws_iam_role_policy" "volumes" {
     partition   = data.aws_partition.this.partition
     dns_suffix  = data.aws_partition.this.dns_suffix
     cluster     = var.name
-    bucket_tag  = "${local.bucket_name}/${var.prefix}"
+    bucket_tag  = local.bucket_tag
     kms_key_arn = local.kms_key_arn
+  })
+}
+
+# For the SSM Agent: AWS's "minimal Session Manager permissions". Its managed policy AmazonSSMManagedInstanceCore would
+# also let every instance read every parameter of the account, such as the keys of other clusters' authorities.
+resource "aws_iam_role_policy" "session_manager" {
+  count = var.session_manager ? 1 : 0
+
+  name = "session-manager"
+  role = aws_iam_role.this.name
+
+  policy = jsonencode({
+    Version = "2012-10-17"
+    Statement = [{
+      Sid    = "AcceptSessions"
+      Effect = "Allow"
+      Action = [
+        "ssm:UpdateInstanceInformation",
+        "ssmmessages:CreateControlChannel",
+        "ssmmessages:CreateDataChannel",
+        "ssmmessages:OpenControlChannel",
+        "ssmmessages:OpenDataChannel",
+      ]
+      Resource = "*"
+    }]
   })
 }
 
