@@ -24,7 +24,15 @@ from botocore import exceptions as aws
 from botocore.parsers import ResponseParserError
 from urllib3.exceptions import HTTPError
 
-from agent.aws.permissions import ACTIONS, PERMISSIONS, Feature, Permission, permission_for, permission_for_action
+from agent.aws.permissions import (
+    ACTIONS,
+    PERMISSIONS,
+    Feature,
+    Holder,
+    Permission,
+    permission_for,
+    permission_for_action,
+)
 from agent.model.aws.ebs import DeviceTaken, OverQuota, TokenSpent, VolumeBusy
 from agent.model.faults import ROLE_CANNOT_HELP, CallError, Refused, Unavailable
 from agent.model.ids import InstanceId
@@ -93,6 +101,9 @@ DENIED_BY = re.compile(r"explicit deny(?: in an? ([\w -]{1,40}? (?:policy|bounda
 NOT_ALLOWED_BY = re.compile(r"because no (?!identity-based)([\w -]{1,40}? (?:policy|boundary)) allows")
 """Patterns for the kind of policy that denied a call. In both cases, adding a statement to the role does not help."""
 
+TO_THE_ROLE = "to the instance role"
+"""Part of the message for a call that a further statement in the role would allow."""
+
 ABSENT = frozenset(
     {
         "NoSuchKey",
@@ -151,11 +162,21 @@ class ApiCall:
     """For an object of the cluster, its key relative to the cluster's root."""
     is_foreign: bool = False
     """Whether the resource is not the cluster's, such as a file to import. The printed policy does not cover it."""
+    by_a_person: bool = False
+    """Whether the credentials are a viewer's or an operator's, and not the instance role's."""
 
     @property
     def need(self) -> Permission | None:
         """The statement of the role's policy that allows the request. None if agents should never make it."""
         return permission_for(f"{self.service}:{self.operation}", self.key)
+
+    @property
+    def least_person(self) -> Holder | None:
+        """The person with the smallest printed policy that allows the request. None if neither does."""
+        people = () if self.is_foreign else (Holder.VIEWER, Holder.OPERATOR)
+        return next(
+            (each for each in people if permission_for(f"{self.service}:{self.operation}", self.key, each)), None
+        )
 
     @property
     def action(self) -> str:
@@ -222,7 +243,8 @@ def _by_code(error: aws.ClientError, request: ApiCall) -> CallError:
     if code in THROTTLED or status == 429:
         return Unavailable(UnknownReason.THROTTLED, message)
     if code in LOCAL_FAULTS:
-        hint = _wrong_clock(error) or "check the instance role and this instance's clock"
+        credentials = "your credentials, which may have expired," if request.by_a_person else "the instance role"
+        hint = _wrong_clock(error) or f"check {credentials} and this machine's clock"
         return Unavailable(UnknownReason.OURS, f"{message} ({hint})")
     if code in DENIED:
         return Refused(f"{request} was denied: {_remedy(error, request)} ({_code_and_message(error)})")
@@ -240,7 +262,7 @@ def _wrong_clock(error: aws.ClientError) -> str:
         return ""
     side = "ahead of" if minutes > 0 else "behind"
     return (
-        f"this instance's clock is {abs(minutes)} min {side} AWS's: set it" if abs(minutes) >= MOST_SKEW_MINUTES else ""
+        f"this machine's clock is {abs(minutes)} min {side} AWS's: set it" if abs(minutes) >= MOST_SKEW_MINUTES else ""
     )
 
 
@@ -320,19 +342,23 @@ def _code_and_message(error: aws.ClientError) -> str:
 def _remedy(error: aws.ClientError, request: ApiCall) -> str:
     """Return how to fix a denial. Reads the unclipped message, because the kind of policy follows the long ARNs."""
     message = " ".join((error.response.get("Error", {}).get("Message") or "").split())
-    if request.operation == "DeleteVolume":
-        return "the instance role may not delete volumes; use an operator's credentials"
-    if request.operation == "TerminateInstanceInAutoScalingGroup":
-        return (
-            "the instance role may not terminate instances; use an operator's credentials (`iam-policy --for operator`)"
-        )
+    if not request.by_a_person and request.need is None and request.least_person is Holder.OPERATOR:
+        return "the instance role may not do this; use an operator's credentials (`iam-policy --for operator`)"
     denied = DENIED_BY.search(message)
     not_allowed = NOT_ALLOWED_BY.search(message)
+    futile = "no Allow in your own policy helps" if request.by_a_person else ROLE_CANNOT_HELP
     if not_allowed is not None:
-        return f"{ROLE_CANNOT_HELP}: the {not_allowed[1]} must allow {_statement(error, request)}"
+        return f"{futile}: the {not_allowed[1]} must allow {_statement(error, request)}"
+    if denied is None and not request.by_a_person:
+        return f"add {_statement(error, request)} {TO_THE_ROLE}"
+    if denied is None and request.least_person is None:
+        return f"add {_statement(error, request)} to your own policy"
     if denied is None:
-        return f"add {_statement(error, request)} to the instance role"
-    remedy = f"{ROLE_CANNOT_HELP}: exempt the role from the explicit Deny in the {denied[1] or 'policy that has it'}"
+        return (
+            f"your credentials need this cluster's policy from `etcd-asg-agent iam-policy --for {request.least_person}`"
+        )
+    who = "your identity" if request.by_a_person else "the role"
+    remedy = f"{futile}: exempt {who} from the explicit Deny in the {denied[1] or 'policy that has it'}"
     if request.action == "s3:PutObject":
         return f"{remedy}; if that demands an encryption header, set storage.encryption or storage.kms_key_id"
     return remedy

@@ -9,12 +9,12 @@ from itertools import islice
 from typing import Any, TypeVar
 
 from agent.aws.ec2_instances import weight_of
-from agent.aws.errors import ApiCall, NotSupported
+from agent.aws.errors import TO_THE_ROLE, ApiCall, NotSupported
 from agent.aws.pages import items, listed
 from agent.aws.session import Aws
 from agent.model.aws.fleet import Group, why_uncounted
 from agent.model.aws.hazards import AwsSettings, GroupSettings, HealthyRange, Refresh, StatusCheck, own_tag
-from agent.model.faults import ROLE_CANNOT_HELP, Refused, Unavailable, try_read
+from agent.model.faults import Refused, Unavailable, try_read
 from agent.model.known import Unknown, UnknownReason
 
 T = TypeVar("T")
@@ -252,9 +252,9 @@ def _batches(instances: Sequence[str]) -> Iterator[list[str]]:
 
 
 def _if_permitted(read: Callable[[], T]) -> T | Unknown:
-    """Run a read that needs the statement SeeHazards. All denials give the same value, so they are reported once."""
+    """Run a read that needs the statement SeeHazards. All denials of the role are equal, so one is reported."""
     found = try_read(read)
-    lacking = isinstance(found, Unknown) and found.why is UnknownReason.DENIED and ROLE_CANNOT_HELP not in found.detail
+    lacking = isinstance(found, Unknown) and found.why is UnknownReason.DENIED and TO_THE_ROLE in found.detail
     return NOT_PERMITTED if lacking else found
 
 

@@ -182,7 +182,9 @@ class Objects:
     def request(self, operation: str, key: str) -> ApiCall:
         need = permission_for(f"s3:{operation}", key)
         arn = object_arn(self.bucket, self.root, need.place_of(key) if need else key)
-        return ApiCall("s3", operation, f"s3://{self.bucket}/{self.root}{key}", arn, key)
+        return ApiCall(
+            "s3", operation, f"s3://{self.bucket}/{self.root}{key}", arn, key, by_a_person=self.aws.by_a_person
+        )
 
     def bucket_request(self, operation: str) -> ApiCall:
         return ApiCall("s3", operation, f"bucket {self.bucket}", f"arn:aws:s3:::{self.bucket}")

@@ -15,6 +15,7 @@ from __future__ import annotations
 import os
 from collections.abc import Callable, Mapping
 from copy import copy
+from dataclasses import replace
 from datetime import timedelta
 from functools import partial
 from pathlib import Path
@@ -143,6 +144,7 @@ class Aws:
     """Creates boto3 clients on demand and makes calls with them. Thread-safe.
 
     `s3_encryption` is sent as `x-amz-server-side-encryption` with every upload. If empty, only a KMS key sets it.
+    With `by_a_person`, the message about a denied call names a person's policy, and not the instance role.
     """
 
     def __init__(
@@ -155,9 +157,11 @@ class Aws:
         s3_retries: Retries | None = None,
         s3_encryption: str = "",
         profile: str = "",
+        by_a_person: bool = False,
     ) -> None:
         assert region, "a region is required"
         self.region = region
+        self.by_a_person = by_a_person
         core = botocore.session.Session(profile=profile or None)  # as in the AWS CLI, it overrides keys in variables
         core.set_config_variable("metadata_service_timeout", 2)
         core.set_config_variable("metadata_service_num_attempts", 1)  # without credentials, each call tries again
@@ -191,7 +195,7 @@ class Aws:
         try:
             return self._send(request, parameters, limit)
         except (BotoCoreError, ClientError, HTTPError, ResponseParserError, ValueError, KeyError) as error:
-            found = translate_error(error, request)
+            found = translate_error(error, replace(request, by_a_person=self.by_a_person))
             result = _result(found)
             raise found from error
         finally:

@@ -180,7 +180,8 @@ class SnapshotStore:
         match = S3_URL.fullmatch(url)
         if match is None:
             raise Refused(f"{url}: expected s3://BUCKET/KEY", UnknownReason.OURS)
-        request = ApiCall("s3", "GetObject", url, f"arn:aws:s3:::{match[1]}/{match[2]}", is_foreign=True)
+        arn = f"arn:aws:s3:::{match[1]}/{match[2]}"
+        request = ApiCall("s3", "GetObject", url, arn, is_foreign=True, by_a_person=self._objects.aws.by_a_person)
         source = Source(self._client(request), request, match[1], match[2])
         size, etag = source.size_and_etag()
         with open_stream(source, size, etag, self._transfers.range_bytes, self._transfers.downloads) as stream:

@@ -10,7 +10,7 @@ from agent.aws.permissions import Holder, policy
 from agent.cli.shared.settings_arguments import add_settings_arguments, load_settings
 from agent.model.faults import Refused
 from agent.model.known import UnknownReason
-from agent.wiring.iam_scope import iam_scope
+from agent.wiring.iam_scope import iam_scope, persons_scope
 
 DESCRIPTION = """\
 Prints the policy that these settings need, as JSON for `aws iam put-role-policy` or `aws iam create-policy`.
@@ -20,7 +20,22 @@ Prints the policy that these settings need, as JSON for `aws iam put-role-policy
             arguments. Writes nothing, and reads neither etcd's data nor the certificate authority's key.
   operator  Runs every command, and starts sessions on the cluster's instances.
 
-The policy finds the cluster's groups by discovery.tags. If the groups lack these tags, name them with --group."""
+The policy finds the cluster's groups by discovery.tags. If the groups lack these tags, name them with --group.
+With --cluster or --region, a viewer's or operator's policy holds only in that region."""
+
+NEEDS = {
+    Holder.VIEWER: (),
+    Holder.OPERATOR: ("tls.kms_key_id",),
+    Holder.INSTANCE: (
+        "snapshots.drill_interval", "snapshots.archive_interval", "autoscaling.protect_voters",
+        "autoscaling.replace_unhealthy", "dns.zone_id", "tls.kms_key_id", "load_balancer.target_groups", "volumes.kept",
+        "volumes.kms_key_id",
+    ),
+}  # fmt: skip
+"""The settings that shape each policy, besides those that every command needs."""
+
+PARTITIONS = {"cn-": "aws-cn", "us-gov-": "aws-us-gov"}
+"""By the beginning of a region's name."""
 
 MANAGED_POLICY_CHARACTERS = 6144
 """IAM's limit, without white space. The inline policies of a role may have 10,240 in all."""
@@ -41,7 +56,7 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
         "--group", action="append", default=[], metavar="NAME", help="an Auto Scaling group; repeatable"
     )
     parser.add_argument(
-        "--partition", default="aws", choices=("aws", "aws-cn", "aws-us-gov"), help="default: %(default)s"
+        "--partition", choices=("aws", *PARTITIONS.values()), help="default: that of --cluster or --region, or else aws"
     )
     parser.add_argument("--json", action="store_true", help="print JSON, as without it")
     parser.set_defaults(command=show_policy)
@@ -49,12 +64,19 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
 
 def show_policy(args: argparse.Namespace) -> int:
     """Print the policy, and nothing else, on standard output."""
-    holder, scope = Holder(args.holder), iam_scope(load_settings(args), tuple(args.group), args.partition)
+    holder = Holder(args.holder)
+    settings = load_settings(args, NEEDS[holder])
+    of_region = next((name for start, name in PARTITIONS.items() if settings.aws.region.startswith(start)), "aws")
+    scope_of = iam_scope if holder is Holder.INSTANCE else persons_scope
+    scope = scope_of(settings, tuple(args.group), args.partition or of_region)
     if holder is Holder.OPERATOR and not (scope.tags or scope.groups):
         why = "cannot tell which instances an operator may terminate and log in to"
         raise Refused(f"{why}: set discovery.tags, or name the cluster's groups with --group", UnknownReason.OURS)
     document = policy(scope, holder)
     print(json.dumps(document, indent=2))
+    if settings.named is not None:
+        why = "it is made from published settings, which any instance can write"
+        print(f"etcd-asg-agent: read the policy's resources before you attach it: {why}", file=sys.stderr)
     size = len(json.dumps(document, separators=(",", ":")))
     if holder is not Holder.INSTANCE and size > MANAGED_POLICY_CHARACTERS:
         print(

@@ -100,8 +100,15 @@ class Wiring:
         return self._new_session(region, Family.IPV6)
 
     def _new_session(self, region: str, family: Family) -> Aws:
-        s = self.settings
-        return open_session(s.aws, region, s.timing, self._counter.aws_call, family, s.storage.encryption)
+        s, on_call = self.settings, self._counter.aws_call
+        return open_session(
+            s.aws, region, s.timing, on_call, family, s.storage.encryption, by_a_person=self._by_a_person()
+        )
+
+    def _by_a_person(self) -> bool:
+        """Return whether the credentials are not the instance role's. A person may also bring some to an instance."""
+        brought = self.settings.aws.profile or os.environ.get("AWS_PROFILE") or os.environ.get("AWS_ACCESS_KEY_ID")
+        return bool(brought) or not may_be_an_instance(self.settings)
 
     def account(self) -> str:
         """Return the account in which this process acts. Raise CallError if it cannot be read."""

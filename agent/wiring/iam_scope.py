@@ -1,5 +1,6 @@
 """Derives from the settings what the IAM policy must allow. It loads no client, so `iam-policy` starts fast."""
 
+from dataclasses import replace
 from datetime import timedelta
 
 from agent.aws.permissions import Scope
@@ -28,6 +29,15 @@ def iam_scope(settings: Settings, groups: tuple[str, ...] = (), partition: str =
         volumes=volume_owner(settings) if settings.volumes.kept else None,
         volumes_key_id=settings.volumes.kms_key_id,
     )
+
+
+def persons_scope(settings: Settings, groups: tuple[str, ...] = (), partition: str = "aws") -> Scope:
+    """Return the scope of a viewer's or an operator's policy, in one region if `--cluster` or `--region` names it.
+
+    By name, the groups' own tags decide which instances it reaches, because any instance can publish `discovery.tags`.
+    """
+    tagged = settings.named.groups if settings.named else ()
+    return replace(iam_scope(settings, groups or tagged, partition), region=settings.aws.region or "*")
 
 
 def volume_owner(settings: Settings) -> Owner:

@@ -73,6 +73,9 @@ class InstanceWiring(Wiring):
         named = self.settings.aws.region or os.environ.get("AWS_REGION")
         return self._new_session(named or self._own_region(), family)
 
+    def _by_a_person(self) -> bool:
+        return False
+
     def _own_region(self) -> str:
         return self.imds.region()
 

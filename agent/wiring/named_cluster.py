@@ -34,7 +34,8 @@ def operators_session(options: AwsOptions) -> Aws:
     def of_this_machine() -> str:
         return Imds(endpoint_from(os.environ), "http", Etcd().peer_port).region()
 
-    return open_session(options, find_region(options, of_this_machine if may_be_ec2() else None), Timing())
+    region = find_region(options, of_this_machine if may_be_ec2() else None)
+    return open_session(options, region, Timing(), by_a_person=True)
 
 
 def choose(given: str, tagged: Sequence[TaggedCluster], region: str) -> TaggedCluster:

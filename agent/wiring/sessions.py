@@ -44,6 +44,8 @@ def open_session(
     on_call: OnCall = lambda *_: None,
     family: Family = Family.IPV6,
     encryption: str = "auto",
+    *,
+    by_a_person: bool,
 ) -> Aws:
     """Return a session. With the default `family`, only the routes decide how it reaches AWS."""
     os.environ.update(botocore_environment(os.environ, routes(), family) | imds_without_proxy(os.environ))
@@ -56,6 +58,7 @@ def open_session(
             s3_retries=new_retries(),
             s3_encryption="" if encryption == "auto" else encryption,
             profile=options.profile,
+            by_a_person=by_a_person,
         )
 
 

@@ -38,6 +38,46 @@ def test_only_a_missing_allow_of_the_role_is_added_to_the_role() -> None:
     assert "to the instance role" not in advice("with an explicit deny in an identity-based policy")
 
 
+SNAPSHOT = "snapshots/000001/00000000000000123456-20261122T070000Z"
+
+
+def told(request: ApiCall, message: str = "no", code: str = "AccessDenied") -> str:
+    return str(translate_error(ClientError({"Error": {"Code": code, "Message": message}}, "X"), request))
+
+
+@pytest.mark.parametrize(
+    ("call", "key", "remedy"),
+    [
+        ("autoscaling:DescribeAutoScalingGroups", "", "iam-policy --for viewer`"),
+        ("s3:GetObject", f"{SNAPSHOT}.json", "iam-policy --for viewer`"),
+        ("s3:GetObject", f"{SNAPSHOT}.db.zst", "iam-policy --for operator`"),
+        ("s3:PutObject", "hold.json", "iam-policy --for operator`"),
+        ("ssm:PutParameter", "000002/issues", "iam-policy --for operator`"),
+        ("ec2:AttachVolume", "", "to your own policy"),
+    ],
+)
+def test_a_person_is_told_the_smallest_policy_and_nothing_about_the_role(call, key, remedy) -> None:
+    request = ApiCall(*call.split(":"), key=key, by_a_person=True)
+    assert remedy in told(request)
+    for said in (
+        told(request),
+        told(request, "with an explicit deny in a service control policy"),
+        told(request, "because no permissions boundary allows it"),
+        told(request, code="ExpiredToken"),
+    ):
+        assert "role" not in said
+
+
+def test_a_person_gets_the_statement_for_a_foreign_file() -> None:
+    request = ApiCall("s3", "GetObject", arn="arn:aws:s3:::old/a.db", is_foreign=True, by_a_person=True)
+    assert '"Resource":"arn:aws:s3:::old/a.db"} to your own policy' in told(request)
+
+
+def test_what_only_an_operator_may_do_is_never_added_to_the_role() -> None:
+    said = told(ApiCall("ssm", "PutParameter", key="000002/authority"))
+    assert "use an operator's credentials (`iam-policy --for operator`)" in said
+
+
 def test_a_denied_upload_names_the_encryption_setting() -> None:
     assert "storage.encryption" in advice("with an explicit deny")
     assert "storage.encryption" not in advice("with an explicit deny", "GetObject")

@@ -5,11 +5,14 @@ from dataclasses import replace
 
 import pytest
 
-from agent.aws.permissions import Holder, Scope, policy
+from agent.aws.permissions import Holder, Scope, permissions_of, policy
+from agent.aws.session import DIAGNOSTICS, OPERATORS
 from agent.cli.iam_policy import MANAGED_POLICY_CHARACTERS
 from agent.cli.main import main
 from agent.lab.aws.iam.policies import Request, allowed
 from agent.model.aws.ebs import Owner
+from tests.cli import operators_machine
+from tests.kit.aws.moto_server import REGION
 
 KEY = "arn:aws:kms:ap-southeast-1:123456789012:key/1234abcd-12ab-34cd-56ef-1234567890ab"
 SCOPE = Scope("acme", "etcd/prod/", (("etcd-cluster", "prod"),), kms_key_id=KEY, parameters="/etcd-asg-agent/prod")
@@ -18,6 +21,9 @@ INSTANCE = "arn:aws:ec2:eu-west-1:1:instance/i-0abc"
 GROUP = "arn:aws:autoscaling:eu-west-1:1:autoScalingGroup:uuid:autoScalingGroupName/"
 PARAMETER = "arn:aws:ssm:eu-west-1:1:parameter/etcd-asg-agent/"
 NEW = {"s3:if-none-match": "*"}
+
+
+gateway, desk = operators_machine.gateway, operators_machine.desk
 
 
 def may(holder, action, resource, context=None, scope=SCOPE):
@@ -55,6 +61,23 @@ def test_a_viewer_writes_nothing_and_reads_no_parameter():
     assert actions == {"s3:GetObject", "s3:ListBucket", "kms:Decrypt"}
     for service, works in (("s3", True), ("ssm", False), ("ec2", False)):
         assert may(Holder.VIEWER, "kms:Decrypt", KEY, {"kms:ViaService": f"{service}.x.amazonaws.com"}) is works
+
+
+def test_an_operator_has_every_call_that_no_agent_makes():
+    granted = {call.partition(":")[2] for each in permissions_of(Holder.OPERATOR) for call in each.calls}
+    assert {*OPERATORS, *DIAGNOSTICS} - granted == {"GetCallerIdentity"}, "which needs no permission"
+
+
+@pytest.mark.parametrize("region", ["eu-west-1", "us-east-1"])
+def test_a_cluster_of_the_same_name_in_another_region_is_out_of_reach(region):
+    context = {"aws:RequestedRegion": "eu-west-1", "aws:ResourceTag/etcd-cluster": "prod"}
+    for action, resource in (
+        ("ssm:GetParametersByPath", f"{PARAMETER}prod"),
+        ("ec2:TerminateInstances", INSTANCE),
+        ("ec2:DescribeInstances", INSTANCE),
+        ("autoscaling:SuspendProcesses", f"{GROUP}prod"),
+    ):
+        assert may(Holder.OPERATOR, action, resource, context, replace(SCOPE, region=region)) is (region == "eu-west-1")
 
 
 def test_an_operator_changes_no_record_and_no_authority():
@@ -111,6 +134,11 @@ def test_the_default_is_the_instance(printed):
     assert printed() == printed("--for", "instance") != printed("--for", "viewer")
 
 
+def test_a_region_gives_the_partition_and_narrows_no_role(printed):
+    assert printed("--region", "cn-north-1") == printed("--partition", "aws-cn") != printed()
+    assert printed("--region", "eu-west-1") == printed()
+
+
 def test_no_policy_lets_an_operator_end_every_instance_of_the_account(printed):
     code, out, err = printed("--for", "operator")
     assert (code, out) == (1, "")
@@ -124,7 +152,9 @@ def test_with_every_feature_and_the_modules_longest_name_it_fits_a_managed_polic
     settings += ["tls.mode=ca", "volumes.kept=true", *(f"{each}.kms_key_id={KEY}" for each in ("storage", "tls"))]
     groups = [f"--group={name}-ap-southeast-1{zone}" for zone in "abc"]
     for more in (groups, [f"--set=discovery.tags=etcd-cluster={name}"]):
-        code, out, err = printed("--for", "operator", *(f"--set={each}" for each in settings), *more)
+        code, out, err = printed(
+            "--for=operator", "--region=ap-southeast-1", *(f"--set={each}" for each in settings), *more
+        )
         assert (code, err) == (0, "")
         assert len("".join(out.split())) <= MANAGED_POLICY_CHARACTERS
 
@@ -134,3 +164,43 @@ def test_a_policy_that_is_too_long_is_printed_with_a_warning(printed):
     assert code == 0
     assert json.loads(out)["Statement"]
     assert f"has {len(''.join(out.split()))} characters, and a managed policy may have 6144" in err
+
+
+# ---- by name, against moto ------------------------------------------------------------------------------------------
+
+
+@pytest.fixture
+def tagged(desk):
+    desk.instances(0)
+    desk.tag()
+    return desk
+
+
+@pytest.mark.slow
+def test_by_name_published_tags_widen_no_operators_policy(tagged, capsys):
+    def printed(*words):
+        assert main(["iam-policy", *words]) == 0
+        return capsys.readouterr()
+
+    by_name, by_file = ("--cluster", tagged.cluster), ("--config", str(tagged.config))
+    tagged.publish()
+    assert printed(*by_name).out == printed(*by_file).out
+    tagged.publish({"discovery.tags": {"team": "all"}})
+    out, err = printed("--for=operator", *by_name)
+    assert out == printed("--for=operator", *by_file, "--group", tagged.cluster, "--region", REGION).out
+    assert "which any instance can write" in err
+    tagged.publish(without=("tls.kms_key_id",))
+    assert tagged.by_name("iam-policy", "--for=operator") == 2
+    assert tagged.by_name("iam-policy", "--for=viewer") == 0
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(
+    ("request_", "words", "holder"),
+    [("GET .*generations/settings/0", ["hold"], "viewer"), ("PUT .*hold.json", ["hold", "off"], "operator")],
+)
+def test_a_denied_command_names_the_persons_policy(tagged, gateway, capsys, request_, words, holder):
+    tagged.publish()
+    gateway.spoil(request_, 403, b"<Error><Code>AccessDenied</Code><Message>Access Denied</Message></Error>")
+    assert tagged.by_name(*words) == 1
+    assert f"`etcd-asg-agent iam-policy --for {holder}`" in capsys.readouterr().err

@@ -16,7 +16,7 @@ from agent.model.memory.outages import FailedReads, OutageMemory
 from tests.kit.examples import cluster
 from tests.kit.examples.cluster import NOW, TIMEOUT, A, Example
 
-WRONG_CLOCK = Unknown(UnknownReason.OURS, "AuthFailure (this instance's clock is 10 min ahead of AWS's: set it)")
+WRONG_CLOCK = Unknown(UnknownReason.OURS, "AuthFailure (this machine's clock is 10 min ahead of AWS's: set it)")
 
 
 def refused_by_ec2(example: Example) -> Example:
