@@ -10,13 +10,14 @@ from agent.settings.schema import DECLARED
 from tests.kit.checkout import ROOT
 
 PAGE = (ROOT / "docs" / "security.md").read_text(encoding="utf-8")
+NO_STATEMENTS = {"Terminated", "AmazonSSMManagedInstanceCore"}
 MODULE = "".join(path.read_text(encoding="utf-8") for path in (ROOT / "terraform-example").rglob("*.tf"))
 
 
 def test_the_page_names_exactly_the_statements_of_the_role() -> None:
     ours = {need.sid for need in PERMISSIONS}
-    buckets = set(re.findall(r'sid += "(\w+)"', MODULE))
-    named = {each for each in re.findall(r"`([A-Z][A-Za-z]+)`", PAGE) if not each.startswith("Etcd")} - {"Terminated"}
+    buckets = set(re.findall(r'[sS]id += "(\w+)"', MODULE))
+    named = {each for each in re.findall(r"`([A-Z][A-Za-z]+)`", PAGE) if not each.startswith("Etcd")} - NO_STATEMENTS
     assert ours <= named, f"say what stolen credentials can do with {ours - named}"
     assert named <= ours | buckets, named - ours - buckets
 
