@@ -19,6 +19,7 @@ from itertools import chain
 from types import ModuleType
 
 from agent import __version__
+from agent.cli.shared.advice import advising_with, pasteable
 from agent.cli.shared.exit_codes import EXIT_FAILED, EXIT_INTERRUPTED
 from agent.cli.shared.suggestions import SuggestingParser
 from agent.model.faults import CallError
@@ -117,6 +118,11 @@ def main(argv: Sequence[str] | None = None) -> int:
 
 def _dispatch(argv: Sequence[str]) -> int:
     args = parser_for([each for each in argv if not each.startswith("-")][:1]).parse_args(argv)
+    with advising_with(args):
+        return _run(args)
+
+
+def _run(args: argparse.Namespace) -> int:
     try:
         code: int = args.command(args)
         sys.stdout.flush()
@@ -125,7 +131,7 @@ def _dispatch(argv: Sequence[str]) -> int:
 
         return print_problems(error, as_json=getattr(args, "json", False))
     except CallError as trouble:
-        print(one_line(f"etcd-asg-agent: {trouble}"), file=sys.stderr)
+        print(one_line(f"etcd-asg-agent: {pasteable(str(trouble))}"), file=sys.stderr)
         return EXIT_FAILED
     except KeyboardInterrupt:
         return EXIT_INTERRUPTED

@@ -1,4 +1,4 @@
-"""`etcd-asg-agent quarantine list | delete NAME…`: uses only the local disk, and needs no agent, etcd or AWS."""
+"""`etcd-asg-agent quarantine list | delete NAME…`: uses the local disk, and needs no agent, etcd or AWS."""
 
 from __future__ import annotations
 
@@ -8,12 +8,14 @@ import shutil
 from collections.abc import Sequence
 from pathlib import Path
 
-from agent.cli.shared.operator_input import has_typed
+from agent.cli.shared.on_an_instance import refuse_by_name
+from agent.cli.shared.operator_input import has_typed, name_subject
 from agent.cli.shared.settings_arguments import add_settings_arguments, load_settings
 from agent.host import quarantine
 from agent.host.quarantine import Entry
 from agent.model import units
 from agent.model.faults import Refused
+from agent.settings.schema import Settings
 from agent.system import durable_files
 from agent.system.terminal import one_line
 
@@ -37,8 +39,14 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
         verb.set_defaults(command=command)
 
 
+def _settings(args: argparse.Namespace) -> Settings:
+    settings = load_settings(args)
+    refuse_by_name(settings, "`quarantine` reads one instance's disk, so it")
+    return settings
+
+
 def _list(args: argparse.Namespace) -> int:
-    root = load_settings(args).etcd.data_root
+    root = _settings(args).etcd.data_root
     found = quarantine.entries(root)
     with durable_files.refusing(f"measuring the disk of {root}"):
         size, _, free = shutil.disk_usage(root)
@@ -54,7 +62,9 @@ def _list(args: argparse.Namespace) -> int:
 
 def _delete(args: argparse.Namespace) -> int:
     """Delete the named entries after confirmation. A symbolic link is removed, not followed."""
-    selected = _select(load_settings(args).etcd.data_root, args.names)
+    settings = _settings(args)
+    selected = _select(settings.etcd.data_root, args.names)
+    name_subject(settings)
     if not args.yes and not _confirmed(selected):
         raise Refused("nothing was deleted: type `delete` on a terminal, or pass --yes")
     for each in selected:

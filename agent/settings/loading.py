@@ -108,7 +108,7 @@ class Loader:
         for key, text in _place_of(named.tagged).items():
             self._store(self.declared[key], "--cluster", text, self.declared[key].kind.read_text)
         for key, raw in named.publication.values.items():
-            if key in published.PUBLISHED:
+            if published.is_published(key, raw):
                 with suppress(InvalidValue):
                     self.values[key] = self.declared[key].kind.read(raw)
                     self.sources[key] = f"published by {named.publication.instance}"

@@ -32,7 +32,13 @@ ALWAYS_NEEDED = (
 
 def values_of(settings: Settings) -> dict[str, Any]:
     """Return what an agent publishes. Defaults are included, because the reader's version may have others."""
-    return {key: settings.plain(key) for key in PUBLISHED}
+    values = {key: settings.plain(key) for key in DECLARED}
+    return {key: value for key, value in values.items() if is_published(key, value)}
+
+
+def is_published(key: str, value: object) -> bool:
+    """Of `etcd.extra`, only that it is empty is published."""
+    return key in PUBLISHED or (key, value) == ("etcd.extra", {})
 
 
 def lacking(settings: Settings, needs: Sequence[str] = ()) -> Iterator[Problem]:

@@ -65,14 +65,17 @@ class RestoreTests:
         manifest = self._bucket.manifest(name)
         if manifest is None:
             raise Unavailable(UnknownReason.FAILED, f"{name} has no manifest any more")
+        self._bucket.record_restore_test(self.result_for(manifest, on_bytes))
+        return manifest
+
+    def result_for(self, manifest: Manifest, on_bytes: OnBytes) -> RestoreTestRecord:
+        """Test the snapshot, and store nothing."""
         began = perf_counter()
         result, detail = self._test(manifest, on_bytes)
         if result is RestoreTestResult.PASSED and self._archive is not None:
             result, replayed = self._test_archive(self._archive, manifest, on_bytes)
             detail = "; ".join(filter(None, (detail, replayed)))
-        took = perf_counter() - began
-        self._bucket.record_restore_test(RestoreTestRecord(name, self._context.instance, result, detail, took))
-        return manifest
+        return RestoreTestRecord(manifest.name, self._context.instance, result, detail, perf_counter() - began)
 
     def _test(self, manifest: Manifest, on_bytes: OnBytes) -> tuple[RestoreTestResult, str]:
         free = shutil.disk_usage(self._root.scratch.parent).free
@@ -128,6 +131,8 @@ class RestoreTests:
 
     def _living_fingerprint(self, last: ChunkHeader) -> Fingerprint | Unknown:
         endpoint = self._context.endpoint
+        if not endpoint:
+            return Unknown(UnknownReason.UNREACHABLE, "no member answers this machine")
         try:
             cluster_id = self._etcd.membership(endpoint).cluster_id  # linearizable: the member catches up here
         except (Unavailable, Refused) as trouble:

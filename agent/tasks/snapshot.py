@@ -42,13 +42,13 @@ class SnapshotTasks:
     """The snapshot and rescue tasks. Both upload the data first and write the manifest last."""
 
     def __init__(
-        self, context: TaskContext, clock: Clock, store: SnapshotStore, etcd: EtcdClient, root: DataRoot
+        self, context: TaskContext, clock: Clock, store: SnapshotStore, etcd: EtcdClient, root: DataRoot | None
     ) -> None:
         self._context = context
         self._clock = clock
         self._store = store
         self._etcd = etcd
-        self._root = root
+        self._root = root  # None: on an operator's machine, which rescues nothing
         self._version = EtcdBinary(context.binary).version
 
     def take(
@@ -84,6 +84,8 @@ class SnapshotTasks:
 
     def _needed(self, status: MemberStatus) -> str:
         """Return the version that can read this member's data now. Without a local copy of it, the member's own."""
+        if self._root is None:
+            return version_needed(status.version, status.storage_version)
         try:
             local = bolt.read(self._root.data / "member" / "snap" / "db")
         except (Damage, OSError, Unavailable):
@@ -137,6 +139,7 @@ class SnapshotTasks:
         A temporary etcd replays the log on a copy and is stopped. Its database file is then uploaded directly, because
         with authentication on, etcd would refuse a Snapshot call from the loopback client.
         """
+        assert self._root is not None
         found = inspect_files(self._root.data)
         if isinstance(found, Damaged):
             raise Unusable(f"the data of {rescued.instance} cannot be rescued: {found.why}")

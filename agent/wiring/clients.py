@@ -86,6 +86,13 @@ class Wiring:
         except CallError:
             return OPERATOR
 
+    @cached_property
+    def data_root(self) -> Path | None:
+        """The agent's folder on this machine. None off an instance, where another etcd may have the default one."""
+        settings = self.settings
+        is_own = settings.named is None and (settings.origins["etcd.data_root"] != "default" or self.me is not OPERATOR)
+        return settings.etcd.data_root if is_own else None
+
     def can_bump_revisions(self) -> bool:
         """Return whether the local restore tool can bump revisions. Meaningful only on an instance of the cluster."""
         return can_bump_revisions(restore_tool(self.settings.etcd.binary))

@@ -16,7 +16,9 @@ from agent.cli.adopt.reading import HandoverClients, read_facts
 from agent.cli.adopt.runner import write_record
 from agent.cli.doctor import finding
 from agent.cli.shared.etcd_arguments import add_tls_arguments, check_tls_arguments, is_client_url, tls_files
-from agent.cli.shared.operator_input import confirm
+from agent.cli.shared.on_an_instance import refuse_by_name
+from agent.cli.shared.operator_input import confirm, name_subject
+from agent.cli.shared.reachability import require_members
 from agent.cli.shared.settings_arguments import load_settings
 from agent.model.bucket.generation import GenerationRecord
 from agent.model.bucket.handover import Direction, Phase, applying_to
@@ -27,7 +29,6 @@ from agent.model.units import duration, size
 from agent.settings.schema import Settings
 from agent.system.layout import table
 from agent.wiring.clients import Wiring
-from agent.wiring.tls_files import client_tls_files
 
 DESCRIPTION = """\
 Moves a running etcd cluster into this Auto Scaling group, while its clients are served. See docs/move-in.md.
@@ -65,9 +66,11 @@ def _adopt(parser: argparse.ArgumentParser, args: argparse.Namespace) -> int:
     check_tls_arguments(parser, args)
     settings = load_settings(args)
     operator = Wiring(settings).require_discovery()
+    if args.targets in ([], [handover.STATUS]):  # a URL may name the only member that runs
+        handover.require_route(operator, "`adopt`")
     clients = handover.handover_clients(operator)
     if args.targets == [handover.STATUS]:
-        tls = client_tls_files(settings)
+        tls = operator.client_tls
         return handover_status.show(read_facts(clients), Direction.ADOPT, tls, args.via, as_json=args.json)
     endpoints = [ClientUrl(each) for each in args.targets]
     record = clients.bucket.head(None)
@@ -83,7 +86,9 @@ def _adopt(parser: argparse.ArgumentParser, args: argparse.Namespace) -> int:
     goes_back = entry is not None and (entry.direction, entry.phase) == (Direction.ADOPT, Phase.HANDING_OVER)
     if only_resumes and goes_back:
         raise Refused("the adoption is going back: go on with `adopt --back`, or undo that with `adopt URL`")
-    return handover.go_on(settings, clients, handover.request_of(args, Direction.ADOPT), args, endpoints)
+    if endpoints:
+        require_members(operator, "`adopt`", endpoints)
+    return handover.go_on(operator, clients, handover.request_of(args, Direction.ADOPT), args, endpoints)
 
 
 def _refuse_another_cluster(clients: HandoverClients, record: GenerationRecord, urls: Sequence[ClientUrl]) -> None:
@@ -107,12 +112,14 @@ def _begin(
     args: argparse.Namespace,
 ) -> int:
     """Examine the cluster, and adopt it. The probe changes the member list, so it waits for the confirmation."""
+    refuse_by_name(settings, "an adoption begins with checks of the network and the disk, so it")
     examine = partial(examine_old_cluster, settings, operator, endpoints, tls_files(args))
     old = examine(probe=args.probe if args.dry_run else args.yes)
     _print(old, as_json=args.json)
     if args.dry_run:
         return finding.exit_code(old.findings)
     _refuse_failures(old)
+    name_subject(settings)
     if not args.yes:
         confirm("yes", yes=False)
         before = old.findings

@@ -9,20 +9,21 @@ import sys
 from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
 from datetime import timedelta
 
-from agent import __version__
 from agent.cli.adopt.plan.steps import in_order, next_step
 from agent.cli.adopt.plan.values import Alert, Await, Done, Facts, Goal, Next, Refusal, Request, Step
 from agent.cli.adopt.reading import HandoverClients, read_facts
 from agent.cli.adopt.runner import run
 from agent.cli.adopt.status import clients_of
 from agent.cli.shared.member_clients import MemberClients
-from agent.cli.shared.operator_input import confirm, timeout_argument
+from agent.cli.shared.member_snapshot import snapshot_tasks
+from agent.cli.shared.operator_input import confirm, name_subject, timeout_argument
 from agent.cli.shared.progress import progress
+from agent.cli.shared.reachability import require_members
 from agent.cli.shared.settings_arguments import add_settings_arguments
 from agent.cli.shared.whoami import whoami
-from agent.host.disk import DataRoot
+from agent.decide.shared.unmanaged import unmanaged_urls
 from agent.model.aws.fleet import Instance
-from agent.model.bucket.handover import Direction
+from agent.model.bucket.handover import Direction, applying_to
 from agent.model.bucket.snapshot import Origin
 from agent.model.etcd.cluster import Member, quorum_of
 from agent.model.etcd.members import UnmanagedMember
@@ -30,13 +31,10 @@ from agent.model.faults import Refused, Unavailable
 from agent.model.ids import ClientUrl, GenerationNumber
 from agent.model.known import Unknown, UnknownReason
 from agent.model.units import duration
-from agent.settings.schema import Settings
 from agent.system.terminal import one_line
-from agent.tasks.context import TaskContext
-from agent.tasks.snapshot import SnapshotTasks
 from agent.wiring.clients import Wiring
+from agent.wiring.place import may_be_an_instance
 from agent.wiring.status_client import ask_for_view
-from agent.wiring.tls_files import client_tls_files
 
 STATUS = "status"
 STOPPED = "stopped: nothing is undone, and the agents keep working; run the command again to go on"
@@ -94,13 +92,19 @@ def request_of(args: argparse.Namespace, direction: Direction, newcomers: Iterab
     return Request(direction, goal, whoami(), tuple(newcomers), args.one_zone)
 
 
+def require_route(clients: Wiring, what: str) -> None:
+    """Raise Refused off an instance if no member can be reached, with or without an agent."""
+    if not may_be_an_instance(clients.settings):
+        record = clients.bucket.head(None)
+        if record is not None:
+            require_members(clients, what, unmanaged_urls(record, applying_to(record, clients.bucket.handover())))
+
+
 def handover_clients(clients: Wiring) -> HandoverClients:
     settings = clients.settings
 
     def store_snapshot(generation: GenerationNumber, endpoint: ClientUrl) -> None:
-        etcd, clock = settings.etcd, clients.clock
-        context = TaskContext(settings.cluster.name, clients.me.instance, __version__, endpoint, etcd.binary)
-        tasks = SnapshotTasks(context, clock, clients.store, clients.etcd, DataRoot(etcd.data_root, clock, boot_id=""))
+        tasks = snapshot_tasks(clients, clients.me.instance, endpoint)
         with progress("snapshot", clients.etcd.status(endpoint).db_size_bytes, sys.stderr) as on_bytes:
             tasks.take(generation, Origin.DEMAND, None, on_bytes)
 
@@ -116,7 +120,7 @@ def handover_clients(clients: Wiring) -> HandoverClients:
 
 
 def go_on(
-    settings: Settings,
+    operator: Wiring,
     clients: HandoverClients,
     request: Request,
     args: argparse.Namespace,
@@ -130,7 +134,7 @@ def go_on(
         print(json.dumps({"steps": steps}, indent=2))
     elif steps:
         print_outline(steps)
-        found = clients_of(_members_to_remove(facts, request), facts, client_tls_files(settings), via=None)
+        found = clients_of(_members_to_remove(facts, request), facts, operator.client_tls, via=None)
         for line in (*still_in_use(found), *too_few_stay(facts, request)):
             print(one_line(line))
     elif args.dry_run:
@@ -138,6 +142,7 @@ def go_on(
     if args.dry_run:
         return 0
     if steps:
+        name_subject(operator.settings)
         confirm("yes", yes=args.yes)
     return follow(clients, request, facts, args, endpoints, how_to_start=how_to_start)
 

@@ -16,6 +16,7 @@ from urllib.parse import urlsplit
 from agent.cli.adopt import handover, status
 from agent.cli.adopt.plan.values import Facts, Goal
 from agent.cli.adopt.reading import read_facts
+from agent.cli.shared.on_an_instance import refuse_by_name
 from agent.cli.shared.settings_arguments import load_settings
 from agent.host.etcd_launch import etcd_environment
 from agent.model.aws.fleet import Fleet
@@ -33,7 +34,6 @@ from agent.summary.values import AgentState
 from agent.wiring.clients import Wiring
 from agent.wiring.local_etcd import etcd_settings
 from agent.wiring.status_client import agent_states
-from agent.wiring.tls_files import client_tls_files
 
 DESCRIPTION = """\
 Moves the cluster to members without an agent, while its clients are served. See docs/move-in.md.
@@ -81,14 +81,17 @@ def _release(parser: argparse.ArgumentParser, args: argparse.Namespace) -> int:
     operator = Wiring(settings).require_discovery()
     clients = handover.handover_clients(operator)
     request = handover.request_of(args, Direction.RELEASE, newcomers)
+    if request.goal is Goal.SHARE and args.targets != [handover.STATUS]:
+        refuse_by_name(settings, "`release` prints etcd's flags with the paths of an instance, so it")
+    handover.require_route(operator, "`release`")
     if args.targets == [handover.STATUS]:
-        tls = client_tls_files(settings)
+        tls = operator.client_tls
         return status.show(read_facts(clients), Direction.RELEASE, tls, args.via, as_json=args.json)
     if request.goal is Goal.SHARE and (pair := clash({Feature.RELEASE}, of_tls(settings.tls.mode, settings.tls.also))):
         raise Refused(f"nothing was changed: {pair}")
     if request.goal is not Goal.TAKE_OVER:
         _refuse_older_agents(settings, operator.cloud.fleet(frozenset(), desired_capacity_too=False))
-    return handover.go_on(settings, clients, request, args, how_to_start=partial(_how_to_start, settings))
+    return handover.go_on(operator, clients, request, args, how_to_start=partial(_how_to_start, settings))
 
 
 def _refuse_older_agents(settings: Settings, fleet: Fleet) -> None:

@@ -13,12 +13,14 @@ from functools import partial
 
 from agent.cli.auth import clients as auth_clients
 from agent.cli.auth.plan import AuthFacts, auth_blockers, has_quorum_since
+from agent.cli.shared.advice import pasteable
 from agent.cli.shared.cluster import require_one_quorum
 from agent.cli.shared.json_result import add_json_result, record
-from agent.cli.shared.operator_input import confirm, timeout_argument
+from agent.cli.shared.operator_input import confirm, name_subject, timeout_argument
+from agent.cli.shared.reachability import require_members
 from agent.cli.shared.settings_arguments import add_settings_arguments, load_settings
 from agent.cli.tls.plan import gateway_risks
-from agent.etcd.auth import Login
+from agent.etcd.auth import HOW_TO_LOG_IN, Login
 from agent.etcd.channels import TlsFiles
 from agent.etcd.client import EtcdClient
 from agent.interfaces import Clock
@@ -33,7 +35,6 @@ from agent.telemetry.json_values import plain
 from agent.wiring.clients import Wiring
 from agent.wiring.credentials import credentials_of, login
 from agent.wiring.status_client import ask_for_auth
-from agent.wiring.tls_files import client_tls_files
 
 FALLBACK_USER = "etcd-asg-agent-spare"
 """A user with the role root and this command's password, for the time of the switch.
@@ -92,18 +93,25 @@ def _status(args: argparse.Namespace) -> int:
 
 
 def _enable(args: argparse.Namespace) -> int:
-    _switch(load_settings(args)).enable(partial(_confirm, "enable", LOCKS_OUT, yes=args.yes), args.timeout)
+    settings = load_settings(args, needs=("auth.user",))
+    if settings.auth.user and settings.auth.password_file is None:
+        raise Refused(
+            f"nothing was changed: this needs the agents' password, to create and test their user: {HOW_TO_LOG_IN}"
+        )
+    _switch(settings).enable(partial(_confirm, settings, "enable", LOCKS_OUT, yes=args.yes), args.timeout)
     return 0
 
 
 def _disable(args: argparse.Namespace) -> int:
-    _switch(load_settings(args)).disable(partial(_confirm, "disable", OPENS_UP, yes=args.yes))
+    settings = load_settings(args)
+    _switch(settings).disable(partial(_confirm, settings, "disable", OPENS_UP, yes=args.yes))
     return 0
 
 
 def _switch(settings: Settings) -> AuthSwitch:
     """Build the switch for the running instances that have an agent, as EC2 lists them."""
     clients = Wiring(settings).require_discovery()
+    require_members(clients, "`auth`")
     fleet = clients.cloud.fleet(frozenset(), desired_capacity_too=False)
     addresses = {str(each.id): each.private_ip for each in fleet.up_with_agent if each.private_ip}
 
@@ -117,17 +125,17 @@ def _switch(settings: Settings) -> AuthSwitch:
                 raise
             return ask_for_auth(settings, instance, clients.cloud.others[address])
 
-    own = credentials_of(settings)
+    own = credentials_of(settings, clients.client_tls)
     return AuthSwitch(
         etcd=clients.etcd,
-        tls=client_tls_files(settings),
+        tls=clients.client_tls,
         login=login(settings),
         own=own,
         endpoints=sorted(map(clients.policy.client_url, addresses.values())),
         instances=list(addresses),
         ask=ask,
         clock=clients.clock,
-        server_name=own.certificate_user if settings.tls.mode == "files" else None,
+        server_name=own.certificate_user if settings.tls.mode == "files" and settings.named is None else None,
         gateway_risks=gateway_risks(settings.tls.mode, settings.tls.also),
         tls_mode=settings.tls.mode,
     )
@@ -316,10 +324,11 @@ def _agent_document(said: AgentAuth | Unknown) -> object:
     return {"unknown": plain(said)} if isinstance(said, Unknown) else plain(said.users)
 
 
-def _confirm(word: str, warning: str, *, yes: bool) -> None:
+def _confirm(settings: Settings, word: str, warning: str, *, yes: bool) -> None:
     print(warning, flush=True)
+    name_subject(settings)
     confirm(word, yes=yes)
 
 
 def _say(*lines: str) -> None:
-    print(*map(one_line, lines), sep="\n", flush=True)
+    print(*(one_line(pasteable(each)) for each in lines), sep="\n", flush=True)

@@ -6,6 +6,7 @@ import argparse
 import json
 from collections.abc import Sequence
 
+from agent.cli.shared.on_an_instance import refuse_by_name
 from agent.cli.shared.settings_arguments import add_settings_arguments, load_settings
 from agent.settings.problems import Problem, SettingsError
 from agent.settings.schema import DECLARED, Settings
@@ -29,11 +30,12 @@ def _doctor(args: argparse.Namespace) -> int:
     """Run the checks, print the findings, and return the exit code."""
     from agent.cli.doctor import examination, finding
 
+    settings, missing = _image_settings(args) if args.image else (load_settings(args), ())
+    refuse_by_name(settings, "`doctor` checks the machine that it runs on, so it")
     if args.image:
-        settings, missing = _image_settings(args)
         found = list(examination.examine_image(settings, args.config, missing))
     else:
-        found = list(examination.examine_instance(load_settings(args), args.config))
+        found = list(examination.examine_instance(settings, args.config))
     if args.json:
         print(json.dumps(finding.document(found), indent=2))
     else:

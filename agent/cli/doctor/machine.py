@@ -15,6 +15,7 @@ from agent.settings.schema import Settings
 from agent.system.clock import SystemClock
 from agent.wiring.clients import Wiring
 from agent.wiring.local_etcd import supervisor
+from agent.wiring.place import may_be_ec2
 
 
 @dataclass(frozen=True, slots=True)
@@ -37,7 +38,8 @@ class Machine:
 
 def read_machine(settings: Settings, units_account: Account | None) -> Machine:
     clock = SystemClock()
-    imds = known(lambda: Wiring(settings).imds)
+    elsewhere = Unknown(UnknownReason.OURS, "this machine is no EC2 instance, so IMDS was not asked")
+    imds = known(lambda: Wiring(settings).imds) if may_be_ec2() else elsewhere
     me = imds if isinstance(imds, Unknown) else known(imds.me)
     etcd = known(supervisor(settings, clock).state)
     return Machine(settings, clock, imds, me, etcd, units_account if settings.etcd.supervisor == "systemd" else None)

@@ -33,6 +33,7 @@ from agent.cli.shared.exit_codes import EXIT_INTERRUPTED
 from agent.cli.shared.json_result import add_json_result, record
 from agent.cli.shared.operator_input import number_up_to
 from agent.cli.shared.progress import KEYS, print_above, progress
+from agent.cli.shared.reachability import require_members
 from agent.cli.shared.settings_arguments import add_settings_arguments, load_settings
 from agent.cli.snapshot import states
 from agent.cli.snapshot.point_argument import (
@@ -54,7 +55,6 @@ from agent.system.clock import SystemClock
 from agent.system.quoting import abridged, quoted
 from agent.wiring.clients import Wiring
 from agent.wiring.credentials import login
-from agent.wiring.tls_files import client_tls_files
 
 DESCRIPTION = """\
 Compares the keys of an earlier state with the running cluster, shows what would change, asks, and writes.
@@ -154,12 +154,14 @@ def _give_back(parser: argparse.ArgumentParser, args: argparse.Namespace, elapse
     """Compare an earlier state with the cluster, and write the keys that the operator chooses."""
     check_tls_arguments(parser, args)
     selection = _selection(parser, args)
-    settings = load_settings(args)
+    settings = load_settings(args, needs=("etcd.quota_backend_bytes",))
     clients = Wiring(settings)
+    if not args.endpoint:  # the operator's own user need not be an administrator
+        require_members(clients, "`give-back`", logs_in=False)
     past = Past(clients)
     source = args.at if args.source is None else states.choose(clients, args.source)
     with ExitStack() as stack:
-        tls = tls_files(args) or client_tls_files(settings)
+        tls = tls_files(args) or clients.client_tls
         etcd = stack.enter_context(closing(KeyClient(tls, login=login(settings))))
         find = partial(find_target, etcd, args.endpoint, selection.prefixes[0], clients)
         found = stack.enter_context(_source(past, selection, source, find()))  # it fails before any download
@@ -184,7 +186,7 @@ def _give_back(parser: argparse.ArgumentParser, args: argparse.Namespace, elapse
         print(f"from {found.copy.describe(index.revision)}")
         print(f"  to cluster {target.cluster_id} at {url}, revision {revision}")
         record(source_revision=index.revision, cluster_id=str(target.cluster_id), written=0)
-        choice = choose(comparison, target, args, notes)
+        choice = choose(comparison, target, args, notes, settings)
         if choice is None:
             return 0
         if plan is not None:
@@ -216,7 +218,10 @@ def _without_keys(index: KeyIndex, selection: Selection) -> list[str]:
 
 def _command(args: argparse.Namespace, source: str) -> str:
     """Return the command with the same keys, target and settings, from another source. It asks before it writes."""
-    single = {name: getattr(args, name) for name in ("namespace", "leases", "cacert", "cert", "key", "config")}
+    single = {
+        name: getattr(args, name)
+        for name in ("namespace", "leases", "cacert", "cert", "key", "config", "cluster", "profile", "region")
+    }
     repeated = {"prefix": args.prefix, "endpoint": args.endpoint, "set": args.settings}
     given = [each for each in single.items() if each[1] not in (None, DEFAULT_PATH)]
     given += [(name, value) for name, values in repeated.items() for value in values]

@@ -12,10 +12,11 @@ from itertools import islice
 from agent.cli.give_back.comparison import Choice, Compared, Comparison, Leases, State
 from agent.cli.give_back.target import Target
 from agent.cli.shared.json_result import record
-from agent.cli.shared.operator_input import confirm, prompt
+from agent.cli.shared.operator_input import confirm, name_subject, prompt
 from agent.etcd.key_value import lease_text
 from agent.model.faults import Refused
 from agent.model.units import size
+from agent.settings.schema import Settings
 from agent.summary.wording import counted
 from agent.system.quoting import abridged
 from agent.system.terminal import one_line
@@ -35,7 +36,9 @@ SHOWN = 20
 """The most keys in a list, except with --dry-run."""
 
 
-def choose(comparison: Comparison, target: Target, args: argparse.Namespace, notes: Sequence[str]) -> Choice | None:
+def choose(
+    comparison: Comparison, target: Target, args: argparse.Namespace, notes: Sequence[str], settings: Settings
+) -> Choice | None:
     """Show what would change, and ask. Return None if there is nothing to write. Raise Refused without consent."""
     choice = Choice(args.overwrite, None)
     most = None if args.dry_run else SHOWN
@@ -63,6 +66,7 @@ def choose(comparison: Comparison, target: Target, args: argparse.Namespace, not
     if args.dry_run:
         print("Dry run: nothing was changed.")
         return None
+    name_subject(settings)
     confirm("overwrite" if choice.overwrite and states[State.DIFFERS] else "yes", yes=args.yes)
     target.check(stored_bytes)  # the database may have grown meanwhile
     return choice

@@ -30,17 +30,19 @@ from agent.cli.recover.procedure import recover
 from agent.cli.recover.request import Operator, Request, Rewind
 from agent.cli.recover.write_stop import WriteStopper
 from agent.cli.shared.etcd_arguments import add_tls_arguments, check_tls_arguments, tls_files
-from agent.cli.shared.operator_input import prompt
+from agent.cli.shared.operator_input import name_subject, prompt
 from agent.cli.shared.settings_arguments import add_settings_arguments, load_settings
 from agent.cli.shared.whoami import whoami
 from agent.cli.snapshot.point_argument import HELP, METAVAR, point_argument
 from agent.model.ids import InstanceId
 from agent.model.observation import OPERATOR
+from agent.wiring.place import may_be_an_instance
 
 if TYPE_CHECKING:
     from agent.cli.recover.locks.databases import Databases
     from agent.cli.recover.sources import Sources
     from agent.cli.snapshot.point_replay import ReplayedPoint
+    from agent.model.aws.fleet import Fleet
     from agent.model.bucket.log_archive import Point
     from agent.settings.schema import Settings
     from agent.summary.views import AgentAnswer
@@ -87,6 +89,12 @@ examples:
 
 See docs/recovery.md for what each source can lose."""
 
+NEEDED = (
+    "snapshots.bump_revision", "snapshots.archive_interval", "etcd.quota_backend_bytes", "volumes.kept", "auth.user",
+    "timing.report_max_age", "timing.leaderless_grace", "timing.head_interval", "timing.volume_wait",
+)  # fmt: skip
+"""The settings that a plan or a record depends on."""
+
 
 @dataclass(frozen=True, slots=True)
 class ThisMachine:
@@ -98,6 +106,8 @@ class ThisMachine:
     replay: Callable[[Point], AbstractContextManager[ReplayedPoint]]
     sources: Callable[[], AbstractContextManager[Sources]]
     databases: Callable[[], AbstractContextManager[Databases]]
+    why_unreachable: Callable[[Fleet], str] = lambda _: ""
+    name_subject: Callable[[], None] = lambda: None
 
 
 def add_arguments(parser: argparse.ArgumentParser) -> None:
@@ -144,7 +154,7 @@ def _recover(parser: argparse.ArgumentParser, args: argparse.Namespace) -> int:
     from agent.wiring.status_client import ask_for_view
 
     check_tls_arguments(parser, args)
-    settings = load_settings(args)
+    settings = load_settings(args, needs=NEEDED)
     clients = Wiring(settings).require_discovery()
     try:
         args.source, args.at = source_or_point(clients, args.source) if args.source else (args.source, args.at)
@@ -158,8 +168,17 @@ def _recover(parser: argparse.ArgumentParser, args: argparse.Namespace) -> int:
         replay=partial(replay_with, clients),
         sources=lambda: sources_with(clients, tls_files(args)),
         databases=partial(databases_with, clients),
+        why_unreachable=partial(_why_unreachable, clients),
+        name_subject=partial(name_subject, settings),
     )
     return recover_with(args, clients, here, whoami(), prompt if sys.stdin.isatty() else None)
+
+
+def _why_unreachable(clients: Wiring, fleet: Fleet) -> str:
+    from agent.cli.shared.reachability import run_it_there, why_unreachable
+
+    why = "" if may_be_an_instance(clients.settings) else why_unreachable(clients, fleet)
+    return why and f"{why}. {run_it_there(clients, 'To ask the members, run')}"
 
 
 def recover_with(
@@ -168,17 +187,20 @@ def recover_with(
     """Build the request from the arguments, and run `recover`."""
     from agent.cli.recover.reading import read_recovery_report
     from agent.cli.recover.records import recover_records
-    from agent.cli.recover.replaced_cluster import with_agents, with_rescues
+    from agent.cli.recover.replaced_cluster import with_agents, with_reach, with_rescues
 
     exclude, keep = tuple(map(InstanceId, dict.fromkeys(args.exclude))), keep_of(args)
     request = Request(args.source, exclude, args.why, dry_run=args.dry_run, as_json=args.json, access=here.access)
-    operator = Operator(who, asks, yes=args.yes, replace_living=args.replace_living_cluster)
+    operator = Operator(who, asks, args.yes, args.replace_living_cluster, here.name_subject)
     confirmed = None if args.dry_run else partial(is_confirmed, operator=operator, cluster=clients.policy.cluster)
-    write_records = partial(recover_records, clients, operator.name, args.why, confirmed, exclude)
+    write_records = partial(
+        recover_records, clients, operator.name, args.why, confirmed, exclude, why_unreachable=here.why_unreachable
+    )
     if args.records:
         return write_records({} if args.json else None)
     request = replace(request, write_records=write_records, read_replaced=here.read_replaced)
-    read_report = partial(with_agents, partial(read_recovery_report, clients), here.ask_agent)
+    read_report = partial(with_reach, partial(read_recovery_report, clients), here.why_unreachable)
+    read_report = partial(with_agents, read_report, here.ask_agent)
     read_report = partial(with_rescues, read_report, here.ask_agent, exclude)
     with ExitStack() as scratch:
         parts = (clients.bucket, clients.chunks, clients.etcd, clients.clock, clients.policy)
@@ -200,5 +222,5 @@ def access_of_the_agents(args: argparse.Namespace, settings: Settings, *, on_an_
     shared = [each for each in args.settings if not (on_an_instance and each.startswith("auth."))]
     if shared != args.settings:  # only a second load shows the values that those flags replaced
         settings = load_settings(argparse.Namespace(config=args.config, settings=shared))
-    logs_in = settings.auth.password_file is not None or settings.tls.mode in ("ca", "files")
+    logs_in = bool(settings.auth.user) or settings.tls.mode in ("ca", "files")
     return Access(logs_in, settings.storage.kms_key_id, credentials_of(settings) if on_an_instance else None)

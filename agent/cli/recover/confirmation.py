@@ -16,6 +16,7 @@ if TYPE_CHECKING:
 
 def is_confirmed(plan: RecoveryPlan | Records, operator: Operator, cluster: str) -> bool:
     """Return whether the operator confirms. Raise Refused if there is neither a terminal nor the needed flag."""
+    operator.name_subject()
     if plan.risk and not (operator.yes and operator.replace_living):
         return _confirmed_by_name(plan, operator, cluster)
     return _said_yes(operator)

@@ -29,6 +29,8 @@ def evidence_lines(report: RecoveryReport) -> Iterator[str]:
     """Yield the recovery report as lines for the operator. An empty line begins each section."""
     liveness, why = liveness_of(report)
     yield f"cluster {report.policy.cluster}: {STATES[liveness]}: {why}"
+    if report.unreachable:
+        yield f"only the bucket and EC2 were asked, because {report.unreachable}"
     if report.head is not None:
         head = report.head
         yield f"newest generation {head.generation}, of {timestamp(head.created_at)} ({head.cause.kind})"

@@ -63,13 +63,13 @@ class Copy:
 # ---- finding it -----------------------------------------------------------------------------------------------------
 
 
-def find_path(text: str, data_root: Path) -> Path | None:
+def find_path(text: str, data_root: Path | None) -> Path | None:
     """Return the file or folder with this path, or with this name in quarantine/. None if there is neither."""
     typed = Path(text.removeprefix("file://"))
     with suppress(RuntimeError):  # no such user
         typed = typed.expanduser()
-    entry = data_root / quarantine.NAME / text.removeprefix(f"{quarantine.NAME}/")
-    for path in (typed, entry) if text else ():
+    entries = [data_root / quarantine.NAME / text.removeprefix(f"{quarantine.NAME}/")] if data_root else []
+    for path in (typed, *entries) if text else ():
         with refusing(f"looking for {path}"):
             if _exists(path):
                 return path.absolute()

@@ -13,6 +13,7 @@ from agent.cli.recover.plan.choice import RecoveryPlan, describe_outlook
 from agent.cli.recover.plan.points import revisions_after
 from agent.cli.recover.plan.report import Liveness, RecoveryReport, liveness_of, without_fresh_report
 from agent.cli.recover.request import Operator, Request
+from agent.cli.shared.advice import pasteable
 from agent.cli.shared.holds import cluster_holds
 from agent.cli.snapshot.points import Reached
 from agent.model.bucket.generation import FiledReport
@@ -29,7 +30,7 @@ STARTS_LATER = "the next generation starts only after `hold off`"
 
 def say(line: str) -> None:
     with suppress(OSError):  # a closed terminal must not leave the cluster stopped
-        print(one_line(line), file=sys.stderr, flush=True)
+        print(one_line(pasteable(line)), file=sys.stderr, flush=True)
 
 
 def holds_in_force(report: RecoveryReport, hold: Hold | None, *, tags_too: bool) -> tuple[str, ...]:
@@ -50,7 +51,7 @@ class Output:
 
     def write(self, lines: Iterable[str]) -> None:
         for line in () if self.silent else lines:
-            print(one_line(line), file=self.to)
+            print(one_line(pasteable(line)), file=self.to)
 
 
 def output_for(request: Request, operator: Operator) -> Output:
@@ -88,7 +89,7 @@ def print_result(
     print()
     for key in wrote:
         print(f"wrote {key}")
-    print(f"{message[0].upper()}{message[1:]}.")
+    print(pasteable(f"{message[0].upper()}{message[1:]}."))
     return 0
 
 
@@ -105,6 +106,7 @@ def result_as_json(
         "head": None if report.head is None else report.head.generation,
         "life": life.value,
         "because": why,
+        "unreachable": report.unreachable or None,
         "verdict": verdict(report.verdict),
         "reports": [_report_as_json(each, report) for each in report.filed],
         "unheard": list(without_fresh_report(report)),

@@ -13,6 +13,7 @@ from __future__ import annotations
 import json
 import sys
 from collections.abc import Callable, Collection, Iterable, Iterator, Mapping
+from functools import partial
 from typing import TYPE_CHECKING
 
 from agent.cli.recover.plan.choice import Refusal, why_agents_cannot_go_on
@@ -22,9 +23,11 @@ from agent.cli.recover.plan.records.outsiders import outside_members
 from agent.cli.recover.plan.records.with_quorum import Records, Remains, plan_records, serving_generation
 from agent.cli.recover.plan.report import RecoveryReport
 from agent.cli.recover.reading import read_recovery_report
+from agent.cli.recover.replaced_cluster import with_reach
 from agent.cli.shared.exit_codes import EXIT_FAILED
 from agent.interfaces import Bucket
 from agent.model.aws.ebs import EbsVolume
+from agent.model.aws.fleet import Fleet
 from agent.model.etcd.cluster import Membership, MemberStatus
 from agent.model.etcd.members import MemberEntry
 from agent.model.faults import Refused
@@ -45,12 +48,13 @@ def recover_records(
     confirmed: Callable[[Records], bool] | None,
     exclude: Collection[str] = (),
     as_json: Mapping[str, object] | None = None,
+    why_unreachable: Callable[[Fleet], str] = lambda _: "",
 ) -> int:
     """Show the plan, and write it if it is confirmed and still holds.
 
     Without `confirmed` it is a dry run. With `as_json` the result is printed as JSON, beside those fields.
     """
-    plan = read_plan(clients, by, why, exclude)
+    plan = read_plan(clients, by, why, exclude, why_unreachable)
     for line in _plan_lines(plan):
         print(one_line(line), file=sys.stdout if as_json is None else sys.stderr)
     if confirmed is None:
@@ -59,7 +63,7 @@ def recover_records(
     if not confirmed(plan):
         _print_result(plan, "nothing was done: it was not confirmed", as_json)
         return EXIT_FAILED
-    fresh = read_plan(clients, by, why, exclude)
+    fresh = read_plan(clients, by, why, exclude, why_unreachable)
     if list(_effects(fresh)) != list(_effects(plan)):
         raise Refused("things changed meanwhile: run this command again, and review the plan", UnknownReason.OURS)
     _write(clients.bucket, fresh)
@@ -67,9 +71,17 @@ def recover_records(
     return 0
 
 
-def read_plan(clients: Wiring, by: str, why: str, exclude: Collection[str] = ()) -> Records:
+def read_plan(
+    clients: Wiring,
+    by: str,
+    why: str,
+    exclude: Collection[str] = (),
+    why_unreachable: Callable[[Fleet], str] = lambda _: "",
+) -> Records:
     """Return the documents to write. Raise Refused with the reason if there must be none."""
-    facts = read_recovery_report(clients)
+    facts = with_reach(partial(read_recovery_report, clients), why_unreachable)
+    if facts.unreachable:
+        raise Refused(f"the records depend on whether a quorum serves, but {facts.unreachable}", UnknownReason.OURS)
     plan = why_agents_cannot_go_on(facts) or _plan(clients, facts, exclude, {"by": by, "why": why})
     if isinstance(plan, Refusal):
         raise Refused(plan.why, UnknownReason.OURS)

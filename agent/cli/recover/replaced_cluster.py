@@ -18,10 +18,11 @@ from agent.cli.shared.progress import OnBytes, progress
 from agent.cli.shared.scratch import require_room
 from agent.etcd.files import bolt
 from agent.etcd.files.damage import Damage
-from agent.model.aws.fleet import Instance
+from agent.model.aws.fleet import Fleet, Instance
 from agent.model.bucket.snapshot import BackupInspection, Manifest
 from agent.model.decision.reasons import Reason
 from agent.model.etcd.accounts import Accounts
+from agent.model.etcd.cluster import Membership
 from agent.model.faults import CallError, try_read
 from agent.model.ids import ClientUrl, InstanceId
 from agent.model.known import Unknown, UnknownReason
@@ -41,6 +42,16 @@ CHEAP_BYTES = 256 * MIB
 """A larger snapshot is not fetched only for a comparison: the cluster is down meanwhile."""
 
 # ---- the agents ------------------------------------------------------------------------------------------------------
+
+
+def with_reach(read_report: Callable[[], RecoveryReport], why_unreachable: Callable[[Fleet], str]) -> RecoveryReport:
+    """Return the report, with the reason if no quorum answers because this machine cannot ask the members."""
+    report = read_report()
+    return (
+        report
+        if isinstance(report.o.membership, Membership)
+        else replace(report, unreachable=why_unreachable(report.fleet))
+    )
 
 
 def with_agents(read_report: Callable[[], RecoveryReport], ask: Callable[[str], AgentAnswer]) -> RecoveryReport:

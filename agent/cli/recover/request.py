@@ -29,6 +29,7 @@ class Operator:
     prompt: Callable[[str], str] | None
     yes: bool = False
     replace_living: bool = False
+    name_subject: Callable[[], None] = lambda: None  # shows the cluster, its account and its region
 
 
 @dataclass(frozen=True, slots=True)

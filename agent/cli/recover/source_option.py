@@ -38,7 +38,7 @@ def source_or_point(clients: Wiring, text: str) -> tuple[str | None, Point | Non
 
     if not is_point(text):
         return text, None
-    if (path := find_path(text, clients.settings.etcd.data_root)) is not None:
+    if (path := find_path(text, clients.data_root)) is not None:
         print(one_line(f"{text!r} is the path {path}: for a time or a revision, use --at"), file=sys.stderr)
         return text, None
     chosen = choose(clients, point_argument(text), in_history=False)

@@ -70,7 +70,7 @@ class OpenedSource:
 class Sources:
     """Opens sources. Their files last until `cleanup` is closed."""
 
-    data_root: Path
+    data_root: Path | None  # None: off an instance
     replays: ReplayEtcd
     etcd: EtcdClient
     store: SnapshotStore
@@ -166,7 +166,8 @@ class Sources:
             size_bytes, contents, version = self._measure(copy.path)
         members = [each.id for each in copy.original.members]
         generation = generation_of(report, copy.cluster_id, members, copy.identity)
-        is_ours = generation is not None or Path(source).is_relative_to(self.data_root / quarantine.NAME)
+        root = self.data_root
+        is_ours = generation is not None or (root is not None and Path(source).is_relative_to(root / quarantine.NAME))
         unmanaged = unmanaged or self._unmanaged_of(copy, report, is_ours=is_ours)
         minor = minor_of(version or "")
         manifest = snapshot.Manifest(
@@ -215,7 +216,7 @@ def sources_with(clients: Wiring, tls: TlsFiles | None) -> Iterator[Sources]:
     settings = clients.settings
     with interrupted_by_signals(), ExitStack() as connections, ExitStack() as files:
         etcd = connections.enter_context(closing(EtcdClient(tls, login=login(settings)))) if tls else clients.etcd
-        yield Sources(settings.etcd.data_root, replay_etcd(settings), etcd, clients.store, clients.me.instance, files)
+        yield Sources(clients.data_root, replay_etcd(settings), etcd, clients.store, clients.me.instance, files)
 
 
 def _while_there_is_room(pieces: Iterable[bytes], on_bytes: Callable[[int], None]) -> Iterator[bytes]:

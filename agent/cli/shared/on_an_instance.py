@@ -17,6 +17,12 @@ def require_an_instance(settings: Settings, what: str) -> None:
         raise Refused(f"{what} must run on an instance of the cluster: {session_line(settings)}", UnknownReason.OURS)
 
 
+def refuse_by_name(settings: Settings, what: str) -> None:
+    """Raise Refused if the cluster was named. For a command about this machine, which need not be on EC2."""
+    if settings.named is not None:
+        require_an_instance(settings, what)
+
+
 def session_line(settings: Settings, instance: str = "") -> str:
     """Return the command that opens a shell on this instance, or else on the oldest one that is up."""
     from agent.wiring.clients import Wiring

@@ -47,6 +47,12 @@ def subject(settings: Settings) -> str:
     return f"cluster {settings.cluster.name} in account {account}, region {region}"
 
 
+def name_subject(settings: Settings) -> None:
+    """Say on standard error which cluster is about to change. A command calls this before it asks, also with --yes."""
+    sys.stdout.flush()
+    print(f"This changes {subject(settings)}.", file=sys.stderr, flush=True)
+
+
 def timeout_argument(text: str) -> timedelta:
     return _read(TIMEOUT.read_text, TIMEOUT.expected, text)
 

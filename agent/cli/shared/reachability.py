@@ -2,11 +2,15 @@
 
 from __future__ import annotations
 
-from collections.abc import Collection, Sequence
+import socket
+from collections.abc import Collection, Iterator, Mapping, Sequence
+from dataclasses import replace
 from functools import partial
+from typing import Any
 
 from agent.cli.shared.cluster import client_urls
 from agent.cli.shared.on_an_instance import session_line
+from agent.etcd.channels import host_and_port
 from agent.etcd.listeners import accepting
 from agent.model.addresses import url_of
 from agent.model.aws.fleet import Fleet
@@ -15,27 +19,51 @@ from agent.model.faults import Refused, try_read
 from agent.model.ids import ClientUrl
 from agent.model.known import Unknown, UnknownReason
 from agent.model.settings.lockout import LockedOut
+from agent.settings.kinds import Address
+from agent.settings.schema import Settings
 from agent.wiring.clients import Wiring
+from agent.wiring.place import may_be_an_instance
+from agent.wiring.status_client import read_agent_status
 
 
 def require_members(clients: Wiring, what: str, also: Collection[ClientUrl] = (), *, logs_in: bool = True) -> None:
-    """Raise Refused within seconds if a cluster was named, and this machine cannot talk to its members.
+    """Raise Refused within seconds if this machine is no instance, and cannot talk to the members.
 
     `what` is the subject of the message, such as "`switchover`". See `why_unreachable` for the rest.
     """
-    if clients.settings.named is not None:
+    if not may_be_an_instance(clients.settings):
         fleet = clients.cloud.fleet(frozenset(), desired_capacity_too=False)
         if why := why_unreachable(clients, fleet, also, logs_in=logs_in):
             message = f"{what} needs the members, but {why}. {run_it_there(clients)}"
             raise Refused(message, UnknownReason.OURS)
 
 
-def run_it_there(clients: Wiring) -> str:
-    return f"Run it on an instance: {session_line(clients.settings)}"
+def run_it_there(clients: Wiring, lead: str = "Run") -> str:
+    return f"{lead} it on an instance: {session_line(clients.settings)}"
+
+
+def read_an_agents_status(clients: Wiring, *, fresh: bool = False) -> Mapping[str, Any] | None:
+    """Return the `/status` of this cluster's local agent, or off an instance of any. None if none answers."""
+    settings = clients.settings
+    for each in [settings] if may_be_an_instance(settings) else _at_each_agent(clients):
+        status = try_read(partial(read_agent_status, each, fresh=fresh))
+        if not isinstance(status, Unknown) and status.get("cluster") == settings.cluster.name:
+            return status
+    return None
+
+
+def _at_each_agent(clients: Wiring) -> Iterator[Settings]:
+    """Yield the settings with the address of each agent that accepts a connection, the oldest instance first."""
+    settings, port = clients.settings, clients.settings.http.listen.port
+    fleet = try_read(lambda: clients.cloud.fleet(frozenset(), desired_capacity_too=False))
+    up = () if isinstance(fleet, Unknown) else sorted(fleet.up_with_agent, key=lambda each: each.launched_at)
+    hosts = {ClientUrl(url_of("http", each.private_ip, port)): each.private_ip for each in up if each.private_ip}
+    for url in accepting(list(hosts), settings.timing.etcd_status_timeout):
+        yield replace(settings, http=replace(settings.http, listen=Address(hosts[url], port)))
 
 
 def why_unreachable(clients: Wiring, fleet: Fleet, also: Collection[ClientUrl] = (), *, logs_in: bool = True) -> str:
-    """Return why this machine cannot talk to any member, or "" if it can, or no instance is up.
+    """Return why this machine cannot talk to any member, or "" if it can, or there is visibly none.
 
     `also` are the URLs of members without an agent. Without `logs_in`, only the route is checked.
     """
@@ -45,13 +73,21 @@ def why_unreachable(clients: Wiring, fleet: Fleet, also: Collection[ClientUrl] =
     found = accepting([*members, *agents], settings.timing.etcd_status_timeout) if addresses else []
     if addresses and not found:
         ports = f"{settings.etcd.client_port} or {settings.http.listen.port}"
-        return (
-            f"this machine has no route to the instances, or they are down: none accepts a connection on port {ports}"
-        )
+        return f"this machine has no route to the instances, or they are down: none answers on port {ports}"
     listening = [each for each in found if each in members]
-    if found and not listening:
-        return f"no etcd runs (see `status`), or port {settings.etcd.client_port} is closed to this machine"
+    if found and not listening and not _refuses(host_and_port(found[0])[0], settings):
+        return f"port {settings.etcd.client_port} of the instances is closed to this machine, as by a security group"
     return _why_unusable(clients, fleet, listening, also) if logs_in else ""
+
+
+def _refuses(host: str, settings: Settings) -> bool:
+    """Return whether the instance itself refuses a connection, because no etcd runs. A security group stays silent."""
+    seconds = settings.timing.etcd_status_timeout.total_seconds()
+    try:
+        socket.create_connection((host, settings.etcd.client_port), seconds).close()
+    except OSError as error:
+        return isinstance(error, ConnectionRefusedError)
+    return True  # etcd has just started
 
 
 def _why_unusable(clients: Wiring, fleet: Fleet, urls: Sequence[ClientUrl], also: Collection[ClientUrl]) -> str:

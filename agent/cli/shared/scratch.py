@@ -65,13 +65,13 @@ def refusing() -> Iterator[None]:
 
 
 @contextmanager
-def scratch_directory(data_root: Path) -> Iterator[Path]:
+def scratch_directory(data_root: Path | None) -> Iterator[Path]:
     """Provide a directory for large temporary files. The caller deletes what it creates there.
 
     That is the agent's own, which outlasts the block, if this user may write to `data_root`. Otherwise it is a new one
     in TMPDIR, which is deleted afterwards.
     """
-    if os.access(data_root, os.W_OK | os.X_OK):
+    if data_root is not None and os.access(data_root, os.W_OK | os.X_OK):
         yield _ensure_agent_scratch(data_root)
     else:
         with durable_files.refusing("making a folder in TMPDIR"):

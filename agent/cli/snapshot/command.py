@@ -2,7 +2,8 @@
 
 - `list`, `verify` and `prune` use only the bucket, so they work on any machine with AWS credentials.
 - `take --at` also needs etcd's programs, but no running member.
-- Plain `take` and `drill` need this instance's etcd and disk. They refuse to run while the agent runs a task.
+- On an instance, plain `take` and `drill` use its etcd and disk, and refuse to run while the agent runs a task.
+- Elsewhere, `take` streams from a voter, and `drill` uses this machine's etcd and records nothing.
 - `get`, `export` and `diff` are in `keys`, and `save` is in `saving`.
 - Each verb is a function that takes its clients as arguments and returns the exit code.
 """
@@ -10,13 +11,15 @@
 from __future__ import annotations
 
 import argparse
+import sys
 from contextlib import suppress
 from typing import TYPE_CHECKING
 
+from agent.cli.shared.operator_input import name_subject
 from agent.cli.shared.settings_arguments import add_settings_arguments, load_settings
 from agent.cli.snapshot import keys, saving
-from agent.cli.snapshot.creation import local_voter, take, take_at
-from agent.cli.snapshot.expiry import prune
+from agent.cli.snapshot.creation import local_voter, take, take_at, take_from_a_voter
+from agent.cli.snapshot.expiry import RETENTION, prune, retention_lines
 from agent.cli.snapshot.listing import show_list
 from agent.cli.snapshot.point_argument import (
     HELP,
@@ -27,8 +30,9 @@ from agent.cli.snapshot.point_argument import (
     selector_argument,
 )
 from agent.cli.snapshot.states import stored
-from agent.cli.snapshot.verification import restore_test, verify
+from agent.cli.snapshot.verification import restore_test, restore_test_here, verify
 from agent.model.faults import CallError
+from agent.wiring.place import may_be_an_instance
 
 if TYPE_CHECKING:
     pass
@@ -42,8 +46,9 @@ NAME is a name from `snapshot list`, such as snapshots/000001/000000000000000008
 the snapshot that a recovery would use now. A time or a revision may stand in its place: `verify` and `drill` then take
 the newest snapshot up to that point, and the verbs that read keys take the state at that point."""
 
-_TAKE = """Streams a snapshot of the local etcd into the bucket, verifies it, and prints its name, revision and size. It
-needs a working cluster. After a quorum loss, the agents save the data of the surviving members (see `recover`).
+_TAKE = """Streams a snapshot of the local etcd, or off an instance of a voter, into the bucket, verifies it, and
+prints its name, revision and size. It needs a working cluster.
+After a quorum loss, the agents save the data of the surviving members (see `recover`).
 With --at, it replays the log archive to that point instead, and stores the result below snapshots/000000/, which no
 agent restores on its own. That needs etcd and etcdutl on this machine, and does not touch the cluster."""
 _LIST = """Lists snapshots, newest first, with age, stored size and state, and marks the one a recovery would use.
@@ -56,7 +61,8 @@ It always keeps the newest sound snapshot of each generation, the source snapsho
 snapshot that has no newer sound one. It also deletes the chunks of the log archive that no kept point in time needs."""
 _TEST = """Runs a restore test: restores a snapshot into a scratch etcd on loopback, and compares the revision, key
 count and hash with the manifest. It needs free space below etcd.data_root. The result is recorded in the bucket, like
-the agents' own restore tests. Exit code 1 unless the test passes."""
+the agents' own restore tests. Exit code 1 unless the test passes. Off an instance it uses this machine's etcd and
+TMPDIR, and records nothing."""
 
 
 def add_arguments(parser: argparse.ArgumentParser) -> None:
@@ -64,7 +70,7 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
     parser.formatter_class = argparse.RawDescriptionHelpFormatter
     verbs = parser.add_subparsers(metavar="VERB", required=True)
     for name, command, text, description in (
-        ("take", _take, "take a snapshot of this instance's etcd now, or of a point in time", _TAKE),
+        ("take", _take, "take a snapshot of the cluster now, or of a point in time", _TAKE),
         ("list", _list, "list the snapshots in the bucket", _LIST),
         ("verify", _verify, "download snapshots and check their digests", _VERIFY),
         ("prune", _prune, "delete what the retention settings do not keep", _PRUNE),
@@ -107,7 +113,7 @@ def _list(args: argparse.Namespace) -> int:
     settings = load_settings(args)
     installed = ""
     with suppress(CallError):  # an operator's machine may have no etcd
-        installed = EtcdBinary(settings.etcd.binary).version()
+        installed = EtcdBinary(settings.etcd.binary).version() if may_be_an_instance(settings) else ""
     clients = Wiring(settings)
     return show_list(clients.bucket, installed, chunks=clients.chunks, as_json=args.json)
 
@@ -123,7 +129,11 @@ def _verify(args: argparse.Namespace) -> int:
 def _prune(args: argparse.Namespace) -> int:
     from agent.wiring.clients import Wiring
 
-    clients = Wiring(load_settings(args))
+    clients = Wiring(load_settings(args, needs=RETENTION))
+    if clients.settings.named is not None:
+        print(*retention_lines(clients.settings, clients.settings.named.publication), sep="\n", file=sys.stderr)
+    if not args.dry_run:
+        name_subject(clients.settings)
     return prune(clients.bucket, clients.policy, chunks=clients.chunks, dry_run=args.dry_run, as_json=args.json)
 
 
@@ -137,6 +147,8 @@ def _take(args: argparse.Namespace) -> int:
     if args.at is not None:
         with replay_with(Wiring(settings), args.at) as replayed:
             return take_at(replayed, as_json=args.json)
+    if not may_be_an_instance(settings):
+        return take_from_a_voter(Wiring(settings), as_json=args.json)
     wiring = wire(settings)
     generation, status = local_voter(wiring)
     refuse_if_agent_is_busy(settings)
@@ -148,8 +160,10 @@ def _restore_test(args: argparse.Namespace) -> int:
     from agent.wiring.instance import wire
     from agent.wiring.status_client import refuse_if_agent_is_busy
 
-    settings = load_settings(args)
+    settings = load_settings(args, needs=("snapshots.archive_interval",))
     clients = Wiring(settings)
+    if not may_be_an_instance(settings):
+        return restore_test_here(clients, str(stored(clients, args.name)), as_json=args.json)
     bucket = clients.bucket
     wiring = wire(settings)
     refuse_if_agent_is_busy(settings)

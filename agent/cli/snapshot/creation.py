@@ -1,22 +1,28 @@
-"""`snapshot take`: stores a snapshot of the local member, or of a point in time."""
+"""`snapshot take`: stores a snapshot of a member, or of a point in time."""
 
 from __future__ import annotations
 
 import sys
 from typing import TYPE_CHECKING
 
+from agent.cli.shared.advice import pasteable
+from agent.cli.shared.cluster import client_urls, read_statuses, require_one_quorum
 from agent.cli.shared.progress import progress
 from agent.model.bucket.snapshot import IMPORTED_GENERATION, Manifest, Origin
 from agent.model.etcd.cluster import MemberStatus
+from agent.model.etcd.versions import minor_of
 from agent.model.faults import Refused, Unavailable
 from agent.model.host.disk import Disk
-from agent.model.ids import GenerationNumber
+from agent.model.ids import ClientUrl, GenerationNumber, InstanceId
+from agent.model.known import UnknownReason
 from agent.model.units import size, timestamp
 from agent.system.terminal import one_line
 
 if TYPE_CHECKING:
     from agent.cli.snapshot.point_replay import ReplayedPoint
     from agent.tasks.dispatch import Tasks
+    from agent.tasks.snapshot import SnapshotTasks
+    from agent.wiring.clients import Wiring
     from agent.wiring.instance import InstanceWiring
 
 RESCUE_HINT = "the agents save the data of surviving members; `etcd-asg-agent plan` shows what they wait for"
@@ -51,8 +57,45 @@ def local_voter(wiring: InstanceWiring) -> tuple[GenerationNumber, MemberStatus]
     return (generation if formed is None or formed.cluster_id == status.cluster_id else IMPORTED_GENERATION), status
 
 
-def take(tasks: Tasks, generation: GenerationNumber, expected_bytes: int, *, as_json: bool) -> int:
-    """Upload a snapshot of the local etcd and print its manifest."""
+def remote_voter(clients: Wiring) -> tuple[GenerationNumber, InstanceId, ClientUrl, MemberStatus]:
+    """Return the newest generation, and one of its voters that applies what is committed. Raise a CallError otherwise.
+
+    A voter with the oldest etcd comes first, because its version can read the data. The leader comes last.
+    """
+    from agent.cli.shared.reachability import require_members, run_it_there
+
+    require_members(clients, "`snapshot take`")
+    up = clients.cloud.fleet(frozenset(), desired_capacity_too=False).up
+    try:
+        membership = require_one_quorum(clients.etcd, client_urls(clients.policy, (each.private_ip for each in up)))
+    except Unavailable as trouble:
+        raise Unavailable(trouble.unknown.why, f"{trouble}: {RESCUE_HINT}") from trouble
+    head = clients.bucket.head(None)
+    formed = None if head is None else clients.bucket.formed(head.generation)
+    if head is None or formed is None or formed.cluster_id != membership.cluster_id:
+        why = f"the bucket does not show that cluster {membership.cluster_id} is the newest generation"
+        raise Refused(f"{why}, and only a member's disk tells. {run_it_there(clients)}")
+    statuses = read_statuses(clients.etcd, membership, clients.policy.preferred, probe=True)
+    working = [
+        (each, statuses[each.id]) for each in membership.voters if each.id in statuses and statuses[each.id].works
+    ]
+    if not working:
+        raise Unavailable(UnknownReason.UNREACHABLE, "no voter answers any more: see `status`")
+    voter, status = min(working, key=lambda each: (minor_of(each[1].version) or (0, 0), each[1].leads))
+    instance = clients.me.instance if voter.is_unmanaged else InstanceId(voter.name)
+    return head.generation, instance, clients.policy.preferred(voter.client_urls), status
+
+
+def take_from_a_voter(clients: Wiring, *, as_json: bool) -> int:
+    """Stream a voter's snapshot through this machine into the bucket."""
+    from agent.cli.shared.member_snapshot import snapshot_tasks
+
+    generation, instance, endpoint, status = remote_voter(clients)
+    return take(snapshot_tasks(clients, instance, endpoint), generation, status.db_size_bytes, as_json=as_json)
+
+
+def take(tasks: Tasks | SnapshotTasks, generation: GenerationNumber, expected_bytes: int, *, as_json: bool) -> int:
+    """Upload a snapshot of the tasks' member and print its manifest."""
     with progress("taking a snapshot", expected_bytes, sys.stderr) as on_bytes:
         manifest = tasks.take(generation, Origin.DEMAND, None, on_bytes)
     if as_json:
@@ -75,7 +118,8 @@ def take_at(replayed: ReplayedPoint, *, as_json: bool) -> int:
         return 0
     _print_manifest(manifest, reached.generation)
     print(f"     as of  {timestamp(reached.at)}, the time of its last chunk in the log archive")
-    print(f"The cluster is unchanged. To return it to this state: etcd-asg-agent recover --from {manifest.name}")
+    command = pasteable(f"etcd-asg-agent recover --from {manifest.name}")
+    print(f"The cluster is unchanged. To return it to this state: {command}")
     return 0
 
 

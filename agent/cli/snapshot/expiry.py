@@ -15,10 +15,21 @@ from agent.model.bucket.snapshot import ListedSnapshot
 from agent.model.faults import Refused, Unavailable
 from agent.model.known import UnknownReason
 from agent.model.policy import Policy
+from agent.model.units import timestamp
 from agent.system.terminal import one_line
 
 if TYPE_CHECKING:
     from agent.bucket.client import S3Bucket
+    from agent.model.bucket.publication import Publication
+    from agent.settings.schema import Settings
+
+RETENTION = ("snapshots.keep_newest", "snapshots.keep_hourly", "snapshots.keep_daily", "snapshots.archive_interval")
+
+
+def retention_lines(settings: Settings, publication: Publication) -> list[str]:
+    """Return the retention of a named cluster with its source. A publication outlasts a return to older agents."""
+    since = f"{publication.instance} published the settings at {timestamp(publication.written_at)}. These apply:"
+    return [since, *(f"  {key} = {settings.toml(key)} ({settings.origins[key]})" for key in RETENTION)]
 
 
 def prune(bucket: S3Bucket, policy: Policy, *, chunks: ChunkStore | None = None, dry_run: bool, as_json: bool) -> int:

@@ -13,14 +13,13 @@ from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import TYPE_CHECKING
 
+from agent.cli.shared.local_programs import room_for_etcd
 from agent.cli.shared.progress import progress
-from agent.cli.shared.scratch import scratch_directory
 from agent.cli.snapshot.point_argument import describe_point, reject_future_time
 from agent.cli.snapshot.points import Reached, gap_warnings, generation_at, newest_before
 from agent.model.bucket.log_archive import AtTime, ChunkHeader, Point
 from agent.model.bucket.snapshot import IMPORTED_GENERATION, BackupInspection, Manifest, Origin
 from agent.model.faults import Refused
-from agent.system.signals import interrupted_by_signals
 
 if TYPE_CHECKING:
     from agent.archive.replay import Replay, Replayer
@@ -43,8 +42,7 @@ class ReplayedPoint:
 def replay_with(clients: Wiring, point: Point) -> Iterator[ReplayedPoint]:
     """Replay on this machine. It needs the bucket, etcd and its restore tool, and no running member."""
     with (
-        interrupted_by_signals(),
-        scratch_directory(clients.settings.etcd.data_root) as scratch,
+        room_for_etcd(clients, "a replay of the log archive") as scratch,
         replay_to(clients.archive_tasks(scratch), point) as replayed,
     ):
         yield replayed

@@ -17,6 +17,7 @@ from agent.archive.search import valid_manifests
 from agent.cli.keys.download import Snapshots, Source, indexed
 from agent.cli.keys.index import KeyIndex
 from agent.cli.shared import scratch
+from agent.cli.shared.local_programs import room_for_etcd
 from agent.cli.snapshot.point_argument import Selector, describe_point, reject_future_time
 from agent.cli.snapshot.point_replay import reach
 from agent.cli.snapshot.points import generation_at, newest_before, oldest_after
@@ -26,7 +27,6 @@ from agent.model.bucket.snapshot import ListedSnapshot, Manifest, SnapshotName
 from agent.model.faults import Refused
 from agent.model.ids import GenerationNumber
 from agent.model.units import timestamp
-from agent.system.signals import interrupted_by_signals
 from agent.system.terminal import one_line
 
 if TYPE_CHECKING:
@@ -170,7 +170,7 @@ class States:
     ) -> Iterator[Copy]:
         """The replay's folder is deleted at once, and the open file keeps the result."""
         with ExitStack() as stack:
-            with interrupted_by_signals(), scratch.scratch_directory(self._clients.settings.etcd.data_root) as folder:
+            with room_for_etcd(self._clients, "a replay of the log archive") as folder:
                 tasks = self._clients.archive_tasks(folder)
                 with tasks.replayer(on_bytes=lambda _: None) as replayer:
                     replay = run(tasks, replayer)

@@ -5,14 +5,16 @@ from __future__ import annotations
 import sys
 from typing import TYPE_CHECKING, Any
 
+from agent import __version__
+from agent.cli.shared.cluster import client_urls, require_one_quorum
 from agent.cli.shared.exit_codes import EXIT_FAILED
 from agent.cli.shared.output import print_json
 from agent.cli.shared.progress import progress
 from agent.cli.shared.snapshot_names import resolve_name
-from agent.model.bucket.snapshot import RestoreTestResult, SnapshotName
-from agent.model.faults import CallError, Refused, Unavailable
-from agent.model.ids import InstanceId
-from agent.model.known import UnknownReason
+from agent.model.bucket.snapshot import RestoreTestRecord, RestoreTestResult, SnapshotName
+from agent.model.faults import CallError, Refused, Unavailable, try_read
+from agent.model.ids import ClientUrl, InstanceId
+from agent.model.known import UnknownReason, known_or
 from agent.model.units import size
 from agent.system.terminal import one_line
 
@@ -20,6 +22,7 @@ if TYPE_CHECKING:
     from agent.bucket.client import S3Bucket
     from agent.bucket.snapshot_store import SnapshotStore
     from agent.tasks.dispatch import Tasks
+    from agent.wiring.clients import Wiring
 
 
 def verify(bucket: S3Bucket, store: SnapshotStore, which: str | None, *, mark: bool, as_json: bool) -> int:
@@ -75,8 +78,42 @@ def restore_test(bucket: S3Bucket, tasks: Tasks, which: str, me: InstanceId, *, 
     record = bucket.last_restore_test()
     if record is None or (record.name, record.instance) != (name, me):
         raise Unavailable(UnknownReason.FAILED, f"the restore test of {name} ran, but its result is not in the bucket")
+    return _print_result(record, as_json=as_json)
+
+
+def restore_test_here(clients: Wiring, which: str, *, as_json: bool) -> int:
+    """Run a restore test off an instance. It is not recorded: it says nothing about the instances' etcd and disks."""
+    from agent.cli.shared.local_programs import room_for_etcd
+    from agent.cli.shared.reachability import run_it_there
+    from agent.host.disk import DataRoot
+    from agent.tasks.context import TaskContext
+    from agent.tasks.restore_test import RestoreTests
+
+    settings, bucket = clients.settings, clients.bucket
+    name = resolve_name(which, bucket.head(None), bucket.snapshots())
+    manifest = bucket.manifest(name)
+    if manifest is None:
+        raise Refused(f"{name} has no manifest, so it is not a snapshot: see `etcd-asg-agent snapshot list`")
+    with room_for_etcd(clients, "`snapshot drill`") as folder:
+        endpoint = known_or(try_read(lambda: _serving_endpoint(clients)), ClientUrl(""))
+        context = TaskContext(settings.cluster.name, clients.me.instance, __version__, endpoint, settings.etcd.binary)
+        archive = clients.archive_tasks(folder) if clients.policy.archive_interval else None
+        tests = RestoreTests(context, bucket, clients.store, clients.etcd, DataRoot(folder, clients.clock, ""), archive)
+        with progress("fetching the snapshot", manifest.size_bytes, sys.stderr) as on_bytes:
+            record = tests.result_for(manifest, on_bytes)
+    note = f"This used this machine's etcd, so `status` does not count it. {run_it_there(clients, 'For that, run')}"
+    print(note, file=sys.stderr)
+    return _print_result(record, as_json=as_json)
+
+
+def _serving_endpoint(clients: Wiring) -> ClientUrl:
+    up = clients.cloud.fleet(frozenset(), desired_capacity_too=False).up
+    return require_one_quorum(clients.etcd, client_urls(clients.policy, (each.private_ip for each in up))).via
+
+
+def _print_result(record: RestoreTestRecord, *, as_json: bool) -> int:
     if as_json:
         print(record.to_json(), end="")
     else:
-        print(f"{record.result.value}  {name}  in {record.duration_seconds:.1f} s: {one_line(record.detail)}")
+        print(f"{record.result.value}  {record.name}  in {record.duration_seconds:.1f} s: {one_line(record.detail)}")
     return 0 if record.result is RestoreTestResult.PASSED else EXIT_FAILED

@@ -35,7 +35,7 @@ if TYPE_CHECKING:
 
 DESCRIPTION = """Shows which prefixes fill the database and how they have grown, what compaction and defragmentation
 would free, and when the quota is reached at the current pace. It reads snapshots from the bucket, so it puts no load on
-the cluster. On an instance it says whether the database has changed since. For the state of this minute, run
+the cluster. If an agent answers, it says whether the database has changed since. For the state of this minute, run
 `snapshot take` first. A time or a revision stands for the newest snapshot up to that point."""
 
 NONE = "none"
@@ -91,7 +91,7 @@ def _space(args: argparse.Namespace) -> int:
     prefix = key_bytes(args.prefix, args)
     from agent.wiring.clients import Wiring
 
-    settings = load_settings(args)
+    settings = load_settings(args, needs=("etcd.quota_backend_bytes",))
     clients = Wiring(settings)
     snapshots = Snapshots(clients)
     name = _name(clients, snapshots, args.snapshot)
@@ -106,7 +106,7 @@ def _space(args: argparse.Namespace) -> int:
         shape = Shape(args.depth, args.top, args.separator)
         quota = settings.etcd.quota_backend_bytes
         report = space_report(now, then, prefix, shape, quota)
-    present = read_present(settings)
+    present = read_present(clients)
     if args.json:
         print(json.dumps(_document(report, present), indent=2))
     else:

@@ -3,16 +3,16 @@
 from __future__ import annotations
 
 from dataclasses import dataclass
-from functools import partial
+from typing import TYPE_CHECKING
 
+from agent.cli.shared.advice import pasteable
 from agent.cli.space.pace import Size
-from agent.model.faults import try_read
-from agent.model.known import Unknown
 from agent.model.units import size
-from agent.settings.schema import Settings
 from agent.summary.document import summary_in
 from agent.summary.values import Summary
-from agent.wiring.status_client import read_agent_status
+
+if TYPE_CHECKING:
+    from agent.wiring.clients import Wiring
 
 TAKE = "for the present, run `etcd-asg-agent snapshot take`, then this command without --snapshot"
 DIFFERS_BY, LEAST_BYTES = 0.1, 1 << 20
@@ -32,13 +32,13 @@ class Present:
         return self.is_full != then.is_full(quota_bytes) or change > max(LEAST_BYTES, DIFFERS_BY * then.size_bytes)
 
 
-def read_present(settings: Settings) -> Present | None:
-    """Return what this cluster's local agent finds now, or None if there is none."""
-    status = try_read(partial(read_agent_status, settings, fresh=True))
-    if isinstance(status, Unknown) or status.get("cluster") != settings.cluster.name:
-        return None
-    summary = summary_in(status)
-    return None if summary is None else present_in(summary, settings.etcd.quota_backend_bytes)
+def read_present(clients: Wiring) -> Present | None:
+    """Return what an agent of this cluster finds now, or None if none answers."""
+    from agent.cli.shared.reachability import read_an_agents_status
+
+    status = read_an_agents_status(clients, fresh=True)
+    summary = None if status is None else summary_in(status)
+    return None if summary is None else present_in(summary, clients.policy.quota_bytes)
 
 
 def present_in(summary: Summary, quota_bytes: int) -> Present | None:
@@ -53,8 +53,8 @@ def present_in(summary: Summary, quota_bytes: int) -> Present | None:
 def compared(present: Present | None, then: Size, quota_bytes: int) -> list[str]:
     """Return the lines that say whether the snapshot still describes the database."""
     if present is None:
-        return ["unknown, because no agent here tells it; all below is as of the snapshot", TAKE]
+        return ["unknown, because no agent here tells it; all below is as of the snapshot", pasteable(TAKE)]
     found = f"the largest database has {size(present.size_bytes)}{', and is full' if present.is_full else ''}"
     if present.differs_from(then, quota_bytes):
-        return [f"{found}: THE SNAPSHOT IS OUTDATED, and so is all below", TAKE]
+        return [f"{found}: THE SNAPSHOT IS OUTDATED, and so is all below", pasteable(TAKE)]
     return [f"{found}, and a member's is about as in the snapshot; all below is as of the snapshot"]

@@ -1,7 +1,6 @@
 """`etcd-asg-agent tls status | bundle | issue | rotate | init`: manages the cluster's certificate authority.
 
-Run it on an instance of the cluster, because it lists the members with the agent's certificate. The instance role may
-read the authority. A rotation needs an operator's AWS credentials in the environment.
+The instance role may read the authority. A rotation needs an operator's AWS credentials, and the members' handshakes.
 """
 
 from __future__ import annotations
@@ -16,8 +15,11 @@ from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
+from agent.cli.shared.cluster import client_urls, require_one_quorum
 from agent.cli.shared.exit_codes import EXIT_USAGE
 from agent.cli.shared.json_result import add_json_result, record
+from agent.cli.shared.on_an_instance import require_an_instance
+from agent.cli.shared.operator_input import name_subject
 from agent.cli.shared.settings_arguments import add_settings_arguments, load_settings
 from agent.cli.shared.whoami import whoami
 from agent.cli.tls import plan
@@ -31,6 +33,7 @@ from agent.model.settings.combinations import Feature, clash, of_handover, of_tl
 from agent.model.units import timestamp
 from agent.settings.kinds import Duration, InvalidValue
 from agent.system.clock import SystemClock
+from agent.wiring.place import may_be_an_instance
 
 if TYPE_CHECKING:
     from agent.settings.schema import Settings
@@ -154,13 +157,14 @@ def _status(args: argparse.Namespace) -> int:
     settings = _settings(args, needs_authority=False)
     tls = settings.tls
     authorities, keys = _read(_store(settings)) if tls.uses("ca") else (None, {})
-    membership = _membership(settings)
-    members = check_members(membership, settings.etcd.peer_port, keys)
+    unreached, why = _unreached(settings)
+    membership = None if why else _membership(settings)
+    members = unreached if membership is None else check_members(membership, settings.etcd.peer_port, keys)
     change = plan.change_step(tls.mode, tls.also, members)
     refused = (
         plan.refused_steps(tls.mode, tls.also, try_read(partial(_in_use, settings, membership))) if tls.also else ()
     )
-    warnings = [*plan.gateway_risks(tls.mode, tls.also), *plan.missing_chains(members)]
+    warnings = [*filter(None, [why]), *plan.gateway_risks(tls.mode, tls.also), *plan.missing_chains(members)]
     if args.json:
         found = {
             **({} if authorities is None else _authorities_as_json(authorities, keys, members)),
@@ -233,9 +237,12 @@ def _bundle(args: argparse.Namespace) -> int:
 
 def _clients_bundle(settings: Settings, authorities: Authorities, keys: Mapping[int, Keys]) -> str:
     """Return the authorities that sign the members' certificates. During a change, the operator's are among them."""
-    from agent.tls.pem import read_pem
+    from agent.tls.pem import PEM_CERTIFICATE, read_pem
 
     own = "".join(keys[each].clients.certificate for each in authorities.trusted)
+    if settings.tls.ca is None and settings.tls.uses("files") and settings.named is not None:
+        published = (f"{each[0]}\n" for each in PEM_CERTIFICATE.finditer(settings.named.authorities))
+        return own + "".join(each for each in published if each not in own)
     return own if settings.tls.ca is None else own + read_pem(settings.tls.ca)
 
 
@@ -306,6 +313,7 @@ def _rotate(args: argparse.Namespace) -> int:
     if args.dry_run:
         print("It is safe now for the members; nothing was changed.")
         return 0
+    name_subject(settings)
     if step == "authority":
         written = store.create(number, whoami())
     else:
@@ -320,6 +328,7 @@ def _rotate(args: argparse.Namespace) -> int:
 def _init(args: argparse.Namespace) -> int:
     """Create an authority in place of a lost one. Raise Refused if the store still has one."""
     from agent.tls.certificates import read_issued
+    from agent.wiring.clients import Wiring
 
     settings = _settings(args)
     store = _store(settings)
@@ -330,7 +339,11 @@ def _init(args: argparse.Namespace) -> int:
         raise Refused(
             f"there is an authority ({found}): etcd-asg-agent tls rotate creates the next one", UnknownReason.OURS
         )
-    number = first_unused(read_issued(settings.etcd.data_root), args.number)
+    if settings.named is not None and settings.named.authorities:
+        require_an_instance(settings, "the next number follows from the members' certificates, so `tls init`")
+    root = Wiring(settings).data_root
+    number = first_unused(None if root is None else read_issued(root), args.number)
+    name_subject(settings)
     written = store.create(number, whoami())
     record(authority=number, changed=written)
     print(f"{'Done' if written else DONE_BEFORE}: authority {number}. The agents now issue certificates from it.")
@@ -355,7 +368,7 @@ def first_unused(issued: IssuedCertificates | None, wanted: int | None) -> int:
 
 
 def _settings(args: argparse.Namespace, *, needs_authority: bool = True) -> Settings:
-    settings = load_settings(args)
+    settings = load_settings(args, needs=("tls.kms_key_id", "auth.user"))
     if settings.tls.mode == "off" or (needs_authority and not settings.tls.uses("ca")):
         message = f'tls.mode is "{settings.tls.mode}": the cluster has its own authority only with "ca"'
         raise Refused(message, UnknownReason.OURS)
@@ -376,11 +389,32 @@ def _read(store: AuthorityStore) -> tuple[Authorities, dict[int, Keys]]:
     return authorities, store.keys(authorities.trusted)
 
 
+def _unreached(settings: Settings) -> tuple[Sequence[plan.Unchecked], str]:
+    """Return the instances and the reason, if this machine cannot ask their members."""
+    from agent.cli.shared.reachability import run_it_there, why_unreachable
+    from agent.wiring.clients import Wiring
+
+    if may_be_an_instance(settings):
+        return (), ""
+    clients = Wiring(settings)
+    fleet = clients.cloud.fleet(frozenset(), desired_capacity_too=False)
+    why = why_unreachable(clients, fleet)
+    unchecked = [plan.Unchecked(each.id, "not reached from here") for each in fleet.up_with_agent]
+    return (unchecked, f"no member was checked: {why}. {run_it_there(clients)}") if why else ((), "")
+
+
 def _membership(settings: Settings) -> Membership:
     """Return the member list, read through a quorum."""
     from agent.cli.shared.planned_round import observe
+    from agent.cli.shared.reachability import require_members
+    from agent.wiring.clients import Wiring
     from agent.wiring.instance import wire
 
+    if not may_be_an_instance(settings):
+        clients = Wiring(settings)
+        require_members(clients, "this step of `tls`")
+        up = clients.cloud.fleet(frozenset(), desired_capacity_too=False).up
+        return require_one_quorum(clients.etcd, client_urls(clients.policy, (each.private_ip for each in up)))
     found = observe(wire(settings)).membership
     if isinstance(found, Unknown):
         raise Unavailable(found.why, f"no quorum answers, so the member list is unknown: {found}")
@@ -392,10 +426,12 @@ def _handshakes(settings: Settings) -> list[plan.Handshakes | plan.Unchecked]:
     return check_members(_membership(settings), settings.etcd.peer_port, keys)
 
 
-def _in_use(settings: Settings, membership: Membership) -> frozenset[Feature]:
+def _in_use(settings: Settings, membership: Membership | None) -> frozenset[Feature]:
     """Return the features that limit the choice of `tls.mode`. Raise a CallError if they cannot be read."""
     from agent.wiring.clients import Wiring
 
+    if membership is None:
+        raise Unavailable(UnknownReason.UNREACHABLE, "no member was reached from here")
     clients = Wiring(settings).require_discovery()
     record = clients.bucket.head(None)
     needs_certificate = not settings.auth.user and clients.etcd.authenticates(membership.via)

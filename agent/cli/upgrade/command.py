@@ -17,8 +17,10 @@ from typing import TYPE_CHECKING
 from urllib.parse import urlsplit
 
 from agent.cli.recover.reading import read_recovery_report
+from agent.cli.shared.advice import pasteable
 from agent.cli.shared.exit_codes import EXIT_FAILED
 from agent.cli.shared.json_result import add_json_result, record
+from agent.cli.shared.operator_input import name_subject
 from agent.cli.shared.settings_arguments import add_settings_arguments, load_settings
 from agent.cli.upgrade import plan
 from agent.decide.upgrade.checks import Problem
@@ -41,6 +43,7 @@ from agent.model.faults import Refused, Unavailable, try_read
 from agent.model.ids import ClientUrl
 from agent.model.known import Unknown, UnknownReason
 from agent.model.units import duration
+from agent.settings import published
 from agent.settings.schema import Settings
 from agent.summary.document import summary_in
 from agent.summary.wording import PEER_TLS_FAILS, TLS_FAILS
@@ -89,27 +92,39 @@ def _version(text: str) -> str:
 
 def _plan(args: argparse.Namespace) -> int:
     from agent.host.client import v2_requests_in
-    from agent.wiring.clients import Wiring
 
-    settings = load_settings(args)
-    clients = Wiring(settings).require_discovery()
-    cluster = replace(probed(read_cluster(clients), clients.etcd), tls_problems=_tls_problems(settings))
-    if panics_on_v2_requests(args.to):  # reading the raft log takes seconds for each segment
-        requests = try_read(partial(v2_requests_in, settings.etcd.data_root / "data"))
+    clients = _clients(args)
+    settings = clients.settings
+    cluster = replace(probed(read_cluster(clients), clients.etcd), tls_problems=_tls_problems(clients))
+    if panics_on_v2_requests(args.to) and clients.data_root:  # reading the raft log takes seconds for each segment
+        requests = try_read(partial(v2_requests_in, clients.data_root / "data"))
         cluster = replace(cluster, o=replace(cluster.o, v2_requests=requests))
     if plan.depends_on_files(cluster, args.to):
         cluster = replace(cluster, files=_check_files(settings, cluster))
     return show_plan(cluster, args.to, as_json=args.json)
 
 
-def _tls_problems(settings: Settings) -> tuple[Problem, ...]:
-    """Return the failing handshakes that this cluster's local agent knows of. If it does not answer, none is known."""
-    from agent.wiring.status_client import read_agent_status
+def _clients(args: argparse.Namespace) -> Wiring:
+    """Return the clients. Raise Refused if this machine cannot reach the members, or does not know etcd's flags."""
+    from agent.cli.shared.reachability import require_members, run_it_there
+    from agent.wiring.clients import Wiring
 
-    status = try_read(partial(read_agent_status, settings))
-    if isinstance(status, Unknown) or status.get("cluster") != settings.cluster.name:
-        return ()
-    summary = summary_in(status)
+    settings = load_settings(args, needs=("snapshots.interval",))
+    clients = Wiring(settings).require_discovery()
+    require_members(clients, "`upgrade`")
+    if args.to and any(published.lacking(settings, ("etcd.extra",))):
+        why = "the flags in etcd.extra must fit the other version, and they are not published"
+        fix = "add --set etcd.extra=FLAGS, or --config with the image's settings"
+        raise Refused(f"{why}: {fix}. {run_it_there(clients, 'Or run')}")
+    return clients
+
+
+def _tls_problems(clients: Wiring) -> tuple[Problem, ...]:
+    """Return the failing handshakes that an agent of this cluster knows of. If none answers, none is known."""
+    from agent.cli.shared.reachability import read_an_agents_status
+
+    status = read_an_agents_status(clients)
+    summary = None if status is None else summary_in(status)
     failing = (each for each in (summary.problems if summary else ()) if each.entry in (TLS_FAILS, PEER_TLS_FAILS))
     return tuple(Problem(Blocker.CERTIFICATES, each.what, each.todo) for each in failing)
 
@@ -133,10 +148,9 @@ def _check_files(settings: Settings, cluster: plan.Running) -> dict[str, FilesCh
 
 
 def _back(args: argparse.Namespace) -> int:
-    from agent.wiring.clients import Wiring
-
-    settings = load_settings(args)
-    return back_with(args, Wiring(settings).require_discovery(), _tls_problems(settings))
+    clients = _clients(args)
+    name_subject(clients.settings)
+    return back_with(args, clients, _tls_problems(clients))
 
 
 def back_with(args: argparse.Namespace, clients: Wiring, tls_problems: tuple[Problem, ...]) -> int:
@@ -191,9 +205,10 @@ def show_plan(cluster: plan.Running, target: str, *, as_json: bool) -> int:
         for name, version in versions.items():
             print(f"{name}  {_state_of(version)}")
         if downgrade_to:
-            print(f"a downgrade to {downgrade_to} is enabled: `etcd-asg-agent upgrade back` follows or cancels it")
+            back = pasteable("`etcd-asg-agent upgrade back`")
+            print(f"a downgrade to {downgrade_to} is enabled: {back} follows or cancels it")
         print(f"newest snapshot: {'none' if seconds is None else f'{duration(timedelta(seconds=seconds))} old'}\n")
-        print("\n".join(_plan_lines(cluster, target, steps)))
+        print(pasteable("\n".join(_plan_lines(cluster, target, steps))))
     return 0 if ready else EXIT_FAILED
 
 
@@ -249,7 +264,7 @@ class Downgrader:
         else:
             (step,) = plan.plan(probed(cluster, self.etcd), target)
             for line in _problem_lines(step):
-                print(line)
+                print(pasteable(line))
             if step.problems:
                 raise Refused("the downgrade was not begun, and nothing has changed")
             self.etcd.enable_downgrade(_endpoint(cluster), older)

@@ -11,7 +11,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING
 
 from agent.cli.shared.json_result import add_json_result, record
-from agent.cli.shared.operator_input import has_typed
+from agent.cli.shared.operator_input import has_typed, name_subject
 from agent.cli.shared.settings_arguments import add_settings_arguments, load_settings
 from agent.cli.volumes.new_volume import seconds, volume_id
 from agent.model.faults import Refused
@@ -157,6 +157,7 @@ def _delete(args: argparse.Namespace) -> int:
     clients = Wiring(load_settings(args))
     names = list(dict.fromkeys(args.volumes))
     selected = _deletable(read_inventory(clients).items(), names, "nothing was deleted")
+    name_subject(clients.settings)
     if not args.yes and not _confirmed(selected):
         raise Refused("nothing was deleted: type `delete` on a terminal, or pass --yes")
     for done, name in enumerate(names, start=1):  # an instance may have used a volume since the last read

@@ -40,10 +40,14 @@ def switch_authentication_on(named: Named, password: str | None) -> None:
     etcd.set_authentication(url, enabled=True)
 
 
+@pytest.mark.long
 def test_a_missing_route_is_told_from_a_closed_port(named: Named) -> None:
     assert "no route to the instances" in refusal(named)
     with socket.create_server((named.server.address, 9379)):
-        assert "no etcd runs (see `status`), or port 2379 is closed" in refusal(named)
+        require_members(named.clients(), "`it`")  # the instance refuses the connection, so no etcd runs
+        port = (named.server.address, 2379)
+        with socket.create_server(port, backlog=0), socket.create_connection(port):  # a full queue drops packets
+            assert "port 2379 of the instances is closed" in refusal(named, "--set=timing.etcd_status_timeout=500ms")
 
 
 def test_an_operator_signs_a_certificate_of_the_administrator_and_a_viewer_cannot(named: Named, gateway) -> None:

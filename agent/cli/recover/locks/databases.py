@@ -172,5 +172,5 @@ def _is_wanted(keys: set[bytes], prefixes: tuple[bytes, ...], key: bytes) -> boo
 @contextmanager
 def databases_with(clients: Wiring) -> Iterator[Databases]:
     """Provide the databases of this machine."""
-    with scratch_directory(clients.settings.etcd.data_root) as scratch:
+    with scratch_directory(clients.data_root) as scratch:
         yield Databases(clients.archive_tasks(scratch), clients.etcd.snapshot)

@@ -53,6 +53,8 @@ def following_warnings(facts: RecoveryReport, members: Collection[InstanceId]) -
     unasked = ", ".join(sorted(name for name in members if isinstance(facts.agents.get(name), Unknown)))
     if unasked:
         yield f"the agents of {unasked} cannot be asked from here: check in `status` that they run and do not alert"
+    if facts.unreachable and set(members) - {each.instance for each in facts.fresh}:
+        yield "no agent can be asked from here, so it is unchecked whether they stop the old cluster and start the new"
     of_members = in_force(*(each.hold for each in facts.fleet.up if each.id in members), has_generation=True)
     for hold in (*cluster_holds(facts.fleet, has_generation=True), *of_members):
         yield f"initial members start only once this tag is removed: {hold}"

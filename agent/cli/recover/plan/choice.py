@@ -208,6 +208,8 @@ def _plan_exclusions(facts: RecoveryReport, exclude: tuple[Exclusion, ...]) -> R
     if state is Liveness.SERVES:
         return Refusal(f"generation {facts.head.generation} is serving ({why}): there is nothing to recover")
     new = tuple(each for each in exclude if each.instance not in facts.excluded_ids)
+    if facts.unreachable and UNMANAGED in (each.instance for each in new):
+        return Refusal(_unmanaged_unseen(facts))
     left_out = frozenset(each.instance for each in facts.with_data) & {each.instance for each in new}
     if state is Liveness.LOST:  # the agents need no exclusion, except of data whose rescue fails
         spared = _data_to_keep(facts, new)
@@ -506,6 +508,8 @@ def _why_unmanaged_members_forbid_it(
     if not in_handover and (imported is None or not imported.unmanaged):
         return None
     answering = _answering_unmanaged(facts, source)
+    if facts.unreachable and not answering and UNMANAGED in exclude | facts.excluded_ids:
+        return _unmanaged_unseen(facts)
     if answering or UNMANAGED not in exclude | facts.excluded_ids:
         state = f"answer at {answering}" if answering else "may still serve"
         fix = f"{'finish the handover, or ' if in_handover else ''}stop them for good and add --exclude {UNMANAGED}"
@@ -515,6 +519,10 @@ def _why_unmanaged_members_forbid_it(
             fix += ". To copy a cluster that is to go on, name a file from `etcdctl snapshot save`"
         return f"members without an agent {state}, and no record can stop them: {fix}"
     return None
+
+
+def _unmanaged_unseen(facts: RecoveryReport) -> str:
+    return f"members without an agent may still serve, and that cannot be checked: {facts.unreachable}"
 
 
 def _answering_unmanaged(facts: RecoveryReport, source: Source | None = None) -> str:

@@ -72,6 +72,8 @@ class RecoveryReport:
     invalid: Mapping[GenerationNumber, Unknown] = field(default_factory=dict)
     """The newest records, if they are invalid. `head` is then presumed (`records.invalid_records`)."""
     invalid_documents: tuple[Unknown, ...] = ()  # the ledger, and `head`'s formed.json, exclusions and reports
+    unreachable: str = ""
+    """Why this machine cannot ask the members, and where to run instead. Their silence then shows nothing."""
 
     @property
     def fresh(self) -> tuple[Report, ...]:
@@ -226,6 +228,8 @@ def _state_without_record(facts: RecoveryReport) -> tuple[Liveness, str]:
             Liveness.UNKNOWN,
             f"there is no record of any generation, and an etcd runs: a cluster may serve ({running})",
         )
+    if facts.unreachable and (unheard := ", ".join(without_fresh_report(facts))):
+        return Liveness.UNKNOWN, f"there is no record of any generation, and an etcd may run unseen on {unheard}"
     return Liveness.NONE, "there is no generation, and no instance is known to hold data"
 
 

@@ -31,6 +31,8 @@ LAST_RESORT = (
 
 def how_to_end_the_wait(facts: RecoveryReport) -> str:
     """Return what ends the agents' wait for a proof of loss."""
+    if facts.unreachable and not facts.fresh:
+        return "the cluster may be serving, because agents report nothing while it works: check `status` on an instance"
     verdict = facts.verdict
     blockers = verdict.blockers if isinstance(verdict, NotProven) else ()
     if {each.why for each in blockers} == {BLOCKING_LEADER_VIEWS[LeaderView.LEADERLESS]}:

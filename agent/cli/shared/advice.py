@@ -1,0 +1,37 @@
+"""Makes the commands that a message advises reach the same cluster, when they are pasted on the same machine."""
+
+from __future__ import annotations
+
+import argparse
+import re
+import shlex
+from collections.abc import Iterator
+from contextlib import contextmanager
+from contextvars import ContextVar
+
+_arguments = ContextVar[argparse.Namespace | None]("arguments", default=None)
+
+_WITH_VERB = r"(?:auth|config|snapshot|tls|upgrade|volumes) [a-z]+"
+_ALONE = r"adopt|give-back|history|hold|iam-policy|members|plan|recover|release|replace|restart|space|status|switchover"
+_COMMAND = re.compile(rf"\betcd-asg-agent (?:{_WITH_VERB}|{_ALONE})(?![\w-])(?![^`\n]* --(?:cluster|profile|region)\b)")
+"""A command that works on any machine, and does not have the flags yet."""
+
+
+@contextmanager
+def advising_with(args: argparse.Namespace) -> Iterator[None]:
+    """Let `pasteable` repeat these arguments while the command runs."""
+    token = _arguments.set(args)
+    try:
+        yield
+    finally:
+        _arguments.reset(token)
+
+
+def pasteable(text: str) -> str:
+    """Return the text with the flags that chose the cluster in each command. Without such a flag, it is unchanged."""
+    args = _arguments.get()
+    if args is None or not any(getattr(args, name, None) for name in ("cluster", "profile", "region")):
+        return text
+    from agent.cli.shared.settings_arguments import same_cluster  # late, because `--help` needs no settings
+
+    return _COMMAND.sub(lambda found: f"{found[0]} {shlex.join(same_cluster(args))}", text)

@@ -1,0 +1,141 @@
+"""The commands with `--cluster`, against moto and one real etcd. Until that starts, there is no route."""
+
+from __future__ import annotations
+
+import json
+import shlex
+
+import pytest
+
+from agent.cli import main as cli
+from agent.model.bucket.snapshot import SnapshotName
+from agent.settings import published
+from tests.cli import operators_machine
+from tests.cli.named_cluster import Named, named_cluster
+from tests.kit.aws.moto_server import REGION
+from tests.kit.etcd import versions
+from tests.kit.etcd.files import client_of, put
+
+pytestmark = pytest.mark.slow
+
+gateway, desk = operators_machine.gateway, operators_machine.desk
+WITH_ETCD = ("--set", f"etcd.binary={versions.default().etcd}")
+
+
+@pytest.fixture
+def named(desk, tmp_path):
+    with named_cluster(desk, tmp_path) as found:
+        yield found
+
+
+def session(named: Named) -> str:
+    return f"aws ssm start-session --target {named.instance} --region {REGION}\n"
+
+
+def subject(named: Named) -> str:
+    return f"This changes cluster {named.desk.cluster} in account 123456789012, region {REGION}.\n"
+
+
+@pytest.mark.long
+def test_what_needs_the_members_or_an_instance_names_one(named: Named, capsys) -> None:
+    named.desk.generation(named.instance)
+    named.desk.snapshot(10)
+    named.publish({"tls.mode": "ca"})
+    named.clients().authorities.create(1, "test")
+    expected = {
+        "no route": (
+            "switchover", "snapshot take", "auth status", "auth enable", "auth disable", "upgrade plan", "tls rotate",
+            "upgrade back --cancel", "give-back --from latest --prefix /", "adopt status", "release --finish",
+            "recover --records",
+        ),
+        "must run on an instance": ("quarantine list", "quarantine delete x", "doctor", "doctor --image", "release"),
+        "needs etcd and etcdutl": ("snapshot drill", "snapshot take --at 5", "recover --at 5"),
+    }  # fmt: skip
+    for reason, commands in expected.items():
+        for command in commands:
+            assert named.run(*command.split(), "--set=etcd.binary=/absent") == 1, command
+            said = capsys.readouterr().err
+            assert reason in said, command
+            assert said.endswith(session(named)), command
+    assert named.run("tls", "status", "--json") == 0
+    found = json.loads(capsys.readouterr().out)
+    assert (found["trusted"], found["next"]["waits"]) == ([1], [f"{named.instance}: not reached from here"])
+
+
+def test_prune_names_its_settings_and_takes_no_default(named: Named, capsys) -> None:
+    named.desk.generation(named.instance)
+    old, new = named.desk.snapshot(10, minute=1), named.desk.snapshot(20, minute=2)
+    named.desk.publish({"snapshots.keep_newest": 1, "snapshots.keep_hourly": 0}, without=("snapshots.keep_daily",))
+    assert named.run("snapshot", "prune") == 2
+    assert "--set snapshots.keep_daily=VALUE" in capsys.readouterr().err
+    assert {each.name for each in named.desk.side.bucket.snapshots()} == {old, new}
+    assert named.run("snapshot", "prune", "--set", "snapshots.keep_daily=0") == 0
+    said = capsys.readouterr().err
+    assert said.startswith("i-0a published the settings at 20")
+    assert "snapshots.keep_newest = 1 (published by i-0a)\n" in said
+    assert said.endswith(subject(named))
+    assert {each.name for each in named.desk.side.bucket.snapshots()} == {new}
+
+
+@pytest.mark.long
+@pytest.mark.parametrize(
+    ("command", "key"),
+    [
+        ("recover", "snapshots.bump_revision"),
+        ("space", "etcd.quota_backend_bytes"),
+        ("give-back --from latest --prefix /", "etcd.quota_backend_bytes"),
+        ("snapshot take --at 5", "etcd.quota_backend_bytes"),
+        ("tls rotate", "tls.kms_key_id"),
+    ],
+)
+def test_a_value_that_is_not_published_is_not_guessed(named: Named, command: str, key: str, capsys) -> None:
+    assert key in published.PUBLISHED
+    named.desk.publish(without=(key,))
+    assert named.run(*command.split()) == 2
+    assert f"--set {key}=VALUE" in capsys.readouterr().err
+
+
+def test_recover_without_a_route_takes_silence_for_a_living_cluster(named: Named, capsys) -> None:
+    named.desk.generation(named.instance)
+    named.desk.snapshot(10)
+    named.publish({"snapshots.bump_revision": 77})
+    assert named.run("recover", "--from", "latest", "--yes") == 1
+    out, err = capsys.readouterr()
+    assert "MAY BE ALIVE" in out
+    assert session(named) in out
+    assert err.index(subject(named)) < err.index("--replace-living-cluster")
+    assert named.run("recover", "--from", "latest", "--yes", "--replace-living-cluster") == 0
+    assert named.desk.side.bucket.head(None).seed.bump_revision == 77
+
+
+@pytest.mark.long
+@pytest.mark.etcd
+def test_with_a_route_a_snapshot_is_taken_tested_and_given_back(named: Named, capsys) -> None:
+    named.start()
+    assert named.run("snapshot", "take") == 1, "no record shows its generation"
+    assert capsys.readouterr().err.endswith(session(named))
+    named.record()
+    assert named.run("snapshot", "verify", "latest") == 1
+    advice = shlex.split(capsys.readouterr().err.split("`")[1])
+    assert cli.main(advice[1:]) == 0
+    capsys.readouterr()
+
+    put(named.server.client_url, ["/a", "/b"])
+    assert named.run("snapshot", "take") == 0
+    bucket = named.desk.side.bucket
+    manifest = bucket.manifest(SnapshotName.parse(capsys.readouterr().out.split()[0]))
+    assert (manifest.name.generation, manifest.instance, manifest.fingerprint.key_count) == (1, named.instance, 2)
+    assert named.run("snapshot", "drill", *WITH_ETCD) == 0
+    assert capsys.readouterr().out.startswith("passed")
+    assert bucket.last_restore_test() is None
+
+    etcd = client_of(named.server.client_url)
+    etcd.delete("/a")
+    assert named.run("give-back", "--from", "latest", "--prefix", "/", "--yes") == 0
+    assert subject(named) in capsys.readouterr().err
+    assert etcd.get("/a")[0] == b"v"
+    etcd.close()
+
+    named.desk.publish({"timing.etcd_status_timeout": "30s"}, without=("etcd.extra",))
+    assert named.run("upgrade", "plan") == 1
+    assert "etcd.extra" in capsys.readouterr().err
