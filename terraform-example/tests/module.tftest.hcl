@@ -889,6 +889,23 @@ run "and_its_place_in_it" {
   expect_failures = [aws_s3_bucket.this]
 }
 
+run "a_slash_at_either_end_names_the_same_place" {
+  command = plan
+
+  module {
+    source = "./modules/etcd-cluster"
+  }
+
+  variables {
+    prefix = "/etcd/"
+  }
+
+  assert {
+    condition     = local.root == "etcd/prod/" && strcontains(local.config_toml, "prefix = \"etcd\"")
+    error_message = "the policy and the agents of every release must get the prefix without slashes"
+  }
+}
+
 run "kept_volumes_need_fixed_zones" {
   command = plan
 

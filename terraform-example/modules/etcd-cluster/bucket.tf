@@ -3,8 +3,9 @@
 
 locals {
   bucket_name = var.bucket_name != "" ? var.bucket_name : "${var.name}-etcd-${data.aws_caller_identity.this.account_id}"
-  root        = "${var.prefix}/${var.name}/"
-  bucket_tag  = "${local.bucket_name}/${var.prefix}"
+  prefix      = trim(var.prefix, "/")
+  root        = "${local.prefix}/${var.name}/"
+  bucket_tag  = "${local.bucket_name}/${local.prefix}"
   kms_key_arn = var.kms_key_arn != "" ? var.kms_key_arn : aws_kms_key.this[0].arn
 }
 

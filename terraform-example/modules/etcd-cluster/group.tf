@@ -31,7 +31,7 @@ locals {
   config_toml = templatefile("${path.module}/config.toml.tftpl", {
     name        = var.name
     bucket      = local.bucket_name
-    prefix      = var.prefix
+    prefix      = local.prefix
     kms_key_arn = local.kms_key_arn
     tls         = var.tls
     tls_also    = var.tls_also

@@ -10,7 +10,7 @@ locals {
       dns_suffix  = data.aws_partition.this.dns_suffix
       region      = data.aws_region.this.name
       bucket      = local.bucket_name
-      prefix      = var.prefix
+      prefix      = local.prefix
       cluster     = var.name
       kms_key_arn = local.kms_key_arn
     }))

@@ -96,8 +96,8 @@ variable "prefix" {
   default     = "etcd"
 
   validation {
-    condition     = can(regex("^[A-Za-z0-9_-]+(/[A-Za-z0-9_-]+)*$", var.prefix))
-    error_message = "prefix must be like \"etcd\" or \"team/etcd\": no slash at either end."
+    condition     = can(regex("^/?[A-Za-z0-9_-]+(/[A-Za-z0-9_-]+)*/?$", var.prefix))
+    error_message = "prefix must be like \"etcd\" or \"team/etcd\": letters, digits, _ and -, with single slashes between."
   }
 }
 
