@@ -18,7 +18,7 @@ from agent.model.decision.tasks import blocking_task
 from agent.model.etcd.cluster import Member, Membership, MemberStatus, quorum_of
 from agent.model.host.disk import StartFailure
 from agent.model.host.tls import LocalTls
-from agent.model.known import Unknown
+from agent.model.known import NOT_ASKED, Unknown
 from agent.model.observation import Observation
 
 
@@ -51,12 +51,18 @@ def _obstacles(o: Observation) -> Iterator[str]:
         yield o.obstacle.why
     if isinstance(o.tls, LocalTls):
         yield why_restart_would_fail(o)
+    elif o.tls != NOT_ASKED:
+        yield f"the state of its TLS files is {o.tls}"
 
 
 def why_not_now(s: Situation) -> str:
     """Return what a requested restart waits for, or ""."""
     if isinstance(s.o.membership, Unknown) or isinstance(s.o.local, Unknown):
         return "its etcd or the quorum does not answer"
+    if s.o.local.leader is None or (s.o.local.leads and not s.o.local_is_leader):
+        return "its etcd does not know the leader"
+    if not s.holds_data or s.identity is None or s.identity.member_id != s.o.local.member_id:
+        return "its disk does not show the data of the member that runs"
     return next(_delays(s, s.o.membership), "")
 
 

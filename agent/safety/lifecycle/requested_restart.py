@@ -22,6 +22,7 @@ def check_stop_for_restart(o: Observation) -> tuple[str, ...]:
         an_operator_has_named_this_process=seen.restart_is_requested(o),
         the_other_voters_commit_without_it=keep_a_quorum,
         another_member_leads=given(o.local, lambda local: local.leader not in (None, local.member_id)),
+        this_disk_has_its_data=seen.has_data(o) & given(o.local, lambda it: seen.is_on_this_disk(it.member_id, o)),
         etcd_accepts_its_settings=~exists(o.obstacle),
         every_other_voter_accepts_a_new_connection=(o.tls == NOT_ASKED) | seen.every_member(o, accepts),
     )

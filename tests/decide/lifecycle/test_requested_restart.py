@@ -12,7 +12,7 @@ from agent.model.decision.actions import MoveLeader, Outcome, Result, StopEtcd, 
 from agent.model.decision.reasons import Blocker
 from agent.model.decision.tasks import TakeSnapshot, TaskRunning
 from agent.model.hold import Hold
-from agent.model.host.disk import EtcdRunning, EtcdStopped, StartFailure, StartFailureKind
+from agent.model.host.disk import Data, Disk, EtcdRunning, EtcdStopped, StartFailure, StartFailureKind
 from agent.model.host.tls import PeerTls, Refusal
 from agent.model.memory import remember_result
 from tests.kit.examples import cluster as ex
@@ -26,6 +26,7 @@ WITH_TLS = FOLLOWER.seeing(tls=ex.local_tls(), peers_tls={MEMBERS[each]: PeerTls
 REFUSED = WITH_TLS.seeing(peers_tls={**WITH_TLS.o.peers_tls, MEMBERS[C]: PeerTls(Refusal("it has expired"))})
 BAD_FLAG = FOLLOWER.seeing(obstacle=StartFailure(StartFailureKind.FLAGS, "the settings do not fit"))
 TWO = FOLLOWER.seeing(membership=ex.membership(ex.voter(A), ex.voter(B)), answers=ex.answers(A, B))
+NO_DATA = FOLLOWER.seeing(disk=Disk(ex.identity(B), Data.ABSENT))
 HUNG = FOLLOWER.answering(C, ex.stalled(C))
 
 
@@ -67,6 +68,9 @@ def test_a_hold_suspends_it():
     ("example", "why"),
     [
         (TWO, "the other voters are no quorum"),
+        (FOLLOWER.seeing(local=ex.status(B, leader=None)), "does not know the leader"),
+        (LEADER.answering(B, replace(ex.status(B, leader=B), raft_term=99)), "does not know the leader"),
+        (NO_DATA, "its disk does not show"),
         (HUNG, "i-c (c) does not work"),
         (FOLLOWER.answering(C, ex.SILENT), "i-c (c) does not work"),
         (with_c_in("Terminating:Wait"), "is about to stop"),
@@ -88,6 +92,7 @@ def test_it_is_delayed(example, why):
     [
         (BAD_FLAG, "the settings do not fit"),
         (REFUSED, "it has expired"),
+        (FOLLOWER.seeing(tls=ex.TIMEOUT), "its TLS files"),
         (FOLLOWER.seeing(etcd_version=ex.TIMEOUT), "the installed etcd's version"),
         (FOLLOWER.seeing(etcd_version="3.6.18"), "3.6.18 is installed"),
         (FOLLOWER.seeing(etcd_version="3.5.1"), "must not be used"),
@@ -109,6 +114,7 @@ def test_a_standby_learner_restarts_too():
     [
         (TWO, "the other voters commit without it"),
         (HUNG, "the other voters commit without it"),
+        (NO_DATA, "this disk has its data"),
         (LEADER, "another member leads"),
         (BAD_FLAG, "etcd accepts its settings"),
         (REFUSED, "every other voter accepts a new connection"),
