@@ -6,7 +6,7 @@ import pytest
 
 from tests.kit.lab import recovery
 from tests.kit.lab.all_features import everything_on
-from tests.kit.lab.group import wait_in_service
+from tests.kit.lab.group import wait_gone, wait_in_service
 from tests.kit.lab.harness import a_follower, is_whole, stop_agent, the_leader, voters, wait_until
 from tests.kit.lab.kept_volumes import GROUP, kept_lab, members_by_volume, no_launches, wait_settled
 from tests.kit.lab.own_machine import own_machine
@@ -103,8 +103,9 @@ def test_a_failed_launch_is_named_and_the_next_run_follows(make_lab):
         with lab.refusing(f"zone-down={old.zone[-1]}"):
             replace(machine, old.id, "--yes", "--timeout", "1s", code=1)
             wait_until(lambda: any(each["StatusCode"] == "Failed" for each in activities(lab)), 60, "a failed launch")
+            wait_gone(lab, old)
             failed = replace(machine, old.id, "--yes", "--timeout", "1s", code=1)
-        assert "failed to launch a successor: We currently do not have sufficient capacity" in failed.stderr
+        assert "a launch of a successor has failed: We currently do not have sufficient capacity" in failed.stderr
         assert "has replaced" in replace(machine, old.id, "--yes").stdout
     assert len(terminations(lab)) == 1
 

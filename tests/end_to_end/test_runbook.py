@@ -171,7 +171,7 @@ def test_an_instance_is_replaced(make_lab: MakeLab, blocks: Blocks) -> None:
     wait_in_service(lab, 3)
     first, second, stays = (each.id for each in lab.instances())
     type_on(lab, stays, command.filled({INSTANCE: first}), answers=["replace"])
-    assert first not in {each.id for each in lab.instances()}
+    assert first not in {each.name for each in member_list(lab)}
     type_on(lab, stays, by_hand.filled({INSTANCE: second}))
     wait_replaced(lab, second)
 

@@ -188,7 +188,7 @@ def awaited(s: State, activities: Sequence[ScalingActivity]) -> list[str]:
     failed = [each for each in _since_termination(s, activities) if each.is_failed_launch]
     if failed:
         newest = max(failed, key=lambda each: each.began_at)
-        found.append(f"group {s.group} failed to launch a successor: {newest.message or newest.description}")
+        found.append(f"a launch of a successor has failed: {(newest.message or newest.description).rstrip('.')}")
     return [*found, *_suspension(s), *_hold(s)]
 
 

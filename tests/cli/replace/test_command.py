@@ -141,7 +141,7 @@ def test_an_interrupt_says_that_the_replacement_goes_on(capsys):
 
 def test_the_timeout_says_why_no_successor_came():
     scene = Scene(HEALTHY, SHORT, history=(FAILED_LAUNCH, TERMINATION))
-    with pytest.raises(Unavailable, match="failed to launch a successor: no capacity"):
+    with pytest.raises(Unavailable, match="a launch of a successor has failed: no capacity"):
         scene.run("--timeout", "5m")
     assert scene.time == NOW + timedelta(minutes=5)
 

@@ -165,7 +165,7 @@ def test_nothing_is_awaited_once_the_cluster_is_whole():
 def test_the_newest_failed_launch_since_the_termination_is_named():
     abandoned = activity(9, f"Launching a new EC2 instance: {D}", "Cancelled")
     earlier = activity(-9, "Launching a new EC2 instance.", "Failed", "long ago")
-    assert awaited(SHORT, [FAILED_LAUNCH, TERMINATION])[-1].endswith("failed to launch a successor: no capacity")
+    assert awaited(SHORT, [FAILED_LAUNCH, TERMINATION])[-1].endswith("a launch of a successor has failed: no capacity")
     assert awaited(SHORT, [FAILED_LAUNCH, abandoned, TERMINATION])[-1].endswith(abandoned.description)
     assert awaited(SHORT, [TERMINATION, earlier]) == awaited(SHORT, [earlier]) == awaited(SHORT, [])
 
