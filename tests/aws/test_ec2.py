@@ -8,7 +8,7 @@ from typing import Any
 
 import pytest
 
-from agent.aws.ec2 import Ec2Cloud, _group
+from agent.aws.ec2 import Ec2Cloud, group_in
 from agent.aws.session import Aws
 from agent.interfaces import Cloud
 from agent.model.addresses import Family
@@ -143,7 +143,7 @@ COUNTED: dict[str, tuple[dict[str, Any], str | None]] = {
 def test_a_group_says_what_its_desired_capacity_counts(case: str) -> None:
     raw, unit = COUNTED[case]
     why = unit and f"its desired capacity counts {unit}"
-    assert _group("a", {"DesiredCapacity": 6, **raw}) == Group("a", 6, uncounted=why)
+    assert group_in("a", {"DesiredCapacity": 6, **raw}) == Group("a", 6, uncounted=why)
 
 
 def test_an_untagged_group_is_found_by_its_instances_even_terminated_ones(moto: MotoFleet) -> None:
