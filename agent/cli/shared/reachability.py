@@ -3,10 +3,8 @@
 from __future__ import annotations
 
 import socket
-from collections.abc import Collection, Iterator, Mapping, Sequence
-from dataclasses import replace
+from collections.abc import Collection, Sequence
 from functools import partial
-from typing import Any
 
 from agent.cli.shared.cluster import client_urls
 from agent.cli.shared.on_an_instance import session_line
@@ -19,11 +17,9 @@ from agent.model.faults import Refused, try_read
 from agent.model.ids import ClientUrl
 from agent.model.known import Unknown, UnknownReason
 from agent.model.settings.lockout import LockedOut
-from agent.settings.kinds import Address
 from agent.settings.schema import Settings
 from agent.wiring.clients import Wiring
 from agent.wiring.place import may_be_an_instance
-from agent.wiring.status_client import read_agent_status
 
 
 def require_members(clients: Wiring, what: str, also: Collection[ClientUrl] = (), *, logs_in: bool = True) -> None:
@@ -40,26 +36,6 @@ def require_members(clients: Wiring, what: str, also: Collection[ClientUrl] = ()
 
 def run_it_there(clients: Wiring, lead: str = "Run") -> str:
     return f"{lead} it on an instance: {session_line(clients.settings)}"
-
-
-def read_an_agents_status(clients: Wiring, *, fresh: bool = False) -> Mapping[str, Any] | None:
-    """Return the `/status` of this cluster's local agent, or off an instance of any. None if none answers."""
-    settings = clients.settings
-    for each in [settings] if may_be_an_instance(settings) else _at_each_agent(clients):
-        status = try_read(partial(read_agent_status, each, fresh=fresh))
-        if not isinstance(status, Unknown) and status.get("cluster") == settings.cluster.name:
-            return status
-    return None
-
-
-def _at_each_agent(clients: Wiring) -> Iterator[Settings]:
-    """Yield the settings with the address of each agent that accepts a connection, the oldest instance first."""
-    settings, port = clients.settings, clients.settings.http.listen.port
-    fleet = try_read(lambda: clients.cloud.fleet(frozenset(), desired_capacity_too=False))
-    up = () if isinstance(fleet, Unknown) else sorted(fleet.up_with_agent, key=lambda each: each.launched_at)
-    hosts = {ClientUrl(url_of("http", each.private_ip, port)): each.private_ip for each in up if each.private_ip}
-    for url in accepting(list(hosts), settings.timing.etcd_status_timeout):
-        yield replace(settings, http=replace(settings.http, listen=Address(hosts[url], port)))
 
 
 def why_unreachable(clients: Wiring, fleet: Fleet, also: Collection[ClientUrl] = (), *, logs_in: bool = True) -> str:

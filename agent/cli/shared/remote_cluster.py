@@ -27,7 +27,8 @@ from agent.summary.values import Summary
 from agent.summary.without_agents import AwsState, summary_from_aws
 from agent.system.threads import on_a_thread
 from agent.wiring.clients import Wiring
-from agent.wiring.status_client import ask_for_status
+from agent.wiring.place import may_be_an_instance
+from agent.wiring.status_client import ask_for_status, read_agent_status
 
 T = TypeVar("T")
 
@@ -121,6 +122,15 @@ def ask_agents(settings: Settings, fleet: Fleet | Unknown, *, fresh: bool, every
         if not every and is_final(status):
             break
     return replace(found, unanswered={n: why for n, why in sorted(found.unanswered.items()) if n not in found.statuses})
+
+
+def read_any_status(wiring: Wiring, *, fresh: bool = False) -> Status | None:
+    """Return the status of this cluster's local agent, or off an instance of the deciding one. None without one."""
+    settings = wiring.settings
+    if not may_be_an_instance(settings):
+        return ask_agents(settings, read_fleet(wiring), fresh=fresh).deciding
+    status = try_read(partial(read_agent_status, settings, fresh=fresh))
+    return None if isinstance(status, Unknown) or status.get("cluster") != settings.cluster.name else status
 
 
 def _addresses(fleet: Fleet) -> list[tuple[str, str]]:

@@ -34,9 +34,9 @@ class Present:
 
 def read_present(clients: Wiring) -> Present | None:
     """Return what an agent of this cluster finds now, or None if none answers."""
-    from agent.cli.shared.reachability import read_an_agents_status
+    from agent.cli.shared.remote_cluster import read_any_status
 
-    status = read_an_agents_status(clients, fresh=True)
+    status = read_any_status(clients, fresh=True)
     summary = None if status is None else summary_in(status)
     return None if summary is None else present_in(summary, clients.policy.quota_bytes)
 

@@ -121,9 +121,9 @@ def _clients(args: argparse.Namespace) -> Wiring:
 
 def _tls_problems(clients: Wiring) -> tuple[Problem, ...]:
     """Return the failing handshakes that an agent of this cluster knows of. If none answers, none is known."""
-    from agent.cli.shared.reachability import read_an_agents_status
+    from agent.cli.shared.remote_cluster import read_any_status
 
-    status = read_an_agents_status(clients)
+    status = read_any_status(clients)
     summary = None if status is None else summary_in(status)
     failing = (each for each in (summary.problems if summary else ()) if each.entry in (TLS_FAILS, PEER_TLS_FAILS))
     return tuple(Problem(Blocker.CERTIFICATES, each.what, each.todo) for each in failing)
