@@ -5,7 +5,6 @@ from __future__ import annotations
 import argparse
 import sys
 from collections.abc import Sequence
-from typing import TYPE_CHECKING
 
 from agent.cli.restart import plan
 from agent.cli.restart.agents import Agents, HttpAgents
@@ -18,9 +17,7 @@ from agent.model.faults import Refused
 from agent.summary.values import Role, Summary
 from agent.system.terminal import one_line
 from agent.telemetry.json_values import plain
-
-if TYPE_CHECKING:
-    from agent.wiring.clients import Wiring
+from agent.wiring.clients import Wiring
 
 DESCRIPTION = """\
 Restarts etcd on one member after another, for example to apply new settings that the agents have loaded. Each must
@@ -45,8 +42,6 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
 
 
 def _restart(args: argparse.Namespace) -> int:
-    from agent.wiring.clients import Wiring
-
     settings = load_settings(args)
     clients = Wiring(settings).require_discovery()
     return restart_with(args, clients, HttpAgents(clients), whoami(), subject(settings))

@@ -10,10 +10,10 @@ from agent.model.etcd.cluster import quorum_of
 from agent.summary.values import AgentState, Role, Row, Summary
 from agent.summary.views import AgentAnswer
 
-BY_HAND = "`systemctl stop etcd` on its instance, and the agent starts it again"
+_BY_HAND = "`systemctl stop etcd` on its instance, and the agent starts it again"
 
 _ORDER = (Role.LEARNER, Role.VOTER, Role.LEADER)
-_TOO_OLD = f"is too old for this command: upgrade it, or run {BY_HAND}"
+_TOO_OLD = f"is too old for this command: upgrade it, or run {_BY_HAND}"
 _AGENT_FAULTS = {
     AgentState.RUNNING: _TOO_OLD,
     AgentState.OLDER: _TOO_OLD,
@@ -91,7 +91,7 @@ def _objections(summary: Summary, instances: Sequence[str]) -> Iterator[str]:
         count = "1 voter" if voters == 1 else f"{voters} voters"
         yield (
             f"with {count}, clients are not served while one restarts. Scale to three instances first, "
-            f"or accept that outage for each member in turn: run {BY_HAND}"
+            f"or accept that outage for each member in turn: run {_BY_HAND}"
         )
     if summary.holds is None:
         yield "whether the cluster is on hold is unknown: see `status`"
