@@ -22,6 +22,7 @@ from agent.model.host.disk import Data, Disk
 from agent.model.ids import ClientUrl, ClusterId, MemberId, is_instance_id
 from agent.model.known import NOT_ASKED, Unknown, UnknownReason, known_or
 from agent.model.observation import Observation
+from agent.model.units import size
 from agent.summary.deciding_agent import reaches_quorum
 from agent.summary.last_known_members import LastKnownMembers, last_known_members
 from agent.summary.member_list import answering, cluster_id_in, member_rows, silent_row
@@ -36,8 +37,7 @@ source, and exits with code 1. Off an instance it shows what the cluster's agent
 last list in the bucket, and exits with code 1."""
 
 NO_QUORUM = "NO QUORUM"
-TITLES = {"db_mb": "database (MB)"}
-"""The columns whose title is not their name in JSON."""
+ONLY_IN_JSON = ("db_mb", "db_bytes", "unmanaged")
 
 
 def add_arguments(parser: argparse.ArgumentParser) -> None:
@@ -148,7 +148,11 @@ def _print(
         return
     how = "read through" if doubt is None else f"{doubt}: last known list, from"
     heading = one_line(f"cluster {cluster or 'unknown'}, {how} {source}")
-    columns = [each for each in rows[0] if each != "unmanaged"]
-    titles = [TITLES.get(each, each) for each in columns]
-    shown = (row | {"state": f"{row['state']}, unmanaged"} if row["unmanaged"] else row for row in rows)
-    print(heading, *table([titles, *([row[each] for each in columns] for row in shown)]), sep="\n", flush=True)
+    shown = [_cells(row) for row in rows]
+    print(heading, *table([list(shown[0]), *(list(each.values()) for each in shown)]), sep="\n", flush=True)
+
+
+def _cells(row: dict[str, Any]) -> dict[str, Any]:
+    cells = {column: value for column, value in row.items() if column not in ONLY_IN_JSON}
+    state = f"{row['state']}, unmanaged" if row["unmanaged"] else row["state"]
+    return cells | {"state": state, "database": None if row["db_bytes"] is None else size(row["db_bytes"])}

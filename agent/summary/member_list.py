@@ -72,6 +72,7 @@ def silent_row(name: str, member: str | None, peer_urls: Sequence[str], *, is_le
         "term": None,
         "applied": None,
         "db_mb": None,
+        "db_bytes": None,
         "unmanaged": False,
     }
 
@@ -81,4 +82,5 @@ def answering(
 ) -> dict[str, Any]:
     """Return the columns that a member's answer fills."""
     progress = {"term": term, "applied": applied}
-    return {"answers": "leader" if leads else "yes", "version": version, **progress, "db_mb": round(db_bytes / 1e6, 1)}
+    database = {"db_mb": round(db_bytes / 1e6, 1), "db_bytes": db_bytes}
+    return {"answers": "leader" if leads else "yes", "version": version, **progress, **database}
