@@ -239,6 +239,11 @@ class Wiring:
 
         return operator_tls_files(settings, lambda: self.authorities, self.clock.wall)
 
+    def agent_address(self, address: str) -> str:
+        """Return where a listed instance's agent listens. With both families that may be IPv4, while etcd uses IPv6."""
+        only_ipv4 = ":" not in self.settings.http.listen.host
+        return self.cloud.others.get(address, address) if only_ipv4 and ":" in address else address
+
     def peer_url(self, address: str) -> PeerUrl:
         """Return the peer URL of the etcd at this address."""
         return PeerUrl(url_of(self.settings.peer_scheme, address, self.settings.etcd.peer_port))

@@ -79,6 +79,7 @@ class Setup:
     refreshes: tuple[Refresh, ...] = ()
     in_handover: bool = False
     volume: VolumeId | None = None  # the instance's kept volume
+    restarted_by: str | None = None  # the operator whose `restart` is asking an agent to stop its etcd
 
 
 def why_foreign(fleet: Fleet, instance: InstanceId) -> str | None:
@@ -114,6 +115,8 @@ def risks(s: State, setup: Setup) -> Iterator[str]:
     yield from why_needed(s.members, s.member)
     if setup.in_handover or s.members.membership.has_unmanaged:
         yield "a handover is open, or a member has no agent: finish `adopt` or `release` first"
+    if setup.restarted_by is not None:
+        yield f"{setup.restarted_by} runs `restart`: let it end"
     if any(each.is_corrupt for each in s.members.statuses.values()):
         yield "etcd has a CORRUPT alarm, and this member may be the one with the right data: see `status`"
 

@@ -20,6 +20,7 @@ from agent.model.hold import in_force
 from agent.model.ids import InstanceId
 from agent.model.known import Unknown
 from agent.summary.values import AgentState
+from agent.summary.views import AgentAnswer
 from agent.wiring.clients import Wiring
 from agent.wiring.place import may_be_an_instance
 from agent.wiring.status_client import ask_for_view
@@ -40,11 +41,7 @@ class Reader:
         """Return what changes during a replacement. Raise a CallError if EC2 does not list the instances."""
         clients, fleet = self._clients, self._fleet()
         changing = (each for each in fleet.up if each.id == self._instance or each.lifecycle != "InService")
-        agents = {
-            each.id: ask_for_view(clients.settings, each.private_ip, own_address=clients.me.private_ip)
-            for each in changing
-            if each.private_ip
-        }
+        agents = {each.id: self._ask_agent(each.private_ip) for each in changing if each.private_ip}
         members = try_read(partial(self._members, fleet))
         if isinstance(members, Unknown):
             members = replace(members, detail=members.detail.removeprefix(NOTHING_CHANGED))
@@ -74,6 +71,8 @@ class Reader:
             may_have_unmanaged_members(head, applying_to(head, bucket.handover())),
             next((each.volume for each in kept if each.instance == self._instance), None),
         )
+        if (restart := bucket.restart_request()) is not None:
+            setup = replace(setup, restarted_by=restart.who)
         state = self.state()
         if isinstance(state.members, Unknown):
             why = self._why_unseen(state.fleet) or state.members.detail
@@ -93,6 +92,11 @@ class Reader:
             f"`replace` needs the members, but {why}. Run `etcd-asg-agent replace {self._instance} --dry-run` on an "
             f"instance: {session_line(settings)}. If that passes, terminate it through its group (docs/everyday.md)"
         )
+
+    def _ask_agent(self, address: str) -> AgentAnswer:
+        clients = self._clients
+        there, here = map(clients.agent_address, (address, clients.me.private_ip))
+        return ask_for_view(clients.settings, there, own_address=here)
 
     def _fleet(self) -> Fleet:
         return self._clients.cloud.fleet(frozenset(), desired_capacity_too=True)

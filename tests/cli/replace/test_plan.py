@@ -87,6 +87,7 @@ def test_a_risk_or_a_change_is_named(why):
         (Setup(has_hook=False), "has no terminating hook"),
         (replace(HOOKED, refreshes=(Refresh("r-1"),)), "the instance refresh r-1"),
         (replace(HOOKED, in_handover=True), "a handover is open"),
+        (replace(HOOKED, restarted_by="ann"), "ann runs `restart`"),
     ],
 )
 def test_the_groups_setup_and_a_handover_are_obstacles(setup, why):
