@@ -6,7 +6,7 @@ from collections.abc import Mapping, Sequence
 from typing import Any
 
 from agent.aws.ec2 import group_in
-from agent.aws.ec2_instances import IDS_PER_CALL, Instances, tags_of
+from agent.aws.ec2_instances import Instances, tags_of
 from agent.aws.errors import ApiCall
 from agent.aws.pages import items
 from agent.aws.session import Aws
@@ -17,6 +17,9 @@ from agent.model.settings.named_cluster import TaggedCluster
 
 MODULES_TAG = "etcd-cluster"
 """The only tag with which earlier releases of the Terraform module name the cluster."""
+
+GROUPS_PER_CALL = 50
+"""EC2 takes 200, but the answer must come within one timeout."""
 
 Described = Mapping[str, Mapping[str, Any]]
 """AWS's descriptions of groups, by name."""
@@ -59,10 +62,12 @@ def without_tags(groups: Described) -> dict[str, list[str]]:
 
 
 def fleets(aws: Aws, clusters: Sequence[TaggedCluster], groups: Described) -> dict[TaggedCluster, Fleet]:
-    """Return the instances of each cluster's groups, with one listing for 200 groups and without lifecycle states."""
+    """Return the instances of each cluster's groups, with few calls and without their lifecycle states."""
     names, listed = [name for each in clusters for name in each.groups], dict[InstanceId, Instance]()
-    for start in range(0, len(names), IDS_PER_CALL):
-        listed |= Instances(aws).listed([{"Name": f"tag:{GROUP_TAG}", "Values": names[start : start + IDS_PER_CALL]}])
+    for start in range(0, len(names), GROUPS_PER_CALL):
+        listed |= Instances(aws).listed(
+            [{"Name": f"tag:{GROUP_TAG}", "Values": names[start : start + GROUPS_PER_CALL]}]
+        )
     return {
         cluster: Fleet(
             tuple(each for _, each in sorted(listed.items()) if each.group in cluster.groups),

@@ -81,9 +81,9 @@ def _untagged(name: str, groups: Sequence[str]) -> Overview:
 
 
 def _overviews(aws: Aws, names: Mapping[str, TaggedCluster], groups: tagged_groups.Described) -> Iterator[Overview]:
-    """Yield each cluster when it is known. All share one listing, or Auto Scaling would throttle their agents too."""
+    """Return each cluster when it is known. All share one listing, or Auto Scaling would throttle their agents too."""
     _allow_open_files()
-    fleets = on_a_thread(partial(try_read, partial(tagged_groups.fleets, aws, list(names.values()), groups)))
+    fleets = try_read(partial(tagged_groups.fleets, aws, list(names.values()), groups))
     turn = Semaphore(AT_ONCE)
 
     def one(name: str, tagged: TaggedCluster) -> Overview:
@@ -92,8 +92,7 @@ def _overviews(aws: Aws, names: Mapping[str, TaggedCluster], groups: tagged_grou
                 settings = loading.load(None, named=read_named(aws, tagged))
                 if lacking := tuple(published.lacking(settings)):
                     raise SettingsError(lacking)
-                listed = fleets.result()
-                fleet = listed if isinstance(listed, Unknown) else listed[tagged]
+                fleet = fleets if isinstance(fleets, Unknown) else fleets[tagged]
                 return _overview(name, tagged.url, Wiring(settings, aws=aws), fleet)
         except CallError as error:
             return overview.of_failure(name, tagged.url, str(error))

@@ -18,7 +18,7 @@ from agent.model.known import NOT_ASKED, Unknown
 from agent.model.observation import Observation
 from agent.model.policy import Policy
 from agent.model.round import Round
-from agent.model.units import duration
+from agent.model.units import duration, timestamp_in
 from agent.summary.assembly import summarise
 from agent.summary.document import reasons, summary_in, unknown_facts
 from agent.summary.evidence import Evidence
@@ -92,7 +92,7 @@ def _show_agents(wiring: Wiring, args: argparse.Namespace) -> int:
 def _last_round_lines(status: Mapping[str, Any], *, verbose: bool) -> Iterator[str]:
     """Yield what `plan_lines` does, for the round in an agent's `/status`."""
     hold, summary = status.get("hold") or {}, summary_in(status)
-    yield from labelled("round", [status.get("at", "unknown")])
+    yield from labelled("round", [timestamp_in(status.get("at", "unknown"))])
     yield from _decision_lines(status)
     yield from labelled("HELD", [f"by {hold['who']}: {hold['why'] or 'no reason given'}"] if "who" in hold else [])
     if summary is not None and summary.volumes is not None:

@@ -84,12 +84,12 @@ def with_verdict(s: Summary, e: Evidence, before: Summary | None) -> Summary:
     return _stating(replace(s, health=health, awaited=awaited), start, problems, no_quorum)
 
 
-def with_verdict_from_aws(s: Summary, e: Evidence, first: Problem) -> Summary:
+def with_verdict_from_aws(s: Summary, e: Evidence, *first: Problem) -> Summary:
     """Return a summary that no agent has made, with the problems that EC2 and the bucket show."""
     if s.handover is not None and s.stands_aside:
         return _standing_aside(s, e, next_step(s.handover))
     others = (*members.of_groups(s, e), *_backups(s, e), *_holds(s), *_handover(s), *_new_generation(s, e))
-    return _stating(s, f"{LABELS[s.health]}:", (first, *others))
+    return _stating(s, f"{LABELS[s.health]}:", (*first, *others))
 
 
 def _stating(s: Summary, start: str, problems: tuple[Problem, ...], no_quorum: Sequence[Problem] = ()) -> Summary:

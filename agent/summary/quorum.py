@@ -155,7 +155,7 @@ def _for_an_operator(s: Summary, e: Evidence) -> Advice:
     if _may_be_cut_off(s):
         # Without any agent's view, the facts of EC2 are those that this command has just read.
         if s.ec2_read_at is None or (e.views and s.ec2_read_at < (s.no_quorum_since or s.at)):
-            ask = "ask another instance first: this one reaches neither them nor EC2, so it may be cut off"
+            ask = f"ask another instance first: {s.instance} reaches neither the others nor EC2, so it may be cut off"
             return (repair(ask, s.instance),)
         back = (*back, repair(f"check the network of {s.instance} too: it may be cut off from a quorum", s.instance))
     if _in_handover(s, e):

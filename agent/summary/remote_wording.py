@@ -19,6 +19,7 @@ _DISTANT = {
     "this agent": "that agent",
     "this disk": "that disk",
     "this one": "that one",
+    "the local one": "its own",
     "the local": "its",
     "here": "there",
 }

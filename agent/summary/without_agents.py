@@ -6,6 +6,7 @@ is one.
 
 from __future__ import annotations
 
+from collections.abc import Iterator
 from dataclasses import dataclass, replace
 from datetime import timedelta
 
@@ -61,7 +62,14 @@ def summary_from_aws(state: AwsState, policy: Policy) -> Summary:
     found = Problem("no agent answers, and AWS does not show whether there is a quorum") if lost is None else lost
     s = replace(s, health=Health.UNKNOWN if lost is None else Health.NO_QUORUM, no_quorum_since=found.since)
     e = Evidence(o.wall, policy, "", rounds.Roster(), facts, {}, {})
-    return with_verdict_from_aws(s, e, found.advising(*_advice(o.fleet)))
+    return with_verdict_from_aws(s, e, found.advising(*_advice(o.fleet)), *(_without_leader(o) if lost is None else ()))
+
+
+def _without_leader(o: Observation) -> Iterator[Problem]:
+    leaderless = (LeaderView.LEADERLESS, LeaderView.LONG_LEADERLESS)
+    if names := [each.report.instance for each in known_or(o.reports, ()) if each.report.sight in leaderless]:
+        what = f"{' and '.join(names)} {'reports' if len(names) == 1 else 'report'} no leader"
+        yield Problem(what, entry="EtcdNoQuorum").advising(repair("the others may have a quorum, or hang"))
 
 
 def _facts(o: Observation) -> views.Facts:

@@ -61,6 +61,7 @@ class ServedCluster(Desk):
         self.config.write_text(
             f'{self.config.read_text().replace("200ms", patience)}[http]\nlisten = "0.0.0.0:{self.port}"\n'
         )
+        self.config.write_text(f'{self.config.read_text()}[etcd]\ndata_root = "{folder}/absent"\n')
         owner = Owner(cluster, f"{REAL}/etcd").tags if tagged else {}
         tags = [{"Key": key, "Value": value, "PropagateAtLaunch": False} for key, value in owner.items()]
         subnet = _network()

@@ -71,6 +71,7 @@ def test_each_cluster_has_its_line_whatever_happens_to_the_others(cluster, gatew
     assert [len(gateway.requests(each)) for each in ("DescribeAutoScalingGroups", "DescribeInstances")] == [1, 1]
 
 
+@pytest.mark.long
 def test_a_line_is_printed_while_another_cluster_has_not_answered(cluster) -> None:
     cluster("quick").serve_all(Scene())
     refreshed = Future()
@@ -111,6 +112,7 @@ def test_clusters_of_one_name_are_listed_by_their_urls(cluster, capsys) -> None:
 
 
 def test_an_empty_region_is_no_failure_and_a_denied_listing_is(gateway, capsys) -> None:
+    assert not client("autoscaling").describe_auto_scaling_groups()["AutoScalingGroups"]  # moto's first call is slow
     assert main(["clusters"]) == 0
     assert f"No Auto Scaling group in {REGION} has the tag" in capsys.readouterr().out
     gateway.spoil("DescribeAutoScalingGroups", 403, asg_error("AccessDenied"))

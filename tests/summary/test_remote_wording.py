@@ -12,6 +12,7 @@ READER = Reader(("--cluster", "prod", "--profile", "my team"), ("--region", "eu-
     [
         ("this instance's disk is full here.", "that instance's disk is full there."),
         ("the local etcd knows no leader", "its etcd knows no leader"),
+        ("a read through the local one", "a read through its own"),
         ("somewhere in /here/, or here-1", None),
         ("run `etcd-asg-agent hold off`: x", "run `etcd-asg-agent hold off --cluster prod --profile 'my team'`: x"),
         ("run `etcd-asg-agent doctor` on i-a", None),

@@ -70,3 +70,7 @@ def test_anything_less_is_unknown(case) -> None:
 def test_stopped_instances_are_started() -> None:
     found = summary(fleet=fleet("stopped", "stopped", "terminated"))
     assert (found.verdict, found.todo) == ("No quorum: no instance runs.", "Start i-a and i-b.")
+
+
+def test_a_lone_report_is_stated() -> None:
+    assert [each.what for each in summary(OF_A).problems[1:]] == ["i-a reports no leader"]

@@ -89,11 +89,12 @@ def read_fleet(wiring: Wiring) -> Fleet | Unknown:
 
 def is_outside(wiring: Wiring) -> bool:
     """Return whether this machine is none of the cluster's instances. It may be another instance, such as a bastion."""
+    settings = wiring.settings
+    if may_be_an_instance(settings) and os.path.lexists(settings.etcd.data_root):
+        return False  # also if its IMDS fails
     if wiring.me is OPERATOR:
         return True
-    if not wiring.settings.discovery.tags or os.path.lexists(wiring.settings.etcd.data_root):
-        return False
-    fleet = read_fleet(wiring)
+    fleet = read_fleet(wiring) if settings.discovery.tags else None
     return isinstance(fleet, Fleet) and bool(fleet.instances) and not fleet.mentions(wiring.me.instance)
 
 

@@ -5,6 +5,9 @@ from __future__ import annotations
 import json
 import re
 import shlex
+import signal
+import subprocess
+import sys
 from dataclasses import replace
 from datetime import timedelta
 
@@ -86,7 +89,6 @@ def test_an_agent_that_is_cut_off_decides_only_if_no_other_answers(served, typed
     assert (code, out.split(":")[0]) == (3, "Degraded")
 
 
-@pytest.mark.long
 def test_an_answer_of_another_cluster_or_instance_does_not_count(served, typed) -> None:
     served.serve(A, status_of(Scene(), A) | {"cluster": "other"})
     served.serve(B, status_of(Scene(), A))
@@ -105,6 +107,7 @@ def test_a_tunnel_to_another_cluster_is_not_taken_for_the_one_in_the_file(served
     assert typed("status", "--check", f"--set=http.listen=127.0.0.2:{served.port}", by=served.run)[0] == 0
 
 
+@pytest.mark.long
 def test_with_tls_only_the_published_authority_is_trusted(served, typed, tmp_path) -> None:
     ours, other = Authority(tmp_path, "ours"), Authority(tmp_path, "other")
     pair = ours.issue("agent")
@@ -221,6 +224,7 @@ def test_members_and_plan_come_from_the_agents(served, typed) -> None:
     assert found["decided"] == found["agents"][A]["decided"]
 
 
+@pytest.mark.long
 def test_history_merges_what_the_agents_have_kept(served, typed) -> None:
     old = [Change(NOW + timedelta(minutes=11 * each), "leader", f"change {each}") for each in range(30)]
     served.serve(A, status_of(Scene(), A), history=lambda: old[:25])
@@ -228,3 +232,28 @@ def test_history_merges_what_the_agents_have_kept(served, typed) -> None:
     code, out, err = typed("history", "--all", "--json")
     assert (code, err) == (0, "")
     assert [each["text"] for each in json.loads(out)["changes"] if each["source"] == "agent"] == [c.text for c in old]
+
+
+@pytest.mark.long
+def test_watch_notices_an_agent_that_begins_to_answer(served) -> None:
+    words = [sys.executable, "-m", "agent.cli", "status", "--watch", "--json", "--cluster", served.cluster]
+    with subprocess.Popen(words, stdout=subprocess.PIPE) as child:
+        try:
+            healths = (json.loads(line)["summary"]["health"] for line in child.stdout)
+            assert next(healths) == "unknown"
+            served.serve_all(Scene())
+            assert "healthy" in healths
+        finally:
+            child.send_signal(signal.SIGINT)
+    assert child.returncode == 130
+
+
+@pytest.mark.long
+def test_a_bastion_with_a_settings_file_asks_the_agents(served, typed, imds, monkeypatch) -> None:
+    monkeypatch.setenv("AWS_EC2_METADATA_SERVICE_ENDPOINT", imds.gateway.url)
+    monkeypatch.delenv("AWS_EC2_METADATA_DISABLED")
+    served.serve_all(Scene())
+    for command in ("status", "members"):
+        code, out, _ = typed(command, by=served.run)
+        assert (code, "leader" in out) == (0, True)
+    assert imds.token_requests

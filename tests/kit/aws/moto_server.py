@@ -241,11 +241,15 @@ def running(server: ThreadingHTTPServer) -> Iterator[int]:
         thread.join()
 
 
+class _Server(ThreadingHTTPServer):
+    request_queue_size = socket.SOMAXCONN  # with the default of 5, Linux drops parallel connection requests
+
+
 @contextlib.contextmanager
 def gateway_to(upstream: int) -> Iterator[Gateway]:
     """Yield a gateway on a free port of 127.0.0.1, which passes requests on to this port."""
     gateway = Gateway(0)
-    with running(ThreadingHTTPServer(("127.0.0.1", 0), _handler(gateway, upstream))) as gateway.port:
+    with running(_Server(("127.0.0.1", 0), _handler(gateway, upstream))) as gateway.port:
         try:
             yield gateway
         finally:
