@@ -154,7 +154,7 @@ def test_without_room_nothing_is_copied(tmp_path: Path) -> None:
     (tmp_path / "data" / "member").mkdir(parents=True)
     with (tmp_path / "data" / "member" / "db").open("wb") as file:
         file.truncate(10 << 40)  # a hole of 10 TiB
-    with pytest.raises(Refused, match=r" are free on .* takes [\d.]+ MiB") as raised:
+    with pytest.raises(Refused, match=r" are free on .* takes 10 TiB") as raised:
         copy_data_dir(tmp_path / "data", tmp_path / "copy")
     assert raised.value.unknown.why is UnknownReason.OURS
     assert not (tmp_path / "copy").exists()
