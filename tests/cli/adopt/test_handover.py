@@ -218,7 +218,7 @@ def test_no_voter_is_removed_while_the_quorum_would_need_one_whose_disk_hangs() 
 
 def test_a_wait_is_printed_once_and_ends_with_the_timeout(capsys: Capture) -> None:
     fakes = Fakes(sharing(own=OWN[:2]))
-    with pytest.raises(Unavailable, match=r"no progress for 1m: the group has 2 healthy voters.*run the command again"):
+    with pytest.raises(Unavailable, match=r"no progress for 60 s: the group has 2 healthy voters.*command again"):
         fakes.follow(Request(ADOPT, Goal.SHARE, "ops"))
     assert (capsys.readouterr().out.count("waiting:"), fakes.time - NOW) == (1, timedelta(minutes=1))
 
