@@ -9,7 +9,7 @@ import signal
 import sys
 import threading
 from collections import Counter
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Iterator, Sequence
 from contextlib import ExitStack, closing, contextmanager
 from functools import partial
 from typing import Any
@@ -122,7 +122,7 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
     add_tls_arguments(parser, "etcd (default: as in [tls])")
     add_base64_argument(parser)
     add_settings_arguments(parser)
-    parser.set_defaults(command=partial(_give_back, parser, elapsed=SystemClock().elapsed))
+    parser.set_defaults(command=partial(_give_back, parser), elapsed=SystemClock().elapsed)
     add_json_result(parser)
 
 
@@ -150,7 +150,7 @@ def _selection(parser: argparse.ArgumentParser, args: argparse.Namespace) -> Sel
     return Selection([root], Namespace(args.namespace, root))
 
 
-def _give_back(parser: argparse.ArgumentParser, args: argparse.Namespace, elapsed: Callable[[], float]) -> int:
+def _give_back(parser: argparse.ArgumentParser, args: argparse.Namespace) -> int:
     """Compare an earlier state with the cluster, and write the keys that the operator chooses."""
     check_tls_arguments(parser, args)
     selection = _selection(parser, args)
@@ -169,7 +169,7 @@ def _give_back(parser: argparse.ArgumentParser, args: argparse.Namespace, elapse
         notes = found.notes + _without_keys(index, selection)
         if found.is_as_named:
             with closing(Newer(partial(etcd.get, find().endpoint), overwrite=args.overwrite)) as newer:
-                check = NewerCheck(past, found.copy, index, selection, partial(_command, args), elapsed)
+                check = NewerCheck(past, found.copy, index, selection, partial(_command, args), args.elapsed)
                 notes += check.run(newer)
         target = find()
         url, revision = target.endpoint, target.revision

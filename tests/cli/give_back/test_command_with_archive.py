@@ -44,7 +44,8 @@ class Rig:
         """Run a dry run whose check for newer values has this clock. By default, its time never ends."""
         common = ["--endpoint", self.keys.server.client_url, "--yes", "--dry-run", "--config", str(self.keys.config)]
         args = parser_for(["give-back"]).parse_args(["give-back", *common, *words])
-        code = args.command(args, elapsed=elapsed)
+        args.elapsed = elapsed
+        code = args.command(args)
         out, err = self.keys.capture.readouterr()
         return Ran(code, out.decode(), err.decode())
 
