@@ -14,6 +14,7 @@ from tests.cli import operators_machine
 from tests.cli.named_cluster import Named, named_cluster
 from tests.kit.aws.moto_server import REGION
 from tests.kit.etcd import versions
+from tests.kit.etcd.cluster import wait_until
 from tests.kit.etcd.files import client_of, put
 
 pytestmark = pytest.mark.slow
@@ -64,7 +65,9 @@ def test_what_needs_the_members_or_an_instance_names_one(named: Named, capsys) -
 
 def test_prune_names_its_settings_and_takes_no_default(named: Named, capsys) -> None:
     named.desk.generation(named.instance)
-    old, new = named.desk.snapshot(10, minute=1), named.desk.snapshot(20, minute=2)
+    old = named.desk.snapshot(10, minute=1)
+    wait_until(lambda: named.desk.side.bucket.snapshots()[0].age_seconds >= 1, "all of S3's last second are kept")
+    new = named.desk.snapshot(20, minute=2)
     named.desk.publish({"snapshots.keep_newest": 1, "snapshots.keep_hourly": 0}, without=("snapshots.keep_daily",))
     assert named.run("snapshot", "prune") == 2
     assert "--set snapshots.keep_daily=VALUE" in capsys.readouterr().err
