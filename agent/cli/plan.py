@@ -9,7 +9,7 @@ from datetime import timedelta
 from typing import Any
 
 from agent.cli.shared.planned_round import plan_round
-from agent.cli.shared.remote_cluster import ask_agents, is_outside, read_fleet, reader_of
+from agent.cli.shared.remote_cluster import as_observation, ask_agents, is_outside, read_aws, read_fleet, reader_of
 from agent.cli.shared.settings_arguments import add_settings_arguments, load_settings
 from agent.decide.shared.hold import current_hold
 from agent.model.decision import plain_names
@@ -69,7 +69,10 @@ def show_plan(args: argparse.Namespace) -> int:
 
 
 def _show_agents(wiring: Wiring, args: argparse.Namespace) -> int:
-    """Print the last round of each agent. In JSON, that of the deciding agent is also at the top."""
+    """Print the last round of each agent. In JSON, that of the deciding agent is also at the top.
+
+    Most rounds read neither EC2 nor the bucket, while `plan` on an instance does. So the top gets those facts from AWS.
+    """
     agents = ask_agents(wiring.settings, read_fleet(wiring), fresh=False, every=True)
     first, reader = agents.deciding, reader_of(args, wiring.settings)
     if first is None:
@@ -78,6 +81,7 @@ def _show_agents(wiring: Wiring, args: argparse.Namespace) -> int:
         rounds = {name: {key: each[key] for key in ROUND if key in each} for name, each in agents.statuses.items()}
         volumes = (first.get("summary") or {}).get("volumes")
         top = rounds[first["instance"]] | ({} if volumes is None else {"volumes": volumes})
+        top["observation"] = as_observation(read_aws(wiring, agents.fleet)) | top.get("observation", {})
         print(json.dumps({**top, "agents": rounds, "unanswered": plain(agents.unanswered)}, indent=2))
         return 0
     for name, status in sorted(agents.statuses.items()):

@@ -20,7 +20,7 @@ def cluster_id_in(status: Status) -> str | None:
 
 
 def member_rows(status: Status) -> list[dict[str, Any]]:
-    """Return a row for each member that the agent knows."""
+    """Return a row for each member that the agent knows, in etcd's order: by ID."""
     s, entries = summary_in(status), {each["id"]: each for each in _entries(status)}
     is_stuck = s is not None and any(r.instance == s.instance and r.agent is AgentState.STUCK for r in s.members)
     asked = () if is_stuck else (*(observed(status, "answers").get("of") or {}).values(), observed(status, "local"))
@@ -28,7 +28,7 @@ def member_rows(status: Status) -> list[dict[str, Any]]:
     if s is None:
         listed = observed(status, "membership").get("members") or ()
         return [_of_round(each, answers.get(each["id"])) for each in listed]
-    rows = (each for each in s.members if each.member is not None)
+    rows = sorted((each for each in s.members if each.member), key=lambda each: str(each.member).zfill(16))
     return [_of_summary(each, entries.get(each.member, {}), answers.get(each.member, {})) for each in rows]
 
 

@@ -12,6 +12,7 @@ from agent.cli.recover.plan import choice, suggestions
 from agent.cli.recover.plan.older_snapshot import lost_by, newest_readable
 from agent.cli.recover.plan.report import Liveness, RecoveryReport, liveness_of
 from agent.cli.recover.request import Request, Rewind
+from agent.cli.shared.on_an_instance import session_line
 from agent.cli.shared.progress import progress
 from agent.cli.shared.snapshot_names import is_outside_the_bucket, resolve_name
 from agent.cli.snapshot.point_argument import is_point, point_argument
@@ -24,6 +25,7 @@ from agent.model.etcd.cluster import Membership
 from agent.model.faults import CallError, Refused
 from agent.model.hold import Hold
 from agent.system.terminal import one_line
+from agent.wiring.place import may_be_an_instance
 
 if TYPE_CHECKING:
     from agent.bucket.snapshot_store import SnapshotStore
@@ -37,6 +39,12 @@ def source_or_point(clients: Wiring, text: str) -> tuple[str | None, Point | Non
     from agent.cli.recover.operators_data import find_path
 
     if not is_point(text):
+        settings, is_path = clients.settings, is_outside_the_bucket(text) and "://" not in text
+        if is_path and not may_be_an_instance(settings) and find_path(text, clients.data_root) is None:
+            raise Refused(
+                f"{text!r} is not a snapshot name, a time, a revision, or a file or folder on this machine: see "
+                f"`snapshot list`. For an instance's data or quarantine/, run this there: {session_line(settings)}"
+            )
         return text, None
     if (path := find_path(text, clients.data_root)) is not None:
         print(one_line(f"{text!r} is the path {path}: for a time or a revision, use --at"), file=sys.stderr)

@@ -8,7 +8,7 @@ from collections.abc import Callable
 from concurrent.futures import Future, as_completed
 from dataclasses import dataclass, field, replace
 from functools import partial
-from typing import TypeVar
+from typing import Any, TypeVar
 
 from agent.cli.shared.on_an_instance import session_line
 from agent.cli.shared.settings_arguments import same_cluster
@@ -26,11 +26,14 @@ from agent.summary.remote_wording import Reader
 from agent.summary.values import Summary
 from agent.summary.without_agents import AwsState, summary_from_aws
 from agent.system.threads import on_a_thread
+from agent.telemetry import descriptions
 from agent.wiring.clients import Wiring
 from agent.wiring.place import may_be_an_instance
 from agent.wiring.status_client import ask_for_status, read_agent_status
 
 T = TypeVar("T")
+
+FROM_AWS = ("fleet", "head", "formed", "reports", "snapshots", "last_drill", "hold", "handover")
 
 
 @dataclass(frozen=True, slots=True)
@@ -160,3 +163,8 @@ def read_aws(wiring: Wiring, fleet: Fleet | Unknown) -> AwsState:
         state = AwsState(replace(state.o, formed=formed.result(), reports=reports.result()), chunk)
     o = replace(state.o, hold=hold.result(), handover=handover.result(), snapshots=snapshots.result())
     return replace(state, o=replace(o, last_drill=test.result()))
+
+
+def as_observation(state: AwsState) -> dict[str, Any]:
+    """Return the fields of `observation` in `/status` that `read_aws` fills."""
+    return {name: value for name, value in descriptions.evidence(state.o).items() if name in FROM_AWS}

@@ -7,7 +7,7 @@ from datetime import timedelta
 from typing import Any
 
 from agent.cli.shared.on_an_instance import session_line
-from agent.cli.shared.remote_cluster import Agents, look, read_fleet
+from agent.cli.shared.remote_cluster import Agents, as_observation, look, read_fleet
 from agent.cli.status.screen import Shown, fact_lines, screen, verdict_lines
 from agent.model.aws.fleet import UP, Fleet
 from agent.model.bucket.generation import GenerationRecord
@@ -27,12 +27,10 @@ from agent.summary.values import Summary
 from agent.summary.without_agents import AwsState
 from agent.summary.wording import Text, Tone
 from agent.system.layout import table
-from agent.telemetry import descriptions
 from agent.telemetry.json_values import plain
 from agent.telemetry.recovery import report_line
 from agent.wiring.clients import Wiring
 
-FROM_AWS = ("fleet", "head", "formed", "reports", "snapshots", "last_drill", "hold", "handover")
 ONLY_AGENTS_KNOW = "the members, their leader and versions, and what would be lost: only the agents know them"
 
 
@@ -70,7 +68,7 @@ def _log_in(s: Summary | None, settings: Settings) -> Iterator[Text]:
 
 def _document(policy: Policy, s: Summary, state: AwsState, agents: Agents) -> dict[str, Any]:
     """Return the fields of an agent's `/status` that AWS can fill."""
-    facts = {name: value for name, value in descriptions.evidence(state.o).items() if name in FROM_AWS}
+    facts = as_observation(state)
     if state.chunk != NOT_ASKED:
         facts["log_archive"] = {"unknown" if isinstance(state.chunk, Unknown) else "newest": plain(state.chunk)}
     found = {"cluster": policy.cluster, "instance": None, "summary": plain(s), "observation": facts}
