@@ -354,9 +354,8 @@ def _remedy(error: aws.ClientError, request: ApiCall) -> str:
     if denied is None and request.least_person is None:
         return f"add {_statement(error, request)} to your own policy"
     if denied is None:
-        return (
-            f"your credentials need this cluster's policy from `etcd-asg-agent iam-policy --for {request.least_person}`"
-        )
+        printed = f"`etcd-asg-agent iam-policy --for {request.least_person}`"
+        return f"your credentials need this cluster's policy, which its administrator prints with {printed}"
     who = "your identity" if request.by_a_person else "the role"
     remedy = f"{futile}: exempt {who} from the explicit Deny in the {denied[1] or 'policy that has it'}"
     if request.action == "s3:PutObject":

@@ -39,7 +39,8 @@ from urllib3.exceptions import HTTPError
 
 from agent.aws.errors import AlreadyExists, ApiCall, NotFound, translate_error
 from agent.aws.retries import Retries, is_transient
-from agent.model.faults import CallError
+from agent.model.faults import CallError, Refused
+from agent.model.known import UnknownReason
 from agent.model.limits import DOCUMENT, Limit
 from agent.system import bounded_reads
 
@@ -198,6 +199,8 @@ class Aws:
             found = translate_error(error, replace(request, by_a_person=self.by_a_person))
             result = _result(found)
             raise found from error
+        except EOFError as error:  # from botocore's prompt
+            raise Refused("the profile needs an MFA code, and none was typed", UnknownReason.OURS) from error
         finally:
             self._on_call(request.service, request.operation, result, perf_counter() - started)
 

@@ -117,9 +117,19 @@ def main(argv: Sequence[str] | None = None) -> int:
 
 
 def _dispatch(argv: Sequence[str]) -> int:
+    argv = _command_first(argv)
     args = parser_for([each for each in argv if not each.startswith("-")][:1]).parse_args(argv)
     with advising_with(args):
         return _run(args)
+
+
+def _command_first(argv: Sequence[str]) -> list[str]:
+    """Move leading options that name the cluster to the end. The AWS CLI and kubectl take theirs in front too."""
+    count = 0
+    while count < len(argv) and argv[count].partition("=")[0] in ("--cluster", "--profile", "--region", "--config"):
+        count += 1 if "=" in argv[count] else 2
+    end = argv.index("--") if "--" in argv[count:] else len(argv)
+    return [*argv[count:end], *argv[:count], *argv[end:]]
 
 
 def _run(args: argparse.Namespace) -> int:

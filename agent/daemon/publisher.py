@@ -2,7 +2,8 @@
 
 An agent compares them with the bucket when its member begins to lead, when its authorities change, and every
 `CHECK_INTERVAL` while it leads, because the entries may have been deleted. An agent that finds no quorum publishes only
-if nothing is published, so that a cluster that cannot form can be examined too.
+if nothing is published, so that a cluster that cannot form can be examined too; and not if the cluster belongs to
+another account or region.
 """
 
 from __future__ import annotations
@@ -47,7 +48,7 @@ class Publisher:
     def note(self, o: Observation) -> None:
         local, now = o.local, o.now
         self._leads_in = local.raft_term if isinstance(local, MemberStatus) and local.leads else None
-        if isinstance(local, MemberStatus) and local.sees_a_leader:
+        if o.is_foreign or (isinstance(local, MemberStatus) and local.sees_a_leader):
             self._leaderless_since = None
         elif self._leaderless_since is None:
             self._leaderless_since = now

@@ -25,6 +25,7 @@ from agent.etcd.client import Deadlines
 from agent.host.etcd_restore import can_bump_revisions, restore_tool
 from agent.model.addresses import Family, family_of, url_of, wanted
 from agent.model.aws.fleet import GROUP_TAG
+from agent.model.aws.location import Location
 from agent.model.faults import CallError, Refused
 from agent.model.ids import PeerUrl
 from agent.model.known import UnknownReason
@@ -122,7 +123,7 @@ class Wiring:
         named = self.settings.named
         if named is not None and named.tagged.account:
             return named.tagged.account
-        if self.me.location is not None and not self.settings.aws.profile:
+        if self.me.location is not None and not self._by_a_person():
             return self.me.location.account
         return str(self.aws.call(ApiCall("sts", "GetCallerIdentity")).get("Account", ""))
 
@@ -194,7 +195,9 @@ class Wiring:
     def cloud(self) -> AddressedCloud:
         """The client for EC2 and Auto Scaling. With `discovery.tags`, the tags alone say what belongs to the fleet."""
         _ = self.aws  # a missing region is reported first
-        me, tags = self.me, self._fleet_tags
+        me, tags, named = self.me, self._fleet_tags, self.settings.named
+        if named is not None and not named.groups:
+            named.require_at_home(Location(self.account(), self.aws.region))
         if me is OPERATOR and not tags:
             hint = "set discovery.tags, or run this on an instance of the cluster"
             raise Refused(f"cannot tell which instances belong to the cluster: {hint}", UnknownReason.OURS)

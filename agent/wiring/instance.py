@@ -147,7 +147,8 @@ class InstanceWiring(Wiring):
         """Return what this agent publishes. Raise Refused if the file of the authorities cannot be read."""
         files = server_tls_files(self.settings)
         authorities = "" if files is None else read_pem(files.ca)
-        return Publication(self._published_values, authorities, self.me.instance, __version__, self.clock.wall())
+        written = self.me.instance, __version__, self.clock.wall(), self.me.location
+        return Publication(self._published_values, authorities, *written)
 
     @cached_property
     def _published_values(self) -> dict[str, object]:

@@ -45,7 +45,8 @@ def choose(given: str, tagged: Sequence[TaggedCluster], region: str) -> TaggedCl
         if not bucket:
             raise Refused(f"{given} names no cluster: write s3://BUCKET/PREFIX/NAME", UnknownReason.OURS)
         owner = Owner(name, bucket)
-        return next((each for each in tagged if each.owner == owner), TaggedCluster(owner))
+        namesake = next((each.url for each in tagged if each.name == name), "")
+        return next((each for each in tagged if each.owner == owner), TaggedCluster(owner, namesake=namesake))
     found = [each for each in tagged if each.name == given]
     if len(found) > 1:
         ways = " or ".join(f"--cluster {each.url}" for each in found)
@@ -69,7 +70,7 @@ def read_named(aws: Aws, tagged: TaggedCluster) -> NamedCluster:
     if publication is None:
         raise NothingPublished(
             f"no settings are published in {tagged.url}: its agents are older than 0.3.0 or have not run yet, or "
-            "objects were deleted. Give its settings file with --config",
+            "objects were deleted. Give its settings file with --config instead of --cluster",
             UnknownReason.OURS,
         )
     return NamedCluster(tagged, publication)

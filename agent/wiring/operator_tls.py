@@ -27,7 +27,7 @@ LIFE = timedelta(hours=1)
 
 NAME_A_CERTIFICATE = (
     'etcd needs a client certificate, and with tls.mode = "files" only your own authority has one: add '
-    "--set tls.cert=PATH --set tls.key=PATH, or set ETCD_ASG_AGENT__TLS__CERT and ETCD_ASG_AGENT__TLS__KEY"
+    "--set tls.cert=PATH --set tls.key=PATH"
 )
 NAME_THE_AUTHORITY = "the authority of etcd's certificates is not published: add --set tls.ca=PATH"
 NOT_AN_OPERATOR = (

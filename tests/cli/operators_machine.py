@@ -14,6 +14,7 @@ import pytest
 
 from agent.cli import main as cli
 from agent.model.aws.ebs import Owner
+from agent.model.aws.location import Location
 from agent.model.bucket.generation import GenerationRecord, Report, ReportedData
 from agent.model.bucket.publication import Publication
 from agent.model.bucket.snapshot import Manifest, Origin, SnapshotName
@@ -24,6 +25,7 @@ from tests.kit.aws.moto_server import REAL, REGION, Gateway, client, moto_behind
 from tests.kit.examples.cluster import record
 
 ONE = GenerationNumber(1)
+HERE = Location("123456789012", REGION)
 names = (f"prod{number}" for number in itertools.count(1))
 DATABASE = random.Random(3).randbytes(64 * 1024)
 
@@ -62,7 +64,7 @@ class Desk:
         """Publish the file's settings as an agent does, with these values changed."""
         values = {**published.values_of(loading.load(self.config)), **(changes or {})}
         values = {key: value for key, value in values.items() if key not in without}
-        assert self.side.publications.publish(Publication(values, "", "i-0a", "0.3.0", datetime.now(UTC)))
+        assert self.side.publications.publish(Publication(values, "", "i-0a", "0.3.0", datetime.now(UTC), HERE))
 
     def tag(self, bucket: str = f"{REAL}/etcd", group: str = "") -> None:
         """Tag the group of `instances` as the module does."""

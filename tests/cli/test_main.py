@@ -15,7 +15,7 @@ from typing import NamedTuple
 
 import pytest
 
-from agent.cli.main import COMMANDS, main
+from agent.cli.main import COMMANDS, OTHER_WORDS, main
 
 
 class Said(NamedTuple):
@@ -151,6 +151,28 @@ def test_a_typo_gets_a_suggestion(words: str, meant: str, typed: Typed) -> None:
     assert done.err.endswith(f"Did you mean '{meant}'?\n")
 
 
+@pytest.mark.parametrize(
+    ("word", "meant"),
+    [
+        ("restore", "recover"),
+        ("restore", "give-back"),
+        ("backup", "snapshot take"),
+        ("failover", "switchover"),
+        ("Pause", "hold on --why TEXT"),
+        ("list", "clusters"),
+    ],
+)
+def test_another_tools_word_leads_to_the_command(word: str, meant: str, typed: Typed) -> None:
+    done = typed(word, "--yes")
+    assert (done.code, done.out) == (2, "")
+    assert f"`{meant}`" in done.err
+
+
+def test_the_commands_that_other_words_lead_to_exist(typed: Typed) -> None:
+    for command in sorted(set(re.findall(r"`([a-z -]+?)(?: -.*?| [A-Z]+)?`", " ".join(OTHER_WORDS.values())))):
+        assert typed(*command.split(), "--help").code == 0, command
+
+
 @pytest.mark.parametrize("word", ["fly", "", "x" * 10_000, "\x1b[2J"], ids=["word", "empty", "long", "control"])
 def test_a_word_that_is_like_no_command_gets_the_list(word: str, typed: Typed) -> None:
     done = typed(word)
@@ -186,7 +208,8 @@ def packages(loaded: set[str]) -> set[str]:
 
 def test_help_loads_no_command() -> None:
     loaded, output = loaded_by("main(['--help'])")
-    assert all(name in output for name, _, _ in COMMANDS)
+    listed = re.findall(r"^    (\S+)", output, re.MULTILINE)
+    assert sorted([*listed, "run", "new-volume"]) == sorted(name for name, _, _ in COMMANDS)
     assert not loaded & {module for _, _, module in COMMANDS}
     assert packages(loaded) <= FAST_PACKAGES
     assert not loaded & SLOW_LIBRARIES

@@ -8,6 +8,7 @@ from datetime import UTC, datetime, timedelta
 import pytest
 
 from agent.daemon.publisher import Publisher
+from agent.model.aws.location import Location
 from agent.model.bucket.publication import Publication
 from agent.model.faults import Refused
 from agent.system.clock import SystemClock
@@ -77,6 +78,9 @@ def test_a_leader_publishes_again_within_a_quarter_of_an_hour_if_the_entries_wer
 def test_without_a_leader_an_agent_publishes_only_the_first_entry_and_only_after_a_minute(desk) -> None:
     later = replace(STOPPED, now=STOPPED.now + timedelta(minutes=1))
     after(publisher_of(desk, lambda: FIRST), STOPPED, FOLLOWING, later)
+    ours, theirs = Location("111111111111", "eu-west-1"), Location("222222222222", "eu-west-1")
+    foreign = [replace(each, me=replace(each.me, location=ours), location=theirs) for each in (STOPPED, later)]
+    after(publisher_of(desk, lambda: FIRST), *foreign)
     assert entries(desk) == 0
     after(publisher_of(desk, lambda: FIRST), STOPPED, later)
     after(publisher_of(desk, lambda: OTHER), STOPPED, later)

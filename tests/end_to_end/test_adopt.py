@@ -122,7 +122,7 @@ def test_the_page_adopts_goes_back_and_finishes(scenes: Scenes, blocks: Blocks) 
 
     with serving(scene):
         type_in("dry-run")
-        assert keys(scene.lab, "generations/") == []
+        assert all(key.startswith("generations/settings/") for key in keys(scene.lab, "generations/"))
         type_in("adopt")
         assert "old-1" in type_in("move-the-clients")
         type_in("go-back")

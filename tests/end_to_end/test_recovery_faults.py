@@ -413,7 +413,8 @@ def test_an_etcdctl_snapshot_starts_a_first_generation_and_replaces_a_living_clu
         denied = on_machine(
             machines, machines.instance(one), "recover", "--from", f"s3://backups/old/{name}.db", "--yes"
         )
-        assert (denied.returncode, store.keys("generations/")) == (1, {}), denied
+        assert denied.returncode == 1, denied
+        assert all(key.startswith("generations/settings/") for key in store.keys("generations/"))
         RolePolicy(machines).add_the_one_named_in(denied.stderr)
     done = on_machine(machines, machines.instance(one), "recover", "--from", "s3://backups/old/first.db", "--yes")
     assert done.returncode == 0, done

@@ -28,7 +28,7 @@ def record(**fields: object) -> None:
 
 
 def _run(command: Callable[[argparse.Namespace], int], args: argparse.Namespace) -> int:
-    """Print the result after a failed call too, because a part of the work may have been done."""
+    """Print the result after a failed call or Ctrl-C too, because a part of the work may have been done."""
     if not args.json:
         return command(args)
     result: dict[str, object] = {}
@@ -36,8 +36,8 @@ def _run(command: Callable[[argparse.Namespace], int], args: argparse.Namespace)
     try:
         with redirect_stdout(sys.stderr):
             code = command(args)
-    except CallError as trouble:
-        print_json(ok=False, error=str(trouble), **result)
+    except (CallError, KeyboardInterrupt) as trouble:
+        print_json(ok=False, error=str(trouble) or "interrupted", **result)
         raise
     finally:
         _result.reset(token)

@@ -7,6 +7,7 @@ from dataclasses import dataclass
 from datetime import datetime
 from typing import Any
 
+from agent.model.aws.location import Location, location_field
 from agent.model.documents import Document, dump
 
 
@@ -19,9 +20,10 @@ class Publication:
     instance: str
     agent_version: str
     written_at: datetime
+    location: Location | None = None  # of the instance
 
     def says_the_same(self, other: Publication) -> bool:
-        return (self.values, self.authorities) == (other.values, other.authorities)
+        return (self.values, self.authorities, self.location) == (other.values, other.authorities, other.location)
 
     def to_json(self) -> str:
         return dump(
@@ -30,10 +32,11 @@ class Publication:
             written_at=self.written_at.isoformat(),
             settings=dict(self.values),
             authorities=self.authorities,
+            **location_field(self.location),
         )
 
     @classmethod
     def from_json(cls, text: str) -> Publication:
         doc = Document(text)
         written = doc.name("instance"), doc.name("agent_version"), doc.time("written_at")
-        return cls(doc.mapping("settings"), doc.text("authorities"), *written)
+        return cls(doc.mapping("settings"), doc.text("authorities"), *written, Location.within(doc))

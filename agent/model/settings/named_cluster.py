@@ -5,7 +5,10 @@ from __future__ import annotations
 from dataclasses import dataclass
 
 from agent.model.aws.ebs import Owner
+from agent.model.aws.location import Location
 from agent.model.bucket.publication import Publication
+from agent.model.faults import Refused
+from agent.model.known import UnknownReason
 
 
 @dataclass(frozen=True, slots=True)
@@ -15,6 +18,7 @@ class TaggedCluster:
     owner: Owner
     groups: tuple[str, ...] = ()
     account: str = ""  # of the groups
+    namesake: str = ""  # without groups: the URL of a tagged cluster that has its name
 
     @property
     def name(self) -> str:
@@ -39,3 +43,14 @@ class NamedCluster:
     @property
     def authorities(self) -> str:
         return self.publication.authorities
+
+    def require_at_home(self, here: Location) -> None:
+        """Raise Refused if `discovery.tags` could select another cluster's instances. For a URL without groups."""
+        home, tagged = self.publication.location, self.tagged
+        if home not in (None, here):
+            why = f"it runs in {home}, and this is {here}. Check --region and --profile"
+        elif tagged.namesake:
+            why = f"the groups of that name belong to {tagged.namesake}. Tag its own, or use its settings file"
+        else:
+            return
+        raise Refused(f"cannot tell which instances belong to {tagged.url}: {why}", UnknownReason.OURS)

@@ -42,14 +42,15 @@ def test_the_text_moves_to_standard_error(capsys) -> None:
     assert (json.loads(out), err) == ({"ok": True, "deleted": ["one"]}, "deleted one\n")
 
 
-def test_a_failure_keeps_what_was_done(capsys) -> None:
+@pytest.mark.parametrize(("trouble", "said"), [(Refused("in use"), "in use"), (KeyboardInterrupt(), "interrupted")])
+def test_a_failure_keeps_what_was_done(trouble, said, capsys) -> None:
     def command(_):
         record(deleted=["one"])
-        raise Refused("two is in use")
+        raise trouble
 
-    with pytest.raises(Refused):
+    with pytest.raises(type(trouble)):
         run(command, "--json")
-    assert json.loads(capsys.readouterr().out) == {"ok": False, "error": "two is in use", "deleted": ["one"]}
+    assert json.loads(capsys.readouterr().out) == {"ok": False, "error": said, "deleted": ["one"]}
 
 
 @pytest.mark.parametrize(

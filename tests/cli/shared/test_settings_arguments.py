@@ -123,6 +123,19 @@ def test_two_clusters_of_one_name_need_their_urls(tagged: Desk, tmp_path) -> Non
     assert loaded("--cluster", url).named.groups == (tagged.cluster,)
 
 
+def test_a_url_without_groups_lists_no_other_clusters_instances(desk: Desk) -> None:
+    desk.instances(0)
+    desk.publish()
+    url = f"s3://{REAL}/etcd/{desk.cluster}"
+    assert Wiring(loaded("--cluster", url)).cloud.fleet(frozenset(), True).groups
+    with pytest.raises(Refused, match=f"runs in account 123456789012, {REGION}, and this is .*us-west-2"):
+        Wiring(loaded("--cluster", url, "--region", "us-west-2")).require_discovery()
+    desk.tag(f"{REAL}/elsewhere")
+    with pytest.raises(Refused, match=f"belong to s3://{REAL}/elsewhere/{desk.cluster}"):
+        Wiring(loaded("--cluster", url)).require_discovery()
+    assert cli.main(["--cluster", url, f"--region={REGION}", "snapshot", "list"]) == 0
+
+
 @pytest.mark.parametrize("size", [0, 2])
 def test_without_discovery_tags_the_fleet_is_the_tagged_group(desk: Desk, size: int) -> None:
     instances = desk.instances(size)
