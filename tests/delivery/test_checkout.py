@@ -6,6 +6,7 @@ import os
 import re
 import shutil
 import subprocess
+import sys
 from collections.abc import Callable, Iterator
 from functools import cache
 from pathlib import Path
@@ -93,6 +94,22 @@ def test_the_packages_are_built_where_the_pages_look_for_them(shell: Shell, bloc
         shell(block.script)
         assert list(clone.glob("dist/packages/etcd-asg-agent_*~debian12_amd64.deb")), block.section
     assert list(clone.glob("dist/packages/etcd-asg-agent_*~debian12_arm64.deb"))
+
+
+@runs("own-machine.md#install-the-command")
+def test_the_command_is_installed_from_a_checkout_a_wheel_and_a_git_url(
+    shell: Shell, blocks: Blocks, clone: Path, tmp_path: Path
+) -> None:
+    tools, command = tmp_path / "tools", tmp_path / "bin/etcd-asg-agent"
+    shell(f"{sys.executable} -m venv {tools} && {tools}/bin/pip install pipx")
+    shell(f"{tools}/bin/pip wheel --no-deps --wheel-dir dist .")
+    places = f"PIPX_HOME={tmp_path}/home PIPX_BIN_DIR={command.parent} PIPX_MAN_DIR={tmp_path}/man"
+    (block,) = blocks
+    for line in block.commands:
+        shell(f"export PATH={tools}/bin:$PATH REPOSITORY_URL=file://{clone} {places}\n{line}")
+        printed = subprocess.run([command, "runbook", "own-machine"], cwd=tmp_path, capture_output=True, check=True)
+        assert b"Install the command" in printed.stdout, line
+        command.unlink()
 
 
 @runs("benchmarks.md", "chaos.md")
