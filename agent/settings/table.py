@@ -57,7 +57,7 @@ class Table:
     def doubt(self, entries: Entries, raw: object) -> str:
         """Return why `raw`, which was read as `entries`, was probably meant otherwise, or ""."""
         names = {name.strip("[{\"' ").lower() for name, _ in entries}
-        if names >= {"key", "value"} or names >= {"name", "values"}:
+        if names & {"key", "name"} and names & {"value", "values"}:
             return "the AWS CLI's words for a name and its value are taken as two names"
         pairs = (_pairs(raw) if isinstance(raw, str) else None) or []
         if len(dict(pairs)) < len(pairs):
@@ -93,6 +93,8 @@ class Table:
         return tuple(sorted(self._without_repeats(self._entry(*each) for each in given).items()))
 
     def _entry(self, key: object, value: object) -> tuple[str, str]:
+        if isinstance(value, dict) and value:
+            raise InvalidValue(self.expected, f"{reprlib.repr(key)} is read as a table: a name with a dot needs quotes")
         try:
             name, text = self.key.read(key), self.value.read(self._as_text(value))
         except InvalidValue as error:

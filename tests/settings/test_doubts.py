@@ -47,6 +47,8 @@ def test_a_missing_setting_names_the_variable_that_is_ignored():
         ("discovery.tags", '{ key = "a", value = "b" }', {"key": "a", "value": "b"}, "two names"),
         ("discovery.tags", "[{Key=a,Value=b}]", {"[{Key": "a", "Value": "b}]"}, "two names"),
         ("discovery.tags", "Name=tag:a,Values=b", {"Name": "tag:a", "Values": "b"}, "two names"),
+        ("discovery.tags", "Key=a,Values=b", {"Key": "a", "Values": "b"}, "two names"),
+        ("discovery.tags", "Name=a,Value=b", {"Name": "a", "Value": "b"}, "two names"),
         ("discovery.tags", "a=b,a=c", {"a": "c"}, "given twice"),
         ("discovery.tags", 'a="b"', {"a": '"b"'}, "quotes"),
         ("discovery.tags", '["a=b"]', {'["a': 'b"]'}, "brackets"),

@@ -95,6 +95,7 @@ CAUSES = [
     ("snapshots.archive_interval", '"0.4ms"', "no whole number of milliseconds"),
     ("snapshots.keep_daily", '"36h"', "a whole number from 0 to 10000 days"),
     ("maintenance.nospace", "2", "true or false"),
+    ("discovery.tags", '{ k8s.io = "x" }', "a name with a dot needs quotes"),
     ("discovery.tags", "{ version = 1.10 }", "put the number in quotes"),
     ("discovery.tags", """'{"Key": "a", "Value": "b"}'""", "taken as two names"),
     ("discovery.tags", """'{"a": "b", "a": "c"}'""", "'a' is given twice"),
