@@ -22,7 +22,7 @@ def with_zone(shown: datetime, name: str, local: tzinfo | None, *, prefer_zone: 
     """
     if name.upper() in ("UTC", "GMT", "Z"):  # these need no zone database
         return shown.replace(tzinfo=UTC)
-    if offset := re.fullmatch(r"(?:UTC)?([+-]\d\d(:?\d\d)?)", name, re.IGNORECASE):
+    if offset := re.fullmatch(r"(?:UTC|GMT)?([+-]\d\d(:?\d\d)?)", name, re.IGNORECASE):
         return shown.replace(tzinfo=datetime.fromisoformat(f"2000-01-01T00:00{offset[1]}").tzinfo)
     zone, own = _zone(name), _called(name, _moments(shown, local))
     if zone is not None and (prefer_zone or not own):

@@ -32,8 +32,10 @@ def _names(names: list[str]) -> str:
 _WEEKDAY = rf"(?:(?P<weekday>{_names(WEEKDAYS)}),? )?"
 _MONTH, _DAY, _YEAR = rf"(?P<month>{_names(MONTHS)})", r"(?P<day>\d\d?)", r"(?P<year>\d{4})"
 _SECOND = r"(?::(?P<second>\d\d)(?:[.,](?P<fraction>\d+))?)?"
-_CLOCK = rf"(?P<hour>\d\d?):(?P<minute>\d\d){_SECOND}(?: ?(?P<half>[ap]m)\b)?"
-_ZONE = r"(?: ?(?P<zone>(?:UTC(?=.\d\d:))?[+-]\d\d(?::?[0-5]\d)?|(?!Z[_\d-])[a-z][\w/+-]*))?"
+_CLOCK = rf"(?P<hour>\d\d?)(?::(?P<minute>\d\d){_SECOND}|(?= ?[ap]m\b))(?: ?(?P<half>[ap]m)\b)?"
+_NAMED_DAY = r"(?P<named_day>today|yesterday)"
+_OFFSET = r"(?:(?:UTC|GMT)(?=.\d\d:?\d\d))?[+-]\d\d(?::?[0-5]\d)?"
+_ZONE = rf"(?: ?(?P<zone>{_OFFSET}|(?!Z[_\d-]|(?:[ap]m|today|yesterday)\b)[a-z][\w/+-]*))?"
 _ISO_DATE = rf"{_YEAR}-(?P<month>\d\d)-(?P<day>\d\d)"
 _STAMP = rf"{_YEAR}(?P<month>\d\d)(?P<day>\d\d)T(?P<hour>\d\d)(?P<minute>\d\d)(?P<second>\d\d)"
 _DATES = (rf"{_WEEKDAY}{_MONTH} {_DAY}", rf"{_WEEKDAY}{_DAY} {_MONTH}")
@@ -45,13 +47,20 @@ ISO_FORMS = (
 OTHER_FORMS = (
     rf"{_ISO_DATE}(?: (?=[a-z]){_ZONE})?",
     rf"{_ISO_DATE}T(?P<hour>\d\d)(?=[Z+-]){_ZONE}",  # date -Ihours
-    rf"(?=[a-z]){_WEEKDAY}{_ISO_DATE} {_CLOCK}{_ZONE}",  # journalctl's short-full
+    rf"{_WEEKDAY}{_YEAR}[/-](?P<month>\d\d?)[/-]{_DAY},? {_CLOCK}{_ZONE}",  # journalctl's short-full, Go's log
     *(rf"{each} {_CLOCK}{_ZONE}(?: {_YEAR})?" for each in _DATES),  # date, journalctl's short and short-precise
     *(rf"{each},? {_YEAR},? {_CLOCK}{_ZONE}" for each in _DATES),  # date -R, date in some locales
     rf"{_DATES[0]} {_CLOCK} {_YEAR}{_ZONE}",  # openssl, git
-    rf"(?:(?P<named_day>today|yesterday) (?:at )?)?{_CLOCK}{_ZONE}",
-    r"(?P<named_day>today|yesterday)",
+    rf"(?:{_NAMED_DAY},? (?:at )?)?{_CLOCK}{_ZONE}",
+    rf"{_CLOCK}{_ZONE},? {_NAMED_DAY}",
+    _NAMED_DAY,
 )
+SPELLINGS = (
+    (r"(:\d\d(?:\.\d+)? [+-]\d{4}) (?:[a-z]{3,5}|[+-]\d{2,4})(?: m=[+-][\d.]+)?$", r"\1"),  # Go: offset, then name
+    (r" \(((?:UTC|GMT)(?:[+-][\d:]+)?)\)$", r" \1"),  # the AWS console
+    (r"^(in )?an? (?=[a-z]{3,}(?: ago)?$)", r"\g<1>1 "),  # an hour ago
+)
+"""Each is replaced before the forms are tried."""
 UNIX = r"@(\d{1,19}(?:\.\d+)?)|(\d{10}\.\d+)"  # the latter is journalctl's short-unix
 RELATIVE = r"(?:-|(?P<ahead>\+|in ))?(?P<length>\d.*?[a-z])(?P<ago> ago| old)?"
 
@@ -91,29 +100,34 @@ def read_time(text: str, now: datetime, local: tzinfo | None = None, *, iso_is_u
     """
     text = " ".join(text.split())
     try:
-        return (_iso_in_utc(text) if iso_is_utc else None) or _read(text, now, local)
+        return (_iso_in_utc(text, now) if iso_is_utc else None) or _read(text, now, local)
     except NotATime:
         raise
     except (ValueError, OverflowError) as error:
         raise ValueError(f"{text!r} is not a valid time: {error}") from error
 
 
-def _iso_in_utc(text: str) -> Reading | None:
+def _iso_in_utc(text: str, now: datetime) -> Reading | None:
     with suppress(ValueError):
         moment = datetime.fromisoformat(text)
         if moment.year in YEARS:
             return Reading(text, moment) if moment.tzinfo else Reading(text, moment.replace(tzinfo=UTC), ISO_IN_UTC)
+    if _match(rf"{_ISO_DATE} {_CLOCK}", text):  # 9:03 means the same as 09:03
+        return replace(_read(text, now, UTC), assumed=ISO_IN_UTC)
     return None
 
 
 def _read(text: str, now: datetime, local: tzinfo | None) -> Reading:
     if match := _match(UNIX, text):
         return Reading(text, _unix_time(match[1] or match[2]))
+    plain = text
+    for spelling, meant in SPELLINGS:
+        plain = re.sub(spelling, meant, plain, flags=re.ASCII | re.IGNORECASE)
     for form in (*ISO_FORMS, *OTHER_FORMS):
-        if match := _match(form, text):
+        if match := _match(form, plain):
             parts = {name: value for name, value in match.groupdict().items() if value is not None}
             return _from_parts(text, parts, now, local, is_iso=form in ISO_FORMS)
-    if (offset := _from_now(text)) is not None:
+    if (offset := _from_now(plain)) is not None:
         return Reading(text, now.astimezone(UTC) + offset)
     if match := _match(r"([^()]+) \(([^()]+ UTC)\)", text):  # as `describe_time` prints it
         first, second = (_read(each, now, local) for each in match.groups())

@@ -56,6 +56,16 @@ def read(text, local=BERLIN, now=NOW, **options):
         "Dec 27 10:45:00.000000",  # short-precise
         "2026-12-27T10:45:00+0100",  # short-iso
         "Sun 2026-12-27 10:45:00 CET",  # short-full
+        "2026-12-27 09:45:00 +0000 UTC",  # Go, and so etcd
+        "2026-12-27 10:45:00.000000001 +0100 CET m=+12.5",
+        "2026-12-27 06:45:00 -0300 -03",
+        "December 27, 2026, 10:45:00 (UTC+01:00)",  # the AWS console
+        "December 27, 2026, 09:45 (UTC)",
+        "Sun Dec 27 2026 10:45:00 GMT+0100",
+        "2026-12-27 10:45 GMT+0100",
+        "2026-12-27 10:45 UTC+0100",
+        "2026-12-27 06:45 PM JST",
+        "2026/12/27 9:45 UTC",
         "1798364700.000000",  # short-unix
         "@1798364700",
         "3d2h15m",
@@ -72,6 +82,12 @@ def test_each_form_means_the_same_in_every_option(text, iso_is_utc):
     [
         *((each, "2026-12-30 11:50") for each in ("10m", "10 minutes ago", "10 min old", "-10min")),
         ("in 2 h", "2026-12-30 14:00"),
+        ("an hour ago", "2026-12-30 11:00"),
+        ("a day ago", "2026-12-29 12:00"),
+        *((each, "2026-12-29 13:00") for each in ("14:00 yesterday", "yesterday 2pm", "2 PM yesterday")),
+        ("14:00 UTC yesterday", "2026-12-29 14:00"),
+        ("2026/12/18 14:03:30", "2026-12-18 13:03:30"),
+        ("2026-12-18 02:03 PM CET", "2026-12-18 13:03"),
         ("now", "2026-12-30 12:00"),
         ("yesterday 14:00", "2026-12-29 13:00"),
         ("Yesterday at 2:00 pm", "2026-12-29 13:00"),
@@ -98,7 +114,9 @@ def test_a_date_without_a_year_is_the_last_such_date():
     assert (reading.moment, "so it is in 2026" in reading.assumed) == (SUNDAY, True)
 
 
-@pytest.mark.parametrize("text", ["2026-12-27 09:45", "2026-12-27T09:45:00", "20261227T094500"])
+@pytest.mark.parametrize(
+    "text", ["2026-12-27 09:45", "2026-12-27T09:45:00", "20261227T094500", "2026-12-27 9:45", "2026-12-27 09:45 AM"]
+)
 def test_iso_without_a_zone_keeps_each_options_meaning_and_says_it(text):
     local, utc = read_time(text, NOW, BERLIN), read_time(text, NOW, BERLIN, iso_is_utc=True)
     assert (local.moment, utc.moment) == (SUNDAY - timedelta(hours=1), SUNDAY)
@@ -142,6 +160,8 @@ def test_a_zone_that_looks_like_an_abbreviation_keeps_its_summer_time():
         ("0001-01-01 00:00", "check the year"),
         ("@1798364700000", "not milliseconds"),
         ("3 months ago", "differ in length"),
+        ("a month ago", "differ in length"),
+        ("2026-12-27 10:45 GMT+1", "does not know the time zone"),
         ("10M ago", "minutes or months"),
         ("2026-12-27 10:45:00 +01:00 (2026-12-27 10:45:00 UTC)", "two times differ"),
     ],
@@ -190,7 +210,7 @@ def test_a_printed_time_is_read_back_in_any_zone(moment, printed_in, local, age,
     now, zoned = moment + age, moment.astimezone(printed_in)
     name = SnapshotName(GenerationNumber(1), 812, zoned)
     in_seconds = (timestamp(zoned), timestamp(zoned, now), describe_time(zoned), str(name))
-    for text in (*in_seconds, f"{moment:%FT%XZ}"):  # the last is that of the rules' reasons
+    for text in (*in_seconds, f"{moment:%FT%XZ}"):  # the last is that of older agents
         assert read(text, local, now, iso_is_utc=iso_is_utc) == moment.replace(microsecond=0), text
     for text in (zoned.isoformat(), f"{moment:%FT%X.%fZ}"):  # JSON, and a suggested --at
         assert read(text, local, now, iso_is_utc=iso_is_utc) == moment, text
