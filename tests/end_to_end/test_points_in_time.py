@@ -131,18 +131,28 @@ def test_every_write_that_the_old_members_acknowledged_is_in_their_archive(make_
 
 @runs("recovery.md#to-a-point-in-time")
 def test_a_single_voter_goes_back_as_the_page_says(make_lab: MakeLab, blocks: Blocks) -> None:
+    """Then it goes forward again with `--from`, to a time that only the log archive has."""
     lab, (block,) = started(make_lab, 1), blocks
     point = archived(lab, "state/", "wanted")
     time.sleep(1)  # the page's time has whole seconds
     then = datetime.now(ZoneInfo("Asia/Kolkata"))
-    write(lab, "state/", "a mistake")
+    mistake = archived(lab, "state/", "a mistake")
+    after_the_mistake = datetime.now(UTC).isoformat()
+    drill = on_machine(lab, lab.instances()[0], "snapshot", "drill", after_the_mistake)
+    assert drill.returncode == 0, drill.stderr
+    result, tested, *_ = drill.stdout.split()
+    assert (result, f"UTC is {tested}\n" in drill.stderr) == ("passed", True)
     block = block.filled({"2026-12-18 14:03 Europe/Berlin": f"{then:%F %X} Asia/Kolkata"})
     said = type_on(lab, lab.instances()[0].id, block, answers=["lab"])
-    assert f"Asia/Kolkata ({then.astimezone(UTC):%F %X} UTC): that is revision {point} of generation 1" in said
+    assert f"{then:%F %X} +05:30 ({then.astimezone(UTC):%F %X} UTC): that is revision {point} of generation 1" in said
     assert "a single voter refuses puts, but takes deletes" in said
     wait_recovered(lab, 2, size=1)
     assert read(lab, "state/") == {"state/": "wanted"}
-    write(lab, "state/", "served")
+    archived(lab, "state/", "served")
+
+    assert recover(lab, "--from", after_the_mistake)["point"]["revision"] == mistake
+    wait_recovered(lab, 3, size=1)
+    assert read(lab, "state/") == {"state/": "a mistake"}
 
 
 def test_a_lost_cluster_on_hold_goes_back_once_it_is_released(make_lab: MakeLab) -> None:

@@ -7,7 +7,7 @@ from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 from datetime import datetime
 
-from agent.archive.search import archive_end, chunk_with, series_ends
+from agent.archive.search import archive_end, chunk_with, last_chunk, series_ends
 from agent.interfaces import ChunkStore
 from agent.model.bucket.log_archive import ChunkHeader
 from agent.model.bucket.snapshot import Manifest
@@ -34,6 +34,18 @@ def periods(store: ChunkStore, usable: Sequence[Manifest]) -> Iterator[Period]:
             oldest = _oldest_chunk(store, end.header)
             found = (_period(store, last, oldest, bases) for last in series_ends(store, end.header))
             yield from filter(None, found)
+
+
+def has_no_chunk_between(store: ChunkStore, generation: GenerationNumber, since: datetime, until: datetime) -> bool:
+    """Return whether that is certain. A chunk that is damaged, lost or archived by S3 may be of any time in its gap."""
+    end = archive_end(store, generation)
+    if end is None or end.header is None:
+        return end is None
+    last = last_chunk(store, end.header, lambda each: each.at <= until)
+    if last is not None and last.at > since:
+        return False
+    following = _oldest_chunk(store, end.header) if last is None else last.number + 1
+    return following > end.newest.number or isinstance(store.header(generation, following), ChunkHeader)
 
 
 def _oldest_chunk(store: ChunkStore, end: ChunkHeader) -> int:

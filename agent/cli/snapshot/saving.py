@@ -15,7 +15,14 @@ from agent.cli.shared.output import print_json
 from agent.cli.shared.progress import progress
 from agent.cli.shared.settings_arguments import add_settings_arguments, load_settings
 from agent.cli.snapshot.new_file import NewFile
-from agent.cli.snapshot.point_argument import SELECTOR_HELP, SELECTOR_METAVAR, selector_argument
+from agent.cli.snapshot.point_argument import (
+    HELP,
+    METAVAR,
+    SELECTOR_HELP,
+    SELECTOR_METAVAR,
+    point_argument,
+    selector_argument,
+)
 from agent.cli.snapshot.states import Copy, States, choose
 from agent.etcd.files import bolt
 from agent.etcd.files.btree import Tree
@@ -42,9 +49,9 @@ def add_verb(verbs: argparse._SubParsersAction[argparse.ArgumentParser]) -> None
     save = verbs.add_parser("save", help="write a snapshot or a point in time to a file", description=DESCRIPTION)
     save.add_argument("file", type=_file_argument, metavar="FILE", help="the file to create")
     text = f"{SELECTOR_HELP} (default: latest)"
-    save.add_argument(
-        "--from", "--at", dest="source", type=selector_argument, default="latest", metavar=SELECTOR_METAVAR, help=text
-    )
+    source = save.add_mutually_exclusive_group()
+    source.add_argument("--from", dest="source", type=selector_argument, metavar=SELECTOR_METAVAR, help=text)
+    source.add_argument("--at", type=point_argument, metavar=METAVAR, help=HELP)
     save.add_argument("--overwrite", action="store_true", help="replace FILE if it exists")
     save.add_argument("--dry-run", action="store_true", help="fetch and describe the state, and write no FILE")
     add_settings_arguments(save)
@@ -64,7 +71,7 @@ def _save(args: argparse.Namespace) -> int:
     target = NewFile(args.file, args.overwrite)
     target.check()
     clients = Wiring(load_settings(args))
-    chosen = choose(clients, args.source, in_history=False)
+    chosen = args.at or choose(clients, args.source or Source("latest"), in_history=False)
     if isinstance(chosen, Source) and chosen.revision is not None:
         raise Refused(
             f"a file has a snapshot's whole history: for revision {chosen.revision}, write --at {chosen.revision}"

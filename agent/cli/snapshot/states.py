@@ -21,7 +21,7 @@ from agent.cli.shared.local_programs import room_for_etcd
 from agent.cli.snapshot.point_argument import Selector, describe_point, reject_future_time
 from agent.cli.snapshot.point_replay import reach
 from agent.cli.snapshot.points import generation_at, newest_before, oldest_after
-from agent.cli.snapshot.reach import periods
+from agent.cli.snapshot.reach import has_no_chunk_between, periods
 from agent.model.bucket.log_archive import AtRevision, AtTime, Point
 from agent.model.bucket.snapshot import ListedSnapshot, Manifest, SnapshotName
 from agent.model.faults import Refused
@@ -67,6 +67,8 @@ def choose(clients: Wiring, selector: Selector, *, in_history: bool = True) -> S
     if before is None or _is_continued(clients, before, selector):
         return selector  # the replay says why if it cannot reach the point
     if isinstance(selector, AtTime):
+        if not has_no_chunk_between(clients.chunks, before.generation, before.taken_at, selector.time):
+            return selector
         lacks = f"the log archive has no writes between {timestamp(before.taken_at)} and {describe_point(selector)}"
         _say(f"warning: {lacks}, so this is the newest snapshot up to then: {before}")
     elif before.revision == selector.revision:
@@ -96,7 +98,7 @@ def _has_revision(clients: Wiring, name: SnapshotName, revision: int) -> bool:
 
 
 def _is_continued(clients: Wiring, name: SnapshotName, point: Point) -> bool:
-    """Return whether the log archive continues this snapshot, and began to by the time of the point."""
+    """Return whether readable headers show that the log archive continues this snapshot by the time of the point."""
     found = periods(clients.chunks, list(valid_manifests(clients.bucket.manifest, [name])))
     return any(isinstance(point, AtRevision) or each.since <= point.time for each in found)
 

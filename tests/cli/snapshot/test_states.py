@@ -5,6 +5,7 @@ from __future__ import annotations
 import json
 from dataclasses import replace
 from datetime import UTC, datetime
+from types import SimpleNamespace
 
 import pytest
 
@@ -12,11 +13,14 @@ from agent.cli.keys.download import Source
 from agent.cli.main import parser_for
 from agent.cli.recover.source_option import source_or_point
 from agent.cli.snapshot.states import choose, stored
-from agent.model.bucket.log_archive import AtRevision, AtTime
+from agent.model.aws.archived_objects import Archived
+from agent.model.bucket.log_archive import AtRevision, AtTime, ListedChunk
+from agent.model.etcd.members import Damaged
 from agent.model.faults import Refused
 from tests.cli import operators_machine
 from tests.kit.archive_rig import ArchiveRig
 from tests.kit.examples.cluster import A, next_record
+from tests.kit.examples.log_archive import header
 
 pytestmark = pytest.mark.slow
 
@@ -68,6 +72,53 @@ def test_without_the_archive_the_newest_snapshot_up_to_a_time_stands_in_aloud(de
         stored(clients, AtTime(datetime(2999, 1, 1, tzinfo=UTC)))
     assert desk.run("snapshot", "verify", "2026-01-01 12:04 UTC") == 0
     assert capsys.readouterr().out.startswith(f"sound   {first.name}")
+
+
+def test_save_at_a_time_takes_no_snapshot_in_its_place(desk, tmp_path, capsys):
+    desk.generation(A)
+    desk.snapshot(10, minute=1)
+    assert desk.run("snapshot", "save", str(tmp_path / "saved.db"), "--at", "2026-01-01 12:04 UTC", NO_ETCD) == 1
+    said = capsys.readouterr().err
+    assert ("replay" in said, "so this is the newest snapshot" in said) == (True, False)
+
+
+DAMAGED, ARCHIVED = Damaged("a wrong checksum"), Archived("bucket", "key", "GLACIER")
+
+
+@pytest.mark.parametrize(
+    ("minutes", "stands_in"),
+    [
+        ((), True),
+        ((1, 2), True),
+        ((1, 2, 30), True),
+        ((DAMAGED, 2, 30, ARCHIVED), True),
+        ((None, None, 30, 31), True),  # the earlier ones have expired
+        ((1, 15, 30), False),
+        ((DAMAGED, 2, 15), False),
+        ((ARCHIVED, 2, 15), False),
+        ((ARCHIVED, ARCHIVED), False),
+        ((ARCHIVED, 30), False),
+        ((1, DAMAGED), False),
+        ((1, DAMAGED, 30), False),
+        ((1, None, 30), False),
+    ],
+)
+def test_a_snapshot_stands_in_only_if_certainly_no_chunk_lies_between(desk, minutes, stands_in):
+    """Each chunk is the minute of its header, or what is read in its place. None continues the snapshot."""
+    desk.generation(A)
+    name = desk.snapshot(10, minute=10)
+    chunks = {
+        number: header(number=number, at=at(each).time) if isinstance(each, int) else each
+        for number, each in enumerate(minutes, start=1)
+        if each is not None
+    }
+
+    def listed(generation, up_to=99, page_size=0):
+        return (ListedChunk(each, 0) for each in reversed(chunks) if each <= up_to)
+
+    store = SimpleNamespace(generations=lambda: [1], header=lambda _, number: chunks.get(number), listed=listed)
+    clients = SimpleNamespace(bucket=desk.side.bucket, clock=desk.side.clock, chunks=store)
+    assert choose(clients, at(20)) == (Source(str(name)) if stands_in else at(20))
 
 
 def test_no_snapshot_of_an_older_generation_stands_in_for_a_time_after_a_recovery(desk):
