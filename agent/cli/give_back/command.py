@@ -167,17 +167,18 @@ def _give_back(parser: argparse.ArgumentParser, args: argparse.Namespace) -> int
         found = stack.enter_context(_source(past, selection, source, find()))  # it fails before any download
         index = stack.enter_context(found.copy.index(found.revision, selection.has))
         notes = found.notes + _without_keys(index, selection)
+        with_leases = args.leases not in (None, Leases.SKIP)
         if found.is_as_named:
-            with closing(Newer(partial(etcd.get, find().endpoint), overwrite=args.overwrite)) as newer:
-                check = NewerCheck(past, found.copy, index, selection, partial(_command, args), args.elapsed)
-                notes += check.run(newer)
+            newer = Newer(partial(etcd.get, find().endpoint), overwrite=args.overwrite, with_leases=with_leases)
+            command, is_latest = partial(_command, args), args.source == Source("latest")
+            with closing(newer):
+                notes += NewerCheck(past, found.copy, index, selection, command, args.elapsed, is_latest).run(newer)
         target = find()
         url, revision = target.endpoint, target.revision
         deletions = stack.enter_context(_watching(etcd, url, selection.prefixes, revision))
         writer = Writer(index, partial(etcd.write, url), partial(etcd.grant_lease, url), deletions, revision, None)
         get, plan, entries = partial(etcd.get, url), None, None
         if selection.namespace is not None:
-            with_leases = args.leases not in (None, Leases.SKIP)
             plan = Plan(selection.namespace, index, get, partial(etcd.below, url), args.overwrite, with_leases)
             order = stack.enter_context(closing(plan.order()))
             entries, writer.family, notes = lambda: index.these(order.keys()), order.family, notes + plan.notes

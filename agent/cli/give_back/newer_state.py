@@ -1,6 +1,7 @@
 """Finds a later state than the source of `give-back` that has values which the source and the cluster lack.
 
-A key counts if the command would write it from that state. Keys with a lease do not: clients write them all the time.
+A key counts if the command would write it from that state. Keys with a lease count only if the operator has asked for
+them: clients write them all the time.
 """
 
 from __future__ import annotations
@@ -33,8 +34,10 @@ SHOWN = 5
 class Newer:
     """Methods raise a CallError if etcd or a temporary file fails."""
 
-    def __init__(self, get: Callable[[Sequence[bytes]], Sequence[KeyValue | None]], *, overwrite: bool) -> None:
-        self._get, self.overwrite = get, overwrite
+    def __init__(
+        self, get: Callable[[Sequence[bytes]], Sequence[KeyValue | None]], *, overwrite: bool, with_leases: bool = False
+    ) -> None:
+        self._get, self.overwrite, self._skips_leased = get, overwrite, not with_leases
         with scratch.refusing():
             self._tables = scratch.temporary_tables()
             self._tables.executescript(TABLES)
@@ -56,7 +59,7 @@ class Newer:
         best, most, count = None, 0, 0
         with scratch.refusing():
             for batch in batches(requests, lambda each: _weight(each[1]), MOST_OPERATIONS):
-                self._read_cluster({each.key for _, each in batch if each.value is not None and not each.is_leased})
+                self._read_cluster({each.key for _, each in batch if self._may_count(each)})
                 for place, request in batch:
                     change, is_new = self._apply(request, is_source=place is None)
                     count += change
@@ -70,7 +73,11 @@ class Newer:
         with scratch.refusing():
             for each in differences:
                 pair = each.after or each.before
-                if pair is None or pair.lease or each.kind not in (Kind.ADDED, Kind.CHANGED, Kind.DELETED):
+                if (
+                    pair is None
+                    or (pair.lease and self._skips_leased)
+                    or each.kind not in (Kind.ADDED, Kind.CHANGED, Kind.DELETED)
+                ):
                     continue
                 self._read_cluster({each.key})
                 if self._counts(each.key, _digest(pair.value)):
@@ -94,12 +101,15 @@ class Newer:
         if request.needs_key and (ended is None or 0 < request.expects <= ended):
             return 0, False
         digest = _digest(request.value)
-        counts = not request.is_leased and self._counts(key, digest)
+        counts = self._may_count(request) and self._counts(key, digest)
         execute("REPLACE INTO state VALUES (?, ?, 0)", (key, counts))
         if is_source:
             execute("INSERT INTO source VALUES (?, ?)", (key, digest))
         is_old = execute("SELECT 1 FROM source WHERE key = ? AND digest = ?", (key, digest)).fetchone()
         return counts - int(before), counts and not is_old
+
+    def _may_count(self, request: KeyRequest) -> bool:
+        return request.value is not None and not (request.is_leased and self._skips_leased)
 
     def _counts(self, key: bytes, digest: bytes) -> bool:
         (current,) = self._tables.execute("SELECT digest FROM cluster WHERE key = ?", (key,)).fetchone()

@@ -9,7 +9,7 @@ import sys
 from collections.abc import Callable, Generator, Iterator, Sequence
 from contextlib import ExitStack, closing, contextmanager
 from dataclasses import dataclass, field
-from datetime import datetime
+from datetime import UTC, datetime
 from itertools import takewhile
 from typing import NamedTuple
 
@@ -20,6 +20,7 @@ from agent.cli.keys.diff import Kind, differences
 from agent.cli.keys.index import KeyIndex
 from agent.cli.shared.progress import counting, progress
 from agent.cli.snapshot.points import at_option
+from agent.cli.snapshot.reach import has_no_chunk_between
 from agent.cli.snapshot.states import Copy
 from agent.etcd.files.key_requests import KeyRequest, key_requests
 from agent.etcd.key_value import KeyValue
@@ -70,6 +71,7 @@ class NewerCheck:
     selection: Selection
     command: Callable[[str], str]  # returns the whole command with this option for its source
     elapsed: Callable[[], float]
+    is_latest: bool = False  # the operator has written `latest`, and may take that for the newest state
     _notes: list[str] = field(default_factory=list)
     _ends: dict[int, int] = field(default_factory=dict)  # see `Past.ends`
     _gap: tuple[datetime, SnapshotName] | None = None  # from the first gap's start to the snapshot after the last
@@ -78,6 +80,7 @@ class NewerCheck:
     def run(self, newer: Newer) -> list[str]:
         """Return the lines to show."""
         try:
+            self._explain_latest()
             self._ends = self.past.ends()
             if self.index.revision > self._end_of(self.copy.generation):  # the operator has named an undone state
                 del self._ends[self.copy.generation]
@@ -91,6 +94,17 @@ class NewerCheck:
             self._notes.append(f"Writes {when} that the log archive lacks were not checked for newer values.")
             self._notes.append(f"To include them, pass --from {name}, or an earlier one from `snapshot list`.")
         return self._notes
+
+    def _explain_latest(self) -> None:
+        """This also covers what the comparison leaves out: keys with a lease, and chunks that cannot be read."""
+        as_of, for_ever = self.index.as_of, datetime.max.replace(tzinfo=UTC)
+        if self.is_latest and not has_no_chunk_between(
+            self.past.snapshots.chunks, self.copy.generation, as_of, for_ever
+        ):
+            self._notes += (
+                f"`latest` is the snapshot of {timestamp(as_of)}. It lacks keys that only the log archive has.",
+                "To include them, pass --from with a time before they were lost. `--from now` is the archive's end.",
+            )
 
     def _end_of(self, generation: int) -> int:
         return self._ends.get(generation, sys.maxsize)

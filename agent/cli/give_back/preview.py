@@ -40,6 +40,7 @@ def choose(
     comparison: Comparison, target: Target, args: argparse.Namespace, notes: Sequence[str], settings: Settings
 ) -> Choice | None:
     """Show what would change, and ask. Return None if there is nothing to write. Raise Refused without consent."""
+    record(notes=list(notes))
     choice = Choice(args.overwrite, None)
     most = None if args.dry_run else SHOWN
     states = _list_states(comparison, choice, most)
@@ -52,7 +53,7 @@ def choose(
     if not states and args.namespace is None:
         raise Refused("the source has no key with this prefix: check it with `space`, or use an older snapshot")
     count = sum(map(choice.selects, comparison))
-    record(keys={str(each): states[each] for each in State}, to_write=count, notes=list(notes))
+    record(keys={str(each): states[each] for each in State}, to_write=count)
     if not count:
         print("Nothing to write.")
         return None

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import itertools
+import json
 import shlex
 from collections.abc import Callable
 from contextlib import closing
@@ -247,6 +248,25 @@ def test_an_old_source_is_named_as_such_with_the_command_for_the_newer_state(rig
     assert "not checked" not in ran.out
     again = rig.keys.run(*suggested(ran))
     assert (again.code, "older than" in again.out, rig.keys.values()) == (0, False, newer), again.err
+
+
+def test_latest_misses_no_leased_key_in_silence(rig: Rig) -> None:
+    rig.keys.put({b"/a/1": b"old"})
+    rig.archive.begin()
+    rig.keys.put({b"/a/2": b"leased", b"/b/1": b"leased"}, rig.keys.grant(3600))
+    rig.archive.ship()
+    rig.keys.delete(b"/")
+
+    for prefix, code in (("/a/", 0), ("/b/", 1)):
+        ran = rig.run(f"--prefix={prefix}", "--from=latest", "--json")
+        assert (ran.code, "`--from now`" in ran.err, "`--from now`" in str(json.loads(ran.out)["notes"])) == (
+            code,
+            True,
+            True,
+        )
+    assert "0 newer values and 1 more key:\n  /a/2" in rig.checked("--prefix=/a/", "--from=latest", "--leases=keep").out
+    assert "`latest` is" not in rig.run("--prefix=/a/", "--from=now", "--leases=keep").out
+    assert rig.keys.values() == {b"/a/1": b"old", b"/a/2": b"leased"}
 
 
 def test_a_newer_state_in_the_snapshots_own_history_is_named_too(rig: Rig) -> None:
