@@ -9,6 +9,7 @@ from agent.model.documents import Document, dump
 from agent.model.ids import GenerationNumber
 from agent.model.known import Unknown
 from agent.model.limits import clipped
+from agent.model.units import timestamp
 
 HOLD_TAG = "etcd-asg-agent:hold"
 """On an Auto Scaling group this tag holds the cluster; on an instance, only that instance. Its value is the reason."""
@@ -51,7 +52,7 @@ class Hold:
             return Hold("an unknown operator", f"hold.json is malformed ({error})")
 
     def __str__(self) -> str:
-        since = "" if self.since is None else f" since {self.since:%FT%XZ}"
+        since = "" if self.since is None else f" since {timestamp(self.since)}"
         return f"held by {self.who}{since}: {self.why or 'no reason given'}"
 
 

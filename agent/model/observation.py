@@ -15,6 +15,7 @@ from dataclasses import dataclass, field, fields
 from datetime import datetime, timedelta
 from typing import Any, Literal
 
+from agent.model import units
 from agent.model.aws.dns import RecordSet
 from agent.model.aws.ebs import EbsVolume
 from agent.model.aws.fleet import Fleet
@@ -169,6 +170,10 @@ class Observation:
     def dated(self, moment: datetime | None) -> datetime | None:
         """Return the wall time of a monotonic time."""
         return None if moment is None else moment + self.clock_step
+
+    def timestamp(self, moment: datetime) -> str:
+        """Return a monotonic time as people read it."""
+        return units.timestamp(moment + self.clock_step, self.wall)
 
     @property
     def process_name(self) -> str:

@@ -64,7 +64,7 @@ def test_the_decision_comes_first_and_the_evidence_only_on_request() -> None:
 def test_the_loss_is_dated_by_the_local_report() -> None:
     played = planned(OURS, cluster.empty_report(D, leaderless_since=NOW - timedelta(hours=9)))
     assert (played.memory.cluster.no_quorum_since, played.memory.recovery.leaderless_since) == (HOURS_AGO, HOURS_AGO)
-    assert "this began at 2026-01-01T10:00:00Z" in played.decided.because
+    assert "this began at 2026-01-01 10:00:00 UTC" in played.decided.because
 
 
 def test_without_a_local_report_the_earliest_counts() -> None:
@@ -157,7 +157,7 @@ def test_a_command_that_would_disturb_the_agent_is_refused() -> None:
 
 def test_a_hold_is_shown_above_the_decision() -> None:
     held = seen(cluster.a_healthy_three().remembering(hold=Hold("anna", "we move the volumes", NOW)))
-    assert "              HELD  held by anna since 2026-01-01T12:00:00Z: we move the volumes" in lines(held)
+    assert "              HELD  held by anna since 2026-01-01 12:00:00 UTC: we move the volumes" in lines(held)
     told = descriptions.round_status(held, None)
     assert "              HELD  by anna: we move the volumes" in list(status_lines(told))
     assert not any(

@@ -19,7 +19,7 @@ HOLD = Hold("anna@bastion", "we move the volumes", datetime(2026, 11, 22, 7, tzi
 def test_round_trip_and_release() -> None:
     assert Hold.from_json(HOLD.to_json()) == HOLD
     assert Hold.from_json(released("bert", "done", NOW)) is None
-    assert str(HOLD) == "held by anna@bastion since 2026-11-22T07:00:00Z: we move the volumes"
+    assert str(HOLD) == "held by anna@bastion since 2026-11-22 07:00:00 UTC: we move the volumes"
 
 
 @pytest.mark.parametrize("text", ["", "hold", "{}", '{"held": "no", "who": "a", "why": "", "when": "2026-01-01T00Z"}'])

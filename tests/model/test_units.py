@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import ast
+import re
 from datetime import UTC, datetime, timedelta
 from fractions import Fraction
 
@@ -11,6 +13,7 @@ from hypothesis import strategies as st
 
 from agent.model.units import duration, size, timestamp, timestamp_in
 from agent.settings.kinds import Duration, Size, duration_text, size_text
+from tests.kit.checkout import ROOT
 
 ANY_DURATION, ANY_SIZE = Duration(timedelta(0), timedelta.max), Size(0, 1 << 70)
 LENGTHS = st.sampled_from([200, 20_000, 400_000, 10**9]).flatmap(
@@ -63,3 +66,36 @@ def test_a_printed_size_is_read_back(count):
     last_digit = ANY_SIZE.read_text(f"1 {unit}") * Fraction(1, 10 if "." in number else 1)
     assert abs(ANY_SIZE.read_text(size(count)) - count) < last_digit
     assert ANY_SIZE.read_text(size_text(count)) == count
+
+
+OWN_LOOK = re.compile(r"\{[^{}]*:[^{}]*%[XTRHIc][^{}]*\}|strftime\(|(?:\}|\d) [kKMGT]B\b|(?:/|>>)[^{}]*\} [KMGT]iB\b")
+EXCEPTIONS = {
+    "model/units.py": "the printers",
+    "cli/shared/times.py": "a time with its own offset",
+    "cli/snapshot/points.py": "an option with microseconds",
+    "telemetry/log.py": "the log's milliseconds",
+}
+
+
+def own_looks(source):
+    """Return the expressions that format a time of day or a size by themselves. Stamps in names do not count."""
+    built = (each for each in ast.walk(ast.parse(source)) if isinstance(each, ast.JoinedStr | ast.Attribute))
+    texts = (ast.unparse(each).replace("%Y%m%dT%H%M%SZ", "") + "(" for each in built)
+    return [each for each in texts if OWN_LOOK.search(each)]
+
+
+@pytest.mark.parametrize(
+    "source",
+    ['f"{at:%X}"', 'f"{at:%FT%H:%MZ}"', "at.strftime(A)", 'f"{n / 1e6:.0f} MB"', 'f"{n >> 20} MiB"', 'f"{a}: 64 MB"'],
+)
+def test_a_look_of_its_own_is_found(source):
+    assert own_looks(source)
+
+
+def test_only_the_printers_format_times_and_sizes():
+    """The lab imitates the formats of AWS and journalctl."""
+    files = {str(each.relative_to(ROOT / "agent")): each.read_text() for each in (ROOT / "agent").rglob("*.py")}
+    suspects = {name: text for name, text in files.items() if OWN_LOOK.search(text) and not name.startswith("lab/")}
+    found = {name: looks for name, text in suspects.items() if (looks := own_looks(text))}
+    assert {name: looks for name, looks in found.items() if name not in EXCEPTIONS} == {}
+    assert found.keys() == EXCEPTIONS.keys()

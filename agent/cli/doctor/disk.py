@@ -246,7 +246,7 @@ def _filesystem(found: Filesystem | Unknown, quota_bytes: int) -> Iterator[Findi
     if found.read_only:
         yield failure(check, f"{summary}, read-only", "etcd cannot write", "check the kernel log; replace the instance")
     elif free < MIN_FREE_BYTES:
-        impact = "the raft log grows in steps of 64 MB, and etcd stops when the next does not fit"
+        impact = "the raft log grows in steps of 64 MiB, and etcd stops when the next does not fit"
         yield failure(check, summary, impact, "make the volume larger, or remove files that are not etcd's")
     elif found.kind in VOLATILE:
         impact = "a reboot erases the member's data; two at once can cost the cluster its quorum"

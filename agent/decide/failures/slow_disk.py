@@ -87,7 +87,8 @@ def replace_stalled_voter(s: Situation) -> Decision | None:
     for voter in (each for each in voters if each.id in stalled and fleet.lifecycle_of(each.name) == "InService"):
         due = stalled[voter.id] + learner_timeout(s)
         if voter.name != s.me.instance and s.o.now >= due and (s.o.local_is_leader or may_stand_in(due, s.o)):
-            because = f"{voter} has applied nothing since {s.o.dated(stalled[voter.id]):%X}, while the others commit"
+            since = s.o.timestamp(stalled[voter.id])
+            because = f"{voter} has applied nothing since {since}, while the others commit"
             return do(MarkUnhealthy(voter.id, InstanceId(voter.name)), because)
     return None
 

@@ -32,7 +32,8 @@ def send_hook_heartbeat(s: Situation) -> Decision | None:
     due = since + FIRST_HEARTBEAT if sent_at is None or sent_at < since else sent_at + HEARTBEAT_EVERY
     if s.o.now < due or not s.may_try(HeartbeatHook):
         return None
-    return do(HeartbeatHook(hook), f"this instance has been terminating since {since:%X}, and is not done")
+    began = s.o.timestamp(since)
+    return do(HeartbeatHook(hook), f"this instance has been terminating since {began}, and is not done")
 
 
 def _heartbeat_launching_hook(s: Situation) -> Decision | None:

@@ -36,6 +36,7 @@ from agent.model.etcd.versions import is_newer_minor
 from agent.model.host.disk import Data, Identity, Stage
 from agent.model.ids import PeerUrl
 from agent.model.known import Unknown
+from agent.model.units import size
 
 
 def start_initial_member(s: Situation) -> actions.Decision | None:
@@ -135,7 +136,7 @@ def _fetch(s: Situation, record: GenerationRecord, source: SourceSnapshot) -> ac
 def _describe_task(work: TaskState) -> str:
     """Return a message suffix on why the next task is not due: one is running, or the last one failed."""
     if isinstance(work, TaskRunning):
-        return f": {work.bytes_done / 1e6:.0f} MB so far"
+        return f": {size(work.bytes_done)} so far"
     return f", which failed and will be retried: {work.trouble if isinstance(work, TaskEnded) else 'unknown'}"
 
 

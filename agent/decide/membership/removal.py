@@ -45,8 +45,8 @@ def remove_stalled_learner(s: Situation) -> Decision | None:
         progress = s.memory.cluster.learners.get(learner.id)
         judges = s.o.local_is_leader or (progress is not None and _may_judge(s, learner, membership, progress))
         if judges and progress is not None and s.o.now - progress.since >= learner_timeout(s):
-            since = s.o.dated(progress.since)
-            return do(RemoveMember(learner.id), f"learner {learner} has made no progress since {since:%X}")
+            since = s.o.timestamp(progress.since)
+            return do(RemoveMember(learner.id), f"learner {learner} has made no progress since {since}")
     return None
 
 

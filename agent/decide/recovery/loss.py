@@ -86,6 +86,7 @@ from agent.model.memory import Memory
 from agent.model.memory.expected_instances import missing, unlisted
 from agent.model.observation import Observation
 from agent.model.policy import Policy
+from agent.model.units import duration
 
 OLD_ENOUGH_BY_OTHER_CLOCKS = timedelta(hours=2)
 """`TERMINATED_LISTED_FOR` for an age that depends on another machine's clock, which may be an hour off."""
@@ -258,11 +259,11 @@ def sign_of_life(o: Observation, fleet: Fleet, generation: GenerationNumber) -> 
     window = (UNKNOWN_FOR if o.location is not None else TERMINATED_LISTED_FOR).total_seconds()
     for filed in (each for each in o.reports if each.report.data is not ReportedData.NONE):
         if filed.report.instance in unknown and filed.age_seconds < window:
-            return f"{filed.report.instance} reported {filed.age_seconds:.0f} s ago, {MAY_RUN_ELSEWHERE}"
+            return f"{filed.report.instance} reported {_age(filed.age_seconds)} ago, {MAY_RUN_ELSEWHERE}"
     ages = [each.age_seconds for each in o.snapshots if each.sound and each.name.generation == generation]
     manifest = _manifest_of(o, generation)
     if min(ages, default=window) < window and (manifest is None or manifest.instance in unknown):
-        return f"a snapshot was stored {min(ages):.0f} s ago, {MAY_RUN_ELSEWHERE}"
+        return f"a snapshot was stored {_age(min(ages))} ago, {MAY_RUN_ELSEWHERE}"
     return ""
 
 
@@ -323,7 +324,7 @@ def _report_blockers(facts: _Facts) -> Iterator[Blocked]:
     listed = {each.id for each in expected}
     for filed in facts.filed:
         if filed.report.instance not in listed and _may_return_with_data(facts, filed.report):
-            said = f"has data, is not listed as live, and last reported {filed.age_seconds:.0f} s ago"
+            said = f"has data, is not listed as live, and last reported {_age(filed.age_seconds)} ago"
             yield Blocked(filed.report.instance, said)
     for name in missing(facts.memory.recovery.expected, facts.fleet, facts.memory.ec2.ended_since, facts.o.now):
         if name not in facts.fresh and name not in facts.excluded_ids and facts.termination(name) is None:
@@ -343,13 +344,13 @@ def _outdated_reports(facts: _Facts) -> Iterator[Blocked]:
     ago = (facts.o.now - ended[last]).total_seconds()
     for filed in facts.filed:
         if filed.report.instance in facts.fresh and filed.age_seconds >= ago:
-            said = f"last reported {filed.age_seconds:.0f} s ago, before {last} was known to be terminated"
+            said = f"last reported {_age(filed.age_seconds)} ago, before {last} was known to be terminated"
             yield Blocked(filed.report.instance, said)
 
 
 def _describe_missing_report(facts: _Facts, instance: Instance) -> str:
     ages = [each.age_seconds for each in facts.filed if each.report.instance == instance.id]
-    last_report = f"its last report is {min(ages):.0f} s old" if ages else "it has not reported"
+    last_report = f"its last report is {_age(min(ages))} old" if ages else "it has not reported"
     return f"EC2 says {instance.state}, and {last_report}"
 
 
@@ -561,3 +562,7 @@ def one_for_each(verdict: NotProven) -> list[Blocked]:
         if not (is_named and each.why.startswith(NO_FRESH_REPORT)):
             found.append(each)
     return found
+
+
+def _age(seconds: float) -> str:
+    return duration(timedelta(seconds=seconds))

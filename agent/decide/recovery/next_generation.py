@@ -60,6 +60,7 @@ from agent.model.known import NOT_ASKED, Unknown, UnknownReason
 from agent.model.memory import Memory
 from agent.model.observation import BucketSound, Observation
 from agent.model.policy import Policy
+from agent.model.units import duration
 
 STAY_DOWN = timedelta(minutes=2)
 """How long etcd stays stopped after a proof of loss that cannot be repeated."""
@@ -138,9 +139,7 @@ def stay_down(s: Situation) -> actions.Decision | None:
         return None
     if at is None or s.o.now - at > STAY_DOWN:
         return None
-    return wait(
-        Blocker.RESCUE, f"generation proven lost {(s.o.now - at).total_seconds():.0f} s ago: etcd stays stopped"
-    )
+    return wait(Blocker.RESCUE, f"generation proven lost {duration(s.o.now - at)} ago: etcd stays stopped")
 
 
 def _has_other_generation(s: Situation, record: GenerationRecord) -> bool:

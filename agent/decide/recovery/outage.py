@@ -15,6 +15,7 @@ from agent.model.etcd.cluster import MemberStatus
 from agent.model.host.tls import Port
 from agent.model.known import NOT_ASKED, Unknown
 from agent.model.observation import Observation
+from agent.model.units import timestamp
 
 
 def wait_for_quorum(s: Situation) -> Decision | None:
@@ -45,7 +46,7 @@ def describe_outage(s: Situation) -> str:
     verdict = judge_loss(with_last_known_facts(s), s.memory, s.policy)
     named = "; ".join(map(str, one_for_each(verdict))) if isinstance(verdict, NotProven) else ""
     blockers = f"; recovery waits for {named}" if named else ""
-    return f"; this began at {since:%FT%XZ}{blockers}"
+    return f"; this began at {timestamp(since)}{blockers}"
 
 
 def with_last_known_facts(s: Situation) -> Observation:

@@ -10,6 +10,7 @@ from agent.model.decision.names import external_name
 from agent.model.decision.reasons import Reason
 from agent.model.decision.tasks import RestoreTest, TaskEnded, TaskRunning
 from agent.model.faults import TRANSIENT_REASONS
+from agent.model.units import size
 
 FAILURES_BEFORE_ALERT = 3
 FIX_CAUSE = repair(
@@ -18,7 +19,7 @@ FIX_CAUSE = repair(
 
 
 def describe_progress(work: TaskRunning) -> str:
-    return f"{plain_names.activity(external_name(work.task))}, {work.bytes_done / 1e6:.0f} MB so far"
+    return f"{plain_names.activity(external_name(work.task))}, {size(work.bytes_done)} so far"
 
 
 def alert_if_stuck(s: Situation, *way_out: Step) -> Decision | None:

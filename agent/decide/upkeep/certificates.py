@@ -42,6 +42,7 @@ from agent.model.host.tls import LocalTls, Port
 from agent.model.known import NOT_ASKED, Unknown, known_or
 from agent.model.memory.local_etcd import trusts_outdated_authorities
 from agent.model.observation import Observation
+from agent.model.units import timestamp
 
 HEALTHY_FOR = timedelta(seconds=10)
 """For membership changes, etcd itself treats a peer that connected less than 5 s ago as unavailable."""
@@ -116,7 +117,7 @@ def alert_on_missing_authority(s: Situation) -> Decision | None:
         return None
     if not issued.is_nearly_expired(s.o.wall):
         return None
-    why = f"this instance's certificates expire at {issued.expires_at:%FT%XZ}, and Parameter Store has no authority"
+    why = f"this instance's certificates expire at {timestamp(issued.expires_at)}, and Parameter Store has no authority"
     return do(NO_AUTHORITY, why)
 
 
@@ -136,9 +137,9 @@ def _why_issue(s: Situation, authorities: Authorities, issued: IssuedCertificate
     if issued.authorities != authorities and not late:
         return f"the authorities have changed: now {authorities}"
     if issued.is_not_valid_yet(s.o.wall):
-        return f"its certificates are not valid yet: the clock said {issued.issued_at:%FT%XZ} when they were issued"
+        return f"its certificates are not valid yet: the clock said {timestamp(issued.issued_at)} when they were issued"
     if issued.is_due_for_renewal(s.o.wall):
-        return f"its certificates expire at {issued.expires_at:%Y-%m-%dT%H:%M:%SZ}"
+        return f"its certificates expire at {timestamp(issued.expires_at)}"
     return None
 
 

@@ -34,6 +34,7 @@ from agent.model.decision.tasks import Defragment, TaskRunning
 from agent.model.etcd.cluster import Alarm, AlarmKind, Member, Membership, MemberStatus
 from agent.model.etcd.versions import number_of
 from agent.model.known import Unknown
+from agent.model.units import size
 
 MIN_DEFRAGMENT_INTERVAL = timedelta(hours=1)
 """A database that is fragmented again within this time is rewritten constantly: defragmenting it does not help."""
@@ -113,9 +114,9 @@ def defragment(s: Situation) -> Decision | None:
 
 
 def _defragment(s: Situation, member: Member, status: MemberStatus, why: str) -> Decision:
-    size, used = status.db_size_bytes / 1e6, status.db_size_in_use_bytes / 1e6
+    used, whole = size(status.db_size_in_use_bytes), size(status.db_size_bytes)
     task = Defragment(member.id, s.policy.preferred(member.client_urls))
-    return do(BeginTask(task), f"{member} uses {used:.0f} of {size:.0f} MB; {why}")
+    return do(BeginTask(task), f"{member} uses {used} of {whole}; {why}")
 
 
 def _is_fragmented(s: Situation, status: MemberStatus) -> bool:

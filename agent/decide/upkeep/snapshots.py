@@ -37,6 +37,7 @@ from agent.model.known import Unknown, UnknownReason
 from agent.model.memory import Memory
 from agent.model.observation import Observation, is_settled
 from agent.model.policy import Policy
+from agent.model.units import duration
 
 MAX_EXPIRED_PER_ROUND = 5
 """Snapshots deleted per round. Each takes four requests and blocks the round; the rest follow the next listing."""
@@ -77,7 +78,7 @@ def take_snapshot(s: Situation) -> Decision | None:
     why = (
         f"generation {record.generation} has no snapshot yet"
         if age is None
-        else f"the last snapshot is {age.total_seconds():.0f} s old"
+        else f"the last snapshot is {duration(age)} old"
     )
     if age is not None and archive_needs_snapshot(s.o, s.o.manifest):
         why = "the log archive has started anew, and continues no snapshot yet"
@@ -264,7 +265,7 @@ def run_restore_test(s: Situation) -> Decision | None:
     name = best_snapshot(record, listed)
     if name is None or archived_snapshot.find(name, listed) is not None:
         return None
-    age = "never" if last is None else f"{(s.o.now - last).total_seconds() / 3600:.0f} hours ago"
+    age = "never" if last is None else f"{duration(s.o.now - last)} ago"
     return do(BeginTask(RestoreTest(name)), f"a restore was last tried {age}")
 
 

@@ -23,6 +23,7 @@ from agent.model.bucket.kept_volumes import Ledger, VolumeEntry
 from agent.model.decision.actions import Decision, RetireVolume
 from agent.model.etcd.cluster import Member, Membership, MemberStatus, quorum_of
 from agent.model.known import Unknown
+from agent.model.units import duration
 
 RECORDED_WITHIN = timedelta(seconds=20)
 """An agent starts after its disk is mounted. If it has not appended to the ledger after this time, it has another."""
@@ -81,7 +82,7 @@ def _why_not_to_wait(s: Situation, entry: VolumeEntry, ledger: Ledger, members: 
         return f"the fleet is complete without a free instance in {entry.zone}"
     waited = s.o.now - s.memory.ec2.ended_since.get(entry.instance, s.o.now)
     if waited >= s.policy.volume_wait:
-        return f"no instance has taken the volume in {waited.total_seconds():.0f} s"
+        return f"no instance has taken the volume in {duration(waited)}"
     return None
 
 

@@ -11,6 +11,7 @@ from datetime import datetime, timedelta
 from enum import StrEnum
 
 from agent.model.known import NOT_ASKED, Unknown
+from agent.model.units import timestamp
 
 CERTIFICATE_NOTICE, AUTHORITY_NOTICE = timedelta(days=30), timedelta(days=365)
 LIFETIME_DIVISOR = 5
@@ -45,8 +46,8 @@ class CertificateInUse:
     def why_invalid(self, now: datetime) -> str:
         """Return why no handshake accepts it now, or ""."""
         if now < self.valid_from:
-            return f"{self.name} is not valid before {self.valid_from:%FT%XZ}"
-        return f"{self.name} expired at {self.expires_at:%FT%XZ}" if now > self.expires_at else ""
+            return f"{self.name} is not valid before {timestamp(self.valid_from)}"
+        return f"{self.name} expired at {timestamp(self.expires_at)}" if now > self.expires_at else ""
 
 
 @dataclass(frozen=True, slots=True)

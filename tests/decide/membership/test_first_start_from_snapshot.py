@@ -99,7 +99,7 @@ class TestFailures:
     def test_the_wait_shows_the_progress(self) -> None:
         fetching = ready_to_restore().seeing(work=TaskRunning(FetchSource(manifest()), NOW, 7_000_000))
         assert fetching.action == Wait(Blocker.RESTORE)
-        assert "7 MB" in fetching.checked.because
+        assert "6.7 MiB" in fetching.checked.because
         assert with_the_source(work=TaskRunning(RESTORE, NOW)).action == Wait(Blocker.RESTORE)
 
     def test_a_temporary_failure_is_retried(self) -> None:

@@ -113,7 +113,7 @@ def test_an_initial_member_alerts_if_the_source_snapshot_is_archived_again() -> 
         assert f"{NEWEST}.db.zst" in example.action_as(AlertOperator).hint
     assert late(archived(".db.zst", restoring=True)).action == Wait(Blocker.RESTORE)
     under_way = late(archived(".db.zst"), work=TaskRunning(FetchSource(cluster.manifest()), NOW, 5_000_000))
-    assert "5 MB so far" in under_way.decided.because
+    assert "4.8 MiB so far" in under_way.decided.because
 
 
 def test_an_initial_member_polls_the_snapshots_until_it_has_restored_one() -> None:
@@ -158,7 +158,7 @@ def test_an_archived_snapshot_gets_no_restore_test(moved: bool) -> None:
 
 def test_the_loss_from_an_older_snapshot_is_described() -> None:
     text = lost_by(OLDER, NEWEST)
-    assert "1:00:00" in text
+    assert "60 min" in text
     assert "100 revisions" in text
     assert "revisions" not in lost_by(OLDER, replace(NEWEST, generation=GenerationNumber(2)))
     assert "no key was written" in lost_by(replace(OLDER, revision=NEWEST.revision), NEWEST)
@@ -182,7 +182,7 @@ def test_the_dry_run_names_the_command_and_the_newest_readable_snapshot() -> Non
     assert f"the agents wait: {NEWEST}" in text
     assert "aws s3api restore-object" in text
     assert f"`recover --from {OLDER}` does not wait" in text
-    assert "1:00:00" in text
+    assert "60 min" in text
 
 
 def test_the_dry_run_says_that_a_replay_waits_for_its_snapshot_or_searches_the_archive() -> None:

@@ -218,7 +218,7 @@ def test_an_unlisted_instance_that_once_reported_data_blocks() -> None:
     silent = fresh(data_report(D, E), age_seconds=300)
     example = LOST.seeing(fleet=fleet(*OLD_THREE), reports=fresh(data_report(A, B, C)) + silent)
     found = blockers(example)
-    assert "has data, is not listed as live, and last reported 300 s ago" in found[D]
+    assert "has data, is not listed as live, and last reported 5 min ago" in found[D]
     assert set(found) == {D, str(entry(D)), str(entry(E))}
 
 

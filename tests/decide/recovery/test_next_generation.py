@@ -118,7 +118,7 @@ class TestRescue:
     def test_etcd_stays_stopped_during_the_rescue_whatever_is_unknown(self) -> None:
         working = TaskRunning(RescueLog(GenerationNumber(1), OF_A), A_MINUTE_AGO, 3_000_000)
         example = with_a_tail(running=False).seeing(work=working)
-        assert_waits(example, Blocker.RESCUE, "saving the raft log as a snapshot, 3 MB so far")
+        assert_waits(example, Blocker.RESCUE, "saving the raft log as a snapshot, 2.9 MiB so far")
         unknown = example.seeing(fleet=THROTTLED, reports=THROTTLED, head=THROTTLED)
         assert_waits(unknown.remembering(proven_lost_at=None, report_failed=True), Blocker.RESCUE)
 
@@ -354,7 +354,7 @@ class TestTheNewestSnapshot:
 
     def test_the_wait_shows_the_progress(self) -> None:
         example = all_terminated().seeing(work=TaskRunning(FetchSource(manifest()), NOW, 5_000_000))
-        assert_waits(example, Blocker.RESTORE, "5 MB")
+        assert_waits(example, Blocker.RESTORE, "4.8 MiB")
 
     def test_the_first_agent_with_a_verified_copy_writes_the_record(self) -> None:
         here = fetched(manifest())
