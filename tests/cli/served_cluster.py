@@ -3,16 +3,19 @@
 from __future__ import annotations
 
 import json
+import os
 import re
 import socket
 from collections.abc import Iterator
 from contextlib import ExitStack, contextmanager
 from dataclasses import replace
 from datetime import UTC, datetime, timedelta
+from functools import cache
 from pathlib import Path
 
 import pytest
 
+from agent.aws.session import Aws
 from agent.model.aws.ebs import Owner
 from agent.model.bucket.publication import Publication
 from agent.model.decision.actions import Outcome, Result
@@ -21,8 +24,9 @@ from agent.settings import loading, published
 from agent.telemetry import descriptions
 from agent.telemetry.json_values import plain
 from agent.telemetry.status import StatusServer
+from agent.wiring.clients import Wiring
 from tests.cli.operators_machine import Desk, names
-from tests.kit.aws.moto_server import REAL, REGION, Gateway, client
+from tests.kit.aws.moto_server import PATIENT, REAL, REGION, Gateway, client
 from tests.kit.examples import cluster as ex
 from tests.kit.examples.cluster import A, B, C
 from tests.kit.http_server import EMPTY_SOURCES
@@ -49,12 +53,17 @@ def _network() -> str:
     return ec2.create_subnet(VpcId=vpc, CidrBlock=LOOPBACK, AvailabilityZone=f"{REGION}a")["Subnet"]["SubnetId"]
 
 
+@cache
+def _session(_endpoint: str) -> Aws:
+    return Aws(REGION, PATIENT, PATIENT)
+
+
 class ServedCluster(Desk):
     """Three instances, which stand for A, B and C of the examples. Their port is closed until it is served."""
 
     def __init__(self, cluster: str, folder: Path, stack: ExitStack, patience: str, *, tagged: bool) -> None:
         super().__init__(cluster, folder)
-        self._stack = stack
+        self.stack = stack
         reserved = stack.enter_context(socket.socket())
         reserved.bind(("127.0.0.1", 0))
         self.port = reserved.getsockname()[1]
@@ -75,6 +84,10 @@ class ServedCluster(Desk):
         self.ids = dict(zip((A, B, C), sorted(found), strict=True))
         self.addresses = {name: found[real] for name, real in self.ids.items()}
 
+    @property
+    def side(self) -> Wiring:
+        return Wiring(loading.load(self.config), aws=_session(os.environ["AWS_ENDPOINT_URL"]))
+
     def publish_with(self, authorities: str, changes: dict[str, object]) -> None:
         values = published.values_of(loading.load(self.config)) | changes
         assert self.side.publications.publish(Publication(values, authorities, "i-0a", "0.3.0", datetime.now(UTC)))
@@ -88,7 +101,7 @@ class ServedCluster(Desk):
         own = {"cluster": self.cluster} if status["cluster"] == "prod" else {}
         document = json.loads(self.real(json.dumps(status | own)))
         given = replace(EMPTY_SOURCES, status=lambda: document, **sources)
-        self._stack.enter_context(StatusServer(self.addresses[name], self.port, given, tls))
+        self.stack.enter_context(StatusServer(self.addresses[name], self.port, given, tls))
 
     def serve_all(self, scene: Scene) -> None:
         for name in (A, B, C):
@@ -96,13 +109,13 @@ class ServedCluster(Desk):
 
     def hang(self, name) -> None:
         """Accept connections and never answer, as a frozen agent's port does."""
-        self._stack.enter_context(socket.create_server((self.addresses[name], self.port)))
+        self.stack.enter_context(socket.create_server((self.addresses[name], self.port)))
 
     def drop(self, name) -> None:
         """Ignore connection requests, as a firewall does: Linux drops them while the queue is full."""
         where = (self.addresses[name], self.port)
-        self._stack.enter_context(socket.create_server(where, backlog=0))
-        self._stack.enter_context(socket.create_connection(where, 60))
+        self.stack.enter_context(socket.create_server(where, backlog=0))
+        self.stack.enter_context(socket.create_connection(where, 60))
 
 
 @contextmanager
