@@ -14,7 +14,7 @@ from urllib.parse import urlsplit
 from agent.lab.client import Lab
 from agent.lab.machines import sweep
 from agent.lab.machines.machine import ETCD_PORT
-from agent.lab.spec import LabSpec
+from agent.lab.spec import OPERATOR_KEY, LabSpec
 from agent.model.addresses import url_of
 
 SURVIVES_A_LOSS = 3
@@ -39,6 +39,7 @@ def welcome(lab: Lab, *, default_folder: Path) -> Iterator[str]:
         steps = _adoption(url_of("http", old.address, ETCD_PORT))
     yield f"AWS is at {lab.endpoint}; the files are in {lab.folder}."
     yield "`lab on any` opens a shell for the runbook, `lab down` removes the lab, and `lab --help` lists the rest."
+    yield from _by_name(lab)
     yield ""
     if lab.status().get("balancer"):
         yield from _endpoint(lab, f"{command} on any", flag)
@@ -49,6 +50,12 @@ def welcome(lab: Lab, *, default_folder: Path) -> Iterator[str]:
     width = max(len(words) for words, _ in steps)
     for words, why in steps:
         yield f"  {command} {words + flag:<{width + len(flag)}}  # {why}"
+
+
+def _by_name(lab: Lab) -> Iterator[str]:
+    variables = f"AWS_ENDPOINT_URL={lab.endpoint} AWS_ACCESS_KEY_ID={OPERATOR_KEY} AWS_SECRET_ACCESS_KEY=lab"
+    yield "To name the cluster, as on your own machine:"
+    yield f"  {variables} {program()} status --cluster {lab.status()['cluster']} --region {lab.region}"
 
 
 def _endpoint(lab: Lab, on_any: str, flag: str) -> Iterator[str]:

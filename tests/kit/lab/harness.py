@@ -8,6 +8,7 @@ from __future__ import annotations
 import http.client
 import json
 import os
+import ssl
 import sys
 import time
 from collections import deque
@@ -181,9 +182,13 @@ def cluster_ids(lab: Lab) -> set[int]:
 # ---- the agents' HTTP port ------------------------------------------------------------------------------------------
 
 
-def fetch(instance: Instance, path: str, timeout_s: float = 5.0) -> tuple[int, str] | None:
+def fetch(instance: Instance, path: str, timeout_s: float = 5.0, *, tls: bool = False) -> tuple[int, str] | None:
     """Return the status and body of a path on an agent's port, or None if it does not answer."""
     connection = http.client.HTTPConnection(instance.address, HTTP_PORT, timeout=timeout_s)
+    if tls:
+        unverified = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
+        unverified.check_hostname, unverified.verify_mode = False, ssl.CERT_NONE
+        connection = http.client.HTTPSConnection(instance.address, HTTP_PORT, timeout=timeout_s, context=unverified)
     try:
         connection.request("GET", path, headers={"Accept": "application/json"})
         answer = connection.getresponse()
@@ -203,9 +208,9 @@ def agent_status(instance: Instance) -> dict[str, Any] | None:
     return status
 
 
-def summary_of(instance: Instance) -> dict[str, Any]:
+def summary_of(instance: Instance, *, tls: bool = False) -> dict[str, Any]:
     """Return a new summary from an instance's agent. It is empty if the agent has none, or does not answer."""
-    answer = fetch(instance, "/status?fresh", 30)
+    answer = fetch(instance, "/status?fresh", 30, tls=tls)
     return {} if answer is None else json.loads(answer[1]).get("summary") or {}
 
 

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+from collections.abc import Mapping
 from dataclasses import replace
 from typing import Any
 
@@ -26,11 +27,14 @@ class OneCluster(Lab):
         return found | {"cluster": self.name, "groups": {self.name: found["groups"][self.name]}, "instances": instances}
 
 
-def add_cluster(lab: Lab, name: str, instances: int, **settings: dict[str, Any]) -> OneCluster:
-    """Launch a further cluster that uses the lab's bucket. The lab's own settings apply too, and override these."""
+def add_cluster(lab: Lab, name: str, settings: Mapping[str, Any], **wanted: Any) -> OneCluster:
+    """Launch a further cluster that uses the lab's bucket. `wanted` are the fields of `LabSpec` that describe a group.
+
+    The lab's own settings apply too, and override these.
+    """
     own = LabSpec.from_json((lab.folder / sweep.SPEC).read_text())
-    settings |= {"cluster": {"name": name}, "discovery": {"tags": {"etcd-cluster": name}}}
-    spec = replace(own, cluster=name, instances=instances, settings={**settings, **own.settings})
+    settings = {**settings, "cluster": {"name": name}, "discovery": {"tags": {"etcd-cluster": name}}}
+    spec = replace(own, cluster=name, settings={**settings, **own.settings}, **wanted)
     iam = lab.aws("iam")
     iam.create_role(RoleName=name, AssumeRolePolicyDocument=json.dumps(foundation.TRUST))
     iam.create_instance_profile(InstanceProfileName=name)

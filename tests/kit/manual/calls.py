@@ -12,10 +12,10 @@ MESSAGES = ("status page failed", "members without an agent may still serve (`--
 """Quoted messages that begin like a command."""
 
 
-def commands() -> list[tuple[str, str]]:
+def commands(*, in_prose: bool = True) -> list[tuple[str, str]]:
     """Return the section and the text of each command in a block, and of each code span that is or may be one."""
     found = [(block.section, command) for block in all_blocks() for command in block.commands]
-    for section, token in tokens():
+    for section, token in tokens() if in_prose else ():
         for span in (each.content for each in token.children or () if each.type == "code_inline"):
             if span in MESSAGES or " " not in span or " = " in span:
                 continue
@@ -28,10 +28,10 @@ def commands() -> list[tuple[str, str]]:
     return found
 
 
-def calls_of(program: str) -> list[tuple[str, list[str]]]:
+def calls_of(program: str, *, in_prose: bool = True) -> list[tuple[str, list[str]]]:
     """Return the section and the arguments of each call of a program, up to a pipe, a redirection or an ellipsis."""
     call = re.compile(rf"(?:^|\bsudo | -- )(?:\S*/)?{program} (.*?)(?:\s[|<>]|…|$)")
-    found = [(section, call.search(re.sub(r"\$\(.*\)", "1", text))) for section, text in commands()]
+    found = [(section, call.search(re.sub(r"\$\(.*\)", "1", text))) for section, text in commands(in_prose=in_prose)]
     calls = [(section, shlex.split(each[1])) for section, each in found if each]
     assert calls, f"no page calls {program}"
     return calls

@@ -113,6 +113,11 @@ def test_the_three_things_to_try_work_as_printed_and_the_page_outlives_its_insta
         lab.thaw(serving)
 
 
+def test_the_printed_command_finds_the_cluster_by_its_name(up: Up, lab: Lab) -> None:
+    (by_name,) = re.findall(r"as on your own machine:\n(.+)", up.said)
+    wait_until(lambda: run("bash", "-c", by_name).stdout.startswith("Healthy: 3 of 3"), 60, by_name, every_s=1)
+
+
 def test_the_printed_endpoint_works_with_the_printed_certificate(tmp_path: Path, etcd_binary: str) -> None:
     with started(tmp_path / "lab", "--etcd", etcd_binary, "--instances", "1", "--set", "tls.mode=ca") as up:
         (url,) = re.findall(r"The clients' endpoint: (\S+)", up.said)
