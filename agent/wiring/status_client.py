@@ -72,20 +72,23 @@ def read_agent_status(settings: Settings, *, fresh: bool = False) -> dict[str, A
         raise Unavailable(UnknownReason.UNREACHABLE, f"the agent does not answer at {url} ({error}); {hint}") from error
 
 
-def ask_for_status(settings: Settings, instance: str, address: str, *, fresh: bool) -> dict[str, Any]:
-    """Return the `/status` of this instance's agent. Raise Unavailable without it.
+def loopback_of(settings: Settings) -> str | None:
+    """Return the host of `http.listen` if it is loopback. Off an instance, only a tunnel leads to an agent then."""
+    return settings.http.listen.host if settings.http.listen.host in _LOOPBACK else None
+
+
+def ask_for_status(settings: Settings, instance: str | None, address: str, *, fresh: bool) -> dict[str, Any]:
+    """Return the `/status` of this instance's agent, or with None of any in the cluster. Raise Unavailable without it.
 
     An agent answers `/livez` at once, so an address without an answer costs no more than a silent member does.
     """
-    if settings.http.listen.host in _LOOPBACK:
-        raise Unavailable(UnknownReason.UNREACHABLE, "it listens only on loopback (http.listen)")
     url, patience = _url(settings, address), settings.timing.etcd_status_timeout.total_seconds()
     try:
         _get(settings, f"{url}/livez", DOCUMENT, max(VIEW_TIMEOUT_SECONDS, patience))
         status = _status_at(settings, f"{url}/status", fresh=fresh)
     except _FAILURES as error:
         raise _without_answer(url, error) from error
-    if status.get("cluster") != settings.cluster.name or status.get("instance", instance) != instance:
+    if status.get("cluster") != settings.cluster.name or instance not in (None, status.get("instance", instance)):
         raise Unavailable(UnknownReason.MALFORMED, f"another agent answers at {url}")
     if "instance" not in status:
         raise Unavailable(UnknownReason.FAILED, f"it is starting, and waits {status.get('waiting')}")

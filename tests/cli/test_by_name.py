@@ -4,18 +4,24 @@ from __future__ import annotations
 
 import json
 import shlex
+import socket
+from dataclasses import replace
 
 import pytest
 
 from agent.cli import main as cli
+from agent.model.bucket.generation import Formed
 from agent.model.bucket.snapshot import SnapshotName
 from agent.settings import published
 from tests.cli import operators_machine
 from tests.cli.named_cluster import Named, named_cluster
+from tests.cli.operators_machine import ONE
 from tests.kit.aws.moto_server import REGION
 from tests.kit.etcd import versions
 from tests.kit.etcd.cluster import wait_until
 from tests.kit.etcd.files import client_of, put
+from tests.kit.examples import cluster as ex
+from tests.kit.examples.imported_data import IN_HANDOVER
 
 pytestmark = pytest.mark.slow
 
@@ -107,6 +113,8 @@ def test_recover_without_a_route_takes_silence_for_a_living_cluster(named: Named
     assert "MAY BE ALIVE" in out
     assert session(named) in out
     assert err.index(subject(named)) < err.index("--replace-living-cluster")
+    assert named.run("recover", "--from", "latest", "--keep-locks", "--yes", "--replace-living-cluster") == 1
+    assert "unless it is stopped first" in capsys.readouterr().err
     assert named.run("recover", "--from", "latest", "--yes", "--replace-living-cluster") == 0
     assert named.desk.side.bucket.head(None).seed.bump_revision == 77
 
@@ -142,3 +150,85 @@ def test_with_a_route_a_snapshot_is_taken_tested_and_given_back(named: Named, ca
     named.desk.publish({"timing.etcd_status_timeout": "30s"}, without=("etcd.extra",))
     assert named.run("upgrade", "plan") == 1
     assert "etcd.extra" in capsys.readouterr().err
+
+
+@pytest.mark.long
+@pytest.mark.etcd
+def test_without_a_route_only_a_settings_file_and_the_flag_return_to_a_point(named: Named, capsys) -> None:
+    named.start()
+    named.record()
+    put(named.server.client_url, ["/a", "/b"])
+    assert named.run("snapshot", "take") == 0
+    point = str(named.desk.side.bucket.snapshots()[0].name.revision)
+    named.server.kill()
+    capsys.readouterr()
+    words = ("recover", "--at", point, "--dry-run", *WITH_ETCD)
+    for run, flags in ((named.run, ["--replace-living-cluster"]), (named.desk.run, [])):
+        assert run(*words, *flags) == 1
+        said = capsys.readouterr().err
+        assert "unless it is stopped first" in said
+        assert said.endswith(session(named))
+    assert named.desk.run(*words, "--replace-living-cluster") == 0
+    assert "may be lost for good" in capsys.readouterr().out
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("on_a_bastion", [False, True])
+def test_a_route_to_the_group_does_not_show_that_the_old_members_are_down(
+    named: Named, on_a_bastion, request, monkeypatch, capsys
+) -> None:
+    if on_a_bastion:
+        monkeypatch.setenv("AWS_EC2_METADATA_SERVICE_ENDPOINT", request.getfixturevalue("imds").gateway.url)
+        monkeypatch.delenv("AWS_EC2_METADATA_DISABLED")
+    run, old = named.desk.run if on_a_bastion else named.run, (named.server.address, 2479)
+    words = (
+        "recover",
+        "--from",
+        "latest",
+        "--exclude",
+        "unmanaged",
+        "--dry-run",
+        "--set=timing.etcd_status_timeout=1s",
+    )
+    named.desk.generation(named.instance)
+    named.desk.snapshot(10)
+    member = replace(IN_HANDOVER.o.handover.members[0], client_url=f"http://{old[0]}:{old[1]}")
+    assert named.desk.side.bucket.write_handover(replace(IN_HANDOVER.o.handover, number=1, members=(member,)))
+    assert run(*words) == 1
+    assert "no route" in capsys.readouterr().err
+    with socket.create_server((named.server.address, 9379)):
+        with socket.create_server(old, backlog=0), socket.create_connection(old):  # a full queue drops packets
+            assert run(*words) == 1
+        said = capsys.readouterr().err
+        assert f"{member.client_url} may be closed to this machine" in said
+        assert said.endswith(session(named))
+        assert run(*words) == 0, "the old member's host refuses the connection"
+
+
+@pytest.mark.long
+@pytest.mark.etcd
+def test_recover_does_not_believe_the_quorum_of_another_network(named: Named, capsys) -> None:
+    named.server.name = "i-0123456789abcdef0"
+    named.start()
+    named.desk.generation(named.instance)
+    named.desk.side.bucket.write_formed(ONE, Formed(ex.OTHER_CLUSTER, {ex.status(ex.A).member_id: named.instance}))
+    named.desk.snapshot(10)
+    assert named.run("recover", "--from", "latest", "--dry-run") == 0
+    said = capsys.readouterr().out
+    assert "the route leads to another network" in said
+    assert "MAY BE ALIVE" in said
+    assert "a quorum answers" not in said
+    assert named.run("recover", "--records", "--dry-run") == 1
+    assert "another network" in capsys.readouterr().err
+
+
+@pytest.mark.long
+@pytest.mark.etcd
+def test_upgrade_plan_says_what_only_the_agents_know(named: Named, capsys) -> None:
+    named.start("ca")
+    named.record()
+    named.run("upgrade", "plan", "--to", "3.7.1", "--json")
+    steps = json.loads(capsys.readouterr().out)["steps"]
+    assert "raft log is unknown" not in str(steps)
+    assert f"the files of {named.instance} were not checked" in str(steps[-1]["warnings"])
+    assert "reconnect with TLS: no agent tells it on port 9379" in str(steps[0]["warnings"])

@@ -6,6 +6,7 @@ from collections.abc import Sequence
 from functools import partial
 from pathlib import Path
 
+from agent.cli.shared.on_an_instance import session_line
 from agent.cli.shared.remote_cluster import ask_agents, is_outside, read_fleet
 from agent.host import history_file
 from agent.host.disk import DataRoot
@@ -50,11 +51,16 @@ def _from_agents(wiring: Wiring, otherwise: str) -> Sequence[Change | Unknown]:
     """Merge what all agents have kept: one on a new instance knows little of the time before."""
     agents = ask_agents(wiring.settings, read_fleet(wiring), fresh=False, every=True)
     if not agents.statuses:
-        why = agents.why_none
-        return [Unknown(why.why, f"{why.detail}; {otherwise}")]
-    kept = [try_read(partial(ask_for_history, wiring.settings, each)) for each in agents.addresses.values()]
-    whole = [each for each in kept if isinstance(each, tuple)]
-    latest = (each.changes for each in map(summary_in, agents.statuses.values()) if each is not None)
-    found = changes.merged(change for each in (whole or latest) for change in each)[-history_file.KEPT :]
-    older = Unknown(UnknownReason.FAILED, f"older agents share at most the last {changes.SHOWN}; an instance has all")
-    return found if whole else [*found, next((each for each in kept if isinstance(each, Unknown)), older)]
+        why, first = agents.why_none, next(iter(agents.unanswered), None)
+        log_in = "" if first is None else f": {session_line(wiring.settings, first)}"
+        return [Unknown(why.why, f"{why.detail}; {otherwise}{log_in}")]
+    older = Unknown(UnknownReason.FAILED, f"older agents share at most the last {changes.SHOWN}; the instance has all")
+    found, gaps = list[Change](), dict(agents.unanswered)
+    for name, address in sorted(agents.addresses.items()):
+        kept = try_read(partial(ask_for_history, wiring.settings, address))
+        if not isinstance(kept, tuple):
+            gaps[name], summary = older if kept is None else kept, summary_in(agents.statuses[name])
+            kept = () if summary is None else summary.changes
+        found += kept
+    unread = (Unknown(why.why, f"what only {name} saw: {why.detail}") for name, why in sorted(gaps.items()))
+    return [*changes.merged(found)[-history_file.KEPT :], *unread]

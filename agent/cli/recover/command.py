@@ -24,7 +24,8 @@ from agent.cli.recover.output import (
     say,
 )
 from agent.cli.recover.plan.access_changes import Replaced
-from agent.cli.recover.plan.report import RecoveryReport
+from agent.cli.recover.plan.choice import Source, unmanaged_to_check
+from agent.cli.recover.plan.report import Elsewhere, RecoveryReport
 from agent.cli.recover.plan.source_checks import Access
 from agent.cli.recover.procedure import recover
 from agent.cli.recover.request import Operator, Request, Rewind
@@ -36,7 +37,6 @@ from agent.cli.shared.whoami import whoami
 from agent.cli.snapshot.point_argument import HELP, METAVAR, point_argument
 from agent.model.ids import InstanceId
 from agent.model.observation import OPERATOR
-from agent.wiring.place import may_be_an_instance
 
 if TYPE_CHECKING:
     from agent.cli.recover.locks.databases import Databases
@@ -107,6 +107,7 @@ class ThisMachine:
     sources: Callable[[], AbstractContextManager[Sources]]
     databases: Callable[[], AbstractContextManager[Databases]]
     why_unreachable: Callable[[Fleet], str] = lambda _: ""
+    elsewhere: Callable[[RecoveryReport, Source], Elsewhere | None] = lambda *_: None
     name_subject: Callable[[], None] = lambda: None
 
 
@@ -169,6 +170,7 @@ def _recover(parser: argparse.ArgumentParser, args: argparse.Namespace) -> int:
         sources=lambda: sources_with(clients, tls_files(args)),
         databases=partial(databases_with, clients),
         why_unreachable=partial(_why_unreachable, clients),
+        elsewhere=partial(_elsewhere, clients, accepts_loss=args.replace_living_cluster and settings.named is None),
         name_subject=partial(name_subject, settings),
     )
     return recover_with(args, clients, here, whoami(), prompt if sys.stdin.isatty() else None)
@@ -176,9 +178,20 @@ def _recover(parser: argparse.ArgumentParser, args: argparse.Namespace) -> int:
 
 def _why_unreachable(clients: Wiring, fleet: Fleet) -> str:
     from agent.cli.shared.reachability import run_it_there, why_unreachable
+    from agent.cli.shared.remote_cluster import is_outside
 
-    why = "" if may_be_an_instance(clients.settings) else why_unreachable(clients, fleet)
+    why = why_unreachable(clients, fleet) if is_outside(clients) else ""
     return why and f"{why}. {run_it_there(clients, 'To ask the members, run')}"
+
+
+def _elsewhere(clients: Wiring, report: RecoveryReport, source: Source, *, accepts_loss: bool) -> Elsewhere | None:
+    from agent.cli.shared.reachability import listens, run_it_there
+
+    if report.own_fleet.find(clients.me.instance) is not None:
+        return None
+    urls = filter(None, unmanaged_to_check(report, source).values())
+    refusing = frozenset(url for url in urls if listens(url, clients.settings) is False)
+    return Elsewhere(run_it_there(clients), refusing, accepts_loss)
 
 
 def recover_with(
@@ -198,7 +211,7 @@ def recover_with(
     )
     if args.records:
         return write_records({} if args.json else None)
-    request = replace(request, write_records=write_records, read_replaced=here.read_replaced)
+    request = replace(request, write_records=write_records, read_replaced=here.read_replaced, elsewhere=here.elsewhere)
     read_report = partial(with_reach, partial(read_recovery_report, clients), here.why_unreachable)
     read_report = partial(with_agents, read_report, here.ask_agent)
     read_report = partial(with_rescues, read_report, here.ask_agent, exclude)

@@ -55,6 +55,7 @@ def recover(
         if (code := _records_first(report, request, output)) is not None:
             return code
         source, prepared, hold = prepare_source(clients, report, request)
+        report = replace(report, elsewhere=request.elsewhere(report, source))
         plan = _plan_or_raise(choice.plan_recovery(report, source, exclude, bumps))
         found = inspect_source(store, source) if prepared is None else prepared.contents
         if found is not None:
@@ -93,6 +94,7 @@ def recover(
         output.write(f"  ! {line}" for line in sized.warnings if line not in plan.warnings)
 
     report = read_report()  # the cluster may have changed during the confirmation and the verification
+    report = replace(report, elsewhere=request.elsewhere(report, source))
     fresh = choice.plan_recovery(report, with_running(source, request), exclude, bumps)
     plan = _unchanged(plan, fresh if isinstance(fresh, choice.Refusal) else locks.in_plan(fresh, report))
     plan = _plan_or_raise(check_backup(plan, found, report.policy.quota_bytes, request.access))

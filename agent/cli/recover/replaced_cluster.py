@@ -13,8 +13,10 @@ from pathlib import Path
 from agent.bucket.snapshot_inspection import inspect_file
 from agent.cli.recover.plan.access_changes import Replaced
 from agent.cli.recover.plan.agents import has_a_leader
+from agent.cli.recover.plan.points import living_cluster
 from agent.cli.recover.plan.report import AgentCondition, Obstacle, RecoveryReport
 from agent.cli.shared.progress import OnBytes, progress
+from agent.cli.shared.reachability import ANOTHER_NETWORK
 from agent.cli.shared.scratch import require_room
 from agent.etcd.files import bolt
 from agent.etcd.files.damage import Damage
@@ -22,7 +24,6 @@ from agent.model.aws.fleet import Fleet, Instance
 from agent.model.bucket.snapshot import BackupInspection, Manifest
 from agent.model.decision.reasons import Reason
 from agent.model.etcd.accounts import Accounts
-from agent.model.etcd.cluster import Membership
 from agent.model.faults import CallError, try_read
 from agent.model.ids import ClientUrl, InstanceId
 from agent.model.known import Unknown, UnknownReason
@@ -45,13 +46,15 @@ CHEAP_BYTES = 256 * MIB
 
 
 def with_reach(read_report: Callable[[], RecoveryReport], why_unreachable: Callable[[Fleet], str]) -> RecoveryReport:
-    """Return the report, with the reason if no quorum answers because this machine cannot ask the members."""
+    """Return the report, with the reason if its quorum is silent because this machine cannot ask the members."""
     report = read_report()
-    return (
-        report
-        if isinstance(report.o.membership, Membership)
-        else replace(report, unreachable=why_unreachable(report.fleet))
-    )
+    if living_cluster(report) is not None:
+        return report
+    why = why_unreachable(report.fleet)
+    if ANOTHER_NETWORK in why:  # what has answered says nothing about this cluster
+        o = replace(report.o, membership=Unknown(UnknownReason.UNREACHABLE, ANOTHER_NETWORK))
+        report = replace(report, o=o, answers={}, client_urls={})
+    return replace(report, unreachable=why)
 
 
 def with_agents(read_report: Callable[[], RecoveryReport], ask: Callable[[str], AgentAnswer]) -> RecoveryReport:

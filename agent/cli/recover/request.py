@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING
 from agent.cli.recover.locks.steps import Locks
 from agent.cli.recover.plan.access_changes import Replaced
 from agent.cli.recover.plan.choice import Source
-from agent.cli.recover.plan.report import RecoveryReport
+from agent.cli.recover.plan.report import Elsewhere, RecoveryReport
 from agent.cli.recover.plan.source_checks import Access
 from agent.cli.recover.write_stop import WriteStopper
 from agent.model.ids import ClientUrl, InstanceId
@@ -46,6 +46,7 @@ class Request:
     stopper: WriteStopper | None = None  # for a plan that stops writes
     read_locks: Callable[[RecoveryReport, Source, Path | None], Locks] = lambda *_: Locks()
     read_replaced: Callable[[RecoveryReport], Replaced | None] = lambda _: None
+    elsewhere: Callable[[RecoveryReport, Source], Elsewhere | None] = lambda *_: None
     sources: Sources | None = None
     write_records: Callable[[Mapping[str, object] | None], int] | None = None  # as `--records` does
 

@@ -13,13 +13,15 @@ from agent.etcd.listeners import accepting
 from agent.model.addresses import url_of
 from agent.model.aws.fleet import Fleet
 from agent.model.etcd.cluster import MemberStatus
-from agent.model.faults import Refused, try_read
+from agent.model.faults import Refused, Unavailable, try_read
 from agent.model.ids import ClientUrl
 from agent.model.known import Unknown, UnknownReason
 from agent.model.settings.lockout import LockedOut
 from agent.settings.schema import Settings
 from agent.wiring.clients import Wiring
 from agent.wiring.place import may_be_an_instance
+
+ANOTHER_NETWORK = "the route leads to another network"
 
 
 def require_members(clients: Wiring, what: str, also: Collection[ClientUrl] = (), *, logs_in: bool = True) -> None:
@@ -51,19 +53,21 @@ def why_unreachable(clients: Wiring, fleet: Fleet, also: Collection[ClientUrl] =
         ports = f"{settings.etcd.client_port} or {settings.http.listen.port}"
         return f"this machine has no route to the instances, or they are down: none answers on port {ports}"
     listening = [each for each in found if each in members]
-    if found and not listening and not _refuses(host_and_port(found[0])[0], settings):
+    if found and not listening and listens(clients.policy.client_url(host_and_port(found[0])[0]), settings) is None:
         return f"port {settings.etcd.client_port} of the instances is closed to this machine, as by a security group"
     return _why_unusable(clients, fleet, listening, also) if logs_in else ""
 
 
-def _refuses(host: str, settings: Settings) -> bool:
-    """Return whether the instance itself refuses a connection, because no etcd runs. A security group stays silent."""
+def listens(url: ClientUrl, settings: Settings) -> bool | None:
+    """Return False only if each address refuses the connection. None: silence, as behind a security group."""
     seconds = settings.timing.etcd_status_timeout.total_seconds()
     try:
-        socket.create_connection((host, settings.etcd.client_port), seconds).close()
-    except OSError as error:
-        return isinstance(error, ConnectionRefusedError)
-    return True  # etcd has just started
+        socket.create_connection(host_and_port(url), seconds, all_errors=True).close()
+    except ExceptionGroup as errors:
+        return False if all(isinstance(each, ConnectionRefusedError) for each in errors.exceptions) else None
+    except (OSError, UnicodeError, Unavailable):  # not resolved; not a host name; not a URL
+        return None
+    return True
 
 
 def _why_unusable(clients: Wiring, fleet: Fleet, urls: Sequence[ClientUrl], also: Collection[ClientUrl]) -> str:
@@ -77,7 +81,7 @@ def _why_unusable(clients: Wiring, fleet: Fleet, urls: Sequence[ClientUrl], also
     for url in (each for each in voters if each not in also):
         listed = try_read(partial(etcd.local_member_list, url))
         if not isinstance(listed, Unknown) and not any(fleet.mentions(each.name) for each in listed):
-            return f"the etcd at {url} has no member on this cluster's instances: the route leads to another network"
+            return f"the etcd at {url} has no member on this cluster's instances: {ANOTHER_NETWORK}"
     if auth.user and auth.password_file is None:  # only etcd knows whether it needs one
         checked = try_read(partial(etcd.require_root, voters[0]))
         return checked.detail if isinstance(checked, LockedOut) else ""

@@ -29,7 +29,7 @@ from agent.system.threads import on_a_thread
 from agent.telemetry import descriptions
 from agent.wiring.clients import Wiring
 from agent.wiring.place import may_be_an_instance
-from agent.wiring.status_client import ask_for_status, read_agent_status
+from agent.wiring.status_client import ask_for_status, loopback_of, read_agent_status
 
 T = TypeVar("T")
 
@@ -112,6 +112,8 @@ def look(wiring: Wiring, fleet: Fleet | Unknown) -> Sight:
 
 def ask_agents(settings: Settings, fleet: Fleet | Unknown, *, fresh: bool, every: bool = False) -> Agents:
     """Ask them all at once. Unless `every`, wait for no other once the leader's agent has answered with a quorum."""
+    if (host := loopback_of(settings)) is not None:
+        return _ask_through_tunnel(settings, fleet, host, fresh=fresh)
     found = Agents(fleet)
     asked = {
         on_a_thread(partial(try_read, partial(ask_for_status, settings, name, address, fresh=fresh))): (name, address)
@@ -128,13 +130,28 @@ def ask_agents(settings: Settings, fleet: Fleet | Unknown, *, fresh: bool, every
     return replace(found, unanswered={n: why for n, why in sorted(found.unanswered.items()) if n not in found.statuses})
 
 
+def _ask_through_tunnel(settings: Settings, fleet: Fleet | Unknown, host: str, *, fresh: bool) -> Agents:
+    """Ask the one agent at `http.listen`. It must be in the fleet: another account may have this cluster's name."""
+    running = [] if isinstance(fleet, Unknown) else sorted({name for name, _ in _addresses(fleet)})
+    status = try_read(partial(ask_for_status, settings, None, host, fresh=fresh))
+    if not isinstance(status, Unknown):
+        name = str(status["instance"])
+        if isinstance(fleet, Unknown) or fleet.mentions(name):
+            unasked = Unknown(UnknownReason.OURS, f"not asked, because http.listen is loopback and leads to {name}")
+            return Agents(fleet, {name: status}, {name: host}, {each: unasked for each in running if each != name})
+        status = Unknown(UnknownReason.MALFORMED, f"{name} answers there, which is no instance of this cluster")
+    why = replace(status, detail=f"http.listen is loopback, so only a tunnel can be asked: {status.detail}")
+    return Agents(fleet, unanswered=dict.fromkeys(running, why))
+
+
 def read_any_status(wiring: Wiring, *, fresh: bool = False) -> Status | None:
     """Return the status of this cluster's local agent, or off an instance of the deciding one. None without one."""
     settings = wiring.settings
-    if not may_be_an_instance(settings):
-        return ask_agents(settings, read_fleet(wiring), fresh=fresh).deciding
-    status = try_read(partial(read_agent_status, settings, fresh=fresh))
-    return None if isinstance(status, Unknown) or status.get("cluster") != settings.cluster.name else status
+    if settings.named is None:  # the local agent may be at the end of a tunnel
+        status = try_read(partial(read_agent_status, settings, fresh=fresh))
+        if not isinstance(status, Unknown) and status.get("cluster") == settings.cluster.name:
+            return status
+    return ask_agents(settings, read_fleet(wiring), fresh=fresh).deciding if is_outside(wiring) else None
 
 
 def _addresses(fleet: Fleet) -> list[tuple[str, str]]:

@@ -28,7 +28,7 @@ from agent.wiring.status_client import read_agent_status
 DESCRIPTION = """Shows whether the cluster is healthy, what is wrong and what to do; then its members and backups, what
 the agent on this instance does, and the last changes. If that agent is down, this command reads etcd, EC2 and the
 bucket itself, and exits with 1. Off an instance it asks the cluster's agents. If none answers, it shows what EC2 and
-the bucket know, and what it could not see."""
+the bucket know, and what it could not see; with a settings file it then exits with 1."""
 
 CHECK_EXITS = {Health.HEALTHY: 0, Health.DEGRADED: 3, Health.NO_QUORUM: 4, Health.UNKNOWN: EXIT_FAILED}
 WATCH_INTERVAL = timedelta(seconds=2)
@@ -56,7 +56,7 @@ def show_status(args: argparse.Namespace) -> int:
 
 def _show(shown: Shown, args: argparse.Namespace) -> int:
     """Print the status, and return the exit code."""
-    status, lines, trouble = shown
+    status, lines, trouble, warning = shown
     if args.watch and not args.json:
         clear_screen()
     if status is not None and args.json:
@@ -64,6 +64,9 @@ def _show(shown: Shown, args: argparse.Namespace) -> int:
     elif status is not None:
         for line in lines:
             print_text(line)
+    if warning:
+        sys.stdout.flush()
+        print(one_line(f"warning: {warning}"), file=sys.stderr)
     if status is None or trouble:
         sys.stdout.flush()
         print(one_line(f"etcd-asg-agent: {trouble}"), file=sys.stderr)
@@ -77,8 +80,10 @@ def _statuses(settings: Settings, args: argparse.Namespace) -> Iterator[Shown]:
     fallback = None
     while True:
         local = None if settings.named else _ask_local_agent(settings)
-        if isinstance(local, dict) and local.get("cluster", settings.cluster.name) == settings.cluster.name:
-            yield Shown(local, screen(local))
+        if isinstance(local, dict):
+            ours, theirs = settings.cluster.name, local.get("cluster", settings.cluster.name)
+            mismatch = f"the agent at http.listen is of cluster {theirs}, but the settings name {ours}"
+            yield Shown(local, screen(local), warning="" if theirs == ours else mismatch)
             continue
         from agent.cli.status.fallback import Fallback
 

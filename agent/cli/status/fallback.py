@@ -29,14 +29,15 @@ class Fallback:
     def __init__(self, settings: Settings, args: argparse.Namespace) -> None:
         self._wiring, self._reader = Wiring(settings), reader_of(args, settings)
 
-    def status(self, local: dict[str, Any] | Unavailable | None) -> Shown:
-        """`local` is what `http.listen` gave: another cluster's status, or no answer. None: it was not asked."""
+    def status(self, local: Unavailable | None) -> Shown:
+        """`local` is why no agent answers at `http.listen`. None: the cluster was named, so it was not asked."""
         if local is None or is_outside(self._wiring):
             shown = remote_status(self._wiring, self._reader)
-            sees_nothing = bool(shown.trouble) and isinstance(local, Unavailable)
-            return Shown(None, (), f"{local}; {shown.trouble}") if sees_nothing else shown
-        if isinstance(local, dict):
-            return Shown(local, screen(local))
+            if local is None or (shown.document or {}).get("instance"):  # an agent has answered
+                return shown
+            if shown.trouble:
+                return Shown(None, (), f"{local}; {shown.trouble}")
+            return shown._replace(trouble=str(local))
         try:
             status = _read_directly(self._wiring.settings, state_after(local))
         except CallError:

@@ -22,6 +22,7 @@ class Shown(NamedTuple):
     document: Mapping[str, Any] | None  # None: nothing could be read
     lines: Iterable[Text] = ()
     trouble: str = ""  # why the command fails; "": it does not
+    warning: str = ""
 
 
 def screen(status: Mapping[str, Any]) -> Iterator[Text]:

@@ -91,12 +91,13 @@ def _version(text: str) -> str:
 
 
 def _plan(args: argparse.Namespace) -> int:
+    from agent.cli.shared.remote_cluster import is_outside
     from agent.host.client import v2_requests_in
 
     clients = _clients(args)
     settings = clients.settings
     cluster = replace(probed(read_cluster(clients), clients.etcd), tls_problems=_tls_problems(clients))
-    if panics_on_v2_requests(args.to) and clients.data_root:  # reading the raft log takes seconds for each segment
+    if panics_on_v2_requests(args.to) and clients.data_root and not is_outside(clients):  # seconds for each segment
         requests = try_read(partial(v2_requests_in, clients.data_root / "data"))
         cluster = replace(cluster, o=replace(cluster.o, v2_requests=requests))
     if plan.depends_on_files(cluster, args.to):
@@ -119,12 +120,14 @@ def _clients(args: argparse.Namespace) -> Wiring:
     return clients
 
 
-def _tls_problems(clients: Wiring) -> tuple[Problem, ...]:
-    """Return the failing handshakes that an agent of this cluster knows of. If none answers, none is known."""
+def _tls_problems(clients: Wiring) -> tuple[Problem, ...] | Unknown:
+    """Return the failing handshakes that an agent of this cluster knows of."""
     from agent.cli.shared.remote_cluster import read_any_status
 
     status = read_any_status(clients)
     summary = None if status is None else summary_in(status)
+    if summary is None and clients.settings.tls.mode != "off":
+        return Unknown(UnknownReason.UNREACHABLE, f"no agent tells it on port {clients.settings.http.listen.port}")
     failing = (each for each in (summary.problems if summary else ()) if each.entry in (TLS_FAILS, PEER_TLS_FAILS))
     return tuple(Problem(Blocker.CERTIFICATES, each.what, each.todo) for each in failing)
 
@@ -153,7 +156,7 @@ def _back(args: argparse.Namespace) -> int:
     return back_with(args, clients, _tls_problems(clients))
 
 
-def back_with(args: argparse.Namespace, clients: Wiring, tls_problems: tuple[Problem, ...]) -> int:
+def back_with(args: argparse.Namespace, clients: Wiring, tls_problems: tuple[Problem, ...] | Unknown) -> int:
     """Begin, follow or cancel a downgrade."""
     pause = partial(clients.clock.sleep, clients.policy.patient_interval)
     driver = Downgrader(

@@ -13,7 +13,7 @@ from agent.model.bucket.snapshot import Manifest
 from agent.model.decision.reasons import Blocker
 from agent.model.etcd import versions
 from agent.model.etcd.v2_data import REFUSED_FROM, FilesCheck
-from agent.model.known import known_or
+from agent.model.known import NOT_ASKED, Unknown, known_or
 from agent.model.observation import Observation
 from agent.model.policy import Policy
 from agent.model.settings.combinations import Feature, clash, of_handover
@@ -28,7 +28,7 @@ class Running:
     o: Observation  # the snapshots, the newest manifest, and this instance's `v2_requests`
     policy: Policy
     files: Mapping[str, FilesCheck] = field(default_factory=dict)  # by member name; read only if `depends_on_files`
-    tls_problems: tuple[Problem, ...] = ()  # that keep a restarted member from reconnecting
+    tls_problems: tuple[Problem, ...] | Unknown = ()  # that keep a restarted member from reconnecting
 
     @property
     def lines(self) -> set[versions.Minor]:
@@ -67,6 +67,7 @@ def plan(cluster: Running, target: str) -> tuple[Step, ...]:
         problems = (*_problems(cluster, old, line, version), *(() if steps else _not_ready(cluster, old, line)))
         lost = tuple(checks.lost_flags(old, line, cluster.policy)) if line < old else ()
         unchecked = tuple(_unchecked_files(cluster)) if _reads_v2(old, line, version) else ()
+        unchecked += () if steps else tuple(_unchecked_tls(cluster))
         steps.append(Step(version, or_later=not exact, back=line < old, problems=problems, warnings=lost + unchecked))
         old = line
     return tuple(steps)
@@ -87,6 +88,12 @@ def _unchecked_files(cluster: Running) -> Iterator[Problem]:
         if found.trouble:
             fix = "run this command there, or `etcdutl check v2store` of 3.5 on a copy of its data"
             yield Problem(Blocker.UPGRADE, f"the files of {name} were not checked for v2 data: {found.trouble}", fix)
+
+
+def _unchecked_tls(cluster: Running) -> Iterator[Problem]:
+    if isinstance(cluster.tls_problems, Unknown):
+        fact = f"it is unknown whether a restarted member can reconnect with TLS: {cluster.tls_problems.detail}"
+        yield Problem(Blocker.CERTIFICATES, fact, "check `status` on an instance whose agent runs")
 
 
 def _route(cluster: Running, target: str) -> list[versions.Minor]:
@@ -119,7 +126,8 @@ def _problems(cluster: Running, old: versions.Minor, line: versions.Minor, versi
     if line > old:
         yield from checks.old_members(version, old, cluster.members)
         yield from checks.lost_flags(old, line, cluster.policy)
-        yield from checks.v2_requests_in_the_log(version, cluster.o.v2_requests)
+        if cluster.o.v2_requests != NOT_ASKED:  # off an instance, only the members' agents have a raft log to check
+            yield from checks.v2_requests_in_the_log(version, cluster.o.v2_requests)
         yield from checks.v2_requests_for_a_new_member(version, cluster.members)
         for name, found in cluster.files.items():
             if line == REFUSED_FROM:
@@ -132,7 +140,7 @@ def _not_ready(cluster: Running, old: versions.Minor, line: versions.Minor) -> I
     """Yield the problems in the cluster's current state that block the first step."""
     yield from checks.unhealthy_members(cluster.members)
     yield from checks.alarms(cluster.members)
-    yield from cluster.tls_problems
+    yield from known_or(cluster.tls_problems, ())
     if len(cluster.lines) == 1:
         yield from checks.snapshot_problems(old, cluster.members, cluster.head, cluster.o, cluster.policy)
     handover = of_handover(cluster.head, known_or(cluster.o.handover, None))

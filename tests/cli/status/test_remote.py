@@ -14,12 +14,15 @@ from datetime import timedelta
 import pytest
 
 from agent.cli.main import main
+from agent.cli.shared.remote_cluster import read_any_status
 from agent.model.change import Change
 from agent.model.decision.actions import AlertOperator, Decision
 from agent.model.decision.reasons import Reason
 from agent.model.hold import Hold
+from agent.settings import loading
 from agent.summary.values import AgentState
 from agent.telemetry.status import ServerFiles
+from agent.wiring.clients import Wiring
 from tests.cli import operators_machine, served_cluster
 from tests.cli.operators_machine import ONE
 from tests.cli.served_cluster import status_of
@@ -100,11 +103,37 @@ def test_an_answer_of_another_cluster_or_instance_does_not_count(served, typed) 
 
 
 @pytest.mark.long
-def test_a_tunnel_to_another_cluster_is_not_taken_for_the_one_in_the_file(served, typed) -> None:
-    served.serve_all(Scene())
+def test_with_a_settings_file_a_tunnel_decides_as_released(served, typed) -> None:
+    code, out, err = typed("status", by=served.run)
+    assert (code, "generation  1" in out, "the agent does not answer" in err) == (1, True, True)
     served.addresses["tunnel"] = "127.0.0.2"
     served.serve("tunnel", cut_off(A) | {"cluster": "other"})
-    assert typed("status", "--check", f"--set=http.listen=127.0.0.2:{served.port}", by=served.run)[0] == 0
+    code, out, err = typed("status", "--json", f"--set=http.listen=127.0.0.2:{served.port}", by=served.run)
+    assert (code, json.loads(out)["cluster"]) == (0, "other")
+    assert err == f"warning: the agent at http.listen is of cluster other, but the settings name {served.cluster}\n"
+
+
+@pytest.mark.long
+@pytest.mark.parametrize(
+    ("changes", "code", "text"),
+    [({}, 0, "Healthy"), ({"cluster": "other"}, 1, "another agent"), ({"instance": "i-0f"}, 1, "no instance of this")],
+)
+def test_by_name_a_tunnel_counts_if_it_leads_to_this_cluster(served, typed, changes, code, text) -> None:
+    words = ("status", "--check", f"--set=http.listen=127.0.0.1:{served.port}")
+    assert "only a tunnel can be asked" in typed(*words)[1]
+    served.addresses["tunnel"] = "127.0.0.1"
+    served.serve("tunnel", status_of(Scene(), A) | changes)
+    found = typed(*words)
+    assert (found[0], text in found[1]) == (code, True), found
+
+
+@pytest.mark.long
+def test_with_a_settings_file_other_commands_ask_the_tunnel_and_else_the_agents(served) -> None:
+    served.serve(B, status_of(Scene(), B))
+    assert read_any_status(Wiring(loading.load(served.config)))["instance"] == served.ids[B]
+    served.addresses["tunnel"] = "127.0.0.1"
+    served.serve("tunnel", status_of(Scene(), C))
+    assert read_any_status(Wiring(loading.load(served.config)))["instance"] == served.ids[C]
 
 
 @pytest.mark.long
@@ -229,9 +258,22 @@ def test_history_merges_what_the_agents_have_kept(served, typed) -> None:
     old = [Change(NOW + timedelta(minutes=11 * each), "leader", f"change {each}") for each in range(30)]
     served.serve(A, status_of(Scene(), A), history=lambda: old[:25])
     served.serve(B, status_of(Scene(), B), history=lambda: old[20:])
+    served.serve(C, status_of(Scene(), C))
     code, out, err = typed("history", "--all", "--json")
     assert (code, err) == (0, "")
     assert [each["text"] for each in json.loads(out)["changes"] if each["source"] == "agent"] == [c.text for c in old]
+
+
+@pytest.mark.long
+def test_history_names_each_agent_that_it_could_not_read(served, typed) -> None:
+    assert "aws ssm start-session --target i-a" in typed("history")[2]
+    served.serve(A, status_of(Scene(), A), history=lambda: [Change(NOW, "leader", "kept")])
+    served.serve_as_released(B, status_of(Scene(), B))
+    code, out, err = typed("history", "--json")
+    older, silent = (each["detail"] for each in json.loads(out)["unread"])
+    assert (code, '"kept"' in out, err.count("not shown")) == (0, True, 2)
+    assert older.startswith("what only i-b saw: older agents share")
+    assert re.match(r"what only i-c saw: \S+ refuses connections", silent)
 
 
 @pytest.mark.long

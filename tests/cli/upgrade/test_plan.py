@@ -10,6 +10,7 @@ from agent.cli.upgrade.plan import Downgrade, Running, depends_on_files, downgra
 from agent.decide.upgrade.checks import Problem
 from agent.model.decision.reasons import Blocker
 from agent.model.etcd.v2_data import FilesCheck, V2Data
+from agent.model.known import NOT_ASKED
 from tests.kit.examples.cluster import TIMEOUT, A, B, C
 from tests.kit.examples.etcd_versions import V5, V6, V7, on_versions
 
@@ -123,3 +124,13 @@ def test_the_files_are_read_only_if_a_step_depends_on_them() -> None:
 def test_a_failing_handshake_blocks_the_first_step() -> None:
     failing = (Problem(Blocker.CERTIFICATES, "members cannot reconnect", "renew"),)
     assert problems(replace(on_versions(V5, V5, V5), tls_problems=failing), "3.7") == [["members cannot reconnect"], []]
+
+
+def test_a_machine_without_a_raft_log_is_no_problem() -> None:
+    assert problems(replace(on_versions(V6), o=replace(on_versions(V6).o, v2_requests=NOT_ASKED)), "3.7.1") == [[]]
+
+
+def test_unknown_handshakes_are_a_warning_of_the_first_step() -> None:
+    first, second = plan(replace(on_versions(V5, V5, V5), tls_problems=TIMEOUT), "3.7")
+    assert ["unknown whether a restarted member" in each.fact for each in first.warnings] == [True]
+    assert first.problems == second.warnings == ()

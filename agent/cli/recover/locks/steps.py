@@ -19,7 +19,7 @@ from agent.cli.recover.locks import wording
 from agent.cli.recover.plan import present_state
 from agent.cli.recover.plan.choice import FromPoint, FromSnapshot, FromUrl, RecoveryPlan, Source
 from agent.cli.recover.plan.locks import Comparison, Keep
-from agent.cli.recover.plan.points import deletes_go_on, living_cluster, why_the_end_is_not_kept
+from agent.cli.recover.plan.points import deletes_go_on, living_cluster, why_not_from_here, why_the_end_is_not_kept
 from agent.cli.recover.plan.report import RecoveryReport
 from agent.cli.recover.write_stop import Applied, End
 from agent.model.bucket.generation import GenerationRecord
@@ -189,6 +189,8 @@ class LockReader:
 
         Raise Refused if they ask to keep keys, and that is impossible.
         """
+        if self.keep and (unstopped := why_not_from_here(report)):
+            raise Refused(unstopped)
         replaces_nothing = report.head is None and not report.answers and not self.keep
         if replaces_nothing or not isinstance(source, FromSnapshot | FromPoint | FromUrl):
             return Locks()

@@ -33,7 +33,7 @@ from agent.decide.recovery.source import (
 )
 from agent.decide.recovery.volume_rescue import alert_on_unrescued_volume
 from agent.model.bucket.generation import ADOPTED, FIRST_GENERATION, REWRITTEN, Exclusion
-from agent.model.bucket.handover import UNMANAGED
+from agent.model.bucket.handover import UNMANAGED, named_members
 from agent.model.bucket.log_archive import ArchiveEnd, ChunkHeader, UnreadEnd
 from agent.model.bucket.snapshot import (
     IMPORTED_GENERATION,
@@ -208,8 +208,8 @@ def _plan_exclusions(facts: RecoveryReport, exclude: tuple[Exclusion, ...]) -> R
     if state is Liveness.SERVES:
         return Refusal(f"generation {facts.head.generation} is serving ({why}): there is nothing to recover")
     new = tuple(each for each in exclude if each.instance not in facts.excluded_ids)
-    if facts.unreachable and UNMANAGED in (each.instance for each in new):
-        return Refusal(_unmanaged_unseen(facts))
+    if UNMANAGED in (each.instance for each in new) and (unseen := _unmanaged_unseen(facts, FromSurvivor())):
+        return Refusal(unseen)
     left_out = frozenset(each.instance for each in facts.with_data) & {each.instance for each in new}
     if state is Liveness.LOST:  # the agents need no exclusion, except of data whose rescue fails
         spared = _data_to_keep(facts, new)
@@ -460,6 +460,7 @@ def _plan_replacement(
             *(unknown_revisions(facts.o, newest_answers=bool(facts.answers)) if bump else ()),
             *_replacement_warnings(facts, source, members),
             *(() if point is None else points.point_warnings(point, state, stops)),
+            *(() if point is None else filter(None, [points.why_writes_go_on_unseen(facts)])),
         ),
         risk=risk,
         serves=state is Liveness.SERVES,
@@ -508,8 +509,8 @@ def _why_unmanaged_members_forbid_it(
     if not in_handover and (imported is None or not imported.unmanaged):
         return None
     answering = _answering_unmanaged(facts, source)
-    if facts.unreachable and not answering and UNMANAGED in exclude | facts.excluded_ids:
-        return _unmanaged_unseen(facts)
+    if UNMANAGED in exclude | facts.excluded_ids and (unseen := _unmanaged_unseen(facts, source)):
+        return unseen
     if answering or UNMANAGED not in exclude | facts.excluded_ids:
         state = f"answer at {answering}" if answering else "may still serve"
         fix = f"{'finish the handover, or ' if in_handover else ''}stop them for good and add --exclude {UNMANAGED}"
@@ -521,8 +522,23 @@ def _why_unmanaged_members_forbid_it(
     return None
 
 
-def _unmanaged_unseen(facts: RecoveryReport) -> str:
-    return f"members without an agent may still serve, and that cannot be checked: {facts.unreachable}"
+def unmanaged_to_check(facts: RecoveryReport, source: Source) -> dict[str, ClientUrl | None]:
+    """Return the members without an agent, of a handover and of the source, each with its client URL if it is known."""
+    named = named_members(facts.head, known_or(facts.o.handover, None)) if facts.has_unmanaged_members else ()
+    imported = _imported(source)
+    urls = () if imported is None else imported.unmanaged
+    return {each.client_url or each.name: each.client_url for each in named} | {url: url for url in urls}
+
+
+def _unmanaged_unseen(facts: RecoveryReport, source: Source) -> str:
+    """Return why their silence shows nothing on this machine, or "". Their security group may admit only the fleet."""
+    why, here = facts.unreachable, facts.elsewhere
+    if not why and here is not None:
+        unheard = sorted(name for name, url in unmanaged_to_check(facts, source).items() if url not in here.refusing)
+        why = f"{', '.join(unheard)} may be closed to this machine. {here.way}" if unheard else ""
+    if not why or _answering_unmanaged(facts, source):
+        return ""
+    return f"members without an agent may still serve, and that cannot be checked: {why}"
 
 
 def _answering_unmanaged(facts: RecoveryReport, source: Source | None = None) -> str:

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
-from agent.cli.recover.plan.report import Liveness, RecoveryReport
+from agent.cli.recover.plan.report import Liveness, RecoveryReport, liveness_of
 from agent.cli.snapshot.points import Reached
 from agent.model.bucket.generation import Formed
 from agent.model.bucket.snapshot import Manifest
@@ -33,7 +33,23 @@ def why_refused(facts: RecoveryReport, reached: Reached, stops: Membership | Non
             f"the data of that point needs etcd {reached.etcd_version}, and an instance has {older}: "
             "install that version on every instance, or choose a point at which the cluster's version was older"
         )
-    return None if stops is None else why_the_end_is_not_kept(facts, reached.revision)
+    return why_not_from_here(facts) if stops is None else why_the_end_is_not_kept(facts, reached.revision)
+
+
+def why_not_from_here(facts: RecoveryReport) -> str | None:
+    """Return why a plan that stops a living cluster's writes must be made on an instance, or None."""
+    return None if facts.elsewhere and facts.elsewhere.accepts_loss else why_writes_go_on_unseen(facts)
+
+
+def why_writes_go_on_unseen(facts: RecoveryReport) -> str | None:
+    """Return why an instance may stop and archive writes that this machine cannot, or None."""
+    state, why = liveness_of(facts)[0], facts.unreachable
+    looks_healthy = state is Liveness.SERVES or not (facts.answers or facts.fresh)  # a serving cluster files no reports
+    if not why and facts.elsewhere is not None and looks_healthy:
+        why = f"no quorum of it answers on this machine. {facts.elsewhere.way}"
+    if not why or living_cluster(facts) or state not in (Liveness.SERVES, Liveness.UNKNOWN):
+        return None
+    return f"the cluster may be alive, and its writes may be lost for good unless it is stopped first, but {why}"
 
 
 def why_the_end_is_not_kept(facts: RecoveryReport, revision: int) -> str | None:

@@ -50,6 +50,15 @@ class AgentCondition:
 
 
 @dataclass(frozen=True, slots=True)
+class Elsewhere:
+    """What a plan must know of a machine that is no instance of the fleet. Security groups may hide members from it."""
+
+    way: str  # the sentence that names an instance to run the command on
+    refusing: frozenset[ClientUrl] = frozenset()  # where members without an agent refuse a connection
+    accepts_loss: bool = False  # a settings file and --replace-living-cluster: `--at` need not stop the writes
+
+
+@dataclass(frozen=True, slots=True)
 class RecoveryReport:
     """The cluster's state, freshly read. The command stops earlier if it cannot read one of these fields."""
 
@@ -74,6 +83,7 @@ class RecoveryReport:
     invalid_documents: tuple[Unknown, ...] = ()  # the ledger, and `head`'s formed.json, exclusions and reports
     unreachable: str = ""
     """Why this machine cannot ask the members, and where to run instead. Their silence then shows nothing."""
+    elsewhere: Elsewhere | None = None  # None: on an instance of the fleet
 
     @property
     def fresh(self) -> tuple[Report, ...]:
