@@ -68,6 +68,7 @@ class ServedCluster(Desk):
         self.stack = stack
         reserved = stack.enter_context(socket.socket())
         reserved.bind(("127.0.0.1", 0))
+        reserved.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)  # a test's tunnel may listen there
         self.port = reserved.getsockname()[1]
         self.config.write_text(
             f'{self.config.read_text().replace("200ms", patience)}[http]\nlisten = "0.0.0.0:{self.port}"\n'

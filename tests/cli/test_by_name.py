@@ -154,22 +154,21 @@ def test_with_a_route_a_snapshot_is_taken_tested_and_given_back(named: Named, ca
 
 @pytest.mark.long
 @pytest.mark.etcd
-def test_without_a_route_only_a_settings_file_and_the_flag_return_to_a_point(named: Named, capsys) -> None:
+def test_without_a_route_only_a_settings_file_and_the_flag_do_without_stopping_writes(named: Named, capsys) -> None:
     named.start()
     named.record()
     put(named.server.client_url, ["/a", "/b"])
     assert named.run("snapshot", "take") == 0
-    point = str(named.desk.side.bucket.snapshots()[0].name.revision)
     named.server.kill()
     capsys.readouterr()
-    words = ("recover", "--at", point, "--dry-run", *WITH_ETCD)
+    words = ("recover", "--from", "latest", "--keep-locks", "--dry-run", *WITH_ETCD)
     for run, flags in ((named.run, ["--replace-living-cluster"]), (named.desk.run, [])):
         assert run(*words, *flags) == 1
         said = capsys.readouterr().err
         assert "unless it is stopped first" in said
         assert said.endswith(session(named))
     assert named.desk.run(*words, "--replace-living-cluster") == 0
-    assert "may be lost for good" in capsys.readouterr().out
+    assert "MAY BE ALIVE" in capsys.readouterr().out
 
 
 @pytest.mark.long
