@@ -364,6 +364,10 @@ class Host(Protocol):
         """
         ...
 
+    def restart_failure(self) -> StartFailure | None:
+        """Return what would prevent the running etcd from starting again: its flags, the disk, or a new port."""
+        ...
+
     def can_bump_revisions(self) -> bool:
         """Return whether the installed restore tool has `--bump-revision` (etcd 3.5.10 and later)."""
         ...

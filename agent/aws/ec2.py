@@ -162,8 +162,12 @@ class Ec2Cloud:
         return bool(self._hooks(transition))
 
     def complete_hook(self, transition: Transition) -> None:
+        self.complete_waiting_hooks(transition)
+
+    def complete_waiting_hooks(self, transition: Transition) -> bool:
+        """Complete the agent's hooks, and return whether any still waited."""
         self._heartbeat_hooks.pop(transition, None)
-        self._end_hooks(self._hooks(transition), "CONTINUE")
+        return self._end_hooks(self._hooks(transition), "CONTINUE")
 
     def abandon_launch(self) -> None:
         hooks = self._hooks(Transition.LAUNCHING)
@@ -171,12 +175,15 @@ class Ec2Cloud:
             raise Refused("the group has no launching hook that waits for the agent", UnknownReason.OURS)
         self._end_hooks(hooks, "ABANDON")
 
-    def _end_hooks(self, hooks: Sequence[Mapping[str, str]], result: str) -> None:
+    def _end_hooks(self, hooks: Sequence[Mapping[str, str]], result: str) -> bool:
+        has_ended_one = False
         for params in hooks:
             with _ignoring_finished_action():
                 self._aws.call(
                     ApiCall("autoscaling", "CompleteLifecycleAction"), **params, LifecycleActionResult=result
                 )
+                has_ended_one = True
+        return has_ended_one
 
     def heartbeat_hook(self, transition: Transition) -> None:
         """Send a heartbeat to each of the agent's hooks. Raise `Refused` if there is none for this transition."""

@@ -49,6 +49,6 @@ class Termination:
         request = ApiCall("autoscaling", "TerminateInstanceInAutoScalingGroup", f"group {self._group}")
         self._aws.call(request, InstanceId=self._instance, ShouldDecrementDesiredCapacity=False)
 
-    def complete_hook(self) -> None:
-        """Complete the hooks that the instance's agent would complete, and no others."""
-        self._as_its_agent.complete_hook(Transition.TERMINATING)
+    def complete_hook(self) -> bool:
+        """Complete the hooks that the instance's agent would complete, and no others. Return whether one waited."""
+        return self._as_its_agent.complete_waiting_hooks(Transition.TERMINATING)

@@ -25,8 +25,10 @@ def witnesses(wiring: InstanceWiring, on_exception: OnException = reraise) -> Wi
 
     def ask_agent(address: str) -> AgentAnswer:
         """On a dual-stack instance, etcd may use IPv6 while the agent listens only on IPv4."""
-        listens_at = wiring.cloud.others.get(address) if only_ipv4 and ":" in address else address
-        return AgentAnswer(AgentState.UNKNOWN) if listens_at is None else ask_for_view(settings, listens_at)
+        listens_at = wiring.agent_address(address) if only_ipv4 else address
+        return (
+            AgentAnswer(AgentState.UNKNOWN) if only_ipv4 and ":" in listens_at else ask_for_view(settings, listens_at)
+        )
 
     etcd, cloud, wall = wiring.new_etcd(NullCounter()), wiring.new_cloud(wiring.me), wiring.clock.wall
     statements = statements_for(Feature.LOG_ARCHIVE, iam_scope(settings))

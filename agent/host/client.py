@@ -10,6 +10,7 @@ from contextlib import contextmanager, suppress
 from dataclasses import replace
 from datetime import timedelta
 from pathlib import Path
+from urllib.parse import urlsplit
 
 from agent.etcd.files import bolt
 from agent.etcd.files.damage import Damage
@@ -118,6 +119,14 @@ class InstanceHost:
         idle = isinstance(state, EtcdStopped) and self._disk.root.exists()  # the first identity file creates it
         found = find_failure(self._disk.root, etcd.private_ip, ports, self.etcd_version) if idle else None
         return found or self._flag_failure(has_failed=_has_failed(state))
+
+    def restart_failure(self) -> StartFailure | None:
+        etcd, state = self._settings, self._supervisor.state()
+        ports = (etcd.client_port, etcd.peer_port, etcd.metrics_port)
+        held = _listen_ports(state) if isinstance(state, EtcdRunning) else set()
+        new = [each for each in ports if held and each not in held]  # if they are unknown, its own would look taken
+        found = find_failure(self._disk.root, etcd.private_ip, new, self.etcd_version)
+        return found or self._flag_failure(has_failed=False)
 
     def _flag_failure(self, *, has_failed: bool) -> StartFailure | None:
         """Test the flags, unless the data explains the failure: a failing trial must not block the member's repair."""
@@ -236,12 +245,23 @@ class EtcdBinary:
 
 def with_environment(process: EtcdRunning) -> EtcdRunning:
     """Add what the process's environment shows, if it is readable. It may be from an earlier agent's settings."""
+    found = _environment_of(process)
+    urls = filter(None, found.get("ETCD_LISTEN_PEER_URLS", "").split(","))
+    return replace(process, peer_urls=tuple(map(PeerUrl, urls)), authorities=found.get(etcd_authorities.VARIABLE, ""))
+
+
+def _listen_ports(process: EtcdRunning) -> set[int | None]:
+    """Return the ports that the process was started with, or none if its environment is unreadable."""
+    found = _environment_of(process)
+    lists = (found.get(f"ETCD_LISTEN_{each}_URLS", "") for each in ("CLIENT", "PEER", "METRICS"))
+    return {urlsplit(url).port for urls in lists for url in urls.split(",") if url}
+
+
+def _environment_of(process: EtcdRunning) -> dict[str, str]:
     variables: list[str] = []
     with suppress(OSError):
         variables = Path(f"/proc/{process.pid}/environ").read_bytes().decode(errors="replace").split("\0")
-    found = dict(each.partition("=")[::2] for each in variables)
-    urls = filter(None, found.get("ETCD_LISTEN_PEER_URLS", "").split(","))
-    return replace(process, peer_urls=tuple(map(PeerUrl, urls)), authorities=found.get(etcd_authorities.VARIABLE, ""))
+    return dict(each.partition("=")[::2] for each in variables)
 
 
 def _file_stamp(path: Path) -> object:

@@ -1,4 +1,4 @@
-"""Finds causes that would keep etcd from starting on this instance, whatever its data. Used while etcd is stopped.
+"""Finds causes that would keep etcd from starting on this instance, whatever its data.
 
 Only an observed cause is reported. An error that proves none (no permission, an address that is not local) raises
 `Refused`, which the caller treats as unknown.

@@ -100,6 +100,11 @@ def with_hold(clients: Clients, o: Observation) -> Observation:
     return replace(o, hold=handover if hold is None and isinstance(handover, Unknown) else hold, handover=handover)
 
 
+def with_confirmed_request(clients: Clients, o: Observation) -> Observation:
+    """Read a request for this etcd's restart again. Another command may since have asked for another member's."""
+    return o if o.requested_restart is None else replace(o, restart=try_read(clients.bucket.restart_request))
+
+
 def with_groups(clients: Clients, o: Observation, memory: Memory) -> Observation:
     """Return the observation with a fresh read of the fleet, including its groups and lifecycle states."""
     return _with_agent_ports(clients, replace(o, fleet=_fleet(clients, o, memory, groups_too=True)))
@@ -350,7 +355,7 @@ def _with_restart_request(clients: Clients, o: Observation, memory: Memory, poli
     o = replace(o, restart=try_read(clients.bucket.restart_request))
     if o.requested_restart is None:
         return o
-    o = with_groups(clients, replace(o, obstacle=try_read(clients.host.start_failure)), memory)
+    o = with_groups(clients, replace(o, obstacle=try_read(clients.host.restart_failure)), memory)
     return o if o.answers.of else with_others(clients, o, memory, policy)
 
 

@@ -22,7 +22,7 @@ from agent.interfaces import Clients
 from agent.loop.act import act
 from agent.loop.containment import for_reading
 from agent.loop.facts import Reads
-from agent.loop.observe import observe, with_groups, with_hold
+from agent.loop.observe import observe, with_confirmed_request, with_groups, with_hold
 from agent.loop.other_members import with_probe
 from agent.model.containment import OnException, Where, attempt, describe_exception, reraise
 from agent.model.decision.actions import (
@@ -83,7 +83,7 @@ def plan(
             because = f"{decided.because}; but which members work is {probed}"
             decided = replace(decided, action=Wait(Blocker.UNKNOWN_FACT), because=because)
         else:
-            o, memory = probed, remember_probe(memory, probed)
+            o, memory = with_confirmed_request(clients, probed), remember_probe(memory, probed)
             decided = _decide(o, memory, policy, on_exception)
     checked = attempt(Where.SAFETY_CHECK, partial(failed_checks, decided, o, memory), on_exception)
     rejections = (

@@ -49,6 +49,10 @@ class AddressedCloud(Ec2Cloud):
         self.others = self._other_addresses(found)
         return addressed(found, self._family)
 
+    def ipv4_of(self, address: str) -> str:
+        """Return the IPv4 address of the listed instance that is reached at `address`. Without one, return that."""
+        return self.others.get(address, address) if ":" in address else address
+
     def _other_addresses(self, listing: FleetDescription) -> dict[str, str]:
         other = Family.IPV4 if self._family is Family.IPV6 else Family.IPV6
         both = zip(addressed(listing, self._family).instances, addressed(listing, other).instances, strict=True)

@@ -244,8 +244,7 @@ class Wiring:
 
     def agent_address(self, address: str) -> str:
         """Return where a listed instance's agent listens. With both families that may be IPv4, while etcd uses IPv6."""
-        only_ipv4 = ":" not in self.settings.http.listen.host
-        return self.cloud.others.get(address, address) if only_ipv4 and ":" in address else address
+        return address if ":" in self.settings.http.listen.host else self.cloud.ipv4_of(address)
 
     def peer_url(self, address: str) -> PeerUrl:
         """Return the peer URL of the etcd at this address."""

@@ -84,6 +84,7 @@ def test_a_partial_answer_has_addresses_of_the_family_in_use(moto: MotoFleet) ->
     found = caught.value.unknown.described
     assert {each.id: each.private_ip for each in found.instances} == dict.fromkeys((me, other), "2001:db8::5")
     assert cloud.others == {"2001:db8::5": "10.0.0.1"}
+    assert [cloud.ipv4_of(each) for each in ("2001:db8::5", "2001:db8::6")] == ["10.0.0.1", "2001:db8::6"]
 
 
 def test_a_tag_puts_a_group_or_an_instance_on_hold(moto: MotoFleet) -> None:
@@ -448,6 +449,13 @@ def test_a_hook_that_is_over_is_no_error(moto: MotoFleet, cloud: Cloud) -> None:
     moto.gateway.spoil(f"{COMPLETE}|{HEARTBEAT}", 400, over, times=2)
     cloud.complete_hook(TERMINATING)
     cloud.heartbeat_hook(TERMINATING)
+
+
+def test_a_completion_tells_whether_a_hook_waited(moto: MotoFleet, cloud: Cloud) -> None:
+    moto.gateway.spoil(COMPLETE, 400, asg_error("ValidationError", "No active Lifecycle Action found"))
+    assert not cloud.complete_waiting_hooks(TERMINATING)
+    moto.answer(COMPLETE)
+    assert cloud.complete_waiting_hooks(TERMINATING)
 
 
 def test_without_a_hook_or_a_group_there_is_nothing_to_complete(moto: MotoFleet) -> None:

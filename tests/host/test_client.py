@@ -6,6 +6,7 @@ import errno
 import json
 import os
 import shutil
+import socket
 import subprocess
 from collections.abc import Callable, Iterator, Mapping
 from dataclasses import replace
@@ -23,7 +24,7 @@ from agent.host.etcd_launch import EtcdSettings
 from agent.interfaces import Host
 from agent.model.decision.actions import Launch
 from agent.model.faults import Refused, Unavailable
-from agent.model.host.disk import BROKEN_SUFFIX, Data, Disk, EtcdProcess, EtcdRunning, EtcdStopped
+from agent.model.host.disk import BROKEN_SUFFIX, Data, Disk, EtcdProcess, EtcdRunning, EtcdStopped, StartFailureKind
 from agent.model.ids import InstanceId, Nonce, PeerUrl
 from agent.model.known import UnknownReason
 from agent.system import durable_files
@@ -624,3 +625,25 @@ def test_a_trial_that_cannot_run_does_not_shield_damaged_data(
         host.start_failure()
     with_data(root)
     assert host.start_failure() is None
+
+
+def test_before_a_restart_the_disk_and_only_new_ports_are_tried(root: Path, supervisor: FakeSupervisor, binary: Path):
+    disk = DataRoot(root, SystemClock(), "b1")
+
+    def host_at(port):
+        settings = EtcdSettings(disk.data, "127.0.0.1", client_port=port, peer_port=0, metrics_port=0)
+        return InstanceHost(disk, supervisor, str(binary), settings)
+
+    with socket.create_server(("127.0.0.1", 0)) as own, socket.create_server(("127.0.0.1", 0)) as foreign:
+        old, new = own.getsockname()[1], foreign.getsockname()[1]
+        environment = {"ETCD_LISTEN_CLIENT_URLS": f"http://127.0.0.1:{old}"}
+        pipes = {"stdin": subprocess.PIPE, "stdout": subprocess.PIPE}
+        with subprocess.Popen(["/bin/sh", "-c", "echo; read line"], env=environment, **pipes) as etcd:
+            etcd.stdout.readline()
+            supervisor.now = EtcdRunning(etcd.pid)
+            assert host_at(old).restart_failure() is None
+            assert host_at(new).restart_failure().kind is StartFailureKind.PORT
+            assert host_at(new).start_failure() is None
+        assert host_at(old).restart_failure() is None, "its ports are unknown"
+    (root / ".probe").symlink_to("/dev/full")
+    assert host_at(old).restart_failure().kind is StartFailureKind.FULL

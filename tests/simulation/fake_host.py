@@ -21,7 +21,16 @@ from agent.model.etcd import versions
 from agent.model.etcd.members import Damaged, DataInspection, LogPosition, MemberEntry
 from agent.model.etcd.v2_data import V2Data
 from agent.model.faults import CallError, Refused, Unavailable, Unusable
-from agent.model.host.disk import BROKEN_SUFFIX, Disk, EtcdProcess, EtcdRunning, EtcdStopped, Identity, StartFailure
+from agent.model.host.disk import (
+    BROKEN_SUFFIX,
+    Disk,
+    EtcdProcess,
+    EtcdRunning,
+    EtcdStopped,
+    Identity,
+    StartFailure,
+    StartFailureKind,
+)
 from agent.model.host.quarantine import QuarantinedCopy
 from agent.model.ids import ClientUrl, GenerationNumber, MemberId, Nonce
 from agent.model.known import UnknownReason
@@ -142,6 +151,11 @@ class SimHost(Fake):
         )
 
     def start_failure(self) -> StartFailure | None:
+        self.read()
+        found = self.machine.start_failure
+        return None if found and self.machine.running and found.kind is not StartFailureKind.FLAGS else found
+
+    def restart_failure(self) -> StartFailure | None:
         self.read()
         return self.machine.start_failure
 

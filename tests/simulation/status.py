@@ -75,6 +75,9 @@ class AgentPorts:
             self.sim.agents[instance].status.summariser.expect_restart()
         return answer
 
+    def has_spot_notice(self, instance: str) -> bool:
+        return self.sim.machines[instance].notice is not None
+
 
 def _at_once(call):
     future = Future()

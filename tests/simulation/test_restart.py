@@ -4,10 +4,13 @@ from __future__ import annotations
 
 import json
 import re
+from dataclasses import replace
 
 import pytest
 
 from agent.bucket.client import RESTART
+from agent.loop.facts import Reads
+from agent.loop.rounds import plan, with_due
 from agent.model.bucket.restart_request import RestartRequest
 from agent.model.host.disk import StartFailure, StartFailureKind
 from tests.kit.selection import only
@@ -144,6 +147,45 @@ def test_a_member_that_is_replaced_meanwhile_is_skipped():
     ended = restart(sim)
     assert (ended.code, len(stopped(sim))) == (0, 2)
     assert f"{leader} has left the cluster" in ended.text
+
+
+def test_a_spot_notice_in_the_middle_pauses_the_restarts():
+    sim = serving()
+    leader = the_leader(sim)
+    once(sim, lambda: stopped(sim), lambda: sim.interrupt(leader, 120))
+    assert restart(sim, "--timeout", "40s").code == 1
+    assert len(stopped(sim)) == 1
+
+
+@pytest.mark.parametrize("kind", [StartFailureKind.FULL, StartFailureKind.PORT])
+def test_an_etcd_without_disk_space_or_its_new_port_keeps_running(kind):
+    sim = serving()
+    name = a_follower(sim)
+    sim.machines[name].start_failure = StartFailure(kind, "a test")
+    assert "might not start again: a test" in restart(sim, name).text
+    assert stopped(sim) == []
+
+
+class Requests:
+    """A bucket client that gives these requests in turn."""
+
+    def __init__(self, bucket, *requests):
+        self.bucket, self.restart_request = bucket, iter(requests).__next__
+
+    def __getattr__(self, name):
+        return getattr(self.bucket, name)
+
+
+@pytest.mark.parametrize("is_overwritten", [False, True])
+def test_an_agent_keeps_its_etcd_if_another_command_has_overwritten_the_request_during_the_round(is_overwritten):
+    sim = serving()
+    agent = sim.agents[a_follower(sim)]
+    o = agent.last.observation
+    first = RestartRequest(o.process_name, "ada@home", "one")
+    later = RestartRequest("elsewhere", "bert@home", "two") if is_overwritten else first
+    clients = replace(agent.clients, bucket=Requests(agent.clients.bucket, first, later))
+    played = plan(clients, o.me, with_due(agent.memory, [Reads.RESTART]), agent.policy, to_act=True)
+    assert (played.decision.rule == "restart-on-request") is not is_overwritten
 
 
 def test_an_etcd_that_would_refuse_its_flags_keeps_running_and_the_printed_command_goes_on():

@@ -29,7 +29,7 @@ Terminates one instance through its Auto Scaling group, and waits until the clus
 move the leadership, retire the member and admit its successor. With kept volumes, the same member returns.
 
 It refuses unless at least two other voters remain, all of them keep up, and nothing else is changing. The member
-itself may be broken. If its agent does not answer, this command completes the terminating hook.
+itself may be broken. If the other agents find it silent too, this command completes the terminating hook.
 
 It needs a route to the members, and an operator's credentials: the instance role allows only --dry-run, and to
 follow a termination that has begun. You can interrupt it and run it again. Exit code 0 once the cluster is whole."""
@@ -111,7 +111,8 @@ class Follower:
     clock: Clock
     state: plan.State
     activities: tuple[ScalingActivity, ...] = ()
-    abandoned_since: datetime | None = None
+    abandoned_since: datetime | None = None  # or since the last attempt to complete the hook
+    outcome: str = HOOK_WAITS  # of that attempt
 
     def wait(self, timeout: timedelta) -> None:
         wait_for(self._awaited, self.clock, timeout, GOES_ON)
@@ -123,11 +124,13 @@ class Follower:
         lines = plan.awaited(self.state, self.activities)
         if not self.state.is_abandoned:
             return lines
-        self.abandoned_since = since or self.clock.now()
-        is_due = self.clock.now() - self.abandoned_since >= plan.ABANDONED_AFTER
-        outcome = try_read(self._complete_hook) if is_due else HOOK_WAITS
-        outcome = f"the hook was not completed: {outcome.detail}" if isinstance(outcome, Unknown) else outcome
-        return [*lines, f"the agent of {self.state.instance} has stopped or is silent: {outcome}"]
+        if since is None:
+            since, self.outcome = self.clock.now(), HOOK_WAITS
+        elif self.clock.now() - since >= plan.ABANDONED_AFTER:
+            since, found = self.clock.now(), try_read(self._complete_hook)
+            self.outcome = f"the hook was not completed: {found.detail}" if isinstance(found, Unknown) else found
+        self.abandoned_since = since
+        return [*lines, f"the agent of {self.state.instance} has stopped or is silent: {self.outcome}"]
 
     def _complete_hook(self) -> str:
         state, setup = self.reader.before_a_change()
@@ -135,8 +138,9 @@ class Follower:
             raise Refused("; ".join(found))
         if not state.is_abandoned:
             return HOOK_WAITS
-        self.reader.termination.complete_hook()
-        return "this command has completed the hook"
+        if self.reader.termination.complete_hook():
+            return "this command has completed the hook"
+        return "no hook waits for that agent. Another hook keeps the instance until it is completed or times out"
 
 
 def _report_end(args: argparse.Namespace, first: plan.State, follower: Follower, before: Collection[str] | None) -> int:

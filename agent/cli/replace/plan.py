@@ -11,7 +11,7 @@ from datetime import timedelta
 
 from agent.cli.shared.fitness import Fitness, why_needed, why_unwell
 from agent.decide.shared.voters import has_enough_voters, voters_wanted
-from agent.model.aws.fleet import Fleet, Instance
+from agent.model.aws.fleet import UP, Fleet, Instance
 from agent.model.aws.hazards import Refresh
 from agent.model.aws.lifecycle import LifecyclePhase, awaits_a_hook, phase_of
 from agent.model.aws.scaling_activity import ScalingActivity
@@ -20,7 +20,7 @@ from agent.model.hold import Hold
 from agent.model.ids import InstanceId, VolumeId
 from agent.model.known import Unknown
 from agent.model.units import duration
-from agent.summary.values import AgentState
+from agent.summary.values import AgentState, EtcdState, Row
 
 ABANDONED_AFTER = timedelta(minutes=1)
 """How long a hook waits for an agent that does not answer. The handover of a kept volume stops the agent meanwhile."""
@@ -39,6 +39,7 @@ class State:
     hold: Hold | Unknown | None = None  # of the cluster, or of one of its instances
     agent: AgentState = AgentState.RUNNING  # on `instance`
     doing: Mapping[str, str] = field(default_factory=dict)  # by instance: the reason for its agent's last decision
+    seen_by_another: Row | None = None  # `instance` in another agent's summary; read only if `hook_waits_in_vain`
 
     @property
     def member(self) -> Member | None:
@@ -66,9 +67,24 @@ class State:
         return self.agent in IDLE_AGENT or (self.agent is AgentState.UNKNOWN and not self.member_answers)
 
     @property
-    def is_abandoned(self) -> bool:
-        """Whether the terminating hook waits for an agent that will not complete it."""
+    def hook_waits_in_vain(self) -> bool:
+        """Whether the terminating hook waits for an agent that will not complete it, as seen from this machine."""
         return self.has_begun and awaits_a_hook(self.fleet.lifecycle_of(self.instance)) and self.lacks_agent
+
+    @property
+    def silence_is_in_doubt(self) -> bool:
+        """Whether the member or the agent may be silent only to this machine, which may lack a route."""
+        rests_on_silence = self.agent is AgentState.UNKNOWN or (self.member is not None and not self.member_answers)
+        if not rests_on_silence or all(each.id != self.instance for each in self.fleet.up):
+            return False
+        row = self.seen_by_another
+        if row is None or row.agent not in {*IDLE_AGENT, AgentState.UNKNOWN}:
+            return True
+        return self.member is not None and row.etcd is not EtcdState.SILENT
+
+    @property
+    def is_abandoned(self) -> bool:
+        return self.hook_waits_in_vain and not self.silence_is_in_doubt
 
 
 @dataclass(frozen=True, slots=True)
@@ -100,9 +116,6 @@ def obstacles(s: State, setup: Setup) -> list[str]:
     found += (f"the instance refresh {each.id} is under way: let it end, or cancel it" for each in setup.refreshes)
     if not setup.has_hook:
         found.append(f"group {s.group} has no terminating hook for the agent, so the member could not leave first")
-    if s.member_answers and s.lacks_agent:
-        fix = "run `systemctl restart etcd-asg-agent` there, or stop its etcd if the agent is beyond repair"
-        found.append(f"the agent of {s.instance} is {s.agent}, so its member could not leave first: {fix}")
     return [*found, *_suspension(s)]
 
 
@@ -113,6 +126,9 @@ def risks(s: State, setup: Setup) -> Iterator[str]:
         yield s.members.detail
         return
     yield from why_needed(s.members, s.member)
+    if s.member_answers and s.lacks_agent:
+        fix = "run `systemctl restart etcd-asg-agent` there, or stop its etcd if the agent is beyond repair"
+        yield f"the agent of {s.instance} is {s.agent}, so its member could not leave first: {fix}"
     if setup.in_handover or s.members.membership.has_unmanaged:
         yield "a handover is open, or a member has no agent: finish `adopt` or `release` first"
     if setup.restarted_by is not None:
@@ -139,7 +155,9 @@ def _changes(s: State) -> Iterator[str]:
     for each in s.fleet.live:
         if each.id != s.instance and each.lifecycle not in (None, "InService"):
             yield _with_agent(s, each.id, f"{each.id} is not in service ({each.lifecycle})")
-    if s.fleet.uncounted is None and (surplus := s.fleet.surplus):
+    stopped = [each for each in s.fleet.live if each.state not in UP and not each.terminating_or_in_warm_pool]
+    yield from (f"{each.id} is {each.state}" for each in stopped if each.id != s.instance)
+    if s.fleet.uncounted is None and (surplus := s.fleet.surplus + len(stopped)):
         wanted = s.fleet.desired_capacity
         yield f"the desired capacity is {wanted}, and Auto Scaling has {wanted + surplus}"
     if isinstance(s.members, Fitness) and (leader := s.members.leader):
@@ -155,25 +173,26 @@ def _with_agent(s: State, instance: str, text: str) -> str:
 
 def consequences(s: State, setup: Setup) -> Iterator[str]:
     """Yield the sentences that an operator confirms."""
-    minute = duration(ABANDONED_AFTER)
     if not s.exists:
         yield f"{s.instance} is already terminated."
         return
+    assert isinstance(s.members, Fitness)
     if s.has_begun:
         yield f"{s.instance} is already terminating, and no other instance is terminated."
-        yield f"If its agent does not answer for {minute}, this command completes the terminating hook."
-        return
-    assert isinstance(s.members, Fitness)
-    others = ", ".join(each.name for each in s.members.membership.voters if each != s.member)
-    yield f"Group {s.group} terminates {s.instance}, and launches a successor. These keep the quorum: {others}."
+    else:
+        others = ", ".join(each.name for each in s.members.membership.voters if each != s.member)
+        yield f"Group {s.group} terminates {s.instance}, and launches a successor. These keep the quorum: {others}."
     if s.member is None:
         yield "It has no member."
+    elif s.member == s.members.leader and s.lacks_agent:
+        yield f"Its member {s.member.id} is the leader, and cannot hand over without its agent."
     elif s.member == s.members.leader:
         yield f"Its member {s.member.id} is the leader, and hands over first. Clients may have to retry one write."
     elif not s.member_answers:
         yield f"Its member {s.member.id} does not answer."
-    if s.lacks_agent:
-        yield f"Its agent does not answer, so this command completes the terminating hook after {minute}."
+    if s.has_begun or s.lacks_agent:
+        yield f"If its agent is down for {duration(ABANDONED_AFTER)}, this command completes the terminating hook."
+        yield from (f"It does not while this holds: {each}." for each in risks(s, setup))
     if setup.volume is None:
         yield "Its disk ends with it, with any quarantined data. The successor copies the database."
     else:
@@ -185,6 +204,10 @@ def awaited(s: State, activities: Sequence[ScalingActivity]) -> list[str]:
     found = []
     if s.exists:
         found.append(_with_agent(s, s.instance, f"{s.instance} is leaving ({s.fleet.lifecycle_of(s.instance)})"))
+    if s.hook_waits_in_vain and s.silence_is_in_doubt:
+        found.append(
+            f"{s.instance} is silent to this machine, but no other agent confirms that: its hook is left to wait"
+        )
     found += (*_changes(s), *_missing_members(s))
     if not found:
         return found

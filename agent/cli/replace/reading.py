@@ -12,6 +12,7 @@ from agent.cli.shared.fitness import Fitness
 from agent.cli.shared.holds import cluster_holds
 from agent.cli.shared.on_an_instance import session_line
 from agent.cli.shared.reachability import why_unreachable
+from agent.cli.shared.remote_cluster import ask_agents, with_ipv4
 from agent.cli.shared.spot_notices import with_spot_notice
 from agent.model.aws.fleet import Fleet
 from agent.model.bucket.handover import applying_to, may_have_unmanaged_members
@@ -19,7 +20,8 @@ from agent.model.faults import Refused, Unavailable, try_read
 from agent.model.hold import in_force
 from agent.model.ids import InstanceId
 from agent.model.known import Unknown
-from agent.summary.values import AgentState
+from agent.summary.document import summary_in
+from agent.summary.values import AgentState, Row
 from agent.summary.views import AgentAnswer
 from agent.wiring.clients import Wiring
 from agent.wiring.place import may_be_an_instance
@@ -47,7 +49,7 @@ class Reader:
             members = replace(members, detail=members.detail.removeprefix(NOTHING_CHANGED))
         tags = in_force(*(each.hold for each in fleet.live), has_generation=True)
         in_bucket = try_read(clients.bucket.hold)
-        return State(
+        state = State(
             self._instance,
             self._group,
             fleet,
@@ -56,6 +58,18 @@ class Reader:
             agent=agents[self._instance].state if self._instance in agents else AgentState.UNKNOWN,
             doing={name: each.view.activity.because for name, each in agents.items() if each.view is not None},
         )
+        if state.hook_waits_in_vain and state.silence_is_in_doubt:
+            return replace(state, seen_by_another=self._seen_by_another(fleet))
+        return state
+
+    def _seen_by_another(self, fleet: Fleet) -> Row | None:
+        """Return the instance's row in a new summary of another agent, unless that agent may be cut off itself."""
+        others = replace(fleet, instances=tuple(each for each in fleet.instances if each.id != self._instance))
+        status = ask_agents(self._clients.settings, with_ipv4(self._clients, others), fresh=True).deciding
+        summary = None if status is None else summary_in(status)
+        if summary is None or summary.no_quorum_since is not None:
+            return None
+        return next((each for each in summary.members if each.instance == self._instance), None)
 
     def before_a_change(self) -> tuple[State, Setup]:
         """Return all facts, the members last. Raise a CallError unless a quorum of the newest generation answers."""
@@ -80,7 +94,7 @@ class Reader:
         membership = state.members.membership
         if membership.cluster_id != formed.cluster_id:
             raise Refused(f"{NOTHING_CHANGED}the members are not those of generation {head.generation}; see `status`")
-        noticed = with_spot_notice(clients.settings, clients.me.instance, membership.voters)
+        noticed = with_spot_notice(clients, membership.voters)
         return replace(state, members=replace(state.members, spot_interrupted=noticed)), setup
 
     def _why_unseen(self, fleet: Fleet) -> str:

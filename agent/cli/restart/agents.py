@@ -2,16 +2,19 @@
 
 from __future__ import annotations
 
+from functools import partial
 from typing import Protocol
 
+from agent.cli.restart.plan import members_of
 from agent.cli.shared.remote_cluster import ask_agents, read_fleet
-from agent.model.faults import Unavailable
+from agent.cli.shared.spot_notices import reports_notice
+from agent.model.faults import Unavailable, try_read
 from agent.model.known import Unknown, UnknownReason
 from agent.summary.document import summary_in, without_summary
 from agent.summary.values import AgentState, Summary
 from agent.summary.views import AgentAnswer
 from agent.wiring.clients import Wiring
-from agent.wiring.status_client import ask_for_view
+from agent.wiring.status_client import ask_for_status, ask_for_view
 
 
 class Agents(Protocol):
@@ -23,6 +26,10 @@ class Agents(Protocol):
 
     def view(self, instance: str, *, prompt: bool = False) -> AgentAnswer:
         """Ask one agent for its view. With `prompt`, its next round reads the request for a restart."""
+        ...
+
+    def has_spot_notice(self, instance: str) -> bool:
+        """Return whether the agent reports a spot interruption notice, which neither EC2 nor another agent knows."""
         ...
 
 
@@ -52,3 +59,14 @@ class HttpAgents:
             if answer.view is None or answer.view.instance == instance:
                 return answer
         return AgentAnswer(AgentState.UNKNOWN)
+
+    def has_spot_notice(self, instance: str) -> bool:
+        if instance not in self._addresses:
+            return False
+        ask = partial(ask_for_status, self._settings, instance, self._addresses[instance], fresh=False)
+        return reports_notice(try_read(ask), instance)
+
+
+def under_spot_notice(agents: Agents, summary: Summary) -> list[str]:
+    """Return the members' instances that have a spot interruption notice."""
+    return [each.instance for each in members_of(summary) if agents.has_spot_notice(each.instance)]

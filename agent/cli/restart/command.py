@@ -7,7 +7,7 @@ import sys
 from collections.abc import Sequence
 
 from agent.cli.restart import plan
-from agent.cli.restart.agents import Agents, HttpAgents
+from agent.cli.restart.agents import Agents, HttpAgents, under_spot_notice
 from agent.cli.restart.turns import Turns, why_busy
 from agent.cli.shared.operator_input import confirm, subject, timeout_argument
 from agent.cli.shared.output import print_json
@@ -51,7 +51,7 @@ def restart_with(args: argparse.Namespace, clients: Wiring, agents: Agents, who:
     """Check the cluster, show the plan, and carry it out. Only the result goes to standard output."""
     summary = agents.summary()
     answers = {each.instance: agents.view(each.instance) for each in plan.members_of(summary)}
-    targets = plan.choose(summary, answers, args.instances)
+    targets = plan.choose(summary, answers, args.instances, under_spot_notice(agents, summary))
     if isinstance(targets, plan.NoRestart):
         raise Refused(f"nothing was changed: {targets.why}")
     if why := why_busy(clients.bucket.restart_request()):
@@ -70,7 +70,7 @@ def restart_with(args: argparse.Namespace, clients: Wiring, agents: Agents, who:
     if args.json:
         print_json(dry_run=args.dry_run, plan=plain(targets), restarted=restarted, left_the_cluster=gone)
     elif args.dry_run:
-        print("Dry run: nothing was changed. Each agent tries its etcd's flags only when its turn has come.")
+        print("Dry run: nothing was changed. Each agent checks flags, disk and ports only when its turn has come.")
     else:
         print(one_line(f"Restarted etcd on {', '.join(restarted) or 'no instance'}."))
     return 0

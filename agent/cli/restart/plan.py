@@ -47,10 +47,10 @@ def members_of(summary: Summary) -> list[Row]:
 
 
 def choose(
-    summary: Summary, agents: Mapping[str, AgentAnswer], wanted: Sequence[str]
+    summary: Summary, agents: Mapping[str, AgentAnswer], wanted: Sequence[str], noticed: Sequence[str] = ()
 ) -> tuple[Target, ...] | NoRestart:
     """Return the members on the `wanted` instances, or else all: learners first, and the leader last."""
-    if why := why_not_now(summary, wanted):
+    if why := why_not_now(summary, wanted, noticed):
         return NoRestart(why)
     rows = {each.instance: each for each in members_of(summary)}
     if not rows:
@@ -78,16 +78,20 @@ def would_stay_down(instance: str, obstacle: str) -> str:
     return f"etcd on {instance} might not start again: {obstacle}"
 
 
-def why_not_now(summary: Summary, instances: Sequence[str]) -> str:
-    """Return why the etcd of these instances, or of any if none is given, must not stop now, or ""."""
-    return next(_objections(summary, instances), "")
+def why_not_now(summary: Summary, instances: Sequence[str], noticed: Sequence[str]) -> str:
+    """Return why the etcd of these instances, or of any if none is given, must not stop now, or "".
+
+    `noticed` are the members' instances that have a spot interruption notice.
+    """
+    return next(_objections(summary, instances, noticed), "")
 
 
-def _objections(summary: Summary, instances: Sequence[str]) -> Iterator[str]:
+def _objections(summary: Summary, instances: Sequence[str], noticed: Sequence[str]) -> Iterator[str]:
     if summary.no_quorum_since is not None or summary.replaced:
         yield f"the cluster does not serve: {summary.verdict.rstrip('.')}; see `status`"
     voters = sum(each.votes for each in summary.members)
-    if voters - 1 < quorum_of(voters):
+    stops_a_voter = not instances or any(each.votes and each.instance in instances for each in summary.members)
+    if stops_a_voter and voters - 1 < quorum_of(voters):
         count = "1 voter" if voters == 1 else f"{voters} voters"
         yield (
             f"with {count}, clients are not served while one restarts. Scale to three instances first, "
@@ -101,6 +105,7 @@ def _objections(summary: Summary, instances: Sequence[str]) -> Iterator[str]:
     for row in summary.members:
         if row.member is not None and (fault := _fault(row)):
             yield f"{row.instance} {fault}, and every member must work; see `status`"
+    yield from (f"{each} has a spot interruption notice" for each in noticed)
 
 
 def _fault(row: Row) -> str:

@@ -16,7 +16,7 @@ from functools import partial
 from typing import TYPE_CHECKING
 
 from agent.cli.restart import plan
-from agent.cli.restart.agents import Agents
+from agent.cli.restart.agents import Agents, under_spot_notice
 from agent.cli.shared.waiting import wait_for
 from agent.decide.upkeep.certificates import HEALTHY_FOR
 from agent.interfaces import Clock
@@ -107,7 +107,7 @@ class Turns:
         assert view.restart is not None
         if view.restart.obstacle:
             raise _GiveUp(plan.would_stay_down(target.instance, view.restart.obstacle))
-        if why := plan.why_not_now(self.summary, [target.instance]):
+        if why := plan.why_not_now(self.summary, [target.instance], under_spot_notice(self.agents, self.summary)):
             return f"waiting: {why}"
         self._keep_in_force(RestartRequest(target.process, self.who, self.nonce))
         self.agents.view(target.instance, prompt=True)

@@ -39,7 +39,7 @@ def why_needed(c: Fitness, member: Member | None) -> Iterator[str]:
     """
     leader = c.leader
     others = [each for each in c.membership.voters if each != member]
-    if len(others) < FEWEST_TO_REMAIN:
+    if member in c.membership.voters and len(others) < FEWEST_TO_REMAIN:
         yield f"only {others[0]} would be left to vote" if others else f"{member} is the only voter"
     if leader is None:
         yield "the leader does not answer, or an election is under way"

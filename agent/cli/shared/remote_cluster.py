@@ -81,12 +81,15 @@ def reader_of(args: argparse.Namespace, settings: Settings) -> Reader:
 
 
 def read_fleet(wiring: Wiring) -> Fleet | Unknown:
-    """Return the fleet with its IPv4 addresses, at which agents listen by default whichever family etcd uses."""
+    """Return the fleet as `ask_agents` needs it."""
     fleet = try_read(lambda: wiring.cloud.fleet(frozenset(), True))
-    if isinstance(fleet, Unknown):
-        return fleet
-    ipv4 = {address: other for address, other in wiring.cloud.others.items() if ":" in address}
-    found = (replace(each, private_ip=ipv4.get(each.private_ip or "", each.private_ip)) for each in fleet.instances)
+    return fleet if isinstance(fleet, Unknown) else with_ipv4(wiring, fleet)
+
+
+def with_ipv4(wiring: Wiring, fleet: Fleet) -> Fleet:
+    """Return the fleet with its IPv4 addresses, at which agents listen by default whichever family etcd uses."""
+    ipv4_of = wiring.cloud.ipv4_of
+    found = (replace(each, private_ip=each.private_ip and ipv4_of(each.private_ip)) for each in fleet.instances)
     return replace(fleet, instances=tuple(found))
 
 

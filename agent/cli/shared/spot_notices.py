@@ -11,22 +11,30 @@ from urllib.parse import urlsplit
 from agent.model.etcd.cluster import Member
 from agent.model.faults import try_read
 from agent.model.ids import MemberId
+from agent.model.known import known_or
 from agent.settings.kinds import Address
-from agent.settings.schema import Settings
+from agent.wiring.clients import Wiring
 from agent.wiring.status_client import read_agent_status
 
 
-def with_spot_notice(settings: Settings, me: str, voters: Sequence[Member]) -> frozenset[MemberId]:
+def reports_notice(status: object, instance: str) -> bool:
+    """Return whether this is the `/status` of that instance's agent, and has a notice."""
+    match status:
+        case {"instance": name, "observation": {"spot": {"action": _}}}:
+            return bool(name == instance)
+        case _:
+            return False
+
+
+def with_spot_notice(clients: Wiring, voters: Sequence[Member]) -> frozenset[MemberId]:
     """Return the voters whose agents report a notice. If an agent does not answer, no notice is known."""
+    settings, me = clients.settings, clients.me.instance
 
     def has_notice(voter: Member) -> bool:
-        there = Address(urlsplit(voter.peer_urls[0]).hostname or "", settings.http.listen.port)
+        host = urlsplit(voter.peer_urls[0]).hostname or ""
+        there = Address(known_or(try_read(partial(clients.agent_address, host)), host), settings.http.listen.port)
         asked = settings if voter.name == me else replace(settings, http=replace(settings.http, listen=there))
-        match try_read(partial(read_agent_status, asked)):
-            case {"instance": voter.name, "observation": {"spot": {"action": _}}}:
-                return True
-            case _:
-                return False
+        return reports_notice(try_read(partial(read_agent_status, asked)), voter.name)
 
     with ThreadPoolExecutor(len(voters)) as pool:
         return frozenset(each.id for each, found in zip(voters, pool.map(has_notice, voters), strict=True) if found)

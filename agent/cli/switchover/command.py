@@ -55,7 +55,7 @@ def _switchover(args: argparse.Namespace) -> int:
     settings = load_settings(args)
     clients = Wiring(settings).require_discovery()
     require_members(clients, "`switchover`")
-    return switchover_with(args, clients, partial(spot_notices.with_spot_notice, settings, clients.me.instance))
+    return switchover_with(args, clients, partial(spot_notices.with_spot_notice, clients))
 
 
 def switchover_with(

@@ -36,7 +36,7 @@ def restart_on_request(s: Situation) -> Decision | None:
 
 
 def why_it_would_stay_down(o: Observation) -> str:
-    """Return what only an operator can mend, or "". Flags and the other members' TLS are tried only on a request."""
+    """Return what only an operator can mend, or "". Flags, disk, ports and others' TLS are tried only on a request."""
     return next(filter(None, _obstacles(o)), "")
 
 

@@ -7,7 +7,7 @@ from agent.cli.replace.plan import State
 from agent.cli.shared.fitness import Fitness
 from agent.model.aws.fleet import InstanceState
 from agent.model.aws.scaling_activity import ScalingActivity
-from agent.summary.values import AgentState
+from agent.summary.values import AgentState, EtcdState, Role, Row
 from tests.kit.examples.cluster import MEMBERS, NOW, A, B, C, D, fleet, instance, membership, status, voter
 
 
@@ -31,11 +31,19 @@ def activity(seconds, description, status="Successful", message=""):
 
 WAITING = instance(B, lifecycle="Terminating:Wait")
 GONE = instance(B, InstanceState.TERMINATED, None)
+STOPPED = instance(B, InstanceState.STOPPED)
+SEEN_SILENT = Row(B, Role.VOTER, etcd=EtcdState.SILENT)
 
 HEALTHY = state()
 BROKEN = state(silent=[B], agent=AgentState.UNKNOWN)
 LEAVING = state(instances=[A, WAITING, C])
-ABANDONED = state(instances=[A, WAITING, C], silent=[B], agent=AgentState.UNKNOWN)
+ABANDONED = state(instances=[A, WAITING, C], silent=[B], agent=AgentState.UNKNOWN, seen_by_another=SEEN_SILENT)
+WITHOUT_A_ROUTE = replace(
+    ABANDONED, seen_by_another=Row(B, Role.VOTER, etcd=EtcdState.ANSWERS, agent=AgentState.RUNNING)
+)
+LEADS_WITHOUT_AGENT = state(
+    instances=[A, WAITING, C], answers={n: status(n, B) for n in (A, B, C)}, agent=AgentState.STUCK
+)
 SHORT = state([A, C], [A, GONE, C])
 REPLACED = state([A, C, D], [A, GONE, C, D])
 

@@ -20,11 +20,14 @@ from tests.cli.replace.examples import (
     GONE,
     HEALTHY,
     LAUNCH,
+    LEADS_WITHOUT_AGENT,
     LEAVING,
     REPLACED,
+    SEEN_SILENT,
     SHORT,
     TERMINATION,
     WAITING,
+    WITHOUT_A_ROUTE,
     state,
 )
 from tests.kit.examples.cluster import MEMBERS, NOW, SILENT, A, B, C, D, status, voter
@@ -38,6 +41,7 @@ class Scene:
     def __init__(self, *states, while_asking=None, reply=None, history=(LAUNCH, TERMINATION)):
         self.states, self.while_asking, self.reply, self.history = list(states), while_asking, reply, history
         self.termination, self.time, self.done = self, NOW, []
+        self.own_hook_waits = True
 
     def run(self, *words):
         args = parser_for(["replace"]).parse_args(["replace", B, *words])
@@ -64,7 +68,8 @@ class Scene:
 
     def complete_hook(self):
         self.done.append(self.time - NOW)
-        self.states = [REPLACED]
+        self.states = [REPLACED] if self.own_hook_waits else self.states
+        return self.own_hook_waits
 
     def activities(self):
         return self.history
@@ -146,7 +151,7 @@ def test_the_timeout_says_why_no_successor_came():
     assert scene.time == NOW + timedelta(minutes=5)
 
 
-@pytest.mark.parametrize("interruption", [replace(ABANDONED, agent=AgentState.RUNNING), NO_ANSWER])
+@pytest.mark.parametrize("interruption", [replace(ABANDONED, agent=AgentState.RUNNING), NO_ANSWER, WITHOUT_A_ROUTE])
 def test_the_hook_is_completed_after_an_unbroken_silence_of_the_agent(interruption):
     scene = Scene(BROKEN, ABANDONED, interruption, ABANDONED)
     assert scene.run() == 0
@@ -156,7 +161,8 @@ def test_the_hook_is_completed_after_an_unbroken_silence_of_the_agent(interrupti
 @pytest.mark.parametrize(
     "risky",
     [
-        state(instances=[A, WAITING, C], silent=[B, C], agent=AgentState.UNKNOWN),
+        state(instances=[A, WAITING, C], silent=[B, C], agent=AgentState.UNKNOWN, seen_by_another=SEEN_SILENT),
+        LEADS_WITHOUT_AGENT,
         replace(ABANDONED, members=SILENT),
         replace(ABANDONED, hold=Hold("ann", "ticket 7")),
     ],
@@ -166,6 +172,22 @@ def test_the_hook_keeps_an_instance_that_has_become_needed(risky):
     with pytest.raises(Unavailable, match="the hook was not completed"):
         scene.run("--timeout", "5m")
     assert scene.done == ["ask", "terminate"]
+
+
+def test_an_instance_that_is_silent_only_to_this_machine_is_left_to_its_agent():
+    scene = Scene(BROKEN, WITHOUT_A_ROUTE)
+    with pytest.raises(Unavailable, match="no other agent confirms"):
+        scene.run("--timeout", "5m")
+    assert scene.done == ["ask", "terminate"]
+
+
+def test_a_foreign_hook_is_not_called_completed_and_is_looked_at_once_a_minute(capsys):
+    scene = Scene(ABANDONED)
+    scene.own_hook_waits = False
+    with pytest.raises(Unavailable, match="Another hook keeps the instance"):
+        scene.run("--timeout", "150s")
+    assert scene.done == ["ask", ABANDONED_AFTER, 2 * ABANDONED_AFTER]
+    assert "has completed" not in capsys.readouterr().err
 
 
 @pytest.mark.parametrize("text", ["leader", "8e9e05c52164694d", ""])

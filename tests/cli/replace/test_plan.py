@@ -8,7 +8,7 @@ from agent.cli.replace.plan import Setup, awaited, consequences, obstacles, succ
 from agent.model.aws.fleet import InstanceState
 from agent.model.aws.hazards import Refresh
 from agent.model.hold import Hold
-from agent.summary.values import AgentState
+from agent.summary.values import AgentState, EtcdState, Role, Row
 from tests.cli.replace.examples import (
     ABANDONED,
     BROKEN,
@@ -16,9 +16,12 @@ from tests.cli.replace.examples import (
     GONE,
     HEALTHY,
     LAUNCH,
+    LEADS_WITHOUT_AGENT,
     LEAVING,
     REPLACED,
+    SEEN_SILENT,
     SHORT,
+    STOPPED,
     TERMINATION,
     WAITING,
     activity,
@@ -40,6 +43,8 @@ ALLOWED = {
     "a member beside a standby learner": state([A, B, C, learner(D)], desired=4),
     "the standby learner": state([A, learner(B), C, D], desired=4, silent=[B]),
     "an instance whose member was removed": state([A, C], [A, B, C]),
+    "a stopped instance": state(instances=[A, STOPPED, C], silent=[B], agent=AgentState.UNKNOWN),
+    "the learner beside one voter": state([A, learner(B)], desired=2),
 }
 
 
@@ -65,6 +70,7 @@ REFUSED = {
     f"{B} is not in service (Standby)": state(instances=[A, instance(B, lifecycle="Standby"), C]),
     "the desired capacity is 5, and Auto Scaling has 3": state(desired=5),
     "the desired capacity is 1, and Auto Scaling has 3": state(desired=1),
+    f"{D} is stopped": state(instances=[A, B, C, instance(D, InstanceState.STOPPED)], desired=4),
     "held by ann: ticket 7": state(hold=HOLD),
     "unknown whether the cluster is on hold": state(hold=SILENT),
     SILENT.detail: replace(HEALTHY, members=SILENT),
@@ -115,7 +121,10 @@ def test_only_an_instance_of_the_clusters_groups_is_taken(others, why):
         (HEALTHY, HOOKED, f"keep the quorum: {A}, {C}. Its disk ends with it"),
         (HEALTHY, replace(HOOKED, volume="vol-1"), "Its volume vol-1 is kept"),
         (B_LEADS, HOOKED, "is the leader"),
-        (BROKEN, HOOKED, "does not answer. Its agent does not answer, so this command completes"),
+        (BROKEN, HOOKED, "does not answer. If its agent is down for"),
+        (LEADS_WITHOUT_AGENT, HOOKED, "is the leader, and cannot hand over"),
+        (LEADS_WITHOUT_AGENT, HOOKED, f"It does not while this holds: the agent of {B} is stuck"),
+        (ABANDONED, HOOKED, "with any quarantined data"),
         (state([A, C], [A, B, C]), HOOKED, "It has no member"),
         (LEAVING, HOOKED, "is already terminating"),
         (REPLACED, HOOKED, "is already terminated"),
@@ -133,6 +142,27 @@ def test_a_hook_is_abandoned_only_while_it_waits_for_an_agent_that_does_not_work
     assert not BROKEN.is_abandoned
     for lifecycle in ("Terminating", "Pending:Wait", "ReplacingRootVolume:Wait"):
         assert not replace(ABANDONED, fleet=fleet(instance(B, lifecycle=lifecycle))).is_abandoned
+
+
+NO_MEMBER = state([A, C], [A, WAITING, C], agent=AgentState.UNKNOWN)
+
+
+@pytest.mark.parametrize(
+    ("s", "seen", "is_abandoned"),
+    [
+        (ABANDONED, None, False),
+        (ABANDONED, replace(SEEN_SILENT, agent=AgentState.RUNNING), False),
+        (ABANDONED, replace(SEEN_SILENT, etcd=EtcdState.UNKNOWN), False),
+        (replace(ABANDONED, agent=AgentState.DOWN), replace(SEEN_SILENT, etcd=EtcdState.ANSWERS), False),
+        (replace(ABANDONED, agent=AgentState.DOWN), replace(SEEN_SILENT, agent=AgentState.DOWN), True),
+        (replace(ABANDONED, fleet=fleet(replace(WAITING, state=InstanceState.STOPPED))), None, True),
+        (NO_MEMBER, Row(B, Role.NONE, agent=AgentState.RUNNING), False),
+        (NO_MEMBER, Row(B, Role.NONE), True),
+        (replace(NO_MEMBER, agent=AgentState.DOWN), None, True),
+    ],
+)
+def test_silence_counts_only_if_another_agent_or_ec2_confirms_it(s, seen, is_abandoned):
+    assert replace(s, seen_by_another=seen).is_abandoned is is_abandoned
 
 
 AWAITED = {

@@ -44,6 +44,16 @@ def test_only_the_named_members_and_their_agents_count():
     assert order(with_row(C, unmanaged=True)) == [B, A]
 
 
+def test_a_learner_may_restart_beside_too_few_voters():
+    small = with_row(C, role=Role.LEARNER)
+    assert order(small, wanted=[C]) == [C]
+    assert "with 2 voters" in plan.choose(small, AGENTS, [B, C]).why
+
+
+def test_another_members_spot_notice_is_a_reason_to_refuse():
+    assert plan.choose(HEALTHY, AGENTS, [B], [C]).why == "i-c has a spot interruption notice"
+
+
 def test_a_full_database_is_no_reason_to_refuse():
     assert order(with_row(C, alarms=("NOSPACE",))) == [B, C, A]
 

@@ -103,9 +103,10 @@ def test_an_etcd_that_might_not_return_keeps_running(example, why):
     assert why in why_it_would_stay_down(example.o)
 
 
-def test_a_standby_learner_restarts_too():
-    members = ex.membership(*map(ex.voter, (A, B, C)), ex.learner(D))
-    example = asked_to_restart(ex.a_learner().seeing(membership=members, answers=ex.answers(A, B, C, D)))
+@pytest.mark.parametrize("voters", [(A, B, C), (A,)])
+def test_a_learner_restarts_too(voters):
+    members = ex.membership(*map(ex.voter, voters), ex.learner(D))
+    example = asked_to_restart(ex.a_learner().seeing(membership=members, answers=ex.answers(*voters, D)))
     assert example.action == STOP
 
 
