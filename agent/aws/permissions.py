@@ -460,10 +460,10 @@ TABLE = (
         holders=OPERATOR,
     ),
     Permission(
-        "EndHungInstances",
-        "reboot or terminate a hung instance",
+        "PowerInstances",
+        "start, stop, reboot or terminate an instance, as `status` advises",
         Resource.INSTANCES,
-        ("ec2:RebootInstances", "ec2:TerminateInstances"),
+        ("ec2:RebootInstances", "ec2:StartInstances", "ec2:StopInstances", "ec2:TerminateInstances"),
         holders=OPERATOR,
     ),
     Permission("ListVersions", "find a deleted object", Resource.BUCKET, ("s3:ListObjectVersions",), holders=OPERATOR),
