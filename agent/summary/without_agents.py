@@ -11,7 +11,7 @@ from dataclasses import dataclass, replace
 from datetime import timedelta
 
 from agent.model.aws.fleet import UP, Fleet, InstanceState
-from agent.model.bucket.generation import LeaderView, Report, ReportedData
+from agent.model.bucket.generation import LeaderView, Report
 from agent.model.bucket.log_archive import ListedChunk
 from agent.model.decision.advice import Advice, repair, run, start
 from agent.model.etcd.cluster import quorum_of, voter_target
@@ -116,7 +116,8 @@ def _no_quorum(o: Observation) -> Problem | None:
 
 
 def _is_without_leader(report: Report) -> bool:
-    return report.sight is not LeaderView.UNKNOWN or report.data is ReportedData.NONE
+    """A shorter lack of a leader is reported at every start, and that report stays fresh for a while after it."""
+    return report.sight is LeaderView.LONG_LEADERLESS
 
 
 def _has_unmanaged(report: Report) -> bool:

@@ -501,8 +501,6 @@ def archived_moment(cluster, revision):
 def recovers(cluster, command, examples=None, *, route):
     """Type a command that replaces a living cluster, and wait until the next generation is healthy."""
     generation = recovery.head(cluster.lab) + 1
-    if not route:
-        wait_reports_expired(cluster)
     changes(cluster, command, examples, answer=cluster.lab.name, route=route)
     assert recovery.head(cluster.lab) == generation
     cluster.wait_healthy()

@@ -48,6 +48,7 @@ CASES = {
     "no report": ((), {}),
     "one agent may be cut off": ((OF_A,), {}),
     "one sees a leader": ((OF_A, replace(OF_B, sight=LeaderView.LEADER)), {}),
+    "it has just started": ([replace(each, sight=LeaderView.LEADERLESS) for each in (OF_A, OF_B)], {}),
     "one cannot ask its etcd": ((OF_A, replace(OF_B, sight=LeaderView.UNKNOWN)), {}),
     "the last one may be the only voter": ((), {"fleet": fleet("running", "stopped", "stopped")}),
     "the cluster may have shrunk to one": ((OF_A, OF_B), {"fleet": fleet("running", "running", "running", desired=1)}),

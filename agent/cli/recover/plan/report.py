@@ -245,7 +245,10 @@ def _state_without_record(facts: RecoveryReport) -> tuple[Liveness, str]:
 
 def silent(facts: RecoveryReport) -> set[InstanceId]:
     """Return the instances that may be up, without a fresh report of "no leader" and without an etcd that answers."""
-    known = {each.instance for each in facts.fresh if each.sight in (LeaderView.LEADERLESS, LeaderView.LONG_LEADERLESS)}
+    sights = {LeaderView.LONG_LEADERLESS}
+    if not facts.unreachable:  # the reports of a cluster's start stay fresh for a while, and only its members show that
+        sights.add(LeaderView.LEADERLESS)
+    known = {each.instance for each in facts.fresh if each.sight in sights}
     return {*(each.id for each in facts.fleet.up), *facts.unlisted} - known - set(facts.answers)
 
 

@@ -16,6 +16,7 @@ from agent.cli.recover.plan.choice import (
     why_a_source_is_needed,
 )
 from agent.cli.recover.plan.report import Elsewhere, Liveness, liveness_of
+from agent.model.bucket.generation import LeaderView
 from agent.model.bucket.handover import UNMANAGED
 from tests.cli.recover.plan.outcomes import LATEST, planned, refused, text_of
 from tests.kit.examples.cluster import SILENT, empty_report
@@ -33,6 +34,12 @@ def test_without_a_record_an_instance_that_has_not_reported_may_serve() -> None:
     assert "an etcd may run unseen" in planned(replace(EMPTY_BUCKET, unreachable=WHY), FromNothing()).risk
     reports = (empty_report(each.id) for each in EMPTY_BUCKET.fleet.live)
     assert liveness_of(seeing(*reports, head=None, listed=(), unreachable=WHY))[0] is Liveness.NONE
+
+
+def test_the_reports_of_a_start_do_not_show_that_it_has_not_ended() -> None:
+    reports = [empty_report(each.id, sight=LeaderView.LEADERLESS) for each in seeing().fleet.live]
+    assert liveness_of(seeing(*reports))[0] is Liveness.LEADERLESS
+    assert liveness_of(seeing(*reports, unreachable=WHY))[0] is Liveness.UNKNOWN
 
 
 def test_members_without_an_agent_are_not_excluded_unseen() -> None:
