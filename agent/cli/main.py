@@ -106,6 +106,8 @@ OTHER_WORDS = {
 }
 """What other tools call a task, and the commands for it. None is run in its place: most have two meanings."""
 
+SHARED_OPTIONS = ("--cluster", "--profile", "--region", "--config", "--set")
+
 NO_ROOM = (errno.ENOSPC, errno.EDQUOT, errno.EFBIG)
 """Errors of standard output. Those of other files are translated where they occur."""
 
@@ -124,12 +126,23 @@ def _dispatch(argv: Sequence[str]) -> int:
 
 
 def _command_first(argv: Sequence[str]) -> list[str]:
-    """Move leading options that name the cluster to the end. The AWS CLI and kubectl take theirs in front too."""
-    count = 0
-    while count < len(argv) and argv[count].partition("=")[0] in ("--cluster", "--profile", "--region", "--config"):
-        count += 1 if "=" in argv[count] else 2
-    end = argv.index("--") if "--" in argv[count:] else len(argv)
-    return [*argv[count:end], *argv[:count], *argv[end:]]
+    """Move the options that all commands share behind the command and its verb. The AWS CLI takes its own anywhere.
+
+    They stay in front of all other options, so that the last of two values still counts.
+    """
+    words: list[str] = []
+    options: list[str] = []
+    rest = list(argv)
+    while rest and words != ["lab"]:
+        if rest[0] in SHARED_OPTIONS and len(rest) > 1 and not rest[1].startswith("-"):
+            options.append(f"{rest.pop(0)}={rest.pop(0)}")
+        elif rest[0] == "--json" or (rest[0] not in SHARED_OPTIONS and rest[0].partition("=")[0] in SHARED_OPTIONS):
+            options.append(rest.pop(0))
+        elif rest[0].startswith("-"):
+            break
+        else:
+            words.append(rest.pop(0))
+    return [*words, *options, *rest]
 
 
 def _run(args: argparse.Namespace) -> int:

@@ -77,14 +77,19 @@ def loopback_of(settings: Settings) -> str | None:
     return settings.http.listen.host if settings.http.listen.host in _LOOPBACK else None
 
 
+def operators_patience(settings: Settings) -> float:
+    """Return the seconds for which a command waits for an agent. `--set` can raise them for a slow link."""
+    return max(VIEW_TIMEOUT_SECONDS, settings.timing.etcd_status_timeout.total_seconds())
+
+
 def ask_for_status(settings: Settings, instance: str | None, address: str, *, fresh: bool) -> dict[str, Any]:
     """Return the `/status` of this instance's agent, or with None of any in the cluster. Raise Unavailable without it.
 
     An agent answers `/livez` at once, so an address without an answer costs no more than a silent member does.
     """
-    url, patience = _url(settings, address), settings.timing.etcd_status_timeout.total_seconds()
+    url = _url(settings, address)
     try:
-        _get(settings, f"{url}/livez", DOCUMENT, max(VIEW_TIMEOUT_SECONDS, patience))
+        _get(settings, f"{url}/livez", DOCUMENT, operators_patience(settings))
         status = _status_at(settings, f"{url}/status", fresh=fresh)
     except _FAILURES as error:
         raise _without_answer(url, error) from error

@@ -48,6 +48,7 @@ class Desk:
         self.config.write_text(
             f'[cluster]\nname = "{cluster}"\n[storage]\nbucket = "{REAL}"\nprefix = "etcd"\n'
             f'[discovery]\ntags = {{ etcd-cluster = "{cluster}" }}\n[timing]\netcd_status_timeout = "200ms"\n'
+            'aws_connect_timeout = "1m"\naws_read_timeout = "1m"\n'  # moto answers one call at a time
         )
 
     @property

@@ -173,6 +173,33 @@ def test_the_commands_that_other_words_lead_to_exist(typed: Typed) -> None:
         assert typed(*command.split(), "--help").code == 0, command
 
 
+@pytest.mark.parametrize(
+    "words",
+    [
+        "--json --set log.level=debug config show",
+        "config --set=log.level=debug --json show",
+        "--set log.level=error config show --json --set log.level=debug",
+        "--set log.level=error config show --json --se log.level=debug",
+    ],
+)
+def test_shared_options_may_stand_in_front_and_the_last_value_counts(words: str, typed: Typed) -> None:
+    done = typed(*words.split(), "--set", "cluster.name=prod", "--set", "storage.bucket=acme-etcd")
+    assert json.loads(done.out)["log.level"]["value"] == "debug"
+
+
+@pytest.mark.parametrize(
+    ("words", "said"),
+    [
+        ("quarantine --cluster prod", "required: VERB"),
+        ("status --region eu-west1", "expected a region such as eu-west-1"),
+        ("status", "or add --cluster NAME"),
+    ],
+)
+def test_a_mistake_in_naming_the_cluster_is_named(words: str, said: str, typed: Typed) -> None:
+    done = typed(*words.split())
+    assert (done.code, said in done.err) == (2, True), done
+
+
 @pytest.mark.parametrize("word", ["fly", "", "x" * 10_000, "\x1b[2J"], ids=["word", "empty", "long", "control"])
 def test_a_word_that_is_like_no_command_gets_the_list(word: str, typed: Typed) -> None:
     done = typed(word)

@@ -102,7 +102,7 @@ class NewerCheck:
             self.past.snapshots.chunks, self.copy.generation, as_of, for_ever
         ):
             self._notes += (
-                f"`latest` is the snapshot of {timestamp(as_of)}. It lacks keys that only the log archive has.",
+                f"`latest` is the snapshot of {timestamp(as_of)}. It may lack keys that only the log archive has.",
                 "To include them, pass --from with a time before they were lost. `--from now` is the archive's end.",
             )
 

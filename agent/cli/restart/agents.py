@@ -14,7 +14,7 @@ from agent.summary.document import summary_in, without_summary
 from agent.summary.values import AgentState, Summary
 from agent.summary.views import AgentAnswer
 from agent.wiring.clients import Wiring
-from agent.wiring.status_client import ask_for_status, ask_for_view
+from agent.wiring.status_client import ask_for_status, ask_for_view, operators_patience
 
 
 class Agents(Protocol):
@@ -55,7 +55,8 @@ class HttpAgents:
     def view(self, instance: str, *, prompt: bool = False) -> AgentAnswer:
         """An address may have passed to another instance."""
         if instance in self._addresses:
-            answer = ask_for_view(self._settings, self._addresses[instance], query="?restart" if prompt else "")
+            address, seconds = self._addresses[instance], operators_patience(self._settings)
+            answer = ask_for_view(self._settings, address, seconds, query="?restart" if prompt else "")
             if answer.view is None or answer.view.instance == instance:
                 return answer
         return AgentAnswer(AgentState.UNKNOWN)

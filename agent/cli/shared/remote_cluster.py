@@ -135,11 +135,13 @@ def ask_agents(settings: Settings, fleet: Fleet | Unknown, *, fresh: bool, every
 
 def _ask_through_tunnel(settings: Settings, fleet: Fleet | Unknown, host: str, *, fresh: bool) -> Agents:
     """Ask the one agent at `http.listen`. It must be in the fleet: another account may have this cluster's name."""
-    running = [] if isinstance(fleet, Unknown) else sorted({name for name, _ in _addresses(fleet)})
+    if isinstance(fleet, Unknown):
+        return Agents(fleet)
+    running = sorted({name for name, _ in _addresses(fleet)})
     status = try_read(partial(ask_for_status, settings, None, host, fresh=fresh))
     if not isinstance(status, Unknown):
         name = str(status["instance"])
-        if isinstance(fleet, Unknown) or fleet.mentions(name):
+        if fleet.mentions(name):
             unasked = Unknown(UnknownReason.OURS, f"not asked, because http.listen is loopback and leads to {name}")
             return Agents(fleet, {name: status}, {name: host}, {each: unasked for each in running if each != name})
         status = Unknown(UnknownReason.MALFORMED, f"{name} answers there, which is no instance of this cluster")

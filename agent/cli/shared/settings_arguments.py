@@ -5,6 +5,7 @@ from __future__ import annotations
 import argparse
 import json
 import os
+import re
 import sys
 from collections.abc import Sequence
 from dataclasses import replace
@@ -44,13 +45,19 @@ def add_settings_arguments(parser: argparse.ArgumentParser, *, for_units: bool =
 
 def add_aws_arguments(parser: argparse._ActionsContainer) -> None:
     parser.add_argument("--profile", type=_not_empty, metavar="NAME", help="a profile of the AWS CLI")
-    parser.add_argument("--region", type=_not_empty, metavar="NAME", help="the AWS region, such as eu-west-1")
+    parser.add_argument("--region", type=_region, metavar="NAME", help="the AWS region, such as eu-west-1")
 
 
 def _not_empty(text: str) -> str:
     """An unset variable of a script must not choose another cluster or account."""
     if not text.strip():
         raise argparse.ArgumentTypeError("expected a name, got nothing")
+    return text
+
+
+def _region(text: str) -> str:
+    if not re.fullmatch(r"[a-z]+(-[a-z]+)+-[0-9]+", _not_empty(text)):
+        raise argparse.ArgumentTypeError(f"expected a region such as eu-west-1, got {text!r}")
     return text
 
 
@@ -81,10 +88,17 @@ def load_settings(args: argparse.Namespace, needs: Sequence[str] = ()) -> Settin
     try:
         settings = loading.load(path, os.environ, {key: value for key, equals, value in pairs if equals}, named)
     except SettingsError as error:
-        raise SettingsError(malformed + error.problems) from None
+        problems = tuple(_or_by_name(each) for each in error.problems) if "cluster" in args else error.problems
+        raise SettingsError(malformed + problems) from None
     if problems := (*malformed, *published.lacking(settings, needs)):
         raise SettingsError(problems)
     return replace(settings, aws=options)
+
+
+def _or_by_name(problem: Problem) -> Problem:
+    if (problem.key, problem.source) != ("cluster.name", "required"):
+        return problem
+    return replace(problem, expected=f"{problem.expected}; or add --cluster NAME, from `etcd-asg-agent clusters`")
 
 
 def _own_file(args: argparse.Namespace) -> Path | None:

@@ -71,7 +71,7 @@ def parse_point(text: str, now: datetime, local: tzinfo | None = None) -> tuple[
     except NotATime:
         raise NotATime(f"{text!r} is neither a time nor a revision: write {FORMS}") from None
     if reading.is_whole_day:
-        raise ValueError(f'{text!r} is a whole day: add the time of day, as in "{reading.moment:%F} 14:00"')
+        raise ValueError(f'{text!r} is a whole day: add the time of day in quotes, as in "{reading.moment:%F} 14:00"')
     if reading.moment.year < 2000:
         raise ValueError(f"{text!r} is {timestamp(reading.moment)}, which no bucket reaches: check the year")
     return AtTime(reading.moment), reading.echo(now)

@@ -205,3 +205,8 @@ def test_the_successor_is_new_to_this_run_or_was_launched_after_the_termination(
     assert successor(REPLACED, [], [A, B, C]).id == D
     assert successor(REPLACED, [LAUNCH, TERMINATION, activity(-9, f"Launching: {A}")], None).id == D
     assert successor(REPLACED, [LAUNCH], None) is None
+
+
+def test_a_silence_that_no_other_agent_confirms_is_said_to_leave_the_hook_waiting():
+    assert not any("left to wait" in each for each in awaited(ABANDONED, ()))
+    assert any("left to wait" in each for each in awaited(replace(ABANDONED, seen_by_another=None), ()))

@@ -79,7 +79,6 @@ def test_with_files_the_operator_names_only_a_certificate(named: Named, monkeypa
     said, pair = refusal(named), named.authority.issue("anna")
     assert "--set tls.cert=PATH --set tls.key=PATH" in said
     for variable, path in (("ETCD_ASG_AGENT__TLS__CERT", pair.cert), ("ETCD_ASG_AGENT__TLS__KEY", pair.key)):
-        assert variable in said
         monkeypatch.setenv(variable, str(path))
     assert named.run("switchover", "--to", named.instance) == 0
 

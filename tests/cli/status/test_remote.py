@@ -118,13 +118,15 @@ def test_with_a_settings_file_a_tunnel_decides_as_released(served, typed) -> Non
     ("changes", "code", "text"),
     [({}, 0, "Healthy"), ({"cluster": "other"}, 1, "another agent"), ({"instance": "i-0f"}, 1, "no instance of this")],
 )
-def test_by_name_a_tunnel_counts_if_it_leads_to_this_cluster(served, typed, changes, code, text) -> None:
+def test_by_name_a_tunnel_counts_if_it_leads_to_this_cluster(served, gateway, typed, changes, code, text) -> None:
     words = ("status", "--check", f"--set=http.listen=127.0.0.1:{served.port}")
     assert "only a tunnel can be asked" in typed(*words)[1]
     served.addresses["tunnel"] = "127.0.0.1"
     served.serve("tunnel", status_of(Scene(), A) | changes)
     found = typed(*words)
     assert (found[0], text in found[1]) == (code, True), found
+    gateway.spoil("DescribeInstances", 403, ec2_error("UnauthorizedOperation"), times=99)
+    assert typed(*words)[0] == 1, "without EC2, it may be another account's cluster of this name"
 
 
 @pytest.mark.long

@@ -189,8 +189,9 @@ def wait_until(condition: Callable[[], object], complaint: str) -> None:
 
 def _free_block() -> str:
     """Return three octets of an unused loopback network."""
+    draw = random.SystemRandom()  # pytest seeds the global one alike in each run
     while True:
-        block = f"127.{random.randint(2, 250)}.{random.randint(0, 255)}"
+        block = f"127.{draw.randint(2, 250)}.{draw.randint(0, 255)}"
         with socket.socket() as probe, contextlib.suppress(OSError):
             probe.bind((f"{block}.1", 2379))
             return block

@@ -24,6 +24,7 @@ from agent.model.ids import InstanceId
 from agent.model.known import NOT_ASKED, Unknown, UnknownReason
 from agent.model.memory import Memory, groups_are_due, remember, remember_result
 from agent.model.memory.cluster import LONGEST_ROUND, Progress
+from agent.model.memory.polling import PollingMemory
 from agent.model.memory.recovery import AWAIT_COPY_RULE, RECOVER_RULE
 from agent.model.observation import BucketSound, is_settled
 from agent.model.policy import Policy
@@ -501,3 +502,9 @@ class TestTasks:
         twice = after(once, work=replace(failed, at=LATER))
         assert twice.tasks.failures == 2
         assert after(twice, work=replace(failed, trouble=None)).tasks.failures == 0
+
+
+def test_a_prompted_fact_is_due_and_no_other() -> None:
+    now = a_healthy_three().values[0].now
+    polling = PollingMemory(asked_at={"restart": now, "hold": now}).with_prompt("restart")
+    assert (polling.asked_at, polling.prompted) == ({"hold": now}, {"restart"})

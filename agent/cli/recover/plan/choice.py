@@ -139,7 +139,8 @@ def plan_recovery(
         return _ledger_refusal(facts.invalid_ledger)
     unknown = [each.instance for each in exclude if not _is_known(facts, each.instance)]
     if unknown:
-        return Refusal(f"unknown instance {', '.join(unknown)}: it is not in the fleet, a report or the record")
+        why = "it is not in the fleet, a report or the record; give --exclude once for each instance"
+        return Refusal(f"unknown instance {', '.join(unknown)}: {why}")
     if isinstance(source, FromSurvivor):
         return why_agents_cannot_go_on(facts) or _plan_exclusions(facts, exclude)
     return _plan_replacement(facts, source, frozenset(each.instance for each in exclude), tool_bumps)
