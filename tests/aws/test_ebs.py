@@ -43,6 +43,7 @@ class Cluster:
             Ebs(Aws(REGION), Owner.of(name, REAL, "etcd")),
             S3Bucket(Aws(REGION), REAL, "etcd", name),
         )
+        self.name = name
         self.bucket.create_generation(replace(record(A), cluster=name))
         where = {"AvailabilityZone": ZONE}
         (launched,) = self.ec2.run_instances(ImageId="ami-12345678", MinCount=1, MaxCount=1, Placement=where)[
@@ -274,9 +275,10 @@ def test_delete_takes_all_or_nothing_and_asks(cluster: Cluster) -> None:
         code, output = cluster.run("volumes", "delete", *words)
         assert (code, "nothing was deleted" in output) == (1, True)
     assert cluster.sent("DeleteVolume") == []
+    named = f"This changes cluster {cluster.name} in account 123456789012, region eu-west-1.\n"
     assert cluster.run("volumes", "delete", retired, unused, retired, "--yes") == (
         0,
-        f"deleted {retired}\ndeleted {unused}\n",
+        f"deleted {retired}\ndeleted {unused}\n{named}",
     )
     assert [each.id for each in cluster.ebs.listed()] == [used]
 
