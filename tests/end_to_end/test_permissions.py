@@ -50,6 +50,11 @@ def named(lab: Lab, sid: str) -> list[str]:
     return [line for line in found if f'{{\\"Sid\\":\\"{sid}\\"' in line and "was denied: add" in line]
 
 
+def named_by_its_own_work(lab: Lab, sid: str) -> list[str]:
+    """Leave out the publisher's warning, which names some statements even if the work that needs them does not."""
+    return [line for line in named(lab, sid) if "the settings cannot be published" not in line]
+
+
 def answered(lab: Lab, words: tuple[str, ...], sid: str) -> list[str]:
     """Run a command that must fail, and return its lines that name this statement as missing."""
     said = on_machine(lab, lab.instances()[0], *words)
@@ -252,7 +257,7 @@ def test_without_this_statement_one_line_names_it(sid: str, make_lab: MakeLab) -
     lab.scale(1)
     trial.happens(lab)
     said = wait_until(
-        lambda: answered(lab, trial.typed, sid) if trial.typed else named(lab, sid),
+        lambda: answered(lab, trial.typed, sid) if trial.typed else named_by_its_own_work(lab, sid),
         trial.within_s,
         f"a line that names {sid}",
     )[0]

@@ -124,11 +124,14 @@ def assert_everywhere(lab: Lab, key: str, value: str) -> None:
 # ---- S3 fails -------------------------------------------------------------------------------------------------------
 
 
+OF_A_GENERATION = "/generations/0"
+"""Leaves out the published settings, whose write must not use up a fault that is meant for the recovery."""
+
 STORM: tuple[dict[str, Any], ...] = (
-    {"operation": "PutObject", "match": "/generations/", "status": 409, "times": 2},
+    {"operation": "PutObject", "match": OF_A_GENERATION, "status": 409, "times": 2},
     {
         "operation": "PutObject",
-        "match": "/generations/",
+        "match": OF_A_GENERATION,
         "status": 503,
         "after": True,
         "times": 3,
