@@ -94,6 +94,11 @@ def test_the_cluster_serves_while_all_agents_are_stopped(make_lab: MakeLab) -> N
     lab = make_lab(pace=QUICK, settings=CALM)
     members = wait_whole(lab, 3)
     wait_adopted(lab)
+    wait_until(  # another thread logs this, and could do so after the agent's last line
+        lambda: any(line["message"] == "settings published" for each in lab.instances() for line in events(each)),
+        60,
+        "the published settings",
+    )
     before = servers(lab)
     with Writer(lab, timeout_s=10.0) as writer:
         for each in lab.instances():
