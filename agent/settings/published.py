@@ -32,8 +32,15 @@ ALWAYS_NEEDED = (
 
 def values_of(settings: Settings) -> dict[str, Any]:
     """Return what an agent publishes. Defaults are included, because the reader's version may have others."""
-    values = {key: settings.plain(key) for key in DECLARED}
+    values = {key: settings.plain(key) for key in DECLARED} | {"http.listen": str(_on_any(settings.http.listen))}
     return {key: value for key, value in values.items() if is_published(key, value)}
+
+
+def _on_any(listen: kinds.Address) -> kinds.Address:
+    """Leave out an instance's own address, or each new leader would publish again. Loopback says that none answers."""
+    if listen.host in ("127.0.0.1", "::1"):
+        return listen
+    return kinds.Address("::" if ":" in listen.host else "0.0.0.0", listen.port)  # noqa: S104 - nothing is bound
 
 
 def is_published(key: str, value: object) -> bool:
