@@ -521,7 +521,10 @@ def test_a_recovery_is_prepared(prod, root, command, route):
     put_as_root(root, "a mistake")
     with recovery.no_new_generation(prod.lab):
         done = prod.type(command, {"TIME": moment}, route=route)
-    assert re.search(PREPARATIONS[command].format(revision), succeeded(done) + done.stderr)
+    if command.startswith("recover --at") and not route:  # it would have to stop the writes of a living cluster
+        assert_names_an_instance(prod, done)
+    else:
+        assert re.search(PREPARATIONS[command].format(revision), succeeded(done) + done.stderr)
 
 
 @types(["recover --at TIME"])
