@@ -24,6 +24,7 @@ from agent.cli.restart import command as restart
 from agent.cli.shared.exit_codes import EXIT_FAILED, EXIT_INTERRUPTED
 from agent.cli.snapshot.creation import local_voter, take, take_at
 from agent.cli.snapshot.point_replay import replay_to
+from agent.cli.snapshot.states import stored
 from agent.cli.snapshot.verification import restore_test
 from agent.cli.switchover import command as switchover
 from agent.cli.upgrade import command as upgrade
@@ -164,7 +165,8 @@ def _snapshot_take(shell: Shell, args: Namespace) -> int:
 
 
 def _snapshot_drill(shell: Shell, args: Namespace) -> int:
-    return restore_test(shell.tools.bucket, SnapshotTasks(shell), args.name, shell.name, as_json=args.json)
+    name = str(stored(shell.tools, args.name))
+    return restore_test(shell.tools.bucket, SnapshotTasks(shell), name, shell.name, as_json=args.json)
 
 
 COMMANDS: dict[tuple[str, ...], Callable[[Shell, Namespace], int]] = {

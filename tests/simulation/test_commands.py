@@ -182,3 +182,8 @@ def test_upgrade_back_ends_once_the_older_etcd_is_rolled_out_and_has_a_snapshot(
         sim.run(30)
     assert "Done: every member runs etcd 3.5" in typed(sim, "upgrade back --to 3.5").text
     assert sim.kept() == sim.acknowledged()
+
+
+def test_a_drill_tests_the_newest_snapshot() -> None:
+    sim = serving()
+    assert typed(sim, "snapshot drill", on=next(iter(sim.agents))).code == 0
