@@ -12,7 +12,7 @@ from agent.model.decision import plain_names
 from agent.model.decision.actions import Action, Decision
 from agent.model.decision.names import external_name, runbook_entry
 from agent.model.decision.tasks import TaskEnded, TaskRunning, TaskState
-from agent.model.known import Unknown, UnknownReason
+from agent.model.known import NOT_ASKED, Unknown, UnknownReason
 from agent.model.observation import Observation
 from agent.model.round import Round
 from agent.telemetry.json_values import plain, without_secrets
@@ -95,6 +95,7 @@ def round_status(round_: Round, proof: Lost | NotProven | None) -> dict[str, Any
     since = round_.observation.dated(round_.memory.cluster.no_quorum_since)
     recovery = {} if proof is None else {"recovery": {"since": plain(since), **verdict(proof)}}
     o, notice = round_.observation, round_.memory.lifecycle.spot  # commands read it here, and not every round asks IMDS
+    spot = notice if notice is not None or o.spot == NOT_ASKED else o.spot
     return {
         "instance": round_.observation.me.instance,
         "at": plain(round_.observation.wall),
@@ -105,5 +106,5 @@ def round_status(round_: Round, proof: Lost | NotProven | None) -> dict[str, Any
         "outcome": str(round_.result.outcome),
         "detail": round_.result.detail,
         **recovery,
-        "observation": evidence(o if notice is None else replace(o, spot=notice)),
+        "observation": evidence(replace(o, spot=spot)),
     }

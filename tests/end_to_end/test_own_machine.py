@@ -21,7 +21,7 @@ from agent.lab.etcd import members
 from agent.lab.spec import LabSpec
 from agent.model.bucket.generation import LeaderView
 from agent.model.bucket.snapshot import DATA
-from tests.kit.lab import recovery
+from tests.kit.lab import evidence, recovery
 from tests.kit.lab.all_features import succeeds
 from tests.kit.lab.cluster_bucket import ClusterBucket
 from tests.kit.lab.harness import wait_until
@@ -161,7 +161,7 @@ def lost(shared_lost):
 def reports_a_loss(lab):
     """Without a route, only such a report shows that the quorum is lost."""
     key = f"assembly/{recovery.head(lab):06d}/{lab.instances()[0].id}.json"
-    return any(recovery.document(lab, each)["sight"] == LeaderView.LONG_LEADERLESS for each in recovery.keys(lab, key))
+    return any(each["sight"] == LeaderView.LONG_LEADERLESS for each in evidence.objects(lab, key).values())
 
 
 def last_report(cluster):

@@ -64,7 +64,7 @@ def find_target(etcd: KeyClient, named: Sequence[ClientUrl], prefix: bytes, clie
             return Target(etcd, endpoint, *found, clients.settings.etcd.quota_backend_bytes, is_own)
         else:
             failures.append(f"the bucket does not show that {endpoint} belongs to the newest generation")
-    why = f"no member serves the keys ({failures[0]})" if failures else "EC2 lists no running instance"
+    why = f"no member can be used ({failures[0]})" if failures else "EC2 lists no running instance"
     hint = LOGIN if is_local else "see `status`, or name a member with --endpoint"
     raise Unavailable(UnknownReason.FAILED, f"nothing was changed: {why}; {hint}")
 

@@ -41,11 +41,9 @@ def notices_in(statuses: Mapping[str, object]) -> Notices:
         match status:
             case {"instance": name, "observation": {"spot": {"action": _}}} if name == instance:
                 found.append(instance)
-            case {"observation": {"spot": {"unknown": _}}}:
-                unknown.append(instance)
-            case {"instance": name, "observation": _} if name == instance:
+            case {"instance": name, "observation": {"spot": None}} if name == instance:
                 pass
-            case _:
+            case _:  # also an agent of release 0.2.0 or older, after a round that did not ask IMDS
                 unknown.append(instance)
     return Notices(tuple(found), tuple(unknown))
 

@@ -275,7 +275,8 @@ def test_a_newer_state_in_the_snapshots_own_history_is_named_too(rig: Rig) -> No
     rig.delete_shop()
     name = rig.keys.snapshot()
     words = suggested(rig.checked("--namespace=shop", f"--from=latest@{first}"))
-    assert {f"{name}@{last}", "--namespace=shop", "--config", str(rig.keys.config)} <= set(words)
+    assert {f"{name}@{last}", "--namespace=shop"} <= set(words)
+    assert words[words.index("--config") + 1] == str(rig.keys.config)
     assert ("older than" in rig.keys.run(*words).out, rig.keys.values()) == (False, SHOP)
 
 

@@ -2,6 +2,8 @@
 
 from dataclasses import replace
 
+import pytest
+
 from agent.cli.shared.spot_notices import Notices, notices_in
 from agent.model.aws.spot import SpotAction, SpotNotice
 from agent.model.known import NOT_ASKED
@@ -17,16 +19,25 @@ def test_only_the_status_of_that_instance_tells_whether_it_has_a_notice():
     assert found == Notices(found=(A,), unknown=(C, D))
 
 
-def test_a_notice_shows_also_after_a_round_that_did_not_ask_imds():
+@pytest.mark.parametrize(
+    ("notice", "told"), [(SpotNotice(SpotAction.STOP, NOW), Notices(found=(A,))), (None, Notices())]
+)
+def test_the_last_answer_shows_also_after_a_round_that_did_not_ask_imds(notice, told):
     played = round_of(a_healthy_three(A).o)
-    lifecycle = replace(played.memory.lifecycle, spot=SpotNotice(SpotAction.STOP, NOW))
+    lifecycle = replace(played.memory.lifecycle, spot=notice)
     unasked = replace(played.observation, spot=NOT_ASKED)
     played = replace(played, observation=unasked, memory=replace(played.memory, lifecycle=lifecycle))
-    assert notices_in({A: round_status(played, None)}) == Notices(found=(A,))
+    assert notices_in({A: round_status(played, None)}) == told
 
 
 def test_a_failed_read_of_imds_is_no_answer():
-    assert notices_in({A: {"instance": A, "observation": {"spot": {"unknown": {}}}}}) == Notices(unknown=(A,))
+    played = round_of(a_healthy_three(A).o)
+    played = replace(played, observation=replace(played.observation, spot=SILENT))
+    assert notices_in({A: round_status(played, None)}) == Notices(unknown=(A,))
+
+
+def test_an_older_agent_that_leaves_the_notice_out_has_not_answered():
+    assert notices_in({A: {"instance": A, "observation": {}}}) == Notices(unknown=(A,))
 
 
 def test_a_plan_names_the_agents_that_did_not_tell():
