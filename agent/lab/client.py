@@ -185,6 +185,7 @@ class Lab:
         folder.mkdir(parents=True, exist_ok=True)
         (folder / sweep.SPEC).write_text(spec.to_json())
         daemon = _spawn(folder, lifeline=lifeline)
+        processes.favour_session(daemon.pid)  # it serves all agents: with the share of one, their reports go stale
         try:
             return cls(folder, _wait_ready(folder, daemon), daemon)
         except BaseException:

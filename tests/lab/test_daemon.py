@@ -281,3 +281,12 @@ def test_one_group_a_zone(folder: Path) -> None:
     lab.scale(3)
     wait_until(lambda: len(lab.instances()) == 3, 5, "one in each")
     lab.down()
+
+
+@pytest.mark.skipif(os.geteuid() != 0 or not Path("/proc/self/autogroup").exists(), reason="needs root and autogroups")
+def test_only_the_emulated_aws_gets_a_larger_share_of_the_processor(folder):
+    def nice(pid):
+        return int(Path(f"/proc/{pid}/autogroup").read_text().split()[-1])
+
+    lab = start(folder)
+    assert (nice(lab.pid), {nice(each) for each in everything(lab)}) == (-5, {0})

@@ -12,6 +12,7 @@ import os
 import signal
 import time
 from collections.abc import Iterable
+from contextlib import suppress
 from dataclasses import dataclass
 from pathlib import Path
 
@@ -130,6 +131,15 @@ def send(pid: int, number: signal.Signals) -> bool:
     except ProcessLookupError:
         return False
     return True
+
+
+def favour_session(pid: int) -> None:
+    """Give the session of this process three times the share of a busy processor that any other session gets.
+
+    Sessions that it starts do not inherit that. It needs root and Linux's autogroups, and otherwise does nothing.
+    """
+    with suppress(OSError):
+        (PROC / str(pid) / "autogroup").write_text("-5")
 
 
 def alive(pid: int) -> bool:
