@@ -14,6 +14,7 @@ from functools import partial
 from agent.decide import decide
 from agent.decide.formation.agentless_groups import with_agentless_groups
 from agent.decide.lifecycle.state import end_is_outdated, must_read_own_group, with_lifecycle_from_group
+from agent.decide.membership.idle_log import may_await_an_entry
 from agent.decide.polling import growing_interval, waiting_interval
 from agent.decide.recovery.next_generation import proof_needs_fresh_listing
 from agent.decide.shared.unmanaged import with_unmanaged_members
@@ -38,6 +39,7 @@ from agent.model.decision.actions import (
 from agent.model.decision.reasons import Blocker
 from agent.model.decision.tasks import TaskRunning
 from agent.model.etcd.cluster import Membership
+from agent.model.faults import try_read
 from agent.model.host.disk import Disk
 from agent.model.known import NOT_ASKED, Unknown
 from agent.model.memory import Memory, remember, remember_hold, remember_probe, remember_result
@@ -85,6 +87,8 @@ def plan(
         else:
             o, memory = with_confirmed_request(clients, probed), remember_probe(memory, probed)
             decided = _decide(o, memory, policy, on_exception)
+    elif to_act and isinstance(o.membership, Membership) and may_await_an_entry(o, memory):
+        try_read(partial(clients.etcd.probe, o.membership.via, ()))  # if it fails, the next round tries again
     checked = attempt(Where.SAFETY_CHECK, partial(failed_checks, decided, o, memory), on_exception)
     rejections = (
         (f"a safety check raised {describe_exception(checked)}",) if isinstance(checked, Exception) else checked

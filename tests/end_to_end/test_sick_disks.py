@@ -14,7 +14,7 @@ from tests.kit.lab.harness import a_follower, decision_of, statuses, stays, the_
 from tests.kit.lab.kept_volumes import kept_lab, no_launches
 from tests.kit.lab.observation import wait_settled
 from tests.kit.lab.recovery import PACE, QUICK, on_machine, report, wait_snapshot
-from tests.kit.load import Writer
+from tests.kit.load import Writer, flood
 
 pytestmark = [pytest.mark.lab, pytest.mark.long, pytest.mark.timeout(600)]
 
@@ -108,3 +108,16 @@ def test_a_voter_that_stays_stalled_is_replaced(make_lab):
         wait_until(lambda: sick.id not in {each.id for each in lab.instances()}, 180, "the end of its instance", 1)
         wait_whole(lab, 3, 120)
     writer.assert_nothing_lost()
+
+
+def test_a_member_takes_writes_after_the_leaders_snapshot_in_an_idle_cluster(make_lab):
+    """It looks like a member with a hung disk, and etcd refuses its clients' writes until the next entry."""
+    lab = a_lab(make_lab, etcd={"extra": {"snapshot-count": "500"}})
+    leader, behind = the_leader(lab), a_follower(lab)
+    lab.isolate(behind.id)
+    with flood(f"http://{leader.address}:2379") as writes:
+        writes.write(12_000, lambda: b"x")
+    lab.heal(behind.id)
+    wait_until(lambda: members.put(behind.address, "key", "value"), 90, "a write through that member", 1)
+    assert "applied snapshot" in (behind.disk / "etcd.log").read_text()
+    assert lab.instance(behind.id).etcd_pids == behind.etcd_pids

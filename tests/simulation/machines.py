@@ -112,6 +112,7 @@ class Machine:
     blocked_at: int | None = None  # its applied index when a sync of its database hung, which blocks Status
     syncs: tuple[int, float] = (0, 0.0)  # their number and seconds since its start
     answers: bool = False  # its client port answers once it has seen a leader since its start
+    publishes_after: int = 0  # it has installed a snapshot of this index, and proposes nothing before a later entry
     followed: MemberId | None = None  # the last leader that it heard since its start
     trusts: frozenset[int] = frozenset()  # the authorities that etcd loaded at its last start
     locked_out: bool = False  # TLS has kept its etcd from the other members since its start
@@ -155,6 +156,11 @@ class Machine:
     @property
     def never_serves(self) -> bool:
         return self.crashes and self.crashing is not None and not self.crashing.serves
+
+    @property
+    def awaits_an_entry(self) -> bool:
+        applied = self.data.applied if self.data is not None else None
+        return self.publishes_after > 0 and (applied is None or applied.index <= self.publishes_after)
 
     def reaches(self, other: Machine) -> bool:
         return self.side == other.side

@@ -302,14 +302,14 @@ class Raft:
             assert each.data is not None
             if each.data.member in leader.data.lineage.gone:
                 each.end_etcd(0)
-            elif each.data.applied is not None and not each.never_serves:
+            elif each.data.applied is not None and not (each.never_serves or each.awaits_an_entry):
                 each.answers = True
 
     def _publish(self, leader: Machine, group: list[Machine]) -> None:
         """Append the members' names and client URLs. They appear once a quorum has committed them."""
         assert leader.data is not None
         members = dict(leader.data.members)
-        for each in (each for each in group if not each.never_serves):
+        for each in (each for each in group if not (each.never_serves or each.awaits_an_entry)):
             entry, urls = members.get(_member(each)), each.client_urls
             if entry is not None and (entry.name, entry.client_urls) != (each.launched_as, urls):
                 members[entry.id] = replace(entry, name=each.launched_as, client_urls=urls)

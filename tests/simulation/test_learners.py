@@ -8,7 +8,7 @@ import pytest
 
 from agent.model.ids import InstanceId
 from tests.kit.selection import only
-from tests.simulation.scenarios import Begin, members, seeds, settled, whole
+from tests.simulation.scenarios import Begin, a_follower, members, seeds, settled, whole
 from tests.simulation.sim import Sim
 
 SEEDS = seeds(2)
@@ -156,3 +156,19 @@ def test_a_standby_that_serves_only_between_its_crashes_gets_no_vote(begin: Begi
     getattr(sim, end)(sim.leader_agent().name)
     sim.run(100, until=lambda: standby in sim.voters())
     assert standby not in sim.voters()
+
+
+@pytest.mark.parametrize("is_new", [True, False], ids=["a new learner", "a voter that was behind"])
+def test_a_member_that_lost_its_publication_serves_in_an_idle_cluster(begin: Begin, is_new: bool) -> None:
+    sim = settled(begin, 0)
+    sim.raft.idle = True
+    member = sim.launch() if is_new else a_follower(sim)
+    if not is_new:
+        sim.reboot(member)
+    machine, last = sim.machines[member], sim.current().committed.index
+    machine.publishes_after = last + is_new  # one entry adds the learner
+    sim.run_until(lambda: machine.answers, within=40)
+    sim.run(30)
+    last = sim.current().committed
+    sim.run(600)
+    assert sim.current().committed is last

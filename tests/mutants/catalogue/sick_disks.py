@@ -26,6 +26,12 @@ MUTANTS = (
         returns("HealthMemory.due_in", "0"),
     ),
     Mutant(
+        "a-member-awaits-an-entry-for-ever",
+        "In an idle cluster, a member that has installed the leader's snapshot never serves.",
+        "test_a_member_that_lost_its_publication_serves_in_an_idle_cluster",
+        returns("may_await_an_entry", "False"),
+    ),
+    Mutant(
         "a-stall-is-forgotten-with-its-instance",
         "The replacement takes the volume that hangs.",
         "test_a_hung_kept_volume_is_retired_although_no_running_agent_ended_its_instance",

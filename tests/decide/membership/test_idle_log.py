@@ -1,0 +1,38 @@
+"""When the agent commits an entry for its own etcd."""
+
+from dataclasses import replace
+from datetime import timedelta
+
+from agent.decide.membership.idle_log import may_await_an_entry
+from agent.model.known import NOT_ASKED, Unknown, UnknownReason
+from tests.kit.examples.cluster import NOW, SILENT, B, a_healthy_three, a_learner, for_each, status
+
+TIMED_OUT = Unknown(UnknownReason.TIMEOUT, "no SETTINGS frame")
+
+
+def a_follower(*, applied, committed, for_s):
+    """The other members have applied entry 1,000."""
+    local = replace(status(B), applied_index=applied, committed_index=committed)
+    example = a_healthy_three(B).seeing(local=local).answering(B, local)
+    return example.seeing(now=NOW - timedelta(seconds=for_s)).after_round().seeing(now=NOW).after_round()
+
+
+@for_each(
+    a_silent_newcomer=a_learner().seeing(local=TIMED_OUT),
+    a_silent_voter=a_healthy_three(B).seeing(local=SILENT),
+    after_the_leaders_snapshot=a_follower(applied=10, committed=1000, for_s=6),
+)
+def test_an_entry_may_help(example):
+    assert may_await_an_entry(example.o, example.memory)
+
+
+@for_each(
+    healthy=a_healthy_three(B),
+    stopped=a_healthy_three(B).seeing(local=NOT_ASKED),
+    no_quorum=a_healthy_three(B).seeing(local=TIMED_OUT, membership=SILENT),
+    the_agents_certificate=a_healthy_three(B).seeing(local=Unknown(UnknownReason.OURS, "expired")),
+    busy=a_follower(applied=990, committed=1000, for_s=1),
+    it_receives_nothing=a_follower(applied=10, committed=10, for_s=6),
+)
+def test_no_entry_is_needed(example):
+    assert not may_await_an_entry(example.o, example.memory)
