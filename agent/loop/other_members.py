@@ -6,6 +6,7 @@ from collections.abc import Mapping, Sequence
 from functools import partial
 from urllib.parse import urlsplit
 
+from agent.decide.membership.idle_log import probe_endpoint
 from agent.decide.polling import metrics_wanted
 from agent.decide.shared.large_fleet import is_far_back_in_queue
 from agent.decide.shared.missing_generation import lacks_own_generation
@@ -49,7 +50,8 @@ def with_probe(clients: Clients, o: Observation, membership: Membership, policy:
     Members that are known not to work are not awaited.
     """
     asked = [each for each in membership.members if o.answers.works(each.id) or not o.answers.of]
-    found = try_read(partial(clients.etcd.probe, membership.via, [*filter(None, map(policy.client_url_of, asked))]))
+    via = probe_endpoint(o, membership, policy)
+    found = try_read(partial(clients.etcd.probe, via, [*filter(None, map(policy.client_url_of, asked))]))
     if isinstance(found, Unknown):
         return found
     probed = _answers(NOT_ASKED, membership, found).of

@@ -14,7 +14,7 @@ from functools import partial
 from agent.decide import decide
 from agent.decide.formation.agentless_groups import with_agentless_groups
 from agent.decide.lifecycle.state import end_is_outdated, must_read_own_group, with_lifecycle_from_group
-from agent.decide.membership.idle_log import may_await_an_entry
+from agent.decide.membership.idle_log import may_await_an_entry, probe_endpoint
 from agent.decide.polling import growing_interval, waiting_interval
 from agent.decide.recovery.next_generation import proof_needs_fresh_listing
 from agent.decide.shared.unmanaged import with_unmanaged_members
@@ -88,7 +88,7 @@ def plan(
             o, memory = with_confirmed_request(clients, probed), remember_probe(memory, probed)
             decided = _decide(o, memory, policy, on_exception)
     elif to_act and isinstance(o.membership, Membership) and may_await_an_entry(o, memory):
-        try_read(partial(clients.etcd.probe, o.membership.via, ()))  # if it fails, the next round tries again
+        try_read(partial(clients.etcd.probe, probe_endpoint(o, o.membership, policy), ()))  # or in the next round
     checked = attempt(Where.SAFETY_CHECK, partial(failed_checks, decided, o, memory), on_exception)
     rejections = (
         (f"a safety check raised {describe_exception(checked)}",) if isinstance(checked, Exception) else checked

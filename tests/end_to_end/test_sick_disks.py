@@ -10,7 +10,17 @@ import pytest
 from agent.lab.etcd import members
 from tests.kit.etcd.slow_syncs import FOR_EVER, syncs_take
 from tests.kit.lab.evidence import events
-from tests.kit.lab.harness import a_follower, decision_of, statuses, stays, the_leader, voters, wait_until, wait_whole
+from tests.kit.lab.harness import (
+    a_follower,
+    decision_of,
+    statuses,
+    stays,
+    stop_agent,
+    the_leader,
+    voters,
+    wait_until,
+    wait_whole,
+)
 from tests.kit.lab.kept_volumes import kept_lab, no_launches
 from tests.kit.lab.observation import wait_settled
 from tests.kit.lab.recovery import PACE, QUICK, on_machine, report, wait_snapshot
@@ -114,10 +124,13 @@ def test_a_member_takes_writes_after_the_leaders_snapshot_in_an_idle_cluster(mak
     """It looks like a member with a hung disk, and etcd refuses its clients' writes until the next entry."""
     lab = a_lab(make_lab, etcd={"extra": {"snapshot-count": "500"}})
     leader, behind = the_leader(lab), a_follower(lab)
+    stop_agent(lab, behind)
     lab.isolate(behind.id)
     with flood(f"http://{leader.address}:2379") as writes:
         writes.write(12_000, lambda: b"x")
     lab.heal(behind.id)
-    wait_until(lambda: members.put(behind.address, "key", "value"), 90, "a write through that member", 1)
-    assert "applied snapshot" in (behind.disk / "etcd.log").read_text()
+    wait_until(lambda: "applied snapshot" in (behind.disk / "etcd.log").read_text(), 90, "the leader's snapshot", 1)
+    stays(lambda: members.put(behind.address, "key", "value") is None, 3, "etcd's refusal", 1)
+    lab.start_agent(behind.id)
+    wait_until(lambda: members.put(behind.address, "key", "value"), 60, "a write through that member", 1)
     assert lab.instance(behind.id).etcd_pids == behind.etcd_pids

@@ -102,6 +102,16 @@ def test_a_release_finds_room_for_its_members(mixed: Mixed, command: str, instan
     assert sim.phase is ENDS[command]
 
 
+def test_a_release_ends_although_a_learner_lost_its_publication_in_an_idle_cluster(mixed: Mixed) -> None:
+    sim, operator = before(mixed, "release")
+    sim.raft.idle = True
+    operator.begin("release")
+    sim.run_until(lambda: bool(sim.learners()), within=60)
+    for each in sim.unmanaged:
+        each.publishes_after = sim.current().committed.index
+    sim.run_until(lambda: not operator.plan, within=120)
+
+
 def test_the_leader_is_removed_last_and_not_as_the_leader(mixed: Mixed) -> None:
     sim, operator = before(mixed, "adopt --finish")
     leader = sim.machines[InstanceId(min(sim.listed(unmanaged=True), key=lambda each: each.id).name)]

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Collection, Iterator, Mapping
 from dataclasses import replace
 from datetime import datetime, timedelta
+from functools import partial
 from typing import assert_never
 
 from agent.cli.adopt.plan.steps import next_step
@@ -16,7 +17,7 @@ from agent.model.bucket.generation import FIRST_GENERATION
 from agent.model.bucket.handover import Handover
 from agent.model.decision.actions import AddLearner, MoveLeader, PromoteMember, RemoveMember, WriteFormed
 from agent.model.etcd.cluster import Answers, Member, Membership
-from agent.model.faults import CallError, Refused
+from agent.model.faults import CallError, Refused, try_read
 from agent.model.ids import ClientUrl, MemberId
 from agent.model.known import Unknown, UnknownReason
 from agent.model.memory.learners import Tracks, tracks_after
@@ -72,7 +73,17 @@ def run(
         if isinstance(chosen, Done | Refusal):
             return
         if isinstance(chosen, Await):
+            _wake_learner(clients, facts)
             clients.clock.sleep(PAUSE)
+
+
+def _wake_learner(clients: HandoverClients, facts: Facts) -> None:
+    """Commit an entry for a learner that has no agent to do so (`agent.decide.membership.idle_log`)."""
+    if isinstance(facts.membership, Unknown):
+        return
+    statuses = (facts.statuses.get(each.id) for each in facts.members if each.is_learner and each.is_unmanaged)
+    if any(each is None or each.applied_index < each.committed_index for each in statuses):
+        try_read(partial(clients.etcd.probe, facts.membership.via, ()))
 
 
 def _with_tracks(facts: Facts, before: Tracks, now: datetime) -> Facts:

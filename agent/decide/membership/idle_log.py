@@ -1,22 +1,33 @@
 """Tells when the local etcd needs one more entry in the raft log, which an idle cluster would never commit.
 
 etcd does not raise its applied index when it installs the leader's snapshot, only with the next entry. Until then it
-looks stalled. More than 5,000 entries behind, it also refuses every proposal: its clients' writes, and the publication
-of its own member, before which it answers nothing. After a restore, every new member is that far behind.
+looks stalled. More than 5,000 entries behind, it also refuses every proposal: writes, logins, a probe and, from 3.6 on,
+the publication of its own member, before which it answers nothing. After a restore, every new member is that far
+behind.
 """
 
 from __future__ import annotations
 
 from agent.model.etcd.cluster import Membership, MemberStatus
+from agent.model.ids import ClientUrl
 from agent.model.known import UnknownReason
 from agent.model.memory import Memory
 from agent.model.observation import Observation
+from agent.model.policy import Policy
 
 
 def may_await_an_entry(o: Observation, memory: Memory) -> bool:
-    """Return whether a quorum answers, while the local etcd is silent or does not apply what it knows as committed."""
+    """Return whether a quorum answers, while the local etcd gives no status or stands still below its commit index."""
     if not isinstance(o.membership, Membership):
         return False
     if isinstance(o.local, MemberStatus):
         return o.local.member_id in memory.health.standstills and o.local.applied_index < o.local.committed_index
-    return o.local.why in (UnknownReason.TIMEOUT, UnknownReason.UNREACHABLE)
+    return o.local.why in (UnknownReason.TIMEOUT, UnknownReason.UNREACHABLE, UnknownReason.FAILED)  # FAILED: a login
+
+
+def probe_endpoint(o: Observation, membership: Membership, policy: Policy) -> ClientUrl:
+    """Return where to commit an entry. A local etcd that is behind may give the member list, and yet refuse that."""
+    if not isinstance(o.local, MemberStatus) or o.answers.works(o.local.member_id):
+        return membership.via
+    working = (policy.client_url_of(each) for each in membership.voters if o.answers.works(each.id))
+    return next(filter(None, working), membership.via)

@@ -3,9 +3,9 @@
 from dataclasses import replace
 from datetime import timedelta
 
-from agent.decide.membership.idle_log import may_await_an_entry
+from agent.decide.membership.idle_log import may_await_an_entry, probe_endpoint
 from agent.model.known import NOT_ASKED, Unknown, UnknownReason
-from tests.kit.examples.cluster import NOW, SILENT, B, a_healthy_three, a_learner, for_each, status
+from tests.kit.examples.cluster import NOW, SILENT, A, B, C, a_healthy_three, a_learner, client, for_each, status
 
 TIMED_OUT = Unknown(UnknownReason.TIMEOUT, "no SETTINGS frame")
 
@@ -19,6 +19,7 @@ def a_follower(*, applied, committed, for_s):
 
 @for_each(
     a_silent_newcomer=a_learner().seeing(local=TIMED_OUT),
+    a_refused_login=a_healthy_three(B).seeing(local=Unknown(UnknownReason.FAILED, "too many requests")),
     a_silent_voter=a_healthy_three(B).seeing(local=SILENT),
     after_the_leaders_snapshot=a_follower(applied=10, committed=1000, for_s=6),
 )
@@ -36,3 +37,15 @@ def test_an_entry_may_help(example):
 )
 def test_no_entry_is_needed(example):
     assert not may_await_an_entry(example.o, example.memory)
+
+
+def test_a_member_that_is_behind_commits_its_entry_through_a_voter_that_works():
+    def endpoint(example):
+        return probe_endpoint(example.o, replace(example.o.membership, via=client(B)), example.policy)
+
+    behind = a_follower(applied=10, committed=1000, for_s=6)
+    behind = behind.seeing(answers=behind.o.answers.with_due(1000))
+    assert endpoint(a_healthy_three(B)) == client(B)
+    assert endpoint(behind) == client(A)
+    assert endpoint(behind.answering(A, SILENT)) == client(C)
+    assert endpoint(behind.answering(A, SILENT).answering(C, SILENT)) == client(B)

@@ -266,6 +266,12 @@ COMMANDS = (
         returns("why_release_is_incomplete", "None"),
     ),
     Mutant(
+        "an-unmanaged-learner-awaits-an-entry-for-ever",
+        "In an idle cluster, `release` waits for a learner that has installed the leader's snapshot.",
+        "test_a_release_ends_although_a_learner_lost_its_publication_in_an_idle_cluster",
+        returns("_wake_learner", "None"),
+    ),
+    Mutant(
         "the-point-of-no-return-needs-no-probe",
         "`adopt --finish` can no longer be undone, although a disk of the group hangs.",
         "test_a_hung_disk_in_an_idle_cluster_is_found_before_the_point_of_no_return",
