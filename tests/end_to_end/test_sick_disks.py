@@ -120,9 +120,12 @@ def test_a_voter_that_stays_stalled_is_replaced(make_lab):
     writer.assert_nothing_lost()
 
 
+@pytest.mark.root
 def test_a_member_takes_writes_after_the_leaders_snapshot_in_an_idle_cluster(make_lab):
     """It looks like a member with a hung disk, and etcd refuses its clients' writes until the next entry."""
     lab = a_lab(make_lab, etcd={"extra": {"snapshot-count": "500"}})
+    if lab.status()["cannot_isolate"]:
+        pytest.skip(lab.status()["cannot_isolate"])
     leader, behind = the_leader(lab), a_follower(lab)
     stop_agent(lab, behind)
     lab.isolate(behind.id)

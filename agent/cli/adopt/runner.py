@@ -13,6 +13,7 @@ from agent.cli.adopt.plan.unmanaged import adoption
 from agent.cli.adopt.plan.values import Await, Done, Facts, Next, Refusal, Request, Step, StoreSnapshot
 from agent.cli.adopt.reading import HandoverClients, probed, read_facts
 from agent.decide.formation.first_generation import record_of
+from agent.decide.membership.idle_log import unmanaged_learner_may_await_an_entry
 from agent.model.bucket.generation import FIRST_GENERATION
 from agent.model.bucket.handover import Handover
 from agent.model.decision.actions import AddLearner, MoveLeader, PromoteMember, RemoveMember, WriteFormed
@@ -78,11 +79,7 @@ def run(
 
 
 def _wake_learner(clients: HandoverClients, facts: Facts) -> None:
-    """Commit an entry for a learner that has no agent to do so (`agent.decide.membership.idle_log`)."""
-    if isinstance(facts.membership, Unknown):
-        return
-    statuses = (facts.statuses.get(each.id) for each in facts.members if each.is_learner and each.is_unmanaged)
-    if any(each is None or each.applied_index < each.committed_index for each in statuses):
+    if isinstance(facts.membership, Membership) and unmanaged_learner_may_await_an_entry(facts.members, facts.statuses):
         try_read(partial(clients.etcd.probe, facts.membership.via, ()))
 
 

@@ -1,4 +1,4 @@
-"""Tells when the local etcd needs one more entry in the raft log, which an idle cluster would never commit.
+"""Tells when a member needs one more entry in the raft log, which an idle cluster would never commit.
 
 etcd does not raise its applied index when it installs the leader's snapshot, only with the next entry. Until then it
 looks stalled. More than 5,000 entries behind, it also refuses every proposal: writes, logins, a probe and, from 3.6 on,
@@ -8,8 +8,10 @@ behind.
 
 from __future__ import annotations
 
-from agent.model.etcd.cluster import Membership, MemberStatus
-from agent.model.ids import ClientUrl
+from collections.abc import Iterable, Mapping
+
+from agent.model.etcd.cluster import Member, Membership, MemberStatus
+from agent.model.ids import ClientUrl, MemberId
 from agent.model.known import UnknownReason
 from agent.model.memory import Memory
 from agent.model.observation import Observation
@@ -25,9 +27,17 @@ def may_await_an_entry(o: Observation, memory: Memory) -> bool:
     return o.local.why in (UnknownReason.TIMEOUT, UnknownReason.UNREACHABLE, UnknownReason.FAILED)  # FAILED: a login
 
 
+def unmanaged_learner_may_await_an_entry(members: Iterable[Member], statuses: Mapping[MemberId, MemberStatus]) -> bool:
+    """Return whether a learner that has no agent to commit one gives no status, or is below its commit index."""
+    found = (statuses.get(each.id) for each in members if each.is_learner and each.is_unmanaged)
+    return any(each is None or each.applied_index < each.committed_index for each in found)
+
+
 def probe_endpoint(o: Observation, membership: Membership, policy: Policy) -> ClientUrl:
     """Return where to commit an entry. A local etcd that is behind may give the member list, and yet refuse that."""
-    if not isinstance(o.local, MemberStatus) or o.answers.works(o.local.member_id):
+    is_local = membership.via in policy.client_urls(o.me.private_ip)
+    if not is_local or not isinstance(o.local, MemberStatus) or o.answers.works(o.local.member_id):
         return membership.via
-    working = (policy.client_url_of(each) for each in membership.voters if o.answers.works(each.id))
+    voters = sorted(membership.voters, key=lambda each: each.is_unmanaged)  # these may advertise an unusable URL
+    working = (policy.client_url_of(each) for each in voters if o.answers.works(each.id))
     return next(filter(None, working), membership.via)

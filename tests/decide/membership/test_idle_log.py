@@ -3,9 +3,23 @@
 from dataclasses import replace
 from datetime import timedelta
 
-from agent.decide.membership.idle_log import may_await_an_entry, probe_endpoint
+from agent.decide.membership.idle_log import may_await_an_entry, probe_endpoint, unmanaged_learner_may_await_an_entry
 from agent.model.known import NOT_ASKED, Unknown, UnknownReason
-from tests.kit.examples.cluster import NOW, SILENT, A, B, C, a_healthy_three, a_learner, client, for_each, status
+from tests.kit.examples.cluster import (
+    NOW,
+    SILENT,
+    A,
+    B,
+    C,
+    a_healthy_three,
+    a_learner,
+    client,
+    for_each,
+    learner,
+    membership,
+    status,
+    voter,
+)
 
 TIMED_OUT = Unknown(UnknownReason.TIMEOUT, "no SETTINGS frame")
 
@@ -40,12 +54,23 @@ def test_no_entry_is_needed(example):
 
 
 def test_a_member_that_is_behind_commits_its_entry_through_a_voter_that_works():
-    def endpoint(example):
-        return probe_endpoint(example.o, replace(example.o.membership, via=client(B)), example.policy)
+    def endpoint(example, via=B, first=None):
+        members = membership(first or voter(A), voter(B), voter(C), via=via)
+        return probe_endpoint(example.o, members, example.policy)
 
     behind = a_follower(applied=10, committed=1000, for_s=6)
     behind = behind.seeing(answers=behind.o.answers.with_due(1000))
     assert endpoint(a_healthy_three(B)) == client(B)
     assert endpoint(behind) == client(A)
+    assert endpoint(behind, via=C) == client(C)
+    assert endpoint(behind, first=replace(voter(A), in_handover=True)) == client(C)
     assert endpoint(behind.answering(A, SILENT)) == client(C)
     assert endpoint(behind.answering(A, SILENT).answering(C, SILENT)) == client(B)
+
+
+def test_a_command_commits_an_entry_only_for_a_learner_without_an_agent_that_is_silent_or_behind():
+    unmanaged = replace(learner(C), in_handover=True)
+    assert unmanaged_learner_may_await_an_entry([unmanaged], {})
+    assert unmanaged_learner_may_await_an_entry([unmanaged], {unmanaged.id: replace(status(C), applied_index=0)})
+    assert not unmanaged_learner_may_await_an_entry([unmanaged], {unmanaged.id: status(C)})
+    assert not unmanaged_learner_may_await_an_entry([learner(C), replace(voter(A), in_handover=True)], {})

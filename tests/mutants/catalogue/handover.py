@@ -269,7 +269,7 @@ COMMANDS = (
         "an-unmanaged-learner-awaits-an-entry-for-ever",
         "In an idle cluster, `release` waits for a learner that has installed the leader's snapshot.",
         "test_a_release_ends_although_a_learner_lost_its_publication_in_an_idle_cluster",
-        returns("_wake_learner", "None"),
+        returns("unmanaged_learner_may_await_an_entry", "False"),
     ),
     Mutant(
         "the-point-of-no-return-needs-no-probe",
