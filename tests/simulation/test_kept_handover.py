@@ -31,6 +31,18 @@ def test_six_intact_disks_get_their_quorum_back(seed: int, command: str) -> None
     check_outcome(sim)
 
 
+def test_a_frozen_etcd_is_named_beside_an_old_member_that_cannot_answer_without_a_quorum() -> None:
+    sim = KeptMixedSim(0, old=3, has_status=True)
+    ready_for(sim, "adopt --finish")
+    frozen, *others = sim.live()
+    sim.freeze_etcd(frozen)
+    lose(sim, *others, sim.unmanaged[0].id)
+    sim.run(PROOF)
+    named = [each.instances for each in sim.agents[frozen].summary().advice if not each.only_if]
+    assert (sim.unmanaged[0].id,) in named
+    assert (frozen,) in named
+
+
 def test_moved_members_that_have_started_are_recovered_once_the_old_ones_are_excluded() -> None:
     sim = KeptMixedSim(0, old=3)
     ready_for(sim, "adopt --finish")
