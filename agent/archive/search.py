@@ -13,7 +13,7 @@ from itertools import chain, islice, tee
 from agent.interfaces import ChunkStore
 from agent.model.aws.archived_objects import Archived
 from agent.model.bucket.log_archive import ArchiveEnd, ChunkHeader
-from agent.model.bucket.snapshot import Manifest, SnapshotName
+from agent.model.bucket.snapshot import ListedSnapshot, Manifest, SnapshotName
 from agent.model.etcd.members import Damaged
 from agent.model.faults import Refused, Unavailable
 from agent.model.ids import GenerationNumber
@@ -164,3 +164,11 @@ def valid_manifests(
                 raise
         else:
             yield from () if found is None else (found,)
+
+
+def newest_manifests(
+    read: Callable[[SnapshotName], Manifest | None], listed: Iterable[ListedSnapshot], generation: GenerationNumber
+) -> Iterator[Manifest]:
+    """Yield the valid manifests of the generation's sound snapshots, newest first."""
+    own = (each.name for each in listed if each.sound and each.name.generation == generation)
+    return valid_manifests(read, sorted(own, reverse=True))

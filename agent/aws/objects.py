@@ -63,16 +63,23 @@ class Objects:
         try:
             self.put(key, text, once=True)
         except AlreadyExists as error:
-            found = self.read(key, parse)
+            found = self._read_back(key, parse)
             if found is None:
                 raise Unavailable(UnknownReason.FAILED, f"{self.root}{key} exists, but was not found") from error
             return found
         except Unavailable:
-            found = self.read(key, parse)
+            found = self._read_back(key, parse)
             if found is None:
                 raise  # the write may still take effect
             return found
         return None
+
+    def _read_back(self, key: str, parse: Callable[[str], T]) -> T | None:
+        """It never raises Refused, which would tell the writer that nothing was written."""
+        try:
+            return self.read(key, parse)
+        except Refused as refused:
+            raise Unavailable(refused.unknown.why, f"the write may have taken effect, and {refused}") from refused
 
     def put(self, key: str, text: str, once: bool) -> None:
         self._refuse_unreadable(key, text, lambda text: DOCUMENT.check(len(text.encode())))

@@ -186,7 +186,7 @@ class S3Bucket:
             return None
         record = self._record(max(numbers))
         if record is None:
-            message = f"{self._root}generations/{numbered(max(numbers))}.json is listed but does not exist"
+            message = f"{self._root}{record_key(max(numbers))} is listed but does not exist"
             raise Unavailable(UnknownReason.MALFORMED, message)
         return record
 
@@ -386,8 +386,7 @@ class S3Bucket:
         return exclusion
 
     def exclude(self, generation: GenerationNumber, exclusion: Exclusion) -> bool:
-        key = f"{_excluded(generation)}{exclusion.key}"
-        found = self._objects.put_once(key, exclusion.to_json(), Exclusion.from_json)
+        found = self._objects.put_once(exclusion_key(generation, exclusion), exclusion.to_json(), Exclusion.from_json)
         return found is None or found == exclusion
 
 
@@ -448,6 +447,10 @@ def settlement_key(generation: GenerationNumber) -> str:
 
 def _handover_key(entry: Handover) -> str:
     return f"{HANDOVER}{entry.number:06d}.json"
+
+
+def exclusion_key(generation: GenerationNumber, exclusion: Exclusion) -> str:
+    return _excluded(generation) + exclusion.key
 
 
 def _excluded(generation: GenerationNumber) -> str:

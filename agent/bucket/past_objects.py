@@ -48,16 +48,22 @@ class _Entry(NamedTuple):
 class PastObjects(ReadOnlyObjects):
     """The objects of `live` as of `time`. Ages still count to the present. Thread-safe."""
 
-    def __init__(self, live: Objects, time: datetime, watch: Watch = lambda _: nullcontext(lambda _: None)) -> None:
+    def __init__(
+        self,
+        live: Objects,
+        time: datetime,
+        watch: Watch = lambda _: nullcontext(lambda _: None),
+        name: str = "the bucket",
+    ) -> None:
         super().__init__(live)
         self.time = time.replace(microsecond=0)
-        self._watch = watch
+        self._watch, self._name = watch, name
         self._folders: dict[str, list[_Entry]] = {}
         self._deleted: dict[tuple[str, datetime], datetime] = {}  # by folder and deletion: its newest upload's time
         self._lock = Lock()
 
     def __str__(self) -> str:
-        return f"the bucket as of {timestamp(self.time)}"
+        return f"{self._name} as of {timestamp(self.time)}"
 
     def address(self, key: str) -> dict[str, str]:
         entry = self._entry(key)

@@ -8,7 +8,7 @@ from typing import Any
 from agent.aws.errors import NotFound, NotSupported
 from agent.aws.objects import Objects
 from agent.bucket import publications
-from agent.bucket.client import numbered
+from agent.bucket.client import record_key
 from agent.model.aws.replication import Arrival, SourceObject
 from agent.model.bucket.generation import GenerationRecord
 from agent.model.faults import Unavailable
@@ -41,7 +41,7 @@ class S3Replication:
 
     def documents(self, head: GenerationRecord) -> Sequence[str]:
         published = filter(publications.ENTRY.fullmatch, self._objects.keys(publications.FOLDER))
-        return [f"generations/{numbered(head.number)}.json", *sorted(published, key=lambda key: (len(key), key))[-1:]]
+        return [record_key(head.number), *sorted(published, key=lambda key: (len(key), key))[-1:]]
 
     def state(self, key: str) -> SourceObject | None:
         objects = self._objects

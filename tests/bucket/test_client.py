@@ -138,6 +138,14 @@ def test_reading_back_decides_a_write_without_a_clear_answer(bucket: Bucket, gat
     assert not bucket.create_generation(record(nonce="another"))
 
 
+@pytest.mark.parametrize("lost", LOST_ANSWERS)
+def test_a_refused_read_does_not_show_that_nothing_was_written(bucket: Bucket, gateway: Gateway, lost: str) -> None:
+    gateway.spoil("^PUT ", after=True, **LOST_ANSWERS[lost])
+    gateway.spoil("^GET ", 403, s3_error("AccessDenied"))
+    with pytest.raises(Unavailable, match=r"may have taken effect, and s3:GetObject .* was denied"):
+        bucket.create_generation(record())
+
+
 def test_writes_are_encrypted_with_the_operators_key(aws: Aws, folder: Folder) -> None:
     S3Bucket(Objects(aws, REAL, folder.prefix, CLUSTER, KMS_KEY)).create_generation(record())
     head = folder.head("generations/000001.json")

@@ -109,7 +109,7 @@ def test_the_copys_own_site_is_restored_only_once_its_bucket_has_lost_the_backup
         wait_until(lambda: keys(lab, "generations/settings/"), 60, "published settings")
         here = ("--cluster", "prod", "--set", f"etcd.binary={etcd_binary}")
         restore = partial(machine.run, "recover", *here, "--from-copy", f"s3://copy/{prefix}", *SURE)
-        for done in (restore(), restore("--planned")):
+        for done in (restore(), restore("--planned"), restore("--exclude", "old-site")):
             assert (done.returncode, "--cluster and --region" in done.stderr) == (1, True), done.stderr
         assert generations(lab) == [1]
 

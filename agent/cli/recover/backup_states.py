@@ -13,7 +13,9 @@ from agent.cli.recover.sources import OpenedSource, store_import
 from agent.cli.shared.local_programs import room_for_etcd
 from agent.cli.shared.progress import progress
 from agent.cli.shared.scratch import scratch_directory
+from agent.cli.snapshot.point_argument import Selector
 from agent.cli.snapshot.point_replay import reach
+from agent.cli.snapshot.states import choose
 from agent.decide.recovery.replay import archive_beyond
 from agent.etcd.files import bolt
 from agent.etcd.files.snapshot_digest import TRAILER_BYTES
@@ -37,6 +39,11 @@ LOCKS = (
     "locks and leases go back too: stop the clients that hold locks first, such as Patroni, and start the present "
     "holders first afterwards"
 )
+
+
+def chosen_in(backups: Backups, wanted: Selector | None, *, is_exact: bool) -> Selector | None:
+    """Return the snapshot or the point to restore. Unless it is exact, a snapshot may stand in for a point."""
+    return wanted if wanted is None or is_exact else choose(backups.clients, wanted, in_history=False)
 
 
 @dataclass(frozen=True, slots=True)

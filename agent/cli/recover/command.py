@@ -174,7 +174,7 @@ def _recover(parser: argparse.ArgumentParser, args: argparse.Namespace) -> int:
     check_tls_arguments(parser, args)
     check_copy_arguments(parser, args)
     wanted = _wanted_in_backups(parser, args) if args.as_of or args.from_copy else None
-    settings = load_settings(args, needs=NEEDED)
+    settings = load_settings(args, needs=NEEDED, as_of=None if args.from_copy else args.as_of)
     clients = Wiring(settings).require_discovery()
     backups = None if args.from_copy else backups_as_of(clients, args.as_of, wanted)
     try:
@@ -229,10 +229,10 @@ def _recover_from_backups(
 ) -> int:
     """Run `recover` with a source in the bucket as it was, or without `past` in a copy."""
     from agent.cli.recover.as_of import AsOf
+    from agent.cli.recover.backup_states import chosen_in
     from agent.cli.recover.replaced_cluster import with_agents, with_reach
     from agent.cli.recover.sites.opening import TwoSites
     from agent.cli.recover.sites.rerun import settle_again
-    from agent.cli.snapshot.states import choose
 
     request, sites = _request(args, here), TwoSites(args, clients, NEEDED)
     if past is None and (restored := sites.restored()) is not None:
@@ -242,8 +242,7 @@ def _recover_from_backups(
         if past is None:
             other = sites.source(wanted, operator.name, scratch)
         else:
-            chosen = wanted if wanted is None or args.at else choose(past.clients, wanted, in_history=False)
-            other = AsOf(past, chosen, clients, scratch)
+            other = AsOf(past, chosen_in(past, wanted, is_exact=bool(args.at)), clients, scratch)
         request = replace(request, source=other.backups.name, other=other)
         read_report = partial(with_agents, partial(with_reach, other.read_report, here.why_unreachable), here.ask_agent)
         return recover(clients, clients.store, read_report, clients.can_bump_revisions, request, operator)

@@ -7,6 +7,7 @@ from dataclasses import replace
 from functools import partial
 from typing import TYPE_CHECKING
 
+from agent.bucket.client import record_key
 from agent.cli.recover.confirmation import is_confirmed
 from agent.cli.recover.evidence import evidence_lines
 from agent.cli.recover.locks.steps import Locks
@@ -105,7 +106,7 @@ def recover(
         return print_result(report, plan, request, write_exclusions(clients, plan), _after_exclusions(plan, held))
     written = _write(clients, report, plan, source, request, operator, locks)
     message = "; ".join((f"generation {plan.generation} is written", *written.notes, *(held or (WATCH,))))
-    print_result(report, plan, request, (f"generations/{plan.generation:06d}.json", *written.keys), message)
+    print_result(report, plan, request, (record_key(plan.generation), *written.keys), message)
     return written.exit_code
 
 

@@ -16,6 +16,7 @@ from collections.abc import Callable, Collection, Iterable, Iterator, Mapping
 from functools import partial
 from typing import TYPE_CHECKING
 
+from agent.bucket.client import record_key
 from agent.cli.recover.plan.choice import Refusal, why_agents_cannot_go_on
 from agent.cli.recover.plan.records import without_quorum
 from agent.cli.recover.plan.records.invalid_records import claims_to_spend, plan_superseding
@@ -182,7 +183,7 @@ def _plan_lines(plan: Records) -> Iterator[str]:
 def _effects(plan: Records) -> Iterator[str]:
     """Yield what the operator confirms."""
     record = plan.record
-    filed = f", as {_key(plan)}" if record.filed_as else ""
+    filed = f", as {record_key(plan.record.number)}" if record.filed_as else ""
     formed = "" if plan.formed is None else f", and formed.json with cluster {plan.formed.cluster_id}"
     yield f"  - the record of generation {record.generation}{filed}{formed}"
     for one in plan.skipped:
@@ -196,10 +197,6 @@ def _effects(plan: Records) -> Iterator[str]:
     yield from (f"  ! {line}" for line in plan.warnings)
     if plan.risk:
         yield f"  ! the cluster may be alive: {plan.risk}"
-
-
-def _key(plan: Records) -> str:
-    return f"generations/{plan.record.number:06d}.json"
 
 
 def _print_result(plan: Records, message: str, as_json: Mapping[str, object] | None) -> None:
@@ -217,7 +214,7 @@ def _print_result(plan: Records, message: str, as_json: Mapping[str, object] | N
         "warnings": list(plan.warnings),
         "grave": plan.risk,
         "written": message == DONE,
-        "wrote": [_key(plan)] if message == DONE else [],
+        "wrote": [record_key(plan.record.number)] if message == DONE else [],
         "said": message,
     }
     print(json.dumps(values, indent=2))

@@ -7,6 +7,7 @@ from dataclasses import replace
 from functools import partial
 from typing import TYPE_CHECKING, Any
 
+from agent.bucket.client import exclusion_key
 from agent.cli.recover.locks.steps import Locks
 from agent.cli.recover.output import point_as_json, say
 from agent.cli.recover.plan.choice import FromNothing, FromPoint, FromSnapshot, FromUrl, RecoveryPlan, Source
@@ -66,7 +67,7 @@ def write_record(
 def write_exclusions(clients: Wiring, plan: RecoveryPlan) -> tuple[str, ...]:
     for each in plan.exclusions:
         clients.bucket.exclude(plan.generation, each)  # False means that the exclusion already exists
-    return tuple(f"generations/{plan.generation:06d}/excluded/{each.key}" for each in plan.exclusions)
+    return tuple(exclusion_key(plan.generation, each) for each in plan.exclusions)
 
 
 def verified_source(

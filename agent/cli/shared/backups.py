@@ -64,7 +64,9 @@ def _past_time(text: str) -> datetime:
     return reading.moment
 
 
-def backups_as_of(clients: Wiring, time: datetime | None, wanted: object = None) -> Backups | None:
+def backups_as_of(
+    clients: Wiring, time: datetime | None, wanted: object = None, name: str = "the bucket"
+) -> Backups | None:
     """Return the bucket as of this time, or None without one. `wanted` is what another option chooses in it.
 
     Standard error says why it may be incomplete. Raise Refused if it cannot be read, or has no snapshot.
@@ -77,7 +79,10 @@ def backups_as_of(clients: Wiring, time: datetime | None, wanted: object = None)
         why = f"{describe_time(wanted.time)} is after --as-of, and the bucket had no later writes then"
         raise Refused(f"{why}: name an earlier point, or a later --as-of", UnknownReason.OURS)
     view = PastObjects(
-        clients.objects, time, lambda folder: progress(f"listing {folder}", 0, sys.stderr, unit=counting("versions"))
+        clients.objects,
+        time,
+        lambda folder: progress(f"listing {folder}", 0, sys.stderr, unit=counting("versions")),
+        name,
     )
     try:
         is_empty = not any(view.listed("snapshots/"))

@@ -9,6 +9,7 @@ import re
 import sys
 from collections.abc import Mapping, Sequence
 from dataclasses import replace
+from datetime import datetime
 from pathlib import Path
 
 from agent.cli.shared.exit_codes import EXIT_USAGE
@@ -73,10 +74,11 @@ def same_cluster(args: argparse.Namespace) -> list[str]:
     return [str(word) for pair in given if pair[1] for word in pair]
 
 
-def load_settings(args: argparse.Namespace, needs: Sequence[str] = ()) -> Settings:
+def load_settings(args: argparse.Namespace, needs: Sequence[str] = (), as_of: datetime | None = None) -> Settings:
     """Load the settings of the named cluster or the file, then the environment and `--set`.
 
     Raise SettingsError with all problems. By name, it is one if a key of `needs` has only this version's default.
+    With `as_of`, it takes the settings that were published by then, because later ones may be forged.
     If `main` has set `args.on_data_root`, that is called before the command can open anything there.
     """
     pairs = [given.partition("=") for given in args.settings]
@@ -86,7 +88,7 @@ def load_settings(args: argparse.Namespace, needs: Sequence[str] = ()) -> Settin
         if not equals
     )
     flags = {key: value for key, equals, value in pairs if equals}
-    named, options = _find_named(args, flags)
+    named, options = _find_named(args, flags, as_of)
     path = args.config if named is None else _own_file(args)
     try:
         settings = loading.load(path, os.environ, flags, named)
@@ -111,7 +113,9 @@ def _own_file(args: argparse.Namespace) -> Path | None:
     return None if args.config is DEFAULT_PATH else Path(args.config)
 
 
-def _find_named(args: argparse.Namespace, flags: Mapping[str, str]) -> tuple[NamedCluster | None, AwsOptions]:
+def _find_named(
+    args: argparse.Namespace, flags: Mapping[str, str], as_of: datetime | None
+) -> tuple[NamedCluster | None, AwsOptions]:
     """Return the cluster that the flag names, or without `--config` the variable, and the region where it was found."""
     options = aws_options(args)
     by_variable = os.environ.get(CLUSTER_VARIABLE) if _own_file(args) is None else None
@@ -125,7 +129,6 @@ def _find_named(args: argparse.Namespace, flags: Mapping[str, str]) -> tuple[Nam
     tagged = named_cluster.choose(given, tagged_clusters(aws), aws.region)
     tagged = named_cluster.with_bucket_owner(aws, tagged, loading.own_bucket_owner(_own_file(args), os.environ, flags))
     options = replace(options, region=aws.region)
-    as_of = None if getattr(args, "from_copy", None) else getattr(args, "as_of", None)  # later settings may be forged
     try:
         return named_cluster.read_named(aws, tagged, as_of), options
     except named_cluster.NothingPublished as refusal:

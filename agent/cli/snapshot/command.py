@@ -116,7 +116,7 @@ def _list(args: argparse.Namespace) -> int:
     from agent.host.client import EtcdBinary
     from agent.wiring.clients import Wiring
 
-    settings = load_settings(args)
+    settings = load_settings(args, as_of=args.as_of)
     installed = ""
     with suppress(CallError):  # an operator's machine may have no etcd
         installed = EtcdBinary(settings.etcd.binary).version() if may_be_an_instance(settings) else ""
@@ -131,7 +131,7 @@ def _verify(args: argparse.Namespace) -> int:
 
     if args.mark and args.as_of is not None:
         raise Refused("--as-of only reads the bucket, so no snapshot can be marked: leave out --mark")
-    clients = Wiring(load_settings(args))
+    clients = Wiring(load_settings(args, as_of=args.as_of))
     if (backups := backups_as_of(clients, args.as_of, args.name)) is not None:
         clients = backups.clients
     name = None if args.all else str(stored(clients, args.name))

@@ -72,7 +72,7 @@ def _save(args: argparse.Namespace) -> int:
 
     target = NewFile(args.file, args.overwrite)
     target.check()
-    clients = Wiring(load_settings(args))
+    clients = Wiring(load_settings(args, as_of=args.as_of))
     if (backups := backups_as_of(clients, args.as_of, args.at or args.source)) is not None:
         clients = backups.clients
     chosen = args.at or choose(clients, args.source or Source("latest"), in_history=False)

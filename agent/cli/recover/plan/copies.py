@@ -170,7 +170,8 @@ def warnings(copy: Copy, source: Manifest) -> Iterator[str]:
         yield f"with --exclude {OLD_SITE}, nothing stops the old site: if it returns, BOTH SITES SERVE"
     reaches = copy.old_reaches
     if isinstance(reaches, Unknown):
-        yield f"the old site's bucket is {reaches}. While that lasts it cannot be fenced: run this command again then"
+        way = "While that lasts it may have MORE than the copy, and may not be fenced: run this command again then"
+        yield f"the old site's bucket is {reaches}. {way}"
     elif reaches is not None and reaches > source.replayed.at:
         way = "the copy may still get it. If that site serves, --planned loses nothing"
         yield f"the old site's own bucket has MORE, up to {timestamp(reaches)}: {way}"

@@ -23,9 +23,9 @@ from agent.model.aws.location import Location
 from agent.model.bucket import sites
 from agent.model.bucket.generation import MOVED, Cause, Formed, GenerationRecord
 from agent.model.bucket.handover import applying_to, may_have_unmanaged_members
-from agent.model.faults import CallError, Refused, Unavailable, try_read
+from agent.model.faults import CallError, Refused, Unavailable
 from agent.model.ids import GenerationNumber, InstanceId, PeerUrl
-from agent.model.known import UnknownReason, known_or
+from agent.model.known import UnknownReason
 from agent.model.observation import OPERATOR, Observation
 from agent.settings.schema import AwsOptions
 from agent.wiring.sessions import open_session
@@ -91,11 +91,13 @@ class OldBucket:
     def last_data_at(self) -> datetime | None:
         """Return the time of its newest chunk or snapshot. None also if only its records may be read."""
         self.bucket.newest_records()
-        return known_or(try_read(self._last_data_at), None)
-
-    def _last_data_at(self) -> datetime | None:
-        newest = max((each.name for each in self.bucket.snapshots() if each.sound), default=None)
-        end = None if newest is None else archive_end(S3ChunkStore(self.objects), newest.generation)
+        try:
+            newest = max((each.name for each in self.bucket.snapshots() if each.sound), default=None)
+            end = None if newest is None else archive_end(S3ChunkStore(self.objects), newest.generation)
+        except Refused as refused:
+            if refused.unknown.why is not UnknownReason.DENIED:
+                raise
+            return None
         return None if newest is None else newest.taken_at if end is None or end.header is None else end.header.at
 
     def require_marks(self, site: sites.OldSite) -> None:
@@ -118,10 +120,11 @@ class OldBucket:
             if head is not None and head.move is not None and not invalid and bucket.formed(head.number) is None:
                 bucket.guard_move(head.number)
                 return f"{self.objects.url}/{record_key(head.number)}"
-            if last_index and (head is None or _generation(head) != generation or invalid):
+            after = GenerationNumber(0) if head is None else _serving_number(head)
+            if last_index and (invalid or [each.generation for each in bucket.records([after])] != [generation]):
                 raise Refused(f"generation {generation} is no longer its newest", UnknownReason.OURS)
             number = GenerationNumber(max((generation, *invalid, 0 if head is None else head.number)) + 1)
-            record = self._record(number, sites.Move(here, last_index, _number(head)), who)
+            record = self._record(number, sites.Move(here, last_index, after), who)
             self._writing_like(head).create_generation(record)
         raise Unavailable(UnknownReason.FAILED, f"other records keep being written in {self.objects.url}")
 
@@ -158,12 +161,8 @@ def serving_record(bucket: S3Bucket) -> tuple[GenerationRecord | None, sites.Mov
     return next(iter(bucket.records([head.move.after])), None), head.move
 
 
-def _generation(head: GenerationRecord) -> GenerationNumber:
-    return head.generation if head.move is None else head.move.after
-
-
-def _number(head: GenerationRecord | None) -> GenerationNumber:
-    return GenerationNumber(0) if head is None else head.number if head.move is None else head.move.after
+def _serving_number(head: GenerationRecord) -> GenerationNumber:
+    return head.number if head.move is None else head.move.after
 
 
 def _account_of(clients: Wiring) -> str:

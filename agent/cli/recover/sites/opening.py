@@ -11,6 +11,7 @@ from functools import cached_property, partial
 
 from agent.aws.objects import Objects
 from agent.bucket.read_only import ReadOnlyObjects
+from agent.cli.recover.backup_states import chosen_in
 from agent.cli.recover.plan.copies import OldSiteIs
 from agent.cli.recover.sites.old_bucket import OldBucket, origin_of
 from agent.cli.recover.sites.planned_move import PlannedMove
@@ -18,10 +19,9 @@ from agent.cli.recover.sites.restore import FromCopy
 from agent.cli.shared.backups import Backups, backups_as_of
 from agent.cli.shared.settings_arguments import load_settings, same_cluster
 from agent.cli.snapshot.point_argument import Selector
-from agent.cli.snapshot.states import choose
 from agent.model.bucket.sites import OLD_SITE, OldSite
 from agent.model.faults import Refused, try_read
-from agent.model.known import UnknownReason
+from agent.model.known import Unknown, UnknownReason
 from agent.settings.loading import DEFAULT_PATH
 from agent.settings.published import OF_THE_MACHINE
 from agent.wiring.clients import Wiring
@@ -73,21 +73,30 @@ class TwoSites:
         else:
             backups = Backups("the old site's own bucket", clients.reading(ReadOnlyObjects(old.objects)))
             way, move = OldSiteIs.STOPPED, PlannedMove(old, backups, partial(self._old_site, old), cleanup, who)
-        chosen = wanted if wanted is None or args.at else choose(backups.clients, wanted, in_history=False)
-        return FromCopy(args.from_copy, backups, chosen, way, old, move, args.as_of is not None, clients, cleanup)
+        chosen = chosen_in(backups, wanted, is_exact=bool(args.at))
+        found = FromCopy(args.from_copy, backups, chosen, way, old, move, args.as_of is not None, clients, cleanup)
+        is_own = way is OldSiteIs.EXCLUDED and found.is_copy_of(clients.bucket)  # the tag has not been read
+        return replace(found, way=OldSiteIs.THIS_ONE) if is_own else found
 
     def _require_an_authority(self) -> None:
         """Agents create the first one only without a hold and without a record, so no member would start."""
         clients = self.clients
-        if clients.settings.tls.mode == "ca" and try_read(clients.authorities.authorities) is None:
-            init = shlex.join(["etcd-asg-agent", "tls", "init", "--number", "1", *same_cluster(self.args)])
+        if clients.settings.tls.mode != "ca":
+            return
+        found, why = try_read(clients.authorities.authorities), ""
+        if found is None:
             why = "this site has no certificate authority, so no member could start"
+        elif isinstance(found, Unknown):  # not every operator may use its key
+            published = clients.publications.newest()
+            if published is None or not published.authorities:
+                why = f"no agent of this site has published a certificate authority, and for you it is {found}"
+        if why:
+            init = shlex.join(["etcd-asg-agent", "tls", "init", "--number", "1", *same_cluster(self.args)])
             raise Refused(f"nothing was changed, because {why}. If it never had one, run `{init}`", UnknownReason.OURS)
 
     def _in_the_copy(self, wanted: Selector | None) -> Backups:
         present = Backups(f"the copy {self.args.from_copy}", self.clients.reading(self._copy))
-        past = backups_as_of(present.clients, self.args.as_of, wanted)
-        return present if past is None else replace(past, name=past.name.replace("the bucket", present.name, 1))
+        return backups_as_of(present.clients, self.args.as_of, wanted, present.name) or present
 
     def _old_site(self, old: OldBucket) -> Wiring:
         """Of `--set`, the login and this machine's files apply to both sites."""

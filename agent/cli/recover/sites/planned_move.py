@@ -16,7 +16,7 @@ from contextlib import ExitStack, suppress
 from dataclasses import dataclass, replace
 from typing import TYPE_CHECKING
 
-from agent.archive.search import archive_end, valid_manifests
+from agent.archive.search import archive_end, newest_manifests
 from agent.cli.recover.backup_states import BackupStates
 from agent.cli.recover.output import say
 from agent.cli.recover.plan.moves import why_not_movable
@@ -102,10 +102,7 @@ class PlannedMove:
     def _state(self, last: ChunkHeader) -> OpenedSource:
         bucket, new = self.backups.clients.bucket, self.old.new_site
         listed = bucket.snapshots()
-        names = sorted(
-            (each.name for each in listed if each.sound and each.name.generation == last.generation), reverse=True
-        )
-        base = next(filter(last.series.continues, valid_manifests(bucket.manifest, names)), None)
+        base = next(filter(last.series.continues, newest_manifests(bucket.manifest, listed, last.generation)), None)
         if base is None:
             raise self._refusal("its log archive continues no snapshot: run `snapshot take` there")
         o = Observation(new.clock.wall(), new.clock.nonce(), new.me, snapshots=listed)

@@ -12,7 +12,8 @@ from functools import cached_property, partial
 from itertools import islice
 from typing import TYPE_CHECKING
 
-from agent.archive.search import archive_end, valid_manifests
+from agent.archive.search import archive_end, newest_manifests, valid_manifests
+from agent.bucket.client import S3Bucket
 from agent.cli.keys.download import Source
 from agent.cli.recover.backup_states import BackupStates
 from agent.cli.recover.plan import copies
@@ -132,13 +133,16 @@ class FromCopy:
             o = replace(o, log_archive=end)
         return BackupStates(self.backups, o, live, self.cleanup)
 
+    def is_copy_of(self, bucket: S3Bucket) -> bool:
+        generation, marks = self._marks
+        return not marks_of(bucket, generation).isdisjoint(marks)
+
     @cached_property
     def _marks(self) -> tuple[GenerationNumber, tuple[str, ...]]:
         """The old site's newest generation in these backups, and the marks by which its bucket is recognised."""
         bucket, copy = self.backups.clients.bucket, self._copy
         generation = copies.generation_of(copy.head, self._newest(copy.listed))
-        own = (each.name for each in copy.listed if each.sound and each.name.generation == generation)
-        manifests = islice(valid_manifests(bucket.manifest, sorted(own, reverse=True)), 1)
+        manifests = islice(newest_manifests(bucket.manifest, copy.listed, generation), 1)
         marks = marks_of(bucket, generation) | {str(each.cluster_id) for each in manifests if each.cluster_id}
         return generation, tuple(sorted(marks))
 

@@ -93,7 +93,7 @@ def test_revisions_begin_above_all_of_the_copy_and_a_generation_that_it_does_not
 @pytest.mark.parametrize(
     ("copy", "text"),
     [
-        ({"old_reaches": TIMEOUT}, "cannot be fenced: run this command again"),
+        ({"old_reaches": TIMEOUT}, "may have MORE than the copy, and may not be fenced: run this command again"),
         ({"old_reaches": NOW}, "own bucket has MORE, up to 2026-01-01 12:00:00 UTC"),
         ({"move": Move("s3://third/prod")}, "ALREADY MOVED to s3://third/prod"),
         ({"unfenced": OldSite("s3://earlier/prod", 1)}, "s3://earlier/prod, whose site may not be fenced"),
