@@ -6,7 +6,7 @@ from collections.abc import Iterator
 
 from agent.decide.alerts.location import after_a_move
 from agent.model.bucket.generation import MOVED
-from agent.model.bucket.sites import OLD_SITE, Settlement
+from agent.model.bucket.sites import OLD_SITE, OTHER_ACCOUNT, Settlement
 from agent.model.decision.advice import run
 from agent.model.decision.reasons import Reason
 from agent.model.known import Unknown
@@ -37,6 +37,6 @@ def unfenced(e: Evidence) -> Iterator[Problem]:
     what = "the old site is NOT fenced, so both sites may serve"
     if isinstance(e.settlement, Unknown):
         what = f"both sites may serve: whether the old site is fenced is unknown ({e.settlement.cause})"
-    fence = run(e.old_site.command, effect=f"it only fences the old site now; {steps.AS_OPERATOR}")
+    fence = run(e.old_site.command, effect=f"it only fences the old site now; {steps.AS_OPERATOR}, {OTHER_ACCOUNT}")
     exclude = run(f"{e.old_site.command} --exclude {OLD_SITE}", only_if="that site is gone for good")
     yield Problem(what, entry="EtcdNewGeneration", degrades=False).advising(fence, exclude)

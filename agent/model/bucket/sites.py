@@ -26,6 +26,8 @@ COPY_TAG = "etcd-asg-agent:copy-of"
 OLD_SITE = "old-site"
 """For `--exclude`: the operator's statement that the old site will never serve again."""
 
+OTHER_ACCOUNT = "with --old-profile NAME if that site is in another account"
+
 GUARD = "moves-need-a-newer-agent.json"
 """A key among the exclusions of a record that fences a site. Release 0.1.0 cannot read it, so it proves no loss."""
 

@@ -11,14 +11,19 @@ import pytest
 from agent.aws.objects import Objects
 from agent.aws.session import Aws
 from agent.bucket.client import S3Bucket
+from agent.bucket.publications import Publications
 from agent.cli.main import main
+from agent.cli.recover.sites.old_bucket import OldBucket
 from agent.model.aws.location import Location
 from agent.model.bucket import sites
 from agent.model.bucket.generation import FROM_SITE, MOVED, Cause
 from agent.model.bucket.handover import Phase
+from agent.model.bucket.publication import Publication
+from agent.model.faults import Unavailable
+from agent.settings.schema import AwsOptions
 from tests.kit.aws.bucket_contents import CLUSTER, record
 from tests.kit.aws.moto_server import REAL, REGION, client, s3_error
-from tests.kit.examples.cluster import A, formed
+from tests.kit.examples.cluster import NOW, A, formed
 from tests.kit.examples.handover import handover
 
 HERE = Location("123456789012", REGION)
@@ -33,7 +38,8 @@ class Restored:
         client("s3").create_bucket(Bucket=self.copy, CreateBucketConfiguration={"LocationConstraint": REGION})
         self.tag(f"{HERE.account}/{REGION}/{REAL}")
         self.objects = Objects(Aws(REGION), REAL, prefix, CLUSTER)
-        self.old, self.new = S3Bucket(self.objects), S3Bucket(Objects(Aws(REGION), REAL, prefix, "north"))
+        north = Objects(Aws(REGION), REAL, prefix, "north")
+        self.old, self.new, self.publications = S3Bucket(self.objects), S3Bucket(north), Publications(north)
         self.url, self.here = f"s3://{self.copy}/{prefix}/{CLUSTER}", f"s3://{REAL}/{prefix}/north"
         site = sites.OldSite(self.url, 2, 1, (record().token,))
         self.new.create_generation(
@@ -93,6 +99,7 @@ def test_a_refused_fence_leaves_nothing_behind(restored, gateway):
     gateway.spoil(r"PUT .*generations/000002\.json", 403, s3_error("AccessDenied"))
     code, said = restored.again()
     assert (code, "NOT FENCED" in said, restored.new.settlement(2)) == (1, True, None)
+    assert "--old-profile NAME" in said
     assert [each.key for each in restored.objects.listed("generations/")] == ["generations/000001.json"]
 
 
@@ -122,6 +129,24 @@ def test_a_third_site_and_members_without_an_agent_may_still_serve(restored):
     restored.old.create_generation(replace(record(3), cause=Cause(MOVED, sites.Move("s3://third/c").to_evidence())))
     assert "already moved to s3://third/c" in restored.again()[1]
     assert restored.new.settlement(2) is None
+
+
+def test_only_a_denial_hides_what_the_old_bucket_has(restored, gateway):
+    old = OldBucket(restored.objects, AwsOptions(), None)
+    gateway.spoil("prefix=.*snapshots", 403, s3_error("AccessDenied"))
+    assert old.last_data_at() is None
+    gateway.spoil("prefix=.*snapshots", 503, s3_error("SlowDown"))
+    with pytest.raises(Unavailable):
+        old.last_data_at()
+
+
+def test_an_authority_that_cannot_be_read_counts_only_if_the_agents_have_published_it(restored, gateway):
+    restored.url += "-other"
+    gateway.spoil("/etcd-asg-agent/", 400, b'{"__type": "AccessDeniedException"}', times=9)
+    code, said = restored.again(f"{SURE} --planned --set tls.mode=ca")
+    assert (code, "nothing was changed, because no agent of this site has published" in said) == (1, True), said
+    restored.publications.publish(Publication({"tls.mode": "ca"}, "PEM", "i-0a", "0.3.0", NOW))
+    assert "has no usable snapshot" in restored.again(f"{SURE} --set tls.mode=ca")[1]
 
 
 def test_an_excluded_site_can_still_be_fenced(restored):

@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING
 from agent.bucket.client import settlement_key
 from agent.cli.recover.request import Written
 from agent.cli.recover.sites.old_bucket import OldBucket
-from agent.model.bucket.sites import OLD_SITE, OldSite, Settlement
+from agent.model.bucket.sites import OLD_SITE, OTHER_ACCOUNT, OldSite, Settlement
 from agent.model.faults import CallError
 
 if TYPE_CHECKING:
@@ -33,6 +33,7 @@ def settle(clients: Wiring, site: OldSite, old: OldBucket | None, who: str, why:
         command = site.command
         if old is not None and old.options.profile != clients.settings.aws.profile:
             command += f" --old-profile {shlex.quote(old.options.profile)}"
-        way = f"Run `{command}` again when that is mended, with --exclude {OLD_SITE} if that site is gone for good"
+        options = f"{OTHER_ACCOUNT}, or with --exclude {OLD_SITE} if it is gone for good"
+        way = f"Run `{command}` again when that is mended, {options}"
         return Written((f"THE OLD SITE IS NOT FENCED, AND BOTH SITES MAY SERVE ({trouble}). {way}",), wrote, False)
     return Written((done,), wrote)
