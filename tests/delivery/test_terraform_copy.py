@@ -8,7 +8,8 @@ from __future__ import annotations
 import json
 import subprocess
 from collections.abc import Iterator, Mapping
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
+from pathlib import Path
 from typing import Any
 
 import boto3
@@ -18,11 +19,17 @@ from botocore.exceptions import ClientError
 from agent.aws.bucket_lifecycle import expiring_rule
 from agent.lab.aws.iam.policies import Request, Statement, allowed, denied
 from agent.lab.client import Lab
-from agent.lab.spec import ACCOUNT, OPERATOR_KEY, REGION
+from agent.lab.spec import ACCOUNT, OPERATOR_KEY, REGION, LabSpec
 from agent.model.aws.location import Location
 from agent.model.bucket.sites import COPY_TAG, Origin, is_cluster_url
 from tests.delivery.account import strict_account
-from tests.kit.lab.harness import running_lab
+from tests.kit.etcd import versions
+from tests.kit.lab.harness import running_lab, wait_until
+from tests.kit.lab.log_archive import SETTINGS
+from tests.kit.lab.recover_command import SURE
+from tests.kit.lab.recovery import PACE, document, keys, record_key, root
+from tests.kit.lab.stored_chunks import wait_in_archive
+from tests.kit.lab.two_sites import COPY_BUCKET, two_sites
 from tests.kit.manual.pages import Block, Blocks, aws_cli, runs, tokens
 from tests.kit.terraform import Terraform, TerraformFailed, example_in, network_of
 
@@ -48,8 +55,8 @@ def kms(action: str, key: str, through: str = "s3") -> Request:
     return Request(f"kms:{action}", key, {"kms:viaservice": [f"{through}.{key.split(':')[3]}.amazonaws.com"]})
 
 
-def statements_of(document: Any) -> list[Statement]:
-    return list((json.loads(document) if isinstance(document, str) else document)["Statement"])
+def statements_of(policy: Any) -> list[Statement]:
+    return list((json.loads(policy) if isinstance(policy, str) else policy)["Statement"])
 
 
 def about(principal: str, policy: list[Statement]) -> list[Statement]:
@@ -69,8 +76,8 @@ class Applied:
     lab: Lab
 
     def there(self, service: str) -> Any:
-        keys = {"aws_access_key_id": OPERATOR_KEY, "aws_secret_access_key": "lab"}
-        return boto3.client(service, region_name=COPY_REGION, endpoint_url=self.lab.endpoint, **keys)
+        secret = {"aws_access_key_id": OPERATOR_KEY, "aws_secret_access_key": "lab"}
+        return boto3.client(service, region_name=COPY_REGION, endpoint_url=self.lab.endpoint, **secret)
 
     def key_of(self, bucket: str) -> str:
         (rule,) = self.there("s3").get_bucket_encryption(Bucket=bucket)["ServerSideEncryptionConfiguration"]["Rules"]
@@ -234,6 +241,36 @@ def test_a_reader_of_another_account_reads_and_a_fencer_only_fences(applied: App
     assert not allowed(kms("Decrypt", applied.key_of(SOURCE), "ssm"), fences)
     for policy, bucket in ((reads, COPY), (fences, SOURCE)):
         assert denied(s3("GetObject", bucket, RECORD, {"s3:resourceaccount": "999999999999"}), policy)
+
+
+def test_the_policies_of_people_suffice_for_a_restore_and_its_fence(applied: Applied, tmp_path: Path) -> None:
+    """In two labs with real clusters, whose bucket names replace the module's. Their objects have no KMS key."""
+    outputs = applied.terraform.outputs()["copy"]
+    spec = LabSpec(instances=1, etcd=str(versions.default().etcd), settings=SETTINGS, pace=PACE, enforces_iam=True)
+    with two_sites(tmp_path, spec) as sites:
+        wait_in_archive(sites.old, 1)
+        sites.replicator.catch_up()
+        wait_until(lambda: keys(sites.new, "generations/settings/"), 120, "the new site's settings")
+
+        def renamed(policy: str) -> str:
+            bucket, prefix = root(sites.old)
+            return str(outputs[policy]).replace(COPY, COPY_BUCKET).replace(SOURCE, bucket).replace(ROOT, prefix)
+
+        operates = sites.operator.run("iam-policy", "--for", "operator", *sites.at_new).stdout
+        new = sites.operator.under("restorer", operates, renamed("reader_policy"))
+        old = replace(sites.operator, lab=sites.old).under("fencer", renamed("fence_policy")).variables
+        credentials = new.home / "credentials"
+        credentials.write_text("[old]\n" + "".join(f"{k.lower()} = {v}\n" for k, v in old.items() if "ACCESS_KEY" in k))
+        new = new.having(AWS_SHARED_CREDENTIALS_FILE=str(credentials))
+
+        for words in (
+            ("snapshot", "verify", "--all", *sites.at_copy),
+            ("recover", *sites.at_new, "--from-copy", sites.copy, "--old-profile", "old", *SURE),
+        ):
+            done = new.run(*words, timeout=300)
+            assert done.returncode == 0, done.stdout + done.stderr
+            assert "denied" not in (done.stdout + done.stderr).lower()
+        assert document(sites.old, record_key(2))["cause"]["kind"] == "moved"
 
 
 def assert_only_a_forced_destroy_deletes_the_copy(applied: Applied) -> None:
