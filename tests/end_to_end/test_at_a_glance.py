@@ -189,6 +189,7 @@ def test_a_member_is_lost(fleet: Lab, browser: Browser) -> None:
     )
 
 
+@pytest.mark.long
 def test_no_quorum(fleet: Lab, browser: Browser) -> None:
     cast = recovery.roles(fleet)
     stopped = sorted((cast.leader.id, cast.other.id))
@@ -220,6 +221,7 @@ def test_recovering(make_lab: MakeLab, browser: Browser) -> None:
     wait_until(lambda: created in str(summary_of(cast.one)["changes"]), PATIENCE_S, "the history to have the recovery")
 
 
+@pytest.mark.long
 def test_on_hold(fleet: Lab, browser: Browser) -> None:
     cast = recovery.roles(fleet)
     assert recovery.on_machine(fleet, cast.leader, "hold", "on", "--why", "moving the volumes").returncode == 0

@@ -211,6 +211,7 @@ def test_a_silent_member_is_shown_as_silent(calm: Lab) -> None:
         calm.thaw(away.id)
 
 
+@pytest.mark.long
 def test_switchover_moves_the_leadership(calm: Lab) -> None:
     to = a_follower(calm)
     done = on(the_learner(calm), "switchover", "--to", to.id[:-2], "--json")

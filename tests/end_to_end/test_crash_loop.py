@@ -38,6 +38,7 @@ def seized(instance: Instance, port: int) -> socket.socket | None:
         return None
 
 
+@pytest.mark.long
 def test_a_member_with_a_damaged_log_joins_again_under_load(three: Lab) -> None:
     rejoins(three, a_follower(three))
 

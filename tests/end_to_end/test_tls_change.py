@@ -130,6 +130,7 @@ def from_plain_text(lab: Lab, final: Tls, folder: Path, own: ClientTls | None = 
     assert_all_kept(lab, tls, plain, secure)
 
 
+@pytest.mark.long
 def test_one_member_goes_from_plain_text_to_its_own_authority(make_lab: MakeLab, tmp_path: Path) -> None:
     from_plain_text(started(make_lab, OFF, size=1, enforces_iam=True), CA, tmp_path)
 

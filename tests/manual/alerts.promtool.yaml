@@ -269,23 +269,24 @@ tests:
           - {labels: '{instance="a"}', value: 1}
           - {labels: '{instance="b"}', value: 1}
 
-  - name: restore tests that are overdue, never ran, or were skipped
+  # The last test is almost two days old at the start. A cluster that never had one reports 0, which is far older.
+  - name: restore tests that are overdue, or were skipped
     interval: 1m
     input_series:
-      - {series: 'etcd_asg_agent_drill_last_timestamp_seconds{job="fine",instance="a"}', values: '0x1440 86400x2000'}
-      - {series: 'etcd_asg_agent_drill_last_timestamp_seconds{job="fine",instance="b"}', values: '0x3440'}
-      - {series: 'etcd_asg_agent_drill_last_result{job="fine",instance="a",result="skipped"}', values: '0x3440'}
-      - {series: 'etcd_asg_agent_drill_last_timestamp_seconds{job="unwanted",instance="a"}', values: 'NaN+0x3440'}
-      - {series: 'etcd_asg_agent_drill_last_timestamp_seconds{job="never",instance="a"}', values: '0x3440'}
-      - {series: 'etcd_asg_agent_drill_last_timestamp_seconds{job="small",instance="a"}', values: '60+60x3440'}
-      - {series: 'etcd_asg_agent_drill_last_result{job="small",instance="a",result="skipped"}', values: '1x3440'}
+      - {series: 'etcd_asg_agent_drill_last_timestamp_seconds{job="fine",instance="a"}', values: '-172000x20 1200x80'}
+      - {series: 'etcd_asg_agent_drill_last_timestamp_seconds{job="fine",instance="b"}', values: '-172000x100'}
+      - {series: 'etcd_asg_agent_drill_last_result{job="fine",instance="a",result="skipped"}', values: '0x100'}
+      - {series: 'etcd_asg_agent_drill_last_timestamp_seconds{job="unwanted",instance="a"}', values: 'NaN+0x100'}
+      - {series: 'etcd_asg_agent_drill_last_timestamp_seconds{job="overdue",instance="a"}', values: '-172000x100'}
+      - {series: 'etcd_asg_agent_drill_last_timestamp_seconds{job="small",instance="a"}', values: '60+60x100'}
+      - {series: 'etcd_asg_agent_drill_last_result{job="small",instance="a",result="skipped"}', values: '1x100'}
     promql_expr_test:
       - expr: count by (job) (ALERTS{alertstate="firing",alertname="EtcdDrillOld"})
         eval_time: 70m
         exp_samples: [{labels: '{job="small"}', value: 1}]
       - expr: count by (job) (ALERTS{alertstate="firing",alertname="EtcdDrillOld"})
-        eval_time: 2950m
-        exp_samples: [{labels: '{job="small"}', value: 1}, {labels: '{job="never"}', value: 1}]
+        eval_time: 100m
+        exp_samples: [{labels: '{job="small"}', value: 1}, {labels: '{job="overdue"}', value: 1}]
 
   # One job per case, with the time of the newest snapshot and of each agent's oldest unsaved write.
   - name: a snapshot is old if it lacks old writes, even if agents restart or do not read it

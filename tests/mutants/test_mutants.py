@@ -124,6 +124,7 @@ def test_a_failed_assertion_kills(name: str) -> None:
     assert verdict.seeds <= 5
 
 
+@pytest.mark.long
 @pytest.mark.slow
 def test_a_mutant_that_only_crashes_is_not_killed() -> None:
     tests = "test_three_agents_started_in_any_order_form_one_cluster"

@@ -303,6 +303,7 @@ def must_be_sound(example: Example) -> type:
     return type(checked.action)
 
 
+@pytest.mark.long
 def test_every_single_exchange_is_decided_soundly() -> None:
     met = {must_be_sound(example) for example in with_one_thing_changed()}
     assert met >= {actions.Disarm, actions.ExpireSnapshots, actions.MarkBad, actions.WriteFormed}, (
@@ -327,6 +328,7 @@ def test_variations_of_a_loss_are_decided_soundly() -> None:
 def test_no_safety_check_rejects_a_sound_decision(fifth: int) -> None:
     """Such a rejection would keep an agent waiting for ever."""
     for example in islice(with_one_thing_changed(), fifth, None, 5):
+        must_be_sound(example)
         remembered = replace(example, memory=remember(example.memory, example.o, example.policy))
         assert remembered.checked.action == remembered.decided.action, remembered.checked.because
 

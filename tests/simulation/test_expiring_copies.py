@@ -62,7 +62,7 @@ def generations_kept(sim: KeptSim) -> list[list[int]]:
     return [[generation[each.lineage.token] for each in found if each is not None] for found in copies]
 
 
-@pytest.mark.parametrize("instances", only([2, 3, 4, 5], 3, 4))
+@pytest.mark.parametrize("instances", only([2, 3, 4, 5], 3))
 def test_a_group_that_sleeps_at_night_keeps_one_copy_on_each_volume(kept: Kept, instances: int) -> None:
     """The fourth instance has a standby learner."""
     sim = kept(0, instances)
@@ -101,6 +101,7 @@ def test_a_walk_with_many_recoveries_deletes_nothing_that_the_cluster_lacks(seed
     assert ended.broke is None, "\n".join(ended.story[-60:])
 
 
+@pytest.mark.long
 def test_one_copy_costs_no_request(kept: Kept) -> None:
     sim = kept(0)
     nights(sim, 2)
@@ -110,6 +111,7 @@ def test_one_copy_costs_no_request(kept: Kept) -> None:
     assert not any(isinstance(each, tuple) for each in asked)
 
 
+@pytest.mark.long
 def test_the_setting_keeps_every_copy() -> None:
     sim = KeptSim(0, tune=lambda policy: replace(policy, expire_quarantine=False))
     sim.run_until(sim.whole, within=120)
@@ -117,6 +119,7 @@ def test_the_setting_keeps_every_copy() -> None:
     assert generations_kept(sim) == [[1, 2, 3]] * 3
 
 
+@pytest.mark.long
 def test_disks_that_are_not_kept_keep_every_copy(kept: Kept) -> None:
     sim = kept(0, keeps=False)
     survivor = sim.live()[0]

@@ -13,6 +13,7 @@ from agent.model.decision.actions import AlertOperator, Decision
 from agent.model.decision.reasons import Reason
 from agent.model.host.disk import StartFailure, StartFailureKind
 from agent.model.ids import InstanceId
+from tests.kit.selection import only
 from tests.simulation.health import IMPAIRED_AFTER
 from tests.simulation.kept import KeptSim
 from tests.simulation.scenarios import alert_of
@@ -64,7 +65,7 @@ def decision_of_the_replacement(sim: Sim) -> Decision:
         *(pytest.param(*each, marks=LONG) for each in ((1, 1, 1, 1), (3, 2, 2, 1), (3, 2, 1, 3), (3, 3, 1, 1))),
     ],
 )
-@pytest.mark.parametrize("kept", [False, True], ids=["with the grace set", "with kept volumes"])
+@pytest.mark.parametrize("kept", only([False, True], True), ids=["with the grace set", "with kept volumes"])
 def test_writes_return_without_an_operator(kept: bool, size: int, count: int, at_once: int, groups: int) -> None:
     sim = a_cluster(size, kept=kept, grace=None if kept else FIVE_MINUTES, groups=groups)
     sim.health.at_once = at_once

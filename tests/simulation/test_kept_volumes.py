@@ -259,7 +259,7 @@ def test_an_instance_ends_between_any_two_steps_of_a_move(kept: Kept, who: str, 
     assert nothing_is_lost(sim)
 
 
-@pytest.mark.parametrize("seed", seeds(8, short=2))
+@pytest.mark.parametrize("seed", seeds(8))
 def test_no_random_walk_loses_a_write(seed: int) -> None:
     ended = play(trial_of(2 * seed, 8, {Feature.KEPT}))
     assert ended.broke is None, "\n".join((ended.broke, *ended.story[-LAST_LINES:]))

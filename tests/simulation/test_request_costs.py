@@ -29,6 +29,7 @@ def test_a_steady_cluster_makes_few_aws_calls(begin: Begin, instances: int) -> N
     assert sum(calls) <= 66 * instances + 12 + 6 * stored + 6 * len(sim.learners()), calls
 
 
+@pytest.mark.long
 def test_failed_ec2_calls_are_not_repeated_in_every_round(begin: Begin) -> None:
     """Otherwise every member would call a throttled account in every round, and wait for it."""
     sim = settled(begin, 1)

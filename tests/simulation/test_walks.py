@@ -20,7 +20,7 @@ from tests.simulation.walk import FAULTS, Step, Walk
 LAST_LINES = 60
 
 
-@pytest.mark.parametrize("seed", only(every_seed(32), 0, 1))
+@pytest.mark.parametrize("seed", only(every_seed(32), 1))
 def test_after_a_random_walk_the_cluster_is_whole(seed: int) -> None:
     """With an even seed a majority of the disks survives. With an odd one it may not."""
     ended = play(trial_of(seed, LONG))
@@ -45,6 +45,7 @@ def test_the_table_counts_each_pair() -> None:
     assert table[-1].endswith(": 0 seeds")
 
 
+@pytest.mark.long
 def test_a_seed_gives_the_same_timeline_with_any_hash_seed() -> None:
     first, second = (_run("--first", "14", "--seeds", "1", "--story", hash_seed=each) for each in ("1", "2"))
     assert "all promises held" in first

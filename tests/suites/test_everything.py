@@ -29,6 +29,7 @@ def everything(folder, *suites):
     return done.returncode, [line for line in done.stdout.splitlines() if line.startswith("ran ")]
 
 
+@pytest.mark.long
 def test_a_failed_suite_stops_no_other_and_only_it_runs_again(tmp_path):
     assert everything(tmp_path, "terraform", "long") == (1, ["ran terraform with []", "ran long with []"])
     assert everything(tmp_path, "terraform", "long") == (1, ["ran terraform with []"])
@@ -49,6 +50,7 @@ def test_one_suite_on_a_new_commit_does_not_keep_the_others_green(tmp_path):
     assert everything(tmp_path)[1] == [f"ran {each} with []" for each in SUITES if each != "long"]
 
 
+@pytest.mark.long
 def test_suites_that_all_passed_on_another_commit_begin_anew(tmp_path):
     passed_earlier(tmp_path, "long", "chaos")
     assert everything(tmp_path, "long") == (0, ["ran long with []"])

@@ -86,6 +86,7 @@ def test_a_wrong_shard_is_refused(text):
         Shard.parse(text)
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("workers", ["0", "1"])
 def test_a_skip_fails_and_a_stopped_run_goes_on(workers, tmp_path):
     (tmp_path / "test_mixed.py").write_text(MIXED)

@@ -126,6 +126,7 @@ def make_room(rig: ArchiveRig, version: EtcdVersion) -> None:
     etcdctl(version, url, "compaction", "--physical", str(rig.etcd.status(url).revision))
 
 
+@pytest.mark.long
 def test_a_replay_is_as_small_as_the_cluster_that_was_defragmented(flooded: ArchiveRig, version: EtcdVersion) -> None:
     rig, url = flooded, flooded.server.client_url
     alarm = Alarm(rig.etcd.status(url).member_id, AlarmKind.NOSPACE)
@@ -285,6 +286,7 @@ def await_conversion(rig: ArchiveRig, line: str) -> None:
     wait_until(lambda: rig.etcd.status(rig.server.client_url).storage_version == f"{line}.0", "no conversion")
 
 
+@pytest.mark.long
 @each_step
 def test_a_cancelled_downgrade_stays_cancelled(older: str, newer: str, tmp_path: Path) -> None:
     with in_one_series(newer, tmp_path) as rig:
