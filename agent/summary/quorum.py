@@ -162,7 +162,7 @@ def _for_an_operator(s: Summary, e: Evidence) -> Advice:
         members = [each.instance for each in s.members if each.member and not each.is_gone]
         look = repair("check that the members' etcds run, and reach each other", *members)
         mends = (each for each in _way_out(e) if each.do is Do.REPAIR)  # a restarted member is silent without a quorum
-        return *((*back, *mends) or (look,)), *_recovery_in_handover(e)
+        return *(back or [look]), *mends, *_recovery_in_handover(e)
     if steps.cluster_holds(s):
         return back
     names = [each.instance for each in missing]

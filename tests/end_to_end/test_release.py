@@ -11,6 +11,7 @@ from tests.kit.lab.recovery import assert_no_recovery, generations, keys, wait_f
 from tests.kit.lab.shell import type_on
 from tests.kit.manual.pages import Blocks, runs
 from tests.kit.releases import Release, each_release
+from tests.kit.selection import only
 
 __all__ = ["scenes"]
 
@@ -24,8 +25,7 @@ def formed(scenes: Scenes, security: Security = Security.PLAIN) -> Scene:
     return scene
 
 
-@pytest.mark.long
-@pytest.mark.parametrize("security", [Security.PLAIN, Security.TLS])
+@pytest.mark.parametrize("security", only([Security.PLAIN, Security.TLS], Security.PLAIN))
 def test_static_members_take_over_and_no_agent_recovers(scenes: Scenes, security: Security) -> None:
     scene = formed(scenes, security)
     term = scene.leader()[1].raft_term

@@ -11,19 +11,19 @@ import pytest
 from agent.aws.objects import Objects
 from agent.aws.session import Aws
 from agent.bucket.client import S3Bucket
-from agent.bucket.publications import Publications
 from agent.cli.main import main
-from agent.cli.recover.sites.old_bucket import OldBucket
+from agent.cli.recover.sites.old_bucket import OldBucket, serving_record
 from agent.model.aws.location import Location
 from agent.model.bucket import sites
 from agent.model.bucket.generation import FROM_SITE, MOVED, Cause
 from agent.model.bucket.handover import Phase
-from agent.model.bucket.publication import Publication
-from agent.model.faults import Unavailable
+from agent.model.faults import Refused, Unavailable
+from agent.settings.loading import load
 from agent.settings.schema import AwsOptions
+from agent.wiring.clients import Wiring
 from tests.kit.aws.bucket_contents import CLUSTER, record
 from tests.kit.aws.moto_server import REAL, REGION, client, s3_error
-from tests.kit.examples.cluster import NOW, A, formed
+from tests.kit.examples.cluster import A, formed
 from tests.kit.examples.handover import handover
 
 HERE = Location("123456789012", REGION)
@@ -38,15 +38,14 @@ class Restored:
         client("s3").create_bucket(Bucket=self.copy, CreateBucketConfiguration={"LocationConstraint": REGION})
         self.tag(f"{HERE.account}/{REGION}/{REAL}")
         self.objects = Objects(Aws(REGION), REAL, prefix, CLUSTER)
-        north = Objects(Aws(REGION), REAL, prefix, "north")
-        self.old, self.new, self.publications = S3Bucket(self.objects), S3Bucket(north), Publications(north)
+        self.old, self.new = S3Bucket(self.objects), S3Bucket(Objects(Aws(REGION), REAL, prefix, "north"))
         self.url, self.here = f"s3://{self.copy}/{prefix}/{CLUSTER}", f"s3://{REAL}/{prefix}/north"
         site = sites.OldSite(self.url, 2, 1, (record().token,))
         self.new.create_generation(
             replace(record(2, cluster="north"), cause=Cause("operator", {FROM_SITE: site.to_document()}))
         )
-        self._config = folder / "config.toml"
-        self._config.write_text(
+        self.config = folder / "config.toml"
+        self.config.write_text(
             f'[cluster]\nname = "north"\n[storage]\nbucket = "{REAL}"\nprefix = "{prefix}"\n'
             f'[discovery]\ntags = {{ etcd-cluster = "none" }}\n[etcd]\ndata_root = "{folder}/absent"\n'
         )
@@ -55,7 +54,7 @@ class Restored:
         client("s3").put_bucket_tagging(Bucket=self.copy, Tagging={"TagSet": [{"Key": sites.COPY_TAG, "Value": value}]})
 
     def again(self, options=SURE):
-        code = main(["recover", "--from-copy", self.url, "--config", str(self._config), *options.split()])
+        code = main(["recover", "--from-copy", self.url, "--config", str(self.config), *options.split()])
         return code, "".join(self._capsys.readouterr())
 
     @property
@@ -140,13 +139,25 @@ def test_only_a_denial_hides_what_the_old_bucket_has(restored, gateway):
         old.last_data_at()
 
 
-def test_an_authority_that_cannot_be_read_counts_only_if_the_agents_have_published_it(restored, gateway):
+def test_an_authority_that_cannot_be_read_stops_only_a_planned_move(restored, gateway):
     restored.url += "-other"
     gateway.spoil("/etcd-asg-agent/", 400, b'{"__type": "AccessDeniedException"}', times=9)
-    code, said = restored.again(f"{SURE} --planned --set tls.mode=ca")
-    assert (code, "nothing was changed, because no agent of this site has published" in said) == (1, True), said
-    restored.publications.publish(Publication({"tls.mode": "ca"}, "PEM", "i-0a", "0.3.0", NOW))
-    assert "has no usable snapshot" in restored.again(f"{SURE} --set tls.mode=ca")[1]
+    code, said = restored.again(f"{SURE} --set tls.mode=ca --planned")
+    assert (code, "nothing was changed, because no member starts without" in said) == (1, True), said
+    _, said = restored.again(f"{SURE} --set tls.mode=ca")
+    assert "warning: no member starts without" in said
+    assert "has no usable snapshot" in said
+
+
+def test_a_planned_fence_follows_a_record_that_stands_in_for_the_generations(restored):
+    new_site = Wiring(load(restored.config, {}, {}))
+    old = OldBucket(restored.objects, AwsOptions(), new_site)
+    restored.old.create_generation(replace(record(), filed_as=2))
+    with pytest.raises(Refused, match="no longer its newest"):
+        old.fence(2, "anna", last_index=7)
+    old.fence(1, "anna", last_index=7)
+    serving, move = serving_record(restored.old)
+    assert (restored.fence, serving.generation, move) == (3, 1, sites.Move(restored.here, 7, 2))
 
 
 def test_an_excluded_site_can_still_be_fenced(restored):

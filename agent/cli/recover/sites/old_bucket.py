@@ -120,10 +120,10 @@ class OldBucket:
             if head is not None and head.move is not None and not invalid and bucket.formed(head.number) is None:
                 bucket.guard_move(head.number)
                 return f"{self.objects.url}/{record_key(head.number)}"
-            after = GenerationNumber(0) if head is None else _serving_number(head)
-            if last_index and (invalid or [each.generation for each in bucket.records([after])] != [generation]):
+            if last_index and (invalid or not (serving := _serving(bucket, head)) or serving.generation != generation):
                 raise Refused(f"generation {generation} is no longer its newest", UnknownReason.OURS)
             number = GenerationNumber(max((generation, *invalid, 0 if head is None else head.number)) + 1)
+            after = GenerationNumber(0) if head is None else head.number if head.move is None else head.move.after
             record = self._record(number, sites.Move(here, last_index, after), who)
             self._writing_like(head).create_generation(record)
         raise Unavailable(UnknownReason.FAILED, f"other records keep being written in {self.objects.url}")
@@ -156,13 +156,11 @@ class OldBucket:
 def serving_record(bucket: S3Bucket) -> tuple[GenerationRecord | None, sites.Move | None]:
     """Return the newest valid record that began a generation, and the move if a later one fences it."""
     head, _ = bucket.newest_records()
-    if head is None or head.move is None:
-        return head, None
-    return next(iter(bucket.records([head.move.after])), None), head.move
+    return _serving(bucket, head), None if head is None else head.move
 
 
-def _serving_number(head: GenerationRecord) -> GenerationNumber:
-    return head.number if head.move is None else head.move.after
+def _serving(bucket: S3Bucket, head: GenerationRecord | None) -> GenerationRecord | None:
+    return head if head is None or head.move is None else next(iter(bucket.records([head.move.after])), None)
 
 
 def _account_of(clients: Wiring) -> str:

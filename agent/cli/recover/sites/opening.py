@@ -12,6 +12,7 @@ from functools import cached_property, partial
 from agent.aws.objects import Objects
 from agent.bucket.read_only import ReadOnlyObjects
 from agent.cli.recover.backup_states import chosen_in
+from agent.cli.recover.output import say
 from agent.cli.recover.plan.copies import OldSiteIs
 from agent.cli.recover.sites.old_bucket import OldBucket, origin_of
 from agent.cli.recover.sites.planned_move import PlannedMove
@@ -83,16 +84,16 @@ class TwoSites:
         clients = self.clients
         if clients.settings.tls.mode != "ca":
             return
-        found, why = try_read(clients.authorities.authorities), ""
+        found = try_read(clients.authorities.authorities)
         if found is None:
-            why = "this site has no certificate authority, so no member could start"
-        elif isinstance(found, Unknown):  # not every operator may use its key
-            published = clients.publications.newest()
-            if published is None or not published.authorities:
-                why = f"no agent of this site has published a certificate authority, and for you it is {found}"
-        if why:
             init = shlex.join(["etcd-asg-agent", "tls", "init", "--number", "1", *same_cluster(self.args)])
+            why = "this site has no certificate authority, so no member could start"
             raise Refused(f"nothing was changed, because {why}. If it never had one, run `{init}`", UnknownReason.OURS)
+        if isinstance(found, Unknown):
+            why = f"no member starts without a certificate authority, and this site's is {found}"
+            if self.args.planned:  # the old site serves, so a refusal costs nothing
+                raise Refused(f"nothing was changed, because {why}", found.why)
+            say(f"warning: {why}")
 
     def _in_the_copy(self, wanted: Selector | None) -> Backups:
         present = Backups(f"the copy {self.args.from_copy}", self.clients.reading(self._copy))

@@ -30,10 +30,11 @@ def settle(clients: Wiring, site: OldSite, old: OldBucket | None, who: str, why:
         if clients.bucket.settle(site.generation, settlement):  # an earlier exclusion stays
             wrote += (settlement_key(site.generation),)
     except CallError as trouble:
-        command = site.command
+        command, options = site.command, f"with --exclude {OLD_SITE} if that site is gone for good"
         if old is not None and old.options.profile != clients.settings.aws.profile:
             command += f" --old-profile {shlex.quote(old.options.profile)}"
-        options = f"{OTHER_ACCOUNT}, or with --exclude {OLD_SITE} if it is gone for good"
+        else:
+            options += f", or {OTHER_ACCOUNT}"
         way = f"Run `{command}` again when that is mended, {options}"
         return Written((f"THE OLD SITE IS NOT FENCED, AND BOTH SITES MAY SERVE ({trouble}). {way}",), wrote, False)
     return Written((done,), wrote)
