@@ -112,13 +112,13 @@ def with_groups(clients: Clients, o: Observation, memory: Memory) -> Observation
 
 def _local_facts(clients: Clients, me: Me, policy: Policy) -> Observation:
     """Read the local disk, etcd process and etcd. Only the linearizable read causes traffic to other instances."""
+    work = clients.task_runner.state()  # first, so that all later reads show the effects of a task that has ended
     process = try_read(clients.host.process)
     now = clients.clock.now()
     nonce = clients.clock.nonce()
     clock_step = timedelta(seconds=round((clients.clock.wall() - now).total_seconds()))
     disk = try_read(clients.host.disk)
     etcd_version = try_read(clients.host.etcd_version)
-    work = clients.task_runner.state()
     local: MemberStatus | Unknown = NOT_ASKED
     leader_seen: bool | Unknown = False
     membership: Membership | Unknown = NOT_ASKED

@@ -2,9 +2,13 @@
 
 from __future__ import annotations
 
+from dataclasses import replace
+
 import pytest
 
-from tests.simulation.scenarios import Begin, backed_up, lose, replace_the_lost, seeds
+from agent.model.decision.tasks import RestoreSource, TaskRunning
+from tests.simulation.fake_host import SimHost
+from tests.simulation.scenarios import Begin, backed_up, lose, recovers, replace_the_lost, seeds
 from tests.simulation.sim import Sim
 
 
@@ -50,3 +54,22 @@ def test_an_invalid_report_of_its_own_costs_a_member_only_its_slot(begin: Begin,
     sim.kill_agent(founders[0], after=0)
     sim.objects[f"assembly/000002/{founders[0]}.json"] = ("{}", sim.now)
     sim.run_until(sim.whole, within=900)
+
+
+class SlowHost(SimHost):
+    """A restore ends right after the disk was read."""
+
+    def disk(self):
+        found, runner = super().disk(), self.agent.task_runner
+        while isinstance(runner.work, TaskRunning) and isinstance(runner.work.task, RestoreSource):
+            runner.step()
+        return found
+
+
+def test_a_restore_that_ends_during_a_rounds_reads_is_not_begun_again(begin: Begin) -> None:
+    sim, founders = with_second_record(begin, 0)
+    for agent in map(sim.agents.get, founders):
+        agent.clients = replace(agent.clients, host=SlowHost(agent))
+    recovers(sim)
+    restores = [line for line in sim.story if "RestoreSeed is done" in line]
+    assert len(restores) == len(founders), restores
