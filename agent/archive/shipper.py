@@ -86,6 +86,13 @@ class _Progress:
     continuation: Continuation | None = None
     checked_at: datetime | None = None  # when that check was last tried
 
+    def note_saved(self, job: Assignment, at: datetime | None) -> None:
+        """The archive has what the member had at that time. A member that is cut off or frozen may lack writes."""
+        if job.is_current:
+            self.saved_at = at
+        elif at is not None and job.current_at is not None:
+            self.saved_at = min(at, job.current_at)
+
 
 class Shipper:
     """`agent.interfaces.LogShipper`. One thread calls `step`. The loop's thread uses `assignment` and `state`."""
@@ -194,7 +201,7 @@ class Shipper:
         pause = self._standby_wait(job.turn)
         assert progress.header is not None, "an agent stands by for the writer of a chunk"
         if progress.awaited_index is None and job.applied_index == progress.header.end.index:
-            progress.saved_at = now
+            progress.note_saved(job, now)
             return pause
         applied = self._status(job).applied_index
         if progress.awaited_index is not None:
@@ -206,7 +213,8 @@ class Shipper:
                 progress.ships, progress.confirmed_at, progress.awaited_index = True, None, None
                 return timedelta(0)
             self._note(header.number, header)
-            progress.saved_at, progress.is_behind = progress.awaited_since, False
+            progress.note_saved(job, progress.awaited_since)
+            progress.is_behind = False
         progress.awaited_index = None if applied == progress.header.end.index else applied
         progress.awaited_since = now
         return pause
@@ -233,7 +241,8 @@ class Shipper:
     def _ship(self, job: Assignment, now: datetime) -> timedelta:
         progress = self._progress
         if self._has_nothing_to_ship(job):
-            progress.saved_at, progress.is_behind, progress.stalled_since = now, False, None
+            progress.note_saved(job, now)
+            progress.is_behind, progress.stalled_since = False, None
             progress.ships = progress.header is not None and progress.header.instance == self._me
             return self._interval
         progress.is_behind = True
@@ -251,7 +260,8 @@ class Shipper:
             progress.awaited_index, progress.awaited_since = status.applied_index, now
             return self._standby_wait(job.turn)
         if header is not None and header.end.index >= status.applied_index:
-            progress.saved_at, progress.is_behind = now, chunk is not None
+            progress.note_saved(job, now)
+            progress.is_behind = chunk is not None
             return self._interval
         return min(self._interval, FIRST_RETRY) if chunk is None else timedelta(0)
 

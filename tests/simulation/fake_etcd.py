@@ -139,10 +139,17 @@ class SimEtcd(Fake):
     def membership(self, endpoint: ClientUrl) -> Membership:
         self.read()
         _, data = self._leader(endpoint)
-        if self.for_archive:  # only the shipper relies on it
+        if self.for_archive or self._makes_current(endpoint):  # only the shipper relies on it
             self.sim.raft.catch_up(self._target(endpoint)[0])
         members = tuple(each for _, each in sorted(data.members.items()))
         return Membership(data.lineage.cluster_id, members, endpoint)
+
+    def _makes_current(self, endpoint: ClientUrl) -> bool:
+        """Return whether a round tells the shipper after this read that its member has caught up."""
+        shipper = self.agent.shipper
+        if shipper is None or self.sim.at(endpoint) is not self.machine:
+            return False
+        return shipper.assignment is None or not shipper.assignment.is_current
 
     def local_member_list(self, endpoint: ClientUrl) -> tuple[MemberEntry, ...]:
         self.read()

@@ -130,6 +130,19 @@ def test_a_recovery_misses_no_more_than_status_says(watched, interval):
             claims.judge(with_figure(summary, too_low), recovers=False)
 
 
+def test_a_member_that_was_cut_off_dates_the_writes_that_it_has_missed_to_the_cut(watched):
+    sim, claims = watched(archive_interval=10)
+    alone = a_follower(sim)
+    for name in {*sim.live()} - {alone}:
+        sim.stop_agent(name)
+    sim.run(60)
+    sim.isolate(alone)
+    sim.run(120)
+    sim.heal(alone)
+    sim.run_until(lambda: sim.agents[alone].shipper.assignment.is_current, within=10)
+    assert claims.look(alone).backups.unsaved_seconds >= 120
+
+
 def test_a_damaged_snapshot_is_excused_until_it_is_marked(watched):
     sim, claims = watched(archive_interval=1)
     (name,) = sim.snapshot_names()

@@ -31,21 +31,24 @@ def assignment(o: Observation, memory: Memory, policy: Policy, before: Assignmen
         return None
     local = o.local
     if not isinstance(local, MemberStatus) or local.cluster_id != formed.cluster_id:
-        return before
+        return before and replace(before, is_current=False)
     turn = snapshot_turn(o.membership, local)
     if turn is None or not isinstance(o.membership, Membership) or not is_settled(o):
-        return before and replace(before, applied_index=local.applied_index)
-    newest = memory.snapshots.manifest
+        return before and replace(before, applied_index=local.applied_index, is_current=False)
+    newest, endpoint = memory.snapshots.manifest, policy.client_url(o.me.private_ip)
+    is_current = o.membership.via == endpoint
     return Assignment(
         generation=head.generation,
         cluster_id=formed.cluster_id,
-        endpoint=policy.client_url(o.me.private_ip),
+        endpoint=endpoint,
         etcd_version=local.version,
         applied_index=local.applied_index,
         turn=turn,
         voters=len(o.membership.managed_voters),
         snapshot=newest if newest is not None and newest.name.generation == head.generation else None,
         begun=before.begun if before is not None and before.generation == head.generation else None,
+        current_at=o.now if is_current else before and before.current_at,
+        is_current=is_current,
     )
 
 

@@ -229,6 +229,8 @@ class Assignment:
     voters: int
     snapshot: Manifest | None  # a recent snapshot of this generation; None: it has none yet
     begun: SnapshotStart | None = None  # the last snapshot of this generation that this agent began, stored or not
+    current_at: datetime | None = None  # when it last answered a linearizable read, and so had every write
+    is_current: bool = True  # that was in the last round
 
     @property
     def start(self) -> SnapshotStart | None:

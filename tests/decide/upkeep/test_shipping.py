@@ -43,7 +43,9 @@ from tests.kit.examples.log_archive import SERIES, header, replay_of
 from tests.kit.examples.snapshots import TAKE, with_newest_snapshot
 
 HEALTHY = a_healthy_three(C)
-OF_C = Assignment(record(A).generation, CLUSTER, client(C), "3.5.30", 1000, turn=1, voters=3, snapshot=manifest())
+OF_C = Assignment(
+    record(A).generation, CLUSTER, client(C), "3.5.30", 1000, turn=1, voters=3, snapshot=manifest(), current_at=NOW
+)
 
 
 def test_a_working_voter_is_assigned() -> None:
@@ -65,14 +67,19 @@ def test_the_archive_may_begin_with_a_snapshot_that_is_not_stored_yet() -> None:
 
 def test_a_voter_goes_on_without_a_quorum_and_does_not_begin_without_one() -> None:
     alone = HEALTHY.seeing(local=replace(status(C, leader=None), applied_index=1005), membership=SILENT)
-    assert assignment(*alone.values, OF_C) == replace(OF_C, applied_index=1005)
+    assert assignment(*alone.values, OF_C) == replace(OF_C, applied_index=1005, is_current=False)
     assert assignment(*alone.values, None) is None
     assert assignment(*a_learner().values, None) is None
 
 
-@for_each(disk=HEALTHY.seeing(disk=TIMEOUT), etcd=HEALTHY.seeing(local=TIMEOUT))
-def test_a_failed_read_changes_nothing(example: Example) -> None:
-    assert [assignment(*example.values, before) for before in (OF_C, None)] == [OF_C, None]
+def test_a_failed_read_of_the_disk_changes_nothing() -> None:
+    assert [assignment(*HEALTHY.seeing(disk=TIMEOUT).values, before) for before in (OF_C, None)] == [OF_C, None]
+
+
+def test_a_member_that_answers_no_linearizable_read_may_lack_writes() -> None:
+    silent, behind = HEALTHY.seeing(local=TIMEOUT), replace(OF_C, is_current=False)
+    assert [assignment(*silent.values, before) for before in (OF_C, None)] == [behind, None]
+    assert assignment(*HEALTHY.seeing(membership=replace(HEALTHY.o.membership, via=client(A))).values, OF_C) == behind
 
 
 @for_each(
