@@ -140,7 +140,10 @@ def test_a_member_that_was_cut_off_dates_the_writes_that_it_has_missed_to_the_cu
     sim.run(120)
     sim.heal(alone)
     sim.run_until(lambda: sim.agents[alone].shipper.assignment.is_current, within=10)
-    assert claims.look(alone).backups.unsaved_seconds >= 120
+    shipped = sim.agents[alone].shipper.state().newest
+    while sim.agents[alone].shipper.state().newest == shipped:
+        assert claims.look(alone, recovers=False).backups.unsaved_seconds >= 120
+        sim.run(1)
 
 
 def test_a_damaged_snapshot_is_excused_until_it_is_marked(watched):

@@ -173,6 +173,14 @@ def test_without_a_quorum_no_termination_helps() -> None:
     assert s.todo.endswith("`etcd-asg-agent recover --exclude unmanaged`. Writes may be lost.")
 
 
+def test_members_that_all_answer_without_a_leader_may_not_reach_each_other() -> None:
+    scene = scene_with(entry(Phase.SHARED))
+    scene.unmanaged = {each: replace(status, leader=None) for each, status in scene.unmanaged.items()}
+    for each in (A, B, C):
+        scene.reports(each, leader=None)
+    assert scene.summary().todo.startswith("Check that the members' etcds run, and reach each other.")
+
+
 def test_without_a_quorum_the_most_complete_old_member_is_saved_first() -> None:
     scene = scene_with(entry(Phase.SHARED))
     scene.unmanaged = {url(OLD[1]): replace(scene.unmanaged[url(OLD[1])], leader=None)}

@@ -22,8 +22,9 @@ def assignment(o: Observation, memory: Memory, policy: Policy, before: Assignmen
     The assignment outlasts a loss of the quorum, because what the member has applied is still committed.
     """
     head, formed = memory.bucket.head, memory.bucket.formed
+    unconfirmed = before and replace(before, is_current=False)
     if isinstance(o.disk, Unknown):
-        return before
+        return unconfirmed
     identity = _member_identity(o.disk)
     if head is None or formed is None or identity != (head.generation, formed.cluster_id) or o.is_foreign:
         return None
@@ -31,10 +32,10 @@ def assignment(o: Observation, memory: Memory, policy: Policy, before: Assignmen
         return None
     local = o.local
     if not isinstance(local, MemberStatus) or local.cluster_id != formed.cluster_id:
-        return before and replace(before, is_current=False)
+        return unconfirmed
     turn = snapshot_turn(o.membership, local)
     if turn is None or not isinstance(o.membership, Membership) or not is_settled(o):
-        return before and replace(before, applied_index=local.applied_index, is_current=False)
+        return unconfirmed and replace(unconfirmed, applied_index=local.applied_index)
     newest, endpoint = memory.snapshots.manifest, policy.client_url(o.me.private_ip)
     is_current = o.membership.via == endpoint
     return Assignment(
@@ -47,7 +48,7 @@ def assignment(o: Observation, memory: Memory, policy: Policy, before: Assignmen
         voters=len(o.membership.managed_voters),
         snapshot=newest if newest is not None and newest.name.generation == head.generation else None,
         begun=before.begun if before is not None and before.generation == head.generation else None,
-        current_at=o.now if is_current else before and before.current_at,
+        current_at=o.now if is_current else None if before is None else before.current_at,
         is_current=is_current,
     )
 

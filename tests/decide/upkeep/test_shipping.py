@@ -72,14 +72,15 @@ def test_a_voter_goes_on_without_a_quorum_and_does_not_begin_without_one() -> No
     assert assignment(*a_learner().values, None) is None
 
 
-def test_a_failed_read_of_the_disk_changes_nothing() -> None:
-    assert [assignment(*HEALTHY.seeing(disk=TIMEOUT).values, before) for before in (OF_C, None)] == [OF_C, None]
+@for_each(disk=HEALTHY.seeing(disk=TIMEOUT), etcd=HEALTHY.seeing(local=TIMEOUT))
+def test_after_a_failed_read_the_member_ships_on_and_may_lack_writes(example: Example) -> None:
+    assert [assignment(*example.values, before) for before in (OF_C, None)] == [replace(OF_C, is_current=False), None]
 
 
-def test_a_member_that_answers_no_linearizable_read_may_lack_writes() -> None:
-    silent, behind = HEALTHY.seeing(local=TIMEOUT), replace(OF_C, is_current=False)
-    assert [assignment(*silent.values, before) for before in (OF_C, None)] == [behind, None]
-    assert assignment(*HEALTHY.seeing(membership=replace(HEALTHY.o.membership, via=client(A))).values, OF_C) == behind
+def test_a_read_through_another_member_does_not_show_that_this_one_has_caught_up() -> None:
+    example = HEALTHY.seeing(membership=replace(HEALTHY.o.membership, via=client(A)))
+    assert assignment(*example.values, OF_C) == replace(OF_C, is_current=False)
+    assert assignment(*example.values, None) == replace(OF_C, current_at=None, is_current=False)
 
 
 @for_each(
