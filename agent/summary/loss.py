@@ -122,7 +122,7 @@ def _without_quorum(e: Evidence, snapshots: Snapshots) -> timedelta | None:
     """Return the age of the last write in the bucket. It is never 0, because a silent member may have later ones."""
     found = e.facts.restorable
     if found is None or found.generation != snapshots.generation or e.now - found.read_at > RESTORABLE_FOR:
-        return _age_of_snapshot(e, snapshots)
+        return None if _may_be_a_rescue(e, snapshots) else _age_of_snapshot(e, snapshots)
     shippers = [each.shipper for each in e.views if each.shipper and each.shipper.generation == found.generation]
     until = found.snapshot_until
     if found.archive_until is not None and not any(each.lacks_chunks for each in shippers):
@@ -130,6 +130,12 @@ def _without_quorum(e: Evidence, snapshots: Snapshots) -> timedelta | None:
         shipped_until = min([found.archive_until, *backlog])
         until = max(until or shipped_until, shipped_until)
     return None if until is None else _at_least_a_second(e.now - until)
+
+
+def _may_be_a_rescue(e: Evidence, snapshots: Snapshots) -> bool:
+    """A rescue or a replay is made without a quorum, and its writes are older than its name."""
+    newest, quorum_at = snapshots.newest, e.roster.confirmed_at
+    return newest is not None and (quorum_at is None or quorum_at < (newest.taken_at or newest.stored_at))
 
 
 def _since_snapshot(e: Evidence, statuses: Sequence[MemberStatus], snapshots: Snapshots) -> timedelta | None:

@@ -209,6 +209,17 @@ def test_without_a_quorum_the_loss_is_never_nothing_and_raises_no_alert_on_the_a
     assert (gauge.value(scene.summary()), found(scene)[0]) == (None, SNAPSHOT_AGE)
 
 
+def test_a_snapshot_from_after_the_last_quorum_may_be_older_than_its_name(scene: Scene) -> None:
+    all_report(scene, State.SHIPPING, COMPLETE)
+    scene.loses(A)
+    scene.loses(C)
+    scene.passes(SNAPSHOT_AGE)
+    name = replace(ex.snapshot_name(), taken_at=scene.now)
+    scene.has_snapshots(replace(ex.a_snapshot(), name=name, age_seconds=0))
+    scene.quiet_round(B, membership=ex.SILENT, snapshots=scene.listed)
+    assert found(scene)[0] is None
+
+
 def test_the_loss_is_unknown_without_a_listing() -> None:
     unlisted = Scene(first_rounds=False)
     unlisted.plays(ex.a_healthy_three(B))
