@@ -269,7 +269,7 @@ tests:
           - {labels: '{instance="a"}', value: 1}
           - {labels: '{instance="b"}', value: 1}
 
-  # The last test is almost two days old at the start. A cluster that never had one reports 0, which is far older.
+  # The last test is almost two days old at the start.
   - name: restore tests that are overdue, or were skipped
     interval: 1m
     input_series:

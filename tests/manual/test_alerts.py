@@ -136,7 +136,12 @@ def test_cloudwatch_alarms_have_the_same_delay_and_entry() -> None:
 @pytest.mark.slow
 @needs("promtool")
 @pytest.mark.parametrize(
-    "words", [("check", "rules", "docs/alerts.yaml"), ("test", "rules", "tests/manual/alerts.promtool.yaml")]
+    "words",
+    [
+        ("check", "rules", "docs/alerts.yaml"),
+        ("test", "rules", "tests/manual/alerts.promtool.yaml"),
+        ("test", "rules", "tests/manual/alerts_over_days.promtool.yaml"),
+    ],
 )
 def test_promtool_accepts_the_rules(words: tuple[str, ...]) -> None:
     done = subprocess.run(
