@@ -150,7 +150,7 @@ class Link:
             "Cluster/MemberPromote", lib.wire.MemberPromoteRequest, lib.wire.MemberPromoteResponse
         )
 
-        # Decoded by hand: python-etcd3's pure-Python decoder would dominate the cost of so many large messages.
+        # Decoded by hand, because protobuf would copy each of these large messages twice.
         self.snapshot: Stream[Any, bytes] = Stream(
             "Snapshot",
             self._client.channel.unary_stream(

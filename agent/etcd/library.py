@@ -1,25 +1,20 @@
-"""The only module that imports python-etcd3, gRPC and the messages of `wire.proto`.
+"""The module from which all others get python-etcd3, gRPC and the messages of `wire.proto`.
 
-Two process-wide settings must be made before the first import:
-
-- protobuf loads python-etcd3's messages (generated in 2020) only with its pure-Python backend, and warns 81 times.
-- gRPC's log is off unless the operator enables it. It writes up to four lines to stderr per failed handshake, and the
-  agent receives the same text as an error.
+gRPC's log is off unless the operator enables it, which must be settled before the first import. It writes up to four
+lines to stderr per failed handshake, and the agent receives the same text as an error.
 """
 
 from __future__ import annotations
 
 import os
-import warnings
 
-os.environ["PROTOCOL_BUFFERS_PYTHON_IMPLEMENTATION"] = "python"
+from agent.etcd import wire_pb2 as wire
+from agent.etcd.etcd3_messages import import_etcd3
+
 os.environ.setdefault("GRPC_VERBOSITY", "NONE")
+import_etcd3()
 
-with warnings.catch_warnings():
-    warnings.simplefilter("ignore", DeprecationWarning)
-    import grpc
-    from etcd3 import Etcd3Client, etcdrpc
-
-    from agent.etcd import wire_pb2 as wire
+import grpc  # noqa: E402
+from etcd3 import Etcd3Client, etcdrpc  # noqa: E402
 
 __all__ = ["Etcd3Client", "etcdrpc", "grpc", "wire"]
