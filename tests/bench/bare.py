@@ -7,6 +7,7 @@ import contextlib
 import os
 import time
 from collections.abc import Callable, Iterator
+from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 from typing import TypeVar
 
@@ -33,13 +34,18 @@ def three(binary: Path, folder: Path) -> Iterator[Cluster]:
 
 def first_write(addresses: list[str], within_s: float = 120.0) -> float:
     """Wait until some member acknowledges a write; returns the moment (monotonic seconds)."""
-    deadline = time.monotonic() + within_s
-    while time.monotonic() < deadline:
-        for address in addresses:
+    deadline, moments = time.monotonic() + within_s, list[float]()
+
+    def write(address: str) -> None:
+        while not moments and time.monotonic() < deadline:
             if members.put(address, "bench", "first", 1.0) is not None:
-                return time.monotonic()
-        time.sleep(0.01)
-    raise AssertionError(f"no write was acknowledged within {within_s:g} s")
+                moments.append(time.monotonic())
+            time.sleep(0.02)
+
+    with ThreadPoolExecutor(len(addresses)) as pool:  # a member without a leader holds a write until its timeout
+        list(pool.map(write, addresses))
+    assert moments, f"no write was acknowledged within {within_s:g} s"
+    return min(moments)
 
 
 def random_value() -> bytes:

@@ -1,232 +1,307 @@
-"""Recovery of a lost cluster: from the start of the last agent to the first acknowledged write.
+"""The timeline of a recovery with the default settings, beside the same work by hand. `phases` says what a phase is.
 
-The agents prove the loss, rescue or fetch a snapshot, write the next generation and restore it on three members.
-`leaderless_grace` is subtracted from their time, because the operator chooses it. By hand, without any delay, three
-members run `aws s3 cp`, `etcdutl snapshot restore` and etcd in parallel. If a member survives, `etcdctl snapshot save`
-and `aws s3 cp` come first. The two sides alternate on the same store (`tests.bench.sink`).
+    two      the leader and another are terminated; from EC2's `terminated` to the first acknowledged write
+    all      all three are terminated, and a snapshot has every write; from the start of the last agent, a minute later
+    replay   the same, but the last writes are only in the log archive. By hand they are lost
+
+By hand, without any delay, three members run `aws s3 cp`, `etcdutl snapshot restore` and etcd in parallel. If a member
+survives, `etcdctl snapshot save` and `aws s3 cp` come first. The sides alternate on one store (`tests.bench.sink`).
+
+    python -m tests.bench.recovering 100 two replay      one round with 100 MB, and the agents' logs on one time axis
 """
 
 from __future__ import annotations
 
+import contextlib
+import os
 import shutil
+import statistics
 import subprocess
+import sys
 import tempfile
 import time
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass
-from datetime import timedelta
 from pathlib import Path
+from typing import Any
 
+from agent.lab.aws.foundation import client
 from agent.lab.client import Instance, Lab
 from agent.lab.etcd import members
-from agent.lab.spec import LabSpec, Pace
-from agent.model.bucket.snapshot import MANIFEST, SnapshotName
-from tests.bench import bare, processes, sink
+from agent.lab.spec import REGION, LabSpec, Pace
+from agent.model.bucket.snapshot import MANIFEST
+from agent.model.policy import Policy
+from tests.bench import bare, phases, processes, sink
+from tests.bench.phases import Seconds
 from tests.bench.report import Table, spread
 from tests.bench.snapshotting import Bench, _aws, restore_by_hand, save_by_hand
+from tests.kit.etcd import versions
 from tests.kit.etcd.cluster import Cluster, Server
 from tests.kit.etcd.versions import EtcdVersion
 
-GRACE = timedelta(seconds=10)
-INTERVAL = timedelta(seconds=10)
 PATIENCE_S = 300.0
-ROOT = "etcd/lab/"
+PACE = Pace(pending_s=0.1, boot_s=0.2, replacement_s=0.1)
+GONE_S = 60.0
+"""How long all instances are gone before their replacements are launched."""
+LOGGED_WRITES = 1000
+SPEC = LabSpec()
+ROOT = f"{SPEC.prefix}/{SPEC.cluster}/"
+
+TITLES = {
+    "two": "two of three terminated, from EC2's `terminated` to the first write",
+    "all": "all terminated a minute ago, from the last agent's start to the first write",
+    "replay": f"the same with {LOGGED_WRITES:,} writes to replay, which are lost by hand",
+}
+KINDS = tuple(TITLES)
 
 
 @dataclass(frozen=True)
-class Taken:
-    """Seconds of one round; ours without the grace."""
+class Recovery:
+    """One recovery by the agents."""
 
-    ours: float
-    by_hand: float
-
-    @property
-    def over(self) -> float:
-        """Beyond 1.2 times what it takes by hand."""
-        return self.ours - 1.2 * self.by_hand
+    seconds: Seconds
+    peak_mb: float  # of the agent that held the most
+    story: tuple[str, ...]
 
 
-def measure(etcd: EtcdVersion, rounds: int, all_mb: int, majority_mb: int) -> Table:
-    """Both losses, rounds in turn; the first round of each is dropped."""
-    rows = []
-    for what, size_mb, lose in (
-        ("all three disks lost", all_mb, lose_all),
-        ("two of three instances terminated", majority_mb, lose_two),
-    ):
-        taken = _measure(etcd, rounds, size_mb, lose)
-        rows.append(
-            (
-                f"{what}, {size_mb} MB",
-                spread([each.ours for each in taken]),
-                spread([each.by_hand for each in taken]),
-                spread([each.over for each in taken]),
-            )
-        )
-    return Table(
-        title="Recovering: from the last agent's start to the first acknowledged write",
-        how=f"Rounds: {rounds}. Without the grace of"
-        f" {GRACE.total_seconds():.0f} s. By hand: copied, restored and started on three members at once.",
-        columns=("what", "agents", "by hand", "agents beyond 1.2 x by hand"),
-        rows=tuple(rows),
-    )
+@dataclass(frozen=True)
+class Round:
+    """One recovery of each side."""
+
+    agents: Recovery
+    by_hand: Seconds
 
 
-Losing = Callable[[Bench, Lab, Cluster], Taken]
+@dataclass(frozen=True)
+class Sides:
+    """A lab and a bare cluster with the same amount of data, and their store."""
+
+    bench: Bench
+    lab: Lab
+    cluster: Cluster
+    s3: Any
 
 
-def _measure(etcd: EtcdVersion, rounds: int, size_mb: int, lose: Losing) -> list[Taken]:
-    taken = []
+def measure(etcd: EtcdVersion, rounds: int, *sizes_mb: int, kinds: Sequence[str] = KINDS) -> tuple[Table, ...]:
+    """Return a table for each kind. No round is dropped: forming and filling have warmed the caches."""
+    taken: dict[str, dict[int, list[Round]]] = {kind: {size: [] for size in sorted(sizes_mb)} for kind in kinds}
+    for size_mb in sorted(set(sizes_mb)):
+        with _sides(etcd, size_mb) as sides:
+            for number in range(rounds):
+                for kind in kinds:
+                    taken[kind][size_mb].append(found := _round(sides, kind))
+                    said = f"agents {_listed(found.agents.seconds)}, by hand {_listed(found.by_hand)}"
+                    print(f"recovering, {kind}, {size_mb} MB, round {number + 1}: {said}", flush=True)
+    return tuple(_table(kind, rounds, taken[kind]) for kind in kinds)
+
+
+@contextlib.contextmanager
+def _sides(etcd: EtcdVersion, size_mb: int) -> Iterator[Sides]:
     with tempfile.TemporaryDirectory(prefix="bench-") as name, sink.running() as (url, _):
         bench = Bench(etcd, _aws(), Path(name), sink.environment(url))
-        lab = Lab.start(_spec(etcd, url), bench.folder / "lab", lifeline=True)
+        spec = LabSpec(etcd=str(etcd.etcd), environment={"AWS_ENDPOINT_URL_S3": url}, pace=PACE)
+        lab = Lab.start(spec, bench.folder / "lab", lifeline=True)
         try:
             with bare.three(etcd.etcd, bench.folder / "bare") as cluster:
                 cluster.start()
-                lab.wait_for("three voters", lambda lab: len(_voters(lab)) == 3, PATIENCE_S)
-                for address in (cluster.servers[0].address, _leader(lab).address):
+                sides = Sides(bench, lab, cluster, client("s3", url, region=REGION))
+                _settle(sides)
+                for address in (cluster.servers[0].address, lab.instance("leader").address):
                     bare.fill(address, size_mb)
-                for number in range(rounds + 1):
-                    taken.append(lose(bench, lab, cluster))
-                    print(f"recovering, {size_mb} MB, round {number}: {taken[-1]}", flush=True)
+                _take_snapshot(lab)  # as in a cluster that has had its data for a while
+                yield sides
         finally:
             lab.down()
-    return taken[1:]
 
 
-def _spec(etcd: EtcdVersion, url: str) -> LabSpec:
-    grace = f"{GRACE.total_seconds():.0f}s"
-    timing = {"leaderless_grace": grace, "report_max_age": grace, "report_interval": "2s", "loop_interval": "1s"}
-    return LabSpec(
-        etcd=str(etcd.etcd),
-        environment={"AWS_ENDPOINT_URL_S3": url},
-        settings={"timing": timing, "snapshots": {"interval": f"{INTERVAL.total_seconds():.0f}s"}},
-        pace=Pace(pending_s=0.1, boot_s=0.2, replacement_s=0.1),
-    )
-
-
-# ---- everything is lost ---------------------------------------------------------------------------------------------
-
-
-def lose_all(bench: Bench, lab: Lab, cluster: Cluster) -> Taken:
-    """The newest snapshot is all that is left."""
-    _await_snapshot(lab, bench)
-    before = {each.id: each.agent_pid for each in lab.instances()}
-    for each in before:
-        lab.wipe(each)
-    lab.wait_for(
-        "three new agents",
-        lambda lab: all(each.agent_pid and each.agent_pid != before.get(each.id) for each in lab.instances()),
-        PATIENCE_S,
-    )
-    ours = _recovered(lab)
-    save_by_hand(bench, cluster.servers[0]).unlink()
-    for server in cluster.servers:
-        server.kill()
-        shutil.rmtree(server.folder / server.name)
-    began = time.monotonic()
-    by_hand = _restore_all(bench, cluster.servers) - began
-    lab.wait_for("three voters", lambda lab: len(_voters(lab)) == 3, PATIENCE_S)
-    return Taken(ours, by_hand)
-
-
-# ---- a survivor is left ---------------------------------------------------------------------------------------------
-
-
-def lose_two(bench: Bench, lab: Lab, cluster: Cluster) -> Taken:
-    """The leader and another are terminated; their replacements boot; the survivor still answers."""
-    leader = _leader(lab)
-    survivor = next(each for each in lab.instances() if each.id != leader.id)
-    gone = [each.id for each in lab.instances() if each.id != survivor.id]
-    for each in gone:
-        lab.terminate(each)
-    lab.wait_for("two replacements", lambda lab: sum(bool(each.agent_pid) for each in lab.instances()) == 3, PATIENCE_S)
-    ours = _recovered(lab)
-    last, *others = cluster.servers
-    for server in others:
-        server.kill()
-    time.sleep(2)  # the survivor sees that it is alone
-    began = time.monotonic()
-    save_by_hand(bench, last).unlink()
-    last.kill()
-    for server in cluster.servers:
-        shutil.rmtree(server.folder / server.name)
-    by_hand = _restore_all(bench, cluster.servers) - began
-    lab.wait_for("three voters", lambda lab: len(_voters(lab)) == 3, PATIENCE_S)
-    return Taken(ours, by_hand)
-
-
-# ---- ours -----------------------------------------------------------------------------------------------------------
-
-
-def _recovered(lab: Lab) -> float:
-    """Seconds from the start of the last agent to an acknowledged write, without the grace."""
-    began = max(processes.began(each.agent_pid) for each in lab.instances() if each.agent_pid)
-    deadline = time.monotonic() + PATIENCE_S
-    while time.monotonic() < deadline:
-        for each in lab.instances():
-            if members.put(each.address, "bench", "recovered", 0.5) is not None:
-                return time.monotonic() - began - GRACE.total_seconds()
-    raise AssertionError("no write was acknowledged")
-
-
-def _await_snapshot(lab: Lab, bench: Bench) -> None:
-    """One that has the last write. Otherwise the agents would replay the log archive, which `archive` measures."""
-    revision = members.put(_leader(lab).address, "bench", f"{time.monotonic()}")
-    assert revision is not None
-
-    def taken(_: Lab) -> bool:
-        names = (SnapshotName.parse(each.removeprefix(ROOT).removesuffix(MANIFEST)) for each in _manifests(bench))
-        return any(each is not None and each.revision >= revision for each in names)
-
-    lab.wait_for("a snapshot of everything", taken, PATIENCE_S)
-
-
-def _manifests(bench: Bench) -> list[str]:
-    listed = subprocess.run(
-        [str(bench.aws), "s3", "ls", "--recursive", f"s3://etcd-lab/{ROOT}snapshots/"],
-        env=bench.environment,
-        capture_output=True,
-        text=True,
-        check=False,
-    )
-    return [line.split()[-1] for line in listed.stdout.splitlines() if line.endswith(MANIFEST)]
-
-
-def _voters(lab: Lab) -> set[str]:
-    for each in lab.instances():
-        found = members.member_list(each.address, 1.0)
-        if found and members.put(each.address, "bench", "whole", 1.0) is not None:
-            return {entry.name for entry in found if entry.started and not entry.is_learner}
-    return set()
-
-
-def _leader(lab: Lab) -> Instance:
-    lab.wait_for("a leader", lambda lab: _find_leader(lab) is not None, PATIENCE_S)
-    found = _find_leader(lab)
-    assert found is not None
+def _round(sides: Sides, kind: str) -> Round:
+    last_write = f"{time.time()}"
+    _write(sides.lab, last_write)
+    if kind != "two":
+        _take_snapshot(sides.lab)
+    if kind == "replay":
+        for number in range(LOGGED_WRITES):
+            _write(sides.lab, last_write := f"{time.time()} {number}")
+        time.sleep(3 * Policy(SPEC.cluster).archive_interval.total_seconds())
+    found = _lose_two(sides) if kind == "two" else _lose_all(sides)
+    kept = members.get_prefix(sides.lab.instance("leader").address, "last", PATIENCE_S)
+    assert kept == {"last": last_write}, "a write was lost"
     return found
 
 
-def _find_leader(lab: Lab) -> Instance | None:
-    statuses = {each.id: members.status(each.address, 1.0) for each in lab.instances()}
-    leading = [name for name, status in statuses.items() if status is not None and status.role == "leader"]
-    return next((each for each in lab.instances() if each.id in leading), None)
+def _lose_two(sides: Sides) -> Round:
+    lab = sides.lab
+    survivor = lab.instance("follower")
+    assert survivor.agent_pid is not None
+    processes.peak_mb(survivor.agent_pid)
+    terminated = _terminate(lab, [each for each in lab.instances() if each.id != survivor.id])
+    return Round(_recovery(sides, terminated), _by_hand(sides, survivor=True))
+
+
+def _lose_all(sides: Sides) -> Round:
+    """The side by hand uses the minute. The group launches nothing before it has ended."""
+    lab = sides.lab
+    launches = {"AutoScalingGroupName": SPEC.group_names[0], "ScalingProcesses": ["Launch"]}
+    lab.aws("autoscaling").suspend_processes(**launches)
+    terminated = _terminate(lab, lab.instances())
+    by_hand = _by_hand(sides, survivor=False)
+    os.sync()
+    time.sleep(max(0.0, terminated + GONE_S - time.time()))
+    lab.aws("autoscaling").resume_processes(**launches)
+    return Round(_recovery(sides, None), by_hand)
+
+
+# ---- the agents -----------------------------------------------------------------------------------------------------
+
+
+def _terminate(lab: Lab, lost: Sequence[Instance]) -> float:
+    """Return the moment at which EC2 reports them all terminated."""
+    os.sync()  # the recovery does not wait for what was written before it
+    names = {each.id for each in lost}
+    lab.aws("ec2").terminate_instances(InstanceIds=sorted(names))
+    while any(each.state != "terminated" for each in lab.instances(all=True) if each.id in names):
+        time.sleep(0.01)
+    return time.time()
+
+
+def _recovery(sides: Sides, began: float | None) -> Recovery:
+    """Follow a recovery to its first write. Without `began`, it begins with the start of the last agent."""
+    lab = sides.lab
+    lab.wait_for("three agents", lambda lab: sum(bool(each.agent_pid) for each in lab.instances()) == 3, PATIENCE_S)
+    instances = lab.instances()
+    agents = [each.agent_pid for each in instances if each.agent_pid]
+    booted = _wall(max(map(processes.began, agents)))
+    written = _wall(bare.first_write([each.address for each in instances], PATIENCE_S))
+    peak_mb = max(map(processes.peak_mb, agents))
+    began = began or booted
+    _settle(sides)
+    log = phases.events(instances, began)
+    return Recovery(phases.of_agents(log, began, booted, written), peak_mb, tuple(phases.story(log, began, written)))
+
+
+def _wall(monotonic: float) -> float:
+    return monotonic + time.time() - time.monotonic()
+
+
+def _write(lab: Lab, value: str) -> None:
+    assert members.put(lab.addresses()[0], "last", value, PATIENCE_S) is not None
+
+
+def _take_snapshot(lab: Lab) -> None:
+    leader = lab.instance("leader")
+    command = [sys.executable, "-m", "agent.cli", "snapshot", "take", f"--config={leader.folder / 'config.toml'}"]
+    done = subprocess.run(command, env=lab.login(leader.id)["environment"], capture_output=True, text=True, check=False)
+    assert done.returncode == 0, done.stderr
+
+
+def _settle(sides: Sides) -> None:
+    """Wait until all members serve and the generation has a snapshot. Then free the store's memory and the disk."""
+    lab = sides.lab
+
+    def keys(folder: str) -> list[str]:
+        pages = sides.s3.get_paginator("list_objects_v2").paginate(Bucket=SPEC.bucket, Prefix=ROOT + folder)
+        return [each["Key"] for page in pages for each in page.get("Contents", ())]
+
+    lab.wait_agents(3, PATIENCE_S)
+    for address in lab.addresses():
+        bare.first_write([address], PATIENCE_S)
+    number = max(each.split("/")[3] for each in keys("generations/0")).removesuffix(".json")
+    lab.wait_for("a snapshot", lambda _: any(k.endswith(MANIFEST) for k in keys(f"snapshots/{number}/")), PATIENCE_S)
+    for key in keys("snapshots/") + keys("log/"):
+        if key.split("/")[3] < f"{int(number) - 1:06d}":
+            sides.s3.delete_object(Bucket=SPEC.bucket, Key=key)
+    for each in lab.instances(all=True):
+        if not each.living:
+            shutil.rmtree(each.disk, ignore_errors=True)
 
 
 # ---- by hand --------------------------------------------------------------------------------------------------------
 
 
-def _restore_all(bench: Bench, servers: Sequence[Server]) -> float:
-    """On all three at once; returns the moment of the first acknowledged write."""
-    token = f"restored-{time.monotonic_ns()}"
+def _by_hand(sides: Sides, *, survivor: bool) -> Seconds:
+    bench, servers = sides.bench, sides.cluster.servers
+    bare.first_write([servers[0].address], PATIENCE_S)
+    for server in servers[1:]:
+        server.kill()
+    os.sync()
+    began = time.time()
+    save_by_hand(bench, servers[0]).unlink()
+    servers[0].kill()
+    for server in servers:
+        shutil.rmtree(server.data)
+    if not survivor:
+        os.sync()
+    saved, token = time.time(), f"restored-{time.time_ns()}"
 
-    def restore(server: Server) -> None:
+    def restore(server: Server) -> dict[str, float]:
         fetched = bench.folder / f"{server.name}.db"
         restore_by_hand(bench, server, servers, token, fetched)
-        fetched.unlink()
+        ends = {phases.DOWNLOAD: fetched.stat().st_ctime, phases.RESTORE: time.time()}
         server.start(servers)
+        ends[phases.START] = time.time()
+        fetched.unlink()
+        return ends
 
     with ThreadPoolExecutor(len(servers)) as pool:
-        list(pool.map(restore, servers))
-    return bare.first_write([each.address for each in servers])
+        restored = pool.map(restore, servers)
+        written = _wall(bare.first_write([each.address for each in servers], PATIENCE_S))
+        second = sorted(restored, key=lambda ends: ends[phases.START])[1]
+    ends = {**second, phases.ELECTION: written}
+    return phases.between(began, {phases.SOURCE: saved, **ends}) if survivor else phases.between(saved, ends)
+
+
+# ---- what it says ---------------------------------------------------------------------------------------------------
+
+
+def _listed(seconds: Seconds) -> str:
+    return f"{' + '.join(f'{each:.2f}' for each in seconds.values())} = {sum(seconds.values()):.2f} s"
+
+
+def _table(kind: str, rounds: int, taken: Mapping[int, Sequence[Round]]) -> Table:
+    """Two columns for each size, and the ratio of the agents' medians at the largest and the smallest."""
+
+    def row(what: str, ours: Callable[[Round], float], by_hand: Sequence[str] = (), unit: str = "s") -> tuple[str, ...]:
+        cells = [what]
+        for each in taken.values():
+            known = any(name in each[0].by_hand for name in by_hand)
+            cells.append(spread([ours(one) for one in each], unit, 2 if unit == "s" else 0))
+            cells.append(spread([_sum(one.by_hand, by_hand) for one in each]) if known else "")
+        medians = [statistics.median(map(ours, each)) for each in taken.values()]
+        return (*cells, f"{medians[-1] / medians[0]:.1f}" if len(medians) > 1 and medians[0] >= 0.05 else "")
+
+    def timed(what: str, names: Sequence[str]) -> tuple[str, ...]:
+        return row(what, lambda one: _sum(one.agents.seconds, names), names)
+
+    shown = phases.PHASES if kind == "two" else phases.PHASES[1:]
+    goal = phases.WORK if kind == "two" else phases.PHASES
+    return Table(
+        title=f"Recovering: {TITLES[kind]}",
+        how=f"Rounds: {rounds}. Default settings. The ratio is that of the agents' medians at the two sizes.",
+        columns=("phase", *(f"{who}, {size} MB" for size in taken for who in ("agents", "by hand")), "ratio"),
+        rows=(
+            *(timed(each, [each]) for each in shown),
+            timed("**the whole**", phases.PHASES),
+            timed("the work after the wait", phases.WORK),
+            row(
+                f"{'that work' if kind == 'two' else 'the whole'}, beyond by hand",
+                lambda one: _sum(one.agents.seconds, goal) - sum(one.by_hand.values()),
+            ),
+            row("peak memory of an agent", lambda one: one.agents.peak_mb, unit="MB"),
+        ),
+    )
+
+
+def _sum(seconds: Seconds, names: Sequence[str]) -> float:
+    return sum(seconds.get(each, 0.0) for each in names)
+
+
+def main(size_mb: str, *kinds: str) -> None:
+    with _sides(versions.default(), int(size_mb)) as sides:
+        for kind in kinds or KINDS:
+            found = _round(sides, kind)
+            print(*found.agents.story, _table(kind, 1, {int(size_mb): [found]}).text(), "", sep="\n", flush=True)
+
+
+if __name__ == "__main__":
+    main(*sys.argv[1:])
