@@ -7,8 +7,6 @@
 - Every request to a bucket whose owner is known carries that owner, so S3 refuses it if another account has the name.
 - The region is always passed in. botocore finds endpoints and credentials by its own rules (`AWS_ENDPOINT_URL*`, the
   environment, IMDS at `AWS_EC2_METADATA_SERVICE_ENDPOINT`).
-- botocore's service description of EC2 takes 18 MB of memory. The one in `service_descriptions` has only the operations
-  and fields that the agent uses, takes 0.2 MB, and is found first by botocore's loader.
 """
 
 from __future__ import annotations
@@ -18,8 +16,7 @@ from collections.abc import Callable, Mapping
 from copy import copy
 from dataclasses import replace
 from datetime import timedelta
-from functools import cache, partial
-from pathlib import Path
+from functools import partial
 from threading import Lock
 from time import perf_counter
 from typing import Any
@@ -33,12 +30,12 @@ from botocore.exceptions import (
     ConnectionClosedError,
     NoCredentialsError,
 )
-from botocore.loaders import JSONFileLoader, Loader
 from botocore.parsers import ResponseParserError
 from tenacity import Retrying, retry_if_exception_type, stop_after_attempt
 from urllib3.exceptions import HTTPError
 
 from agent.aws.errors import EXPECTED_OWNER, AlreadyExists, ApiCall, NotFound, translate_error
+from agent.aws.loader import API_VERSIONS, LeanLoader
 from agent.aws.retries import Retries, is_transient
 from agent.model.faults import CallError, Refused
 from agent.model.known import UnknownReason
@@ -47,11 +44,6 @@ from agent.system import bounded_reads
 
 OnCall = Callable[[str, str, str, float], None]
 """A callback for every request: service, operation, result (`ok`, `not-found`, `exists`, `UnknownReason`), seconds."""
-
-DESCRIPTIONS = Path(__file__).with_name("service_descriptions")
-
-API_VERSIONS = {"ec2": "2016-11-15"}
-"""The API versions in `DESCRIPTIONS`, pinned so that a newer description in botocore does not take precedence."""
 
 METHODS = {
     "AbortMultipartUpload": "abort_multipart_upload",
@@ -138,21 +130,6 @@ RETRY_CLOSED_CONNECTION = Retrying(
 """One retry, for reads only. The usual cause is an idle keep-alive connection that the server closed."""
 
 
-class _SharedFiles(JSONFileLoader):
-    """botocore's descriptions, parsed once for all sessions of a process. Parsing takes most of a new client's time."""
-
-    load_file = staticmethod(cache(JSONFileLoader().load_file))
-
-
-class _QuickLoader(Loader):
-    """botocore's loader, without its scan of all 400 service folders before it loads one file."""
-
-    FILE_LOADER_CLASS = _SharedFiles
-
-    def list_available_services(self, type_name: str) -> list[str]:  # noqa: ARG002 - the services in use have all types
-        return os.listdir(self.BUILTIN_DATA_PATH)  # noqa: PTH208 - returns names
-
-
 class Aws:
     """Creates boto3 clients on demand and makes calls with them. Thread-safe.
 
@@ -179,7 +156,7 @@ class Aws:
         core.set_config_variable("metadata_service_timeout", 2)
         core.set_config_variable("metadata_service_num_attempts", 1)  # without credentials, each call tries again
         extra_paths = filter(None, (core.get_config_variable("data_path") or "").split(os.pathsep))
-        core.register_component("data_loader", _QuickLoader([str(DESCRIPTIONS), *map(os.path.expanduser, extra_paths)]))
+        core.register_component("data_loader", LeanLoader(extra_paths))
         for upload in ("PutObject", "CreateMultipartUpload") if s3_encryption else ():
             core.register(f"before-parameter-build.s3.{upload}", partial(_encrypt, s3_encryption))
         self._owners: dict[str, str] = {}

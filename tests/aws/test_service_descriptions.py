@@ -12,7 +12,8 @@ from typing import Any
 import pytest
 from botocore.loaders import Loader
 
-from agent.aws.session import API_VERSIONS, DESCRIPTIONS, DIAGNOSTICS, METHODS, OPERATORS, Aws
+from agent.aws.loader import API_VERSIONS, DESCRIPTIONS
+from agent.aws.session import DIAGNOSTICS, METHODS, OPERATORS, Aws
 from tests.kit.aws.moto_server import REGION, closed_port, use_endpoint
 
 Description = Mapping[str, Any]

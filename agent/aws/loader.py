@@ -1,0 +1,86 @@
+"""Loads botocore's descriptions of services and endpoints, in a quarter of the memory that its own loader takes.
+
+- EC2's description takes 18 MB. The one in `service_descriptions` has only the operations and fields that the agent
+  uses, and is found first.
+- The other services keep everything but their documentation.
+- `endpoints.json` covers 300 services and takes 7 MB. A service's part is parsed when a client asks for it.
+- Each file is parsed once for all sessions of a process.
+"""
+
+from __future__ import annotations
+
+import gzip
+import json
+import os
+import re
+from collections.abc import Iterable, Iterator, Mapping
+from functools import cache
+from pathlib import Path
+from typing import Any
+
+import msgspec
+from botocore.loaders import JSONFileLoader, Loader
+
+DESCRIPTIONS = Path(__file__).with_name("service_descriptions")
+
+API_VERSIONS = {"ec2": "2016-11-15"}
+"""The API versions in `DESCRIPTIONS`, pinned so that a newer description in botocore does not take precedence."""
+
+DOCUMENTATION = re.compile(rb'"documentation" ?: ?"[^"\\]*(?:\\.[^"\\]*)*"')
+
+
+class LeanLoader(Loader):
+    """botocore's loader. `extra_paths` are the folders of `AWS_DATA_PATH`."""
+
+    def __init__(self, extra_paths: Iterable[str] = ()) -> None:
+        super().__init__([str(DESCRIPTIONS), *map(os.path.expanduser, extra_paths)], _Files())
+
+    def list_available_services(self, type_name: str) -> list[str]:  # noqa: ARG002 - the services in use have all types
+        """Return the services without botocore's scan of all their 400 folders."""
+        return os.listdir(self.BUILTIN_DATA_PATH)  # noqa: PTH208 - returns names
+
+
+class _Files(JSONFileLoader):
+    def load_file(self, file_path: str) -> Any:
+        return _parsed(file_path)
+
+
+@cache
+def _parsed(stem: str) -> Any:
+    """Return the content of the JSON file, which may be compressed, or None if there is no such file."""
+    plain, compressed = f"{stem}.json", f"{stem}.json.gz"
+    if os.path.isfile(plain):  # noqa: PTH113 - `Path.is_file` raises in a home folder that may not be read
+        text = Path(plain).read_bytes()
+    elif os.path.isfile(compressed):  # noqa: PTH113
+        text = gzip.decompress(Path(compressed).read_bytes())
+    else:
+        return None
+    if Path(stem).name == "endpoints":
+        return _endpoints(text)
+    return json.loads(DOCUMENTATION.sub(b'"documentation":""', text))
+
+
+def _endpoints(text: bytes) -> dict[str, Any]:
+    document = _Unparsed(msgspec.json.format(text, indent=-1))
+    partitions = map(_Unparsed, msgspec.json.decode(document.texts["partitions"], type=list[msgspec.Raw]))
+    found = [each.parsed_but(services=_Unparsed(each.texts["services"])) for each in partitions]
+    return document.parsed_but(partitions=found)
+
+
+class _Unparsed(Mapping[str, Any]):
+    """A JSON object that parses a value each time that it is read."""
+
+    def __init__(self, text: bytes | msgspec.Raw) -> None:
+        self.texts = msgspec.json.decode(text, type=dict[str, msgspec.Raw])
+
+    def __getitem__(self, name: str) -> Any:
+        return msgspec.json.decode(self.texts[name])
+
+    def __iter__(self) -> Iterator[str]:
+        return iter(self.texts)
+
+    def __len__(self) -> int:
+        return len(self.texts)
+
+    def parsed_but(self, **values: object) -> dict[str, Any]:
+        return {name: values[name] if name in values else self[name] for name in self}
