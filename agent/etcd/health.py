@@ -7,14 +7,20 @@ NOSPACE. Without a quorum it does not answer. The Terraform module's load balanc
 from __future__ import annotations
 
 import re
+import socket
 from datetime import timedelta
+from time import perf_counter
+from urllib.parse import urlsplit
 
 from agent.etcd.listeners import accepting
-from agent.etcd.metrics import read_page
 from agent.model.faults import Unavailable
 from agent.model.ids import ClientUrl
 from agent.model.known import UnknownReason
+from agent.model.limits import ETCD_METRICS, OverLimit
 
+REQUEST = b"GET /readyz?verbose HTTP/1.0\r\n\r\n"
+"""In HTTP/1.0 the body has no chunks, and ends with the connection."""
+ANSWER = re.compile(rb"HTTP/1\.[01] (\d{3}).*?\r\n\r\n(.*)", re.DOTALL)
 FAILED_CHECK = re.compile(rb"^\[-\](\w{1,40}) failed", re.MULTILINE)
 MEANINGS = {
     "non_learner": "the local etcd is a learner: it serves no linearizable reads",
@@ -30,7 +36,7 @@ def own_readiness(metrics_url: str, client_url: ClientUrl, deadline: timedelta) 
     port, because it was started with another metrics port.
     """
     try:
-        status, body = read_page(f"{metrics_url}/readyz?verbose", deadline)
+        status, body = _page(metrics_url, deadline)
     except Unavailable as trouble:
         return None if _has_moved(trouble, client_url, deadline) else (False, _why_silent(trouble))
     if failed := [each.decode() for each in FAILED_CHECK.findall(body)]:
@@ -38,6 +44,32 @@ def own_readiness(metrics_url: str, client_url: ClientUrl, deadline: timedelta) 
         return False, next(known, f"the local etcd fails its check {failed[0]}")
     is_complete = status == 200 and b"[+]non_learner ok" in body
     return (True, "the local etcd serves linearizable reads") if is_complete else None
+
+
+def _page(metrics_url: str, deadline: timedelta) -> tuple[int, bytes]:
+    """Return the status and the body. Raise Unavailable.
+
+    It is read every second, and an HTTP library would take a quarter of an idle agent's CPU time for that.
+    """
+    url, seconds = urlsplit(metrics_url), deadline.total_seconds()
+    end, answer = perf_counter() + seconds, bytearray()
+    try:
+        with socket.create_connection((url.hostname, url.port or 80), seconds) as connection:
+            connection.sendall(REQUEST)
+            while piece := connection.recv(4096):
+                answer += piece
+                ETCD_METRICS.check(len(answer))
+                if perf_counter() > end:
+                    raise TimeoutError
+    except OverLimit as error:
+        raise Unavailable(UnknownReason.MALFORMED, f"{metrics_url}/readyz is {error}: is it etcd's?") from error
+    except TimeoutError as error:
+        raise Unavailable(UnknownReason.TIMEOUT, f"{metrics_url}/readyz: no answer in time") from error
+    except OSError as error:
+        raise Unavailable(UnknownReason.UNREACHABLE, f"{metrics_url}/readyz: {error.strerror}") from error
+    if (found := ANSWER.match(answer)) is None:
+        raise Unavailable(UnknownReason.UNREACHABLE, f"{metrics_url}/readyz: no HTTP answer")
+    return int(found[1]), bytes(found[2])
 
 
 def _has_moved(trouble: Unavailable, client_url: ClientUrl, deadline: timedelta) -> bool:

@@ -2,8 +2,9 @@
 
 from __future__ import annotations
 
+import socket
 import threading
-from contextlib import closing
+from contextlib import closing, suppress
 from datetime import timedelta
 from http.server import BaseHTTPRequestHandler, HTTPServer
 from pathlib import Path
@@ -14,6 +15,7 @@ from agent.etcd.client import EtcdClient
 from agent.etcd.health import own_readiness
 from agent.etcd.metrics import read_page
 from agent.model.ids import ClientUrl
+from tests.kit.aws.moto_server import closed_port
 from tests.kit.etcd.calls import add_when_settled, enable_auth
 from tests.kit.etcd.cluster import PATIENCE_S, Server, raise_alarm, running, wait_until
 from tests.kit.etcd.versions import EtcdVersion
@@ -83,3 +85,34 @@ def test_the_pages_of_other_releases(status: int, body: bytes, expected: tuple[b
         threading.Thread(target=server.handle_request, daemon=True).start()
         url = f"http://127.0.0.1:{server.server_port}"
         assert own_readiness(url, ClientUrl(url), PATIENT) == expected
+
+
+@pytest.mark.parametrize(
+    ("piece", "repeats", "seconds", "said"),
+    [
+        (b"SSH-2.0-OpenSSH\r\n", False, PATIENCE_S, "no HTTP answer"),
+        (b"HTTP/1.0 200 OK\r\nCut: [+]non_learner ok", False, PATIENCE_S, "no HTTP answer"),
+        (b"x" * 65536, True, PATIENCE_S, "over the limit"),
+        (b"", True, 0.1, "in time"),
+    ],
+    ids=["another protocol", "cut off", "endless", "silent"],
+)
+def test_what_is_no_page_is_not_ready(piece: bytes, repeats: bool, seconds: float, said: str) -> None:
+    done = threading.Event()
+
+    def serve() -> None:
+        with listener.accept()[0] as connection, suppress(OSError):
+            connection.recv(4096)
+            connection.sendall(piece)
+            while repeats and not done.wait(0 if piece else PATIENCE_S):
+                connection.sendall(piece)
+
+    with socket.create_server(("127.0.0.1", 0)) as listener, closed_port() as client:
+        server = threading.Thread(target=serve)
+        server.start()
+        url = f"http://127.0.0.1:{listener.getsockname()[1]}"
+        found = own_readiness(url, ClientUrl(f"http://{client}"), timedelta(seconds=seconds))
+        done.set()
+        server.join()
+    assert found is not None
+    assert (found[0], said in found[1]) == (False, True), found
