@@ -51,6 +51,8 @@ class Metrics:
         self._rules, self._blockers = tuple(rules), tuple(blockers)
         self._on_exception = on_exception
         ProcessCollector(registry=self.registry)
+        self._shown_identity: tuple[str, ...] = ()  # these two rarely change, and cost most of a round's telemetry
+        self._shown_decision: tuple[str | None, ...] = ()
         self._register_identity(version)
         self._register_state()
         self._register_decisions()
@@ -168,8 +170,11 @@ class Metrics:
         self, *, cluster: str, instance: str, zone: str = "", member_id: str = "", cluster_id: str = ""
     ) -> None:
         """Replace the single series of `identity_info`."""
-        self._identity.clear()
-        self._identity.labels(cluster, instance, zone, member_id, cluster_id).set(1)
+        labels = (cluster, instance, zone, member_id, cluster_id)
+        if labels != self._shown_identity:
+            self._identity.clear()
+            self._identity.labels(*labels).set(1)
+            self._shown_identity = labels
 
     def set_gauge(self, row: gauges.RoundGauge | gauges.SummaryGauge, value: gauges.Value) -> None:
         """Set the series of one of the gauges in `gauges`."""
@@ -216,7 +221,7 @@ class Metrics:
         """
         rule = _bounded(rule, self._rules)
         self._decisions.labels(rule).inc()
-        if count_only:
+        if count_only or (rule, blocked, needs_human) == self._shown_decision:
             return
         for each in (*self._rules, gauges.OTHER):
             self._decision.labels(each).set(each == rule)
@@ -227,6 +232,7 @@ class Metrics:
         alert_reason = None if needs_human is None else _bounded(needs_human, REASONS)
         for each in (*REASONS, gauges.OTHER):
             self._reason.labels(each).set(each == alert_reason)
+        self._shown_decision = (rule, blocked, needs_human)
 
     def task_ended(self, task: str, outcome: str) -> None:
         """Count an ended task. `outcome` is one of TASK_OUTCOMES."""
