@@ -21,7 +21,7 @@ from dataclasses import replace
 from pathlib import Path
 from statistics import mean, median
 
-from agent.aws.session import DESCRIPTIONS
+from agent.aws.loader import DESCRIPTIONS
 from agent.lab.client import Lab
 from agent.lab.spec import LabSpec
 from tests.bench import bare, least_agent, processes

@@ -8,6 +8,7 @@ from pathlib import Path
 import pytest
 
 from agent.etcd.client import EtcdClient
+from agent.etcd.files.tail import LogTail
 from agent.model.faults import Refused
 from tests.kit.etcd.cluster import running, wait_until
 from tests.kit.etcd.versions import LINES, of_line
@@ -66,4 +67,16 @@ def test_3_5_hides_a_downgrade_and_cancels_it_without_a_reply(tmp_path: Path) ->
         client.cancel_downgrade(url)
         cluster.join(joiner)
         wait_until(lambda: all(each.name for each in client.local_member_list(url)), "it does not join")
+    client.close()
+
+
+@pytest.mark.long
+def test_the_shipper_sees_the_cluster_version_change_in_a_database_that_it_has_read(tmp_path: Path) -> None:
+    client = EtcdClient()
+    with running(of_line("3.6").etcd, tmp_path, 1) as cluster:
+        (server,) = cluster.servers
+        tail = LogTail(server.data)
+        wait_until(lambda: tail.cluster_version() == "3.6.0", "no cluster version")
+        client.enable_downgrade(server.client_url, (3, 5))
+        wait_until(lambda: tail.cluster_version() == "3.5.0", "the old version is still read")
     client.close()

@@ -24,6 +24,7 @@ from typing import NamedTuple
 import google_crc32c
 
 from agent.etcd.files import bolt
+from agent.etcd.files.btree import Tree
 from agent.etcd.files.damage import Damage
 from agent.etcd.files.records import CRC, ENTRY, FRAME, LENGTH_MASK, SNAPSHOT, UNUSED, entry_header, without_login
 from agent.etcd.files.wal import begins_at, segment_paths
@@ -58,10 +59,17 @@ class LogTail:
         self._data_dir = data_dir
         self._scan: _Scan | None = None
         self._end: tuple[int, int] | None = None  # the index and digest of the scan's last entry, if known
+        self._version: tuple[object, str | None] = (None, None)  # the database's stamp, and its cluster version then
 
     def cluster_version(self) -> str | None:
+        """An idle shipper asks every second, so the database is parsed only if it has another transaction."""
+        path = self._data_dir / "member/snap/db"
         with self._reading():
-            return bolt.read(self._data_dir / "member" / "snap" / "db").cluster_version
+            with path.open("rb", buffering=0) as file:
+                stamp = os.fstat(file.fileno()).st_ino, Tree(file.fileno()).meta
+            if stamp != self._version[0]:
+                self._version = stamp, bolt.read(path).cluster_version
+            return self._version[1]
 
     def ends_with(self, index: int, last_digest: int) -> bool:
         with self._reading():
