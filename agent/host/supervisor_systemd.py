@@ -3,6 +3,7 @@
 - The unit must read `DATA_ROOT/etcd.env` (EnvironmentFile=).
 - The unit must have Restart=no. The agent decides when a member may start, and a removed member exits with 0.
 - Every call has a timeout. The result of a start or stop is read back from systemd, never assumed.
+- Each call starts a process, and costs more than a whole round. So /proc is asked whether a known etcd still runs.
 """
 
 from __future__ import annotations
@@ -10,7 +11,7 @@ from __future__ import annotations
 import os
 import subprocess
 from collections.abc import Callable, Mapping
-from datetime import timedelta
+from datetime import datetime, timedelta
 from pathlib import Path
 
 from agent.interfaces import Clock
@@ -30,6 +31,8 @@ BINARY = "AGENT_ETCD_BINARY"
 CALL_TIMEOUT = timedelta(seconds=10)
 START_TIMEOUT = timedelta(seconds=10)
 POLL = timedelta(milliseconds=100)
+RECHECK = timedelta(seconds=30)
+"""While the same etcd runs, systemd is asked this often. Only a change of the unit's file can be noticed that late."""
 DENIALS = ("Access denied", "Permission denied", "Interactive authentication required", "Operation not permitted")
 NO_SYSTEMD = ("Failed to connect to bus", "System has not been booted with systemd")
 
@@ -50,9 +53,22 @@ class SystemdSupervisor:
         self._binary = binary
         self._unit = unit
         self._systemctl = systemctl
+        self._known: tuple[EtcdRunning, bytes, datetime] | None = None  # its start time, and when systemd named it
 
     def state(self) -> EtcdProcess:
         """Return whether the unit runs etcd. Raise if the unit is missing, misconfigured or between two states."""
+        now = self._clock.now()
+        if (known := self._known) is not None:
+            running, started, asked = known
+            if now - asked < RECHECK and _start_time(running.pid) == started:
+                return running
+        self._known = None
+        state = self._shown_state()
+        if isinstance(state, EtcdRunning) and (started := _start_time(state.pid)):
+            self._known = state, started, now
+        return state
+
+    def _shown_state(self) -> EtcdProcess:
         shown = self._show()
         pid, active = shown["MainPID"], shown["ActiveState"]
         if shown["LoadState"] not in ("loaded", "masked"):
@@ -83,7 +99,7 @@ class SystemdSupervisor:
         return f"{self._unit} reads {read} and not {self._environment_file}: {hint}"
 
     def start(self, environment: Mapping[str, str]) -> None:
-        if isinstance(self.state(), EtcdRunning):
+        if isinstance(self._shown_state(), EtcdRunning):
             raise Refused(f"{self._unit} runs already", UnknownReason.FAILED)
         variables = {**environment, BINARY: self._binary}  # which etcd the unit runs
         durable_files.write(self._environment_file, environment_file(variables), mode=0o600)
@@ -103,7 +119,7 @@ class SystemdSupervisor:
 
     def stop(self, timeout: timedelta) -> None:
         """Stop the unit and wait. `timeout` should exceed TimeoutStopSec=, after which systemd sends SIGKILL."""
-        if isinstance(self.state(), EtcdStopped):
+        if isinstance(self._shown_state(), EtcdStopped):
             return
         self._run_systemctl("stop", "--no-block", self._unit)
         if not self._wait(timeout, lambda state: isinstance(state, EtcdStopped)):
@@ -113,7 +129,7 @@ class SystemdSupervisor:
         """Poll until the condition holds, and return False on timeout. Transitional states are ignored."""
         for _ in range(max(1, timeout // POLL)):
             try:
-                if until(self.state()):
+                if until(self._shown_state()):
                     return True
             except Unavailable:
                 pass
@@ -152,6 +168,15 @@ def _translate_error(doing: str, stderr: str) -> Refused | Unavailable:
     if "not found" in stderr or "not loaded" in stderr or "masked" in stderr:
         return Refused(f"{doing}: {stderr}", UnknownReason.OURS)
     return Unavailable(UnknownReason.FAILED, f"{doing}: {stderr or 'failed without a message'}")
+
+
+def _start_time(pid: int) -> bytes:
+    """Return field 22 of proc_pid_stat(5), or no bytes if the process has exited or is hidden from this user."""
+    try:
+        state, *rest = Path(f"/proc/{pid}/stat").read_bytes().rpartition(b")")[2].split()
+    except (OSError, ValueError):
+        return b""
+    return b"" if state in (b"Z", b"X") else rest[18]
 
 
 def _exit_code(shown: Mapping[str, str]) -> int | None:

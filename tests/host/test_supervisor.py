@@ -12,7 +12,7 @@ import subprocess
 import sys
 import time
 from collections.abc import Iterator
-from datetime import timedelta
+from datetime import datetime, timedelta
 from functools import partial
 from pathlib import Path
 
@@ -353,6 +353,34 @@ def test_a_unit_that_runs_another_folders_member_is_refused(systemctl: Systemctl
     with (systemctl.folder / "state").open("a") as file:
         file.write(f"EnvironmentFiles={systemctl.folder}/etcd.env (ignore_errors=no)\n")
     assert systemctl.supervisor().state() == EtcdRunning(4711), "it reads both"
+
+
+def test_systemd_is_asked_again_only_after_a_while_or_once_that_etcd_has_exited(systemctl: Systemctl) -> None:
+    class Stopwatch(SystemClock):
+        time = SystemClock().now()
+
+        def now(self) -> datetime:
+            return self.time
+
+    clock = Stopwatch()
+    supervisor = SystemdSupervisor(systemctl.folder, clock, systemctl=str(systemctl.path))
+    with subprocess.Popen(["cat"], stdin=subprocess.PIPE) as etcd:
+        running = RUNNING | {"MainPID": str(etcd.pid)}
+        systemctl.says(**running)
+        assert supervisor.state() == EtcdRunning(etcd.pid)
+        systemctl.says(**running, LoadState="not-found")
+        assert supervisor.state() == EtcdRunning(etcd.pid)
+        clock.time += timedelta(seconds=30)
+        for _ in range(2):
+            with pytest.raises(Refused, match="not-found"):
+                supervisor.state()
+
+        systemctl.says(**running)
+        assert supervisor.state() == EtcdRunning(etcd.pid)
+        systemctl.says(**ENDED)
+        etcd.kill()
+        os.waitid(os.P_PID, etcd.pid, os.WEXITED | os.WNOWAIT)  # it stays a zombie
+        assert supervisor.state() == EtcdStopped(0)
 
 
 def test_the_same_file_may_have_another_name(systemctl: Systemctl, tmp_path_factory: pytest.TempPathFactory) -> None:
