@@ -4,7 +4,8 @@
     BENCH_ROUNDS=10 BENCH_IDLE_S=660 BENCH_SIZES_MB=0,107     how long (`forming`: 4 x the rounds), with how much data
     BENCH_MOVING_MB=100,1000,2000 BENCH_MOVING_ROUNDS=3       `moving`: the sizes, and the rounds at each
     BENCH_SNAPSHOT_MB=1000                                    the database of `snapshotting`
-    BENCH_RECOVERY_MB=1000,100                                the databases of `recovering`: all lost, and two of three
+    BENCH_RECOVERY_MB=100,1000 BENCH_RECOVERY_ROUNDS=5        `recovering`: the sizes, and the rounds at each
+    BENCH_RECOVERY_KINDS=two,all,replay                       `recovering`: what is lost; see `tests.bench.recovering`
     BENCH_SHIPPING_S=20                                       `archive`: how long each load lasts
     BENCH_LOG_CHUNKS=300 BENCH_LOG_MB=100 BENCH_LOG_ROUNDS=1  `archive`: the log, the database below it, and rounds
     BENCH_KEYS=1000000 BENCH_KEYS_ROUNDS=3                    `keys`: how many (1 kB each), and rounds of `space`
@@ -38,7 +39,9 @@ def main() -> int:
     rounds = int(os.environ.get("BENCH_ROUNDS", "10"))
     idle_s = float(os.environ.get("BENCH_IDLE_S", "660"))
     sizes_mb = [int(size) for size in os.environ.get("BENCH_SIZES_MB", "0,107").split(",")]
-    recovering_mb = [int(size) for size in os.environ.get("BENCH_RECOVERY_MB", "1000,100").split(",")]
+    recovering_mb = [int(size) for size in os.environ.get("BENCH_RECOVERY_MB", "100,1000").split(",")]
+    recovering_rounds = int(os.environ.get("BENCH_RECOVERY_ROUNDS", "5"))
+    losses = os.environ.get("BENCH_RECOVERY_KINDS", ",".join(recovering.KINDS)).split(",")
     moving_mb = [int(size) for size in os.environ.get("BENCH_MOVING_MB", "100,1000,2000").split(",")]
     peer = os.environ.get("BENCH_PEER")
     shipping_s = float(os.environ.get("BENCH_SHIPPING_S", "20"))
@@ -51,7 +54,7 @@ def main() -> int:
         "replacing": lambda: replacing.measure(etcd, rounds, sizes_mb),
         "moving": lambda: moving.measure(etcd, int(os.environ.get("BENCH_MOVING_ROUNDS", "3")), moving_mb),
         "snapshotting": lambda: snapshotting.measure(etcd, rounds, int(os.environ.get("BENCH_SNAPSHOT_MB", "1000"))),
-        "recovering": lambda: recovering.measure(etcd, rounds, *recovering_mb),
+        "recovering": lambda: recovering.measure(etcd, recovering_rounds, *recovering_mb, kinds=losses),
         "archive": lambda: (
             shipping.measure(etcd, shipping_s),
             replaying.measure(etcd, log_rounds, log_chunks, log_mb),
