@@ -33,6 +33,7 @@ from agent.model.bucket.generation import (
     Formed,
     GenerationRecord,
     Report,
+    StoredAt,
 )
 from agent.model.bucket.handover import Handover
 from agent.model.bucket.kept_volumes import Ledger, VolumeEntry
@@ -223,6 +224,10 @@ class S3Bucket:
     def write_formed(self, generation: GenerationNumber, formed: Formed) -> bool:
         found = self._objects.put_once(_formed_key(generation), formed.to_json(), Formed.from_json)
         return found is None or found == formed
+
+    def stored_at(self, record: GenerationRecord) -> StoredAt:
+        answers = map(self._objects.get, (record_key(record.number), _formed_key(record.generation)))
+        return StoredAt(*(None if each is None else each.get("LastModified") for each in answers))
 
     def location(self, generation: GenerationNumber) -> Location | None:
         return self._objects.read(_location_key(generation), Location.from_json)

@@ -48,7 +48,15 @@ from agent.decide.shared.hold import current_hold
 from agent.decide.shared.hooks import hook_is_due, pending_hook
 from agent.decide.shared.large_fleet import min_fleet_interval
 from agent.decide.situation import Situation, do, wait
-from agent.model.bucket.generation import PASSED_OVER, Cause, GenerationRecord, Report, SourceSnapshot, fresh_reports
+from agent.model.bucket.generation import (
+    PASSED_OVER,
+    PROVEN_AT,
+    Cause,
+    GenerationRecord,
+    Report,
+    SourceSnapshot,
+    fresh_reports,
+)
 from agent.model.bucket.snapshot import Manifest, Origin, Rescued
 from agent.model.decision import actions, tasks
 from agent.model.decision.advice import exclusion, repair, run
@@ -358,7 +366,9 @@ def _create(
     if not isinstance(s.o.bucket, BucketSound):
         return wait(Blocker.UNKNOWN_FACT, f"the bucket has not yet been proven to honour preconditions: {s.o.bucket}")
     number = record.successor
-    cause = Cause("quorum-lost", {**lost.evidence, **unused_data.evidence(s, record, lost, manifest)})
+    proven_since = s.memory.recovery.proven_lost_since if s.memory.recovery.proven_lost == record.generation else None
+    proven = {PROVEN_AT: (s.o.dated(proven_since) or s.o.wall).isoformat()}
+    cause = Cause("quorum-lost", {**lost.evidence, **proven, **unused_data.evidence(s, record, lost, manifest)})
     because = f"generation {record.generation} is proven lost; {why}"
     because += "".join(f"; PASSED OVER {each}" for each in cause.evidence.get(PASSED_OVER, ()))
     if source is not None and s.policy.bump_revision and not source.bump_revision:

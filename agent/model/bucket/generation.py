@@ -40,6 +40,9 @@ MOVED = "moved"
 PASSED_OVER = "passed_over"
 """The key of the evidence that names the data which a recovery could not use."""
 
+PROVEN_AT = "proven_at"
+"""The key of the evidence that says when the record's writer first proved the loss. It is only for display."""
+
 ADOPTED = "adopted"
 """The cause of a generation that was running before its record. The evidence has its `cluster_id` and `members`."""
 
@@ -310,6 +313,14 @@ class Formed:
             ClusterId(doc.hexadecimal("cluster_id")),
             {MemberId(member): InstanceId(name) for member, name in voters.items()},
         )
+
+
+@dataclass(frozen=True, slots=True)
+class StoredAt:
+    """When a generation's record and its `formed.json` were stored, by S3's clock. None: there is no such object."""
+
+    record: datetime | None
+    formed: datetime | None
 
 
 class ReportedData(StrEnum):

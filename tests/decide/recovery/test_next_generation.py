@@ -174,6 +174,14 @@ class TestRescue:
         assert created.cause.kind == "quorum-lost"
         assert created.cause.evidence["judged_by"] == A
 
+    @pytest.mark.parametrize(("proven_lost", "seconds_ago"), [(1, 60), (None, 0)])
+    def test_the_record_says_when_this_loss_was_first_proven(self, proven_lost: int | None, seconds_ago: int) -> None:
+        done = task_ended(STREAM, manifest=rescue_of(data_report(A, B, C)))
+        example = a_lost_three(A).seeing(work=done)
+        created = next_of(example.remembering(proven_lost=proven_lost, proven_lost_since=A_MINUTE_AGO))
+        proven_at = datetime.fromisoformat(created.cause.evidence["proven_at"])
+        assert created.created_at - proven_at == timedelta(seconds=seconds_ago)
+
     def test_a_restarted_agent_finds_the_rescue_by_its_manifest(self) -> None:
         made = rescue_of(data_report(A, B, C))
         found = a_lost_three(A).seeing(snapshots=(a_snapshot(), a_snapshot(made.name)), manifest=made)
