@@ -1,7 +1,7 @@
 """`make bench`: how fast the agent forms and replaces beside a bare etcd, and what an idle cluster costs.
 
     python -m tests.bench [forming] [replacing] [moving] [snapshotting] [recovering] [archive] [keys] [listing] [idle]
-    BENCH_ROUNDS=10 BENCH_IDLE_S=660 BENCH_SIZES_MB=0,107     how long (`forming`: 4 x the rounds), with how much data
+    BENCH_ROUNDS=10 BENCH_IDLE_S=300 BENCH_SIZES_MB=0,107     how long (`forming`: 4 x the rounds), with how much data
     BENCH_MOVING_MB=100,1000,2000 BENCH_MOVING_ROUNDS=3       `moving`: the sizes, and the rounds at each
     BENCH_SNAPSHOT_MB=1000                                    the database of `snapshotting`
     BENCH_RECOVERY_MB=100,1000 BENCH_RECOVERY_ROUNDS=5        `recovering`: the sizes, and the rounds at each
@@ -37,7 +37,7 @@ def main() -> int:
     """Run what was named, print the tables and keep them in the document."""
     etcd = versions.default()
     rounds = int(os.environ.get("BENCH_ROUNDS", "10"))
-    idle_s = float(os.environ.get("BENCH_IDLE_S", "660"))
+    idle_s = float(os.environ.get("BENCH_IDLE_S", "300"))
     sizes_mb = [int(size) for size in os.environ.get("BENCH_SIZES_MB", "0,107").split(",")]
     recovering_mb = [int(size) for size in os.environ.get("BENCH_RECOVERY_MB", "100,1000").split(",")]
     recovering_rounds = int(os.environ.get("BENCH_RECOVERY_ROUNDS", "5"))
