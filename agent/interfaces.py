@@ -33,6 +33,7 @@ from agent.model.decision.actions import Launch
 from agent.model.decision.tasks import Task, TaskState
 from agent.model.etcd.cluster import Alarm, MemberMetrics, Membership, MemberStatus
 from agent.model.etcd.members import Damaged, DataInspection, LogEnd, MemberEntry
+from agent.model.etcd.startup import Startup
 from agent.model.etcd.v2_data import V2Data
 from agent.model.hold import Hold
 from agent.model.host.certificates import Authorities, IssuedCertificates
@@ -283,6 +284,10 @@ class Etcd(Protocol):
 
     def local_member_list(self, endpoint: ClientUrl) -> tuple[MemberEntry, ...]:
         """Return the member list that this member has applied. It needs no leader, and no quorum confirms it."""
+        ...
+
+    def startup(self, metrics_url: str) -> Startup:
+        """Return how far an etcd has got with its start. Its metrics port answers before it serves clients."""
         ...
 
     def has_leader(self, metrics_url: str) -> bool:

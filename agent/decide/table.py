@@ -30,6 +30,7 @@ from agent.decide.membership import (
     initial_slot,
     join,
     promotion,
+    publication,
     removal,
     restart,
     running_member,
@@ -131,6 +132,7 @@ RULES: tuple[Rule, ...] = (
     Rule("arrive", launch.complete_launch),
     Rule("reload-authorities", certificates.reload_authorities),
     Rule("restart-on-request", requested_restart.restart_on_request),
+    Rule("restart-new-learner", publication.restart_unpublished_learner),
     Rule("expire-copies", copy_expiry.expire_copies),  # before the rule with which a standby learner rests
     Rule("promote-myself", promotion.promote_local_learner),
     Rule("promote-waiting-learner", promotion.promote_waiting_learner),

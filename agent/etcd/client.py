@@ -34,10 +34,12 @@ from agent.etcd.listeners import accepting
 from agent.etcd.metrics import leader_seen, member_metrics
 from agent.etcd.probe import await_applied
 from agent.etcd.protobuf_fields import encode_bytes, encode_ints
+from agent.etcd.startup import read_startup
 from agent.etcd.stream import snapshot_chunks
 from agent.model.etcd.cluster import Alarm, AlarmKind, Member, MemberMetrics, Membership, MemberStatus
 from agent.model.etcd.credentials import Users
 from agent.model.etcd.members import MemberEntry
+from agent.model.etcd.startup import Startup
 from agent.model.etcd.versions import Minor, dotted
 from agent.model.faults import Refused, Unavailable, try_read
 from agent.model.ids import ClientUrl, ClusterId, MemberId, PeerUrl
@@ -187,6 +189,10 @@ class EtcdClient:
         link = self._links.to(endpoint)
         request = lib.wire.MemberListRequest(linearizable=False)
         return list(self._call(link, link.member_list, request, self._deadlines.read).members)
+
+    def startup(self, metrics_url: str) -> Startup:
+        """Return how far a member has got with its start, by its metrics URL."""
+        return self._read_metrics(partial(read_startup, metrics_url, self._deadlines.metrics))
 
     def has_leader(self, metrics_url: str) -> bool:
         """Return whether the member is a voter that sees a leader, by its metrics URL (`http://10.0.0.1:2381`)."""

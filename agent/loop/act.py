@@ -70,6 +70,8 @@ def _effect(clients: Clients, action: actions.Action, o: Observation) -> actions
             host.stamp(action.identity, action.prepare)
         case actions.StartEtcd():
             host.start(action.launch)
+        case actions.StopEtcd(why=actions.StopReason.PUBLISH):
+            return _stop_learner(clients, _members(o))
         case actions.StopEtcd() | actions.ReloadEtcd():  # after ReloadEtcd, the next round restarts it
             host.stop()
         case actions.Quarantine():
@@ -148,6 +150,14 @@ def _remove(etcd: Etcd, member: MemberId, members: Membership) -> actions.Result
     if etcd.membership(members.via).find(member) != members.find(member):
         return actions.Result(actions.Outcome.STALE, "its entry in the member list has changed since the decision")
     etcd.remove(members.via, member)
+    return DONE
+
+
+def _stop_learner(clients: Clients, members: Membership) -> actions.Result:
+    """Stop the local learner, unless it may have begun to serve and got its vote while the round waited for AWS."""
+    if clients.etcd.membership(members.via).learners != members.learners:
+        return actions.Result(actions.Outcome.STALE, "its entry in the member list has changed since the decision")
+    clients.host.stop()
     return DONE
 
 

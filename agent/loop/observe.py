@@ -12,6 +12,7 @@ from functools import partial
 from agent.archive.search import archive_end
 from agent.decide.alerts.settings import is_about_to_join
 from agent.decide.lifecycle.hung_instances import group_awaits_launch
+from agent.decide.membership.publication import STARTING, cannot_answer_yet, has_just_started
 from agent.decide.polling import is_due, keeps_failing, long_without_a_leader, may_be_last_voter, needs_every_status
 from agent.decide.recovery.loss import missing_volumes
 from agent.decide.recovery.revisions import generations_without_snapshot
@@ -38,6 +39,7 @@ from agent.model.bucket.member_instance import instance_of
 from agent.model.copying import replace
 from agent.model.etcd.cluster import Membership, MemberStatus
 from agent.model.etcd.members import Damaged, DataInspection
+from agent.model.etcd.startup import Startup
 from agent.model.etcd.versions import panics_on_v2_requests
 from agent.model.faults import try_read
 from agent.model.host.disk import Data, Disk, EtcdRunning, EtcdStopped, Stage
@@ -52,7 +54,7 @@ from agent.model.settings.shared_settings import is_tls
 
 def observe(clients: Clients, me: Me, memory: Memory, policy: Policy) -> Observation:
     """Return one round's facts. A step may depend on the facts of the steps above it."""
-    near = _with_member_check(clients, _local_facts(clients, me, policy), memory, policy)
+    near = _with_member_check(clients, _local_facts(clients, me, memory, policy), memory, policy)
     reads = facts_to_read(near, memory, policy)
     o = replace(near, bucket=_bucket(clients, reads, memory), head=_head(clients, reads, near, memory, policy))
     if Reads.LISTENING in reads and not isinstance(o.head, GenerationRecord):
@@ -110,7 +112,7 @@ def with_groups(clients: Clients, o: Observation, memory: Memory) -> Observation
     return _with_agent_ports(clients, replace(o, fleet=_fleet(clients, o, memory, groups_too=True)))
 
 
-def _local_facts(clients: Clients, me: Me, policy: Policy) -> Observation:
+def _local_facts(clients: Clients, me: Me, memory: Memory, policy: Policy) -> Observation:
     """Read the local disk, etcd process and etcd. Only the linearizable read causes traffic to other instances."""
     work = clients.task_runner.state()  # first, so that all later reads show the effects of a task that has ended
     process = try_read(clients.host.process)
@@ -119,13 +121,16 @@ def _local_facts(clients: Clients, me: Me, policy: Policy) -> Observation:
     clock_step = timedelta(seconds=round((clients.clock.wall() - now).total_seconds()))
     disk = try_read(clients.host.disk)
     etcd_version = try_read(clients.host.etcd_version)
+    startup: Startup | Unknown = NOT_ASKED
     local: MemberStatus | Unknown = NOT_ASKED
     leader_seen: bool | Unknown = False
     membership: Membership | Unknown = NOT_ASKED
     if isinstance(process, EtcdRunning):
-        endpoint = policy.client_url(me.private_ip)
-        local = try_read(lambda: clients.etcd.status(endpoint))
-        leader_seen = _leader_seen(clients, disk, local, policy.metrics_url(me.private_ip))
+        endpoint, metrics_url = policy.client_url(me.private_ip), policy.metrics_url(me.private_ip)
+        if has_just_started(disk, now, memory):
+            startup = try_read(lambda: clients.etcd.startup(metrics_url))
+        local = STARTING if cannot_answer_yet(startup) else try_read(lambda: clients.etcd.status(endpoint))
+        leader_seen = _leader_seen(clients, disk, local, metrics_url)
         if isinstance(local, MemberStatus) and not local.is_learner and local.leader is not None:
             membership = try_read(lambda: clients.etcd.membership(endpoint))
     o = Observation(
@@ -139,6 +144,7 @@ def _local_facts(clients: Clients, me: Me, policy: Policy) -> Observation:
         work=work,
         shipping=Shipping() if clients.archive is None else clients.archive.shipper.state(),
         issued=NOT_ASKED if clients.certificates is None else try_read(clients.certificates.issued),
+        startup=startup,
         local=local,
         leader_seen=leader_seen,
         membership=membership,

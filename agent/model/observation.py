@@ -33,6 +33,7 @@ from agent.model.bucket.snapshot import ListedSnapshot, Manifest, RestoreTestRec
 from agent.model.decision.tasks import NoTask, TaskState
 from agent.model.etcd.cluster import Alarm, Answers, MemberMetrics, Membership, MemberStatus
 from agent.model.etcd.members import Damaged, DataInspection, MemberEntry
+from agent.model.etcd.startup import Startup
 from agent.model.etcd.v2_data import V2Data
 from agent.model.hold import Hold
 from agent.model.host.certificates import Authorities, IssuedCertificates
@@ -99,6 +100,7 @@ class Observation:
     v2_requests: int | Unknown = _from("host")  # in the local raft log; counted before an etcd that panics on them
     v2_data: V2Data | Unknown = _from("host")  # in the local files; read before the step from etcd 3.5 to 3.6
     process: EtcdProcess | Unknown = _from("host")
+    startup: Startup | Unknown = _from("etcd")  # the local etcd's progress, in the first seconds of a join
     local: MemberStatus | Unknown = _from("etcd")  # the local etcd's Status
     membership: Membership | Unknown = _from("etcd")  # the member list, if a quorum confirmed it
     answers: Answers = field(default_factory=Answers)  # the Status of each member

@@ -72,6 +72,8 @@ def _check_action(action: actions.Action, o: Observation, memory: Memory) -> tup
             return departure.check_stop_for_move(o, memory)
         case actions.StopEtcd(why=actions.StopReason.RESTART):
             return requested_restart.check_stop_for_restart(o)
+        case actions.StopEtcd(why=actions.StopReason.PUBLISH):
+            return join.check_stop_new_learner(o, memory)
         case actions.RecordVolume():
             return ledger.check_record_volume(action.entry, o)
         case actions.RetireVolume():

@@ -491,12 +491,13 @@ def is_freed(etcd: Etcd, endpoint: ClientUrl) -> bool:
 @pytest.mark.parametrize(
     "page", [b"", b"HTTP/1.1 200 OK\r\n\r\nx 1\n", b"HTTP/1.1 404 No\r\ncontent-length: 0\r\n\r\n"]
 )
-def test_a_wrong_metrics_port_is_unavailable_within_the_deadline(etcd: Etcd, page: bytes) -> None:
+@pytest.mark.parametrize("call", ["has_leader", "startup"])
+def test_a_wrong_metrics_port_is_unavailable_within_the_deadline(etcd: Etcd, page: bytes, call: str) -> None:
     with socket.create_server(("127.0.0.1", 0)) as port:
         threading.Thread(target=answer_once, args=(port, page), daemon=True).start()
         started = time.monotonic()
         with pytest.raises(Unavailable):
-            etcd.has_leader(f"http://127.0.0.1:{port.getsockname()[1]}")
+            getattr(etcd, call)(f"http://127.0.0.1:{port.getsockname()[1]}")
         assert time.monotonic() - started < 3 + SLACK_S
     with pytest.raises(Unavailable):
         etcd.has_leader("no url")

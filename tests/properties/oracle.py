@@ -357,6 +357,12 @@ def stop_is_sound(action: StopEtcd | Quarantine, example: Example) -> None:
         return
     identity = identity_of(example.o)
     assert identity is not None
+    if isinstance(action, StopEtcd) and action.why == "publish":
+        assert identity.stage is Stage.JOINING
+        assert identity.member_id in [each.id for each in example.o.membership.learners], "never a voter"
+        assert example.o.startup.snapshots_received
+        assert not example.o.startup.snapshots_under_way
+        return
     if isinstance(action, StopEtcd) and action.why == "hold":
         hold = example.memory.bucket.hold if isinstance(example.o.hold, Unknown) else example.o.hold
         assert getattr(hold, "stops_generation", None) == identity.generation
@@ -945,7 +951,7 @@ def is_forbidden_while_held(action: Action, disk: Disk | Unknown) -> bool:
         case StampIdentity(identity=identity, prepare=prepare):
             return prepare or identity.stage in (Stage.STARTING, Stage.ADDING, Stage.JOINING)
         case StopEtcd(why=why):
-            return why in ("rescue", "leave", "move", "restart")
+            return why in ("rescue", "leave", "move", "restart", "publish")
         case BeginTask(task=tasks.RescueLog() | tasks.FetchSource() | tasks.RestoreSource() | tasks.Defragment()):
             return True
         case BeginTask(task=tasks.TakeSnapshot(rescued=rescued)):

@@ -35,6 +35,7 @@ from tests.kit.examples.cluster import LONG_AGO, NONCE, NOW, SILENT, A, B, C, D,
 from tests.kit.examples.hung_instances import one_hangs, reporting, two_hang
 from tests.kit.examples.log_archive import SERIES, ending_with, header, within_the_grace
 from tests.kit.examples.memories import FIELDS
+from tests.kit.examples.publication import an_unpublished_learner
 from tests.kit.examples.quarantine import after_two_nights
 from tests.kit.examples.restart import asked_to_restart
 from tests.kit.selection import only
@@ -64,6 +65,7 @@ PARENTS: tuple[Example, ...] = (
     *map(told.about_to_join, (C, D)),
     *map(told.an_added_learner, (C, D)),
     *map(told.a_learner, (C, D)),
+    an_unpublished_learner(),
     *map(told.before_the_first_generation, (A, B)),
     *map(told.an_initial_member, (A, B)),
     *map(told.ready_to_claim, (A, B)),

@@ -32,6 +32,7 @@ from tests.kit.examples import hung_instances, kept_volumes
 from tests.kit.examples.cluster import IPS, LONG_AGO, MEMBERS, NOW, TIMEOUT, A, B, C, D, E, Example, peer
 from tests.kit.examples.handover import handover
 from tests.kit.examples.log_archive import ending_with, header
+from tests.kit.examples.publication import an_unpublished_learner
 from tests.kit.examples.restart import asked_to_restart
 from tests.kit.examples.safety import EXISTING, NEW
 
@@ -84,6 +85,7 @@ ALLOWED: dict[str, tuple[do.Action, Example]] = {
     "restore": (do.BeginTask(RestoreSource(told.seed(RESCUE), told.NONCE, A, peer(A), "token", ())), CLAIMED),
     "put in place": (do.PutInPlace(told.OLD_NONCE), told.with_restored_data()),
     "add": (do.AddLearner(peer(D)), told.about_to_join()),
+    "stop a new learner": (do.StopEtcd(do.StopReason.PUBLISH), an_unpublished_learner()),
     "promote": (do.PromoteMember(MEMBERS[D]), told.a_learner()),
     "remove the dead": (do.RemoveMember(MEMBERS[C]), told.with_member_down(HEALTHY, C, InstanceState.TERMINATED)),
     "remove itself": (do.RemoveMember(MEMBERS[A]), kept_volumes.terminating(A)),
@@ -166,6 +168,7 @@ PASSES_WITHOUT = {
     "start as new": "fleet",
     "restore": "fleet formed",
     "add": "etcd_version fleet head",
+    "stop a new learner": "fleet",
     "promote": "fleet head",
     "remove the dead": "head lifecycle_target",
     "remove itself": "fleet head volumes",

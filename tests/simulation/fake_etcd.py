@@ -8,6 +8,7 @@ from datetime import timedelta
 
 from agent.model.etcd.cluster import Alarm, Member, MemberMetrics, Membership, MemberStatus, quorum_of
 from agent.model.etcd.members import MemberEntry
+from agent.model.etcd.startup import Startup
 from agent.model.etcd.versions import dotted, is_newer_minor, number_of
 from agent.model.faults import Refused, Unavailable
 from agent.model.ids import ClientUrl, MemberId, PeerUrl
@@ -157,13 +158,22 @@ class SimEtcd(Fake):
         return tuple(entry_of(each) for _, each in sorted(applied.members.items()))
 
     def has_leader(self, metrics_url: str) -> bool:
+        return self.sim.raft.is_witness(self._metrics_port(metrics_url))
+
+    def startup(self, metrics_url: str) -> Startup:
+        machine = self._metrics_port(metrics_url)
+        applied = 0 if machine.data.applied is None else machine.data.applied.index
+        has_snapshot = applied > 0 and machine.republishes_at is not None
+        return Startup(applied, int(not machine.answers), int(has_snapshot), 0)
+
+    def _metrics_port(self, metrics_url: str) -> Machine:
         self.read()
         machine = self.sim.at(metrics_url)
         if machine is not self.machine or not machine.running:
             raise Unavailable(UnknownReason.UNREACHABLE, f"{metrics_url} does not answer")
         if machine.frozen:
             raise Unavailable(UnknownReason.TIMEOUT, f"{metrics_url} accepts, and answers nothing")
-        return self.sim.raft.is_witness(machine)
+        return machine
 
     def alarms(self, endpoint: ClientUrl) -> tuple[Alarm, ...]:
         self.read()

@@ -113,6 +113,7 @@ class Machine:
     syncs: tuple[int, float] = (0, 0.0)  # their number and seconds since its start
     answers: bool = False  # its client port answers once it has seen a leader since its start
     publishes_after: int = 0  # it has installed a snapshot of this index, and proposes nothing before a later entry
+    republishes_at: datetime | None = None  # its publication is in its first snapshot, so it serves no earlier
     followed: MemberId | None = None  # the last leader that it heard since its start
     trusts: frozenset[int] = frozenset()  # the authorities that etcd loaded at its last start
     locked_out: bool = False  # TLS has kept its etcd from the other members since its start

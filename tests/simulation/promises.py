@@ -12,7 +12,7 @@
    and never while it is the source of the newest generation.
 6. A running etcd is left alone. It is stopped, or its data is quarantined, only if a newer generation or a quorum has
    replaced it, or if its instance terminates, no election needs it and the bucket has all its writes. It is stopped for
-   a rescue only if its generation is really lost. A member runs on one instance.
+   a rescue only if its generation is really lost. A new learner may restart once. A member runs on one instance.
 7. A hold stops changes. No round that began during a hold takes a forbidden action, unless the agent could not read the
    hold. An agent that has read the hold obeys it until it reads the release.
 8. A round has one effect, so an agent never requests two membership changes at once.
@@ -233,6 +233,9 @@ class Promises:
             return
         if self.sim.command_promises.may_restart(machine):
             return  # `working_quorum` checks the rest
+        entry = machine.data.lineage.members.get(machine.data.member)
+        if machine.republishes_at is not None and (entry is None or entry.is_learner):
+            return  # the first process of a new learner that has missed its publication
         if self.sim.tls.is_reload(machine):
             return  # a restart in place; `they_believe_each_other` and the tests check the rest
         record = self.sim.record_of(machine.data.lineage)

@@ -43,6 +43,7 @@ class Raft:
     def __init__(self, sim: Sim) -> None:
         self.sim = sim
         self.idle = False  # clients write nothing
+        self.learners_miss_publication = False  # a new one gets that entry inside a snapshot, and repeats it later
 
     # ---- connectivity
 
@@ -303,7 +304,7 @@ class Raft:
             if each.data.member in leader.data.lineage.gone:
                 each.end_etcd(0)
             elif each.data.applied is not None and not (each.never_serves or each.awaits_an_entry):
-                each.answers = True
+                each.answers = each.republishes_at is None or self.sim.now >= each.republishes_at
 
     def _publish(self, leader: Machine, group: list[Machine]) -> None:
         """Append the members' names and client URLs. They appear once a quorum has committed them."""

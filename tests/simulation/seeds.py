@@ -150,6 +150,7 @@ def _steps_of(chance: random.Random, count: int, features: Collection[Feature], 
 def walk_of(trial: Trial) -> Walk:
     """Return the trial's walk, with a new simulator."""
     sim = _sim_of(trial)
+    sim.raft.learners_miss_publication = trial.seed % 4 > 1
     sim.tls.steps = trial.tls
     if trial.is_busy:
         sim.keep_busy()

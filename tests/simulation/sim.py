@@ -645,6 +645,8 @@ class Sim:
         if machine.running:
             raise Broken(f"{machine.id} starts etcd a second time")
         machine.starts, machine.last_words = machine.starts + 1, ""
+        misses = self.raft.learners_miss_publication and machine.data is None and launch.state != "new"
+        machine.republishes_at = self.now + timedelta(seconds=7) if misses else None
         if machine.data is None:
             if not machine.prepared:
                 raise Broken(f"{machine.id} started etcd without a prepared directory")

@@ -9,6 +9,8 @@ from typing import NoReturn
 
 import pytest
 
+from agent.loop.act import act
+from agent.model.decision.actions import Outcome, StopEtcd, StopReason
 from agent.model.faults import Unavailable
 from agent.model.ids import ClientUrl, InstanceId
 from agent.model.known import UnknownReason
@@ -197,3 +199,27 @@ def test_the_entry_for_a_waiting_member_follows_the_action_of_its_round(begin: B
     agent.clients = replace(agent.clients, etcd=SlowToCommit(agent))
     sim.run_until(lambda: agent.last is not None and agent.last.entry_trouble is not None, within=40)
     assert agent.last.took < timedelta(seconds=5)
+
+
+@pytest.mark.parametrize("seed", SEEDS)
+@pytest.mark.parametrize("misses", [True, False])
+def test_a_learner_restarts_once_if_it_misses_its_publication_and_gets_its_vote_at_once(
+    begin: Begin, seed: int, misses: bool
+) -> None:
+    sim = settled(begin, seed, 1)
+    sim.raft.learners_miss_publication, sim.desired = misses, 2
+    joiner = sim.machines[sim.launch()]
+    sim.run_until(lambda: joiner.running, within=60)
+    sim.run_until(lambda: joiner.id in sim.voters(), within=5)
+    sim.run(60)
+    assert (joiner.starts, joiner.stops) == (1 + misses, misses)
+
+
+def test_a_learner_that_got_its_vote_since_the_decision_is_not_stopped(begin: Begin) -> None:
+    sim = settled(begin, 0)
+    agent = sim.agents[a_follower(sim)]
+    o = agent.last.observation
+    before = [replace(each, is_learner=each.name == agent.name) for each in o.membership.members]
+    stale = replace(o, membership=replace(o.membership, members=tuple(before)))
+    assert act(agent.clients, StopEtcd(StopReason.PUBLISH), stale).outcome is Outcome.STALE
+    assert sim.machines[agent.name].running

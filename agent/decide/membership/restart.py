@@ -9,6 +9,7 @@ from __future__ import annotations
 from dataclasses import replace
 from datetime import timedelta
 
+from agent.decide.membership.publication import continues_first_start
 from agent.decide.shared.data_origin import is_from_elsewhere
 from agent.decide.situation import Situation, do, wait
 from agent.model.decision.actions import Decision, Launch, StampIdentity, StartEtcd, UpdatePeerUrl
@@ -88,7 +89,8 @@ def restart_in_place(s: Situation) -> Decision | None:
     """Restart etcd when it is stopped and the disk holds its data. etcd then ignores the flags of a first start.
 
     If a quorum answered in this round, etcd compares its data with its peers'. A crash-looping etcd skips the
-    comparison: it may be the cause, and the crash-loop rules would then discard good data because of one bad peer.
+    comparison: it may be the cause, and the crash-loop rules would then discard good data because of one bad peer. So
+    does a new learner that continues its first start, in which etcd never compares.
 
     If only the port has changed and the member list could not be updated, etcd also listens on the old port. Otherwise
     the members of a fleet that reboots with a new port would never find each other.
@@ -98,6 +100,7 @@ def restart_in_place(s: Situation) -> Decision | None:
         return None
     alone = ((s.me.instance, s.me.peer_url),)
     compare = not isinstance(s.o.membership, Unknown) and s.memory.etcd.quick_exits < CRASH_LOOP_EXITS
+    compare = compare and not continues_first_start(s)
     known_at = identity.peer_url if _differ_in_the_port(identity.peer_url, s.me.peer_url) else None
     launch = Launch(s.me.instance, s.me.peer_url, "existing", "", alone, compare=compare, known_at=known_at)
     head = "which is the newest" if not isinstance(s.o.head, Unknown) else f"the newest is {s.o.head}"

@@ -221,6 +221,7 @@ class StopReason(StrEnum):
     MOVE = "move"  # the instance is terminating, and its kept volume moves on with the member
     HOLD = "hold"  # `recover --at` ends the quorum before it replaces the generation
     RESTART = "restart"  # an operator has asked for it; the next round starts etcd again
+    PUBLISH = "publish"  # a new learner has missed its own publication; the next round starts etcd again
 
 
 @dataclass(frozen=True, slots=True)

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Mapping
 from dataclasses import dataclass, field
 from datetime import datetime, timedelta
+from signal import SIGTERM
 
 from agent.model.copying import replace
 from agent.model.etcd.cluster import Membership, MemberStatus
@@ -110,9 +111,10 @@ class ClusterMemory:
 
 
 def _crashed_member(o: Observation) -> MemberId | None:
-    """Return the local member if its etcd has crashed on its data."""
+    """Return the local member if its etcd has crashed on its data. SIGTERM is how it is stopped on purpose."""
     identity = o.disk.identity if isinstance(o.disk, Disk) and o.disk.data is Data.PRESENT else None
-    return identity.member_id if identity and isinstance(o.process, EtcdStopped) and o.process.exit_code else None
+    has_crashed = isinstance(o.process, EtcdStopped) and o.process.exit_code not in (None, 0, -SIGTERM)
+    return identity.member_id if identity and has_crashed else None
 
 
 def _progress(before: Progress | None, learner: MemberId, o: Observation) -> Progress:

@@ -1,9 +1,10 @@
-"""Safety checks for adding a learner and for promoting it."""
+"""Safety checks for adding a learner, restarting it before it serves, and promoting it."""
 
 from __future__ import annotations
 
 from datetime import timedelta
 
+from agent.model.decision.actions import StampIdentity, StopEtcd
 from agent.model.etcd.cluster import Membership
 from agent.model.host.disk import Data, Disk, Stage
 from agent.model.ids import MemberId
@@ -11,7 +12,7 @@ from agent.model.memory import Memory
 from agent.model.observation import Observation
 from agent.safety.shared import seen
 from agent.safety.shared.members import applies_commits
-from agent.safety.truth import failing
+from agent.safety.truth import failing, given
 from agent.safety.upgrade import all_voters_are_newer
 
 
@@ -25,6 +26,21 @@ def check_add_learner(o: Observation) -> tuple[str, ...]:
         the_disk_has_no_data=o.disk.data is Data.EMPTY,
         no_other_learner_exists=not any(each.is_learner for each in o.membership.members),
         not_all_voters_run_a_newer_etcd=not all_voters_are_newer(o).proven,
+    )
+
+
+def check_stop_new_learner(o: Observation, memory: Memory) -> tuple[str, ...]:
+    """Stop only a learner that has never served, has all of its first snapshot, and was not stopped in this join."""
+    steps = [each.action for each in memory.attempts.entries if isinstance(each.action, StampIdentity | StopEtcd)]
+    return failing(
+        a_quorum_lists_this_member_as_a_learner=seen.identity(
+            o, lambda own: seen.member(own.member_id, o, lambda entry: entry.is_learner)
+        ),
+        it_has_never_answered=seen.identity(o, lambda own: own.stage is Stage.JOINING),
+        it_still_awaits_its_publication=given(o.startup, lambda etcd: etcd.pending_proposals > 0),
+        it_has_installed_a_snapshot=given(o.startup, lambda etcd: min(etcd.snapshots_received, etcd.applied_index) > 0),
+        no_snapshot_is_under_way=given(o.startup, lambda etcd: etcd.snapshots_under_way == 0),
+        it_was_not_stopped_in_this_join=not any(isinstance(each, StopEtcd) for each in steps[-1:]),
     )
 
 

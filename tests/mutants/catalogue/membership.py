@@ -41,6 +41,18 @@ MUTANTS = (
         sets("check_promote", "the_learner_has_not_just_failed", "True"),
     ),
     Mutant(
+        "a-silent-voter-is-restarted",
+        "A member that got its vote before it served is stopped like a learner, and the quorum may need it.",
+        "tests/decide/membership/test_publication.py",
+        never("restart_unpublished_learner", "is_learner"),
+    ),
+    Mutant(
+        "a-restart-interrupts-the-transfer",
+        "A learner is stopped while it receives the leader's snapshot.",
+        "tests/decide/membership/test_publication.py",
+        sets("check_stop_new_learner", "no_snapshot_is_under_way", "True"),
+    ),
+    Mutant(
         "a-hung-learner-is-promoted",
         "A learner that answers but applies nothing gets a vote.",
         "tests/decide/membership/test_learner_health.py",

@@ -1,0 +1,66 @@
+"""Restarts a new learner once, if it waits for a publication that it will never apply.
+
+etcd serves only once it has applied the entry that publishes its member. The leader often commits that entry just
+before it makes the learner's first snapshot. The learner then gets it inside the snapshot, does not notice, and
+proposes it again only 5 s and two election timeouts after its start. A restarted etcd proposes it at once.
+"""
+
+from __future__ import annotations
+
+from datetime import datetime, timedelta
+
+from agent.decide.situation import Situation, do
+from agent.model.decision.actions import Decision, StampIdentity, StartEtcd, StopEtcd, StopReason
+from agent.model.etcd.startup import Startup
+from agent.model.host.disk import Disk, Stage
+from agent.model.known import Unknown, UnknownReason
+from agent.model.memory import Memory
+
+RESTART_PAYS_FOR = timedelta(seconds=3.5)
+"""Half of etcd's usual wait. A restart loads the database again, which can take as long as the first start has."""
+
+STARTING = Unknown(UnknownReason.NOT_ASKED, "it is still starting")
+
+
+def has_just_started(disk: Disk | Unknown, now: datetime, memory: Memory) -> bool:
+    """Return whether this agent has just started the etcd of a joining member that has never answered."""
+    identity = disk.identity if isinstance(disk, Disk) else None
+    started_at = memory.attempts.last_at(StartEtcd)
+    is_joining = identity is not None and identity.stage is Stage.JOINING
+    return is_joining and started_at is not None and now - started_at < RESTART_PAYS_FOR
+
+
+def cannot_answer_yet(startup: Startup | Unknown) -> bool:
+    """Return whether Status would only block the round: etcd accepts connections long before it serves them."""
+    if isinstance(startup, Unknown):
+        return startup.why is UnknownReason.UNREACHABLE  # etcd opens its metrics port after its client port
+    return not startup.applied_index or startup.pending_proposals > 0
+
+
+def restart_unpublished_learner(s: Situation) -> Decision | None:
+    """Stop a learner that has installed the leader's snapshot and still awaits its publication."""
+    startup, membership = s.o.startup, s.o.membership
+    if isinstance(startup, Unknown) or isinstance(membership, Unknown) or not isinstance(s.o.local, Unknown):
+        return None
+    if not s.running or not s.holds_data or not has_just_started(s.disk, s.o.now, s.memory):
+        return None
+    entry = s.own_entry(membership)
+    if entry is None or not entry.is_learner or not entry.started or _was_stopped_in_this_join(s):
+        return None
+    is_installed = startup.applied_index and startup.snapshots_received and not startup.snapshots_under_way
+    if not is_installed or not startup.pending_proposals:
+        return None
+    because = "this new learner has its data, but etcd would serve only seconds later: a restart ends that wait"
+    return do(StopEtcd(StopReason.PUBLISH), because)
+
+
+def _was_stopped_in_this_join(s: Situation) -> bool:
+    """Each join writes the identity file before its first start."""
+    last = s.memory.attempts.last(StampIdentity | StopEtcd)
+    return last is not None and isinstance(last.action, StopEtcd)
+
+
+def continues_first_start(s: Situation) -> bool:
+    """Return whether etcd was stopped only to publish its member. Its data has just come from the leader."""
+    last = s.memory.attempts.last(StartEtcd | StopEtcd)
+    return last is not None and last.done and last.action == StopEtcd(StopReason.PUBLISH)

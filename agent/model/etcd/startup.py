@@ -1,0 +1,15 @@
+"""How far an etcd has got with its start. Its metrics port tells that while its client port is still silent."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass
+
+
+@dataclass(frozen=True, slots=True)
+class Startup:
+    """etcd proposes its own name and client URLs, and serves clients only once it has applied that publication."""
+
+    applied_index: int  # 0: neither an entry nor a snapshot since the process began
+    pending_proposals: int  # its own, which it has not applied. Before it serves, that is only the publication
+    snapshots_received: int  # from the leader, since the process began
+    snapshots_under_way: int  # being received or installed
