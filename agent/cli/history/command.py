@@ -12,16 +12,18 @@ from dataclasses import dataclass, field
 from datetime import datetime
 
 from agent.bucket.client import S3Bucket
-from agent.cli.history import timeline
+from agent.cli.history import phases, timeline
 from agent.cli.history.changes import agents_changes
+from agent.cli.history.phases import Recovery
 from agent.cli.history.timeline import Entry
 from agent.cli.shared.exit_codes import EXIT_FAILED
 from agent.cli.shared.settings_arguments import add_settings_arguments, load_settings
 from agent.cli.shared.times import EXAMPLES, read_time
 from agent.host import history_file
+from agent.model.bucket.generation import GenerationRecord
 from agent.model.change import GENERATION, REPLAY, UNUSED_DATA, Change
 from agent.model.faults import try_read
-from agent.model.known import Unknown
+from agent.model.known import Unknown, known_or
 from agent.model.units import timestamp
 from agent.system.clock import SystemClock
 from agent.system.layout import table
@@ -40,11 +42,13 @@ From the bucket: generations and their replays, the kept snapshots, and the newe
 From {history_file.NAME} in etcd.data_root: the newest {history_file.KEPT} changes that this instance's agent saw,
 such as those of members, the leader and the hold. Off an instance, the cluster's agents are asked for them.
 
+The phases of the last recovery follow, unless -n or --since leave out its generation. A ? stands for unknown.
+
 Sound snapshots and passed restore tests that follow each other share a line. A source that cannot be read is named on
 standard error. The exit code is 1 only if no source could be read."""
 
-Read = Sequence[Entry | Unknown]
-"""The entries of one source, with an Unknown for each part that could not be read."""
+Read = Sequence[Entry | GenerationRecord | Unknown]
+"""What one source has, with an Unknown for each part that could not be read."""
 
 
 @dataclass
@@ -52,12 +56,15 @@ class History:
     """The entries of all sources, and what is missing from them."""
 
     entries: list[Entry] = field(default_factory=list)
+    records: list[GenerationRecord] = field(default_factory=list)
+    last_recovery: Recovery | None = None
     unread: list[tuple[str, Unknown]] = field(default_factory=list)
     any_read: bool = False
 
     def add(self, what: str, found: Read) -> None:
         entries = [each for each in found if isinstance(each, Entry)]
         self.entries += entries
+        self.records += [each for each in found if isinstance(each, GenerationRecord)]
         self.unread += [(what, each) for each in found if isinstance(each, Unknown)]
         self.any_read = self.any_read or bool(entries) or not found
 
@@ -104,9 +111,14 @@ def show_history(args: argparse.Namespace) -> int:
     older = max(0, len(entries) - most)
     if args.json:
         unread = [{"what": what, "why": why.why, "detail": plain(why.detail)} for what, why in history.unread]
-        print(json.dumps({"changes": plain(entries[older:]), "older": older, "unread": unread}, indent=2))
+        shown = {"changes": plain(entries[older:]), "older": older, "last_recovery": plain(history.last_recovery)}
+        print(json.dumps({**shown, "unread": unread}, indent=2))
     elif history.any_read:
         _print_table(entries[older:], older)
+        if (recovery := history.last_recovery) is not None:
+            is_narrowed = args.lines or args.since
+            if not is_narrowed or any(each.at <= recovery.at for each in entries[older:]):
+                _print_phases(recovery)
     sys.stdout.flush()
     for what, why in history.unread:
         print(one_line(f"etcd-asg-agent: not shown: {what}: {why.detail}"), file=sys.stderr)
@@ -118,6 +130,11 @@ def _print_table(entries: Sequence[Entry], older: int) -> None:
         print(f"Older lines are left out ({older}): use -n or --since.")
     rows = [(timestamp(each.at), each.text) for each in entries]
     print(*(table([("time", "change"), *rows]) if rows else ["No change is recorded."]), sep="\n")
+
+
+def _print_phases(recovery: Recovery) -> None:
+    heading = ("began", "took", f"phase of the recovery into generation {recovery.generation}")
+    print("", *table([heading, *map(phases.row, recovery.phases)]), sep="\n")
 
 
 def _read(bucket: S3Bucket | Unknown, changes: Sequence[Change | Unknown]) -> History:
@@ -143,6 +160,10 @@ def _read_bucket(bucket: S3Bucket | Unknown) -> History:
         futures = {source: pool.submit(_or_unknown, read, bucket) for source, read in FROM_THE_BUCKET.items()}
     for source, future in futures.items():
         history.add(source, future.result())
+    if (record := phases.last_recovered(history.records)) is not None:
+        stored = try_read(lambda: bucket.stored_at(record))
+        history.add("the last phase of the recovery", [stored] if isinstance(stored, Unknown) else [])
+        history.last_recovery = phases.recovery_into(record, known_or(stored, None))
     return history
 
 
@@ -152,10 +173,9 @@ def _or_unknown(read: Callable[[S3Bucket], Read], bucket: S3Bucket) -> Read:
 
 
 def _generations(bucket: S3Bucket) -> Read:
-    found: list[Entry | Unknown] = []
-    for each in bucket.generations():
-        found += [each] if isinstance(each, Unknown) else [timeline.of_generation(each), *timeline.of_replay(each)]
-    return found
+    found = bucket.generations()
+    records = [each for each in found if isinstance(each, GenerationRecord)]
+    return [*found, *(entry for each in records for entry in (timeline.of_generation(each), *timeline.of_replay(each)))]
 
 
 def _snapshots(bucket: S3Bucket) -> Read:

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import json
 from dataclasses import replace
-from datetime import datetime, timedelta
+from datetime import UTC, datetime, timedelta
 from pathlib import Path
 from typing import Any
 
@@ -13,10 +13,11 @@ import pytest
 from agent.cli.history import timeline
 from agent.cli.history.timeline import Entry
 from agent.host import history_file, identity_file
-from agent.model.bucket.generation import FROM_SITE, Cause
+from agent.model.bucket.generation import FROM_SITE, PROVEN_AT, Cause, Formed
 from agent.model.bucket.sites import OldSite
 from agent.model.bucket.snapshot import RestoreTestRecord, RestoreTestResult
 from agent.model.change import Change
+from agent.model.ids import ClusterId, MemberId
 from tests.cli import operators_machine
 from tests.cli.operators_machine import Desk
 from tests.kit.aws.moto_server import REAL, Gateway, client, s3_error
@@ -124,6 +125,14 @@ class Machine:
     def with_an_agent(self) -> None:
         history_file.write(self.root, [Change(minute(4), "generation", "seen"), Change(minute(5), B, "is silent")])
 
+    def with_a_recovery(self) -> None:
+        """Generation 2 is created now, because S3 dates its record."""
+        now = datetime.now(UTC)
+        since, proven = ((now - timedelta(seconds=each)).isoformat() for each in (40, 10))
+        cause = Cause("quorum-lost", {"reports": {A: {"leaderless_since": since}}, PROVEN_AT: proven})
+        created = replace(next_record(), cluster=self.desk.cluster, created_by=A, created_at=now, cause=cause)
+        assert self.desk.side.bucket.create_generation(created)
+
     def run(self, *words: str) -> tuple[int, str, str]:
         code = self.desk.run("history", *words, "--set", f"etcd.data_root={self.root}")
         return (code, *self._capsys.readouterr())
@@ -168,6 +177,38 @@ def test_an_instance_shows_one_timeline_that_can_be_narrowed(machine: Machine) -
     assert all(each in err for each in ("reads that form as UTC", "warning: nothing can have changed"))
     printed = machine.run()[1].splitlines()[-2].split("  ")[0]
     assert machine.subjects("--since", printed) == [B, "restore test"]
+
+
+def test_the_phases_follow_unless_their_generation_is_left_out(machine: Machine) -> None:
+    assert json.loads(machine.run("--json")[1])["last_recovery"] is None
+    machine.with_a_recovery()
+    heading, *rows = machine.run()[1].partition("\n\n")[2].splitlines()
+    assert heading == "began                    took  phase of the recovery into generation 2"
+    assert [each[25:] for each in rows] == [
+        "?     from the loss until the agent of i-a noticed it",
+        "30 s  proving the loss",
+        "10 s  saving or fetching the data",
+        "?     restoring and starting the members; no quorum is recorded",
+    ]
+    history_file.write(machine.root, [Change(datetime.now(UTC) + timedelta(minutes=1), B, "is silent")])
+    assert ["proving" in machine.run(each)[1] for each in ("-n=1", "--since=1h")] == [False, True]
+
+
+@pytest.mark.long
+def test_the_restore_is_measured_by_s3_or_is_unknown(machine: Machine, gateway: Gateway) -> None:
+    machine.with_an_agent()
+    machine.with_a_recovery()
+    machine.desk.side.bucket.write_formed(2, Formed(ClusterId(1), {MemberId(1): A}))
+    keys = (f"etcd/{machine.desk.cluster}/generations/000002{each}" for each in (".json", "/formed.json"))
+    created, formed = (client("s3").head_object(Bucket=REAL, Key=each)["LastModified"] for each in keys)
+    restore = json.loads(machine.run("--json")[1])["last_recovery"]["phases"][-1]
+    assert (restore["began"], restore["seconds"]) == (created.isoformat(), (formed - created).total_seconds())
+
+    gateway.spoil("formed.json", 403, s3_error("AccessDenied"), times=100)
+    found = json.loads(machine.run("--json")[1])
+    assert [each["seconds"] for each in found["last_recovery"]["phases"]] == [None, 30, 10, None]
+    assert [(each["what"], each["why"]) for each in found["unread"]] == [("the last phase of the recovery", "denied")]
+    assert [each["source"] for each in found["changes"] if each["subject"] == "generation"] == ["bucket"] * 2
 
 
 def test_without_the_bucket_the_file_stands_in(machine: Machine, gateway: Gateway) -> None:

@@ -1,0 +1,110 @@
+"""Divides a recovery into phases, from its generation's record and from S3's time stamps. It reads nothing.
+
+Each phase is measured on one clock, because the clocks of instances may differ:
+
+    phase        ends when                                        clock
+    detection    the record's writer first sees no leader         none: nothing records when writes stopped
+    proof        it proves the loss                               the writer's
+    source       it writes the record                             the writer's
+    restore      `formed.json` says that a quorum answers         S3's
+
+Released agents do not record the time of the proof, so their second and third phase are one.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+from dataclasses import dataclass
+from datetime import datetime, timedelta
+
+from agent.model.bucket.generation import PROVEN_AT, REWRITTEN, GenerationRecord, StoredAt
+from agent.model.documents import Document
+from agent.model.ids import GenerationNumber
+from agent.model.units import duration, timestamp
+
+S3_CLOCK = "s3"
+
+LARGEST_SKEW = timedelta(minutes=15)
+"""S3 refuses a request from a clock that differs more. So a record that it has dated later is a copy."""
+
+
+@dataclass(frozen=True, slots=True)
+class Phase:
+    """One phase of a recovery. None means unknown."""
+
+    name: str
+    text: str
+    began: datetime | None = None
+    seconds: float | None = None
+    clock: str | None = None  # of both: an instance's ID, or `S3_CLOCK`
+
+
+@dataclass(frozen=True, slots=True)
+class Recovery:
+    """The phases of the recovery that created a generation, in their order."""
+
+    generation: GenerationNumber
+    at: datetime  # of its record, as in the line of that generation
+    phases: tuple[Phase, ...]
+
+
+def last_recovered(records: Iterable[GenerationRecord]) -> GenerationRecord | None:
+    """Return the newest record that a recovery wrote. One that was written anew has lost the recovery's times."""
+    found = (each for each in records if each.cause.kind in ("quorum-lost", "operator"))
+    originals = (each for each in found if REWRITTEN not in each.cause.evidence)
+    return max(originals, key=lambda each: each.generation, default=None)
+
+
+def recovery_into(record: GenerationRecord, stored: StoredAt | None) -> Recovery:
+    """Return the phases. `stored` is None if S3's time stamps could not be read."""
+    by_operator = (Phase("operator", "until an operator's `recover` wrote the record"),)
+    before = by_operator if record.cause.kind == "operator" else _before_the_record(record)
+    return Recovery(record.generation, record.created_at, (*before, _restore(record, stored)))
+
+
+def _before_the_record(record: GenerationRecord) -> tuple[Phase, ...]:
+    writer, written = record.created_by, record.created_at
+    leaderless, proven = _time_in(record, "reports", writer, "leaderless_since"), _time_in(record, PROVEN_AT)
+    detection = Phase("detection", f"from the loss until the agent of {writer} noticed it")
+    proof, source = "proving the loss", "saving or fetching the data"
+    if proven is None:
+        return detection, _phase("proof-and-source", f"{proof}, and {source}", leaderless, written, writer)
+    return (
+        detection,
+        _phase("proof", proof, leaderless, proven, writer),
+        _phase("source", source, proven, written, writer),
+    )
+
+
+def _restore(record: GenerationRecord, stored: StoredAt | None) -> Phase:
+    text = "restoring and starting the members, until a quorum answered"
+    if stored is None or stored.record is None or stored.record - record.created_at > LARGEST_SKEW:
+        return Phase("restore", text)
+    if stored.formed is None:
+        text = "restoring and starting the members; no quorum is recorded"
+    return _phase("restore", text, stored.record, stored.formed, S3_CLOCK)
+
+
+def _phase(name: str, text: str, began: datetime | None, ended: datetime | None, clock: str) -> Phase:
+    """A phase that ends before it began has no length: its clock was set back."""
+    if began is None:
+        return Phase(name, text)
+    seconds = None if ended is None or ended < began else round((ended - began).total_seconds(), 1)
+    return Phase(name, text, began, seconds, clock)
+
+
+def _time_in(record: GenerationRecord, *path: str) -> datetime | None:
+    """Return a time in the evidence, or None. The evidence has no fixed format, so nothing is assumed."""
+    try:
+        found = Document(record.cause.evidence)
+        for key in path[:-1]:
+            found = found.within(key)
+        return found.time(path[-1])
+    except ValueError:
+        return None
+
+
+def row(phase: Phase) -> tuple[str, str, str]:
+    """Return when the phase began, how long it took, and what it is."""
+    began = "?" if phase.began is None else timestamp(phase.began)
+    return began, "?" if phase.seconds is None else duration(timedelta(seconds=phase.seconds)), phase.text
