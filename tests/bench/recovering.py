@@ -277,7 +277,7 @@ def _table(kind: str, rounds: int, taken: Mapping[int, Sequence[Round]]) -> Tabl
     goal = phases.WORK if kind == "two" else phases.PHASES
     return Table(
         title=f"Recovering: {TITLES[kind]}",
-        how=f"Rounds: {rounds}. Default settings. The ratio is that of the agents' medians at the two sizes.",
+        how=f"Rounds: {rounds}, none dropped. Default settings. The ratio is of the agents' medians at the two sizes.",
         columns=("phase", *(f"{who}, {size} MB" for size in taken for who in ("agents", "by hand")), "ratio"),
         rows=(
             *(timed(each, [each]) for each in shown),
