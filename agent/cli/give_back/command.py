@@ -9,7 +9,7 @@ import signal
 import sys
 import threading
 from collections import Counter
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator
 from contextlib import ExitStack, closing, contextmanager
 from functools import partial
 from typing import Any
@@ -18,13 +18,14 @@ from agent.cli.give_back.comparison import Choice, Comparison, Leases
 from agent.cli.give_back.deletions import Deletions
 from agent.cli.give_back.key_client import KeyClient
 from agent.cli.give_back.kubernetes import ROOT, Namespace
+from agent.cli.give_back.members import Members
 from agent.cli.give_back.namespace import Plan, current_namespace
 from agent.cli.give_back.newer_state import Newer
 from agent.cli.give_back.newer_warning import NewerCheck, Selection
 from agent.cli.give_back.preview import LEASE_CHOICES, choose
 from agent.cli.give_back.search import Found, Search
 from agent.cli.give_back.source import Past
-from agent.cli.give_back.target import Target, find_target
+from agent.cli.give_back.target import find_target
 from agent.cli.give_back.writer import Outcome, Writer
 from agent.cli.keys.download import Source, add_base64_argument, key_bytes
 from agent.cli.keys.index import KeyIndex
@@ -52,6 +53,7 @@ from agent.summary.wording import counted
 from agent.system import signals
 from agent.system.clock import SystemClock
 from agent.system.quoting import abridged, quoted
+from agent.system.terminal import one_line
 from agent.wiring.clients import Wiring
 from agent.wiring.credentials import login
 
@@ -59,13 +61,14 @@ DESCRIPTION = """\
 Compares the keys of an earlier state with the running cluster, shows what would change, asks, and writes.
 It never deletes a key that only the cluster has, and leaves out any key that a client changes after the comparison.
 Ctrl-C stops it after the current transaction, and another run with the same source does the rest.
+If its member fails, it goes on through another one of the same cluster.
 
 With --namespace, it finds the moment before the deletion of that Kubernetes namespace began, and gives back its
 objects, owners first. If the namespace is active in the state that --from or --at names, it uses that state instead.
 
 It reads the bucket, and needs etcd's client port with the login of [auth] or a certificate. The log archive also
-needs etcd on this machine. Exit code 0 if it went through all keys, even if it left some to other clients; 130 if it
-was stopped; otherwise 1."""
+needs etcd on this machine. Exit code 0 if it knows the outcome for all keys, even if it left some to other clients;
+130 if it was stopped; otherwise 1."""
 
 DEFAULT_RATE, MOST_RATE = 500, 100_000
 LEASE_CHOICES_HELP = ". ".join(f"{each}: {text}" for each, text in LEASE_CHOICES.items())
@@ -162,50 +165,51 @@ def _give_back(parser: argparse.ArgumentParser, args: argparse.Namespace) -> int
     with ExitStack() as stack:
         tls = tls_files(args) or clients.client_tls
         etcd = stack.enter_context(closing(KeyClient(tls, login=login(settings))))
-        find = partial(find_target, etcd, args.endpoint, selection.prefixes[0], clients)
-        found = stack.enter_context(_source(past, selection, source, find()))  # it fails before any download
+        target = find_target(etcd, args.endpoint, selection.prefixes[0], clients)  # it fails before any download
+        members = target.members
+        found = stack.enter_context(_source(past, selection, source, members))
         index = stack.enter_context(found.copy.index(found.revision, selection.has))
         notes = found.notes + _without_keys(index, selection)
         with_leases = args.leases not in (None, Leases.SKIP)
         if found.is_as_named:
-            newer = Newer(partial(etcd.get, find().endpoint), overwrite=args.overwrite, with_leases=with_leases)
+            newer = Newer(members.get, overwrite=args.overwrite, with_leases=with_leases)
             command, is_latest = partial(_command, args), args.source == Source("latest")
             with closing(newer):
                 notes += NewerCheck(past, found.copy, index, selection, command, args.elapsed, is_latest).run(newer)
-        target = find()
-        url, revision = target.endpoint, target.revision
-        deletions = stack.enter_context(_watching(etcd, url, selection.prefixes, revision))
-        writer = Writer(index, partial(etcd.write, url), partial(etcd.grant_lease, url), deletions, revision, None)
-        get, plan, entries = partial(etcd.get, url), None, None
+        url, revision = members.serving(), members.revision
+        deletions = stack.enter_context(closing(Deletions(members, selection.prefixes, revision)))
+        deletions.follow()
+        writer = Writer(index, members, deletions, revision, None, is_ordered=selection.namespace is not None)
+        plan, entries = None, None
         if selection.namespace is not None:
-            plan = Plan(selection.namespace, index, get, partial(etcd.below, url), args.overwrite, with_leases)
+            plan = Plan(selection.namespace, index, members.get, members.below, args.overwrite, with_leases)
             order = stack.enter_context(closing(plan.order()))
             entries, writer.family, notes = lambda: index.these(order.keys()), order.family, notes + plan.notes
         with progress("comparing", 0, sys.stderr, unit=KEYS) as on_keys:
-            comparison = Comparison(index, get, on_keys, entries)
+            comparison = Comparison(index, members.get, on_keys, entries)
         print(f"from {found.copy.describe(index.revision)}")
-        print(f"  to cluster {target.cluster_id} at {url}, revision {revision}")
-        record(source_revision=index.revision, cluster_id=str(target.cluster_id), written=0)
+        print(f"  to cluster {etcd.cluster_id} at {url}, revision {revision}")
+        record(source_revision=index.revision, cluster_id=str(etcd.cluster_id), written=0)
         choice = choose(comparison, target, args, notes, settings)
         if choice is None:
             return 0
         if plan is not None:
             plan.check_again()
         writer.leases = choice.leases
-        with _stop_on_signals() as stop:
-            outcomes = writer.run(filter(choice.selects, comparison), args.rate, SystemClock(stop), stop.is_set)
+        with _stop_on_signals(members.stop) as stop:
+            outcomes = writer.run(filter(choice.selects, comparison), args.rate, members.clock, stop.is_set)
             repeat = _how_to_repeat(found.copy.option(index.revision), choice)
-            return _follow(outcomes, sum(map(choice.selects, comparison)), repeat)
+            return _follow(outcomes, sum(map(choice.selects, comparison)), repeat, stop)
 
 
 @contextmanager
-def _source(past: Past, selection: Selection, source: Source | Point | None, target: Target) -> Iterator[Found]:
+def _source(past: Past, selection: Selection, source: Source | Point | None, members: Members) -> Iterator[Found]:
     if selection.namespace is None:
         assert source is not None
         with past.named(source) as (copy, revision):
             yield Found(copy, revision, is_as_named=True, notes=[])
     else:
-        current = current_namespace(selection.namespace, partial(target.etcd.get, target.endpoint))
+        current = current_namespace(selection.namespace, members.get)
         with Search(past, selection.namespace).find(source, current.create_revision if current else None) as found:
             yield found
 
@@ -228,19 +232,8 @@ def _command(args: argparse.Namespace, source: str) -> str:
 
 
 @contextmanager
-def _watching(etcd: KeyClient, endpoint: ClientUrl, prefixes: Sequence[bytes], after: int) -> Iterator[Deletions]:
-    """Each prefix has a watch of its own, because the user's role may allow no wider one."""
-    with ExitStack() as after_the_watches, ExitStack() as stack:
-        watches = {each: stack.enter_context(etcd.watch(endpoint, each, after)) for each in prefixes}
-        deletions = after_the_watches.enter_context(closing(Deletions(watches)))
-        deletions.require_watch()
-        yield deletions
-
-
-@contextmanager
-def _stop_on_signals() -> Iterator[threading.Event]:
-    """Provide an event that Ctrl-C, SIGTERM and a closed terminal set, so that the current batch can be settled."""
-    stop = threading.Event()
+def _stop_on_signals(stop: threading.Event) -> Iterator[threading.Event]:
+    """Let Ctrl-C, SIGTERM and a closed terminal set the event, so that the current batch can be settled."""
     caught = (signal.SIGINT, signal.SIGTERM, signal.SIGHUP)
     before: dict[signal.Signals, Any] = {
         each: signal.signal(each, signals.setting(stop)) for each in caught if signal.getsignal(each) != signal.SIG_IGN
@@ -257,7 +250,7 @@ def _how_to_repeat(source: str, choice: Choice) -> str:
     return f"to do the rest, run it again with {source}{loses}"
 
 
-def _follow(outcomes: Iterator[tuple[bytes, Outcome]], total: int, repeat: str) -> int:
+def _follow(outcomes: Iterator[tuple[bytes, Outcome]], total: int, repeat: str, stop: threading.Event) -> int:
     """Run the writes with a progress bar, name each key that is not written, and return the exit code."""
     counts = Counter[Outcome]()
     try:
@@ -268,7 +261,9 @@ def _follow(outcomes: Iterator[tuple[bytes, Outcome]], total: int, repeat: str) 
                     print_above(f"  {abridged(key)}  {outcome}")
                 on_keys(done)
     except CallError as trouble:
-        raise Unavailable(UnknownReason.FAILED, f"{trouble}. Once that is fixed: {repeat}") from trouble
+        if not stop.is_set():
+            raise Unavailable(UnknownReason.FAILED, f"{trouble}. Once that is fixed: {repeat}") from trouble
+        print(one_line(str(trouble)))
     finally:
         left_out = {each.name.lower(): counts[each] for each in Outcome if each is not Outcome.WRITTEN}
         record(written=counts[Outcome.WRITTEN], not_written=left_out)
@@ -277,6 +272,8 @@ def _follow(outcomes: Iterator[tuple[bytes, Outcome]], total: int, repeat: str) 
     if counts.total() < total:
         print(f"Stopped: {repeat}.")
         return EXIT_INTERRUPTED
+    if counts[Outcome.UNKNOWN]:
+        raise Unavailable(UnknownReason.FAILED, f"a write got no reply, so the unknown keys may be missing: {repeat}")
     if counts[Outcome.TOO_LARGE]:
         raise Refused("some keys exceed etcd's max-request-bytes: raise it, or write them from `snapshot get --raw`")
     return 0

@@ -5,14 +5,15 @@ from __future__ import annotations
 from collections.abc import Iterator, Sequence
 from contextlib import closing, contextmanager
 from dataclasses import dataclass
+from datetime import timedelta
 from typing import Any, NamedTuple
 
 from agent.etcd import lazy_library as lib
-from agent.etcd.channels import ANY_MESSAGES
+from agent.etcd.channels import ANY_MESSAGES, Link, Method
 from agent.etcd.client import EtcdClient
 from agent.etcd.errors import translate_rpc_error
 from agent.etcd.key_value import KeyValue
-from agent.model.faults import Unavailable
+from agent.model.faults import Refused, Unavailable
 from agent.model.ids import ClientUrl, ClusterId
 from agent.model.known import UnknownReason
 
@@ -20,6 +21,9 @@ MOST_OPERATIONS = 64
 """The keys of one call. etcd's default limit is 128, which nested transactions share with the outer one."""
 
 PAGE = 256
+
+REQUIRE_LEADER = ("hasleader", "true")
+"""Makes etcd end a stream once its member has no leader."""
 
 LARGE_REQUEST_BYTES, NAMED_BYTES = 1 << 20, 4096
 """A long key may not fit into a large request twice, so the condition there names only its beginning."""
@@ -47,11 +51,12 @@ class KeyClient(EtcdClient):
 
     MESSAGE_LIMITS = ANY_MESSAGES
 
+    cluster_id: ClusterId | None = None
+    """Once it is set, an answer of another cluster raises Unavailable."""
+
     def position(self, endpoint: ClientUrl, prefix: bytes) -> tuple[ClusterId, int]:
         """Return the cluster's ID and its revision, by a linearizable read of one key with this prefix."""
-        link = self._links.to(endpoint)
-        request = lib.etcdrpc.RangeRequest(key=_range(prefix)["key"], count_only=True)
-        header = self._call(link, link.range, request, self._deadlines.read).header
+        header = self._read(endpoint, key=_range(prefix)["key"], count_only=True).header
         return ClusterId(header.cluster_id), header.revision
 
     def get(self, endpoint: ClientUrl, keys: Sequence[bytes]) -> list[KeyValue | None]:
@@ -60,15 +65,10 @@ class KeyClient(EtcdClient):
         found = (each.response_range.kvs for each in self._transact(endpoint, reads).responses)
         return [_key_value(each[0]) if each else None for each in found]
 
-    def below(self, endpoint: ClientUrl, prefix: bytes) -> Iterator[KeyValue]:
-        """Yield the keys with a prefix, in order. Each page is a linearizable read of its own."""
-        link, span = self._links.to(endpoint), _range(prefix)
-        while True:
-            page = self._call(link, link.range, lib.etcdrpc.RangeRequest(**span, limit=PAGE), self._deadlines.read)
-            yield from map(_key_value, page.kvs)
-            if not page.more:
-                return
-            span["key"] = page.kvs[-1].key + b"\0"
+    def page(self, endpoint: ClientUrl, prefix: bytes, after: bytes | None) -> list[KeyValue]:
+        """Return the first keys with a prefix, or those after a key, in order. The read is linearizable."""
+        span = _range(prefix) | ({} if after is None else {"key": after + b"\0"})
+        return list(map(_key_value, self._read(endpoint, **span, limit=PAGE).kvs))
 
     def write(self, endpoint: ClientUrl, writes: Sequence[Write]) -> tuple[int, list[bool]]:
         """Make the writes in one revision. Return it, and whether each took place: each has its own condition."""
@@ -80,24 +80,46 @@ class KeyClient(EtcdClient):
         """Return the ID of a new lease."""
         link = self._links.to(endpoint)
         request = lib.etcdrpc.LeaseGrantRequest(TTL=ttl_seconds)
-        return int(self._call(link, link.lease_grant, request, self._deadlines.change).ID)
+        return int(self._ask(link, link.lease_grant, request, self._deadlines.change).ID)
 
     @contextmanager
     def watch(self, endpoint: ClientUrl, prefix: bytes, after: int) -> Iterator[Iterator[list[Event]]]:
-        """Provide the events after a revision, in order. A call to the endpoint must have logged in.
+        """Provide the events after a revision, in order. Raise Refused if that revision is compacted.
 
         The first list is empty, and confirms the watch. The stream has no deadline, and ends only by raising a
         CallError. Another thread may read it: leaving the block ends its wait.
         """
+        try:  # this logs in. The watch itself would report a compaction only after its confirmation
+            self._read(endpoint, key=_range(prefix)["key"], count_only=True, revision=after)
+        except Refused as refusal:
+            if "has been compacted" not in str(refusal):
+                raise
+            why = f"etcd has compacted its history beyond revision {after}, so deletions by clients could be missed"
+            raise Refused(f"the watch for deletions cannot go on: {why}") from refusal
         create = lib.etcdrpc.WatchCreateRequest(**_range(prefix), start_revision=after + 1)
         with closing(self._links.dedicated(endpoint)) as link:
             request = lib.etcdrpc.WatchRequest(create_request=create)
-            yield _events(link.watch().call(request, metadata=self._tokens.metadata(endpoint)), f"Watch at {endpoint}")
+            responses = link.watch().call(request, metadata=(*self._tokens.metadata(endpoint), REQUIRE_LEADER))
+            own = (self._own(endpoint, each) if each.header.cluster_id else each for each in responses)  # 0: a proxy
+            yield _events(own, f"Watch at {endpoint}")
+
+    def _read(self, endpoint: ClientUrl, **request: Any) -> Any:
+        link = self._links.to(endpoint)
+        return self._ask(link, link.range, lib.etcdrpc.RangeRequest(**request), self._deadlines.read)
 
     def _transact(self, endpoint: ClientUrl, operations: Sequence[Any]) -> Any:
         assert len(operations) <= MOST_OPERATIONS
         link = self._links.to(endpoint)
-        return self._call(link, link.txn, lib.etcdrpc.TxnRequest(success=operations), self._deadlines.change)
+        return self._ask(link, link.txn, lib.etcdrpc.TxnRequest(success=operations), self._deadlines.change)
+
+    def _ask(self, link: Link, method: Method[Any, Any], request: Any, deadline: timedelta) -> Any:
+        return self._own(link.endpoint, self._call(link, method, request, deadline))
+
+    def _own(self, endpoint: ClientUrl, answer: Any) -> Any:
+        if self.cluster_id not in (None, answer.header.cluster_id):
+            other = ClusterId(answer.header.cluster_id)
+            raise Unavailable(UnknownReason.FAILED, f"{endpoint} belongs to another cluster or generation, {other}")
+        return answer
 
 
 def _range(prefix: bytes) -> dict[str, bytes]:

@@ -1,4 +1,4 @@
-"""Finds the member that `give-back` writes through, and checks that its cluster is the right one and has room."""
+"""Finds the member that `give-back` begins with, and checks that its cluster is the right one and has room."""
 
 from __future__ import annotations
 
@@ -7,10 +7,11 @@ from dataclasses import dataclass
 from functools import partial
 
 from agent.cli.give_back.key_client import KeyClient
+from agent.cli.give_back.members import Members
 from agent.cli.shared.cluster import urls_of
 from agent.model.etcd.cluster import AlarmKind
 from agent.model.faults import Refused, Unavailable, try_read
-from agent.model.ids import ClientUrl, ClusterId
+from agent.model.ids import ClientUrl
 from agent.model.known import Unknown, UnknownReason
 from agent.model.units import size
 from agent.wiring.clients import Wiring
@@ -23,10 +24,7 @@ LOGIN = "check auth.user and auth.password_file, the certificates, and that the 
 
 @dataclass(frozen=True, slots=True)
 class Target:
-    etcd: KeyClient
-    endpoint: ClientUrl
-    cluster_id: ClusterId
-    revision: int
+    members: Members
     quota_bytes: int
     is_own: bool  # the bucket shows that it is the newest generation
 
@@ -35,8 +33,9 @@ class Target:
 
         Free pages do not count as room: the quota limits the file, and a large value needs pages in a row.
         """
-        found = [] if self.is_own else [f"warning: the bucket does not show that {self.endpoint} is of this cluster."]
-        status = try_read(partial(self.etcd.status, self.endpoint))
+        endpoint = self.members.serving()
+        found = [] if self.is_own else [f"warning: the bucket does not show that {endpoint} is of this cluster."]
+        status = try_read(partial(self.members.etcd.status, endpoint))
         if isinstance(status, Unknown):
             return [*found, f"warning: check that the database has room for the keys: its size is {status}."]
         needed = stored_bytes * PAGE_OVERHEAD
@@ -51,17 +50,23 @@ class Target:
 
 
 def find_target(etcd: KeyClient, named: Sequence[ClientUrl], prefix: bytes, clients: Wiring) -> Target:
-    """Return the first endpoint that serves the prefix. One that EC2 lists must be of the newest generation."""
+    """Find the first endpoint that serves the prefix, and bind the client to its cluster.
+
+    An endpoint that EC2 lists must be of the newest generation.
+    """
     head = clients.bucket.head(None)
     formed = None if head is None else clients.bucket.formed(head.generation)
-    failures, is_local = [], False
-    for endpoint in named or _listed_by_ec2(etcd, clients):
+    listing = partial(_endpoints, etcd, named, clients)
+    failures, is_local, listed = [], False, listing()
+    for endpoint in listed:
         found = try_read(partial(etcd.position, endpoint, prefix))
         if isinstance(found, Unknown):
             is_local |= found.why is UnknownReason.OURS
             failures.append(found.detail)
         elif (is_own := formed is not None and found[0] == formed.cluster_id) or named:
-            return Target(etcd, endpoint, *found, clients.settings.etcd.quota_backend_bytes, is_own)
+            etcd.cluster_id, revision = found
+            members = Members(etcd, prefix, endpoint, revision, listing, listed)
+            return Target(members, clients.settings.etcd.quota_backend_bytes, is_own)
         else:
             failures.append(f"the bucket does not show that {endpoint} belongs to the newest generation")
     why = f"no member can be used ({failures[0]})" if failures else "EC2 lists no running instance"
@@ -69,8 +74,10 @@ def find_target(etcd: KeyClient, named: Sequence[ClientUrl], prefix: bytes, clie
     raise Unavailable(UnknownReason.FAILED, f"nothing was changed: {why}; {hint}")
 
 
-def _listed_by_ec2(etcd: KeyClient, clients: Wiring) -> list[ClientUrl]:
-    """Return the client URLs of the fleet's instances, first those that answer."""
+def _endpoints(etcd: KeyClient, named: Sequence[ClientUrl], clients: Wiring) -> Sequence[ClientUrl]:
+    """Return the named endpoints, or else the client URLs of the fleet's instances, first those that answer."""
+    if named:
+        return named
     fleet = clients.cloud.fleet(frozenset(), desired_capacity_too=False)
     urls = urls_of(clients.policy, fleet)
     answers = etcd.statuses(urls)

@@ -2,7 +2,8 @@
 
 - Each key has its own condition: it is as the comparison found it.
 - A key that a client has deleted since then is left out. If the watch shows that only after the write, it is undone.
-- A write without a reply is neither sent again nor undone: its keys are reported, and the run ends.
+- A write without a reply is neither sent again nor undone. A key that then has its value counts as written. The others
+  are unknown, because the write may commit at any later time.
 """
 
 from __future__ import annotations
@@ -16,10 +17,15 @@ from itertools import compress, groupby
 from agent.cli.give_back.comparison import Compared, Leases, batches, weight
 from agent.cli.give_back.deletions import Deletions
 from agent.cli.give_back.key_client import MOST_OPERATIONS, Write
+from agent.cli.give_back.members import Members, had_no_effect
 from agent.cli.keys.index import KeyIndex
-from agent.etcd.errors import AUTHENTICATION, NO_LEASE, TOO_LARGE
+from agent.etcd.errors import NO_LEASE, TOO_LARGE
 from agent.interfaces import Clock
-from agent.model.faults import CallError, Refused
+from agent.model.faults import CallError, Unavailable
+from agent.model.known import UnknownReason
+
+MOST_UNKNOWN = 3
+"""This many batches with an unknown outcome end a run: the members may serve reads, and fail every write."""
 
 
 class Outcome(StrEnum):
@@ -27,21 +33,22 @@ class Outcome(StrEnum):
     CHANGED = "left out: changed meanwhile"
     LEASE_ENDED = "left out: the lease has ended"
     TOO_LARGE = "left out: too large for a transaction"
-    UNKNOWN = "unknown: perhaps written, even over a deletion in the last moment"
+    UNKNOWN = "unknown: perhaps written, now or later, even over a deletion"
 
 
 @dataclass(slots=True)
 class Writer:
-    """One run of writes. Its methods raise a CallError if etcd or the watch fails."""
+    """One run of writes. Its methods raise a CallError if no member serves, etcd refuses, or the watch fails."""
 
     index: KeyIndex
-    write: Callable[[Sequence[Write]], tuple[int, list[bool]]]  # see `KeyClient.write`
-    grant_lease: Callable[[int], int]
+    members: Members
     deletions: Deletions
     compared_at: int  # the cluster's revision before the comparison and the watch began
     leases: Leases | None
     family: Callable[[bytes], object] = bytes  # of a key; neighbours of one family share a transaction if they fit
+    is_ordered: bool = False  # later keys need the earlier ones, so none may follow an unknown outcome
     _lease_for: dict[int, int | None] = field(default_factory=dict)  # by the old lease; None: it has ended
+    _unknown_batches: int = 0
 
     def run(
         self, keys: Iterable[Compared], per_second: int, clock: Clock, stopped: Callable[[], bool]
@@ -57,22 +64,34 @@ class Writer:
             yield from self._write(batch)
             clock.sleep(next_at - clock.now())
 
+    def _require_known(self) -> None:
+        if self._unknown_batches and self.is_ordered:
+            raise Unavailable(UnknownReason.FAILED, "a write got no reply, and the other objects may need its keys")
+        if self._unknown_batches >= MOST_UNKNOWN:
+            raise Unavailable(UnknownReason.FAILED, f"{MOST_UNKNOWN} writes got no reply: see `status`")
+
     def _write(self, batch: Sequence[Compared]) -> Iterator[tuple[bytes, Outcome]]:
-        """Write the batch in one transaction, and yield each key's outcome. A write without a reply is UNKNOWN."""
-        self.deletions.require_watch()
+        """Write the batch in one transaction, and yield each key's outcome, also if the run ends in an error."""
+        self._require_known()
+        self.deletions.follow()
         prepared = {each.entry.key: self._prepared(each) for each in batch}
         writes = [each for each in prepared.values() if isinstance(each, Write)]
         outcomes = {key: each if isinstance(each, Outcome) else Outcome.UNKNOWN for key, each in prepared.items()}
-        sent = None
         try:
-            sent = self.write(writes) if writes else (0, [])
-            outcomes |= self._settled(writes, *sent)
+            reply: tuple[int, list[bool]] | CallError = self.members.write(writes) if writes else (0, [])
         except CallError as trouble:
-            if sent is None and _had_no_effect(trouble):
-                yield from self._one_by_one(batch, trouble)
-                return
+            reply = trouble
+        if isinstance(reply, CallError) and had_no_effect(reply):
+            yield from self._one_by_one(batch, reply)
+            return
+        try:
+            outcomes.update(
+                self._read_back(writes, reply) if isinstance(reply, CallError) else self._settled(writes, *reply)
+            )
+        except CallError:
             yield from outcomes.items()
             raise
+        self._unknown_batches += Outcome.UNKNOWN in outcomes.values()
         yield from outcomes.items()
 
     def _one_by_one(self, batch: Sequence[Compared], refusal: CallError) -> Iterator[tuple[bytes, Outcome]]:
@@ -102,25 +121,43 @@ class Writer:
             return 0
         if self.leases is Leases.RENEW and old not in self._lease_for:
             ttl = self.index.lease_ttl(old)
-            self._lease_for[old] = None if ttl is None else self.grant_lease(ttl)
+            self._lease_for[old] = None if ttl is None else self.members.grant_lease(ttl)
         return self._lease_for.get(old, old)
 
-    def _settled(self, writes: Sequence[Write], revision: int, succeeded: Sequence[bool]) -> dict[bytes, Outcome]:
+    def _settled(
+        self, writes: Sequence[Write], revision: int, succeeded: Sequence[bool]
+    ) -> Iterator[tuple[bytes, Outcome]]:
         """Undo the writes that have revived a key which a client deleted after the comparison."""
         self.deletions.wait_for(revision, [each.key for each in compress(writes, succeeded)])
-        outcomes = {}
         for each, took_place in zip(writes, succeeded, strict=True):
-            revived = took_place and self.deletions.has(each.key, after=each.mod_revision, before=revision)
-            if revived:
-                self.write([Write(each.key, None, revision, revision)])
-            outcomes[each.key] = Outcome.WRITTEN if took_place and not revived else Outcome.CHANGED
-        return outcomes
+            if took_place and self.deletions.has(each.key, after=each.mod_revision, before=revision):
+                yield each.key, self._undo(each.key, revision)
+            else:
+                yield each.key, Outcome.WRITTEN if took_place else Outcome.CHANGED
+
+    def _undo(self, key: bytes, revision: int) -> Outcome:
+        self.members.serving()
+        try:
+            self.members.write([Write(key, None, revision, revision)])
+        except CallError as trouble:
+            self.members.move(trouble)
+            (now,) = self.members.get([key])
+            if now is not None and now.mod_revision == revision:
+                return Outcome.UNKNOWN
+        return Outcome.CHANGED
+
+    def _read_back(self, writes: Sequence[Write], trouble: CallError) -> Iterator[tuple[bytes, Outcome]]:
+        """Yield the keys that are as a write without a reply leaves them, and were not deleted before.
+
+        A revived key is not deleted again, because a client may have written the same value.
+        """
+        self.members.move(trouble)
+        for each, now in zip(writes, self.members.get([each.key for each in writes]), strict=True):
+            if now is not None and (now.value, now.lease) == (each.value, each.lease):
+                self.deletions.wait_for(now.mod_revision, [each.key])
+                if not self.deletions.has(each.key, after=each.mod_revision, before=now.mod_revision):
+                    yield each.key, Outcome.WRITTEN
 
 
 def _weight(keys: Iterable[Compared]) -> float:
     return sum(weight(each.entry) for each in keys)
-
-
-def _had_no_effect(trouble: CallError) -> bool:
-    """Return whether etcd has refused the call, or its credentials."""
-    return isinstance(trouble, Refused) or any(text in str(trouble) for text in AUTHENTICATION)

@@ -6,29 +6,18 @@ import random
 import signal
 import threading
 from collections import Counter
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Sequence
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import ExitStack, closing, contextmanager
-from dataclasses import replace
-from datetime import datetime, timedelta
 from functools import partial
-from typing import cast
 
 import pytest
 
-from agent.cli.give_back.comparison import KEY_BYTES, Comparison
-from agent.cli.give_back.deletions import Deletions
-from agent.cli.give_back.key_client import Event, KeyClient, Write
-from agent.cli.give_back.writer import Outcome, Writer
-from agent.cli.keys.download import Snapshots, Source, starting_with
-from agent.interfaces import Clock
-from agent.model.faults import Unavailable
-from agent.model.known import UnknownReason
-from agent.settings import loading
-from agent.wiring.clients import Wiring
+from agent.cli.give_back.comparison import KEY_BYTES
+from agent.cli.give_back.writer import Outcome
 from tests.cli.give_back.dialogue import arguments, asked
+from tests.cli.give_back.parts import StepClock, arrives, lost, parts_for, reply_is_lost, request_is_lost
 from tests.kit.etcd.calls import enable_auth, etcdctl
-from tests.kit.etcd.cluster import PATIENCE_S, wait_until
+from tests.kit.etcd.cluster import wait_until
 from tests.kit.etcd.versions import EtcdVersion
 from tests.kit.keys_rig import ODD, KeysRig, Ran
 
@@ -37,15 +26,6 @@ pytestmark = pytest.mark.etcd
 
 def give_back(keys: KeysRig, *words: str, prefix: str = "/p/") -> Ran:
     return keys.run(*arguments(keys, prefix), "--rate", "100000", *words)
-
-
-def lost(keys: KeysRig, count: int, value: bytes = b"old") -> dict[bytes, bytes]:
-    """Write keys below /p/, take a snapshot, delete them, and return them."""
-    pairs = {b"/p/%04d" % number: value for number in range(count)}
-    keys.put(pairs)
-    keys.snapshot()
-    keys.delete(b"/p/")
-    return pairs
 
 
 def test_only_missing_keys_are_written_unless_overwrite_is_named(keys: KeysRig) -> None:
@@ -133,83 +113,37 @@ def test_no_write_or_deletion_of_busy_clients_is_lost(keys: KeysRig, mode: str) 
     assert keys.values() == {key: value for key, value in last.items() if value is not None}
 
 
-class StepClock:
-    """A clock that advances only by sleeping."""
-
-    def __init__(self) -> None:
-        self.slept = timedelta(0)
-
-    def now(self) -> datetime:
-        return datetime.fromisoformat("2026-01-01T00:00Z") + self.slept
-
-    def sleep(self, duration: timedelta) -> None:
-        self.slept += duration
-
-
-@contextmanager
-def writer_for(keys: KeysRig, late: threading.Event | None = None) -> Iterator[tuple[Writer, Callable[[], Comparison]]]:
-    """Provide the parts of `give-back`, for a test that acts between them. The watch shows no event before `late`."""
-    url, snapshots = keys.server.client_url, Snapshots(Wiring(loading.load(keys.config)))
-
-    def delayed(events: Iterator[list[Event]]) -> Iterator[list[Event]]:
-        for each in events:
-            assert late is None or not each or late.wait(PATIENCE_S)
-            yield each
-
-    with ExitStack() as stack:
-        etcd = stack.enter_context(closing(KeyClient()))
-        index = stack.enter_context(snapshots.open(Source("latest"), starting_with(b"/p/")))
-        _, revision = etcd.position(url, b"/p/")
-        with etcd.watch(url, b"/p/", revision) as events:
-            deletions = stack.enter_context(closing(Deletions({b"/p/": delayed(events)})))
-            writer = Writer(index, partial(etcd.write, url), partial(etcd.grant_lease, url), deletions, revision, None)
-            yield writer, lambda: Comparison(index, partial(etcd.get, url))
-
-
-def run(writer: Writer, comparison: Comparison, clock: StepClock | None = None) -> Iterator[tuple[bytes, Outcome]]:
-    return writer.run(comparison, 10, cast("Clock", clock or StepClock()), lambda: False)
-
-
 def test_a_deletion_that_the_watch_shows_late_is_restored_unless_the_key_was_written_again(keys: KeysRig) -> None:
     lost(keys, 3)
-    late = threading.Event()
-    with writer_for(keys, late) as (writer, compare):
+    with parts_for(keys) as parts:
+        parts.etcd.shows_events.clear()
         keys.put({b"/p/0000": b"passing"})
         keys.delete(b"/p/0000")
         keys.put({b"/p/0000": b"seen by the operator"})
-        comparison = compare()
+        comparison = parts.compare()
         keys.put({b"/p/0001": b"passing"})
         keys.delete(b"/p/0001")
-
-        def write(writes: Sequence[Write]) -> tuple[int, list[bool]]:
-            late.set()
-            return writer.write(writes)
-
-        outcomes = [outcome for _, outcome in run(replace(writer, write=write), comparison)]
+        outcomes = [outcome for _, outcome in parts.run(comparison)]
     assert outcomes == [Outcome.WRITTEN, Outcome.CHANGED, Outcome.WRITTEN]
     assert keys.values() == {b"/p/0000": b"old", b"/p/0002": b"old"}
 
 
-def test_a_write_without_a_reply_ends_the_run_and_names_its_keys(keys: KeysRig) -> None:
-    pairs, outcomes = lost(keys, 15), list[tuple[bytes, Outcome]]()
-    with writer_for(keys) as (writer, compare):
-
-        def write(writes: Sequence[Write]) -> tuple[int, list[bool]]:
-            writer.write(writes)
-            raise Unavailable(UnknownReason.TIMEOUT, "no reply")
-
-        with pytest.raises(Unavailable, match="no reply"):
-            outcomes.extend(run(replace(writer, write=write), compare()))
-    assert outcomes == [(key, Outcome.UNKNOWN) for key in list(pairs)[:10]]
-    assert len(keys.values()) == 10
+def test_a_write_without_a_reply_is_read_back_and_not_sent_again(keys: KeysRig) -> None:
+    pairs = lost(keys, 25)
+    with parts_for(keys) as parts:
+        parts.etcd.fates = [reply_is_lost, arrives, request_is_lost]
+        outcomes = dict(parts.run(parts.compare()))
+    unknown = list(pairs)[20:]
+    assert outcomes == dict.fromkeys(pairs, Outcome.WRITTEN) | dict.fromkeys(unknown, Outcome.UNKNOWN)
+    assert (parts.etcd.sent, keys.values().keys()) == (list(pairs), pairs.keys() - unknown)
 
 
 def test_the_rate_bounds_keys_and_bytes(keys: KeysRig) -> None:
     keys.put({b"/p/large": bytes(20 * KEY_BYTES - len(b"/p/large"))})
     lost(keys, 25)
     clock = StepClock()
-    with writer_for(keys) as (writer, compare):
-        times = [clock.slept.total_seconds() for _ in run(writer, compare(), clock)]
+    with parts_for(keys) as parts:
+        times = [clock.slept.total_seconds() for _ in parts.run(parts.compare(), clock)]
     assert (Counter(times), clock.slept.total_seconds()) == ({0: 10, 1: 10, 2: 5, 2.5: 1}, 4.5)
 
 
@@ -243,13 +177,16 @@ def test_a_stopped_run_is_finished_by_the_next(keys: KeysRig, how: signal.Signal
     assert {each["version"] for each in keys.stored().values()} == {"1"}
 
 
-def test_nothing_is_written_after_the_watch_has_broken(keys: KeysRig) -> None:
+def test_nothing_is_written_if_a_compaction_keeps_the_watch_from_resuming(keys: KeysRig) -> None:
     lost(keys, 3)
     with asked(keys) as answer:
         keys.restart()
+        keys.put({b"/p/0001": b"passing"})
+        keys.compact(keys.delete(b"/p/0001"))
         ran = answer("yes")
     assert (ran.code, keys.values()) == (1, {})
-    assert "run it again with --from snapshots/" in ran.err
+    assert "deletions by clients could be missed. Once that is fixed: to do the rest, run it again" in ran.err
+    assert "0 of 3 keys written.\n" in ran.out
 
 
 def test_each_choice_for_leases(keys: KeysRig) -> None:

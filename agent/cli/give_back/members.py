@@ -1,0 +1,127 @@
+"""Keeps `give-back` on a member that serves, and moves it to another member of the same cluster when that one fails.
+
+- A member serves if it answers a linearizable read with the cluster's ID, at no earlier revision than was seen.
+  Each generation has an ID of its own.
+- A read is repeated at the next member. A write is sent once.
+"""
+
+from __future__ import annotations
+
+import threading
+from collections.abc import Callable, Iterator, Sequence
+from contextlib import suppress
+from dataclasses import dataclass, field
+from datetime import datetime, timedelta
+from functools import partial
+from typing import TypeVar
+
+from agent.cli.give_back.key_client import KeyClient, Write
+from agent.cli.shared.progress import print_above
+from agent.etcd.errors import AUTHENTICATION
+from agent.etcd.key_value import KeyValue
+from agent.interfaces import Clock
+from agent.model.faults import CallError, Refused, Unavailable, try_read
+from agent.model.ids import ClientUrl
+from agent.model.known import Unknown, UnknownReason
+from agent.model.units import duration
+from agent.system.clock import SystemClock
+from agent.system.terminal import one_line
+
+T = TypeVar("T")
+
+PATIENCE = timedelta(minutes=1)
+PAUSE = timedelta(seconds=1)
+"""Before each search. An election takes about as long."""
+
+
+@dataclass(slots=True)
+class Members:
+    """The calls of one run, from one thread. Methods raise a CallError if etcd refuses, or no member serves in time."""
+
+    etcd: KeyClient  # with its `cluster_id`
+    prefix: bytes  # one that the user may read
+    endpoint: ClientUrl  # in use
+    revision: int  # the highest seen
+    listing: Callable[[], Sequence[ClientUrl]]  # where members may answer now
+    listed: Sequence[ClientUrl]  # its last result
+    stop: threading.Event = field(default_factory=threading.Event)  # ends a search
+    clock: Clock = field(init=False)
+
+    def __post_init__(self) -> None:
+        self.clock = SystemClock(self.stop)
+
+    def serving(self) -> ClientUrl:
+        """Return the endpoint of a member that has served just now."""
+        self.read(self._confirm)
+        return self.endpoint
+
+    def get(self, keys: Sequence[bytes]) -> list[KeyValue | None]:
+        """See `KeyClient.get`."""
+        return self.read(partial(self.etcd.get, keys=keys))
+
+    def below(self, prefix: bytes) -> Iterator[KeyValue]:
+        """Yield the keys with a prefix, in order. Each page is a linearizable read of its own."""
+        after = None
+        while page := self.read(partial(self.etcd.page, prefix=prefix, after=after)):
+            yield from page
+            after = page[-1].key
+
+    def grant_lease(self, ttl_seconds: int) -> int:
+        """Return the ID of a new lease. One whose grant got no reply stays without keys, and expires."""
+
+        def grant(endpoint: ClientUrl) -> int:
+            self._confirm(endpoint)
+            return self.etcd.grant_lease(endpoint, ttl_seconds)
+
+        return self.read(grant)
+
+    def write(self, writes: Sequence[Write]) -> tuple[int, list[bool]]:
+        """See `KeyClient.write`. Call `serving` just before: a channel reconnects to whatever has the address now."""
+        revision, succeeded = self.etcd.write(self.endpoint, writes)
+        self.revision = max(self.revision, revision)
+        return revision, succeeded
+
+    def read(self, call: Callable[[ClientUrl], T]) -> T:
+        """Return the result of a call that may be repeated. Only the refusal of a member that serves is final."""
+        began = self.clock.now()
+        while True:
+            try:
+                return call(self.endpoint)
+            except CallError as trouble:
+                if had_no_effect(trouble) and self._why_not(self.endpoint) is None:
+                    raise
+                self.move(trouble, began)
+
+    def move(self, trouble: CallError, since: datetime | None = None) -> None:
+        """Go on at a member that serves. The one that had this trouble is asked last."""
+        end = (since or self.clock.now()) + PATIENCE
+        print_above(one_line(f"looking for a member that serves: {trouble}"))
+        failures = {self.endpoint: str(trouble)}
+        while self.clock.now() < end and not self.stop.is_set():
+            self.clock.sleep(PAUSE)
+            with suppress(CallError):  # the members may outlast EC2's API
+                self.listed = self.listing()
+            for endpoint in (*(each for each in self.listed if each != self.endpoint), self.endpoint):
+                if (why := self._why_not(endpoint)) is None:
+                    print_above(f"going on at {endpoint}")
+                    self.endpoint = endpoint
+                    return
+                failures[endpoint] = why
+        when = "before the stop" if self.stop.is_set() else f"within {duration(PATIENCE)}"
+        what = f"no member of cluster {self.etcd.cluster_id} served {when}"
+        raise Unavailable(UnknownReason.UNREACHABLE, f"{what} ({'; '.join(failures.values())}): see `status`")
+
+    def _why_not(self, endpoint: ClientUrl) -> str | None:
+        found = try_read(partial(self._confirm, endpoint))
+        return found.detail if isinstance(found, Unknown) else None
+
+    def _confirm(self, endpoint: ClientUrl) -> None:
+        _, revision = self.etcd.position(endpoint, self.prefix)
+        if revision < self.revision:  # a restore by hand can keep the cluster's ID
+            raise Unavailable(UnknownReason.FAILED, f"{endpoint} is back at revision {revision}, from {self.revision}")
+        self.revision = revision
+
+
+def had_no_effect(trouble: CallError) -> bool:
+    """Return whether etcd has refused the call, or its credentials."""
+    return isinstance(trouble, Refused) or any(text in str(trouble) for text in AUTHENTICATION)
