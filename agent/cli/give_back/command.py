@@ -179,7 +179,7 @@ def _give_back(parser: argparse.ArgumentParser, args: argparse.Namespace) -> int
         url, revision = members.serving(), members.revision
         deletions = stack.enter_context(closing(Deletions(members, selection.prefixes, revision)))
         deletions.follow()
-        writer = Writer(index, members, deletions, revision, None, is_ordered=selection.namespace is not None)
+        writer = Writer(index, members, deletions, revision, None)
         plan, entries = None, None
         if selection.namespace is not None:
             plan = Plan(selection.namespace, index, members.get, members.below, args.overwrite, with_leases)

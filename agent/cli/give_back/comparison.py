@@ -29,6 +29,10 @@ class State(StrEnum):
     SAME = "same"
 
 
+STATES = {0: State.MISSING, SAME_VALUE: State.SAME}
+"""By `Compared.mod_revision`."""
+
+
 class Leases(StrEnum):
     """What to do with a key that had a lease."""
 
@@ -46,7 +50,7 @@ class Compared(NamedTuple):
 
     @property
     def state(self) -> State:
-        return {0: State.MISSING, SAME_VALUE: State.SAME}.get(self.mod_revision, State.DIFFERS)
+        return STATES.get(self.mod_revision, State.DIFFERS)
 
 
 @dataclass(frozen=True, slots=True)
@@ -104,10 +108,11 @@ def batches(items: Iterable[T], weight_of: Callable[[T], float], most: float) ->
     batch: list[T] = []
     total = 0.0
     for item in items:
-        if batch and total + weight_of(item) > most:
+        own = weight_of(item)
+        if batch and total + own > most:
             yield batch
             batch, total = [], 0.0
         batch.append(item)
-        total += weight_of(item)
+        total += own
     if batch:
         yield batch

@@ -37,6 +37,7 @@ class Deletions:
         self._endpoint: ClientUrl | None = None  # of the watches, once all are confirmed
         self._changed = threading.Condition()
         self._revisions = dict.fromkeys(prefixes, after)  # each watch has shown all events up to this one
+        self._last_deletion = 0  # its revision
         self._confirmed: set[bytes] = set()
         self._failure: CallError | None = None
         with scratch.refusing():
@@ -49,6 +50,8 @@ class Deletions:
 
     def has(self, key: bytes, after: int, before: float = math.inf) -> bool:
         """Return whether a deletion of the key between these revisions was seen so far."""
+        if self._last_deletion <= after:
+            return False
         query = "SELECT 1 FROM deleted WHERE key = ? AND revision > ? AND revision < ?"
         with self._changed, scratch.refusing():
             return self._tables.execute(query, (key, after, before)).fetchone() is not None
@@ -91,8 +94,9 @@ class Deletions:
         try:
             for batch in events:
                 with self._changed, scratch.refusing():
-                    deleted = ((each.key, each.revision) for each in batch if each.deleted)
-                    self._tables.executemany("INSERT OR IGNORE INTO deleted VALUES (?, ?)", deleted)
+                    if deleted := [(each.key, each.revision) for each in batch if each.deleted]:
+                        self._tables.executemany("INSERT OR IGNORE INTO deleted VALUES (?, ?)", deleted)
+                        self._last_deletion = max(self._last_deletion, deleted[-1][1])
                     if batch:
                         self._revisions[prefix] = batch[-1].revision
                     self._confirmed.add(prefix)

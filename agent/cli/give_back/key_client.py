@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
 from contextlib import closing, contextmanager
-from dataclasses import dataclass
 from datetime import timedelta
 from typing import Any, NamedTuple
 
@@ -29,8 +28,7 @@ LARGE_REQUEST_BYTES, NAMED_BYTES = 1 << 20, 4096
 """A long key may not fit into a large request twice, so the condition there names only its beginning."""
 
 
-@dataclass(frozen=True, slots=True)
-class Write:
+class Write(NamedTuple):
     """A write that takes place only if the key is as it was read."""
 
     key: bytes
@@ -61,8 +59,10 @@ class KeyClient(EtcdClient):
 
     def get(self, endpoint: ClientUrl, keys: Sequence[bytes]) -> list[KeyValue | None]:
         """Return each key's current version, or None if it does not exist. The read is linearizable."""
-        reads = [lib.etcdrpc.RequestOp(request_range=lib.etcdrpc.RangeRequest(key=key)) for key in keys]
-        found = (each.response_range.kvs for each in self._transact(endpoint, reads).responses)
+        request = lib.etcdrpc.TxnRequest()
+        for key in keys:
+            request.success.add().request_range.key = key
+        found = (each.response_range.kvs for each in self._transact(endpoint, request).responses)
         return [_key_value(each[0]) if each else None for each in found]
 
     def page(self, endpoint: ClientUrl, prefix: bytes, after: bytes | None) -> list[KeyValue]:
@@ -72,8 +72,12 @@ class KeyClient(EtcdClient):
 
     def write(self, endpoint: ClientUrl, writes: Sequence[Write]) -> tuple[int, list[bool]]:
         """Make the writes in one revision. Return it, and whether each took place: each has its own condition."""
-        nested = (lib.etcdrpc.TxnRequest(compare=[_is_unchanged(each)], success=[_operation(each)]) for each in writes)
-        answer = self._transact(endpoint, [lib.etcdrpc.RequestOp(request_txn=each) for each in nested])
+        request = lib.etcdrpc.TxnRequest()
+        for each in writes:  # filled in place: a message that is passed to another one is copied
+            nested = request.success.add().request_txn
+            _require_unchanged(nested.compare.add(), each)
+            _set_operation(nested.success.add(), each)
+        answer = self._transact(endpoint, request)
         return answer.header.revision, [each.response_txn.succeeded for each in answer.responses]
 
     def grant_lease(self, endpoint: ClientUrl, ttl_seconds: int) -> int:
@@ -107,10 +111,10 @@ class KeyClient(EtcdClient):
         link = self._links.to(endpoint)
         return self._ask(link, link.range, lib.etcdrpc.RangeRequest(**request), self._deadlines.read)
 
-    def _transact(self, endpoint: ClientUrl, operations: Sequence[Any]) -> Any:
-        assert len(operations) <= MOST_OPERATIONS
+    def _transact(self, endpoint: ClientUrl, request: Any) -> Any:
+        assert len(request.success) <= MOST_OPERATIONS
         link = self._links.to(endpoint)
-        return self._ask(link, link.txn, lib.etcdrpc.TxnRequest(success=operations), self._deadlines.change)
+        return self._ask(link, link.txn, request, self._deadlines.change)
 
     def _ask(self, link: Link, method: Method[Any, Any], request: Any, deadline: timedelta) -> Any:
         return self._own(link.endpoint, self._call(link, method, request, deadline))
@@ -128,20 +132,23 @@ def _range(prefix: bytes) -> dict[str, bytes]:
     return {"key": prefix or b"\0", "range_end": stem[:-1] + bytes([stem[-1] + 1]) if stem else b"\0"}
 
 
-def _is_unchanged(write: Write) -> Any:
+def _require_unchanged(compare: Any, write: Write) -> None:
     """For a long key, no key that begins like it may have been written since."""
-    compare = lib.etcdrpc.Compare
+    compare.target = compare.MOD
     if len(write.key) <= NAMED_BYTES or 2 * len(write.key) + len(write.value or b"") <= LARGE_REQUEST_BYTES:
-        return compare(key=write.key, target=compare.MOD, result=compare.EQUAL, mod_revision=write.mod_revision)
-    similar = _range(write.key[:NAMED_BYTES])
-    return compare(**similar, target=compare.MOD, result=compare.LESS, mod_revision=write.read_at + 1)
+        compare.key, compare.result, compare.mod_revision = write.key, compare.EQUAL, write.mod_revision
+    else:
+        similar = _range(write.key[:NAMED_BYTES])
+        compare.key, compare.range_end = similar["key"], similar["range_end"]
+        compare.result, compare.mod_revision = compare.LESS, write.read_at + 1
 
 
-def _operation(write: Write) -> Any:
+def _set_operation(operation: Any, write: Write) -> None:
     if write.value is None:
-        return lib.etcdrpc.RequestOp(request_delete_range=lib.etcdrpc.DeleteRangeRequest(key=write.key))
-    put = lib.etcdrpc.PutRequest(key=write.key, value=write.value, lease=write.lease)
-    return lib.etcdrpc.RequestOp(request_put=put)
+        operation.request_delete_range.key = write.key
+    else:
+        put = operation.request_put
+        put.key, put.value, put.lease = write.key, write.value, write.lease
 
 
 def _key_value(kv: Any) -> KeyValue:

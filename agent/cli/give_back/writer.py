@@ -45,8 +45,7 @@ class Writer:
     deletions: Deletions
     compared_at: int  # the cluster's revision before the comparison and the watch began
     leases: Leases | None
-    family: Callable[[bytes], object] = bytes  # of a key; neighbours of one family share a transaction if they fit
-    is_ordered: bool = False  # later keys need the earlier ones, so none may follow an unknown outcome
+    family: Callable[[bytes], object] | None = None  # of a key, if later keys need the earlier ones
     _lease_for: dict[int, int | None] = field(default_factory=dict)  # by the old lease; None: it has ended
     _unknown_batches: int = 0
 
@@ -54,18 +53,23 @@ class Writer:
         self, keys: Iterable[Compared], per_second: int, clock: Clock, stopped: Callable[[], bool]
     ) -> Iterator[tuple[bytes, Outcome]]:
         """Write the keys, and yield the outcome of each. `stopped` ends the run between two batches."""
-        families = (each for _, each in groupby(keys, lambda each: self.family(each.entry.key)))
-        parts = (part for each in families for part in batches(each, lambda key: weight(key.entry), MOST_OPERATIONS))
-        for together in batches(parts, _weight, min(MOST_OPERATIONS, per_second)):
+        for batch in self._batches(keys, min(MOST_OPERATIONS, per_second)):
             if stopped():
                 return
-            batch = [each for part in together for each in part]
             next_at = clock.now() + timedelta(seconds=_weight(batch) / per_second)
             yield from self._write(batch)
             clock.sleep(next_at - clock.now())
 
+    def _batches(self, keys: Iterable[Compared], most: int) -> Iterator[list[Compared]]:
+        """Yield the keys of each transaction. Neighbours of one family share one if they fit."""
+        if (family := self.family) is None:
+            return batches(keys, _own_weight, most)
+        families = (each for _, each in groupby(keys, lambda each: family(each.entry.key)))
+        parts = (part for each in families for part in batches(each, _own_weight, MOST_OPERATIONS))
+        return ([each for part in together for each in part] for together in batches(parts, _weight, most))
+
     def _require_known(self) -> None:
-        if self._unknown_batches and self.is_ordered:
+        if self._unknown_batches and self.family is not None:
             raise Unavailable(UnknownReason.FAILED, "a write got no reply, and the other objects may need its keys")
         if self._unknown_batches >= MOST_UNKNOWN:
             raise Unavailable(UnknownReason.FAILED, f"{MOST_UNKNOWN} writes got no reply: see `status`")
@@ -159,5 +163,9 @@ class Writer:
                     yield each.key, Outcome.WRITTEN
 
 
+def _own_weight(key: Compared) -> float:
+    return weight(key.entry)
+
+
 def _weight(keys: Iterable[Compared]) -> float:
-    return sum(weight(each.entry) for each in keys)
+    return sum(map(_own_weight, keys))

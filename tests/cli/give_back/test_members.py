@@ -302,11 +302,11 @@ def test_an_undo_without_a_reply_is_read_back(keys: KeysRig, fate: Fate, outcome
     assert parts.etcd.sent == [b"/p/0000", b"/p/0001", b"/p/0000"]
 
 
-@pytest.mark.parametrize(("is_ordered", "batches"), [(True, 1), (False, MOST_UNKNOWN)])
-def test_unknown_outcomes_end_the_run(keys: KeysRig, is_ordered: bool, batches: int) -> None:
+@pytest.mark.parametrize(("family", "batches"), [(bytes, 1), (None, MOST_UNKNOWN)])
+def test_unknown_outcomes_end_the_run(keys: KeysRig, family: Callable[[bytes], object] | None, batches: int) -> None:
     lost(keys, 50)
     with parts_for(keys) as parts:
-        parts.writer.is_ordered, parts.etcd.fates = is_ordered, [request_is_lost] * batches
+        parts.writer.family, parts.etcd.fates = family, [request_is_lost] * batches
         with pytest.raises(Unavailable, match="got no reply"):
             list(parts.run(parts.compare()))
     assert (len(parts.etcd.sent), keys.values()) == (10 * batches, {})

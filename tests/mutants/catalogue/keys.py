@@ -1,6 +1,6 @@
 """Reading a snapshot's keys, and giving them back."""
 
-from tests.mutants.mutant import Mutant, always, never, replaces, returns, sets
+from tests.mutants.mutant import Mutant, always, never, replaces, returns, sets, skips
 
 WHILE_ASKED = "test_what_clients_do_while_the_operator_reads_is_kept_even_with_overwrite"
 LATE_WATCH = "test_a_deletion_that_the_watch_shows_late_is_restored_unless_the_key_was_written_again"
@@ -12,7 +12,7 @@ MUTANTS = (
         "give-back-writes-without-a-condition",
         "A value that a client wrote while the operator was reading is lost.",
         WHILE_ASKED,
-        replaces("KeyClient.write", "[_is_unchanged(...)]", "[]"),
+        skips("KeyClient.write", "_require_unchanged(...)"),
     ),
     Mutant(
         "give-back-overwrites-unasked",
@@ -76,7 +76,7 @@ MUTANTS = (
         "give-back-writes-dependents-after-an-unknown-owner",
         "Kubernetes deletes the objects whose owner is missing.",
         "test_unknown_keys_are_named_and_stop_only_a_namespace",
-        sets("_give_back", "is_ordered", "False"),
+        never("Writer._require_known", "family"),
     ),
     Mutant(
         "give-back-strips-a-lease",
