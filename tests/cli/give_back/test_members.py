@@ -17,7 +17,7 @@ from pathlib import Path
 
 import pytest
 
-from agent.cli.give_back.key_client import PAGE
+from agent.cli.give_back.key_client import PAGE, KeyClient
 from agent.cli.give_back.writer import MOST_UNKNOWN, Outcome
 from agent.etcd.client import EtcdClient
 from agent.etcd.library import etcdrpc, grpc
@@ -123,6 +123,26 @@ def test_nothing_is_sent_until_the_member_has_a_leader_again(keys: KeysRig, trio
         parts.members.listing = listing
         assert dict(parts.run(comparison)) == dict.fromkeys(pairs, Outcome.WRITTEN)
     assert at(keys, last).values() == pairs
+
+
+def test_a_watch_ends_when_its_member_has_no_leader(trio: Cluster) -> None:
+    """Behind a load balancer, the other calls may reach another member, and would not notice."""
+    leader, follower, last = trio.servers
+    with closing(KeyClient()) as etcd, etcd.watch(last.client_url, b"/p/", 1) as events:
+        assert next(events) == []
+        leader.kill()
+        follower.kill()
+        with pytest.raises(Unavailable, match="no leader"):
+            next(events)
+
+
+def test_a_lease_is_granted_at_the_next_member(keys: KeysRig, trio: Cluster) -> None:
+    lost(keys, 1)
+    leader, follower, _ = trio.servers
+    with parts_for(keys, [follower, leader]) as parts:
+        follower.kill()
+        lease = parts.members.grant_lease(600)
+    assert at(keys, leader).call("lease/leases")["leases"] == [{"ID": str(lease)}]
 
 
 def test_it_goes_on_at_the_member_that_has_replaced_its_own(keys: KeysRig, trio: Cluster) -> None:
