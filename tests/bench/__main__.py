@@ -1,6 +1,7 @@
 """`make bench`: how fast the agent forms and replaces beside a bare etcd, and what an idle cluster costs.
 
     python -m tests.bench [forming] [replacing] [moving] [snapshotting] [recovering] [archive] [keys] [listing] [idle]
+                          [give-back]
     BENCH_ROUNDS=10 BENCH_IDLE_S=300 BENCH_SIZES_MB=0,107     how long (`forming`: 4 x the rounds), with how much data
     BENCH_MOVING_MB=100,1000,2000 BENCH_MOVING_ROUNDS=3       `moving`: the sizes, and the rounds at each
     BENCH_SNAPSHOT_MB=1000                                    the database of `snapshotting`
@@ -10,6 +11,7 @@
     BENCH_LOG_CHUNKS=300 BENCH_LOG_MB=100 BENCH_LOG_ROUNDS=1  `archive`: the log, the database below it, and rounds
     BENCH_KEYS=1000000 BENCH_KEYS_ROUNDS=3                    `keys`: how many (1 kB each), and rounds of `space`
     BENCH_KEYS_COMMANDS=space,growth,prefix,export,diff       `keys`: what runs; `growth` is `space` with two snapshots
+    BENCH_GIVE_BACK_KEYS=100000                               `give-back`: the larger of its two sizes
     BENCH_PEER=PATH                                           a peer to form beside us: see `tests.bench.forming`
 
 Machines are noisy: compare the ratios of one run, in which the two sides take turns; the first round is dropped by
@@ -25,7 +27,19 @@ from collections.abc import Callable
 from datetime import UTC, datetime
 from pathlib import Path
 
-from tests.bench import forming, idle, keys, listing, moving, recovering, replacing, replaying, shipping, snapshotting
+from tests.bench import (
+    forming,
+    giving_back,
+    idle,
+    keys,
+    listing,
+    moving,
+    recovering,
+    replacing,
+    replaying,
+    shipping,
+    snapshotting,
+)
 from tests.bench.report import Table, write_section
 from tests.kit.checkout import ROOT
 from tests.kit.etcd import versions
@@ -60,6 +74,7 @@ def main() -> int:
             replaying.measure(etcd, log_rounds, log_chunks, log_mb),
         ),
         "keys": lambda: keys.measure(etcd, key_rounds, key_count, key_commands),
+        "give-back": lambda: giving_back.measure(etcd, 5, int(os.environ.get("BENCH_GIVE_BACK_KEYS", "100000"))),
         "listing": lambda: listing.measure(rounds),
         "idle": lambda: idle.measure(etcd, idle_s),
     }
