@@ -2,14 +2,15 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass
-from typing import Any
+from typing import Any, NamedTuple
 
-from agent.etcd.protobuf_fields import fields
+from agent.etcd.protobuf_fields import fields, varint
+
+USUAL_TAGS, LEASE_TAG = (0x0A, 0x10, 0x18, 0x20, 0x2A), 0x30
+"""etcd writes the key, both revisions, the version, the value and the lease in this order, and omits what is empty."""
 
 
-@dataclass(frozen=True, slots=True)
-class KeyValue:
+class KeyValue(NamedTuple):
     key: bytes
     value: bytes = b""
     create_revision: int = 0
@@ -17,12 +18,44 @@ class KeyValue:
     version: int = 0  # the number of writes since the key was created
     lease: int = 0  # its ID; 0: it has none
 
-    @classmethod
-    def decode(cls, message: bytes) -> KeyValue:
+    @staticmethod
+    def decode(message: bytes) -> KeyValue:
         """Raise ValueError or IndexError for an invalid message."""
-        field: Any = dict(fields(message)).get
-        lease = int.from_bytes(field(6, 0).to_bytes(8), signed=True)
-        return cls(field(1, b""), field(5, b""), field(2, 0), field(3, 0), field(4, 0), lease)
+        try:
+            return _usual(message)
+        except (ValueError, IndexError):
+            return _any(message)
+
+
+def _any(message: bytes) -> KeyValue:
+    field: Any = dict(fields(message)).get
+    pair = KeyValue(field(1, b""), field(5, b""), field(2, 0), field(3, 0), field(4, 0), field(6, 0))
+    if tuple(map(type, pair)) != (bytes, bytes, int, int, int, int):
+        raise ValueError("a field has the wrong type")
+    return pair._replace(lease=_signed(pair.lease))
+
+
+def _usual(message: bytes) -> KeyValue:
+    """Decode a key with a value, twice as fast as `fields` does. Raise ValueError or IndexError for all else."""
+    length, key_at = varint(message, 1)
+    create_at = key_at + length
+    create_revision, mod_at = varint(message, create_at + 1)
+    mod_revision, version_at = varint(message, mod_at + 1)
+    version, at = varint(message, version_at + 1)
+    tags = (message[0], message[create_at], message[mod_at], message[version_at], message[at])
+    length, at = varint(message, at + 1)
+    end = at + length
+    value, lease = message[at:end], 0
+    if end < len(message) and message[end] == LEASE_TAG:
+        lease, end = varint(message, end + 1)
+        lease = _signed(lease)
+    if tags != USUAL_TAGS or end != len(message):
+        raise ValueError("other fields than usual")
+    return KeyValue(message[key_at:create_at], value, create_revision, mod_revision, version, lease)
+
+
+def _signed(number: int) -> int:
+    return int.from_bytes(number.to_bytes(8), signed=True)
 
 
 def lease_text(lease: int) -> str:

@@ -8,20 +8,22 @@ from __future__ import annotations
 from collections.abc import Iterator
 
 VARINT, FIXED64, BYTES, FIXED32 = 0, 1, 2, 5
+SHIFTS = tuple(range(7, 64, 7))
 
 
 def varint(data: bytes, at: int) -> tuple[int, int]:
     """Return the varint at offset `at` and the offset after it. Raise IndexError past the end of the data."""
-    number = shift = 0
-    while True:
-        byte = data[at]
+    number = data[at]
+    if number < 0x80:
+        return number, at + 1
+    number &= 0x7F
+    for shift in SHIFTS:
         at += 1
-        number |= (byte & 0x7F) << shift
+        byte = data[at]
         if byte < 0x80:
-            return number & 0xFFFFFFFFFFFFFFFF, at
-        shift += 7
-        if shift > 63:
-            raise ValueError("a number longer than 64 bits")
+            return (number | byte << shift) & 0xFFFFFFFFFFFFFFFF, at + 1
+        number |= (byte & 0x7F) << shift
+    raise ValueError("a number longer than 64 bits")
 
 
 def fields(data: bytes) -> Iterator[tuple[int, int | bytes]]:

@@ -2,14 +2,14 @@
 
 from __future__ import annotations
 
-import heapq
 from collections.abc import Iterator
-from dataclasses import dataclass
 from enum import StrEnum
-from itertools import groupby
+from typing import NamedTuple
 
-from agent.cli.keys.index import KeyIndex
+from agent.cli.keys.index import KeyIndex, Version
 from agent.etcd.key_value import KeyValue
+
+ABSENT: Version = (0, b"", None)
 
 
 class Kind(StrEnum):
@@ -20,22 +20,14 @@ class Kind(StrEnum):
     UNCHANGED = "unchanged"
 
 
-@dataclass(frozen=True, slots=True)
-class Difference:
+class Difference(NamedTuple):
     """One key in both snapshots. None means that it does not exist there."""
 
+    kind: Kind
     key: bytes
     before: KeyValue | None
     after: KeyValue | None
     deleted_at: int | None = None  # None: it is not deleted, or the second snapshot does not have the deletion
-
-    @property
-    def kind(self) -> Kind:
-        if self.before is None or self.after is None:
-            return Kind.ADDED if self.before is None else Kind.DELETED
-        if (self.before.value, self.before.lease) != (self.after.value, self.after.lease):
-            return Kind.CHANGED
-        return Kind.UNCHANGED if self.before.mod_revision == self.after.mod_revision else Kind.REWRITTEN
 
 
 def differences(first: KeyIndex, second: KeyIndex) -> Iterator[Difference]:
@@ -43,13 +35,34 @@ def differences(first: KeyIndex, second: KeyIndex) -> Iterator[Difference]:
 
     Values are always compared: after a recovery, the same revision can stand for another write.
     """
-    existing = ((each, False) for each in first.entries() if not each.deleted)
-    both = heapq.merge(existing, ((each, True) for each in second.entries()), key=lambda each: each[0].key)
-    for key, group in groupby(both, lambda each: each[0].key):
-        found = {is_second: entry for entry, is_second in group}
-        old, new = found.get(False), found.get(True)
-        before = None if old is None else first.read(old)
-        if new is not None and not new.deleted:
-            yield Difference(key, before, second.read(new))
-        elif old is not None:
-            yield Difference(key, before, None, new.revision if new and new.revision > old.revision else None)
+    for key, (written_at, _, before), (revision, _, after) in _side_by_side(first.newest(), second.newest()):
+        if after is not None:
+            yield Difference(_kind_of_write(before, after), key, before, after)
+        elif before is not None:
+            yield Difference(Kind.DELETED, key, before, None, revision if revision > written_at else None)
+
+
+def _kind_of_write(before: KeyValue | None, after: KeyValue) -> Kind:
+    if before is None:
+        return Kind.ADDED
+    if before.value != after.value or before.lease != after.lease:
+        return Kind.CHANGED
+    return Kind.UNCHANGED if before.mod_revision == after.mod_revision else Kind.REWRITTEN
+
+
+def _side_by_side(first: Iterator[Version], second: Iterator[Version]) -> Iterator[tuple[bytes, Version, Version]]:
+    """Yield each key with its version on both sides. Both streams are in the order of keys."""
+    other = next(second, None)
+    for one in first:
+        key = one[1]
+        while other is not None and other[1] < key:
+            yield other[1], ABSENT, other
+            other = next(second, None)
+        if other is not None and other[1] == key:
+            yield key, one, other
+            other = next(second, None)
+        else:
+            yield key, one, ABSENT
+    while other is not None:
+        yield other[1], ABSENT, other
+        other = next(second, None)

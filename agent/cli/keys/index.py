@@ -5,12 +5,13 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable, Iterator
 from contextlib import contextmanager
 from datetime import datetime
-from itertools import starmap
+from itertools import chain, islice, starmap
+from operator import itemgetter
 from typing import Any, NamedTuple
 
 from agent.cli.shared import scratch
 from agent.etcd.files.damage import Damage
-from agent.etcd.files.key_versions import KeyVersions
+from agent.etcd.files.key_versions import KEY, REVISION, KeyVersions, Record
 from agent.etcd.key_value import KeyValue
 from agent.model.bucket.snapshot import Manifest
 from agent.model.faults import Refused
@@ -24,8 +25,26 @@ SELECT key, revision, deleted, value_bytes, stored_bytes, at, length,
 FROM records GROUP BY key ORDER BY key"""
 """With `max`, SQLite takes the plain columns from the row that has the maximum: the key's newest record."""
 
+SORTING = "PRAGMA threads = 2; PRAGMA cache_size = -4096"
+"""Each thread sorts runs of the cache's size, in KiB. Longer ones are no faster."""
+
+ROW, COLUMNS, BATCH_ROWS = "(?, ?, ?, ?, ?, ?, ?)", 7, 16
+"""A statement for several records is faster. A key may have megabytes, so they are few."""
+
 TABLE_BYTES = "SELECT page_count * page_size FROM pragma_page_count, pragma_page_size"
 ENTRIES = "SELECT key, revision, deleted, value_bytes, stored_bytes, at, length, versions, all_bytes FROM keys"
+PAIRS = "SELECT at, length FROM keys WHERE NOT deleted ORDER BY rowid"
+SIZES = """SELECT key, versions, all_bytes, (NOT deleted) * stored_bytes, (NOT deleted) * (length(key) + value_bytes)
+FROM keys ORDER BY rowid"""
+
+Sizes = tuple[bytes, int, int, int, int]
+"""The key, the number of its versions and their stored bytes, and the current version's stored bytes and data bytes.
+
+The last two are 0 for a deleted key.
+"""
+
+Version = tuple[int, bytes, KeyValue | None]
+"""The revision, the key and the content. None stands for a deletion."""
 
 
 class Entry(NamedTuple):
@@ -87,13 +106,19 @@ class KeyIndex:
             on_bytes(read_bytes)
 
         records = self.database.records(on_progress)
-        kept = (each for each in records if each.revision <= self.revision and wanted(each.key))
         with self._translating():
+            self._tables.executescript(SORTING)
             self._tables.execute(RECORDS)
-            self._tables.executemany("INSERT INTO records VALUES (?, ?, ?, ?, ?, ?, ?)", kept)
+            self._insert(each for each in records if each[REVISION] <= self.revision and wanted(each[KEY]))
             (table_bytes,) = self._tables.execute(TABLE_BYTES).fetchone()
             scratch.require_room(3 * table_bytes)  # for the sorted runs, their merge, and the result
             self._tables.execute(KEYS)
+
+    def _insert(self, records: Iterable[Record]) -> None:
+        values = chain.from_iterable(records)
+        while batch := tuple(islice(values, BATCH_ROWS * COLUMNS)):
+            rows = ", ".join(len(batch) // COLUMNS * [ROW])
+            self._tables.execute(f"INSERT INTO records VALUES {rows}", batch)  # noqa: S608
 
     def close(self) -> None:
         self._tables.close()
@@ -102,13 +127,22 @@ class KeyIndex:
         """Yield the keys in order. A deleted key is included until a compaction drops its deletion."""
         return starmap(Entry, self._rows(f"{ENTRIES} ORDER BY rowid"))
 
+    def sizes(self) -> Iterator[Sizes]:
+        """Yield what `space` adds up of each of the `entries`. That is faster than to fetch them whole."""
+        return self._rows(SIZES)
+
     def existing(self) -> Iterator[Entry]:
         """Yield the keys that are not deleted, in order."""
         return (each for each in self.entries() if not each.deleted)
 
     def pairs(self) -> Iterator[KeyValue]:
         """Yield what a client would read: the keys that exist, in order, with their values."""
-        return map(self.read, self.existing())
+        with self._translating():
+            yield from starmap(self.database.read, self._rows(PAIRS))
+
+    def newest(self) -> Iterator[Version]:
+        """Yield the newest version of each of the `entries`."""
+        return self._versions("keys")
 
     def these(self, keys: Iterable[bytes]) -> Iterator[Entry]:
         """Yield the entries of these keys, in their order."""
@@ -117,17 +151,22 @@ class KeyIndex:
         for key in keys:
             yield from starmap(Entry, self._rows(f"{ENTRIES} WHERE key = ?", key))
 
-    def history(self, after: int = 0) -> Iterator[tuple[int, bytes, KeyValue | None]]:
-        """Yield the revision, key and content of each version after a revision, oldest first. None: a deletion."""
-        query = "SELECT revision, key, deleted, at, length FROM records WHERE revision > ? ORDER BY rowid"
-        for revision, key, deleted, at, length in self._rows(query, after):
-            with self._translating():
-                pair = None if deleted else self.database.read(at, length)
-            yield revision, key, pair
+    def history(self, after: int = 0) -> Iterator[Version]:
+        """Yield each version after a revision, oldest first."""
+        return self._versions("records WHERE revision > ?", after)
+
+    def _versions(self, source: str, *parameters: object) -> Iterator[Version]:
+        query = f"SELECT revision, key, deleted, at, length FROM {source} ORDER BY rowid"  # noqa: S608
+        with self._translating():
+            for revision, key, deleted, at, length in self._rows(query, *parameters):
+                yield revision, key, None if deleted else self.database.read(at, length)
 
     def read(self, entry: Entry) -> KeyValue:
-        with self._translating():
+        try:
             return self.database.read(entry.offset, entry.length)
+        except Exception:
+            with self._translating():  # entered only now, because that takes as long as reading
+                raise
 
     def lease_ttl(self, lease: int) -> int | None:
         """Return the seconds for which a lease was granted, or None if it had ended before the snapshot was taken."""
@@ -142,7 +181,8 @@ class KeyIndex:
     def defragmented_bytes(self, *, compacted: bool) -> int:
         """Estimate the database's size after a defragmentation, which a compaction of all history may precede."""
         source = "keys WHERE NOT deleted ORDER BY position" if compacted else "records ORDER BY rowid"
-        return self.database.defragmented_bytes(size for (size,) in self._rows(f"SELECT stored_bytes FROM {source}"))  # noqa: S608
+        rows = self._rows(f"SELECT stored_bytes FROM {source}")  # noqa: S608
+        return self.database.defragmented_bytes(map(itemgetter(0), rows))
 
     def _rows(self, query: str, *parameters: object) -> Iterator[Any]:
         with self._translating():

@@ -6,11 +6,11 @@ import argparse
 import json
 import sys
 from collections import Counter
-from typing import Any
 
 from agent.cli.keys.diff import Difference, Kind, differences
 from agent.cli.keys.download import Snapshots, Source, add_base64_argument, key_bytes, starting_with
 from agent.cli.keys.index import Entry, KeyIndex
+from agent.cli.keys.json_lines import difference_line, pair_line
 from agent.cli.shared.settings_arguments import add_settings_arguments, load_settings
 from agent.cli.snapshot.point_argument import HISTORY_HELP, SELECTOR_METAVAR, Selector, selector_argument
 from agent.cli.snapshot.states import States, choose
@@ -22,7 +22,7 @@ from agent.summary.wording import counted
 from agent.system import durable_files
 from agent.system.clock import SystemClock
 from agent.system.layout import labelled
-from agent.system.quoting import abridged, as_json, quoted
+from agent.system.quoting import abridged, quoted
 
 _GET = """Prints a key's value and revisions, quoted as for a shell. If the snapshot lacks the key, it says when the key
 was deleted, as far as compaction has left that, and exits with code 1."""
@@ -30,6 +30,7 @@ _EXPORT = """Prints one line of JSON for each key, in order. `key_base64` and `v
 bytes. `key` and `value` have them as text, or are null if they are not UTF-8."""
 _DIFF = """Lists the keys that were added, changed or deleted from snapshot A to snapshot B, with their revisions. A key
 has changed if its value or its lease differs. Compaction drops the revision of a deletion; a range is then shown."""
+_LISTED = (Kind.ADDED, Kind.CHANGED, Kind.DELETED)
 
 
 def add_verbs(verbs: argparse._SubParsersAction[argparse.ArgumentParser]) -> None:
@@ -87,7 +88,7 @@ def _get(args: argparse.Namespace) -> int:
         if args.raw:
             durable_files.write_fully(sys.stdout.buffer, pair.value)
         elif args.json:
-            print(json.dumps(_pair_as_json(pair), indent=2))
+            print(json.dumps(json.loads(pair_line(pair)), indent=2))
         else:
             for label, text in _facts(pair, index).items():
                 print(*labelled(label, [text]))
@@ -136,7 +137,7 @@ def _export(args: argparse.Namespace) -> int:
     with states.keys(source, starting_with(prefix)) as index:
         count = 0
         for pair in index.pairs():
-            print(json.dumps(_pair_as_json(pair)))
+            sys.stdout.write(pair_line(pair))
             count += 1
         _conclude(f"{counted(count, 'key')} of {index}")
     return 0
@@ -153,10 +154,10 @@ def _diff(args: argparse.Namespace) -> int:
         recovered = first.name.generation != second.name.generation
         for each in differences(first, second):
             counts[each.kind] += 1
-            if each.kind not in (Kind.ADDED, Kind.CHANGED, Kind.DELETED):
+            if each.kind not in _LISTED:
                 continue
             if args.json:
-                print(json.dumps(_difference_as_json(each, dropped)))
+                sys.stdout.write(difference_line(each, dropped))
             else:
                 print(_line(each, dropped, recovered=recovered))
         _conclude(f"from {first} to {second}: {', '.join(f'{counts[kind]:,} {kind}' for kind in Kind)}")
@@ -175,31 +176,6 @@ def _line(each: Difference, dropped: tuple[int, int] | None, *, recovered: bool)
         when = f"at a revision from {dropped[0]} to {dropped[1]}{', or lost in a recovery' if recovered else ''}"
     before = "" if each.before is None else f", written before at {each.before.mod_revision}"
     return f"{each.kind:<7}  {abridged(each.key)}  {when}{before}"
-
-
-def _difference_as_json(each: Difference, dropped: tuple[int, int] | None) -> dict[str, Any]:
-    return {
-        "change": each.kind,
-        **as_json("key", each.key),
-        "revision": each.deleted_at if each.after is None else each.after.mod_revision,
-        "deleted_within": dropped if each.after is None and each.deleted_at is None else None,
-        "before": each.before and _version_as_json(each.before),
-        "after": each.after and _version_as_json(each.after),
-    }
-
-
-def _pair_as_json(pair: KeyValue) -> dict[str, Any]:
-    return {**as_json("key", pair.key), **_version_as_json(pair)}
-
-
-def _version_as_json(pair: KeyValue) -> dict[str, Any]:
-    return {
-        **as_json("value", pair.value),
-        "create_revision": pair.create_revision,
-        "mod_revision": pair.mod_revision,
-        "version": pair.version,
-        "lease": lease_text(pair.lease) if pair.lease else None,  # as a number, most parsers would round it
-    }
 
 
 def _conclude(line: str) -> None:

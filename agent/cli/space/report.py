@@ -54,7 +54,7 @@ def space_report(
         compaction_frees_bytes=max(0, packed - compacted),
         defragmentation_frees_bytes=size_bytes - packed,
         both_free_bytes=size_bytes - compacted,
-        tree=tree(prefix, index.entries(), () if earlier is None else earlier.entries(), shape),
+        tree=tree(prefix, index.sizes(), () if earlier is None else earlier.sizes(), shape),
         most_versions=tuple(index.most_versions(prefix, shape.top)),
     )
 

@@ -9,7 +9,7 @@ from itertools import groupby
 from operator import add, itemgetter
 from typing import NamedTuple
 
-from agent.cli.keys.index import Entry
+from agent.cli.keys.index import Sizes
 from agent.etcd.files.prefixes import child_of
 
 
@@ -31,8 +31,7 @@ class Usage(NamedTuple):
 NO_USAGE = Usage()
 
 
-@dataclass(frozen=True, slots=True)
-class Node:
+class Node(NamedTuple):
     """A prefix, or a single key."""
 
     path: bytes
@@ -53,28 +52,47 @@ class Shape:
 
 
 Keys = Iterator[tuple[bytes, Usage]]
-"""Keys in order, to be read once. A key that is in both snapshots appears twice."""
+"""Keys in order, to be read once. Each snapshot adds its own, and one key may stand for all below a prefix."""
 
 
-class _Ranked(NamedTuple):
-    size: int
-    tie_break: int  # unique, and greater for the earlier key
-    node: Node
-
-
-def tree(prefix: bytes, entries: Iterable[Entry], earlier: Iterable[Entry], shape: Shape) -> Node:
+def tree(prefix: bytes, sizes: Iterable[Sizes], earlier: Iterable[Sizes], shape: Shape) -> Node:
     """Return the tree below a prefix. Both streams are in the order of keys."""
-    now = ((each.key, _usage(each)) for each in entries)
-    then = ((each.key, Usage(0, 0, 0, 0, 0, int(not each.deleted), each.all_bytes)) for each in earlier)
-    both = (each for each in heapq.merge(now, then, key=itemgetter(0)) if each[0].startswith(prefix))
-    return _node(prefix, both, shape.depth, shape)
+    then = (
+        (key, Usage(earlier_keys=usage.keys, earlier_stored_bytes=usage.stored_bytes))
+        for key, usage in _leaves(prefix, earlier, shape)
+    )
+    return _node(prefix, heapq.merge(_leaves(prefix, sizes, shape), then, key=itemgetter(0)), shape.depth, shape)
 
 
-def _usage(entry: Entry) -> Usage:
-    if entry.deleted:
-        return Usage(0, entry.versions, entry.all_bytes, entry.all_bytes)
-    history = entry.all_bytes - entry.stored_bytes
-    return Usage(1, entry.versions, entry.all_bytes, history, len(entry.key) + entry.value_bytes)
+def _leaves(prefix: bytes, sizes: Iterable[Sizes], shape: Shape) -> Keys:
+    """Yield the keys below the prefix. Those that share a prefix of the last level are summed, under the first one."""
+    first = shared = None
+    keys = versions = stored = current = data = 0
+    for key, its_versions, its_stored, its_current, its_data in sizes:
+        if shared is None or not key.startswith(shared):
+            if not key.startswith(prefix):
+                continue
+            if first is not None:
+                yield first, Usage(keys, versions, stored, stored - current, data)
+            first, shared = key, _last_level(prefix, key, shape)
+            keys = versions = stored = current = data = 0
+        versions += its_versions
+        stored += its_stored
+        if its_current:
+            keys += 1
+            current += its_current
+            data += its_data
+    if first is not None:
+        yield first, Usage(keys, versions, stored, stored - current, data)
+
+
+def _last_level(prefix: bytes, key: bytes, shape: Shape) -> bytes | None:
+    """Return a key's prefix on the tree's last level, or None if the key itself is a node."""
+    for _ in range(shape.depth):
+        prefix, is_key = child_of(prefix, key, shape.separator)
+        if is_key:
+            return None
+    return prefix
 
 
 def _node(prefix: bytes, keys: Keys, depth: int, shape: Shape) -> Node:
@@ -82,16 +100,17 @@ def _node(prefix: bytes, keys: Keys, depth: int, shape: Shape) -> Node:
     if depth == 0:
         return Node(prefix, is_key=False, usage=_total(usage for _, usage in keys))
 
-    largest: list[_Ranked] = []  # a heap
+    largest: list[tuple[int, int, Node]] = []  # a heap; of two children of one size, the earlier is the greater
     others, others_usage = 0, NO_USAGE
     for position, child in enumerate(_children(prefix, keys, depth, shape)):
         size = max(child.usage.stored_bytes, child.usage.earlier_stored_bytes)  # shows what has vanished, too
-        heapq.heappush(largest, _Ranked(size, -position, child))
-        if len(largest) > shape.top:
-            others += 1
-            others_usage = others_usage.plus(heapq.heappop(largest).node.usage)
+        if len(largest) < shape.top:
+            heapq.heappush(largest, (size, -position, child))
+        else:
+            _, _, smallest = heapq.heappushpop(largest, (size, -position, child))
+            others, others_usage = others + 1, others_usage.plus(smallest.usage)
 
-    children = tuple(each.node for each in sorted(largest, reverse=True))
+    children = tuple(child for _, _, child in sorted(largest, reverse=True))
     usage = _total(each.usage for each in children).plus(others_usage)
     return Node(prefix, is_key=False, usage=usage, children=children, others=others, others_usage=others_usage)
 

@@ -16,6 +16,7 @@ from bisect import bisect_right
 from collections.abc import Iterable, Iterator
 from contextlib import contextmanager
 from dataclasses import dataclass
+from itertools import repeat
 from math import ceil
 from typing import NamedTuple
 
@@ -73,11 +74,14 @@ class Page(NamedTuple):
 
     def elements(self) -> Iterator[tuple[int, bytes, int, int]]:
         """Yield the flags and the key of each element of this leaf, and where its value begins and ends."""
-        for at, (flags, offset, key_length, value_length) in self._headers(LEAF):
+        content = self.content
+        for at in range(PAGE.size, PAGE.size + PAGE.unpack_from(content)[2] * LEAF.size, LEAF.size):
+            flags, offset, key_length, value_length = LEAF.unpack_from(content, at)
             begin = at + offset + key_length
-            if begin + value_length > len(self.content):
+            end = begin + value_length
+            if end > len(content):
                 raise Damage("database: a key or a value reaches beyond its page")
-            yield flags, self.content[at + offset : begin], begin, begin + value_length
+            yield flags, content[at + offset : begin], begin, end
 
     def last_key(self) -> bytes:
         for at, (_, offset, length, _) in list(self._headers(LEAF))[-1:]:
@@ -137,13 +141,15 @@ class Tree:
 
     def pages(self, bucket: bytes | None) -> Iterator[Page]:
         """Yield the branches and leaves of a bucket. The leaves come in the order of their keys."""
-        if bucket is not None:
-            yield from self._below(self._top(bucket), 0)
-
-    def _below(self, page: Page, depth: int) -> Iterator[Page]:
-        yield page
-        for _, child in page.children() if page.is_branch else ():
-            yield from self._below(self._page(child, depth + 1), depth + 1)
+        path: list[Iterator[Page]] = [] if bucket is None else [iter([self._top(bucket)])]
+        while path:
+            for page in path[-1]:
+                yield page
+                if page.is_branch:
+                    path.append(map(self._page, [child for _, child in page.children()], repeat(len(path))))
+                    break
+            else:
+                path.pop()
 
     def last_key(self, bucket: bytes | None) -> bytes:
         """Return the bucket's last key, or no bytes. It depends on no other key, so damage there cannot falsify it."""
@@ -195,8 +201,9 @@ class Tree:
         return Page(0, bucket[BUCKET.size :]) if number == 0 else self._page(number)
 
     def _page(self, number: int, depth: int = 0) -> Page:
-        size = self.meta.page_size
-        if depth > MAX_DEPTH or not META_PAGES <= number < self.meta.pages:
+        meta = self.meta
+        size = meta.page_size
+        if depth > MAX_DEPTH or not META_PAGES <= number < meta.pages:
             raise Damage(f"database: page {number} is out of range, or too deep in the tree")
         head = os.pread(self._file, size, number * size)
         own_number, flags, _, overflow = PAGE.unpack_from(head)
@@ -209,9 +216,9 @@ class Tree:
 def packed_bytes(elements: Iterable[int], key_bytes: int, page_size: int) -> int:
     """Estimate the size of a bucket that is written in one go. `elements` are their sizes, with header and key."""
     leaves = pages = count = 0
-    used = PAGE.size
+    used, full = PAGE.size, int(FILL * page_size)
     for size in elements:
-        if count >= FEWEST_ELEMENTS and used + size > FILL * page_size:
+        if count >= FEWEST_ELEMENTS and used + size > full:
             leaves, pages, count, used = leaves + 1, pages + ceil(used / page_size), 0, PAGE.size
         count, used = count + 1, used + size
     branches = ceil(leaves * (BRANCH.size + key_bytes) / (FILL * page_size))

@@ -13,7 +13,7 @@ import re
 from collections.abc import Callable, Iterable, Iterator
 from contextlib import suppress
 from pathlib import Path
-from typing import NamedTuple
+from typing import Final
 
 from agent.etcd.files import bolt
 from agent.etcd.files.btree import LEAF, META_PAGES, Page, Tree, errors_as_damage, packed_bytes
@@ -31,16 +31,16 @@ UP_TO_THE_VALUE = re.compile(rb"(?:[\x10\x18\x20][\x80-\xff]*[\x00-\x7f])*\x2a")
 """The numeric fields after the key, and the value's tag. To skip them is several times as fast as to decode them."""
 
 
-class Record(NamedTuple):
-    """A write or a deletion, without its value."""
+Record = tuple[bytes, int, int, int, int, int, int]
+"""A write or a deletion, without its value. A named tuple takes too long to create. The fields are:
 
-    key: bytes
-    revision: int
-    deleted: bool
-    value_bytes: int
-    stored_bytes: int  # all that it takes in its page
-    offset: int  # of its `KeyValue` in the file; for a database of less than a page, in the inline bucket
-    length: int
+- the key, the revision, 1 for a deletion or else 0, and the length of the value
+- all bytes that the record takes in its page
+- the offset of its `KeyValue` in the file (for a database of less than a page, in the inline bucket), and its length
+"""
+KEY: Final = 0
+REVISION: Final = 1
+STORED_BYTES: Final = 4
 
 
 class KeyVersions:
@@ -80,8 +80,11 @@ class KeyVersions:
     def read(self, offset: int, length: int) -> KeyValue:
         """Return the content of a record."""
         message = os.pread(self._file, length, offset) if self._inline is None else self._inline[offset:][:length]
-        with errors_as_damage():
+        try:
             return KeyValue.decode(message)
+        except Exception:
+            with errors_as_damage():  # entered only now, because that takes as long as decoding
+                raise
 
     def lease_ttl(self, lease: int) -> int | None:
         """Return the seconds for which a lease was granted, or None if it has ended."""
@@ -112,10 +115,10 @@ def _records_of(leaf: Page) -> Iterator[Record]:
         if content[begin] != KEY_TAG or at + length > end:
             raise Damage("database: a record has no key")
         value = UP_TO_THE_VALUE.match(content, at + length, end)
-        yield Record(
+        yield (
             content[at : at + length],
-            int.from_bytes(name[:8], "big"),
-            len(name) > NAME_BYTES,
+            int.from_bytes(name[:8]),
+            1 if len(name) > NAME_BYTES else 0,
             varint(content, value.end())[0] if value else 0,
             LEAF.size + len(name) + end - begin,
             offset + begin,
@@ -139,6 +142,6 @@ def _keys_at(tree: Tree, position: float) -> list[tuple[bytes, float]]:
     with suppress(Damage), errors_as_damage():
         leaf = tree.leaf_at(tree.buckets()[KEYS], int(position * tree.meta.pages))
         records = [] if leaf is None else list(_records_of(leaf))
-        total = sum(each.stored_bytes for each in records)
-        return [(each.key, each.stored_bytes / total) for each in records]
+        total = sum(each[STORED_BYTES] for each in records)
+        return [(each[KEY], each[STORED_BYTES] / total) for each in records]
     return []

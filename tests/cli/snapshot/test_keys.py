@@ -234,6 +234,17 @@ def test_a_damaged_database_is_refused_and_never_counted_in_part(keys: KeysRig, 
     assert "cannot be read: database: page" in ran.err
 
 
+@pytest.mark.long
+def test_a_damaged_record_is_refused_also_if_both_snapshots_have_it(keys: KeysRig, etcd: EtcdClient) -> None:
+    keys.put({b"/a": b"sound", b"/b": b"value"})
+    database = b"".join(etcd.snapshot(keys.server.client_url))[:-32].replace(b"\x2a\x05value", b"\x2a\x06value")
+    name = keys.store(2, [database, sha256(database).digest()])
+    for words in (("export",), ("diff", name, name), ("get", "/b")):
+        ran = keys.run("snapshot", *words)
+        assert ran.code == 1
+        assert "cannot be read: database: its content is invalid" in ran.err
+
+
 def test_the_alarm_shows_that_the_quota_is_reached(keys: KeysRig, etcd: EtcdClient) -> None:
     keys.put({b"/k": b"v"})
     raise_alarm(keys.server.client_url, etcd.status(keys.server.client_url).member_id, "NOSPACE")
