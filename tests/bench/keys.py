@@ -1,8 +1,8 @@
 """Time, memory and temporary disk of the commands that read a snapshot's keys, each in a process of its own.
 
-One etcd grows to a tenth of the keys, then to all, and then 2 % of them change. A snapshot of each state goes to
-`tests.bench.sink`, which keeps it in memory. etcd ends before the first command starts. A command's totals must equal
-etcd's own, or the benchmark fails.
+One etcd grows to a tenth of the keys, and then to all. At each size, 2 % of them change. A snapshot of each state goes
+to `tests.bench.sink`, which keeps it in memory. etcd ends before the first command starts.
+A command's totals must equal etcd's own, or the benchmark fails.
 """
 
 from __future__ import annotations
@@ -15,7 +15,7 @@ import sys
 import tempfile
 import time
 from collections import deque
-from collections.abc import Collection, Iterable
+from collections.abc import Collection, Iterable, Iterator
 from contextlib import closing, suppress
 from dataclasses import dataclass
 from datetime import UTC, datetime, timedelta
@@ -38,8 +38,22 @@ from tests.bench.resident import BUCKET, CLUSTER, FIRST, ME
 from tests.kit.checkout import ROOT
 from tests.kit.etcd.cluster import PATIENCE_S, Server, running
 from tests.kit.etcd.versions import EtcdVersion
+from tests.kit.releases import RELEASES
 
-COMMANDS = ("space", "growth", "prefix", "export", "diff")
+RELEASE = RELEASES[-1]
+LABELS = {
+    "released": f"`space --since none` of {RELEASE.name}",
+    "space": "`space --since none`",
+    "prefix": "`snapshot export --prefix`",
+    "export": "`snapshot export`",
+    "growth": "`space`, two snapshots",
+    "diff": "`snapshot diff`",
+}
+COMMANDS = tuple(LABELS)
+YARDSTICKS = {"released": "space", "prefix": "space", "export": "space", "diff": "growth"}
+"""The `space` that reads the same snapshots."""
+
+NOT_A_USERS = ("PYTHONUNBUFFERED", "PYTHONDONTWRITEBYTECODE")
 VALUE_BYTES, WRITES_PER_TXN, IN_FLIGHT = 1000, 200, 4
 KINDS = 4 * ("pods", "events") + 2 * ("configmaps", "secrets") + ("leases", "deployments", "services/specs", "jobs")
 PREFIX = "/registry/secrets/"
@@ -68,7 +82,7 @@ class Stored:
 class Case:
     """A command, the snapshots that it reads (the newest first), and the totals that it must print."""
 
-    label: str
+    name: str  # in `COMMANDS`
     words: tuple[str, ...]
     reads: tuple[Stored, ...]
     totals: str = ""  # on standard error; `space` prints JSON instead
@@ -86,7 +100,7 @@ class Cost:
 
 
 def measure(etcd: EtcdVersion, rounds: int, count: int, commands: Collection[str]) -> Table:
-    """Run `space --since none` at both sizes in turn for some rounds, and each other command once."""
+    """In each round, run every command at both sizes."""
     if not set(commands) <= set(COMMANDS):
         raise SystemExit(f"BENCH_KEYS_COMMANDS takes these names: {', '.join(COMMANDS)}")
     with (
@@ -95,40 +109,45 @@ def measure(etcd: EtcdVersion, rounds: int, count: int, commands: Collection[str
         mock.patch.dict(os.environ, sink.environment(url), clear=True),
     ):
         with tempfile.TemporaryDirectory(dir=folder) as data, running(etcd.etcd, Path(data), 1, None, **ETCD) as one:
-            cases = _prepare(one.servers[0], count, changes=bool({"growth", "diff"} & set(commands)))
-        costs: dict[Case, list[Cost]] = {}
-        for name in commands:
-            for case in cases[name] * (rounds if name == "space" else 1):
-                costs.setdefault(case, []).append(_run(case, Path(folder)))
-                print(f"keys, {case.label}, {case.reads[0].keys:,} keys: {costs[case][-1]}", flush=True)
-    return _table(rounds, costs, cases["space"])
+            changes = bool({"growth", "diff"} & set(commands))
+            cases = [each for each in _prepare(one.servers[0], count, changes=changes) if each.name in commands]
+        released = Path(folder) / "released"
+        if "released" in commands:
+            RELEASE.check_out(released, "agent")
+        costs: dict[Case, list[Cost]] = {each: [] for each in cases}
+        for case in cases * rounds:
+            costs[case].append(_run(case, released if case.name == "released" else ROOT, Path(folder)))
+            print(f"keys, {LABELS[case.name]}, {case.reads[0].keys:,} keys: {costs[case][-1]}", flush=True)
+    return _table(rounds, costs)
 
 
 # ---- the data ------------------------------------------------------------------------------------------------------
 
 
-def _prepare(server: Server, count: int, *, changes: bool) -> dict[str, list[Case]]:
-    """Write the keys and store the snapshots. Return the cases by their name in `COMMANDS`."""
-    tenth, step = count // 10, count // 200
-    _write(server, map(_put, range(tenth)))
-    small = _snapshot(server, tenth, day=1)
-    _write(server, map(_put, range(tenth, count)))
-    full = _snapshot(server, count, day=2)
-    below = sum(_key(number).startswith(PREFIX.encode()) for number in range(count))
-    alone, export = ("space", "--json", "--since", "none", "--snapshot"), ("snapshot", "export", "--from", full.name)
-    cases = {
-        "space": [Case("`space --since none`", (*alone, each.name), (each,)) for each in (small, full)],
-        "prefix": [Case("`snapshot export --prefix`", (*export, "--prefix", PREFIX), (full,), f"{below:,} keys of")],
-        "export": [Case("`snapshot export`", export, (full,), f"{full.keys:,} keys of")],
-    }
-    if changes:
-        changed, added = range(step, 3 * step), range(count, count + step)
-        _write(server, chain(map(_delete, range(step)), map(_put, chain(changed, added))))
-        later = _snapshot(server, count + 4 * step, day=3)
-        totals = f"{step:,} added, {2 * step:,} changed, {step:,} deleted, 0 rewritten, {count - 3 * step:,} unchanged"
-        cases["growth"] = [Case("`space`, two snapshots", ("space", "--json"), (later, full))]
-        cases["diff"] = [Case("`snapshot diff`", ("snapshot", "diff", full.name, later.name), (later, full), totals)]
-    return cases
+def _prepare(server: Server, count: int, *, changes: bool) -> Iterator[Case]:
+    """Write the keys and store the snapshots. Yield the cases of each size in the order of `COMMANDS`."""
+    existing, versions = range(0), 0  # the numbers of the keys
+    for day, size in ((1, count // 10), (3, count)):
+        _write(server, map(_put, range(existing.stop, existing.start + size)))
+        existing, versions = range(existing.start, existing.start + size), versions + size - len(existing)
+        first = _snapshot(server, versions, day)
+        below = sum(_key(number).startswith(PREFIX.encode()) for number in existing)
+        alone = ("space", "--json", "--snapshot", first.name, "--since", "none")
+        export = ("snapshot", "export", "--from", first.name)
+        yield Case("released", alone, (first,))
+        yield Case("space", alone, (first,))
+        yield Case("prefix", (*export, "--prefix", PREFIX), (first,), f"{below:,} keys of")
+        yield Case("export", export, (first,), f"{first.keys:,} keys of")
+        if changes:
+            step = size // 200
+            deleted, changed = existing[:step], existing[step : 3 * step]
+            existing, versions = range(existing.start + step, existing.stop + step), versions + 4 * step
+            _write(server, chain(map(_delete, deleted), map(_put, chain(changed, existing[-step:]))))
+            both = (later := _snapshot(server, versions, day + 1), first)
+            same = f"0 rewritten, {size - 3 * step:,} unchanged"
+            totals = f"{step:,} added, {2 * step:,} changed, {step:,} deleted, {same}"
+            yield Case("growth", ("space", "--json", "--snapshot", later.name, "--since", first.name), both)
+            yield Case("diff", ("snapshot", "diff", first.name, later.name), both, totals)
 
 
 def _key(number: int) -> bytes:
@@ -177,17 +196,18 @@ def _snapshot(server: Server, versions: int, day: int) -> Stored:
 # ---- a run ---------------------------------------------------------------------------------------------------------
 
 
-def _run(case: Case, folder: Path) -> Cost:
+def _run(case: Case, checkout: Path, folder: Path) -> Cost:
     """Run the command and check its totals. Memory is sampled, because `ru_maxrss` would include this process's."""
     command = [sys.executable, "-m", "agent.cli", *case.words, *(f"--set={each}" for each in SETTINGS)]
     out, err, scratch = Path(os.devnull) if case.totals else folder / "out", folder / "err", folder / "scratch"
     scratch.mkdir(exist_ok=True)
-    environment, memory_mb, disk_bytes = os.environ | {"TMPDIR": str(scratch)}, 0.0, 0
+    environment = {name: value for name, value in os.environ.items() if name not in NOT_A_USERS}
+    environment["TMPDIR"], memory_mb, disk_bytes = str(scratch), 0.0, 0
     with (
         out.open("w") as stdout,
         err.open("w") as stderr,
         timed() as taken,
-        subprocess.Popen(command, cwd=ROOT, env=environment, stdout=stdout, stderr=stderr) as process,
+        subprocess.Popen(command, cwd=checkout, env=environment, stdout=stdout, stderr=stderr) as process,
     ):
         while process.poll() is None:
             with suppress(OSError, IndexError):  # it has just closed a file, or ended
@@ -213,30 +233,38 @@ def _check_space(report: dict[str, Any], now: Stored, earlier: Stored | None = N
 # ---- the table -----------------------------------------------------------------------------------------------------
 
 
-def _table(rounds: int, costs: dict[Case, list[Cost]], sizes: list[Case]) -> Table:
-    rows = [_row(case, runs) for case, runs in costs.items()]
-    if pairs := list(zip(*(costs.get(each, []) for each in sizes), strict=True)):
-        wall = _figure([full.seconds / small.seconds for small, full in pairs], "")
-        cpu = _figure([full.cpu_seconds / small.cpu_seconds for small, full in pairs], "")
-        rows.insert(list(costs).index(sizes[1]) + 1, ("… ratio of the two sizes", "", "", wall, cpu, "", "", ""))
+def _table(rounds: int, costs: dict[Case, list[Cost]]) -> Table:
+    def ratio(case: Case, name: str | None, keys: int) -> str:
+        other = next((runs for each, runs in costs.items() if (each.name, each.reads[0].keys) == (name, keys)), [])
+        ratios = [ours.seconds / theirs.seconds for ours, theirs in zip(costs[case], other, strict=False)]
+        return _figure(ratios, "", digits=2) if ratios else ""
+
+    rows = []
+    for case in sorted(costs, key=lambda each: COMMANDS.index(each.name)):
+        keys = case.reads[0].keys
+        ratios = (ratio(case, YARDSTICKS.get(case.name), keys), ratio(case, case.name, keys // 10))
+        rows.append(_row(case, costs[case], ratios))
+    times = ("time", "against `space`", "against a tenth", "CPU")
     return Table(
         title="Reading a snapshot's keys",
-        how=f"Rounds of `space --since none`: {rounds}; a ratio is that of a round. The other commands run once."
+        how=f"Rounds: {rounds}. A ratio is that of the times within a round: against today's `space` on the same"
+        " snapshots, and against the same command on a tenth of the keys."
         f" Keys of about 60 B are written in random order, with random values of {VALUE_BYTES:,} B."
         " The prefix has an eighth of the keys, and 2 % differ between the two snapshots."
         " Times include the start of Python and the download from `tests/bench/sink.py` on the same machine.",
-        columns=("command", "keys", "database", "time", "CPU", "peak memory", "disk for sorting", "load average"),
+        columns=("command", "keys", "database", *times, "peak memory", "disk for sorting", "load average"),
         rows=tuple(rows),
     )
 
 
-def _row(case: Case, runs: list[Cost]) -> tuple[str, ...]:
+def _row(case: Case, runs: list[Cost], ratios: tuple[str, str]) -> tuple[str, ...]:
     disk_bytes, versions = max(each.sorting_bytes for each in runs), sum(each.versions for each in case.reads)
     return (
-        case.label,
+        LABELS[case.name],
         f"{case.reads[0].keys:,}",
         f"{case.reads[0].size_bytes / 1e6:,.0f} MB",
         _figure([each.seconds for each in runs], "s"),
+        *ratios,
         _figure([each.cpu_seconds for each in runs], "s"),
         f"{max(each.peak_mb for each in runs):.0f} MB",
         f"{disk_bytes / 1e6:,.0f} MB, {disk_bytes / versions:.0f} B a version",
@@ -244,5 +272,5 @@ def _row(case: Case, runs: list[Cost]) -> tuple[str, ...]:
     )
 
 
-def _figure(values: list[float], unit: str) -> str:
-    return (spread(values, unit, 1) if len(values) > 1 else f"{values[0]:.1f} {unit}").strip()
+def _figure(values: list[float], unit: str, digits: int = 1) -> str:
+    return (spread(values, unit, digits) if len(values) > 1 else f"{values[0]:.{digits}f} {unit}").strip()
