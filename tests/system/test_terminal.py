@@ -1,0 +1,16 @@
+"""The filter of the output streams."""
+
+from __future__ import annotations
+
+import sys
+
+import pytest
+
+from agent.system.terminal import escaped, escaping
+
+
+def test_the_shortcut_for_plain_text_lets_no_other_character_pass(capsys: pytest.CaptureFixture[str]) -> None:
+    lines = [f"plain {chr(code)} text" for code in range(256)]
+    with escaping():
+        sys.stdout.writelines(lines)
+    assert capsys.readouterr().out == "".join(map(escaped, lines))
