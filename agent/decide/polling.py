@@ -21,6 +21,7 @@ from agent.decide.shared.large_fleet import is_far_back_in_queue, min_fleet_inte
 from agent.decide.shared.missing_generation import lacks_own_generation
 from agent.decide.shared.root_keys import must_issue_before_replacement
 from agent.decide.shared.voters import is_standby
+from agent.decide.situation import without_a_cluster
 from agent.decide.upgrade.installed_version import changes_version
 from agent.decide.upkeep import snapshots
 from agent.decide.volumes.copy_expiry import may_expire_copies
@@ -135,7 +136,7 @@ def alarms_every(o: Observation, _memory: Memory, policy: Policy) -> timedelta |
 
 
 def head_every(o: Observation, memory: Memory, policy: Policy) -> timedelta:
-    if long_without_a_leader(o, memory, policy) or _is_being_stopped(o, memory):
+    if may_prove_a_loss(o, memory, policy) or _is_being_stopped(o, memory):
         return EVERY_ROUND  # the generation may be proven lost in any round, or be replaced already
     formed = memory.bucket.formed is not None and not lacks_own_generation(o, memory)
     if formed and (is_settled(o) or is_standby(o, memory)):  # until then, joining instances wait for formed.json
@@ -150,14 +151,6 @@ def _is_being_stopped(o: Observation, memory: Memory) -> bool:
     """Return whether `recover --at` is at work. Its alarm reaches every member at once, and costs no request."""
     alarmed = isinstance(o.local, MemberStatus) and o.local.refuses_puts_for_recovery
     return alarmed or memory.bucket.stopped is not None
-
-
-def without_a_cluster(o: Observation, memory: Memory, policy: Policy) -> bool:
-    """Return whether no quorum has answered for longer than an election takes. Agents then exchange reports."""
-    since = memory.cluster.no_quorum_since
-    if since is None or isinstance(o.membership, Membership):
-        return False
-    return o.now - since >= policy.report_interval
 
 
 def _recovering(o: Observation, memory: Memory) -> bool:
@@ -334,7 +327,7 @@ def hold_every(o: Observation, memory: Memory, policy: Policy) -> timedelta:
     is_normal = memory.bucket.hold is None and not (handover and handover.is_open)
     if not is_normal:
         return policy.patient_trouble_interval
-    if long_without_a_leader(o, memory, policy):
+    if may_prove_a_loss(o, memory, policy):
         return policy.head_interval  # the quorum may have gone to members that only a handover names
     return HOLD_HEAD_INTERVALS * policy.head_interval
 
@@ -348,7 +341,7 @@ def waiting_interval(o: Observation, memory: Memory, policy: Policy) -> timedelt
     """Return the time between rounds while something is in progress. It grows with the duration of the wait."""
     if is_far_back_in_queue(o, memory):
         return policy.patient_interval
-    since = memory.etcd.unsettled_since or memory.lifecycle.terminating_since
+    since = memory.recovery.roll_call_since or memory.etcd.unsettled_since or memory.lifecycle.terminating_since
     return growing_interval(since, o.now, policy.busy_interval, policy.patient_interval)
 
 
@@ -358,10 +351,10 @@ def growing_interval(since: datetime | None, now: datetime, least: timedelta, mo
     return max(least, min(most, waited * SHARE_OF_THE_WAIT))
 
 
-def long_without_a_leader(o: Observation, memory: Memory, policy: Policy) -> bool:
+def may_prove_a_loss(o: Observation, memory: Memory, policy: Policy) -> bool:
     since = memory.recovery.leaderless_since
     long = since is not None and o.now - since >= policy.leaderless_grace
-    return long and not isinstance(o.membership, Membership)
+    return (long or bool(memory.recovery.roll_call)) and not isinstance(o.membership, Membership)
 
 
 def fleet_every(o: Observation, memory: Memory, policy: Policy) -> timedelta | None:
@@ -387,7 +380,9 @@ def _wanted_fleet_interval(o: Observation, memory: Memory, policy: Policy) -> ti
     if is_standby(o, memory):
         return policy.fleet_interval
     needs_no_listing = _restarts_in_place(o) and not lacks_own_generation(o, memory)
-    if needs_no_listing and memory.etcd.quick_exits == 0 and not without_a_cluster(o, memory, policy):
+    has_lost_its_leader = memory.cluster.membership is not None and memory.recovery.leaderless_since is not None
+    is_in_trouble = has_lost_its_leader or without_a_cluster(o, memory, policy)
+    if needs_no_listing and memory.etcd.quick_exits == 0 and not is_in_trouble:
         return None  # a crash-looping member may have been removed, and only EC2 knows where to ask
     return _trouble_interval(memory.etcd.unsettled_since, o, policy)
 

@@ -144,11 +144,7 @@ class Situation:
 
     @property
     def without_a_cluster(self) -> bool:
-        """Whether no quorum has answered for longer than an election takes."""
-        since = self.memory.cluster.no_quorum_since
-        if since is None or not isinstance(self.o.membership, Unknown):
-            return False
-        return self.o.now - since >= self.policy.report_interval
+        return without_a_cluster(self.o, self.memory, self.policy)
 
     @property
     def task_is_due(self) -> bool:
@@ -241,6 +237,25 @@ class Situation:
         if name in fleet.unheard_of and unknown_for >= UNKNOWN_FOR and is_old:
             return f"EC2 has not known {name} for minutes, and the member is older than an hour"
         return None
+
+
+def without_a_cluster(o: Observation, memory: Memory, policy: Policy) -> bool:
+    """Return whether no quorum answers, and no election explains that. Agents then exchange reports."""
+    since = memory.cluster.no_quorum_since
+    if since is None or isinstance(o.membership, Membership):
+        return False
+    return o.now - since >= policy.report_interval or (since < o.now and _has_a_quorum_ended(o, memory))
+
+
+def _has_a_quorum_ended(o: Observation, memory: Memory) -> bool:
+    """Return whether an earlier round's listing lacked half of the voters. A new agent knows only their number."""
+    formed, known = memory.bucket.formed, memory.cluster.membership
+    if formed is None:
+        return False
+    ended = {name for name, since in memory.ec2.ended_since.items() if since < o.now}
+    if known is not None and known.cluster_id == formed.cluster_id:
+        return 2 * sum(each.name in ended for each in known.voters) >= len(known.voters)
+    return not isinstance(o.process, EtcdRunning) and 2 * len(ended) >= len(formed.voters)
 
 
 def current_handover(o: Observation, memory: Memory) -> Handover | None:

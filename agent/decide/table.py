@@ -36,7 +36,7 @@ from agent.decide.membership import (
     running_member,
 )
 from agent.decide.membership.restart_without_record import restart_without_record
-from agent.decide.recovery import next_generation, outage, replay, reports, write_stop
+from agent.decide.recovery import early_work, next_generation, outage, reports, write_stop
 from agent.decide.shared.hold import first_allowed, may_start_unread, reason_to_pause
 from agent.decide.situation import Situation, wait
 from agent.decide.upgrade import installed_version
@@ -90,7 +90,8 @@ RULES: tuple[Rule, ...] = (
     Rule("leave-saved", termination.fence_saved_disk),
     Rule("leave-removed", termination.fence_after_removal),
     Rule(RECOVER_RULE, next_generation.recover),
-    Rule("replay-early", replay.replay_early),
+    Rule("replay-early", early_work.replay_early),
+    Rule("fetch-early", early_work.fetch_early),
     Rule("stay-down", next_generation.stay_down),
     Rule("hand-over-volume", departure.hand_over_volume),
     Rule("record-volume", takeover.record_volume),

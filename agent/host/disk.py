@@ -31,12 +31,13 @@ from datetime import UTC, datetime
 from pathlib import Path
 
 from agent.etcd.files import bolt
+from agent.etcd.files.damage import Damage
 from agent.etcd.files.data_directory import state_of
 from agent.host import expiring_copies, identity_file, kept_volume, quarantine
 from agent.host.scratch import SCRATCH, remove_unless_in_use
 from agent.interfaces import Clock
 from agent.model.faults import Refused, Unavailable
-from agent.model.host.disk import BROKEN_SUFFIX, Data, Disk, Identity
+from agent.model.host.disk import BROKEN_SUFFIX, Data, Disk, Identity, Stage
 from agent.model.host.quarantine import QuarantinedCopy
 from agent.model.ids import GenerationNumber, Nonce
 from agent.model.known import UnknownReason
@@ -69,6 +70,24 @@ class DataRoot:
     def source_snapshot(self, sha256: str) -> Path:
         """Return the path of the verified source snapshot with this digest. Create it only by a rename."""
         return self.scratch / f"seed-{sha256}-{self._boot}.db"
+
+    def keep_as_source(self, database: Path, sha256: str) -> None:
+        """Keep a working copy that was just stored under this digest, which saves its download. It may fail."""
+        with suppress(OSError, Damage):
+            os.truncate(database, bolt.size_bytes(database))
+            database.rename(self.source_snapshot(sha256))
+
+    def take_source(self, sha256: str, to: Path) -> bool:
+        """Move this source snapshot to a working directory, and return whether it was there. The others are deleted."""
+        with suppress(OSError):
+            self.source_snapshot(sha256).rename(to)
+        self.drop_source_snapshots()
+        return to.exists()
+
+    def drop_source_snapshots(self) -> None:
+        """Delete the source snapshots, as far as that is possible. Each is as large as the database."""
+        for path in self.scratch.glob("seed-*.db"):
+            remove_unless_in_use(path)
 
     def restored(self, nonce: Nonce) -> Path:
         """Return the path of the data directory restored for this nonce. Create it only by a rename."""
@@ -109,6 +128,8 @@ class DataRoot:
         if prepare:
             self._prepare()
         durable_files.write(self._identity, identity_file.to_json(identity))
+        if identity.stage is Stage.MEMBER:
+            self.drop_source_snapshots()  # fetched for a recovery in which it had no part
 
     def _prepare(self) -> None:
         with durable_files.refusing(f"creating {self.data}"):

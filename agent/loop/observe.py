@@ -13,7 +13,7 @@ from agent.archive.search import archive_end
 from agent.decide.alerts.settings import is_about_to_join
 from agent.decide.lifecycle.hung_instances import group_awaits_launch
 from agent.decide.membership.publication import STARTING, cannot_answer_yet, has_just_started
-from agent.decide.polling import is_due, keeps_failing, long_without_a_leader, may_be_last_voter, needs_every_status
+from agent.decide.polling import is_due, keeps_failing, may_be_last_voter, may_prove_a_loss, needs_every_status
 from agent.decide.recovery.loss import missing_volumes
 from agent.decide.recovery.revisions import generations_without_snapshot
 from agent.decide.recovery.source import manifest_wanted, unrecorded
@@ -244,7 +244,7 @@ def _head(
     if Reads.HEAD not in reads:
         return NOT_ASKED
     known = memory.bucket.head
-    lost = (_runs_a_voter(near) and isinstance(near.membership, Unknown)) or long_without_a_leader(near, memory, policy)
+    lost = (_runs_a_voter(near) and isinstance(near.membership, Unknown)) or may_prove_a_loss(near, memory, policy)
     in_handover = known is not None and may_have_unmanaged_members(known, current_handover(near, memory))
     watches = isinstance(near.local, MemberStatus) and (near.local_is_leader or in_handover)
     afresh = lost or watches or lacks_own_generation(near, memory)

@@ -11,6 +11,9 @@ from agent.model.aws.dns import DnsNames
 from agent.model.etcd.cluster import Member
 from agent.model.ids import ClientUrl
 
+DEFAULT_GRACE = timedelta(seconds=30)
+"""The default of `leaderless_grace`. An operator who sets a longer one wants the time: no roll call shortens it."""
+
 
 @dataclass(frozen=True, slots=True)
 class Policy:
@@ -31,7 +34,7 @@ class Policy:
     founding_grace: timedelta = timedelta(minutes=2)  # the wait for all reports; then a majority forms the cluster
     report_interval: timedelta = timedelta(seconds=5)  # between the reports of a waiting agent
     report_max_age: timedelta = timedelta(seconds=20)  # an older report is stale
-    leaderless_grace: timedelta = timedelta(seconds=30)  # without a leader, before a generation can be proven lost
+    leaderless_grace: timedelta = DEFAULT_GRACE  # without a leader, before a loss can be proven without a roll call
     join_timeout: timedelta = timedelta(minutes=2)  # a learner without progress is removed after this
     address_grace: timedelta = timedelta(seconds=10)  # the wait for a quorum to accept a new address before a restart
     volume_wait: timedelta = timedelta(minutes=10)  # for an instance to take a kept volume over; then it is retired

@@ -13,6 +13,7 @@ from datetime import timedelta
 from pathlib import Path
 from types import MappingProxyType
 
+from agent.model.policy import DEFAULT_GRACE
 from agent.model.quantities import read_duration
 from agent.model.settings.named_cluster import NamedCluster
 from agent.settings import kinds, spellings
@@ -351,8 +352,9 @@ class Timing:
     )
     leaderless_grace: timedelta = setting(
         _duration("2s", "1h"),
-        _seconds(30),
-        "how long a generation must be without a leader before it can count as lost; longer: recovery starts later",
+        DEFAULT_GRACE,
+        "how long a generation must be without a leader before it can count as lost, unless terminations prove that "
+        "sooner; longer than the default: every recovery waits for it",
     )
     join_timeout: timedelta = setting(
         _duration("10s", "1d"),

@@ -72,7 +72,7 @@ class Tasks:
                 return self._snapshots.rescue(generation, rescued, on_bytes)
             case tasks.ReplayArchive(end=end):
                 assert self._archive is not None, "without an archive, no round observes one"
-                return self._archive.replay_to_end(end, on_bytes)
+                return self._archive.replay_to_end(end, on_bytes, self._root)
             case tasks.FetchSource(manifest=manifest):
                 self.fetch(manifest, on_bytes)
                 return manifest
@@ -114,6 +114,7 @@ class Tasks:
         """Download and verify the snapshot unless it is already there, and return its path in `scratch/`."""
         path = self._root.source_snapshot(manifest.sha256)
         if not path.exists():
+            self._root.drop_source_snapshots()
             path.parent.mkdir(parents=True, exist_ok=True)
             self._store.fetch(manifest, path, on_bytes)
         return path

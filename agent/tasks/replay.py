@@ -13,6 +13,7 @@ from agent.archive.replay import Replay, Replayer
 from agent.bucket.snapshot_store import SnapshotStore
 from agent.etcd.files import bolt
 from agent.host.defragmentation import defragment_copy
+from agent.host.disk import DataRoot
 from agent.host.scratch import translate_copy_errors, working_folder
 from agent.host.scratch_database import ReplayEtcd, ScratchDatabase, require_room
 from agent.interfaces import ChunkStore, Clock
@@ -43,21 +44,27 @@ class ArchiveTasks:
     scratch: Path
 
     @contextmanager
-    def replayer(self, on_bytes: OnBytes) -> Iterator[Replayer[ScratchDatabase]]:
-        """Provide a replayer. Its databases are deleted at the end of the block."""
+    def replayer(self, on_bytes: OnBytes, root: DataRoot | None = None) -> Iterator[Replayer[ScratchDatabase]]:
+        """Provide a replayer, which uses up a source snapshot in `root`. Its databases are deleted at the end."""
         listed = self.store.listed()
         with working_folder(self.scratch, "replay") as folder:
 
             def load(base: Manifest) -> ScratchDatabase:
-                require_room(folder, 2 * base.size_bytes)  # the download, and the first stage's copy
-                self.store.fetch(base, folder / "snapshot.db", on_bytes)
-                return ScratchDatabase.open(self.etcd, folder / "snapshot.db", base.etcd_version)
+                path = folder / "snapshot.db"
+                if root is not None and root.take_source(base.sha256, path):
+                    require_room(folder, base.size_bytes)  # the first stage's copy
+                else:
+                    require_room(folder, 2 * base.size_bytes)
+                    self.store.fetch(base, path, on_bytes)
+                return ScratchDatabase.open(self.etcd, path, base.etcd_version)
 
             yield Replayer(self.chunks, listed, self.manifest, load)
 
-    def replay_to_end(self, end: ChunkHeader | UnreadEnd, on_bytes: OnBytes) -> Manifest | None:
+    def replay_to_end(
+        self, end: ChunkHeader | UnreadEnd, on_bytes: OnBytes, root: DataRoot | None = None
+    ) -> Manifest | None:
         """Store the newest state that the archive reaches as a snapshot. Return None if a snapshot has it already."""
-        with self.replayer(on_bytes) as replayer:
+        with self.replayer(on_bytes, root) as replayer:
             replay = replayer.to_end(end)
             if replay is None:
                 return None
@@ -66,7 +73,10 @@ class ArchiveTasks:
             if replay.stopped:
                 log.warning("the replay ends early, at revision %d: %s", replay.database.revision, replay.stopped)
             self.release_free_pages(replay)
-            return self.store_snapshot(replay, end.generation, Origin.RESCUE, on_bytes)
+            manifest = self.store_snapshot(replay, end.generation, Origin.RESCUE, on_bytes)
+            if root is not None:
+                root.keep_as_source(replay.database.path, manifest.sha256)
+            return manifest
 
     def release_free_pages(self, replay: Replay[ScratchDatabase]) -> None:
         """Defragment a result that is to be stored. Initial members with older agents would not."""

@@ -164,6 +164,7 @@ class SnapshotTasks:
             etcd_version = version_needed(self._version(), bolt.format_version(database))
             name = self._new_name(generation, contents.revision)
             uploaded = self._store.upload(name, bolt.as_snapshot(database), on_bytes)
+            self._root.keep_as_source(database, uploaded.sha256)
         return self._commit(
             Manifest(
                 **self._common_fields(name, Origin.RESCUE, uploaded),

@@ -123,7 +123,7 @@ def test_the_etcd_of_a_replay_contacts_no_member(one: ArchiveRig, version: EtcdV
     assert manifest is not None
     assert (manifest.name.revision, manifest.end, manifest.origin) == (revision, end.end, Origin.RESCUE)
     assert one.bucket.manifest(manifest.name) == manifest
-    assert one.left_in_scratch == []
+    assert one.keeps_only(manifest)
 
 
 def test_a_point_is_reached_exactly(one: ArchiveRig, version: EtcdVersion) -> None:

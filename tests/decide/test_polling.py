@@ -289,7 +289,8 @@ class TestALostQuorum:
 
     def test_reports_are_not_read_during_an_election(self) -> None:
         early = self.lost.remembering(no_quorum_since=NOW - timedelta(seconds=4), leaderless_since=NOW)
-        assert asked(early, 5) == {Reads.HEAD, Reads.OTHERS}
+        assert asked(early.remembering(ended_since={}), 5) == {Reads.HEAD, Reads.OTHERS, Reads.FLEET}
+        assert asked(early.remembering(ended_since={}, membership=None), 5) == {Reads.HEAD, Reads.OTHERS}, "a reboot"
 
     def test_reports_and_snapshots_are_then_read_in_every_round(self) -> None:
         young = self.lost.remembering(leaderless_since=NOW - timedelta(seconds=29))

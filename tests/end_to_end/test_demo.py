@@ -45,7 +45,6 @@ CHAPTERS = (
     "5 voters",
     "writes were acknowledged meanwhile, 0 of them are missing",
     "the quorum is permanently lost",
-    "agents suspect a loss after 12 s without a leader here, and after 30 s by default",
     "the group launched 3 replacements",
     "proven lost",
     "is a verified snapshot in the bucket",

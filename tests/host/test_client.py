@@ -24,8 +24,17 @@ from agent.host.etcd_launch import EtcdSettings
 from agent.interfaces import Host
 from agent.model.decision.actions import Launch
 from agent.model.faults import Refused, Unavailable
-from agent.model.host.disk import BROKEN_SUFFIX, Data, Disk, EtcdProcess, EtcdRunning, EtcdStopped, StartFailureKind
-from agent.model.ids import InstanceId, Nonce, PeerUrl
+from agent.model.host.disk import (
+    BROKEN_SUFFIX,
+    Data,
+    Disk,
+    EtcdProcess,
+    EtcdRunning,
+    EtcdStopped,
+    Stage,
+    StartFailureKind,
+)
+from agent.model.ids import ClusterId, InstanceId, MemberId, Nonce, PeerUrl
 from agent.model.known import UnknownReason
 from agent.system import durable_files
 from agent.system.clock import SystemClock
@@ -435,6 +444,14 @@ def test_scratch_is_cleared_of_what_cannot_be_used(host: Host, root: Path) -> No
     disk.clear_scratch()
     assert list((root / "scratch").iterdir()) == []
     assert host.disk().data is Data.PRESENT
+
+
+def test_a_snapshot_that_was_fetched_in_vain_goes_once_the_instance_is_a_member(host: Host, root: Path) -> None:
+    (root / "scratch").mkdir(parents=True)
+    (root / "scratch" / f"seed-{SHA}-b1.db").write_bytes(b"")
+    for stage, seeds in ((Stage.FENCED, {SHA}), (Stage.STARTING, {SHA}), (Stage.MEMBER, set())):
+        host.stamp(replace(IDENTITY, stage=stage, member_id=MemberId(1), cluster_id=ClusterId(1)), prepare=False)
+        assert host.disk().seeds == seeds
 
 
 def test_the_restore_tool_is_asked_once_and_again_after_an_upgrade(host: Host, binary: Path, tmp_path: Path) -> None:

@@ -17,6 +17,7 @@ from collections.abc import Callable, Iterator
 from contextlib import contextmanager, suppress
 from dataclasses import dataclass
 from datetime import timedelta
+from hashlib import sha256
 from pathlib import Path
 
 from agent.aws.objects import Objects
@@ -65,10 +66,11 @@ class TaskRig:
         self.called: list[str] = []  # finished etcd calls
         self.etcd = EtcdClient(on_call=lambda method, _result, _seconds: self.called.append(method))
         self.root = DataRoot(where.root, SystemClock(), "b1")
-        self.bucket = S3Bucket(Objects(aws, REAL, "etcd", where.cluster, ""))
-        self.store = SnapshotStore(Objects(aws, REAL, "etcd", where.cluster, ""))
+        self.objects = Objects(aws, REAL, "etcd", where.cluster)
+        self.bucket = S3Bucket(self.objects)
+        self.store = SnapshotStore(self.objects)
         place = TaskContext(where.cluster, where.instance, "0", where.endpoint, str(where.binary))
-        self.chunks = S3ChunkStore(Objects(aws, REAL, "etcd", where.cluster))
+        self.chunks = S3ChunkStore(self.objects)
         self.archive = ArchiveTasks(
             Policy(where.cluster),
             where.instance,
@@ -92,6 +94,11 @@ class TaskRig:
     @property
     def left_in_scratch(self) -> list[str]:
         return sorted(str(path.relative_to(self.root.scratch)) for path in self.root.scratch.rglob("*"))
+
+    def keeps_only(self, manifest: Manifest) -> bool:
+        """Return whether scratch has nothing but this snapshot's database, byte for byte, without etcd's trailer."""
+        kept = self.root.source_snapshot(manifest.sha256)
+        return (self.left_in_scratch, sha256(kept.read_bytes()).hexdigest()) == ([kept.name], manifest.sha256)
 
 
 def a_child_runs(_: Path) -> bool:
@@ -171,5 +178,5 @@ def run_restore_test(rig: TaskRig, manifest: Manifest) -> tuple[RestoreTestResul
     record = rig.bucket.last_restore_test()
     assert record is not None
     assert (record.name, record.instance) == (manifest.name, ME)
-    assert rig.left_in_scratch == []
+    assert [each for each in rig.left_in_scratch if not each.startswith("seed-")] == []
     return record.result, record.detail

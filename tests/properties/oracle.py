@@ -643,7 +643,8 @@ def is_lost(example: Example) -> dict[MemberId | None, Report]:
         warm = (instance.lifecycle or "").startswith("Warmed:") and not reused
         assert instance.id in heard or instance.id in over or warm, f"{instance.id} was not heard"
     for report in heard.values():
-        assert report.sight is LeaderView.LONG_LEADERLESS
+        has_answered = bool(report.roll_call) and all(each.roll_call == report.roll_call for each in heard.values())
+        assert report.sight is LeaderView.LONG_LEADERLESS or (report.sight is LeaderView.LEADERLESS and has_answered)
     held = {each.member_id: each for each in heard.values() if each.data is not ReportedData.NONE}
     for report in held.values():
         for members in (report.members, report.restart_members):

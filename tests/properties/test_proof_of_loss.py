@@ -39,6 +39,7 @@ from tests.properties.raft import (
     replicate,
     rescuable_end,
 )
+from tests.properties.scripted import change, cut_off, fleet_of, join, unstarted_fleet
 
 LIVES = int(os.environ.get("PROOF_LIVES", "900"))
 """The number of histories. Their seeds are fixed. `PROOF_LIVES=20000` takes minutes."""
@@ -260,8 +261,7 @@ def common(one: Log, other: Log) -> int:
 # ---- each part of the proof is needed
 #
 # Learners, restart lists, pending changes and stale reports are the only blocker too seldom (once in 6,000 histories),
-# so scenarios below cover them. The grace period without a leader has no test here: with reports that are newer than
-# every termination, the model finds no history in which it matters.
+# so scenarios below cover them. test_roll_call.py has those in which the grace period or a roll call matters.
 
 Judge = Callable[[Example], bool]
 """Whether a mutated proof says `lost`."""
@@ -388,54 +388,6 @@ def test_a_weakened_proof_is_refuted(mutation: str) -> None:
 
 
 # ---- scenarios: the shortest forms of counter-examples
-
-
-class Even(random.Random):
-    """A source without randomness: every message arrives, and the middle choice is taken."""
-
-    def random(self) -> float:
-        return 0.5
-
-
-def unstarted_fleet(count: int) -> History:
-    history = History(Even())
-    history.initial_members = tuple(history.launch() for _ in range(count))
-    for number, machine in enumerate(history.initial_members, 1):
-        history.homes[number], machine.slot = machine, InitialSlot.OPEN
-    return history
-
-
-def fleet_of(count: int) -> tuple[History, list[Machine]]:
-    """Return a cluster of started initial members. The first one leads."""
-    history = unstarted_fleet(count)
-    for machine in history.initial_members:
-        history.start_initial_member(machine)
-    history.elect(history.initial_members[0])
-    history.sync(history.initial_members[0])
-    return history, list(history.initial_members)
-
-
-def join(history: History, leader: Machine) -> Machine:
-    """Return a new instance that runs as a learner, is in sync, and has published its name."""
-    newcomer = history.launch()
-    history.add(leader)
-    history.sync(leader)
-    history.start_joined(leader, newcomer)
-    history.sync(leader)
-    assert newcomer.member is not None
-    history.say(leader, Kind.PUBLISH, newcomer.member.id)
-    history.sync(leader)
-    return newcomer
-
-
-def change(history: History, leader: Machine, kind: Kind, machine: Machine) -> None:
-    assert machine.member is not None
-    assert history.say(leader, kind, machine.member.id)
-    history.sync(leader)
-
-
-def cut_off(machine: Machine) -> None:
-    machine.asleep, machine.side = True, 9
 
 
 def after_a_silence(history: History) -> History:

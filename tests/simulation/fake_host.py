@@ -374,7 +374,8 @@ class SimTaskRunner(Fake):
             replayed=replay.facts,
         )
         self.sim.contents[manifest.sha256], self.sim.alarmed[manifest.sha256] = content, self.sim.alarmed[base.sha256]
-        return (yield from self._store(manifest))
+        self.machine.seeds = set()
+        return self._kept((yield from self._store(manifest)))
 
     def _rescue(self, task: tasks.RescueLog) -> Steps:
         """Snapshot a copy of the whole log, including entries that are not known to be committed."""
@@ -388,7 +389,12 @@ class SimTaskRunner(Fake):
             raise Unusable("database: a page is not of the tree")
         content = data.appended
         yield self._pause()
-        return (yield from self._upload(data, content, task.generation, Origin.RESCUE, task.rescued))
+        return self._kept((yield from self._upload(data, content, task.generation, Origin.RESCUE, task.rescued)))
+
+    def _kept(self, manifest: Manifest) -> Manifest:
+        """Do what `DataRoot.keep_as_source` does."""
+        self.machine.seeds.add(manifest.sha256)
+        return manifest
 
     def _run_etcd(self) -> None:
         """Fail as a scratch etcd does on an instance with a fault of its own."""
@@ -447,7 +453,7 @@ class SimTaskRunner(Fake):
         if found != manifest.sha256:
             raise Unusable(f"its digest is {found}")
         self.machine.write_to_disk()
-        self.machine.seeds.add(found)
+        self.machine.seeds = {found}
         return manifest
 
     def _restore(self, task: tasks.RestoreSource) -> Steps:

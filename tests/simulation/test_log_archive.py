@@ -246,7 +246,8 @@ def test_a_total_loss_costs_two_seconds_of_writes_at_most(begin: Begin, seed: in
 
 def test_the_replay_begins_before_the_loss_is_proven(begin: Begin) -> None:
     sim = archived(begin, 0)
-    all_are_lost(sim)
+    lose(sim, *sim.live())
+    sim.launch()  # the group lacks two, so the proof waits for the grace
     sim.run_until(lambda: any(each.rule == "recover" for each in sim.agents.values()), within=120)
     assert replays(sim)
 

@@ -59,14 +59,20 @@ def recovers_somehow(sim: Sim) -> None:
 
 
 def two_of_three_lost(sim: Sim, *, restarted: bool) -> InstanceId:
-    """Lose two of three, and return the survivor just before its leaderless grace ends."""
+    """Lose two of three, and return the survivor just before the loss is proven."""
     survivor, *lost = sim.random.sample(sim.live(), 3)
     lose(sim, *lost)
     if restarted:
         sim.reboot(survivor)
     replace_the_lost(sim, within=20)
-    sim.run(28)
+    until_the_roll_call(sim, survivor)
     return survivor
+
+
+def until_the_roll_call(sim: Sim, name: InstanceId) -> None:
+    """Run until this agent has found it. Its next effect is the report that the proof still lacks."""
+    sim.run_until(lambda: bool(sim.agents[name].memory.recovery.roll_call), within=WITHIN)
+    assert sim.agents[name].memory.recovery.proven_lost is None
 
 
 @pytest.mark.parametrize(("effect", "moment"), only(MOMENTS, *MOMENTS[::5]))
@@ -90,7 +96,7 @@ def test_a_survivor_that_dies_for_good_leaves_another_or_a_snapshot(begin: Begin
         best = max(sim.live(), key=lambda name: sim.machines[name].data.position)  # type: ignore[union-attr]
         replace_the_lost(sim, within=20)
         if moment != "task":
-            sim.run(28)
+            until_the_roll_call(sim, best)
         will_die(sim.agents[best], moment, effect, death)
         recovers_somehow(sim)
 

@@ -33,7 +33,7 @@ def test_the_first_cluster_forms_within_30_seconds(begin: Begin, seed: int, inst
 @pytest.mark.parametrize(("instances", "left"), only([(3, 0), (3, 1), (5, 2)], (3, 1)))
 @pytest.mark.parametrize("seed", SEEDS)
 def test_a_lost_cluster_recovers_within_a_minute(begin: Begin, seed: int, instances: int, left: int) -> None:
-    """From the loss on: up to 5 s to boot, 30 s of grace, and up to 16 s to copy and restore a small database."""
+    """From the loss on: up to 5 s to boot, 30 s of grace at worst, and 16 s to copy and restore the data."""
     sim = backed_up(begin, seed, instances)
     sim.longest_step = 1.5
     fail_half(sim)

@@ -226,7 +226,7 @@ def test_a_rescue_keeps_every_acknowledged_write_and_leaves_the_original_unchang
     manifest = rig.run(task)
     assert manifest is not None
     assert files.file_digests(rig.root.data) == before
-    assert rig.left_in_scratch == []
+    assert rig.keeps_only(manifest)
     assert (manifest.name.revision, len(manifest.members), manifest.rescued) == (41, 3, task.rescued)
     assert manifest.cluster_id == wal.read(rig.root.data).cluster_id
     assert manifest.raft_index >= task.rescued.position.last_index
@@ -250,7 +250,7 @@ def test_with_authentication_a_rescue_works_and_its_restore_test_compares_the_re
     manifest = rig.run(task)
     assert manifest is not None
     assert files.file_digests(rig.root.data) == before
-    assert rig.left_in_scratch == []
+    assert rig.keeps_only(manifest)
     assert (manifest.name.revision, manifest.fingerprint) == (11, None)
     with served_again(rig, version, manifest, tmp_path) as endpoint:
         found = json.loads(etcdctl(version, endpoint, f"--user=root:{PASSWORD}", "get", "k", "--prefix", "--keys-only"))
@@ -483,9 +483,8 @@ def test_a_killed_rescue_can_be_repeated(stopped: Path, tmp_path: Path, moment: 
     assert rig.left_in_scratch != []
     assert files.file_digests(rig.root.data) == before
     assert rig.bucket.snapshots() == ()
-    assert rig.run(task) is not None
+    assert rig.keeps_only(rig.run(task))
     assert files.file_digests(rig.root.data) == before
-    assert rig.left_in_scratch == []
 
 
 @pytest.mark.parametrize("moment", [a_child_runs, etcd_serves])

@@ -34,7 +34,7 @@ from tests.kit.aws.moto_server import REAL
 from tests.kit.etcd.calls import etcdctl
 from tests.kit.etcd.cluster import Cluster, raise_alarm, running, wait_until
 from tests.kit.etcd.files import a_tool_that, await_cluster_version, end, keys, put, restart_on
-from tests.kit.etcd.versions import LINES, EtcdVersion, of_line
+from tests.kit.etcd.versions import LINES, EtcdVersion, newest, of_line
 from tests.kit.examples.cluster import all_terminated
 from tests.kit.examples.recovery import recovery_report_of
 from tests.kit.selection import only
@@ -85,6 +85,25 @@ def served(rig: TaskRig, line: str, manifest: Manifest) -> tuple[set[bytes], Mem
 
 def line_of(version: str) -> str:
     return dotted(minor_of(version) or (0, 0))
+
+
+def test_a_replay_begins_on_the_fetched_snapshot_and_its_result_needs_no_download(tmp_path: Path) -> None:
+    with running(newest().etcd, tmp_path, 1) as cluster:
+        rig = agent_of(cluster, tmp_path / "root")
+        first = rig.begin()
+        put(rig.server.client_url, ["later"])
+        last = rig.ship()
+    new = elsewhere(rig, newest().etcd)
+    new.root.scratch.mkdir()
+    new.root.source_snapshot("0" * 64).write_bytes(b"an outdated one")
+    new.run(FetchSource(first))
+    assert new.root.read().seeds == {first.sha256}
+
+    rig.objects.put(first.name.data_key, "x" * first.stored_bytes, once=False)
+    manifest = replayed(new, last)
+    assert new.keeps_only(manifest)
+    rig.objects.put(manifest.name.data_key, "x" * manifest.stored_bytes, once=False)
+    assert bolt.read(restored(new, manifest)).revision == first.name.revision + 1
 
 
 def test_a_revision_comes_without_the_corrupt_alarm_that_followed_it(version: EtcdVersion, tmp_path: Path) -> None:
@@ -217,7 +236,7 @@ def test_the_older_line_reads_a_rescue_by_the_newer(older: str, newer: str, tmp_
     manifest, old = rig.run(rescue_of(rig)), elsewhere(rig, of_line(older).etcd)
     assert manifest is not None
     assert (line_of(manifest.etcd_version), served(old, older, manifest)[0]) == (older, {b"a"})
-    assert rig.left_in_scratch == []
+    assert rig.keeps_only(manifest)
     assert run_restore_test(old, manifest)[0] is RestoreTestResult.PASSED
 
 

@@ -65,6 +65,7 @@ def with_reported_leader_loss(second: Round, backdated: Memory, policy: Policy) 
         return second
     since = _leaderless_since(o)
     known = remember(_with_outage(backdated, no_quorum_since=since, leaderless_since=since), o, policy)
+    known = replace(known, recovery=replace(known.recovery, roll_call_since=since))
     decided = decide(o, known, policy)
     rejections = failed_checks(decided, o, known)
     decision = rejected(decided, rejections) if rejections else decided

@@ -46,7 +46,7 @@ from agent.decide.upgrade.installed_version import check_join_version
 from agent.model.aws.fleet import Fleet, Instance, InstanceState
 from agent.model.aws.hazards import AwsSettings, Hazard, found
 from agent.model.aws.lifecycle import LifecyclePhase, phase_of
-from agent.model.bucket.generation import GenerationRecord, InitialSlot, Report, fresh_reports
+from agent.model.bucket.generation import GenerationRecord, InitialSlot, LeaderView, Report, fresh_reports
 from agent.model.bucket.snapshot import Manifest
 from agent.model.decision import actions
 from agent.model.decision.advice import Step, repair, terminate
@@ -179,6 +179,8 @@ def _find_deadlock(s: Situation, o: Observation) -> _Deadlock | None:
     reports = fresh_reports(o.reports, s.policy.report_max_age)
     if not group_awaits_launch(fleet, s.me.instance) or any(each.seat is InitialSlot.OPEN for each in reports):
         return None
+    if any(each.sight is LeaderView.LEADERLESS for each in reports):
+        return None  # this lets the group end instances, so no roll call shortens the wait
     reporting = {each.instance for each in reports}
     silent = [each for each in fleet.instances if each.id not in reporting]
     hung = tuple(each.id for each in silent if _awaits_replacement(each))

@@ -2,8 +2,9 @@
 
 Recovery replaces a cluster, so a lack of answers is not enough. Six conditions must hold, on facts read in this round:
 
-1.  Every reporting agent has seen no leader for all of `leaderless_grace`. A learner's view does not count: it never
-    campaigns, and it names its last leader for as long as it runs.
+1.  Every reporting agent has seen no leader for all of `leaderless_grace`, or all have answered the same roll call and
+    no known member has lost its data on a live instance. A learner's view does not count: it never campaigns, and it
+    names its last leader for as long as it runs.
 2.  Every live instance has a fresh report, and none sees a leader. This includes an instance that is missing from this
     listing if its group or an earlier listing showed it (`agent.model.memory.expected_instances`).
 3.  Every member named by a report or by the newest manifest is accounted for. If no data has a member list, so is every
@@ -29,8 +30,12 @@ member lists cannot change any more and the result is permanent.
 Details:
 
 - Reports must be newer than every known termination. A member that was just terminated may have led the others and
-  changed their lists after they last reported. The grace period is longer than a report stays fresh, so a later report
-  without a leader describes a state that has not changed since the last leader stopped.
+  changed their lists after they last reported.
+- Reports must overlap. Otherwise two members could elect a leader after the first has reported, and the second could
+  lose its data before it reports. The grace period is longer than a report stays fresh, so all reports cover one moment
+  without a leader. A roll call shows such a moment directly (`agent.model.memory.roll_call`).
+- A listing that shows a termination also shows the instances that joined before it, however much it lags. No listing
+  shows that a live instance has lost its data, so a known loss of that kind waits for the grace period.
 - A member can use two lists: the applied one and, after a restart, the one at raft's stored commit index, which reaches
   the disk late. A report has both if they differ, and (3) and (4) check both.
 - Learners are accounted for too. One may have been promoted since, and its own list may be the one with a quorum.
@@ -84,6 +89,7 @@ from agent.model.ids import GenerationNumber, InstanceId, MemberId
 from agent.model.known import Unknown, known_or
 from agent.model.memory import Memory
 from agent.model.memory.expected_instances import missing, unlisted
+from agent.model.memory.roll_call import roll_call
 from agent.model.observation import Observation
 from agent.model.policy import Policy
 from agent.model.units import duration
@@ -331,10 +337,22 @@ def _report_blockers(facts: _Facts) -> Iterator[Blocked]:
     for name in missing(facts.memory.recovery.expected, facts.fleet, facts.memory.ec2.ended_since, facts.o.now):
         if name not in facts.fresh and name not in facts.excluded_ids and facts.termination(name) is None:
             yield Blocked(name, "belonged to the fleet, has not reported, and EC2 does not give its state")
+    needs_grace = not _all_answered_the_roll_call(facts) or _has_lost_data_on_a_live_instance(facts)
     for name, report in facts.fresh.items():
-        if report.sight in BLOCKING_LEADER_VIEWS:
+        if report.sight in BLOCKING_LEADER_VIEWS and (needs_grace or report.sight is not LeaderView.LEADERLESS):
             yield Blocked(name, BLOCKING_LEADER_VIEWS[report.sight])
     yield from _outdated_reports(facts)
+
+
+def _all_answered_the_roll_call(facts: _Facts) -> bool:
+    called = roll_call(facts.fleet, facts.filed)
+    return bool(called) and all(each.roll_call == called for each in facts.fresh.values())
+
+
+def _has_lost_data_on_a_live_instance(facts: _Facts) -> bool:
+    named = {*facts.record.founders, *(each.name for each in _known_members(facts))}
+    empty = (each for each in facts.fresh.values() if each.data is ReportedData.NONE)
+    return any(each.instance in named or each.member_id is not None for each in empty)
 
 
 def _outdated_reports(facts: _Facts) -> Iterator[Blocked]:
@@ -551,6 +569,7 @@ def _summarize_report(report: Report) -> dict[str, Any]:
         "voters": [str(each.id) for each in report.members if not each.is_learner],
         "position": report.position and report.position.to_document(),
         "leaderless_since": report.leaderless_since and report.leaderless_since.isoformat(),
+        **({"roll_call": report.roll_call} if report.roll_call else {}),
         **({"volume": report.volume, "parked": report.parked} if report.volume or report.parked else {}),
         **({"trouble": report.trouble} if report.volume and report.trouble else {}),
     }

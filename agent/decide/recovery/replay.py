@@ -3,8 +3,8 @@
 The result is an ordinary snapshot of the lost generation. `next_generation` compares it with the surviving members
 like any other, so a replay that stopped early loses against a longer log.
 
-- The archive has only committed entries, so a replay harms nothing even if the generation is not lost. It therefore
-  begins while the proof only waits for `leaderless_grace`.
+- The archive has only committed entries, so a replay harms nothing even if the generation is not lost. It can
+  therefore begin before the proof (`early_work`).
 - Agents take turns (`turns`). Those with the best raft log come first: they write the record if the replay gives less,
   and only the agent that replayed knows that.
 - Recovery goes on without the archive only after a replay has proven it unusable. The record says why (`unused_data`).
@@ -13,15 +13,13 @@ like any other, so a replay that stopped early loses against a longer log.
 from __future__ import annotations
 
 from collections.abc import Iterable, Sequence
-from dataclasses import replace
 
 from agent.decide.recovery import archived_snapshot, turns
 from agent.decide.recovery.backup_versions import no_instance_reads
-from agent.decide.recovery.loss import Lost, judge_loss
-from agent.decide.recovery.source import best_snapshot, best_survivor, best_survivors, has_every_write
+from agent.decide.recovery.source import best_survivor, best_survivors, has_every_write
 from agent.decide.recovery.stuck_tasks import alert_if_stuck, describe_progress, stuck
 from agent.decide.situation import Situation, do, wait
-from agent.model.bucket.generation import GenerationRecord, LeaderView, Report, fresh_reports
+from agent.model.bucket.generation import GenerationRecord, Report, fresh_reports
 from agent.model.bucket.log_archive import ArchiveEnd, ChunkHeader, UnreadEnd
 from agent.model.bucket.snapshot import ListedSnapshot, Manifest
 from agent.model.decision.actions import AlertOperator, BeginTask, Decision
@@ -40,39 +38,6 @@ WAY_OUT = Step(
     only_if="the recovery must do without the log archive",
     may_lose_writes=True,
 )
-
-
-def replay_early(s: Situation) -> Decision | None:
-    """Begin the replay of the log archive when no instance has data, and the proof only waits for the grace period."""
-    record, newest = s.record, s.o.manifest
-    if record is None or isinstance(s.o.reports, Unknown) or isinstance(s.o.snapshots, Unknown) or s.holds_data:
-        return None
-    if not isinstance(newest, Manifest) or newest.name != best_snapshot(record, s.o.snapshots):
-        return None
-    if not isinstance(s.o.membership, Unknown) or s.terminating or s.in_warm_pool:
-        return None
-    if _to_replay(s, newest, ()) is None:
-        return None
-    verdict = _verdict_after_grace(s, record)
-    if verdict is None:
-        return None
-    decision = replay_first(s, newest, verdict.with_data)
-    return decision if decision is not None and isinstance(decision.action, BeginTask) else None
-
-
-def _verdict_after_grace(s: Situation, record: GenerationRecord) -> Lost | None:
-    """Return the proof as it will be if nothing changes, by the last known facts. Never use it for a record."""
-    assert not isinstance(s.o.reports, Unknown)
-    later = tuple(
-        replace(each, report=replace(each.report, sight=LeaderView.LONG_LEADERLESS))
-        if each.report.sight is LeaderView.LEADERLESS
-        else each
-        for each in s.o.reports
-    )
-    verdict = judge_loss(
-        replace(s.o, head=record, fleet=s.recent_fleet or s.o.fleet, reports=later), s.memory, s.policy
-    )
-    return verdict if isinstance(verdict, Lost) and not verdict.with_data else None
 
 
 def replay_first(s: Situation, newest: Manifest | None, with_data: Sequence[Report]) -> Decision | None:

@@ -35,6 +35,7 @@ from agent.model.host.disk import Data, Identity, Stage, StartFailure, StartFail
 from agent.model.ids import GenerationNumber, InstanceId, MemberId
 from agent.model.known import NOT_ASKED, Unknown, UnknownReason
 from agent.model.memory.expected_instances import awaited
+from agent.model.policy import DEFAULT_GRACE
 
 Entries = tuple[MemberEntry, ...]
 
@@ -93,7 +94,7 @@ def _is_equivalent(earlier: Report, report: Report) -> bool:
     """Return whether the reports match, apart from the log position, the revision and the awaited instances.
 
     The log grows constantly if etcd serves clients but not its agent, and the awaited instances can change with every
-    EC2 answer. The regular renewal is soon enough: a loss is proven only after `leaderless_grace` without a write.
+    EC2 answer. The regular renewal is soon enough: a log grows only under a leader, which blocks the proof of a loss.
     """
     return replace(earlier, position=report.position, revision=report.revision, awaited=report.awaited) == report
 
@@ -172,6 +173,7 @@ def _report_on_generation(s: Situation, record: GenerationRecord) -> Report:
         volume=s.disk.volume,
         moved_from=identity.peer_url if identity is not None and has_moved(s) else None,
         never_started=has_withdrawn(s, record),
+        roll_call=_answered_roll_call(s),
     )
     if data is ReportedData.NONE or identity is None:
         return without_data
@@ -228,6 +230,13 @@ def _leader_view(s: Situation) -> LeaderView:
     since = s.memory.recovery.leaderless_since
     past_grace = since is not None and s.o.now - since >= s.policy.leaderless_grace
     return LeaderView.LONG_LEADERLESS if past_grace else LeaderView.LEADERLESS
+
+
+def _answered_roll_call(s: Situation) -> str:
+    """Return the roll call if an earlier round found it: this round has read the local state before the bucket."""
+    recovery = s.memory.recovery
+    is_earlier = recovery.roll_call_since is not None and recovery.roll_call_since < s.o.now
+    return recovery.roll_call if is_earlier and s.policy.leaderless_grace <= DEFAULT_GRACE else ""
 
 
 def _position(status: MemberStatus | None, files: DataInspection | None) -> LogPosition | None:

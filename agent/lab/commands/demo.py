@@ -28,12 +28,6 @@ from agent.lab.machines import sweep
 from agent.lab.spec import LabError, LabSpec
 
 TIMEOUT_S = 120.0
-GRACE_S = 12
-FAST_RECOVERY = {
-    "timing": {"leaderless_grace": f"{GRACE_S}s", "report_interval": "3s", "report_max_age": f"{GRACE_S}s"}
-}
-"""Shorter than the default of 30 s, as the output says. A report must stay fresh for two rounds on a busy computer."""
-
 KEY = re.compile(rb"ledger/\d{8}")
 
 
@@ -46,7 +40,7 @@ def main(args: argparse.Namespace) -> int:
     """Run the demo. Return 0 if no write was lost avoidably, else 1."""
     from agent.lab.binaries import find_etcd
 
-    spec = LabSpec(instances=3, etcd=find_etcd(args.etcd), settings=FAST_RECOVERY, leaves_nothing=not args.keep)
+    spec = LabSpec(instances=3, etcd=find_etcd(args.etcd), leaves_nothing=not args.keep)
     folder = _unused(args.state_dir) if args.state_dir else Path(tempfile.mkdtemp(prefix="etcd-asg-agent-demo-"))
     timeline = Timeline()
     try:
@@ -172,7 +166,6 @@ def _lose_the_majority(lab: Lab, timeline: Timeline, ledger: Ledger) -> Instance
     began = time.monotonic()
     before = {each.id for each in lab.instances()}
     lab.aws("ec2").terminate_instances(InstanceIds=[each.id for each in dead])
-    timeline.event(f"(agents suspect a loss after {GRACE_S} s without a leader here, and after 30 s by default)")
 
     _wait(lab, "the replacements' agents", lambda lab: _new_agents(lab, before) >= len(dead))
     timeline.event(f"the group launched {len(dead)} replacements; their agents report empty disks", measured=True)

@@ -364,7 +364,7 @@ class Report:
     member_id: MemberId | None = None  # of its data; without data, of the entry that it was about to start as
     seat: InitialSlot = InitialSlot.NONE
     sight: LeaderView = LeaderView.LONG_LEADERLESS
-    leaderless_since: datetime | None = None  # by the reporting instance's clock; only for display
+    leaderless_since: datetime | None = None  # by the reporting instance's clock, so no duration rests on it
     running: bool = False  # its etcd runs and answers Status
     position: LogPosition | None = None  # of its raft log; None: no data, or unknown
     revision: int | None = None  # of its data
@@ -384,6 +384,7 @@ class Report:
     parked: bool = False  # its data has moved here or is a copy, and does not start unless a quorum answers
     moved_from: PeerUrl | None = None  # the address of the instance that had its kept volume before
     never_started: bool = False  # it has given up its claim as an initial member, and etcd never ran on that claim
+    roll_call: str = ""  # the one that it read before it read its own state (`agent.model.memory.roll_call`)
 
     def __post_init__(self) -> None:
         object.__setattr__(self, "trouble", clipped(self.trouble))  # so that it equals what is read back
@@ -394,7 +395,7 @@ class Report:
         return self.parked and self.moved_from is None
 
     def to_json(self) -> str:
-        """Return the report as JSON. The fields for a location, a TLS change and a kept volume appear only if set."""
+        """Return the report as JSON. Fields that few reports need appear only if set."""
         since = self.leaderless_since
         return dump(
             instance=self.instance,
@@ -424,6 +425,7 @@ class Report:
             **({"parked": True} if self.parked else {}),
             **({"moved_from": self.moved_from} if self.moved_from else {}),
             **({"never_started": True} if self.never_started else {}),
+            **({"roll_call": self.roll_call} if self.roll_call else {}),
         )
 
     @classmethod
@@ -460,6 +462,7 @@ class Report:
             parked=doc.has("parked") and doc.flag("parked"),
             moved_from=None if doc.lacks("moved_from") else doc.peer_url("moved_from"),
             never_started=doc.has("never_started") and doc.flag("never_started"),
+            roll_call=doc.text("roll_call") if doc.has("roll_call") else "",
         )
 
 

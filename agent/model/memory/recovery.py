@@ -18,6 +18,7 @@ from agent.model.known import NOT_ASKED, Unknown, known_or
 from agent.model.memory.bucket import BucketMemory
 from agent.model.memory.ec2 import Ec2Memory
 from agent.model.memory.expected_instances import Expected, after_a_listing, after_reports
+from agent.model.memory.roll_call import roll_call
 from agent.model.observation import Observation
 
 RECOVER_RULE = "recover"
@@ -36,6 +37,8 @@ class RecoveryMemory:
     """Since when each instance has been named by the newest generation's documents or reports. EC2 is asked by ID."""
     claimed_since: datetime | None = None  # since when this initial member has had its claim to the newest generation
     expected: Expected = field(default_factory=dict)  # the instances seen in listings and reports
+    roll_call: str = ""  # of the last listing and the last reports
+    roll_call_since: datetime | None = None  # the round that first found it
     proven_lost: GenerationNumber | None = None  # the last generation that was proven lost; such a proof stays valid
     proven_lost_at: datetime | None = None  # the last round that relied on that proof
     proven_lost_since: datetime | None = None  # the first such round
@@ -80,6 +83,17 @@ class RecoveryMemory:
         if described(o.fleet) is not None and after.fleet is not None:
             found = after_a_listing(found, after.fleet, o.now)
         return replace(self, expected=found)
+
+    def after_roll_call(self, o: Observation, ec2: Ec2Memory) -> RecoveryMemory:
+        if self.leaderless_since is None or ec2.fleet is None:
+            found = ""
+        else:
+            found = self.roll_call if isinstance(o.reports, Unknown) else roll_call(ec2.fleet, o.reports)
+        return (
+            self
+            if found == self.roll_call
+            else replace(self, roll_call=found, roll_call_since=o.now if found else None)
+        )
 
     def after_rule(self, rule: str, head: GenerationRecord | None, now: datetime) -> RecoveryMemory:
         """Record that the generation is lost if the rule that decided this round relies on that."""

@@ -64,7 +64,7 @@ def remember(memory: Memory, o: Observation, policy: Policy) -> Memory:
         cluster=memory.cluster.after(o, reload_became_due=etcd.must_reload and not memory.etcd.must_reload),
         health=memory.health.after(o),
         etcd=etcd,
-        recovery=recovery.expecting(o, before=memory.ec2, after=ec2),
+        recovery=recovery.expecting(o, before=memory.ec2, after=ec2).after_roll_call(o, ec2),
         hung=memory.hung.after(o),
         snapshots=memory.snapshots.after(o, bucket.head, ended),
         tasks=memory.tasks.after(ended),
@@ -79,7 +79,9 @@ def _for_new_generation(memory: Memory) -> Memory:
         memory,
         cluster=replace(memory.cluster, no_quorum_since=None, removed=frozenset()),
         etcd=replace(memory.etcd, unsettled_since=None, failed_join=None),
-        recovery=replace(memory.recovery, leaderless_since=None, rescue_trouble="", expected={}),
+        recovery=replace(
+            memory.recovery, leaderless_since=None, rescue_trouble="", expected={}, roll_call="", roll_call_since=None
+        ),
         hung=HungMemory(),
     )
 

@@ -7,6 +7,7 @@ from agent.model.bucket import generation
 from agent.model.ids import InstanceId
 from agent.model.known import Unknown
 from agent.model.memory import Memory
+from agent.model.memory.roll_call import roll_call
 from agent.model.observation import Observation
 from agent.safety.handover import absent_unmanaged_members, no_unmanaged_member_may_serve
 from agent.safety.shared import seen
@@ -46,7 +47,7 @@ def check_loss(o: Observation, memory: Memory) -> tuple[str, ...]:
     return failing(
         the_cluster_is_in_this_account_and_region=not is_elsewhere.proven,
         every_live_instance_has_reported=all(each in reports or each in excluded for each in alive),
-        no_member_sees_a_leader=all(each.sight is generation.LeaderView.LONG_LEADERLESS for each in reports.values()),
+        no_member_sees_a_leader=_had_no_leader_at_one_moment([*reports.values()], roll_call(o.fleet, o.reports)),
         every_member_is_accounted_for=all(name in gone or name in reports for name in named),
         the_listing_is_complete=missing_from_listing(o.fleet, o, memory) <= gone | set(reports),
         every_kept_volume_is_reported=_has_every_volume(o, {*excluded, *(each.volume for each in reports.values())}),
@@ -54,6 +55,16 @@ def check_loss(o: Observation, memory: Memory) -> tuple[str, ...]:
         no_initial_member_may_still_start=not may_start,
         no_member_list_still_has_a_quorum=all(2 * len(may_vote.intersection(each)) <= len(each) for each in voters),
     )
+
+
+def _had_no_leader_at_one_moment(reports: list[generation.Report], called: str) -> bool:
+    sights = {generation.LeaderView.LONG_LEADERLESS}
+    listed = {entry.name for each in reports for entry in each.members}
+    empty = (each for each in reports if each.data is generation.ReportedData.NONE)
+    has_lost_data = any(each.instance in listed or each.member_id is not None for each in empty)
+    if called and all(each.roll_call == called for each in reports) and not has_lost_data:
+        sights.add(generation.LeaderView.LEADERLESS)
+    return all(each.sight in sights for each in reports)
 
 
 def _has_every_volume(o: Observation, accounted: set[str | None]) -> bool:

@@ -27,6 +27,7 @@ from agent.model.hold import Hold
 from agent.model.host.disk import Data, Disk, StartFailure, StartFailureKind
 from agent.model.known import NOT_ASKED, Unknown, UnknownReason
 from agent.model.memory.hung import HungMemory
+from agent.model.memory.roll_call import roll_call
 from agent.model.settings.shared_settings import ServingMember, SharedSettings
 from tests.kit.examples import cluster
 from tests.kit.examples.cluster import NOW, TIMEOUT, A, B, C, D, E, Example
@@ -241,6 +242,13 @@ class TestEmptyInstancesInTheWay:
     @pytest.mark.parametrize("grace", [None, timedelta(0)])
     def test_the_hook_is_completed_without_a_grace(self, grace: timedelta | None) -> None:
         assert self.parked.with_policy(hung_grace=grace).action == LetGroupReplace((), grace)
+
+    def test_a_roll_call_does_not_shorten_the_wait(self) -> None:
+        o = self.parked.o
+        said = {"sight": LeaderView.LEADERLESS, "roll_call": roll_call(o.fleet, o.reports)}
+        filed = tuple(replace(each, report=replace(each.report, **said)) for each in o.reports)
+        assert said["roll_call"]
+        assert self.parked.seeing(reports=filed).remembering(report_failed=True).decided.rule != RULE
 
     def test_the_guards_apply(self) -> None:
         assert is_prevented(listing(self.parked, A, healthy=False), LetGroupReplace((), None))

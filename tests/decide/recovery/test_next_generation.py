@@ -541,7 +541,7 @@ class TestBeforeTheProof:
         assert a_healthy_three().seeing(reports=a_lost_three().o.reports, exclusions=()).rule == "rest"
 
     def test_nothing_is_done_in_the_first_seconds(self) -> None:
-        early = a_lost_three(A).remembering(no_quorum_since=NOW - timedelta(seconds=4))
+        early = a_lost_three(A).remembering(no_quorum_since=NOW - timedelta(seconds=4), ended_since={})
         assert early.action == actions.Wait(Blocker.QUORUM)
 
 

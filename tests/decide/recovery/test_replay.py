@@ -9,10 +9,10 @@ import pytest
 
 from agent.decide.recovery.turns import TURN
 from agent.model.aws.archived_objects import Archived
-from agent.model.bucket.generation import PASSED_OVER, LeaderView
+from agent.model.bucket.generation import PASSED_OVER
 from agent.model.bucket.log_archive import ArchiveEnd, ChunkHeader, ListedChunk, UnreadEnd
 from agent.model.bucket.snapshot import Manifest
-from agent.model.decision.actions import AlertOperator, BeginTask, CreateGeneration, Wait
+from agent.model.decision.actions import AlertOperator, CreateGeneration
 from agent.model.decision.reasons import Blocker, Reason
 from agent.model.decision.tasks import FetchSource, ReplayArchive, RescueLog, TakeSnapshot, TaskEnded, TaskRunning
 from agent.model.known import NOT_ASKED, Unknown, UnknownReason
@@ -31,18 +31,14 @@ from tests.kit.examples.cluster import (
     all_terminated,
     data_report,
     empty_report,
-    fleet,
     for_each,
     fresh,
-    instance,
     manifest,
-    membership,
     next_record,
     rescue_of,
     seed,
     snapshot_name,
     task_ended,
-    voter,
 )
 from tests.kit.examples.decisions import assert_waits, next_of, task_of
 from tests.kit.examples.kept_volumes import VOLUMES, files_of, parked_report, with_two_parked
@@ -53,7 +49,6 @@ from tests.kit.examples.log_archive import (
     header,
     lost_with_archive,
     replay_of,
-    within_the_grace,
 )
 from tests.kit.examples.next_generation import STREAM, fetched
 
@@ -292,28 +287,6 @@ class TestFailures:
         assert task_of(after(task_ended(REPLAY), lost_with_archive())) == FetchSource(manifest()), (
             "the snapshot had all entries"
         )
-
-
-def test_the_replay_begins_during_the_grace_period() -> None:
-    decision = within_the_grace().checked
-    assert (decision.rule, decision.action) == ("replay-early", BeginTask(REPLAY))
-
-
-@for_each(
-    not_its_turn=within_the_grace(E),
-    a_leader_is_seen=within_the_grace(sight=LeaderView.LEADER),
-    a_member_may_be_alive=within_the_grace().remembering(fleet=fleet(*map(instance, (A, D, E)))),
-    it_is_under_way=within_the_grace().seeing(work=TaskRunning(REPLAY, NOW)),
-    the_manifest_is_of_another_snapshot=within_the_grace().seeing(manifest=manifest(snapshot_name(700))),
-    nothing_to_replay=within_the_grace().seeing(log_archive=None),
-)
-def test_no_early_replay(example: Example) -> None:
-    assert isinstance(example.action, Wait)
-    assert example.rule not in ("replay-early", "recover")
-
-
-def test_a_quorum_that_answers_counts_more_than_the_reports() -> None:
-    assert within_the_grace().seeing(membership=membership(voter(A))).rule == "join"
 
 
 @pytest.mark.parametrize(("index", "named"), [(999, ["the raft log of i-a: crc mismatch"]), (1000, None)])

@@ -63,7 +63,16 @@ def stopped(**changes: Any) -> Example:
 class TestWhen:
     def test_not_during_an_election(self) -> None:
         early = unreported().remembering(no_quorum_since=NOW - timedelta(seconds=4.9))
-        assert early.rule == "wait-for-quorum"
+        early = early.remembering(membership=a_healthy_three().o.membership)
+        assert early.remembering(ended_since={B: NOW - timedelta(seconds=1), C: NOW}).rule == "wait-for-quorum"
+        assert early.remembering(ended_since=dict.fromkeys((C, D, E), NOW - timedelta(hours=1))).rule != "file-report"
+
+    @pytest.mark.parametrize("name", [A, D])
+    def test_at_once_when_half_of_the_voters_have_ended(self, name: str) -> None:
+        early = unreported(name).remembering(no_quorum_since=NOW - timedelta(seconds=0.25))
+        assert early.rule == "file-report"
+        assert early.remembering(no_quorum_since=NOW).rule != "file-report", "this round has not read the reports"
+        assert early.remembering(formed=None).rule != "file-report", "a successor is only starting"
 
     def test_every_agent_reports_on_the_newest_generation(self) -> None:
         for name in (A, D, E):

@@ -15,6 +15,12 @@ MUTANTS = (
         returns("replay_early", "None"),
     ),
     Mutant(
+        "no-early-fetch",
+        "The download begins only when the last instance has booted, and the cluster is down for longer.",
+        "test_the_snapshot_is_fetched_while_the_last_instance_boots",
+        returns("fetch_early", "None"),
+    ),
+    Mutant(
         "a-recovery-ignores-the-archive",
         "Minutes of writes are lost that the log archive has.",
         "test_the_archive_beats_a_survivor_that_was_away",

@@ -169,6 +169,36 @@ MUTANTS = (
         always("reports._leader_view", "leaderless_grace"),
     ),
     Mutant(
+        "every-report-answers-the-roll-call",
+        "A report from before an election counts for a loss, and a serving member is replaced.",
+        "tests/properties/test_roll_call.py",
+        returns("_all_answered_the_roll_call", "True"),
+    ),
+    Mutant(
+        "the-safety-check-asks-for-no-roll-call",
+        "Only the rule knows that reports within the grace period need a roll call. The safety check does not.",
+        "tests/decide/recovery/test_roll_call.py",
+        always("_had_no_leader_at_one_moment", "each.roll_call"),
+    ),
+    Mutant(
+        "a-roll-call-is-answered-with-an-earlier-state",
+        "An agent answers with what it saw of its etcd before it read the others' reports.",
+        "tests/decide/recovery/test_roll_call.py",
+        replaces("_answered_roll_call", "recovery.roll_call_since < s.o.now", "True"),
+    ),
+    Mutant(
+        "a-wiped-disk-needs-no-grace",
+        "A listing lags and lacks the only voter, which joined just before the others lost their disks.",
+        "tests/properties/test_roll_call.py",
+        returns("_has_lost_data_on_a_live_instance", "False"),
+    ),
+    Mutant(
+        "no-roll-call",
+        "Every new agent waits for the grace period, although all members were terminated long ago.",
+        "test_new_agents_do_not_wait_for_members_that_were_terminated_long_ago",
+        returns("_answered_roll_call", "''"),
+    ),
+    Mutant(
         "a-lost-answer-is-a-lost-quorum",
         "One election or one late reply makes all agents write reports to the bucket.",
         "tests/decide/recovery/test_reports.py",

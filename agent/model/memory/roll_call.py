@@ -1,0 +1,34 @@
+"""The roll call, by which agents show that they were all without a leader at one moment, with no need to wait.
+
+Reports are written at different times, so together they need not describe any one moment. `leaderless_grace` makes
+them overlap by its length. A roll call makes them overlap by their order:
+
+1. An agent lists the fleet, and finds a report of every instance that is not terminated. Each says since when its
+   agent has seen no leader. The roll call is a digest of these instances and times.
+2. In a later round it reads its own etcd and disk again, and reports them with that digest.
+
+If every report has the digest of the present listing and reports, each describes a state after every termination, and
+after every other agent had lost its leader. An agent that has seen a leader since has a new time, and so a new digest.
+The times are only compared for equality, so clocks may differ.
+
+A listing that omits an instance gives another digest, so one agent's complete listing is enough to stop a roll call.
+There is none while a group lacks instances, because an omitted one may be what it lacks.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+from hashlib import sha256
+
+from agent.model.aws.fleet import Fleet
+from agent.model.bucket.generation import FiledReport
+
+
+def roll_call(fleet: Fleet, filed: Iterable[FiledReport]) -> str:
+    """Return the digest, or "" if the fleet lacks instances or one of them has not reported an outage."""
+    since = {each.report.instance: each.report.leaderless_since for each in filed}
+    names = sorted((*(each.id for each in fleet.instances if fleet.may_hold_data(each)), *fleet.undescribed_with_data))
+    times = [f"{name} {at.isoformat()}" for name in names if (at := since.get(name)) is not None]
+    if len(times) < len(names) or not fleet.is_at_capacity:
+        return ""
+    return sha256("\n".join(times).encode()).hexdigest()[:32]
