@@ -3,6 +3,9 @@
 Each stage restores the copy as one member of a new cluster of two, whose other member does not exist. That etcd:
 - knows no address of a real member, and has another cluster ID, so it cannot contact one;
 - never becomes the leader, so it serves no client, lets no lease expire, and applies nothing but the given entries.
+
+The entries come as raft messages in the other member's name. So etcd applies them while later ones are downloaded, and
+a stage can look at the revision before it sends more.
 """
 
 from __future__ import annotations
@@ -12,25 +15,28 @@ import os
 import secrets
 import shutil
 import tempfile
-from collections.abc import Iterable
+from collections.abc import Callable, Iterable
+from contextlib import suppress
 from dataclasses import dataclass
 from datetime import timedelta
+from functools import cache
 from pathlib import Path
 from time import perf_counter
 
 from agent.etcd.files import bolt
 from agent.etcd.files.damage import Damage
 from agent.etcd.files.records import entry_header
-from agent.etcd.files.replay_log import append_committed, require_version, version_entry
+from agent.etcd.files.replay_log import ReplayLog, require_version, version_entry
 from agent.host.client import EtcdBinary
 from agent.host.etcd_restore import HEADROOM_BYTES, restore, restore_tool
 from agent.host.scratch import translate_copy_errors
-from agent.host.scratch_etcd import run_etcd_until, timeout_for
+from agent.host.scratch_etcd import Follower, follower, timeout_for
 from agent.model.etcd.versions import is_newer_minor, version_needed
 from agent.model.faults import CallError, Refused, Unavailable
 from agent.model.ids import PeerUrl
 from agent.model.known import UnknownReason
 from agent.model.units import size
+from agent.system import durable_files
 
 log = logging.getLogger("agent.world.taking")
 
@@ -41,6 +47,14 @@ MEMORY_SHARE = 32
 MAX_STAGE_BYTES = 512 << 20
 DISK_SHARE = 6
 """An entry takes space in the raft log and, with bolt's half-filled pages, in the database. Half of it stays free."""
+
+STAGE_FLAGS = (
+    ("backend-batch-interval", "2ms"),  # the file shows an applied entry after this time
+    ("unsafe-no-fsync", "true"),  # only the result counts, and that is synced once
+    ("pre-vote", "true"),  # keeps the term of the messages valid through any pause
+)
+
+_installed = cache(EtcdBinary)
 
 
 @dataclass(frozen=True, slots=True)
@@ -68,7 +82,7 @@ class ScratchDatabase:
         """Raise Refused if the installed etcd is too old for it. `labelled` counts only if the file has no version."""
         with translate_copy_errors("the database to replay on"):
             contents = bolt.read(path)
-        installed, stored = EtcdBinary(etcd.binary).version(), contents.format_version
+        installed, stored = _installed(etcd.binary).version(), contents.format_version
         require_version(stored or labelled, installed)
         needed = labelled if stored is None else version_needed(installed, stored)
         return cls(etcd, path, contents.consistent_index, contents.term, contents.revision, needed)
@@ -90,8 +104,11 @@ class ScratchDatabase:
         on_disk = (free_bytes + HEADROOM_BYTES) // DISK_SHARE
         return self.etcd.stage_bytes or min(memory // MEMORY_SHARE, on_disk, MAX_STAGE_BYTES)
 
-    def with_entries(self, entries: Iterable[bytes]) -> ScratchDatabase:
-        installed = EtcdBinary(self.etcd.binary).version()
+    def with_entries(
+        self, entries: Iterable[bytes], more: Callable[[int], Iterable[bytes] | None] = lambda _: None
+    ) -> ScratchDatabase:
+        installed = _installed(self.etcd.binary).version()
+        flags = (*self.etcd.flags, *STAGE_FLAGS, _quick_compaction(installed))
         with translate_copy_errors("the archived log"), tempfile.TemporaryDirectory(dir=self.path.parent) as name:
             data = Path(name) / "data"
             result = Path(f"{name}.db")
@@ -99,8 +116,15 @@ class ScratchDatabase:
             (member, peer_url), token = MEMBERS[0], secrets.token_hex(8)
             tool = restore_tool(self.etcd.binary)
             restore(tool, self.path, data, name=member, peer_url=peer_url, token=token, initial_cluster=MEMBERS)
-            stage = _StageEnd(database, append_committed(data, entries, installed), timeout_for(data))
-            run_etcd_until(self.etcd.binary, data, member, stage.is_reached, self.etcd.flags)
+            raft_log, timeout = ReplayLog(data, installed), timeout_for(data)
+            with follower(self.etcd.binary, data, member, flags) as etcd:
+                stage = _Stage(etcd, raft_log, database)
+                stage.apply(())  # proves that this etcd has the port, before any data goes there
+                step: Iterable[bytes] | None = entries
+                while step is not None:
+                    step = more(stage.apply(step))
+                stage.finish(timeout)
+            durable_files.sync_any(database)
             database.rename(result)
         return ScratchDatabase.open(self.etcd, result, self.etcd_version)
 
@@ -136,25 +160,38 @@ def require_room(folder: Path, size_bytes: int) -> int:
     return free - needed
 
 
+def _quick_compaction(installed: str) -> tuple[str, str]:
+    """Return the flag that shortens etcd's pause for clients after each 1,000 records of a compaction."""
+    return f"{'' if is_newer_minor(installed, '3.5.0') else 'experimental-'}compaction-sleep-interval", "1us"
+
+
 @dataclass(slots=True)
-class _StageEnd:
-    """Tells when a stage's etcd may be killed: it has applied the marker, and finished what it does in the background.
+class _Stage:
+    """A stage's running etcd, and what its database has."""
 
-    That is a compaction, and the conversion for a downgrade. The next start resumes both, so the wait has a limit.
-    """
-
+    etcd: Follower
+    raft_log: ReplayLog
     database: Path
-    marker: int
-    timeout: timedelta
-    applied_at: float | None = None
+    found: bolt.Contents = bolt.NOTHING
 
-    def is_reached(self) -> bool:
-        try:
-            found = bolt.read(self.database)
-        except (Unavailable, Damage):  # etcd's writes got in the way
-            return False
-        if found.consistent_index < self.marker:
-            return False
-        self.applied_at = self.applied_at or perf_counter()
-        is_busy = found.is_compacting or found.format_version not in (None, found.cluster_version)
-        return not is_busy or perf_counter() - self.applied_at > self.timeout.total_seconds()
+    def apply(self, entries: Iterable[bytes]) -> int:
+        """Return the revision once the database has these entries."""
+        for message in self.raft_log.messages(entries):
+            self.etcd.send(message, self.raft_log.headers)
+        self.etcd.wait_until(lambda: self._read().consistent_index >= self.raft_log.index)
+        return self.found.revision
+
+    def finish(self, timeout: timedelta) -> None:
+        """Wait for a compaction, and the conversion for a downgrade. The next start resumes both: hence a limit."""
+        end = perf_counter() + timeout.total_seconds()
+
+        def is_idle() -> bool:
+            found = self._read()
+            return not found.is_compacting and found.format_version in (None, found.cluster_version)
+
+        self.etcd.wait_until(lambda: is_idle() or perf_counter() > end)
+
+    def _read(self) -> bolt.Contents:
+        with suppress(Unavailable, Damage):  # etcd's writes got in the way
+            self.found = bolt.read(self.database)
+        return self.found

@@ -7,19 +7,22 @@
 
 from __future__ import annotations
 
+import http.client
 import os
 import shutil
 import signal
 import socket
 import subprocess
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterator, Mapping
 from contextlib import closing, contextmanager
+from dataclasses import dataclass
 from datetime import timedelta
+from http import HTTPStatus
 from pathlib import Path
 from time import perf_counter
 
 from agent.etcd.client import Deadlines, EtcdClient
-from agent.host.etcd_exit import end_of_output, exit_error, last_words
+from agent.host.etcd_exit import MESSAGE_CHARACTERS, end_of_output, exit_error, last_words
 from agent.host.etcd_launch import variable
 from agent.host.supervisor_process import INHERITED
 from agent.model.addresses import url_of
@@ -35,7 +38,9 @@ QUOTA_BYTES = 8 << 30
 
 AFTER_SIGTERM = timedelta(seconds=30)
 AFTER_SIGKILL = timedelta(seconds=10)
-POLL_SECONDS = 0.05
+SHORTEST_POLL_SECONDS, LONGEST_POLL_SECONDS = 0.001, 0.05
+"""Between these, a wait polls after a tenth of the time that it has taken."""
+MESSAGE_SECONDS = 10.0
 PROBE_DEADLINES = Deadlines(status=timedelta(seconds=1), read=timedelta(seconds=1), change=timedelta(seconds=1))
 AUTHENTICATION_ERRORS = ("user name is empty", "permission denied")
 """Authentication errors. etcd returns them only after a linearizable read, so they prove that it serves."""
@@ -60,7 +65,8 @@ def scratch_etcd(
     default `timeout_for`), or if it exits before the block ends: its files may be incomplete then.
     """
     deadline = deadline or timeout_for(data_dir)
-    with _started(binary, data_dir, name, force_new_cluster, extra) as (process, endpoint):
+    with _started(binary, data_dir, name, force_new_cluster, extra) as (process, port, _):
+        endpoint = ClientUrl(url_of("http", LOOPBACK, port))
         with closing(EtcdClient(deadlines=PROBE_DEADLINES)) as client:
             _wait_until(lambda: _serves(client, endpoint), "serve", process, data_dir, deadline)
         yield endpoint
@@ -71,21 +77,51 @@ def scratch_etcd(
             )
 
 
-def run_etcd_until(
-    binary: str | Path, data_dir: Path, name: str, is_done: Callable[[], bool], extra: tuple[tuple[str, str], ...]
-) -> None:
-    """Run an etcd that never serves until `is_done`, then kill it. It raises as `scratch_etcd` does."""
-    deadline = 10 * timeout_for(data_dir)  # applying many small entries takes longer than loading their bytes
-    with _started(binary, data_dir, name, False, extra) as (process, _):
-        _wait_until(is_done, "apply its log", process, data_dir, deadline)
-        process.kill()
+@dataclass(frozen=True, slots=True)
+class Follower:
+    """A running etcd that applies what it is sent, and never serves. Its methods raise as `scratch_etcd` does."""
+
+    process: subprocess.Popen[bytes]
+    data_dir: Path
+    peer_port: int
+    deadline: timedelta
+
+    def send(self, message: bytes, headers: Mapping[str, str]) -> None:
+        """Deliver a raft message, as soon as etcd listens. Raft ignores one that arrives twice."""
+        self.wait_until(lambda: self._accepts(message, headers))
+
+    def wait_until(self, is_done: Callable[[], bool]) -> None:
+        _wait_until(is_done, "apply its log", self.process, self.data_dir, self.deadline)
+
+    def _accepts(self, message: bytes, headers: Mapping[str, str]) -> bool:
+        with closing(http.client.HTTPConnection(LOOPBACK, self.peer_port, MESSAGE_SECONDS)) as connection:
+            try:
+                connection.request("POST", "/raft", message, dict(headers))
+                answer = connection.getresponse()
+                why = last_words(answer.read(MESSAGE_CHARACTERS))
+            except (OSError, http.client.HTTPException):
+                return False
+        if answer.status != HTTPStatus.NO_CONTENT:
+            raise Unavailable(UnknownReason.OURS, f"the temporary etcd rejects raft entries ({answer.status}): {why}")
+        return True
+
+
+@contextmanager
+def follower(binary: str | Path, data_dir: Path, name: str, extra: tuple[tuple[str, str], ...]) -> Iterator[Follower]:
+    """Start an etcd that cannot become the leader, and kill it at the end of the block."""
+    deadline = 10 * timeout_for(data_dir)  # applying many small entries takes longer than loading a database
+    with _started(binary, data_dir, name, False, extra) as (process, _, peer_port):
+        try:
+            yield Follower(process, data_dir, peer_port, deadline)
+        finally:
+            process.kill()
 
 
 @contextmanager
 def _started(
     binary: str | Path, data_dir: Path, name: str, force_new_cluster: bool, extra: tuple[tuple[str, str], ...]
-) -> Iterator[tuple[subprocess.Popen[bytes], ClientUrl]]:
-    """Start etcd on free ports, and yield its process and client URL without waiting for it. Stop it afterwards."""
+) -> Iterator[tuple[subprocess.Popen[bytes], int, int]]:
+    """Start etcd on free ports, and at once yield its process, client port and peer port. Stop it afterwards."""
     found = find_on_path(binary)
     ports = _free_ports(3)
     extra_variables = {variable(flag): value for flag, value in extra}
@@ -101,7 +137,7 @@ def _started(
             start_new_session=True,
         )
     try:
-        yield process, ClientUrl(url_of("http", LOOPBACK, ports[0]))
+        yield process, ports[0], ports[1]
     finally:
         _stop(process)
 
@@ -163,11 +199,12 @@ def _wait_until(
 ) -> None:
     seconds = deadline.total_seconds()
     log = _log_of(data_dir)
-    end = perf_counter() + seconds
+    began = perf_counter()
     while not is_done():
-        if _wait_for_exit(process, POLL_SECONDS):
+        waited = perf_counter() - began
+        if _wait_for_exit(process, min(max(waited / 10, SHORTEST_POLL_SECONDS), LONGEST_POLL_SECONDS)):
             raise exit_error("etcd ended", process.returncode, end_of_output(log))
-        if perf_counter() > end:
+        if perf_counter() - began > seconds:
             detail = f"etcd on {data_dir.name} did not {goal} within {seconds:.0f} s"
             raise Unavailable(UnknownReason.TIMEOUT, f"{detail}: {last_words(end_of_output(log))}")
 

@@ -1,4 +1,4 @@
-"""Appends archived entries to the raft log of a freshly restored directory, so that etcd applies them when it starts.
+"""Continues the raft log of a freshly restored directory with archived entries, as a leader's messages to its etcd.
 
 The restored directory is a cluster of its own, so the entries get its term and indexes. Entries about the original
 cluster's members are left out, because it lacks those members. The cluster's version and its downgrades are replayed.
@@ -11,11 +11,9 @@ from __future__ import annotations
 from collections.abc import Iterable, Iterator
 from pathlib import Path
 
-import google_crc32c
-
-from agent.etcd.files import wal
+from agent.etcd.files import bolt, wal
 from agent.etcd.files.damage import Damage
-from agent.etcd.files.records import ENTRY, STATE, encode_record, entry_header, is_v2_request
+from agent.etcd.files.records import entry_header, is_v2_request
 from agent.etcd.protobuf_fields import bytes_fields, encode_bytes, encode_ints, encode_varint, varint
 from agent.model.etcd.versions import dotted, is_newer_minor, minimum_of, minor_of
 from agent.model.faults import Refused
@@ -24,6 +22,9 @@ from agent.model.known import UnknownReason
 DATA = 4  # the field of raftpb.Entry
 KEY_REQUESTS = frozenset(b"\x22\x2a\x32")  # the tags of put, delete and transaction in InternalRaftRequest
 HEADER, SET_VERSION, SET_MEMBER, SET_DOWNGRADE = 100, 1300, 1301, 1302  # other fields of InternalRaftRequest
+APPEND = 3  # raftpb.MsgApp
+ENTRIES_TAG, COMMIT_TAG = b"\x3a", b"\x40"  # of raftpb.Message, after type, to, from, term, and the previous entry
+MESSAGE_BYTES = 1 << 20
 
 
 def require_version(cluster_version: str, installed: str) -> None:
@@ -39,25 +40,41 @@ def version_entry(cluster_version: str) -> bytes:
     return encode_ints(0, 1, 1) + _data_field(SET_VERSION, encode_bytes(1, cluster_version.encode()))
 
 
-def append_committed(restored: Path, entries: Iterable[bytes], etcd_version: str) -> int:
-    """Append the entries and a final marker as committed, and return the marker's index. Raise as `require_version`.
+class ReplayLog:
+    """The log of a restored member of two. Its messages come from the other member, which does not exist."""
 
-    etcd stores its applied index only together with a change of the database. The marker makes one that no restore
-    keeps: it renames the member. So a database with that index has all entries.
-    """
-    log = wal.read(restored, snap_files=False)
-    index, crc, term = log.last_index, log.end.crc, log.last_term
-    marker = _data_field(SET_MEMBER, encode_ints(log.member_id) + encode_bytes(2, encode_bytes(1, b"replayed")))
-    before_index = encode_ints(0, term, 0)[:-1]
-    with log.end.path.open("r+b", buffering=1 << 20) as file:
-        file.seek(log.end.offset)
-        for data in _data_fields(entries, marker, etcd_version):
-            index += 1
-            entry = before_index + encode_varint(index) + data
-            file.write(encode_record(ENTRY, entry, crc))
-            crc = google_crc32c.extend(crc, entry)
-        file.write(encode_record(STATE, encode_ints(term, 0, index), crc))
-    return index
+    def __init__(self, restored: Path, etcd_version: str) -> None:
+        log = wal.read(restored, snap_files=False)
+        members = bolt.read(restored / "member" / "snap" / "db").members
+        leader = next((each.id for each in members if each.id != log.member_id), None)
+        if leader is None:
+            raise Damage("database: the restore has not stored its members")
+        self._member, self._leader, self._term, self._version = log.member_id, leader, log.last_term, etcd_version
+        self.index = log.last_index  # of the last entry in a message
+        self.headers = {  # etcd's peer port requires them (rafthttp/http.go)
+            "X-Etcd-Cluster-ID": f"{int(log.cluster_id):x}",
+            "X-Server-Version": etcd_version,
+            "X-Min-Cluster-Version": "3.0.0",
+        }
+
+    def messages(self, entries: Iterable[bytes]) -> Iterator[bytes]:
+        """Yield the messages that append and commit the entries and a final marker. Raise as `require_version`.
+
+        etcd stores its applied index only together with a change of the database. The marker makes one that no restore
+        keeps: it renames the member. So a database with the marker's index has all entries.
+        """
+        marker = _data_field(SET_MEMBER, encode_ints(self._member) + encode_bytes(2, encode_bytes(1, b"replayed")))
+        before_index = encode_ints(0, self._term, 0)[:-1]
+        previous, parts, size = self.index, list[bytes](), 0
+        for data in _data_fields(entries, marker, self._version):
+            self.index += 1
+            position = before_index + encode_varint(self.index)
+            parts += (ENTRIES_TAG, encode_varint(len(position) + len(data)), position, data)
+            size += len(data)
+            if size >= MESSAGE_BYTES or data is marker:
+                start = encode_ints(APPEND, self._member, self._leader, self._term, self._term, previous)
+                yield b"".join((start, *parts, COMMIT_TAG, encode_varint(self.index)))
+                previous, parts, size = self.index, [], 0
 
 
 def _data_field(kind: int, request: bytes) -> bytes:
