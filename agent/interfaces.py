@@ -8,7 +8,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Collection, Generator, Iterable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Collection, Generator, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from datetime import datetime, timedelta
 from typing import Protocol, Self
@@ -488,8 +488,11 @@ class Database(Protocol):
         """Return how much `with_entries` may take at once. Raise Refused if the disk has no room."""
         ...
 
-    def with_entries(self, entries: Iterable[bytes]) -> Self:
-        """Return a new copy to which etcd has applied all these entries, and no others."""
+    def with_entries(self, entries: Iterable[bytes], more: Callable[[int], Iterable[bytes] | None] = ...) -> Self:
+        """Return a new copy to which etcd has applied all these entries, then those of `more`, and no others.
+
+        `more` gets the revision whenever etcd has applied all entries so far, until it returns None.
+        """
         ...
 
     def discard(self) -> None: ...

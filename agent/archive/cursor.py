@@ -20,12 +20,18 @@ class Cursor:
     def __init__(self, store: ChunkStore, end: ChunkHeader, index: int) -> None:
         self.index = index  # of the last entry that was taken
         self.least_revision = 0  # after that entry
+        self.taken_bytes = 0  # as `take` counts them
         self.stopped = ""  # why it cannot reach `end`
         self._end = end
         self._chunks = store.chunks(end.generation, range(chunk_with(store, end, index), end.number + 1))
         self._chunk: Chunk | None = None
         if index <= end.end.index:  # a snapshot's database may be ahead of its manifest, and so of the archive
             self._load(index)
+
+    @property
+    def chunk(self) -> Chunk | None:
+        """The chunk that has the current entry. After `has_more`, the one that has the next."""
+        return self._chunk
 
     @property
     def header(self) -> ChunkHeader | None:
@@ -46,15 +52,15 @@ class Cursor:
 
     def take(self, count: int, most_bytes: int) -> Iterator[bytes]:
         """Yield up to `count` entries, ending with the one that reaches `most_bytes`."""
-        last = self.index + count
-        while self.index < last and most_bytes > 0 and self.has_more():
+        last, limit = self.index + count, self.taken_bytes + most_bytes
+        while self.index < last and self.taken_bytes < limit and self.has_more():
             assert self._chunk is not None
             header, entries = self._chunk.header, self._chunk.entries
             for entry in entries[self.index + 1 - header.first_index : last + 1 - header.first_index]:
                 self.index += 1
-                most_bytes -= len(entry) + ENTRY_OVERHEAD_BYTES
+                self.taken_bytes += len(entry) + ENTRY_OVERHEAD_BYTES
                 yield entry
-                if most_bytes <= 0:
+                if self.taken_bytes >= limit:
                     break
             if self.index == header.end.index:
                 self.least_revision = header.revision

@@ -229,15 +229,20 @@ class SimDatabase:
     def stage_bytes(self) -> int:
         return self.archive.stage_bytes
 
-    def with_entries(self, entries: Iterable[bytes]) -> SimDatabase:
+    def with_entries(
+        self, entries: Iterable[bytes], more: Callable[[int], Iterable[bytes] | None] = lambda _: None
+    ) -> SimDatabase:
         if self.is_discarded:
             raise Broken("a replay continues on a database that it has deleted")
         self.before_stage()
         self.archive.requests["stage"] += 1
         copy = replace(self, index=1)  # the scratch etcd's indexes are its own
-        for entry in map(self.archive.decode, entries):
-            copy.is_real &= entry.before is copy.content
-            copy.content, copy.revision = entry, copy.revision + entry.write
+        step: Iterable[bytes] | None = entries
+        while step is not None:
+            for entry in map(self.archive.decode, step):
+                copy.is_real &= entry.before is copy.content
+                copy.content, copy.revision = entry, copy.revision + entry.write
+            step = more(copy.revision)
         return copy
 
     def discard(self) -> None:
