@@ -1,8 +1,8 @@
 """Replays the archive on a snapshot: to the archive's end, or to a point in time.
 
 A replay runs in stages, each of which makes a new copy of the database. That bounds etcd's memory, and leaves the
-previous copy if a stage fails or passes the wanted revision. A replay that cannot go on returns the last good copy,
-and says why it stopped.
+previous copy if a stage fails or passes the wanted revision (`revision_search`). A replay that cannot go on returns the
+last good copy, and says why it stopped.
 """
 
 from __future__ import annotations
@@ -10,9 +10,11 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from contextlib import closing
 from dataclasses import dataclass, replace
+from functools import partial
 from typing import Generic, TypeVar
 
 from agent.archive.cursor import Cursor
+from agent.archive.revision_search import RevisionSearch
 from agent.archive.search import (
     archive_end,
     end_of_series_after,
@@ -235,25 +237,20 @@ class _Stages(Generic[D]):
 
     def run(self, revision: int | None) -> Replay[D]:
         """Apply the entries up to the end, or up to the one that gives this revision, and none after it."""
-        search = _RevisionSearch()
+        search = None if revision is None else RevisionSearch(revision)
         while (revision is None or self._done.database.revision < revision) and self._cursor.has_more():
             done = self._done
-            count = done.wanted.end.index - done.index
-            if revision is not None:
-                count = search.next_count(done.index, revision - done.database.revision)
             try:
-                stage = self._stage(count)
+                stage = self._stage(search)
             except Refused as refused:
                 if refused.unknown.why in TRANSIENT_REASONS:
                     raise
                 why = f"the entries after {done.index} cannot be applied: {refused}"
                 return replace(done, stopped=why, has_failed=True)
-            may_be_past = revision is not None and stage.index - done.index > revision - done.database.revision
-            if revision is not None and may_be_past and stage.database.revision >= revision:
-                search.too_far = stage.index
+            if search is not None and search.has_passed(stage.index, stage.database.revision):
+                search.note_miss(stage.index)
                 self._undo(stage)
             else:
-                search.note(stage.index - done.index, stage.database.revision - done.database.revision)
                 done.database.discard()
                 self._done = stage
         if revision is None:
@@ -262,10 +259,14 @@ class _Stages(Generic[D]):
         stopped = self._cursor.stopped or f"the archive has no entry after revision {reached}"
         return replace(self._done, stopped=stopped if reached < revision else "")
 
-    def _stage(self, count: int) -> Replay[D]:
+    def _stage(self, search: RevisionSearch | None) -> Replay[D]:
         """Apply the next entries to a copy, and check its revision: an etcd that skipped entries looks healthy."""
         done, cursor = self._done, self._cursor
-        database = done.database.with_entries(cursor.take(count, done.database.stage_bytes()))
+        most_bytes = done.database.stage_bytes()
+        if search is None:
+            database = done.database.with_entries(cursor.take(done.wanted.end.index - done.index, most_bytes))
+        else:
+            database = done.database.with_entries((), partial(search.step, cursor, cursor.taken_bytes + most_bytes))
         most = done.database.revision + cursor.index - done.index
         if not cursor.least_revision <= database.revision <= most:
             database.discard()
@@ -277,24 +278,6 @@ class _Stages(Generic[D]):
         stage.database.discard()
         self._cursor.close()
         self._cursor = Cursor(self._store, self._done.wanted, self._done.index)
-
-
-@dataclass(slots=True)
-class _RevisionSearch:
-    """Chooses how many entries a stage applies on the way to a revision.
-
-    An entry raises the revision by at most one, so as many entries as revisions are missing never go too far. If most
-    entries raise none, that would take many stages. The count then grows, and is bisected after going too far.
-    """
-
-    too_far: int | None = None  # the lowest index known to have the revision, or a later one
-    bold_count: int = 0
-
-    def next_count(self, index: int, missing_revisions: int) -> int:
-        return max(missing_revisions, self.bold_count if self.too_far is None else (self.too_far - index) // 2)
-
-    def note(self, entries: int, revisions: int) -> None:
-        self.bold_count = 4 * entries if 2 * revisions < entries else 0
 
 
 def _needs_restore(snapshot: ListedSnapshot) -> Refused:
