@@ -9,6 +9,7 @@
     BENCH_RECOVERY_KINDS=two,all,replay                       `recovering`: what is lost; see `tests.bench.recovering`
     BENCH_SHIPPING_S=20                                       `archive`: how long each load lasts
     BENCH_LOG_CHUNKS=300 BENCH_LOG_MB=100 BENCH_LOG_ROUNDS=1  `archive`: the log, the database below it, and rounds
+    BENCH_REWINDING_MB=100,1000 BENCH_REWINDING_ROUNDS=5      `rewinding` (`--at`): the sizes, and the rounds at each
     BENCH_KEYS=1000000 BENCH_KEYS_ROUNDS=3                    `keys`: how many (1 kB each), and rounds of `space`
     BENCH_KEYS_COMMANDS=space,growth,prefix,export,diff       `keys`: what runs; `growth` is `space` with two snapshots
     BENCH_GIVE_BACK_KEYS=100000                               `give-back`: the larger of its two sizes
@@ -37,6 +38,7 @@ from tests.bench import (
     recovering,
     replacing,
     replaying,
+    rewinding,
     shipping,
     snapshotting,
 )
@@ -63,6 +65,7 @@ def main() -> int:
     log_chunks, log_mb = int(os.environ.get("BENCH_LOG_CHUNKS", "300")), int(os.environ.get("BENCH_LOG_MB", "100"))
     key_count, key_rounds = int(os.environ.get("BENCH_KEYS", "1000000")), int(os.environ.get("BENCH_KEYS_ROUNDS", "3"))
     key_commands = os.environ.get("BENCH_KEYS_COMMANDS", ",".join(keys.COMMANDS)).split(",")
+    rewinding_mb = [int(size) for size in os.environ.get("BENCH_REWINDING_MB", "100,1000").split(",")]
     benches: dict[str, Callable[[], Table | tuple[Table, ...]]] = {
         "forming": lambda: forming.measure(etcd, 4 * rounds, Path(peer) if peer else None),
         "replacing": lambda: replacing.measure(etcd, rounds, sizes_mb),
@@ -73,6 +76,7 @@ def main() -> int:
             shipping.measure(etcd, shipping_s),
             replaying.measure(etcd, log_rounds, log_chunks, log_mb),
         ),
+        "rewinding": lambda: rewinding.measure(etcd, int(os.environ.get("BENCH_REWINDING_ROUNDS", "5")), rewinding_mb),
         "keys": lambda: keys.measure(etcd, key_rounds, key_count, key_commands),
         "give-back": lambda: giving_back.measure(etcd, 5, int(os.environ.get("BENCH_GIVE_BACK_KEYS", "100000"))),
         "listing": lambda: listing.measure(rounds),

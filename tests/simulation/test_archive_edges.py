@@ -287,7 +287,7 @@ def test_each_revision_is_reached_exactly_and_in_few_stages(every: int) -> None:
         replay = built.to(AtRevision(revision))
         assert (replay.database.revision, replay.stopped) == (revision, "")
         assert replay.index == next(each.index for each in built.log[1:] if each.revision == revision)
-        assert built.sim.archive.requests["stage"] <= 25
+        assert built.sim.archive.requests["stage"] <= 1
 
 
 def test_a_revision_beyond_the_archive_is_not_passed_off_as_reached() -> None:

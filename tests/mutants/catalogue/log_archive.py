@@ -159,9 +159,8 @@ MUTANTS = (
     Mutant(
         "a-replay-passes-its-revision",
         "A point in time has writes from after it.",
-        "test_each_revision_is_reached_exactly_and_in_few_stages",
-        never("_Stages.run", "stage.database.revision >= revision"),
-        never("Replayer._to_revision", "replay.database.revision > point.revision"),
+        "test_wrong_headers_cost_at_most_three_more_stages",
+        returns("RevisionSearch.has_passed", "False"),
     ),
     Mutant(
         "a-lost-chunk-ends-a-search",
