@@ -26,6 +26,7 @@ from agent.lab.etcd import members
 from agent.lab.etcd.ledger import Write
 from agent.lab.machines.processes import ETCD_IN_SCRATCH, marked
 from agent.lab.spec import Pace
+from agent.model.policy import Policy
 from tests.kit.lab import commands
 from tests.kit.lab.evidence import Document, events, identity, quarantined
 from tests.kit.lab.harness import cluster_ids, member_list, statuses, stays, the_leader, wait_until, wait_whole
@@ -33,6 +34,7 @@ from tests.kit.load import Writer
 
 GRACE_S = 4.0
 INTERVAL_S = 10.0
+RAISED_BY = Policy("").bump_revision
 PACE = Pace(pending_s=0.1, boot_s=0.2, replacement_s=0.2, agent_restart_s=0.3)
 QUICK: dict[str, dict[str, Any]] = {
     "timing": {
@@ -50,7 +52,7 @@ QUICK: dict[str, dict[str, Any]] = {
     "snapshots": {"interval": f"{INTERVAL_S:.0f}s", "drill_interval": "0s"},
     "etcd": {"election_ms": 600},
 }
-"""The shortest timings that the settings allow: a loss is suspected after 4 s without a leader, not 30 s."""
+"""The shortest timings that the settings allow: without a roll call, a loss is proven after 4 s, not 30 s."""
 
 TIMING_UNDER_LOAD: dict[str, Any] = {
     **QUICK["timing"],
@@ -203,13 +205,16 @@ def on_machine(
 
 
 def acknowledged_before(load: Writer, loss: float) -> list[Write]:
-    """Return the writes that the lost generation acknowledged. The next one cannot serve within the grace."""
-    return [write for write in load.acknowledged if write.ended < loss + GRACE_S]
+    """Return the writes that the lost generation acknowledged. The next one, however soon, raises the revisions."""
+    acknowledged = load.acknowledged
+    raised = max((write.revision for write in acknowledged if write.ended < loss), default=0) + RAISED_BY // 2
+    return [write for write in acknowledged if write.ended < loss + GRACE_S and write.revision < raised]
 
 
 def first_write_after_s(load: Writer, loss: float) -> float:
     """Return the time from a loss to the first write that the next generation acknowledged."""
-    return min((write.ended for write in load.acknowledged if write.ended >= loss + GRACE_S), default=math.inf) - loss
+    before = {write.key for write in acknowledged_before(load, loss)}
+    return min((write.ended for write in load.acknowledged if write.key not in before), default=math.inf) - loss
 
 
 def keys_on_disk(data: Path) -> set[str]:
