@@ -227,7 +227,8 @@ class S3Bucket:
 
     def stored_at(self, record: GenerationRecord) -> StoredAt:
         answers = map(self._objects.get, (record_key(record.number), _formed_key(record.generation)))
-        return StoredAt(*(None if each is None else each.get("LastModified") for each in answers))
+        times = (None if each is None else each.get("LastModified") for each in answers)
+        return StoredAt(*(each if each is not None and each.tzinfo else None for each in times))
 
     def location(self, generation: GenerationNumber) -> Location | None:
         return self._objects.read(_location_key(generation), Location.from_json)

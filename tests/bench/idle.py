@@ -68,14 +68,9 @@ def _processes(lab: Lab, seconds: float) -> list[tuple[str, str]]:
 
 
 def _round(pairs: list[tuple[int, int]], seconds: float) -> list[Used]:
-    before = {pid: _cpu_seconds(pid) for pair in pairs for pid in pair}
+    before = {pid: processes.cpu_seconds(pid) for pair in pairs for pid in pair}
     time.sleep(seconds)
-    return [Used(*(100 * (_cpu_seconds(pid) - before[pid]) / seconds for pid in pair)) for pair in pairs]
-
-
-def _cpu_seconds(pid: int) -> float:
-    """Read the process's CPU clock, as clock_getcpuclockid(3) names it. /proc counts in steps of 10 ms."""
-    return time.clock_gettime(~pid << 3 | 2)
+    return [Used(*(100 * (processes.cpu_seconds(pid) - before[pid]) / seconds for pid in pair)) for pair in pairs]
 
 
 def _anonymous_mb(pid: int) -> float:

@@ -23,9 +23,8 @@ def began(pid: int) -> float:
 
 
 def cpu_seconds(pid: int) -> float:
-    """User and system time so far."""
-    stat = _stat(pid)
-    return (int(stat[11]) + int(stat[12])) / TICKS
+    """Read the process's CPU clock, as clock_getcpuclockid(3) names it. /proc counts in steps of 10 ms."""
+    return time.clock_gettime(~pid << 3 | 2)
 
 
 def rss_mb(pid: int) -> float:

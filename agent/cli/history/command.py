@@ -42,7 +42,7 @@ From the bucket: generations and their replays, the kept snapshots, and the newe
 From {history_file.NAME} in etcd.data_root: the newest {history_file.KEPT} changes that this instance's agent saw,
 such as those of members, the leader and the hold. Off an instance, the cluster's agents are asked for them.
 
-The phases of the last recovery follow, unless -n or --since leave out its generation. A ? stands for unknown.
+The phases of the last recovery follow; in the text, only if its generation is shown. A ? stands for unknown.
 
 Sound snapshots and passed restore tests that follow each other share a line. A source that cannot be read is named on
 standard error. The exit code is 1 only if no source could be read."""
@@ -56,7 +56,6 @@ class History:
     """The entries of all sources, and what is missing from them."""
 
     entries: list[Entry] = field(default_factory=list)
-    records: list[GenerationRecord] = field(default_factory=list)
     last_recovery: Recovery | None = None
     unread: list[tuple[str, Unknown]] = field(default_factory=list)
     any_read: bool = False
@@ -64,7 +63,6 @@ class History:
     def add(self, what: str, found: Read) -> None:
         entries = [each for each in found if isinstance(each, Entry)]
         self.entries += entries
-        self.records += [each for each in found if isinstance(each, GenerationRecord)]
         self.unread += [(what, each) for each in found if isinstance(each, Unknown)]
         self.any_read = self.any_read or bool(entries) or not found
 
@@ -160,7 +158,8 @@ def _read_bucket(bucket: S3Bucket | Unknown) -> History:
         futures = {source: pool.submit(_or_unknown, read, bucket) for source, read in FROM_THE_BUCKET.items()}
     for source, future in futures.items():
         history.add(source, future.result())
-    if (record := phases.last_recovered(history.records)) is not None:
+    records = [each for each in futures["generations"].result() if not isinstance(each, Entry)]
+    if (record := phases.last_recovered(records)) is not None:
         stored = try_read(lambda: bucket.stored_at(record))
         history.add("the last phase of the recovery", [stored] if isinstance(stored, Unknown) else [])
         history.last_recovery = phases.recovery_into(record, known_or(stored, None))

@@ -13,13 +13,14 @@ Released agents do not record the time of the proof, so their second and third p
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+from collections.abc import Sequence
 from dataclasses import dataclass
 from datetime import datetime, timedelta
 
 from agent.model.bucket.generation import PROVEN_AT, REWRITTEN, GenerationRecord, StoredAt
 from agent.model.documents import Document
 from agent.model.ids import GenerationNumber
+from agent.model.known import Unknown
 from agent.model.units import duration, timestamp
 
 S3_CLOCK = "s3"
@@ -48,11 +49,14 @@ class Recovery:
     phases: tuple[Phase, ...]
 
 
-def last_recovered(records: Iterable[GenerationRecord]) -> GenerationRecord | None:
-    """Return the newest record that a recovery wrote. One that was written anew has lost the recovery's times."""
-    found = (each for each in records if each.cause.kind in ("quorum-lost", "operator"))
-    originals = (each for each in found if REWRITTEN not in each.cause.evidence)
-    return max(originals, key=lambda each: each.generation, default=None)
+def last_recovered(records: Sequence[GenerationRecord | Unknown]) -> GenerationRecord | None:
+    """Return the last of these records that a recovery wrote, unless an unread or rewritten one may hide a later."""
+    for each in reversed(records):
+        if isinstance(each, Unknown) or REWRITTEN in (each.cause.kind, *each.cause.evidence):
+            return None
+        if each.cause.kind in ("quorum-lost", "operator"):
+            return each
+    return None
 
 
 def recovery_into(record: GenerationRecord, stored: StoredAt | None) -> Recovery:
@@ -66,8 +70,8 @@ def _before_the_record(record: GenerationRecord) -> tuple[Phase, ...]:
     writer, written = record.created_by, record.created_at
     leaderless, proven = _time_in(record, "reports", writer, "leaderless_since"), _time_in(record, PROVEN_AT)
     detection = Phase("detection", f"from the loss until the agent of {writer} noticed it")
-    proof, source = "proving the loss", "saving or fetching the data"
-    if proven is None:
+    proof, source = "proving the loss", "saving or fetching the data, and any wait after the proof"
+    if proven is None or proven > written:
         return detection, _phase("proof-and-source", f"{proof}, and {source}", leaderless, written, writer)
     return (
         detection,
@@ -107,4 +111,8 @@ def _time_in(record: GenerationRecord, *path: str) -> datetime | None:
 def row(phase: Phase) -> tuple[str, str, str]:
     """Return when the phase began, how long it took, and what it is."""
     began = "?" if phase.began is None else timestamp(phase.began)
-    return began, "?" if phase.seconds is None else duration(timedelta(seconds=phase.seconds)), phase.text
+    return began, "?" if phase.seconds is None else _length(phase.seconds), phase.text
+
+
+def _length(seconds: float) -> str:
+    return f"{seconds:g} s" if seconds < 600 else duration(timedelta(seconds=seconds))

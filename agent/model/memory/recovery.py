@@ -41,7 +41,7 @@ class RecoveryMemory:
     roll_call_since: datetime | None = None  # the round that first found it
     proven_lost: GenerationNumber | None = None  # the last generation that was proven lost; such a proof stays valid
     proven_lost_at: datetime | None = None  # the last round that relied on that proof
-    proven_lost_since: datetime | None = None  # the first such round
+    proven_lost_since: datetime | None = None  # when the first such round began
     replay: TaskEnded | None = None  # this agent's last replay of the log archive that succeeded or failed for good
     rescue_trouble: str = ""
     """Why this disk's raft log can never be rescued. It is included in reports until the next generation."""
@@ -95,12 +95,12 @@ class RecoveryMemory:
             else replace(self, roll_call=found, roll_call_since=o.now if found else None)
         )
 
-    def after_rule(self, rule: str, head: GenerationRecord | None, now: datetime) -> RecoveryMemory:
+    def after_rule(self, rule: str, head: GenerationRecord | None, began: datetime, now: datetime) -> RecoveryMemory:
         """Record that the generation is lost if the rule that decided this round relies on that."""
         if head is None:
             return self
         lost = rule == RECOVER_RULE or (rule == AWAIT_COPY_RULE and self.proven_lost == head.generation)
-        since = now if self.proven_lost != head.generation else self.proven_lost_since
+        since = began if self.proven_lost != head.generation else self.proven_lost_since
         return replace(self, proven_lost=head.generation, proven_lost_at=now, proven_lost_since=since) if lost else self
 
     def _after_task(self, ended: TaskEnded | None) -> RecoveryMemory:

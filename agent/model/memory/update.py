@@ -110,7 +110,7 @@ def remember_result(memory: Memory, decision: Decision, result: Result, now: dat
         lifecycle=memory.lifecycle.after_attempt(attempt),
         cluster=memory.cluster.after_attempt(attempt),
         etcd=memory.etcd.after_attempt(attempt),
-        recovery=memory.recovery.after_rule(decision.rule, head, now),
+        recovery=memory.recovery.after_rule(decision.rule, head, memory.polling.as_of or now, now),
         tasks=memory.tasks.after_attempt(attempt),
         routing=memory.routing.after_attempt(attempt),
     )

@@ -187,7 +187,7 @@ def test_the_phases_follow_unless_their_generation_is_left_out(machine: Machine)
     assert [each[25:] for each in rows] == [
         "?     from the loss until the agent of i-a noticed it",
         "30 s  proving the loss",
-        "10 s  saving or fetching the data",
+        "10 s  saving or fetching the data, and any wait after the proof",
         "?     restoring and starting the members; no quorum is recorded",
     ]
     history_file.write(machine.root, [Change(datetime.now(UTC) + timedelta(minutes=1), B, "is silent")])

@@ -10,7 +10,7 @@ import pytest
 
 from agent.cli.history import phases
 from agent.model.bucket.generation import PROVEN_AT, REWRITTEN, Cause, GenerationRecord, StoredAt
-from tests.kit.examples.cluster import NOW, A, B, manifest, next_record, record
+from tests.kit.examples.cluster import NOW, TIMEOUT, A, B, manifest, next_record, record
 
 
 def second(number: float) -> datetime:
@@ -82,10 +82,19 @@ def test_the_restore_needs_both_original_time_stamps(stored: StoredAt | None, be
     assert (row[0], row[1], row[2].endswith(ending)) == (began, "?", True)
 
 
-def test_only_a_recoverys_own_record_counts() -> None:
-    lost, by_hand = recovered(), replace(recovered("operator"), generation=3)
-    others = [recovered("moved"), recovered(REWRITTEN), recovered(rewritten={})]
-    later = [replace(each, generation=4) for each in others]
-    assert phases.last_recovered([record(A), *later]) is None
-    assert phases.last_recovered([record(A), lost, *later]) == lost
-    assert phases.last_recovered([record(A), lost, by_hand, *later]) == by_hand
+def test_a_proof_after_the_record_is_no_time() -> None:
+    assert lengths(recovered(proven_at=second(99).isoformat())) == lengths(recovered(proven_at=None))
+
+
+@pytest.mark.parametrize(("seconds", "shown"), [(0.9, "0.9 s"), (179.0, "179 s"), (3600.0, "60 min")])
+def test_short_phases_are_shown_in_seconds(seconds: float, shown: str) -> None:
+    assert phases.row(phases.Phase("proof", "", NOW, seconds))[1] == shown
+
+
+def test_only_the_last_recoverys_own_record_counts() -> None:
+    lost, by_hand, moved = recovered(), recovered("operator"), recovered("moved")
+    assert phases.last_recovered([record(A), moved]) is None
+    assert phases.last_recovered([TIMEOUT, lost, moved]) == lost
+    assert phases.last_recovered([record(A), lost, by_hand]) == by_hand
+    for later in (recovered(REWRITTEN), recovered(rewritten={}), TIMEOUT):
+        assert phases.last_recovered([record(A), lost, later]) is None

@@ -11,7 +11,8 @@ from agent.decide.polling import may_prove_a_loss, waiting_interval
 from agent.decide.recovery.loss import BLOCKING_LEADER_VIEWS, Lost, judge_loss
 from agent.model.aws.fleet import InstanceState
 from agent.model.bucket.generation import LeaderView, Report
-from agent.model.decision.actions import FileReport, StopEtcd, StopReason
+from agent.model.decision.actions import FileReport, Outcome, Result, StopEtcd, StopReason
+from agent.model.memory import remember_result
 from agent.model.memory.roll_call import roll_call
 from tests.kit.examples.cluster import (
     MEMBERS,
@@ -124,3 +125,9 @@ def test_it_makes_the_rounds_quick_again_and_has_them_read_the_newest_record() -
     assert (waiting_interval(*waiting.values), may_prove_a_loss(*waiting.values)) == (timedelta(seconds=5), False)
     called = waiting.after_round()
     assert (waiting_interval(*called.values), may_prove_a_loss(*called.values)) == (timedelta(seconds=0.25), True)
+
+
+def test_the_proof_is_dated_by_its_round_however_long_the_action_takes() -> None:
+    proven = answered().after_round()
+    memory = remember_result(proven.memory, proven.checked, Result(Outcome.DONE), NOW + timedelta(seconds=30))
+    assert memory.recovery.proven_lost_since == NOW
