@@ -16,6 +16,7 @@ from enum import IntEnum
 from typing import Any, TextIO, cast
 
 NOT_PLAIN = re.compile(r"[^\n\t -~]")
+PLAIN = bytes(code for code in range(128) if not NOT_PLAIN.match(chr(code)))
 
 
 def escaped(text: str) -> str:
@@ -38,6 +39,9 @@ class _Escaping:
         self.stream = stream
 
     def write(self, text: str) -> int:
+        if text.isascii() and not text.encode().translate(None, PLAIN):  # much faster than `escaped`
+            self.stream.write(text)
+            return len(text)
         encoding = self.stream.encoding or "utf-8"
         self.stream.write(escaped(text).encode(encoding, "backslashreplace").decode(encoding))
         return len(text)
