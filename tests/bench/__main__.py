@@ -10,8 +10,9 @@
     BENCH_SHIPPING_S=20                                       `archive`: how long each load lasts
     BENCH_LOG_CHUNKS=300 BENCH_LOG_MB=100 BENCH_LOG_ROUNDS=1  `archive`: the log, the database below it, and rounds
     BENCH_REWINDING_MB=100,1000 BENCH_REWINDING_ROUNDS=5      `rewinding` (`--at`): the sizes, and the rounds at each
-    BENCH_KEYS=1000000 BENCH_KEYS_ROUNDS=3                    `keys`: how many (1 kB each), and rounds of `space`
-    BENCH_KEYS_COMMANDS=space,growth,prefix,export,diff       `keys`: what runs; `growth` is `space` with two snapshots
+    BENCH_KEYS=1000000 BENCH_KEYS_ROUNDS=5                    `keys`: how many (1 kB each), and rounds
+    BENCH_KEYS_COMMANDS=space,growth,prefix,export,diff       `keys`: what runs; `growth` is `space` with two snapshots,
+                                                              and `released` the last release's `space` (default: all)
     BENCH_GIVE_BACK_KEYS=100000                               `give-back`: the larger of its two sizes
     BENCH_PEER=PATH                                           a peer to form beside us: see `tests.bench.forming`
 
@@ -63,7 +64,7 @@ def main() -> int:
     shipping_s = float(os.environ.get("BENCH_SHIPPING_S", "20"))
     log_rounds = int(os.environ.get("BENCH_LOG_ROUNDS", "1"))
     log_chunks, log_mb = int(os.environ.get("BENCH_LOG_CHUNKS", "300")), int(os.environ.get("BENCH_LOG_MB", "100"))
-    key_count, key_rounds = int(os.environ.get("BENCH_KEYS", "1000000")), int(os.environ.get("BENCH_KEYS_ROUNDS", "3"))
+    key_count, key_rounds = int(os.environ.get("BENCH_KEYS", "1000000")), int(os.environ.get("BENCH_KEYS_ROUNDS", "5"))
     key_commands = os.environ.get("BENCH_KEYS_COMMANDS", ",".join(keys.COMMANDS)).split(",")
     rewinding_mb = [int(size) for size in os.environ.get("BENCH_REWINDING_MB", "100,1000").split(",")]
     benches: dict[str, Callable[[], Table | tuple[Table, ...]]] = {
