@@ -2,8 +2,8 @@
 
     python -m tests.bench [forming] [replacing] [moving] [snapshotting] [recovering] [archive] [keys] [listing] [idle]
                           [give-back]
-    BENCH_ROUNDS=10 BENCH_IDLE_S=300 BENCH_SIZES_MB=0,107     how long (`forming`: 4 x the rounds), with how much data
-    BENCH_MOVING_MB=100,1000,2000 BENCH_MOVING_ROUNDS=3       `moving`: the sizes, and the rounds at each
+    BENCH_ROUNDS=10 BENCH_IDLE_S=300 BENCH_SIZES_MB=10,100    how long (`forming`: 4 x the rounds), with how much data
+    BENCH_MOVING_MB=100,1000 BENCH_MOVING_ROUNDS=5            `moving`: the sizes, and the rounds at each
     BENCH_SNAPSHOT_MB=1000                                    the database of `snapshotting`
     BENCH_RECOVERY_MB=100,1000 BENCH_RECOVERY_ROUNDS=5        `recovering`: the sizes, and the rounds at each
     BENCH_RECOVERY_KINDS=two,all,replay                       `recovering`: what is lost; see `tests.bench.recovering`
@@ -55,11 +55,11 @@ def main() -> int:
     etcd = versions.default()
     rounds = int(os.environ.get("BENCH_ROUNDS", "10"))
     idle_s = float(os.environ.get("BENCH_IDLE_S", "300"))
-    sizes_mb = [int(size) for size in os.environ.get("BENCH_SIZES_MB", "0,107").split(",")]
+    sizes_mb = [int(size) for size in os.environ.get("BENCH_SIZES_MB", "10,100").split(",")]
     recovering_mb = [int(size) for size in os.environ.get("BENCH_RECOVERY_MB", "100,1000").split(",")]
     recovering_rounds = int(os.environ.get("BENCH_RECOVERY_ROUNDS", "5"))
     losses = os.environ.get("BENCH_RECOVERY_KINDS", ",".join(recovering.KINDS)).split(",")
-    moving_mb = [int(size) for size in os.environ.get("BENCH_MOVING_MB", "100,1000,2000").split(",")]
+    moving_mb = [int(size) for size in os.environ.get("BENCH_MOVING_MB", "100,1000").split(",")]
     peer = os.environ.get("BENCH_PEER")
     shipping_s = float(os.environ.get("BENCH_SHIPPING_S", "20"))
     log_rounds = int(os.environ.get("BENCH_LOG_ROUNDS", "1"))
@@ -70,7 +70,7 @@ def main() -> int:
     benches: dict[str, Callable[[], Table | tuple[Table, ...]]] = {
         "forming": lambda: forming.measure(etcd, 4 * rounds, Path(peer) if peer else None),
         "replacing": lambda: replacing.measure(etcd, rounds, sizes_mb),
-        "moving": lambda: moving.measure(etcd, int(os.environ.get("BENCH_MOVING_ROUNDS", "3")), moving_mb),
+        "moving": lambda: moving.measure(etcd, int(os.environ.get("BENCH_MOVING_ROUNDS", "5")), moving_mb),
         "snapshotting": lambda: snapshotting.measure(etcd, rounds, int(os.environ.get("BENCH_SNAPSHOT_MB", "1000"))),
         "recovering": lambda: recovering.measure(etcd, recovering_rounds, *recovering_mb, kinds=losses),
         "archive": lambda: (

@@ -9,14 +9,9 @@ import time
 from collections.abc import Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
-from typing import TypeVar
 
-from agent.etcd.client import EtcdClient
 from agent.lab.etcd import members
-from agent.model.faults import Refused, Unavailable
-from tests.kit.etcd.cluster import Cluster, Server, _free_block
-
-T = TypeVar("T")
+from tests.kit.etcd.cluster import Cluster, _free_block
 
 VALUE_BYTES = 4096
 PUTS_PER_TXN = 100
@@ -63,31 +58,3 @@ def fill(address: str, size_mb: int, value: Callable[[], bytes] = random_value) 
 
 def _put(key: str, value: bytes) -> dict[str, object]:
     return {"request_put": {"key": base64.b64encode(key.encode()).decode(), "value": base64.b64encode(value).decode()}}
-
-
-def replace(cluster: Cluster, client: EtcdClient, dead: Server) -> float:
-    """Kill a member and bring in another as a learner, then a voter; the seconds from its start to its promotion."""
-    alive = [each for each in cluster.servers if each is not dead]
-    dead.kill()
-    survivor = alive[0].client_url
-    entry = next(each for each in _retry(lambda: client.membership(survivor)).members if each.name == dead.name)
-    _retry(lambda: client.remove(survivor, entry.id))
-    new = cluster.new_server()
-    member = _retry(lambda: client.add_learner(survivor, new.peer_url))
-    cluster.servers = alive
-    began = time.monotonic()
-    cluster.join(new)
-    _retry(lambda: client.promote(survivor, member))
-    cluster.servers = [*alive, new]
-    return time.monotonic() - began
-
-
-def _retry(call: Callable[[], T]) -> T:
-    deadline = time.monotonic() + 60
-    while True:
-        try:
-            return call()
-        except (Refused, Unavailable):
-            if time.monotonic() > deadline:
-                raise
-            time.sleep(0.02)

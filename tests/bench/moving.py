@@ -2,13 +2,14 @@
 
 One lab with kept volumes does both in turn, under write load. Both times run from the mount of the volume until the
 new instance's etcd is a voter that answers a linearizable read. For a join, the old volume is retired before the
-launch, and the old member is already removed.
+launch, and the old member is already removed. A moved etcd first reads all of its raft log, so that size is noted too.
 """
 
 from __future__ import annotations
 
 import json
 import os
+import statistics
 import tempfile
 import time
 from dataclasses import dataclass
@@ -22,7 +23,7 @@ from agent.lab.etcd import members
 from agent.lab.etcd.ledger import Ledger
 from agent.lab.spec import LabSpec
 from agent.model.bucket.kept_volumes import VolumeEntry
-from tests.bench import bare
+from tests.bench import bare, processes
 from tests.bench.report import Table, spread
 from tests.kit.etcd.versions import EtcdVersion
 from tests.kit.lab.evidence import member_id
@@ -41,17 +42,26 @@ SETTINGS = {
 
 
 @dataclass(frozen=True)
-class Round:
-    """Seconds, and the load average at the end."""
+class Start:
+    """The start of a successor."""
 
-    moved: float
-    joined: float
+    seconds: float
+    log_mb: float  # the raft log's files on the terminated instance
+    peak_mb: float  # of the new etcd
+
+
+@dataclass(frozen=True)
+class Round:
+    """One start of each kind, and the load average at the end."""
+
+    moved: Start
+    joined: Start
     load: float
 
 
 def measure(etcd: EtcdVersion, rounds: int, sizes_mb: list[int]) -> Table:
     """Grow one database to each size, and measure the rounds there. A first round without data is dropped."""
-    rows = []
+    rows, medians = [], []
     with tempfile.TemporaryDirectory(prefix="bench-") as folder:
         spec = LabSpec(etcd=str(etcd.etcd), kept_volumes=True, settings=SETTINGS)
         lab = Lab.start(spec, Path(folder) / "lab", lifeline=True)
@@ -61,25 +71,39 @@ def measure(etcd: EtcdVersion, rounds: int, sizes_mb: list[int]) -> Table:
             _round(lab, 0)
             for before_mb, size_mb in pairwise([0, *sorted(sizes_mb)]):
                 bare.fill(lab.instance("leader").address, size_mb - before_mb)
-                rows.append(_row(lab, size_mb, [_round(lab, size_mb) for _ in range(rounds)]))
+                taken = [_round(lab, size_mb) for _ in range(rounds)]
+                rows.append(_row(lab, size_mb, taken))
+                medians.append(statistics.median(each.moved.seconds for each in taken))
         finally:
             lab.down()
     return Table(
         title="Moving a volume",
-        how=f"{rounds} rounds; a ratio is that of a round. From the mount to a voter that answers a linearizable read.",
-        columns=("values", "database file", "moved with its volume", "joined anew", "ratio", "load average"),
+        how=f"{rounds} rounds; a ratio is that of a round. From the mount to a voter that answers a linearizable read."
+        f" The median move takes {medians[-1] / medians[0]:.1f} times as long at the largest size as at the smallest.",
+        columns=(
+            "values",
+            "database file",
+            "moved with its volume",
+            "joined anew",
+            "ratio",
+            "fastest move",
+            "slowest move",
+            "load average",
+        ),
         rows=tuple(rows),
     )
 
 
 def _row(lab: Lab, size_mb: int, taken: list[Round]) -> tuple[str, ...]:
     status = wait_until(lambda: members.status(lab.instance("leader").address), PATIENCE_S, "the leader's status")
+    moves = sorted((each.moved for each in taken), key=lambda each: each.seconds)
     return (
         f"{size_mb} MB",
         f"{status.size_bytes / 1e6:.0f} MB",
-        spread([each.moved for each in taken]),
-        spread([each.joined for each in taken]),
-        spread([each.moved / each.joined for each in taken], "").strip(),
+        spread([each.moved.seconds for each in taken]),
+        spread([each.joined.seconds for each in taken]),
+        spread([each.moved.seconds / each.joined.seconds for each in taken], "").strip(),
+        *(f"raft log {each.log_mb:.0f} MB, etcd's memory {each.peak_mb:.0f} MB" for each in (moves[0], moves[-1])),
         spread([each.load for each in taken], "", 1).strip(),
     )
 
@@ -90,11 +114,12 @@ def _round(lab: Lab, size_mb: int) -> Round:
     return taken
 
 
-def _replace(lab: Lab, *, moves: bool) -> float:
-    """Terminate a follower, and return the seconds from its successor's mount until it serves."""
+def _replace(lab: Lab, *, moves: bool) -> Start:
+    """Terminate a follower, and measure its successor from the mount until it serves."""
     time.sleep(STEADY_S)
     before, lost = lab.instances(), a_follower(lab)
     old = member_id(lost)
+    log_mb = sum(each.stat().st_size for each in lost.disk.glob("*/member/wal/*.wal")) / 1e6
     with Ledger(lambda: [each.address for each in before if each.id != lost.id]):
         with no_launches(lab):
             lab.terminate(lost.id)
@@ -107,7 +132,7 @@ def _replace(lab: Lab, *, moves: bool) -> float:
         took = time.monotonic() - mounted
     assert (member_id(new) == old) == moves
     wait_settled(lab)
-    return took
+    return Start(took, log_mb, processes.peak_mb(lab.instance(new.id).etcd_pids[0]))
 
 
 def _discard(lab: Lab, lost: Instance) -> None:

@@ -1,155 +1,203 @@
-"""A terminated instance: until its member is removed, and until the replacement is a promoted voter; beside bare etcd.
+"""The timeline of a replacement with default settings, beside the same work by hand on bare etcd.
 
-Under write load through all members. The removal's time runs from the EC2 call; the replacement's from the start of
-its agent's process to the moment at which the member list shows it as a voter. By hand, with perfect knowledge and
-without a moment's thought: kill, remove, add as learner, start, promote; timed from the start of the process.
+A random member is terminated under write load. Its replacement launches once it is removed, because on AWS a boot
+takes longer than that. By hand, with perfect knowledge and without a moment's thought: kill, remove, add a learner,
+start it, and promote it once it serves. Both sides are watched from outside, in the same way.
 """
 
 from __future__ import annotations
 
 import random
+import shutil
+import statistics
 import tempfile
 import time
-from collections.abc import Callable
+from collections.abc import Callable, Mapping
+from contextlib import closing, suppress
 from dataclasses import dataclass
+from datetime import timedelta
+from functools import partial
 from pathlib import Path
+from typing import TypeVar
 
 from agent.etcd.client import EtcdClient
+from agent.etcd.startup import read_startup
 from agent.lab.client import Instance, Lab
 from agent.lab.etcd import members
 from agent.lab.etcd.ledger import Ledger
 from agent.lab.spec import LabSpec
+from agent.model.faults import CallError
 from tests.bench import bare, processes
 from tests.bench.report import Table, spread
 from tests.kit.etcd.cluster import Cluster
 from tests.kit.etcd.versions import EtcdVersion
+from tests.kit.lab.kept_volumes import no_launches
+from tests.kit.lab.recovery import acted
+
+T = TypeVar("T")
 
 PATIENCE_S = 120.0
+STEADY_S = 6.0
+"""etcd changes its members only after they have been connected for 5 s."""
+
+PHASES = (
+    ("terminated", "removed"),
+    ("agent started", "learner added"),
+    ("learner added", "etcd started"),
+    ("etcd started", "data received"),
+    ("data received", "serving"),
+    ("serving", "promoted"),
+)
+TOTALS = (("agent started", "serving"), ("agent started", "promoted"))
 
 
 @dataclass(frozen=True)
-class Round:
-    """Seconds, and how many writes failed meanwhile."""
+class Timeline:
+    """One replacement."""
 
-    removed: float
-    promoted: float
-    by_hand: float
-    failed: int
-    failed_by_hand: int
+    at: Mapping[str, float]  # the moments that `PHASES` names, on the monotonic clock
+    failed_writes: int
+    restarts: int = 0  # of the new etcd
+    agent_mb: float = 0.0  # the new agent's peak memory
+
+    def seconds(self, phase: tuple[str, str]) -> float:
+        return self.at[phase[1]] - self.at[phase[0]]
+
+    def __str__(self) -> str:
+        return ", ".join(f"{each[1]} +{self.seconds(each):.2f}" for each in PHASES) + f", {self.restarts} restarts"
 
 
 def measure(etcd: EtcdVersion, rounds: int, sizes_mb: list[int]) -> Table:
     """For each size of database, rounds in turn; the first is dropped."""
-    rows = []
-    for size_mb in sizes_mb:
-        rows += _rows(size_mb, _measure(etcd, rounds, size_mb))
+    sizes = sorted(sizes_mb)
+    taken = [side for size_mb in sizes for side in _measure(etcd, rounds, size_mb)]
+    rows = [_row(" to ".join(each), taken, lambda it, each=each: it.seconds(each)) for each in PHASES]
+    rows += [_row(f"**{' to '.join(each)}**", taken, lambda it, each=each: it.seconds(each)) for each in TOTALS]
+    rows.append(_row("failed writes", taken, lambda it: it.failed_writes, "", 0))
+    rows.append(("rounds with a restart of etcd", *(str(sum(each.restarts for each in side)) for side in taken)))
+    rows.append(_row("peak memory of the new agent", taken, lambda it: it.agent_mb, "MB", 0))
+    growth = _median_to_serving(taken[-2]) / _median_to_serving(taken[0])
     return Table(
         title="Replacing a terminated instance, under write load",
-        how=f"{rounds} rounds. Failed writes are those of a client that"
-        " writes every 10 ms through the two members that stay.",
-        columns=("database", "what", "agents", "by hand"),
+        how=f"{rounds} rounds. The boot between the removal and the agent's start is left out. By hand, the work"
+        " begins where the agent starts. Failed writes are those of a client that writes every 10 ms through the two"
+        f" members that stay. The agents take {growth:.1f} times as long to serve {sizes[-1]} MB as {sizes[0]} MB.",
+        columns=("phase", *(f"{size} MB, {side}" for size in sizes for side in ("agents", "by hand"))),
         rows=tuple(rows),
     )
 
 
-def _rows(size_mb: int, taken: list[Round]) -> list[tuple[str, ...]]:
-    size = f"{size_mb} MB" if size_mb else "empty"
-    over = [each.promoted - each.by_hand for each in taken]
-    return [
-        (size, "`terminated` to removed", spread([each.removed for each in taken]), "at once"),
-        (
-            size,
-            "replacement's start to promoted voter",
-            f"{spread([each.promoted for each in taken])}, by hand + {spread(over)}",
-            spread([each.by_hand for each in taken]),
-        ),
-        (
-            size,
-            "failed writes a replacement",
-            spread([each.failed for each in taken], "", 0),
-            spread([each.failed_by_hand for each in taken], "", 0),
-        ),
-    ]
+def _row(
+    what: str, taken: list[list[Timeline]], value: Callable[[Timeline], float], unit: str = "s", digits: int = 2
+) -> tuple[str, ...]:
+    found = ([value(each) for each in side] for side in taken)
+    return (what, *(spread(each, unit, digits).strip() if any(each) else "none" for each in found))
 
 
-def _measure(etcd: EtcdVersion, rounds: int, size_mb: int) -> list[Round]:
-    taken = []
+def _median_to_serving(side: list[Timeline]) -> float:
+    return statistics.median(each.seconds(TOTALS[0]) for each in side)
+
+
+def _measure(etcd: EtcdVersion, rounds: int, size_mb: int) -> tuple[list[Timeline], list[Timeline]]:
+    agents, by_hand = [], []
     with tempfile.TemporaryDirectory(prefix="bench-") as name:
         folder = Path(name)
         lab = Lab.start(LabSpec(instances=3, etcd=str(etcd.etcd)), folder / "lab", lifeline=True)
         try:
             with bare.three(etcd.etcd, folder / "bare") as cluster:
                 cluster.start()
-                lab.wait_for("three voters", lambda lab: len(_voters(lab)) == 3, PATIENCE_S)
+                lab.wait_for("three voters", lambda lab: len(_voters(list(lab.addresses()))) == 3, PATIENCE_S)
                 for address in (cluster.servers[0].address, lab.addresses()[0]):
                     bare.fill(address, size_mb)
                 for number in range(rounds + 1):
-                    taken.append(_round(lab, cluster))
-                    print(f"replacing, {size_mb} MB, round {number}: {taken[-1]}", flush=True)
+                    time.sleep(STEADY_S / 2)
+                    agents.append(_by_agents(lab))
+                    time.sleep(STEADY_S / 2)  # each cluster also rests while the other is measured
+                    by_hand.append(_by_hand(cluster))
+                    print(f"replacing, {size_mb} MB, round {number}", flush=True)
+                    print(f"  agents: {agents[-1]}\n  by hand: {by_hand[-1]}", flush=True)
         finally:
             lab.down()
-    return taken[1:]
+    return agents[1:], by_hand[1:]
 
 
-def _round(lab: Lab, cluster: Cluster) -> Round:
-    lost = random.choice(lab.instances())
-    staying = [each.address for each in lab.instances() if each.id != lost.id]
+def _by_agents(lab: Lab) -> Timeline:
+    before = lab.instances()
+    dead = random.choice(before)
+    staying = [each.address for each in before if each.id != dead.id]
     with Ledger(lambda: staying) as ledger:
-        removed, promoted = _by_agents(lab, lost)
+        with no_launches(lab):
+            at = {"terminated": time.monotonic()}
+            lab.terminate(dead.id)
+            _when(lambda: len(_voters(staying)) == 2)
+            at["removed"] = time.monotonic()
+        new = _when(lambda: _newcomer(lab, before))
+        assert new.agent_pid is not None
+        at["agent started"] = processes.began(new.agent_pid)
+        _when(lambda: len(_list(staying)) == 3)
+        at["learner added"] = time.monotonic()
+        at |= _watch_start(new.address)
+        _when(lambda: len(_voters(staying)) == 3)
+        at["promoted"] = time.monotonic()
+    return Timeline(at, len(ledger.failed), len(acted(new, "StopEtcd")), processes.peak_mb(new.agent_pid))
+
+
+def _by_hand(cluster: Cluster) -> Timeline:
     dead = random.choice(cluster.servers)
-    with Ledger(lambda: [each.address for each in cluster.servers if each is not dead]) as by_hand_ledger:
-        by_hand = bare.replace(cluster, EtcdClient(), dead)
-    time.sleep(6)  # etcd wants its members connected for 5 s before it adds another
-    return Round(removed, promoted, by_hand, len(ledger.failed), len(by_hand_ledger.failed))
+    cluster.servers.remove(dead)
+    staying, via = [each.address for each in cluster.servers], cluster.servers[0].client_url
+    with Ledger(lambda: staying) as ledger, closing(EtcdClient()) as client:
+        (old,) = client.membership(via).named(dead.name)
+        at = {"terminated": time.monotonic()}
+        dead.kill()
+        _when(lambda: client.membership(via).find(old.id) is None or client.remove(via, old.id))
+        at["removed"] = at["agent started"] = time.monotonic()
+        new = cluster.new_server()
+        member = _when(lambda: client.add_learner(via, new.peer_url))
+        at["learner added"] = time.monotonic()
+        cluster.join(new)
+        at |= _watch_start(new.address)
+        _when(lambda: client.promote(via, member) is None)
+        at["promoted"] = time.monotonic()
+    cluster.servers.append(new)
+    shutil.rmtree(dead.data)
+    return Timeline(at, len(ledger.failed))
 
 
-def _by_agents(lab: Lab, dead: Instance) -> tuple[float, float]:
-    before = {each.id for each in lab.instances()}
-    survivors = [each for each in lab.instances() if each.id != dead.id]
-    began = time.monotonic()
-    lab.terminate(dead.id)
-    removed = _when(lambda: _removed(survivors, dead)) - began
-    started = _when(lambda: _newcomer(lab, before) is not None)
-    new = _newcomer(lab, before)
-    assert new is not None
-    assert new.agent_pid is not None
-    promoted = _when(lambda: _is_voter(survivors, new))
-    assert promoted > started
-    result = promoted - processes.began(new.agent_pid)
-    lab.wait_for("the newcomer to serve", lambda lab: members.put(new.address, "bench", new.id) is not None, PATIENCE_S)
-    time.sleep(6)
-    return removed, result
+def _watch_start(address: str) -> dict[str, float]:
+    """Return when a new etcd opens its metrics port, has installed a snapshot or applied an entry, and answers."""
+    startup = partial(read_startup, f"http://{address}:{members.METRICS_PORT}", timedelta(seconds=1))
+    steps = {
+        "etcd started": startup,
+        "data received": lambda: startup().applied_index,
+        "serving": lambda: members.status(address),
+    }
+    at = {}
+    for name, step in steps.items():
+        _when(step, every_s=0.05)
+        at[name] = time.monotonic()
+    return at
 
 
-def _when(done: Callable[[], bool]) -> float:
+def _when(ask: Callable[[], T | None], every_s: float = 0.02) -> T:
+    """Return the first answer that is true. A call that etcd refuses or misses is repeated."""
     deadline = time.monotonic() + PATIENCE_S
-    while not done():
+    while True:
+        with suppress(CallError):
+            if found := ask():
+                return found
         assert time.monotonic() < deadline, "it did not come about"
-        time.sleep(0.02)
-    return time.monotonic()
+        time.sleep(every_s)
 
 
-def _removed(survivors: list[Instance], dead: Instance) -> bool:
-    found = _list(survivors)
-    return bool(found) and all(each.name != dead.id for each in found)
+def _list(addresses: list[str]) -> tuple[members.Member, ...]:
+    return next(filter(None, (members.member_list(each, 1.0) for each in addresses)), ())
 
 
-def _is_voter(survivors: list[Instance], new: Instance) -> bool:
-    url = f"http://{new.address}:2380"
-    return any(url in each.peer_urls and not each.is_learner for each in _list(survivors))
+def _voters(addresses: list[str]) -> list[members.Member]:
+    return [each for each in _list(addresses) if each.started and not each.is_learner]
 
 
-def _list(instances: list[Instance]) -> tuple[members.Member, ...]:
-    for each in instances:
-        found = members.member_list(each.address, 1.0)
-        if found:
-            return found
-    return ()
-
-
-def _newcomer(lab: Lab, before: set[str]) -> Instance | None:
-    return next((each for each in lab.instances() if each.id not in before and each.agent_pid), None)
-
-
-def _voters(lab: Lab) -> set[str]:
-    return {each.name for each in _list(list(lab.instances())) if each.started and not each.is_learner}
+def _newcomer(lab: Lab, before: tuple[Instance, ...]) -> Instance | None:
+    known = {each.id for each in before}
+    return next((each for each in lab.instances() if each.id not in known and each.agent_pid), None)

@@ -1,6 +1,6 @@
 """Joins, promotions, fences and restarts in a running cluster."""
 
-from tests.mutants.mutant import MANY, WALKS, Mutant, never, replaces, returns, sets, skips
+from tests.mutants.mutant import MANY, WALKS, Mutant, always, never, replaces, returns, sets, skips
 
 MUTANTS = (
     Mutant(
@@ -44,7 +44,7 @@ MUTANTS = (
         "a-silent-voter-is-restarted",
         "A member that got its vote before it served is stopped like a learner, and the quorum may need it.",
         "tests/decide/membership/test_publication.py",
-        never("restart_unpublished_learner", "is_learner"),
+        always("restart_unpublished_learner", "is_learner"),
     ),
     Mutant(
         "a-restart-interrupts-the-transfer",
