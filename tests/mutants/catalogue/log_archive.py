@@ -161,6 +161,7 @@ MUTANTS = (
         "A point in time has writes from after it.",
         "test_wrong_headers_cost_at_most_three_more_stages",
         returns("RevisionSearch.has_passed", "False"),
+        never("Replayer._to_revision", "replay.database.revision > point.revision"),
     ),
     Mutant(
         "a-lost-chunk-ends-a-search",
