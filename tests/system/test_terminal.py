@@ -13,4 +13,6 @@ def test_the_shortcut_for_plain_text_lets_no_other_character_pass(capsys: pytest
     lines = [f"plain {chr(code)} text" for code in range(256)]
     with escaping():
         sys.stdout.writelines(lines)
-    assert capsys.readouterr().out == "".join(map(escaped, lines))
+    written = capsys.readouterr().out
+    assert written == "".join(map(escaped, lines))
+    assert r"plain \x1b text" in written

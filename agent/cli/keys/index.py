@@ -25,9 +25,6 @@ SELECT key, revision, deleted, value_bytes, stored_bytes, at, length,
 FROM records GROUP BY key ORDER BY key"""
 """With `max`, SQLite takes the plain columns from the row that has the maximum: the key's newest record."""
 
-SORTING = "PRAGMA threads = 2; PRAGMA cache_size = -4096"
-"""Each thread sorts runs of the cache's size, in KiB. Longer ones are no faster."""
-
 ROW, COLUMNS, BATCH_ROWS = "(?, ?, ?, ?, ?, ?, ?)", 7, 16
 """A statement for several records is faster. A key may have megabytes, so they are few."""
 
@@ -107,7 +104,6 @@ class KeyIndex:
 
         records = self.database.records(on_progress)
         with self._translating():
-            self._tables.executescript(SORTING)
             self._tables.execute(RECORDS)
             self._insert(each for each in records if each[REVISION] <= self.revision and wanted(each[KEY]))
             (table_bytes,) = self._tables.execute(TABLE_BYTES).fetchone()
@@ -164,8 +160,8 @@ class KeyIndex:
     def read(self, entry: Entry) -> KeyValue:
         try:
             return self.database.read(entry.offset, entry.length)
-        except Exception:
-            with self._translating():  # entered only now, because that takes as long as reading
+        except (Damage, OSError):
+            with self._translating():  # as in `KeyVersions.read`
                 raise
 
     def lease_ttl(self, lease: int) -> int | None:

@@ -82,7 +82,7 @@ class KeyVersions:
         message = os.pread(self._file, length, offset) if self._inline is None else self._inline[offset:][:length]
         try:
             return KeyValue.decode(message)
-        except Exception:
+        except (ValueError, IndexError):
             with errors_as_damage():  # entered only now, because that takes as long as decoding
                 raise
 
