@@ -273,7 +273,8 @@ def _follow(outcomes: Iterator[tuple[bytes, Outcome]], total: int, repeat: str, 
         print(f"Stopped: {repeat}.")
         return EXIT_INTERRUPTED
     if counts[Outcome.UNKNOWN]:
-        raise Unavailable(UnknownReason.FAILED, f"a write got no reply, so the unknown keys may be missing: {repeat}")
+        what = "a write got no reply. Check the unknown keys: each may be missing, or back although a client deleted it"
+        raise Unavailable(UnknownReason.FAILED, f"{what}. Delete such a key yourself; {repeat}")
     if counts[Outcome.TOO_LARGE]:
         raise Refused("some keys exceed etcd's max-request-bytes: raise it, or write them from `snapshot get --raw`")
     return 0

@@ -22,6 +22,8 @@ from agent.model.known import UnknownReason
 TIMEOUT = timedelta(minutes=1)
 SILENCE = timedelta(seconds=3)
 """After this wait for a watch, its member is checked."""
+CATCH_UP = timedelta(milliseconds=500)
+"""etcd sends a resumed watch its backlog every 100 ms. A key whose deletion shows in time needs no undo."""
 
 
 class Deletions:
@@ -61,7 +63,11 @@ class Deletions:
         if isinstance(self._failure, scratch.NoRoom):
             raise self._failure
         if self._members.serving() != self._endpoint or self._failure is not None:
+            has_begun = bool(self._confirmed)
             self._members.read(self._resume)
+            if has_begun:
+                self._members.clock.sleep(CATCH_UP)
+                self._members.serving()
 
     def wait_for(self, revision: int, keys: Sequence[bytes]) -> None:
         """Return once the watches of these keys have shown an event of this revision, and so every earlier one."""

@@ -83,21 +83,24 @@ class Members:
 
     def read(self, call: Callable[[ClientUrl], T]) -> T:
         """Return the result of a call that may be repeated. Only the refusal of a member that serves is final."""
-        began = self.clock.now()
+        began, has_moved = self.clock.now(), False
         while True:
             try:
                 return call(self.endpoint)
             except CallError as trouble:
                 if had_no_effect(trouble) and self._why_not(self.endpoint) is None:
                     raise
+                if has_moved and self._gives_up(began):
+                    raise
                 self.move(trouble, began)
+                has_moved = True
 
     def move(self, trouble: CallError, since: datetime | None = None) -> None:
-        """Go on at a member that serves. The one that had this trouble is asked last."""
-        end = (since or self.clock.now()) + PATIENCE
+        """Go on at a member that serves. Each is asked at least once, and the one that had this trouble last."""
+        since = since or self.clock.now()
         print_above(one_line(f"looking for a member that serves: {trouble}"))
         failures = {self.endpoint: str(trouble)}
-        while self.clock.now() < end and not self.stop.is_set():
+        while True:
             self.clock.sleep(PAUSE)
             with suppress(CallError):  # the members may outlast EC2's API
                 self.listed = self.listing()
@@ -107,9 +110,14 @@ class Members:
                     self.endpoint = endpoint
                     return
                 failures[endpoint] = why
+            if self._gives_up(since):
+                break
         when = "before the stop" if self.stop.is_set() else f"within {duration(PATIENCE)}"
         what = f"no member of cluster {self.etcd.cluster_id} served {when}"
         raise Unavailable(UnknownReason.UNREACHABLE, f"{what} ({'; '.join(failures.values())}): see `status`")
+
+    def _gives_up(self, since: datetime) -> bool:
+        return self.stop.is_set() or self.clock.now() >= since + PATIENCE
 
     def _why_not(self, endpoint: ClientUrl) -> str | None:
         found = try_read(partial(self._confirm, endpoint))

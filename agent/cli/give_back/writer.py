@@ -2,8 +2,8 @@
 
 - Each key has its own condition: it is as the comparison found it.
 - A key that a client has deleted since then is left out. If the watch shows that only after the write, it is undone.
-- A write without a reply is neither sent again nor undone. A key that then has its value counts as written. The others
-  are unknown, because the write may commit at any later time.
+- A write without a reply is neither sent again nor undone. Its keys count as written only if a read shows that.
+  Otherwise they are unknown, because the write may commit at any later time.
 """
 
 from __future__ import annotations
@@ -156,7 +156,10 @@ class Writer:
         A revived key is not deleted again, because a client may have written the same value.
         """
         self.members.move(trouble)
-        for each, now in zip(writes, self.members.get([each.key for each in writes]), strict=True):
+        found = list(zip(writes, self.members.get([each.key for each in writes]), strict=True))
+        if any(each.mod_revision == (now.mod_revision if now else 0) for each, now in found):
+            return  # the transaction would have changed that key, so it may still be under way
+        for each, now in found:
             if now is not None and (now.value, now.lease) == (each.value, each.lease):
                 self.deletions.wait_for(now.mod_revision, [each.key])
                 if not self.deletions.has(each.key, after=each.mod_revision, before=now.mod_revision):

@@ -310,6 +310,28 @@ def test_what_clients_write_beside_a_write_without_a_reply_is_never_deleted(keys
     assert keys.values() == {b"/p/0000": b"old", b"/p/0001": b"newer", b"/p/0002": b"old"}
 
 
+def test_a_clients_equal_value_is_no_proof_of_a_write_that_may_still_commit(keys: KeysRig) -> None:
+    pairs = lost(keys, 2)
+    with parts_for(keys) as parts:
+        comparison, parts.etcd.fates = parts.compare(), [request_is_lost]
+        keys.put({b"/p/0000": b"old"})
+        assert dict(parts.run(comparison)) == dict.fromkeys(pairs, Outcome.UNKNOWN)
+
+
+def test_a_write_is_read_back_even_after_a_stop(keys: KeysRig) -> None:
+    pairs = lost(keys, 2)
+    with parts_for(keys) as parts:
+        parts.etcd.fates = [reply_is_lost]
+        parts.members.stop.set()
+        assert dict(parts.run(parts.compare())) == dict.fromkeys(pairs, Outcome.WRITTEN)
+
+
+def test_a_call_that_keeps_failing_at_a_serving_member_ends_with_its_own_error(keys: KeysRig) -> None:
+    lost(keys, 1)
+    with parts_for(keys) as parts, pytest.raises(Unavailable, match=r"^no reply$"):
+        parts.members.read(request_is_lost)
+
+
 @pytest.mark.parametrize(("fate", "outcome"), [(reply_is_lost, Outcome.CHANGED), (request_is_lost, Outcome.UNKNOWN)])
 def test_an_undo_without_a_reply_is_read_back(keys: KeysRig, fate: Fate, outcome: Outcome) -> None:
     lost(keys, 2)
