@@ -27,16 +27,12 @@ class Cursor:
         self._chunk: Chunk | None = None
         if index <= end.end.index:  # a snapshot's database may be ahead of its manifest, and so of the archive
             self._load(index)
+        self.header = None if self._chunk is None else self._chunk.header  # of the chunk that has the current entry
 
     @property
     def chunk(self) -> Chunk | None:
         """The chunk that has the current entry. After `has_more`, the one that has the next."""
         return self._chunk
-
-    @property
-    def header(self) -> ChunkHeader | None:
-        """The header of the chunk that has the current entry."""
-        return None if self._chunk is None else self._chunk.header
 
     @property
     def entry(self) -> bytes | None:
@@ -56,6 +52,7 @@ class Cursor:
         while self.index < last and self.taken_bytes < limit and self.has_more():
             assert self._chunk is not None
             header, entries = self._chunk.header, self._chunk.entries
+            self.header = header
             for entry in entries[self.index + 1 - header.first_index : last + 1 - header.first_index]:
                 self.index += 1
                 self.taken_bytes += len(entry) + ENTRY_OVERHEAD_BYTES

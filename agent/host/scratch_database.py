@@ -116,8 +116,9 @@ class ScratchDatabase:
             (member, peer_url), token = MEMBERS[0], secrets.token_hex(8)
             tool = restore_tool(self.etcd.binary)
             restore(tool, self.path, data, name=member, peer_url=peer_url, token=token, initial_cluster=MEMBERS)
-            raft_log, timeout = ReplayLog(data, installed), timeout_for(data)
-            with follower(self.etcd.binary, data, member, flags) as etcd:
+            raft_log, timeout = ReplayLog(data, installed), timeout_for(data, MAX_STAGE_BYTES)
+            deadline = 10 * timeout  # applying many small entries takes longer than loading a database
+            with follower(self.etcd.binary, data, member, flags, deadline) as etcd:
                 stage = _Stage(etcd, raft_log, database)
                 stage.apply(())  # proves that this etcd has the port, before any data goes there
                 step: Iterable[bytes] | None = entries

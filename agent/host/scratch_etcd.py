@@ -107,9 +107,10 @@ class Follower:
 
 
 @contextmanager
-def follower(binary: str | Path, data_dir: Path, name: str, extra: tuple[tuple[str, str], ...]) -> Iterator[Follower]:
+def follower(
+    binary: str | Path, data_dir: Path, name: str, extra: tuple[tuple[str, str], ...], deadline: timedelta
+) -> Iterator[Follower]:
     """Start an etcd that cannot become the leader, and kill it at the end of the block."""
-    deadline = 10 * timeout_for(data_dir)  # applying many small entries takes longer than loading a database
     with _started(binary, data_dir, name, False, extra) as (process, _, peer_port):
         try:
             yield Follower(process, data_dir, peer_port, deadline)
@@ -158,11 +159,11 @@ def inherited_environment() -> dict[str, str]:
     return {name: os.environ[name] for name in INHERITED if name in os.environ}
 
 
-def timeout_for(data: Path) -> timedelta:
+def timeout_for(data: Path, more_bytes: int = 0) -> timedelta:
     """Return the timeout for a start or a restore: one minute, plus one per GB (measured: 14 s on an idle host)."""
     with durable_files.refusing(f"reading {data}"):
         files = [data] if data.is_file() else [path for path in data.rglob("*") if path.is_file()]
-        size_bytes = sum(path.stat().st_size for path in files)
+        size_bytes = more_bytes + sum(path.stat().st_size for path in files)
     return timedelta(seconds=60 + 60 * size_bytes / 1e9)
 
 

@@ -141,6 +141,11 @@ WORKLOADS = {
 }
 
 
+@pytest.mark.parametrize("revision", range(2, 8))
+def test_a_revision_is_dated_by_its_own_chunk_if_each_has_one_write(revision: int) -> None:
+    assert Archive([True] * 6, 1, lambda true: true - 1).cost_of(revision).stages == 1
+
+
 @pytest.mark.parametrize("size", [7, 100, 900])
 @pytest.mark.parametrize("name", WORKLOADS)
 def test_a_revision_takes_one_stage_and_no_more_steps_than_two_chunks_have_entries(name: str, size: int) -> None:
