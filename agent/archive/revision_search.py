@@ -63,7 +63,8 @@ class RevisionSearch:
     def _earlier_chunks(self, cursor: Cursor, limit: int, reached: int) -> Iterator[bytes]:
         while cursor.taken_bytes < limit and cursor.has_more() and (count := self._earlier_entries(cursor, reached)):
             yield from cursor.take(count, limit - cursor.taken_bytes)
-            if cursor.index == self._exact_until:
+            assert cursor.header is not None
+            if cursor.index == self._exact_until and cursor.header.revision >= self.revision - 1:
                 return  # this may be the revision, and the next chunk may be unreadable
 
     def _earlier_entries(self, cursor: Cursor, reached: int) -> int:

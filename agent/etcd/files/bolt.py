@@ -120,7 +120,7 @@ def format_version(path: Path) -> str | None:
 
 
 def size_bytes(path: Path) -> int:
-    """Return the size of an idle database as etcd's quota counts it. The file may be longer. Raise Damage or OSError."""
+    """Return an idle database's size as etcd's quota counts it. The file may be longer. Raise Damage or OSError."""
     with path.open("rb", buffering=0) as file:
         return Tree(file.fileno()).meta.size_bytes
 
