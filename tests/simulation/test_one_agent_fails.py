@@ -104,6 +104,7 @@ def test_initial_members_whose_flags_are_refused_too_late_make_way_for_the_other
     for name in unfit:
         sim.machines[name].start_failure = StartFailure(StartFailureKind.FLAGS, "the settings do not fit")
     sim.run_until(lambda: sim.formed(3), within=120)
+    sim.run(5)  # until a client has written
     assert sim.voters() == [fit]
     for name in unfit:
         sim.machines[name].start_failure = None
