@@ -243,9 +243,8 @@ def test_a_write_in_a_hung_member_is_unknown_because_it_may_commit_later(keys: K
         assert outcomes == dict.fromkeys(pairs, Outcome.WRITTEN) | dict.fromkeys(unknown, Outcome.UNKNOWN)
         assert (parts.etcd.sent, at(keys, leader).values().keys()) == (list(pairs), pairs.keys() - unknown)
         at(keys, leader).put({unknown[0]: b"newer"})
-        follower.thaw()
-        wait_until(follower.healthy, "it does not return")
-        held[0]()  # whether etcd still takes the cancelled request is a race, so it arrives again
+        _, writes = held[0].args
+        parts.etcd.write(leader.client_url, writes)  # as a thawed member may forward it, or may not
     assert at(keys, leader).values() == pairs | {unknown[0]: b"newer"}
 
 
