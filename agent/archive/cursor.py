@@ -27,7 +27,7 @@ class Cursor:
         self._chunk: Chunk | None = None
         if index <= end.end.index:  # a snapshot's database may be ahead of its manifest, and so of the archive
             self._load(index)
-        self.header = None if self._chunk is None else self._chunk.header  # of the chunk that has the current entry
+        self.header = None if self.chunk is None else self.chunk.header  # of the chunk that has the current entry
 
     @property
     def chunk(self) -> Chunk | None:

@@ -1,7 +1,7 @@
 """Recovery from total loss with a log to replay, and from a snapshot alone. All settings are the defaults.
 
 One lab loses all its instances three times. The time runs from the start of the last new agent to the first
-acknowledged write, and includes `leaderless_grace`. The bucket has in turn:
+acknowledged write. The bucket has in turn:
 
 1. a snapshot from before the log's writes: what an operator gets without the log archive;
 2. such a snapshot, and the log;
@@ -207,8 +207,7 @@ def _table(chunks: int, taken: list[Round]) -> Table:
     return Table(
         title="Log archive: recovery from total loss",
         how=f"Rounds: {len(taken)}. All three instances are terminated. The time runs from the last new agent's start"
-        " to the first acknowledged write, with the default settings. It includes `leaderless_grace`"
-        f" ({POLICY.leaderless_grace.total_seconds():.0f} s), during which the replay begins."
+        " to the first acknowledged write, with the default settings."
         f" The writes put about 400 B of JSON into {KEYS:,} keys, and etcd keeps every revision.",
         columns=("the bucket has", "seconds", "with the log, as a ratio to this"),
         rows=(

@@ -10,13 +10,14 @@ import pytest
 from agent.cli.plan import plan_lines
 from agent.cli.shared.planned_round import with_reported_leader_loss
 from agent.cli.status.screen import status_lines
-from agent.model.bucket.generation import Report
+from agent.model.bucket.generation import LeaderView, Report
 from agent.model.decision.actions import Outcome, Result, Wait
 from agent.model.decision.tasks import RestoreTest, TaskEnded, TaskRunning
 from agent.model.faults import Refused
 from agent.model.hold import Hold
 from agent.model.known import Unknown, UnknownReason
 from agent.model.memory import Memory
+from agent.model.memory.roll_call import roll_call
 from agent.model.round import Round
 from agent.telemetry import descriptions
 from agent.telemetry.recovery import judge
@@ -95,6 +96,16 @@ def test_a_proven_loss_is_shown_with_its_rule() -> None:
     assert "              loss  proven: the cluster can never have a leader again" in found
     assert not any("recovery waits" in each for each in found)
     assert any("decision  begin a task" in each for each in found)
+
+
+def test_a_loss_that_a_roll_call_has_proven_is_shown_too() -> None:
+    reports = (OURS, cluster.empty_report(D), cluster.empty_report(E))
+    recent = [
+        replace(each, sight=LeaderView.LEADERLESS, leaderless_since=NOW - timedelta(seconds=6)) for each in reports
+    ]
+    called = roll_call(cluster.a_lost_three(A).o.fleet, cluster.fresh(*recent))
+    assert planned(*recent).decision.rule == "wait-for-quorum"
+    assert planned(*(replace(each, roll_call=called) for each in recent)).decision.rule == "recover"
 
 
 def test_with_a_quorum_recovery_is_not_mentioned() -> None:

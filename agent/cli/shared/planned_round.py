@@ -9,7 +9,7 @@ from agent.decide import decide
 from agent.loop.facts import Reads
 from agent.loop.rounds import plan
 from agent.model.bucket.generation import GenerationRecord
-from agent.model.known import Unknown
+from agent.model.known import Unknown, known_or
 from agent.model.memory import Memory, remember
 from agent.model.memory.polling import PollingMemory
 from agent.model.observation import Observation
@@ -59,13 +59,15 @@ def _with_outage(memory: Memory, no_quorum_since: datetime | None, leaderless_si
 
 
 def with_reported_leader_loss(second: Round, backdated: Memory, policy: Policy) -> Round:
-    """Decide the round again, with the time without a leader taken from the reports."""
+    """Decide the round again, with the time without a leader and the answered roll call taken from the reports."""
     o = second.observation
     if not isinstance(o.membership, Unknown):
         return second
     since = _leaderless_since(o)
     known = remember(_with_outage(backdated, no_quorum_since=since, leaderless_since=since), o, policy)
-    known = replace(known, recovery=replace(known.recovery, roll_call_since=since))
+    own = (each.report for each in known_or(o.reports, ()) if each.report.instance == o.me.instance)
+    answered = next((each.roll_call for each in own), "")
+    known = replace(known, recovery=replace(known.recovery, roll_call=answered, roll_call_since=o.now - A_DAY))
     decided = decide(o, known, policy)
     rejections = failed_checks(decided, o, known)
     decision = rejected(decided, rejections) if rejections else decided
