@@ -215,6 +215,7 @@ def test_a_listing_that_lags_hides_an_instance_that_joined_before_a_wipe() -> No
         history.wipe(machine)
     assert history.can_come_back is d.member
     example = answered_by(history, [a, b, c], before)
+    assert not is_lost(example)
     assert {each.why for each in judge_loss(*example.values).blockers} == {BLOCKING_LEADER_VIEWS[LeaderView.LEADERLESS]}
 
 
