@@ -248,7 +248,7 @@ def without_a_cluster(o: Observation, memory: Memory, policy: Policy) -> bool:
 
 
 def _has_a_quorum_ended(o: Observation, memory: Memory) -> bool:
-    """Return whether an earlier round's listing lacked half of the voters. A new agent knows only their number."""
+    """Return whether EC2 had half of the voters as ended or unknown. A hint only: a new agent just counts instances."""
     formed, known = memory.bucket.formed, memory.cluster.membership
     if formed is None:
         return False

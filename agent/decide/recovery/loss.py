@@ -34,8 +34,8 @@ Details:
 - Reports must overlap. Otherwise two members could elect a leader after the first has reported, and the second could
   lose its data before it reports. The grace period is longer than a report stays fresh, so all reports cover one moment
   without a leader. A roll call shows such a moment directly (`agent.model.memory.roll_call`).
-- A listing that shows a termination also shows the instances that joined before it, however much it lags. No listing
-  shows that a live instance has lost its data, so a known loss of that kind waits for the grace period.
+- A listing that is old but whole shows no termination without the instances that joined before it. No listing shows
+  that a live instance has lost its data, so a known loss of that kind waits for the grace period.
 - A member can use two lists: the applied one and, after a restart, the one at raft's stored commit index, which reaches
   the disk late. A report has both if they differ, and (3) and (4) check both.
 - Learners are accounted for too. One may have been promoted since, and its own list may be the one with a quorum.
