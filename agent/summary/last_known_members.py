@@ -25,10 +25,14 @@ class LastKnownMembers:
     cluster_id: ClusterId | None
     index: int  # the raft index that its source had reached; 0: unknown
     members: tuple[MemberEntry, ...]
+    generation: int | None = None  # if its source names one
 
 
 def last_known_members(o: Observation) -> LastKnownMembers | None:
-    """Return the list with the highest raft index among those of the newest generation, or None if there is none."""
+    """Return the list with the highest raft index among those of the newest generation, or None if there is none.
+
+    Until that generation has formed, the list may be that of the cluster that it starts from.
+    """
     lists = [each for each in _lists(o) if each.members]
     if not lists:
         return None
@@ -48,10 +52,12 @@ def _lists(o: Observation) -> Iterator[LastKnownMembers]:
         report = filed.report
         source = f"the report of {report.instance}, {duration(timedelta(seconds=filed.age_seconds))} old"
         index = 0 if report.position is None else report.position.committed_index
-        yield LastKnownMembers(source, report.cluster_id, index, report.members)
+        yield LastKnownMembers(source, report.cluster_id, index, report.members, report.generation)
     if isinstance(manifest := o.manifest, Manifest):
         source = f"the snapshot of {timestamp(manifest.name.taken_at)}"
-        yield LastKnownMembers(source, manifest.cluster_id, manifest.end.index, manifest.members)
+        yield LastKnownMembers(
+            source, manifest.cluster_id, manifest.end.index, manifest.members, manifest.name.generation
+        )
     if isinstance(o.formed, Formed) and isinstance(o.head, GenerationRecord):
         urls = {name: (url,) for name, url in o.head.founders.items()}
         voters = tuple(MemberEntry(id_, name, urls.get(name, ())) for id_, name in o.formed.voters.items())

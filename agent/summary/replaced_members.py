@@ -15,6 +15,7 @@ def is_replaced(e: Evidence) -> bool:
 
 def replacement(s: Summary, e: Evidence) -> Problem:
     """Return the problem of members that still serve although they are replaced."""
-    what = f"generation {s.generation} has replaced generation {e.roster.generation}, whose members still serve"
+    old = f"generation {e.roster.generation}" if e.roster.generation else "the cluster that it starts from"
+    what = f"generation {s.generation} has replaced {old}, whose members still serve"
     wait = steps.wait(steps.AGENTS, f"stop them and start generation {s.generation}", e.policy)
     return Problem(what, entry="EtcdNewGeneration").advising(wait)

@@ -69,7 +69,7 @@ class Roster:
     members: tuple[KnownMember, ...] = ()
     cluster_id: ClusterId | None = None
     confirmed_at: datetime | None = None  # by a quorum
-    generation: int | None = None  # whose members they are; None: unknown
+    generation: int | None = None  # whose members they are; 0: those in an imported snapshot; None: unknown
     is_unrecorded: bool = False  # the bucket names another cluster, as after a restore by hand
 
     @property
@@ -88,7 +88,7 @@ class Roster:
         if self.confirmed_at is not None or (last := last_known_members(o)) is None:
             return self
         members = tuple(_known(each, round_.memory, policy) for each in last.members)
-        return Roster(members, last.cluster_id, None, self._generation_of(last.cluster_id, round_))
+        return Roster(members, last.cluster_id, None, self._generation_of(last.cluster_id, round_) or last.generation)
 
     def confirmed(self, membership: Membership, now: datetime, last: Round, policy: Policy) -> Roster:
         members = tuple(_known(each, last.memory, policy) for each in membership.members)

@@ -102,6 +102,16 @@ def test_a_replaced_cluster_is_not_healthy_and_its_agents_learn_of_it_at_once(wa
     assert claims.look(sim.live()[0]).health is Health.HEALTHY
 
 
+def test_a_new_instance_knows_the_members_in_the_source_snapshot_as_replaced(watched):
+    sim, claims = watched()
+    assert type_command(sim, ["etcd-asg-agent", "recover", "--from", "latest", "--replace-living-cluster"]) == 0
+    for name in sim.live():
+        sim.stop_agent(name)
+    new = sim.launch()
+    sim.run(30)
+    assert claims.look(new).replaced
+
+
 def test_the_checks_leave_the_world_as_it_was(watched):
     stories = []
     for judges in (True, False):

@@ -244,6 +244,17 @@ def test_a_cluster_that_is_replaced_before_the_disk_names_it_is_known_as_replace
     assert scene.summary().verdict == "Degraded: generation 2 has replaced generation 1, whose members still serve."
 
 
+@pytest.mark.parametrize(("generation", "old"), [(1, "generation 1"), (0, "the cluster that it starts from")])
+def test_members_that_only_the_source_snapshot_names_are_known_as_replaced(generation: int, old: str) -> None:
+    scene, members = Scene(first_rounds=False), tuple(map(ex.entry, (A, B, C)))
+    source = ex.manifest(replace(ex.snapshot_name(), generation=generation), members=members)
+    scene.plays(ex.a_healthy_three(A))
+    scene.plays(ex.a_healthy_three(C))
+    unformed = ex.a_new_instance().seeing(me=ex.me(B), head=ex.record(A, B, C, generation=2), formed=None)
+    scene.plays(unformed.seeing(membership=ex.SILENT, manifest=source))
+    assert scene.summary().verdict == f"Degraded: generation 2 has replaced {old}, whose members still serve."
+
+
 def test_only_the_leader_shows_that_nothing_would_be_lost(scene: Scene) -> None:
     all_report(scene, State.SHIPPING, COMPLETE)
     scene.answers[A] = ex.SILENT
