@@ -11,7 +11,7 @@ from agent.summary.views import AgentView
 _NAME = r"[\w][\w.:/=+@-]*"
 KNOWN_COMMANDS = re.compile(
     rf"etcd-asg-agent recover( --exclude {_NAME})*"
-    r"|etcd-asg-agent recover (--records|--from (empty|NAME|SOURCE|MANIFEST))"
+    r"|etcd-asg-agent recover (--records|--at REVISION|--from (empty|NAME|SOURCE|MANIFEST))"
     r"|etcd-asg-agent quarantine list"
     r"|etcd-asg-agent tls init( --number 1)?"
     r"|aws s3api restore-object( --(bucket|key|restore-request) (?!-|fileb?:)\S+)+"

@@ -46,7 +46,7 @@ A_YEAR = 365 * 86400
 """Seconds. It bounds a duration that another agent states."""
 
 MAKE_ROOM = repair(
-    "delete keys, compact and defragment, or raise etcd.quota_backend_bytes. "
+    "delete keys, compact and defragment one member at a time, or raise etcd.quota_backend_bytes. "
     "`etcd-asg-agent snapshot take`, then `etcd-asg-agent space`, shows what fills it"
 )
 NOTHING_TO_DO = "Nothing to do."

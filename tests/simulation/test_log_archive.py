@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import random
+import re
 from dataclasses import replace
 
 import pytest
@@ -345,8 +346,10 @@ def test_a_corrupt_replay_in_the_record_alerts_and_its_writes_stay_within_reach(
     """The agent that replayed has its own copy, so only the others find the damage."""
     sim, shipped = with_a_corrupt_replay(begin, 3)
     sim.run_until(lambda: "does not match the record" in sim.story[-1], within=60)
-    recover = ("etcd-asg-agent", "recover", "--at", str(sim.records[2].seed.revision), "--replace-living-cluster")
-    assert type_command(sim, recover, None) == 0
+    actions = (each.last.decision.action for each in sim.agents.values())
+    advised = next(step for each in actions for step in getattr(each, "advice", ()) if step.command)
+    revision = re.search(r"revision (\d+)", advised.what)[1]
+    assert type_command(sim, (*advised.command[:-1], revision, "--replace-living-cluster"), None) == 0
     sim.run_until(sim.whole, within=240)
     assert shipped <= sim.kept()
 

@@ -26,9 +26,9 @@ from agent.decide.recovery.source import from_snapshot, source_snapshot_of
 from agent.decide.recovery.stuck_tasks import alert_if_stuck
 from agent.decide.situation import Situation, do, wait
 from agent.model.bucket.generation import Claim, GenerationRecord, SourceSnapshot
-from agent.model.bucket.snapshot import Manifest
+from agent.model.bucket.snapshot import Manifest, Origin
 from agent.model.decision import actions
-from agent.model.decision.advice import Advice, repair, terminate
+from agent.model.decision.advice import Advice, repair, run, terminate
 from agent.model.decision.reasons import Blocker, Reason
 from agent.model.decision.tasks import FetchSource, RestoreSource, TaskEnded, TaskRunning, TaskState
 from agent.model.etcd.cluster import Membership
@@ -102,10 +102,13 @@ def _restore(s: Situation, record: GenerationRecord, source: SourceSnapshot) -> 
 
 def _alert_on_bad_source(s: Situation, why: str) -> actions.Decision:
     """Once the other initial members serve, another source would drop their writes, and a new instance needs none."""
-    steps: Advice = (
-        repair("restore the snapshot from the bucket's versions, and restart the agent here"),
-        from_snapshot(only_if="it is gone for good, and the other initial members cannot start either"),
-    )
+    is_gone = "it is gone for good, and the other initial members cannot start either"
+    recover: Advice = (from_snapshot(only_if=is_gone),)
+    if isinstance(manifest := s.o.manifest, Manifest) and manifest.replayed and manifest.origin is Origin.RESCUE:
+        effect = f"with revision {manifest.name.revision}, it replays the log archive again"
+        replay_again = run("etcd-asg-agent recover --at REVISION", effect=effect, only_if=is_gone, may_lose_writes=True)
+        recover = (replay_again, from_snapshot(only_if="the log archive no longer has that revision"))
+    steps: Advice = (repair("restore the snapshot from the bucket's versions, and restart the agent here"), *recover)
     if isinstance(s.o.membership, Membership):
         steps = (terminate(s.me.instance, effect="the others serve, and its replacement joins them"),)
     return do(actions.AlertOperator.advising(Reason.BAD_SOURCE_SNAPSHOT, *steps), why)

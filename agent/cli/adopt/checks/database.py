@@ -42,7 +42,7 @@ def check(facts: ClusterFacts, quota_bytes: int, free_bytes: int | Unknown) -> I
     if size is None:
         return
     found = f"{units.size(size)} of the group's quota of {units.size(quota_bytes)}"
-    shrink = "or compact and defragment the old members"
+    shrink = "or compact and defragment the old members, one at a time"
     if size * 100 >= quota_bytes * FULL_PERCENT:
         impact = "the first member that reaches its quota stops the writes of the whole cluster"
         yield failure(check, found, impact, f"raise etcd.quota_backend_bytes, {shrink}")
