@@ -349,7 +349,8 @@ def test_a_corrupt_replay_in_the_record_alerts_and_its_writes_stay_within_reach(
     actions = (each.last.decision.action for each in sim.agents.values())
     advised = next(step for each in actions for step in getattr(each, "advice", ()) if step.command)
     revision = re.search(r"revision (\d+)", advised.what)[1]
-    assert type_command(sim, (*advised.command[:-1], revision, "--replace-living-cluster"), None) == 0
+    sim.run(60)
+    assert type_command(sim, (*advised.command[:-1], revision), None) == 0
     sim.run_until(sim.whole, within=240)
     assert shipped <= sim.kept()
 

@@ -26,7 +26,7 @@ from agent.decide.recovery.source import from_snapshot, source_snapshot_of
 from agent.decide.recovery.stuck_tasks import alert_if_stuck
 from agent.decide.situation import Situation, do, wait
 from agent.model.bucket.generation import Claim, GenerationRecord, SourceSnapshot
-from agent.model.bucket.snapshot import Manifest, Origin
+from agent.model.bucket.snapshot import IMPORTED_GENERATION, Manifest
 from agent.model.decision import actions
 from agent.model.decision.advice import Advice, repair, run, terminate
 from agent.model.decision.reasons import Blocker, Reason
@@ -100,14 +100,14 @@ def _restore(s: Situation, record: GenerationRecord, source: SourceSnapshot) -> 
     )
 
 
-def _alert_on_bad_source(s: Situation, why: str) -> actions.Decision:
+def _alert_on_bad_source(s: Situation, record: GenerationRecord, why: str) -> actions.Decision:
     """Once the other initial members serve, another source would drop their writes, and a new instance needs none."""
     is_gone = "it is gone for good, and the other initial members cannot start either"
     recover: Advice = (from_snapshot(only_if=is_gone),)
-    if isinstance(manifest := s.o.manifest, Manifest) and manifest.replayed and manifest.origin is Origin.RESCUE:
-        effect = f"with revision {manifest.name.revision}, it replays the log archive again"
-        replay_again = run("etcd-asg-agent recover --at REVISION", effect=effect, only_if=is_gone, may_lose_writes=True)
-        recover = (replay_again, from_snapshot(only_if="the log archive no longer has that revision"))
+    if (name := source_snapshot_of(record)) is not None and name.generation != IMPORTED_GENERATION:
+        effect = f"with revision {name.revision}, it restores the same data from the log archive"
+        replay = run("etcd-asg-agent recover --at REVISION", effect=effect, only_if=is_gone, may_lose_writes=True)
+        recover = (replay, from_snapshot(only_if=f"{is_gone}, and `--at` is refused"))
     steps: Advice = (repair("restore the snapshot from the bucket's versions, and restart the agent here"), *recover)
     if isinstance(s.o.membership, Membership):
         steps = (terminate(s.me.instance, effect="the others serve, and its replacement joins them"),)
@@ -118,7 +118,7 @@ def _fetch(s: Situation, record: GenerationRecord, source: SourceSnapshot) -> ac
     """Fetch the source snapshot. A late member may find it archived again, because a restored copy expires."""
     manifest, work = s.o.manifest, s.o.work
     if manifest is None:
-        return _alert_on_bad_source(s, f"source snapshot {source.manifest} is not in the bucket any more")
+        return _alert_on_bad_source(s, record, f"source snapshot {source.manifest} is not in the bucket any more")
     archived = archived_snapshot.find(source_snapshot_of(record), s.memory.snapshots.listed or ())
     if archived is not None and not isinstance(work, TaskRunning):
         return archived_snapshot.await_s3_restore(archived)
@@ -128,7 +128,7 @@ def _fetch(s: Situation, record: GenerationRecord, source: SourceSnapshot) -> ac
     refused = s.refused(FetchSource(manifest)) if manifest.sha256 == source.sha256 else "its digest differs"
     if refused is not None:
         why = f"source snapshot {source.manifest} does not match the record: {refused}"
-        return _alert_on_bad_source(s, why)
+        return _alert_on_bad_source(s, record, why)
     if not s.task_is_due:
         return alert_if_stuck(s) or wait(
             Blocker.RESTORE, f"fetching source snapshot {source.manifest}{_describe_task(work)}"

@@ -7,7 +7,6 @@ from typing import Any
 
 import pytest
 
-from agent.model.bucket.snapshot import Origin, Replayed
 from agent.model.decision.actions import AlertOperator, BeginTask, PutInPlace, StampIdentity, StartEtcd, Wait
 from agent.model.decision.reasons import Blocker
 from agent.model.decision.tasks import FetchSource, RestoreSource, TaskRunning
@@ -129,17 +128,20 @@ class TestFailures:
 
     def test_no_other_source_is_advised_once_the_others_serve(self) -> None:
         deleted = ready_to_restore().seeing(manifest=None)
-        assert orders(deleted) == ["repair", "or run recover --from MANIFEST, with loss"]
+        assert orders(deleted) == [
+            "repair",
+            "or run recover --at REVISION, with loss",
+            "or run recover --from MANIFEST, with loss",
+        ]
         assert orders(deleted.seeing(membership=a_new_instance().o.membership)) == [
             f"terminate {deleted.o.me.instance}"
         ]
 
-    def test_a_damaged_replay_is_made_again_before_an_older_snapshot_is_advised(self) -> None:
-        replay = manifest(origin=Origin.RESCUE, replayed=Replayed(snapshot_name(1), 9, NOW), sha256="f" * 64)
-        again, older = "or run recover --at REVISION, with loss", "or run recover --from MANIFEST, with loss"
-        assert orders(ready_to_restore().seeing(manifest=replay)) == ["repair", again, older]
-        of_another_site = replace(replay, origin=Origin.IMPORT)
-        assert orders(ready_to_restore().seeing(manifest=of_another_site)) == ["repair", older]
+    def test_no_replay_is_advised_for_an_import(self) -> None:
+        """In this cluster's log archive, its revision is another state."""
+        head = replace(next_record(), seed=seed(manifest(snapshot_name(generation=0))))
+        deleted = ready_to_restore().seeing(head=head, manifest=None).remembering(head=head)
+        assert orders(deleted) == ["repair", "or run recover --from MANIFEST, with loss"]
 
     def test_a_tool_that_cannot_bump_is_enough_without_a_bump(self) -> None:
         head = replace(next_record(), seed=seed(manifest(), bump=0))
