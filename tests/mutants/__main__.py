@@ -73,16 +73,11 @@ def _run_trials(mutants: Iterable[Mutant], jobs: int, kept: Results) -> list[Mut
     print(ROW.format("mutant", "killed by", "message", "seeds", "s"))
     print(ROW.format(*["---"] * 5), flush=True)
     survivors = []
-    pool = ThreadPoolExecutor(jobs)
-    try:
-        trials = {pool.submit(run_trial, each): each for each in mutants}
-        for trial in as_completed(trials):
-            print(_row(trials[trial], trial.result()), flush=True)
-            kept.note(trials[trial].name, passed=trial.result().killed)
-            if not trial.result().killed:
-                survivors.append(trials[trial])
-    finally:
-        pool.shutdown(cancel_futures=True)  # after Ctrl-C, start no further trial
+    for mutant, verdict in _as_they_end(run_trial, mutants, jobs):
+        print(_row(mutant, verdict), flush=True)
+        kept.note(mutant.name, passed=verdict.killed)
+        if not verdict.killed:
+            survivors.append(mutant)
     return survivors
 
 
@@ -101,18 +96,23 @@ def _control_passes(mutants: Iterable[Mutant], jobs: int, kept: Results) -> bool
     """Run the mutants' tests on the unchanged agent."""
     due = {name: part for name, part in control_parts(mutants).items() if kept.is_due(name)}
     passes = True
+    for name, verdict in _as_they_end(lambda name: run_control(*due[name]), due, jobs):
+        failure = f"{verdict.test} {verdict.message}".strip()
+        print(f"{name}: {failure or 'passes'} ({verdict.seeds} seeds, {verdict.seconds:.0f} s)", flush=True)
+        kept.note(name, passed=not failure)
+        passes = passes and not failure
+    return passes
+
+
+def _as_they_end(run, cases, jobs):
+    """Yield each case with its verdict."""
     pool = ThreadPoolExecutor(jobs)
     try:
-        runs = {pool.submit(run_control, *part): name for name, part in due.items()}
-        for run in as_completed(runs):
-            verdict = run.result()
-            failure = f"{verdict.test} {verdict.message}".strip()
-            print(f"{runs[run]}: {failure or 'passes'} ({verdict.seeds} seeds, {verdict.seconds:.0f} s)", flush=True)
-            kept.note(runs[run], passed=not failure)
-            passes = passes and not failure
+        runs = {pool.submit(run, each): each for each in cases}
+        for each in as_completed(runs):
+            yield runs[each], each.result()
     finally:
-        pool.shutdown(cancel_futures=True)
-    return passes
+        pool.shutdown(cancel_futures=True)  # after Ctrl-C, start no further run
 
 
 if __name__ == "__main__":
