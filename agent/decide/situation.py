@@ -189,14 +189,13 @@ class Situation:
             return None
         name = instance_of(member, self.record, self.memory.bucket.formed)
         is_old = self.o.now - self.memory.cluster.seen_since.get(member.id, self.o.now) >= TERMINATED_LISTED_FOR
-        is_old = is_old and not (self.record and may_have_unmanaged_members(self.record, self.handover))
+        is_old = is_old and self.record is not None and not may_have_unmanaged_members(self.record, self.handover)
         return self.proof_that_instance_ended(name, answers=self.o.answers.answered(member.id), is_old=is_old)
 
     def volume_of(self, member: Member) -> VolumeEntry | None:
         """Return the entry of the kept volume with this member's data, by the last read of the ledger."""
-        record = self.record
         ledger = known_or(self.o.volumes, self.memory.bucket.volumes)
-        return next((each for each in ledger if record and each.holds(member, record, self.memory.bucket.formed)), None)
+        return next((each for each in ledger if each.holds(member, self.record, self.memory.bucket.formed)), None)
 
     def proof_that_instance_ended(self, name: InstanceId, *, answers: bool, is_old: bool) -> str | None:
         """Return the proof that this instance can never come back, or None. `answers`: its member has answered.

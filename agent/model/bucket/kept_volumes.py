@@ -53,10 +53,13 @@ class VolumeEntry:
         """Return whether the volume may have data of this generation that can still start."""
         return not self.retired and self.generation == generation
 
-    def holds(self, member: Member, record: GenerationRecord, formed: Formed | None) -> bool:
-        """Return whether this member's data is on the volume. A moved member keeps its old name until it starts."""
+    def holds(self, member: Member, record: GenerationRecord | None, formed: Formed | None) -> bool:
+        """Return whether this member's data may be on the volume. A moved member keeps its old name until it starts.
+
+        Only a later generation's record rules that out. One that is unread, deleted or older than the entry does not.
+        """
         matches = self.member_id == member.id or instance_of(member, record, formed) == self.instance
-        return matches and self.is_in_use(record.generation)
+        return matches and not self.retired and (record is None or record.generation <= self.generation)
 
     def retirement(self, why: str, at: datetime) -> VolumeEntry:
         """Return the entry that follows this one and retires the volume."""

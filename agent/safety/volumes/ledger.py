@@ -54,5 +54,5 @@ def is_on_kept_volume(member: Member, instance: InstanceId, o: Observation, memo
     """Return whether the last read of the ledger has a volume in use for this member or its instance."""
     ledger = known_or(o.volumes, memory.bucket.volumes)
     head = memory.bucket.head
-    in_use = [each for each in ledger if not each.retired and head is not None and each.generation == head.generation]
+    in_use = [each for each in ledger if not each.retired and (head is None or each.generation >= head.generation)]
     return any(each.member_id == member.id or (each.instance == instance and bool(member.name)) for each in in_use)

@@ -120,6 +120,7 @@ class TestForgottenByEc2:
         younger_than_an_hour=with_a_forgotten_member().remembering(
             seen_since=dict.fromkeys(MEMBERS.values(), NOW - timedelta(minutes=59))
         ),
+        the_record_may_show_an_adoption=with_a_forgotten_member().seeing(head=TIMEOUT).remembering(head=None),
         it_answers=with_a_forgotten_member().seeing(answers=answers(A, B, C)),
         this_instance_is_unknown_too=with_a_forgotten_member().seeing(fleet=fleet(unheard_of=frozenset({A, B, C}))),
     )

@@ -53,6 +53,14 @@ class TestRetiring:
         assert f"({VOLUMES[C]} in zone-c, last used by {C})" in example.checked.because
         assert example.checks_against(RemoveMember(MEMBERS[C]))
 
+    @for_each(
+        unread=with_a_moving_member().seeing(head=TIMEOUT, formed=TIMEOUT).remembering(head=None, formed=None),
+        outdated=with_a_moving_member().seeing(volumes=(*ledger()[:2], replace(ledger()[2], generation=2))),
+    )
+    def test_it_also_stays_without_the_record_of_its_generation(self, example: Example) -> None:
+        assert example.rule == "rest"
+        assert example.checks_against(RemoveMember(MEMBERS[C]))
+
     def test_the_volume_of_a_voter_that_was_stalled_is_retired_at_once(self) -> None:
         assert "its member was stalled" in with_a_moving_member().remembering(unrecovered={MEMBERS[C]}).checked.because
         assert with_a_moving_member().remembering(unrecovered={MEMBERS[B]}).rule == "rest"
