@@ -222,7 +222,7 @@ def _recovery(proof: Lost | NotProven, round_: Round, policy: Policy) -> views.R
         way_out=way_out(proof, round_.observation, policy),
         awaits_unmanaged=UNMANAGED not in excluded_ids(known_or(round_.observation.exclusions, ()), round_.observation),
         waits_for=tuple(sorted(names)[:MAX_INSTANCES]),
-        volumes=tuple(volumes[:MAX_INSTANCES]),
+        volumes=(*volumes, *awaited.leaving)[:MAX_INSTANCES],
         places=awaited.places[:MAX_INSTANCES],
         advice=awaited.advice,
     )

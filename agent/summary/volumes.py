@@ -41,10 +41,10 @@ def _volume(e: Evidence, used: UsedVolume, rows: Sequence[Row], *, serves: bool)
         return replace(found, state=state, instance=None, last_instance=instance)
     if row is None:
         return found
+    if may_have_a_voter and any(each.terminating for each in rows if each.instance == instance):
+        return replace(found, state=VolumeState.MOVING, instance=None, last_instance=instance)
     if row.instance != instance:
         return replace(found, state=VolumeState.MOVING, last_instance=row.instance)
-    if may_have_a_voter and row.terminating:
-        return replace(found, state=VolumeState.MOVING, instance=None, last_instance=instance)
     return found
 
 

@@ -11,7 +11,8 @@
     free otherwise                                      launch one there, unless the group is still expected to
     deleted, broken, or missing from two answers        exclude it, once no other volume needs a step
 
-A volume that EC2 has not described counts as free once the instance that used it last has ended.
+A volume that EC2 has not described counts as free once the instance that used it last has ended. One that a
+terminating instance still reports is about to be free, and gets the same steps.
 """
 
 from __future__ import annotations
@@ -27,7 +28,7 @@ from agent.model.aws.lifecycle import LifecyclePhase, phase_of
 from agent.model.bucket.generation import InitialSlot, ReportedData, fresh_reports
 from agent.model.bucket.kept_volumes import VolumeEntry
 from agent.model.decision.advice import Advice, Step, exclusion, launch, repair, start, terminate
-from agent.model.ids import InstanceId
+from agent.model.ids import InstanceId, VolumeId
 from agent.model.known import known_or
 from agent.model.memory import Memory
 from agent.model.observation import Observation
@@ -44,12 +45,13 @@ class AwaitedVolumes:
     places: tuple[str, ...] = ()  # each volume and where it is, then the other instances that have not reported
     advice: Advice = ()  # none: nothing is known that an operator could do for a volume
     silent: tuple[InstanceId, ...] = ()  # the running members that have one of the volumes
+    leaving: tuple[VolumeId, ...] = ()  # the volumes of terminating instances, if there is advice
 
 
 def awaited_volumes(o: Observation, memory: Memory, policy: Policy) -> AwaitedVolumes:
     """Return the kept volumes that the recovery waits for. Steps that keep data come before any that gives some up."""
     missing, fleet = missing_volumes(o, memory.bucket.head, policy), memory.ec2.known_fleet
-    if not missing or fleet is None:
+    if fleet is None or not known_or(o.volumes, ()):
         return AwaitedVolumes()
     search = _Search(o, memory, policy, fleet)
     found = [search.place_of(each) for each in missing]
@@ -57,7 +59,12 @@ def awaited_volumes(o: Observation, memory: Memory, policy: Policy) -> AwaitedVo
     lost = [each.entry.volume for each in found if each.is_lost]
     holders = {each.entry.instance for each in found}
     stopped = [each.id for each in search.unreported if each.state not in UP and each.id not in holders]
-    steps = (*(each.step for each in found if each.step), *search.steps_to_take(free, holders))
+    leaving = search.leaving()
+    steps = (*(each.step for each in found if each.step), *search.steps_to_take([*free, *leaving], holders))
+    if not missing and not steps:
+        return AwaitedVolumes()
+    leaving = leaving if steps else []
+    found += [_Place(each, f"about to leave {each.instance}") for each in leaving]
     silent = tuple(each.entry.instance for each in found if each.is_silent)
     if lost and not steps and not silent:
         recycled = repair("restore it from there", only_if="a deleted volume is in the Recycle Bin")
@@ -66,7 +73,7 @@ def awaited_volumes(o: Observation, memory: Memory, policy: Policy) -> AwaitedVo
         steps = (*steps, exclusion_if_gone([each.volume for each in free]))
     places = (*map(str, found), *(f"{each} (stopped)" for each in stopped))
     starts = (start(*stopped),) if stopped and steps else ()
-    return AwaitedVolumes(places, (*starts, *steps), silent)
+    return AwaitedVolumes(places, (*starts, *steps), silent, tuple(each.volume for each in leaving))
 
 
 def exclusion_if_gone(volumes: Sequence[str]) -> Step:
@@ -103,6 +110,14 @@ class _Search:
         live = [each for each in fleet.instances if each.live and not each.in_warm_pool]
         self.unreported = [each for each in live if each.id not in settled]
 
+    def leaving(self) -> list[VolumeEntry]:
+        """Return the volumes with data whose report will not be renewed, because its instance ends."""
+        ending = {each.id for each in self.fleet.instances if not each.live or _is_terminating(each)}
+        with_data = (each for each in self.reports.values() if each.data is not ReportedData.NONE)
+        on = {each.volume: each.instance for each in with_data if each.instance in ending}
+        current = filter(self._is_current, known_or(self.o.volumes, ()))
+        return [each for each in current if on.get(each.volume) == each.instance]
+
     def place_of(self, entry: VolumeEntry) -> _Place:
         if entry.volume not in self.described:
             last = self.fleet.find(entry.instance)
@@ -135,7 +150,7 @@ class _Search:
 
     def _on(self, entry: VolumeEntry, holder: Instance) -> _Place:
         is_dead = holder.healthy is False or holder.state not in UP
-        if is_dead and phase_of(holder.lifecycle) is LifecyclePhase.TERMINATING:
+        if is_dead and _is_terminating(holder):
             release = terminate(holder.id, effect=f"that releases {entry.volume}, with its data")
             return _Place(entry, f"on {holder.id}, which cannot end its terminating hook", release)
         if holder.state not in UP:
@@ -192,6 +207,10 @@ class _Search:
         if not isinstance(self.fleet, Fleet) or not self.fleet.is_at_capacity:
             return True
         return not self.fleet.surplus and any(each.healthy is False for each in self.fleet.up)
+
+
+def _is_terminating(instance: Instance) -> bool:
+    return phase_of(instance.lifecycle) is LifecyclePhase.TERMINATING
 
 
 def _repair_boot(instance: Instance, entry: VolumeEntry) -> Step:

@@ -35,6 +35,7 @@ EMPTY = Report(E, me(E).peer_url, "boot", ReportedData.NONE, volume=VOLUMES[E])
 OLD, NEW = (replace(in_zone_of(C, E), launched_at=each) for each in (LONG_AGO, NOW))
 EXCLUDE = f"run recover --exclude {VOLUMES[C]}, with loss"
 LAUNCH = ["launch zone-c", f"or {EXCLUDE}"]
+TERMINATING, OF_C = replace(instance(C), lifecycle="Terminating:Wait"), data_report(C, A, B, volume=VOLUMES[C])
 
 
 def on(name: str) -> EbsVolume:
@@ -65,7 +66,11 @@ CASES = {
     "stopped": (without_c(instance(C, STOPPED)), [f"start {C}"]),
     "stopped, says EC2": (without_c(instance(C, STOPPED), ebs=on(C), late=False), [f"start {C}"]),
     "running": (without_c(instance(C), ebs=on(C)), []),
-    "terminating": (without_c(replace(instance(C), lifecycle="Terminating:Wait")), []),
+    "terminating": (without_c(TERMINATING), []),
+    "about to leave for a new instance": (without_c(TERMINATING, NEW, reports=(OF_C,)), []),
+    "about to leave a full group": (without_c(TERMINATING, in_zone_of(A, E), reports=(OF_C,), late=False), LAUNCH[:1]),
+    "its report outlasts its instance": (without_c(in_zone_of(A, E), reports=(OF_C,), late=False), LAUNCH[:1]),
+    "reported by an instance that stays": (without_c(instance(C), reports=(OF_C,)), []),
     "hung in its hook": (
         without_c(replace(instance(C), lifecycle="Terminating:Wait", healthy=False)),
         [f"terminate {C}"],
