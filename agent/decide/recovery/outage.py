@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from dataclasses import replace
 
-from agent.decide.recovery.loss import NotProven, judge_loss, one_for_each
+from agent.decide.recovery.loss import NotProven, judge_loss, missing_volumes, one_for_each
 from agent.decide.recovery.volume_whereabouts import awaited_volumes, is_overdue
 from agent.decide.shared.invalid_objects import alert_if_invalid
 from agent.decide.situation import Situation, do, wait
@@ -65,7 +65,7 @@ def alert_if_it_blocks_recovery(s: Situation) -> Decision | None:
 
 def _alert_on_missing_volumes(s: Situation) -> Decision | None:
     found = awaited_volumes(s.o, s.memory, s.policy)
-    if not found.advice or not is_overdue(s.o, s.memory, s.policy):
+    if not found.advice or not missing_volumes(s.o, s.record, s.policy) or not is_overdue(s.o, s.memory, s.policy):
         return None
     silent = [repair(f"bring back {each} and its agent", each) for each in found.silent]
     steps = sorted((*found.advice, *silent), key=lambda each: bool(each.only_if))

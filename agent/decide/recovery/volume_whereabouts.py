@@ -12,24 +12,24 @@
     deleted, broken, or missing from two answers        exclude it, once no other volume needs a step
 
 A volume that EC2 has not described counts as free once the instance that used it last has ended. One that a
-terminating instance still reports is about to be free, and gets the same steps.
+terminating instance still reports is about to be free, and gets the same steps if the group is full.
 """
 
 from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from datetime import timedelta
 
 from agent.decide.recovery.loss import excluded_ids, missing_volumes
 from agent.model.aws.ebs import BUCKET_TAG, CLUSTER_TAG, VolumeState
 from agent.model.aws.fleet import UNKNOWN_FOR, UP, Fleet, FleetDescription, Instance
 from agent.model.aws.lifecycle import LifecyclePhase, phase_of
-from agent.model.bucket.generation import InitialSlot, ReportedData, fresh_reports
+from agent.model.bucket.generation import InitialSlot, LeaderView, ReportedData, fresh_reports
 from agent.model.bucket.kept_volumes import VolumeEntry
 from agent.model.decision.advice import Advice, Step, exclusion, launch, repair, start, terminate
 from agent.model.ids import InstanceId, VolumeId
-from agent.model.known import known_or
+from agent.model.known import Unknown, known_or
 from agent.model.memory import Memory
 from agent.model.observation import Observation
 from agent.model.policy import Policy
@@ -59,7 +59,7 @@ def awaited_volumes(o: Observation, memory: Memory, policy: Policy) -> AwaitedVo
     lost = [each.entry.volume for each in found if each.is_lost]
     holders = {each.entry.instance for each in found}
     stopped = [each.id for each in search.unreported if each.state not in UP and each.id not in holders]
-    leaving = search.leaving()
+    leaving = [each for each in search.missing_soon() if each not in missing]
     steps = (*(each.step for each in found if each.step), *search.steps_to_take([*free, *leaving], holders))
     if not missing and not steps:
         return AwaitedVolumes()
@@ -110,13 +110,15 @@ class _Search:
         live = [each for each in fleet.instances if each.live and not each.in_warm_pool]
         self.unreported = [each for each in live if each.id not in settled]
 
-    def leaving(self) -> list[VolumeEntry]:
-        """Return the volumes with data whose report will not be renewed, because its instance ends."""
+    def missing_soon(self) -> tuple[VolumeEntry, ...]:
+        """Return the volumes that are missing once the terminating instances have gone, if the group launches none."""
+        if isinstance(self.o.reports, Unknown) or self._group_will_launch:
+            return ()
         ending = {each.id for each in self.fleet.instances if not each.live or _is_terminating(each)}
-        with_data = (each for each in self.reports.values() if each.data is not ReportedData.NONE)
-        on = {each.volume: each.instance for each in with_data if each.instance in ending}
-        current = filter(self._is_current, known_or(self.o.volumes, ()))
-        return [each for each in current if on.get(each.volume) == each.instance]
+        leaderless = (each for each in self.reports.values() if each.sight is not LeaderView.LEADER)
+        going = ending & {each.instance for each in leaderless if each.data is not ReportedData.NONE}
+        staying = tuple(each for each in self.o.reports if each.report.instance not in going)
+        return missing_volumes(replace(self.o, reports=staying), self.memory.bucket.head, self.policy)
 
     def place_of(self, entry: VolumeEntry) -> _Place:
         if entry.volume not in self.described:

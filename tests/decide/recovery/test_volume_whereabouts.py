@@ -11,7 +11,7 @@ import pytest
 from agent.decide.recovery.volume_whereabouts import AwaitedVolumes, awaited_volumes
 from agent.model.aws.ebs import Attachment, EbsVolume, Owner, VolumeSize, VolumeState
 from agent.model.aws.fleet import Group, Instance, InstanceState
-from agent.model.bucket.generation import InitialSlot, Report, ReportedData
+from agent.model.bucket.generation import InitialSlot, LeaderView, Report, ReportedData
 from agent.model.decision.actions import AlertOperator, Wait
 from agent.model.decision.reasons import Blocker
 from agent.model.ids import InstanceId
@@ -70,6 +70,13 @@ CASES = {
     "about to leave for a new instance": (without_c(TERMINATING, NEW, reports=(OF_C,)), []),
     "about to leave a full group": (without_c(TERMINATING, in_zone_of(A, E), reports=(OF_C,), late=False), LAUNCH[:1]),
     "its report outlasts its instance": (without_c(in_zone_of(A, E), reports=(OF_C,), late=False), LAUNCH[:1]),
+    "about to leave a short group": (without_c(TERMINATING, reports=(OF_C,)), []),
+    "it has already arrived": (without_c(NEW, reports=(OF_C, parked_report(C, E))), []),
+    "it leaves a leader": (without_c(TERMINATING, OLD, reports=(replace(OF_C, sight=LeaderView.LEADER), EMPTY)), []),
+    "it leaves, and may be excluded": (
+        without_c(TERMINATING, OLD, reports=(OF_C, EMPTY)).seeing(exclusions=TIMEOUT),
+        [],
+    ),
     "reported by an instance that stays": (without_c(instance(C), reports=(OF_C,)), []),
     "hung in its hook": (
         without_c(replace(instance(C), lifecycle="Terminating:Wait", healthy=False)),
@@ -106,6 +113,12 @@ CASES = {
 @pytest.mark.parametrize(("example", "steps"), CASES.values(), ids=CASES)
 def test_the_step_fits_the_place(example: Example, steps: list[str]) -> None:
     assert brief(found(example).advice) == steps
+
+
+def test_a_volume_that_is_still_reported_gets_advice_but_no_alert() -> None:
+    example = without_c(TERMINATING, in_zone_of(A, E), reports=(OF_C,))
+    assert found(example).leaving == (VOLUMES[C],)
+    assert isinstance(having_reported(example).action, Wait)
 
 
 def test_a_failed_read_is_no_deletion() -> None:

@@ -58,7 +58,7 @@ class TestRetiring:
         outdated=with_a_moving_member().seeing(volumes=(*ledger()[:2], replace(ledger()[2], generation=2))),
     )
     def test_it_also_stays_without_the_record_of_its_generation(self, example: Example) -> None:
-        assert example.rule == "rest"
+        assert "stays until the record of generation" in example.checked.because
         assert example.checks_against(RemoveMember(MEMBERS[C]))
 
     def test_the_volume_of_a_voter_that_was_stalled_is_retired_at_once(self) -> None:
