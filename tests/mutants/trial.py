@@ -112,7 +112,7 @@ def _pytest(root: Path, tests: Sequence[str], times: int) -> subprocess.Complete
         env=inherited | {"PYTHONPATH": str(root), "SIMULATION_SEEDS_TIMES": str(times), "COLUMNS": "1000"},
         capture_output=True,
         text=True,
-        timeout=TIMEOUT_SECONDS,
+        timeout=TIMEOUT_SECONDS * times,
         check=False,
     )
 
