@@ -210,11 +210,11 @@ class ArchivePromises:
         last = stored[max(stored)].chunk.header
         return last.series != header.series and last.end == header.end
 
-    def catches_up(self, within: float) -> None:
+    def catches_up(self, within: float, can_ship=lambda: True) -> None:
         """Run until a recovery would have all writes so far."""
         sim, began = self.sim, self.sim.elapsed
         wanted = sim.kept()
-        while not wanted <= self.restorable(max(sim.records), sim.now):
+        while can_ship() and not wanted <= self.restorable(max(sim.records), sim.now):
             if sim.elapsed - began > within:
                 raise Broken(f"the log archive has not caught up after {within:.0f} s")
             sim.run(2)

@@ -259,18 +259,22 @@ def _check_vanished(sim: Sim, walk: Walk) -> None:
 
 def _check_archive(sim: Sim) -> None:
     """Check that the log archive works again. A snapshot does not count while a clock is behind the last rollback."""
-    if not any(
-        each.shipper and each.name in sim.voters() and not each.machine.terminating for each in sim.agents.values()
-    ):
+    if not _has_a_shipper(sim):
         return
     rollbacks = [series.rolled_back_at for _, series in sim.archive_promises.series if series.rolled_back_at]
     if any(sim.now + each.machine.skew < at for each in sim.agents.values() for at in rollbacks):
         return
     if max(sim.records) not in sim.archive.harmed:
-        sim.archive_promises.catches_up(CATCHES_UP_WITHIN)
+        sim.archive_promises.catches_up(CATCHES_UP_WITHIN, can_ship=lambda: _has_a_shipper(sim))
         if _root_replacement_is_pending(sim):  # its reboot would start a new shipper, which reads the archive
             sim.run_until(lambda: not _root_replacement_is_pending(sim) and sim.whole(), within=3 * WITHIN)
         sim.archive_promises.comes_to_rest(3 * sim.archive_interval + 20)
+
+
+def _has_a_shipper(sim: Sim) -> bool:
+    """Older agents have none. A group that scales in may leave only those, also during the check."""
+    voters = (each for each in sim.agents.values() if each.name in sim.voters())
+    return any(each.shipper and not each.machine.terminating for each in voters)
 
 
 def _root_replacement_is_pending(sim: Sim) -> bool:
