@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import replace
 from datetime import timedelta
+from itertools import takewhile
 
 from agent.model.etcd.cluster import Alarm, Member, MemberMetrics, Membership, MemberStatus, quorum_of
 from agent.model.etcd.members import MemberEntry
@@ -14,7 +15,7 @@ from agent.model.faults import Refused, Unavailable
 from agent.model.ids import ClientUrl, MemberId, PeerUrl
 from agent.model.known import Unknown, UnknownReason
 from tests.simulation.fake_services import Fake
-from tests.simulation.logs import DataDir, Entry, Lineage
+from tests.simulation.logs import DataDir, Entry, Lineage, history
 from tests.simulation.machines import START, Broken, Machine, number
 
 CONNECTED = timedelta(seconds=5)
@@ -22,6 +23,9 @@ CONNECTED = timedelta(seconds=5)
 
 NEEDS_ALL_VOTERS_UP_TO = (3, 5, 16)
 """Up to this version etcd adds no member while any voter is down. 3.5.30 does if a quorum remains."""
+
+LONGEST_LAG = timedelta(seconds=6)
+"""Of a shipper's member that answers linearizable reads: one round."""
 
 IN_USE_BYTES = 1_000_000
 
@@ -146,11 +150,18 @@ class SimEtcd(Fake):
         return Membership(data.lineage.cluster_id, members, endpoint)
 
     def _makes_current(self, endpoint: ClientUrl) -> bool:
-        """Return whether a round tells the shipper after this read that its member has caught up."""
+        """Return whether the shipper's member must catch up: a round tells the shipper so, or it has lagged for long.
+
+        A real member always catches up, but may lag again by the time that the shipper looks.
+        """
         shipper = self.agent.shipper
         if shipper is None or self.sim.at(endpoint) is not self.machine:
             return False
-        return shipper.assignment is None or not shipper.assignment.is_current
+        if shipper.assignment is None or not shipper.assignment.is_current:
+            return True
+        data = self.machine.data
+        lacking = takewhile(lambda each: each is not data.applied, history(data.lineage.committed))
+        return any(each.acknowledged_at and self.sim.now - each.acknowledged_at > LONGEST_LAG for each in lacking)
 
     def local_member_list(self, endpoint: ClientUrl) -> tuple[MemberEntry, ...]:
         self.read()

@@ -51,7 +51,11 @@ class HandoverFaults(Walk):
         return self.may_lose(machine)
 
     def _with_data(self, lineage: Lineage) -> list[Machine]:
-        return super()._with_data(lineage) + self.sim.unmanaged
+        """Leave out the members that have moved, and wait for a quorum."""
+        may_vote = (
+            each for each in super()._with_data(lineage) if not (each.volume and self.sim.promises.is_parked(each))
+        )
+        return [*may_vote, *self.sim.unmanaged]
 
     def some_agent(self) -> Agent | None:
         """Return an agent, or sometimes an operator: commands meet the same faults."""

@@ -204,13 +204,13 @@ class KeptPromises(Promises):
     def could_elect(self, record: GenerationRecord, *, where_they_are: bool = False) -> list[Machine | MemberId]:
         """Leave out parked data. `at_write` notices if it starts after all."""
         return self.sim.raft.could_elect(
-            [each for each in self.disks(record) if not self._is_parked(each)],
+            [each for each in self.disks(record) if not self.is_parked(each)],
             self._unstarted(record),
             lambda each: bool(each.data and each.data.damaged),
             where_they_are=where_they_are,
         )
 
-    def _is_parked(self, machine: Machine) -> bool:
+    def is_parked(self, machine: Machine) -> bool:
         if machine.volume is None or machine.running:
             return False
         assert machine.identity is not None
@@ -250,7 +250,7 @@ class KeptPromises(Promises):
         record = self.sim.record_of(data.lineage)
         if record is None or machine.running or not machine.terminating or self._unsaved(data):
             return super()._ends_in_the_bucket(machine, data)
-        may_start = [each for each in (*self.disks(record), machine) if not self._is_parked(each)]
+        may_start = [each for each in (*self.disks(record), machine) if not self.is_parked(each)]
         return super()._ends_in_the_bucket(machine, data) or not self.sim.raft.could_elect(
             may_start, {}, lambda _: False
         )

@@ -70,6 +70,21 @@ def test_beside_fewer_old_members_the_alert_names_a_way_that_loses_nothing(old: 
     assert sim.acknowledged() <= sim.kept()
 
 
+def test_if_the_groups_disks_are_no_majority_status_advises_an_old_member_as_the_source() -> None:
+    sim = KeptMixedSim(0, old=2, has_status=True)
+    ready_for(sim, "adopt --finish")
+    wiped, *moved = sim.live()
+    lose(sim, *moved)
+    sim.reboot(wiped, wipe=True)
+    replace_the_lost(sim)
+    sim.run(PROOF)
+    assert (serves(sim), len(sim.records)) == (False, 1)
+    for agent in sim.agents.values():
+        step = next(each for each in agent.summary().advice if each.command)
+        assert (step.command[1:3], step.may_lose_writes) == (("recover", "--from"), True)
+        assert sim.at(step.command[3]) in sim.unmanaged
+
+
 def test_an_instance_that_may_not_join_names_the_volume_that_a_recovery_lacks() -> None:
     sim = KeptMixedSim(0, 1)
     operator = ready_for(sim, "release --finish")
