@@ -7,6 +7,7 @@ import pytest
 from agent.model.bucket.handover import Phase
 from agent.model.decision.reasons import Reason
 from tests.kit.selection import only
+from tests.simulation.commands import run_command
 from tests.simulation.handovers import PROOF, check_outcome, ready_for
 from tests.simulation.kept import VOLUME_WAIT, KeptMixedSim
 from tests.simulation.scenarios import alert_of, lose, recovers, replace_the_lost, seeds
@@ -70,19 +71,33 @@ def test_beside_fewer_old_members_the_alert_names_a_way_that_loses_nothing(old: 
     assert sim.acknowledged() <= sim.kept()
 
 
-def test_if_the_groups_disks_are_no_majority_status_advises_an_old_member_as_the_source() -> None:
-    sim = KeptMixedSim(0, old=2, has_status=True)
+@pytest.mark.parametrize("ahead", ["old members", "moved volumes", "log archive"])
+def test_after_a_loss_of_disks_the_printed_commands_lead_to_the_side_that_has_more(ahead: str) -> None:
+    sim = KeptMixedSim(0, old=2, has_status=True, archive_interval=1 * (ahead == "log archive"))
     ready_for(sim, "adopt --finish")
     wiped, *moved = sim.live()
-    lose(sim, *moved)
+    behind = moved if ahead == "old members" else [each.id for each in sim.unmanaged]
+    sim.isolate(*behind)
+    sim.run(20)
+    sim.raft.idle = True
+    sim.run(10)
+    written = set(sim.acknowledged())
     sim.reboot(wiped, wipe=True)
+    for each in moved:
+        sim.reboot(each, wipe=True) if ahead == "log archive" else lose(sim, each)
+    for each in behind:
+        sim.heal(each)
+    sim.raft.idle = False
     replace_the_lost(sim)
     sim.run(PROOF)
-    assert (serves(sim), len(sim.records)) == (False, 1)
-    for agent in sim.agents.values():
-        step = next(each for each in agent.summary().advice if each.command)
-        assert (step.command[1:3], step.may_lose_writes) == (("recover", "--from"), True)
-        assert sim.at(step.command[3]) in sim.unmanaged
+
+    advised = next(each.command for each in sim.agents[wiped].summary().advice if each.command)
+    printed = run_command(sim, advised, wiped).text.split("`")[-2].split()
+    for each in sim.unmanaged:
+        sim.kill_etcd(each.id)
+    assert run_command(sim, (*printed, "--replace-living-cluster"), wiped).code == 0
+    recovers(sim)
+    assert written <= sim.kept()
 
 
 def test_an_instance_that_may_not_join_names_the_volume_that_a_recovery_lacks() -> None:

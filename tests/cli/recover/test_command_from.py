@@ -77,7 +77,7 @@ def test_a_login_for_the_command_is_not_taken_for_the_agents(tmp_path: Path, on_
 
 
 def test_a_running_member_is_saved_and_the_printed_command_recovers(capsys: pytest.CaptureFixture[str]) -> None:
-    desk = Desk([ANSWERING, IN_HANDOVER])
+    desk = Desk([replace(ANSWERING, answers={MEMBER_URL: ANSWERING.answers[MEMBER_URL]}), IN_HANDOVER])
     sources = OneSource(desk, OF_A_MEMBER)
     assert desk.recover(source=MEMBER_URL, sources=sources, as_json=True) == 1
     said = json.loads(capsys.readouterr().out)

@@ -9,13 +9,13 @@ from __future__ import annotations
 from collections.abc import Collection, Iterator
 from dataclasses import dataclass
 
-from agent.cli.recover.plan.report import RecoveryReport
+from agent.cli.recover.plan.report import Liveness, RecoveryReport, liveness_of
 from agent.cli.recover.plan.suggestions import how_to_keep, option_to_reach, replacing, usable_survivor
 from agent.decide.recovery import archived_snapshot
 from agent.decide.recovery.loss import member_lists_of
 from agent.model.bucket.generation import Formed
 from agent.model.bucket.handover import UNMANAGED, named_members
-from agent.model.bucket.snapshot import Imported, ImportKind, Manifest
+from agent.model.bucket.snapshot import Imported, ImportKind, Manifest, SnapshotName
 from agent.model.etcd.members import LogEnd
 from agent.model.host.disk import Identity
 from agent.model.ids import ClusterId, GenerationNumber, MemberId
@@ -55,6 +55,10 @@ class KnownSource:
     end: LogEnd | None = None  # None: its revision says all
     condition: str = ""  # a suffix with what the option needs first
     takes_the_best: bool = False  # the agents choose among all sources
+    must_run: bool = False  # it is a member, which gives a snapshot only until it is stopped
+
+    def has_more_than(self, end: LogEnd, revision: int) -> bool:
+        return self.revision > revision or (self.end is not None and self.end > end)
 
     def is_behind(self, other: KnownSource) -> bool:
         if self.end is not None and other.end is not None:
@@ -108,13 +112,11 @@ def import_warnings(facts: RecoveryReport, imported: Imported, revision: int) ->
 
 
 def _with_more(known: list[KnownSource], end: LogEnd, revision: int) -> Iterator[str]:
-    for each in known:
-        if each.revision > revision:
+    for each in (each for each in known if each.has_more_than(end, revision)):
+        if each.end is None or each.revision > revision:
             more = f"at least {each.revision - revision} later revisions, which are LOST"
-        elif each.end is not None and each.end > end:
-            more = f"later raft entries, to term {each.end.term}, index {each.end.index}, whose writes are LOST"
         else:
-            continue
+            more = f"later raft entries, to term {each.end.term}, index {each.end.index}, whose writes are LOST"
         better = [] if each.takes_the_best else [other.what for other in known if each.is_behind(other)]
         but = f", but lose later ones that {better[0]} has" if better else ""
         way = "" if each.option is None else f": `recover {each.option}` would keep them{each.condition}{but}"
@@ -143,7 +145,8 @@ def _known_sources(facts: RecoveryReport, generation: GenerationNumber) -> Itera
     }
     if own:
         name = max(sorted(own), key=own.__getitem__)
-        yield KnownSource(f"the running member {name}", f"--from {facts.client_urls.get(name, name)}", own[name])
+        option = f"--from {facts.client_urls.get(name, name)}"
+        yield KnownSource(f"the running member {name}", option, own[name], must_run=True)
     if (last := facts.last_chunk) is not None:
         yield KnownSource("the log archive", option_to_reach(facts, last), last.revision, last.end)
     newest = facts.o.manifest
@@ -164,6 +167,30 @@ def how_to_save_first(facts: RecoveryReport) -> str:
     return f"`recover --from {max(sorted(answers), key=answers.__getitem__)}` saves them, and says how to go on"
 
 
+def step_after_saving(facts: RecoveryReport, name: SnapshotName, imported: Imported, stop: str) -> str:
+    """Return the step toward the most complete data. `stop` says to stop the members, which cannot be undone."""
+    best = _best_beyond(facts, imported, name.revision)
+    if best is None:
+        return f"{stop}, and run `etcd-asg-agent recover --from {name} --exclude {UNMANAGED}`"
+    why = f"{best.what} has more than this snapshot"
+    if best.must_run:
+        return f"run `etcd-asg-agent recover {best.option}` before you stop any member: {why}"
+    if best.takes_the_best:
+        return f"{stop}, and run `etcd-asg-agent recover --exclude {UNMANAGED}`: {why}"
+    return f"{stop}, and run `etcd-asg-agent recover {best.option}`{best.condition}: {why}"
+
+
+def _best_beyond(facts: RecoveryReport, imported: Imported, revision: int) -> KnownSource | None:
+    """Return the best source that has more than the import. A cluster that serves is ahead of every snapshot."""
+    head = facts.head
+    if head is None or imported.generation != head.generation or liveness_of(facts)[0] is Liveness.SERVES:
+        return None
+    useless = (None, "--records", f"--from {imported.source}")
+    usable = (each for each in _known_sources(facts, head.generation) if each.option not in useless)
+    more = [each for each in usable if each.has_more_than(imported.end, revision)]
+    return min(more, key=lambda each: sum(map(each.is_behind, more)), default=None)
+
+
 def exclusion_warnings(facts: RecoveryReport) -> Iterator[str]:
     """Warn of what the exclusion of the unmanaged members loses, and of imports that may have saved it."""
     names = ", ".join(map(str, named_members(facts.head, known_or(facts.o.handover, None)))) or "they"
@@ -173,5 +200,6 @@ def exclusion_warnings(facts: RecoveryReport) -> Iterator[str]:
     )
     for each in facts.imports:
         if facts.head is not None and each.imported is not None and each.imported.generation == facts.head.generation:
-            name = each.name
-            yield f"the agents do not use the imported {name}: `recover --from {name} --exclude {UNMANAGED}` does"
+            name, best = each.name, _best_beyond(facts, each.imported, each.name.revision)
+            but = "" if best is None else f", but {best.what} has more"
+            yield f"the agents do not use the imported {name}: `recover --from {name} --exclude {UNMANAGED}` does{but}"

@@ -90,7 +90,7 @@ def usable_survivor(facts: RecoveryReport) -> Report | None:
 def how_to_keep(facts: RecoveryReport, survivor: Report) -> tuple[str, str]:
     """Return the option that keeps this member's data, and a suffix with what it needs first."""
     if facts.invalid_documents:
-        return "--from PATH", f", with the data directory on {survivor.instance}"
+        return replacing(facts, "--from PATH"), f", with the data directory on {survivor.instance}"
     if facts.head is None or facts.invalid or facts.has_unrecorded_generation:
         return "--records", ", if it is of the newest generation"
     is_proven = not isinstance(facts.verdict, NotProven)

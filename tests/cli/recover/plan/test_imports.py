@@ -145,8 +145,37 @@ def test_a_living_cluster_is_not_replaced_from_data_of_a_newer_etcd() -> None:
 def test_a_member_that_runs_is_only_saved(exclude: tuple) -> None:
     plan = planned(ANSWERING, OF_A_MEMBER, *exclude)
     assert (plan.initial_members, plan.idle) == ({}, False)
-    assert plan.stop_first.endswith(f"`etcd-asg-agent recover --from {OF_A_MEMBER.name} --exclude unmanaged`")
+    assert plan.stop_first.startswith(f"run `etcd-asg-agent recover --from {OTHER_MEMBER_URL}` before you stop any")
     assert f"at least 5 later revisions, which are LOST: `recover --from {OTHER_MEMBER_URL}`" in plan.warnings[0]
+
+
+def of_a_member(revision: int, index: int, **changes) -> Manifest:
+    return an_import(revision, index, kind=ImportKind.MEMBER, source=MEMBER_URL, unmanaged=(MEMBER_URL,), **changes)
+
+
+def in_handover(report: RecoveryReport) -> RecoveryReport:
+    return seeing_too(report, handover=IN_HANDOVER.o.handover)
+
+
+@pytest.mark.parametrize(
+    ("report", "saved", "option"),
+    [
+        pytest.param(SURVIVOR, of_a_member(900, 1000), "--from snapshots/000000/", id="nothing has more"),
+        pytest.param(SURVIVOR, of_a_member(790, 840), f"--exclude unmanaged`: {A} has more", id="a disk"),
+        pytest.param(SURVIVOR, of_a_member(900, 999), f"--exclude unmanaged`: {A} has more", id="unapplied entries"),
+        pytest.param(with_archive(NO_DATA), of_a_member(790, 840), "--at 20", id="the log archive"),
+        pytest.param(NO_DATA, of_a_member(790, 840), f"--from {manifest().name} --exclude unmanaged`", id="a snapshot"),
+        pytest.param(SURVIVOR, of_a_member(5, 5, generation=None), "--from snapshots/000000/", id="another cluster"),
+        pytest.param(living(), of_a_member(895, 995), "--from snapshots/000000/", id="the cluster serves"),
+    ],
+)
+def test_after_saving_a_member_the_next_command_uses_the_most_complete_data(report, saved, option) -> None:
+    assert f", and run `etcd-asg-agent recover {option}" in planned(in_handover(report), saved).stop_first
+
+
+def test_the_exclusion_does_not_lead_back_to_an_import_that_has_less() -> None:
+    report = replace(in_handover(SURVIVOR), imports=(of_a_member(790, 840),))
+    assert plan_recovery(report, FromSurvivor(), (EXCLUDED,), True).warnings[1].endswith(f"but {A} has more")
 
 
 @pytest.mark.parametrize("report", [NO_DATA, IN_HANDOVER], ids=["another cluster's", "in a handover"])
