@@ -112,7 +112,7 @@ class OperatorFaults(Walk):
                 self.met.update(["`recover --at` is cut short"] * (options.startswith("--at") and ended.changes > 0))
                 self._later(60, partial(self._type, "hold off"))
             if (
-                rest := re.search(r"run `etcd-asg-agent recover (--from \S+ --exclude unmanaged)`", ended.text)
+                rest := re.search(r"run `etcd-asg-agent recover ([^`]*--exclude unmanaged)`", ended.text)
             ) and self.fatal:
                 self.took_a_quorum = True
                 for each in self.sim.unmanaged:

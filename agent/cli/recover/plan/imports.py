@@ -58,7 +58,8 @@ class KnownSource:
     must_run: bool = False  # it is a member, which gives a snapshot only until it is stopped
 
     def has_more_than(self, end: LogEnd, revision: int) -> bool:
-        return self.revision > revision or (self.end is not None and self.end > end)
+        """A database of etcd 3.4 has no term, and an index that lags. Only its revision can be compared."""
+        return self.revision > revision or (self.end is not None and end.term > 0 and self.end > end)
 
     def is_behind(self, other: KnownSource) -> bool:
         if self.end is not None and other.end is not None:

@@ -10,6 +10,7 @@ from agent.cli.recover.plan.choice import FromSnapshot, FromSurvivor, RecoveryPl
 from agent.cli.recover.plan.imports import generation_of
 from agent.cli.recover.plan.report import RecoveryReport
 from agent.model.bucket.snapshot import ImportKind, Manifest
+from agent.model.etcd.members import LogEnd
 from agent.model.host.disk import Identity, Stage
 from agent.model.ids import ClientUrl, GenerationNumber, MemberId, Nonce
 from tests.kit.examples.cluster import (
@@ -171,6 +172,13 @@ def in_handover(report: RecoveryReport) -> RecoveryReport:
 )
 def test_after_saving_a_member_the_next_command_uses_the_most_complete_data(report, saved, option) -> None:
     assert f", and run `etcd-asg-agent recover {option}" in planned(in_handover(report), saved).stop_first
+
+
+@pytest.mark.parametrize(("revision", "is_behind"), [(899, True), (900, False), (5000, False)])
+def test_a_database_without_a_term_is_compared_by_its_revision(revision: int, is_behind: bool) -> None:
+    saved = of_a_member(revision, 990)
+    plan = planned(in_handover(SURVIVOR), replace(saved, imported=replace(saved.imported, end=LogEnd(0, 990))))
+    assert ("has more" in plan.stop_first, "LOST" in plan.warnings[0]) == (is_behind, is_behind)
 
 
 def test_the_exclusion_does_not_lead_back_to_an_import_that_has_less() -> None:
