@@ -3,6 +3,8 @@
 from __future__ import annotations
 
 import json
+import re
+from dataclasses import replace
 from pathlib import Path
 
 import pytest
@@ -12,7 +14,7 @@ from agent.lab.spec import REGION
 from tests.aws_check.cluster import failed_launches
 from tests.delivery.account import assert_nothing_left, strict_account
 from tests.kit.lab.harness import running_lab, wait_whole
-from tests.kit.terraform import NEWEST, TOOLCHAINS, TerraformFailed, Toolchain, example_in, network_of
+from tests.kit.terraform import NEWEST, OLDEST, TOOLCHAINS, TerraformFailed, Toolchain, example_in, network_of
 
 pytestmark = [pytest.mark.delivery, pytest.mark.timeout(1800)]
 
@@ -25,11 +27,19 @@ def test_it_is_valid_without_a_warning(toolchain: Toolchain, tmp_path: Path) -> 
     terraform = example_in(tmp_path, toolchain)
     (version,) = json.loads(terraform("version", "-json"))["provider_selections"].values()
     assert version.startswith(f"{toolchain.provider}.")
-    assert json.loads(terraform("validate", "-json", "-no-tests"))["diagnostics"] == []
+    assert json.loads(terraform("validate", "-json"))["diagnostics"] == []
 
 
 def test_it_passes_its_own_tests_with_the_newest(tmp_path: Path) -> None:
     assert ", 0 failed" in example_in(tmp_path, NEWEST)("test", "-no-color")
+
+
+@pytest.mark.parametrize("toolchain", [OLDEST, NEWEST], ids=str)
+def test_the_module_for_a_copy_passes_its_own_tests(toolchain: Toolchain, tmp_path: Path) -> None:
+    example = example_in(tmp_path, toolchain)
+    terraform = replace(example, folder=example.folder / "modules" / "etcd-copy")
+    terraform("init", "-input=false", "-no-color")
+    assert re.search(r"[1-9]\d* passed, 0 failed", terraform("test", "-no-color"))
 
 
 def test_the_newest_outwaits_failed_launches_and_makes_a_cluster(tmp_path: Path) -> None:

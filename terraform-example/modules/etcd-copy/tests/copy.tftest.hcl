@@ -1,4 +1,5 @@
 # Tests of the module etcd-copy without AWS, for what one emulated account cannot show.
+# In the example's own tests/ they would make `terraform validate` fail, which knows no mocked provider.
 
 mock_provider "aws" {
   alias = "source"
@@ -46,10 +47,6 @@ variables {
 run "another_partition_is_refused" {
   command = plan
 
-  module {
-    source = "./modules/etcd-copy"
-  }
-
   variables {
     cluster = {
       name = "prod", partition = "aws", account = "111111111111", region = "eu-west-1", bucket = "acme-etcd"
@@ -63,10 +60,6 @@ run "another_partition_is_refused" {
 run "another_account_as_the_source_is_refused" {
   command = plan
 
-  module {
-    source = "./modules/etcd-copy"
-  }
-
   override_data {
     target = data.aws_caller_identity.source
     values = { account_id = "222222222222" }
@@ -78,10 +71,6 @@ run "another_account_as_the_source_is_refused" {
 run "bad_values_are_refused" {
   command = plan
 
-  module {
-    source = "./modules/etcd-copy"
-  }
-
   variables {
     object_lock_days = 0
     readers          = ["arn:aws-cn:iam::111111111111:role/*"]
@@ -91,10 +80,6 @@ run "bad_values_are_refused" {
 }
 
 run "two_accounts_in_china" {
-  module {
-    source = "./modules/etcd-copy"
-  }
-
   variables {
     replication_time_control = true
     tags                     = { team = "core", "etcd-asg-agent:copy-of" = "wrong" }
@@ -153,10 +138,6 @@ run "two_accounts_in_china" {
 run "a_lock_that_the_replicas_would_not_get_is_refused" {
   command = plan
 
-  module {
-    source = "./modules/etcd-copy"
-  }
-
   variables {
     object_lock_days = 8
   }
@@ -166,10 +147,6 @@ run "a_lock_that_the_replicas_would_not_get_is_refused" {
 
 run "another_source_is_refused" {
   command = plan
-
-  module {
-    source = "./modules/etcd-copy"
-  }
 
   variables {
     cluster = {
