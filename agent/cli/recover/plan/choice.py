@@ -522,17 +522,20 @@ def _plan_saving(facts: RecoveryReport, source: Replacement, name: SnapshotName,
     """Plan to store a running member's snapshot. No record may be written until that member is stopped."""
     where = _answering_unmanaged(facts, source)
     stop = f"stop every member without an agent for good{f' (etcd runs at {where})' if where else ''}"
+    step = imports.step_after_saving(facts, name, imported, stop)
+    unread = (*suggestions.unseen_data_warnings(facts), *_unread_log_archive(facts))
     return RecoveryPlan(
         next_generation_number(facts, imported),
         consequences=(
             f"{imports.describe(imported, name.revision)} is stored in the bucket",
-            f"no generation begins yet: you then {stop}, and recover from the most complete data",
+            "no generation begins yet: once the snapshot is stored, this command says what to stop and what to run",
         ),
         warnings=(
             *imports.import_warnings(facts, imported, name.revision),
+            *unread,
             "if that member has a leader, what clients write from now on is lost: stop the clients first",
         ),
-        stop_first=imports.step_after_saving(facts, name, imported, stop),
+        stop_first=f"first see the warnings above on data that could not be read; then {step}" if unread else step,
     )
 
 

@@ -9,10 +9,12 @@ import pytest
 from agent.cli.recover.plan.choice import FromSnapshot, FromSurvivor, RecoveryPlan, Refusal, plan_recovery
 from agent.cli.recover.plan.imports import generation_of
 from agent.cli.recover.plan.report import RecoveryReport
+from agent.model.aws.fleet import InstanceState
 from agent.model.bucket.snapshot import ImportKind, Manifest
 from agent.model.etcd.members import LogEnd
 from agent.model.host.disk import Identity, Stage
 from agent.model.ids import ClientUrl, GenerationNumber, MemberId, Nonce
+from agent.model.known import Unknown, UnknownReason
 from tests.kit.examples.cluster import (
     CLUSTER,
     MEMBERS,
@@ -21,6 +23,8 @@ from tests.kit.examples.cluster import (
     a_lost_three,
     a_snapshot,
     all_terminated,
+    fleet,
+    instance,
     manifest,
     peer,
 )
@@ -34,12 +38,14 @@ from tests.kit.examples.imported_data import (
     OTHER_MEMBER_URL,
     an_import,
 )
+from tests.kit.examples.kept_volumes import VOLUMES, ledger
 from tests.kit.examples.points import living, seeing_too, with_archive
-from tests.kit.examples.recovery import recovery_report_of
+from tests.kit.examples.recovery import recovery_report_of, seeing
 
 SURVIVOR = with_archive(recovery_report_of(a_lost_three(A)))
 """A has revision 900 and index 1000, the log archive 890 and 1000, and the snapshot 800 and 850."""
 NO_DATA = recovery_report_of(all_terminated())
+INVALID = Unknown(UnknownReason.MALFORMED, "it is not JSON")
 
 
 def planned(report: RecoveryReport, found: Manifest, *exclude) -> RecoveryPlan | Refusal:
@@ -147,6 +153,7 @@ def test_a_member_that_runs_is_only_saved(exclude: tuple) -> None:
     plan = planned(ANSWERING, OF_A_MEMBER, *exclude)
     assert (plan.initial_members, plan.idle) == ({}, False)
     assert plan.stop_first.startswith(f"run `etcd-asg-agent recover --from {OTHER_MEMBER_URL}` before you stop any")
+    assert "stop every" not in " ".join(plan.consequences)
     assert f"at least 5 later revisions, which are LOST: `recover --from {OTHER_MEMBER_URL}`" in plan.warnings[0]
 
 
@@ -168,10 +175,31 @@ def in_handover(report: RecoveryReport) -> RecoveryReport:
         pytest.param(NO_DATA, of_a_member(790, 840), f"--from {manifest().name} --exclude unmanaged`", id="a snapshot"),
         pytest.param(SURVIVOR, of_a_member(5, 5, generation=None), "--from snapshots/000000/", id="another cluster"),
         pytest.param(living(), of_a_member(895, 995), "--from snapshots/000000/", id="the cluster serves"),
+        pytest.param(
+            replace(SURVIVOR, invalid_documents=(INVALID,)),
+            of_a_member(790, 840),
+            "--from PATH --exclude unmanaged`",
+            id="a disk that the agents cannot use",
+        ),
     ],
 )
 def test_after_saving_a_member_the_next_command_uses_the_most_complete_data(report, saved, option) -> None:
     assert f", and run `etcd-asg-agent recover {option}" in planned(in_handover(report), saved).stop_first
+
+
+@pytest.mark.parametrize(
+    ("report", "warning"),
+    [
+        (seeing_too(NO_DATA, log_archive=INVALID), "the log archive may have later writes"),
+        (seeing_too(NO_DATA, volumes=ledger()), f"{VOLUMES[A]} in "),
+        (seeing(within=fleet(instance(A, InstanceState.STOPPED), instance(B))), f"{A} is only stopped"),
+    ],
+)
+def test_data_that_could_not_be_read_is_named_before_any_member_is_stopped(report, warning) -> None:
+    plan = planned(in_handover(report), OF_A_MEMBER)
+    assert any(each.startswith(warning) for each in plan.warnings)
+    assert plan.stop_first.startswith("first see the warnings above")
+    assert planned(in_handover(NO_DATA), OF_A_MEMBER).stop_first.startswith("stop every member")
 
 
 @pytest.mark.parametrize(("revision", "is_behind"), [(899, True), (900, False), (5000, False)])
