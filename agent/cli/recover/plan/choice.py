@@ -523,20 +523,35 @@ def _plan_saving(facts: RecoveryReport, source: Replacement, name: SnapshotName,
     where = _answering_unmanaged(facts, source)
     stop = f"stop every member without an agent for good{f' (etcd runs at {where})' if where else ''}"
     step = imports.step_after_saving(facts, name, imported, stop)
-    unread = (*suggestions.unseen_data_warnings(facts), *_unread_log_archive(facts))
+    unread = tuple(_unread_sources(facts)) if imports.is_comparable(facts, imported) else ()
+    if unread:
+        again = "Run this command again once that data can be read. Only if it is gone for good"
+        step = f"stop no member yet: {'; '.join(unread)}. {again}, {step}"
     return RecoveryPlan(
         next_generation_number(facts, imported),
         consequences=(
             f"{imports.describe(imported, name.revision)} is stored in the bucket",
-            "no generation begins yet: once the snapshot is stored, this command says what to stop and what to run",
+            "no generation begins yet: the members without an agent must first stop for good; this command says when",
         ),
         warnings=(
             *imports.import_warnings(facts, imported, name.revision),
             *unread,
+            *_record_warnings(facts),
             "if that member has a leader, what clients write from now on is lost: stop the clients first",
         ),
-        stop_first=f"first see the warnings above on data that could not be read; then {step}" if unread else step,
+        stop_first=step,
     )
+
+
+def _unread_sources(facts: RecoveryReport) -> Iterator[str]:
+    """Warn of each disk and backup of the group that could not be compared with a member's snapshot."""
+    yield from suggestions.unseen_data_warnings(facts)
+    uninspected = {each.instance for each in facts.with_data if each.position is None} - facts.excluded_ids
+    for name in sorted({*filter(facts.own_fleet.mentions, suggestions.unheard_instances(facts)), *uninspected}):
+        yield f"{name} reports no end of its data, and may have later writes: check `status` there"
+    if isinstance(facts.o.manifest, Unknown) and facts.o.manifest != NOT_ASKED:
+        yield f"the newest snapshot may have later writes: its manifest is {facts.o.manifest}"
+    yield from _unread_log_archive(facts)
 
 
 def _why_unmanaged_members_forbid_it(
@@ -729,7 +744,7 @@ def _replacement_warnings(
         yield from imports.import_warnings(facts, imported, source.manifest.name.revision)
     elif facts.has_unmanaged_members:
         yield from imports.exclusion_warnings(facts)
-    if imported is None or facts.head is None:
+    if imported is None or facts.head is None or not imported.end.term:  # no raft logs were compared
         yield from _survivor_warning(facts, source)
     yield from suggestions.unseen_data_warnings(facts)
     yield from _record_warnings(facts)

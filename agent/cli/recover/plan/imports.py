@@ -181,10 +181,16 @@ def step_after_saving(facts: RecoveryReport, name: SnapshotName, imported: Impor
     return f"{stop}, and run `etcd-asg-agent recover {best.option}`{best.condition}: {why}"
 
 
+def is_comparable(facts: RecoveryReport, imported: Imported) -> bool:
+    """Return whether the group's data could replace the import. A cluster that serves is ahead of every snapshot."""
+    is_own = facts.head is not None and imported.generation == facts.head.generation
+    return is_own and liveness_of(facts)[0] is not Liveness.SERVES
+
+
 def _best_beyond(facts: RecoveryReport, imported: Imported, revision: int) -> KnownSource | None:
-    """Return the best source that has more than the import. A cluster that serves is ahead of every snapshot."""
+    """Return the best source that has more than the import."""
     head = facts.head
-    if head is None or imported.generation != head.generation or liveness_of(facts)[0] is Liveness.SERVES:
+    if head is None or not is_comparable(facts, imported):
         return None
     useless = (None, "--records", f"--from {imported.source}")
     usable = (each for each in _known_sources(facts, head.generation) if each.option not in useless)

@@ -23,6 +23,7 @@ from tests.kit.examples.cluster import (
     a_lost_three,
     a_snapshot,
     all_terminated,
+    data_report,
     fleet,
     instance,
     manifest,
@@ -193,13 +194,28 @@ def test_after_saving_a_member_the_next_command_uses_the_most_complete_data(repo
         (seeing_too(NO_DATA, log_archive=INVALID), "the log archive may have later writes"),
         (seeing_too(NO_DATA, volumes=ledger()), f"{VOLUMES[A]} in "),
         (seeing(within=fleet(instance(A, InstanceState.STOPPED), instance(B))), f"{A} is only stopped"),
+        (seeing(within=fleet(instance(A))), f"{A} reports no end of its data"),
+        (
+            seeing(replace(data_report(A, B), position=None), within=fleet(instance(A))),
+            f"{A} reports no end of its data",
+        ),
+        (seeing_too(NO_DATA, manifest=INVALID), "the newest snapshot may have later writes"),
     ],
 )
 def test_data_that_could_not_be_read_is_named_before_any_member_is_stopped(report, warning) -> None:
     plan = planned(in_handover(report), OF_A_MEMBER)
     assert any(each.startswith(warning) for each in plan.warnings)
-    assert plan.stop_first.startswith("first see the warnings above")
-    assert planned(in_handover(NO_DATA), OF_A_MEMBER).stop_first.startswith("stop every member")
+    assert plan.stop_first.startswith(f"stop no member yet: {warning}")
+    assert planned(in_handover(report), of_a_member(5, 5, generation=None)).stop_first.startswith("stop every member")
+
+
+@pytest.mark.parametrize("report", [SURVIVOR, seeing(within=fleet(replace(instance(A), outsider=True)))])
+def test_nothing_delays_the_stop_if_all_of_the_groups_data_was_read(report: RecoveryReport) -> None:
+    assert planned(in_handover(report), OF_A_MEMBER).stop_first.startswith("stop every member")
+
+
+def test_beside_a_database_without_a_term_a_disk_is_always_named() -> None:
+    assert f"{A} reports data to term 7, index 1000" in planned(SURVIVOR, an_import(end=LogEnd(0, 990))).warnings[0]
 
 
 @pytest.mark.parametrize(("revision", "is_behind"), [(899, True), (900, False), (5000, False)])
