@@ -522,11 +522,12 @@ def _plan_saving(facts: RecoveryReport, source: Replacement, name: SnapshotName,
     """Plan to store a running member's snapshot. No record may be written until that member is stopped."""
     where = _answering_unmanaged(facts, source)
     stop = f"stop every member without an agent for good{f' (etcd runs at {where})' if where else ''}"
-    step = imports.step_after_saving(facts, name, imported, stop)
     unread = tuple(_unread_sources(facts)) if imports.is_comparable(facts, imported) else ()
     if unread:
         again = "Run this command again once that data can be read. Only if it is gone for good"
-        step = f"stop no member yet: {'; '.join(unread)}. {again}, {step}"
+        stop = f"stop no member yet: {'; '.join(unread)}. {again}, {stop}"
+    elif liveness_of(facts)[0] is Liveness.SERVES:
+        stop = f"the cluster serves, and needs no recovery. Only to replace its data with this snapshot, {stop}"
     return RecoveryPlan(
         next_generation_number(facts, imported),
         consequences=(
@@ -539,15 +540,16 @@ def _plan_saving(facts: RecoveryReport, source: Replacement, name: SnapshotName,
             *_record_warnings(facts),
             "if that member has a leader, what clients write from now on is lost: stop the clients first",
         ),
-        stop_first=step,
+        stop_first=imports.step_after_saving(facts, name, imported, stop),
     )
 
 
 def _unread_sources(facts: RecoveryReport) -> Iterator[str]:
     """Warn of each disk and backup of the group that could not be compared with a member's snapshot."""
     yield from suggestions.unseen_data_warnings(facts)
-    uninspected = {each.instance for each in facts.with_data if each.position is None} - facts.excluded_ids
-    for name in sorted({*filter(facts.own_fleet.mentions, suggestions.unheard_instances(facts)), *uninspected}):
+    unheard = {*(each.id for each in facts.own_fleet.up), *facts.unlisted} - {each.instance for each in facts.fresh}
+    uninspected = {each.instance for each in facts.with_data if each.position is None}
+    for name in sorted((unheard | uninspected) - facts.excluded_ids):
         yield f"{name} reports no end of its data, and may have later writes: check `status` there"
     if isinstance(facts.o.manifest, Unknown) and facts.o.manifest != NOT_ASKED:
         yield f"the newest snapshot may have later writes: its manifest is {facts.o.manifest}"
@@ -744,7 +746,7 @@ def _replacement_warnings(
         yield from imports.import_warnings(facts, imported, source.manifest.name.revision)
     elif facts.has_unmanaged_members:
         yield from imports.exclusion_warnings(facts)
-    if imported is None or facts.head is None or not imported.end.term:  # no raft logs were compared
+    if imported is None or facts.head is None:
         yield from _survivor_warning(facts, source)
     yield from suggestions.unseen_data_warnings(facts)
     yield from _record_warnings(facts)

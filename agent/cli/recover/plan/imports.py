@@ -103,6 +103,9 @@ def import_warnings(facts: RecoveryReport, imported: Imported, revision: int) ->
         known = sorted(_known_sources(facts, facts.head.generation), key=lambda each: -each.revision)
         if imported.generation == facts.head.generation:
             yield from _with_more(known, imported.end, revision)
+            if not imported.end.term and (disk := usable_survivor(facts)) is not None:
+                why = "a database of etcd 3.4 can be compared only by its revision"
+                yield f"the raft log of {disk.instance} may have later writes that it has not applied: {why}"
         else:
             yield _replaces_all(facts.head.generation, imported, known)
     if imported.drops_v2_data:

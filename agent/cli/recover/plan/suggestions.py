@@ -45,16 +45,11 @@ def how_to_end_the_wait(facts: RecoveryReport) -> str:
 def _ways_back(facts: RecoveryReport) -> Iterator[str]:
     if stopped := stopped_instances(facts):
         yield f"start {', '.join(stopped)}"
-    if unheard := unheard_instances(facts):
+    up = {each.id for each in facts.fleet.up} - facts.excluded_ids
+    if unheard := [each for each in without_fresh_report(facts) if each in up]:
         yield f"check `status` on {', '.join(unheard)}"
     for each in volumes_without_instance(facts):
         yield f"launch an instance in {each.zone} if {each.volume} still exists"
-
-
-def unheard_instances(facts: RecoveryReport) -> list[InstanceId]:
-    """Return the instances that are up without a fresh report, and that no operator has given up."""
-    up = {each.id for each in facts.fleet.up} - facts.excluded_ids
-    return [each for each in without_fresh_report(facts) if each in up]
 
 
 def stopped_instances(facts: RecoveryReport) -> list[InstanceId]:

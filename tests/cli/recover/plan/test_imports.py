@@ -199,6 +199,10 @@ def test_after_saving_a_member_the_next_command_uses_the_most_complete_data(repo
             seeing(replace(data_report(A, B), position=None), within=fleet(instance(A))),
             f"{A} reports no end of its data",
         ),
+        (
+            seeing(replace(data_report(B, A), awaited=(A,)), within=fleet(instance(B))),
+            f"{A} reports no end of its data",
+        ),
         (seeing_too(NO_DATA, manifest=INVALID), "the newest snapshot may have later writes"),
     ],
 )
@@ -214,8 +218,19 @@ def test_nothing_delays_the_stop_if_all_of_the_groups_data_was_read(report: Reco
     assert planned(in_handover(report), OF_A_MEMBER).stop_first.startswith("stop every member")
 
 
+def test_unread_data_does_not_delay_the_saving_of_a_better_member() -> None:
+    plan = planned(seeing_too(ANSWERING, log_archive=INVALID), OF_A_MEMBER)
+    assert plan.stop_first.startswith(f"run `etcd-asg-agent recover --from {OTHER_MEMBER_URL}`")
+
+
+def test_no_member_is_to_be_stopped_once_the_quorum_is_back() -> None:
+    assert planned(in_handover(living()), OF_A_MEMBER).stop_first.startswith(
+        "the cluster serves, and needs no recovery"
+    )
+
+
 def test_beside_a_database_without_a_term_a_disk_is_always_named() -> None:
-    assert f"{A} reports data to term 7, index 1000" in planned(SURVIVOR, an_import(end=LogEnd(0, 990))).warnings[0]
+    assert f"the raft log of {A} may have later writes" in planned(SURVIVOR, an_import(end=LogEnd(0, 990))).warnings[0]
 
 
 @pytest.mark.parametrize(("revision", "is_behind"), [(899, True), (900, False), (5000, False)])
