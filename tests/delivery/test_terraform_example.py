@@ -47,7 +47,8 @@ def terraform(tmp_path_factory: pytest.TempPathFactory) -> Terraform:
     return example_in(tmp_path_factory.mktemp("terraform"))
 
 
-def test_it_is_formatted_valid_and_passes_its_own_tests(terraform: Terraform) -> None:
+def test_it_is_formatted_valid_and_passes_its_own_tests(tmp_path: Path) -> None:
+    terraform = example_in(tmp_path)  # in the shared copy, `terraform test` would read the variables of `applied`
     terraform("fmt", "-check", "-recursive")
     terraform("validate", "-no-color")
     said = terraform("test", "-no-color")
