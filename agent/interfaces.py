@@ -267,7 +267,7 @@ class Etcd(Protocol):
         ...
 
     def probe(self, via: ClientUrl, endpoints: Sequence[ClientUrl]) -> Mapping[ClientUrl, MemberStatus | Unknown]:
-        """Commit an entry that changes nothing, and return `statuses` with it due, once all had time to apply it."""
+        """Commit one or two entries that change nothing, and return `statuses` that show which members work."""
         ...
 
     def metrics(self, endpoint: ClientUrl) -> MemberMetrics:

@@ -32,7 +32,7 @@ from agent.etcd.channels import (
 from agent.etcd.errors import translate_rpc_error
 from agent.etcd.listeners import accepting
 from agent.etcd.metrics import leader_seen, member_metrics
-from agent.etcd.probe import await_applied
+from agent.etcd.probe import probe_members
 from agent.etcd.protobuf_fields import encode_bytes, encode_ints
 from agent.etcd.startup import read_startup
 from agent.etcd.stream import snapshot_chunks
@@ -59,7 +59,7 @@ class Deadlines:
     status: timedelta = timedelta(seconds=2)
     read: timedelta = timedelta(seconds=3)  # for both calls of `membership` together
     change: timedelta = timedelta(seconds=10)  # longer than etcd's own 7 s timeout, to receive etcd's error
-    probe: timedelta = timedelta(seconds=5)  # for its commit, and again for the members to apply it
+    probe: timedelta = timedelta(seconds=5)  # for each entry's commit, and again for the members to apply it
     metrics: timedelta = timedelta(seconds=1)  # etcd serves the page from memory
     count: timedelta = timedelta(seconds=60)  # scans all keys; on an idle host HashKV reads 1.2 GB in 0.2 s
     compact: timedelta = timedelta(seconds=30)  # etcd continues after the deadline
@@ -140,12 +140,16 @@ class EtcdClient:
         }
 
     def probe(self, via: ClientUrl, endpoints: Sequence[ClientUrl]) -> Mapping[ClientUrl, MemberStatus | Unknown]:
-        """Commit an entry, and return each endpoint's status with that entry due, once it had time to apply it.
+        """Return each endpoint's status with a new entry due, once it had time to apply it.
 
-        The entry is a request for the alarms. It touches no key, raises no revision, and works under every alarm.
+        An entry is a request for the alarms. It touches no key, raises no revision, and works under every alarm.
         """
-        self._alarms(via, self._deadlines.probe)
-        return await_applied(self.status(via).committed_index, endpoints, self.statuses, self._deadlines.probe)
+
+        def commit() -> int:
+            self._alarms(via, self._deadlines.probe)
+            return self.status(via).committed_index
+
+        return probe_members(commit, endpoints, self.statuses, self._deadlines.probe)
 
     def listening(self, endpoints: Sequence[ClientUrl]) -> frozenset[ClientUrl]:
         """Return the endpoints that accept a TCP connection, except those that refuse a Status call.
