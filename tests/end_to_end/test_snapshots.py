@@ -322,7 +322,7 @@ def test_the_restore_test_of_a_snapshot_with_a_flipped_bit_fails(big: Lab) -> No
     flipped = bytearray(store.body(newest.name.data_key))
     flipped[len(flipped) // 2] ^= 1
     name = replace(newest.name, taken_at=newest.name.taken_at + timedelta(minutes=10))
-    forged = store.forge(newest, name, bytes(flipped), raft_index=0)
+    forged = store.forge(newest, name, bytes(flipped))
 
     def about_it() -> list[dict[str, Any]]:
         store.put(name.manifest_key, forged.to_json().encode())  # of one revision, the last one stored is the newest
