@@ -39,6 +39,7 @@ def test_the_agent_gets_what_an_instance_has_and_nothing_else(machine: Instance)
     environment = json.loads((machine.disk / "environment.json").read_text())
     names = set(environment) - {"LC_CTYPE"}
     assert names <= {"PATH", "HOME", "LANG", "PYTHONUNBUFFERED", "PYTHONPATH", "LAB_INSTANCE"} | {
+        "STATE_DIRECTORY",  # systemd sets it for the unit's StateDirectory=
         "AWS_REGION",
         "AWS_DEFAULT_REGION",
         "AWS_ENDPOINT_URL",
