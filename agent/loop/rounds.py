@@ -14,7 +14,7 @@ from functools import partial
 from agent.decide import decide
 from agent.decide.formation.agentless_groups import with_agentless_groups
 from agent.decide.lifecycle.state import end_is_outdated, must_read_own_group, with_lifecycle_from_group
-from agent.decide.membership.idle_log import may_await_an_entry, probe_endpoint
+from agent.decide.membership.idle_log import initial_member_may_await_an_entry, may_await_an_entry, probe_endpoint
 from agent.decide.polling import growing_interval, waiting_interval
 from agent.decide.recovery.next_generation import proof_needs_fresh_listing
 from agent.decide.shared.unmanaged import with_unmanaged_members
@@ -126,10 +126,11 @@ def run_round(clients: Clients, me: Me, memory: Memory, policy: Policy, on_excep
 
 
 def _with_awaited_entry(clients: Clients, played: Round, policy: Policy, on_exception: OnException) -> Round:
-    """Commit an entry if the local etcd may wait for one. That can be slow, so it follows the action."""
+    """Commit an entry if a member may wait for one. That can be slow, so it follows the action."""
     o = played.observation
     has_probed = played.decided.action.relies_on_voters()
-    if has_probed or not isinstance(o.membership, Membership) or not may_await_an_entry(o, played.memory):
+    is_awaited = may_await_an_entry(o, played.memory) or initial_member_may_await_an_entry(o, played.memory, policy)
+    if has_probed or not isinstance(o.membership, Membership) or not is_awaited:
         return played
     etcd = for_reading(clients, on_exception).etcd
     found = try_read(partial(etcd.probe, probe_endpoint(o, o.membership, policy), ()))  # or in the next round

@@ -24,4 +24,4 @@ class Round:
     took: timedelta  # from the first read to the end of the action
     pause: timedelta  # how long to sleep before the next round
     failed: bool = False  # a rule, a safety check or the action raised an unexpected exception
-    entry_trouble: Unknown | None = None  # why it could not commit the entry that the local etcd may wait for
+    entry_trouble: Unknown | None = None  # why it could not commit the entry that a member may wait for

@@ -27,6 +27,19 @@ def may_await_an_entry(o: Observation, memory: Memory) -> bool:
     return o.local.why in (UnknownReason.TIMEOUT, UnknownReason.UNREACHABLE, UnknownReason.FAILED)  # FAILED: a login
 
 
+def initial_member_may_await_an_entry(o: Observation, memory: Memory, policy: Policy) -> bool:
+    """Return whether this member leads, and a voter has never answered its agent.
+
+    An older agent restores at the plain index, so its member needs the leader's snapshot, and it commits no entry.
+    A restarted agent takes a dead voter for such a member: the time limit keeps that from filling the log.
+    """
+    if not o.local_is_leader or not isinstance(o.membership, Membership):
+        return False
+    known = memory.cluster
+    silent = {each.id for each in o.membership.managed_voters if each.id in known.silent_since}
+    return any(o.now - known.seen_since.get(each, o.now) < policy.join_timeout for each in silent - known.have_answered)
+
+
 def unmanaged_learner_may_await_an_entry(members: Iterable[Member], statuses: Mapping[MemberId, MemberStatus]) -> bool:
     """Return whether a learner that has no agent to commit one gives no status, or is below its commit index."""
     found = (statuses.get(each.id) for each in members if each.is_learner and each.is_unmanaged)

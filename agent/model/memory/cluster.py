@@ -45,6 +45,7 @@ class ClusterMemory:
     seen_since: Mapping[MemberId, datetime] = field(default_factory=dict)
     """Since when each member has been in every member list that this agent read: a lower bound on its age."""
     silent_since: Mapping[MemberId, datetime] = field(default_factory=dict)  # for members that do not answer Status
+    have_answered: frozenset[MemberId] = frozenset()  # the members whose status was in any observation so far
     all_answer_since: datetime | None = None  # since when every member has answered, with a leader, whenever asked
     learners: Mapping[MemberId, Progress] = field(default_factory=dict)
     tracks: Tracks = field(default_factory=dict)
@@ -94,6 +95,7 @@ class ClusterMemory:
             removed=self.removed | self._dropped_from(membership),
             seen_since={each: self.seen_since.get(each, o.now) for each in ids},
             silent_since={each: self.silent_since.get(each, o.now) for each in silent},
+            have_answered=frozenset(each for each in ids if each in self.have_answered or o.answers.answered(each)),
             all_answer_since=self._all_answer_since(ids, o) if statuses else self.all_answer_since,
             learners={each.id: _progress(self.learners.get(each.id), each.id, o) for each in membership.learners},
             tracks=tracks_after(self.tracks, membership, o.answers, o.now, _crashed_member(o)),
