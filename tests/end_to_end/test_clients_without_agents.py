@@ -19,7 +19,7 @@ from agent.lab.machines.machine import HTTP_PORT
 from agent.lab.spec import ZONE_ID
 from tests.kit.lab import harness
 from tests.kit.lab.fixtures import MakeLab
-from tests.kit.lab.recovery import PACE, QUICK
+from tests.kit.lab.recovery import PACE, QUICK, wait_recorded
 from tests.kit.lab.routing import DNS_NAME, healthy_targets, resolve
 
 pytestmark = [pytest.mark.lab, pytest.mark.long, pytest.mark.timeout(600)]
@@ -101,6 +101,7 @@ def test_the_agents_readyz_follows_etcd_while_its_first_round_waits_for_aws(serv
     lab = make_lab(settings=settings, pace=PACE, balancer=True)
     lab.aws("elbv2").modify_target_group(TargetGroupArn=lab.balancer().target_group, HealthCheckPort=str(HTTP_PORT))
     harness.wait_whole(lab, 3)
+    wait_recorded(lab)  # a round that only writes the member's ID does not ask EC2
     follower = next(each for each in lab.instances() if each.id != harness.the_leader(lab).id)
     member = harness.statuses(lab)[follower.id].member_id
     for each in lab.instances():
