@@ -116,6 +116,8 @@ class Agent:
     def keep(self, newest: int, hourly: int, daily: int) -> None:
         """Set the retention of snapshots."""
         self.policy = replace(self.policy, keep_newest=newest, keep_hourly=hourly, keep_daily=daily)
+        if self.status is not None:
+            self.status = Status(self)  # with the old retention, it would take expired backups for vanished
 
     @property
     def machine(self) -> Machine:
