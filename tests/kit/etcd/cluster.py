@@ -115,11 +115,10 @@ class Server:
         return self.metrics_page("/health").startswith('{"health":"true"')
 
     def peers(self) -> int:
-        """Return how many peers this member counts as connected."""
-        lines = [
-            line for line in self.metrics_page("/metrics").splitlines() if line.startswith("etcd_network_active_peers{")
-        ]
-        return sum(int(float(line.split()[-1])) for line in lines)
+        """Return how many peers this member counts as connected. A removed one can stay active in etcd's metrics."""
+        lines = self.metrics_page("/metrics").splitlines()
+        active = [line.split() for line in lines if line.startswith("etcd_network_active_peers{")]
+        return sum(int(value) for name, value in active if f"{name.replace('active', 'known')} 0" not in lines)
 
     def metrics_page(self, path: str) -> str:
         connection = http.client.HTTPConnection(self.address, 2381, timeout=1)
