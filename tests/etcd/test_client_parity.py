@@ -69,6 +69,7 @@ class Real:
         self._cluster.kill(self._server(place))
 
     def restart(self, place: Place) -> None:
+        self._server(place).kill()  # a removed member may still be on its way out
         self._server(place).start(self._cluster.servers)
 
     def freeze(self, place: Place) -> None:
@@ -144,6 +145,7 @@ class Simulated:
 
     def restart(self, place: Place) -> None:
         assert isinstance(place, SimPlace)
+        self.kill(place)
         self._start(place, "new")
 
     def freeze(self, place: Place) -> None:
@@ -309,7 +311,6 @@ def test_the_life_of_a_learner(three: Backend) -> None:
     refused(lambda: three.etcd.remove(leader.client_url, learner), "member not found")
     refused(lambda: three.etcd.promote(leader.client_url, learner), "member not found")
     three.until(lambda: is_gone(three, newcomer), "the removed member serves on")
-    three.kill(newcomer)
     three.restart(newcomer)
     three.until(lambda: is_gone(three, newcomer), "the removed member is back")
 

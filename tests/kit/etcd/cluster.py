@@ -10,6 +10,7 @@ import contextlib
 import http.client
 import os
 import random
+import re
 import signal
 import socket
 import subprocess
@@ -17,7 +18,7 @@ import time
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 from pathlib import Path
-from typing import Self
+from typing import Any, Self
 
 from agent.etcd.library import Etcd3Client, etcdrpc
 from agent.model.ids import ClientUrl, MemberId, PeerUrl
@@ -114,11 +115,17 @@ class Server:
         """Return whether etcd's `/health` reports a successful linearizable read."""
         return self.metrics_page("/health").startswith('{"health":"true"')
 
-    def peers(self) -> int:
-        """Return how many peers this member counts as connected. A removed one can stay active in etcd's metrics."""
-        lines = self.metrics_page("/metrics").splitlines()
-        active = [line.split() for line in lines if line.startswith("etcd_network_active_peers{")]
-        return sum(int(value) for name, value in active if f"{name.replace('active', 'known')} 0" not in lines)
+    def member_id(self) -> str:
+        """Return the running member's ID as the metrics write it."""
+        sample = re.compile(r'etcd_server_id{server_id="(\w+)"}')
+        return wait_until(lambda: sample.search(self.metrics_page("/metrics")), f"{self.name} does not run")[1]
+
+    def has_dropped(self, member_id: str) -> bool:
+        """Return whether this server has exited, or says that it has no connection to that member."""
+        if self.process is None or self.process.poll() is not None:
+            return True
+        page = self.metrics_page("/metrics")
+        return bool(page) and not re.search(rf'etcd_network_active_peers{{.*Remote="{member_id}"}} 1', page)
 
     def metrics_page(self, path: str) -> str:
         connection = http.client.HTTPConnection(self.address, 2381, timeout=1)
@@ -161,10 +168,10 @@ class Cluster:
         wait_until(lambda: all(each.healthy() for each in self.servers), f"{self.folder}: not healthy")
 
     def kill(self, server: Server) -> None:
-        """Kill a server and wait until its peers notice: they judge membership changes by their connections."""
+        """Kill a running server and wait until its peers notice: they judge membership changes by their connections."""
+        member_id = server.member_id()
         server.kill()
-        others = [each for each in self.started if each.process is not None]
-        wait_until(lambda: all(each.peers() < len(others) for each in others), "still counted as connected")
+        wait_until(lambda: all(each.has_dropped(member_id) for each in self.started), "still counted as connected")
 
     def join(self, server: Server) -> None:
         """Start a server that was added already."""
@@ -178,12 +185,13 @@ class Cluster:
             server.kill()
 
 
-def wait_until(condition: Callable[[], object], complaint: str) -> None:
-    """Poll until the condition holds, and fail with the complaint after `PATIENCE_S`."""
+def wait_until(condition: Callable[[], Any], complaint: str) -> Any:
+    """Poll until the condition holds, and return its value. Fail with the complaint after `PATIENCE_S`."""
     end = time.monotonic() + PATIENCE_S
-    while not condition():
+    while not (value := condition()):
         assert time.monotonic() < end, complaint
         time.sleep(0.05)
+    return value
 
 
 def _free_block() -> str:
