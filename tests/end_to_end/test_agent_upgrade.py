@@ -11,7 +11,7 @@ from tests.kit.lab.fixtures import MakeLab
 from tests.kit.lab.mixed_fleet import Versions, runs_this_checkout
 from tests.kit.lab.recovery import (
     QUICK,
-    TIMING_UNDER_LOAD,
+    UNDER_LOAD,
     generations,
     terminate_together,
     wait_all_writes_saved,
@@ -84,7 +84,7 @@ def test_a_mixed_fleet_replaces_a_member_and_recovers(
 
 def test_each_agent_opens_the_bucket_and_the_disks_of_the_other(make_lab: MakeLab, versions: Versions) -> None:
     """One restores what the other has saved. The other then starts etcd on the restored disks."""
-    lab = make_lab(**versions.lab, settings={**QUICK, "timing": TIMING_UNDER_LOAD})
+    lab = make_lab(**versions.lab, settings=UNDER_LOAD)
     harness.wait_whole(lab, 3, 120)
     wait_recorded(lab)
     writers = []

@@ -11,11 +11,11 @@ from tests.kit.lab.fixtures import MakeLab
 from tests.kit.lab.harness import all_ready, restart_agents, wait_until
 from tests.kit.lab.instance_role import KMS_KEY, denials
 from tests.kit.lab.own_authority import all_members, by_operator
-from tests.kit.lab.recovery import PACE, QUICK, TIMING_UNDER_LOAD, document, keys, on_machine
+from tests.kit.lab.recovery import PACE, UNDER_LOAD, document, keys, on_machine
 
 pytestmark = [pytest.mark.lab, pytest.mark.long, pytest.mark.timeout(600)]
 
-SETTINGS = {**QUICK, "timing": TIMING_UNDER_LOAD, "tls": {"mode": "ca", "life": "60s"}}
+SETTINGS = {**UNDER_LOAD, "tls": {"mode": "ca", "life": "60s"}}
 PATH = "/etcd-asg-agent/lab"
 
 

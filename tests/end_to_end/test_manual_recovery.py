@@ -139,8 +139,7 @@ def test_without_any_data_the_agents_alert_until_an_operator_starts_empty(
     tmp_path_factory: pytest.TempPathFactory, etcd_binary: str
 ) -> None:
     """All three disks are lost, and no snapshot ever reached S3."""
-    settings = {**recovery.QUICK, "timing": recovery.TIMING_UNDER_LOAD}
-    spec = LabSpec(instances=0, etcd=etcd_binary, settings=settings, pace=recovery.PACE)
+    spec = LabSpec(instances=0, etcd=etcd_binary, settings=recovery.UNDER_LOAD, pace=recovery.PACE)
     with checked_lab(spec, tmp_path_factory.mktemp("nothing") / "lab") as lab:
         lab.fault(service="s3", operation="PutObject", match="/snapshots/", status=403, code="AccessDenied")
         lab.scale(3)

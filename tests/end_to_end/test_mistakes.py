@@ -19,8 +19,8 @@ from tests.kit.lab.fixtures import MakeLab
 from tests.kit.lab.harness import a_follower, alert_of, decision_of, metrics, read_imds, wait_until, wait_whole
 from tests.kit.lab.recovery import (
     PACE,
-    QUICK,
     TIMING_UNDER_LOAD,
+    UNDER_LOAD,
     acted,
     document,
     generations,
@@ -160,7 +160,7 @@ def test_a_disk_that_was_rolled_back_is_replaced_on_etcds_message(make_lab: Make
 
 
 def test_a_mistyped_record_is_refused_and_the_members_keep_serving(make_lab: MakeLab) -> None:
-    lab = make_lab(instances=3, pace=PACE, settings={**QUICK, "timing": TIMING_UNDER_LOAD})
+    lab = make_lab(instances=3, pace=PACE, settings=UNDER_LOAD)
     members, s3 = wait_whole(lab, 3, 120), lab.aws("s3")
     first = json.load(s3.get_object(Bucket="etcd-lab", Key="etcd/lab/generations/000001.json")["Body"])
     second = first | {"generation": 2, "founders": {name: [url] for name, url in first["founders"].items()}}
@@ -183,7 +183,7 @@ IDENTITY = "dynamic/instance-identity/document"
 
 @pytest.fixture
 def lab(make_lab: MakeLab) -> Lab:
-    return make_lab(pace=PACE, settings={**QUICK, "timing": TIMING_UNDER_LOAD, "etcd": {}})
+    return make_lab(pace=PACE, settings={**UNDER_LOAD, "etcd": {}})
 
 
 def alerts(instance: Instance) -> set[str]:

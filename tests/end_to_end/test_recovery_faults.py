@@ -32,7 +32,7 @@ from tests.kit.lab.observation import checked_lab, sample
 from tests.kit.lab.recovery import (
     PACE,
     QUICK,
-    TIMING_UNDER_LOAD,
+    UNDER_LOAD,
     on_machine,
     rescues,
     take_snapshot,
@@ -50,7 +50,7 @@ GRACE_S = 12
 def shared_fleet(tmp_path_factory: pytest.TempPathFactory, etcd_binary: str) -> Iterator[Lab]:
     """`recover` takes an instance whose report is stale for one that may serve, so reports must outlast slow rounds."""
     snapshots = {**QUICK["snapshots"], "keep_newest": 3, "keep_hourly": 2, "keep_daily": 2}
-    settings = {**QUICK, "timing": TIMING_UNDER_LOAD, "snapshots": snapshots}
+    settings = {**UNDER_LOAD, "snapshots": snapshots}
     spec = LabSpec(etcd=etcd_binary, settings=settings, pace=PACE)
     with checked_lab(spec, tmp_path_factory.mktemp("recovery-faults") / "lab") as lab:
         yield lab

@@ -10,13 +10,13 @@ from agent.lab.etcd import members
 from agent.lab.spec import LabSpec
 from tests.kit.lab.harness import cluster_ids, wait_until, wait_whole
 from tests.kit.lab.observation import checked_lab
-from tests.kit.lab.recovery import PACE, QUICK, TIMING_UNDER_LOAD, roles, terminate_together, wait_recovered
+from tests.kit.lab.recovery import PACE, UNDER_LOAD, roles, terminate_together, wait_recovered
 
 pytestmark = [pytest.mark.lab, pytest.mark.long, pytest.mark.timeout(500)]
 
 
 def test_a_cluster_forms_and_recovers(tmp_path: Path, etcd_binary: str) -> None:
-    spec = LabSpec(instances=0, etcd=etcd_binary, settings={**QUICK, "timing": TIMING_UNDER_LOAD}, pace=PACE)
+    spec = LabSpec(instances=0, etcd=etcd_binary, settings=UNDER_LOAD, pace=PACE)
     with checked_lab(spec, tmp_path / "lab") as lab:
         lab.fault(service="s3", status=503, code="SlowDown", share=0.5)
         lab.scale(3)

@@ -18,8 +18,7 @@ from tests.kit.lab.harness import member_list, wait_until
 from tests.kit.lab.observation import checked_lab
 from tests.kit.lab.recovery import (
     PACE,
-    QUICK,
-    TIMING_UNDER_LOAD,
+    UNDER_LOAD,
     account,
     first_write_after_s,
     generations,
@@ -39,7 +38,7 @@ def test_a_surviving_learner_delays_nothing_and_its_log_counts(
     line: str, tmp_path_factory: pytest.TempPathFactory
 ) -> None:
     etcd = str(versions.of_line(line).etcd)
-    spec = LabSpec(instances=4, etcd=etcd, settings={**QUICK, "timing": TIMING_UNDER_LOAD}, pace=PACE)
+    spec = LabSpec(instances=4, etcd=etcd, settings=UNDER_LOAD, pace=PACE)
     with checked_lab(spec, tmp_path_factory.mktemp("learner") / "lab") as lab:
         voters, learner = three_and_a_learner(lab)
         loses(lab, voters[:2], [voters[2], learner])

@@ -70,6 +70,7 @@ Use it where more than three agents must prove a loss, or where `recover` must f
 
 A loss is proven by reports that are all fresh at one moment, and an agent files one in every second round at most.
 """
+UNDER_LOAD: dict[str, dict[str, Any]] = {**QUICK, "timing": TIMING_UNDER_LOAD}
 
 KEY = re.compile(rb"ledger/\d+/\d{8}")
 
