@@ -71,12 +71,13 @@ def test_a_strangers_bucket_fences_no_member_and_receives_nothing(make_lab: Make
         planted = taken_by_a_stranger(lab)
         since = lab.last_call()
 
-        def have_tried() -> bool:
-            tried = requests_of_agents(lab, since)
-            readers = {each["caller"] for each in tried if "generations/" in each["resource"]}
-            return len(readers) == 3 and any(each["operation"] == "PutObject" for each in tried)
+        def readers() -> set[str]:
+            return {each["caller"] for each in requests_of_agents(lab, since) if "generations/" in each["resource"]}
 
-        wait_until(have_tried, 90, "every agent to look for a newer record, and one to upload")
+        wait_until(lambda: len(readers()) == 3, 90, "every agent to look for a newer record")
+        # After one failure a daemon reads before it writes, and so may never write. This command writes at once.
+        assert on_machine(lab, lab.instances()[0], "hold", "on", "--why", "a write").returncode == 1
+        assert "PutObject" in {each["operation"] for each in requests_of_agents(lab, since)}
         since_restart = lab.last_call()
         restart_agents(lab)
         wait_until(lambda: len({each["caller"] for each in requests_of_agents(lab, since_restart)}) == 3, 60, "reads")
