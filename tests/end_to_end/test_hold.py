@@ -28,7 +28,7 @@ WAITS_S = 5.0
 
 HELD_BACK = re.compile(r"held back: ([^,]+), because (.*)")
 LEAVES, RECOVERS = "terminating", "most complete|snapshot to restore|log archive reaches|create a generation"
-SETTINGS = {**recovery.QUICK, "maintenance": {"after": "2s", "defragment_size": "8MiB"}}
+SETTINGS = {**recovery.UNDER_LOAD, "maintenance": {"after": "2s", "defragment_size": "8MiB"}}
 GOES_ON = frozenset({"FileReport", "HeartbeatHook", "WriteFormed", "ExpireSnapshots"})
 
 
