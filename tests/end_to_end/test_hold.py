@@ -24,7 +24,7 @@ from tests.kit.load import Writer
 pytestmark = [pytest.mark.lab, pytest.mark.long, pytest.mark.timeout(420)]
 
 WAITS_S = 5.0
-"""Without the hold, each action would begin within a tenth of this."""
+"""Ten rounds. It counts from when an agent shows the action as held back."""
 
 HELD_BACK = re.compile(r"held back: ([^,]+), because (.*)")
 LEAVES, RECOVERS = "terminating", "most complete|snapshot to restore|log archive reaches|create a generation"
