@@ -71,16 +71,13 @@ def test_a_strangers_bucket_fences_no_member_and_receives_nothing(make_lab: Make
         planted = taken_by_a_stranger(lab)
         since = lab.last_call()
 
-        def readers() -> set[str]:
-            return {each["caller"] for each in requests_of_agents(lab, since) if "generations/" in each["resource"]}
+        def all_have_asked(field: str, part: str, after: int) -> bool:
+            return len({each["caller"] for each in requests_of_agents(lab, after) if part in each[field]}) == 3
 
-        wait_until(lambda: len(readers()) == 3, 90, "every agent to look for a newer record")
-        # After one failure a daemon reads before it writes, and so may never write. This command writes at once.
-        assert on_machine(lab, lab.instances()[0], "hold", "on", "--why", "a write").returncode == 1
-        assert "PutObject" in {each["operation"] for each in requests_of_agents(lab, since)}
+        wait_until(lambda: all_have_asked("resource", "generations/", since), 90, "every agent to look for a record")
         since_restart = lab.last_call()
-        restart_agents(lab)
-        wait_until(lambda: len({each["caller"] for each in requests_of_agents(lab, since_restart)}) == 3, 60, "reads")
+        restart_agents(lab)  # only the probe at the start is sure to write: after a failure, the shipper reads first
+        wait_until(lambda: all_have_asked("operation", "PutObject", since_restart), 60, "every agent to write")
         writer.grows(20)
     writer.assert_nothing_lost()
 
