@@ -32,18 +32,14 @@ from tests.kit.lab.harness import all_ready, etcd_processes, fetch, metrics, sta
 from tests.kit.lab.instance_role import denials
 from tests.kit.lab.observation import checked_lab
 from tests.kit.lab.own_authority import all_members, by_operator, issue
-from tests.kit.lab.recovery import PACE, QUICK, TIMING_UNDER_LOAD, generations, keys, on_machine, wait_snapshot
+from tests.kit.lab.recovery import PACE, UNDER_LOAD, generations, keys, on_machine, wait_snapshot
 
 pytestmark = [pytest.mark.lab, pytest.mark.long, pytest.mark.timeout(400)]
 
 LIFE_S = 60
 """Renewed after 40 s."""
 
-SETTINGS: dict[str, dict[str, Any]] = {
-    **QUICK,
-    "timing": TIMING_UNDER_LOAD,
-    "tls": {"mode": "ca", "life": f"{LIFE_S}s"},
-}
+SETTINGS: dict[str, dict[str, Any]] = {**UNDER_LOAD, "tls": {"mode": "ca", "life": f"{LIFE_S}s"}}
 PRIVATE = re.compile(rb"PRIVATE KEY-----(?:\\n|\s)*([A-Za-z0-9+/]{40})")
 
 
