@@ -3,13 +3,14 @@
 from __future__ import annotations
 
 import random
-from collections.abc import Callable
+from collections.abc import Callable, Collection
 from dataclasses import replace
 
 import pytest
 
 from agent.model.bucket.generation import Cause, SourceSnapshot
 from agent.model.bucket.snapshot import Manifest
+from agent.model.ids import VolumeId
 from tests.kit.selection import only
 from tests.simulation import quarantine_promises
 from tests.simulation.features import Feature
@@ -55,20 +56,24 @@ def nights(sim: KeptSim, count: int, end: Callable[[KeptSim], None] = scale_to_z
         sim.run(DAY)
 
 
-def generations_kept(sim: KeptSim) -> list[list[int]]:
+def generations_kept(sim: KeptSim, besides: Collection[VolumeId] = ()) -> list[list[int]]:
     """Return the generations of the copies on each volume."""
     generation = {each.token: number for number, each in sim.records.items()}
-    copies = (machine.quarantine for _, machine in sorted(sim.machine_of.items()))
+    copies = (machine.quarantine for volume, machine in sorted(sim.machine_of.items()) if volume not in besides)
     return [[generation[each.lineage.token] for each in found if each is not None] for found in copies]
 
 
 @pytest.mark.parametrize("instances", only([2, 3, 4, 5], 3))
 def test_a_group_that_sleeps_at_night_keeps_one_copy_on_each_volume(kept: Kept, instances: int) -> None:
-    """The fourth instance has a standby learner."""
+    """The fourth instance has a standby learner. If it ends before the leader, a new volume replaces its own."""
     sim = kept(0, instances)
+    retired = set()
     for night in range(1, 5):
+        of_standbys = [sim.volume_of(each) for each in sim.learners()]
         nights(sim, 1)
-        assert generations_kept(sim) == [[night]] * instances
+        replaced = set(filter(sim.is_retired, of_standbys))
+        retired |= replaced
+        assert generations_kept(sim, besides=retired) == [[night]] * (instances - len(replaced)) + [[]] * len(replaced)
     assert nothing_is_lost(sim)
 
 
