@@ -75,7 +75,21 @@ def test_a_standby_with_an_expired_certificate_makes_way_for_a_replacement(begin
     sim.kill_etcd(standby)
     sim.terminate(next(each for each in sim.voters() if each != the_leader(sim)))
     replacement = sim.launch()
-    sim.run_until(lambda: replacement in sim.voters(), within=300)
+    sim.run_until(lambda: replacement in sim.voters(), within=180)  # one `join_timeout`, and not two
+
+
+@pytest.mark.long
+def test_two_instances_with_expired_certificates_get_one_turn_each(begin: Begin, seed: int) -> None:
+    sim = with_files(begin, seed, 4)
+    (standby,) = sim.learners()
+    second = sim.launch()
+    sim.run(10)
+    sim.tls.expire(standby, second, ports=[Port.CLIENT])
+    sim.kill_etcd(standby)
+    sim.run_until(lambda: sim.learners() == [second], within=180)
+    sim.terminate(next(each for each in sim.voters() if each != the_leader(sim)))
+    replacement = sim.launch()
+    sim.run_until(lambda: replacement in sim.voters(), within=180)
 
 
 def test_an_agent_with_an_expired_certificate_drops_no_voter_from_dns(begin: Begin, seed: int) -> None:

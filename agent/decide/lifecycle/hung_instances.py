@@ -163,9 +163,9 @@ def _alert_on_refused_join(s: Situation, silent: Sequence[str], danger: str) -> 
 
 def _last_kept_out(s: Situation) -> datetime | None:
     """Return when etcd last refused this instance, or now if a standby has its slot. None if it is time to try."""
-    tried, step = s.memory.attempts.last(actions.AddLearner), join(s)
+    tried, step, members = s.memory.attempts.last(actions.AddLearner), join(s), s.o.membership
     action = None if step is None else step.action
-    if action == actions.Wait(Blocker.LEARNER_SLOT):
+    if action == actions.Wait(Blocker.LEARNER_SLOT) and isinstance(members, Membership) and members.learners:
         return s.o.now
     if tried is None or tried.outcome is not actions.Outcome.REFUSED or not isinstance(action, actions.AddLearner):
         return None

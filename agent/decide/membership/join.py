@@ -32,6 +32,7 @@ from agent.model.decision.reasons import Blocker, Reason
 from agent.model.etcd.cluster import Member, Membership, MemberStatus
 from agent.model.host.disk import Data, Identity, Stage
 from agent.model.known import Unknown
+from agent.model.memory.cluster import LONGEST_ROUND
 
 
 def join(s: Situation) -> Decision | None:
@@ -130,7 +131,25 @@ def _add(s: Situation, identity: Identity, membership: Membership) -> Decision:
     if membership.learners:
         other = membership.learners[0]
         return wait(Blocker.LEARNER_SLOT, f"etcd allows one learner at a time, and {other} is one")
+    if _lets_others_go_first(s, membership):
+        return wait(Blocker.LEARNER_SLOT, "the learner at this address was removed, so another instance may join first")
     return do(AddLearner(s.me.peer_url), f"{len(membership.members)} members, and this instance is not one of them")
+
+
+def _lets_others_go_first(s: Situation, membership: Membership) -> bool:
+    """Return whether this instance has lost the learner slot, and one that waits for it may not have had a round yet.
+
+    A stalled learner's agent is often the first to see the slot free. It could keep a healthy instance out each time.
+    The time counts from each change of the member list, or two stalled learners would take turns.
+    """
+    known, fleet = s.memory.cluster, s.memory.ec2.known_fleet
+    free_for = s.o.now - (known.members_since or s.o.now)
+    if not known.lost_learner_slot or free_for >= s.policy.patient_interval + LONGEST_ROUND:
+        return False
+    if fleet is None:
+        return True
+    staying = {each.id for each in fleet.up_with_agent if not each.terminating_or_in_warm_pool}
+    return bool(staying - {s.me.instance} - {each.name for each in membership.members})
 
 
 def _remove_stale_entry(s: Situation, membership: Membership) -> Decision | None:

@@ -8,7 +8,7 @@ from datetime import datetime, timedelta
 from signal import SIGTERM
 
 from agent.model.copying import replace
-from agent.model.etcd.cluster import Membership, MemberStatus
+from agent.model.etcd.cluster import Member, Membership, MemberStatus
 from agent.model.host.disk import Data, Disk, EtcdStopped
 from agent.model.ids import InstanceId, MemberId
 from agent.model.known import Unknown, UnknownReason
@@ -48,6 +48,7 @@ class ClusterMemory:
     have_answered: frozenset[MemberId] = frozenset()  # the members whose status was in any observation so far
     all_answer_since: datetime | None = None  # since when every member has answered, with a leader, whenever asked
     learners: Mapping[MemberId, Progress] = field(default_factory=dict)
+    lost_learner_slot: bool = False  # the last entry at this instance's address was removed as a learner
     tracks: Tracks = field(default_factory=dict)
     listening_at: Mapping[InstanceId, datetime] = field(default_factory=dict)
     """Before the first generation: when each instance's client port last accepted a connection."""
@@ -87,24 +88,27 @@ class ClusterMemory:
         ids = [each.id for each in membership.members]
         statuses = o.answers.of
         silent = [each for each in ids if each in statuses and not o.answers.answered(each)]
+        dropped = self._dropped_from(membership)
+        lost_slot = any(each.is_learner and o.me.peer_url in each.peer_urls for each in dropped)
         return replace(
             self,
             membership=membership,
             members_since=(self.members_since or o.now) if unchanged else o.now,
             no_quorum_since=None,
-            removed=self.removed | self._dropped_from(membership),
+            removed=self.removed | {each.id for each in dropped},
             seen_since={each: self.seen_since.get(each, o.now) for each in ids},
             silent_since={each: self.silent_since.get(each, o.now) for each in silent},
             have_answered=frozenset(each for each in ids if each in self.have_answered or o.answers.answered(each)),
             all_answer_since=self._all_answer_since(ids, o) if statuses else self.all_answer_since,
             learners={each.id: _progress(self.learners.get(each.id), each.id, o) for each in membership.learners},
+            lost_learner_slot=(self.lost_learner_slot or lost_slot) and not membership.at(o.me.peer_url),
             tracks=tracks_after(self.tracks, membership, o.answers, o.now, _crashed_member(o)),
         )
 
-    def _dropped_from(self, membership: Membership) -> set[MemberId]:
+    def _dropped_from(self, membership: Membership) -> list[Member]:
         if self.membership is None or self.membership.cluster_id != membership.cluster_id:
-            return set()
-        return {each.id for each in self.membership.members} - {each.id for each in membership.members}
+            return []
+        return [each for each in self.membership.members if membership.find(each.id) is None]
 
     def _all_answer_since(self, ids: list[MemberId], o: Observation) -> datetime | None:
         statuses = [o.answers.of.get(each) for each in ids]

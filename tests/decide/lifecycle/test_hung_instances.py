@@ -315,6 +315,11 @@ class TestRefusedJoin:
     def test_it_tries_to_join(self, example: Example) -> None:
         assert example.action == self.add
 
+    def test_letting_another_instance_go_first_is_no_refusal(self) -> None:
+        listed = replace(self.ready.o.fleet, instances=(*self.ready.o.fleet.instances, cluster.instance(E)))
+        example = self.trying.seeing(fleet=listed).after_round()
+        assert example.remembering(lost_learner_slot=True, members_since=NOW).action == Wait(Blocker.LEARNER_SLOT)
+
     def test_another_learner_gets_a_minute(self) -> None:
         example = after(self.ready, self.stamp, seconds=59).seeing(membership=self.with_a_standby)
         assert example.action == Wait(Blocker.LEARNER_SLOT)

@@ -3,17 +3,20 @@
 from __future__ import annotations
 
 from dataclasses import replace
+from datetime import timedelta
 
 import pytest
 
 from agent.model.aws.fleet import InstanceState
 from agent.model.decision.actions import AddLearner, AlertOperator, RemoveMember, StampIdentity, StartEtcd, Wait
 from agent.model.decision.reasons import Blocker
+from agent.model.etcd.cluster import Member
 from agent.model.host.disk import Data, Disk, EtcdRunning, Stage
 from agent.model.known import NOT_ASKED
 from tests.kit.examples.cluster import (
     MEMBERS,
     NONCE,
+    NOW,
     OTHER_CLUSTER,
     TIMEOUT,
     A,
@@ -128,6 +131,46 @@ class TestAddresses:
         return about_to_join().seeing(
             me=replace(me(D), peer_url=peer(C)), membership=members, answers=answers(A, B, silent=(C,))
         )
+
+
+def after_removal_of(entry: Member, seconds: float = 0) -> Example:
+    """D is about to join, this long after it saw the entry dropped. E has no member either."""
+    listed = fleet(*map(instance, (A, B, D, E)))
+    example = about_to_join().seeing(fleet=listed).remembering(membership=membership(voter(A), voter(B), entry))
+    return example.after_round().seeing(now=NOW + timedelta(seconds=seconds)).after_round()
+
+
+def after_coming_and_going(entry: Member) -> Example:
+    """D lost its learner long ago. Since then this entry was listed, and it has just been dropped."""
+    example = after_removal_of(learner(D), 600)
+    listed = example.seeing(membership=membership(voter(A), voter(B), entry)).after_round()
+    return listed.seeing(membership=example.o.membership).after_round()
+
+
+class TestTurns:
+    @for_each(
+        started=after_removal_of(learner(D)),
+        never_started=after_removal_of(unstarted(D)),
+        for_a_pause_and_the_longest_round=after_removal_of(learner(D), 34),
+        after_a_second_stalled_learner=after_coming_and_going(learner(C)),
+        after_a_dead_voter_kept_all_out=after_coming_and_going(voter(C)),
+        without_a_listing=after_removal_of(learner(D)).seeing(fleet=TIMEOUT).remembering(fleet=None, described=None),
+    )
+    def test_an_instance_whose_learner_was_removed_lets_another_go_first(self, example: Example) -> None:
+        assert example.action == Wait(Blocker.LEARNER_SLOT)
+
+    @for_each(
+        the_other_had_its_turn=after_removal_of(learner(D), 35),
+        it_was_the_others_learner=after_removal_of(learner(E)),
+        it_was_a_voter=after_removal_of(voter(D)),
+        it_has_voted_since=after_coming_and_going(voter(D)),
+        no_other_waits=after_removal_of(learner(D)).seeing(fleet=fleet(*map(instance, (A, B, D)))).after_round(),
+        the_other_terminates=after_removal_of(learner(D))
+        .seeing(fleet=fleet(*map(instance, (A, B, D)), replace(instance(E), lifecycle="Terminating:Wait")))
+        .after_round(),
+    )
+    def test_otherwise_it_takes_the_free_slot(self, example: Example) -> None:
+        assert example.action == AddLearner(peer(D))
 
 
 class TestWaiting:

@@ -147,4 +147,10 @@ MUTANTS = (
         "test_a_learner_that_never_starts_blocks_no_longer_than_its_time",
         returns("remove_stalled_learner", "None"),
     ),
+    Mutant(
+        "a-stalled-learner-takes-its-slot-back",
+        "The instance of a removed learner joins again at once, and keeps a healthy replacement out.",
+        "test_a_standby_with_an_expired_certificate_makes_way_for_a_replacement",
+        returns("_lets_others_go_first", "False"),
+    ),
 )
