@@ -411,6 +411,7 @@ MEMORY_FIELDS: dict[str, st.SearchStrategy[Any]] = {
     "bucket_verdict": st.one_of(st.none(), verdicts),
     "membership": st.one_of(st.none(), memberships),
     "members_since": st.one_of(st.none(), times),
+    "lost_learner_slot": st.booleans(),
     "seen_since": st.dictionaries(member_ids, times),
     "silent_since": st.dictionaries(member_ids, times),
     "learners": st.dictionaries(member_ids, st.builds(Progress, st.integers(0, 9), times)),

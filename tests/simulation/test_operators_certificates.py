@@ -79,7 +79,7 @@ def test_a_standby_with_an_expired_certificate_makes_way_for_a_replacement(begin
 
 
 @pytest.mark.long
-def test_two_instances_with_expired_certificates_get_one_turn_each(begin: Begin, seed: int) -> None:
+def test_two_instances_with_expired_certificates_make_way_for_a_replacement(begin: Begin, seed: int) -> None:
     sim = with_files(begin, seed, 4)
     (standby,) = sim.learners()
     second = sim.launch()

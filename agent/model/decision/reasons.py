@@ -10,7 +10,7 @@ class Blocker(StrEnum):
     REPORTS = "assembly"  # the reports of other instances
     FORMATION = "formation"  # the initial members to form the newest generation
     QUORUM = "quorum"  # a quorum to answer
-    LEARNER_SLOT = "learner-slot"  # another learner to be promoted: etcd allows one at a time
+    LEARNER_SLOT = "learner-slot"  # another instance to join first: etcd allows one learner at a time
     SYNC = "sync"  # the local learner to catch up with the leader
     STARTUP = "startup"  # the first answer of the local etcd
     BACKOFF = "backoff"  # the next start of an etcd that keeps exiting

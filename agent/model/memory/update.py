@@ -77,7 +77,7 @@ def _for_new_generation(memory: Memory) -> Memory:
     """Forget the previous generation's loss of leader or quorum, which says nothing about the new one."""
     return replace(
         memory,
-        cluster=replace(memory.cluster, no_quorum_since=None, removed=frozenset()),
+        cluster=replace(memory.cluster, no_quorum_since=None, removed=frozenset(), lost_learner_slot=False),
         etcd=replace(memory.etcd, unsettled_since=None, failed_join=None),
         recovery=replace(
             memory.recovery, leaderless_since=None, rescue_trouble="", expected={}, roll_call="", roll_call_since=None

@@ -427,6 +427,11 @@ class TestRecovery:
         assert memory.cluster.no_quorum_since == memory.recovery.leaderless_since == since
         assert memory.recovery.rescue_trouble == trouble
 
+    def test_only_a_new_generation_forgets_a_lost_learner_slot(self) -> None:
+        old = memory_with(LOST.memory, lost_learner_slot=True)
+        assert after(old, LOST).cluster.lost_learner_slot
+        assert not after(old, LOST, head=record(D, E, generation=2)).cluster.lost_learner_slot
+
     def test_a_proof_is_kept_with_its_generation(self) -> None:
         wait = actions.Wait(Blocker.RESCUE)
         recovery = acted(self.restarted, wait, rule=RECOVER_RULE).recovery
