@@ -138,7 +138,7 @@ def agent_states(settings: Settings, fleet: Fleet) -> dict[InstanceId, AgentStat
     def state(instance: Instance) -> AgentState:
         return ask_for_view(settings, instance.private_ip).state if instance.private_ip else AgentState.UNKNOWN
 
-    staying = [each for each in fleet.up_with_agent if not each.terminating_or_in_warm_pool]
+    staying = fleet.staying_with_agent
     with ThreadPoolExecutor() as pool:
         return dict(zip((each.id for each in staying), pool.map(state, staying), strict=True))
 

@@ -118,11 +118,7 @@ def _reports_needed(s: Situation, fleet: Fleet) -> int:
 
 
 def _describe_missing(fleet: Fleet, present: dict[Instance, generation.Report]) -> str:
-    absent = [
-        instance.id
-        for instance in fleet.up_with_agent
-        if instance not in present and not instance.terminating_or_in_warm_pool
-    ]
+    absent = [instance.id for instance in fleet.staying_with_agent if instance not in present]
     names = f", waiting for {', '.join(absent)}" if absent else ""
     return f"{len(present)} of {fleet.desired_capacity} instances have reported{names}{why_left_out(present, None)}"
 

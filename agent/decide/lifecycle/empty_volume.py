@@ -47,7 +47,7 @@ def _came_too_early(s: Situation, fleet: Fleet, volume: VolumeEntry) -> bool:
     seen_live = s.memory.ec2.seen_live
     if volume.zone == s.me.zone:
         return volume.instance in seen_live
-    zones = [each.zone for each in fleet.up_with_agent if not each.terminating_or_in_warm_pool]
+    zones = [each.zone for each in fleet.staying_with_agent]
     if zones.count(s.me.zone) < zones.count(volume.zone) + 2:
         return False
     return any(each.zone == volume.zone and each.id in seen_live and not each.live for each in fleet.instances)

@@ -148,8 +148,7 @@ def _lets_others_go_first(s: Situation, membership: Membership) -> bool:
         return False
     if fleet is None:
         return True
-    staying = {each.id for each in fleet.up_with_agent if not each.terminating_or_in_warm_pool}
-    return bool(staying - {s.me.instance} - {each.name for each in membership.members})
+    return any(each.id != s.me.instance and not membership.named(each.id) for each in fleet.staying_with_agent)
 
 
 def _remove_stale_entry(s: Situation, membership: Membership) -> Decision | None:

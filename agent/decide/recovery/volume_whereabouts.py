@@ -167,8 +167,8 @@ class _Search:
         in_use = [each for each in known_or(self.o.volumes, ()) if not each.retired]
         attached = {one.instance for each in self.described.values() if each for one in each.attachments}
         taken = {*holders, *attached, *(each.instance for each in in_use if self._is_current(each))}
-        spare = [each for each in self.fleet.up_with_agent if not each.terminating_or_in_warm_pool]
-        spare = sorted((each for each in spare if each.id not in taken), key=lambda each: not self._may_take(each))
+        spare = [each for each in self.fleet.staying_with_agent if each.id not in taken]
+        spare.sort(key=lambda each: not self._may_take(each))
         for entry in free:
             usable = (each for each in spare if each.zone == entry.zone and self._may_take(each) | self._is_empty(each))
             instance = next(usable, None)

@@ -88,7 +88,7 @@ def _why_not_to_wait(s: Situation, entry: VolumeEntry, ledger: Ledger, members: 
 
 def _has_no_taker(s: Situation, fleet: Fleet, entry: VolumeEntry, ledger: Ledger, membership: Membership) -> bool:
     """Return whether the groups launch no more instances, and each one in the volume's zone has another disk."""
-    staying = [each for each in fleet.up_with_agent if not each.terminating_or_in_warm_pool]
+    staying = fleet.staying_with_agent
     with_a_disk = {each.name for each in membership.members} | {each.instance for each in ledger}
     with_a_disk |= {name for name, since in s.memory.cluster.agent_since.items() if s.o.now - since >= RECORDED_WITHIN}
     return fleet.is_at_capacity and all(each.zone != entry.zone or each.id in with_a_disk for each in staying)

@@ -168,6 +168,11 @@ class FleetDescription:
         others = self.agentless
         return tuple(each for each in self.up if each.group not in others)
 
+    @property
+    def staying_with_agent(self) -> tuple[Instance, ...]:
+        """`up_with_agent` without the instances that are leaving service."""
+        return tuple(each for each in self.up_with_agent if not each.terminating_or_in_warm_pool)
+
 
 @dataclass(frozen=True, slots=True)
 class Fleet(FleetDescription):
@@ -194,7 +199,7 @@ class Fleet(FleetDescription):
     @property
     def surplus(self) -> int:
         """How many more instances stay than are desired."""
-        return sum(not each.terminating_or_in_warm_pool for each in self.up_with_agent) - self.desired_capacity
+        return len(self.staying_with_agent) - self.desired_capacity
 
     @property
     def undescribed_with_data(self) -> tuple[InstanceId, ...]:

@@ -447,6 +447,6 @@ def _newcomers_ahead(me: Newcomer, fleet: FleetDescription, ours: list[EbsVolume
     served = {each.created_for for each in ours} | {one.instance for each in ours for one in each.attachments}
     return sum(
         (each.launched_at, each.id) > (own.launched_at, own.id)
-        for each in fleet.up_with_agent
-        if each.zone == me.zone and not each.terminating_or_in_warm_pool and each.id not in served
+        for each in fleet.staying_with_agent
+        if each.zone == me.zone and each.id not in served
     )
