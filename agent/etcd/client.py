@@ -3,6 +3,7 @@
 - Every call has a deadline. Without one, a call to a frozen server hangs for ever.
 - The gRPC stubs are called directly, because python-etcd3's methods take no deadline and drop the error text.
 - Only two calls are retried: one that lacked a token (see `agent.etcd.auth`), and `cancel_downgrade`.
+- Ctrl-C waits for the end of a call. Inside gRPC it can leave the channel locked, and a command's undo would hang.
 - Only this package uses python-etcd3, so the library can be replaced.
 """
 
@@ -44,6 +45,7 @@ from agent.model.etcd.versions import Minor, dotted
 from agent.model.faults import Refused, Unavailable, try_read
 from agent.model.ids import ClientUrl, ClusterId, MemberId, PeerUrl
 from agent.model.known import Unknown, UnknownReason
+from agent.system.signals import interrupt_deferred
 
 BATCH_DEADLINES = 4
 """The number of Status deadlines after which no new batch starts. It bounds a round if many endpoints hang."""
@@ -130,6 +132,7 @@ class EtcdClient:
         with ExitStack() as links:
             return self._batch(endpoints, lambda each: links.enter_context(closing(self._links.dedicated(each))))
 
+    @interrupt_deferred()
     def _batch(
         self, endpoints: Sequence[ClientUrl], link_to: Callable[[ClientUrl], Link]
     ) -> dict[ClientUrl, MemberStatus | Unknown]:
@@ -441,6 +444,7 @@ class EtcdClient:
         """Close all channels. The next call reopens the one that it needs."""
         self._links.close()
 
+    @interrupt_deferred()
     def _call(self, link: Link, method: Method[Request, Answer], request: Request, deadline: timedelta) -> Answer:
         return self._await_and_report(
             link, method, perf_counter(), lambda: self._send_with_login(link, method, request, deadline)

@@ -1,11 +1,12 @@
-"""Turns a signal into an event, or into an interrupt."""
+"""Turns a signal into an event, or into an interrupt that can be deferred."""
 
 from __future__ import annotations
 
 import signal
 import threading
+import time
 from collections.abc import Callable, Iterator
-from contextlib import contextmanager
+from contextlib import ExitStack, contextmanager
 
 
 def setting(event: threading.Event) -> Callable[[int, object], None]:
@@ -24,3 +25,29 @@ def interrupted_by_signals() -> Iterator[None]:
     finally:
         for each in fatal:
             signal.signal(each, signal.SIG_DFL)
+
+
+@contextmanager
+def interrupt_deferred(repeat_seconds: float = 1.0) -> Iterator[None]:
+    """Let the block end before Ctrl-C, or a signal that is treated like it, is raised.
+
+    Another signal after `repeat_seconds` does not wait. An earlier one may be a copy: a closed terminal can send two.
+    """
+    arrivals = list[float]()
+
+    def defer(*_: object) -> None:
+        if arrivals and time.monotonic() - arrivals[0] >= repeat_seconds:
+            raise KeyboardInterrupt
+        arrivals.append(time.monotonic())
+
+    is_main = threading.current_thread() is threading.main_thread()  # no other thread is ever interrupted
+    try:
+        with ExitStack() as handlers:
+            for each in (signal.SIGINT, signal.SIGTERM, signal.SIGHUP):
+                if is_main and signal.getsignal(each) is signal.default_int_handler:
+                    handlers.callback(signal.signal, each, signal.default_int_handler)
+                    signal.signal(each, defer)
+            yield
+    finally:
+        if arrivals:
+            raise KeyboardInterrupt

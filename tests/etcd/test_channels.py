@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import subprocess
+import sys
 import threading
 import time
 from collections.abc import Iterator
@@ -69,3 +71,39 @@ def test_endpoints_that_hang_take_a_bounded_number_of_deadlines_and_count_as_lis
         urls = dead_ports(stack, 10 * BATCH_SIZE, accept=True)
         assert etcd.listening(urls) == set(urls)
     assert BATCH_SIZE <= len(asked) <= (BATCH_DEADLINES + 1) * BATCH_SIZE
+
+
+INTERRUPTS = """
+import faulthandler, itertools, signal, sys
+from datetime import timedelta
+from agent.etcd.client import Deadlines, EtcdClient
+from agent.model.faults import try_read
+
+signal.signal(signal.SIGINT, signal.default_int_handler)
+etcd, url = EtcdClient(deadlines=Deadlines(status=timedelta(seconds=30))), sys.argv[1]
+call = {"one": lambda: try_read(lambda: etcd.status(url)), "batch": lambda: etcd.statuses([url])}[sys.argv[2]]
+
+def interrupt(frame, event, _):
+    if frame.f_code.co_name == "__exit__" and frame.f_globals["__name__"] == "threading" and next(releases) == place:
+        signal.raise_signal(signal.SIGINT)
+
+call()
+for place in range(3):
+    faulthandler.dump_traceback_later(60, exit=True)
+    releases = itertools.count()
+    try:
+        sys.settrace(interrupt)
+        call()
+    except KeyboardInterrupt:
+        sys.settrace(None)
+        print(etcd.statuses([url])[url].member_id)
+etcd.close()
+"""
+"""Sends Ctrl-C just before gRPC releases a lock. Python handles a signal there if it came while gRPC's C code ran."""
+
+
+@pytest.mark.parametrize("call", ["one", "batch"])
+def test_a_channel_still_works_after_ctrl_c_during_a_call(answering: list[ClientUrl], call: str) -> None:
+    command = [sys.executable, "-c", INTERRUPTS, answering[0], call]
+    done = subprocess.run(command, capture_output=True, text=True, check=False)
+    assert (done.returncode, done.stdout.split()) == (0, ["1"] * 3), done.stderr

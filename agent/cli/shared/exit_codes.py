@@ -11,7 +11,7 @@ MEANINGS = {
     "that ignores conditional writes. systemd restarts the agent after any other code, but not after this one.",
     3: "From `status --check`: the cluster is degraded.",
     4: "From `status --check`: the cluster has no quorum.",
-    EXIT_INTERRUPTED: "Interrupted by Ctrl-C.",
+    EXIT_INTERRUPTED: "Interrupted by Ctrl-C. A call to etcd ends first, unless you press it again after a second.",
     255: "From `lab on`: the instance lost power, or the command was killed. "
     "Otherwise `lab on` exits with the code of its command.",
 }

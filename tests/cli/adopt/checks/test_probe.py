@@ -79,9 +79,8 @@ def test_ctrl_c_removes_the_learner(three: Cluster, agents: Reader) -> None:
 
     def interrupt() -> None:
         wait_until(lambda: agents.etcd.membership(url).learners, "no learner")
-        signal.pthread_kill(main, signal.SIGUSR1)
+        signal.pthread_kill(main, signal.SIGINT)
 
-    previous = signal.signal(signal.SIGUSR1, signal.default_int_handler)  # a background job ignores SIGINT
     operator = threading.Thread(target=interrupt)
     operator.start()
     try:
@@ -89,7 +88,6 @@ def test_ctrl_c_removes_the_learner(three: Cluster, agents: Reader) -> None:
             probe(agents.etcd, urls(three), waiting, PeerUrl(f"http://{three.block}.102:2380"), None, wait=2 * PATIENCE)
     finally:
         operator.join()
-        signal.signal(signal.SIGUSR1, previous)
     assert agents.etcd.membership(url) == before
 
 

@@ -1,0 +1,53 @@
+"""A deferred interrupt comes at the end of the block, and is never lost."""
+
+import signal
+from concurrent.futures import ThreadPoolExecutor
+
+import pytest
+
+from agent.system.signals import interrupt_deferred
+
+
+@pytest.fixture(params=[signal.SIGINT, signal.SIGTERM, signal.SIGHUP], ids=lambda each: each.name)
+def number(request):
+    before = signal.signal(request.param, signal.default_int_handler)
+    yield request.param
+    signal.signal(request.param, before)
+
+
+@pytest.mark.parametrize(("signals", "repeat_seconds", "deferred"), [(1, 0, [0]), (2, 0, [0]), (2, 3600, [0, 1])])
+def test_only_a_signal_that_is_repeated_later_ends_the_block(number, signals, repeat_seconds, deferred):
+    survived = []
+
+    @interrupt_deferred(repeat_seconds)
+    def block():
+        for each in range(signals):
+            with interrupt_deferred():
+                signal.raise_signal(number)
+            survived.append(each)
+
+    with pytest.raises(KeyboardInterrupt):
+        block()
+    assert survived == deferred
+    assert signal.getsignal(number) is signal.default_int_handler
+
+
+def test_an_error_of_the_block_does_not_hide_the_interrupt(number):
+    @interrupt_deferred()
+    def block():
+        signal.raise_signal(number)
+        raise TimeoutError
+
+    with pytest.raises(KeyboardInterrupt):
+        block()
+
+
+def test_a_handler_that_does_not_interrupt_stays(number):
+    signal.signal(number, signal.SIG_IGN)
+    with interrupt_deferred():
+        assert signal.getsignal(number) is signal.SIG_IGN
+
+
+def test_another_thread_changes_no_handler(number):
+    with ThreadPoolExecutor() as pool:
+        assert pool.submit(interrupt_deferred()(signal.getsignal), number).result() is signal.default_int_handler
