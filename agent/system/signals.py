@@ -4,9 +4,10 @@ from __future__ import annotations
 
 import signal
 import threading
-import time
 from collections.abc import Callable, Iterator
 from contextlib import ExitStack, contextmanager
+
+from agent.system.clock import SystemClock
 
 
 def setting(event: threading.Event) -> Callable[[int, object], None]:
@@ -36,9 +37,10 @@ def interrupt_deferred(repeat_seconds: float = 1.0) -> Iterator[None]:
     arrivals = list[float]()
 
     def defer(*_: object) -> None:
-        if arrivals and time.monotonic() - arrivals[0] >= repeat_seconds:
+        now = SystemClock().elapsed()
+        if arrivals and now - arrivals[0] >= repeat_seconds:
             raise KeyboardInterrupt
-        arrivals.append(time.monotonic())
+        arrivals.append(now)
 
     is_main = threading.current_thread() is threading.main_thread()  # no other thread is ever interrupted
     try:
