@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import signal
 import threading
-from collections.abc import Callable, Iterator
-from contextlib import ExitStack, contextmanager
+from collections.abc import Callable, Collection, Iterator
+from contextlib import AbstractContextManager, ExitStack, contextmanager
 
 from agent.system.clock import SystemClock
 
@@ -15,17 +15,14 @@ def setting(event: threading.Event) -> Callable[[int, object], None]:
     return lambda *_: threading.Thread(target=event.set, name="signal", daemon=True).start()
 
 
-@contextmanager
-def interrupted_by_signals() -> Iterator[None]:
+def set_by_signals(event: threading.Event) -> AbstractContextManager[None]:
+    """Let Ctrl-C, SIGTERM and a closed terminal set the event. `nohup` keeps its effect."""
+    return _handled_by(setting(event), instead_of=(signal.SIG_DFL, signal.default_int_handler))
+
+
+def interrupted_by_signals() -> AbstractContextManager[None]:
     """Treat SIGTERM and a closed terminal like Ctrl-C, so that the command cleans up. `nohup` keeps its effect."""
-    fatal = [each for each in (signal.SIGTERM, signal.SIGHUP) if signal.getsignal(each) is signal.SIG_DFL]
-    for each in fatal:
-        signal.signal(each, signal.default_int_handler)
-    try:
-        yield
-    finally:
-        for each in fatal:
-            signal.signal(each, signal.SIG_DFL)
+    return _handled_by(signal.default_int_handler, instead_of=(signal.SIG_DFL,))
 
 
 @contextmanager
@@ -42,14 +39,21 @@ def interrupt_deferred(repeat_seconds: float = 1.0) -> Iterator[None]:
             raise KeyboardInterrupt
         arrivals.append(now)
 
-    is_main = threading.current_thread() is threading.main_thread()  # no other thread is ever interrupted
     try:
-        with ExitStack() as handlers:
-            for each in (signal.SIGINT, signal.SIGTERM, signal.SIGHUP):
-                if is_main and signal.getsignal(each) is signal.default_int_handler:
-                    handlers.callback(signal.signal, each, signal.default_int_handler)
-                    signal.signal(each, defer)
+        with _handled_by(defer, instead_of=(signal.default_int_handler,)):
             yield
     finally:
         if arrivals:
             raise KeyboardInterrupt
+
+
+@contextmanager
+def _handled_by(handler: Callable[..., object], *, instead_of: Collection[object]) -> Iterator[None]:
+    """Replace these handlers of Ctrl-C, SIGTERM and a closed terminal until the block ends."""
+    is_main = threading.current_thread() is threading.main_thread()  # no other thread is ever interrupted
+    with ExitStack() as restore:
+        for each in (signal.SIGINT, signal.SIGTERM, signal.SIGHUP):
+            if is_main and (before := signal.getsignal(each)) in instead_of:
+                restore.callback(signal.signal, each, before)
+                signal.signal(each, handler)
+        yield

@@ -5,14 +5,12 @@ from __future__ import annotations
 import argparse
 import os
 import re
-import signal
 import sys
 import threading
 from collections import Counter
 from collections.abc import Iterator
 from contextlib import ExitStack, closing, contextmanager
 from functools import partial
-from typing import Any
 
 from agent.cli.give_back.comparison import Choice, Comparison, Leases
 from agent.cli.give_back.deletions import Deletions
@@ -196,7 +194,8 @@ def _give_back(parser: argparse.ArgumentParser, args: argparse.Namespace) -> int
         if plan is not None:
             plan.check_again()
         writer.leases = choice.leases
-        with _stop_on_signals(members.stop) as stop:
+        stop = members.stop
+        with signals.set_by_signals(stop):  # the current batch is settled first
             outcomes = writer.run(filter(choice.selects, comparison), args.rate, members.clock, stop.is_set)
             repeat = _how_to_repeat(found.copy.option(index.revision), choice)
             return _follow(outcomes, sum(map(choice.selects, comparison)), repeat, stop)
@@ -229,20 +228,6 @@ def _command(args: argparse.Namespace, source: str) -> str:
     words += [quoted(os.fsencode(each)) for each in same_cluster(args)]
     flags = ["--base64"] * args.base64 + ["--overwrite"] * args.overwrite
     return " ".join(["etcd-asg-agent give-back", *words, *flags, source])
-
-
-@contextmanager
-def _stop_on_signals(stop: threading.Event) -> Iterator[threading.Event]:
-    """Let Ctrl-C, SIGTERM and a closed terminal set the event, so that the current batch can be settled."""
-    caught = (signal.SIGINT, signal.SIGTERM, signal.SIGHUP)
-    before: dict[signal.Signals, Any] = {
-        each: signal.signal(each, signals.setting(stop)) for each in caught if signal.getsignal(each) != signal.SIG_IGN
-    }
-    try:
-        yield stop
-    finally:
-        for each, handler in before.items():
-            signal.signal(each, handler)
 
 
 def _how_to_repeat(source: str, choice: Choice) -> str:

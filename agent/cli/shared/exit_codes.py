@@ -11,7 +11,8 @@ MEANINGS = {
     "that ignores conditional writes. systemd restarts the agent after any other code, but not after this one.",
     3: "From `status --check`: the cluster is degraded.",
     4: "From `status --check`: the cluster has no quorum.",
-    EXIT_INTERRUPTED: "Interrupted by Ctrl-C. A call to etcd ends first, unless you press it again after a second.",
+    EXIT_INTERRUPTED: "Interrupted by Ctrl-C. It waits for a running call to etcd, but not for a snapshot. "
+    "Another Ctrl-C after one second does not wait, and can interrupt the clean-up.",
     255: "From `lab on`: the instance lost power, or the command was killed. "
     "Otherwise `lab on` exits with the code of its command.",
 }
