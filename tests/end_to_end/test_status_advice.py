@@ -138,11 +138,15 @@ def test_members_that_die_while_every_agent_is_stopped(cluster: Cluster) -> None
     assert generations(cluster.lab) == [1]
 
 
-def test_a_hung_majority(make_lab: MakeLab, tmp_path: Path) -> None:
+@pytest.mark.parametrize("awaits_alert", [False, True], ids=["at-once", "after-the-alert"])
+def test_a_hung_majority(make_lab: MakeLab, tmp_path: Path, awaits_alert: bool) -> None:
+    """The alert of a new instance words the condition differently, and may come before the first step is taken."""
     cluster = everything_on(make_lab, tmp_path, autoscaling={"hung_grace": "0s"})
     with cluster.under_load():
         hung = [cluster.lab.hang(each.id) for each in cluster.lab.instances()[1:]]
-    follow(cluster, takes={"terminate"}, facts={"beyond repair": hung})
+    if awaits_alert:
+        wait_until(lambda: "hung_grace is off" in str(LabMeans(cluster.lab).status()), WITHIN_S, "the alert")
+    follow(cluster, takes={"terminate"}, facts={"beyond repair": hung, "that is impossible": hung})
     assert not cluster.missing()
 
 
