@@ -5,7 +5,7 @@ from __future__ import annotations
 import json
 import time
 from collections.abc import Callable, Iterator, Sequence
-from contextlib import contextmanager
+from contextlib import closing, contextmanager
 from pathlib import Path
 
 import pytest
@@ -15,6 +15,7 @@ from agent.lab.client import Instance, Lab
 from agent.lab.etcd import members
 from tests.kit.checkout import ROOT
 from tests.kit.etcd import versions as etcd_versions
+from tests.kit.etcd.orderly_client import OrderlyClient
 from tests.kit.lab.cluster_bucket import fill
 from tests.kit.lab.evidence import identity, quarantined
 from tests.kit.lab.handover import GRACE_S, SETTINGS, WITHIN_S, Scene, Scenes, Security, scenes, serving
@@ -353,7 +354,8 @@ def test_no_agent_removes_a_dead_old_member_whatever_its_name(scenes: Scenes) ->
     with serving(scene):
         adopt(scene)
         leading, doomed, *_ = (each for each in scene.members() if each.name not in old and not each.is_learner)
-        scene.etcdctl("move-leader", f"{leading.id:x}")
+        with closing(OrderlyClient()) as etcd:
+            etcd.move_leader(f"http://{scene.leader()[0]}:2379", leading.id)
         for name in sorted(old)[:2]:
             lab.on_server(name, "kill-etcd")
         lab.terminate(doomed.name)

@@ -25,6 +25,7 @@ from agent.model.settings.lockout import LockedOut
 from tests.kit.etcd.calls import PASSWORD, add_when_settled, enable_auth, unavailable
 from tests.kit.etcd.cluster import Cluster, Server, ServerTls, running, wait_until
 from tests.kit.etcd.files import put
+from tests.kit.etcd.orderly_client import OrderlyClient
 from tests.kit.etcd.versions import EtcdVersion
 from tests.kit.tls_material import Authority
 
@@ -52,7 +53,7 @@ def guarded(version: EtcdVersion, tmp_path_factory: pytest.TempPathFactory) -> I
 
 @pytest.fixture
 def etcd(tmp_path: Path) -> Iterator[EtcdClient]:
-    with closing(EtcdClient(deadlines=QUICK, login=login(tmp_path))) as etcd:
+    with closing(OrderlyClient(deadlines=QUICK, login=login(tmp_path))) as etcd:
         yield etcd
 
 
@@ -79,7 +80,6 @@ def test_every_call_goes_through(etcd: EtcdClient, guarded: Cluster) -> None:
     etcd.update_peer_url(leader, voter.id, voter.peer_urls[0])
     own = etcd.status(leader).member_id
     heir = next(each for each in membership.voters if each.id != own)
-    etcd.membership(heir.client_urls[0])  # it cannot lead before it has applied these changes
     etcd.move_leader(leader, heir.id)
 
 

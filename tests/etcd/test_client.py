@@ -45,6 +45,7 @@ from tests.kit.etcd.calls import (
 )
 from tests.kit.etcd.cluster import Cluster, raise_alarm, running, wait_until
 from tests.kit.etcd.files import put, restart_on
+from tests.kit.etcd.orderly_client import OrderlyClient
 from tests.kit.etcd.secured import DEADLINES, Secured, secured
 from tests.kit.etcd.versions import EtcdVersion
 from tests.kit.tls_material import Authority, Pair
@@ -73,7 +74,7 @@ def observed() -> CallLog:
 
 @pytest.fixture
 def etcd(observed: CallLog) -> Iterator[EtcdClient]:
-    with closing(EtcdClient(deadlines=DEADLINES, on_call=observed)) as etcd:
+    with closing(OrderlyClient(deadlines=DEADLINES, on_call=observed)) as etcd:
         yield etcd
 
 

@@ -26,6 +26,7 @@ from agent.model.known import UnknownReason
 from tests.kit.etcd import versions
 from tests.kit.etcd.calls import add_when_settled, confirmed, reason_of, succeeds, unavailable
 from tests.kit.etcd.cluster import Cluster, Server, raise_alarm, running, wait_until
+from tests.kit.etcd.orderly_client import OrderlyClient
 from tests.kit.parity import a_world_of, pass_time, until
 from tests.simulation.machines import Machine
 
@@ -49,7 +50,7 @@ class Real:
     """A real cluster. `impatient` is a client for calls that will get no answer."""
 
     def __init__(self, cluster: Cluster) -> None:
-        self._clients = EtcdClient(deadlines=DEADLINES), EtcdClient(deadlines=IMPATIENT)
+        self._clients = OrderlyClient(deadlines=DEADLINES), EtcdClient(deadlines=IMPATIENT)
         self.etcd: Etcd = self._clients[0]
         self.impatient: Etcd = self._clients[1]
         self._cluster = cluster
@@ -394,7 +395,6 @@ def test_the_leader_alone_hands_its_lead_over_and_only_to_a_voter(three: Backend
     learner = add(three, leader, PeerUrl("http://127.0.0.1:23812"))
     for non_voter in (learner, MemberId(1)):
         refused(partial(three.etcd.move_leader, leader.client_url, non_voter), "bad leader transferee")
-    listed(three, follower)  # it cannot lead before it has applied the last membership change
     three.etcd.move_leader(leader.client_url, heir)
     three.until(lambda: {three.etcd.status(each.client_url).leader for each in three.places} == {heir}, "not all agree")
 

@@ -36,9 +36,9 @@ def version(line: str) -> versions.EtcdVersion:
 
 @pytest.fixture
 def etcd():
-    from agent.etcd.client import EtcdClient
+    from tests.kit.etcd.orderly_client import OrderlyClient
 
-    with closing(EtcdClient()) as etcd:
+    with closing(OrderlyClient()) as etcd:
         yield etcd
 
 

@@ -25,7 +25,6 @@ from agent.aws.session import Aws
 from agent.bucket.chunk_store import S3ChunkStore
 from agent.bucket.client import S3Bucket
 from agent.bucket.snapshot_store import SnapshotStore
-from agent.etcd.client import EtcdClient
 from agent.host.disk import DataRoot
 from agent.host.scratch_database import ReplayEtcd
 from agent.model.bucket.snapshot import Manifest, Origin, Rescued, RestoreTestResult
@@ -39,6 +38,7 @@ from agent.tasks.replay import ArchiveTasks
 from tests.kit.aws.moto_server import REAL, REGION
 from tests.kit.checkout import ROOT
 from tests.kit.etcd.files import file_digests, inspected, restore_alone, serving
+from tests.kit.etcd.orderly_client import OrderlyClient
 from tests.kit.etcd.versions import EtcdVersion
 
 NO_ETCD = ClientUrl("http://127.0.0.1:9")
@@ -64,7 +64,7 @@ class TaskRig:
         aws = Aws(REGION, timedelta(seconds=5), timedelta(seconds=20))
         self.where = where
         self.called: list[str] = []  # finished etcd calls
-        self.etcd = EtcdClient(on_call=lambda method, _result, _seconds: self.called.append(method))
+        self.etcd = OrderlyClient(on_call=lambda method, _result, _seconds: self.called.append(method))
         self.root = DataRoot(where.root, SystemClock(), "b1")
         self.objects = Objects(aws, REAL, "etcd", where.cluster)
         self.bucket = S3Bucket(self.objects)
