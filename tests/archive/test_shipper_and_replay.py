@@ -69,7 +69,7 @@ def restart(server: Server) -> None:
 @pytest.mark.every_line
 def test_a_replay_has_the_same_bytes_as_the_cluster(version: EtcdVersion, tmp_path: Path) -> None:
     with running(version.etcd, tmp_path, 3) as cluster:
-        leader, follower, other = by_leadership(cluster)
+        follower = by_leadership(cluster)[1]
         rig, url = ArchiveRig(follower, tmp_path / "root"), follower.client_url
         write(rig, "before")
         rig.begin()
@@ -82,6 +82,7 @@ def test_a_replay_has_the_same_bytes_as_the_cluster(version: EtcdVersion, tmp_pa
         rig.etcd.compact(url, write(rig, "compacted") - 2)
         rig.ship()
         rig.etcd.remove(url, add_when_settled(rig.etcd, url, cluster.new_server().peer_url))
+        leader, _, other = by_leadership(cluster)
         rig.etcd.move_leader(leader.client_url, rig.etcd.status(other.client_url).member_id)
         member = rig.etcd.status(url).member_id
         raise_alarm(url, member, "NOSPACE")

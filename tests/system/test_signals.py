@@ -1,11 +1,12 @@
-"""A deferred interrupt comes at the end of the block, and is never lost."""
+"""Within a block, a signal sets an event or interrupts. A deferred interrupt is never lost."""
 
 import signal
+import threading
 from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 
-from agent.system.signals import interrupt_deferred
+from agent.system.signals import interrupt_deferred, interrupted_by_signals, set_by_signals
 
 
 @pytest.fixture(params=[signal.SIGINT, signal.SIGTERM, signal.SIGHUP], ids=lambda each: each.name)
@@ -44,10 +45,22 @@ def test_an_error_of_the_block_does_not_hide_the_interrupt(number):
 
 def test_a_handler_that_does_not_interrupt_stays(number):
     signal.signal(number, signal.SIG_IGN)
-    with interrupt_deferred():
+    with interrupt_deferred(), interrupted_by_signals(), set_by_signals(threading.Event()):
         assert signal.getsignal(number) is signal.SIG_IGN
 
 
 def test_another_thread_changes_no_handler(number):
     with ThreadPoolExecutor() as pool:
         assert pool.submit(interrupt_deferred()(signal.getsignal), number).result() is signal.default_int_handler
+
+
+def test_the_innermost_block_decides_what_a_signal_does(number):
+    signal.signal(number, signal.SIG_DFL)
+    event = threading.Event()
+    with interrupted_by_signals():
+        with set_by_signals(event):
+            signal.raise_signal(number)
+        assert event.wait(60)
+        with pytest.raises(KeyboardInterrupt):
+            signal.raise_signal(number)
+    assert signal.getsignal(number) is signal.SIG_DFL

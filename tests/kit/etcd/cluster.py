@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import contextlib
 import http.client
+import itertools
 import os
 import random
 import re
@@ -127,8 +128,15 @@ class Server:
         page = self.metrics_page("/metrics")
         return bool(page) and not re.search(rf'etcd_network_active_peers{{.*Remote="{member_id}"}} 1', page)
 
+    def lists(self, url: str) -> bool:
+        """Return whether the member list that it has applied contains this peer or client URL."""
+        return f'"{url}"' in self._page(2380, "/members")
+
     def metrics_page(self, path: str) -> str:
-        connection = http.client.HTTPConnection(self.address, 2381, timeout=1)
+        return self._page(2381, path)
+
+    def _page(self, port: int, path: str) -> str:
+        connection = http.client.HTTPConnection(self.address, port, timeout=1)
         try:
             connection.request("GET", path)
             return connection.getresponse().read().decode()
@@ -174,7 +182,8 @@ class Cluster:
         wait_until(lambda: all(each.has_dropped(member_id) for each in self.started), "still counted as connected")
 
     def join(self, server: Server) -> None:
-        """Start a server that was added already."""
+        """Start a server that was added already. It would exit if the member that it asks did not list it yet."""
+        wait_until(lambda: all(each.lists(server.peer_url) for each in self.servers if each.process), "not added")
         server.start([*self.servers, server], state="existing")
 
     def __enter__(self) -> Self:
@@ -217,6 +226,8 @@ def running(
     with Cluster(binary, folder, [], block, tls(addresses) if tls else None, environment=environment) as cluster:
         cluster.servers = [cluster.new_server() for _ in range(size)]
         cluster.start()
+        pairs = list(itertools.product(cluster.servers, repeat=2))
+        wait_until(lambda: all(one.lists(other.client_url) for one, other in pairs), "a client URL is not published")
         yield cluster
 
 
