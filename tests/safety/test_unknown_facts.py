@@ -164,7 +164,7 @@ UNCHECKED = {
 PASSES_WITHOUT = {
     "first generation": "fleet",
     "claim": "fleet",
-    "claim of another": "fleet formed",
+    "claim of another": "fleet",
     "start as new": "fleet",
     "restore": "fleet formed",
     "add": "etcd_version fleet head",
@@ -218,6 +218,7 @@ LOST_WITHOUT = {
     ("fleet", "the member is not the running local etcd"),
     ("fleet", "no newer generation is known"),
     ("volumes", "the member is a learner dead or terminating"),
+    ("lifecycle_target", "no needed data goes into the warm pool"),
     # Deliberate: a member restarts while the bucket does not answer.
     ("head", "no newer generation is known"),
     ("reports", "no newer generation is known"),
@@ -231,10 +232,8 @@ LOST_WITHOUT = {
     ("membership", "no data on this disk is needed"),
     ("membership", "the generation has not formed"),
     ("membership", "the other voters are a quorum"),
-    # An unknown fact counts as the usual case: the same account, not formed, not on the way to a warm pool.
+    # Deliberate: without it, each member needs a report, an exclusion or a termination that this account shows.
     ("location", "the cluster is in this account and region"),
-    ("formed", "the generation has not formed"),
-    ("lifecycle_target", "no needed data goes into the warm pool"),
 }
 """The objections that go away when a fact is unknown."""
 

@@ -50,6 +50,8 @@ def index_to_restore_at(s: Situation, record: GenerationRecord, outage: str) -> 
     if len(claims) < quorum or not spendable:
         because = f"generation {record.generation} needs more initial members: {', '.join(missing)} have no claim yet"
         return wait(Blocker.FORMATION, f"{because}{outage}")
+    if isinstance(s.o.formed, Unknown):
+        return wait(Blocker.UNKNOWN_FACT, f"whether generation {record.generation} has formed is {s.o.formed}")
     because = f"initial member {spendable[0]} has no claim: generation {record.generation} begins without it"
     return do(WriteClaim(record.generation, record.claim_of(spendable[0], s.o.nonce)), because)
 

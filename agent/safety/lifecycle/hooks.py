@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from agent.model.aws.fleet import Transition
+from agent.model.aws.lifecycle import LAUNCHING_OR_IN_SERVICE, phase_of
 from agent.model.decision.actions import CompleteHook, LetRootBeReplaced
 from agent.model.etcd.cluster import Member
 from agent.model.memory import Memory
@@ -20,15 +21,23 @@ def check_hook(action: CompleteHook | LetRootBeReplaced, o: Observation, memory:
         return _check_reboot(o, memory)
     if (seen.auto_scaling_terminates(o) & is_failed_and_superfluous(o, memory)).proven:
         return ()  # such a disk cannot be fenced
-    return _check_launch(o) if action.transition is Transition.LAUNCHING else _check_termination(o)
+    return _check_launch(o, memory) if action.transition is Transition.LAUNCHING else _check_termination(o)
 
 
-def _check_launch(o: Observation) -> tuple[str, ...]:
+def _check_launch(o: Observation, memory: Memory) -> tuple[str, ...]:
     """Complete a launching hook once the instance has joined or cannot join, or takes no needed data to a warm pool."""
-    if seen.auto_scaling_terminates(o).proven:
-        return failing(no_needed_data_goes_into_the_warm_pool=~seen.has_data(o) | is_saved(o))
+    leaves = seen.auto_scaling_terminates(o)
+    stays = ~leaves if leaves.is_known else _is_listed_as_staying(o, memory)
     is_member = seen.some_member(o, lambda each: each.name == o.me.instance)
-    return failing(this_instance_is_a_member_or_cannot_join=is_member | _is_learner_slot_taken(o))
+    return failing(
+        no_needed_data_goes_into_the_warm_pool=stays | ~seen.has_data(o) | is_saved(o),
+        this_instance_is_a_member_or_cannot_join=leaves | is_member | _is_learner_slot_taken(o),
+    )
+
+
+def _is_listed_as_staying(o: Observation, memory: Memory) -> bool:
+    listing, _ = memory.ec2.last_described
+    return listing is not None and phase_of(listing.lifecycle_of(o.me.instance)) in LAUNCHING_OR_IN_SERVICE
 
 
 def _is_learner_slot_taken(o: Observation) -> Truth:

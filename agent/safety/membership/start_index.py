@@ -7,7 +7,7 @@ from agent.model.decision.tasks import RestoreSource
 from agent.model.known import Unknown
 from agent.model.observation import Observation
 from agent.safety.shared import seen
-from agent.safety.truth import Truth, exists, failing
+from agent.safety.truth import exists, failing
 
 
 def check_restore(task: RestoreSource, o: Observation) -> tuple[str, ...]:
@@ -21,7 +21,8 @@ def check_restore(task: RestoreSource, o: Observation) -> tuple[str, ...]:
             the_index_is_that_of_the_record=task.raft_index == o.head.start_index,
             at_least_half_of_the_claims_are_raised=2 * len(raised.intersection(o.head.founders)) >= count,
         )
-    is_settled = (2 * (len(o.claims) - len(raised)) > count) | (_has_formed(o) & (2 * len(raised) < count))
+    has_formed = exists(o.formed) | seen.has_quorum(o)
+    is_settled = (2 * (len(o.claims) - len(raised)) > count) | (has_formed & (2 * len(raised) < count))
     return failing(no_member_may_restore_at_the_raised_index=is_settled)
 
 
@@ -45,10 +46,5 @@ def check_claim_of_another(claim: Claim, o: Observation) -> tuple[str, ...]:
         the_record_names_that_instance=claim.instance in o.head.founders,
         the_claim_is_raised_and_belongs_to_no_disk=claim.raised and claim.nonce == o.nonce,
         fewer_than_half_of_the_claims_are_raised=2 * sum(each.raised for each in o.claims) < len(o.head.founders),
-        the_generation_has_not_formed=not _has_formed(o).proven,
+        the_generation_has_not_formed=~exists(o.formed) & (not seen.has_quorum(o).proven),
     )
-
-
-def _has_formed(o: Observation) -> Truth:
-    """Return whether the generation has had a quorum. This is never disproven: a quorum may be out of reach."""
-    return exists(o.formed) | seen.has_quorum(o)

@@ -34,7 +34,10 @@ def check_loss(o: Observation, memory: Memory) -> tuple[str, ...]:
     pools = {each.name for each in o.fleet.groups if each.takes_back}
     in_warm_pool = {each.id for each in o.fleet.instances if each.in_warm_pool and each.group not in pools}
     alive = [each.id for each in o.fleet.instances if each.id not in gone | in_warm_pool]
-    gone |= o.fleet.ended_by_group | long_unknown(o, memory) | excluded
+    is_elsewhere = exists(o.location, lambda location: o.me.location not in (None, location))
+    gone |= o.fleet.ended_by_group | excluded
+    if is_elsewhere.disproven:  # EC2 does not know the instances of another account or region either
+        gone |= long_unknown(o, memory)
     with_data = {each.member_id for each in reports_with_data(o)}
     may_vote = {each.member_id for each in reports_with_data(o) if not each.parked}
     lists = [members for each in reports_with_data(o) for members in (each.members, each.restart_members)]
@@ -43,7 +46,6 @@ def check_loss(o: Observation, memory: Memory) -> tuple[str, ...]:
     accounted = with_data | absent_unmanaged_members(entries, excluded, o, memory)
     named = {each.name for each in entries if each.id not in accounted and each.name}
     may_start = [each.instance for each in reports.values() if each.seat is generation.InitialSlot.OPEN]
-    is_elsewhere = exists(o.location, lambda location: o.me.location not in (None, location))
     return failing(
         the_cluster_is_in_this_account_and_region=not is_elsewhere.proven,
         every_live_instance_has_reported=all(each in reports or each in excluded for each in alive),

@@ -72,6 +72,13 @@ class TestCompletingTheLaunch:
         assert in_warm_pool.seeing(lifecycle_target="InService").checks_against(COMPLETE_LAUNCH)
         assert in_warm_pool.seeing(disk=a_healthy_three().o.disk).checks_against(COMPLETE_LAUNCH)
 
+    @pytest.mark.parametrize(
+        ("listed", "passes"), [("Pending:Wait", True), ("Warmed:Pending:Wait", False), (None, False)]
+    )
+    def test_without_imds_the_listing_must_show_that_a_member_stays(self, listed: str | None, passes: bool) -> None:
+        example = at_the_hook(a_healthy_three(seen_by=B), listed).seeing(lifecycle_target=TIMEOUT)
+        assert (example.checks_against(COMPLETE_LAUNCH) == ()) is passes
+
     def test_nothing_is_done_without_a_pending_hook(self) -> None:
         assert at_the_hook(a_healthy_three(seen_by=B), "InService").action == NoAction()
         assert a_healthy_three(seen_by=B).remembering(fleet=fleet(instance(A))).action == NoAction()

@@ -154,6 +154,13 @@ def test_a_claim_that_a_quorum_of_both_kinds_lacks_is_awaited_and_then_spent() -
     assert late.seeing(claim=None).after_round().memory.recovery.claimed_since is None
 
 
+def test_no_claim_is_spent_while_it_is_unknown_whether_the_generation_has_formed() -> None:
+    """If it has, the missing claim was deleted, and its member may run at the plain index."""
+    example = fetched((D,), (A,)).after_round().remembering(claimed_since=NOW - GRACE).seeing(formed=TIMEOUT)
+    assert example.action == Wait(Blocker.UNKNOWN_FACT)
+    assert example.checks_against(WriteClaim(HEAD.generation, Claim(E, NONCE, raised=True)))
+
+
 def test_the_claim_of_a_stopped_instance_is_spent_at_once() -> None:
     example = fetched((D,), (A,)).seeing(fleet=fleet(instance(A), instance(D), instance(E, InstanceState.STOPPED)))
     assert example.after_round().action == WriteClaim(HEAD.generation, Claim(E, NONCE, raised=True))

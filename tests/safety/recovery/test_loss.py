@@ -2,11 +2,14 @@
 
 from __future__ import annotations
 
-from agent.model.decision.actions import (
-    StopEtcd,
-    StopReason,
-)
+from datetime import timedelta
+
+from agent.model.aws.fleet import InstanceState
+from agent.model.decision.actions import StopEtcd, StopReason
 from tests.kit.examples.cluster import (
+    LONG_AGO,
+    NOW,
+    TIMEOUT,
     A,
     B,
     C,
@@ -16,7 +19,9 @@ from tests.kit.examples.cluster import (
     a_lost_three,
     data_report,
     empty_report,
+    fleet,
     fresh,
+    instance,
 )
 from tests.kit.examples.safety import is_rejected
 
@@ -30,3 +35,13 @@ class TestStoppingEtcdForARescue:
         assert is_rejected(self.stop, a_lost_three(A).seeing(reports=fresh(empty_report(D), empty_report(E))))
         assert is_rejected(self.stop, a_lost_three(A).seeing(reports=fresh(data_report(A, B, C), empty_report(D))))
         assert is_rejected(self.stop, a_healthy_three())
+
+    def test_an_instance_that_ec2_does_not_know_is_gone_only_if_the_location_was_read(self) -> None:
+        listed = fleet(
+            instance(A), instance(B, InstanceState.TERMINATED), *map(instance, (D, E)), unheard_of=frozenset({C})
+        )
+        each_minute = tuple(NOW - timedelta(minutes=each) for each in range(6))
+        forgotten = a_lost_three(A).seeing(fleet=listed).remembering(ended_since={C: LONG_AGO}, listed_at=each_minute)
+        assert not is_rejected(self.stop, forgotten)
+        assert is_rejected(self.stop, forgotten.seeing(location=TIMEOUT))
+        assert not is_rejected(self.stop, a_lost_three(A).seeing(location=TIMEOUT)), "EC2 lists both as terminated"
