@@ -182,11 +182,6 @@ def p99_bucket(buckets: dict[float, int]) -> EtcdSyncs:
     return EtcdSyncs(total, next(bound for bound in sorted(buckets) if buckets[bound] * 100 >= total * 99))
 
 
-def lower_priority() -> None:
-    """Give this process the lowest CPU priority. Its disk load is too small to need an I/O priority."""
-    os.nice(19)
-
-
 # ---- checking: pure --------------------------------------------------------------------------------------------------
 
 

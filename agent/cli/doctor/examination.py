@@ -1,11 +1,11 @@
 """Lists doctor's checks in order, for an image and for an instance.
 
-Subjects that need third-party libraries are imported late, so that a broken library in an image is a finding and not a
-traceback.
+Subjects that need third-party libraries are imported late, so that a broken library is a finding and not a traceback.
 """
 
 from __future__ import annotations
 
+import os
 from collections.abc import Iterator, Sequence
 from pathlib import Path
 from typing import TYPE_CHECKING
@@ -39,15 +39,22 @@ def examine_image(settings: Settings, settings_file: Path, missing: Sequence[Pro
 
 def examine_instance(settings: Settings, settings_file: Path) -> Iterator[Finding]:
     """Run all checks of an instance. This is safe while the agent and etcd are running."""
-    from agent.cli.doctor import certificates, clock, disk, exposure, kept_volumes, log_archive, ports
-    from agent.cli.doctor.machine import read_machine, read_region
-
-    disk.lower_priority()
+    os.nice(19)  # the load on the disk is too small to need an I/O priority
     installed = installation.read(settings_file, settings.etcd.data_root)
-    machine = read_machine(settings, installed.account)
     yield from _settings_meaning(settings)
     yield from _versions(settings, installed)
     yield from installation.examine(settings, installed)
+    if installed.broken_imports:
+        yield _without_libraries("aws", "disk, network, clock, fleet, permissions and bucket were not checked")
+    else:
+        yield from _machine(settings, installed)
+
+
+def _machine(settings: Settings, installed: installation.Installation) -> Iterator[Finding]:
+    from agent.cli.doctor import certificates, clock, disk, exposure, kept_volumes, log_archive, ports
+    from agent.cli.doctor.machine import read_machine, read_region
+
+    machine = read_machine(settings, installed.account)
     yield from disk.examine(machine)
     if settings.volumes.kept:
         yield from kept_volumes.examine(machine)
@@ -65,10 +72,13 @@ def _settings_meaning(settings: Settings) -> Iterator[Finding]:
         yield warning("settings-meaning", each.found, each.consequence, each.fix)
 
 
+def _without_libraries(check: str, impact: str) -> Finding:
+    return unknown(check, "not checked: the agent's libraries cannot be imported", impact, "fix the libraries first")
+
+
 def _versions(settings: Settings, installed: installation.Installation) -> Iterator[Finding]:
     if installed.broken_imports:
-        why = "not checked: the agent's libraries cannot be imported"
-        yield unknown("etcd-version", why, "etcd may be missing, or lose data", "fix the libraries first")
+        yield _without_libraries("etcd-version", "etcd may be missing, or lose data")
         return
     from agent.cli.doctor import versions
 

@@ -58,17 +58,22 @@ def test_text_output(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None
     assert f"{tmp_path}/data holds identity.json" in said
 
 
-def test_a_failed_import_is_a_finding(tmp_path: Path) -> None:
+@pytest.mark.parametrize(
+    ("mode", "unchecked"),
+    [(["--image"], "etcd-version"), (["--set=cluster.name=prod", "--set=storage.bucket=acme"], "aws")],
+    ids=["image", "instance"],
+)
+def test_a_failed_import_is_a_finding(tmp_path: Path, mode: list[str], unchecked: str) -> None:
     """This happens with a package that was built for another Python."""
     blocked = f"import sys; sys.modules.update(dict.fromkeys({[*LIBRARIES]!r})); from agent.cli.main import main; "
-    words = ["doctor", "--image", "--json", "--set", f"etcd.data_root={tmp_path}", "--set", "volumes.kept=true"]
+    words = ["doctor", *mode, "--json", "--set", f"etcd.data_root={tmp_path}", "--set", "volumes.kept=true"]
     command = [sys.executable, "-c", f"{blocked} sys.exit(main({words!r}))"]
     done = subprocess.run(command, cwd=ROOT, capture_output=True, text=True, check=False, timeout=120)
     assert done.returncode == 1, done.stderr
     found = {each["check"]: each for each in json.loads(done.stdout)["findings"]}
     assert found["libraries"]["level"] == "failure"
     assert all(each in found["libraries"]["found"] for each in LIBRARIES)
-    assert found["etcd-version"]["level"] == "unknown"
+    assert found[unchecked]["level"] == "unknown"
 
 
 def test_a_daemon_that_cannot_be_imported_is_a_finding_although_its_libraries_can(tmp_path: Path) -> None:
