@@ -20,6 +20,7 @@ from agent.cli.shared.exit_codes import EXIT_USAGE
 from agent.cli.shared.json_result import add_json_result, record
 from agent.cli.shared.on_an_instance import require_an_instance
 from agent.cli.shared.operator_input import name_subject
+from agent.cli.shared.reachability import reached_urls, run_it_there, why_unreachable
 from agent.cli.shared.settings_arguments import add_settings_arguments, load_settings
 from agent.cli.shared.whoami import whoami
 from agent.cli.tls import plan
@@ -34,6 +35,7 @@ from agent.model.settings.combinations import Feature, clash, of_handover, of_tl
 from agent.model.units import timestamp
 from agent.settings.kinds import Duration, InvalidValue
 from agent.system.clock import SystemClock
+from agent.wiring.clients import Wiring
 from agent.wiring.place import may_be_an_instance
 
 if TYPE_CHECKING:
@@ -156,14 +158,14 @@ def _print_warnings(warnings: Sequence[str]) -> None:
 
 def _status(args: argparse.Namespace) -> int:
     """Print the authorities, each member's handshakes, and the next step of a change of mode or a rotation."""
-    settings = _settings(args, needs_authority=False)
-    tls = settings.tls
-    authorities, keys = _read(_store(settings)) if tls.uses("ca") else (None, {})
-    membership, unreached, why = _reach(settings)
-    members = unreached if membership is None else check_members(membership, settings.etcd.peer_port, keys)
+    clients = _wiring(args, needs_authority=False)
+    tls, peer_port = clients.settings.tls, clients.settings.etcd.peer_port
+    authorities, keys = _read(clients.authorities) if tls.uses("ca") else (None, {})
+    membership, unreached, why = _reach(clients)
+    members = unreached if membership is None else check_members(membership, peer_port, keys)
     change = plan.change_step(tls.mode, tls.also, members)
     refused = (
-        plan.refused_steps(tls.mode, tls.also, try_read(partial(_in_use, settings, membership))) if tls.also else ()
+        plan.refused_steps(tls.mode, tls.also, try_read(partial(_in_use, clients, membership))) if tls.also else ()
     )
     warnings = [*filter(None, [why]), *plan.gateway_risks(tls.mode, tls.also), *plan.missing_chains(members)]
     if args.json:
@@ -229,8 +231,8 @@ def _member_as_json(member: plan.Handshakes | plan.Unchecked) -> dict[str, Any]:
 
 
 def _bundle(args: argparse.Namespace) -> int:
-    settings = _settings(args)
-    bundle = _clients_bundle(settings, *_read(_store(settings)))
+    clients = _wiring(args)
+    bundle = _clients_bundle(clients.settings, *_read(clients.authorities))
     record(bundle=bundle)
     print(bundle, end="")
     return 0
@@ -257,10 +259,11 @@ def _issue(args: argparse.Namespace) -> int:
         return _usage(f"--life: got {args.life!r}; expected {error}")
     if not CLIENT_NAME.fullmatch(args.client):
         return _usage(f"--client: got {args.client!r}; expected up to 63 letters, digits and ._@-")
-    settings = _settings(args)
+    clients = _wiring(args)
+    settings = clients.settings
     if args.no_common_name:
-        plan.refuse_nameless(settings.tls.mode, settings.tls.also, partial(_handshakes, settings))
-    authorities, keys = _read(_store(settings))
+        plan.refuse_nameless(settings.tls.mode, settings.tls.also, partial(_handshakes, clients))
+    authorities, keys = _read(clients.authorities)
     bundle = _clients_bundle(settings, authorities, keys)
     wanted = CertificateSpec(args.client, has_common_name=not args.no_common_name)
     until = issue_client(keys[authorities.issuer], bundle, wanted, args.out, SystemClock().wall(), life)
@@ -297,18 +300,19 @@ def _rotate(args: argparse.Namespace) -> int:
     """Take the next step of a rotation, if handshakes show that every member has completed the previous one."""
     from agent.tls.authorities import chain_to
 
-    settings = _settings(args)
+    clients = _wiring(args)
+    settings = clients.settings
     if pair := clash({Feature.ROTATION_STEP}, of_tls(settings.tls.mode, settings.tls.also)):
         raise Refused(f"nothing was changed: {pair}", UnknownReason.OURS)
-    store = _store(settings)
+    store = clients.authorities
     authorities, keys = _read(store)
-    members = check_members(_membership(settings), settings.etcd.peer_port, keys)
+    members = check_members(_membership(clients), settings.etcd.peer_port, keys)
     number, step, waits = plan.next_step(authorities, members)
     record(authority=number, step=step, waits=list(waits), changed=False)
     print(f"{authorities}\nnext step: {STEP_TEXT[step].format(number)}")
     _print_warnings(plan.missing_chains(members))
     if step == "authority":
-        _check_key(settings, store, authorities)
+        _check_key(clients, authorities)
     if waits or args.dry_run:
         _print_clients_need("Before it", step, authorities, keys)
     if waits:
@@ -328,18 +332,17 @@ def _rotate(args: argparse.Namespace) -> int:
     return 0
 
 
-def _check_key(settings: Settings, store: AuthorityStore, authorities: Authorities) -> None:
+def _check_key(clients: Wiring, authorities: Authorities) -> None:
     """Print the KMS key of the next authority. Raise Refused if the settings here, or the agents', may be outdated."""
-    from agent.wiring.clients import Wiring
-
+    settings = clients.settings
     own, named, trusted = settings.tls.kms_key_id, settings.named, frozenset(authorities.trusted)
-    publication = named.publication if named else try_read(Wiring(settings).publications.newest)
+    publication = named.publication if named else try_read(clients.publications.newest)
     published = None
     if isinstance(publication, Unknown):
         _print_warnings([f"{plan.NOT_COMPARED}: {publication.detail}"])
     elif publication is not None and "tls.kms_key_id" in publication.values:
         published = str(publication.values["tls.kms_key_id"])
-    is_in_use = store.encrypted_with(own or SSM_KEY, trusted) == trusted
+    is_in_use = clients.authorities.encrypted_with(own or SSM_KEY, trusted) == trusted
     if why := plan.key_refusal(own, published, by_name=named is not None, is_in_use=is_in_use):
         raise Refused(f"nothing was changed: {why}", UnknownReason.OURS)
     if not isinstance(publication, Unknown):
@@ -350,10 +353,9 @@ def _check_key(settings: Settings, store: AuthorityStore, authorities: Authoriti
 def _init(args: argparse.Namespace) -> int:
     """Create an authority in place of a lost one. Raise Refused if the store still has one."""
     from agent.tls.certificates import read_issued
-    from agent.wiring.clients import Wiring
 
-    settings = _settings(args)
-    store = _store(settings)
+    clients = _wiring(args)
+    settings, store = clients.settings, clients.authorities
     if args.number is not None and args.number < 1:
         return _usage(f"--number: got {args.number}; expected 1 or more")
     found = store.authorities()
@@ -363,7 +365,7 @@ def _init(args: argparse.Namespace) -> int:
         )
     if settings.named is not None and settings.named.authorities:
         require_an_instance(settings, "the next number follows from the members' certificates, so `tls init`")
-    root = Wiring(settings).data_root
+    root = clients.data_root
     number = first_unused(None if root is None else read_issued(root), args.number)
     name_subject(settings)
     written = store.create(number, whoami())
@@ -391,18 +393,12 @@ def first_unused(issued: IssuedCertificates | None, wanted: int | None) -> int:
     return wanted or last + 1
 
 
-def _settings(args: argparse.Namespace, *, needs_authority: bool = True) -> Settings:
+def _wiring(args: argparse.Namespace, *, needs_authority: bool = True) -> Wiring:
     settings = load_settings(args, needs=("tls.kms_key_id", "auth.user"))
     if settings.tls.mode == "off" or (needs_authority and not settings.tls.uses("ca")):
         message = f'tls.mode is "{settings.tls.mode}": the cluster has its own authority only with "ca"'
         raise Refused(message, UnknownReason.OURS)
-    return settings
-
-
-def _store(settings: Settings) -> AuthorityStore:
-    from agent.wiring.clients import Wiring
-
-    return Wiring(settings).authorities
+    return Wiring(settings)
 
 
 def _read(store: AuthorityStore) -> tuple[Authorities, dict[int, Keys]]:
@@ -413,14 +409,10 @@ def _read(store: AuthorityStore) -> tuple[Authorities, dict[int, Keys]]:
     return authorities, store.keys(authorities.trusted)
 
 
-def _reach(settings: Settings) -> tuple[Membership | None, Sequence[plan.Unchecked], str]:
+def _reach(clients: Wiring) -> tuple[Membership | None, Sequence[plan.Unchecked], str]:
     """Return the member list; or the instances and the reason, if this machine cannot ask their members."""
-    from agent.cli.shared.reachability import run_it_there, why_unreachable
-    from agent.wiring.clients import Wiring
-
-    if may_be_an_instance(settings):
-        return _membership(settings), (), ""
-    clients = Wiring(settings)
+    if may_be_an_instance(clients.settings):
+        return _membership(clients), (), ""
     fleet = clients.cloud.fleet(frozenset(), desired_capacity_too=False)
     if not (why := why_unreachable(clients, fleet)):
         return require_one_quorum(clients.etcd, urls_of(clients.policy, fleet)), (), ""
@@ -428,34 +420,29 @@ def _reach(settings: Settings) -> tuple[Membership | None, Sequence[plan.Uncheck
     return None, unchecked, f"no member was checked: {why}. {run_it_there(clients)}"
 
 
-def _membership(settings: Settings) -> Membership:
+def _membership(clients: Wiring) -> Membership:
     """Return the member list, read through a quorum."""
     from agent.cli.shared.planned_round import observe
-    from agent.cli.shared.reachability import reached_urls
-    from agent.wiring.clients import Wiring
     from agent.wiring.instance import wire
 
-    if not may_be_an_instance(settings):
-        clients = Wiring(settings)
+    if not may_be_an_instance(clients.settings):
         return require_one_quorum(clients.etcd, reached_urls(clients, "this step of `tls`"))
-    found = observe(wire(settings)).membership
+    found = observe(wire(clients.settings)).membership
     if isinstance(found, Unknown):
         raise Unavailable(found.why, f"no quorum answers, so the member list is unknown: {found}")
     return found
 
 
-def _handshakes(settings: Settings) -> list[plan.Handshakes | plan.Unchecked]:
-    _, keys = _read(_store(settings))
-    return check_members(_membership(settings), settings.etcd.peer_port, keys)
+def _handshakes(clients: Wiring) -> list[plan.Handshakes | plan.Unchecked]:
+    _, keys = _read(clients.authorities)
+    return check_members(_membership(clients), clients.settings.etcd.peer_port, keys)
 
 
-def _in_use(settings: Settings, membership: Membership | None) -> frozenset[Feature]:
+def _in_use(clients: Wiring, membership: Membership | None) -> frozenset[Feature]:
     """Return the features that limit the choice of `tls.mode`. Raise a CallError if they cannot be read."""
-    from agent.wiring.clients import Wiring
-
     if membership is None:
         raise Unavailable(UnknownReason.UNREACHABLE, "no member was reached from here")
-    clients = Wiring(settings).require_discovery()
+    settings = clients.require_discovery().settings
     record = clients.bucket.head(None)
     needs_certificate = not settings.auth.user and clients.etcd.authenticates(membership.via)
     own = those({Feature.AUTH_WITHOUT_PASSWORD: needs_certificate, Feature.HTTPS: settings.http.tls})
