@@ -37,7 +37,6 @@ from tests.kit.etcd.calls import (
     succeeds,
 )
 from tests.kit.etcd.cluster import Cluster, Server, ServerTls, running, wait_until
-from tests.kit.etcd.orderly_client import OrderlyClient
 from tests.kit.etcd.versions import EtcdVersion
 from tests.kit.examples.shop import SHOP
 from tests.kit.keys_rig import KeysRig
@@ -145,9 +144,9 @@ def test_a_lease_is_granted_at_the_next_member(keys: KeysRig, trio: Cluster) -> 
     assert at(keys, leader).call("lease/leases")["leases"] == [{"ID": str(lease)}]
 
 
-def test_it_goes_on_at_the_member_that_has_replaced_its_own(keys: KeysRig, trio: Cluster) -> None:
+def test_it_goes_on_at_the_member_that_has_replaced_its_own(keys: KeysRig, trio: Cluster, etcd) -> None:
     pairs, (leader, follower, old), new = lost(keys, 20), trio.servers, trio.new_server()
-    with asked(at(keys, old), *endpoints(new)) as answer, closing(OrderlyClient()) as etcd:
+    with asked(at(keys, old), *endpoints(new)) as answer:
         member = add_when_settled(etcd, leader.client_url, new.peer_url)
         trio.join(new)
         promote_when_in_sync(etcd, leader.client_url, member)
