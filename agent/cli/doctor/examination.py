@@ -45,7 +45,7 @@ def examine_instance(settings: Settings, settings_file: Path) -> Iterator[Findin
     yield from _versions(settings, installed)
     yield from installation.examine(settings, installed)
     if installed.broken_imports:
-        yield _without_libraries("aws", "disk, network, clock, fleet, permissions and bucket were not checked")
+        yield _without_libraries("aws", "nothing but the settings and the installation was checked")
     else:
         yield from _machine(settings, installed)
 
