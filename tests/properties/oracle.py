@@ -747,6 +747,7 @@ def claim_is_sound(action: WriteClaim, example: Example) -> None:
         assert action.claim.instance in o.head.founders
         assert not isinstance(o.claims, Unknown)
         assert 2 * sum(each.raised for each in o.claims) < len(o.head.founders), "a quorum can still start"
+        assert o.formed is None, "the claim of a member that runs may have been deleted"
         return
     assert o.claim is None
     assert isinstance(o.disk, Disk)

@@ -178,7 +178,7 @@ PASSES_WITHOUT = {
     "fence": "lifecycle_target membership",
     "move the leader": "fleet local",
     "mark unhealthy": "fleet head",
-    "complete a launch": "fleet lifecycle_target",
+    "complete a launch": "fleet",
     "complete a termination": "fleet membership",
     "ask to be replaced": "fleet",
     "abandon": "fleet",
@@ -218,7 +218,6 @@ LOST_WITHOUT = {
     ("fleet", "the member is not the running local etcd"),
     ("fleet", "no newer generation is known"),
     ("volumes", "the member is a learner dead or terminating"),
-    ("lifecycle_target", "no needed data goes into the warm pool"),
     # Deliberate: a member restarts while the bucket does not answer.
     ("head", "no newer generation is known"),
     ("reports", "no newer generation is known"),
@@ -232,7 +231,7 @@ LOST_WITHOUT = {
     ("membership", "no data on this disk is needed"),
     ("membership", "the generation has not formed"),
     ("membership", "the other voters are a quorum"),
-    # Deliberate: without it, each member needs a report, an exclusion or a termination that this account shows.
+    # Deliberate: without it, no member counts as gone because EC2 does not know its instance.
     ("location", "the cluster is in this account and region"),
 }
 """The objections that go away when a fact is unknown."""

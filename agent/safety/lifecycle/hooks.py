@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from agent.model.aws.fleet import Transition
-from agent.model.aws.lifecycle import LAUNCHING_OR_IN_SERVICE, phase_of
 from agent.model.decision.actions import CompleteHook, LetRootBeReplaced
 from agent.model.etcd.cluster import Member
 from agent.model.memory import Memory
@@ -27,7 +26,7 @@ def check_hook(action: CompleteHook | LetRootBeReplaced, o: Observation, memory:
 def _check_launch(o: Observation, memory: Memory) -> tuple[str, ...]:
     """Complete a launching hook once the instance has joined or cannot join, or takes no needed data to a warm pool."""
     leaves = seen.auto_scaling_terminates(o)
-    stays = ~leaves if leaves.is_known else _is_listed_as_staying(o, memory)
+    stays = ~leaves if leaves.is_known else _is_listed_as_entering_service(o, memory)
     is_member = seen.some_member(o, lambda each: each.name == o.me.instance)
     return failing(
         no_needed_data_goes_into_the_warm_pool=stays | ~seen.has_data(o) | is_saved(o),
@@ -35,9 +34,9 @@ def _check_launch(o: Observation, memory: Memory) -> tuple[str, ...]:
     )
 
 
-def _is_listed_as_staying(o: Observation, memory: Memory) -> bool:
+def _is_listed_as_entering_service(o: Observation, memory: Memory) -> bool:
     listing, _ = memory.ec2.last_described
-    return listing is not None and phase_of(listing.lifecycle_of(o.me.instance)) in LAUNCHING_OR_IN_SERVICE
+    return listing is not None and listing.lifecycle_of(o.me.instance) == "Pending:Wait"
 
 
 def _is_learner_slot_taken(o: Observation) -> Truth:

@@ -34,10 +34,7 @@ def check_loss(o: Observation, memory: Memory) -> tuple[str, ...]:
     pools = {each.name for each in o.fleet.groups if each.takes_back}
     in_warm_pool = {each.id for each in o.fleet.instances if each.in_warm_pool and each.group not in pools}
     alive = [each.id for each in o.fleet.instances if each.id not in gone | in_warm_pool]
-    is_elsewhere = exists(o.location, lambda location: o.me.location not in (None, location))
-    gone |= o.fleet.ended_by_group | excluded
-    if is_elsewhere.disproven:  # EC2 does not know the instances of another account or region either
-        gone |= long_unknown(o, memory)
+    gone |= o.fleet.ended_by_group | long_unknown(o, memory) | excluded
     with_data = {each.member_id for each in reports_with_data(o)}
     may_vote = {each.member_id for each in reports_with_data(o) if not each.parked}
     lists = [members for each in reports_with_data(o) for members in (each.members, each.restart_members)]
@@ -47,7 +44,7 @@ def check_loss(o: Observation, memory: Memory) -> tuple[str, ...]:
     named = {each.name for each in entries if each.id not in accounted and each.name}
     may_start = [each.instance for each in reports.values() if each.seat is generation.InitialSlot.OPEN]
     return failing(
-        the_cluster_is_in_this_account_and_region=not is_elsewhere.proven,
+        the_cluster_is_in_this_account_and_region=_is_at_home(named, {*excluded, *reports}, o.fleet, o),
         every_live_instance_has_reported=all(each in reports or each in excluded for each in alive),
         no_member_sees_a_leader=_had_no_leader_at_one_moment([*reports.values()], o.fleet, o.reports),
         every_member_is_accounted_for=all(name in gone or name in reports for name in named),
@@ -57,6 +54,20 @@ def check_loss(o: Observation, memory: Memory) -> tuple[str, ...]:
         no_initial_member_may_still_start=not may_start,
         no_member_list_still_has_a_quorum=all(2 * len(may_vote.intersection(each)) <= len(each) for each in voters),
     )
+
+
+def _is_at_home(members: set[str], accounted: set[InstanceId], fleet: Fleet, o: Observation) -> bool:
+    """EC2 does not know the instances of another account or region. So without the location, its silence is no proof.
+
+    The initial members count too, unless surviving data has a member list.
+    """
+    is_elsewhere = exists(o.location, lambda location: o.me.location not in (None, location))
+    if is_elsewhere.is_known:
+        return is_elsewhere.disproven
+    if not isinstance(o.head, generation.GenerationRecord):
+        return False
+    needed = members if any(each.members for each in reports_with_data(o)) else {*members, *o.head.founders}
+    return needed.isdisjoint(fleet.unheard_of - fleet.ended_by_group - accounted)
 
 
 def _had_no_leader_at_one_moment(

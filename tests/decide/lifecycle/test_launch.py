@@ -72,12 +72,11 @@ class TestCompletingTheLaunch:
         assert in_warm_pool.seeing(lifecycle_target="InService").checks_against(COMPLETE_LAUNCH)
         assert in_warm_pool.seeing(disk=a_healthy_three().o.disk).checks_against(COMPLETE_LAUNCH)
 
-    @pytest.mark.parametrize(
-        ("listed", "passes"), [("Pending:Wait", True), ("Warmed:Pending:Wait", False), (None, False)]
-    )
-    def test_without_imds_the_listing_must_show_that_a_member_stays(self, listed: str | None, passes: bool) -> None:
+    @pytest.mark.parametrize("listed", ["Pending:Wait", "Warmed:Pending:Wait", "InService", None])
+    def test_without_imds_the_listing_must_show_that_a_member_enters_service(self, listed: str | None) -> None:
+        """An instance that was in service at the last listing may be on its way to the warm pool."""
         example = at_the_hook(a_healthy_three(seen_by=B), listed).seeing(lifecycle_target=TIMEOUT)
-        assert (example.checks_against(COMPLETE_LAUNCH) == ()) is passes
+        assert (example.checks_against(COMPLETE_LAUNCH) == ()) is (listed == "Pending:Wait")
 
     def test_nothing_is_done_without_a_pending_hook(self) -> None:
         assert at_the_hook(a_healthy_three(seen_by=B), "InService").action == NoAction()

@@ -10,6 +10,13 @@ MUTANTS = (
         sets("check_claim_of_another", "fewer_than_half_of_the_claims_are_raised", "True"),
     ),
     Mutant(
+        "an-unread-formed-json-counts-as-absent",
+        "The deleted claim of a running member is spent as raised, and a later restore diverges from the quorum.",
+        "tests/decide/membership/test_start_index.py",
+        skips("index_to_restore_at", "isinstance(s.o.formed, Unknown)"),
+        sets("check_claim_of_another", "the_generation_has_not_formed", "not exists(o.formed).proven"),
+    ),
+    Mutant(
         "raised-beside-a-plain-quorum",
         "One raised claim raises the index. Two older agents elect a leader, and the third member's data diverges.",
         "tests/decide/membership/test_start_index.py",

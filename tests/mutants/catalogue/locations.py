@@ -11,6 +11,12 @@ MUTANTS = (
         replaces("write_location", "s.o.location is not None", "s.running"),
     ),
     Mutant(
+        "the-safety-check-takes-an-unread-location-for-ours",
+        "Only the rule keeps a copy of the settings in another account from replacing the cluster.",
+        "tests/safety/recovery/test_next_generation.py",
+        replaces("_is_at_home", "needed.isdisjoint(...)", "True"),
+    ),
+    Mutant(
         "a-foreign-disk-starts",
         "Copied disks run a second cluster in another region.",
         "tests/decide/alerts/test_location.py",

@@ -45,3 +45,5 @@ class TestStoppingEtcdForARescue:
         assert not is_rejected(self.stop, forgotten)
         assert is_rejected(self.stop, forgotten.seeing(location=TIMEOUT))
         assert not is_rejected(self.stop, a_lost_three(A).seeing(location=TIMEOUT)), "EC2 lists both as terminated"
+        unread = a_lost_three(A).seeing(location=TIMEOUT, head=TIMEOUT).checks_against(self.stop)
+        assert "cannot confirm that the cluster is in this account and region" in unread

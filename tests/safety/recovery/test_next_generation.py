@@ -112,6 +112,17 @@ class TestReplacingAGeneration:
     def test_never_while_an_agent_may_see_a_leader(self, sight: LeaderView) -> None:
         assert is_rejected(self.create, self.ready.seeing(reports=fresh(empty_report(D, sight=sight), empty_report(E))))
 
+    def test_without_the_location_only_if_this_account_knows_the_initial_members(self) -> None:
+        """With settings that were copied to another account, EC2 knows none of them, and no instance has data."""
+        unread = self.ready.seeing(location=TIMEOUT)
+        assert not is_rejected(self.create, unread), "EC2 lists them as terminated"
+        silent = fleet(instance(D), instance(E), unheard_of=frozenset({A, B, C}))
+        assert is_rejected(self.create, unread.seeing(fleet=silent))
+        assert not is_rejected(self.create, unread.seeing(fleet=silent, location=None))
+        assert not is_rejected(self.create, unread.seeing(fleet=replace(silent, ended_by_group=silent.unheard_of)))
+        excluded = tuple(Exclusion(each, "burned", "admin", NOW, POSITION.end) for each in (A, B, C))
+        assert not is_rejected(self.create, unread.seeing(fleet=silent, exclusions=excluded))
+
     def test_never_while_a_listed_member_is_unaccounted_for(self) -> None:
         alone = fresh(data_report(D, A, B, C, trouble="x", members=(*map(entry, (A, B, D)), missing)), empty_report(E))
         assert is_rejected(self.create, self.ready.seeing(reports=alone))
