@@ -231,7 +231,7 @@ LOST_WITHOUT = {
     ("membership", "no data on this disk is needed"),
     ("membership", "the generation has not formed"),
     ("membership", "the other voters are a quorum"),
-    # Deliberate: without it, no member counts as gone because EC2 does not know its instance.
+    # Deliberate: without it, EC2 must know the members' instances, unless they report or are excluded.
     ("location", "the cluster is in this account and region"),
 }
 """The objections that go away when a fact is unknown."""

@@ -67,7 +67,7 @@ def _is_at_home(members: set[str], accounted: set[InstanceId], fleet: Fleet, o: 
     if not isinstance(o.head, generation.GenerationRecord):
         return False
     needed = members if any(each.members for each in reports_with_data(o)) else {*members, *o.head.founders}
-    return needed.isdisjoint(fleet.unheard_of - fleet.ended_by_group - accounted)
+    return needed <= {*(each.id for each in fleet.instances), *fleet.ended_by_group, *accounted}
 
 
 def _had_no_leader_at_one_moment(

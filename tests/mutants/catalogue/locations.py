@@ -14,7 +14,7 @@ MUTANTS = (
         "the-safety-check-takes-an-unread-location-for-ours",
         "Only the rule keeps a copy of the settings in another account from replacing the cluster.",
         "tests/safety/recovery/test_next_generation.py",
-        replaces("_is_at_home", "needed.isdisjoint(...)", "True"),
+        replaces("_is_at_home", "needed <= ...", "True"),
     ),
     Mutant(
         "a-foreign-disk-starts",

@@ -118,6 +118,7 @@ class TestReplacingAGeneration:
         assert not is_rejected(self.create, unread), "EC2 lists them as terminated"
         silent = fleet(instance(D), instance(E), unheard_of=frozenset({A, B, C}))
         assert is_rejected(self.create, unread.seeing(fleet=silent))
+        assert is_rejected(self.create, unread.seeing(fleet=fleet(instance(D), instance(E)))), "EC2 was not asked"
         assert not is_rejected(self.create, unread.seeing(fleet=silent, location=None))
         assert not is_rejected(self.create, unread.seeing(fleet=replace(silent, ended_by_group=silent.unheard_of)))
         excluded = tuple(Exclusion(each, "burned", "admin", NOW, POSITION.end) for each in (A, B, C))
