@@ -1,4 +1,4 @@
-# `.venv/bin/pre-commit install` once; from then on every commit passes what `make lint types` checks.
+# `.venv/bin/pre-commit install` once; from then on every commit passes what `make lint` checks.
 # Only local hooks: the tools are those of the lock file, and nothing is fetched from anywhere.
 repos:
   - repo: local

@@ -16,7 +16,6 @@ PYTHON ?= $(shell for p in $(SYSTEM_PYTHON) python3 python3.14 python3.13 python
 
 # tests/etcd_builds pins one release of each line of etcd. Labs, the demo, chaos runs and benchmarks run ETCD_LINE.
 GET_ETCD := tests/etcd_builds/get
-ETCD_LINES := $(sort $(patsubst tests/etcd_builds/%/go.mod,%,$(wildcard tests/etcd_builds/*/go.mod)))
 PRODUCTION_LINE := $(basename $(shell sed -n 's/^PINNED=//p' packer/install-etcd))
 GIVEN_LINE := $(ETCD_LINE)
 export ETCD_LINE ?= $(PRODUCTION_LINE)
@@ -32,9 +31,13 @@ comma := ,
 PROGRESS := tests/progress
 STEP = @printf '\n== %s\n' "$(1)"
 
+FIRST_TARGETS := demo lab test format ci release-check
+
 .PHONY: help
 help: ## list the targets
-	@awk -F':.*## ' '/^[a-z-]+:.*## / { printf "  make %-14s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
+	@awk -F':.*## ' '/^[a-z-]+:.*## / { said[$$1] = sprintf("  make %-18s %s", $$1, $$2); all[++count] = $$1 } END { \
+		for (at = 1; at <= split("$(FIRST_TARGETS)", first, " "); at++) { print said[first[at]]; delete said[first[at]] } \
+		print "\nLess often:"; for (at = 1; at <= count; at++) if (all[at] in said) print said[all[at]] }' $(MAKEFILE_LIST)
 
 .PHONY: setup
 setup: $(VENV)/.ready ## create .venv with everything for tests and the lab
@@ -88,95 +91,67 @@ distribution-etcd: ## fetch the distribution's etcd, which is too old to be adop
 SEED := 1
 DRAWN := --randomly-seed=$(SEED) --hypothesis-seed=$(SEED)
 
-# What was skipped scrolls away, so `make test` repeats it at its end.
-TEST_LOG := .cache/test.log
-LOGGED := | tee -a $(TEST_LOG)
+# Sets the shell's $etcd: a supported one on PATH, unless ETCD_LINE is given, and else the pinned one.
+ON_PATH := from agent.lab.binaries import supported_etcd; print(supported_etcd() or "")
+CHOOSE_ETCD = etcd=$(if $(GIVEN_LINE),,$$($(BIN)/python -c '$(ON_PATH)')); \
+	if [ -n "$$etcd" ]; then echo "$$etcd, which is on PATH"; \
+	else $(GET_ETCD) $(ETCD_LINE); etcd=$$($(GET_ETCD) --folder $(ETCD_LINE))/etcd; fi
+
+# tests/README.md describes the tiers. Labs run with the printed IAM policy in force.
+JOBS ?= 2
+PYTEST = $(BIN)/python -m pytest $(DRAWN)
+PARALLEL = LAB_ENFORCES_IAM=1 $(PYTEST) -n $(JOBS) --dist worksteal
+QUIET := -q -o console_output_style=classic
 
 .PHONY: test
-test: setup ## everything that must hold: lint, types, layers, unit tests with coverage, the lab
-	$(call STEP,etcd and promtool: binaries for the tests)
-	@$(MAKE) etcd promtool
-	@mkdir -p .cache && $(MAKE) --jobs 2 --output-sync types lint logic | tee $(TEST_LOG) # mypy uses one core
-	$(call STEP,everything else that needs no etcd: properties$(comma) simulation$(comma) settings$(comma) telemetry$(comma) the clients)
-	@$(BIN)/python -m pytest -q $(DRAWN) -n 3 --dist worksteal -m "not lab and not etcd and not delivery and not clients and not long" \
-		$(foreach folder,$(LOGIC),--ignore=$(folder)) $(LOGGED)
-	$(call STEP,etcd and lab tests: real etcd$(comma) emulated AWS$(comma) the real agent$(comma) with the printed IAM policy in force)
-	@LAB_ENFORCES_IAM=1 $(BIN)/python -m pytest -q $(DRAWN) -n 3 --dist worksteal -m "(lab or etcd) and not long" $(LOGGED)
-	$(call STEP,ran on these versions; labs that name no line on $(ETCD_LINE))
-	@$(GET_ETCD)
-	@grep '^SKIPPED' $(TEST_LOG) || echo "nothing was skipped"
-	@echo "not part of this run: the suites of make everything"
+test: lint ## for every change: lint, types, the fast tests, and one cluster's life on real etcd
+	$(call STEP,tests: a few minutes$(comma) and a dot for each hundred)
+	@$(CHOOSE_ETCD); ONLY_ETCD=$$etcd $(PARALLEL) $(QUIET) --tier change
 
-.PHONY: logic
-logic: setup ## the tests of the decision logic, which must cover every branch
-	$(call STEP,model$(comma) decide$(comma) telemetry: every branch of the decision logic)
-	@$(BIN)/python -m pytest -q $(DRAWN) -n 2 $(LOGIC) $(PURE:%=--cov=%) --cov-report= --cov-fail-under=100
+.PHONY: ci
+ci: setup etcd promtool ## what .ci/run adds to `make test` on every push: coverage, properties, contracts, data safety
+	@$(TOOLS) check ci
+	$(call STEP,lint: shellcheck$(comma) gofmt and actionlint)
+	@shellcheck packer/install-etcd packer/image/provision packer/image/check packer/image/install-ssm-agent .ci/* $(GET_ETCD) $(PROGRESS) $(TOOLS)
+	@gofmt -d tests | { ! grep ''; }
+	@actionlint .github/workflows/*.yml
+	@$(MAKE) coverage
+	$(call STEP,the other tests of a push)
+	@$(PARALLEL) $(QUIET) --tier push $(LOGIC:%=--ignore=%)
 
-# A suite fails where `make test` would skip. `make everything` names a file of RESULTS, from which the suite goes on.
-# These are not read from the environment, because some tests run `make` themselves.
-SHARD :=
-RESULTS :=
-JOBS ?= 2
-LABS ?= 2
-KEPT = $(RESULTS:%=--results=%)
-SUITE = $(BIN)/python -m pytest --suite $(KEPT) # not quiet: its first lines have the seed of the order
-LONG = $(SUITE) $(SHARD:%=--shard=%) --dist worksteal
-LONG_LAB = lab and $(if $(filter $(PRODUCTION_LINE),$(ETCD_LINE)),long,follows_line)
-OTHER_LINES := $(filter-out $(PRODUCTION_LINE),$(ETCD_LINES))
+.PHONY: coverage
+coverage: setup ## the tests of the decision logic, which must cover every branch
+	$(call STEP,coverage: every branch of the decision logic)
+	@$(PARALLEL) $(QUIET) --tier change,push $(LOGIC) $(PURE:%=--cov=%) --cov-report=term --cov-fail-under=100
+
+.PHONY: release-check
+release-check: setup ## for a release: each feature, version and way of delivery once (needs root; SUITES='features chaos')
+	@$(BIN)/python -m tests.suites $@ $(SUITES)
 
 .PHONY: everything
-everything: setup ## all suites that `make test` leaves out, with one table; goes on where it was stopped (hours; SUITES='long chaos')
-	@$(BIN)/python -m tests.suites $(SUITES)
+everything: setup ## for the night: all that a push leaves out (many hours; needs root; SUITES='mutants features-1')
+	@$(BIN)/python -m tests.suites $@ $(SUITES)
 
-.PHONY: long
-long: setup ## long-unit, long-contracts, and long-lab on each line (hours; SHARD=3/16 is a part that keeps its tests)
-	@$(TOOLS) check long
-	@failed=; for part in 'long-lab ETCD_LINE=$(PRODUCTION_LINE)' long-contracts long-unit \
-			$(foreach line,$(OTHER_LINES),'long-lab ETCD_LINE=$(line)'); do \
-		printf '\n== %s\n' "$$part"; $(MAKE) $$part || failed+=" [make $$part$(SHARD:%= SHARD=%)]"; \
-	done; [ -z "$$failed" ] || { echo "failed:$$failed"; exit 1; }
+# tests/suites/plan.py sets these. They are not read from the environment, because some tests run `make` themselves.
+SUITE :=
+TIERS := release,night
+SHARD :=
+RESULTS :=
+KEPT = $(RESULTS:%=--results=%)
+PART = $(SHARD:%=--shard=%) $(KEPT)
+CHOSEN = --tier=$(TIERS) $(PART)
 
-.PHONY: long-unit
-long-unit: setup ## the long tests that need no etcd: more seeds of the simulation
-	@$(LONG) -n $(JOBS) -m "long and not etcd and not lab"
-
-.PHONY: long-contracts
-long-contracts: setup etcd ## the long contracts, and the others on the lines that the image does not install
-	@$(LONG) -n $(LABS) -m "long and etcd and not lab"
-
-.PHONY: long-lab
-long-lab: setup etcd distribution-etcd awscli promtool ## the long lab tests, LABS=2 at a time; with ETCD_LINE=3.7, all that run on that line
-	@export LAB_ENFORCES_IAM=1 PATH=$$PATH:$(CURDIR)/$(AWSCLI)/bin; code=0; \
-		$(LONG) -n $(LABS) tests/end_to_end tests/lab tests/chaos -m "$(LONG_LAB) and not alone" || code=$$?; \
-		[ $$code -le 1 ] && $(LONG) -n 1 tests/end_to_end tests/lab tests/chaos -m "$(LONG_LAB) and alone" && exit $$code
-
-.PHONY: quick
-quick: setup ## in under a minute: ruff, the layers, and the tests of the decision logic, settings and commands
-	@$(MAKE) lint
-	@$(BIN)/python -m pytest -q -n 2 -m "not (lab or etcd or long or slow)" $(filter-out tests/cli/%,$(LOGIC)) \
-		tests/settings tests/cli tests/daemon tests/manual tests/mutants tests/test_layout.py \
-		tests/system/test_layout.py tests/system/test_quoting.py
-
-.PHONY: unit
-unit: setup ## only the tests that need no etcd
-	@$(BIN)/python -m pytest -q -n 2 -m "not lab and not etcd and not delivery and not clients and not long"
+.PHONY: suite
+suite: setup etcd distribution-etcd awscli promtool ## SUITE=scenarios, features or versions, without a record of results (ONLY=tls)
+	@$(TOOLS) check suite
+	@PATH=$$PATH:$(CURDIR)/$(AWSCLI)/bin $(PARALLEL) --suite=$(SUITE) $(CHOSEN) -k '$(ONLY)'
 
 .PHONY: lint
-lint: setup ## ruff and the layers; shellcheck, gofmt and actionlint where they are installed
-	$(call STEP,lint: ruff)
-	@$(BIN)/ruff check .
-	@$(BIN)/ruff format --check .
-	$(call STEP,layers: import-linter)
-	@$(BIN)/lint-imports --no-logo --cache-dir .cache/import-linter
-	$(call STEP,lint: shellcheck$(comma) gofmt and actionlint)
-	@if command -v shellcheck >/dev/null; then shellcheck packer/install-etcd packer/image/provision packer/image/check packer/image/install-ssm-agent .ci/* $(GET_ETCD) $(PROGRESS) $(TOOLS); \
-		else echo "SKIPPED shellcheck: not installed"; fi
-	@if command -v gofmt >/dev/null; then gofmt -d tests | { ! grep ''; }; else echo "SKIPPED gofmt: not installed"; fi
-	@if command -v actionlint >/dev/null; then actionlint .github/workflows/*.yml; else echo "SKIPPED actionlint: not installed"; fi
-
-.PHONY: types
-types: setup ## mypy --strict, on the source
-	$(call STEP,types: mypy --strict)
+lint: setup ## ruff, the layers, and mypy --strict on the source
+	$(call STEP,lint$(comma) layers and types)
+	@$(BIN)/ruff check --quiet .
+	@$(BIN)/ruff format --quiet --check .
+	@said=$$($(BIN)/lint-imports --no-logo --cache-dir .cache/import-linter) || { echo "$$said"; exit 1; }
 	@$(BIN)/mypy
 
 .PHONY: format
@@ -184,12 +159,6 @@ format: setup ## let ruff format and fix what it safely can
 	@$(BIN)/ruff check --fix-only --quiet .
 	@$(BIN)/ruff format .
 	@$(BIN)/ruff check .
-
-# Sets the shell's $etcd: a supported one on PATH, unless ETCD_LINE is given, and else the pinned one.
-ON_PATH := from agent.lab.binaries import supported_etcd; print(supported_etcd() or "")
-CHOOSE_ETCD = etcd=$(if $(GIVEN_LINE),,$$($(BIN)/python -c '$(ON_PATH)')); \
-	if [ -n "$$etcd" ]; then echo "$$etcd, which is on PATH"; \
-	else $(GET_ETCD) $(ETCD_LINE); etcd=$$($(GET_ETCD) --folder $(ETCD_LINE))/etcd; fi
 
 .PHONY: demo
 demo: setup ## a cluster forms, loses its leader, grows, loses its majority: in the lab, with a timeline (ETCD_LINE=3.7)
@@ -214,7 +183,7 @@ docs: setup ## the manual as a site, into dist/site; a broken link is an error
 pictures: setup ## record the demo and the status page anew, for the README (needs Chromium)
 	@$(GET_ETCD) $(ETCD_LINE)
 	@$(BIN)/python -m tests.manual.recording --etcd "$$($(GET_ETCD) --folder $(ETCD_LINE))/etcd"
-	@PICTURES=.cache/pictures $(SUITE) -q tests/end_to_end/test_at_a_glance.py::test_a_member_is_lost
+	@PICTURES=.cache/pictures $(PYTEST) --suite=features -q tests/end_to_end/test_at_a_glance.py::test_a_member_is_lost
 	@cp .cache/pictures/lost-1180-light.png docs/status-page.png
 
 SEEDS ?= 1000
@@ -228,7 +197,7 @@ simulate: setup ## SEEDS=1000 FIRST=0 JOBS=2 STEPS=6: whole fleets in virtual ti
 chaos: setup ## real etcd broken in every way we know (CASE=name,name TIMES=3, RANDOM_MINUTES=60 SEED=7, ETCD_LINE=3.7)
 	@$(TOOLS) check chaos
 	@$(GET_ETCD) $(ETCD_LINE)
-	@$(BIN)/python -m tests.chaos --case '$(CASE)' --times $(or $(TIMES),1) --random $(or $(RANDOM_MINUTES),0) --seed $(SEED) $(KEPT)
+	@$(BIN)/python -m tests.chaos --case '$(CASE)' --times $(or $(TIMES),1) --random $(or $(RANDOM_MINUTES),0) --seed $(SEED) $(PART)
 
 .PHONY: bad-day
 bad-day: setup ## one lab, trouble after trouble: no leaks, no log floods (MINUTES=60, ONLY='s3-down hold'; needs root)
@@ -248,7 +217,7 @@ $(PATRONI)/.ready: tests/clients/requirements.lock | setup
 clients: $(PATRONI)/.ready ## real Kubernetes and Patroni through each event, with the seconds without writes (ONLY='hung or upgrade'; needs root)
 	@$(TOOLS) check clients
 	@$(MAKE) etcd
-	@LAB_ENFORCES_IAM=1 $(SUITE) -p no:randomly -m clients tests/clients -k '$(ONLY)'
+	@LAB_ENFORCES_IAM=1 $(PYTEST) --randomly-dont-reorganize --suite=$@ $(CHOSEN) tests/clients -k '$(ONLY)'
 
 .PHONY: packages
 packages: ## .deb and .rpm for each distribution and processor, into dist/packages (PACKAGES='--target debian12 --arch amd64')
@@ -264,7 +233,8 @@ release: ## wheel, sdist, packages, SBOMs and SHA256SUMS, into dist/release (PAC
 DELIVERY := .cache/delivery
 DELIVERY_ARCH = $(shell dpkg --print-architecture)
 TREE := systemd,systemd-sysv,dbus,polkitd,python3,iproute2,procps,ca-certificates
-BY_TERRAFORM := $(wildcard tests/delivery/test_terraform*.py tests/delivery/test_aws*.py)
+# Only the night's tests compare builds and images with each other.
+COMPARES = $(findstring night,$(TIERS))
 
 .PHONY: delivery
 delivery: setup ## the built package and the image on a booted Debian (needs root; minutes)
@@ -273,13 +243,13 @@ delivery: setup ## the built package and the image on a booted Debian (needs roo
 	@[ -d $(DELIVERY)/tree ] || { mkdir -p $(DELIVERY) && rm -rf $(DELIVERY)/tree.new && \
 		mmdebstrap --quiet --variant=minbase --include=$(TREE) bookworm $(DELIVERY)/tree.new && \
 		mv $(DELIVERY)/tree.new $(DELIVERY)/tree; }
-	@for into in one two; do rm -rf $(DELIVERY)/$$into; \
+	@for into in one $(if $(COMPARES),two); do rm -rf $(DELIVERY)/$$into; \
 		packer/package/build --target debian12 --arch $(DELIVERY_ARCH) --into $(DELIVERY)/$$into; done
-	@$(BIN)/python -m tests.delivery.other_builds $(DELIVERY) $(DELIVERY_ARCH)
+	@$(if $(COMPARES),$(BIN)/python -m tests.delivery.other_builds $(DELIVERY) $(DELIVERY_ARCH))
 	@[ -x $(DELIVERY)/packer/usr/bin/packer ] || \
 		(cd $(DELIVERY) && apt-get -q -o APT::Sandbox::User=root download packer >/dev/null && dpkg -x packer_*.deb packer && rm packer_*.deb)
-	@$(BIN)/python -m tests.delivery.provisioned $(DELIVERY)
-	@unshare --net sh -ec 'ip link set lo up; exec "$$@"' sh $(SUITE) -m delivery tests/delivery $(BY_TERRAFORM:%=--ignore=%)
+	@$(BIN)/python -m tests.delivery.provisioned $(DELIVERY) $(if $(COMPARES),,--once)
+	@unshare --net sh -ec 'ip link set lo up; exec "$$@"' sh $(PYTEST) --suite=$@ $(CHOSEN) tests/delivery
 
 AWSCLI := .cache/awscli
 
@@ -298,14 +268,14 @@ bench: setup ## how fast it forms, replaces and recovers, and what it costs (hou
 mutants: setup ## the agent made wrong on purpose, one rule at a time: each time a check must break (JOBS=2)
 	@$(MAKE) etcd
 	@$(BIN)/python -m compileall -q agent tests # once, and not in every trial
-	@$(BIN)/python -m tests.mutants --jobs $(JOBS) $(KEPT)
+	@$(BIN)/python -m tests.mutants --jobs $(JOBS) $(PART)
 
 .PHONY: terraform
 terraform: setup ## the Terraform example, its quickstart page and aws-check against the emulated AWS (minutes)
 	@$(TOOLS) check terraform
 	@$(GET_ETCD) $(ETCD_LINE)
 	@$(MAKE) awscli
-	@$(SUITE) -m delivery $(BY_TERRAFORM)
+	@$(PYTEST) --suite=$@ $(CHOSEN) tests/delivery
 
 .PHONY: aws-check
 aws-check: setup ## the Terraform example on a real AWS account, and away again: asks before it spends money (CHECK=--help)

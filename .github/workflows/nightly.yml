@@ -9,46 +9,59 @@ permissions:
   contents: read
 
 jobs:
-  suite:
-    name: ${{ matrix.target }}
+  # A vulnerability can become known while the commit stays the same.
+  audit:
     runs-on: ubuntu-24.04
-    timeout-minutes: 150
-    container:
-      image: buildpack-deps:bookworm
-      options: --privileged --init --volume /dev:/dev # network namespaces, nftables, loop devices and systemd
-    strategy:
-      fail-fast: false
-      matrix:
-        target:
-          - audit
-          - terraform
-          - delivery
-          - bad-day
-          - clients
-          - chaos
-          - mutants
-          - simulate
-          - long SHARD=1/16
-          - long SHARD=2/16
-          - long SHARD=3/16
-          - long SHARD=4/16
-          - long SHARD=5/16
-          - long SHARD=6/16
-          - long SHARD=7/16
-          - long SHARD=8/16
-          - long SHARD=9/16
-          - long SHARD=10/16
-          - long SHARD=11/16
-          - long SHARD=12/16
-          - long SHARD=13/16
-          - long SHARD=14/16
-          - long SHARD=15/16
-          - long SHARD=16/16
+    timeout-minutes: 15
     steps:
       - uses: actions/checkout@v5
         with:
-          fetch-depth: 0
           persist-credentials: false
-      - uses: mamba-org/setup-micromamba@v2
-      - run: make tools
-      - run: GIT_CONFIG_GLOBAL="$PWD/.github/gitconfig" make ${{ matrix.target }}
+      - run: make audit
+
+  # Only a night that passed counts. Otherwise a skipped night would show a failed commit as green.
+  earlier:
+    runs-on: ubuntu-24.04
+    timeout-minutes: 5
+    permissions:
+      actions: read
+    outputs:
+      passed: ${{ steps.runs.outputs.passed }}
+    steps:
+      - id: runs
+        env:
+          GH_TOKEN: ${{ github.token }}
+          GH_REPO: ${{ github.repository }}
+        run: |
+          passed=$(gh run list --workflow nightly.yml --commit "$GITHUB_SHA" --status success --json headSha --jq length)
+          echo "passed=$passed" >>"$GITHUB_OUTPUT"
+
+  suite:
+    name: ${{ matrix.suite }}
+    needs: earlier
+    if: needs.earlier.outputs.passed == '0' || github.event_name == 'workflow_dispatch'
+    strategy:
+      fail-fast: false
+      matrix:
+        suite:
+          - terraform
+          - delivery
+          - clients
+          - chaos
+          - bad-day
+          - mutants
+          - simulate
+          - walks
+          - scenarios-1
+          - scenarios-2
+          - scenarios-3
+          - features-1
+          - features-2
+          - features-3
+          - features-4
+          - versions-1
+          - versions-2
+    uses: ./.github/workflows/check.yml
+    with:
+      command: make tools && make everything SUITES=${{ matrix.suite }}
+      minutes: 180

@@ -4,14 +4,41 @@ on:
   push:
     tags: ["v*"]
 
-permissions: {}
+permissions:
+  contents: read
 
 jobs:
+  test:
+    uses: ./.github/workflows/check.yml
+    with:
+      command: .ci/run
+      minutes: 45
+
+  suite:
+    name: ${{ matrix.suite }}
+    strategy:
+      fail-fast: false
+      matrix:
+        suite:
+          - terraform
+          - delivery
+          - clients
+          - scenarios
+          - features
+          - versions
+          - simulate
+          - walks
+          - mutants
+          - chaos
+          - drawn
+    uses: ./.github/workflows/check.yml
+    with:
+      command: make tools && make release-check SUITES=${{ matrix.suite }}
+      minutes: 75
+
   build:
     runs-on: ubuntu-24.04
     timeout-minutes: 30
-    permissions:
-      contents: read
     steps:
       - uses: actions/checkout@v5
         with:
@@ -25,7 +52,7 @@ jobs:
 
   # A job of its own, so that no build tool runs beside the token that may write.
   publish:
-    needs: build
+    needs: [test, suite, build]
     runs-on: ubuntu-24.04
     timeout-minutes: 10
     permissions:

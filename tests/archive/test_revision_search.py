@@ -181,7 +181,7 @@ def test_wrong_headers_cost_at_most_three_more_stages(name: str, stated: Callabl
     assert Archive(WORKLOADS[name], stated=stated).worst(count=2).stages <= 4
 
 
-@pytest.mark.long
+@pytest.mark.tier("night")
 @pytest.mark.parametrize(("before", "stages"), [(900, 1), (1500, 2), (100_000, 3)])
 def test_a_backlog_without_writes_is_not_stepped_through(before: int, stages: int) -> None:
     archive = Archive([False] * before + [True] * 2 + [False] * 100_000, 20_000, full=range(99))

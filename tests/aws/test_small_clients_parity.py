@@ -57,7 +57,7 @@ class Simulated:
 Backend = Real | Simulated
 
 
-@pytest.fixture(params=[pytest.param("real", marks=pytest.mark.long), "simulated"])
+@pytest.fixture(params=[pytest.param("real", marks=pytest.mark.tier("night")), "simulated"])
 def backend(request: pytest.FixtureRequest) -> Backend:
     return Real(request.getfixturevalue("gateway")) if request.param == "real" else Simulated()
 

@@ -176,7 +176,7 @@ class Terminal(io.StringIO):
         return True
 
 
-@pytest.mark.long
+@pytest.mark.tier("night")
 @pytest.mark.timeout(600)
 def test_a_day_of_chunks_among_ten_times_as_many_old_ones_takes_little_memory_and_shows_progress():
     s3, screen, ticks = LongListing(), Terminal(), count()

@@ -21,7 +21,7 @@ from tests.chaos import combined, report, runner
 from tests.chaos.case import Case
 from tests.chaos.cases import CASES
 from tests.kit.checkout import ROOT
-from tests.suites import results
+from tests.suites import results, shards
 
 FOLDER = ROOT / ".cache" / "chaos"
 
@@ -29,7 +29,7 @@ FOLDER = ROOT / ".cache" / "chaos"
 def main() -> int:
     """Run what was asked for, and keep what was seen."""
     wanted = _arguments()
-    cases = _named(wanted.case)
+    cases = wanted.shard.of(_named(wanted.case))
     if wanted.list:
         for each in cases:
             sys.stdout.write(f"{each.name:<34} loss allowed: {each.loss.value}; {each.what}\n")
@@ -42,7 +42,7 @@ def main() -> int:
         result = runner.run(case, FOLDER / name, seed)
         runner.tell(result)
         wanted.results.note(name, passed=result.passed, why="\n".join(result.violations))
-        if not wanted.results.are_kept:  # `make everything` must not change the commit that it tests
+        if not wanted.results.are_kept:  # a suite must not change the commit that it tests
             report.note(result)
             report.write()
         failed += not result.passed
@@ -73,6 +73,7 @@ def _arguments() -> argparse.Namespace:
     parser.add_argument("--seed", type=int, default=1, help="the first run's; each further run has the next")
     parser.add_argument("--random", type=float, default=0, help="draw combinations for so many minutes instead")
     parser.add_argument("--list", action="store_true", help="only tell what there is")
+    shards.add_option(parser)
     results.add_option(parser)
     return parser.parse_args()
 

@@ -17,7 +17,7 @@ from tests.chaos.history import Compacted, Outcome
 from tests.chaos.planted import PLANTED, findings
 from tests.chaos.scene import Scene
 
-pytestmark = [pytest.mark.lab, pytest.mark.follows_line, pytest.mark.timeout(400)]
+pytestmark = [pytest.mark.lab, pytest.mark.timeout(400)]
 
 NAMED = {each.name: each for each in CASES}
 
@@ -28,7 +28,6 @@ def run(case: Case, folder: Path) -> runner.Result:
     return result
 
 
-@pytest.mark.long
 @pytest.mark.parametrize("name", ["kill-leader", "kill-follower"])
 def test_a_case_passes_and_violations_planted_in_its_ledger_are_found(name: str, tmp_path: Path) -> None:
     result = run(NAMED[name], tmp_path)
@@ -38,14 +37,12 @@ def test_a_case_passes_and_violations_planted_in_its_ledger_are_found(name: str,
         assert findings(plant(result.history), tmp_path) == {violation}
 
 
-@pytest.mark.long
 def test_watchers_get_a_compaction_error_after_a_restore(tmp_path: Path) -> None:
     result = run(NAMED["wipe-all-after-snapshot"], tmp_path)
     assert result.violations == ()
     assert result.received(Compacted) == 3
 
 
-@pytest.mark.long
 def test_a_restore_without_a_revision_bump_misleads_every_watcher(tmp_path: Path) -> None:
     """Which of the two violations occurs depends on whether the new cluster reaches the watcher's revision."""
     snapshots = {"bump_revision": 0, "interval": "1h", "archive_interval": "0s"}
@@ -64,7 +61,6 @@ def read_from_a_member_that_is_cut_off(scene: Scene) -> None:
     scene.crowd.reads.append(stale)
 
 
-@pytest.mark.long
 @pytest.mark.root
 def test_both_judges_find_a_really_stale_read(tmp_path: Path) -> None:
     result = run(Case("stale-read", "a serializable read", read_from_a_member_that_is_cut_off), tmp_path)

@@ -23,7 +23,7 @@ from tests.kit.etcd.files import client_of, put
 from tests.kit.examples import cluster as ex
 from tests.kit.examples.imported_data import IN_HANDOVER
 
-pytestmark = pytest.mark.slow
+pytestmark = pytest.mark.tier("push")
 
 gateway, desk = operators_machine.gateway, operators_machine.desk
 WITH_ETCD = ("--set", f"etcd.binary={versions.default().etcd}")
@@ -43,7 +43,7 @@ def subject(named: Named) -> str:
     return f"This changes cluster {named.desk.cluster} in account 123456789012, region {REGION}.\n"
 
 
-@pytest.mark.long
+@pytest.mark.tier("night")
 def test_what_needs_the_members_or_an_instance_names_one(named: Named, capsys) -> None:
     named.desk.generation(named.instance)
     named.desk.snapshot(10)
@@ -86,7 +86,7 @@ def test_prune_names_its_settings_and_takes_no_default(named: Named, capsys) -> 
     assert {each.name for each in named.desk.side.bucket.snapshots()} == {new}
 
 
-@pytest.mark.long
+@pytest.mark.tier("night")
 @pytest.mark.parametrize(
     ("command", "key"),
     [
@@ -119,7 +119,7 @@ def test_recover_without_a_route_takes_silence_for_a_living_cluster(named: Named
     assert named.desk.side.bucket.head(None).seed.bump_revision == 77
 
 
-@pytest.mark.long
+@pytest.mark.tier("night")
 @pytest.mark.etcd
 def test_with_a_route_a_snapshot_is_taken_tested_and_given_back(named: Named, capsys) -> None:
     named.start()
@@ -152,7 +152,7 @@ def test_with_a_route_a_snapshot_is_taken_tested_and_given_back(named: Named, ca
     assert "etcd.extra" in capsys.readouterr().err
 
 
-@pytest.mark.long
+@pytest.mark.tier("night")
 @pytest.mark.etcd
 def test_without_a_route_only_a_settings_file_and_the_flag_do_without_stopping_writes(named: Named, capsys) -> None:
     named.start()
@@ -171,7 +171,7 @@ def test_without_a_route_only_a_settings_file_and_the_flag_do_without_stopping_w
     assert "MAY BE ALIVE" in capsys.readouterr().out
 
 
-@pytest.mark.long
+@pytest.mark.tier("night")
 @pytest.mark.parametrize("on_a_bastion", [False, True])
 def test_a_route_to_the_group_does_not_show_that_the_old_members_are_down(
     named: Named, on_a_bastion, request, monkeypatch, capsys
@@ -204,7 +204,7 @@ def test_a_route_to_the_group_does_not_show_that_the_old_members_are_down(
         assert run(*words) == 0, "the old member's host refuses the connection"
 
 
-@pytest.mark.long
+@pytest.mark.tier("night")
 @pytest.mark.etcd
 def test_recover_does_not_believe_the_quorum_of_another_network(named: Named, capsys) -> None:
     named.server.name = "i-0123456789abcdef0"
@@ -221,7 +221,7 @@ def test_recover_does_not_believe_the_quorum_of_another_network(named: Named, ca
     assert "another network" in capsys.readouterr().err
 
 
-@pytest.mark.long
+@pytest.mark.tier("night")
 @pytest.mark.etcd
 def test_upgrade_plan_says_what_only_the_agents_know(named: Named, capsys) -> None:
     named.start("ca")

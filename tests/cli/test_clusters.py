@@ -18,7 +18,7 @@ from tests.kit.aws.moto_server import REAL, REGION, asg_error, client, s3_error
 from tests.kit.examples.cluster import A, C
 from tests.summary.scene import Scene
 
-pytestmark = pytest.mark.slow
+pytestmark = pytest.mark.tier("push")
 
 gateway = operators_machine.gateway
 
@@ -71,7 +71,7 @@ def test_each_cluster_has_its_line_whatever_happens_to_the_others(cluster, gatew
     assert [len(gateway.requests(each)) for each in ("DescribeAutoScalingGroups", "DescribeInstances")] == [1, 1]
 
 
-@pytest.mark.long
+@pytest.mark.tier("night")
 def test_a_line_is_printed_while_another_cluster_has_not_answered(cluster) -> None:
     cluster("quick").serve_all(Scene())
     refreshed = Future()
@@ -87,7 +87,7 @@ def test_a_line_is_printed_while_another_cluster_has_not_answered(cluster) -> No
     ]
 
 
-@pytest.mark.long
+@pytest.mark.tier("night")
 def test_no_quorum_is_not_concluded_from_the_tagged_groups_alone(cluster, capsys) -> None:
     def health():
         assert main(["clusters", "--json"]) == 0
@@ -101,7 +101,7 @@ def test_no_quorum_is_not_concluded_from_the_tagged_groups_alone(cluster, capsys
     assert health() == ["unknown"]
 
 
-@pytest.mark.long
+@pytest.mark.tier("night")
 def test_clusters_of_one_name_are_listed_by_their_urls(cluster, capsys) -> None:
     first = cluster("twin")
     cluster("copy", publishes=False)

@@ -16,7 +16,7 @@ import pytest
 from agent.cli.completion import all_parsers
 from tests.kit.checkout import ROOT
 
-pytestmark = pytest.mark.slow
+pytestmark = pytest.mark.tier("push")
 
 WITHOUT_THE_LABS_LIBRARIES = (
     "import sys; sys.modules.update(moto=None, flask=None, werkzeug=None);"

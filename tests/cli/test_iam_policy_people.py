@@ -179,7 +179,7 @@ def tagged(desk):
     return desk
 
 
-@pytest.mark.slow
+@pytest.mark.tier("push")
 def test_by_name_published_tags_widen_no_operators_policy(tagged, capsys):
     def printed(*words):
         assert main(["iam-policy", *words]) == 0
@@ -198,7 +198,7 @@ def test_by_name_published_tags_widen_no_operators_policy(tagged, capsys):
     assert tagged.by_name("iam-policy", "--for=viewer") == 0
 
 
-@pytest.mark.slow
+@pytest.mark.tier("push")
 @pytest.mark.parametrize(
     ("request_", "words", "holder"),
     [("GET .*generations/settings/0", ["hold"], "viewer"), ("PUT .*hold.json", ["hold", "off"], "operator")],

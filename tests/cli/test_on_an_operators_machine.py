@@ -23,7 +23,7 @@ from tests.kit.aws.moto_server import REAL, Gateway, client
 from tests.kit.etcd import versions
 from tests.kit.etcd.files import put
 
-pytestmark = pytest.mark.slow
+pytestmark = pytest.mark.tier("push")
 
 gateway, desk = operators_machine.gateway, operators_machine.desk
 

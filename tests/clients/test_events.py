@@ -9,18 +9,24 @@ import pytest
 
 from agent.etcd.library import etcdrpc, grpc
 from tests.clients import kubernetes
-from tests.clients.events import EVENTS, Event, back_in_time
+from tests.clients.events import EVENTS, Event, back_in_time, two_lost
 from tests.clients.lab_site import SET_UP, Site, prepared_site
 from tests.clients.scene import NO_FAILSAFE, WATCHED, Scene, all_clients
 from tests.kit.lab.harness import wait_until
 from tests.kit.lab.recovery import generations
 from tests.kit.manual.pages import runs
+from tests.kit.selection import only
 
 pytestmark = [pytest.mark.clients, pytest.mark.root, pytest.mark.timeout(1800)]
 
 
+@pytest.mark.tier("release")
 @runs(*SET_UP)
-@pytest.mark.parametrize("event", EVENTS, ids=lambda event: event.happen.__name__)
+@pytest.mark.parametrize(
+    "event",
+    only(EVENTS, *(each for each in EVENTS if each.happen is two_lost)),
+    ids=lambda event: event.happen.__name__,
+)
 def test_the_clients_come_through(event: Event, tmp_path, blocks, request) -> None:
     with prepared_site(tmp_path, event.line, blocks, **event.timing) as site:
         if event.is_recovery:

@@ -16,7 +16,7 @@ from tests.cli import operators_machine
 from tests.kit.aws.moto_server import REAL, client, s3_error
 from tests.kit.examples.cluster import A, B, a_healthy_three, a_stopped_member
 
-pytestmark = pytest.mark.slow
+pytestmark = pytest.mark.tier("push")
 
 gateway, desk = operators_machine.gateway, operators_machine.desk
 

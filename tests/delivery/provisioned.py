@@ -127,13 +127,19 @@ def download_for_the_install_page(cache: Path) -> None:
 def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("cache", type=Path, help="with tree/, one/ and packer/ in it; gets image/ and what was said")
-    cache: Path = parser.parse_args().cache
-    download_for_the_install_page(cache)
+    parser.add_argument("--once", action="store_true", help="make only the image, and nothing to compare it with")
+    wanted = parser.parse_args()
+    cache: Path = wanted.cache
+    if wanted.once:
+        machines = {"machine": ("first",)}
+    else:
+        machines = {"machine": ("first", "second"), "another": ("anew", "debian")}
+        download_for_the_install_page(cache)
     here = cache.resolve() / "image.making"
     subprocess.run(["rm", "-rf", here, cache / "image"], check=True)
     here.mkdir()
     builder = ImageBuilder(cache, here)
-    for name, runs in (("machine", ("first", "second")), ("another", ("anew", "debian"))):
+    for name, runs in machines.items():
         with booted(builder.base(name), NAME) as machine:
             for run in runs:
                 builder.build(machine, run)

@@ -19,7 +19,7 @@ from tests.kit.etcd import versions
 from tests.kit.manual.pages import Blocks, runs
 from tests.kit.manual.small_benchmarks import SMALL_BENCHMARKS
 
-pytestmark = [pytest.mark.etcd, pytest.mark.long, pytest.mark.timeout(3000)]
+pytestmark = [pytest.mark.etcd, pytest.mark.tier("night"), pytest.mark.timeout(3000)]
 
 Shell = Callable[[str], str]
 
@@ -61,7 +61,7 @@ def test_a_newcomer_sees_the_demo_and_loses_a_member(shell: Shell, blocks: Block
 
 def is_ci(command: str) -> bool:
     """Return whether CI itself runs this command in a fresh clone, as it does `make test`."""
-    return f"\nexec {command}\n" in (ROOT / ".ci/run").read_text()
+    return f"\n{command}\n" in (ROOT / ".ci/run").read_text()
 
 
 @runs("CONTRIBUTING.md")

@@ -101,7 +101,7 @@ def test_without_a_release_and_a_working_go_it_fails(machine: Machine, go: str, 
     assert not machine.folder.exists()
 
 
-@pytest.mark.long
+@pytest.mark.tier("night")
 def test_a_slow_build_says_that_it_goes_on(machine: Machine) -> None:
     """The build ends only after its progress has been read."""
     seen = machine.bin / "seen"

@@ -193,6 +193,7 @@ def test_without_a_device_setting_nothing_is_touched(root: Path, disk: str) -> N
         assert "was blank" in said(machine)
 
 
+@pytest.mark.tier("release")
 @runs("image.md#the-data-volume")
 def test_the_page_names_the_volume_and_starts_the_agent(root: Path, disk: str, blocks: Blocks) -> None:
     (block,) = blocks
@@ -202,6 +203,7 @@ def test_the_page_names_the_volume_and_starts_the_agent(root: Path, disk: str, b
         assert machine.show(MOUNT, "ActiveState") == "active"
 
 
+@pytest.mark.tier("release")
 @runs("image.md#if-the-volume-is-refused")
 def test_a_volume_with_data_is_untouched_and_the_agent_does_not_start(root: Path, disk: str, blocks: Blocks) -> None:
     (block,) = blocks
@@ -250,6 +252,7 @@ def test_a_volume_that_is_missing_keeps_the_agent_from_the_root_disk(root: Path)
         assert machine.show(MOUNT, "ActiveState") == "inactive"
 
 
+@pytest.mark.tier("release")
 def test_metrics_limits_and_order(root: Path, disk: str) -> None:
     name_device(root, NAME)
     with booted(root, "etcd-image-facts", f"--bind={disk}:{NAME}") as machine:
@@ -272,6 +275,7 @@ def lab(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Lab]:
         yield lab
 
 
+@pytest.mark.tier("release")
 def test_a_member_lives_on_its_volume_through_reboots(lab: Lab, disk: str, tmp_path: Path) -> None:
     """Without its volume, the instance must not start as a new member."""
     root = copied(CACHE / "image", tmp_path / "root")

@@ -85,6 +85,7 @@ def applied(terraform: Terraform, lab: Lab) -> Iterator[Terraform]:
     assert [each["Name"] for each in lab.aws("s3").list_buckets()["Buckets"]] == [LabSpec.bucket]
 
 
+@pytest.mark.tier("release")
 def test_its_instances_form_a_cluster(applied: Terraform, lab: Lab) -> None:
     wait_whole(lab, 3)
     assert {each.zone for each in lab.instances()} == {f"{REGION}{zone}" for zone in "abc"}
@@ -95,6 +96,7 @@ def test_its_instances_form_a_cluster(applied: Terraform, lab: Lab) -> None:
     assert denials(lab) == [], "the role that it made is enough"
 
 
+@pytest.mark.tier("release")
 def test_it_replaces_an_instance(applied: Terraform, lab: Lab) -> None:
     wait_whole(lab, 3)
     first = lab.instances()[0]
@@ -139,6 +141,7 @@ def test_the_bucket_policy_protects_records(applied: Terraform, lab: Lab) -> Non
         s3.put_object(Bucket=bucket, Key=record, Body=b"{}", IfNoneMatch="*")
 
 
+@pytest.mark.tier("release")
 def test_a_second_apply_changes_nothing(applied: Terraform) -> None:
     changes = applied.changes()
     assert [each["address"] for each in changes if each["change"]["actions"] != ["update"]] == [], "nothing anew"

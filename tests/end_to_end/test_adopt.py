@@ -39,7 +39,6 @@ from tests.kit.releases import CHECKOUT, Release, each_release
 __all__ = ["scenes"]
 
 pytestmark = [pytest.mark.lab, pytest.mark.timeout(900)]
-long = pytest.mark.long
 
 LONGER_THAN_A_RECOVERY_S = 2 * GRACE_S + 10
 
@@ -81,14 +80,14 @@ def adopt_and_finish(scene: Scene, size: int = 3) -> None:
 # ---- without faults --------------------------------------------------------------------------------------------------
 
 
+@pytest.mark.tier("release")
 def test_a_group_adopts_three_static_members(scenes: Scenes) -> None:
     """On a busy machine, one late answer would be a reason for a command to refuse."""
     timing = SETTINGS["timing"] | {"etcd_status_timeout": "10s", "etcd_read_timeout": "10s"}
     adopt_and_finish(scenes.to_adopt(settings=SETTINGS | {"timing": timing}))
 
 
-@long
-@pytest.mark.parametrize(("security", "line", "size"), KINDS)
+@pytest.mark.parametrize(("security", "line", "size"), KINDS, indirect=["line"], scope="module")
 def test_each_kind_of_cluster_is_adopted(scenes: Scenes, line: str, size: int, security: Security) -> None:
     scene = scenes.to_adopt(size, security, etcd=str(etcd_versions.of_line(line).etcd))
     adopt_and_finish(scene, size)
@@ -96,7 +95,6 @@ def test_each_kind_of_cluster_is_adopted(scenes: Scenes, line: str, size: int, s
         assert scene.lab.etcdctl("put", "user", "none").returncode != 0, "authentication is off"
 
 
-@long
 def test_an_adopted_cluster_replaces_and_recovers_like_any_other(scenes: Scenes) -> None:
     scene = scenes.to_adopt()
     lab = scene.lab
@@ -112,7 +110,6 @@ def test_an_adopted_cluster_replaces_and_recovers_like_any_other(scenes: Scenes)
     assert traffic.missing(survivor.address) == []
 
 
-@long
 @runs(*(f"move-in.md#{each}" for each in ("dry-run", "adopt", "move-the-clients", "go-back", "finish")))
 def test_the_page_adopts_goes_back_and_finishes(scenes: Scenes, blocks: Blocks) -> None:
     scene = scenes.to_adopt()
@@ -168,7 +165,6 @@ def first_to_join(scene: Scene) -> Instance:
     return wait_until(listed, WITHIN_S, "an agent to add its member", every_s=0.02)
 
 
-@long
 def test_back_half_way_leaves_the_old_members_alone_and_adopt_begins_again(scenes: Scenes) -> None:
     scene = scenes.to_adopt()
     before = scene.members()
@@ -312,7 +308,6 @@ FAULTS = (
 )
 
 
-@long
 @pytest.mark.root
 @pytest.mark.parametrize("fault", FAULTS)
 def test_it_goes_on_after_a_fault(scenes: Scenes, fault: Callable[[Scene], None]) -> None:
@@ -323,7 +318,6 @@ def test_it_goes_on_after_a_fault(scenes: Scenes, fault: Callable[[Scene], None]
         scene.wait_servers_ended()
 
 
-@long
 def test_it_goes_back_although_an_instance_and_an_agent_die_meanwhile(scenes: Scenes) -> None:
     scene = scenes.to_adopt()
     before = scene.members()
@@ -346,7 +340,6 @@ def like_instances(lab: Lab) -> list[str]:
     return [gone, "i-0123456789abcdef0", "old-3"]
 
 
-@long
 def test_no_agent_removes_a_dead_old_member_whatever_its_name(scenes: Scenes) -> None:
     """The leader is a new member, and replaces a terminated instance meanwhile: so its agent does look for the dead."""
     scene = scenes.to_adopt(5, names=like_instances)
@@ -367,7 +360,6 @@ def test_no_agent_removes_a_dead_old_member_whatever_its_name(scenes: Scenes) ->
     assert [name for name in (doomed.name, *old) if name in removals] == [doomed.name]
 
 
-@long
 def test_the_agents_recover_only_once_the_lost_old_members_are_excluded(scenes: Scenes) -> None:
     scene = scenes.to_adopt()
     lab = scene.lab
@@ -392,7 +384,6 @@ def with_all_volumes_moved(scene: Scene) -> None:
     )
 
 
-@long
 @pytest.mark.parametrize("security", [Security.PLAIN, Security.PASSWORD])
 def test_six_intact_disks_get_their_quorum_back(scenes: Scenes, security: Security) -> None:
     scene = scenes.to_adopt(security=security, kept_volumes=True)
@@ -407,7 +398,6 @@ def test_six_intact_disks_get_their_quorum_back(scenes: Scenes, security: Securi
     assert len(generations(scene.lab)) == 1
 
 
-@long
 def test_beside_one_old_member_status_names_a_way_that_loses_nothing(scenes: Scenes) -> None:
     scene = scenes.to_adopt(names=lambda _: ["old"], kept_volumes=True)
     lab = scene.lab
@@ -430,7 +420,6 @@ def status_on(scene: Scene) -> str:
     return " ".join(command.output.read_text().split())
 
 
-@long
 @each_release(hands_over=False)
 def test_an_agent_that_knows_no_handover_alerts_and_does_not_join(release: Release, scenes: Scenes) -> None:
     versions = Versions(release, scenes.folder)
@@ -449,7 +438,6 @@ def test_an_agent_that_knows_no_handover_alerts_and_does_not_join(release: Relea
     assert not lab.instance(older.id).etcd_pids
 
 
-@long
 @each_release(hands_over=True)
 def test_released_agents_and_a_new_one_adopt_together(release: Release, scenes: Scenes) -> None:
     versions = Versions(release, scenes.folder)
@@ -465,7 +453,6 @@ def test_released_agents_and_a_new_one_adopt_together(release: Release, scenes: 
 # ---- hard cases ------------------------------------------------------------------------------------------------------
 
 
-@long
 @pytest.mark.timeout(2400)
 def test_a_cluster_of_one_gigabyte_is_adopted(scenes: Scenes) -> None:
     scene = scenes.to_adopt()
@@ -488,7 +475,6 @@ def refusal(scene: Scene, *dry_run: str) -> str:
     return said
 
 
-@long
 @pytest.mark.root
 def test_it_refuses_old_members_that_cannot_reach_the_group(scenes: Scenes) -> None:
     scene = scenes.to_adopt()
@@ -499,7 +485,6 @@ def test_it_refuses_old_members_that_cannot_reach_the_group(scenes: Scenes) -> N
     adopt(scene)
 
 
-@long
 def test_it_refuses_a_cluster_with_an_unhealthy_member(scenes: Scenes) -> None:
     scene = scenes.to_adopt()
     dead = scene.lab.on_server(scene.server_that("voter").name, "kill-etcd")
@@ -507,7 +492,6 @@ def test_it_refuses_a_cluster_with_an_unhealthy_member(scenes: Scenes) -> None:
     assert generations(scene.lab) == []
 
 
-@long
 def test_it_refuses_the_distributions_etcd(scenes: Scenes) -> None:
     """That is 3.4 on Debian 12 and Ubuntu 24.04."""
     etcd = Path(ROOT, ".cache/distribution-etcd/usr/bin/etcd")
@@ -517,7 +501,6 @@ def test_it_refuses_the_distributions_etcd(scenes: Scenes) -> None:
     assert generations(scene.lab) == []
 
 
-@long
 def test_it_refuses_a_group_that_has_a_cluster(scenes: Scenes) -> None:
     scene = scenes.to_adopt(hold="")
     own = wait_whole(scene.lab, 3)

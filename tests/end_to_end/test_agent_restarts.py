@@ -69,7 +69,6 @@ def _adopts(instance: Instance) -> bool:
     return (process.get("pid"),) == etcd_pids(instance.id)
 
 
-@pytest.mark.long
 def test_killing_agents_repeatedly_fails_no_write_and_restarts_no_etcd(make_lab: MakeLab) -> None:
     lab = make_lab(pace=QUICK, settings=CALM)
     members = wait_whole(lab, 3)
@@ -89,7 +88,6 @@ def test_killing_agents_repeatedly_fails_no_write_and_restarts_no_etcd(make_lab:
     assert left <= {"StampIdentity", "WriteFormed"}, "only the last steps of forming were left to do"
 
 
-@pytest.mark.long
 def test_the_cluster_serves_while_all_agents_are_stopped(make_lab: MakeLab) -> None:
     lab = make_lab(pace=QUICK, settings=CALM)
     members = wait_whole(lab, 3)

@@ -25,7 +25,7 @@ from tests.kit.releases import CHECKOUT, Release, each_release
 
 CALM = {"etcd": {"heartbeat_ms": 300, "election_ms": 3000}, "timing": {"etcd_membership_timeout": "15s"}}
 
-pytestmark = [pytest.mark.lab, pytest.mark.long, pytest.mark.timeout(900), each_release()]
+pytestmark = [pytest.mark.lab, pytest.mark.timeout(900), each_release()]
 
 
 @pytest.fixture
@@ -33,6 +33,7 @@ def versions(release: Release, tmp_path: Path) -> Versions:
     return Versions(release, tmp_path)
 
 
+@pytest.mark.tier("release")
 def test_upgrade_and_downgrade_one_member_at_a_time_under_load(make_lab: MakeLab, versions: Versions) -> None:
     lab = make_lab(**versions.lab, settings=CALM)
     members = harness.wait_whole(lab, 3, 120)

@@ -79,7 +79,6 @@ def holds_exactly(lab: Lab, snapshot: Document) -> None:
     assert {recovery.count_keys(each, revision) for each in lab.addresses()} == {was["key_count"]}
 
 
-@pytest.mark.long
 def test_recovery_waits_for_the_restore_commands_that_the_agents_print(
     archived: tuple[Lab, Document, Document],
 ) -> None:
@@ -98,7 +97,6 @@ def test_recovery_waits_for_the_restore_commands_that_the_agents_print(
     holds_exactly(lab, newest)
 
 
-@pytest.mark.long
 def test_the_log_archive_outlasts_glacier_if_the_operator_runs_the_printed_commands(make_lab: MakeLab) -> None:
     lab = archiving_lab(make_lab, settings={**recovery.QUICK, "snapshots": SETTINGS["snapshots"]})
     load = write_and_archive(lab, chunks=3)

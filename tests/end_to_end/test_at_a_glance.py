@@ -164,13 +164,13 @@ def check_layout(page: Page, name: str) -> None:
     assert not page.locator("pre").is_visible(), "the raw data is folded away"
 
 
+@pytest.mark.tier("release")
 def test_healthy(fleet: Lab, browser: Browser) -> None:
     told = all_agree(fleet, browser, recovery.roles(fleet).one, "healthy", "Healthy: 3 of 3 voters answer", "healthy")
     assert (told.todo, told.voters) == ("Nothing to do.", (3, 3, 3))
     assert sorted(row[3] for row in told.members) == ["leader", "voter", "voter"]
 
 
-@pytest.mark.long
 def test_a_member_is_lost(fleet: Lab, browser: Browser) -> None:
     cast = recovery.roles(fleet)
     with opened(browser, cast.one, query="") as page:
@@ -189,7 +189,6 @@ def test_a_member_is_lost(fleet: Lab, browser: Browser) -> None:
     )
 
 
-@pytest.mark.long
 def test_no_quorum(fleet: Lab, browser: Browser) -> None:
     cast = recovery.roles(fleet)
     stopped = sorted((cast.leader.id, cast.other.id))
@@ -205,7 +204,6 @@ def test_no_quorum(fleet: Lab, browser: Browser) -> None:
     assert told.todo.startswith(starts)
 
 
-@pytest.mark.long
 def test_recovering(make_lab: MakeLab, browser: Browser) -> None:
     """S3 refuses the next record, so that the recovery lasts. It has its own lab, whose verdict then stays changed."""
     fleet, generation = make_lab(settings=recovery.QUICK, pace=recovery.PACE), 2
@@ -221,7 +219,6 @@ def test_recovering(make_lab: MakeLab, browser: Browser) -> None:
     wait_until(lambda: created in str(summary_of(cast.one)["changes"]), PATIENCE_S, "the history to have the recovery")
 
 
-@pytest.mark.long
 def test_on_hold(fleet: Lab, browser: Browser) -> None:
     cast = recovery.roles(fleet)
     assert recovery.on_machine(fleet, cast.leader, "hold", "on", "--why", "moving the volumes").returncode == 0
@@ -233,7 +230,6 @@ def test_on_hold(fleet: Lab, browser: Browser) -> None:
     assert "hold off" in told.todo
 
 
-@pytest.mark.long
 def test_an_agent_needs_the_operator(fleet: Lab, browser: Browser) -> None:
     cast = recovery.roles(fleet)
     identity = cast.other.disk / "identity.json"
@@ -246,7 +242,6 @@ def test_an_agent_needs_the_operator(fleet: Lab, browser: Browser) -> None:
     assert "restore its identity.json" in told.todo
 
 
-@pytest.mark.long
 def test_status_looks_for_itself_while_the_agent_is_down(fleet: Lab) -> None:
     instance = recovery.roles(fleet).one
     environment = recovery.environment_of(instance)

@@ -8,7 +8,6 @@ from pathlib import Path
 import pytest
 
 from agent.lab.etcd import members
-from tests.kit.etcd import versions
 from tests.kit.etcd.calls import PASSWORD
 from tests.kit.etcd.versions import EtcdVersion
 from tests.kit.lab import recovery
@@ -29,12 +28,7 @@ from tests.kit.lab.observation import sample
 from tests.kit.lab.tls_files import SharedCertificates
 from tests.kit.load import Writer
 
-pytestmark = [pytest.mark.lab, pytest.mark.long, pytest.mark.timeout(580)]
-
-
-@pytest.fixture(params=versions.LINES)
-def version(request: pytest.FixtureRequest) -> EtcdVersion:
-    return versions.of_line(request.param)
+pytestmark = [pytest.mark.every_line, pytest.mark.lab, pytest.mark.timeout(580)]
 
 
 def test_replacement_snapshots_restore_tests_and_defragmentation_work(

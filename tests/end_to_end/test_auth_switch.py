@@ -49,7 +49,7 @@ def restart_with(lab: Lab, instance: Instance, config: str) -> None:
     wait_settled(lab)
 
 
-@pytest.mark.long
+@pytest.mark.every_line
 def test_by_password_once_every_agent_has_the_right_one(make_lab: MakeLab, tmp_path: Path) -> None:
     lab = make_lab(settings=with_password(tmp_path), pace=PACE)
     wait_settled(lab)
@@ -81,7 +81,6 @@ def test_by_password_once_every_agent_has_the_right_one(make_lab: MakeLab, tmp_p
     assert is_on(lab)
 
 
-@pytest.mark.long
 def test_by_certificate(make_lab: MakeLab, tmp_path: Path) -> None:
     lab = make_lab(settings={**SETTINGS, "tls": {"mode": "ca"}}, pace=PACE, enforces_iam=True)
     wait_settled(lab)
@@ -105,6 +104,7 @@ def test_by_certificate(make_lab: MakeLab, tmp_path: Path) -> None:
     wait_until(lambda: "permission denied" in unauthorized.etcdctl("put", "load/x", "y").stderr, 60, "a rejection")
 
 
+@pytest.mark.tier("release")
 @runs("auth.md")
 def test_the_page_switches_it_on_and_off(make_lab: MakeLab, blocks: Blocks, tmp_path: Path) -> None:
     adds_users, switches_on, switches_off = blocks

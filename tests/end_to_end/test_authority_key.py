@@ -13,7 +13,7 @@ from tests.kit.lab.instance_role import KMS_KEY, denials
 from tests.kit.lab.own_authority import all_members, by_operator
 from tests.kit.lab.recovery import PACE, UNDER_LOAD, document, keys, on_machine
 
-pytestmark = [pytest.mark.lab, pytest.mark.long, pytest.mark.timeout(600)]
+pytestmark = [pytest.mark.lab, pytest.mark.timeout(600)]
 
 SETTINGS = {**UNDER_LOAD, "tls": {"mode": "ca", "life": "60s"}}
 PATH = "/etcd-asg-agent/lab"

@@ -32,7 +32,7 @@ BROKEN: dict[str, tuple[dict[str, Any], str]] = {
     "denies": ({"status": 403}, "denied"),
     "calls our credentials expired": ({"status": 400, "code": "ExpiredToken"}, "ours"),
 }
-TROUBLES = [each if each == "hangs" else pytest.param(each, marks=pytest.mark.long) for each in BROKEN]
+TROUBLES = [each if each == "hangs" else pytest.param(each, marks=pytest.mark.tier("night")) for each in BROKEN]
 
 
 @pytest.fixture(scope="module")
@@ -87,8 +87,9 @@ def wait_met(lab: Lab, service: str, fault: dict[str, Any], ignorance: str, resu
         time.sleep(1.5)
 
 
+@pytest.mark.tier("push")
 @pytest.mark.parametrize("trouble", TROUBLES)
-@pytest.mark.parametrize("service", ["ec2", pytest.param("autoscaling", marks=pytest.mark.long), "s3"])
+@pytest.mark.parametrize("service", ["ec2", pytest.param("autoscaling", marks=pytest.mark.tier("night")), "s3"])
 def test_a_failing_service_changes_nothing(service: str, trouble: str, healthy: Lab) -> None:
     fault, ignorance = BROKEN[trouble]
     with nothing_happens_to_etcd(healthy):
@@ -115,12 +116,12 @@ def wait_asked(lab: Lab, service: str, operation: str, times: int = 3) -> None:
     harness.wait_until(met, 60, f"{times} {operation} with a fault")
 
 
+@pytest.mark.tier("push")
 def test_an_empty_listing_of_instances_is_no_answer(healthy: Lab) -> None:
     with nothing_happens_to_etcd(healthy):
         wait_met(healthy, "ec2", {"empty": True}, "malformed", result="ok")
 
 
-@pytest.mark.long
 def test_an_empty_listing_of_groups_is_no_answer(healthy: Lab) -> None:
     with nothing_happens_to_etcd(healthy):
         blind = observation.sample(healthy, "unknown_reads_total", door="ec2", ignorance="malformed")
@@ -136,7 +137,6 @@ def test_an_empty_listing_of_groups_is_no_answer(healthy: Lab) -> None:
 # ---- agents that start during a fault -------------------------------------------------------------------------------
 
 
-@pytest.mark.long
 @pytest.mark.parametrize("fault", [{"status": 500}, {"hang": True}], ids=["500", "hang"])
 @pytest.mark.parametrize("service", SERVICES)
 def test_an_agent_that_starts_while_a_service_is_down_leaves_etcd_alone(
@@ -152,14 +152,12 @@ def test_an_agent_that_starts_while_a_service_is_down_leaves_etcd_alone(
         assert all((harness.fetch(each, "/livez") or (0,))[0] == 200 for each in healthy.instances())
 
 
-@pytest.mark.long
 def test_an_empty_listing_of_the_bucket_stops_nothing_and_alerts(healthy: Lab) -> None:
     with nothing_happens_to_etcd(healthy), healthy.injecting(service="s3", empty=True):
         harness.restart_agents(healthy)
         harness.wait_until(lambda: observation.sample(healthy, "needs_human") == 3, 60, "every agent to alert")
 
 
-@pytest.mark.long
 @pytest.mark.parametrize("fault", ["hang", "error", "refuse"])
 def test_an_agent_that_starts_without_imds_waits_and_leaves_etcd_alone(fault: str, healthy: Lab) -> None:
     result = {"error": "failed", "hang": "timeout", "refuse": "unreachable"}[fault]
@@ -212,7 +210,6 @@ def put_back(lab: Lab, held: dict[str, bytes]) -> None:
         lab.aws("s3").put_object(Bucket=lab.status()["bucket"], Key=key, Body=body)
 
 
-@pytest.mark.long
 @pytest.mark.parametrize("restarted", [False, True], ids=["running", "restarted"])
 def test_an_emptied_bucket_stops_nothing_and_alerts(restarted: bool, healthy: Lab) -> None:
     with nothing_happens_to_etcd(healthy):

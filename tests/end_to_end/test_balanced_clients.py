@@ -14,7 +14,7 @@ from tests.kit.lab.harness import wait_until, wait_whole
 from tests.kit.lab.recovery import PACE, QUICK
 from tests.kit.lab.routing import DNS_NAME, healthy_targets, resolve
 
-pytestmark = [pytest.mark.lab, pytest.mark.long, pytest.mark.timeout(400)]
+pytestmark = [pytest.mark.lab, pytest.mark.timeout(400)]
 
 
 def test_the_balancer_and_the_names_follow_a_replacement(make_lab: MakeLab, etcd_binary: str) -> None:

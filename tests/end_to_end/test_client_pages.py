@@ -18,7 +18,7 @@ from tests.kit.lab.routing import DNS_NAME, addresses_in_zone
 from tests.kit.lab.shell import AS_OPERATOR, type_on
 from tests.kit.manual.pages import Blocks, runs
 
-pytestmark = [pytest.mark.lab, pytest.mark.long, pytest.mark.timeout(400)]
+pytestmark = [pytest.mark.lab, pytest.mark.timeout(400)]
 
 
 @runs("tls.md")

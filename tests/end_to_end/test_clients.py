@@ -12,7 +12,7 @@ from tests.kit.lab.harness import member_list, passes_readyz, ready, the_leader,
 from tests.kit.lab.recovery import PACE, QUICK
 from tests.kit.lab.routing import DNS_NAME, addresses_in_zone, names_in
 
-pytestmark = [pytest.mark.lab, pytest.mark.long, pytest.mark.timeout(240)]
+pytestmark = [pytest.mark.lab, pytest.mark.timeout(240)]
 
 
 def protected(lab: Lab) -> set[str]:

@@ -22,7 +22,7 @@ from tests.kit.lab.fixtures import MakeLab
 from tests.kit.lab.recovery import PACE, QUICK, wait_recorded
 from tests.kit.lab.routing import DNS_NAME, healthy_targets, resolve
 
-pytestmark = [pytest.mark.lab, pytest.mark.long, pytest.mark.timeout(600)]
+pytestmark = [pytest.mark.lab, pytest.mark.timeout(600)]
 
 SEVERAL_CHECKS_S = 8
 """Twice the time in which the lab's balancer drops a target that refuses its checks."""

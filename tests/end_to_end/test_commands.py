@@ -112,6 +112,7 @@ def one_line(done: Done, code: int = 1) -> str:
 # ---- plan, status, members ------------------------------------------------------------------------------------------
 
 
+@pytest.mark.tier("release")
 def test_plan_shows_evidence_rule_and_reason(calm: Lab) -> None:
     for instance in (the_leader(calm), the_learner(calm)):
         done = on(instance, "plan", "-v")
@@ -121,6 +122,7 @@ def test_plan_shows_evidence_rule_and_reason(calm: Lab) -> None:
         assert re.search(r"^ +disk  ", done.stdout, re.MULTILINE)
 
 
+@pytest.mark.tier("release")
 def test_plan_only_reads_from_aws(calm: Lab) -> None:
     """`plan` gets the operator's credentials. The call log then tells it from the agents, which write at any time."""
     for instance in (the_leader(calm), the_learner(calm)):
@@ -132,7 +134,6 @@ def test_plan_only_reads_from_aws(calm: Lab) -> None:
         assert [call for call in calls if not call["operation"].startswith(("Describe", "Get", "Head", "List"))] == []
 
 
-@pytest.mark.long
 def test_plan_as_json_is_the_whole_round(calm: Lab) -> None:
     asker = the_leader(calm)
     found = json.loads(on(asker, "plan", "--json").stdout)
@@ -143,7 +144,6 @@ def test_plan_as_json_is_the_whole_round(calm: Lab) -> None:
     assert len(found["observation"]["membership"]["members"]) == 4
 
 
-@pytest.mark.long
 def test_plan_shows_a_removal_without_doing_it(calm: Lab) -> None:
     """The agents are stopped, so that only `plan` sees the terminated member."""
     asker = the_leader(calm)
@@ -170,6 +170,7 @@ def test_plan_shows_a_removal_without_doing_it(calm: Lab) -> None:
     )
 
 
+@pytest.mark.tier("release")
 def test_status_asks_the_agent_on_this_instance(calm: Lab) -> None:
     instance = calm.instances()[0]
     done = on(instance, "status")
@@ -182,6 +183,7 @@ def test_status_asks_the_agent_on_this_instance(calm: Lab) -> None:
     assert found["observation"]["local"]["version"].startswith("3.")
 
 
+@pytest.mark.tier("release")
 def test_members_lists_every_member_with_its_role(calm: Lab) -> None:
     learner = the_learner(calm)
     for instance in (the_leader(calm), learner):
@@ -197,7 +199,6 @@ def test_members_lists_every_member_with_its_role(calm: Lab) -> None:
     assert len(table) == 2 + 4
 
 
-@pytest.mark.long
 def test_a_silent_member_is_shown_as_silent(calm: Lab) -> None:
     asker = the_leader(calm)
     voting = wait_until(lambda: voters(calm), 60, "the voters")
@@ -211,7 +212,7 @@ def test_a_silent_member_is_shown_as_silent(calm: Lab) -> None:
         calm.thaw(away.id)
 
 
-@pytest.mark.long
+@pytest.mark.tier("release")
 def test_switchover_moves_the_leadership(calm: Lab) -> None:
     to = a_follower(calm)
     done = on(the_learner(calm), "switchover", "--to", to.id[:-2], "--json")
@@ -219,13 +220,13 @@ def test_switchover_moves_the_leadership(calm: Lab) -> None:
     assert json.loads(done.stdout)["leader"]["instance"] == to.id
 
 
+@pytest.mark.tier("release")
 def test_history_has_the_first_generation(calm: Lab) -> None:
     found = json.loads(on(calm.instances()[0], "history", "--all", "--json").stdout)
     (created,) = (each for each in found["changes"] if each["subject"] == "generation")
     assert created["text"].startswith("generation 1 was created as the first cluster, empty; ")
 
 
-@pytest.mark.long
 def test_switchover_heeds_a_spot_notice_and_works_on_hold(make_lab: MakeLab) -> None:
     lab = make_lab(settings=SETTINGS)
     wait_whole(lab, 3)
@@ -243,7 +244,6 @@ def test_switchover_heeds_a_spot_notice_and_works_on_hold(make_lab: MakeLab) -> 
     assert (done.returncode, "EC2 did not list the instances" in done.stderr) == (0, True)
 
 
-@pytest.mark.long
 def test_members_without_a_quorum_needs_neither_etcd_nor_the_bucket(make_lab: MakeLab) -> None:
     lab = make_lab(settings=SETTINGS)
     wait_whole(lab, 3)
@@ -263,7 +263,6 @@ def test_members_without_a_quorum_needs_neither_etcd_nor_the_bucket(make_lab: Ma
         assert sum(row["answers"] != "silent" for row in found["members"]) == answering
 
 
-@pytest.mark.long
 @pytest.mark.parametrize("command", ["plan", "members"])
 def test_commands_without_imds_are_one_line(command: str, calm: Lab) -> None:
     instance = calm.instances()[0]
@@ -275,7 +274,6 @@ def test_commands_without_imds_are_one_line(command: str, calm: Lab) -> None:
             calm.imds_fault(instance.id, None)
 
 
-@pytest.mark.long
 def test_plan_with_aws_down_says_what_is_unknown(calm: Lab) -> None:
     asker = the_leader(calm)
     with calm.injecting(status=403):
@@ -289,6 +287,7 @@ def test_plan_with_aws_down_says_what_is_unknown(calm: Lab) -> None:
 # ---- HTTP routes ----------------------------------------------------------------------------------------------------
 
 
+@pytest.mark.tier("release")
 def test_readyz_is_200_on_voters_and_503_on_a_learner(calm: Lab) -> None:
     learner = the_learner(calm)
 
@@ -305,7 +304,6 @@ def test_readyz_is_200_on_voters_and_503_on_a_learner(calm: Lab) -> None:
     )
 
 
-@pytest.mark.long
 def test_without_quorum_readyz_is_503_and_the_commands_say_so(calm: Lab) -> None:
     """Two of three voters are frozen. The third answers without a quorum."""
     standing = the_leader(calm)
@@ -335,6 +333,7 @@ def test_without_quorum_readyz_is_503_and_the_commands_say_so(calm: Lab) -> None
     wait_until(lambda: ready(standing), 30, "readyz and the agent to recover")
 
 
+@pytest.mark.tier("release")
 def test_status_is_json_and_names_no_secret(calm: Lab) -> None:
     for instance in calm.instances():
         found = agent_status(instance)
@@ -364,6 +363,7 @@ class Checker(HTMLParser):
         assert self.open.pop() == tag
 
 
+@pytest.mark.tier("release")
 def test_the_status_page_is_well_formed(calm: Lab) -> None:
     instance = calm.instances()[0]
     code, page = fetch(instance, "/") or (0, "")
@@ -377,6 +377,7 @@ def test_the_status_page_is_well_formed(calm: Lab) -> None:
     assert (fetch(instance, "/nothing") or (0, ""))[0] == 404
 
 
+@pytest.mark.tier("release")
 def test_metrics_show_identity_members_and_decision(calm: Lab) -> None:
     asker, learner = the_leader(calm), the_learner(calm)
     wait_until(lambda: (metrics(asker) or {}).get("etcd_asg_agent_leader") == 1, 20, "its agent knows that it leads")
@@ -401,6 +402,7 @@ def test_metrics_show_identity_members_and_decision(calm: Lab) -> None:
 # ---- mistakes in the setup ------------------------------------------------------------------------------------------
 
 
+@pytest.mark.tier("release")
 def test_config_show_and_config_example_work(calm: Lab, tmp_path: Path) -> None:
     instance = calm.instances()[0]
     shown = on(instance, "config", "show")
@@ -430,7 +432,6 @@ def warnings_about(instance: Instance, start: int, about: str) -> list[str]:
     return [said for said in facts if about in said]
 
 
-@pytest.mark.long
 def test_a_missing_bucket_is_one_line_that_names_it(fresh: Lab) -> None:
     instance = fresh.instances()[0]
     fresh.clear_faults()
@@ -447,7 +448,6 @@ def test_a_missing_bucket_is_one_line_that_names_it(fresh: Lab) -> None:
         fresh.change(settings=SETTINGS)
 
 
-@pytest.mark.long
 def test_an_agent_starts_with_a_misread_setting_and_warns_of_it(fresh: Lab) -> None:
     instance = fresh.instances()[0]
     fresh.clear_faults()
@@ -464,7 +464,6 @@ def test_an_agent_starts_with_a_misread_setting_and_warns_of_it(fresh: Lab) -> N
         fresh.change(settings=SETTINGS)
 
 
-@pytest.mark.long
 def test_wrong_settings_exit_with_2_and_one_line_each(fresh: Lab) -> None:
     instance = fresh.instances()[0]
     fresh.clear_faults()
@@ -496,7 +495,6 @@ def lab_command(folder: Path, verb: str, *words: str) -> Done:
     return run("lab", verb, "--state-dir", folder, *words)
 
 
-@pytest.mark.long
 def test_lab_commands_refuse_bad_input_in_one_line(typed: Path, etcd_binary: str, tmp_path: Path) -> None:
     """All in one test, because a lab takes seconds to start."""
     for words in ("status", "terminate i-1", "scale 3", "logs i-1", "etcdctl"):
@@ -528,7 +526,6 @@ def test_lab_commands_refuse_bad_input_in_one_line(typed: Path, etcd_binary: str
     assert ids[0] not in status.stdout
 
 
-@pytest.mark.long
 @pytest.mark.root
 def test_down_keeps_the_firewall_of_a_lab_that_reuses_the_block(fresh: Lab, tmp_path: Path) -> None:
     """A block is free once its lab has died, so another lab may take it before the cleanup."""
@@ -545,6 +542,7 @@ def test_down_keeps_the_firewall_of_a_lab_that_reuses_the_block(fresh: Lab, tmp_
 # ---- the README -----------------------------------------------------------------------------------------------------
 
 
+@pytest.mark.tier("release")
 @runs("README.md#lose-a-member")
 def test_the_readme_commands_work_as_written(blocks: Blocks, tmp_path: Path, etcd_binary: str) -> None:
     """`make lab` installs what this test already has, so only its last step runs here."""

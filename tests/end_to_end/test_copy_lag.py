@@ -13,7 +13,7 @@ from tests.kit.lab.recovery import PACE, QUICK, on_machine, wait_snapshot
 from tests.kit.lab.two_sites import two_sites
 from tests.kit.load import Writer
 
-pytestmark = [pytest.mark.lab, pytest.mark.long, pytest.mark.timeout(600)]
+pytestmark = [pytest.mark.lab, pytest.mark.timeout(600)]
 
 
 def test_the_lag_rises_and_ends_and_older_objects_are_named(tmp_path, etcd_binary: str) -> None:

@@ -16,7 +16,7 @@ from tests.kit.lab.recovery import PACE, keys, root, take_snapshot
 from tests.kit.lab.stored_chunks import newest_chunk, wait_in_archive
 from tests.kit.lab.two_sites import COPY_BUCKET, TwoSites, two_sites
 
-pytestmark = [pytest.mark.lab, pytest.mark.long, pytest.mark.timeout(600)]
+pytestmark = [pytest.mark.lab, pytest.mark.timeout(600)]
 
 
 @pytest.fixture

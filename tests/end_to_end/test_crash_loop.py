@@ -38,12 +38,12 @@ def seized(instance: Instance, port: int) -> socket.socket | None:
         return None
 
 
-@pytest.mark.long
+@pytest.mark.every_line
 def test_a_member_with_a_damaged_log_joins_again_under_load(three: Lab) -> None:
     rejoins(three, a_follower(three))
 
 
-@pytest.mark.long
+@pytest.mark.every_line
 def test_a_leader_with_a_damaged_log_and_a_member_with_a_damaged_database_rejoin(make_lab: MakeLab) -> None:
     lab = make_lab(settings=QUICK, pace=PACE)
     wait_whole(lab, 3)
@@ -54,7 +54,6 @@ def test_a_leader_with_a_damaged_log_and_a_member_with_a_damaged_database_rejoin
     wait_whole(lab, 3)
 
 
-@pytest.mark.long
 def test_a_port_that_is_taken_is_named_and_changes_no_membership(make_lab: MakeLab) -> None:
     lab = make_lab(settings=QUICK, pace=PACE)
     before = wait_whole(lab, 3)
@@ -67,7 +66,6 @@ def test_a_port_that_is_taken_is_named_and_changes_no_membership(make_lab: MakeL
     assert not quarantined(victim)
 
 
-@pytest.mark.long
 def test_replace_unhealthy_replaces_an_instance_that_breaks_twice(make_lab: MakeLab) -> None:
     settings = {**QUICK, "autoscaling": {"replace_unhealthy": True}}
     lab = make_lab(settings=settings, pace=PACE, terminate_hook_s=60)

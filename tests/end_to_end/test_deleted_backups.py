@@ -11,7 +11,7 @@ from tests.kit.lab.recovery import keys, manifests, root, wait_recovered
 from tests.kit.lab.stored_chunks import chunk_keys, wait_in_archive
 from tests.kit.load import steady_load
 
-pytestmark = [pytest.mark.lab, pytest.mark.long, pytest.mark.timeout(600)]
+pytestmark = [pytest.mark.lab, pytest.mark.timeout(600)]
 
 
 def test_the_writes_before_and_after_an_emptied_archive_outlive_all_disks(make_lab: MakeLab) -> None:

@@ -27,7 +27,6 @@ from agent.lab.machines.network import table_name
 from agent.lab.spec import LabError
 from tests.delivery.releases import fake_etcd
 from tests.kit.checkout import ROOT
-from tests.kit.etcd.versions import LINES, of_line
 from tests.kit.lab.harness import wait_until
 
 pytestmark = [pytest.mark.lab, pytest.mark.timeout(400)]
@@ -169,12 +168,11 @@ def is_clean_or_taken(block: Block) -> bool:
         return f" {table_name(block)}\n" not in tables()
 
 
-@pytest.mark.long
-@pytest.mark.parametrize("line", LINES)
+@pytest.mark.tier("release")
 def test_the_demo_prints_its_whole_timeline_and_leaves_nothing_behind(
-    line: str, start_demo: Callable[..., Demo]
+    etcd_binary: str, start_demo: Callable[..., Demo]
 ) -> None:
-    demo = start_demo(str(of_line(line).etcd))
+    demo = start_demo(etcd_binary)
     code = demo.end(350)
     output = "".join(demo.lines)
     assert code == 0, output + "".join(demo.errors)
@@ -188,13 +186,14 @@ def test_the_demo_prints_its_whole_timeline_and_leaves_nothing_behind(
     assert_nothing_left(demo)
 
 
+@pytest.mark.tier("release")
 @pytest.mark.parametrize(
     "chapter",
     [
         pytest.param("", id="start"),
         pytest.param(CHAPTERS[0], id="up"),
-        pytest.param(CHAPTERS[2], id="formed", marks=pytest.mark.long),
-        pytest.param(CHAPTERS[3], id="replacing", marks=pytest.mark.long),
+        pytest.param(CHAPTERS[2], id="formed", marks=pytest.mark.tier("night")),
+        pytest.param(CHAPTERS[3], id="replacing", marks=pytest.mark.tier("night")),
     ],
 )
 def test_ctrl_c_ends_the_demo_and_leaves_nothing_behind(chapter: str, start_demo: Callable[..., Demo]) -> None:
@@ -210,7 +209,6 @@ def test_ctrl_c_ends_the_demo_and_leaves_nothing_behind(chapter: str, start_demo
     assert_nothing_left(demo)
 
 
-@pytest.mark.long
 @pytest.mark.parametrize("chapter", [CHAPTERS[0], CHAPTERS[2]], ids=["up", "formed"])
 def test_a_killed_demo_leaves_nothing_behind(chapter: str, start_demo: Callable[..., Demo]) -> None:
     demo = start_demo()
@@ -220,7 +218,6 @@ def test_a_killed_demo_leaves_nothing_behind(chapter: str, start_demo: Callable[
     assert_nothing_left(demo)
 
 
-@pytest.mark.long
 def test_sigterm_ends_the_demo_and_leaves_nothing_behind(start_demo: Callable[..., Demo]) -> None:
     demo = start_demo()
     demo.wait_printed(CHAPTERS[0])
@@ -230,6 +227,7 @@ def test_sigterm_ends_the_demo_and_leaves_nothing_behind(start_demo: Callable[..
     assert_nothing_left(demo)
 
 
+@pytest.mark.tier("release")
 def test_a_demo_whose_agents_exit_shows_their_last_lines(
     start_demo: Callable[..., Demo], etcd_binary: str, tmp_path: Path
 ) -> None:
@@ -255,7 +253,6 @@ def test_a_demo_whose_agents_exit_shows_their_last_lines(
     assert_nothing_left(demo)
 
 
-@pytest.mark.long
 def test_a_demo_whose_etcd_cannot_run_says_why(start_demo: Callable[..., Demo], tmp_path: Path) -> None:
     demo = start_demo(str(fake_etcd(tmp_path / "etcd", "3.6.2") / "etcd"))
     assert demo.end(200) == 1
@@ -263,6 +260,7 @@ def test_a_demo_whose_etcd_cannot_run_says_why(start_demo: Callable[..., Demo], 
     assert_nothing_left(demo)
 
 
+@pytest.mark.tier("release")
 def test_a_demo_without_etcd_says_so_in_one_line(tmp_path: Path) -> None:
     done = subprocess.run(
         [sys.executable, "-m", "agent.cli", "lab", "demo", "--etcd", str(tmp_path / "no-etcd")],
@@ -275,6 +273,7 @@ def test_a_demo_without_etcd_says_so_in_one_line(tmp_path: Path) -> None:
     assert list(tmp_path.iterdir()) == []
 
 
+@pytest.mark.tier("release")
 def test_a_demo_refuses_a_folder_of_which_it_would_delete_something(tmp_path: Path, etcd_binary: str) -> None:
     (tmp_path / "volumes").mkdir()
     done = subprocess.run(

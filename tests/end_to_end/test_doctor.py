@@ -32,7 +32,7 @@ from tests.kit.lab.kept_volumes import wait_settled
 from tests.kit.lab.observation import sample
 from tests.kit.lab.recovery import environment_of, keys, on_machine
 
-pytestmark = [pytest.mark.lab, pytest.mark.long, pytest.mark.timeout(240)]
+pytestmark = [pytest.mark.lab, pytest.mark.timeout(240)]
 
 HERE = {"disk-latency", "etcd-fsync", "etcd-files", "filesystem", "command"}
 """Checks whose result depends on the test machine."""

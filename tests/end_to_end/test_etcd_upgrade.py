@@ -26,7 +26,7 @@ from tests.kit.lab.observation import Watch
 from tests.kit.lab.recovery import PACE, QUICK, head, manifests, on_machine, wait_formed, wait_recorded, wait_snapshot
 from tests.kit.load import Writer
 
-pytestmark = [pytest.mark.lab, pytest.mark.names_its_etcd, pytest.mark.timeout(900)]
+pytestmark = [pytest.mark.lab, pytest.mark.timeout(900)]
 
 FRESH_FOR_LONG = ("--set", "snapshots.interval=5m")
 """With the lab's interval of seconds, a snapshot may grow old between two commands."""
@@ -106,6 +106,7 @@ def written_to(lab: Lab, *, quiet: bool) -> Iterator[None]:
     writer.assert_nothing_lost()
 
 
+@pytest.mark.tier("release")
 def test_in_place_from_3_6_to_3_7_and_back(make_lab: MakeLab, tmp_path: Path) -> None:
     folder = tmp_path / "installed"
     lab = upgradable(make_lab, "3.6", etcd=str(etcd_upgrade.install(folder, "3.6")))
@@ -118,7 +119,6 @@ def test_in_place_from_3_6_to_3_7_and_back(make_lab: MakeLab, tmp_path: Path) ->
     assert {each.id for each in wait_until(lambda: member_list(lab), 30, "the members")} == before
 
 
-@pytest.mark.long
 def test_in_place_from_3_5_to_3_7_and_back(make_lab: MakeLab, tmp_path: Path) -> None:
     """The log of the quiet cluster still holds the v2 requests of 3.5 when 3.7 replays it."""
     folder = tmp_path / "installed"
@@ -133,7 +133,6 @@ def test_in_place_from_3_5_to_3_7_and_back(make_lab: MakeLab, tmp_path: Path) ->
     assert {each.id for each in wait_until(lambda: member_list(lab), 30, "the members")} == before
 
 
-@pytest.mark.long
 @pytest.mark.parametrize("quiet", [True, False], ids=["quiet", "load"])
 def test_by_instance_refresh_from_3_5_to_3_7_and_back(make_lab: MakeLab, quiet: bool) -> None:
     lab = upgradable(make_lab, "3.5", launch_hook_s=120, terminate_hook_s=120)
@@ -142,7 +141,6 @@ def test_by_instance_refresh_from_3_5_to_3_7_and_back(make_lab: MakeLab, quiet: 
     assert min(len(seen.voters) for seen in watch.seen) >= 3
 
 
-@pytest.mark.long
 def test_a_cluster_whose_members_were_all_replaced_goes_there_and_back(make_lab: MakeLab, tmp_path: Path) -> None:
     """Every voter was promoted from a learner, which older patches of 3.5 forgot. At the end all disks are lost."""
     folder = tmp_path / "installed"
@@ -165,7 +163,6 @@ def test_a_cluster_whose_members_were_all_replaced_goes_there_and_back(make_lab:
     writer.assert_nothing_lost()
 
 
-@pytest.mark.long
 def test_an_image_with_3_6_2_or_two_steps_ahead_changes_nothing_and_is_named(make_lab: MakeLab, tmp_path: Path) -> None:
     """The 3.6.2 is a script that prints its version and records any other call: the agent must never start it."""
     bad, started = tmp_path / "etcd", tmp_path / "started"
@@ -187,7 +184,6 @@ def test_an_image_with_3_6_2_or_two_steps_ahead_changes_nothing_and_is_named(mak
     assert not started.exists()
 
 
-@pytest.mark.long
 def test_after_a_cancelled_downgrade_the_older_etcd_is_not_started(make_lab: MakeLab, tmp_path: Path) -> None:
     folder = tmp_path / "installed"
     lab = upgradable(make_lab, "3.6", etcd=str(etcd_upgrade.install(folder, "3.6")))
@@ -209,7 +205,6 @@ def test_after_a_cancelled_downgrade_the_older_etcd_is_not_started(make_lab: Mak
         wait_whole(lab, 3)
 
 
-@pytest.mark.long
 def test_a_fleet_that_is_half_upgraded_snapshots_and_recovers(make_lab: MakeLab) -> None:
     """All disks are lost. The backups have the cluster's version, so every instance becomes an initial member."""
     old, new = pinned("3.6"), pinned("3.7")
@@ -231,7 +226,6 @@ def test_a_fleet_that_is_half_upgraded_snapshots_and_recovers(make_lab: MakeLab)
     writer.assert_nothing_lost()
 
 
-@pytest.mark.long
 def test_a_step_back_with_authentication_on(make_lab: MakeLab, tmp_path: Path) -> None:
     (password := tmp_path / "password").write_text(PASSWORD)
     password.chmod(0o600)

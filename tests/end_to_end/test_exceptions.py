@@ -48,7 +48,6 @@ def test_an_exception_outside_the_rounds_ends_the_process_although_a_thread_hang
 
 
 @pytest.mark.lab
-@pytest.mark.long
 def test_the_agent_survives_a_few_exceptions_then_exits_and_fails_the_test(tmp_path: Path, etcd_binary: str) -> None:
     spec = LabSpec(
         instances=1,

@@ -15,7 +15,7 @@ from tests.kit.lab.log_archive import SETTINGS, SLOW_DOWN, kill_at_once
 from tests.kit.lab.stored_chunks import chunk_keys
 from tests.kit.load import steady_load
 
-pytestmark = [pytest.mark.lab, pytest.mark.long, pytest.mark.timeout(600)]
+pytestmark = [pytest.mark.lab, pytest.mark.timeout(600)]
 
 MOST_LOST_S = 2.0
 NOTHING_TO_RESTORE = "there is nothing to restore it from"

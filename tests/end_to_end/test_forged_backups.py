@@ -32,7 +32,7 @@ from tests.kit.lab.several_clusters import OneCluster
 from tests.kit.lab.stored_chunks import wait_in_archive
 from tests.kit.manual.pages import runs
 
-pytestmark = [pytest.mark.lab, pytest.mark.long, pytest.mark.timeout(900)]
+pytestmark = [pytest.mark.lab, pytest.mark.timeout(900)]
 
 NAMES = {"cluster": "prod", "bucket": "acme-etcd"}
 GARBAGE = b"garbage"

@@ -29,7 +29,6 @@ FAULTS: Mapping[str, tuple[Document, Document]] = {
 
 
 @pytest.mark.timeout(400)
-@pytest.mark.long
 def test_agents_that_race_for_the_first_generation_form_one_cluster(make_lab: MakeLab) -> None:
     """Slow writes of the record make sure that there is a race."""
     machines = make_lab(pace=MANUAL_START)
@@ -54,7 +53,6 @@ def test_agents_that_race_for_the_first_generation_form_one_cluster(make_lab: Ma
         assert tokens == {held[RECORD]["token"]}
 
 
-@pytest.mark.long
 def test_an_instance_that_ec2_refuses_is_an_initial_member_and_status_names_its_clock(make_lab: MakeLab) -> None:
     """AWS answers like this to an instance whose clock is ten minutes ahead."""
     lab = make_lab(pace=MANUAL_START)
@@ -72,7 +70,6 @@ def test_an_instance_that_ec2_refuses_is_an_initial_member_and_status_names_its_
 # ---- the probe of conditional writes --------------------------------------------------------------------------------
 
 
-@pytest.mark.long
 def test_a_bucket_that_ignores_preconditions_is_refused_with_the_reason(make_lab: MakeLab) -> None:
     lab = make_lab(honours_preconditions=False, pace=Pace(pending_s=0.1, boot_s=0.1))
     wait_until(lambda: all(each.agent_exit is not None for each in lab.instances()) and lab.instances(), 30, "an end")
@@ -85,7 +82,6 @@ def test_a_bucket_that_ignores_preconditions_is_refused_with_the_reason(make_lab
     assert all(each.agent_starts == 1 for each in lab.instances()), "the exit code prevents a restart"
 
 
-@pytest.mark.long
 def test_no_cluster_forms_until_the_probe_has_succeeded(make_lab: MakeLab) -> None:
     lab = make_lab(pace=MANUAL_START)
     wait_for_machines(lab)

@@ -116,7 +116,6 @@ def kill_agents_at(lab: Lab, reached: Callable[[str], bool], initial_members: li
 # ---- tests ----------------------------------------------------------------------------------------------------------
 
 
-@pytest.mark.long
 @pytest.mark.parametrize("name", STEPS)
 def test_initial_members_that_die_at_a_step_still_form_one_cluster(machines: Lab, name: str) -> None:
     prefix = reset(machines)
@@ -165,7 +164,6 @@ def assert_signed_as_claimed(lab: Lab, held: Mapping[str, evidence.Document]) ->
 
 
 @pytest.mark.parametrize("slow_claims", [1, 3])
-@pytest.mark.long
 def test_a_claim_that_lands_after_its_disk_was_lost_starts_no_member_twice(machines: Lab, slow_claims: int) -> None:
     """The lost disk's claim is in flight when the new disk's is sent. In the second case both are slow.
 

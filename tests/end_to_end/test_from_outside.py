@@ -9,7 +9,7 @@ from tests.kit.lab.harness import wait_until
 from tests.kit.lab.own_machine import own_machine
 from tests.kit.lab.recovery import on_machine
 
-pytestmark = [pytest.mark.lab, pytest.mark.long]
+pytestmark = pytest.mark.lab
 
 NAMED = ("--cluster", "lab")
 

@@ -20,7 +20,7 @@ from tests.kit.lab.recovery import wait_snapshot
 from tests.kit.lab.shell import type_on
 from tests.kit.manual.pages import Block
 
-pytestmark = [pytest.mark.lab, pytest.mark.long]
+pytestmark = pytest.mark.lab
 
 
 @pytest.mark.root

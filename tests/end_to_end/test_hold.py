@@ -21,7 +21,7 @@ from tests.kit.lab.group import is_gone, terminate_in_group, wait_in_service
 from tests.kit.lab.harness import a_follower, decision_of, member_list, statuses, stays, the_leader, voters, wait_until
 from tests.kit.load import Writer
 
-pytestmark = [pytest.mark.lab, pytest.mark.long, pytest.mark.timeout(420)]
+pytestmark = [pytest.mark.lab, pytest.mark.timeout(420)]
 
 WAITS_S = 5.0
 """Ten rounds. It counts from when an agent shows the action as held back."""

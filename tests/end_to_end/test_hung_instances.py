@@ -14,7 +14,7 @@ from tests.kit.lab.kept_volumes import assert_nothing_lost, kept_lab, settings
 from tests.kit.lab.recovery import generations, roles, wait_formed
 from tests.kit.load import under_load
 
-pytestmark = [pytest.mark.lab, pytest.mark.long, pytest.mark.timeout(900)]
+pytestmark = [pytest.mark.lab, pytest.mark.timeout(900)]
 
 WITHIN_S = 600.0
 

@@ -33,7 +33,6 @@ def own_network() -> Iterator[None]:
         yield
 
 
-@pytest.mark.long
 @pytest.mark.usefixtures("own_network")
 @pytest.mark.parametrize(
     ("settings", "family"), [(SETTINGS, Family.IPV4), (WANTS_IPV6, Family.IPV6)], ids=["default", "ipv6-wanted"]
@@ -45,7 +44,6 @@ def test_a_whole_life_on_dual_stack(
         live_at(lab, family)
 
 
-@pytest.mark.long
 @pytest.mark.usefixtures("own_network")
 def test_a_cluster_takes_another_address_family_one_reboot_at_a_time(etcd_binary: str, tmp_path: Path) -> None:
     """The members keep their IDs. Members on IPv4 and on IPv6 communicate meanwhile."""

@@ -77,6 +77,7 @@ def calls_of(lab: Lab, instance: Instance, *operations: str) -> list[str]:
 # ---- terminations ----------------------------------------------------------------------------------------------------
 
 
+@pytest.mark.tier("push")
 def test_a_member_moves_with_its_volume_and_the_end_of_all_instances_loses_no_write(make_lab: MakeLab) -> None:
     lab = kept_lab(make_lab)
     before, lost = members_by_volume(lab), a_follower(lab)
@@ -91,7 +92,6 @@ def test_a_member_moves_with_its_volume_and_the_end_of_all_instances_loses_no_wr
     assert set(volumes(lab)) == set(before)
 
 
-@pytest.mark.long
 @pytest.mark.alone
 @pytest.mark.timeout(3600)
 def test_twenty_terminations_of_all_instances_under_load_lose_no_write(make_lab: MakeLab) -> None:
@@ -116,7 +116,6 @@ def test_twenty_terminations_of_all_instances_under_load_lose_no_write(make_lab:
 # ---- zones -----------------------------------------------------------------------------------------------------------
 
 
-@pytest.mark.long
 def test_with_a_quorum_the_member_of_a_lost_zone_is_replaced_and_its_volume_stays(make_lab: MakeLab) -> None:
     lab = kept_lab(make_lab)
     lost = the_leader(lab)
@@ -133,7 +132,6 @@ def test_with_a_quorum_the_member_of_a_lost_zone_is_replaced_and_its_volume_stay
     assert (len(volumes(lab)), generations(lab)) == (4, [1])
 
 
-@pytest.mark.long
 def test_without_a_quorum_a_lost_zone_is_awaited_until_its_volume_is_excluded(make_lab: MakeLab) -> None:
     lab = kept_lab(make_lab, settings=SHORT_WAIT)
     lost = the_leader(lab)
@@ -153,7 +151,6 @@ def test_without_a_quorum_a_lost_zone_is_awaited_until_its_volume_is_excluded(ma
     assert_nothing_lost(lab, outage.load)
 
 
-@pytest.mark.long
 def test_a_lost_quorum_recovers_by_itself_when_the_zone_comes_back(make_lab: MakeLab) -> None:
     lab = kept_lab(make_lab, asgs=3, settings=SHORT_WAIT)
     lost = the_leader(lab)
@@ -165,7 +162,6 @@ def test_a_lost_quorum_recovers_by_itself_when_the_zone_comes_back(make_lab: Mak
     assert_nothing_lost(lab, outage.load)
 
 
-@pytest.mark.long
 def test_a_volume_whose_zone_comes_back_after_the_wait_never_starts_its_member(make_lab: MakeLab) -> None:
     """With one group per zone, no other zone launches a replacement."""
     lab = kept_lab(make_lab, asgs=3, settings=SHORT_WAIT)
@@ -198,7 +194,6 @@ def put_back(lab: Lab, volume: str, snapshot: str) -> str:
     return str(made["VolumeId"])
 
 
-@pytest.mark.long
 def test_a_volume_from_an_older_snapshot_joins_anew(make_lab: MakeLab) -> None:
     lab = kept_lab(make_lab)
     lost = a_follower(lab)
@@ -217,7 +212,6 @@ def test_a_volume_from_an_older_snapshot_joins_anew(make_lab: MakeLab) -> None:
     assert generations(lab) == [1]
 
 
-@pytest.mark.long
 def test_a_volume_from_an_older_snapshot_does_not_stand_in_for_the_real_one(make_lab: MakeLab) -> None:
     lab = kept_lab(make_lab, settings=SHORT_WAIT)
     lost = the_leader(lab)
@@ -252,7 +246,6 @@ def launch_this_checkout(lab: Lab, versions: Versions) -> None:
     lab.change(kept_volumes=True, environment=UNRELEASED)
 
 
-@pytest.mark.long
 @each_release()
 def test_a_released_agent_that_is_the_last_voter_proves_no_loss(
     release: Release, make_lab: MakeLab, tmp_path: Path
@@ -279,7 +272,6 @@ def test_a_released_agent_that_is_the_last_voter_proves_no_loss(
     assert_nothing_lost(lab, load)
 
 
-@pytest.mark.long
 @each_release()
 def test_a_released_agent_that_starts_after_the_end_of_all_instances_proves_no_loss(
     release: Release, make_lab: MakeLab, tmp_path: Path
@@ -303,7 +295,6 @@ def test_a_released_agent_that_starts_after_the_end_of_all_instances_proves_no_l
 # ---- orderly termination ---------------------------------------------------------------------------------------------
 
 
-@pytest.mark.long
 def test_a_terminating_leader_hands_over_its_leadership_and_then_its_volume(make_lab: MakeLab) -> None:
     lab = kept_lab(make_lab, **HOOKS)
     before, terminating = members_by_volume(lab), the_leader(lab)
@@ -322,7 +313,6 @@ def test_a_terminating_leader_hands_over_its_leadership_and_then_its_volume(make
     assert len(volumes(lab)) == 3
 
 
-@pytest.mark.long
 def test_a_fleet_that_scales_to_zero_comes_back_with_all_its_data(make_lab: MakeLab) -> None:
     lab = kept_lab(make_lab, **HOOKS)
     before = lab.instances()
@@ -339,7 +329,6 @@ def test_a_fleet_that_scales_to_zero_comes_back_with_all_its_data(make_lab: Make
     assert set(members_by_volume(lab)) == {each.volume for each in before}
 
 
-@pytest.mark.long
 @each_release(hands_over=True)
 def test_released_agents_restore_the_volumes_once_recover_has_written_the_records(
     release: Release, make_lab: MakeLab, tmp_path: Path
@@ -361,7 +350,6 @@ def test_released_agents_restore_the_volumes_once_recover_has_written_the_record
     assert_nothing_lost(lab, load)
 
 
-@pytest.mark.long
 @pytest.mark.parametrize("number", [1, 2], ids=["the cluster's own", "the next"])
 def test_recover_supersedes_an_invalid_record_and_loses_nothing(make_lab: MakeLab, number: int) -> None:
     lab = kept_lab(make_lab)
@@ -388,7 +376,6 @@ def recover_on(lab: Lab, *words: str) -> dict[str, object]:
     return json.loads(type_on(lab, "any", Block("", command)))
 
 
-@pytest.mark.long
 @pytest.mark.timeout(1800)
 @pytest.mark.parametrize("launches_first", [False, True], ids=["terminates first", "launches first"])
 def test_a_refresh_to_kept_volumes_and_back_loses_no_write(make_lab: MakeLab, launches_first: bool) -> None:
@@ -409,7 +396,6 @@ def test_a_refresh_to_kept_volumes_and_back_loses_no_write(make_lab: MakeLab, la
 # ---- EBS's faults ----------------------------------------------------------------------------------------------------
 
 
-@pytest.mark.long
 def test_a_member_waits_for_a_stuck_attachment_and_then_moves(make_lab: MakeLab) -> None:
     lab = kept_lab(make_lab)
     before, instances, lost = members_by_volume(lab), lab.instances(), a_follower(lab)
@@ -426,7 +412,6 @@ def test_a_member_waits_for_a_stuck_attachment_and_then_moves(make_lab: MakeLab)
     assert members_by_volume(lab) == before
 
 
-@pytest.mark.long
 def test_a_stuck_detach_does_not_hold_the_terminating_instance(make_lab: MakeLab) -> None:
     lab = kept_lab(make_lab, **HOOKS)
     terminating = a_follower(lab)
@@ -440,7 +425,6 @@ def test_a_stuck_detach_does_not_hold_the_terminating_instance(make_lab: MakeLab
     assert [each for each in lab.calls() if "Force=true" in each["resource"]] == []
 
 
-@pytest.mark.long
 def test_slow_and_lagging_ebs_with_a_taken_device_name_loses_no_write(make_lab: MakeLab) -> None:
     slow = replace(PACE, creating_s=2, attaching_s=2, detaching_s=2, releasing_s=15, volume_lag_s=3)
     lab = kept_lab(make_lab, settings=settings(volume_wait="45s"), pace=slow, refusals=("device-taken",))
@@ -451,7 +435,6 @@ def test_slow_and_lagging_ebs_with_a_taken_device_name_loses_no_write(make_lab: 
     assert set(volumes(lab)) == set(members_by_volume(lab)) == before
 
 
-@pytest.mark.long
 @pytest.mark.parametrize("fault", ["volume-limit", "volume-error", "stuck-creating", "attachment-limit"])
 def test_an_instance_gets_its_volume_once_the_fault_ends(make_lab: MakeLab, fault: str) -> None:
     lab = make_lab(instances=1, kept_volumes=True, enforces_iam=True, pace=PACE, settings=QUICK, refusals=(fault,))

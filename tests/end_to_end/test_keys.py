@@ -76,7 +76,6 @@ def take_snapshot(lab: Lab, instance: Instance) -> str:
 # ---- the page -------------------------------------------------------------------------------------------------------
 
 
-@pytest.mark.long
 @runs("keys.md")
 def test_the_page_finds_what_fills_the_database_and_gives_a_prefix_back(make_lab: MakeLab, blocks: Blocks) -> None:
     """The agent is stopped, so no task of it delays `snapshot take`, and every call to EC2 is a command's."""
@@ -157,7 +156,6 @@ def fill_to(instance: Instance, size_bytes: float) -> None:
             return
 
 
-@pytest.mark.long
 def test_status_on_a_follower_names_the_largest_prefix_of_a_nearly_full_database(make_lab: MakeLab) -> None:
     quota_bytes = 64 * 2**20
     lab = start(make_lab, 3, timing=CALM["timing"], etcd={**CALM["etcd"], "quota_backend_bytes": quota_bytes})
@@ -174,7 +172,6 @@ def test_status_on_a_follower_names_the_largest_prefix_of_a_nearly_full_database
     assert "`etcd-asg-agent space`" in said
 
 
-@pytest.mark.long
 def test_keys_are_given_back_over_tls(make_lab: MakeLab, tmp_path: Path) -> None:
     """First with the instance's own certificate, then with an endpoint and the files of `tls issue` alone."""
     lab = start(make_lab, 3, **CALM, tls={"mode": "ca"})
@@ -204,7 +201,6 @@ def test_keys_are_given_back_over_tls(make_lab: MakeLab, tmp_path: Path) -> None
     assert not denials(lab)
 
 
-@pytest.mark.long
 def test_snapshots_of_both_generations_are_read_after_a_recovery(make_lab: MakeLab) -> None:
     """A restore raises the revision, and etcd notes that in a record without a key."""
     lab = start(make_lab, 1, timing=TIMING_UNDER_LOAD)

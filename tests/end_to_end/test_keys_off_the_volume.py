@@ -15,7 +15,7 @@ from tests.kit.lab.mixed_fleet import Versions
 from tests.kit.lab.recovery import PACE, take_snapshot
 from tests.kit.releases import CHECKOUT, RELEASES
 
-pytestmark = [pytest.mark.lab, pytest.mark.long, pytest.mark.timeout(900)]
+pytestmark = [pytest.mark.lab, pytest.mark.timeout(900)]
 
 SETTINGS = {**settings(), "tls": {"mode": "ca"}}
 

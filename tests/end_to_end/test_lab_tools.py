@@ -11,7 +11,6 @@ import pytest
 from agent.lab.client import Lab
 from tests.chaos.certificates import Certificates
 from tests.kit.checkout import ROOT
-from tests.kit.etcd import versions
 from tests.kit.lab import commands, group
 from tests.kit.lab.auth_switch import SETTINGS, switch_on, wait_settled, with_password
 from tests.kit.lab.fixtures import MakeLab
@@ -22,7 +21,7 @@ from tests.kit.lab.shell import type_on
 from tests.kit.lab.tls_change import CA, CA_AND_OFF, OFF, grow, launch, started, wait_serving
 from tests.kit.manual.pages import Block
 
-pytestmark = [pytest.mark.lab, pytest.mark.long, pytest.mark.timeout(900)]
+pytestmark = [pytest.mark.lab, pytest.mark.timeout(900)]
 
 START_REFRESH = "aws autoscaling start-instance-refresh --auto-scaling-group-name lab"
 PATIENT = "--dial-timeout=30s --command-timeout=30s"
@@ -56,12 +55,10 @@ def assert_status_shows_all(lab: Lab) -> None:
     wait_until(lambda: lab_command(lab, "status").stdout.count(" at revision ") == size, 120, "all in the table")
 
 
-@pytest.mark.parametrize("line", versions.LINES)
-def test_with_the_authority_and_then_authentication_by_certificate(
-    make_lab: MakeLab, tmp_path: Path, line: str
-) -> None:
+@pytest.mark.every_line
+def test_with_the_authority_and_then_authentication_by_certificate(make_lab: MakeLab, tmp_path: Path) -> None:
     settings = {**SETTINGS, "tls": CA}
-    lab = make_lab(settings=settings, pace=PACE, etcd=str(versions.of_line(line).etcd))
+    lab = make_lab(settings=settings, pace=PACE)
     wait_settled(lab)
     assert_etcdctl_works(lab)
     assert "Yg==" in typed(lab, READ)
@@ -82,11 +79,16 @@ def test_with_the_authority_and_then_authentication_by_certificate(
     assert [each.partition(":")[0] for each in one.stdout.splitlines()] == [lab.addresses()[1]]
 
 
-@pytest.mark.parametrize(("mode", "line"), [("off", "3.5"), ("off", "3.7"), ("ca", "3.6"), ("files", "3.6")])
+@pytest.mark.parametrize(
+    ("mode", "line"),
+    [("off", "3.5"), ("off", "3.7"), ("ca", "3.6"), ("files", "3.6")],
+    indirect=["line"],
+    scope="module",
+)
 def test_with_authentication_by_password(make_lab: MakeLab, tmp_path: Path, mode: str, line: str) -> None:
     tls = Certificates.settings(tmp_path / "files")["tls"] if mode == "files" else {"mode": mode}
     settings = {**with_password(tmp_path), "tls": tls}
-    lab = make_lab(instances=0, settings=settings, pace=PACE, etcd=str(versions.of_line(line).etcd))
+    lab = make_lab(instances=0, settings=settings, pace=PACE)
     if mode == "files":
         Certificates.made(lab, tmp_path / "files")
     lab.scale(3)

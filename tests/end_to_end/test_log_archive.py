@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import signal
 import time
+from itertools import pairwise
 from pathlib import Path
 
 import pytest
@@ -53,6 +54,8 @@ def wait_replayed(lab: Lab) -> Document:
     return record
 
 
+@pytest.mark.every_line
+@pytest.mark.tier("push")
 def test_the_writes_after_the_last_snapshot_outlive_all_disks(make_lab: MakeLab) -> None:
     lab = archiving_lab(make_lab)
     load = write_and_archive(lab)
@@ -64,7 +67,6 @@ def test_the_writes_after_the_last_snapshot_outlive_all_disks(make_lab: MakeLab)
 # ---- with a survivor -------------------------------------------------------------------------------------------------
 
 
-@pytest.mark.long
 def test_the_archive_wins_against_a_survivor_with_a_shorter_log(make_lab: MakeLab) -> None:
     lab = archiving_lab(make_lab)
     three = recovery.roles(lab)
@@ -78,7 +80,6 @@ def test_the_archive_wins_against_a_survivor_with_a_shorter_log(make_lab: MakeLa
     assert early.missing_tail() == late.missing_tail() == []
 
 
-@pytest.mark.long
 def test_a_survivor_with_a_longer_log_wins_against_the_archive(make_lab: MakeLab) -> None:
     lab = archiving_lab(make_lab)
     three = recovery.roles(lab)
@@ -97,7 +98,6 @@ def test_a_survivor_with_a_longer_log_wins_against_the_archive(make_lab: MakeLab
 # ---- other versions --------------------------------------------------------------------------------------------------
 
 
-@pytest.mark.long
 @each_release(archives=True)
 @pytest.mark.parametrize("new_replays", [True, False], ids=["new replays", "old replays"])
 def test_each_agent_continues_and_replays_the_archive_of_the_other(
@@ -120,7 +120,6 @@ def test_each_agent_continues_and_replays_the_archive_of_the_other(
     assert tracebacks(lab.folder.rglob("agent.log")) == []
 
 
-@pytest.mark.long
 @each_release(archives=False)
 def test_released_agents_ignore_the_archive_and_start_from_a_replayed_snapshot(
     release: Release, make_lab: MakeLab, tmp_path: Path
@@ -158,11 +157,8 @@ def test_released_agents_ignore_the_archive_and_start_from_a_replayed_snapshot(
     assert tracebacks(lab.folder.rglob("agent.log")) == []
 
 
-@pytest.mark.long
-def test_a_new_minor_version_begins_a_series_with_a_snapshot(make_lab: MakeLab, tmp_path: Path) -> None:
-    """The upgrade ends on the lab's line, or begins on it if that is the oldest."""
-    place = max(1, etcd_versions.LINES.index("{}.{}".format(*etcd_versions.default().number)))
-    old, new = etcd_versions.LINES[place - 1 : place + 1]
+@pytest.mark.parametrize(("old", "new"), list(pairwise(etcd_versions.LINES)))
+def test_a_new_minor_version_begins_a_series_with_a_snapshot(make_lab: MakeLab, tmp_path: Path, old, new) -> None:
     folder = tmp_path / "installed"
     lab = archiving_lab(make_lab, etcd=str(install(folder, old)))
     with steady_load(lab, 50) as during:
@@ -190,7 +186,7 @@ def etcdctl(lab: Lab, *words: str) -> str:
     return done.stdout
 
 
-@pytest.mark.long
+@pytest.mark.every_line
 def test_a_replay_brings_back_authentication_and_its_users(make_lab: MakeLab, tmp_path: Path) -> None:
     """The only snapshot is from before authentication was turned on. No chunk shows a password."""
     password_file = tmp_path / "password"
@@ -214,7 +210,6 @@ def test_a_replay_brings_back_authentication_and_its_users(make_lab: MakeLab, tm
     assert not any(b"secret" in each.plain or PASSWORD.encode() in each.plain for each in read_chunks(lab, 1))
 
 
-@pytest.mark.long
 def test_the_archive_works_with_mutual_tls(make_lab: MakeLab, tmp_path: Path) -> None:
     folder = tmp_path / "tls"
     folder.mkdir()
@@ -232,7 +227,6 @@ def test_the_archive_works_with_mutual_tls(make_lab: MakeLab, tmp_path: Path) ->
     assert etcdctl(lab, "get", "key").split() == ["key", "it"]
 
 
-@pytest.mark.long
 def test_chunks_and_replays_are_encrypted_like_snapshots(make_lab: MakeLab) -> None:
     lab = archiving_lab(make_lab, settings={**SETTINGS, "storage": {"kms_key_id": KMS_KEY}})
     write_and_archive(lab)
@@ -254,7 +248,6 @@ def rounds_of(instance: Instance) -> tuple[float, float]:
     return found["etcd_asg_agent_loop_seconds_count"], found["etcd_asg_agent_loop_seconds_sum"]
 
 
-@pytest.mark.long
 @pytest.mark.parametrize("fault", [{"hang": True}, SLOW_DOWN], ids=["hanging", "failing"])
 def test_a_broken_archive_delays_nothing_else_and_catches_up(make_lab: MakeLab, fault: Document) -> None:
     """All rounds together take less time than one request that hangs."""
@@ -287,7 +280,6 @@ def test_a_broken_archive_delays_nothing_else_and_catches_up(make_lab: MakeLab, 
     assert {each.key for each in load.acknowledged} <= written_in(chunks)
 
 
-@pytest.mark.long
 @pytest.mark.parametrize("harm", ["damaged", "missing"])
 def test_a_bad_chunk_ends_the_replay_at_the_state_before_it(make_lab: MakeLab, harm: str) -> None:
     lab = archiving_lab(make_lab)
@@ -315,7 +307,6 @@ def test_a_bad_chunk_ends_the_replay_at_the_state_before_it(make_lab: MakeLab, h
     assert recovery.on_machine(lab, asked, "history").stdout.count(change) == 1
 
 
-@pytest.mark.long
 @pytest.mark.parametrize("victim", ["agent", "instance"])
 def test_a_replay_is_done_again_if_its_agent_dies(make_lab: MakeLab, victim: str) -> None:
     """The agent dies while its scratch etcd runs. No replay can end before that, as uploads fail."""

@@ -28,7 +28,7 @@ from tests.kit.lab.recovery import manifests, report, wait_recovered
 from tests.kit.lab.stored_chunks import StoredChunk, gaps, read_chunks, stored_at, wait_in_archive, written_in
 from tests.kit.load import Writer, steady_load
 
-pytestmark = [pytest.mark.lab, pytest.mark.long, pytest.mark.timeout(3600)]
+pytestmark = [pytest.mark.lab, pytest.mark.timeout(3600)]
 
 MOST_LOST_S = 2.0
 SNAPSHOT_WITHIN_S = 10.0

@@ -8,7 +8,6 @@ import pytest
 
 from agent.lab.client import Instance, Lab
 from agent.lab.etcd import members
-from tests.kit.etcd import versions as etcd_versions
 from tests.kit.etcd.calls import PASSWORD
 from tests.kit.lab import group, recovery
 from tests.kit.lab.all_features import APP, PATIENT, SETTINGS, Cluster, succeeds
@@ -22,7 +21,7 @@ from tests.kit.lab.stored_chunks import read_chunks, wait_in_archive
 from tests.kit.lab.token_client import REJECTED, TokenClient
 from tests.kit.releases import CHECKOUT, Release, each_release
 
-pytestmark = [pytest.mark.lab, pytest.mark.long, pytest.mark.timeout(900)]
+pytestmark = [pytest.mark.lab, pytest.mark.timeout(900)]
 
 __all__ = ["password_file"]
 
@@ -34,9 +33,12 @@ def applied_indexes(lab: Lab) -> list[int]:
     return [int(each["raftAppliedIndex"]) for each in said]
 
 
-def test_every_earlier_token_is_rejected_after_each_kind_of_recovery(make_lab: MakeLab, password_file: Path) -> None:
+@pytest.mark.every_line
+def test_every_earlier_token_is_rejected_after_each_kind_of_recovery(
+    make_lab: MakeLab, version, password_file: Path
+) -> None:
     with lab_with_auth(
-        make_lab, etcd_versions.default(), password_file, snapshots=ONE_SNAPSHOT, timing=recovery.TIMING_UNDER_LOAD
+        make_lab, version, password_file, snapshots=ONE_SNAPSHOT, timing=recovery.TIMING_UNDER_LOAD
     ) as lab:
         client = TokenClient(lab, "root", PASSWORD)
 

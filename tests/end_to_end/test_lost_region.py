@@ -31,7 +31,7 @@ from tests.kit.lab.two_sites import OLD_PROFILE, TwoSites, two_sites
 from tests.kit.load import Writer
 from tests.kit.releases import RELEASES, each_release
 
-pytestmark = [pytest.mark.lab, pytest.mark.long, pytest.mark.timeout(900)]
+pytestmark = [pytest.mark.lab, pytest.mark.timeout(900)]
 
 
 def lose_under_load(sites: TwoSites, chance: random.Random) -> Writer:

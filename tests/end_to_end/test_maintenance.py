@@ -21,7 +21,7 @@ from tests.kit.lab.fixtures import MakeLab
 from tests.kit.lab.harness import statuses, the_leader, wait_until, wait_whole
 from tests.kit.lab.recovery import PACE, QUICK, on_machine, report
 
-pytestmark = [pytest.mark.lab, pytest.mark.long, pytest.mark.timeout(900)]
+pytestmark = [pytest.mark.lab, pytest.mark.timeout(900)]
 
 TRY_S = 0.5
 """A client's timeout for one endpoint."""
@@ -118,6 +118,7 @@ def test_500_mb_are_defragmented_on_three_members_and_no_request_fails(make_lab:
     assert ClusterBucket(lab).head() == 1
 
 
+@pytest.mark.tier("release")
 def test_a_full_database_gets_room_if_nospace_is_set(make_lab: MakeLab) -> None:
     settings = {
         **QUICK,

@@ -71,7 +71,6 @@ def runs_the_old(instance: Instance, generation: int) -> bool:
     return bool(pids) and stamped is not None and stamped["generation"] == generation
 
 
-@pytest.mark.long
 def test_an_excluded_majority_never_starts_if_it_can_read_the_bucket(three: Lab) -> None:
     """The two would elect a leader and serve the replaced data."""
     lost = recovery.head(three)
@@ -102,7 +101,6 @@ def seen_whole(lab: Lab) -> bool:
     return len(statuses) == 3 and all(each is not None and each.leader and not each.is_learner for each in statuses)
 
 
-@pytest.mark.long
 def test_an_excluded_majority_is_fenced_as_soon_as_it_can_read_the_bucket(three: Lab) -> None:
     """Without the bucket the two start on their data, and are a quorum of the old cluster."""
     lost = recovery.head(three)
@@ -134,7 +132,6 @@ def test_an_excluded_majority_is_fenced_as_soon_as_it_can_read_the_bucket(three:
 # ---- nothing to restore from -----------------------------------------------------------------------------------------
 
 
-@pytest.mark.long
 def test_without_any_data_the_agents_alert_until_an_operator_starts_empty(
     tmp_path_factory: pytest.TempPathFactory, etcd_binary: str
 ) -> None:

@@ -13,7 +13,6 @@ import pytest
 
 from agent.decide.failures.crash_loop import CRASH_LOOP
 from agent.lab.client import Instance, Lab
-from tests.kit.etcd.versions import LINES, of_line
 from tests.kit.lab.evidence import etcd_pids, events, log_size, member_id, quarantined
 from tests.kit.lab.fixtures import MakeLab
 from tests.kit.lab.harness import a_follower, alert_of, decision_of, metrics, read_imds, wait_until, wait_whole
@@ -31,7 +30,7 @@ from tests.kit.lab.recovery import (
 )
 from tests.kit.load import Writer
 
-pytestmark = [pytest.mark.lab, pytest.mark.long, pytest.mark.timeout(600)]
+pytestmark = [pytest.mark.lab, pytest.mark.timeout(600)]
 
 SETTINGS = {"timing": {**TIMING_UNDER_LOAD, "etcd_restart_backoff_max": "2s"}}
 CA = {"tls": {"mode": "ca"}}
@@ -135,10 +134,10 @@ def test_a_proxy_is_used_for_neither_etcd_nor_credentials(make_lab: MakeLab) -> 
             proxy.accept()
 
 
-@pytest.mark.parametrize("of", LINES)
-def test_a_disk_that_was_rolled_back_is_replaced_on_etcds_message(make_lab: MakeLab, of: str, tmp_path: Path) -> None:
+@pytest.mark.every_line
+def test_a_disk_that_was_rolled_back_is_replaced_on_etcds_message(make_lab: MakeLab, tmp_path: Path) -> None:
     """Elections are slow here: a new leader would not know what the member had acknowledged, and would catch it up."""
-    lab = make_lab(settings={"etcd": {"election_ms": 2400}}, pace=PACE, etcd=str(of_line(of).etcd))
+    lab = make_lab(settings={"etcd": {"election_ms": 2400}}, pace=PACE)
     wait_whole(lab, 3, 120)
     victim = a_follower(lab)
     wait_until(lambda: member_id(victim), 30, "the member's ID on its disk")
@@ -204,7 +203,6 @@ def a_stopped_instance(lab: Lab) -> Instance:
     return learner
 
 
-@pytest.mark.long
 def test_an_instance_of_another_account_starts_nothing_and_both_sides_alert(lab: Lab) -> None:
     foreign = a_stopped_instance(lab)
     serving = [each for each in lab.instances() if each.id != foreign.id]

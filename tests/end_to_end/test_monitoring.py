@@ -83,7 +83,6 @@ def wait_column(prometheus: Prometheus, title: str, column: str, wanted: dict[st
     wait_until(is_shown, 120, f"{column}: {wanted}", 0.5)
 
 
-@pytest.mark.long
 def test_every_panel_has_data_and_shows_a_healthy_cluster(lab: Lab, prometheus: Prometheus) -> None:
     # A query with a fallback has data even if one of its metrics is misspelled, so each selector is queried too.
     selectors = {selector for each in QUERIES for selector in re.findall(r"\w+\{[^}]*\}", each)}
@@ -129,7 +128,6 @@ def test_every_panel_has_data_and_shows_a_healthy_cluster(lab: Lab, prometheus: 
     assert {each for each in called if ":Describe" in each} == set(block("Action")["Action"])
 
 
-@pytest.mark.long
 @pytest.mark.timeout(600)
 def test_dashboard_and_alerts_follow_the_failures(lab: Lab, prometheus: Prometheus) -> None:
     victim = a_follower(lab)
@@ -162,7 +160,6 @@ def test_dashboard_and_alerts_follow_the_failures(lab: Lab, prometheus: Promethe
     lab.thaw(other.id)
 
 
-@pytest.mark.long
 def test_agents_are_scraped_over_tls(make_lab: MakeLab, tmp_path: Path) -> None:
     lab = make_lab(instances=1, settings={**SETTINGS, "tls": {"mode": "ca"}, "http": {"tls": True}}, pace=PACE)
     lab.wait_agents(within_s=120)

@@ -12,7 +12,7 @@ from tests.kit.lab.kept_volumes import WITHIN_S, assert_nothing_lost, kept_lab, 
 from tests.kit.lab.recovery import acted, head, on_machine, wait_formed
 from tests.kit.load import under_load
 
-pytestmark = [pytest.mark.lab, pytest.mark.long, pytest.mark.timeout(1200)]
+pytestmark = [pytest.mark.lab, pytest.mark.timeout(1200)]
 
 
 def sleep_and_wake(lab: Lab) -> None:

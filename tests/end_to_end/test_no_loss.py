@@ -83,6 +83,7 @@ def waits_for(lab: Lab, survivor: Instance, *others: Instance) -> None:
     assert names <= blockers(lab, survivor)
 
 
+@pytest.mark.tier("push")
 def test_two_stopped_instances_are_waited_for(three: Lab) -> None:
     chosen = roles(three)
     gone = (chosen.leader, chosen.other)
@@ -94,7 +95,6 @@ def test_two_stopped_instances_are_waited_for(three: Lab) -> None:
             three.start_again(each.id)
 
 
-@pytest.mark.long
 @pytest.mark.root
 def test_two_isolated_instances_are_waited_for(three: Lab) -> None:
     """The isolated agents reach neither EC2 nor the third member. No etcd is restarted."""
@@ -153,7 +153,6 @@ def sights(lab: Lab, since: datetime) -> set[str]:
     return {document(lab, key)["sight"] for key in fresh}
 
 
-@pytest.mark.long
 @pytest.mark.parametrize(
     "spoil", [SharedCertificates.another_authority, SharedCertificates.expired], ids=["another-authority", "expired"]
 )

@@ -18,7 +18,7 @@ from tests.kit.lab.recovery import PACE, root, wait_recovered
 from tests.kit.load import steady_load
 from tests.kit.releases import Release, each_release
 
-pytestmark = [pytest.mark.lab, pytest.mark.long, pytest.mark.timeout(900)]
+pytestmark = [pytest.mark.lab, pytest.mark.timeout(900)]
 
 SETTINGS = with_snapshots(interval="20s", keep_newest=1, keep_hourly=0, keep_daily=0)
 

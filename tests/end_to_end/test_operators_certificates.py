@@ -17,7 +17,7 @@ from tests.kit.lab.harness import all_ready, cannot_see_its_etcd, etcd_processes
 from tests.kit.lab.recovery import PACE, acted, generations, on_machine
 from tests.kit.tls_material import Authority
 
-pytestmark = [pytest.mark.lab, pytest.mark.long, pytest.mark.timeout(600)]
+pytestmark = [pytest.mark.lab, pytest.mark.timeout(600)]
 
 WITHIN_S = 180
 

@@ -25,7 +25,6 @@ from agent.lab.spec import LabSpec
 from agent.tls.handshake import read_handshake
 from agent.tls.signing import common_name_of, issuer_of
 from tests.kit.background import in_background
-from tests.kit.etcd.versions import LINES, of_line
 from tests.kit.lab.evidence import events
 from tests.kit.lab.fixtures import MakeLab
 from tests.kit.lab.harness import all_ready, etcd_processes, fetch, metrics, stays, wait_until
@@ -34,7 +33,8 @@ from tests.kit.lab.observation import checked_lab
 from tests.kit.lab.own_authority import all_members, by_operator, issue
 from tests.kit.lab.recovery import PACE, UNDER_LOAD, generations, keys, on_machine, wait_snapshot
 
-pytestmark = [pytest.mark.lab, pytest.mark.long, pytest.mark.timeout(400)]
+# The agent reads from etcd's handshakes what it trusts and shows, and those differ by line.
+pytestmark = [pytest.mark.every_line, pytest.mark.lab, pytest.mark.timeout(400)]
 
 LIFE_S = 60
 """Renewed after 40 s."""
@@ -71,12 +71,6 @@ def assert_no_key_was_written_down(lab: Lab, *more: Path) -> None:
     for secret in secrets:
         assert secret is not None
         assert secret[1] not in text
-
-
-@pytest.fixture(scope="module", params=LINES)
-def etcd_binary(request: pytest.FixtureRequest) -> str:
-    """Every test here runs on each line: the agent reads from etcd's handshakes what it trusts and shows."""
-    return str(of_line(request.param).etcd)
 
 
 @pytest.fixture(scope="module")

@@ -34,7 +34,7 @@ from tests.kit.lab.stored_chunks import wait_in_archive
 from tests.kit.manual.calls import calls_of
 from tests.kit.manual.pages import tokens
 
-pytestmark = [pytest.mark.lab, pytest.mark.long, pytest.mark.timeout(600)]
+pytestmark = [pytest.mark.lab, pytest.mark.timeout(600)]
 
 PAGES = ("operate.md", "troubles.md", "recovery.md", "everyday.md")
 REPORT_MAX_AGE = timedelta(seconds=12)
@@ -208,6 +208,7 @@ def test_clusters_lists_all_three(administrator, prod, staging, lost):
 # ---- looking --------------------------------------------------------------------------------------------------------
 
 
+@pytest.mark.tier("release")
 @types(["status"])
 def test_status_gives_the_verdict_or_what_aws_knows(prod, lost, command):
     assert re.match(r"Healthy.* 3 present, 3 answering", succeeded(prod.type(command)), re.DOTALL)

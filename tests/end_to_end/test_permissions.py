@@ -63,6 +63,7 @@ def answered(lab: Lab, words: tuple[str, ...], sid: str) -> list[str]:
     return [line for line in said.stderr.splitlines() if f'{{"Sid":"{sid}"' in line and "was denied: add" in line]
 
 
+@pytest.mark.tier("release")
 def test_a_cluster_forms_with_the_printed_policy_and_names_a_missing_statement(make_lab: MakeLab) -> None:
     lab = make_lab(settings=QUICK, pace=PACE, launch_hook_s=120, enforces_iam=True)
     wait_in_service(lab, 3)
@@ -75,7 +76,6 @@ def test_a_cluster_forms_with_the_printed_policy_and_names_a_missing_statement(m
     wait_whole(lab, 3, 5)
 
 
-@pytest.mark.long
 def test_a_whole_life_with_exactly_the_printed_policy(make_lab: MakeLab) -> None:
     """No call is denied, and every permission is used except the rare ones."""
     lab = make_lab(settings=EVERYTHING, pace=PACE, launch_hook_s=120, terminate_hook_s=120, enforces_iam=True)
@@ -220,6 +220,7 @@ TRIALS = {
 }
 
 
+@pytest.mark.tier("release")
 def test_every_statement_of_the_agent_has_a_trial() -> None:
     """The statements for kept volumes are root's, or only show something. The next test tries those that block."""
     ordinary = [each for each in PERMISSIONS if each.only not in (Feature.KEPT_VOLUMES, Feature.VOLUMES_KMS_KEY)]
@@ -227,7 +228,6 @@ def test_every_statement_of_the_agent_has_a_trial() -> None:
     assert list(TRIALS) == [each.sid for each in ordinary if not {*each.calls} <= unlogged]
 
 
-@pytest.mark.long
 @pytest.mark.parametrize(
     ("sid", "action"),
     [
@@ -249,7 +249,6 @@ def test_without_this_statement_no_volume_is_attached_and_the_log_names_the_acti
     assert not lab.instance(instance.id).volume
 
 
-@pytest.mark.long
 @pytest.mark.parametrize("sid", TRIALS)
 def test_without_this_statement_one_line_names_it(sid: str, make_lab: MakeLab) -> None:
     trial = TRIALS[sid]

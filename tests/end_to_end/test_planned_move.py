@@ -23,7 +23,7 @@ from tests.kit.lab.recovery import PACE, TIMING_UNDER_LOAD, generations, head, o
 from tests.kit.lab.two_sites import TwoSites, two_sites
 from tests.kit.load import Writer
 
-pytestmark = [pytest.mark.lab, pytest.mark.long, pytest.mark.timeout(900)]
+pytestmark = [pytest.mark.lab, pytest.mark.timeout(900)]
 
 UNHURRIED = {**SETTINGS, "timing": TIMING_UNDER_LOAD}
 DOOMED = [f"doomed/{number:04d}" for number in range(6000)]

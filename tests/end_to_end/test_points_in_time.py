@@ -47,7 +47,7 @@ from tests.kit.load import under_load
 from tests.kit.manual.pages import Blocks, runs
 from tests.kit.releases import CHECKOUT, Release, each_release
 
-pytestmark = [pytest.mark.lab, pytest.mark.long, pytest.mark.timeout(600)]
+pytestmark = [pytest.mark.lab, pytest.mark.timeout(600)]
 
 SETTINGS = {
     "timing": {**TIMING_UNDER_LOAD, "head_interval": "5m"},

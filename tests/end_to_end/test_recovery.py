@@ -17,17 +17,14 @@ import pytest
 
 from agent.etcd.files import wal
 from agent.lab.client import Instance, Lab
-from agent.lab.spec import LabSpec
-from tests.kit.etcd import versions
 from tests.kit.lab import recovery
 from tests.kit.lab.evidence import etcd_pids, log_size
-from tests.kit.lab.harness import member_list, statuses, wait_whole
+from tests.kit.lab.harness import member_list, statuses
 from tests.kit.lab.log_archive import SLOW_DOWN, kill_at_once
-from tests.kit.lab.observation import checked_lab
 from tests.kit.lab.stored_chunks import read_chunks, wait_in_archive, written_in
 from tests.kit.load import Writer, under_load
 
-pytestmark = [pytest.mark.lab, pytest.mark.timeout(400)]
+pytestmark = [pytest.mark.every_line, pytest.mark.lab, pytest.mark.timeout(400)]
 
 
 # ---- two of three ----------------------------------------------------------------------------------------------------
@@ -64,7 +61,7 @@ def wait_made_of(lab: Lab, survivor: Instance, lost: int) -> None:
         assert "failed hash kv request" not in log, "etcd waited for peers that were not listening yet"
 
 
-@pytest.mark.long
+@pytest.mark.tier("release")
 def test_a_follower_survives_the_leader_and_the_other(fleet: Lab) -> None:
     """Its etcd ran on. It is stopped for its rescue only if its log holds more than it knows to be committed."""
     three = recovery.roles(fleet)
@@ -93,41 +90,27 @@ def rescued_by_copy(survivor: Instance, logged: int) -> bool:
 # ---- a tail that no surviving member knows to be committed ----------------------------------------------------------
 
 
-@pytest.mark.long
-@pytest.mark.parametrize("line", versions.LINES)
-def test_writes_that_the_survivor_never_knew_to_be_committed_are_kept(
-    line: str, request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory
-) -> None:
+@pytest.mark.tier("release")
+def test_writes_that_the_survivor_never_knew_to_be_committed_are_kept(fleet: Lab) -> None:
     """One follower is frozen, so every acknowledged write is on the disks of the leader and the survivor.
 
     Both then lose power with writes in flight. The last acknowledged writes are beyond the survivor's commit index.
     """
-    if versions.of_line(line) == versions.default():
-        lab: Lab = request.getfixturevalue("fleet")
-        keeps_an_unknown_tail(lab)
-        return
-    spec = LabSpec(etcd=str(versions.of_line(line).etcd), settings=recovery.QUICK, pace=recovery.PACE)
-    with checked_lab(spec, tmp_path_factory.mktemp("other-line") / "lab") as lab:
-        wait_whole(lab, 3)
-        keeps_an_unknown_tail(lab)
-
-
-def keeps_an_unknown_tail(lab: Lab) -> None:
-    three = recovery.roles(lab)
-    survivor, logged, generation = three.one, log_size(three.one), recovery.head(lab)
-    lab.freeze(three.other.id)
+    three = recovery.roles(fleet)
+    survivor, logged, generation = three.one, log_size(three.one), recovery.head(fleet)
+    fleet.freeze(three.other.id)
     both = (three.leader.address, survivor.address)
-    with under_load(lab, both, clients=6, pause_s=0) as load:
+    with under_load(fleet, both, clients=6, pause_s=0) as load:
         load.grows(200)
         pids = [pid for each in (survivor, three.leader) for pid in etcd_pids(each.id)]
         for pid in pids:
             os.kill(pid, signal.SIGKILL)
         began = time.monotonic()
         load.stop()
-        recovery.terminate_together(lab, three.leader, three.other)
-        lab.reboot(survivor.id)
-    wait_made_of(lab, survivor, generation)
-    found = recovery.account(load, lab, survivor, generation, began)
+        recovery.terminate_together(fleet, three.leader, three.other)
+        fleet.reboot(survivor.id)
+    wait_made_of(fleet, survivor, generation)
+    found = recovery.account(load, fleet, survivor, generation, began)
     assert found.held == found.acknowledged, "an acknowledged write is not on the survivor's disk"
     assert found.missing == ()
     assert rescued_by_copy(survivor, logged)
@@ -140,7 +123,6 @@ def keeps_an_unknown_tail(lab: Lab) -> None:
 # ---- a tail that was never committed --------------------------------------------------------------------------------
 
 
-@pytest.mark.long
 def test_an_old_leaders_longer_log_loses_to_a_snapshot_of_a_later_term(fleet: Lab) -> None:
     """The old leader has the only disk left. The three later writes of the other members are in a snapshot."""
     three, generation = recovery.roles(fleet), recovery.head(fleet)
@@ -184,7 +166,6 @@ def record_calls(lab: Lab, generation: int, since: int) -> list[str]:
     ]
 
 
-@pytest.mark.long
 def test_three_new_instances_restore_the_newest_snapshot_exactly_and_write_one_record(fleet: Lab) -> None:
     """All disks are lost. Three agents prove it at once, and S3's reply to the first is lost."""
     generation, since = recovery.head(fleet), fleet.last_call()
@@ -214,7 +195,6 @@ def test_three_new_instances_restore_the_newest_snapshot_exactly_and_write_one_r
     fleet.change(settings=recovery.QUICK)
 
 
-@pytest.mark.long
 def test_losing_all_disks_loses_only_writes_after_the_end_of_the_archive(fleet: Lab) -> None:
     """The last snapshots fail, so only a replay has the later writes. A watch is cancelled as compacted."""
     generation = recovery.head(fleet)

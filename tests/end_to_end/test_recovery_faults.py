@@ -40,7 +40,7 @@ from tests.kit.lab.recovery import (
     wait_recovered,
 )
 
-pytestmark = [pytest.mark.lab, pytest.mark.long, pytest.mark.timeout(400)]
+pytestmark = [pytest.mark.lab, pytest.mark.timeout(400)]
 
 GRACE_S = 12
 """The `leaderless_grace` of the shared fleet, in which each agent renews its report."""

@@ -8,7 +8,7 @@ import pytest
 from tests.kit.lab import recovery
 from tests.kit.lab.own_machine import own_machine
 
-pytestmark = [pytest.mark.lab, pytest.mark.long, pytest.mark.timeout(400)]
+pytestmark = [pytest.mark.lab, pytest.mark.timeout(400)]
 
 NAMED = ("--cluster", "lab")
 

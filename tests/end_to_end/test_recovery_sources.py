@@ -14,7 +14,7 @@ from tests.kit.lab.recovery import generations, keys, terminate_together, wait_f
 
 __all__ = ["scenes"]
 
-pytestmark = [pytest.mark.lab, pytest.mark.long, pytest.mark.timeout(900)]
+pytestmark = [pytest.mark.lab, pytest.mark.timeout(900)]
 
 SURE = ("--yes", "--replace-living-cluster")
 

@@ -25,6 +25,7 @@ def formed(scenes: Scenes, security: Security = Security.PLAIN) -> Scene:
     return scene
 
 
+@pytest.mark.tier("release")
 @pytest.mark.parametrize("security", only([Security.PLAIN, Security.TLS], Security.PLAIN))
 def test_static_members_take_over_and_no_agent_recovers(scenes: Scenes, security: Security) -> None:
     scene = formed(scenes, security)
@@ -42,7 +43,6 @@ def test_static_members_take_over_and_no_agent_recovers(scenes: Scenes, security
     assert not any(each.etcd_pids for each in scene.lab.instances())
 
 
-@pytest.mark.long
 def test_back_removes_the_new_members_and_one_that_never_started(scenes: Scenes) -> None:
     scene = formed(scenes)
     before = scene.members()
@@ -59,7 +59,6 @@ def test_back_removes_the_new_members_and_one_that_never_started(scenes: Scenes)
     assert generations(scene.lab) == [1]
 
 
-@pytest.mark.long
 @each_release(hands_over=False)
 def test_it_is_refused_beside_an_agent_that_knows_no_handover(release: Release, scenes: Scenes) -> None:
     versions = Versions(release, scenes.folder)
@@ -70,7 +69,6 @@ def test_it_is_refused_beside_an_agent_that_knows_no_handover(release: Release, 
     assert (scene.members(), keys(scene.lab, "generations/handover/")) == (before, [])
 
 
-@pytest.mark.long
 @each_release(hands_over=True)
 def test_released_agents_hand_their_cluster_over_to_this_command(release: Release, scenes: Scenes) -> None:
     scene = scenes.group(**Versions(release, scenes.folder).lab)
@@ -85,7 +83,6 @@ def test_released_agents_hand_their_cluster_over_to_this_command(release: Releas
     assert generations(scene.lab) == [1]
 
 
-@pytest.mark.long
 @runs("move-in.md#release")
 def test_the_page_releases(scenes: Scenes, blocks: Blocks) -> None:
     scene = formed(scenes)

@@ -16,7 +16,7 @@ from tests.kit.lab.observation import sample
 from tests.kit.lab.recovery import PACE, QUICK, document, keys, on_machine
 from tests.kit.load import Writer
 
-pytestmark = [pytest.mark.lab, pytest.mark.long, pytest.mark.timeout(600)]
+pytestmark = [pytest.mark.lab, pytest.mark.timeout(600)]
 
 SIDS = ("WriteLogArchive", "ExpireLogArchive")
 SETTINGS: dict[str, Any] = {**QUICK, "snapshots": {"interval": "10s"}}

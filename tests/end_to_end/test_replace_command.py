@@ -12,7 +12,7 @@ from tests.kit.lab.kept_volumes import GROUP, kept_lab, members_by_volume, no_la
 from tests.kit.lab.own_machine import own_machine
 from tests.kit.load import Writer
 
-pytestmark = [pytest.mark.lab, pytest.mark.long, pytest.mark.timeout(600)]
+pytestmark = [pytest.mark.lab, pytest.mark.timeout(600)]
 
 HOOKS = {"launch_hook_s": 3600, "terminate_hook_s": 3600}
 """Neither times out during a test."""

@@ -81,6 +81,7 @@ def only(found: list[T]) -> T:
     return found[0]
 
 
+@pytest.mark.tier("push")
 def test_a_silent_member_is_removed_only_when_ec2_says_terminated(three: Lab) -> None:
     """EC2's listing is stale for a while, and still shows the instance as running."""
     lab = three
@@ -102,7 +103,6 @@ def test_a_silent_member_is_removed_only_when_ec2_says_terminated(three: Lab) ->
 # ---- unreachable instances ------------------------------------------------------------------------------------------
 
 
-@pytest.mark.long
 @pytest.mark.root
 def test_an_unreachable_leader_is_not_removed_and_comes_back(three: Lab) -> None:
     if three.status()["cannot_isolate"]:
@@ -137,7 +137,6 @@ def stays_a_member(lab: Lab, away: Instance) -> None:
 # ---- several groups -------------------------------------------------------------------------------------------------
 
 
-@pytest.mark.long
 def test_three_groups_in_three_zones_form_one_cluster_and_replace_within_a_zone(make_fleet: MakeFleet) -> None:
     lab = make_fleet(asgs=3)
     assert {each.group for each in lab.instances()} == {"lab-a", "lab-b", "lab-c"}
@@ -180,7 +179,6 @@ def wait_for_its_entry(lab: Lab) -> None:
     wait_until(lambda: any(member.is_learner for member in member_list(lab) or ()), 30, "a learner's entry")
 
 
-@pytest.mark.long
 def test_a_learner_whose_etcd_never_starts_blocks_the_next_no_longer_than_join_timeout(
     make_fleet: MakeFleet, tmp_path: Path, etcd_binary: str
 ) -> None:
@@ -209,7 +207,6 @@ def the_next_one_joins(lab: Lab, besides: Instance) -> None:
     )
 
 
-@pytest.mark.long
 def test_a_dead_follower_is_replaced_while_another_members_zone_is_impaired(lab: Lab) -> None:
     wait_whole(lab, 3)
     leads = the_leader(lab)

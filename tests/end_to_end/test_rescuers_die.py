@@ -50,7 +50,7 @@ from tests.kit.lab.rescue_steps import (
 )
 from tests.kit.load import under_load
 
-pytestmark = [pytest.mark.lab, pytest.mark.timeout(240)]
+pytestmark = [pytest.mark.every_line, pytest.mark.lab, pytest.mark.timeout(240)]
 
 
 # ---- the steps -------------------------------------------------------------------------------------------------------
@@ -103,7 +103,6 @@ def assert_one_source(lab: Lab, survivor: Instance, generation: int) -> None:
 # ---- the surviving member -------------------------------------------------------------------------------------------
 
 
-@pytest.mark.long
 def test_a_rescue_goes_on_although_the_agent_is_killed_at_every_step(fleet: Lab) -> None:
     """etcd keeps running. The writes end before the loss, so it serves everything in its log."""
     lost, survivor = head(fleet), roles(fleet).one
@@ -127,7 +126,6 @@ def test_a_rescue_goes_on_although_the_agent_is_killed_at_every_step(fleet: Lab)
     assert found.missing == ()
 
 
-@pytest.mark.long
 def test_a_rescue_goes_on_after_power_cuts_and_other_agents_finish_it(fleet: Lab) -> None:
     """etcd does not answer after the first cut, so its log is copied.
 
@@ -155,7 +153,6 @@ def test_a_rescue_goes_on_after_power_cuts_and_other_agents_finish_it(fleet: Lab
     assert [write for write in load.missing(fleet.addresses()[0]) if write.key in on_disk] == []
 
 
-@pytest.mark.long
 def test_a_rescue_is_retried_if_the_copys_etcd_is_killed(fleet: Lab) -> None:
     """An out-of-memory kill is no evidence against the data, so the older snapshot must not be used."""
     lost, survivor = head(fleet), roles(fleet).one
@@ -190,7 +187,6 @@ def has_put_in_place(initial: Instance) -> bool:
     return bool(acted(initial, "PutInPlace"))
 
 
-@pytest.mark.long
 def test_initial_members_resume_a_restore_after_their_agents_are_killed(fleet: Lab) -> None:
     """All disks are lost. One agent dies during the download, one during the restore, one after installing it."""
     lost, gone = head(fleet), fleet.instances()

@@ -14,7 +14,7 @@ from tests.kit.lab.own_machine import own_machine
 from tests.kit.lab.shell import type_on
 from tests.kit.manual.pages import runs
 
-pytestmark = [pytest.mark.lab, pytest.mark.long, pytest.mark.timeout(600)]
+pytestmark = [pytest.mark.lab, pytest.mark.timeout(600)]
 
 BY_NAME = ("--cluster", "lab")
 

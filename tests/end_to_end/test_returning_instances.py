@@ -72,7 +72,6 @@ def ports(lab: Lab) -> set[str]:
     return {url.rpartition(":")[2] for each in member_list(lab) or () for url in each.peer_urls}
 
 
-@pytest.mark.long
 def test_a_new_peer_port_is_taken_up_by_each_etcd_that_restarts(make_lab: MakeLab) -> None:
     """First one at a time, as the runbook says. Then all at once, when no quorum can update the list."""
     lab = make_lab(pace=QUICK)
@@ -94,7 +93,6 @@ def test_a_new_peer_port_is_taken_up_by_each_etcd_that_restarts(make_lab: MakeLa
     evidence.assert_one_cluster(lab)
 
 
-@pytest.mark.long
 def test_a_moved_member_updates_its_peer_url_before_etcd_starts(make_lab: MakeLab) -> None:
     """A follower first, then the leader; each keeps its ID, and no acknowledged write is lost."""
     lab = make_lab(pace=QUICK)
@@ -136,7 +134,6 @@ def test_a_moved_member_updates_its_peer_url_before_etcd_starts(make_lab: MakeLa
     evidence.assert_one_cluster(lab)
 
 
-@pytest.mark.long
 def test_two_members_that_move_at_once_are_listed_at_their_new_addresses(make_lab: MakeLab) -> None:
     """No quorum can update the list beforehand. They start after their grace, and the list is corrected then."""
     lab = make_lab(pace=QUICK, settings={"timing": {"address_grace": "2s"}})
@@ -182,6 +179,7 @@ def forge_generation_two(lab: Lab, initial_members: list[Instance]) -> None:
     )
 
 
+@pytest.mark.tier("push")
 def test_an_instance_of_an_older_generation_is_fenced_and_joins_the_new_one(make_lab: MakeLab) -> None:
     """Two of three form generation 2 while the third is stopped. Then it starts with the data of generation 1."""
     lab = make_lab(pace=QUICK)

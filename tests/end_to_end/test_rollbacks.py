@@ -19,7 +19,7 @@ from tests.kit.lab.harness import alert_of, ready, wait_until, wait_whole
 from tests.kit.lab.shell import type_on
 from tests.kit.manual.pages import Blocks, runs
 
-pytestmark = [pytest.mark.lab, pytest.mark.long, pytest.mark.timeout(400)]
+pytestmark = [pytest.mark.lab, pytest.mark.timeout(400)]
 
 
 @pytest.fixture
@@ -87,6 +87,7 @@ def test_a_recovery_after_a_rollback_of_all_disks_restores_the_rolled_back_state
     assert written(lab) == {"k/before", "k/since"}
 
 
+@pytest.mark.every_line
 @runs("recovery.md#data-restored-by-hand")
 def test_data_restored_by_hand_on_every_host_is_adopted_as_the_agent_advises(
     lab: Lab, blocks: Blocks, tmp_path: Path, etcd_binary: str

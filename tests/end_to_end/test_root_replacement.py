@@ -17,7 +17,7 @@ from tests.kit.lab.harness import decision_of, is_whole, ready, running_lab, sta
 from tests.kit.lab.observation import CALM, actions_done, checked_lab, cluster_state
 from tests.kit.load import Writer
 
-pytestmark = [pytest.mark.lab, pytest.mark.long, pytest.mark.timeout(1200)]
+pytestmark = [pytest.mark.lab, pytest.mark.timeout(1200)]
 
 ELSEWHERE = Path("/dev/shm")
 SETTINGS = {**CALM, "timing": {**CALM["timing"], "aws_read_timeout": "10s"}}

@@ -37,7 +37,7 @@ from tests.kit.lab.observation import CALM, checked_lab, sample, wait_idle
 from tests.kit.lab.shell import AS_OPERATOR, type_on
 from tests.kit.manual.pages import Blocks, runs
 
-pytestmark = [pytest.mark.lab, pytest.mark.long, pytest.mark.timeout(600)]
+pytestmark = [pytest.mark.lab, pytest.mark.timeout(600)]
 
 NAMES: dict[str, Any] = {"cluster": "prod", "bucket": "acme-etcd", "keeps_versions": True, "pace": recovery.PACE}
 INSTANCE = "i-0abc123"

@@ -12,7 +12,7 @@ from tests.kit.lab.harness import cluster_ids, wait_until, wait_whole
 from tests.kit.lab.observation import checked_lab
 from tests.kit.lab.recovery import PACE, UNDER_LOAD, roles, terminate_together, wait_recovered
 
-pytestmark = [pytest.mark.lab, pytest.mark.long, pytest.mark.timeout(500)]
+pytestmark = [pytest.mark.lab, pytest.mark.timeout(500)]
 
 
 def test_a_cluster_forms_and_recovers(tmp_path: Path, etcd_binary: str) -> None:

@@ -21,7 +21,7 @@ from tests.kit.lab.recovery import PACE, TIMING_UNDER_LOAD, generations, head, k
 from tests.kit.lab.two_sites import two_sites
 from tests.kit.manual.pages import runs
 
-pytestmark = [pytest.mark.lab, pytest.mark.long, pytest.mark.timeout(900)]
+pytestmark = [pytest.mark.lab, pytest.mark.timeout(900)]
 
 NEW = {"cluster": "prod-north", "instances": 1}
 

@@ -8,7 +8,7 @@ from tests.kit.lab.auth_switch import SETTINGS
 from tests.kit.lab.harness import wait_until
 from tests.kit.lab.own_machine import own_machine
 
-pytestmark = [pytest.mark.lab, pytest.mark.long, pytest.mark.timeout(600)]
+pytestmark = [pytest.mark.lab, pytest.mark.timeout(600)]
 
 
 def test_an_operator_needs_no_file_and_a_viewer_is_refused(make_lab, etcd_binary):

@@ -26,7 +26,7 @@ from tests.kit.lab.observation import wait_settled
 from tests.kit.lab.recovery import PACE, QUICK, on_machine, report, wait_snapshot
 from tests.kit.load import Writer, flood
 
-pytestmark = [pytest.mark.lab, pytest.mark.long, pytest.mark.timeout(600)]
+pytestmark = [pytest.mark.lab, pytest.mark.timeout(600)]
 
 SLOW_S = 0.3
 TIMING = {**QUICK["timing"], "leaderless_grace": "10s", "etcd_status_timeout": "2s"}
@@ -79,6 +79,7 @@ def test_the_lead_stays_if_all_disks_are_slow(make_lab):
     assert the_leader(lab).id == leader.id
 
 
+@pytest.mark.every_line
 def test_the_lead_leaves_a_hung_database(make_lab):
     lab = a_lab(make_lab)
     sick, healthy = the_leader(lab), a_follower(lab)
@@ -90,6 +91,7 @@ def test_the_lead_leaves_a_hung_database(make_lab):
     writer.assert_nothing_lost()
 
 
+@pytest.mark.every_line
 @pytest.mark.parametrize(("busy", "kept"), [(True, False), (False, False), (False, True)], ids=["busy", "idle", "kept"])
 def test_no_member_leaves_beside_a_hung_one(make_lab, busy, kept):
     lab = kept_lab(make_lab, settings=SETTINGS, terminate_hook_s=120) if kept else a_lab(make_lab)
@@ -109,6 +111,7 @@ def test_no_member_leaves_beside_a_hung_one(make_lab, busy, kept):
     wait_until(lambda: healthy.id not in statuses(lab), 90, "the member to leave once the disk works")
 
 
+@pytest.mark.every_line
 def test_a_voter_that_stays_stalled_is_replaced(make_lab):
     timing = {**TIMING, "join_timeout": "30s"}
     lab = a_lab(make_lab, timing=timing, autoscaling={"replace_unhealthy": True})
@@ -120,6 +123,7 @@ def test_a_voter_that_stays_stalled_is_replaced(make_lab):
     writer.assert_nothing_lost()
 
 
+@pytest.mark.every_line
 @pytest.mark.root
 def test_a_member_takes_writes_after_the_leaders_snapshot_in_an_idle_cluster(make_lab):
     """It looks like a member with a hung disk, and etcd refuses its clients' writes until the next entry."""

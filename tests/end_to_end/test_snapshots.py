@@ -72,6 +72,7 @@ def taken_since(store: ClusterBucket, before: list[Manifest]) -> list[Manifest]:
 # ---- schedule and contents ------------------------------------------------------------------------------------------
 
 
+@pytest.mark.tier("push")
 def test_the_first_snapshot_follows_forming_and_matches_etcd(three: Lab) -> None:
     store = ClusterBucket(three)
     first = store.manifests()[0]
@@ -87,7 +88,6 @@ def test_the_first_snapshot_follows_forming_and_matches_etcd(three: Lab) -> None
     assert {first.fingerprint.hash_kv} == {found for found, _ in hash_kv(three, first.name.revision)}
 
 
-@pytest.mark.long
 def test_one_is_taken_each_interval_under_writes_by_the_follower_with_the_lowest_id(three: Lab) -> None:
     """The simulation is strict about whose turn it is; here a busy machine may keep the first one from its turn."""
     store = ClusterBucket(three)
@@ -108,7 +108,6 @@ def test_one_is_taken_each_interval_under_writes_by_the_follower_with_the_lowest
     assert not writer.failed
 
 
-@pytest.mark.long
 def test_an_idle_steady_three_takes_no_snapshot_and_makes_few_calls(three: Lab) -> None:
     """By the agents' own intervals, a thirtieth of the defaults: 30 s are 15 minutes, the longest of them.
 
@@ -130,7 +129,6 @@ def test_an_idle_steady_three_takes_no_snapshot_and_makes_few_calls(three: Lab) 
     assert whole_periods * 3600 / seconds / SCALE <= 66 * 3 + 12, asked
 
 
-@pytest.mark.long
 def test_a_denied_upload_names_the_statement_and_expires_nothing(three: Lab) -> None:
     store = ClusterBucket(three)
     began, before = datetime.now(UTC), store.keys("snapshots/")
@@ -204,7 +202,6 @@ def has_swept(lab: Lab, since: int) -> bool:
     return "ListMultipartUploads" in {call["operation"] for call in asked}
 
 
-@pytest.mark.long
 def test_an_upload_is_streamed_in_little_memory_and_without_a_file(big: Lab) -> None:
     store, agents = ClusterBucket(big), big.instances()
     before = store.manifests()
@@ -221,7 +218,6 @@ def test_an_upload_is_streamed_in_little_memory_and_without_a_file(big: Lab) -> 
     assert not writer.failed
 
 
-@pytest.mark.long
 def test_the_next_voter_takes_over_from_one_that_dies_half_way(big: Lab) -> None:
     store, since = ClusterBucket(big), big.last_call()
     before = store.manifests()
@@ -256,7 +252,6 @@ STORM: tuple[dict[str, Any], ...] = (
 )
 
 
-@pytest.mark.long
 def test_repeated_s3_errors_never_leave_a_manifest_without_data(big: Lab) -> None:
     store, since = ClusterBucket(big), big.last_call()
     faults = {big.fault(service="s3", **each) for each in STORM}
@@ -286,7 +281,6 @@ def restore_tests(store: ClusterBucket) -> dict[str, dict[str, Any]]:
     return {key: store.document(key) for key in store.keys("drills/")}
 
 
-@pytest.mark.long
 def test_a_restore_test_passes_while_the_member_beside_it_serves(big: Lab) -> None:
     store, turn = ClusterBucket(big), big.instance(first_in_turn(big))
     known = set(restore_tests(store))
@@ -312,7 +306,6 @@ def says(instance: Instance, result: str) -> bool:
     return (metrics(instance) or {}).get(f'etcd_asg_agent_drill_last_result{{result="{result}"}}') == 1
 
 
-@pytest.mark.long
 def test_the_restore_test_of_a_snapshot_with_a_flipped_bit_fails(big: Lab) -> None:
     """In an idle cluster, at its revision: a forged higher one would be marked as undone."""
     store = ClusterBucket(big)

@@ -19,7 +19,7 @@ from tests.kit.lab.kept_volumes import GROUP, WITHIN_S
 from tests.kit.lab.recover_command import SURE, recovering
 from tests.kit.lab.recovery import generations, keys, on_machine, root, terminate_together
 
-pytestmark = [pytest.mark.lab, pytest.mark.long, pytest.mark.timeout(900)]
+pytestmark = [pytest.mark.lab, pytest.mark.timeout(900)]
 
 SHORT_WAIT = {**SETTINGS["timing"], "volume_wait": "30s"}
 """For outages in which the agents, or an instance that boots, first wait for a volume."""

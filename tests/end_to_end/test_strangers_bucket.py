@@ -14,7 +14,7 @@ from tests.kit.lab.instance_role import RolePolicy
 from tests.kit.lab.recovery import PACE, QUICK, document, keys, on_machine, wait_snapshot
 from tests.kit.load import Writer
 
-pytestmark = [pytest.mark.lab, pytest.mark.long, pytest.mark.timeout(400)]
+pytestmark = [pytest.mark.lab, pytest.mark.timeout(400)]
 
 STRANGER = "666666666666"
 

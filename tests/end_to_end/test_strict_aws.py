@@ -17,7 +17,6 @@ from tests.kit.load import Writer
 pytestmark = [pytest.mark.lab, pytest.mark.timeout(1200)]
 
 
-@pytest.mark.long
 def test_a_refresh_that_waits_for_the_load_balancer_leaves_clients_two_healthy_targets(
     etcd_binary: str, tmp_path: Path
 ) -> None:

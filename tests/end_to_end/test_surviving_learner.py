@@ -12,7 +12,6 @@ import pytest
 
 from agent.lab.client import Instance, Lab
 from agent.lab.spec import LabSpec
-from tests.kit.etcd import versions
 from tests.kit.lab.evidence import log_size
 from tests.kit.lab.harness import member_list, wait_until
 from tests.kit.lab.observation import checked_lab
@@ -30,15 +29,14 @@ from tests.kit.lab.recovery import (
 )
 from tests.kit.load import under_load
 
-pytestmark = [pytest.mark.lab, pytest.mark.long, pytest.mark.timeout(240)]
+pytestmark = [pytest.mark.lab, pytest.mark.timeout(240)]
 
 
-@pytest.mark.parametrize("line", versions.LINES)
+@pytest.mark.every_line
 def test_a_surviving_learner_delays_nothing_and_its_log_counts(
-    line: str, tmp_path_factory: pytest.TempPathFactory
+    etcd_binary: str, tmp_path_factory: pytest.TempPathFactory
 ) -> None:
-    etcd = str(versions.of_line(line).etcd)
-    spec = LabSpec(instances=4, etcd=etcd, settings=UNDER_LOAD, pace=PACE)
+    spec = LabSpec(instances=4, etcd=etcd_binary, settings=UNDER_LOAD, pace=PACE)
     with checked_lab(spec, tmp_path_factory.mktemp("learner") / "lab") as lab:
         voters, learner = three_and_a_learner(lab)
         loses(lab, voters[:2], [voters[2], learner])

@@ -45,7 +45,6 @@ def all_in_service(lab: Lab, size: int) -> bool:
 # ---- spot notices ---------------------------------------------------------------------------------------------------
 
 
-@pytest.mark.long
 def test_with_five_seconds_notice_the_leader_hands_over_and_leaves(make_lab: MakeLab) -> None:
     lab = make_lab(settings=recovery.QUICK, pace=recovery.PACE)
     wait_whole(lab, 3)
@@ -69,7 +68,6 @@ def test_with_five_seconds_notice_the_leader_hands_over_and_leaves(make_lab: Mak
 # ---- hooks ----------------------------------------------------------------------------------------------------------
 
 
-@pytest.mark.long
 @pytest.mark.parametrize("whose", ["the agent's own", "an operator's"])
 def test_both_hooks_are_completed_although_one_already_was(make_lab: MakeLab, whose: str) -> None:
     """The group has two terminating hooks. An operator completes one, or the reply to the agent is lost."""
@@ -104,7 +102,6 @@ def completions(lab: Lab, since: int, instance: Instance) -> list[int]:
     return [each["status"] for each in calls if each["caller"] == instance.id]
 
 
-@pytest.mark.long
 def test_an_instance_that_never_joined_completes_its_hook_at_once(make_lab: MakeLab) -> None:
     lab = lab_with_hooks(make_lab)
     before = {each.id for each in lab.instances()}
@@ -125,7 +122,6 @@ def test_an_instance_that_never_joined_completes_its_hook_at_once(make_lab: Make
     assert writer.longest_gap_s() < 1, "clients saw a gap"
 
 
-@pytest.mark.long
 @pytest.mark.parametrize("trouble", [{"status": 503}, {"hang": True}], ids=["refuses", "hangs"])
 def test_a_survivor_of_a_lost_quorum_is_kept_until_its_rescue_is_in_the_bucket(
     make_lab: MakeLab, trouble: dict[str, Any]
@@ -186,7 +182,6 @@ def rotated(lab: Lab, end: Callable[[Instance], object]) -> Rotation:
     return Rotation(writer.handovers_s(), writer.longest_gap_s(), len(writer.failed), min(counts))
 
 
-@pytest.mark.long
 def test_a_rotation_by_hooks_hands_over_within_a_second(make_lab: MakeLab) -> None:
     killed = make_lab(settings=recovery.QUICK, pace=recovery.PACE)
     by_sigkill = rotated(killed, lambda each: killed.terminate(each.id))
@@ -223,7 +218,6 @@ def has_stopped_to_leave(last: Instance, logged: int) -> bool:
 STOPPED = Step("etcd stopped for the last time", mark=has_stopped_to_leave)
 
 
-@pytest.mark.long
 def test_the_last_voter_saves_everything_although_its_agent_ends_at_every_step(make_lab: MakeLab) -> None:
     """One scale-in passes all steps, so each step begins with what the earlier deaths left."""
     lab = lab_with_hooks(make_lab, instances=1)

@@ -130,26 +130,23 @@ def from_plain_text(lab: Lab, final: Tls, folder: Path, own: ClientTls | None = 
     assert_all_kept(lab, tls, plain, secure)
 
 
-@pytest.mark.long
 def test_one_member_goes_from_plain_text_to_its_own_authority(make_lab: MakeLab, tmp_path: Path) -> None:
     from_plain_text(started(make_lab, OFF, size=1, enforces_iam=True), CA, tmp_path)
 
 
-@pytest.mark.long
-@pytest.mark.parametrize("line", etcd_versions.LINES)
-def test_from_plain_text_to_the_clusters_authority(make_lab: MakeLab, tmp_path: Path, line: str) -> None:
-    lab = started(make_lab, OFF, etcd=str(etcd_versions.of_line(line).etcd), enforces_iam=True)
+@pytest.mark.tier("release")
+@pytest.mark.every_line
+def test_from_plain_text_to_the_clusters_authority(make_lab: MakeLab, tmp_path: Path) -> None:
+    lab = started(make_lab, OFF, enforces_iam=True)
     from_plain_text(lab, CA, tmp_path)
     assert json.loads(tls_status(lab, "--json"))["change"] is None
 
 
-@pytest.mark.long
 def test_from_plain_text_to_files(make_lab: MakeLab, tmp_path: Path) -> None:
     lab, folder = started(make_lab, OFF), tmp_path / "files"
     from_plain_text(lab, Certificates.settings(folder)["tls"], tmp_path, Certificates.made(lab, folder).client)
 
 
-@pytest.mark.long
 def test_members_on_kept_volumes_change_as_they_move(make_lab: MakeLab, tmp_path: Path) -> None:
     lab = started(make_lab, OFF, kept_volumes=True)
     before = {each.id for each in members.member_list(lab.addresses()[0]) or ()}
@@ -172,7 +169,6 @@ def test_members_on_kept_volumes_change_as_they_move(make_lab: MakeLab, tmp_path
     assert_all_kept(lab, tls, plain, secure)
 
 
-@pytest.mark.long
 def test_from_files_to_the_clusters_authority_and_no_step_is_skipped(make_lab: MakeLab, tmp_path: Path) -> None:
     folder = tmp_path / "files"
     files = Certificates.settings(folder)["tls"]
@@ -204,7 +200,6 @@ def test_from_files_to_the_clusters_authority_and_no_step_is_skipped(make_lab: M
     assert_all_kept(lab, new, unchanged)
 
 
-@pytest.mark.long
 def test_back_to_plain_text_and_no_step_is_skipped(make_lab: MakeLab, tmp_path: Path) -> None:
     lab = started(make_lab, CA)
     tls = issued(lab, tmp_path / "client")
@@ -218,7 +213,6 @@ def test_back_to_plain_text_and_no_step_is_skipped(make_lab: MakeLab, tmp_path: 
     assert_all_kept(lab, None, plain, secure)
 
 
-@pytest.mark.long
 @each_release()
 def test_released_agents_serve_beside_the_first_step_and_bar_the_last(
     release: Release, make_lab: MakeLab, tmp_path: Path
@@ -237,7 +231,6 @@ def test_released_agents_serve_beside_the_first_step_and_bar_the_last(
     assert_all_kept(lab, None, plain)
 
 
-@pytest.mark.long
 def test_a_quorum_that_is_lost_in_the_last_step_is_recovered(make_lab: MakeLab, tmp_path: Path) -> None:
     lab = started(make_lab, CA_AND_OFF)
     tls = issued(lab, tmp_path / "client")
@@ -253,7 +246,6 @@ def test_a_quorum_that_is_lost_in_the_last_step_is_recovered(make_lab: MakeLab, 
     assert answering(lab, None) == [survivor.address]
 
 
-@pytest.mark.long
 def test_a_cluster_with_tls_for_clients_and_plain_peers_is_adopted(scenes: Scenes) -> None:
     """Its members have no peer certificates, and the agents' only login is their client certificate."""
     files = Certificates.settings(scenes.folder)["tls"]
@@ -283,7 +275,6 @@ def test_a_cluster_with_tls_for_clients_and_plain_peers_is_adopted(scenes: Scene
         assert_all_kept(lab, lab.tls, secure)
 
 
-@pytest.mark.long
 def test_the_way_back_is_refused_while_the_agents_log_in_by_certificate(make_lab: MakeLab) -> None:
     version = etcd_versions.of_line("3.6")
     lab = started(make_lab, CA | {"also": "off"}, size=1, etcd=str(version.etcd))

@@ -16,7 +16,7 @@ from tests.kit.lab.fixtures import MakeLab
 from tests.kit.lab.harness import a_follower, agent_status, alert_of, summary_of, wait_until, wait_whole
 from tests.kit.lab.recovery import PACE, QUICK, on_machine, wait_recorded
 
-pytestmark = [pytest.mark.lab, pytest.mark.long, pytest.mark.names_its_etcd, pytest.mark.timeout(400)]
+pytestmark = [pytest.mark.lab, pytest.mark.timeout(400)]
 
 
 def request(address: str, method: str, path: str, body: str | None = None) -> bytes | None:

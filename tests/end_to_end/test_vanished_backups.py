@@ -13,7 +13,7 @@ from tests.kit.lab.recovery import keys, root
 from tests.kit.lab.stored_chunks import chunk_keys
 from tests.kit.load import steady_load
 
-pytestmark = [pytest.mark.lab, pytest.mark.long, pytest.mark.timeout(600)]
+pytestmark = [pytest.mark.lab, pytest.mark.timeout(600)]
 
 
 @pytest.mark.parametrize("what", ["chunk", "snapshots/"])

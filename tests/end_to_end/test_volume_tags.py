@@ -12,7 +12,7 @@ from tests.kit.lab.instance_role import RolePolicy
 from tests.kit.lab.kept_volumes import WITHIN_S, settings, volumes
 from tests.kit.lab.recovery import PACE
 
-pytestmark = [pytest.mark.lab, pytest.mark.long, pytest.mark.timeout(600)]
+pytestmark = [pytest.mark.lab, pytest.mark.timeout(600)]
 
 
 @pytest.mark.parametrize("may_tag", [True, False], ids=["this release's role", "an older role"])

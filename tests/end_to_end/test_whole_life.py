@@ -1,6 +1,6 @@
 """A cluster's whole life on each line of etcd.
 
-A life takes minutes, so `make test` runs one: on the image's line, with all refusals of AWS and a load balancer.
+A life takes minutes, so `make test` runs one: with all refusals of AWS and a load balancer.
 """
 
 from __future__ import annotations
@@ -11,7 +11,7 @@ from pathlib import Path
 import pytest
 
 from agent.model.addresses import Family
-from tests.kit.etcd.versions import LINES, PRODUCTION_LINE, of_line
+from tests.kit.etcd.versions import LINES, of_line
 from tests.kit.lab.address_families import ipv4_connections, live_at
 from tests.kit.lab.namespace import network_of_its_own
 from tests.kit.lab.observation import checked_lab
@@ -21,21 +21,20 @@ from tests.kit.lab.whole_life import SPEC, live_a_whole_life
 pytestmark = [pytest.mark.lab, pytest.mark.timeout(1500)]
 
 
-@pytest.mark.long
-@pytest.mark.parametrize("line", [each for each in LINES if each != PRODUCTION_LINE])
+@pytest.mark.tier("release")
+@pytest.mark.parametrize("line", LINES)
 def test_in_a_plain_lab(line: str, tmp_path: Path) -> None:
     with checked_lab(replace(SPEC, etcd=str(of_line(line).etcd)), tmp_path / "lab") as lab:
         live_a_whole_life(lab)
 
 
-@pytest.mark.parametrize("line", [PRODUCTION_LINE])
+@pytest.mark.tier("change")
 def test_on_a_strict_aws(line: str, tmp_path: Path) -> None:
     with strict_lab(str(of_line(line).etcd), tmp_path / "lab", drain="1s") as (lab, targets):
         live_a_whole_life(lab)
         wait_voters_are_the_targets(lab, targets)
 
 
-@pytest.mark.long
 @pytest.mark.root
 @pytest.mark.parametrize("line", LINES[-1:])
 def test_on_ipv6_alone(line: str, tmp_path: Path) -> None:

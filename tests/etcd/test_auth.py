@@ -57,7 +57,7 @@ def etcd(tmp_path: Path) -> Iterator[EtcdClient]:
         yield etcd
 
 
-@pytest.mark.long
+@pytest.mark.tier("night")
 def test_every_call_goes_through(etcd: EtcdClient, guarded: Cluster) -> None:
     leader, other = by_leadership(etcd, guarded)
     assert {each.version for each in etcd.statuses([leader, other]).values() if not isinstance(each, Unknown)}
@@ -83,7 +83,7 @@ def test_every_call_goes_through(etcd: EtcdClient, guarded: Cluster) -> None:
     etcd.move_leader(leader, heir.id)
 
 
-@pytest.mark.long
+@pytest.mark.tier("night")
 def test_a_token_of_a_replaced_cluster_is_forgotten(version: EtcdVersion, tmp_path: Path) -> None:
     """It was issued at a raft index that the new cluster has not reached, and etcd would wait for that index."""
     with running(version.etcd, tmp_path, 1) as cluster:
@@ -104,7 +104,7 @@ def test_a_token_of_a_replaced_cluster_is_forgotten(version: EtcdVersion, tmp_pa
         etcd.close()
 
 
-@pytest.mark.long
+@pytest.mark.tier("night")
 def test_a_learner_takes_a_voters_token(version: EtcdVersion, tmp_path: Path) -> None:
     """A learner issues no token, and does not know those from before it joined."""
     with running(version.etcd, tmp_path, 1) as cluster:
@@ -120,7 +120,7 @@ def test_a_learner_takes_a_voters_token(version: EtcdVersion, tmp_path: Path) ->
         etcd.close()
 
 
-@pytest.mark.long
+@pytest.mark.tier("night")
 def test_without_a_token_and_a_quorum_a_snapshot_fails_as_unauthenticated(version: EtcdVersion, tmp_path: Path) -> None:
     """Authenticate needs a leader. The reason lets the agent read the member's files instead."""
     with running(version.etcd, tmp_path, 3) as cluster:
@@ -145,7 +145,7 @@ def by_leadership(etcd: EtcdClient, cluster: Cluster) -> tuple[ClientUrl, Client
     return leading[0], next(url for url in urls if url not in leading)
 
 
-@pytest.mark.long
+@pytest.mark.tier("night")
 def test_without_an_identity_no_call_is_answered(guarded: Cluster) -> None:
     """Releases before 3.5.28 and 3.6.9 let any client compact, and disarm an alarm."""
     anonymous, endpoint = EtcdClient(deadlines=QUICK), guarded.servers[0].client_url
@@ -178,7 +178,7 @@ def _needs_identity(call: Callable[[], object]) -> bool:
     return False
 
 
-@pytest.mark.long
+@pytest.mark.tier("night")
 def test_a_token_that_died_with_its_member_is_renewed(etcd: EtcdClient, guarded: Cluster) -> None:
     server = guarded.servers[0]
     assert len(etcd.membership(server.client_url).voters) == 3
@@ -214,7 +214,7 @@ def test_a_wrong_or_exposed_password_is_a_local_fault(guarded: Cluster, tmp_path
     etcd.close()
 
 
-@pytest.mark.long
+@pytest.mark.tier("night")
 def test_without_authentication_the_client_does_not_log_in(version: EtcdVersion, tmp_path: Path) -> None:
     """So a password can be put in place first, and authentication turned on and off while agents run."""
     called: list[str] = []

@@ -213,7 +213,7 @@ def test_a_peer_url_that_was_just_removed_is_refused_until_the_next_second(etcd:
     assert etcd.add_learner(endpoint, url)
 
 
-@pytest.mark.long
+@pytest.mark.tier("night")
 def test_after_a_restart_3_7_lists_a_peer_url_that_it_had_refused(
     version: EtcdVersion, etcd: Etcd, single: Cluster
 ) -> None:

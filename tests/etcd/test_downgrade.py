@@ -44,7 +44,7 @@ def test_the_older_line_joins_only_after_the_downgrade_is_cancelled(older: str, 
     client.close()
 
 
-@pytest.mark.long
+@pytest.mark.tier("night")
 def test_3_5_hides_a_downgrade_and_cancels_it_without_a_reply(tmp_path: Path) -> None:
     client = EtcdClient()
     with running(of_line("3.6").etcd, tmp_path, 1) as cluster:
@@ -70,7 +70,7 @@ def test_3_5_hides_a_downgrade_and_cancels_it_without_a_reply(tmp_path: Path) ->
     client.close()
 
 
-@pytest.mark.long
+@pytest.mark.tier("night")
 def test_the_shipper_sees_the_cluster_version_change_in_a_database_that_it_has_read(tmp_path: Path) -> None:
     client = EtcdClient()
     with running(of_line("3.6").etcd, tmp_path, 1) as cluster:

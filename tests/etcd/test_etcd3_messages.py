@@ -33,7 +33,7 @@ def test_the_backend_is_the_native_one() -> None:
     assert etcdrpc.RangeRequest.FromString(b"\n\x01a").key == b"a"
 
 
-@pytest.mark.long
+@pytest.mark.tier("night")
 @pytest.mark.parametrize("backend", ["upb", "python"])
 def test_the_messages_are_those_that_python_etcd3_builds_itself(backend: str) -> None:
     own = described("from etcd3 import etcdrpc", "python")

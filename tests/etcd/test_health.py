@@ -33,7 +33,7 @@ def balancer_sees(server: Server) -> int:
 
 
 @pytest.mark.etcd
-@pytest.mark.long
+@pytest.mark.tier("night")
 def test_it_passes_only_for_a_voter_that_serves(version: EtcdVersion, tmp_path: Path) -> None:
     with running(version.etcd, tmp_path, 1) as cluster, closing(EtcdClient()) as etcd:
         (voter,), learner = cluster.servers, cluster.new_server()
@@ -56,7 +56,7 @@ def test_it_passes_only_for_a_voter_that_serves(version: EtcdVersion, tmp_path: 
 
 
 @pytest.mark.etcd
-@pytest.mark.long
+@pytest.mark.tier("night")
 def test_it_needs_no_login_but_a_quorum(version: EtcdVersion, tmp_path: Path) -> None:
     with running(version.etcd, tmp_path, 2) as cluster:
         first, second = cluster.servers

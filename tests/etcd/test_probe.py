@@ -39,7 +39,7 @@ def test_a_probe_moves_the_log_but_no_revision_with_authentication_and_a_full_da
         assert etcd.metrics(url).applied_index >= before.applied_index
 
 
-@pytest.mark.long
+@pytest.mark.tier("night")
 @pytest.mark.etcd
 def test_only_a_probe_shows_a_hung_follower_of_an_idle_cluster(version, tmp_path):
     deadlines = replace(
@@ -60,7 +60,7 @@ def test_only_a_probe_shows_a_hung_follower_of_an_idle_cluster(version, tmp_path
         wait_until(lambda: etcd.probe(leader.client_url, urls)[sick.client_url].works, "it does not work again")
 
 
-@pytest.mark.long
+@pytest.mark.tier("night")
 @pytest.mark.etcd
 def test_the_metrics_show_slow_syncs(version, tmp_path):
     with running(version.etcd, tmp_path, 1) as cluster, closing(EtcdClient(deadlines=PATIENT)) as etcd:

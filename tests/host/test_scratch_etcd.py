@@ -45,8 +45,7 @@ from tests.kit.etcd.versions import EtcdVersion
 pytestmark = pytest.mark.etcd
 
 
-NEWEST = pytest.param(versions.LINES[-1], marks=pytest.mark.every_line)
-newest_only = pytest.mark.parametrize("line", [NEWEST], indirect=True, scope="module")
+newest_only = pytest.mark.parametrize("line", versions.LINES[-1:], indirect=True, scope="module")
 """For behaviour that does not depend on the version of etcd."""
 
 

@@ -1,13 +1,14 @@
 """What the tests of clients run against: an etcd of each line, moto's S3, and the lab's IMDS.
 
-A test that uses `line` or `version` runs on the production line in `make test`, and on the others in `make long`.
-With the mark `every_line` it runs on all lines in `make test`: for formats, flags and answers that differ by line.
+A contract that uses `line` or `version` runs on the other lines at night, and a lab test not at all.
+Where lines differ, the mark `every_line` repeats a contract on each push, and a lab test at night.
 
 Every run of pytest loads this module, so the fixtures import their libraries late.
 """
 
 from __future__ import annotations
 
+import re
 from collections.abc import Iterator
 from contextlib import closing
 from pathlib import Path
@@ -17,16 +18,21 @@ import pytest
 from tests.kit.etcd import versions
 
 
-def pytest_itemcollected(item: pytest.Item) -> None:
-    line = item.callspec.params.get("line") if hasattr(item, "callspec") else None
-    is_from_the_fixture = line in versions.LINES and f"etcd-{line}" in item.name  # others have such a parameter too
-    if is_from_the_fixture and line != versions.PRODUCTION_LINE and not item.get_closest_marker("every_line"):
-        item.add_marker(pytest.mark.long)
+def pytest_generate_tests(metafunc: pytest.Metafunc) -> None:
+    test = metafunc.definition
+    has_its_own = any(re.search(r"\bline\b", str(each.args[0])) for each in test.iter_markers("parametrize"))
+    is_lab, lines_differ = test.get_closest_marker("lab"), test.get_closest_marker("every_line")
+    if "line" not in metafunc.fixturenames or has_its_own or (is_lab and not lines_differ):
+        return
+    later = pytest.mark.tier("push" if lines_differ and not is_lab else "night")
+    usual = versions.default_line()
+    cases = [pytest.param(each, id=f"etcd-{each}", marks=() if each == usual else later) for each in versions.LINES]
+    metafunc.parametrize("line", cases, indirect=True)
 
 
-@pytest.fixture(scope="module", params=versions.LINES, ids=lambda line: f"etcd-{line}")
+@pytest.fixture(scope="module")
 def line(request: pytest.FixtureRequest) -> str:
-    return str(request.param)
+    return getattr(request, "param", versions.default_line())
 
 
 @pytest.fixture(scope="module")

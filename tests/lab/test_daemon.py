@@ -24,7 +24,7 @@ from tests.kit.lab.fixtures import STAND_IN
 from tests.kit.lab.harness import wait_until
 from tests.lab.command_line import lab_command, run_lab
 
-pytestmark = [pytest.mark.lab, pytest.mark.long, pytest.mark.timeout(400)]
+pytestmark = [pytest.mark.lab, pytest.mark.timeout(400)]
 SPEC = LabSpec(instances=2, agent_command=STAND_IN, etcd=sys.executable).with_pace(boot_s=0.1)
 
 

@@ -10,7 +10,7 @@ from tests.kit.lab.fixtures import STAND_IN
 from tests.kit.lab.harness import running_lab
 from tests.kit.lab.own_machine import own_machine
 
-pytestmark = [pytest.mark.lab, pytest.mark.long]
+pytestmark = pytest.mark.lab
 
 CONNECT = """
 import socket, sys

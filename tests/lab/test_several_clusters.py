@@ -12,7 +12,7 @@ from tests.kit.lab.fixtures import STAND_IN
 from tests.kit.lab.harness import role_keys, running_lab
 from tests.kit.lab.several_clusters import add_cluster
 
-pytestmark = [pytest.mark.lab, pytest.mark.long]
+pytestmark = pytest.mark.lab
 
 
 def test_a_further_cluster_has_its_own_instances_settings_and_role(tmp_path):

@@ -11,7 +11,7 @@ from tests.kit.lab.fixtures import STAND_IN
 from tests.kit.lab.harness import read_imds
 from tests.kit.lab.two_sites import COPY_BUCKET, NEW_BUCKET, NEW_REGION, OLD_PROFILE, two_sites
 
-pytestmark = [pytest.mark.lab, pytest.mark.long]
+pytestmark = pytest.mark.lab
 
 BUCKET, PREFIX = "etcd-lab", "etcd/lab/"
 

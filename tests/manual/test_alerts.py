@@ -125,7 +125,7 @@ def test_cloudwatch_alarms_have_the_same_delay_and_entry() -> None:
         assert entry[name] == [f"docs/operate.md#{rule['alert'].lower()}"]
 
 
-@pytest.mark.slow
+@pytest.mark.tier("push")
 @needs("promtool")
 @pytest.mark.parametrize(
     "words",

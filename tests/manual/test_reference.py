@@ -46,7 +46,7 @@ def test_the_page_is_current(name: str) -> None:
     assert page(name) == rendered(name), "run `python -m tests.render_docs`"
 
 
-@pytest.mark.slow
+@pytest.mark.tier("push")
 def test_the_pages_are_the_same_in_another_environment() -> None:
     code = "import json, tests.render_docs.reference as r; print(json.dumps({n: r.rendered(n) for n in r.PAGES}))"
     other = {"COLUMNS": "30", "FORCE_COLOR": "1", "LC_ALL": "C", "TZ": "Asia/Tokyo", "ETCD_ASG_AGENT_CLUSTER": "other"}

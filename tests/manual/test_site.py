@@ -13,7 +13,7 @@ from agent.telemetry.runbook import served_page
 from tests.kit.checkout import ROOT
 from tests.kit.manual.pages import MANUAL
 
-pytestmark = pytest.mark.slow
+pytestmark = pytest.mark.tier("push")
 
 PAGES = [path.relative_to(ROOT / "docs") for name, path in MANUAL.items() if name != "troubles.md"]  # only a pointer
 

@@ -19,7 +19,7 @@ from tests.mutants.catalogue import MUTANTS
 from tests.mutants.mutant import WALKS, Mutant
 from tests.mutants.source import StaleMutant
 from tests.mutants.trial import Verdict, control_parts, run_control, run_trial
-from tests.suites import results
+from tests.suites import results, shards
 from tests.suites.results import Results
 
 WIDTH = 72
@@ -28,7 +28,7 @@ ROW = "| {} | {} | {} | {} | {} |"
 
 def main() -> int:
     arguments = _arguments()
-    mutants = [each for each in MUTANTS if not arguments.names or each.name in arguments.names]
+    mutants = arguments.shard.of([each for each in MUTANTS if not arguments.names or each.name in arguments.names])
     if arguments.walks:
         mutants = [Mutant(each.name, each.why, WALKS, *each.changes) for each in mutants]
     if stale := _stale(mutants):
@@ -48,6 +48,7 @@ def _arguments() -> argparse.Namespace:
     parser.add_argument("names", nargs="*", metavar="NAME", help="mutants to run (default: all, and the control)")
     parser.add_argument("--jobs", type=int, default=1, help="how many trials run at once")
     parser.add_argument("--walks", action="store_true", help="run only the random walks against each mutant")
+    shards.add_option(parser)
     results.add_option(parser)
     arguments = parser.parse_args()
     unknown = set(arguments.names) - {each.name for each in MUTANTS}

@@ -115,7 +115,7 @@ def test_a_missing_test_fails_before_the_trial() -> None:
         find_test("test_that_does_not_exist")
 
 
-@pytest.mark.slow
+@pytest.mark.tier("push")
 @pytest.mark.parametrize("name", only(QUICK, "quarantine-deletes"))
 def test_a_failed_assertion_kills(name: str) -> None:
     (mutant,) = (each for each in MUTANTS if each.name == name)
@@ -124,8 +124,8 @@ def test_a_failed_assertion_kills(name: str) -> None:
     assert verdict.seeds <= 5
 
 
-@pytest.mark.long
-@pytest.mark.slow
+@pytest.mark.tier("night")
+@pytest.mark.tier("push")
 def test_a_mutant_that_only_crashes_is_not_killed() -> None:
     tests = "test_three_agents_started_in_any_order_form_one_cluster"
     verdict = run_trial(Mutant("crashes", "", tests, returns("act", "1 / 0")))
@@ -133,7 +133,7 @@ def test_a_mutant_that_only_crashes_is_not_killed() -> None:
     assert "ZeroDivisionError" in verdict.message
 
 
-@pytest.mark.slow
+@pytest.mark.tier("push")
 def test_a_mutant_that_no_test_notices_survives() -> None:
     verdict = run_trial(Mutant("unnoticed", "", "tests/model/aws/test_fleet.py", returns("act", "None")))
     assert not verdict.killed

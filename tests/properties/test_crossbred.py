@@ -305,7 +305,7 @@ def must_be_sound(example: Example) -> type:
     return type(checked.action)
 
 
-@pytest.mark.long
+@pytest.mark.tier("night")
 def test_every_single_exchange_is_decided_soundly() -> None:
     met = {must_be_sound(example) for example in with_one_thing_changed()}
     assert met >= {actions.Disarm, actions.ExpireSnapshots, actions.MarkBad, actions.WriteFormed}, (

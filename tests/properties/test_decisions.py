@@ -46,7 +46,7 @@ def test_every_decision_is_sound_with_and_without_the_safety_checks(example: Exa
     is_sound(example.decided.action, example)  # no rule may rely on a safety check to reject its action
 
 
-@pytest.mark.long
+@pytest.mark.tier("night")
 @MANY
 @given(situations(), st.sampled_from(HandoverPhase), st.lists(member(), max_size=2))
 def test_every_decision_respects_a_handover(example: Example, phase: HandoverPhase, unmanaged: list[Member]) -> None:

@@ -42,7 +42,7 @@ def every_seed(count: int, first: int = 0) -> range:
 
 
 def seeds(count: int, first: int = 0, short: int = 1) -> list[object]:
-    """Return seeds as test parameters. `make test` runs the first `short` of them, and `make long` the others."""
+    """Return seeds as test parameters. All but the first `short` of them run at night."""
     return only(every_seed(count, first), *every_seed(short, first))
 
 

@@ -64,7 +64,7 @@ class SimReplication:
         return self.sim.agents[max(self.sim.agents)].status.summariser.summary.verdict
 
 
-@pytest.mark.long
+@pytest.mark.tier("night")
 def test_a_failed_chunk_counts_until_a_later_snapshot_has_arrived(begin: Begin) -> None:
     sim = archived(begin, 0, 3, has_status=True)
     copy, failed_at, before = SimReplication(sim), sim.now, snapshots(sim)[-1]
@@ -80,7 +80,7 @@ def test_a_failed_chunk_counts_until_a_later_snapshot_has_arrived(begin: Begin) 
     assert max(copy.arrived.values()) == 1
 
 
-@pytest.mark.long
+@pytest.mark.tier("night")
 def test_a_paused_replication_lags_and_an_idle_cluster_then_asks_nothing(begin: Begin) -> None:
     sim = archived(begin, 0, 3, has_status=True)
     copy, paused_at = SimReplication(sim), sim.now
@@ -101,7 +101,7 @@ def test_a_paused_replication_lags_and_an_idle_cluster_then_asks_nothing(begin: 
     assert copy.asked == {"rule": 1, "documents": 1}
 
 
-@pytest.mark.long
+@pytest.mark.tier("night")
 @pytest.mark.parametrize("may_read_rule", [True, False])
 def test_objects_from_before_the_replication_are_named(begin: Begin, may_read_rule: bool) -> None:
     sim = archived(begin, 0, 3, has_status=True)
@@ -126,7 +126,7 @@ def test_objects_from_before_the_replication_are_named(begin: Begin, may_read_ru
     assert (copy.gauge(), copy.verdict()) == ({"none": 0}, "Healthy: 3 of 3 voters answer.")
 
 
-@pytest.mark.long
+@pytest.mark.tier("night")
 def test_another_agent_takes_over_from_one_that_cannot_read_the_bucket(begin: Begin) -> None:
     sim = archived(begin, 0, 3, has_status=True)
     copy = SimReplication(sim)

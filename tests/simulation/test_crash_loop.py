@@ -90,7 +90,6 @@ def test_an_instance_with_a_failed_disk_is_replaced_if_configured(begin: Begin, 
     assert sim.kept() >= written
 
 
-@pytest.mark.long
 @pytest.mark.parametrize("seed", SEEDS)
 def test_a_second_damage_within_an_hour_is_not_repaired_at_once(begin: Begin, seed: int) -> None:
     sim = whole(begin, seed)

@@ -76,7 +76,7 @@ def test_chunks_before_the_newest_snapshot_are_not_missed(begin: Begin) -> None:
     assert len(snapshots(sim)) == 2
 
 
-@pytest.mark.long
+@pytest.mark.tier("night")
 def test_the_checks_cost_little_and_end_with_the_snapshot_after_the_last_write(begin: Begin) -> None:
     sim = archived(begin, 0)
     sim.run(30)

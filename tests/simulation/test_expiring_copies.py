@@ -85,7 +85,7 @@ def test_a_manifest_that_cannot_be_read_keeps_only_its_own_copy(kept: Kept) -> N
     assert generations_kept(sim) == [[1, 4]] * 3
 
 
-@pytest.mark.long
+@pytest.mark.tier("night")
 @pytest.mark.parametrize("seed", seeds(4))
 @pytest.mark.parametrize("end", [end_all, end_a_majority])
 def test_other_repeated_recoveries_add_no_copies(kept: Kept, end: Callable[[KeptSim], None], seed: int) -> None:
@@ -94,7 +94,7 @@ def test_other_repeated_recoveries_add_no_copies(kept: Kept, end: Callable[[Kept
     assert generations_kept(sim) == [[3]] * 3
 
 
-@pytest.mark.long
+@pytest.mark.tier("night")
 @pytest.mark.parametrize("seed", seeds(8))
 def test_a_walk_with_many_recoveries_deletes_nothing_that_the_cluster_lacks(seed: int) -> None:
     usual = {name: weight for name, weight in FAULTS.items() if name not in VolumeFaults.leaves_out} | VOLUME_FAULTS
@@ -106,7 +106,7 @@ def test_a_walk_with_many_recoveries_deletes_nothing_that_the_cluster_lacks(seed
     assert ended.broke is None, "\n".join(ended.story[-60:])
 
 
-@pytest.mark.long
+@pytest.mark.tier("night")
 def test_one_copy_costs_no_request(kept: Kept) -> None:
     sim = kept(0)
     nights(sim, 2)
@@ -116,7 +116,7 @@ def test_one_copy_costs_no_request(kept: Kept) -> None:
     assert not any(isinstance(each, tuple) for each in asked)
 
 
-@pytest.mark.long
+@pytest.mark.tier("night")
 def test_the_setting_keeps_every_copy() -> None:
     sim = KeptSim(0, tune=lambda policy: replace(policy, expire_quarantine=False))
     sim.run_until(sim.whole, within=120)
@@ -124,7 +124,7 @@ def test_the_setting_keeps_every_copy() -> None:
     assert generations_kept(sim) == [[1, 2, 3]] * 3
 
 
-@pytest.mark.long
+@pytest.mark.tier("night")
 def test_disks_that_are_not_kept_keep_every_copy(kept: Kept) -> None:
     sim = kept(0, keeps=False)
     survivor = sim.live()[0]

@@ -36,7 +36,6 @@ from tests.simulation.seeds import play, trial_of
 from tests.simulation.unmanaged import MixedSim, Naming
 
 Mixed = Callable[..., MixedSim]
-long = pytest.mark.long
 
 
 @pytest.fixture
@@ -80,7 +79,9 @@ def an_instance(sim: MixedSim) -> Machine:
 # ---- without faults
 
 
-@pytest.mark.parametrize(("old", "instances"), [(1, 3), (3, 5), (5, 3), pytest.param(7, 3, marks=long)])
+@pytest.mark.parametrize(
+    ("old", "instances"), [(1, 3), (3, 5), (5, 3), pytest.param(7, 3, marks=pytest.mark.tier("night"))]
+)
 def test_an_adoption_ends_with_the_fleets_voters_and_no_old_process(mixed: Mixed, old: int, instances: int) -> None:
     sim, operator = before(mixed, "adopt --finish", instances, old=old)
     assert len(sim.voters()) == min(7, old + instances)
@@ -90,7 +91,10 @@ def test_an_adoption_ends_with_the_fleets_voters_and_no_old_process(mixed: Mixed
     assert [each.exit_code for each in sim.unmanaged] == [0] * old
 
 
-@pytest.mark.parametrize("instances", [4, 5, pytest.param(1, marks=long), pytest.param(7, marks=long)])
+@pytest.mark.parametrize(
+    "instances",
+    [4, 5, pytest.param(1, marks=pytest.mark.tier("night")), pytest.param(7, marks=pytest.mark.tier("night"))],
+)
 @pytest.mark.parametrize("command", ["release --finish", "release --back"])
 def test_a_release_finds_room_for_its_members(mixed: Mixed, command: str, instances: int) -> None:
     """Four instances have a standby learner in etcd's only slot. Five and the newcomers would be eight voters."""
@@ -187,7 +191,7 @@ def test_a_command_survives_another_fault_at_every_third_step(mixed: Mixed, comm
     at_every_step(mixed, command, 3, lambda step: FAULTS[(first + step // 3) % len(FAULTS)], by=3)
 
 
-@long
+@pytest.mark.tier("night")
 @pytest.mark.timeout(600)
 @pytest.mark.parametrize("fault", FAULTS)
 @pytest.mark.parametrize("instances", [3, 5])
@@ -248,7 +252,10 @@ def test_a_learner_that_is_added_after_the_handover_is_removed_again(mixed: Mixe
 
 @pytest.mark.parametrize(
     ("naming", "seconds"),
-    [(Naming.INSTANCES, 300), *(pytest.param(each, 3 * scenarios.AN_HOUR, marks=long) for each in Naming)],
+    [
+        (Naming.INSTANCES, 300),
+        *(pytest.param(each, 3 * scenarios.AN_HOUR, marks=pytest.mark.tier("night")) for each in Naming),
+    ],
 )
 def test_a_dead_old_member_stays_until_the_adoption_is_finished(mixed: Mixed, naming: Naming, seconds: int) -> None:
     sim, operator = before(mixed, "adopt --finish", naming=naming)
@@ -326,7 +333,7 @@ def test_a_release_makes_no_room_at_the_cost_of_the_quorum(mixed: Mixed) -> None
 # ---- the loss of the quorum
 
 
-@pytest.mark.parametrize("command", ["adopt --finish", pytest.param("release --back", marks=long)])
+@pytest.mark.parametrize("command", ["adopt --finish", pytest.param("release --back", marks=pytest.mark.tier("night"))])
 @pytest.mark.parametrize("lost", only([2, 3], 2))
 def test_a_cluster_that_was_taken_over_recovers_by_itself(mixed: Mixed, command: str, lost: int) -> None:
     """The newest snapshot still lists the unmanaged members."""
@@ -352,7 +359,7 @@ def test_without_the_old_members_only_an_exclusion_lets_the_fleet_recover(mixed:
 
 @pytest.mark.parametrize(
     "steps",
-    [pytest.param(1, marks=long), 2, pytest.param(None, marks=long)],
+    [pytest.param(1, marks=pytest.mark.tier("night")), 2, pytest.param(None, marks=pytest.mark.tier("night"))],
     ids=["no snapshot", "no entry", "handed over"],
 )
 def test_agents_that_reach_no_member_begin_no_generation(mixed: Mixed, steps: int | None) -> None:

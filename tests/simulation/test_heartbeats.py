@@ -101,7 +101,7 @@ def no_launching_hook(cloud: SimCloud, transition: Transition) -> None:
     SimCloud.heartbeat_hook(cloud, transition)
 
 
-@pytest.mark.long
+@pytest.mark.tier("night")
 @pytest.mark.parametrize("pending", only([True, False], True))
 @pytest.mark.parametrize("seed", SEEDS)
 def test_a_missing_launching_hook_does_not_affect_the_terminating_one(

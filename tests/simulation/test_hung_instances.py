@@ -19,7 +19,6 @@ from tests.simulation.kept import KeptSim
 from tests.simulation.scenarios import alert_of
 from tests.simulation.sim import Sim
 
-LONG = pytest.mark.long
 FIVE_MINUTES = timedelta(minutes=5)
 AN_HOUR = 3600
 PAST_THE_GRACE = 600
@@ -62,7 +61,10 @@ def decision_of_the_replacement(sim: Sim) -> Decision:
     ("size", "count", "at_once", "groups"),
     [
         (3, 2, 1, 1),
-        *(pytest.param(*each, marks=LONG) for each in ((1, 1, 1, 1), (3, 2, 2, 1), (3, 2, 1, 3), (3, 3, 1, 1))),
+        *(
+            pytest.param(*each, marks=pytest.mark.tier("night"))
+            for each in ((1, 1, 1, 1), (3, 2, 2, 1), (3, 2, 1, 3), (3, 3, 1, 1))
+        ),
     ],
 )
 @pytest.mark.parametrize("kept", only([False, True], True), ids=["with the grace set", "with kept volumes"])
@@ -77,7 +79,7 @@ def test_writes_return_without_an_operator(kept: bool, size: int, count: int, at
     assert not kept or sim.acknowledged() <= sim.kept()
 
 
-@LONG
+@pytest.mark.tier("night")
 @pytest.mark.parametrize("ties", ["z0", "z1 z0 z1", "z1 z0 z0", "z1 z0 z2", "z2"])
 def test_kept_volumes_find_instances_if_the_group_counts_unhealthy_ones_in_their_zones(ties: str) -> None:
     sim = a_cluster(kept=True)
@@ -88,7 +90,7 @@ def test_kept_volumes_find_instances_if_the_group_counts_unhealthy_ones_in_their
     assert sim.acknowledged() <= sim.kept()
 
 
-@LONG
+@pytest.mark.tier("night")
 @pytest.mark.parametrize("trouble", ["the volume is stuck", "the zone is down"])
 def test_a_volume_that_no_instance_can_take_causes_no_endless_launches(trouble: str) -> None:
     sim = a_cluster(kept=True)
@@ -105,7 +107,7 @@ def test_a_volume_that_no_instance_can_take_causes_no_endless_launches(trouble: 
     assert sim.health.due is None
 
 
-@LONG
+@pytest.mark.tier("night")
 def test_a_group_that_terminates_first_needs_no_grace() -> None:
     sim = a_cluster(launches_first=False)
     hang(sim)
@@ -113,7 +115,8 @@ def test_a_group_that_terminates_first_needs_no_grace() -> None:
 
 
 @pytest.mark.parametrize(
-    ("size", "kept"), [(3, False), *(pytest.param(*each, marks=LONG) for each in ((3, True), (4, False)))]
+    ("size", "kept"),
+    [(3, False), *(pytest.param(*each, marks=pytest.mark.tier("night")) for each in ((3, True), (4, False)))],
 )
 def test_one_hung_voter_is_replaced_without_a_grace_or_a_recovery(size: int, kept: bool) -> None:
     sim = a_cluster(size, kept=kept)
@@ -162,7 +165,7 @@ def test_a_join_that_a_hung_voter_blocks_during_a_refresh_is_named_with_the_comm
     sim.run_until(sim.whole, within=120)
 
 
-@LONG
+@pytest.mark.tier("night")
 def test_a_stalled_voter_that_stays_connected_blocks_no_join_during_a_refresh() -> None:
     sim = a_cluster(replace_unhealthy=True)
     sim.health.refreshes = (Refresh("r-1"),)
@@ -173,7 +176,7 @@ def test_a_stalled_voter_that_stays_connected_blocks_no_join_during_a_refresh() 
     assert "deadlock" not in "\n".join(sim.story)
 
 
-@LONG
+@pytest.mark.tier("night")
 def test_the_default_grace_spares_a_disk_that_is_not_kept_yet() -> None:
     sim = a_cluster(kept=True, keeps=False)
     sim.keeps = True
@@ -182,7 +185,7 @@ def test_the_default_grace_spares_a_disk_that_is_not_kept_yet() -> None:
     assert none_is_terminated(sim)
 
 
-@LONG
+@pytest.mark.tier("night")
 @pytest.mark.parametrize("guard", ["hold", "load balancer", "refresh", "unhealthy survivor", "no source"])
 def test_no_instance_is_terminated_against_a_guard(guard: str) -> None:
     sim = a_cluster(grace=FIVE_MINUTES)
@@ -260,7 +263,7 @@ def test_an_instance_that_asks_for_its_replacement_gets_one() -> None:
     sim.run_until(lambda: not machine.exists and sim.whole(), within=300)
 
 
-@LONG
+@pytest.mark.tier("night")
 @pytest.mark.parametrize("size", [3, 4])
 def test_a_stalled_voter_that_another_agent_marks_is_replaced(size: int) -> None:
     sim = a_cluster(size, replace_unhealthy=True)

@@ -111,7 +111,7 @@ def test_a_zone_that_returns_after_an_hour_finds_its_volume_retired(kept: Kept) 
     assert nothing_is_lost(sim)
 
 
-@pytest.mark.parametrize("others_end", [False, pytest.param(True, marks=pytest.mark.long)])
+@pytest.mark.parametrize("others_end", [False, pytest.param(True, marks=pytest.mark.tier("night"))])
 def test_a_volume_from_an_older_ebs_snapshot_never_starts(kept: Kept, others_end: bool) -> None:
     sim = kept(0)
     first = sim.live()[0]
@@ -230,7 +230,7 @@ EFFECTS = {"leaves": 3, "arrives": 4, "retires": 2}
 """Heartbeat, stop, handover; entry, peer URL, identity file, start; retirement, removal."""
 
 
-@pytest.mark.parametrize("moment", [pytest.param("crash_before", marks=pytest.mark.long), "crash_after"])
+@pytest.mark.parametrize("moment", [pytest.param("crash_before", marks=pytest.mark.tier("night")), "crash_after"])
 @pytest.mark.parametrize(("who", "effect"), [(who, each) for who, count in EFFECTS.items() for each in range(count)])
 def test_an_instance_ends_between_any_two_steps_of_a_move(kept: Kept, who: str, effect: int, moment: str) -> None:
     sim = kept(effect)

@@ -355,7 +355,7 @@ def test_a_corrupt_replay_in_the_record_alerts_and_its_writes_stay_within_reach(
     assert shipped <= sim.kept()
 
 
-@pytest.mark.long
+@pytest.mark.tier("night")
 def test_the_next_agent_replays_if_the_first_cannot(begin: Begin) -> None:
     sim = archived(begin, 0)
     shipped = writes_in_the_archive(sim)
@@ -367,7 +367,7 @@ def test_the_next_agent_replays_if_the_first_cannot(begin: Begin) -> None:
     assert shipped <= sim.kept()
 
 
-@pytest.mark.long
+@pytest.mark.tier("night")
 @pytest.mark.parametrize("older", [("i-0001", "i-0002", "i-0004"), ("i-0001", "i-0004", "i-0005", "i-0006")])
 def test_older_agents_work_beside_the_archive(begin: Begin, older: tuple[str, ...]) -> None:
     sim = archived(begin, 0, without_archive=older)
@@ -375,7 +375,7 @@ def test_older_agents_work_beside_the_archive(begin: Begin, older: tuple[str, ..
     recovers(sim)
 
 
-@pytest.mark.long
+@pytest.mark.tier("night")
 @pytest.mark.parametrize("seed", SEEDS)
 def test_a_recovery_survives_lost_replies_and_late_writes(begin: Begin, seed: int) -> None:
     sim = archived(begin, seed, interleave=0.3)
@@ -395,7 +395,7 @@ def rolled_back(sim: Sim, entries: int = 20) -> None:
     assert rollbacks.together(sim, sim.random, list(history(sim.current().committed))[entries])
 
 
-@pytest.mark.parametrize("idle", [pytest.param(True, marks=pytest.mark.long), False])
+@pytest.mark.parametrize("idle", [pytest.param(True, marks=pytest.mark.tier("night")), False])
 def test_after_a_rollback_a_recovery_has_the_new_history(begin: Begin, idle: bool) -> None:
     """Without writes the members stay behind the archive. With writes they pass it before an agent can ship."""
     sim = archived(begin, 0)

@@ -16,9 +16,8 @@ from tests.simulation.archive_scenarios import all_are_lost, archived, series_of
 from tests.simulation.logs import acknowledged
 from tests.simulation.sim import Sim
 
-LONG = pytest.mark.long
-WITH_ITS_DISK = [scenarios.the_agent_alone, pytest.param(scenarios.the_instance, marks=LONG)]
-AND_WITHOUT = [*WITH_ITS_DISK, pytest.param(scenarios.the_instance_is_terminated, marks=LONG)]
+WITH_ITS_DISK = [scenarios.the_agent_alone, pytest.param(scenarios.the_instance, marks=pytest.mark.tier("night"))]
+AND_WITHOUT = [*WITH_ITS_DISK, pytest.param(scenarios.the_instance_is_terminated, marks=pytest.mark.tier("night"))]
 
 Activity = tuple[Sim, Agent, Callable[[], bool]]
 """A fleet, the agent that is about to do something, and whether that is done."""
@@ -110,7 +109,7 @@ OF_THE_FIRST = 5
 """A chunk that only the first snapshot needs."""
 
 
-@pytest.mark.parametrize("then", ["goes on", pytest.param("is lost", marks=LONG)])
+@pytest.mark.parametrize("then", ["goes on", pytest.param("is lost", marks=pytest.mark.tier("night"))])
 def test_an_agent_dies_at_any_step_of_an_expiry(begin: scenarios.Begin, then: str) -> None:
     def activity() -> Activity:
         sim = archived(begin, 0, 1, tune=scenarios.keep_little)
@@ -138,7 +137,9 @@ def test_an_agent_dies_at_any_step_of_an_expiry(begin: scenarios.Begin, then: st
         check(sim)
 
 
-@pytest.mark.parametrize(("moment", "steps"), [("archive", 12), pytest.param("task", 5, marks=LONG)])
+@pytest.mark.parametrize(
+    ("moment", "steps"), [("archive", 12), pytest.param("task", 5, marks=pytest.mark.tier("night"))]
+)
 @pytest.mark.parametrize("death", AND_WITHOUT)
 def test_an_agent_dies_at_any_step_of_a_replay(
     begin: scenarios.Begin, death: scenarios.Death, moment: str, steps: int

@@ -67,7 +67,11 @@ TROUBLES: dict[str, Trouble] = {
 
 @pytest.mark.parametrize(
     ("trouble", "minutes"),
-    [("imds-throttled", 3), ("port-taken", 5), *(pytest.param(each, 30, marks=pytest.mark.long) for each in TROUBLES)],
+    [
+        ("imds-throttled", 3),
+        ("port-taken", 5),
+        *(pytest.param(each, 30, marks=pytest.mark.tier("night")) for each in TROUBLES),
+    ],
 )
 def test_a_lasting_trouble(begin: Begin, caplog: pytest.LogCaptureFixture, trouble: str, minutes: int) -> None:
     sim = backed_up(begin, 0)

@@ -12,7 +12,9 @@ from tests.simulation.kept import VOLUME_WAIT, KeptSim
 from tests.simulation.scenarios import alert_of
 
 EARLY, LATE = 150, VOLUME_WAIT + 90
-before_and_after_the_alert = pytest.mark.parametrize("waited", [EARLY, pytest.param(LATE, marks=pytest.mark.long)])
+before_and_after_the_alert = pytest.mark.parametrize(
+    "waited", [EARLY, pytest.param(LATE, marks=pytest.mark.tier("night"))]
+)
 
 
 def a_cluster() -> KeptSim:
@@ -83,7 +85,7 @@ def test_a_full_group_needs_a_launch_in_the_zone_of_the_volume(waited: float) ->
     serves_again(sim)
 
 
-@pytest.mark.long
+@pytest.mark.tier("night")
 def test_an_empty_instance_in_the_way_is_terminated() -> None:
     sim = a_cluster()
     away, replaced, stays = sim.live()

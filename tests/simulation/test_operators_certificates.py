@@ -78,7 +78,7 @@ def test_a_standby_with_an_expired_certificate_makes_way_for_a_replacement(begin
     sim.run_until(lambda: replacement in sim.voters(), within=180)  # one `join_timeout`, and not two
 
 
-@pytest.mark.long
+@pytest.mark.tier("night")
 def test_two_instances_with_expired_certificates_make_way_for_a_replacement(begin: Begin, seed: int) -> None:
     sim = with_files(begin, seed, 4)
     (standby,) = sim.learners()

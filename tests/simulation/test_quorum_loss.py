@@ -161,7 +161,7 @@ def test_what_an_instance_reported_before_it_had_data_says_nothing_of_the_data_t
     assert {stays, newcomer} <= set(sim.voters())
 
 
-@pytest.mark.long
+@pytest.mark.tier("night")
 @pytest.mark.parametrize("seed", SEEDS)
 def test_a_long_patient_interval_does_not_delay_a_recovery(begin: Begin, seed: int) -> None:
     """With a minute between rounds, no two reports would be fresh at once."""

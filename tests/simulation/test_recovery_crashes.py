@@ -176,7 +176,7 @@ def test_generation_2_is_lost_before_it_formed(begin: Begin, seed: int) -> None:
     assert held <= sim.kept()
 
 
-@pytest.mark.long
+@pytest.mark.tier("night")
 @pytest.mark.parametrize("seed", seeds(2))
 def test_one_loss_after_another(begin: Begin, seed: int) -> None:
     sim = whole(begin, seed)

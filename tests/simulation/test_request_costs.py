@@ -29,7 +29,7 @@ def test_a_steady_cluster_makes_few_aws_calls(begin: Begin, instances: int) -> N
     assert sum(calls) <= 66 * instances + 12 + 6 * stored + 6 * len(sim.learners()), calls
 
 
-@pytest.mark.long
+@pytest.mark.tier("night")
 def test_failed_ec2_calls_are_not_repeated_in_every_round(begin: Begin) -> None:
     """Otherwise every member would call a throttled account in every round, and wait for it."""
     sim = settled(begin, 1)
@@ -44,7 +44,7 @@ def asked_while_idle(sim: Sim) -> int:
     return sum(calls_during(sim, AN_HOUR, "s3"))
 
 
-@pytest.mark.long
+@pytest.mark.tier("night")
 def test_a_clock_that_is_set_back_causes_no_extra_s3_calls(begin: Begin) -> None:
     """The last snapshot task ended before the step of the clock."""
     sim = settled(begin, 1)
@@ -55,7 +55,7 @@ def test_a_clock_that_is_set_back_causes_no_extra_s3_calls(begin: Begin) -> None
     assert asked_while_idle(sim) < 200
 
 
-@pytest.mark.long
+@pytest.mark.tier("night")
 def test_a_restore_test_that_cannot_run_causes_no_extra_s3_calls(begin: Begin) -> None:
     sim = settled(begin, 1)
     sim.raft.idle = True

@@ -75,7 +75,7 @@ def test_a_dry_run_shows_the_order_and_one_instance_restarts_alone():
     assert stopped(sim) == [leader]
 
 
-@pytest.mark.long
+@pytest.mark.tier("night")
 def test_members_without_an_agent_are_left_out():
     sim = MixedSim(1, old=3, has_status=True)
     ready_for(sim, "adopt").finishes("adopt")

@@ -9,7 +9,7 @@ from tests.simulation.fake_services import Faults
 from tests.simulation.scenarios import Begin, backed_up, lose, recovers, replace_the_lost, set_faults, source
 from tests.simulation.sim import Sim
 
-SEEDS = [0, *(pytest.param(each, marks=pytest.mark.long) for each in range(1, 25))]
+SEEDS = [0, *(pytest.param(each, marks=pytest.mark.tier("night")) for each in range(1, 25))]
 
 
 def fail_half(sim: Sim) -> None:

@@ -72,7 +72,7 @@ def lines_during(sim: Sim, fault: Callable[[Sim], None]) -> Iterator[list[str]]:
             yield from screens_of(agent)
 
 
-@pytest.mark.parametrize("kind", [Sim, pytest.param(KeptSim, marks=pytest.mark.long)])
+@pytest.mark.parametrize("kind", [Sim, pytest.param(KeptSim, marks=pytest.mark.tier("night"))])
 @pytest.mark.parametrize("fault", [two_stop, two_are_replaced, aws_fails, a_disk_fails])
 def test_no_screen_shows_internals(kind: type[Sim], fault: Callable[[Sim], None]) -> None:
     lines = {line for each in lines_during(kind(0, has_status=True), fault) for line in each}

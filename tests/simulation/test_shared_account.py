@@ -108,7 +108,7 @@ def reads_a_second(sim: Sim, seconds: float) -> float:
     return (sum(each.calls["ec2"] for each in sim.agents.values()) - before) / seconds
 
 
-@pytest.mark.long
+@pytest.mark.tier("night")
 @pytest.mark.timeout(900)
 def test_300_instances_form_repair_and_recover_on_half_of_the_quota(begin: scenarios.Begin) -> None:
     """EC2 refills 20 calls a second. Each agent's first read is not counted: it tells how large the fleet is."""

@@ -102,7 +102,7 @@ def test_the_only_voter_does_not_promote_a_hung_standby_learner(begin):
     assert sim.voters() == [voter]
 
 
-@pytest.mark.long
+@pytest.mark.tier("night")
 def test_an_idle_cluster_is_not_probed(begin):
     sim = at_rest(begin, idle=True)
     last = sim.current().committed

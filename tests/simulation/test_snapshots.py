@@ -82,7 +82,6 @@ def test_the_leaders_agent_takes_snapshots_if_no_other_runs(begin: Begin, seed: 
     assert takers(sim)[-1] == turns(sim)[2]
 
 
-@pytest.mark.long
 @pytest.mark.parametrize("seed", SEEDS)
 def test_an_idle_cluster_writes_none(begin: Begin, seed: int) -> None:
     sim = backed_up(begin, seed)
@@ -95,7 +94,6 @@ def test_an_idle_cluster_writes_none(begin: Begin, seed: int) -> None:
     sim.run_until(lambda: len(sim.snapshot_names()) > count, within=1.1 * INTERVAL)
 
 
-@pytest.mark.long
 @pytest.mark.parametrize("seed", SEEDS)
 def test_a_write_after_a_long_rest_is_the_first_ones_alone_to_snapshot(begin: Begin, seed: int) -> None:
     """The newest snapshot is old by then, but no voter has missed its turn."""

@@ -128,7 +128,7 @@ def test_a_target_that_an_operator_removed_registers_again(begin: scenarios.Begi
     assert sum(scenarios.calls_during(sim, 600, "elbv2")) <= 3 * (600 / 30 + 1), "one look an interval"
 
 
-@pytest.mark.long
+@pytest.mark.tier("night")
 @pytest.mark.parametrize("seed", scenarios.seeds(8))
 def test_after_a_random_walk_all_voters_are_targets(begin: scenarios.Begin, seed: int) -> None:
     sim = begin(seed, (3, 1, 5, 2)[seed // 2 % 4], interleave=0.1, target_groups=GROUPS, has_status=True)

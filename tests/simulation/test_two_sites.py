@@ -75,7 +75,7 @@ def test_the_old_site_says_where_the_cluster_has_gone_and_scales_to_zero(begin: 
     sim.run_until(lambda: not any(each.exists for each in sim.machines.values()), within=60)
 
 
-@pytest.mark.long
+@pytest.mark.tier("night")
 def test_an_instance_that_terminates_before_it_is_fenced_completes_its_hook() -> None:
     sim = KeptSim(1, 3)
     sim.run_until(sim.whole, within=120)
@@ -88,7 +88,7 @@ def test_an_instance_that_terminates_before_it_is_fenced_completes_its_hook() ->
     assert max(sim.records) == 2
 
 
-@pytest.mark.long
+@pytest.mark.tier("night")
 def test_the_new_site_warns_through_a_recovery_until_the_old_one_is_fenced(begin: Begin) -> None:
     sim = backed_up(begin, 0, has_status=True)
     first = sim.newest()

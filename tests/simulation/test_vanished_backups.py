@@ -58,7 +58,7 @@ def test_deleted_chunks_after_the_newest_snapshot(begin: Begin, seed: int, part:
     assert is_noticed(sim, within=150, seen_whole_within=seen_within).startswith("chunk ")
 
 
-@pytest.mark.long
+@pytest.mark.tier("night")
 @pytest.mark.parametrize("seconds", [2, 25, 200])
 @pytest.mark.parametrize("seed", range(3))
 def test_a_recursive_deletion_is_dated_before_its_first_chunk(begin: Begin, seed: int, seconds: int) -> None:
@@ -75,7 +75,7 @@ def test_a_recursive_deletion_is_dated_before_its_first_chunk(begin: Begin, seed
     assert all(timedelta(0) < began - each.whole_at < 2 * DELETION_TAKES for each in vanished_in(sim))
 
 
-@pytest.mark.long
+@pytest.mark.tier("night")
 def test_chunks_whose_numbers_have_begun_anew_are_watched(begin: Begin) -> None:
     sim = watched(begin, 0, 1)
     sim.run(1000)
@@ -93,7 +93,7 @@ def test_chunks_whose_numbers_have_begun_anew_are_watched(begin: Begin) -> None:
     sim.run_until(lambda: vanished_in(sim)[0].last_noticed_at > deleted_at, within=150)
 
 
-@pytest.mark.long
+@pytest.mark.tier("night")
 def test_it_is_unknown_while_the_chunks_cannot_be_read(begin: Begin) -> None:
     sim = watched(begin, 0, 1, tune=every_minute)
     (agent,) = sim.agents.values()
@@ -114,7 +114,7 @@ def test_deleted_older_chunks_are_found_once(begin: Begin) -> None:
     assert vanished_in(sim) == [found]
 
 
-@pytest.mark.long
+@pytest.mark.tier("night")
 @pytest.mark.parametrize("what", ["chunk", "snapshots/"])
 def test_an_idle_cluster_notices_within_about_an_hour(begin: Begin, what: str) -> None:
     sim = watched(begin, 0)
@@ -128,7 +128,7 @@ def test_an_idle_cluster_notices_within_about_an_hour(begin: Begin, what: str) -
     assert is_noticed(sim, within=AN_HOUR + 150, seen_whole_within=AN_HOUR + 30 + earlier).startswith(what)
 
 
-@pytest.mark.long
+@pytest.mark.tier("night")
 @pytest.mark.parametrize("seed", range(2))
 def test_a_rolling_change_of_the_retention_and_a_recovery_raise_nothing(begin: Begin, seed: int) -> None:
     sim = watched(begin, seed, tune=every_minute)

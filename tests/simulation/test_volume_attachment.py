@@ -155,7 +155,9 @@ def walk(seed: int) -> Story:
     return story
 
 
-@pytest.mark.parametrize("first", [0, *(pytest.param(each, marks=pytest.mark.long) for each in range(25, 2000, 25))])
+@pytest.mark.parametrize(
+    "first", [0, *(pytest.param(each, marks=pytest.mark.tier("night")) for each in range(25, 2000, 25))]
+)
 def test_the_promises_hold_and_every_instance_gets_a_volume(first: int) -> None:
     for seed in range(first, first + 25):
         try:

@@ -45,14 +45,14 @@ def test_the_table_counts_each_pair() -> None:
     assert table[-1].endswith(": 0 seeds")
 
 
-@pytest.mark.long
+@pytest.mark.tier("night")
 def test_a_seed_gives_the_same_timeline_with_any_hash_seed() -> None:
     first, second = (_run("--first", "14", "--seeds", "1", "--story", hash_seed=each) for each in ("1", "2"))
     assert "all promises held" in first
     assert first == second
 
 
-@pytest.mark.long
+@pytest.mark.tier("night")
 def test_seeds_run_in_several_processes() -> None:
     assert "2 seeds, 0 failed" in _run("--first", "14", "--seeds", "2", "--jobs", "2", "--steps", "2")
 

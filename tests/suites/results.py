@@ -18,7 +18,7 @@ from pathlib import Path
 
 from tests.kit.checkout import ROOT
 
-HELP = "keep each case's result in this file, and leave out the cases that it has: for `make everything`"
+HELP = "keep each case's result in this file, and leave out the cases that it has"
 
 
 class Kind(StrEnum):

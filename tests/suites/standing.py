@@ -67,9 +67,7 @@ def report(standings: Mapping[str, Standing]) -> Iterator[str]:
     for suite, each in standings.items():
         yield from (f"{suite}: passed only on a later commit: {case}" for case in each.passed_later)
         yield from (f"{suite}: FAILED: {case}" for case in each.failed)
-        if each.end is None:
-            yield f"{suite}: NOT FINISHED: `make everything` goes on with it"
-        elif not each.has_passed and not each.failed:
+        if each.end is not None and not each.has_passed and not each.failed:
             yield f"{suite}: FAILED outside its cases, as for a missing tool: the end of its output says why"
         elif each.broke_off:
             yield f"{suite}: runs that failed outside its cases: {each.broke_off}"

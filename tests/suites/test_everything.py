@@ -4,16 +4,17 @@ import os
 import subprocess
 import sys
 
-import pytest
-
+from agent import __version__
 from tests.kit.checkout import ROOT
-from tests.suites.__main__ import SUITES
+from tests.suites import plan
 from tests.suites.results import Results
 
-pytestmark = pytest.mark.slow
+SUITES = plan.night("")
+RESULTS = f"everything-{__version__}"
 
 MAKE = """#!/bin/sh
 echo "ran $1 with [$MAKEFLAGS$SEEDS]"
+echo "$@" >>"$0.calls"
 [ "$1" != terraform ] || exit 2
 for last; do :; done
 printf '\\n{"kind": "case", "commit": "a", "at": 0, "case": "one"}' >>"${last#RESULTS=}"
@@ -24,34 +25,36 @@ def everything(folder, *suites):
     (folder / "make").write_text(MAKE)
     (folder / "make").chmod(0o755)
     environment = os.environ | {"PATH": f"{folder}:{os.environ['PATH']}", "MAKEFLAGS": "SHARD=3/16", "SEEDS": "1"}
-    command = [sys.executable, "-m", "tests.suites", "--folder", folder, *suites]
+    command = [sys.executable, "-m", "tests.suites", "--folder", folder, "everything", *suites]
     done = subprocess.run(command, cwd=ROOT, env=environment, capture_output=True, text=True, check=False)
     return done.returncode, [line for line in done.stdout.splitlines() if line.startswith("ran ")]
 
 
-@pytest.mark.long
 def test_a_failed_suite_stops_no_other_and_only_it_runs_again(tmp_path):
-    assert everything(tmp_path, "terraform", "long") == (1, ["ran terraform with []", "ran long with []"])
-    assert everything(tmp_path, "terraform", "long") == (1, ["ran terraform with []"])
-    assert everything(tmp_path, "long") == (0, [])
+    assert everything(tmp_path, "terraform", "mutants") == (1, ["ran terraform with []", "ran mutants with []"])
+    assert everything(tmp_path, "terraform", "mutants") == (1, ["ran terraform with []"])
+    assert everything(tmp_path, "mutants") == (0, [])
+    first, _, again = (tmp_path / "make.calls").read_text().splitlines()
+    assert again == first, "a run that goes on keeps its draw"
 
 
 def passed_earlier(folder, *suites):
     for suite in suites:
-        earlier = Results(folder / f"{suite}.jsonl", "earlier")
+        earlier = Results(folder / RESULTS / f"{suite}.jsonl", "earlier")
         earlier.note("old", passed=True)
         earlier.end(passed=True)
 
 
-@pytest.mark.long
 def test_one_suite_on_a_new_commit_does_not_keep_the_others_green(tmp_path):
     passed_earlier(tmp_path, *SUITES)
-    everything(tmp_path, "long")
-    assert everything(tmp_path)[1] == [f"ran {each} with []" for each in SUITES if each != "long"]
+    everything(tmp_path, "mutants")
+    assert everything(tmp_path)[1] == [f"ran {SUITES[each].split()[0]} with []" for each in SUITES if each != "mutants"]
 
 
-@pytest.mark.long
 def test_suites_that_all_passed_on_another_commit_begin_anew(tmp_path):
-    passed_earlier(tmp_path, "long", "chaos")
-    assert everything(tmp_path, "long") == (0, ["ran long with []"])
-    assert ["old" in (tmp_path / f"{suite}.jsonl").read_text() for suite in ("long", "chaos")] == [False, True]
+    passed_earlier(tmp_path, "mutants", "chaos")
+    assert everything(tmp_path, "mutants") == (0, ["ran mutants with []"])
+    assert ["old" in (tmp_path / RESULTS / f"{suite}.jsonl").read_text() for suite in ("mutants", "chaos")] == [
+        False,
+        True,
+    ]

@@ -9,10 +9,9 @@ import sys
 import pytest
 
 from tests.kit.checkout import ROOT
+from tests.kit.etcd.versions import LINES
 from tests.suites.results import Results
 from tests.suites.shards import Shard
-
-pytestmark = pytest.mark.slow
 
 MANY = "import pytest\n@pytest.mark.parametrize('n', range({}))\ndef test_it(n{}): pass\n"
 SHARED = "@pytest.fixture(scope='module')\ndef lab(): pass\n"
@@ -33,29 +32,25 @@ def test_is_stopped():
 """
 ON_LINES = """
 import pytest
-@pytest.fixture
-def etcd_binary(): pass
-@pytest.fixture(params=["3.5"])
-def version(): pass
-def test_without_etcd(): pass
-def test_plain(etcd_binary): pass
-@pytest.mark.parametrize("size", [3])
-def test_with_a_size(etcd_binary, size): pass
-@pytest.mark.parametrize("of", ["3.7"])
-def test_with_a_line(etcd_binary, of): pass
-def test_with_a_line_from_a_fixture(etcd_binary, version): pass
-@pytest.mark.parametrize("release", ["first"])
-def test_with_a_release(etcd_binary, release): pass
-@pytest.mark.names_its_etcd
-def test_marked(etcd_binary): pass
+def test_contract(line): pass
+@pytest.mark.every_line
+def test_format(line): pass
+@pytest.mark.lab
+def test_feature(line): pass
+@pytest.mark.lab
+@pytest.mark.every_line
+@pytest.mark.tier("push")
+def test_rescue(line): pass
+@pytest.mark.parametrize("size, line", [(1, "own")])
+def test_with_a_line(size, line): pass
 """
 
 
 def run(folder, *options, **variables):
-    plugins = ("-p", "tests.suites.plugin", "-p", "xdist")
+    plugins = ("-p", "tests.suites.plugin", "-p", "tests.kit.fixtures", "-p", "xdist")
     inherited = {name: value for name, value in os.environ.items() if not name.startswith(("PYTEST", "ETCD_LINE"))}
     return subprocess.run(
-        [sys.executable, "-m", "pytest", *plugins, "--suite", "-v", *options],
+        [sys.executable, "-m", "pytest", *plugins, "--suite=scenarios,features,versions", "-v", *options],
         env=inherited | {"PYTHONPATH": str(ROOT), "PYTEST_DISABLE_PLUGIN_AUTOLOAD": "1", **variables},
         cwd=folder, capture_output=True, text=True, check=False,
     )  # fmt: skip
@@ -72,8 +67,27 @@ def test_the_shards_divide_the_tests_and_keep_a_shared_fixture_in_one(tmp_path):
 
 def test_only_the_tests_that_depend_on_the_line_are_repeated_on_each(tmp_path):
     (tmp_path / "test_lines.py").write_text(ON_LINES)
-    repeated = re.findall(r"::(\S+) PASSED", run(tmp_path, "-m", "follows_line").stdout)
-    assert repeated == ["test_plain", "test_with_a_size[3]"]
+    usual, *others = LINES
+
+    def of(tier):
+        return set(re.findall(r"::test_(\S+) PASSED", run(tmp_path, f"--tier={tier}", ETCD_LINE=usual).stdout))
+
+    assert of("change") == {f"contract[etcd-{usual}]", f"format[etcd-{usual}]", "with_a_line[1-own]"}
+    assert of("push") == {f"rescue[etcd-{usual}]", *(f"format[etcd-{each}]" for each in others)}
+    assert of("night") == {"feature", *(f"{name}[etcd-{each}]" for name in ("contract", "rescue") for each in others)}
+
+
+def test_neither_the_order_of_a_run_nor_a_filter_changes_a_tier(tmp_path):
+    (tmp_path / "simulation").mkdir()
+    (tmp_path / "simulation/test_many.py").write_text(MANY.format(30, ""))
+    shuffled = run(tmp_path, "--tier=change", "-p", "randomly", "--randomly-seed=1")
+    assert re.findall(r"::(\S+) PASSED", shuffled.stdout) == ["test_it[0]"]
+    assert "test_it[29] PASSED" in run(tmp_path, "--tier=release", "-k", "test_it[29]").stdout
+
+
+def test_a_mistyped_tier_is_refused(tmp_path):
+    (tmp_path / "test_typo.py").write_text("import pytest\n@pytest.mark.tier('nihgt')\ndef test_it(): pass")
+    assert "test_typo.py::test_it: 'nihgt' is no tier; there are change," in run(tmp_path, "--tier=change").stderr
 
 
 def test_a_name_has_the_same_shard_everywhere():
@@ -86,7 +100,7 @@ def test_a_wrong_shard_is_refused(text):
         Shard.parse(text)
 
 
-@pytest.mark.long
+@pytest.mark.tier("night")
 @pytest.mark.parametrize("workers", ["0", "1"])
 def test_a_skip_fails_and_a_stopped_run_goes_on(workers, tmp_path):
     (tmp_path / "test_mixed.py").write_text(MIXED)

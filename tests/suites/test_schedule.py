@@ -1,4 +1,4 @@
-"""Every suite and shard runs each night, and a suite that lacks a tool says how to get it."""
+"""The workflows run every suite, and a suite that lacks a tool says how to get it."""
 
 import shutil
 import subprocess
@@ -6,14 +6,25 @@ import subprocess
 import yaml
 
 from tests.kit.checkout import ROOT
-from tests.suites.__main__ import SUITES
+from tests.suites import plan
+
+
+def jobs_of(workflow):
+    return yaml.safe_load((ROOT / f".github/workflows/{workflow}.yml").read_text())["jobs"]
 
 
 def test_the_night_runs_each_suite_and_each_shard():
-    workflow = yaml.safe_load((ROOT / ".github/workflows/nightly.yml").read_text())
-    targets = workflow["jobs"]["suite"]["strategy"]["matrix"]["target"]
-    whole = [suite for suite in SUITES if suite != "long"]
-    assert targets == ["audit", *whole, *(f"long SHARD={number}/16" for number in range(1, 17))]
+    job = jobs_of("nightly")["suite"]
+    assert job["strategy"]["matrix"]["suite"] == [*plan.night("")]
+    assert job["with"]["command"].endswith("make everything SUITES=${{ matrix.suite }}")
+
+
+def test_a_release_is_published_only_after_ci_and_each_suite_of_its_check():
+    jobs = jobs_of("release")
+    assert jobs["suite"]["strategy"]["matrix"]["suite"] == [*plan.release_check("")]
+    assert jobs["suite"]["with"]["command"].endswith("make release-check SUITES=${{ matrix.suite }}")
+    assert jobs["test"] == jobs_of("push")["test"]
+    assert {*jobs["publish"]["needs"]} == jobs.keys() - {"publish"}
 
 
 def test_a_suite_without_its_tools_fails_and_names_each(tmp_path):

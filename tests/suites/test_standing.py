@@ -60,7 +60,7 @@ def test_a_case_that_passed_only_later_is_named_and_one_that_is_gone_does_not_co
 def test_a_suite_has_not_passed_if_it_was_stopped_lacked_a_tool_or_ran_nothing():
     for rows in ((), (begin(), case("green")), (begin(), end(False)), (begin(), end())):
         assert not standing_of(rows).has_passed
-        assert said(*rows)[0].startswith(("long: NOT FINISHED", "long: FAILED outside its cases"))
+        assert said(*rows)[-1].endswith("not finished") or said(*rows)[0].startswith("long: FAILED outside its cases")
 
 
 def test_a_crash_is_still_named_after_a_run_that_passed():

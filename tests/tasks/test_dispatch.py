@@ -581,7 +581,7 @@ def test_only_what_was_ahead_before_the_snapshot_began_is_marked_as_undone(
     assert len(rig.bucket.snapshots()) == 3
 
 
-@pytest.mark.long
+@pytest.mark.tier("night")
 def test_a_member_without_a_quorum_undoes_nothing(version: EtcdVersion, tmp_path: Path) -> None:
     with running(version.etcd, tmp_path, 2) as cluster:
         rig = rig_at(tmp_path, version, cluster.servers[0].client_url)

@@ -145,7 +145,7 @@ def make_room(rig: ArchiveRig, version: EtcdVersion) -> None:
     etcdctl(version, url, "compaction", "--physical", str(rig.etcd.status(url).revision))
 
 
-@pytest.mark.long
+@pytest.mark.tier("night")
 def test_a_replay_is_as_small_as_the_cluster_that_was_defragmented(flooded: ArchiveRig, version: EtcdVersion) -> None:
     rig, url = flooded, flooded.server.client_url
     alarm = Alarm(rig.etcd.status(url).member_id, AlarmKind.NOSPACE)
@@ -182,7 +182,7 @@ def test_a_snapshot_of_free_pages_is_measured_and_restored_without_them(
     assert [each.name for each in database.parent.iterdir() if each.suffix != ".snap"] == ["db"]
 
 
-@pytest.mark.long
+@pytest.mark.tier("night")
 def test_a_failed_defragmentation_loses_nothing(
     flooded: ArchiveRig, version: EtcdVersion, tmp_path: Path, caplog: pytest.LogCaptureFixture
 ) -> None:
@@ -261,7 +261,7 @@ def test_a_backup_that_names_its_writers_version_is_judged_by_its_file(older: st
         assert opened.manifest.etcd_version == older
 
 
-@pytest.mark.long
+@pytest.mark.tier("night")
 @each_step
 def test_a_finished_upgrade_begins_a_series_that_the_older_line_refuses(older: str, newer: str, tmp_path: Path) -> None:
     with running(of_line(older).etcd, tmp_path, 1) as cluster:
@@ -305,7 +305,7 @@ def await_conversion(rig: ArchiveRig, line: str) -> None:
     wait_until(lambda: rig.etcd.status(rig.server.client_url).storage_version == f"{line}.0", "no conversion")
 
 
-@pytest.mark.long
+@pytest.mark.tier("night")
 @each_step
 def test_a_cancelled_downgrade_stays_cancelled(older: str, newer: str, tmp_path: Path) -> None:
     with in_one_series(newer, tmp_path) as rig:
@@ -323,7 +323,7 @@ def test_a_cancelled_downgrade_stays_cancelled(older: str, newer: str, tmp_path:
     assert refused.value.unknown.why is UnknownReason.OURS
 
 
-@pytest.mark.long
+@pytest.mark.tier("night")
 @each_step
 def test_an_enabled_downgrade_stays_enabled(older: str, newer: str, tmp_path: Path) -> None:
     with in_one_series(newer, tmp_path) as rig:

@@ -14,7 +14,7 @@ from agent.model.limits import HTTP_CONNECTIONS, HTTP_REQUEST, HTTP_TIME
 from agent.telemetry.status import ServerFiles, Sources, StatusServer
 from tests.kit.tls_material import Authority
 
-pytestmark = pytest.mark.slow
+pytestmark = pytest.mark.tier("push")
 
 READYZ, METRICS = b"GET /readyz HTTP/1.0\r\n\r\n", b"GET /metrics HTTP/1.0\r\n\r\n"
 Tls = tuple[ServerFiles, ssl.SSLContext] | tuple[None, None]

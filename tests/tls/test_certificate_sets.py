@@ -131,7 +131,7 @@ client._put_in_place({"agent": pair}, {1: keys}, before.authorities, datetime.no
 """
 
 
-@pytest.mark.long
+@pytest.mark.tier("night")
 def test_a_downgraded_agent_reads_and_replaces_the_set(gateway: Gateway, root: Path, state: Path) -> None:
     """Its unit cannot write to the state directory."""
     client = Instance(root, state=state).client()

@@ -89,7 +89,7 @@ def test_an_unreachable_server_is_unknown(backend: Backend) -> None:
         assert isinstance(backend.client.trusted_by([url])[url], Unknown)
 
 
-@pytest.mark.parametrize("kind", [pytest.param("real", marks=pytest.mark.long), "simulated"])
+@pytest.mark.parametrize("kind", [pytest.param("real", marks=pytest.mark.tier("night")), "simulated"])
 def test_an_authority_is_created_once(request: pytest.FixtureRequest, kind: str) -> None:
     """moto's first answer about parameters takes seconds."""
     create: Callable[[], bool]

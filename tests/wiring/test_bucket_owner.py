@@ -19,7 +19,7 @@ from tests.cli import operators_machine
 from tests.kit.aws.bucket_contents import NAME
 from tests.kit.aws.moto_server import REAL, REGION, client, s3_error
 
-pytestmark = pytest.mark.slow
+pytestmark = pytest.mark.tier("push")
 
 gateway, desk = operators_machine.gateway, operators_machine.desk
 OURS, OTHER = "123456789012", "210987654321"
@@ -36,7 +36,7 @@ def expected_by(gateway, run):
     return {owner for line, owner in zip(gateway.heard, gateway.owners, strict=True) if f" /{REAL}" in line}
 
 
-@pytest.mark.long
+@pytest.mark.tier("night")
 def test_documents_listings_parts_and_ranges_name_the_owner(desk, gateway):
     side, database = clients(desk), random.Random(1).randbytes(9 << 20)
     gateway.clear()
@@ -78,7 +78,7 @@ def test_a_denial_says_that_the_owner_may_be_the_cause(desk, gateway, message, m
         assert (hint in str(raised.value)) == may_be_the_owner
 
 
-@pytest.mark.long
+@pytest.mark.tier("night")
 def test_by_name_the_owner_is_never_what_the_bucket_says(desk, gateway, capsys):
     def shown(*words, cluster=desk.cluster):
         def run():

@@ -110,7 +110,7 @@ def objects(gateway: Gateway, aws: Aws) -> Objects:
     return Objects(aws, REAL, uuid4().hex, "prod")
 
 
-@pytest.mark.slow
+@pytest.mark.tier("push")
 @pytest.mark.parametrize(
     ("faults", "expected"),
     [
@@ -130,13 +130,13 @@ def test_the_probe_is_written_with_its_own_bytes(
     assert [each.split(" ", 2)[2] for each in gateway.requests("^PUT ")] == ['{"probe": 1}\n']
 
 
-@pytest.mark.slow
+@pytest.mark.tier("push")
 def test_without_a_probe_nothing_is_written(gateway: Gateway, objects: Objects) -> None:
     assert bucket.precondition(objects) is Precondition.UNTRIED
     assert gateway.heard == [f"GET /{REAL}/{objects.root}probe.json "]
 
 
-@pytest.mark.slow
+@pytest.mark.tier("push")
 def test_missing_bucket_settings_are_empty(gateway: Gateway, objects: Objects) -> None:
     gateway.spoil("versioning", 404, s3_error("NoSuchKey"))
     seen = bucket.read(objects)

@@ -67,7 +67,7 @@ def test_chronys_report_is_parsed() -> None:
         clock.parse_chrony("506 Cannot talk to daemon")
 
 
-@pytest.mark.slow
+@pytest.mark.tier("push")
 @pytest.mark.parametrize("variable", ["AWS_PROFILE", "AWS_ENDPOINT_URL"])
 def test_an_invalid_aws_configuration_leaves_the_clock_unknown(variable: str) -> None:
     script = "from agent.cli.doctor.clock import *; print(known(lambda: compare_with_s3('acme', 'eu-west-1', None)))"

@@ -82,7 +82,7 @@ def test_what_cannot_be_read_gives_no_figure(snapshots, chunks) -> None:
     says(costs.check(DEFAULTS, snapshots, chunks, VERSIONS), UNKNOWN)
 
 
-@pytest.mark.slow
+@pytest.mark.tier("push")
 def test_one_short_listing_of_the_newest_generation_is_the_sample(gateway: Gateway) -> None:
     objects = Objects(Aws(REGION, PATIENT, PATIENT), REAL, uuid4().hex, "prod")
     for generation in (1, 2):
@@ -95,7 +95,7 @@ def test_one_short_listing_of_the_newest_generation_is_the_sample(gateway: Gatew
     assert "max-keys=300" in request
 
 
-@pytest.mark.slow
+@pytest.mark.tier("push")
 def test_the_sample_ends_before_the_delete_markers_of_expired_chunks(gateway: Gateway) -> None:
     objects = Objects(Aws(REGION, PATIENT, PATIENT), REAL, uuid4().hex, "prod")
     for number in range(995, 1001):

@@ -101,7 +101,7 @@ def test_without_the_archive_its_folder_needs_no_rule() -> None:
     says(check(with_log_rule(Status="Disabled"), has_archive=False), OK)
 
 
-@pytest.mark.slow
+@pytest.mark.tier("push")
 def test_the_newest_snapshot_shows_versions_and_its_lock_to_a_role_that_may_not_ask(gateway: Gateway) -> None:
     s3, name, snapshots = client("s3"), uuid4().hex, [a_snapshot()]
     s3.create_bucket(Bucket=name, CreateBucketConfiguration={"LocationConstraint": REGION})

@@ -97,7 +97,7 @@ def calls(context: TrialContext) -> list[tuple[str, Mapping[str, Any]]]:
     return [(each.args[0].operation, each.kwargs) for each in context.aws.call.call_args_list]
 
 
-@pytest.mark.slow
+@pytest.mark.tier("push")
 def test_every_statement_is_tried_or_listed_as_untried(context: TrialContext) -> None:
     outcomes = tried(context)
     assert list(outcomes) == [each.sid for each in PERMISSIONS if EVERYTHING.has(each.only) and not each.informational]
@@ -107,7 +107,7 @@ def test_every_statement_is_tried_or_listed_as_untried(context: TrialContext) ->
     assert {sid for sid, outcome in outcomes.items() if outcome is Outcome.ALLOWED} == set(outcomes) - untried
 
 
-@pytest.mark.slow
+@pytest.mark.tier("push")
 def test_no_trial_can_change_anything(context: TrialContext) -> None:
     """Each write names an object, a hook, an instance or an upload that does not exist."""
     tried(context)
@@ -133,7 +133,7 @@ def test_no_trial_can_change_anything(context: TrialContext) -> None:
 
 
 @pytest.mark.parametrize("is_retired", [False, True], ids=("gone", "retired"))
-@pytest.mark.slow
+@pytest.mark.tier("push")
 def test_a_call_about_the_kept_volume_is_not_tried_if_it_could_have_an_effect(
     context: TrialContext, is_retired: bool
 ) -> None:
@@ -154,7 +154,7 @@ def test_a_call_about_the_kept_volume_is_not_tried_if_it_could_have_an_effect(
 
 
 @pytest.mark.parametrize("precondition", [Precondition.IGNORED, Precondition.UNTRIED, THROTTLED])
-@pytest.mark.slow
+@pytest.mark.tier("push")
 def test_a_store_that_may_ignore_conditions_gets_no_write(
     context: TrialContext, precondition: Precondition | Unknown
 ) -> None:
@@ -164,7 +164,7 @@ def test_a_store_that_may_ignore_conditions_gets_no_write(
 
 
 @pytest.mark.parametrize("error", [Refused("denied"), Unavailable(UnknownReason.THROTTLED, "slow down")], ids=str)
-@pytest.mark.slow
+@pytest.mark.tier("push")
 def test_a_failed_trial_keeps_its_reason(context: TrialContext, error: Refused | Unavailable) -> None:
     context.aws.call.side_effect = error
     outcomes = tried(context)
@@ -172,7 +172,7 @@ def test_a_failed_trial_keeps_its_reason(context: TrialContext, error: Refused |
 
 
 @pytest.mark.parametrize(("denied", "missing"), [("^GET .*probe.json", "ReadObjects"), ("^PUT ", "WriteOnce")])
-@pytest.mark.slow
+@pytest.mark.tier("push")
 def test_a_probe_that_may_not_be_read_does_not_blame_the_write_permission(
     gateway: Gateway, context: TrialContext, denied: str, missing: str
 ) -> None:

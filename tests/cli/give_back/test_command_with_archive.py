@@ -85,7 +85,7 @@ def rig(keys: KeysRig, tmp_path: Path) -> Rig:
     return Rig(keys, ArchiveRig(keys.server, tmp_path / "root", loading.load(keys.config).cluster.name))
 
 
-@pytest.mark.parametrize("snapshots", [0, pytest.param(3, marks=pytest.mark.long)])
+@pytest.mark.parametrize("snapshots", [0, pytest.param(3, marks=pytest.mark.tier("night"))])
 def test_a_namespace_that_no_snapshot_has_returns_and_nothing_else(rig: Rig, snapshots: int) -> None:
     rig.archive.begin()
     rig.keys.put(SHOP | ELSEWHERE | {SETTINGS: as_json("earlier")})
@@ -110,7 +110,7 @@ def test_a_namespace_that_no_snapshot_has_returns_and_nothing_else(rig: Rig, sna
     assert at[only("deployments")] == at[only("replicasets")] <= at[only("secrets")] <= at[only("pods")]
 
 
-@pytest.mark.long
+@pytest.mark.tier("night")
 def test_a_deletion_that_compactions_divide_is_found_and_a_second_run_does_the_rest(rig: Rig) -> None:
     rig.keys.put(SHOP)
     rig.archive.begin()
@@ -127,7 +127,7 @@ def test_a_deletion_that_compactions_divide_is_found_and_a_second_run_does_the_r
     assert rig.shop().out.endswith("Nothing to write.\n")
 
 
-@pytest.mark.long
+@pytest.mark.tier("night")
 def test_the_last_of_two_deletions_counts_unless_an_earlier_state_is_named(rig: Rig) -> None:
     rig.archive.begin()
     rig.keys.put(SHOP)
@@ -161,7 +161,7 @@ def test_without_the_archive_snapshots_serve_and_need_no_etcd(rig: Rig) -> None:
     assert rig.keys.values() == SHOP
 
 
-@pytest.mark.long
+@pytest.mark.tier("night")
 def test_if_the_archive_ends_before_the_deletion_its_end_serves_with_a_warning(rig: Rig) -> None:
     rig.archive.begin()
     rig.keys.put({NAMESPACE: ACTIVE})
@@ -280,7 +280,7 @@ def test_a_newer_state_in_the_snapshots_own_history_is_named_too(rig: Rig) -> No
     assert ("older than" in rig.keys.run(*words).out, rig.keys.values()) == (False, SHOP)
 
 
-@pytest.mark.long
+@pytest.mark.tier("night")
 def test_a_namespace_that_a_recovery_undid_counts_only_if_it_is_named(rig: Rig) -> None:
     rig.keys.put(SHOP)
     began = rig.delete_shop()
@@ -299,7 +299,7 @@ def test_a_namespace_that_a_recovery_undid_counts_only_if_it_is_named(rig: Rig) 
     assert rig.keys.values() == SHOP
 
 
-@pytest.mark.long
+@pytest.mark.tier("night")
 def test_writes_that_a_recovery_undid_are_not_recommended(rig: Rig) -> None:
     rig.keys.put({b"/a/1": b"old"})
     source = rig.archive.begin().name
@@ -311,7 +311,7 @@ def test_writes_that_a_recovery_undid_are_not_recommended(rig: Rig) -> None:
     assert suggested(rig.checked("--prefix=/a/", f"--from={source}"))[-3:] == ["--at", str(good), "--yes"]
 
 
-@pytest.mark.long
+@pytest.mark.tier("night")
 def test_only_a_conditional_deletion_that_may_have_succeeded_hides_an_update(rig: Rig) -> None:
     def request(expected: int, **operation: object) -> None:
         rig.keys.call("kv/txn", compare=[{"key": key, "target": "MOD", "mod_revision": expected}], success=[operation])
@@ -326,7 +326,7 @@ def test_only_a_conditional_deletion_that_may_have_succeeded_hides_an_update(rig
     assert suggested(rig.checked("--prefix=/a/", "--from=latest"))[-2] == str(first + 1)
 
 
-@pytest.mark.long
+@pytest.mark.tier("night")
 def test_a_gap_and_the_end_of_the_time_are_named_as_not_checked(rig: Rig) -> None:
     rig.keys.put({b"/a/1": b"old"})
     old = rig.archive.take().name

@@ -42,7 +42,7 @@ from tests.kit.examples.shop import SHOP
 from tests.kit.keys_rig import KeysRig
 from tests.kit.tls_material import Authority
 
-pytestmark = [pytest.mark.etcd, pytest.mark.long]
+pytestmark = pytest.mark.etcd
 
 Send = Callable[[], Reply]
 
@@ -92,6 +92,7 @@ def test_the_watch_resumes_at_another_member_with_what_was_deleted_meanwhile(
     assert (ran.code, other.values(), keys.values()) == (0, pairs, {})
 
 
+@pytest.mark.tier("night")
 def test_reads_go_on_at_another_member(keys: KeysRig, trio: Cluster) -> None:
     pairs, (leader, follower, last) = lost(keys, PAGE + 1), trio.servers
     at(keys, leader).put(pairs)
@@ -105,6 +106,7 @@ def test_reads_go_on_at_another_member(keys: KeysRig, trio: Cluster) -> None:
         assert [each and each.value for each in parts.members.get([b"/p/0000", b"/p/none"])] == [b"old", None]
 
 
+@pytest.mark.tier("night")
 def test_nothing_is_sent_until_the_member_has_a_leader_again(keys: KeysRig, trio: Cluster) -> None:
     pairs, (leader, follower, last) = lost(keys, 20), trio.servers
     with parts_for(keys, [last]) as parts:
@@ -124,6 +126,7 @@ def test_nothing_is_sent_until_the_member_has_a_leader_again(keys: KeysRig, trio
     assert at(keys, last).values() == pairs
 
 
+@pytest.mark.tier("night")
 def test_a_watch_ends_when_its_member_has_no_leader(trio: Cluster) -> None:
     """Behind a load balancer, the other calls may reach another member, and would not notice."""
     leader, follower, last = trio.servers
@@ -135,6 +138,7 @@ def test_a_watch_ends_when_its_member_has_no_leader(trio: Cluster) -> None:
             next(events)
 
 
+@pytest.mark.tier("night")
 def test_a_lease_is_granted_at_the_next_member(keys: KeysRig, trio: Cluster) -> None:
     lost(keys, 1)
     leader, follower, _ = trio.servers
@@ -144,6 +148,7 @@ def test_a_lease_is_granted_at_the_next_member(keys: KeysRig, trio: Cluster) -> 
     assert at(keys, leader).call("lease/leases")["leases"] == [{"ID": str(lease)}]
 
 
+@pytest.mark.tier("night")
 def test_it_goes_on_at_the_member_that_has_replaced_its_own(keys: KeysRig, trio: Cluster, etcd) -> None:
     pairs, (leader, follower, old), new = lost(keys, 20), trio.servers, trio.new_server()
     with asked(at(keys, old), *endpoints(new)) as answer:
@@ -159,6 +164,7 @@ def test_it_goes_on_at_the_member_that_has_replaced_its_own(keys: KeysRig, trio:
     assert f"going on at {new.client_url}" in ran.out
 
 
+@pytest.mark.tier("night")
 def test_it_logs_in_at_the_next_member_over_tls(keys: KeysRig, version: EtcdVersion, tmp_path: Path) -> None:
     """A restarted member has forgotten the token, and the next one was never asked for one."""
     pairs, ca, password = lost(keys, 20), Authority(tmp_path, "ca"), tmp_path / "password"
@@ -214,6 +220,7 @@ def test_nothing_is_written_to_a_new_cluster_at_the_same_address(keys: KeysRig, 
 # ---- during a write -------------------------------------------------------------------------------------------------
 
 
+@pytest.mark.tier("night")
 def test_a_write_that_its_member_commits_before_it_dies_is_read_at_another(keys: KeysRig, trio: Cluster) -> None:
     pairs, (leader, follower, _) = lost(keys, 30), trio.servers
 
@@ -228,6 +235,7 @@ def test_a_write_that_its_member_commits_before_it_dies_is_read_at_another(keys:
     assert (parts.etcd.sent, at(keys, follower).values()) == (list(pairs), pairs)
 
 
+@pytest.mark.tier("night")
 def test_a_write_in_a_hung_member_is_unknown_because_it_may_commit_later(keys: KeysRig, trio: Cluster) -> None:
     pairs, (leader, follower, _), held = lost(keys, 30), trio.servers, list[Send]()
 
@@ -247,6 +255,7 @@ def test_a_write_in_a_hung_member_is_unknown_because_it_may_commit_later(keys: K
     assert at(keys, leader).values() == pairs | {unknown[0]: b"newer"}
 
 
+@pytest.mark.tier("night")
 def test_a_watch_that_hangs_after_a_write_resumes_and_the_revived_key_is_deleted(keys: KeysRig, trio: Cluster) -> None:
     pairs, (leader, follower, _) = lost(keys, 3), trio.servers
 
@@ -263,6 +272,7 @@ def test_a_watch_that_hangs_after_a_write_resumes_and_the_revived_key_is_deleted
     assert (outcomes, at(keys, leader).values()) == ([Outcome.WRITTEN, Outcome.CHANGED, Outcome.WRITTEN], pairs)
 
 
+@pytest.mark.tier("night")
 def test_a_compaction_in_the_gap_after_a_write_leaves_its_keys_unknown(keys: KeysRig, trio: Cluster) -> None:
     lost(keys, 15)
     (leader, follower, _), outcomes = trio.servers, list[tuple[bytes, Outcome]]()
@@ -281,6 +291,7 @@ def test_a_compaction_in_the_gap_after_a_write_leaves_its_keys_unknown(keys: Key
     assert [outcome for _, outcome in outcomes] == [Outcome.UNKNOWN] * 10
 
 
+@pytest.mark.tier("night")
 def test_a_watch_resumes_after_its_last_event_so_an_earlier_compaction_does_no_harm(keys: KeysRig) -> None:
     pairs = lost(keys, 20)
     with parts_for(keys) as parts:
@@ -293,6 +304,7 @@ def test_a_watch_resumes_after_its_last_event_so_an_earlier_compaction_does_no_h
     assert keys.values() == pairs
 
 
+@pytest.mark.tier("night")
 def test_what_clients_write_beside_a_write_without_a_reply_is_never_deleted(keys: KeysRig) -> None:
     lost(keys, 3)
 
@@ -308,6 +320,7 @@ def test_what_clients_write_beside_a_write_without_a_reply_is_never_deleted(keys
     assert keys.values() == {b"/p/0000": b"old", b"/p/0001": b"newer", b"/p/0002": b"old"}
 
 
+@pytest.mark.tier("night")
 def test_a_clients_equal_value_is_no_proof_of_a_write_that_may_still_commit(keys: KeysRig) -> None:
     pairs = lost(keys, 2)
     with parts_for(keys) as parts:
@@ -316,6 +329,7 @@ def test_a_clients_equal_value_is_no_proof_of_a_write_that_may_still_commit(keys
         assert dict(parts.run(comparison)) == dict.fromkeys(pairs, Outcome.UNKNOWN)
 
 
+@pytest.mark.tier("night")
 def test_a_write_is_read_back_even_after_a_stop(keys: KeysRig) -> None:
     pairs = lost(keys, 2)
     with parts_for(keys) as parts:
@@ -324,12 +338,14 @@ def test_a_write_is_read_back_even_after_a_stop(keys: KeysRig) -> None:
         assert dict(parts.run(parts.compare())) == dict.fromkeys(pairs, Outcome.WRITTEN)
 
 
+@pytest.mark.tier("night")
 def test_a_call_that_keeps_failing_at_a_serving_member_ends_with_its_own_error(keys: KeysRig) -> None:
     lost(keys, 1)
     with parts_for(keys) as parts, pytest.raises(Unavailable, match=r"^no reply$"):
         parts.members.read(request_is_lost)
 
 
+@pytest.mark.tier("night")
 @pytest.mark.parametrize(("fate", "outcome"), [(reply_is_lost, Outcome.CHANGED), (request_is_lost, Outcome.UNKNOWN)])
 def test_an_undo_without_a_reply_is_read_back(keys: KeysRig, fate: Fate, outcome: Outcome) -> None:
     lost(keys, 2)
@@ -342,6 +358,7 @@ def test_an_undo_without_a_reply_is_read_back(keys: KeysRig, fate: Fate, outcome
     assert parts.etcd.sent == [b"/p/0000", b"/p/0001", b"/p/0000"]
 
 
+@pytest.mark.tier("night")
 @pytest.mark.parametrize(("family", "batches"), [(bytes, 1), (None, MOST_UNKNOWN)])
 def test_unknown_outcomes_end_the_run(keys: KeysRig, family: Callable[[bytes], object] | None, batches: int) -> None:
     lost(keys, 50)
@@ -370,6 +387,7 @@ def test_unknown_keys_are_named_and_stop_only_a_namespace(keys: KeysRig, selecti
     assert keys.values() == SHOP
 
 
+@pytest.mark.tier("night")
 def test_ctrl_c_ends_the_search_for_a_member(keys: KeysRig) -> None:
     lost(keys, 300)
     with keys.start(*arguments(keys, "/p/"), "--yes", "--rate=1") as process:

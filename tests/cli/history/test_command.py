@@ -23,7 +23,7 @@ from tests.cli.operators_machine import Desk
 from tests.kit.aws.moto_server import REAL, Gateway, client, s3_error
 from tests.kit.examples.cluster import NOW, A, B, a_snapshot, identity, manifest, next_record, record, snapshot_name
 
-pytestmark = pytest.mark.slow
+pytestmark = pytest.mark.tier("push")
 
 gateway, desk = operators_machine.gateway, operators_machine.desk
 Capture = pytest.CaptureFixture[str]
@@ -194,7 +194,7 @@ def test_the_phases_follow_unless_their_generation_is_left_out(machine: Machine)
     assert ["proving" in machine.run(each)[1] for each in ("-n=1", "--since=1h")] == [False, True]
 
 
-@pytest.mark.long
+@pytest.mark.tier("night")
 def test_the_restore_is_measured_by_s3_or_is_unknown(machine: Machine, gateway: Gateway) -> None:
     machine.with_an_agent()
     machine.with_a_recovery()

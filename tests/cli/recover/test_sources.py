@@ -412,7 +412,7 @@ def test_a_member_with_tls_and_authentication_takes_a_certificate_of_root(desk: 
 # ---- versions -------------------------------------------------------------------------------------------------------
 
 
-@pytest.mark.long
+@pytest.mark.tier("night")
 def test_a_newer_etcd_here_leaves_the_data_readable_by_its_own_version(desk: Desk, data: Path) -> None:
     following = versions.LINES[versions.LINES.index("{}.{}".format(*desk.version.number)) :][:2][-1]
     desk.sources = replace(desk.sources, replays=ReplayEtcd(str(versions.of_line(following).etcd)))

@@ -11,7 +11,7 @@ from tests.cli.served_cluster import status_of
 from tests.kit.examples.cluster import A, B, C
 from tests.summary.scene import Scene
 
-pytestmark = pytest.mark.slow
+pytestmark = pytest.mark.tier("push")
 
 gateway, served = operators_machine.gateway, served_cluster.served
 

@@ -14,7 +14,10 @@ from agent.tls.certificate_sets import CertificateSets
 PROBE = ("unshare", "--mount", "mount", "-t", "tmpfs", "-o", "nosymfollow", "tmpfs", "/tmp")
 CAN_MOUNT = sys.platform == "linux" and subprocess.run(PROBE, capture_output=True, check=False).returncode == 0
 
-pytestmark = [pytest.mark.root, pytest.mark.slow, pytest.mark.skipif(not CAN_MOUNT, reason="needs root that may mount")]
+pytestmark = [
+    pytest.mark.root,
+    pytest.mark.skipif(not CAN_MOUNT, reason="needs root that may mount"),
+]
 
 USER = 54321
 REFUSED = "root's commands follow no link"
@@ -56,7 +59,7 @@ def test_a_link_in_the_place_of_the_quarantine_deletes_nothing(root: Path) -> No
     assert (code, REFUSED in said, (root.parent / "secret" / "folder").exists()) == (1, True, True), said
 
 
-@pytest.mark.long
+@pytest.mark.tier("night")
 def test_live_data_behind_a_link_is_still_not_deleted(root: Path) -> None:
     for name in ("live", "old"):
         (root / "quarantine" / name / "member").mkdir(parents=True)
@@ -92,7 +95,7 @@ def test_the_link_to_the_certificates_does_not_lead_into_roots_folders(root: Pat
     assert "Too many levels" in in_a_command(root, "cat tls/current/file")[1]
 
 
-@pytest.mark.long
+@pytest.mark.tier("night")
 def test_without_the_capability_a_command_warns_and_works(root: Path) -> None:
     code, said = quarantine(root, "list", within=("setpriv", "--bounding-set=-sys_admin"))
     assert (code, "warning: root cannot be kept from following links" in said, "is empty" in said) == (0, True, True)

@@ -107,7 +107,7 @@ def next_second():
 
 
 @pytest.mark.etcd
-@pytest.mark.long
+@pytest.mark.tier("night")
 def test_each_command_reads_what_was_deleted(config, run, version, tmp_path):
     with config.open("a") as file:
         file.write(f'binary = "{version.etcd}"\n')

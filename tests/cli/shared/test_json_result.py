@@ -12,7 +12,7 @@ from agent.cli.shared.json_result import add_json_result, record
 from agent.model.faults import Refused
 
 
-@pytest.mark.slow
+@pytest.mark.tier("push")
 def test_every_command_of_an_operator_has_it() -> None:
     """The lab's verbs break machines or pass a program's output on; `lab status` has it."""
     leaves = [each for each in all_parsers() if each._subparsers is None]

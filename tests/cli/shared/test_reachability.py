@@ -15,7 +15,7 @@ from tests.cli import operators_machine
 from tests.cli.named_cluster import Named, named_cluster
 from tests.kit.aws.moto_server import REGION
 
-pytestmark = [pytest.mark.slow, pytest.mark.etcd]
+pytestmark = [pytest.mark.tier("push"), pytest.mark.etcd]
 
 gateway, desk = operators_machine.gateway, operators_machine.desk
 
@@ -40,7 +40,7 @@ def switch_authentication_on(named: Named, password: str | None) -> None:
     etcd.set_authentication(url, enabled=True)
 
 
-@pytest.mark.long
+@pytest.mark.tier("night")
 def test_a_missing_route_is_told_from_a_closed_port(named: Named) -> None:
     assert "no route to the instances" in refusal(named)
     with socket.create_server((named.server.address, 9379)):
@@ -73,7 +73,7 @@ def test_the_certificate_is_signed_when_it_is_needed_and_renewed_before_it_ends(
         assert x509.load_pem_x509_certificate(files.cert.read_bytes()).not_valid_after_utc == times[0] + ends
 
 
-@pytest.mark.long
+@pytest.mark.tier("night")
 def test_with_files_the_operator_names_only_a_certificate(named: Named, monkeypatch) -> None:
     named.start("files")
     said, pair = refusal(named), named.authority.issue("anna")
@@ -83,7 +83,7 @@ def test_with_files_the_operator_names_only_a_certificate(named: Named, monkeypa
     assert named.run("switchover", "--to", named.instance) == 0
 
 
-@pytest.mark.long
+@pytest.mark.tier("night")
 def test_a_password_is_asked_for_only_if_etcd_needs_it(named: Named, tmp_path) -> None:
     named.start()
     named.publish({"auth.user": "root"})
@@ -95,7 +95,7 @@ def test_a_password_is_asked_for_only_if_etcd_needs_it(named: Named, tmp_path) -
     assert named.run("switchover", "--to", named.instance, "--set", f"auth.password_file={tmp_path}/password") == 0
 
 
-@pytest.mark.long
+@pytest.mark.tier("night")
 def test_another_etcd_at_the_same_private_address_is_not_taken_for_the_cluster(named: Named) -> None:
     named.server.name = "i-0123456789abcdef0"
     named.start()

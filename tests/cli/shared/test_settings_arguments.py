@@ -19,7 +19,7 @@ from tests.cli import operators_machine
 from tests.cli.operators_machine import Desk
 from tests.kit.aws.moto_server import REAL, REGION, client
 
-pytestmark = pytest.mark.slow
+pytestmark = pytest.mark.tier("push")
 
 gateway, desk = operators_machine.gateway, operators_machine.desk
 OWNER = {"storage.owner": "123456789012"}  # by name, the account of the groups

@@ -234,7 +234,7 @@ def test_a_damaged_database_is_refused_and_never_counted_in_part(keys: KeysRig, 
     assert "cannot be read: database: page" in ran.err
 
 
-@pytest.mark.long
+@pytest.mark.tier("night")
 def test_a_damaged_record_is_refused_also_if_both_snapshots_have_it(keys: KeysRig, etcd: EtcdClient) -> None:
     keys.put({b"/a": b"sound", b"/b": b"value"})
     database = b"".join(etcd.snapshot(keys.server.client_url))[:-32].replace(b"\x2a\x05value", b"\x2a\x06value")

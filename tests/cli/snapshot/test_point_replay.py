@@ -77,7 +77,7 @@ def test_a_time_and_a_revision_become_imported_snapshots(rig: ArchiveRig, capsys
     assert out.endswith(f"revisions {base.name.revision} to {last}\n")
 
 
-@pytest.mark.long
+@pytest.mark.tier("night")
 def test_a_listed_period_begins_where_the_chunks_have_not_expired(
     rig: ArchiveRig, capsys: pytest.CaptureFixture[str]
 ) -> None:

@@ -69,7 +69,7 @@ def test_etcdutl_restores_a_snapshot_a_revision_and_a_time(rig, version, tmp_pat
     assert len(rig.store.listed()) == 1
 
 
-@pytest.mark.long
+@pytest.mark.tier("night")
 def test_the_printed_restore_works_and_no_mistake_leaves_a_file(rig, version, tmp_path, capsys):
     put(rig.server.client_url, ["first"])
     name, file = rig.take().name, tmp_path / "out" / "backup.db"

@@ -22,7 +22,7 @@ from tests.kit.archive_rig import ArchiveRig
 from tests.kit.examples.cluster import A, next_record
 from tests.kit.examples.log_archive import header
 
-pytestmark = pytest.mark.slow
+pytestmark = pytest.mark.tier("push")
 
 desk, gateway = operators_machine.desk, operators_machine.gateway
 

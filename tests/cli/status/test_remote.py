@@ -32,7 +32,7 @@ from tests.kit.examples.cluster import NOW, A, B, C
 from tests.kit.tls_material import Authority
 from tests.summary.scene import Scene
 
-pytestmark = pytest.mark.slow
+pytestmark = pytest.mark.tier("push")
 
 gateway, served = operators_machine.gateway, served_cluster.served
 
@@ -62,7 +62,7 @@ def cut_off(name):
     return status_of(scene, name, ex.a_lost_three(name))
 
 
-@pytest.mark.long
+@pytest.mark.tier("night")
 def test_the_leaders_agent_answers_by_name_and_with_a_settings_file(served, typed) -> None:
     served.serve_all(Scene())
     for by in (served.by_name, served.run):
@@ -102,7 +102,7 @@ def test_an_answer_of_another_cluster_or_instance_does_not_count(served, typed) 
     assert [each["why"] for each in found["unanswered"].values()] == ["malformed"] * 3
 
 
-@pytest.mark.long
+@pytest.mark.tier("night")
 def test_with_a_settings_file_a_tunnel_decides_as_released(served, typed) -> None:
     code, out, err = typed("status", by=served.run)
     assert (code, "generation  1" in out, "the agent does not answer" in err) == (1, True, True)
@@ -113,7 +113,7 @@ def test_with_a_settings_file_a_tunnel_decides_as_released(served, typed) -> Non
     assert err == f"warning: the agent at http.listen is of cluster other, but the settings name {served.cluster}\n"
 
 
-@pytest.mark.long
+@pytest.mark.tier("night")
 @pytest.mark.parametrize(
     ("changes", "code", "text"),
     [({}, 0, "Healthy"), ({"cluster": "other"}, 1, "another agent"), ({"instance": "i-0f"}, 1, "no instance of this")],
@@ -129,7 +129,7 @@ def test_by_name_a_tunnel_counts_if_it_leads_to_this_cluster(served, gateway, ty
     assert typed(*words)[0] == 1, "without EC2, it may be another account's cluster of this name"
 
 
-@pytest.mark.long
+@pytest.mark.tier("night")
 def test_with_a_settings_file_other_commands_ask_the_tunnel_and_else_the_agents(served) -> None:
     served.serve(B, status_of(Scene(), B))
     assert read_any_status(Wiring(loading.load(served.config)))["instance"] == served.ids[B]
@@ -138,7 +138,7 @@ def test_with_a_settings_file_other_commands_ask_the_tunnel_and_else_the_agents(
     assert read_any_status(Wiring(loading.load(served.config)))["instance"] == served.ids[C]
 
 
-@pytest.mark.long
+@pytest.mark.tier("night")
 def test_with_tls_only_the_published_authority_is_trusted(served, typed, tmp_path) -> None:
     ours, other = Authority(tmp_path, "ours"), Authority(tmp_path, "other")
     pair = ours.issue("agent")
@@ -172,7 +172,7 @@ def test_advice_works_when_it_is_pasted(served, typed) -> None:
     assert served.side.bucket.hold() is None
 
 
-@pytest.mark.long
+@pytest.mark.tier("night")
 def test_an_agents_alert_is_not_about_the_readers_machine(served, typed) -> None:
     scene = Scene()
     alert = AlertOperator("restart the agent here", Reason.SETTINGS_DIFFER)
@@ -209,7 +209,7 @@ def test_without_an_agent_it_shows_what_aws_knows(served, typed, gateway) -> Non
     assert not gateway.requests(r"^(PUT|DELETE)|\.zst|\.db"), "a viewer reads no data, and writes nothing"
 
 
-@pytest.mark.long
+@pytest.mark.tier("night")
 def test_fresh_reports_can_show_that_there_is_no_quorum(served, typed) -> None:
     for name in (A, B):
         report = ex.data_report(name, *({A, B, C} - {name}))
@@ -223,7 +223,7 @@ def test_fresh_reports_can_show_that_there_is_no_quorum(served, typed) -> None:
     assert "aws ssm start-session --target i-a" in err
 
 
-@pytest.mark.long
+@pytest.mark.tier("night")
 def test_what_cannot_be_read_is_named_and_hides_nothing_else(served, typed, gateway) -> None:
     gateway.spoil("DescribeInstances", 403, ec2_error("UnauthorizedOperation"), times=99)
     gateway.spoil("hold.json", 403, s3_error("AccessDenied"), times=99)
@@ -255,7 +255,7 @@ def test_members_and_plan_come_from_the_agents(served, typed) -> None:
     assert found["decided"] == found["agents"][A]["decided"]
 
 
-@pytest.mark.long
+@pytest.mark.tier("night")
 def test_history_merges_what_the_agents_have_kept(served, typed) -> None:
     old = [Change(NOW + timedelta(minutes=11 * each), "leader", f"change {each}") for each in range(30)]
     served.serve(A, status_of(Scene(), A), history=lambda: old[:25])
@@ -266,7 +266,7 @@ def test_history_merges_what_the_agents_have_kept(served, typed) -> None:
     assert [each["text"] for each in json.loads(out)["changes"] if each["source"] == "agent"] == [c.text for c in old]
 
 
-@pytest.mark.long
+@pytest.mark.tier("night")
 def test_history_names_each_agent_that_it_could_not_read(served, typed) -> None:
     assert "aws ssm start-session --target i-a" in typed("history")[2]
     served.serve(A, status_of(Scene(), A), history=lambda: [Change(NOW, "leader", "kept")])
@@ -278,7 +278,7 @@ def test_history_names_each_agent_that_it_could_not_read(served, typed) -> None:
     assert re.match(r"what only i-c saw: \S+ refuses connections", silent)
 
 
-@pytest.mark.long
+@pytest.mark.tier("night")
 def test_watch_notices_an_agent_that_begins_to_answer(served) -> None:
     words = [sys.executable, "-m", "agent.cli", "status", "--watch", "--json", "--cluster", served.cluster]
     with subprocess.Popen(words, stdout=subprocess.PIPE) as child:
@@ -292,7 +292,7 @@ def test_watch_notices_an_agent_that_begins_to_answer(served) -> None:
     assert child.returncode == 130
 
 
-@pytest.mark.long
+@pytest.mark.tier("night")
 def test_a_bastion_with_a_settings_file_asks_the_agents(served, typed, imds, monkeypatch) -> None:
     monkeypatch.setenv("AWS_EC2_METADATA_SERVICE_ENDPOINT", imds.gateway.url)
     monkeypatch.delenv("AWS_EC2_METADATA_DISABLED")

@@ -248,7 +248,7 @@ def test_what_cannot_be_read_is_unknown_and_not_damaged(data: Path, tmp_path: Pa
         inspect_files(data)
 
 
-@pytest.mark.long
+@pytest.mark.tier("night")
 def test_garbage_in_the_database_never_raises(data: Path) -> None:
     database = data / "member" / "snap" / "db"
     whole, dice = database.read_bytes(), random.Random(7)

@@ -71,7 +71,7 @@ def rig(version: EtcdVersion, tmp_path: Path, gateway: Gateway, monkeypatch: pyt
 
 @pytest.mark.etcd
 @pytest.mark.every_line
-@pytest.mark.parametrize("bump", [1000, pytest.param(0, marks=pytest.mark.long)])
+@pytest.mark.parametrize("bump", [1000, pytest.param(0, marks=pytest.mark.tier("night"))])
 def test_locks_stay_exactly_as_they_are_and_all_else_goes_back(rig: Rig, bump: int) -> None:
     keys = rig.keys
     former, holder, waiter, events, idle = (keys.grant(3000 + each) for each in range(5))

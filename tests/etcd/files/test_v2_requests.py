@@ -68,7 +68,7 @@ def last_words_of_3_6(data: Path, copy: Path) -> EtcdStopped:
         return EtcdStopped(2, fatal_message(copy.with_suffix(".log")))
 
 
-@pytest.mark.long
+@pytest.mark.tier("night")
 def test_v2_data_is_found_exactly_as_long_as_3_6_exits_on_it(tmp_path: Path) -> None:
     """The last steps are those of docs/tasks/upgrade.md."""
     old = of_line("3.5")

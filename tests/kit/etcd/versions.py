@@ -2,11 +2,14 @@
 
 tests/etcd_builds/LINE/go.mod pins the release. A missing binary fails its tests: nothing is skipped or downloaded here.
 ETCD_VERSIONS_DIR names another folder of the same layout. ETCD_LINE names the line that labs run.
+`make test` sets ONLY_ETCD to the one binary that it has, which may be the user's own.
 """
 
 import os
 import re
+import subprocess
 from dataclasses import dataclass
+from functools import cache
 from pathlib import Path
 
 import pytest
@@ -35,6 +38,10 @@ class EtcdVersion:
         return ".".join(map(str, self.number))
 
     @property
+    def line(self) -> str:
+        return "{}.{}".format(*self.number)
+
+    @property
     def etcd(self) -> Path:
         return self.folder / "etcd"
 
@@ -59,8 +66,21 @@ def pinned(line: str) -> str:
     return str(version)
 
 
+@cache
+def _only_etcd() -> EtcdVersion | None:
+    if not (etcd := os.environ.get("ONLY_ETCD")):
+        return None
+    said = subprocess.check_output([etcd, "--version"], text=True)
+    major, minor, patch = map(int, re.findall(r"etcd Version: (\d+)\.(\d+)\.(\d+)", said)[0])
+    return EtcdVersion((major, minor, patch), Path(etcd).parent)
+
+
 def of_line(line: str) -> EtcdVersion:
     """The pinned release of this line. Fails the test if it is not there."""
+    if only := _only_etcd():
+        if line != only.line:
+            pytest.fail(f'`make test` has no etcd {line}: mark this test with tier("push")', pytrace=False)
+        return only
     version = pinned(line)
     major, minor, patch = map(int, version.split("."))
     found = EtcdVersion((major, minor, patch), versions_dir() / version)
@@ -75,7 +95,8 @@ def newest() -> EtcdVersion:
 
 
 def default_line() -> str:
-    return os.environ.get("ETCD_LINE") or PRODUCTION_LINE
+    only = _only_etcd()
+    return only.line if only else os.environ.get("ETCD_LINE") or PRODUCTION_LINE
 
 
 def default() -> EtcdVersion:

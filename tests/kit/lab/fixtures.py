@@ -24,10 +24,10 @@ STAND_IN = (sys.executable, str(Path(__file__).with_name("idle_agent.py")), "{co
 MakeLab = Callable[..., Lab]
 
 
-@pytest.fixture(scope="session")
-def etcd_binary() -> str:
+@pytest.fixture(scope="module")
+def etcd_binary(version: versions.EtcdVersion) -> str:
     """The etcd that labs run unless a test names another."""
-    return str(versions.default().etcd)
+    return str(version.etcd)
 
 
 @pytest.fixture

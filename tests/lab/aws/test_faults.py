@@ -15,7 +15,7 @@ from agent.lab.client import Lab
 from agent.lab.spec import LabError
 from tests.kit.lab.harness import role_keys, wait_until
 
-pytestmark = [pytest.mark.lab, pytest.mark.long, pytest.mark.timeout(400)]
+pytestmark = [pytest.mark.lab, pytest.mark.timeout(400)]
 BUCKET = "etcd-lab"
 
 

@@ -15,7 +15,7 @@ from agent.lab.client import Lab
 from agent.lab.spec import REGION
 from tests.kit.lab.locked_bucket import lock
 
-pytestmark = [pytest.mark.lab, pytest.mark.long, pytest.mark.timeout(400)]
+pytestmark = [pytest.mark.lab, pytest.mark.timeout(400)]
 
 
 @pytest.fixture

@@ -15,7 +15,7 @@ from agent.lab.spec import REGION, LabError, LabSpec
 from tests.kit.lab.group import a_target_group
 from tests.kit.lab.harness import wait_until
 
-pytestmark = [pytest.mark.lab, pytest.mark.long, pytest.mark.timeout(400)]
+pytestmark = [pytest.mark.lab, pytest.mark.timeout(400)]
 BY_TAG = [{"Name": "tag:etcd-cluster", "Values": ["lab"]}]
 
 

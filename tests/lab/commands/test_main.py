@@ -30,7 +30,7 @@ from tests.kit.checkout import ROOT
 from tests.kit.lab.harness import member_list, the_leader, wait_until, wait_whole
 from tests.kit.manual.pages import Blocks, runs
 
-pytestmark = [pytest.mark.lab, pytest.mark.long, pytest.mark.timeout(400)]
+pytestmark = [pytest.mark.lab, pytest.mark.timeout(400)]
 
 LAB = (sys.executable, "-m", "agent.cli", "lab")
 

@@ -16,7 +16,7 @@ from agent.lab.spec import LabError
 from tests.kit.lab.harness import stays, wait_until
 from tests.lab.idle_group import boots
 
-pytestmark = [pytest.mark.lab, pytest.mark.long, pytest.mark.timeout(400)]
+pytestmark = [pytest.mark.lab, pytest.mark.timeout(400)]
 
 
 @pytest.fixture

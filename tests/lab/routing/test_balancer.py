@@ -18,7 +18,7 @@ from agent.lab.spec import LabError, LabSpec
 from tests.kit.lab.group import terminate_in_group
 from tests.kit.lab.harness import running_lab, wait_until
 
-pytestmark = [pytest.mark.lab, pytest.mark.long, pytest.mark.timeout(400)]
+pytestmark = [pytest.mark.lab, pytest.mark.timeout(400)]
 
 NEEDS_NFT = [
     pytest.mark.root,

@@ -76,7 +76,6 @@ def lab(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Lab]:
 
 
 @pytest.mark.lab
-@pytest.mark.long
 def test_a_long_answer_is_truncated_over_udp_and_whole_over_tcp(lab: Lab) -> None:
     values = [{"Value": f"10.0.0.{number}"} for number in range(50)]
     record = {"Name": NAME, "Type": "A", "TTL": 30, "ResourceRecords": values}
@@ -88,7 +87,6 @@ def test_a_long_answer_is_truncated_over_udp_and_whole_over_tcp(lab: Lab) -> Non
 
 
 @pytest.mark.lab
-@pytest.mark.long
 @pytest.mark.root
 @pytest.mark.skipif(os.geteuid() != 0, reason="needs root")
 def test_resolv_conf_can_name_it_and_finds_the_balancer(lab: Lab, tmp_path: Path) -> None:
@@ -101,7 +99,6 @@ def test_resolv_conf_can_name_it_and_finds_the_balancer(lab: Lab, tmp_path: Path
 
 
 @pytest.mark.lab
-@pytest.mark.long
 def test_it_also_runs_without_a_balancer(tmp_path: Path) -> None:
     with running_lab(LabSpec(instances=0, etcd=sys.executable, name_server=True), tmp_path / "lab") as lab:
         (address, port), query = lab.name_server(), dns.message.make_query("lab.example.internal", "A")

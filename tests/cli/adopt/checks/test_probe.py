@@ -112,7 +112,7 @@ def test_the_probe_proves_mutual_trust(version: EtcdVersion, tmp_path: Path) -> 
 
 
 @pytest.mark.etcd
-@pytest.mark.long
+@pytest.mark.tier("night")
 @pytest.mark.parametrize("fault", ["our certificate", "their authority", "their address"])
 def test_the_probe_says_why_tls_fails(version: EtcdVersion, tmp_path: Path, fault: str) -> None:
     old, other = Authority(tmp_path, "old"), Authority(tmp_path, "other")

@@ -15,7 +15,7 @@ from agent.lab.machines.processes import alive, marked
 from tests.kit.lab.harness import wait_until
 from tests.lab.idle_group import GROUP, boots, complete, in_service, launch, put_hook
 
-pytestmark = [pytest.mark.lab, pytest.mark.long, pytest.mark.timeout(400)]
+pytestmark = [pytest.mark.lab, pytest.mark.timeout(400)]
 
 
 def lifecycles(lab: Lab) -> Counter[str]:

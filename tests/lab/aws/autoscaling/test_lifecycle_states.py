@@ -13,7 +13,7 @@ from tests.kit.lab.harness import read_imds, wait_until
 from tests.lab.command_line import run_lab
 from tests.lab.idle_group import GROUP, boots, complete, in_warm_pool, launch, listed, put_hook, wait_state
 
-pytestmark = [pytest.mark.lab, pytest.mark.long, pytest.mark.timeout(400)]
+pytestmark = [pytest.mark.lab, pytest.mark.timeout(400)]
 TARGET = "meta-data/autoscaling/target-lifecycle-state"
 
 

@@ -15,7 +15,7 @@ from tests.kit.lab.group import newest_refresh, refresh, start_refresh, wait_ref
 from tests.kit.lab.harness import wait_until
 from tests.lab.idle_group import GROUP, complete, in_warm_pool, launch, listed, put_hook, wait_state
 
-pytestmark = [pytest.mark.lab, pytest.mark.long, pytest.mark.timeout(400)]
+pytestmark = [pytest.mark.lab, pytest.mark.timeout(400)]
 NAMED = {"AutoScalingGroupName": GROUP}
 NO_POLICY = {"MinHealthyPercentage": -1, "MaxHealthyPercentage": -1}
 

@@ -20,7 +20,7 @@ from tests.kit.lab.harness import role_keys, wait_until
 from tests.lab.command_line import run_lab
 from tests.lab.idle_group import boots, launch
 
-pytestmark = [pytest.mark.lab, pytest.mark.long, pytest.mark.timeout(400)]
+pytestmark = [pytest.mark.lab, pytest.mark.timeout(400)]
 DEVICE = "/dev/sdf"
 
 

@@ -11,7 +11,7 @@ import pytest
 from agent.lab.spec import LabSpec
 from tests.kit.lab.harness import running_lab
 
-pytestmark = [pytest.mark.lab, pytest.mark.long]
+pytestmark = pytest.mark.lab
 
 
 def test_only_the_denied_keys_stay(tmp_path: Path) -> None:

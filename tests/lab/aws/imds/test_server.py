@@ -12,7 +12,7 @@ from agent.lab.client import Instance, Lab
 from agent.lab.spec import ROLE
 from tests.kit.lab.harness import TTL, ask_imds, read_imds, role_keys, wait_until
 
-pytestmark = [pytest.mark.lab, pytest.mark.long, pytest.mark.timeout(400)]
+pytestmark = [pytest.mark.lab, pytest.mark.timeout(400)]
 
 
 @pytest.fixture
