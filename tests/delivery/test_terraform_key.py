@@ -22,7 +22,7 @@ from tests.delivery.account import assert_nothing_left, strict_account
 from tests.kit.lab.harness import running_lab
 from tests.kit.lab.instance_role import denials
 from tests.kit.manual.pages import Block, Blocks, aws_cli, runs
-from tests.kit.releases import RELEASES
+from tests.kit.releases import newest_release
 from tests.kit.terraform import EXAMPLE, NEWEST, OLDEST, Terraform, TerraformFailed, Toolchain, example_in, network_of
 
 pytestmark = [pytest.mark.delivery, pytest.mark.timeout(3000)]
@@ -95,8 +95,8 @@ def test_backups_stay_readable_and_private_until_a_forced_destroy(
 
 
 def apply_the_released_bucket(terraform: Terraform, folder: Path) -> None:
-    """Leave the state of the newest release's bucket and key in Terraform's folder."""
-    RELEASES[-1].check_out(folder, EXAMPLE.name, "agent")
+    """Leave the state of a released bucket and key in Terraform's folder, from before the owner was checked."""
+    newest_release(checks_the_owner=False).check_out(folder, EXAMPLE.name, "agent")
     old = Terraform(folder / EXAMPLE.name, terraform.environment, terraform.program)
     for name in ("versions.tf", "modules/etcd-cluster/versions.tf", "terraform.tfvars.json"):
         shutil.copy(terraform.folder / name, old.folder / name)

@@ -1,7 +1,7 @@
 """A cluster of an older version of the module: this one changes it in place, replaces nothing, and keeps as much.
 
 `released_module.json` is the state that `terraform apply` of the oldest supported version left in the emulated AWS,
-with placeholders for its VPC, subnets and AMI. The module of the last release is taken from git, and applied here.
+with placeholders for its VPC, subnets and AMI. The modules of later releases are taken from git, and applied here.
 """
 
 from __future__ import annotations
@@ -24,14 +24,14 @@ from agent.lab.client import Lab
 from agent.lab.spec import LabSpec
 from tests.kit.etcd import versions
 from tests.kit.lab.harness import running_lab
-from tests.kit.releases import RELEASES
+from tests.kit.releases import releases_with
 from tests.kit.terraform import EXAMPLE, NEWEST, OLDEST, Terraform, Toolchain, example_in, network_of
 
 pytestmark = [pytest.mark.delivery, pytest.mark.timeout(1800)]
 
 STATE = Path(__file__).with_name("released_module.json")
-RELEASE = RELEASES[-1]
 VARIABLES = {"defaults": {}, "features": {"tls": "ca", "data_volumes": "kept", "one_group_per_zone": True}}
+CLUSTERS = {f"{each.name}-{name}": (each, name) for each in releases_with(keeps_volumes=True) for name in VARIABLES}
 
 
 def test_nothing_that_exists_is_replaced(tmp_path: Path) -> None:
@@ -65,16 +65,17 @@ class Released:
     calls_of_a_plan: set[tuple[str, str]]
 
 
-@pytest.fixture(scope="module", params=VARIABLES)
+@pytest.fixture(scope="module", params=CLUSTERS)
 def released(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Released]:
     """A plan reads only AWS, so the instances run no agent."""
     folder = tmp_path_factory.mktemp("released")
-    RELEASE.check_out(folder / "checkout", EXAMPLE.name, "agent")
+    release, chosen = CLUSTERS[request.param]
+    release.check_out(folder / "checkout", EXAMPLE.name, "agent")
     terraform = example_in(folder, OLDEST, folder / "checkout" / EXAMPLE.name)
     spec = LabSpec(instances=0, etcd=str(versions.default().etcd), agent_command=("sleep", "infinity"))
     with running_lab(spec, folder / "lab") as lab:
         given = {"name": "prod", "client_cidr_blocks": ["10.0.0.0/8"], "wait_for_capacity_timeout": "0"}
-        variables = network_of(lab) | given | VARIABLES[request.param]
+        variables = network_of(lab) | given | VARIABLES[chosen]
         (terraform.folder / "terraform.tfvars.json").write_text(json.dumps(variables))
         terraform("apply", "-input=false", "-no-color", "-auto-approve")
         before = lab.last_call()
@@ -83,7 +84,7 @@ def released(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFa
 
 
 @pytest.mark.parametrize("toolchain", [OLDEST, NEWEST], ids=str)
-def test_a_cluster_of_the_last_release_loses_nothing(released: Released, toolchain: Toolchain, tmp_path: Path) -> None:
+def test_a_cluster_of_a_release_loses_nothing(released: Released, toolchain: Toolchain, tmp_path: Path) -> None:
     terraform = example_in(tmp_path, toolchain)
     for name in ("terraform.tfstate", "terraform.tfvars.json"):
         shutil.copy(released.terraform.folder / name, terraform.folder)

@@ -13,7 +13,7 @@ from tests.kit.lab.harness import etcd_processes, ready, wait_until
 from tests.kit.lab.kept_volumes import WITHIN_S, no_launches, settings, wait_newcomer
 from tests.kit.lab.mixed_fleet import Versions
 from tests.kit.lab.recovery import PACE, take_snapshot
-from tests.kit.releases import CHECKOUT, RELEASES
+from tests.kit.releases import CHECKOUT, newest_release
 
 pytestmark = [pytest.mark.lab, pytest.mark.timeout(900)]
 
@@ -35,7 +35,7 @@ def wait_serving(lab: Lab) -> None:
 
 
 def test_the_keys_leave_the_volume_and_etcd_keeps_serving(make_lab: MakeLab, tmp_path: Path) -> None:
-    versions = Versions(RELEASES[1], tmp_path)
+    versions = Versions(newest_release(has_keys_on_the_root_volume=False), tmp_path)
     lab = make_lab(**versions.lab, instances=1, kept_volumes=True, settings=SETTINGS, pace=PACE)
     wait_serving(lab)
     (instance,), processes = lab.instances(), etcd_processes(lab)

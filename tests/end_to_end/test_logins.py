@@ -84,11 +84,11 @@ def test_the_index_is_raised_unless_older_agents_are_a_quorum(
     lose_all_data(lab)
     recovery.wait_formed(lab, 2, 120)
     recovery.wait_recovered(lab, 2)
-    assert [each > RAISED for each in applied_indexes(lab)] == [old_agents == 1] * 3
+    assert [each > RAISED for each in applied_indexes(lab)] == [release.raises_the_index or old_agents == 1] * 3
     assert_same_data(lab)
 
 
-@each_release()
+@each_release(raises_the_index=False)
 def test_an_older_agent_that_takes_over_a_raised_claim_joins_as_a_new_member(
     make_lab: MakeLab, release: Release, tmp_path: Path
 ) -> None:

@@ -29,7 +29,7 @@ from tests.kit.lab.recovery import (
 )
 from tests.kit.lab.two_sites import OLD_PROFILE, TwoSites, two_sites
 from tests.kit.load import Writer
-from tests.kit.releases import RELEASES, each_release
+from tests.kit.releases import each_release
 
 pytestmark = [pytest.mark.lab, pytest.mark.timeout(900)]
 
@@ -119,5 +119,5 @@ def test_released_agents_are_fenced_and_start_nothing(tmp_path, etcd_binary, rel
         done = sites.with_profiles().run(*from_copy(sites, "--old-profile", OLD_PROFILE), timeout=300)
         assert done.returncode == 0, done.stdout + done.stderr
         assert len(settlements(sites.new)) == 1
-        assert_stays_fenced(sites.old, is_first_release=release is RELEASES[0])
+        assert_stays_fenced(sites.old, is_first_release=not release.knows_its_location)
         wait_whole(sites.new, 1, 120)

@@ -361,7 +361,7 @@ def test_a_cluster_goes_back_before_a_corrupt_alarm(make_lab: MakeLab) -> None:
     write(lab, "state/", "it has no alarm")
 
 
-@each_release(archives=True)
+@each_release(archives=True, fences_when_corrupt=False)
 def test_released_agents_follow_once_a_corrupt_alarm_is_disarmed(
     release: Release, make_lab: MakeLab, tmp_path: Path
 ) -> None:

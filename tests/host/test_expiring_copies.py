@@ -150,7 +150,7 @@ expiring_copies.free_space(Path(root))
     assert left - {(1, False)} == {(2, False), (1, True)}
 
 
-@each_release(hands_over=True)  # the first release has neither kept volumes nor this command
+@each_release(keeps_volumes=True)  # the first release has neither kept volumes nor this command
 def test_a_release_lists_and_deletes_a_copy_with_a_note(root: Path, data: Path, release: Release) -> None:
     folder, code = set_aside(root, data), root.parent / "release"
     release.check_out(code, "agent")

@@ -1,12 +1,12 @@
 """The releases that this checkout must work beside, and what each can do.
 
-Both call themselves 0.1.0, so nothing may tell them apart by that number.
+Tests choose a release by what it can do. Its version is no guide: the agents of 0.2.0 call themselves 0.1.0.
 """
 
 from __future__ import annotations
 
 import subprocess
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from pathlib import Path
 
 import pytest
@@ -22,10 +22,22 @@ class Release:
     commit: str
     etcd_line: str
     """The line that its image installs."""
-    shares_its_view: bool
+    shares_its_view: bool = False
     """Whether its agents take part in the summary of the cluster."""
-    archives: bool
-    hands_over: bool
+    archives: bool = False
+    hands_over: bool = False
+    keeps_volumes: bool = False
+    knows_its_location: bool = False
+    """Whether its agents record and check their account and region."""
+    checks_the_owner: bool = False
+    """Whether it has `storage.owner`, and its Terraform module the bucket policy that came with it."""
+    fences_when_corrupt: bool = False
+    """Whether its agents stop a replaced member that has a CORRUPT alarm."""
+    has_keys_on_the_root_volume: bool = False
+    raises_the_index: bool = False
+    """Whether a restore raises the raft index, so that etcd rejects earlier login tokens."""
+    reads_loose_values: bool = False
+    """Whether its settings take values such as "8GB"."""
 
     def check_out(self, folder: Path, *paths: str) -> None:
         """Write these of its files and folders, or all, into a folder."""
@@ -37,13 +49,40 @@ class Release:
         subprocess.run(["tar", "-x", "-C", folder], input=archive.stdout, check=True)
 
 
-RELEASES = (
-    Release("0.1.0", "e99eb57", "3.5", shares_its_view=False, archives=False, hands_over=False),
-    Release("0.2.0", "9822dcf", "3.6", shares_its_view=True, archives=True, hands_over=True),
+_FIRST = Release("0.1.0", "e99eb57", "3.5")
+_SECOND = replace(
+    _FIRST,
+    name="0.2.0",
+    commit="9822dcf",
+    etcd_line="3.6",
+    shares_its_view=True,
+    archives=True,
+    hands_over=True,
+    keeps_volumes=True,
+    knows_its_location=True,
 )
+_THIRD = replace(
+    _SECOND,
+    name="0.3.0",
+    commit="67b8e42",
+    checks_the_owner=True,
+    fences_when_corrupt=True,
+    has_keys_on_the_root_volume=True,
+    raises_the_index=True,
+    reads_loose_values=True,
+)
+RELEASES = (_FIRST, _SECOND, _THIRD)
+
+
+def releases_with(**can: bool) -> list[Release]:
+    """Return the releases that can or cannot do this, the oldest first."""
+    return [each for each in RELEASES if all(getattr(each, name) == value for name, value in can.items())]
+
+
+def newest_release(**can: bool) -> Release:
+    return releases_with(**can)[-1]
 
 
 def each_release(**can: bool) -> pytest.MarkDecorator:
     """Return the mark that runs a test with each `release`, or with each that can or cannot do this."""
-    chosen = [each for each in RELEASES if all(getattr(each, name) == value for name, value in can.items())]
-    return pytest.mark.parametrize("release", chosen, ids=lambda each: each.name)
+    return pytest.mark.parametrize("release", releases_with(**can), ids=lambda each: each.name)

@@ -25,8 +25,8 @@ def anchors(html):
 
 
 def test_every_route_is_served(released):
-    for path in (each for each in (released / "docs").iterdir() if each.suffix in SUFFIXES):
-        for name in (path.name, path.name.removesuffix(".md")):
+    for path in (each for each in (released / "docs").rglob("*") if each.suffix in SUFFIXES):
+        for name in (path.relative_to(released / "docs"), path.name, path.name.removesuffix(".md")):
             assert "<h1" in served_page(f"/docs/{name}"), name
 
 
@@ -36,8 +36,8 @@ def test_the_runbook_has_every_anchor(released):
 
 def test_every_printed_path_is_the_page_or_points_to_it(released):
     texts = [each.read_text() for each in released.rglob("*") if each.suffix in (".py", ".tf", ".yaml", ".json")]
-    printed = set(re.findall(r"docs/[\w-]+\.md", "\n".join(texts))) - ONLY_IN_DOCSTRINGS
-    assert "docs/tls.md" in printed
+    printed = set(re.findall(r"docs/[\w/-]+\.md", "\n".join(texts))) - ONLY_IN_DOCSTRINGS
+    assert printed & {"docs/tls.md", "docs/tasks/tls.md"}
     for path in (ROOT / each for each in printed):
         page = MANUAL[path.name]
         assert path == page or f"]({page.relative_to(path.parent)})" in path.read_text()

@@ -18,7 +18,8 @@ from tests.kit.releases import each_release
 pytestmark = pytest.mark.tier("night")
 
 READER = """
-import json, sys
+import agent, json, os, sys
+assert agent.__file__ == os.path.abspath("agent/__init__.py")
 try:
     from agent.settings.schema import DECLARED
 except ImportError:
@@ -98,7 +99,8 @@ def test_what_a_release_accepts_keeps_its_value_and_the_release_reads_the_normal
     assert [(case, old, new) for case, old, new in compared if old is not None and old != new] == []
     assert [case for case, old in zip(again, then[len(asked) :], strict=True) if old is None] == []
     assert sum(old is not None for _, old, _ in compared) > 1000, "the release accepts enough of the cases"
-    assert sum(old is None and new is not None for _, old, new in compared) > 1000, "it is not this checkout's reader"
+    if not release.reads_loose_values:
+        assert sum(old is None and new is not None for _, old, new in compared) > 1000, "this checkout accepts more"
 
 
 LINES = [
@@ -117,11 +119,15 @@ LINES = [
 @each_release()
 def test_a_data_volume_file_with_which_a_release_ran_names_the_same_device(release, tmp_path):
     release.check_out(tmp_path, "packer/image/data_volume.py")
-    released = runpy.run_path(str(tmp_path / "packer/image/data_volume.py"))["asked_for"]
+    released = runpy.run_path(str(tmp_path / "packer/image/data_volume.py"))
     file, ran = tmp_path / "data-volume", 0
     for lines in product(LINES, repeat=3):
         file.write_text("\n".join(lines))
-        if (device := released(file)) and "#" not in device:
+        try:
+            device = released["asked_for"](file)
+        except released["GivenUp"]:
+            continue
+        if device and "#" not in device:
             assert data_volume.asked_for(file) == device, lines
             ran += 1
     assert ran > 500

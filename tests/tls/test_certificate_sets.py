@@ -12,7 +12,7 @@ import pytest
 from agent.model.faults import Refused
 from agent.tls.certificate_sets import CertificateSets, current_set, state_directory
 from tests.kit.aws.moto_server import Gateway
-from tests.kit.releases import RELEASES
+from tests.kit.releases import newest_release
 from tests.tls.instance import FIRST, Instance
 
 A, B, C = (f"20270101T000000Z-{each}" for each in "abc")
@@ -137,7 +137,7 @@ def test_a_downgraded_agent_reads_and_replaces_the_set(gateway: Gateway, root: P
     client = Instance(root, state=state).client()
     client.issue(FIRST)
     before = sorted(state.rglob("*"))
-    RELEASES[1].check_out(root.with_name("release"), "agent")
+    newest_release(has_keys_on_the_root_volume=False).check_out(root.with_name("release"), "agent")
     subprocess.run([sys.executable, "-c", AS_RELEASED, root], cwd=root.with_name("release"), check=True)
     assert sorted(state.rglob("*")) == before
     CertificateSets(root, state).move_off_the_volume()
