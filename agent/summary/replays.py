@@ -35,10 +35,10 @@ def replay_in(record: GenerationRecord) -> Replay | None:
     return Replay(f"{text}, and ENDED EARLY, so later writes are lost: {stopped}", True) if stopped else Replay(text)
 
 
-def passed_over_in(record: GenerationRecord) -> str:
+def passed_over_in(record: GenerationRecord, most_characters: int = 2 * LONGEST_REASON) -> str:
     """Return a sentence about the data that the recovery did not use, or "" if there was none."""
     lines = record.cause.evidence.get(PASSED_OVER)
     if not isinstance(lines, list) or not lines:
         return ""
-    named = clipped("; ".join(map(str, lines)), 2 * LONGEST_REASON)
+    named = clipped("; ".join(clipped(str(each), LONGEST_REASON) for each in lines), most_characters)
     return f"the recovery into generation {record.generation} PASSED OVER what may have had later writes: {named}"

@@ -18,6 +18,7 @@ from agent.model.bucket.snapshot import (
     RestoreTestResult,
 )
 from agent.model.change import CAUSES, GENERATION, REPLAY, UNUSED_DATA, Change
+from agent.model.limits import LOG_TEXT
 from agent.model.units import timestamp
 from agent.summary.replays import passed_over_in, replay_in
 
@@ -79,7 +80,7 @@ def _imported_from(record: GenerationRecord) -> str | None:
 def of_replay(record: GenerationRecord) -> Iterator[Entry]:
     if (replay := replay_in(record)) is not None:
         yield Entry(record.created_at, REPLAY, replay.text)
-    if passed_over := passed_over_in(record):
+    if passed_over := passed_over_in(record, LOG_TEXT.most):
         yield Entry(record.created_at, UNUSED_DATA, passed_over)
 
 

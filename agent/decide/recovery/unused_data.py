@@ -28,18 +28,19 @@ from agent.model.decision.tasks import ReplayArchive
 from agent.model.known import known_or
 
 MOST_NAMED = 12
+"""For each kind of source, so that a long list of one kind hides no other. The rest is counted."""
 
 
 def evidence(s: Situation, record: GenerationRecord, lost: Lost, source: Manifest | None) -> dict[str, Any]:
     """Return what the next record says about its sources: what was passed over, and how far the archive reached."""
     archive, is_whole = s.o.log_archive, has_every_write(lost.with_data)
-    lines = [] if is_whole else [*_logs(lost, source), *_snapshots(s, record, source)]
+    lines = [] if is_whole else _disks_and_snapshots(s, record, lost, source)
     found: dict[str, Any] = {} if s.policy.archive_interval else {"log_archive": {"off": True}}
     if isinstance(archive, ArchiveEnd):
         stopped = "" if is_whole else _why_the_replay_stopped(s, archive, record, source)
         found = {"log_archive": {**_reach(archive, record, source), "stopped": stopped}}
         lines = [f"the log archive: {stopped}", *lines] if stopped else lines
-    return {**found, PASSED_OVER: lines[:MOST_NAMED]} if lines else found
+    return {**found, PASSED_OVER: lines} if lines else found
 
 
 def _reach(archive: ArchiveEnd, record: GenerationRecord, source: Manifest | None) -> dict[str, Any]:
@@ -75,11 +76,26 @@ def _why_the_replay_stopped(
     return next(filter(None, stopped), "")
 
 
+def _disks_and_snapshots(s: Situation, record: GenerationRecord, lost: Lost, source: Manifest | None) -> list[str]:
+    """Return the damage first: the operator knows of the exclusions, and `status` cuts a long text."""
+    excluded = (f"any data of {each}: an operator excluded it" for each in lost.evidence["excluded"])
+    return [
+        *_shortened(_logs(lost, source), "damaged raft logs"),
+        *_shortened(_snapshots(s, record, source), "older unusable snapshots"),
+        *_shortened(excluded, "exclusions"),
+    ]
+
+
+def _shortened(found: Iterator[str], kind: str) -> list[str]:
+    lines = list(found)
+    more = len(lines) - MOST_NAMED
+    return [*lines[:MOST_NAMED], f"{kind}: {more} more"] if more > 0 else lines
+
+
 def _logs(lost: Lost, source: Manifest | None) -> Iterator[str]:
     for each in lost.with_data:
         if each.trouble and not (source and each.position and holds_all_of(source, each)):
             yield f"the raft log of {each.instance}: {each.trouble}"
-    yield from (f"any data of {each}: an operator excluded it" for each in lost.evidence["excluded"])
 
 
 def _snapshots(s: Situation, record: GenerationRecord, source: Manifest | None) -> Iterator[str]:

@@ -80,6 +80,13 @@ def test_what_a_recovery_passed_over_has_a_line_of_its_own(evidence: object, lin
     assert [each.text for each in timeline.of_replay(recovered)] == [text] * lines
 
 
+def test_a_long_reason_hides_nothing_else_that_was_passed_over() -> None:
+    evidence = {"passed_over": [f"a: {'x' * 4000}", f"b: {'x' * 4000}", "c: bad"]}
+    (entry,) = timeline.of_replay(replace(next_record(manifest()), cause=Cause("quorum-lost", evidence)))
+    assert "x…; b: x" in entry.text
+    assert entry.text.endswith("x…; c: bad")
+
+
 def test_only_a_sound_snapshot_and_a_passed_test_are_routine() -> None:
     odd: list[dict[str, Any]] = [
         {"bad": True},

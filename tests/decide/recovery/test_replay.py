@@ -15,6 +15,7 @@ from agent.model.bucket.snapshot import Manifest
 from agent.model.decision.actions import AlertOperator, CreateGeneration
 from agent.model.decision.reasons import Blocker, Reason
 from agent.model.decision.tasks import FetchSource, ReplayArchive, RescueLog, TakeSnapshot, TaskEnded, TaskRunning
+from agent.model.ids import InstanceId
 from agent.model.known import NOT_ASKED, Unknown, UnknownReason
 from tests.kit.examples.cluster import (
     NOW,
@@ -51,6 +52,7 @@ from tests.kit.examples.log_archive import (
     replay_of,
 )
 from tests.kit.examples.next_generation import STREAM, fetched
+from tests.kit.examples.recovery import excluded
 
 REPLAY = ReplayArchive(LAST, snapshot_name())
 DAMAGED = Unknown(UnknownReason.FAILED, "entry 851 is not in the archive")
@@ -295,6 +297,27 @@ def test_a_damaged_raft_log_is_named_if_it_had_more_than_the_source(index: int, 
     reports = fresh(data_report(A, B, C, trouble="crc mismatch"), empty_report(D), empty_report(E))
     example = a_lost_three(D).seeing(reports=reports, manifest=source, disk=fetched(source))
     assert next_of(example).cause.evidence.get(PASSED_OVER) == named
+
+
+@pytest.mark.parametrize(("bad", "counted"), [(1, []), (12, []), (15, ["older unusable snapshots: 3 more"])])
+def test_no_kind_of_unused_data_displaces_another(bad: int, counted: list[str]) -> None:
+    names = [InstanceId(f"i-{each}") for each in range(10, 24)]
+    newer = [a_snapshot(snapshot_name(900 - each), bad=True) for each in range(bad)]
+    source = manifest(raft_index=999)
+    example = a_lost_three(D).seeing(
+        reports=fresh(data_report(A, B, C, trouble="crc mismatch"), empty_report(D), empty_report(E)),
+        exclusions=tuple(map(excluded, names)),
+        snapshots=(a_snapshot(), *newer),
+        manifest=source,
+        disk=fetched(source),
+    )
+    assert next_of(example).cause.evidence[PASSED_OVER] == [
+        "the raft log of i-a: crc mismatch",
+        *(f"{each.name}: it is marked as bad" for each in newer[:12]),
+        *counted,
+        *(f"any data of {each}: an operator excluded it" for each in names[:12]),
+        "exclusions: 2 more",
+    ]
 
 
 def test_unreadable_chunks_matter_only_without_a_majority_of_the_raft_logs() -> None:

@@ -112,6 +112,12 @@ MUTANTS = (
         sets("check_best_source", "the_record_names_what_it_passes_over", "True"),
     ),
     Mutant(
+        "one-limit-for-all-unused-data",
+        "A long list of one kind of unused data hides another kind from the record.",
+        "test_no_kind_of_unused_data_displaces_another",
+        replaces("unused_data.evidence", "_disks_and_snapshots(...)", "_disks_and_snapshots(...)[:MOST_NAMED]"),
+    ),
+    Mutant(
         "snapshots-are-not-compared",
         "No safety check rejects a source that is behind a sound snapshot.",
         "tests/safety/recovery/test_source.py",
