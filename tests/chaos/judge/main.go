@@ -12,8 +12,8 @@
 //   - No watch event is missed, repeated or reordered.
 //   - After a recovery a watcher gets the remaining events or a compaction error; the error if it saw a lost write.
 //
-// The judge is tested too. `make test` plants a stale read, a missed, a repeated and a reordered event and a silent
-// watcher in a real ledger. `make long` has real etcd produce two violations: a serializable read from a partitioned
+// The judge is tested too. One test plants a stale read, a missed, a repeated and a reordered event and a silent
+// watcher in a real ledger. Another has real etcd produce two violations: a serializable read from a partitioned
 // member, and a restore with snapshots.bump_revision = 0.
 package main
 
