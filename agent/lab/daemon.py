@@ -25,13 +25,16 @@ import time
 from collections.abc import Mapping
 from contextlib import AbstractContextManager
 from dataclasses import replace
-from functools import cache, partial
+from functools import partial
 from pathlib import Path
 from typing import Any, cast
+
+from agent.lab.aws import moto_caches
 
 os.environ["MOTO_EC2_LOAD_DEFAULT_AMIS"] = "false"  # read by moto at import; saves half a second
 if __name__ == "__main__":
     gc.disable()  # until the lab is up: moto's tables are never garbage, and scanning them takes a quarter of the start
+    moto_caches.install()
 
 from moto.autoscaling.models import autoscaling_backends
 from moto.ec2.models import ec2_backends
@@ -77,18 +80,6 @@ TICK_S = 0.1
 TARGET = "meta-data/autoscaling/target-lifecycle-state"
 
 
-class Dispatcher(DomainDispatcherApplication):
-    """moto's dispatcher with a cache. moto lists its whole package folder for every request, under one lock."""
-
-    def __init__(self) -> None:
-        super().__init__(create_backend_app)
-        self._backend_for = cache(super().get_backend_for_host)
-
-    def get_backend_for_host(self, host: str | None) -> Any:
-        """Return the name of the service that answers at this host."""
-        return self._backend_for(host)
-
-
 class Cloud:
     """A running lab, inside the daemon."""
 
@@ -122,7 +113,7 @@ class Cloud:
         self._enforcement = Enforcement(Backends(self.iam, s3_backends[ACCOUNT]["aws"], self.groups, self.ec2))
         self.interruptions = interruptions.Interruptions()
         control = Control(self, lambda: self.gateway.faults, lambda: self.gateway.calls)
-        moto = account.in_front_of(cbor.in_front_of(Dispatcher()))
+        moto = account.in_front_of(cbor.in_front_of(DomainDispatcherApplication(create_backend_app)))
         self.gateway = Gateway(
             moto, control, self.lock, self.settle, self._caller_of, self._denial, self._in_place_of_moto
         )

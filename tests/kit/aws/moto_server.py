@@ -301,7 +301,10 @@ def closed_port() -> Iterator[str]:
 
 
 MOTO = """
-import threading
+import gc, threading
+from agent.lab.aws import moto_caches
+gc.set_threshold(100_000)  # moto loads a service's large tables at its first request, and they are never garbage
+moto_caches.install()
 from moto.server import ThreadedMotoServer
 server = ThreadedMotoServer("127.0.0.1", 0, verbose=False)
 server.start()
