@@ -163,7 +163,7 @@ def is_whole(lab: Lab, size: int) -> bool:
 
 def wait_whole(lab: Lab, size: int, timeout_s: float = 60.0) -> tuple[Member, ...]:
     """Wait for exactly `size` voters that answer, and return them."""
-    wait_until(lambda: is_whole(lab, size), timeout_s, f"{size} healthy voters")
+    wait_until(lambda: is_whole(lab, size), timeout_s, f"{size} healthy voters", every_s=0.25)
     found = member_list(lab)
     assert found is not None
     return found

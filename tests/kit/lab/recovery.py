@@ -124,7 +124,8 @@ def manifests(lab: Lab, generation: int) -> list[Document]:
 
 def wait_snapshot(lab: Lab, generation: int, *, after: int = 0) -> Document:
     """Return the newest manifest of a generation, once there are more than `after`."""
-    wait_until(lambda: len(manifests(lab, generation)) > after, 60, f"snapshot {after + 1} of generation {generation}")
+    what = f"snapshot {after + 1} of generation {generation}"
+    wait_until(lambda: len(manifests(lab, generation)) > after, 60, what, every_s=0.25)
     return manifests(lab, generation)[-1]
 
 
