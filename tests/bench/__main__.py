@@ -1,7 +1,7 @@
 """`make bench`: how fast the agent forms and replaces beside a bare etcd, and what an idle cluster costs.
 
     python -m tests.bench [forming] [replacing] [moving] [snapshotting] [recovering] [archive] [keys] [listing] [idle]
-                          [give-back] [rewinding]
+                          [give-back] [rewinding] [losing]
     BENCH_ROUNDS=10 BENCH_IDLE_S=300 BENCH_SIZES_MB=100,1000  how long (`forming`: 4 x the rounds), with how much data
     BENCH_MOVING_MB=100,1000 BENCH_MOVING_ROUNDS=5            `moving`: the sizes, and the rounds at each
     BENCH_SNAPSHOT_MB=1000                                    the database of `snapshotting`
@@ -34,6 +34,7 @@ from tests.bench import (
     idle,
     keys,
     listing,
+    losing,
     moving,
     recovering,
     replacing,
@@ -76,6 +77,7 @@ def main() -> int:
             shipping.measure(etcd, shipping_s),
             replaying.measure(etcd, log_rounds, log_chunks, log_mb),
         ),
+        "losing": lambda: losing.measure(etcd, rounds),
         "rewinding": lambda: rewinding.measure(etcd, int(os.environ.get("BENCH_REWINDING_ROUNDS", "5")), rewinding_mb),
         "keys": lambda: keys.measure(etcd, key_rounds, key_count, key_commands),
         "give-back": lambda: giving_back.measure(etcd, 5, int(os.environ.get("BENCH_GIVE_BACK_KEYS", "100000"))),

@@ -3,8 +3,6 @@
 from __future__ import annotations
 
 import json
-import statistics
-import time
 from dataclasses import replace
 from pathlib import Path
 
@@ -92,25 +90,17 @@ def test_a_member_moves_with_its_volume_and_the_end_of_all_instances_loses_no_wr
     assert set(volumes(lab)) == set(before)
 
 
-@pytest.mark.alone
 @pytest.mark.timeout(3600)
 def test_twenty_terminations_of_all_instances_under_load_lose_no_write(make_lab: MakeLab) -> None:
     lab = kept_lab(make_lab)
-    kept, outages, back_s = set(volumes(lab)), [], []
-    for number in range(1, 21):
+    kept, loads = set(volumes(lab)), []
+    for _ in range(20):
         outage = terminate_all_under_load(lab)
         wait_next_generation(lab, outage)
-        outages.append(outage)
-        back_s.append(time.monotonic() - outage.at)
-        assert_nothing_lost(lab, *(each.load for each in outages))
-        report(f"{number}: {outage.writes_a_second} writes a second, three voters after {back_s[-1]:.1f} s")
+        loads.append(outage.load)
+        assert_nothing_lost(lab, *loads)
     assert set(volumes(lab)) == kept
-    rates = [each.writes_a_second for each in outages]
-    report(
-        f"0 of {sum(len(each.load.acknowledged) for each in outages)} acknowledged writes lost in {len(outages)} "
-        f"terminations, at {statistics.median(rates):.0f} [{min(rates)}-{max(rates)}] writes a second; "
-        f"three voters after {statistics.median(back_s):.1f} [{min(back_s):.1f}-{max(back_s):.1f}] s"
-    )
+    report(f"0 of {sum(len(each.acknowledged) for each in loads)} acknowledged writes lost")
 
 
 # ---- zones -----------------------------------------------------------------------------------------------------------

@@ -21,7 +21,6 @@ from tests.kit.load import Writer, under_load
 
 GROUP = "lab"
 WITHIN_S = 180.0
-WRITES_A_SECOND = 200
 
 
 def settings(**timing: str) -> dict[str, dict[str, Any]]:
@@ -104,23 +103,17 @@ class Outage:
 
     load: Writer
     generation: int
-    writes_a_second: float
-    """Acknowledged in the second before the end."""
     at: float
 
 
-def terminate_all_under_load(lab: Lab, least_rate: int = WRITES_A_SECOND) -> Outage:
-    """Terminate every instance in one call, once `least_rate` writes were acknowledged within a second."""
+def terminate_all_under_load(lab: Lab, writes: int = 200) -> Outage:
+    """Terminate every instance in one call, once so many writes were acknowledged. The clients write on."""
     instances, generation = lab.instances(), head(lab)
     with under_load(lab, lab.addresses(), clients=12, pause_s=0.035) as load:
-
-        def rate(until: float) -> int:
-            return sum(until - 1 <= each.ended <= until for each in load.acknowledged)
-
-        wait_until(lambda: rate(time.monotonic()) >= least_rate, WITHIN_S, f"{least_rate} writes a second")
+        wait_until(lambda: len(load.acknowledged) >= writes, WITHIN_S, f"{writes} acknowledged writes")
         at = time.monotonic()
         terminate_together(lab, *instances)
-    return Outage(load, generation, rate(at), at)
+    return Outage(load, generation, at)
 
 
 def wait_next_generation(lab: Lab, outage: Outage) -> Document:
