@@ -21,6 +21,7 @@ from agent.lab.spec import LabSpec
 from tests.kit.lab import evidence
 from tests.kit.lab.formation import MANUAL_START, reset, start_all, wait_for_machines, wait_formed
 from tests.kit.lab.harness import member_list, print_logs, running_lab, wait_until
+from tests.kit.selection import only
 
 pytestmark = [pytest.mark.lab, pytest.mark.timeout(400)]
 
@@ -116,7 +117,8 @@ def kill_agents_at(lab: Lab, reached: Callable[[str], bool], initial_members: li
 # ---- tests ----------------------------------------------------------------------------------------------------------
 
 
-@pytest.mark.parametrize("name", STEPS)
+@pytest.mark.tier("release")
+@pytest.mark.parametrize("name", only(STEPS, "claimed, answer lost"))
 def test_initial_members_that_die_at_a_step_still_form_one_cluster(machines: Lab, name: str) -> None:
     prefix = reset(machines)
     initial_members = wait_for_machines(machines)

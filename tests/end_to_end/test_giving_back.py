@@ -45,6 +45,7 @@ def test_it_leaves_a_member_that_answers_but_is_cut_off_from_its_peers(make_lab:
     assert f"going on at {majority.server.client_url}" in ran.out
 
 
+@pytest.mark.tier("release")
 def test_it_finds_another_member_through_ec2_when_its_own_is_terminated(make_lab: MakeLab) -> None:
     lab = make_lab(instances=3, enforces_iam=True, settings={**CALM, "snapshots": {"drill_interval": "0s"}})
     wait_whole(lab, 3)

@@ -44,6 +44,7 @@ def test_a_whole_life_on_dual_stack(
         live_at(lab, family)
 
 
+@pytest.mark.tier("release")
 @pytest.mark.usefixtures("own_network")
 def test_a_cluster_takes_another_address_family_one_reboot_at_a_time(etcd_binary: str, tmp_path: Path) -> None:
     """The members keep their IDs. Members on IPv4 and on IPv6 communicate meanwhile."""

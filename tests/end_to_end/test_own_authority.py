@@ -101,6 +101,7 @@ def test_three_agents_at_once_make_one_authority_and_form_with_it(three: Lab) ->
     assert len({shown(each) for each in three.instances()}) == 3, "each has its own"
 
 
+@pytest.mark.tier("release")
 @pytest.mark.parametrize("flags", [(), ("--no-common-name",)], ids=["named", "nameless"])
 def test_each_port_refuses_a_client_without_the_right_certificate(
     three: Lab, tmp_path: Path, flags: tuple[str, ...]
