@@ -120,6 +120,7 @@ def test_the_agents_readyz_follows_etcd_while_its_first_round_waits_for_aws(serv
     assert not any(map(harness.decision_of, lab.instances())), "no round has ended"
 
 
+@pytest.mark.every_line
 def test_an_agent_that_is_locked_out_keeps_passing_readyz(make_lab: MakeLab, etcd_binary: str) -> None:
     lab = make_lab(instances=1, settings=QUICK, pace=PACE)
     harness.wait_whole(lab, 1)

@@ -201,6 +201,7 @@ def test_keys_are_given_back_over_tls(make_lab: MakeLab, tmp_path: Path) -> None
     assert not denials(lab)
 
 
+@pytest.mark.every_line
 def test_snapshots_of_both_generations_are_read_after_a_recovery(make_lab: MakeLab) -> None:
     """A restore raises the revision, and etcd notes that in a record without a key."""
     lab = start(make_lab, 1, timing=TIMING_UNDER_LOAD)

@@ -187,13 +187,15 @@ def etcdctl(lab: Lab, *words: str) -> str:
 
 
 @pytest.mark.every_line
-def test_a_replay_brings_back_authentication_and_its_users(make_lab: MakeLab, tmp_path: Path) -> None:
+def test_a_replay_brings_back_authentication_and_its_users(
+    make_lab: MakeLab, tmp_path: Path, version: etcd_versions.EtcdVersion
+) -> None:
     """The only snapshot is from before authentication was turned on. No chunk shows a password."""
     password_file = tmp_path / "password"
     password_file.write_text(PASSWORD)
     password_file.chmod(0o600)
     lab = archiving_lab(make_lab, settings={**SETTINGS, "auth": {"user": "root", "password_file": str(password_file)}})
-    turn_on_auth(lab, etcd_versions.default())
+    turn_on_auth(lab, version)
     as_root, as_app = f"--user=root:{PASSWORD}", "--user=app:the app's secret"
     etcdctl(lab, as_root, "user", "add", as_app.removeprefix("--user="))
     etcdctl(lab, as_root, "role", "add", "app")

@@ -193,12 +193,15 @@ def the_lock(lab: Lab) -> dict[str, str]:
     return wait_until(lambda: members.ask(lab.addresses()[0], "/v3/kv/range", request), 60, "the lock")["kvs"][0]
 
 
-def test_a_lock_that_moves_after_the_plan_stays_with_its_last_holder(make_lab: MakeLab, tmp_path: Path) -> None:
+@pytest.mark.every_line
+def test_a_lock_that_moves_after_the_plan_stays_with_its_last_holder(
+    make_lab: MakeLab, tmp_path: Path, version: etcd_versions.EtcdVersion
+) -> None:
     """Without a quorum, etcd issues no token: the command and the shipper must get along with the ones they have."""
     password_file = tmp_path / "password"
     password_file.write_text(PASSWORD)
     password_file.chmod(0o600)
-    with lab_with_auth(make_lab, etcd_versions.default(), password_file, **SETTINGS) as lab:
+    with lab_with_auth(make_lab, version, password_file, **SETTINGS) as lab:
         lock(lab, "the former holder")
         point = archived(lab, "state/", "wanted")
         write(lab, "state/", "a mistake")
@@ -218,13 +221,16 @@ def test_a_lock_that_moves_after_the_plan_stays_with_its_last_holder(make_lab: M
         assert (read(lab, "state/"), the_lock(lab)) == ({"state/": "wanted"}, last)
 
 
-def test_without_the_log_archive_the_stopped_leader_gives_the_locks(make_lab: MakeLab, tmp_path: Path) -> None:
+@pytest.mark.every_line
+def test_without_the_log_archive_the_stopped_leader_gives_the_locks(
+    make_lab: MakeLab, tmp_path: Path, version: etcd_versions.EtcdVersion
+) -> None:
     """The command runs on a follower, and the leader cannot log it in once the quorum has ended."""
     password_file = tmp_path / "password"
     password_file.write_text(PASSWORD)
     password_file.chmod(0o600)
     settings = {**SETTINGS, "snapshots": {**SETTINGS["snapshots"], "archive_interval": "0s"}}
-    with lab_with_auth(make_lab, etcd_versions.default(), password_file, **settings) as lab:
+    with lab_with_auth(make_lab, version, password_file, **settings) as lab:
         lock(lab, "the former holder")
         write(lab, "state/", "wanted")
         taken = take_snapshot(lab, the_leader(lab))

@@ -395,14 +395,15 @@ def saved_elsewhere(folder: Path, etcd: versions.EtcdVersion, value: str) -> byt
     return (folder / "saved.db").read_bytes()
 
 
+@pytest.mark.every_line
 def test_an_etcdctl_snapshot_starts_a_first_generation_and_replaces_a_living_cluster(
-    machines: Lab, tmp_path: Path
+    machines: Lab, tmp_path: Path, version: versions.EtcdVersion
 ) -> None:
     store, s3 = reset(machines, "imported", "imports"), machines.aws("s3")
     s3.create_bucket(Bucket="backups", CreateBucketConfiguration={"LocationConstraint": machines.region})
     for name in ("first", "second"):
         (tmp_path / name).mkdir()
-        body = saved_elsewhere(tmp_path / name, versions.default(), name)
+        body = saved_elsewhere(tmp_path / name, version, name)
         s3.put_object(Bucket="backups", Key=f"old/{name}.db", Body=body)
     one, two, three = wait_for_machines(machines)
     start_all(machines, {one: 0, two: 0})

@@ -29,6 +29,7 @@ def write(scene: Scene, key: str) -> None:
     wait_until(lambda: members.acknowledged(scene.leader()[0], key, "it"), WITHIN_S, "a write")
 
 
+@pytest.mark.every_line
 def test_following_the_advice_keeps_what_only_the_old_members_have(scenes: Scenes) -> None:
     """Then the generation is replaced, and comes back from an entry of quarantine/. No log archive helps."""
     scene = scenes.to_adopt(settings={**SETTINGS, "snapshots": {**SETTINGS["snapshots"], "archive_interval": "0s"}})
