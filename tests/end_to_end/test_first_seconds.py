@@ -26,7 +26,7 @@ def alerts(lab: Lab) -> bool:
     return any(NOTHING_TO_RESTORE in alert_of(each) for each in lab.instances())
 
 
-@pytest.mark.parametrize("after_s", [1, 3, 6])
+@pytest.mark.parametrize("after_s", [6, 3, 1])
 @pytest.mark.parametrize("hook_s", [0, 60], ids=["no hooks", "hooks"])
 @pytest.mark.parametrize("generation", [1, 2], ids=["first", "recovered"])
 def test_only_unarchived_writes_are_lost_or_the_agents_alert(

@@ -13,7 +13,6 @@ from pathlib import Path
 
 import pytest
 
-from tests.kit.etcd import versions
 from tests.kit.lab import archive_faults, log_archive
 from tests.kit.lab.fixtures import MakeLab
 from tests.kit.lab.points_in_time import MixedWrites, restored_hash, take_at
@@ -52,7 +51,8 @@ def test_a_snapshot_closes_a_gap(make_lab: MakeLab, operation: str) -> None:
 # ---- points in time --------------------------------------------------------------------------------------------------
 
 
-def test_every_point_in_time_has_the_hash_of_the_living_cluster(make_lab: MakeLab, tmp_path: Path) -> None:
+@pytest.mark.every_line
+def test_every_point_in_time_has_the_hash_of_the_living_cluster(make_lab: MakeLab, version, tmp_path: Path) -> None:
     """Half of the points are revisions, and half are times. Some lie before the cluster's compaction."""
     lab = log_archive.archiving_lab(make_lab, settings=log_archive.with_snapshots(interval="10s", keep_newest=1000))
     writes, count = MixedWrites(lab.addresses()[0]), int(log_archive.size_of_run("ARCHIVE_POINTS", 50))
@@ -76,12 +76,12 @@ def test_every_point_in_time_has_the_hash_of_the_living_cluster(make_lab: MakeLa
             revision = 2 + int(share * (writes.revision - 1))
             manifest = take_at(lab, str(revision))
             assert manifest["revision"] == revision
-        restored = restored_hash(lab, manifest, tmp_path / "restored")
+        restored = restored_hash(lab, manifest, tmp_path / "restored", version)
         assert restored in writes.hashes, f"{manifest['snapshot']} differs from the living cluster"
         bases.add(manifest["replayed"]["snapshot"])
         compactions.add(restored.compact_revision)
     report(
-        f"etcd {versions.default()}: {count} of {count} points have the living cluster's HashKV;"
+        f"etcd {version}: {count} of {count} points have the living cluster's HashKV;"
         f" {writes.revision} revisions at {writes.rate:.0f} requests a second, replayed on {len(bases)} of"
         f" {len(snapshots)} snapshots; seconds of writes before a time that it leaves out {spread(behind_s)}"
     )

@@ -60,7 +60,9 @@ def _run(run: str, suite: str, file: Path) -> None:
     target = _suites_of(run, began=results.rows()[0].at)[suite]  # a run that goes on keeps its draw
     print(f"\n== {suite}: make {target}", flush=True)
     environment = {name: value for name, value in os.environ.items() if name not in NARROWING}
-    done = subprocess.run(["make", *target.split(), f"RESULTS={file}"], cwd=ROOT, env=environment, check=False)
+    done = subprocess.run(
+        ["make", *target.split(), "--no-print-directory", f"RESULTS={file}"], cwd=ROOT, env=environment, check=False
+    )
     if done.returncode < 0:  # a signal stopped it
         raise KeyboardInterrupt
     results.end(passed=done.returncode == 0)

@@ -117,9 +117,9 @@ def take_at(lab: Lab, point: str) -> Document:
     return manifest
 
 
-def restored_hash(lab: Lab, manifest: Document, folder: Path) -> Hash:
+def restored_hash(lab: Lab, manifest: Document, folder: Path, version: versions.EtcdVersion) -> Hash:
     """Restore a snapshot with etcdutl, start etcd on it, and return what etcdctl says about the snapshot's revision."""
-    version, stored = versions.default(), ClusterBucket(lab).body(f"{manifest['snapshot']}.db.zst")
+    stored = ClusterBucket(lab).body(f"{manifest['snapshot']}.db.zst")
     shutil.rmtree(folder, ignore_errors=True)
     folder.mkdir()
     (folder / "snapshot.db").write_bytes(zstandard.ZstdDecompressor().decompressobj().decompress(stored))
