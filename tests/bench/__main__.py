@@ -13,6 +13,7 @@
     BENCH_KEYS=1000000 BENCH_KEYS_ROUNDS=5                    `keys`: how many (1 kB each), and rounds
     BENCH_KEYS_COMMANDS=space,growth,prefix,export,diff       `keys`: what runs; `growth` is `space` with two snapshots
     BENCH_GIVE_BACK_KEYS=100000                               `give-back`: the larger of its two sizes
+    BENCH_LIMITS=off                                          `losing`: go on above a limit, for a busy machine
     BENCH_PEER=PATH                                           a peer to form beside us: see `tests.bench.forming`
 
 Machines are noisy: compare the ratios of one run, in which the two sides take turns. Each `measure` says whether

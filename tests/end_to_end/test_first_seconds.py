@@ -13,7 +13,7 @@ from tests.kit.lab.archive_faults import DEFAULT_POLLING, lose_all_disks, wait_f
 from tests.kit.lab.fixtures import MakeLab
 from tests.kit.lab.harness import alert_of, summary_of, wait_until
 from tests.kit.lab.log_archive import SETTINGS, SLOW_DOWN, kill_at_once
-from tests.kit.lab.stored_chunks import chunk_keys
+from tests.kit.lab.stored_chunks import chunk_keys, wait_in_archive
 from tests.kit.load import steady_load
 
 pytestmark = [pytest.mark.lab, pytest.mark.timeout(600)]
@@ -41,7 +41,10 @@ def test_only_unarchived_writes_are_lost_or_the_agents_alert(
         first_at = wait_first_write(load)
         if after_s == 6:  # this case must recover, however slow the machine is
             recovery.wait_snapshot(lab, generation)
+            load.grows(1)
+            wait_in_archive(lab, generation, load.revision)
         loss = lose_all_disks(lab, generation, load, max(0, first_at + after_s - time.monotonic()))
+    assert loss.archived or after_s < 6
 
     wait_until(lambda: generation + 1 in recovery.generations(lab) or alerts(lab), 120, "a recovery or an alert", 0.5)
     if generation + 1 not in recovery.generations(lab):

@@ -38,6 +38,10 @@ class Loss:
     at: float
     archived: set[str]  # the keys in the generation's chunks; none if it had no snapshot to replay them on
 
+    def seconds_lost(self) -> float:
+        """Return the age of the oldest lost write. Call it after the recovery."""
+        return max([0.0, *(self.at - each.ended for each in self.load.missing_tail())])
+
     def assert_only_unarchived_writes_lost(self) -> None:
         """Call it after the recovery. The lost writes must also be the last ones."""
         lost = [each for each in self.load.missing_tail() if each.key in self.archived]
@@ -82,8 +86,8 @@ def lose_generations(lab: Lab, times: int, per_second: float) -> tuple[list[Loss
 # ---- gaps ------------------------------------------------------------------------------------------------------------
 
 
-def closed_gaps(lab: Lab, load: Writer, chunks: Sequence[StoredChunk]) -> list[datetime]:
-    """Return when each gap's snapshot was stored.
+def closed_gaps(lab: Lab, load: Writer, chunks: Sequence[StoredChunk]) -> list[tuple[datetime, datetime]]:
+    """Return when the chunk after each gap was stored, and when its snapshot was.
 
     Fails unless every acknowledged write is in a chunk, or in a gap and in that gap's snapshot.
     """
@@ -93,7 +97,7 @@ def closed_gaps(lab: Lab, load: Writer, chunks: Sequence[StoredChunk]) -> list[d
         closing = next((each for each in snapshots if each["raft_index"] >= after.indexes.start), None)
         assert closing is not None, f"no snapshot follows the gap before {after.key}"
         absent = [each for each in absent if not before.header["revision"] < each.revision <= closing["revision"]]
-        times.append(stored[f"{closing['snapshot']}.json"])
+        times.append((stored[after.key], stored[f"{closing['snapshot']}.json"]))
     assert absent == []
     return times
 
@@ -120,8 +124,11 @@ KILLS: dict[str, tuple[Callable[[Lab], Instance], Callable[[Lab, Instance], obje
 }
 
 
-def kill_shippers_and_leaders(lab: Lab, rounds: int, per_second: float) -> dict[str, list[float]]:
-    """Do each of `KILLS` once a round, and then lose all disks. Return the seconds without a chunk at each kill."""
+def kill_shippers_and_leaders(lab: Lab, rounds: int, per_second: float) -> tuple[dict[str, list[float]], list[float]]:
+    """Do each of `KILLS` once a round, and then lose all disks.
+
+    Return the seconds without a chunk at each kill, and those for which each gap stayed open.
+    """
     kills: list[tuple[str, datetime, datetime]] = []  # what, when, and when chunks came again
     with steady_load(lab, per_second) as load:
         for _ in range(rounds):
@@ -136,12 +143,13 @@ def kill_shippers_and_leaders(lab: Lab, rounds: int, per_second: float) -> dict[
                 wait_until(lambda: is_whole(lab, 3), 120, "three healthy voters", 1)
     wait_in_archive(lab, 1, load.revision)
     chunks, stored = read_chunks(lab, 1), stored_at(lab)
-    closed_gaps(lab, load, chunks)
+    open_s = [(snapshot - chunk).total_seconds() for chunk, snapshot in closed_gaps(lab, load, chunks)]
     assert_writes_outlive_all_disks(lab, load)
     times = [stored[each.key] for each in chunks]
-    return {
+    pauses_s = {
         what: [longest_pause_s(times, since, until) for kind, since, until in kills if kind == what] for what in KILLS
     }
+    return pauses_s, open_s
 
 
 def assert_writes_outlive_all_disks(lab: Lab, *loads: Writer) -> None:
@@ -188,6 +196,6 @@ def force_gap(lab: Lab, operation: str, per_second: float) -> float:
         series = wait_in_archive(lab, 1, load.revision).header["series"]
         wait_until(lambda: manifests(lab, 1)[-1]["raft_index"] >= series["first_index"], 60, "a snapshot", 0.5)
     after = log_archive.write_and_archive(lab)
-    (snapshot_at,) = closed_gaps(lab, load, read_chunks(lab, 1))
+    ((_, snapshot_at),) = closed_gaps(lab, load, read_chunks(lab, 1))
     assert_writes_outlive_all_disks(lab, load, after)
     return (snapshot_at - accepted_at).total_seconds()

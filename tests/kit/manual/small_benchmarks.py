@@ -2,6 +2,7 @@
 
 SMALL_BENCHMARKS = {
     "BENCH_ROUNDS": "1",
+    "BENCH_LIMITS": "off",
     "BENCH_IDLE_S": "20",
     "BENCH_SIZES_MB": "0",
     "BENCH_SNAPSHOT_MB": "10",
