@@ -133,8 +133,8 @@ everything: setup ## for the night: all that a push leaves out (many hours; need
 	@$(BIN)/python -m tests.suites $@ $(SUITES)
 
 # tests/suites/plan.py sets these. They are not read from the environment, because some tests run `make` themselves.
-SUITE :=
-TIERS := release,night
+SUITE := scenarios,features,versions
+TIERS := push,release,night
 SHARD :=
 RESULTS :=
 KEPT = $(RESULTS:%=--results=%)
@@ -142,7 +142,7 @@ PART = $(SHARD:%=--shard=%) $(KEPT)
 CHOSEN = --tier=$(TIERS) $(PART)
 
 .PHONY: suite
-suite: setup etcd distribution-etcd awscli promtool ## SUITE=scenarios, features or versions, without a record of results (ONLY=tls)
+suite: setup etcd distribution-etcd awscli promtool ## the slower tests whose names match ONLY='tls or auth'; the release check and the night call it
 	@$(TOOLS) check suite
 	@PATH=$$PATH:$(CURDIR)/$(AWSCLI)/bin $(PARALLEL) --suite=$(SUITE) $(CHOSEN) -k '$(ONLY)'
 

@@ -49,6 +49,7 @@ jobs:
           - clients
           - chaos
           - bad-day
+          - checkout
           - mutants
           - simulate
           - walks

@@ -90,7 +90,7 @@ def rescued_by_copy(survivor: Instance, logged: int) -> bool:
 # ---- a tail that no surviving member knows to be committed ----------------------------------------------------------
 
 
-@pytest.mark.tier("release")
+@pytest.mark.tier("push")
 def test_writes_that_the_survivor_never_knew_to_be_committed_are_kept(fleet: Lab) -> None:
     """One follower is frozen, so every acknowledged write is on the disks of the leader and the survivor.
 

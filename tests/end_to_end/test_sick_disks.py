@@ -79,6 +79,7 @@ def test_the_lead_stays_if_all_disks_are_slow(make_lab):
     assert the_leader(lab).id == leader.id
 
 
+@pytest.mark.tier("release")
 @pytest.mark.every_line
 def test_the_lead_leaves_a_hung_database(make_lab):
     lab = a_lab(make_lab)

@@ -13,7 +13,7 @@ from agent.model.faults import Refused
 from tests.kit.etcd.cluster import running, wait_until
 from tests.kit.etcd.versions import LINES, of_line
 
-pytestmark = pytest.mark.etcd
+pytestmark = [pytest.mark.tier("push"), pytest.mark.etcd]
 
 
 @pytest.mark.parametrize(("older", "newer"), list(pairwise(LINES)))

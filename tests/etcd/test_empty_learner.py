@@ -22,7 +22,7 @@ from tests.kit.etcd.files import end, inspected, put
 from tests.kit.etcd.versions import EtcdVersion
 from tests.kit.task_rig import GENERATION, ME, rig_at
 
-pytestmark = [pytest.mark.etcd, pytest.mark.tier("night")]
+pytestmark = [pytest.mark.etcd, pytest.mark.tier("release")]
 
 
 @pytest.fixture

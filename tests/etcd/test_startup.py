@@ -13,7 +13,7 @@ from agent.model.faults import try_read
 from tests.kit.etcd.cluster import running, wait_until
 from tests.kit.etcd.versions import EtcdVersion
 
-pytestmark = [pytest.mark.etcd, pytest.mark.tier("night")]
+pytestmark = [pytest.mark.etcd, pytest.mark.tier("release")]
 
 
 def test_a_learner_shows_its_snapshot_and_keeps_it_over_a_restart(

@@ -16,7 +16,7 @@ from tests.kit.etcd.cluster import running, wait_until
 from tests.kit.etcd.files import a_host, copied, end, put, spoil_first_leaf_of_the_keys
 from tests.kit.etcd.versions import LINES, of_line
 
-pytestmark = [pytest.mark.etcd, pytest.mark.tier("night")]
+pytestmark = [pytest.mark.etcd, pytest.mark.tier("release")]
 
 
 @pytest.mark.parametrize("line", LINES)

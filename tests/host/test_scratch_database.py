@@ -21,7 +21,7 @@ from tests.kit.etcd.cluster import raise_alarm, running, wait_until
 from tests.kit.etcd.files import a_tool_that
 from tests.kit.etcd.versions import EtcdVersion
 
-pytestmark = [pytest.mark.etcd, pytest.mark.tier("night")]
+pytestmark = [pytest.mark.etcd, pytest.mark.tier("release")]
 
 REQUEST = encode_bytes(4, encode_bytes(1, b"key")) + encode_bytes(100, encode_ints(1))
 PUT = encode_ints(0, 1, 1) + encode_bytes(4, REQUEST)

@@ -125,7 +125,6 @@ def test_a_failed_assertion_kills(name: str) -> None:
 
 
 @pytest.mark.tier("night")
-@pytest.mark.tier("push")
 def test_a_mutant_that_only_crashes_is_not_killed() -> None:
     tests = "test_three_agents_started_in_any_order_form_one_cluster"
     verdict = run_trial(Mutant("crashes", "", tests, returns("act", "1 / 0")))

@@ -15,7 +15,7 @@ from packer.image import data_volume
 from tests.kit.checkout import ROOT
 from tests.kit.releases import each_release
 
-pytestmark = pytest.mark.tier("night")
+pytestmark = pytest.mark.tier("release")
 
 READER = """
 import agent, json, os, sys

@@ -39,7 +39,7 @@ def release_check(version: str) -> dict[str, str]:
 
 
 def night(began: str) -> dict[str, str]:
-    """Return the suites of a night. They include the release check's tests, which would otherwise run too seldom."""
+    """Return the suites of a night. They repeat the tests of a push and a release with new examples and orders."""
     seed = seed_of(began)
 
     def in_shards(suite: str, count: int) -> dict[str, str]:
@@ -48,6 +48,7 @@ def night(began: str) -> dict[str, str]:
     return {
         **{each: f"{each} SEED={seed}" for each in ("terraform", "delivery", "clients", "chaos")},
         "bad-day": "bad-day",
+        "checkout": f"suite SUITE=checkout SEED={seed}",
         "mutants": "mutants",
         "simulate": f"simulate FIRST={seed * SEEDS_APART}",
         "walks": f"simulate FIRST={seed * SEEDS_APART} SEEDS=100 STEPS=20",

@@ -6,7 +6,7 @@ from collections.abc import Collection, Sequence
 from dataclasses import dataclass
 from enum import Enum, IntEnum, auto
 
-SUITES = ("scenarios", "features", "versions", "terraform", "delivery", "clients")
+SUITES = ("scenarios", "features", "versions", "terraform", "delivery", "clients", "checkout")
 
 CLIENTS = ("aws", "bucket", "etcd")
 """The folders whose files each give one contract to `make test`."""
@@ -60,7 +60,7 @@ class Case:
     arguments: Collection[str] = ()
     """The names of its fixtures and parameters."""
     asks_for: Tier | None = None
-    """The latest tier that a mark names."""
+    """The least frequent tier that a mark names."""
 
     @property
     def folder(self) -> str:
@@ -104,6 +104,8 @@ def suite_of(case: Case) -> str:
     if "delivery" in case.marks:
         by_terraform = case.file.startswith(("tests/delivery/test_terraform", "tests/delivery/test_aws"))
         return "terraform" if by_terraform else "delivery"
+    if case.file == "tests/delivery/test_checkout.py":  # it builds and benchmarks: too long to be drawn for a release
+        return "checkout"
     if "lab" not in case.marks:
         return "scenarios"
     compares_versions = "release" in case.arguments or "every_line" in case.marks

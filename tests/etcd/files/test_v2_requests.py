@@ -18,7 +18,7 @@ from tests.kit.etcd.cluster import running, wait_until
 from tests.kit.etcd.files import await_cluster_version, copied, end, put, put_v2, restart_on, serving
 from tests.kit.etcd.versions import of_line
 
-pytestmark = pytest.mark.etcd
+pytestmark = [pytest.mark.tier("push"), pytest.mark.etcd]
 
 
 def dropped_by_3_7(data: Path, copy: Path) -> int:
