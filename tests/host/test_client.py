@@ -191,6 +191,7 @@ def test_a_malformed_identity_file_is_named_and_kept(host: Host, root: Path, con
     assert (root / "identity.json").read_bytes() == content
 
 
+@pytest.mark.tier("push")
 def test_a_killed_stamp_never_leaves_an_identity_without_its_directory(root: Path, host: Host) -> None:
     outcomes = []
     for _ in killed_at_each_step("disk.stamp(IDENTITY, prepare=True)", root):
@@ -293,6 +294,7 @@ def test_a_reason_never_leads_out_of_the_quarantine(host: Host, root: Path, why:
     assert [path.parent for path in (root / "quarantine").iterdir()] == [root / "quarantine"]
 
 
+@pytest.mark.tier("push")
 def test_a_killed_quarantine_loses_nothing_and_the_next_finishes_it(root: Path, host: Host) -> None:
     """No crash may leave data without an identity, or an identity that may start."""
 
@@ -400,6 +402,7 @@ def test_a_nonce_never_leads_out_of_the_scratch_folder(host: Host, root: Path, n
         host.put_in_place(Nonce(nonce))
 
 
+@pytest.mark.tier("push")
 def test_a_killed_put_in_place_leaves_the_old_or_the_new_data(host: Host, root: Path) -> None:
     def prepare() -> None:
         restored(root)

@@ -3,7 +3,7 @@
     python -m tests.simulation [--seeds 1000] [--first 0] [--jobs 2] [--steps 20] [--also kept adopt]
     python -m tests.simulation --first 4711 --seeds 1 --story       prints one whole timeline
 
-A seed gives the same fleet and walk here as in test_walks.py (see `seeds`). Rates use CPU time, so they do not depend on
+A seed gives the same fleet and walk here as in the tests (see `seeds`). Rates use CPU time, so they do not depend on
 the machine's load.
 """
 
