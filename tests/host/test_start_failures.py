@@ -91,6 +91,7 @@ def test_a_missing_folder_is_refused(tmp_path: Path) -> None:
         find_failure(tmp_path / "nowhere", HERE, (), version)
 
 
+@pytest.mark.root
 @pytest.mark.parametrize(
     ("options", "used_bytes", "kind", "message"),
     [

@@ -142,6 +142,7 @@ def test_a_foreign_address_is_one_clear_line() -> None:
     assert not raised.value.in_use
 
 
+@pytest.mark.tier("push")  # not every machine has IPv6
 def test_ipv6() -> None:
     try:
         running = StatusServer("::1", 0, sources())
