@@ -10,6 +10,8 @@ from tests.kit.checkout import ROOT
 from tests.kit.manual.pages import MANUAL
 from tests.kit.releases import RELEASES
 
+pytestmark = pytest.mark.tier("push")  # they need git and its history
+
 ONLY_IN_DOCSTRINGS = {"docs/how-it-decides.md", "docs/limits.md"}
 
 

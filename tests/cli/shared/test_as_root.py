@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import os
+import shutil
 import subprocess
 import sys
 from pathlib import Path
@@ -12,7 +13,7 @@ import pytest
 from agent.tls.certificate_sets import CertificateSets
 
 PROBE = ("unshare", "--mount", "mount", "-t", "tmpfs", "-o", "nosymfollow", "tmpfs", "/tmp")
-CAN_MOUNT = sys.platform == "linux" and subprocess.run(PROBE, capture_output=True, check=False).returncode == 0
+CAN_MOUNT = shutil.which(PROBE[0]) and subprocess.run(PROBE, capture_output=True, check=False).returncode == 0
 
 pytestmark = [
     pytest.mark.root,
