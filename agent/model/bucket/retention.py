@@ -43,12 +43,13 @@ def kept_for(listed: Iterable[ListedSnapshot], head: GenerationRecord, policy: P
     if readable is not None:
         reasons.setdefault(readable, "the newest sound snapshot that S3 has not archived")
     youngest = min(each.age_seconds for each in every if each.sound)
+    last_stored = max(each.name for each in every if each.sound and each.age_seconds == youngest)  # S3 counts seconds
     newest = sound[-1]
     undone = sorted((each.name for each in every if each.undone), key=lambda name: name.taken_at)
     for name in {name.generation: name for name in undone}.values():
         reasons.setdefault(name, "the last snapshot before the disks were rolled back")
     for each in every:
-        if each.sound and each.age_seconds == youngest:
+        if each.name == last_stored:
             reasons.setdefault(each.name, "the last sound snapshot that was stored")
         if each.name >= newest:
             reasons.setdefault(each.name, "there is no newer sound snapshot")

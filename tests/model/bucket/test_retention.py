@@ -61,7 +61,8 @@ def test_what_always_stays(listed: list[ListedSnapshot], head: GenerationRecord,
     sound = [each for each in listed if each.sound]
     stays = [each.name for each in sound if each.name not in gone]
     # The next snapshot is due by the age of the last one stored, whatever time its name gives.
-    assert not sound or min(sound, key=lambda each: each.age_seconds).name in stays
+    youngest = min((each.age_seconds for each in sound), default=None)
+    assert min((each.age_seconds for each in sound if each.name in stays), default=None) == youngest
     for generation in {each.name.generation for each in sound}:
         assert max(each.name for each in sound if each.name.generation == generation) in stays
     assert all(any(name < other for other in stays) for name in gone), "only behind a newer sound snapshot"
@@ -110,6 +111,11 @@ def test_the_newest_stays_even_if_the_settings_keep_none() -> None:
     nothing = replace(POLICY, keep_newest=0, keep_hourly=0, keep_daily=0)
     assert len(expired(listed, HEAD, nothing)) == 49
     assert listed[0].name not in expired(listed, HEAD, nothing)
+
+
+def test_snapshots_of_one_second_expire_like_any_others() -> None:
+    new, old = (replace(each, age_seconds=5.0) for each in one_every_ten_minutes(2))
+    assert expired([old, new], HEAD, replace(POLICY, keep_newest=1, keep_hourly=0, keep_daily=0)) == (old.name,)
 
 
 def test_without_a_sound_one_nothing_goes() -> None:
