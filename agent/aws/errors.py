@@ -127,6 +127,12 @@ VOLUME_BUSY = frozenset({"VolumeInUse", "IncorrectState", "InvalidVolume.NotFoun
 OVER_QUOTA = frozenset({"VolumeLimitExceeded", "MaxIOPSLimitExceeded", "AttachmentLimitExceeded"})
 
 
+class BadCredentials(aws.BotoCoreError):
+    """A provider gave no usable credentials. Raised within botocore, and translated like its own errors."""
+
+    fmt = "{name} have expired or cannot be read ({cause:.180}): renew them"
+
+
 class NotFound(Refused):
     """S3 confirmed that the object, upload or configuration does not exist."""
 
@@ -233,6 +239,7 @@ _REASONS_BY_TYPE: tuple[tuple[type[Exception], UnknownReason], ...] = (
     (aws.ResponseStreamingError, UnknownReason.UNREACHABLE),
     (aws.ConnectionError, UnknownReason.UNREACHABLE),
     (aws.HTTPClientError, UnknownReason.UNREACHABLE),
+    (BadCredentials, UnknownReason.OURS),
     (aws.NoCredentialsError, UnknownReason.OURS),
     (aws.PartialCredentialsError, UnknownReason.OURS),
     (aws.CredentialRetrievalError, UnknownReason.OURS),

@@ -17,6 +17,7 @@ from typing import TypeVar
 
 from tenacity import RetryCallState, Retrying, retry_if_exception
 
+from agent.aws.errors import AlreadyExists
 from agent.model.faults import Refused, Unavailable
 from agent.model.known import UnknownReason
 
@@ -55,8 +56,11 @@ class Retries:
         self._left = BUDGET
         self._lock = Lock()
 
-    def call(self, request: Callable[[], T]) -> T:
-        """Return the request's result, or raise the error of its last attempt."""
+    def call(self, request: Callable[[], T], *, is_write: bool = False) -> T:
+        """Return the request's result, or raise the error of its last attempt.
+
+        A write raises Refused only if no attempt can have taken effect, except for `AlreadyExists`.
+        """
         deadline = self._elapsed() + RETRY_WITHIN.total_seconds()
 
         def stop(state: RetryCallState) -> bool:
@@ -71,8 +75,11 @@ class Retries:
         )
         try:
             answer = retrying(request)
-        except Refused:  # a refusal such as "no such key" shows that S3 works
+        except Refused as refused:  # a refusal such as "no such key" shows that S3 works
             self.answered()
+            if is_write and retrying.statistics["attempt_number"] > 1 and not isinstance(refused, AlreadyExists):
+                why = f"an earlier attempt may have taken effect, and {refused}"
+                raise Unavailable(refused.unknown.why, why) from refused
             raise
         self.answered()
         return answer

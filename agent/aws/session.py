@@ -34,11 +34,12 @@ from botocore.parsers import ResponseParserError
 from tenacity import Retrying, retry_if_exception_type, stop_after_attempt
 from urllib3.exceptions import HTTPError
 
-from agent.aws.errors import EXPECTED_OWNER, AlreadyExists, ApiCall, NotFound, translate_error
+from agent.aws.credentials import Session
+from agent.aws.errors import EXPECTED_OWNER, AlreadyExists, ApiCall, NotFound, translate_error, translating_errors
 from agent.aws.loader import API_VERSIONS, LeanLoader
 from agent.aws.retries import Retries, is_transient
-from agent.model.faults import CallError, Refused
-from agent.model.known import UnknownReason
+from agent.model.aws.credentials import Expiring
+from agent.model.faults import CallError
 from agent.model.limits import DOCUMENT, Limit
 from agent.system import bounded_reads
 
@@ -114,9 +115,9 @@ BULK = (
 
 WRITES = (
     "Put", "Change", "Complete", "Record", "Set", "Register", "Deregister", "Attach", "Detach", "DeleteVolume",
-    "Terminate",
+    "DeleteObject", "Terminate",
 )  # fmt: skip
-"""Prefixes of the operations that `RETRY_CLOSED_CONNECTION` must not repeat."""
+"""Prefixes of the operations that `RETRY_CLOSED_CONNECTION` must not repeat: a refusal would hide an effect."""
 
 ASSUMED_ROLES: dict[str, Any] = {}
 """The credentials of a profile's role, shared by a process's sessions, so that a command asks once for an MFA code."""
@@ -152,7 +153,7 @@ class Aws:
         assert region, "a region is required"
         self.region = region
         self.by_a_person = by_a_person
-        core = botocore.session.Session(profile=profile or None)  # as in the AWS CLI, it overrides keys in variables
+        core = Session(profile=profile or None)  # as in the AWS CLI, it overrides keys in variables
         core.set_config_variable("metadata_service_timeout", 2)
         core.set_config_variable("metadata_service_num_attempts", 1)  # without credentials, each call tries again
         extra_paths = filter(None, (core.get_config_variable("data_path") or "").split(os.pathsep))
@@ -193,8 +194,15 @@ class Aws:
     def call(self, request: ApiCall, limit: Limit = DOCUMENT, /, **parameters: Any) -> Mapping[str, Any]:
         """Return the response, with its `Body`, if any, already read. Raise `CallError`, never botocore's errors."""
         if request.service == "s3" and self._s3_retries is not None:
-            return self._s3_retries.call(partial(self._attempt, request, parameters, limit))
+            is_write = request.operation.startswith(WRITES)
+            return self._s3_retries.call(partial(self._attempt, request, parameters, limit), is_write=is_write)
         return self._attempt(request, parameters, limit)
+
+    def expiring(self, sleep: Callable[[timedelta], None]) -> Expiring | None:
+        """Return the credentials' end if it may be near. Raise `CallError` if it has passed."""
+        with translating_errors(ApiCall("s3", "*")):
+            credentials: Any = self._session.get_credentials()
+            return None if credentials is None else credentials.expiring(sleep)
 
     def _attempt(self, request: ApiCall, parameters: Mapping[str, Any], limit: Limit) -> Mapping[str, Any]:
         started = perf_counter()
@@ -205,8 +213,6 @@ class Aws:
             found = translate_error(error, replace(request, by_a_person=self.by_a_person))
             result = _result(found)
             raise found from error
-        except EOFError as error:  # from botocore's prompt
-            raise Refused("the profile needs an MFA code, and none was typed", UnknownReason.OURS) from error
         finally:
             self._on_call(request.service, request.operation, result, perf_counter() - started)
 

@@ -42,6 +42,16 @@ def test_a_conditional_write_whose_answer_was_lost_finds_its_own_content(objects
     assert objects.put_once("once", "second", str) == "first"
 
 
+@pytest.mark.parametrize("method", ["PUT", "DELETE"])
+def test_a_denied_retry_does_not_show_that_a_write_had_no_effect(
+    objects: Objects, gateway: Gateway, method: str
+) -> None:
+    gateway.spoil(f"^{method} ", DROP, after=True)
+    gateway.spoil(f"^{method} ", 403, s3_error("AccessDenied"))
+    with pytest.raises(Unavailable, match=r"may have taken effect.*denied"):
+        objects.put("a", "text", once=False) if method == "PUT" else objects.delete("a")
+
+
 def test_a_denial_and_a_throttle_of_ec2_are_not_retried(objects: Objects, gateway: Gateway) -> None:
     gateway.spoil("^GET ", 403, s3_error("AccessDenied"))
     gateway.spoil("DescribeInstances", 503, ec2_error("RequestLimitExceeded"))

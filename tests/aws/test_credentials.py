@@ -1,0 +1,93 @@
+"""Credentials that end, from each kind of provider: the error, and what is known beforehand."""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Callable
+from datetime import UTC, datetime, timedelta
+from pathlib import Path
+
+import pytest
+
+from agent.aws.objects import Objects
+from agent.aws.session import Aws
+from agent.bucket.snapshot_store import SnapshotStore
+from agent.model.aws.credentials import Expiring
+from agent.model.known import UnknownReason
+from tests.kit.aws.bucket_contents import BIG, CLUSTER, committed, manifest
+from tests.kit.aws.moto_server import PATIENT, REAL, REGION, Gateway, unavailable
+
+Profile = Callable[[str], Objects]
+SSO = "sso_start_url = https://sso.invalid\nsso_region = us-east-1\nsso_account_id = 1\nsso_role_name = operator"
+
+
+@pytest.fixture
+def profile(gateway: Gateway, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Profile:
+    gateway.clear()
+    monkeypatch.chdir(tmp_path)
+    monkeypatch.setenv("AWS_CONFIG_FILE", str(tmp_path / "config"))
+
+    def with_lines(lines: str) -> Objects:
+        (tmp_path / "config").write_text(f"[profile own]\n{lines}\n")
+        return Objects(Aws(REGION, PATIENT, PATIENT, profile="own", by_a_person=True), REAL, "ending", CLUSTER)
+
+    return with_lines
+
+
+def issue(minutes: int) -> None:
+    end = datetime.now(UTC) + timedelta(minutes=minutes)
+    keys = {"Version": 1, "AccessKeyId": "AKIAOWN", "SecretAccessKey": "own", "Expiration": end.isoformat()}
+    Path("keys").write_text(json.dumps(keys), encoding="utf-8")
+
+
+@pytest.mark.parametrize(
+    ("lines", "cause"),
+    [
+        ("credential_process = cat keys", "still expired"),
+        ("credential_process = ./missing", "No such file"),
+        ("credential_process = false", "custom-process"),
+        ("credential_process = echo log in", "Expecting value"),
+        ("credential_process = echo []", "list"),
+        ("role_arn = arn:aws:iam::123456789012:role/operator\nweb_identity_token_file = missing", "No such file"),
+        (SSO, "SSO"),
+    ],
+)
+def test_any_failure_of_a_provider_names_the_credentials(profile: Profile, lines: str, cause: str) -> None:
+    issue(minutes=-1)
+    objects = profile(lines)
+    store = SnapshotStore(objects)
+    requests: tuple[Callable[[], object], ...] = (
+        lambda: objects.get("x"),
+        lambda: store.verify(manifest()),
+        lambda: committed(store, BIG),
+    )
+    for request in requests:
+        with unavailable(UnknownReason.OURS, f"credentials of profile own have expired or .*{cause}.*: renew them"):
+            request()
+
+
+def test_keys_are_used_to_their_end_although_they_cannot_be_renewed(profile: Profile) -> None:
+    issue(minutes=9)
+    objects = profile("credential_process = cat keys")
+    assert objects.get("x") is None
+    Path("keys").unlink()
+    assert objects.get("x") is None
+
+
+def test_only_a_near_end_that_no_renewal_moves_is_reported(profile: Profile) -> None:
+    issue(minutes=12)
+    aws = profile("credential_process = cat keys").aws
+    found = aws.expiring(lambda _: None)
+    assert found is not None
+    assert found.left is not None
+    assert timedelta(0) < found.left <= timedelta(minutes=12)
+    assert aws.expiring(lambda _: issue(minutes=13)) is None
+    issue(minutes=600)
+    assert aws.expiring(lambda _: None) is None
+
+
+def test_keys_with_a_session_token_have_an_unknown_end(profile: Profile) -> None:
+    keys = "aws_access_key_id = AKIAOWN\naws_secret_access_key = own"
+    assert profile(keys).aws.expiring(lambda _: None) is None
+    temporary = profile(f"{keys}\naws_session_token = own").aws
+    assert temporary.expiring(lambda _: None) == Expiring("the AWS credentials of profile own", None)
