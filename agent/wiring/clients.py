@@ -32,7 +32,7 @@ from agent.model.ids import PeerUrl
 from agent.model.known import UnknownReason
 from agent.model.observation import OPERATOR, Me
 from agent.settings.policy import policy
-from agent.settings.schema import Settings
+from agent.settings.schema import AwsOptions, Settings
 from agent.system.clock import SystemClock
 from agent.tasks.replay import ArchiveTasks
 from agent.wiring import local_etcd
@@ -112,6 +112,10 @@ class Wiring:
     def _new_session(self, region: str, family: Family) -> Aws:
         s, on_call = self.settings, self._counter.aws_call
         return open_session(s.aws, region, s.timing, on_call, family, s.storage, by_a_person=self._by_a_person())
+
+    def session_elsewhere(self, options: AwsOptions) -> Aws:
+        """Return an operator's session in another site's region or account."""
+        return open_session(options, options.region, self.settings.timing, by_a_person=True)
 
     def _by_a_person(self) -> bool:
         """Return whether the credentials are not the instance role's. A person may also bring some to an instance."""

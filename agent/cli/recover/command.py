@@ -46,6 +46,7 @@ from agent.model.observation import OPERATOR
 
 if TYPE_CHECKING:
     from agent.cli.recover.locks.databases import Databases
+    from agent.cli.recover.sites.opening import TwoSites
     from agent.cli.recover.sites.restore import FromCopy
     from agent.cli.recover.sources import Sources
     from agent.cli.snapshot.point_replay import ReplayedPoint
@@ -165,6 +166,7 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
 def _recover(parser: argparse.ArgumentParser, args: argparse.Namespace) -> int:
     from agent.cli.recover.locks.databases import databases_with
     from agent.cli.recover.replaced_cluster import AccountReader
+    from agent.cli.recover.sites.opening import TwoSites
     from agent.cli.recover.source_option import source_or_point
     from agent.cli.recover.sources import sources_with
     from agent.cli.snapshot.point_replay import replay_with
@@ -199,7 +201,7 @@ def _recover(parser: argparse.ArgumentParser, args: argparse.Namespace) -> int:
     asks = prompt if sys.stdin.isatty() else None
     if backups is None and not args.from_copy:
         return recover_with(args, clients, here, whoami(), asks)
-    return _recover_from_backups(backups, wanted, args, clients, here, _operator(args, here, whoami(), asks))
+    return recover_from_backups(backups, wanted, TwoSites(args, clients, NEEDED), here, whoami(), asks)
 
 
 def _wanted_in_backups(parser: argparse.ArgumentParser, args: argparse.Namespace) -> Selector | None:
@@ -219,22 +221,22 @@ def _wanted_in_backups(parser: argparse.ArgumentParser, args: argparse.Namespace
         parser.error(f"argument --from: {error}")
 
 
-def _recover_from_backups(
+def recover_from_backups(
     past: Backups | None,
     wanted: Selector | None,
-    args: argparse.Namespace,
-    clients: Wiring,
+    sites: TwoSites,
     here: ThisMachine,
-    operator: Operator,
+    who: str,
+    asks: Callable[[str], str] | None,
 ) -> int:
     """Run `recover` with a source in the bucket as it was, or without `past` in a copy."""
     from agent.cli.recover.as_of import AsOf
     from agent.cli.recover.backup_states import chosen_in
     from agent.cli.recover.replaced_cluster import with_agents, with_reach
-    from agent.cli.recover.sites.opening import TwoSites
     from agent.cli.recover.sites.rerun import settle_again
 
-    request, sites = _request(args, here), TwoSites(args, clients, NEEDED)
+    args, clients = sites.args, sites.clients
+    request, operator = _request(args, here), _operator(args, here, who, asks)
     if past is None and (restored := sites.restored()) is not None:
         return settle_again(sites, restored, request, operator)
     with ExitStack() as scratch:

@@ -28,7 +28,6 @@ from agent.model.ids import GenerationNumber, InstanceId, PeerUrl
 from agent.model.known import UnknownReason
 from agent.model.observation import OPERATOR, Observation
 from agent.settings.schema import AwsOptions
-from agent.wiring.sessions import open_session
 
 if TYPE_CHECKING:
     from agent.wiring.clients import Wiring
@@ -78,9 +77,8 @@ class OldBucket:
 
     @classmethod
     def of(cls, origin: sites.Origin, copy: Objects, profile: str, new_site: Wiring) -> OldBucket:
-        settings = new_site.settings
-        options = AwsOptions(profile or settings.aws.profile, origin.location.region)
-        aws = open_session(options, options.region, settings.timing, by_a_person=True)
+        options = AwsOptions(profile or new_site.settings.aws.profile, origin.location.region)
+        aws = new_site.session_elsewhere(options)
         aws.expect_owner(origin.bucket, origin.location.account)
         return cls(Objects(aws, origin.bucket, copy.prefix, copy.cluster), options, new_site)
 
