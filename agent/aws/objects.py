@@ -13,7 +13,7 @@ from dataclasses import dataclass
 from email.utils import parsedate_to_datetime
 from typing import Any, TypeVar
 
-from agent.aws.errors import AlreadyExists, ApiCall, NotFound, translate_key_error
+from agent.aws.errors import AlreadyExists, ApiCall, NotFound, NotSupported, translate_key_error
 from agent.aws.permissions import object_arn, permission_for
 from agent.aws.session import Aws
 from agent.model.faults import Refused, Unavailable
@@ -85,15 +85,29 @@ class Objects:
         self._refuse_unreadable(key, text, lambda text: DOCUMENT.check(len(text.encode())))
         self.put_bytes(key, text.encode(), "application/json", once)
 
-    def put_bytes(self, key: str, body: bytes, content_type: str, once: bool) -> None:
-        only_new = {"IfNoneMatch": "*"} if once else {}
+    def swap(self, key: str, text: str, etag: str | None) -> bool:
+        """Replace the object with this ETag, and return whether it has the text now. "": none exists; None: any."""
+        self._refuse_unreadable(key, text, lambda text: DOCUMENT.check(len(text.encode())))
+        try:
+            self.put_bytes(key, text.encode(), "application/json", once=etag == "", etag=etag)
+        except NotSupported:  # the bucket check demands only If-None-Match of a store
+            self.put(key, text, once=False)
+        except (AlreadyExists, NotFound):
+            return self._read_back(key, str) == text
+        except Unavailable:
+            if self._read_back(key, str) != text:
+                raise  # the write may still take effect
+        return True
+
+    def put_bytes(self, key: str, body: bytes, content_type: str, once: bool, etag: str | None = None) -> None:
+        condition = {"IfNoneMatch": "*"} if once else {"IfMatch": etag} if etag else {}
         answer = self.aws.call(
             self.request("PutObject", key),
             Bucket=self.bucket,
             Key=self.root + key,
             Body=body,
             ContentType=content_type,
-            **only_new,
+            **condition,
             **self.encryption,
         )
         if not answer.get("ETag"):

@@ -11,7 +11,7 @@ import logging
 import re
 from collections.abc import Callable, Collection, Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
-from datetime import datetime, timedelta
+from datetime import timedelta
 from functools import partial
 from typing import Any, TypeVar
 
@@ -39,8 +39,9 @@ from agent.model.bucket.handover import Handover
 from agent.model.bucket.kept_volumes import Ledger, VolumeEntry
 from agent.model.bucket.restart_request import WITHDRAWN, RestartRequest
 from agent.model.bucket.snapshot import ListedSnapshot, Manifest, RestoreTestRecord, SnapshotName
+from agent.model.bucket.stored_hold import StoredHold
 from agent.model.faults import Refused, Unavailable
-from agent.model.hold import Hold, released
+from agent.model.hold import Hold
 from agent.model.ids import GenerationNumber, InstanceId
 from agent.model.known import Unknown, UnknownReason
 from agent.model.observation import BucketSound, BucketUnsound, BucketVerdict
@@ -369,15 +370,17 @@ class S3Bucket:
     # ---- holds and exclusions ----------------------------------------------------------------------------------------
 
     def hold(self) -> Hold | None:
+        return self.stored_hold().hold
+
+    def stored_hold(self) -> StoredHold:
         answer = self._objects.get(HOLD)
-        return None if answer is None else Hold.from_json(answer["Body"].decode(errors="replace"))
+        if answer is None:
+            return StoredHold()
+        return StoredHold.from_json(answer["Body"].decode(errors="replace"), answer.get("ETag"))
 
-    def put_on_hold(self, hold: Hold) -> None:
-        self._objects.put(HOLD, hold.to_json(), once=False)
-
-    def release(self, who: str, why: str, when: datetime) -> None:
-        """Overwrite the hold instead of deleting it, to record which operator released it."""
-        self._objects.put(HOLD, released(who, why, when), once=False)
+    def swap_hold(self, found: StoredHold, new: StoredHold) -> bool:
+        """Write `new`, unless the hold has changed since `found` was read. Return whether it is the hold now."""
+        return self._objects.swap(HOLD, new.to_json(), found.version)
 
     def exclusions(self, generation: GenerationNumber) -> tuple[Exclusion, ...]:
         keys = self._objects.keys(_excluded(generation))

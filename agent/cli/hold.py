@@ -13,9 +13,14 @@ from datetime import datetime
 from typing import TYPE_CHECKING
 
 from agent.cli.shared.exit_codes import EXIT_USAGE
+from agent.cli.shared.hold_changes import complete_stop, discard_unreadable_hold, replace_hold
 from agent.cli.shared.settings_arguments import add_settings_arguments, load_settings
 from agent.cli.shared.whoami import whoami
+from agent.model.bucket.generation import GenerationRecord
+from agent.model.bucket.stored_hold import StoredHold
+from agent.model.faults import Refused
 from agent.model.hold import HOLD_TAG, Hold
+from agent.model.known import UnknownReason
 from agent.model.units import duration
 from agent.system.terminal import one_line
 from agent.telemetry.json_values import plain
@@ -34,9 +39,18 @@ members of a replaced generation are fenced.
 The hold is stored as hold.json in the bucket. Agents read it right before each action that a hold pauses, so no such
 action starts after `hold on` returns. A request that was already sent to AWS or etcd may still complete.
 
+If `recover` has stopped the cluster, `on` and `off` cancel that command. Once it has decided on the next generation,
+that is too late: `off` then completes the command's work, and says so.
+
 The tag {HOLD_TAG} also sets a hold, until it is removed. Its value is the reason; `off` sets no hold.
 On an Auto Scaling group it holds the cluster, and agents that read the groups notice it within timing.groups_interval
 (5 min by default). On an instance it holds only the agent of that instance."""
+
+CANCELLED = "The `recover` that stopped the cluster is cancelled. If it still runs, it fails and replaces nothing."
+NOT_CANCELLED = (
+    "warning: a `recover` of release 0.3.0 or older stopped the cluster. MAKE SURE THAT IT HAS ENDED: it may miss "
+    "this change, and replace the cluster without its later writes. `history` shows whether it has."
+)
 
 
 def add_arguments(parser: argparse.ArgumentParser) -> None:
@@ -62,15 +76,15 @@ def hold_with(args: argparse.Namespace, connect: Callable[[], S3Bucket], who: st
     if args.state == "on" and not args.why.strip():
         print("etcd-asg-agent: hold on needs --why, so that other operators see the reason", file=sys.stderr)
         return EXIT_USAGE
-    return hold(connect(), args.state, who, args.why, clock.wall().replace(microsecond=0), as_json=args.json)
+    return hold(connect(), args.state, who, args.why, clock, as_json=args.json)
 
 
-def hold(store: S3Bucket, state: str | None, who: str, why: str, now: datetime, *, as_json: bool) -> int:
+def hold(store: S3Bucket, state: str | None, who: str, why: str, clock: Clock, *, as_json: bool) -> int:
     """Set or release the hold if `state` is given, then print it. A new hold replaces an existing one."""
-    if state == "on":
-        store.put_on_hold(Hold(who, why, now))
-    elif state == "off":
-        store.release(who, why, now)
+    now = clock.wall().replace(microsecond=0)
+    if state is not None:
+        stamp = Hold(who, why, now)
+        _change(store, StoredHold(stamp) if state == "on" else StoredHold(released_by=stamp), clock.nonce())
     found = store.hold()
     if as_json:
         print(json.dumps({"held": found is not None, "hold": plain(found)}, indent=2))
@@ -83,6 +97,34 @@ def hold(store: S3Bucket, state: str | None, who: str, why: str, now: datetime, 
         if found is None:
             print(f"This command reads only the bucket: `status` shows a hold by the tag {HOLD_TAG}.", file=sys.stderr)
     return 0
+
+
+def _change(store: S3Bucket, new: StoredHold, nonce: str) -> None:
+    if discard_unreadable_hold(store, new):
+        return
+    decided = store.stored_hold().decided if new.hold is None else None
+    written = decided if decided is not None and complete_stop(store, nonce, decided) else None
+    replaced = replace_hold(store, new)
+    if written is not None and written.move is not None:
+        raise Refused(_outcome_of(written), UnknownReason.OURS)
+    if written or replaced.decided:
+        newest, _ = store.newest_records()  # another record may have come first
+        if newest is not None:
+            print(one_line(_outcome_of(newest)), file=sys.stderr)
+    elif replaced.is_stop:
+        print(CANCELLED if replaced.writer else NOT_CANCELLED, file=sys.stderr)
+        if new.hold is not None:
+            print("The cluster may refuse puts until `hold off`.", file=sys.stderr)
+
+
+def _outcome_of(record: GenerationRecord) -> str:
+    too_late = "THE STOPPED CLUSTER DOES NOT COME BACK: `recover` had already decided"
+    if record.move is None:
+        return f"{too_late} to replace it. Generation {record.generation} starts as soon as there is no hold"
+    return (
+        f"{too_late} to move it, so this site is fenced. No write is lost. Unless {record.move.to} serves, "
+        "run the same `recover --from-copy --planned` again"
+    )
 
 
 def _age_suffix(found: Hold, now: datetime) -> str:

@@ -17,6 +17,7 @@ from agent.decide.lifecycle.state import end_is_outdated, must_read_own_group, w
 from agent.decide.membership.idle_log import initial_member_may_await_an_entry, may_await_an_entry, probe_endpoint
 from agent.decide.polling import growing_interval, waiting_interval
 from agent.decide.recovery.next_generation import proof_needs_fresh_listing
+from agent.decide.shared.hold import depends_on_hold
 from agent.decide.shared.unmanaged import with_unmanaged_members
 from agent.decide.upkeep.shipping import assignment, with_begun_snapshot
 from agent.interfaces import Clients
@@ -40,7 +41,6 @@ from agent.model.decision.reasons import Blocker
 from agent.model.decision.tasks import TaskRunning
 from agent.model.etcd.cluster import Membership
 from agent.model.faults import try_read
-from agent.model.host.disk import Disk
 from agent.model.known import NOT_ASKED, Unknown
 from agent.model.memory import Memory, remember, remember_hold, remember_probe, remember_result
 from agent.model.observation import Me, Observation
@@ -74,7 +74,7 @@ def plan(
     o, memory = _with_group_lifecycle(with_agentless_groups(o, memory, policy), memory)
     memory = remember(memory, o, policy)
     decided = _decide(o, memory, policy, on_exception)
-    if o.hold == NOT_ASKED and isinstance(o.disk, Disk) and decided.action.is_held_back(o.disk):
+    if o.hold == NOT_ASKED and depends_on_hold(decided, o):
         # a hold or a handover would block this action, so an earlier read is not enough
         o = with_unmanaged_members(with_hold(clients, o), memory)
         memory = remember_hold(memory, o)

@@ -23,7 +23,9 @@ BEYOND_REPAIR = "it is beyond repair"
 AS_OPERATOR = "it needs an operator's credentials"
 
 END_STOP = advice.run(
-    "etcd-asg-agent hold off", effect="it brings the cluster back", only_if="`recover --at` no longer runs"
+    "etcd-asg-agent hold off",
+    effect="it undoes the stop, or completes it if it is decided",
+    only_if="`recover --at` no longer runs",
 )
 
 

@@ -16,6 +16,7 @@ from agent.bucket.client import S3Bucket
 from agent.bucket.snapshot_archive import TIERED_AFTER, archived
 from agent.interfaces import Bucket
 from agent.model.aws.archived_objects import Archived
+from agent.model.bucket.stored_hold import StoredHold
 from agent.model.faults import Refused, Unavailable
 from agent.model.hold import Hold, released
 from agent.model.known import UnknownReason
@@ -186,11 +187,15 @@ def test_a_restore_test_is_filed_under_its_key(bucket: S3Bucket, folder: Folder)
     assert folder.read(RESTORE_TEST.key).decode() == RESTORE_TEST.to_json()
 
 
-def test_a_hold_is_overwritten_and_its_release_is_recorded(bucket: S3Bucket, folder: Folder) -> None:
+def test_a_hold_is_replaced_only_as_it_was_read_and_its_release_is_recorded(bucket: S3Bucket, folder: Folder) -> None:
+    release = StoredHold(released_by=Hold("carla", "done", NOW))
     for hold in (Hold("anna", "we move the volumes", NOW), Hold("bert", "still moving", NOW)):
-        bucket.put_on_hold(hold)
+        found = bucket.stored_hold()
+        assert bucket.swap_hold(found, StoredHold(hold))
+        assert bucket.swap_hold(found, StoredHold(hold)), "as after a lost reply"
+        assert not bucket.swap_hold(found, release)
         assert bucket.hold() == hold
-    bucket.release("carla", "done", NOW)
+    assert bucket.swap_hold(bucket.stored_hold(), release)
     assert bucket.hold() is None
     assert b"carla" in folder.read("hold.json")
 

@@ -14,10 +14,10 @@ from botocore.exceptions import ClientError
 
 from agent.bucket import chunk_format
 from agent.bucket.chunk_store import chunk_key
-from agent.cli.recover.write_stop import REASON
 from agent.lab.aws.foundation import client
 from agent.model.bucket.generation import GenerationRecord, SourceSnapshot
 from agent.model.bucket.snapshot import SnapshotName
+from agent.model.bucket.stored_hold import STOP_REASON
 from agent.model.hold import Hold
 from tests.kit.lab import recovery
 from tests.kit.lab.all_features import PATIENT, succeeds
@@ -78,7 +78,7 @@ def forgeries(bucket):
     source = SourceSnapshot(newest.name.manifest_key, newest.name.revision, newest.sha256, "operator", 1 << 61)
     record = replace(first, seed=source, least_index=(1 << 62) - 1, created_at=now.replace(year=8999))
     found |= {f"generations/{each:06d}.json": replace(record, generation=each).to_json() for each in (2, 4)}
-    found["hold.json"] = Hold("an operator", REASON, now, 1).to_json()
+    found["hold.json"] = Hold("an operator", STOP_REASON, now, 1).to_json()
     planted = (
         newest.name.bad_key, "generations/000003.json", "generations/000005/formed.json", chunk_key(7, 1),
         "assembly/000008/i-0forged.json", "assembly/000001/i-0forged.json", "assembly/restart.json", "drills/x.json",

@@ -305,7 +305,7 @@ def test_after_a_killed_command_hold_off_brings_the_cluster_back(make_lab: MakeL
     with recovering(lab, leading, "--at", str(point), *SURE):
         wait_until(lambda: len(statuses(lab)) == 1 and not leader(lab), 120, "the end of the quorum")
     assert "`hold off` brings the cluster back" in on_machine(lab, leading, "hold").stdout
-    assert "another `recover --at` runs, or was killed" in on_machine(lab, leading, "recover", "--at", "1").stderr
+    assert "another `recover` runs, or was killed" in on_machine(lab, leading, "recover", "--at", "1").stderr
     follower = next(each for each in lab.instances() if each.id not in statuses(lab))
     lab.kill_agent(follower.id)
     stays(lambda: running_etcds(lab) == 1, 8, "the followers are stopped, also after a restart of their agent")

@@ -31,7 +31,7 @@ if TYPE_CHECKING:
     from tests.simulation.sim import Sim
 
 UNMANAGED = InstanceId("unmanaged")
-STOPS = "`recover --at` stops the cluster"
+STOPS = '"writer"'  # in hold.json
 WILL_STOP = "stops taking writes, and its last entry is archived"
 STILL_HELD = ("THE CLUSTER IS STILL ON HOLD", "THE CLUSTER MAY STILL REFUSE WRITES")
 
@@ -100,7 +100,7 @@ class CommandPromises:
         """Note a record that a command is about to write. One that is only written anew has no exception."""
         if record.cause.kind == "operator" and not record.filed_as and REWRITTEN not in record.cause.evidence:
             stopped = self.sim.lineage_of(self.sim.newest()) if WILL_STOP in shell.screen.getvalue() else None
-            self.orders[record.nonce] = Order(shell.args, stopped, shell.holds)
+            self.orders.setdefault(record.nonce, Order(shell.args, stopped, shell.holds))
 
     def at_creation(self, record: GenerationRecord) -> None:
         sim, order = self.sim, self.orders[record.nonce]

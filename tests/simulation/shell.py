@@ -10,7 +10,7 @@ from argparse import Namespace
 from collections.abc import Callable, Iterable, Iterator
 from contextlib import AbstractContextManager, contextmanager, nullcontext
 from dataclasses import dataclass, replace
-from datetime import datetime, timedelta
+from datetime import timedelta
 from io import StringIO
 from pathlib import Path
 from types import SimpleNamespace
@@ -29,12 +29,13 @@ from agent.etcd.files.empty_database import empty_snapshot
 from agent.model.aws.ebs import CREATED_FOR_TAG, Attachment, EbsVolume, VolumeSize, VolumeState
 from agent.model.bucket.generation import Exclusion, GenerationRecord
 from agent.model.bucket.snapshot import BackupInspection, ImportKind, Manifest, Origin, Rescued, SnapshotName
+from agent.model.bucket.stored_hold import StoredHold
 from agent.model.decision.tasks import TakeSnapshot
 from agent.model.etcd.cluster import Alarm, Member
 from agent.model.etcd.members import LogEnd
 from agent.model.etcd.versions import Minor, can_bump_revisions, dotted
 from agent.model.faults import Refused, Unavailable, Unusable, try_read
-from agent.model.hold import Hold, released
+from agent.model.hold import stopped_by
 from agent.model.ids import ClientUrl, GenerationNumber, InstanceId
 from agent.model.known import Unknown, UnknownReason
 from agent.model.observation import OPERATOR
@@ -148,14 +149,29 @@ class _Clock(SimClock):
 
 
 class _Bucket(_Command, SimBucket):
-    def put_on_hold(self, hold: Hold) -> None:
-        self.agent.holds.append(hold.to_json())
-        self.sim.command_promises.stopping.add(hold.stops_generation)
-        self.write(lambda: self.sim.hold(hold))
+    def stored_hold(self) -> StoredHold:
+        """The text stands for its ETag, which S3 derives from it."""
+        text = self._get("hold.json")
+        return StoredHold() if text is None else StoredHold.from_json(text, text)
 
-    def release(self, who: str, why: str, when: datetime) -> None:
-        self.agent.holds.append(text := released(who, why, when))
-        self.write(lambda: self.sim.release(text))
+    def swap_hold(self, found: StoredHold, new: StoredHold) -> bool:
+        sim, text, landed = self.sim, new.to_json(), []
+        self.agent.holds.append(text)
+        sim.command_promises.stopping.add(stopped_by(new.hold))
+        if new.decided is not None and found.decided is None:
+            sim.command_promises.at_order(self.agent, new.decided)
+
+        def effect() -> None:
+            if found.version in (None, sim.objects.get("hold.json", ("",))[0]):
+                sim.hold(new) if new.hold else sim.release(text)
+                landed.append(text)
+
+        try:
+            self.write(effect)
+        except Unavailable:
+            if self._get("hold.json") != text:
+                raise
+        return bool(landed)
 
     def exclude(self, generation: GenerationNumber, exclusion: Exclusion) -> bool:
         return self._once(

@@ -101,18 +101,18 @@ def test_at_goes_to_the_point_and_the_printed_command_returns() -> None:
 
 
 @pytest.mark.parametrize("is_killed", [False, True])
-@pytest.mark.parametrize("write", range(5))
+@pytest.mark.parametrize("write", range(6))
 def test_an_at_that_is_cut_short_after_any_write_loses_nothing_beyond_return(write: int, is_killed: bool) -> None:
-    """Its writes are the hold, the alarm, the hold that stops the followers, the record, and the release."""
+    """Its writes are the hold, the alarm, the stop of the followers, the decision, the record, and the release."""
     sim = serving(archive_interval=1.0)
     old, point = sim.current(), sim.current().last_acknowledged
     sim.run(5)
     ended = typed(sim, f"recover --at {point.revision} {ALIVE}", changes_left=write, is_killed=is_killed)
     assert ended.code == 130
     sim.run(10)
-    if is_killed or "`hold off` starts" in ended.text:
+    if is_killed or "hold off` starts" in ended.text:
         typed(sim, "hold off")
-    becomes(sim, 1 if write < 3 else 2)
+    becomes(sim, 1 if write < (3 if is_killed else 4) else 2)
     writes = sim.writes()
     sim.run_until(lambda: sim.writes() > writes, within=60)
     assert acknowledged(old.committed) <= sim.kept() | sim.archive_promises.restorable(1, sim.now)

@@ -12,17 +12,21 @@ from typing import TYPE_CHECKING
 
 from agent.cli.keys.download import Source
 from agent.cli.recover.backup_states import BackupStates
+from agent.cli.recover.output import STARTS_LATER
 from agent.cli.recover.plan.other_backups import LiveBucket
 from agent.cli.recover.plan.report import RecoveryReport
 from agent.cli.recover.reading import read_recovery_report
 from agent.cli.recover.request import Written
 from agent.cli.recover.sources import OpenedSource
+from agent.cli.shared.hold_changes import change_hold, discard_unreadable_hold
 from agent.cli.shared.snapshot_names import resolve_name
 from agent.model.bucket.generation import GenerationRecord
 from agent.model.bucket.handover import Direction, Handover, Phase
 from agent.model.bucket.log_archive import Point
 from agent.model.bucket.snapshot import Manifest
+from agent.model.bucket.stored_hold import StoredHold
 from agent.model.faults import CallError, Refused, try_read
+from agent.model.hold import Hold
 from agent.model.ids import GenerationNumber
 from agent.model.known import Unknown, UnknownReason, known_or
 
@@ -89,7 +93,7 @@ class AsOf:
         notes = create(record)
         try:
             if report.live.hold:
-                bucket.release(who, f"`recover` has begun generation {number}", now)
+                notes += self._release(report.live.hold, Hold(who, f"`recover` has begun generation {number}", now))
             if report.live.other_handover is not None:
                 entry, old = report.live.handover_number + 1, GenerationNumber(number - 1)
                 if not bucket.write_handover(Handover(entry, old, Direction.ADOPT, Phase.TAKEN_OVER, (), who, now)):
@@ -98,6 +102,14 @@ class AsOf:
             why = f"generation {number} is written, but a hold or an entry about a handover still pauses the agents"
             raise Refused(f"{why} ({trouble}): run this command again, or see docs/tasks/recovery.md") from trouble
         return Written(notes)
+
+    def _release(self, shown: str, by: Hold) -> tuple[str, ...]:
+        """Release the hold that the plan has shown, even if it has a record, which may be forged. Another one stays."""
+        bucket, release = self.live.bucket, StoredHold(released_by=by)
+        if discard_unreadable_hold(bucket, release):
+            return ()
+        hold = change_hold(bucket, lambda found: release if str(found.hold) == shown else None).hold
+        return () if hold is None or str(hold) == shown else (f"{STARTS_LATER}: the cluster is {hold}",)
 
 
 def _is_the_same(now: Handover | Unknown | None, then: Handover | Unknown | None) -> bool:

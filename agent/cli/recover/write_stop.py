@@ -7,8 +7,9 @@
     4. name the generation in the hold     followers stop (`decide.recovery.write_stop`), which also ends deletes
     5. wait for the log archive            it has the last entry that the leader committed
     6. prepare the record                  keys that are kept (see `locks/`) are read as of that entry
-    7. write the record                    the agents fence the old members
-    8. release the hold                    only without a quorum: the old leader's agent would disarm the alarm
+    7. put the record into the hold        the point of decision (`shared.hold_changes`)
+    8. write the record                    the agents fence the old members
+    9. release the hold                    only without a quorum: the old leader's agent would disarm the alarm
 
 The alarm is not CORRUPT, which would refuse deletes too, because older agents fence no member that has it. A single
 voter has no follower, and older agents ignore step 4. Such a cluster takes deletes until it is fenced, so steps 5
@@ -19,23 +20,26 @@ A cluster that has a CORRUPT alarm takes no deletes, and skips step 4: no agent 
 To keep keys, `recover --from` uses the same steps. If the log archive is off or fails step 1, it waits for a member to
 apply the last entry instead.
 
-A failure or Ctrl-C before step 7 is undone here. If the command is killed, `hold off` does the same: the agents
-restart etcd and disarm the alarm, or fence their members if the record exists.
+A failure or Ctrl-C before step 8 is undone here. If the command is killed before step 7, `hold off` does the same: the
+agents restart etcd and disarm the alarm. After step 7, `hold off` carries out steps 8 and 9.
 """
 
 from __future__ import annotations
 
 from collections.abc import Callable, Iterator, Mapping, Sequence
-from contextlib import contextmanager, suppress
+from contextlib import suppress
 from dataclasses import dataclass, replace
 from datetime import datetime, timedelta
 from itertools import starmap
 from typing import TYPE_CHECKING, Protocol, TypeGuard, TypeVar
 
 from agent.archive.search import archive_end
+from agent.cli.shared.hold_changes import broken_stop, change_hold
 from agent.cli.snapshot.points import at_option
 from agent.interfaces import ChunkStore, Clock
+from agent.model.bucket.generation import GenerationRecord
 from agent.model.bucket.log_archive import ChunkHeader, Series
+from agent.model.bucket.stored_hold import STOP_REASON, StoredHold
 from agent.model.etcd.cluster import STOP_ALARM, Membership, MemberStatus, quorum_of
 from agent.model.faults import CallError, Refused, Unavailable
 from agent.model.hold import Hold
@@ -47,10 +51,9 @@ if TYPE_CHECKING:
     from agent.bucket.client import S3Bucket
     from agent.etcd.client import EtcdClient
 
-REASON = "`recover --at` stops the cluster. If that command no longer runs, `hold off` brings the cluster back"
-"""Release 0.2.0 knows the hold of another run by this beginning, so that of `--from` has it too."""
 BY_FROM = " (this time the command is `recover --from`, which keeps keys)"
 BY_MOVE = " (this time the command is `recover --planned`, which moves it to another site)"
+CANCELLED = "this command is cancelled: the hold was released or replaced while it stopped the cluster"
 MOST_PREPARATIONS = 3
 FREE_THE_LOCKS = "stop the clients that hold them, wait until their leases have ended, and run this command again"
 POLL = timedelta(milliseconds=250)
@@ -67,10 +70,6 @@ class Applied:
 
 
 End = ChunkHeader | Applied
-
-
-class NotWritten(Refused):
-    """Step 7 is known to have written no record, so the cluster is brought back."""
 
 
 class Prepared(Protocol):
@@ -125,76 +124,165 @@ class WriteStopper:
     who: str
     say: Callable[[str], None]
     moves: bool = False  # the record fences this site, so a cluster that still takes deletes is brought back
+    hold_off: str = "etcd-asg-agent hold off"
 
     def operators_hold(self) -> Hold | None:
         """Return the current hold. Raise Refused if it belongs to another run of this command."""
-        found = self.holds.hold()
-        if found is not None and found.why.startswith(REASON):
-            options = {BY_FROM: "--from", BY_MOVE: "--planned"}
-            option = next((name for by, name in options.items() if found.why.startswith(REASON + by)), "--at")
-            raise Refused(f"another `recover {option}` runs, or was killed. The cluster is {found}")
-        return found
+        found = self.holds.stored_hold()
+        if found.is_stop:
+            raise Refused(f"another `recover` runs, or was killed. The cluster is {found.hold}")
+        return found.hold
 
-    @contextmanager
-    def stopped(
+    def stop_and_write(
         self,
         generation: GenerationNumber,
         members: Membership,
         prepare: Callable[[End], T],
+        record_of: Callable[[Stopped, T], GenerationRecord],
         *,
         archives: bool,
         is_point: bool,
-    ) -> Iterator[tuple[Stopped, T]]:
-        """Keep the cluster stopped during the block, which writes the record and nothing else.
-
-        `prepare` gets what has the last entry. If it fails, the cluster is brought back.
-        """
+    ) -> tuple[Stopped, T]:
+        """Carry out all steps. `prepare` gets what has the last entry. Raise CallError."""
         cluster, series = _Cluster(self, generation, members, archives, is_point).ready()
-        before = self.operators_hold()
-        reason = REASON + (BY_MOVE if self.moves else "" if is_point else BY_FROM)
-        why = reason if before is None else f"{reason}, and also ends this: {before}"
-        hold = Hold(self.who, why, self.clock.wall().replace(microsecond=0))
+        hold = _OwnHold(self, self.clock.nonce(), self.operators_hold())
+        record = None
         try:
+            hold.take(STOP_REASON + (BY_MOVE if self.moves else "" if is_point else BY_FROM))
             stopped, prepared = cluster.prepared(cluster.stop(hold, series), prepare)
-            cluster.require_stopped(hold, stopped)
+            hold.require()  # the likeliest cause if the cluster has gone on
+            cluster.require_stopped(stopped)
+            record = record_of(stopped, prepared)
+            hold.decide(record)
         except BaseException:
-            self._undo(cluster, hold, before)
+            self._undo(cluster, hold, record)
             raise
+
         try:
-            yield stopped, prepared
+            is_written = self.holds.create_generation(record)
+        except Refused:
+            self._undo(cluster, hold, record)
+            raise
+        except BaseException:
+            self._say_still_stopped(record)
+            raise
+
+        try:
+            has_lasted = is_written and self._has_lasted(cluster, stopped, record)
             if stopped.has_quorum:
                 cluster.await_fencing()
-            self._release(hold, before)
-        except NotWritten:
-            self._undo(cluster, hold, before)
-            raise
+            hold.release(record, has_lasted=has_lasted)
         except BaseException:
-            if_written = "Run this command again" if self.moves else "`hold off` starts the next generation"
-            self.say(
-                f"THE CLUSTER IS STILL ON HOLD, AND REFUSES WRITES. {if_written} if its record was written "
-                f"(see `history`). If not, `hold off` brings generation {generation} back"
-            )
+            self._say_still_stopped(record)
             raise
+        if not is_written:
+            raise written_first(record)
+        if not has_lasted:
+            raise broken_stop(record)
+        return stopped, prepared
 
-    def _undo(self, cluster: _Cluster, hold: Hold, before: Hold | None) -> None:
-        self.say(f"no record was written: bringing generation {cluster.generation} back")
+    def _has_lasted(self, cluster: _Cluster, stopped: Stopped, record: GenerationRecord) -> bool:
+        """Return whether the stop lasted until this record was written. If not, stop the puts again."""
+        if record.move is not None:
+            self.holds.guard_move(record.number)
+        if self.holds.stored_hold().has_held_for(record) and not cluster.has_gone_on(stopped):
+            return True
+        cluster.alarm_again()
+        return False
+
+    def _undo(self, cluster: _Cluster, hold: _OwnHold, record: GenerationRecord | None) -> None:
+        """Bring the cluster back. This command has not written `record`, but may have put it into the hold."""
         try:
-            self._release(hold, before)
+            found = hold.withdraw()
+            is_anothers = found.is_stop and found.writer != hold.writer
+            head, _ = self.holds.newest_records()
+            if is_anothers or (head is not None and head.generation != cluster.generation):
+                self.say(f"another command has stopped or replaced generation {cluster.generation}: see `status`")
+                return
+            self.say(f"no record was written: bringing generation {cluster.generation} back")
             cluster.disarm()
         except (CallError, KeyboardInterrupt) as trouble:
-            self.say(f"THE CLUSTER MAY STILL REFUSE WRITES ({str(trouble) or 'interrupted'}): run `hold off`")
+            self.say(f"the undo has failed: {str(trouble) or 'interrupted'}")
+            unless = "" if record is None else ", or completes this command if it is too late for that"
+            self.say(
+                f"THE CLUSTER MAY STILL REFUSE WRITES, because it was stopped. On any machine with working AWS "
+                f"credentials, `{self.hold_off}` brings it back{unless}"
+            )
         else:
             self.say(f"generation {cluster.generation} takes writes again")
 
-    def _release(self, hold: Hold, before: Hold | None) -> None:
-        """Put the earlier state back, unless an operator has changed the hold meanwhile."""
-        found = self.holds.hold()
-        if found is None or (found.since, found.why.startswith(REASON)) != (hold.since, True):
-            return
-        if before is None:
-            self.holds.release(self.who, "`recover` has ended", self.clock.wall().replace(microsecond=0))
-        else:
-            self.holds.put_on_hold(replace(before, since=before.since or hold.since))
+    def _say_still_stopped(self, record: GenerationRecord) -> None:
+        way = f"`{self.hold_off}` starts generation {record.generation}"
+        way = "Run this command again to complete the move" if self.moves else way
+        self.say(f"THE CLUSTER IS STILL ON HOLD, AND REFUSES WRITES: it is stopped for good. {way}")
+
+
+def written_first(record: GenerationRecord) -> Unavailable:
+    why = f"another record of generation {record.generation} was written first: run this command again"
+    return Unavailable(UnknownReason.FAILED, why)
+
+
+@dataclass(frozen=True, slots=True)
+class _OwnHold:
+    """The hold of one run. A step raises Refused if another command has changed it."""
+
+    on: WriteStopper
+    writer: str
+    before: Hold | None  # an operator's, which is put back at the end
+
+    def take(self, reason: str) -> None:
+        """Carry out step 2."""
+        hold = self._stamp(reason if self.before is None else f"{reason}, and also ends this: {self.before}")
+
+        def to(found: StoredHold) -> StoredHold:
+            if found.hold != self.before:
+                raise Refused(CANCELLED)
+            return StoredHold(hold, self.writer, completed=found.completed)
+
+        change_hold(self.on.holds, to)
+
+    def stop_followers(self, generation: GenerationNumber) -> None:
+        """Carry out step 4."""
+        change_hold(
+            self.on.holds, lambda found: replace(found, hold=replace(self._in(found), stops_generation=generation))
+        )
+
+    def decide(self, record: GenerationRecord) -> None:
+        """Carry out step 7."""
+        why = f"`recover` has decided on generation {record.generation}. If it no longer runs, `hold off` starts that"
+        if record.move is not None:
+            why = f"`recover --planned` has decided to move it to {record.move.to}. If it no longer runs, repeat it"
+        why += ". Do NOT use `hold` of release 0.3.0 or older"
+        change_hold(self.on.holds, lambda found: replace(found, hold=replace(self._in(found), why=why), decided=record))
+
+    def release(self, record: GenerationRecord, *, has_lasted: bool) -> None:
+        """Carry out step 9, unless another command has."""
+        ended = self._ended(record.nonce if has_lasted else "")
+        change_hold(
+            self.on.holds, lambda found: ended if found.decided and found.decided.nonce == record.nonce else None
+        )
+
+    def withdraw(self) -> StoredHold:
+        """End the hold if it is still this run's. Return what was there."""
+        return change_hold(
+            self.on.holds, lambda found: self._ended(found.completed) if found.writer == self.writer else None
+        )
+
+    def require(self) -> None:
+        self._in(self.on.holds.stored_hold())
+
+    def _in(self, found: StoredHold) -> Hold:
+        if found.hold is None or found.writer != self.writer:
+            raise Refused(f"{CANCELLED}{'' if found.hold is None else f'. It is now {found.hold}'}")
+        return found.hold
+
+    def _ended(self, completed: str) -> StoredHold:
+        stamp = self._stamp("`recover` has ended")
+        before = self.before and replace(self.before, since=self.before.since or stamp.since)
+        return StoredHold(before, completed=completed, released_by=stamp)
+
+    def _stamp(self, why: str) -> Hold:
+        return Hold(self.on.who, why, self.on.clock.wall().replace(microsecond=0))
 
 
 @dataclass(frozen=True, slots=True)
@@ -217,22 +305,20 @@ class _Cluster:
             self.on.say(f"a member gives the kept keys, and no `--at` may reach the last writes. Cause: {trouble}")
             return replace(self, archives=False).ready()
 
-    def stop(self, hold: Hold, series: Series | None) -> Stopped:
-        """Carry out steps 2 to 5. The archive must stay in this series: a new one may have no snapshot yet."""
+    def stop(self, hold: _OwnHold, series: Series | None) -> Stopped:
+        """Carry out steps 3 to 5. The archive must stay in this series: a new one may have no snapshot yet."""
         on = self.on
-        on.holds.put_on_hold(hold)
         on.etcd.raise_alarm(self.members.via, STOP_ALARM)
         on.say(
             f"generation {self.generation} is on hold and refuses puts; waiting for its last entry to be {self._saved}"
         )
         self.await_archive()
-        self._require(hold)
         voters = self._voters()
         last, corrupt_at = None, max((each.revision for each in voters if each.is_corrupt), default=None)
         if corrupt_at is None:
-            hold = replace(hold, stops_generation=self.generation)
-            on.holds.put_on_hold(hold)
+            hold.stop_followers(self.generation)
             last = self._await_end_of_quorum(_leader_of(voters)) if len(self.members.voters) > 1 else None
+        hold.require()
         stopped = Stopped(last or self.await_archive(), last is None, corrupt_at)
         _require_series(stopped.last, series)
         if on.moves and stopped.takes_deletes:
@@ -254,16 +340,27 @@ class _Cluster:
         why = f"keys to keep were deleted during each of {MOST_PREPARATIONS} tries, and would return"
         raise Unavailable(UnknownReason.FAILED, f"{why}: {FREE_THE_LOCKS}")
 
-    def require_stopped(self, hold: Hold, stopped: Stopped) -> None:
-        """Raise CallError if the cluster may have taken a put since `stop`, which began with this hold."""
+    def require_stopped(self, stopped: Stopped) -> None:
+        """Raise CallError if the cluster may have taken a write that `stopped` rules out."""
         if stopped.has_quorum and not any(each.refuses_puts_for_recovery for each in self._voters()):
             raise Unavailable(UnknownReason.FAILED, "the alarm that stops writes is gone: run this command again")
-        self._require(replace(hold, stops_generation=self.generation) if stopped.corrupt_at is None else hold)
+        if self.has_gone_on(stopped):
+            raise Unavailable(UnknownReason.FAILED, "a voter has come back during the stop: run this command again")
 
-    def _require(self, hold: Hold) -> None:
-        found = self.on.holds.hold()
-        if found is None or found.to_json() != hold.to_json():
-            raise Refused("the hold was released or replaced while this command stopped the cluster")
+    def has_gone_on(self, stopped: Stopped) -> bool:
+        """Return whether it shows a break in the stop. An agent that cannot read the hold restarts its voter."""
+        voters = self._voters()
+        if stopped.has_quorum:
+            return any(each.leads and not each.refuses_puts_for_recovery for each in voters)
+        reached = (_index_of(self._end() or stopped.last), *(each.committed_index for each in voters))
+        return max(reached) > _index_of(stopped.last)
+
+    def alarm_again(self) -> None:
+        """Stop the puts of a cluster that has gone on, if it answers. Its agents then read the records at once."""
+        for url, status in self._answers().items():
+            if status.leads:
+                with suppress(CallError):
+                    self.on.etcd.raise_alarm(url, STOP_ALARM)
 
     def await_archive(self) -> End:
         """Return a chunk, or else a member, that has every entry committed so far."""

@@ -14,7 +14,7 @@ from agent.cli.recover.plan.choice import FromNothing, FromPoint, FromSnapshot, 
 from agent.cli.recover.plan.points import DELETES_GO_ON
 from agent.cli.recover.plan.report import RecoveryReport, liveness_of
 from agent.cli.recover.request import Operator, Request
-from agent.cli.recover.write_stop import WriteStopper
+from agent.cli.recover.write_stop import Stopped, WriteStopper, written_first
 from agent.cli.shared.progress import progress
 from agent.decide.formation.first_generation import record_of
 from agent.decide.recovery.loss import Lost
@@ -22,8 +22,7 @@ from agent.decide.recovery.revisions import NOT_RAISED
 from agent.etcd.files.empty_database import empty_snapshot
 from agent.model.bucket.generation import Cause, GenerationRecord, SourceSnapshot
 from agent.model.bucket.snapshot import IMPORTED_GENERATION, UNKNOWN_VERSION, Manifest, Origin, SnapshotName
-from agent.model.faults import Refused, Unavailable
-from agent.model.known import UnknownReason
+from agent.model.faults import Refused
 from agent.telemetry.recovery import report_line, verdict
 
 if TYPE_CHECKING:
@@ -42,26 +41,21 @@ def write_record(
     source: Source,
 ) -> tuple[str, ...]:
     """Write the record, after stopping the cluster if the plan says so. Return what the operator should know of it."""
-    notes: tuple[str, ...] = ()
     if plan.stops is None:
-        created = clients.bucket.create_generation(locks.in_record(record))
-    else:
-        assert before is not None
-        assert stopper is not None
-        old = before.generation
-        is_point, prepare = plan.point is not None, partial(locks.stored, source)
-        stopping = stopper.stopped(old, plan.stops, prepare, archives=is_point or locks.from_archive, is_point=is_point)
-        with stopping as (stopped, kept):
-            created_at = stopped.earliest_record(stopper.clock.wall())
-            created = clients.bucket.create_generation(replace(kept.in_record(record), created_at=created_at))
-        notes = (
-            (f"`recover {stopped.end_option}` returns to the end of generation {old}",) if stopped.is_archived else ()
-        )
-        notes += (f"it kept its quorum, and such a cluster {DELETES_GO_ON}",) if stopped.takes_deletes else ()
-    if not created:
-        first = f"another record of generation {record.generation} was written first: run this command again"
-        raise Unavailable(UnknownReason.FAILED, first)
-    return notes
+        if not clients.bucket.create_generation(locks.in_record(record)):
+            raise written_first(record)
+        return ()
+    assert before is not None
+    assert stopper is not None
+
+    def with_kept(stopped: Stopped, kept: Locks) -> GenerationRecord:
+        return replace(kept.in_record(record), created_at=stopped.earliest_record(stopper.clock.wall()))
+
+    old, is_point, prepare = before.generation, plan.point is not None, partial(locks.stored, source)
+    archives = is_point or locks.from_archive
+    stopped, _ = stopper.stop_and_write(old, plan.stops, prepare, with_kept, archives=archives, is_point=is_point)
+    notes = (f"`recover {stopped.end_option}` returns to the end of generation {old}",) if stopped.is_archived else ()
+    return (*notes, f"it kept its quorum, and such a cluster {DELETES_GO_ON}") if stopped.takes_deletes else notes
 
 
 def write_exclusions(clients: Wiring, plan: RecoveryPlan) -> tuple[str, ...]:

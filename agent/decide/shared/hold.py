@@ -24,7 +24,7 @@ from collections.abc import Iterator
 from agent.model.aws.fleet import FleetDescription
 from agent.model.bucket.generation import GenerationRecord
 from agent.model.decision import plain_names
-from agent.model.decision.actions import Decision, NoAction, Wait
+from agent.model.decision.actions import Decision, NoAction, StartEtcd, Wait
 from agent.model.decision.names import external_name
 from agent.model.decision.reasons import Blocker
 from agent.model.hold import Hold, in_force
@@ -47,6 +47,13 @@ def current_hold(o: Observation, memory: Memory) -> Hold | Unknown | None:
     fleet = memory.ec2.known_fleet if isinstance(o.fleet, Unknown) else o.fleet
     tagged = None if fleet is None else _hold_from_tags(fleet, o, known_or(o.head, memory.bucket.head))
     return in_bucket if tagged is None else tagged
+
+
+def depends_on_hold(decision: Decision, o: Observation) -> bool:
+    """Return whether to read the hold first. A stop also forbids a restart, which must not wait for a failing S3."""
+    if isinstance(decision.action, StartEtcd) and not isinstance(o.head, Unknown):
+        return True
+    return isinstance(o.disk, Disk) and decision.action.is_held_back(o.disk)
 
 
 def reason_to_pause(o: Observation, memory: Memory) -> Hold | Unknown | None:

@@ -60,7 +60,8 @@ class BucketMemory:
 
     def with_hold_from(self, o: Observation) -> BucketMemory:
         """Return the memory after a read of only the hold and the handover."""
-        return replace(self, hold=self.hold_after(o), handover=known_or(o.handover, self.handover))
+        handover, stopped = known_or(o.handover, self.handover), stopped_by(o.hold) or self.stopped
+        return replace(self, hold=self.hold_after(o), handover=handover, stopped=stopped)
 
     def hold_after(self, o: Observation) -> Hold | Unknown | None:
         """Return the last answer about the hold. A failed read replaces only an earlier failure."""

@@ -154,8 +154,8 @@ def test_a_planned_fence_follows_a_record_that_stands_in_for_the_generations(res
     old = OldBucket(restored.objects, AwsOptions(), new_site)
     restored.old.create_generation(replace(record(), filed_as=2))
     with pytest.raises(Refused, match="no longer its newest"):
-        old.fence(2, "anna", last_index=7)
-    old.fence(1, "anna", last_index=7)
+        old.planned_fence(2, "anna", last_index=7)
+    restored.old.create_generation(old.planned_fence(1, "anna", last_index=7))
     serving, move = serving_record(restored.old)
     assert (restored.fence, serving.generation, move) == (3, 1, sites.Move(restored.here, 7, 2))
 

@@ -10,7 +10,6 @@ from typing import Any
 import pytest
 
 from agent.cli.history import timeline
-from agent.cli.recover.write_stop import REASON
 from agent.model.bucket.generation import GenerationRecord
 from agent.model.faults import Refused, Unavailable
 from agent.model.hold import Hold
@@ -27,7 +26,16 @@ OWN = Hold("bob", "we move volumes", NOW - timedelta(hours=1))
 def test_the_record_follows_the_snapshot_the_stop_and_the_last_entry(capsys: pytest.CaptureFixture[str]) -> None:
     world = World()
     assert recover_living(world, operator=typing("prod")) == 0
-    assert steps(world) == ["snapshot", "hold", "alarm", "stop followers", "all archived", "record", "release"]
+    assert steps(world) == [
+        "snapshot",
+        "hold",
+        "alarm",
+        "stop followers",
+        "decide",
+        "all archived",
+        "record",
+        "release",
+    ]
     (record,) = world.written
     assert isinstance(record, GenerationRecord)
     assert record.seed is not None
@@ -72,6 +80,7 @@ def test_the_followers_of_a_corrupt_cluster_keep_running(capsys: pytest.CaptureF
         "snapshot",
         "hold",
         "alarm",
+        "decide",
         "record",
         "release",
     ]
@@ -173,9 +182,9 @@ def test_a_record_that_may_exist_keeps_the_cluster_stopped_and_a_second_run_out(
     with pytest.raises(Unavailable, match="S3 does not answer"):
         recover_living(world)
     assert world.held is not None
-    assert (world.stopping, world.alarmed, world.held.why) == (True, True, REASON)
+    assert (world.stopping, world.alarmed) == (True, True)
     assert "STILL ON HOLD" in world.said[-1]
-    with pytest.raises(Refused, match=r"another `recover --at` runs, or was killed.*`hold off`"):
+    with pytest.raises(Refused, match=r"another `recover` runs, or was killed.*`hold off`"):
         recover_living(world)
 
 

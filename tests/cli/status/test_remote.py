@@ -14,7 +14,9 @@ from datetime import timedelta
 import pytest
 
 from agent.cli.main import main
+from agent.cli.shared.hold_changes import replace_hold
 from agent.cli.shared.remote_cluster import read_any_status
+from agent.model.bucket.stored_hold import StoredHold
 from agent.model.change import Change
 from agent.model.decision.actions import AlertOperator, Decision
 from agent.model.decision.reasons import Reason
@@ -158,7 +160,7 @@ def test_advice_works_when_it_is_pasted(served, typed) -> None:
     scene, hold = Scene(), Hold("anna", "do not touch here", NOW)
     scene.aws.put(hold)
     scene.passes(2)
-    served.side.bucket.put_on_hold(hold)
+    replace_hold(served.side.bucket, StoredHold(hold))
     served.serve_all(scene)
     out = typed("status", "--region", REGION)[1]
     assert ": do not touch here" in out
@@ -184,7 +186,7 @@ def test_an_agents_alert_is_not_about_the_readers_machine(served, typed) -> None
 def test_without_an_agent_it_shows_what_aws_knows(served, typed, gateway) -> None:
     served.side.bucket.write_formed(ONE, ex.formed(A, B, C))
     served.snapshot(10)
-    served.side.bucket.put_on_hold(Hold("anna", "moving", NOW))
+    replace_hold(served.side.bucket, StoredHold(Hold("anna", "moving", NOW)))
     client("s3").put_object(Bucket=REAL, Key=f"etcd/{served.cluster}/log/000001/999999999998.zst", Body=b"secret")
     served.hang(A)
     served.drop(B)

@@ -16,6 +16,7 @@ from agent.cli.snapshot.point_replay import ReplayedPoint
 from agent.model.bucket.generation import GenerationRecord
 from agent.model.bucket.log_archive import Series
 from agent.model.bucket.snapshot import BackupInspection, Manifest
+from agent.model.bucket.stored_hold import StoredHold
 from agent.model.etcd.cluster import STOP_ALARM, Alarm, MemberStatus
 from agent.model.etcd.members import LogEnd
 from agent.model.faults import Unavailable
@@ -53,8 +54,7 @@ class World:
 
     def __post_init__(self) -> None:
         bucket = self.aws.bucket
-        bucket.put_on_hold.side_effect = self._at_hold
-        bucket.release.side_effect = self._at_release
+        bucket.swap_hold.side_effect = self._at_hold
         bucket.create_generation.side_effect = self._at_record
         self._last = replace(LAST, series=self.series, end=LogEnd(7, self.archived))
         self.aws.put(self._last)
@@ -104,13 +104,15 @@ class World:
             self._last = replace(self._last, number=number, series=self.series, end=LogEnd(7, self.archived))
             self.aws.put(self._last)
 
-    def _at_hold(self, hold: Hold) -> object:
-        self.steps.append("stop followers" if hold.stops_generation else "hold")
-        return DEFAULT  # the call goes on to the bucket
+    def nonce(self) -> str:
+        return f"run-{len(self.steps)}"
 
-    def _at_release(self, *_: object) -> object:
-        self.steps.append("release with a quorum" if self.is_replaced and self.has_quorum else "release")
-        return DEFAULT
+    def _at_hold(self, _: StoredHold, new: StoredHold) -> object:
+        if new.hold is None:
+            self.steps.append("release with a quorum" if self.is_replaced and self.has_quorum else "release")
+        else:
+            self.steps.append("decide" if new.decided else "stop followers" if new.hold.stops_generation else "hold")
+        return DEFAULT  # the call goes on to the bucket
 
     def statuses(self, endpoints: Sequence[ClientUrl]) -> dict[ClientUrl, MemberStatus | Unknown]:
         if self.is_replaced and self.times_out_after_the_record:

@@ -58,7 +58,7 @@ MUTANTS = (
         "released-with-a-quorum",
         "An older leader's agent disarms the alarm, and the replaced cluster takes puts again.",
         COMMAND,
-        skips("WriteStopper.stopped", "await_fencing"),
+        skips("WriteStopper.stop_and_write", "await_fencing"),
     ),
     Mutant(
         "a-point-counts-as-an-import",

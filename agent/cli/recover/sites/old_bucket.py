@@ -105,11 +105,15 @@ class OldBucket:
             way = f"check the copy's tag {sites.COPY_TAG}"
             raise Refused(f"{self.objects.url} cannot be recognised: {why}; {way}", UnknownReason.OURS)
 
-    def fence(self, generation: GenerationNumber, who: str, last_index: int = 0) -> str:
-        """Write the record that fences this generation and all later ones, unless it exists. Return its URL.
+    def planned_fence(self, generation: GenerationNumber, who: str, last_index: int) -> GenerationRecord:
+        """Return the record that fences this generation, which has ended with that entry and must be the newest."""
+        head, invalid = self.bucket.newest_records()
+        if head is None or invalid or head.generation != generation:
+            raise Refused(f"generation {generation} is no longer its newest", UnknownReason.OURS)
+        return self._record(head.successor, sites.Move(self.new_site.objects.url, last_index, head.number), who)
 
-        With `last_index`, the generation has ended with that entry, and must still be the newest.
-        """
+    def fence(self, generation: GenerationNumber, who: str) -> str:
+        """Write the record that fences this generation and all later ones, unless it exists. Return its URL."""
         here, bucket = self.new_site.objects.url, self.bucket
         for _ in range(MOST_TRIES):
             head, invalid = bucket.newest_records()
@@ -118,12 +122,10 @@ class OldBucket:
             if head is not None and head.move is not None and not invalid and bucket.formed(head.number) is None:
                 bucket.guard_move(head.number)
                 return f"{self.objects.url}/{record_key(head.number)}"
-            if last_index and (invalid or not (serving := _serving(bucket, head)) or serving.generation != generation):
-                raise Refused(f"generation {generation} is no longer its newest", UnknownReason.OURS)
             number = GenerationNumber(max((generation, *invalid, 0 if head is None else head.number)) + 1)
             after = GenerationNumber(0) if head is None else head.number if head.move is None else head.move.after
-            record = self._record(number, sites.Move(here, last_index, after), who)
-            self._writing_like(head).create_generation(record)
+            record = self._record(number, sites.Move(here, after=after), who)
+            self.writing_like(head).create_generation(record)
         raise Unavailable(UnknownReason.FAILED, f"other records keep being written in {self.objects.url}")
 
     def require_only_agents(self) -> None:
@@ -143,7 +145,7 @@ class OldBucket:
         location = sites.nowhere(Location(_account_of(new), new.aws.region))
         return replace(record_of(o, policy, number, NO_MEMBER, cause, None), location=location)
 
-    def _writing_like(self, head: GenerationRecord | None) -> S3Bucket:
+    def writing_like(self, head: GenerationRecord | None) -> S3Bucket:
         """Return a client that encrypts as that record is, which the old agents can read and the bucket accepts."""
         objects = shallow_copy(self.objects)
         found = {} if head is None else objects.get(record_key(head.number)) or {}

@@ -3,7 +3,7 @@
     step                                          if the command ends here
     1. stop the old site's writes (`write_stop`)  it is brought back; after a kill, by `hold off` there
     2. replay its last entry, and import that     the same
-    3. fence it, and name that entry              no site serves: the same command goes on with step 2
+    3. decide on its fence, and write that        no site serves: the same command completes the move
     4. write this site's record
 
 The state comes from the old site's own bucket, so the move does not wait for the copy.
@@ -11,6 +11,7 @@ The state comes from the old site's own bucket, so the move does not wait for th
 
 from __future__ import annotations
 
+import shlex
 from collections.abc import Callable
 from contextlib import ExitStack, suppress
 from dataclasses import dataclass, replace
@@ -24,14 +25,17 @@ from agent.cli.recover.plan.points import living_cluster
 from agent.cli.recover.reading import read_recovery_report
 from agent.cli.recover.sites.old_bucket import OldBucket, serving_record
 from agent.cli.recover.sources import OpenedSource
-from agent.cli.recover.write_stop import End, NotWritten, WriteStopper
+from agent.cli.recover.write_stop import End, Stopped, WriteStopper
 from agent.cli.shared.backups import Backups
+from agent.cli.shared.hold_changes import broken_stop, complete_stop, replace_hold
+from agent.model.bucket.generation import GenerationRecord
 from agent.model.bucket.log_archive import ChunkHeader
 from agent.model.bucket.sites import Move
 from agent.model.bucket.snapshot import Manifest
+from agent.model.bucket.stored_hold import StoredHold
 from agent.model.etcd.cluster import Membership
 from agent.model.faults import CallError, Refused
-from agent.model.hold import stopped_by
+from agent.model.hold import Hold
 from agent.model.ids import GenerationNumber
 from agent.model.known import UnknownReason
 from agent.model.observation import Observation
@@ -60,16 +64,17 @@ class PlannedMove:
     old_site: Callable[[], Wiring]  # with its published settings
     cleanup: ExitStack
     who: str
-    fenced_by: Move | None = None  # set by step 3
+    fenced_by: Move | None = None  # once step 3 is decided
 
     def open(self) -> OpenedSource:
         """Return the present state. Its `store` carries out steps 1 to 3, and imports the last state instead."""
-        head, move = serving_record(self.old.bucket)
+        head, _ = serving_record(self.old.bucket)
         if head is None:
             raise self._refusal("it has no generation")
-        if move is not None:
-            state = self._state(self._fenced_end(head.generation, move))
-            return replace(state, store=lambda: self._release_and(state.store))
+        if (fence := self._decided_fence()) is not None:
+            state = self._state(self._fenced_end(head.generation, fence))
+            self.fenced_by = fence.move
+            return replace(state, store=lambda: self._complete(head, fence, state.store))
         clients = self.old_site()
         _, last = self._movable(clients, head.generation)
         return replace(self._state(last), store=lambda: self._stop_and_fence(clients, head.generation))
@@ -83,20 +88,35 @@ class PlannedMove:
         assert last is not None
         return members, last
 
-    def _fenced_end(self, generation: GenerationNumber, move: Move) -> ChunkHeader:
+    def _decided_fence(self) -> GenerationRecord | None:
+        """Return the fence that an earlier run has written, or has only put into the hold."""
+        decided, (newest, _) = self.old.bucket.stored_hold().decided, self.old.bucket.newest_records()
+        last = max(filter(None, (newest, decided)), key=lambda each: each.number, default=None)
+        return last if last is not None and last.move is not None else None
+
+    def _fenced_end(self, generation: GenerationNumber, fence: GenerationRecord) -> ChunkHeader:
+        move = fence.move
+        assert move is not None
         if move.to != self.old.new_site.objects.url:
             raise self._refusal(f"it has already moved to {move.to}")
+        if move.last_index and not self.old.bucket.stored_hold().has_held_for(fence):
+            raise broken_stop(fence)
         end = archive_end(self.backups.clients.chunks, generation)
         if not move.last_index or end is None or end.last is None or end.last.end.index != move.last_index:
             raise self._refusal("it is fenced, and its log archive may lack its last writes")
         return end.last
 
-    def _release_and(self, store: Callable[[], Manifest]) -> Manifest:
-        """End the hold that a killed command has left. It would keep the old instances in their terminating hooks."""
-        bucket = self.old.bucket
+    def _complete(self, head: GenerationRecord, fence: GenerationRecord, store: Callable[[], Manifest]) -> Manifest:
+        """Finish step 3 of an earlier run. Its hold would keep the old instances in their terminating hooks."""
+        bucket, clock = self.old.writing_like(head), self.old.new_site.clock
+        complete_stop(bucket, clock.nonce(), fence)
+        if bucket.newest_records()[0] != fence:
+            raise Refused(f"things changed meanwhile {self._there}: run this command again", UnknownReason.OURS)
+        self._fenced_end(head.generation, fence)
+        self.cleanup.push(_say_if_unfinished)
+        release = StoredHold(released_by=Hold(self.who, "the cluster has moved", clock.wall().replace(microsecond=0)))
         with suppress(CallError):  # the move comes first, and `status` there shows the hold
-            if stopped_by(bucket.hold()) is not None:
-                bucket.release(self.who, "the cluster has moved", self.old.new_site.clock.wall().replace(microsecond=0))
+            replace_hold(bucket, release, only=lambda found: found.decided == fence)
         return store()
 
     def _state(self, last: ChunkHeader) -> OpenedSource:
@@ -115,30 +135,29 @@ class PlannedMove:
             assert isinstance(last, ChunkHeader)
             return _Imported(self._state(last).store())
 
-        parts = (clients.bucket, clients.chunks, clients.etcd, clients.clock, clients.policy)
-        stopper = WriteStopper(*parts, self.who, lambda line: say(f"{self._there}: {line}"), moves=True)
-        stopping = stopper.stopped(generation, members, import_state, archives=True, is_point=True)
+        def fence(stopped: Stopped, _: _Imported) -> GenerationRecord:
+            assert isinstance(stopped.last, ChunkHeader)
+            record = self.old.planned_fence(generation, self.who, stopped.last.end.index)
+            self.fenced_by = record.move
+            return record
+
+        parts = (clients.bucket, clients.chunks, clients.etcd, clients.clock, clients.policy, self.who)
+        hold_off = f"etcd-asg-agent hold off {self._options}"
+        stopper = WriteStopper(*parts, lambda line: say(f"{self._there}: {line}"), moves=True, hold_off=hold_off)
         try:
-            with stopping as (stopped, imported):
-                assert isinstance(stopped.last, ChunkHeader)
-                self._fence(Move(self.old.new_site.objects.url, stopped.last.end.index, generation))
+            _, imported = stopper.stop_and_write(generation, members, import_state, fence, archives=True, is_point=True)
         except CallError as trouble:
             raise Refused(f"{self._there}: {trouble}", UnknownReason.FAILED) from trouble
+        self.cleanup.push(_say_if_unfinished)
         return imported.manifest
 
-    def _fence(self, move: Move) -> None:
-        try:
-            self.old.fence(move.after, self.who, move.last_index)
-        except Refused as refused:
-            if serving_record(self.old.bucket)[1] is None:
-                raise NotWritten(f"its fence cannot be written: {refused}") from refused
-            raise
-        self.fenced_by = move
-        self.cleanup.push(_say_if_unfinished)
+    @property
+    def _options(self) -> str:
+        return shlex.join(("--cluster", self.old.objects.url, *self.old.options.arguments))
 
     @property
     def _there(self) -> str:
-        return f"at the old site ({' '.join(('--cluster', self.old.objects.url, *self.old.options.arguments))})"
+        return f"at the old site ({self._options})"
 
     def _refusal(self, why: str) -> Refused:
         return Refused(

@@ -14,8 +14,8 @@ from agent.cli.recover.locks.steps import QUESTION_IN_DOUBT, keep_of
 from agent.cli.recover.plan.locks import Keep
 from agent.cli.recover.plan.report import RecoveryReport
 from agent.cli.recover.request import Operator
-from agent.cli.recover.write_stop import REASON
 from agent.model.bucket.generation import Cause, SourceSnapshot
+from agent.model.bucket.stored_hold import STOP_REASON
 from agent.model.faults import Refused, Unavailable
 from agent.model.ids import GenerationNumber
 from tests.kit.examples.cluster import A, a_snapshot, membership, snapshot_name, status, voter
@@ -38,7 +38,7 @@ def answering(*words: str) -> Operator:
 def test_at_a_prompt_the_locks_are_kept_as_they_are_at_the_last_entry(capsys: Capture) -> None:
     files = FakeLockDatabases()
     assert files.at(operator=answering("", "prod")) == 0
-    assert steps(files.world)[-5:] == ["stop followers", "merge", "all archived", "record", "release"]
+    assert steps(files.world)[-6:] == ["stop followers", "merge", "decide", "all archived", "record", "release"]
     assert files.merged == [(LOCKS, files.world.committed)]
     assert files.world.committed > 1000, "the cluster went on after the plan"
     seed = files.record.seed
@@ -100,7 +100,7 @@ def test_the_hold_names_its_command_and_begins_as_an_older_command_expects() -> 
     seen = list[str]()
     files = FakeLockDatabases(while_merging=lambda world: seen.append(world.held.why if world.held else ""))
     assert files.from_snapshot(living(), CERTAIN, LOCKS) == 0
-    assert [(each.startswith(REASON), "`recover --from`" in each) for each in seen] == [(True, True)]
+    assert [(each.startswith(STOP_REASON), "`recover --from`" in each) for each in seen] == [(True, True)]
 
 
 def test_patronis_deleted_settings_return_and_the_rest_stays_deleted_with_a_warning(capsys: Capture) -> None:
@@ -209,7 +209,16 @@ def test_from_a_snapshot_a_living_cluster_is_stopped_only_to_keep_keys(capsys: C
     assert ("hold" in files.world.steps, LEADER in capsys.readouterr().out) == (False, True)
     files = FakeLockDatabases(present_revision=890)
     assert files.from_snapshot(living(), answering("y", "prod")) == 0
-    assert steps(files.world) == ["hold", "alarm", "stop followers", "merge", "all archived", "record", "release"]
+    assert steps(files.world) == [
+        "hold",
+        "alarm",
+        "stop followers",
+        "merge",
+        "decide",
+        "all archived",
+        "record",
+        "release",
+    ]
     assert "UNKNOWN" not in capsys.readouterr().out, "a member stands in for an archive that is a moment behind"
 
 
@@ -223,7 +232,7 @@ def test_without_the_log_archive_a_member_gives_the_last_state(
 ) -> None:
     files = FakeLockDatabases(World(ships=lambda _: False), fails=fails)
     assert files.from_snapshot(report, CERTAIN, LOCKS) == 0
-    assert steps(files.world) == ["hold", "alarm", "stop followers", "merge", "record", "release"]
+    assert steps(files.world) == ["hold", "alarm", "stop followers", "merge", "decide", "record", "release"]
     assert files.merged == [(LOCKS, files.world.committed)]
     out = capsys.readouterr().out
     assert ("returns to the end of" in out, "failed: no bucket" in out) == (False, bool(fails))
