@@ -429,8 +429,10 @@ class ChunkStore(Protocol):
         """Yield the chunks, newest first, from this number down. Each page is a request, made when it is needed."""
         ...
 
-    def header(self, generation: GenerationNumber, number: int) -> log_archive.ChunkHeader | Damaged | Archived | None:
-        """Return the verified header, or None if there is no such chunk."""
+    def header(
+        self, generation: GenerationNumber, number: int, *, trust_404: bool = False
+    ) -> log_archive.ChunkHeader | Damaged | Archived | None:
+        """Return the verified header, or None if there is no such chunk. With `trust_404`, a None may be false."""
         ...
 
     def chunks(

@@ -226,10 +226,13 @@ class Shipper:
         return self._interval + TAKEOVER_AFTER + turn * TAKEOVER_STAGGER
 
     def _follow(self, header: ChunkHeader, index: int) -> ChunkHeader:
-        """Return a chunk that reaches this entry, or else the newest. It skips chunks, as each is a request."""
+        """Return a chunk that reaches this entry, or else the newest. It skips chunks, as each is a request.
+
+        A false 404 only begins a takeover, which lists the archive's end.
+        """
         stride = 4
         while stride and header.end.index < index:
-            found = self._store.header(header.generation, header.number + stride)
+            found = self._store.header(header.generation, header.number + stride, trust_404=True)
             header, stride = (found, stride + 1) if isinstance(found, ChunkHeader) else (header, stride // 2)
         return header
 

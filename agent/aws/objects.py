@@ -1,9 +1,10 @@
 """Puts, reads, lists and deletes one cluster's objects in S3. Keys are relative to the root `PREFIX/CLUSTER/`.
 
 - After a lost response, a 409 or a 412, `put_once` reads the object back, so the caller can tell whether it wrote it.
-- Every prefix ends in a slash, so cluster `c1` never sees the objects of `c10`.
+- The root ends in a slash, so cluster `c1` never sees the objects of `c10`.
 - Ages use only S3's clock: the object's `Last-Modified` and the `Date` of the same response.
 - An invalid document raises `Unavailable`. It never counts as absent.
+- An object is absent only if a listing lacks it. In a newly versioned bucket, S3 may answer 404 for one that exists.
 """
 
 from __future__ import annotations
@@ -11,6 +12,7 @@ from __future__ import annotations
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from email.utils import parsedate_to_datetime
+from functools import partial
 from typing import Any, TypeVar
 
 from agent.aws.errors import AlreadyExists, ApiCall, NotFound, NotSupported, translate_key_error
@@ -24,6 +26,9 @@ T = TypeVar("T")
 
 PARALLEL_READS = 8
 """The most objects to read in parallel. A fleet rarely has more instances, and so reports."""
+
+READS_OF_A_LISTED_OBJECT = 10
+MOST_REMEMBERED_ABSENCES = 1000
 
 
 @dataclass(frozen=True, slots=True)
@@ -48,6 +53,7 @@ class Objects:
         self.cluster = cluster
         self.root = f"{prefix.strip('/')}/{cluster}/".lstrip("/")
         self.encryption = {"ServerSideEncryption": "aws:kms", "SSEKMSKeyId": kms_key_id} if kms_key_id else {}
+        self._not_found: set[str] = set()  # by the last read of each; it decides only which request comes first
 
     @property
     def url(self) -> str:
@@ -119,24 +125,55 @@ class Objects:
         answer = self.get(key)
         return None if answer is None else self.parsed(key, answer["Body"], parse)
 
-    def get(self, key: str, limit: Limit = DOCUMENT, first_bytes: int | None = None) -> Mapping[str, Any] | None:
-        """Return the whole response with its body read, or None if the object does not exist."""
+    def get(
+        self, key: str, limit: Limit = DOCUMENT, first_bytes: int | None = None, *, trust_404: bool = False
+    ) -> Mapping[str, Any] | None:
+        """Return the whole response with its body read, or None if the object does not exist.
+
+        `trust_404` saves the listing, for a caller to which a false None does no harm.
+        """
         part = {} if first_bytes is None else {"Range": f"bytes=0-{first_bytes - 1}"}
         try:
-            return self.aws.call(self.request("GetObject", key), limit, **self.address(key), **part)
+            read = partial(self.aws.call, self.request("GetObject", key), limit, **self.address(key), **part)
+            return read() if trust_404 else self.confirming_absence(key, read)
         except NotFound:
             return None
+
+    def confirming_absence(self, key: str, read: Callable[[], T]) -> T:
+        """Return what `read` gets of the object. Raise NotFound only if a listing lacks it.
+
+        After a 404 the next read begins with the listing, so polling for an absent object costs one request.
+        """
+        if len(self._not_found) > MOST_REMEMBERED_ABSENCES:
+            self._not_found.clear()
+        for _ in range(READS_OF_A_LISTED_OBJECT):
+            if key in self._not_found and not self._is_listed(key):
+                raise NotFound(f"{self.url}/{key} does not exist (NoSuchKey)")
+            try:
+                found = read()
+            except NotFound:
+                self._not_found.add(key)
+            else:
+                self._not_found.discard(key)
+                return found
+        cause = "S3 may do that for 15 minutes after a bucket's versioning is first enabled: try again later"
+        raise Unavailable(UnknownReason.FAILED, f"{self.url}/{key} is listed, but each read got a 404. {cause}")
+
+    def _is_listed(self, key: str) -> bool:
+        """With the key as its prefix, the listing begins with the object, and crosses no other delete markers."""
+        listed = (each["Key"] for answer in self._pages(key, MaxKeys=1) for each in answer.get("Contents", ()))
+        return next(listed, None) == self.root + key
 
     def address(self, key: str) -> dict[str, str]:
         """Return the parameters that name the object in a read. A view raises NotFound if it lacks the object."""
         return {"Bucket": self.bucket, "Key": self.root + key}
 
     def get_from_s3(
-        self, key: str, limit: Limit = DOCUMENT, first_bytes: int | None = None
+        self, key: str, limit: Limit = DOCUMENT, first_bytes: int | None = None, *, trust_404: bool = False
     ) -> Mapping[str, Any] | None:
         """Like `get`, for an object that may be judged as damaged: a proxy's error page has no request ID of S3."""
         try:
-            answer = self.get(key, limit, first_bytes)
+            answer = self.get(key, limit, first_bytes, trust_404=trust_404)
         except Unavailable as error:
             if error.unknown.why is not UnknownReason.MALFORMED:
                 raise
@@ -191,7 +228,6 @@ class Objects:
                 yield StoredObject(key, each.get("Size", 0), age_seconds, each.get("StorageClass", "STANDARD"))
 
     def _pages(self, under: str, **more: str | int) -> Iterator[Mapping[str, Any]]:
-        assert under.endswith("/")
         params = {"Bucket": self.bucket, "Prefix": self.root + under, "MaxKeys": 1000, **more}
         while True:
             answer = self.aws.call(self.bucket_request("ListObjectsV2"), **params)

@@ -14,6 +14,7 @@ from collections.abc import Callable, Iterator
 from concurrent.futures import Future, ThreadPoolExecutor
 from contextlib import contextmanager
 from dataclasses import dataclass
+from operator import call
 from typing import Any
 
 from botocore.exceptions import BotoCoreError
@@ -43,16 +44,21 @@ class Source:
     bucket: str
     key: str
     version: str | None = None  # None: the current one
+    confirming_absence: Callable[[Callable[[], Any]], Any] = call  # makes each request; by default it trusts a 404
 
-    @property
-    def _address(self) -> dict[str, str]:
-        return {"Bucket": self.bucket, "Key": self.key, **({"VersionId": self.version} if self.version else {})}
+    def _get(self, **more: str) -> Any:
+        version = {"VersionId": self.version} if self.version else {}
+
+        def read() -> Any:
+            with translating_errors(self.request):
+                return self.client.get_object(Bucket=self.bucket, Key=self.key, **version, **more)
+
+        return self.confirming_absence(read)
 
     def size_and_etag(self) -> tuple[int, str]:
         """Return the object's size in bytes and its ETag. Raise `NotFound` (a `Refused`) if it does not exist."""
         try:
-            with translating_errors(self.request):
-                answer = self.client.get_object(**self._address, Range="bytes=0-0")
+            answer = self._get(Range="bytes=0-0")
         except OutOfRange:
             return 0, ""
         with translating_errors(self.request):
@@ -74,9 +80,7 @@ class Source:
             ) from error
 
     def _range(self, begin: int, end: int, etag: str) -> bytes:
-        params = {**self._address, "Range": f"bytes={begin}-{end - 1}", "IfMatch": etag}
-        with translating_errors(self.request):
-            answer = self.client.get_object(**params)
+        answer = self._get(Range=f"bytes={begin}-{end - 1}", IfMatch=etag)
         try:
             body: bytes = answer["Body"].read()
         except (BotoCoreError, HTTPError) as error:

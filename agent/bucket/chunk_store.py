@@ -60,8 +60,10 @@ class S3ChunkStore:
             if match is not None and int(match[1]) < LAST_NUMBER:
                 yield ListedChunk(LAST_NUMBER - int(match[1]), each.age_seconds)
 
-    def header(self, generation: GenerationNumber, number: int) -> ChunkHeader | Damaged | Archived | None:
-        return self._read(generation, number, chunk_format.decode_header, chunk_format.HEADER_BYTES)
+    def header(
+        self, generation: GenerationNumber, number: int, *, trust_404: bool = False
+    ) -> ChunkHeader | Damaged | Archived | None:
+        return self._read(generation, number, chunk_format.decode_header, chunk_format.HEADER_BYTES, trust_404)
 
     def chunks(self, generation: GenerationNumber, numbers: range) -> Generator[Chunk | Damaged | Archived, None, None]:
         with ThreadPoolExecutor(PARALLEL_READS, "chunks") as pool:
@@ -78,12 +80,17 @@ class S3ChunkStore:
         return Damaged(f"{self._url(generation, number)} is missing") if found is None else found
 
     def _read(
-        self, generation: GenerationNumber, number: int, decode: Callable[[bytes], T], first_bytes: int | None
+        self,
+        generation: GenerationNumber,
+        number: int,
+        decode: Callable[[bytes], T],
+        first_bytes: int | None,
+        trust_404: bool = False,
     ) -> T | Damaged | Archived | None:
         """Return the decoded chunk or header, None if it is absent, or Damaged if it is invalid or misplaced."""
         url = self._url(generation, number)
         try:
-            answer = self._objects.get_from_s3(chunk_key(generation, number), CHUNK, first_bytes)
+            answer = self._objects.get_from_s3(chunk_key(generation, number), CHUNK, first_bytes, trust_404=trust_404)
             found = None if answer is None else decode(answer["Body"])
         except (ValueError, OutOfRange) as error:
             return Damaged(f"{url} is damaged: {error}")

@@ -71,6 +71,11 @@ class PastObjects(ReadOnlyObjects):
             raise NotFound(f"{self.root}{key} is not in {self}")
         return {**super().address(key), "VersionId": entry.version}
 
+    def _is_listed(self, key: str) -> bool:
+        """List the versions again: that of the view may have expired since."""
+        wanted = (key, self.address(key)["VersionId"])
+        return any((each.key, each.id) == wanted for each in versions(self, key))
+
     def changed_at(self, key: str) -> datetime | None:
         """Return when an object of the view was first deleted or overwritten, or None if it is untouched."""
         entry = self._entry(key)

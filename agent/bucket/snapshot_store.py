@@ -23,6 +23,7 @@ from collections.abc import Generator, Iterable, Iterator, Mapping
 from contextlib import closing, contextmanager
 from dataclasses import dataclass, replace
 from datetime import timedelta
+from functools import partial
 from pathlib import Path
 from threading import Lock
 from typing import IO, Any, cast
@@ -254,7 +255,8 @@ class SnapshotStore:
         objects = self._objects
         request = objects.request("GetObject", key)
         version = objects.address(key).get("VersionId")
-        return Source(self._client(request), request, objects.bucket, objects.root + key, version)
+        confirming_absence = partial(objects.confirming_absence, key)
+        return Source(self._client(request), request, objects.bucket, objects.root + key, version, confirming_absence)
 
     def _client(self, request: ApiCall) -> Any:
         """Return the bulk client, created on first use: most agents transfer no snapshot. Errors name `request`."""

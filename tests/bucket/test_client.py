@@ -98,9 +98,11 @@ def test_keys_that_no_agent_writes_are_ignored(bucket: Bucket, folder: Folder) -
     assert (bucket.head(None), bucket.snapshots()) == (None, ())
 
 
-def test_a_steady_look_at_the_head_is_one_get(bucket: Bucket) -> None:
+def test_a_steady_look_at_the_head_is_one_request(bucket: Bucket) -> None:
+    bucket.head(record())
+    calls.clear()
     assert bucket.head(record()) == record()
-    assert [call[:3] for call in calls] == [("s3", "GetObject", "not-found")]
+    assert [call[:3] for call in calls] == [("s3", "ListObjectsV2", "ok")]
 
 
 def test_snapshots_and_their_sizes_cost_one_listing(bucket: Bucket, folder: Folder) -> None:
@@ -254,11 +256,11 @@ def test_a_report_is_aged_by_the_stores_clock(bucket: Bucket, gateway: Gateway) 
     assert bucket.reports(ONE)[0].age_seconds > 15 * 365 * 86400
 
 
-def test_a_listed_report_is_left_out_only_if_it_was_deleted(bucket: Bucket, gateway: Gateway) -> None:
+def test_a_failed_read_leaves_no_listed_report_out(bucket: Bucket, gateway: Gateway) -> None:
     bucket.file_report(ONE, report(A))
     bucket.file_report(ONE, report(B))
     gateway.spoil("^GET .*i-0b.json", 404, s3_error("NoSuchKey"))
-    assert [each.report for each in bucket.reports(ONE)] == [report(A)]
+    assert [each.report for each in bucket.reports(ONE)] == [report(A), report(B)]
     assert (bucket.report(ONE, A), bucket.report(ONE, "i-0f")) == (report(A), None)
     gateway.spoil("^GET .*i-0b.json", 500)
     with pytest.raises(Unavailable):

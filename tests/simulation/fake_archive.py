@@ -125,7 +125,9 @@ class SimChunks:
                 return
             up_to = left[page_size - 1] - 1
 
-    def header(self, generation: GenerationNumber, number: int) -> ChunkHeader | Damaged | Archived | None:
+    def header(
+        self, generation: GenerationNumber, number: int, *, trust_404: bool = False
+    ) -> ChunkHeader | Damaged | Archived | None:
         self._read()
         found = self._archive.of(generation).get(number)
         if found is None:

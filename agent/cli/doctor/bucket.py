@@ -66,7 +66,7 @@ def read(objects: Objects) -> BucketFacts:
 
 def precondition(objects: Objects) -> Precondition:
     """Test conditional writes: put the probe's own bytes with `If-None-Match: *`, which must fail."""
-    found = objects.get(PROBE)
+    found = objects.get(PROBE, trust_404=True)
     if found is None:
         return Precondition.UNTRIED
     try:
@@ -211,6 +211,11 @@ def _versioning(facts: BucketFacts) -> Iterator[Finding]:
         yield _unreadable(check, "GetBucketVersioning", facts.versioning, impact)
     elif facts.versioning != "Enabled":
         found = f"versioning of {facts.bucket} is {facts.versioning.lower() or 'off'}"
+        if not facts.versioning:
+            impact += (
+                ". Enable it while the cluster is healthy: for 15 minutes S3 may then answer 404 for new objects, "
+                "which can delay a recovery"
+            )
         yield warning(check, found, impact, f"aws s3api put-bucket-versioning --bucket {facts.bucket} "
                       "--versioning-configuration Status=Enabled")  # fmt: skip
     else:

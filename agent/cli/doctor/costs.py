@@ -47,7 +47,9 @@ def _sample(objects: Objects, generation: GenerationNumber) -> Sequence[StoredOb
     newest = next(store.listed(generation, page_size=1), None)
     if newest is None:
         return ()
-    while newest.number > SAMPLE and count > 1 and store.header(generation, newest.number - count) is None:
+    while (
+        newest.number > SAMPLE and count > 1 and store.header(generation, newest.number - count, trust_404=True) is None
+    ):
         count //= 2
     return tuple(islice(objects.listed(chunk_folder(generation), page_size=count), count))
 

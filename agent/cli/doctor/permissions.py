@@ -169,7 +169,7 @@ def _list(context: TrialContext) -> Outcome:
 
 
 def _read_probe(context: TrialContext) -> Outcome:
-    context.objects.get(PROBE)
+    context.objects.get(PROBE, trust_404=True)
     return Outcome.ALLOWED
 
 

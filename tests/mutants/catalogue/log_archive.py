@@ -181,6 +181,12 @@ MUTANTS = (
         "test_what_the_archive_has_is_found_without_crossing_a_marker",
         replaces("descend", "store.header(...)", "_last_readable(store, end.generation, number)"),
     ),
+    Mutant(
+        "a-404-is-proof",
+        "A replay ends at a chunk that exists, and the writes after it are lost.",
+        "test_a_listed_object_is_read_again_and_never_counts_as_absent",
+        replaces("Objects.confirming_absence", "self._is_listed(key)", "False"),
+    ),
     # ---- expiring
     Mutant(
         "only-the-newest-snapshot-keeps-chunks",
