@@ -147,12 +147,14 @@ class Wiring:
 
     # ---- the bucket --------------------------------------------------------------------------------------------------
 
-    def reading(self, view: Objects) -> Self:
-        """Return these clients with another source in place of the bucket."""
+    def reading(self, view: Objects, log: Objects | None = None) -> Self:
+        """Return these clients with another source in place of the bucket. `log` has its log archive, if given."""
         other = copy(self)
         other._view = view  # noqa: SLF001 - same class
         for name in ("objects", "bucket", "store", "chunks", "publications"):
             vars(other).pop(name, None)
+        if log is not None:
+            other.chunks = S3ChunkStore(log)
         return other
 
     @cached_property
@@ -185,7 +187,9 @@ class Wiring:
 
         It has its own retries: after a failed transfer, `recover` needs the others to let the cluster write again.
         """
-        objects = self._view or Objects(self.aws.with_on_call(self._counter.aws_call, new_retries()), *self._place)
+        if self._view is not None:
+            return self._archive_tasks(self.bucket, self.store, self.chunks, scratch)
+        objects = Objects(self.aws.with_on_call(self._counter.aws_call, new_retries()), *self._place)
         return self._archive_tasks(S3Bucket(objects), SnapshotStore(objects), S3ChunkStore(objects), scratch)
 
     def _archive_tasks(

@@ -2,7 +2,9 @@
 
 from __future__ import annotations
 
+import json
 import re
+import shlex
 from datetime import UTC, datetime, timedelta
 from functools import partial
 
@@ -31,10 +33,10 @@ def spec(etcd_binary, instances):
     return LabSpec(instances=instances, cluster="prod", etcd=etcd_binary, settings=settings, pace=PACE)
 
 
-def type_in(sites, block):
+def type_in(sites, block, answer="prod-north"):
     examples = {"s3://acme-etcd-copy/etcd/prod": sites.copy, "eu-north-1": sites.new.region}
     for command in block.filled(examples).commands:
-        yield succeeded(sites.operator.execute(["sh", "-c", command], answers=["prod-north"], timeout=300))
+        yield succeeded(sites.operator.execute(["sh", "-c", command], answers=[answer], timeout=300))
 
 
 def assert_has_all(sites, load):
@@ -45,6 +47,7 @@ def assert_has_all(sites, load):
     assert members.put(address, "after", "the restore", 30) > load.revision + 10**9
 
 
+@pytest.mark.tier("release")
 @runs("second-site.md#test-the-copy", "second-site.md#restore-from-the-copy")
 def test_the_copy_is_tested_and_restored_under_another_name(tmp_path, etcd_binary, blocks):
     drill, restore = blocks
@@ -62,6 +65,35 @@ def test_the_copy_is_tested_and_restored_under_another_name(tmp_path, etcd_binar
         assert "the old site is fenced" in next(typed)
         assert_has_all(sites, load)
         assert_fenced(sites.old)
+
+
+@pytest.mark.tier("release")
+@runs("second-site.md#rehearse")
+def test_rehearsals_leave_production_alone_and_its_later_writes_can_be_restored(tmp_path, etcd_binary, blocks):
+    (rehearsal,) = blocks
+    with two_sites(tmp_path, spec(etcd_binary, 1), **NEW) as sites:
+        wait_ready(sites)
+        load = write_and_archive(sites.old, chunks=2)
+        sites.replicator.catch_up()
+        list(type_in(sites, rehearsal, answer="yes"))
+        assert_has_all(sites, load)
+        assert sites.router.asked == {sites.new}
+
+        assert "is REPLACED" in succeeded(sites.operator.run(*from_copy(sites, "--exclude", "old-site"), timeout=300))
+        assert_has_all(sites, load)
+        sites.replicator.pause()
+        load = write_and_archive(sites.old)
+        done = sites.operator.run(*from_copy(sites))
+        assert (done.returncode, generations(sites.old), generations(sites.new)) == (1, [1], [1, 2])
+
+        warnings = "\n".join(json.loads(done.stdout)["plan"]["warnings"])
+        advice = shlex.split(re.search(r"newest data, run `etcd-asg-agent (.+?)`", warnings)[1])
+        as_with_fence_policy = {"operation": "GetObject", "match": "/snapshots/", "caller": "operator", "status": 403}
+        with sites.old.injecting(**as_with_fence_policy, code="AccessDenied"):
+            assert "and the old site's own bucket" in succeeded(sites.operator.run(*advice, *SURE, timeout=300))
+        assert_has_all(sites, load)
+        said = succeeded(sites.operator.run(*advice, *SURE))
+        assert ("LATER" in said, generations(sites.old), generations(sites.new)) == (False, [1, 2], [1, 2, 3])
 
 
 @runs("second-site.md#a-planned-move")

@@ -65,6 +65,7 @@ class AsOf:
             handover_number=bucket.last_handover_number(),
             unread_ledger=ledger.detail if isinstance(ledger, Unknown) else "",
             hold="" if hold is None else str(hold),
+            lacks_records=head is None or (not isinstance(head, Unknown) and head.number < report.newest_record),
         )
         return replace(report, live=live)
 

@@ -82,7 +82,8 @@ A living cluster first stops taking writes, and its last entry is archived, so a
 time, with the log archive. --at, or --from with a snapshot or a point, chooses an earlier state of it.
 
 --from-copy restores another site's cluster here, from the copy of its bucket, and then FENCES that site. --as-of, --at
-and --from choose an earlier state of the copy. Run again, it only fences. With --planned, no write is lost.
+and --from choose an earlier state of the copy. With --planned, no write is lost. Run again, it only fences.
+To restore again, or to fence an excluded site, it needs --give-up.
 
 Older data has older locks: Patroni's former primary would promote itself. The plan lists the locks that differ, and a
 prompt offers to keep them as they are now. With --yes, only --keep-locks does that.

@@ -11,6 +11,7 @@ import pytest
 from agent.aws.objects import Objects
 from agent.aws.session import Aws
 from agent.bucket.client import S3Bucket
+from agent.bucket.snapshot_store import SnapshotStore
 from agent.cli.main import main
 from agent.cli.recover.sites.old_bucket import OldBucket, serving_record
 from agent.model.aws.location import Location
@@ -21,7 +22,7 @@ from agent.model.faults import Refused, Unavailable
 from agent.settings.loading import load
 from agent.settings.schema import AwsOptions
 from agent.wiring.clients import Wiring
-from tests.kit.aws.bucket_contents import CLUSTER, record
+from tests.kit.aws.bucket_contents import CLUSTER, LATER, NAME, NOW, manifest, record, upload
 from tests.kit.aws.moto_server import REAL, REGION, client, s3_error
 from tests.kit.examples.cluster import A, formed
 from tests.kit.examples.handover import handover
@@ -41,14 +42,19 @@ class Restored:
         self.old, self.new = S3Bucket(self.objects), S3Bucket(Objects(Aws(REGION), REAL, prefix, "north"))
         self.url, self.here = f"s3://{self.copy}/{prefix}/{CLUSTER}", f"s3://{REAL}/{prefix}/north"
         site = sites.OldSite(self.url, 2, 1, (record().token,))
-        self.new.create_generation(
-            replace(record(2, cluster="north"), cause=Cause("operator", {FROM_SITE: site.to_document()}))
-        )
+        self._evidence = {FROM_SITE: site.to_document(), "log_archive": {"replayed_until": NOW.isoformat()}}
+        self.in_copy = Objects(Aws(REGION), self.copy, prefix, CLUSTER)
+        self.began_with()
         self.config = folder / "config.toml"
         self.config.write_text(
             f'[cluster]\nname = "north"\n[storage]\nbucket = "{REAL}"\nprefix = "{prefix}"\n'
             f'[discovery]\ntags = {{ etcd-cluster = "none" }}\n[etcd]\ndata_root = "{folder}/absent"\n'
         )
+
+    def began_with(self, **evidence):
+        first = replace(record(2, cluster="north"), cause=Cause("operator", self._evidence | evidence))
+        here = Objects(Aws(REGION), REAL, self.objects.prefix, "north")
+        here.put("generations/000002.json", first.to_json(), once=False)
 
     def tag(self, value):
         client("s3").put_bucket_tagging(Bucket=self.copy, Tagging={"TagSet": [{"Key": sites.COPY_TAG, "Value": value}]})
@@ -133,10 +139,10 @@ def test_a_third_site_and_members_without_an_agent_may_still_serve(restored):
 def test_only_a_denial_hides_what_the_old_bucket_has(restored, gateway):
     old = OldBucket(restored.objects, AwsOptions(), None)
     gateway.spoil("prefix=.*snapshots", 403, s3_error("AccessDenied"))
-    assert old.last_data_at() is None
+    assert old.last_data() is None
     gateway.spoil("prefix=.*snapshots", 503, s3_error("SlowDown"))
     with pytest.raises(Unavailable):
-        old.last_data_at()
+        old.last_data()
 
 
 def test_an_authority_that_cannot_be_read_stops_only_a_planned_move(restored, gateway):
@@ -160,10 +166,56 @@ def test_a_planned_fence_follows_a_record_that_stands_in_for_the_generations(res
     assert (restored.fence, serving.generation, move) == (3, 1, sites.Move(restored.here, 7, 2))
 
 
-def test_an_excluded_site_can_still_be_fenced(restored):
+def store_snapshot(objects, name):
+    store = SnapshotStore(objects)
+    store.commit(manifest(upload(store, name=name), name))
+
+
+def test_an_excluded_site_is_fenced_only_by_choice(restored, gateway):
     assert (restored.again("--yes --exclude old-site")[0], restored.fence) == (0, None)
     assert restored.new.settlement(2).is_exclusion
-    assert (restored.again()[0], restored.fence) == (0, 2)
+    code, said = restored.again()
+    assert (code, "--give-up old-site`" in said, restored.fence) == (1, True, None)
+    gateway.spoil(r"PUT .*generations/000002\.json", 403, s3_error("AccessDenied"))
+    assert "--give-up old-site` again" in restored.again(f"{SURE} --give-up old-site")[1]
+    gateway.clear()
+    assert (restored.again(f"{SURE} --give-up old-site")[0], restored.fence) == (0, 2)
+
+
+def test_an_exclusion_counts_although_its_command_was_killed_after_the_record(restored):
+    restored.began_with(excluded=["old-site"])
+    assert (restored.again()[0], restored.fence) == (1, None)
+
+
+def test_a_repeated_exclusion_fails_once_the_copy_has_later_writes(restored):
+    store_snapshot(restored.in_copy, NAME)
+    assert [restored.again(f"{SURE} --exclude old-site")[0] for _ in range(2)] == [0, 0]
+    store_snapshot(restored.in_copy, LATER)
+    code, said = restored.again(f"{SURE} --exclude old-site")
+    assert (code, "the copy reaches revision 900" in said, restored.new.head(None).number) == (1, True, 2)
+
+
+def test_a_failed_fence_is_finished_and_the_later_writes_are_named(restored):
+    store_snapshot(restored.objects, LATER)
+    for _ in range(2):
+        code, said = restored.again()
+        assert (code, "its own bucket reaches revision 900" in said, restored.fence) == (0, True, 2)
+        assert "--give-up generation-2`" in said
+
+
+def test_only_the_restored_generation_can_be_given_up(restored):
+    assert "write --give-up generation-2" in restored.again(f"{SURE} --give-up generation-1")[1]
+    assert "has no usable snapshot" in restored.again(f"{SURE} --give-up generation-2")[1]
+    restored.url += "-other"
+    assert "leave out --give-up" in restored.again(f"{SURE} --give-up old-site")[1]
+    assert restored.fence is None
+
+
+def test_a_site_that_the_cluster_has_left_is_not_restored_again(restored):
+    moved = Cause(MOVED, sites.Move("s3://third/c", after=2).to_evidence())
+    restored.new.create_generation(replace(record(3, cluster="north"), cause=moved))
+    code, said = restored.again()
+    assert (code, "has since moved to s3://third/c" in said, restored.fence) == (1, True, None)
 
 
 def test_a_planned_move_into_a_site_that_lacks_the_later_writes_fences_nothing(restored):
@@ -176,6 +228,9 @@ def test_a_planned_move_into_a_site_that_lacks_the_later_writes_fences_nothing(r
     [
         ("--from-copy acme-copy", "expected s3://BUCKET/PREFIX/NAME"),
         ("--from-copy s3://acme-copy/", "expected s3://BUCKET/PREFIX/NAME"),
+        ("--give-up old-site", "need --from-copy"),
+        ("--from-copy s3://acme-copy/prod --give-up 2", "or generation-N"),
+        ("--from-copy s3://acme-copy/prod --give-up old-site --exclude old-site", "leave out --exclude"),
         ("--planned", "need --from-copy"),
         ("--exclude old-site", "need --from-copy"),
         ("--from-copy s3://acme-copy/prod --planned --at 5", "leave out"),

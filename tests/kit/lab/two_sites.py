@@ -50,6 +50,7 @@ class Router(socketserver.ThreadingTCPServer):
         super().__init__(("127.0.0.1", 0), socketserver.BaseRequestHandler)
         self.url = f"http://127.0.0.1:{self.server_address[1]}"
         self.gone: Lab | None = None
+        self.asked: set[Lab | None] = set()
         self._labs = {old.region: old, new.region: new, OLD_KEY: old, NEW_KEY: new}
 
     def finish_request(self, request, _address) -> None:
@@ -60,6 +61,7 @@ class Router(socketserver.ThreadingTCPServer):
                 head += more
             key, region = (each.decode() for each in found.groups()) if (found := SCOPE.search(head)) else ("", "")
             lab = self._labs.get(key) or self._labs.get(region)
+            self.asked.add(lab)
             if lab is None or lab is self.gone:
                 return
             with socket.create_connection((lab.block.cloud, CLOUD_PORT)) as cloud:

@@ -24,6 +24,18 @@ MUTANTS = (
         replaces("copies.why_refused", "better is not None", "False"),
     ),
     Mutant(
+        "a-copy-replaces-a-cluster-that-lost-only-its-bucket",
+        "A quorum that has every write is set back to its lagging copy.",
+        "test_a_copy_replaces_surviving_data_only_if_a_state_is_chosen",
+        replaces("own_data.why_refused", "copy.is_chosen", "True"),
+    ),
+    Mutant(
+        "a-repeat-fences-production-after-a-rehearsal",
+        "An excluded site has served on, and the repeated command stops it.",
+        "test_an_excluded_site_is_fenced_only_by_choice",
+        replaces("rerun.settle_again", "args.give_up != OLD_SITE", "False"),
+    ),
+    Mutant(
         "a-move-stops-the-only-site-that-can-serve",
         "The old cluster is fenced although the new site's agents do not run.",
         "test_the_old_site_is_stopped_only_if_the_new_one_can_start",

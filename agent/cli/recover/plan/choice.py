@@ -12,7 +12,7 @@ from dataclasses import dataclass, field, replace
 from datetime import timedelta
 from typing import assert_never
 
-from agent.cli.recover.plan import copies, imports, moves, other_backups, points, suggestions
+from agent.cli.recover.plan import copies, imports, moves, other_backups, own_data, points, suggestions
 from agent.cli.recover.plan.agents import following_warnings, why_agents_would_not_follow
 from agent.cli.recover.plan.older_snapshot import lost_by, newest_readable
 from agent.cli.recover.plan.report import Liveness, RecoveryReport, liveness_of, silent
@@ -440,7 +440,7 @@ def _plan_replacement(
     if (refusal := why_agents_would_not_follow(facts, members)) is not None:
         return Refusal(refusal)
     copy = facts.copy
-    if copy is not None and stored is not None and (refusal := _why_not_from(copy, facts, stored, members)):
+    if copy is not None and stored is not None and (refusal := _why_not_from(copy, facts, stored, members, exclude)):
         return Refusal(refusal)
     state, why = liveness_of(facts)
     own_risk = why if state in (Liveness.SERVES, Liveness.UNKNOWN) else ""
@@ -486,21 +486,31 @@ def _plan_replacement(
 
 
 def _why_not_from(
-    copy: copies.Copy, facts: RecoveryReport, source: Manifest, members: Collection[InstanceId]
+    copy: copies.Copy, facts: RecoveryReport, source: Manifest, members: Collection[InstanceId], exclude: frozenset[str]
 ) -> str | None:
     is_to_be_stopped = copy.way is copies.OldSiteIs.STOPPED and copy.move is None
     not_ready = moves.why_not_ready(facts, members, copy.hold) if is_to_be_stopped else None
-    return copies.why_refused(copy, source, facts.listed) or not_ready
+    return (
+        copies.why_refused(copy, source, facts.listed)
+        or own_data.why_refused(facts, copy, source, exclude)
+        or not_ready
+    )
 
 
 def _source_warnings(
     facts: RecoveryReport, source: Replacement, members: Mapping[InstanceId, PeerUrl]
 ) -> Iterator[str]:
+    head = facts.head if facts.live is None else known_or(facts.live.other_head, None) or facts.head
+    if head is not None and head.move is not None and (facts.copy is None or facts.copy.old_site != head.move.to):
+        second = "this starts a SECOND CLUSTER without that site's writes, and nothing fences that site"
+        yield f"THE CLUSTER HAS MOVED to {head.move.to}, and may serve there: {second}"
     if facts.live is not None:
         yield from _distrust(facts, facts.live)
     elif facts.copy is not None and isinstance(source, FromSnapshot):
         yield from copies.warnings(facts.copy, source.manifest)
-        yield from _survivor_warning(facts, FromNothing())
+        better = tuple(own_data.better_than_copy(facts, facts.copy, source.manifest, frozenset()))
+        yield from better or _survivor_warning(facts, FromNothing())
+        yield from suggestions.unseen_data_warnings(facts)
     else:
         yield from _replacement_warnings(facts, source, members)
 
@@ -677,6 +687,8 @@ def _losses(facts: RecoveryReport, source: Replacement, number: GenerationNumber
             yield from other_backups.consequences(facts.live, manifest, number, facts.o.now)
         case FromSnapshot(manifest=manifest) if facts.copy is not None:
             yield from copies.consequences(facts.copy, manifest, number, facts.o.wall)
+            if facts.head is not None and facts.copy.way is not copies.OldSiteIs.THIS_ONE:
+                yield f"this site's generation {facts.head.generation} is REPLACED: all that was written here is lost"
         case FromSnapshot(manifest=Manifest(imported=Imported() as imported, name=name)):
             yield f"generation {number} begins with {imports.describe(imported, name.revision)}"
             yield f"what was written after revision {name.revision} is lost"
@@ -766,6 +778,8 @@ def _replacement_warnings(
 
 def _distrust(facts: RecoveryReport, live: other_backups.LiveBucket) -> Iterator[str]:
     """Warn of what a plan from other backups does not know. It suggests no source of the live bucket."""
+    if (members := points.living_cluster(facts)) is not None:
+        yield own_data.serves(members.via, lacks_records=live.lacks_records)
     yield from other_backups.warnings(live, facts.newest_record, facts.invalid)
     yield from imports.exclusion_warnings(facts) if facts.has_unmanaged_members else ()
     yield from suggestions.unseen_data_warnings(facts)
@@ -794,6 +808,8 @@ def _archive_warning(facts: RecoveryReport, source: Manifest) -> Iterator[str]:
 
 def _record_warnings(facts: RecoveryReport) -> Iterator[str]:
     """Name the way that loses less while the records are lost or invalid."""
+    if isinstance(facts.o.membership, Membership) and facts.head is None and not facts.invalid:
+        yield own_data.serves(facts.o.membership.via, lacks_records=True)
     if facts.has_unrecorded_generation and not facts.invalid:
         lost = f"generation {facts.highest_generation} may have run, and has no record"
         yield f"{lost}: a kept volume that no instance has attached may have later writes"

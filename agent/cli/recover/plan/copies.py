@@ -20,6 +20,7 @@ from agent.model.bucket.generation import GenerationRecord
 from agent.model.bucket.rollback import not_undone
 from agent.model.bucket.sites import OLD_SITE, Move, OldSite
 from agent.model.bucket.snapshot import IMPORTED_GENERATION, ListedSnapshot, Manifest, SnapshotName
+from agent.model.etcd.members import LogEnd
 from agent.model.hold import Hold
 from agent.model.ids import GenerationNumber
 from agent.model.known import Unknown
@@ -46,6 +47,30 @@ class ClientTls:
 
 
 @dataclass(frozen=True, slots=True)
+class LastData:
+    """How far a bucket or a restored state reaches."""
+
+    generation: GenerationNumber
+    revision: int
+    at: datetime
+    is_chunk: bool = False  # its revision is then only a lower bound
+
+    @classmethod
+    def of(cls, source: Manifest, head: GenerationRecord | None) -> LastData:
+        assert source.replayed is not None
+        return cls(generation_of(head, source.replayed.base), source.name.revision, source.replayed.at)
+
+    def is_after(self, other: LastData) -> bool:
+        if self.generation != other.generation:
+            return self.generation > other.generation
+        return self.revision > other.revision or (self.is_chunk and self.at > other.at)
+
+    def __str__(self) -> str:
+        revision = f"{'at least ' if self.is_chunk else ''}revision {self.revision}"
+        return f"{revision} of generation {self.generation} ({timestamp(self.at)})"
+
+
+@dataclass(frozen=True, slots=True)
 class Copy:
     """What a plan must know of the backups that it reads, and of their site."""
 
@@ -57,11 +82,14 @@ class Copy:
     new_tls: ClientTls
     old_tls: ClientTls | None = None  # None: its published settings cannot be read
     move: Move | None = None  # in a later record
-    old_reaches: datetime | Unknown | None = None  # when the old site's own bucket last got data
+    old_reaches: LastData | Unknown | None = None  # the old site's own bucket
     unfenced: OldSite | None = None  # a site before the old one
     is_past: bool = False  # it is read as of a time
     doubts: tuple[str, ...] = ()
     hold: Hold | None = None  # in this site's bucket
+    is_chosen: bool = False  # the operator has named a state, or has given up this site's data
+    log_end: LogEnd | None = None  # of the newest generation's log archive
+    here: str = ""  # this site's URL
 
     @property
     def highest_generation(self) -> int:
@@ -172,9 +200,9 @@ def warnings(copy: Copy, source: Manifest) -> Iterator[str]:
     if isinstance(reaches, Unknown):
         way = "While that lasts it may have MORE than the copy, and may not be fenced: run this command again then"
         yield f"the old site's bucket is {reaches}. {way}"
-    elif reaches is not None and reaches > source.replayed.at:
+    elif reaches is not None and reaches.is_after(LastData.of(source, copy.head)):
         way = "the copy may still get it. If that site serves, --planned loses nothing"
-        yield f"the old site's own bucket has MORE, up to {timestamp(reaches)}: {way}"
+        yield f"the old site's own bucket has MORE, up to {timestamp(reaches.at)}: {way}"
     if copy.unfenced is not None:
         yield f"the old site came from {copy.unfenced.copy}, whose site may not be fenced either: check that it is gone"
 
@@ -182,7 +210,7 @@ def warnings(copy: Copy, source: Manifest) -> Iterator[str]:
 def _record_warnings(copy: Copy) -> Iterator[str]:
     newest, head = newest_snapshot(copy.head, copy.listed), copy.head
     generation = IMPORTED_GENERATION if newest is None else generation_of(head, newest)
-    if copy.move is not None and copy.way is not OldSiteIs.STOPPED:
+    if copy.move is not None and copy.move.to != copy.here and copy.way is not OldSiteIs.STOPPED:
         yield f"this cluster has ALREADY MOVED to {copy.move.to}: the copy has no write from there, nor is that fenced"
     if head is None or head.generation < generation:
         why = "it is late, or older than the replication (docs/tasks/second-site.md#older-objects)"

@@ -50,6 +50,7 @@ class LiveBucket:
     handover_number: int = 0  # in the key of its last entry
     unread_ledger: str = ""  # why the ledger of kept volumes cannot be read
     hold: str = ""
+    lacks_records: bool = False  # it has none as new as the backups' newest
 
     def last_used(self, in_backups: int) -> int:
         """Return the number before the next generation's. A planted claim, report or chunk would disturb that."""
@@ -119,6 +120,9 @@ def warnings(live: LiveBucket, newest: int, invalid: Iterable[int]) -> Iterator[
     yield from live.doubts
     for each in invalid:
         yield f"record {each} is invalid in {live.backups} too: that may be from after the damage"
+    if live.lacks_records:
+        way = "if a disk survives with the right data, `etcd-asg-agent recover --records` keeps its later writes"
+        yield f"the bucket has lost its records: {way}"
     if live.newest_record > newest:
         later = f"the bucket has later records, up to number {live.newest_record}"
         yield f"{later}: they are not trusted, and ALL that their generations wrote is lost"

@@ -8,7 +8,6 @@ from __future__ import annotations
 
 from copy import copy as shallow_copy
 from dataclasses import dataclass, replace
-from datetime import datetime
 from functools import partial
 from typing import TYPE_CHECKING
 
@@ -17,15 +16,16 @@ from agent.aws.errors import NotFound
 from agent.aws.objects import Objects
 from agent.bucket.chunk_store import S3ChunkStore
 from agent.bucket.client import S3Bucket, record_key
+from agent.cli.recover.plan.copies import LastData, generation_of, newest_snapshot
 from agent.cli.recover.reading import unless_invalid
 from agent.decide.formation.first_generation import record_of
 from agent.model.aws.location import Location
 from agent.model.bucket import sites
 from agent.model.bucket.generation import MOVED, Cause, Formed, GenerationRecord
 from agent.model.bucket.handover import applying_to, may_have_unmanaged_members
-from agent.model.faults import CallError, Refused, Unavailable
+from agent.model.faults import CallError, Refused, Unavailable, try_read
 from agent.model.ids import GenerationNumber, InstanceId, PeerUrl
-from agent.model.known import UnknownReason
+from agent.model.known import UnknownReason, known_or
 from agent.model.observation import OPERATOR, Observation
 from agent.settings.schema import AwsOptions
 
@@ -86,17 +86,15 @@ class OldBucket:
     def bucket(self) -> S3Bucket:
         return S3Bucket(self.objects)
 
-    def last_data_at(self) -> datetime | None:
-        """Return the time of its newest chunk or snapshot. None also if only its records may be read."""
+    def last_data(self) -> LastData | None:
+        """Return its newest chunk or snapshot. None also if only its records may be read."""
         self.bucket.newest_records()
         try:
-            newest = max((each.name for each in self.bucket.snapshots() if each.sound), default=None)
-            end = None if newest is None else archive_end(S3ChunkStore(self.objects), newest.generation)
+            return last_data_in(self.objects)
         except Refused as refused:
             if refused.unknown.why is not UnknownReason.DENIED:
                 raise
             return None
-        return None if newest is None else newest.taken_at if end is None or end.header is None else end.header.at
 
     def require_marks(self, site: sites.OldSite) -> None:
         """Raise Refused unless it is the bucket of the cluster that was restored."""
@@ -151,6 +149,21 @@ class OldBucket:
         found = {} if head is None else objects.get(record_key(head.number)) or {}
         objects.encryption = {key: found[key] for key in ("ServerSideEncryption", "SSEKMSKeyId") if key in found}
         return S3Bucket(objects)
+
+
+def last_data_in(objects: Objects) -> LastData | None:
+    """Return the newest chunk or snapshot of a bucket or its copy. The policy for a fence allows no manifest."""
+    bucket = S3Bucket(objects)
+    head, listed = serving_record(bucket)[0], bucket.snapshots()
+    name = newest_snapshot(head, listed)
+    if name is None:
+        return None
+    generation = generation_of(head, name)
+    end = archive_end(S3ChunkStore(objects), generation)
+    manifest = known_or(try_read(partial(bucket.manifest, name)), None)
+    if end is None or end.header is None or (manifest is not None and not end.extends(manifest, listed)):
+        return LastData(generation, name.revision, name.taken_at)
+    return LastData(generation, max(name.revision, end.header.revision), end.header.at, is_chunk=True)
 
 
 def serving_record(bucket: S3Bucket) -> tuple[GenerationRecord | None, sites.Move | None]:

@@ -14,9 +14,10 @@ from agent.bucket.read_only import ReadOnlyObjects
 from agent.cli.recover.backup_states import chosen_in
 from agent.cli.recover.output import say
 from agent.cli.recover.plan.copies import OldSiteIs
-from agent.cli.recover.sites.old_bucket import OldBucket, origin_of
+from agent.cli.recover.plan.repeats import this_site
+from agent.cli.recover.sites.old_bucket import OldBucket, origin_of, serving_record
 from agent.cli.recover.sites.planned_move import PlannedMove
-from agent.cli.recover.sites.restore import FromCopy
+from agent.cli.recover.sites.restore import GAVE_UP, FromCopy
 from agent.cli.shared.backups import Backups, backups_as_of
 from agent.cli.shared.settings_arguments import load_settings, same_cluster
 from agent.cli.snapshot.point_argument import Selector
@@ -37,13 +38,31 @@ class TwoSites:
     needs: Sequence[str]
 
     def restored(self) -> OldSite | None:
-        """Return the old site if this cluster already comes from the copy."""
-        head, _ = self.clients.bucket.newest_records()
+        """Return the old site if this cluster already comes from the copy, unless the operator gives its data up."""
+        head, move = serving_record(self.clients.bucket)
         site = None if head is None else head.old_site
-        return site if site is not None and site.copy == self.args.from_copy else None
+        if site is None or site.copy != self.args.from_copy:
+            if self.args.give_up:
+                why = "this site was not restored from that copy: leave out --give-up"
+                raise Refused(f"nothing was changed, because {why}", UnknownReason.OURS)
+            return None
+        if self.args.give_up == this_site(site):
+            return None
+        if move is not None:
+            why = f"this site was restored from that copy before, and the cluster has since moved to {move.to}"
+            way = f"Only to restore here again, add --give-up {this_site(site)}"
+            raise Refused(f"nothing was changed, because {why}. {way}", UnknownReason.OURS)
+        if self.args.give_up not in (None, OLD_SITE, self._given_up_for(site)):
+            why = f"the copy was restored as generation {site.generation}: write --give-up {this_site(site)}"
+            raise Refused(f"nothing was changed, because {why}", UnknownReason.OURS)
+        return site
+
+    def _given_up_for(self, site: OldSite) -> object:
+        """Return the `--give-up` of the run that restored this generation. The same value is only a repeat of it."""
+        return next((each.cause.evidence.get(GAVE_UP) for each in self.clients.bucket.records([site.generation])), None)
 
     @cached_property
-    def _copy(self) -> Objects:
+    def copy(self) -> Objects:
         """The copy must have the same owner as this site's bucket, or a stranger could have taken its name."""
         clients = self.clients
         if self.args.from_copy == clients.objects.url:
@@ -58,7 +77,7 @@ class TwoSites:
         """Return the bucket that the copy is made of. None: the operator has excluded its site."""
         if OLD_SITE in self.args.exclude:
             return None
-        return OldBucket.of(origin_of(self._copy), self._copy, self.args.old_profile, self.clients)
+        return OldBucket.of(origin_of(self.copy), self.copy, self.args.old_profile, self.clients)
 
     def source(self, wanted: Selector | None, who: str, cleanup: ExitStack) -> FromCopy:
         self._require_an_authority()
@@ -76,6 +95,9 @@ class TwoSites:
             way, move = OldSiteIs.STOPPED, PlannedMove(old, backups, partial(self._old_site, old), cleanup, who)
         chosen = chosen_in(backups, wanted, is_exact=bool(args.at))
         found = FromCopy(args.from_copy, backups, chosen, way, old, move, args.as_of is not None, clients, cleanup)
+        found = replace(found, gives_up=args.give_up or "")
+        if way is OldSiteIs.FENCED and wanted is None and args.as_of is None:
+            return found.or_old_bucket()
         is_own = way is OldSiteIs.EXCLUDED and found.is_copy_of(clients.bucket)  # the tag has not been read
         return replace(found, way=OldSiteIs.THIS_ONE) if is_own else found
 
@@ -96,7 +118,7 @@ class TwoSites:
             say(f"warning: {why}")
 
     def _in_the_copy(self, wanted: Selector | None) -> Backups:
-        present = Backups(f"the copy {self.args.from_copy}", self.clients.reading(self._copy))
+        present = Backups(f"the copy {self.args.from_copy}", self.clients.reading(self.copy))
         return backups_as_of(present.clients, self.args.as_of, wanted, present.name) or present
 
     def _old_site(self, old: OldBucket) -> Wiring:

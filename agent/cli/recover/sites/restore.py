@@ -7,17 +7,19 @@ from __future__ import annotations
 
 from collections.abc import Callable
 from contextlib import ExitStack
-from dataclasses import dataclass, replace
+from dataclasses import astuple, dataclass, replace
 from functools import cached_property, partial
 from itertools import islice
 from typing import TYPE_CHECKING
 
 from agent.archive.search import archive_end, newest_manifests, valid_manifests
 from agent.bucket.client import S3Bucket
+from agent.bucket.read_only import ReadOnlyObjects
 from agent.cli.keys.download import Source
 from agent.cli.recover.backup_states import BackupStates
+from agent.cli.recover.output import say
 from agent.cli.recover.plan import copies
-from agent.cli.recover.plan.copies import ClientTls, Copy, OldSiteIs
+from agent.cli.recover.plan.copies import ClientTls, Copy, LastData, OldSiteIs
 from agent.cli.recover.plan.report import RecoveryReport
 from agent.cli.recover.reading import read_recovery_report
 from agent.cli.recover.request import Written
@@ -30,17 +32,20 @@ from agent.cli.shared.snapshot_names import resolve_name
 from agent.model.bucket.generation import FROM_SITE, Cause, GenerationRecord
 from agent.model.bucket.log_archive import Point
 from agent.model.bucket.publication import Publication
-from agent.model.bucket.sites import OldSite, Settlement
+from agent.model.bucket.sites import FIRST, OLD_SITE, OldSite, Settlement
 from agent.model.bucket.snapshot import ListedSnapshot, Manifest, SnapshotName
 from agent.model.faults import Refused, Unavailable, Unusable, try_read
 from agent.model.ids import GenerationNumber
-from agent.model.known import Unknown, UnknownReason
+from agent.model.known import Unknown, UnknownReason, known_or
 from agent.model.observation import Observation
 from agent.system.threads import on_a_thread
 from agent.tls.pem import PEM_CERTIFICATE
 
 if TYPE_CHECKING:
     from agent.wiring.clients import Wiring
+
+GAVE_UP = "gave_up"
+"""In a record's evidence: the value of `--give-up`."""
 
 
 @dataclass(frozen=True)
@@ -56,6 +61,7 @@ class FromCopy:
     is_past: bool
     live: Wiring
     cleanup: ExitStack
+    gives_up: str = ""
 
     # ---- reading -----------------------------------------------------------------------------------------------------
 
@@ -68,19 +74,22 @@ class FromCopy:
         """Read once, so that the plan is about the state that was replayed."""
         clients, old = self.backups.clients, self.old
         is_probed = old is not None and self.move is None
-        reaches = on_a_thread(partial(try_read, old.last_data_at)) if old is not None and is_probed else None
+        reaches = on_a_thread(partial(try_read, old.last_data)) if old is not None and is_probed else None
         head, move = serving_record(clients.bucket)
         earlier = None if head is None else head.old_site
         is_settled = earlier is None or isinstance(
             try_read(partial(clients.bucket.settlement, earlier.generation)), Settlement
         )
         new_tls = _tls_of(try_read(self.live.publications.newest)) or ClientTls("")
+        listed = clients.bucket.snapshots()
+        newest = copies.newest_snapshot(head, listed)
+        end = newest and known_or(try_read(partial(archive_end, clients.chunks, newest.generation)), None)
         return Copy(
             self.backups.name,
             "" if old is None else old.objects.url,
             self.way,
             head,
-            clients.bucket.snapshots(),
+            listed,
             new_tls=replace(new_tls, mode=self.live.settings.tls.mode),
             old_tls=_tls_of(try_read(clients.publications.newest)),
             move=move,
@@ -88,7 +97,47 @@ class FromCopy:
             unfenced=None if is_settled else earlier,
             is_past=self.is_past,
             doubts=self.backups.doubts,
+            is_chosen=self.is_past or self.wanted is not None or bool(self.gives_up),
+            log_end=end.last.end if end and end.last else None,
+            here=self.live.objects.url,
         )
+
+    def or_old_bucket(self) -> FromCopy:
+        """Return the source with the later state: the copy, or the old site's own bucket.
+
+        The copy is replayed first, so a region that fails meanwhile does not prevent the restore.
+        """
+        reaches = self._copy.old_reaches
+        if not isinstance(reaches, LastData):
+            return self
+        own = known_or(try_read(self._reached), None)
+        if own is not None and not reaches.is_after(own):
+            return self
+        other = try_read(self._from_old_bucket)
+        theirs = other if isinstance(other, Unknown) else try_read(other._reached)  # noqa: SLF001 - same class
+        if isinstance(other, Unknown) or isinstance(theirs, Unknown):
+            say(f"warning: only the copy is used, because the state in the old site's own bucket is {theirs}")
+            return self
+        is_later = own is None or astuple(theirs) > astuple(own)  # a new user or lease has no new revision
+        return other if is_later else self
+
+    def _from_old_bucket(self) -> FromCopy:
+        """The policy for a fence allows no snapshot. With it, the old site's log continues the copy's snapshot."""
+        old = self.old
+        assert old is not None
+        head, move = serving_record(old.bucket)
+        if move is None or move.to != self.live.objects.url:
+            old.require_marks(OldSite(self.url, FIRST, *self._marks))
+        view, name = ReadOnlyObjects(old.objects), "the old site's own bucket"
+        newest = copies.newest_snapshot(head, old.bucket.snapshots())
+        clients = self.live.reading(view)
+        if newest is None or isinstance(try_read(partial(old.bucket.manifest, newest)), Unknown):
+            name, clients = f"{self.backups.name} and {name}", self.live.reading(self.backups.clients.objects, log=view)
+        doubts = () if move else ("the old site may have still later writes: if it serves, --planned loses nothing",)
+        return replace(self, backups=Backups(name, clients, doubts=doubts))
+
+    def _reached(self) -> LastData:
+        return LastData.of(self._last_state.manifest, self._copy.head)
 
     def open(self, report: RecoveryReport) -> OpenedSource:  # noqa: ARG002
         _ = self._marks  # a failed read must end the command before it changes anything
@@ -102,7 +151,11 @@ class FromCopy:
                 self._newest(copy.listed) if wanted.name == "latest" else resolve_name(wanted.name, None, copy.listed)
             )
             return self._states(copy.listed, name).of_snapshot(name)
-        return self._newest_state(copy.listed)
+        return self._last_state
+
+    @cached_property
+    def _last_state(self) -> OpenedSource:
+        return self._newest_state(self._copy.listed)
 
     def _newest_state(self, listed: tuple[ListedSnapshot, ...]) -> OpenedSource:
         """A damaged snapshot is passed over, because its mark may not have arrived."""
@@ -160,9 +213,12 @@ class FromCopy:
         if self.way is OldSiteIs.THIS_ONE:
             return Written((began, *create(record)))
         site = OldSite(self.url, record.generation, *self._marks)
-        notes = create(
-            replace(record, cause=Cause(record.cause.kind, {**record.cause.evidence, FROM_SITE: site.to_document()}))
-        )
+        evidence = {**record.cause.evidence, FROM_SITE: site.to_document()}
+        if self.way is OldSiteIs.EXCLUDED:
+            evidence["excluded"] = [*evidence["excluded"], OLD_SITE]
+        if self.gives_up:
+            evidence[GAVE_UP] = self.gives_up
+        notes = create(replace(record, cause=Cause(record.cause.kind, evidence)))
         settled = settle(self.live, site, self.old, who, str(record.cause.evidence.get("why", "")))
         return replace(settled, notes=(began, *notes, *settled.notes))
 

@@ -15,7 +15,9 @@ if TYPE_CHECKING:
     from agent.wiring.clients import Wiring
 
 
-def settle(clients: Wiring, site: OldSite, old: OldBucket | None, who: str, why: str) -> Written:
+def settle(
+    clients: Wiring, site: OldSite, old: OldBucket | None, who: str, why: str, *, was_excluded: bool = False
+) -> Written:
     """Fence `old`, or without it note the exclusion. A failure is in the result."""
     wrote: tuple[str, ...] = ()
     how, done = f"excluded: {why or 'no reason given'}", "the old site is excluded"
@@ -31,7 +33,12 @@ def settle(clients: Wiring, site: OldSite, old: OldBucket | None, who: str, why:
             wrote += (settlement_key(site.generation),)
     except CallError as trouble:
         command, options = site.command, f"with --exclude {OLD_SITE} if that site is gone for good"
-        if old is not None and old.options.profile != clients.settings.aws.profile:
+        if old is None:
+            way = f"Run `{command} --exclude {OLD_SITE}` when that is mended"
+            return Written((f"the old site's exclusion is not noted ({trouble}). {way}",), wrote, False)
+        if was_excluded:
+            command, options = f"{command} --give-up {OLD_SITE}", "unless that site is gone for good"
+        if old.options.profile != clients.settings.aws.profile:
             command += f" --old-profile {shlex.quote(old.options.profile)}"
         else:
             options += f", or {OTHER_ACCOUNT}"

@@ -8,17 +8,20 @@ from datetime import timedelta
 import pytest
 
 from agent.cli.recover.plan.choice import FromSnapshot, Refusal, plan_recovery
-from agent.cli.recover.plan.copies import ClientTls, Copy, OldSiteIs, generation_of, newest_snapshot
+from agent.cli.recover.plan.copies import ClientTls, Copy, LastData, OldSiteIs, generation_of, newest_snapshot
 from agent.cli.recover.plan.moves import why_not_movable
 from agent.cli.recover.plan.other_backups import MOST_SKIPPED
+from agent.model.aws.fleet import InstanceState
+from agent.model.bucket.generation import REWRITTEN, Cause
 from agent.model.bucket.sites import Move, OldSite
 from agent.model.bucket.snapshot import Replayed
+from agent.model.etcd.members import LogEnd
 from agent.model.hold import Hold
 from tests.kit.examples import cluster
 from tests.kit.examples.cluster import NOW, TIMEOUT, A, B, C, a_snapshot, manifest, record, seed, snapshot_name
 from tests.kit.examples.handover import adopted
 from tests.kit.examples.points import living, seeing_too
-from tests.kit.examples.recovery import ALIVE, recovery_report_of
+from tests.kit.examples.recovery import ALIVE, excluded, recovery_report_of
 
 STEP = 10**9
 OLD, FIRST, SECOND, IMPORT = "s3://old/etcd/prod", snapshot_name(800), snapshot_name(STEP, 2), snapshot_name(5, 0)
@@ -28,6 +31,7 @@ OFF = ClientTls("off")
 COPY = Copy("the copy", OLD, OldSiteIs.FENCED, record(A), (a_snapshot(FIRST),), new_tls=OFF, old_tls=OFF)
 REPORTS = cluster.fresh(*map(cluster.empty_report, (A, B, C)))
 NEW_SITE = recovery_report_of(cluster.before_the_first_generation().seeing(exclusions=(), reports=REPORTS))
+ANOTHER = replace(ALIVE, filed=(*cluster.fresh(cluster.data_report(A, cluster_id=2)), *ALIVE.filed[1:]))
 HOLD = Hold("ada", "a test", NOW)
 
 
@@ -79,7 +83,7 @@ def test_it_names_the_state_with_its_age_and_needs_the_name_even_in_an_empty_sit
     assert [each.split(" until")[0] for each in plan.warnings] == ["BOTH SITES MAY SERVE"]
     assert (plan.risk, plan.is_lossless, plan.from_copy) == (f"{OLD} may still serve, and is fenced", False, SOURCE)
     assert "older generations" not in said()
-    assert "older generations" in said(ALIVE)
+    assert "older generations" in said(ANOTHER)
     assert "of an import" in said(source=replace(SOURCE, replayed=Replayed(IMPORT, 0, AT)))
 
 
@@ -94,7 +98,7 @@ def test_revisions_begin_above_all_of_the_copy_and_a_generation_that_it_does_not
     ("copy", "text"),
     [
         ({"old_reaches": TIMEOUT}, "may have MORE than the copy, and may not be fenced: run this command again"),
-        ({"old_reaches": NOW}, "own bucket has MORE, up to 2026-01-01 12:00:00 UTC"),
+        ({"old_reaches": LastData(1, 891, NOW)}, "own bucket has MORE, up to 2026-01-01 12:00:00 UTC"),
         ({"move": Move("s3://third/prod")}, "ALREADY MOVED to s3://third/prod"),
         ({"unfenced": OldSite("s3://earlier/prod", 1)}, "s3://earlier/prod, whose site may not be fenced"),
         ({"way": OldSiteIs.EXCLUDED}, "nothing stops the old site"),
@@ -104,7 +108,7 @@ def test_revisions_begin_above_all_of_the_copy_and_a_generation_that_it_does_not
 )
 def test_what_the_operator_must_know(copy, text):
     assert text in said(**copy)
-    assert text not in said(old_reaches=AT)
+    assert text not in said(old_reaches=LastData(1, 890, NOW), move=Move("s3://new/prod"), here="s3://new/prod")
 
 
 ONE, OTHER = frozenset({"one"}), frozenset({"other"})
@@ -132,9 +136,67 @@ def test_the_plan_says_whether_certificates_go_on_working(old, new, text):
 def test_the_copys_own_site_is_not_set_back_to_it():
     own = {"way": OldSiteIs.THIS_ONE}
     assert f"still has {FIRST}" in said(ALIVE, **own)
-    assert "FENCED" not in said(ALIVE, is_past=True, **own)
-    assert planned(replace(ALIVE, listed=(a_snapshot(snapshot_name(700)),)), **own).generation == 2
+    assert "FENCED" not in said(ALIVE, is_past=True, is_chosen=True, **own)
+    assert planned(replace(ANOTHER, listed=(a_snapshot(snapshot_name(700)),)), **own).generation == 2
     assert planned(**own).risk == ""
+
+
+# ---- only the bucket is lost -----------------------------------------------------------------------------------------
+
+
+def serving(head=None, **status):
+    return replace(NEW_SITE, head=head, answers={A: replace(cluster.status(A), **status)})
+
+
+def with_disk(**report):
+    return replace(NEW_SITE, filed=(*cluster.fresh(cluster.data_report(A, B, C, **report)), *REPORTS[1:]))
+
+
+STOPPED = cluster.fleet(cluster.instance(A, InstanceState.STOPPED), cluster.instance(B))
+OWN = {"way": OldSiteIs.THIS_ONE}
+
+
+@pytest.mark.parametrize(
+    ("site", "copy", "way"),
+    [
+        (serving(), OWN, "--records` loses nothing"),
+        (serving(), {"way": OldSiteIs.EXCLUDED}, "--records` loses nothing"),
+        (serving(record(A)), OWN, "needs no restore"),
+        (serving(cluster_id=2, revision=STEP), {}, "--records` loses nothing"),
+        (serving(replace(record(A, generation=2), cause=Cause("", {REWRITTEN: {}})), cluster_id=2), {}, "no restore"),
+        (with_disk(), OWN, "--records` keeps them"),
+        (with_disk(position=None), {}, "--records` keeps them"),
+        (with_disk(cluster_id=2, generation=2), OWN, "--records` keeps them"),
+        (with_disk(cluster_id=None, trouble="its data is only in quarantine/"), OWN, "--from PATH"),
+        (replace(NEW_SITE, filed=(), unreachable="no route"), OWN, "no route"),
+        (replace(NEW_SITE, filed=(), listening=frozenset({A})), OWN, "cannot be asked"),
+        (replace(NEW_SITE, fleet=STOPPED), OWN, "Start what is stopped"),
+    ],
+)
+def test_a_copy_replaces_surviving_data_only_if_a_state_is_chosen(site, copy, way):
+    refusal = planned(site, **copy)
+    assert isinstance(refusal, Refusal)
+    assert (way in refusal.why, refusal.why.endswith("add --from 890")) == (True, True)
+    assert way in "".join(planned(site, is_chosen=True, **copy).warnings)
+
+
+@pytest.mark.parametrize(
+    ("site", "copy"),
+    [
+        pytest.param(serving(record(A), cluster_id=2, revision=1), OWN, id="an empty cluster has formed"),
+        pytest.param(serving(record(A, generation=2), cluster_id=2, revision=STEP), {}, id="a rehearsal"),
+        pytest.param(with_disk(cluster_id=2), OWN, id="another cluster's disk"),
+        pytest.param(with_disk(), {**OWN, "log_end": LogEnd(7, 1000)}, id="the copy has all of the disk"),
+        pytest.param(with_disk().with_exclusions((excluded(A),)), OWN, id="excluded"),
+    ],
+)
+def test_other_data_does_not_prevent_a_restore(site, copy):
+    assert planned(site, **copy).from_copy == SOURCE
+
+
+def test_any_other_source_names_the_way_that_keeps_a_serving_cluster():
+    plan = plan_recovery(replace(ALIVE, head=None, listed=()), FromSnapshot(SOURCE, is_stored=False), (), True)
+    assert "--records` loses nothing" in "".join(plan.warnings)
 
 
 # ---- a planned move --------------------------------------------------------------------------------------------------
@@ -147,7 +209,7 @@ def test_a_planned_move_loses_nothing_unless_it_replaces_a_cluster():
     assert (plan.is_lossless, plan.warnings, plan.risk) == (True, (), f"{OLD} is stopped for good")
     assert "stops taking writes" in said(**MOVE)
     assert "LOST" not in said(**MOVE)
-    assert not planned(ALIVE, **MOVE).is_lossless
+    assert not planned(ANOTHER, **MOVE).is_lossless
 
 
 def test_the_old_site_is_stopped_only_if_the_new_one_can_start():

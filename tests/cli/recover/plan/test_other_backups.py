@@ -8,8 +8,9 @@ import pytest
 
 from agent.cli.recover.plan.choice import FromSnapshot, Refusal, plan_recovery
 from agent.cli.recover.plan.other_backups import MOST_SKIPPED, LiveBucket
-from agent.model.bucket.generation import Exclusion
+from agent.model.bucket.generation import MOVED, Cause, Exclusion
 from agent.model.bucket.handover import UNMANAGED, Direction, Handover, Phase
+from agent.model.bucket.sites import Move
 from agent.model.bucket.snapshot import Replayed
 from agent.model.documents import MAX_UINT64
 from agent.model.etcd.members import LogEnd, UnmanagedMember
@@ -52,6 +53,19 @@ def test_it_names_the_state_and_never_takes_the_cluster_for_lost():
     assert plan.warnings[:2] == ("it ends early", "chunks may be missing")
     assert "not trusted" in plan.risk
     assert not any(each in said(plan) for each in ("later records", "hold", "handover", "ledger", "are deleted"))
+
+
+def test_a_fenced_site_is_told_where_its_cluster_serves():
+    fence = replace(LOST.head, generation=2, cause=Cause(MOVED, Move("s3://north/prod").to_evidence()))
+    assert "HAS MOVED to s3://north/prod" in said(planned(other_head=fence, newest_record=2))
+    assert "HAS MOVED to s3://north/prod" in said(planned(replace(LOST, head=fence)))
+
+
+def test_the_way_that_keeps_the_later_writes_is_named():
+    assert "needs no restore" in said(planned(ALIVE))
+    assert "--records` loses nothing" in said(planned(ALIVE, lacks_records=True))
+    assert "--records` keeps its later writes" in said(planned(lacks_records=True))
+    assert "--records" not in said(planned())
 
 
 def test_a_cluster_that_serves_is_replaced_without_a_stop():

@@ -1,0 +1,88 @@
+"""Finds the data at this site that is better than a copy, or than the bucket as it was. Pure.
+
+A lost bucket stops no member, so a quorum or a disk may still have every write. Another cluster's data does not count:
+that of a rehearsal, or the empty one that new instances form on an emptied bucket.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+
+from agent.cli.recover.plan import suggestions
+from agent.cli.recover.plan.copies import Copy, OldSiteIs
+from agent.cli.recover.plan.report import RecoveryReport, without_fresh_report
+from agent.model.bucket.generation import REWRITTEN, Report
+from agent.model.bucket.snapshot import Manifest
+
+RECORDS = "`etcd-asg-agent recover --records`"
+
+
+def why_refused(facts: RecoveryReport, copy: Copy, source: Manifest, exclude: frozenset[str]) -> str | None:
+    """An operator who has chosen a state gets only the warnings: the later writes may be the damage."""
+    better = None if copy.is_chosen else next(better_than_copy(facts, copy, source, exclude), None)
+    anyway = f"Only to go back to the copy, and lose all later writes, add --from {source.name.revision}"
+    return better and f"nothing was changed, because {better}. {anyway}"
+
+
+def better_than_copy(facts: RecoveryReport, copy: Copy, source: Manifest, exclude: frozenset[str]) -> Iterator[str]:
+    """Yield what has later writes than the source, or may have, each with the way to keep them."""
+    if serving := _serving_members(facts, copy, source):
+        yield serves(serving, lacks_records=facts.head is None or facts.head.generation < _generation(source))
+        return
+    given_up = exclude | facts.excluded_ids
+    for disk in facts.with_data:
+        if given_up.isdisjoint((disk.instance, disk.volume)) and _may_have_more(facts, copy, source, disk):
+            yield f"the disk of {disk.instance} may have later writes than the copy: {_way_to_keep(facts, disk)}"
+    if copy.way is OldSiteIs.THIS_ONE and (unread := ", ".join(sorted(_unread(facts) - given_up))):
+        way = facts.unreachable or "Start what is stopped, and follow `status` there"
+        yield f"{unread} may have every write, and cannot be asked: then {RECORDS} loses nothing. {way}"
+
+
+def serves(members: str, *, lacks_records: bool) -> str:
+    """Return the advice for a cluster that serves while its backups are lost."""
+    way = f"{RECORDS} loses nothing, and " if lacks_records else "it needs no restore: "
+    return f"the cluster still serves on {members}, with every write. If its data is right, {way}the agents back it up"
+
+
+def _generation(source: Manifest) -> int:
+    assert source.replayed is not None
+    return source.replayed.base.generation
+
+
+def _may_descend(facts: RecoveryReport, copy: Copy) -> bool:
+    """Return whether a later generation here may come from the copy's cluster, although it has another cluster ID."""
+    return copy.way is OldSiteIs.THIS_ONE or facts.head is None or REWRITTEN in facts.head.cause.evidence
+
+
+def _serving_members(facts: RecoveryReport, copy: Copy, source: Manifest) -> str:
+    is_later = _may_descend(facts, copy) and (facts.head is None or facts.head.generation != _generation(source))
+    return ", ".join(
+        name
+        for name, each in sorted(facts.answers.items())
+        if each.sees_a_leader
+        if each.cluster_id == source.cluster_id or (is_later and each.revision > source.name.revision)
+    )
+
+
+def _may_have_more(facts: RecoveryReport, copy: Copy, source: Manifest, disk: Report) -> bool:
+    if disk.cluster_id is None:
+        return _may_descend(facts, copy) and (disk.generation or 0) >= _generation(source)
+    if disk.cluster_id != source.cluster_id:
+        return _may_descend(facts, copy) and (disk.generation or 0) > _generation(source)
+    assert source.replayed is not None
+    is_whole = source.replayed.chunk and not source.replayed.stopped and not copy.is_chosen
+    end = copy.log_end if is_whole and copy.log_end is not None else source.end
+    return disk.position is None or disk.position.end > end
+
+
+def _way_to_keep(facts: RecoveryReport, disk: Report) -> str:
+    if disk.trouble:
+        return f"{disk.trouble}, so try `recover --from PATH` there"
+    option, condition = suggestions.how_to_keep(facts, disk)
+    return f"`etcd-asg-agent recover {option}` keeps them{condition}"
+
+
+def _unread(facts: RecoveryReport) -> set[str]:
+    """Return the instances that are stopped, or whose etcd may serve unseen. A serving cluster files no reports."""
+    silent = set(without_fresh_report(facts)) - set(facts.answers)
+    return {*suggestions.stopped_instances(facts), *(silent if facts.unreachable else silent & facts.listening)}

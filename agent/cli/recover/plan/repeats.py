@@ -1,0 +1,90 @@
+"""The plan of `recover --from-copy` at a site that already comes from that copy. Pure.
+
+    the old site is    a repeat
+    not fenced yet     fences it: that finishes the first run
+    fenced             does nothing
+    excluded           needs --give-up, because the first run may have been a rehearsal
+
+A first run refuses --give-up, so no script has it by habit. Its value for this site names the restored generation, so
+that repeating that command restores nothing either.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Mapping
+from contextlib import suppress
+from dataclasses import dataclass
+
+from agent.cli.recover.plan.copies import LastData
+from agent.cli.recover.plan.points import last_known_revision
+from agent.cli.recover.plan.report import RecoveryReport
+from agent.model.bucket.generation import GenerationRecord
+from agent.model.bucket.sites import OLD_SITE, OldSite
+from agent.model.documents import Document
+from agent.model.known import Unknown
+from agent.model.units import timestamp
+
+
+def this_site(site: OldSite) -> str:
+    """Return the value of `--give-up` that restores again."""
+    return f"generation-{site.generation}"
+
+
+@dataclass(frozen=True, slots=True)
+class Repeat:
+    """What the first run restored, and how far the old site has got."""
+
+    site: OldSite
+    record: GenerationRecord | None  # that the first run wrote; None: it is lost
+    ends: Mapping[str, LastData | Unknown | None]  # by the name of the copy, and of the old site's own bucket
+    command: str  # with the options that reach both sites
+
+    @property
+    def began_excluded(self) -> bool:
+        """Whether the first run excluded the old site. It may have been killed before it wrote the settlement."""
+        excluded = None if self.record is None else self.record.cause.evidence.get("excluded")
+        return isinstance(excluded, list) and OLD_SITE in excluded
+
+    @property
+    def _restored(self) -> LastData | None:
+        if self.record is not None and self.record.seed is not None:
+            with suppress(ValueError):
+                at = Document(self.record.cause.evidence).within("log_archive").time("replayed_until")
+                return LastData(self.site.old_generation, self.record.seed.revision, at)
+        return None
+
+    @property
+    def later(self) -> dict[str, LastData]:
+        """The ends that are past the restored state."""
+        known = {name: end for name, end in self.ends.items() if isinstance(end, LastData)}
+        return {name: end for name, end in known.items() if self._restored is None or end.is_after(self._restored)}
+
+    @property
+    def may_lack_writes(self) -> bool:
+        return bool(self.later) or any(isinstance(each, Unknown) for each in self.ends.values())
+
+    def losses(self, facts: RecoveryReport) -> Iterator[str]:
+        """Yield what each site has that the other lacks, and how to get the old site's data."""
+        began = f"this site began with {self._restored or 'an unknown state'}"
+        for name, end in self.ends.items():
+            if name in self.later:
+                yield f"THE OLD SITE HAS LATER DATA: {name} reaches {end}, and {began}"
+            elif isinstance(end, Unknown):
+                yield f"the old site may have later writes: {name} is {end}"
+        yield (
+            f"to get the old site's newest data, run `{self.command} --give-up {this_site(self.site)}`: it restores "
+            f"again, fences the old site, and LOSES {self._own_writes(facts)}"
+        )
+
+    def _own_writes(self, facts: RecoveryReport) -> str:
+        record = self.record
+        if record is None or record.seed is None:
+            return "all that this site has written"
+        count = last_known_revision(facts, record.generation) - record.seed.revision - record.seed.bump_revision
+        known = f" (at least {count} {'revision' if count == 1 else 'revisions'})" if count > 0 else ""
+        return f"all that this site has written since {timestamp(record.created_at)}{known}"
+
+    @property
+    def how_to_fence(self) -> str:
+        command = f"{self.command} --give-up {OLD_SITE}"
+        return f"to keep this site's data, run `{command}`: it fences the old site, and LOSES that site's later writes"
