@@ -120,6 +120,7 @@ def run(settings: Settings) -> int:
         readiness.ready_by_round,
         summariser.expect_restart,
         lambda: summariser.history,
+        summariser.expect_record,
     )
     try:
         listen = settings.http.listen

@@ -1,6 +1,6 @@
 """Gathers the evidence for the summary, and keeps what earlier rounds and summaries have shown.
 
-The loop's thread calls `note`, the HTTP server's thread `view` and `expect_restart`, and one other thread `refresh`.
+The loop's thread calls `note`, the HTTP server's thread `view` and `expect_…`, and one other thread `refresh`.
 
 A refresh asks each member for its status and each agent for its view. It calls AWS only for an operator who is looking,
 and for the checks in `backup_watch`, `copy_watch` and `old_site_watch`,
@@ -40,6 +40,7 @@ from agent.model.round import Round
 from agent.summary import changes, rounds
 from agent.summary.assembly import summarise
 from agent.summary.evidence import Evidence, Target, targets
+from agent.summary.excluded_instances import fenced
 from agent.summary.failures import Failures
 from agent.summary.foreign_advice import with_known_commands
 from agent.summary.handover import open_handover
@@ -105,6 +106,7 @@ class Summariser:
         self._outdated = frozenset[Reads]()
         self._backups, self._old_site = BackupWatch(policy), OldSiteWatch()
         self._checks_copy = True
+        self._fenced = frozenset[tuple[int, str]]()
         self.history = tuple(history)
         self.summary: Summary | None = None
 
@@ -180,6 +182,11 @@ class Summariser:
         with self._lock:
             self._outdated |= {Reads.RESTART}
 
+    def expect_record(self) -> None:
+        """Have the next round read the newest record. However often this is called, that is one read in a round."""
+        with self._lock:
+            self._outdated |= {Reads.HEAD}
+
     def refresh(self, ask: Witnesses, *, watched: bool) -> Summary | None:
         """Return a new summary, or None before the first round. `watched` means that an operator waits for it."""
         last = self._round
@@ -212,6 +219,8 @@ class Summariser:
         evidence = self._with_vanished_backups(evidence, of_backups, ask)
         if self._view is not None and state is not AgentState.STUCK:
             evidence = replace(evidence, own_tls=self._view.tls)
+        evidence = replace(evidence, fenced=self._fenced)
+        self._fenced = fenced(evidence)
         summary = summarise(evidence, self.summary)
         if ask.copy is not None:
             ask.copy.begin(summary, evidence, head, ask.begin_facts, watched=watched)
@@ -268,6 +277,9 @@ class Summariser:
             before = self._facts
             for each in news:
                 self._facts = each.updated(self._facts, now)  # an older agent's copy of a fact lacks fields
+            head, record = self._facts.generation, self._round and self._round.memory.bucket.head
+            if head is not None and record and record.generation == head.number:  # and so does its later read
+                self._facts = replace(self._facts, generation=replace(head, excluded=record.excluded))
             self._outdated |= {*_changed(before, self._facts)}
 
     def _record(self, summary: Summary, heard: Sequence[Change]) -> None:

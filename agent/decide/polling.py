@@ -31,7 +31,7 @@ from agent.model.decision.tasks import TaskEnded, TaskRunning, blocking_task
 from agent.model.etcd.cluster import Member, Membership, MemberStatus, quorum_of
 from agent.model.host.certificates import IssuedCertificates
 from agent.model.host.disk import Data, Disk, EtcdRunning, EtcdStopped, Stage
-from agent.model.known import Unknown
+from agent.model.known import Unknown, UnknownReason
 from agent.model.memory import Memory
 from agent.model.memory.ec2 import LONGEST_EC2_GAP
 from agent.model.memory.local_etcd import CRASH_LOOP_EXITS
@@ -50,7 +50,10 @@ SHARE_OF_THE_WAIT = 1 / 50
 """The polling interval as a share of the wait so far: 1.2 s after a minute, 12 s after ten, within policy limits."""
 
 UNREAD_RECORD_EVERY = timedelta(seconds=45)
-"""A record that is invalid or could not be read is read again this often, so that `status` soon shows the repair."""
+"""A record that is invalid or denied is read again this often, so that `status` soon shows the repair."""
+
+CUT_OFF_EVERY = timedelta(seconds=1)
+"""Between the rounds of an agent that cannot reach S3 while its etcd runs. Its generation may have been replaced."""
 
 METRICS_EVERY = timedelta(seconds=10)
 """A slow disk is left after four reads. A page has about 170 kB."""
@@ -138,13 +141,31 @@ def alarms_every(o: Observation, _memory: Memory, policy: Policy) -> timedelta |
 def head_every(o: Observation, memory: Memory, policy: Policy) -> timedelta:
     if may_prove_a_loss(o, memory, policy) or _is_being_stopped(o, memory):
         return EVERY_ROUND  # the generation may be proven lost in any round, or be replaced already
+    if is_cut_off(o, memory) and not _is_not_yet_a_member(o):
+        return CUT_OFF_EVERY
     formed = memory.bucket.formed is not None and not lacks_own_generation(o, memory)
     if formed and (is_settled(o) or is_standby(o, memory)):  # until then, joining instances wait for formed.json
-        unread = memory.bucket.head_unread is not None
-        return min(UNREAD_RECORD_EVERY, policy.head_interval) if unread else policy.head_interval
+        return min(_serving_head_interval(o, memory, policy), policy.head_interval)
     if isinstance(o.process, EtcdRunning) and not _is_not_yet_a_member(o):
         return policy.patient_interval  # serving or trying to: a newer generation would fence this member
     return EVERY_ROUND  # the rounds themselves slow down
+
+
+def _serving_head_interval(o: Observation, memory: Memory, policy: Policy) -> timedelta:
+    """A quorum that has lost touch with a member or with AWS may be the part that an operator excludes."""
+    unread = memory.bucket.head_unread
+    if unread is not None and unread.why in (UnknownReason.FAILED, UnknownReason.THROTTLED):
+        return policy.patient_interval
+    if memory.cluster.silent_since or memory.outages.ec2 is not None or o.shipping.state is ShippingState.FAILING:
+        return policy.patient_trouble_interval
+    return policy.head_interval if unread is None else UNREAD_RECORD_EVERY
+
+
+def is_cut_off(o: Observation, memory: Memory) -> bool:
+    """Return whether etcd runs, and the last read of the newest record got no answer."""
+    unread = memory.bucket.head_unread
+    is_unanswered = unread is not None and unread.why in (UnknownReason.TIMEOUT, UnknownReason.UNREACHABLE)
+    return is_unanswered and isinstance(o.process, EtcdRunning)
 
 
 def _is_being_stopped(o: Observation, memory: Memory) -> bool:

@@ -13,7 +13,14 @@ from agent.archive.search import archive_end
 from agent.decide.alerts.settings import is_about_to_join
 from agent.decide.lifecycle.hung_instances import group_awaits_launch
 from agent.decide.membership.publication import STARTING, cannot_answer_yet, has_just_started
-from agent.decide.polling import is_due, keeps_failing, may_be_last_voter, may_prove_a_loss, needs_every_status
+from agent.decide.polling import (
+    is_cut_off,
+    is_due,
+    keeps_failing,
+    may_be_last_voter,
+    may_prove_a_loss,
+    needs_every_status,
+)
 from agent.decide.recovery.loss import missing_volumes
 from agent.decide.recovery.revisions import generations_without_snapshot
 from agent.decide.recovery.source import manifest_wanted, unrecorded
@@ -240,6 +247,7 @@ def _head(
     The leader's agent, and a voter's agent without a quorum, read from the start. They then notice an emptied bucket
     before other agents mistake it for a first start. So does any agent that may prove a loss: after lost or invalid
     records, the newest number need not be the next one. In a handover each member's does: the leader may have no agent.
+    `recover` can skip numbers too, so an agent also reads from the start if it was told of a record, or was cut off.
     """
     if Reads.HEAD not in reads:
         return NOT_ASKED
@@ -247,7 +255,8 @@ def _head(
     lost = (_runs_a_voter(near) and isinstance(near.membership, Unknown)) or may_prove_a_loss(near, memory, policy)
     in_handover = known is not None and may_have_unmanaged_members(known, current_handover(near, memory))
     watches = isinstance(near.local, MemberStatus) and (near.local_is_leader or in_handover)
-    afresh = lost or watches or lacks_own_generation(near, memory)
+    expects_one = Reads.HEAD in memory.polling.prompted or is_cut_off(near, memory)
+    afresh = lost or watches or expects_one or lacks_own_generation(near, memory)
     return try_read(lambda: clients.bucket.head(None if afresh else known))
 
 

@@ -15,7 +15,7 @@ from agent.decide import decide
 from agent.decide.formation.agentless_groups import with_agentless_groups
 from agent.decide.lifecycle.state import end_is_outdated, must_read_own_group, with_lifecycle_from_group
 from agent.decide.membership.idle_log import initial_member_may_await_an_entry, may_await_an_entry, probe_endpoint
-from agent.decide.polling import growing_interval, waiting_interval
+from agent.decide.polling import CUT_OFF_EVERY, growing_interval, is_cut_off, waiting_interval
 from agent.decide.recovery.next_generation import proof_needs_fresh_listing
 from agent.decide.shared.hold import depends_on_hold
 from agent.decide.shared.unmanaged import with_unmanaged_members
@@ -157,6 +157,8 @@ def pause_after(decision: Decision, result: Result, o: Observation, memory: Memo
     formed or proven lost only while the reports of all agents are fresh at the same time.
     """
     pause = _pause(decision, result, o, memory, policy)
+    if is_cut_off(o, memory):
+        pause = min(pause, CUT_OFF_EVERY)
     return pause if memory.cluster.no_quorum_since is None else min(pause, policy.report_interval)
 
 

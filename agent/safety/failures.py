@@ -6,9 +6,10 @@ from datetime import timedelta
 
 from agent.model.decision.actions import MarkUnhealthy, MoveLeader
 from agent.model.ids import MemberId
+from agent.model.known import known_or
 from agent.model.memory import Memory
 from agent.model.observation import Observation
-from agent.safety.handover import has_an_agent
+from agent.safety.handover import has_an_agent, tag_holds
 from agent.safety.shared import seen
 from agent.safety.shared.members import applies_commits, others_commit
 from agent.safety.truth import exists, failing, given
@@ -35,7 +36,10 @@ def check_mark_unhealthy(action: MarkUnhealthy, o: Observation, memory: Memory) 
     """Require a quorum of the whole list without this member: the group may end its instance before it is removed."""
     unlisted = not seen.has_quorum(o).proven  # the first condition rejects this
     applies = applies_commits(action.member, o)  # unknown if the member hangs so badly that it does not answer
+    fleet = known_or(o.fleet, memory.ec2.fleet)
+    instance = None if fleet is None else fleet.find(action.instance)
     return failing(
+        the_instance_has_no_hold_tag=instance is not None and not tag_holds(instance.hold, o, memory),
         the_instance_has_this_member=seen.member(action.member, o, lambda entry: entry.name == action.instance),
         every_member_has_an_agent=unlisted | seen.every_member(o, lambda each: has_an_agent(each, o, memory)),
         the_member_applies_nothing=action.member in memory.health.standstills and not applies.proven,

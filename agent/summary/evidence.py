@@ -47,6 +47,7 @@ class Evidence:
     vanished_unknown: bool = True
     old_site: OldSite | None = None  # in the newest record
     settlement: Settlement | Unknown | None = NOT_ASKED  # of `old_site`; None: it is not fenced
+    fenced: frozenset[tuple[int, str]] = frozenset()  # what `excluded_instances.fenced` returned for the last summary
 
     @property
     def tls(self) -> dict[str, TlsView]:

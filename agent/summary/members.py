@@ -14,6 +14,7 @@ from agent.model.settings.lockout import LockedOut, remedy_for_lockout
 from agent.model.units import duration
 from agent.summary import steps
 from agent.summary.evidence import Evidence
+from agent.summary.excluded_instances import unfenced
 from agent.summary.steps import AGENTS, BEYOND_REPAIR, GROUP, doctor, if_late, wait
 from agent.summary.values import AgentState, EtcdState, HandoverPhase, Problem, Role, Row, Summary, Volume
 
@@ -93,7 +94,7 @@ def _if_stalled(row: Row, s: Summary, e: Evidence) -> Advice:
         return (repair(f"{check}. Do not terminate the instance: the quorum may rest on its vote", name),)
     if row.terminating:
         return _leaves(row, e)
-    if steps.cluster_holds(s):
+    if any(each.instance in (None, name) for each in s.holds or ()):
         return (repair(f"{check}: the agents replace no member on hold", name),)
     if e.policy.replace_unhealthy and s.handover is None:
         after = duration(e.policy.join_timeout)
@@ -156,7 +157,8 @@ def of_size(s: Summary, e: Evidence) -> Iterator[Problem]:
     if s.no_quorum_since is not None or s.voters is None or not lacks_voters(s):
         return
     staying = [each for each in s.members if not each.terminating and not each.unmanaged]
-    non_voters = [each for each in staying if each.role in (Role.LEARNER, Role.NONE)]
+    excluded = unfenced(e)
+    non_voters = [each for each in staying if each.role in (Role.LEARNER, Role.NONE) and each.instance not in excluded]
     history = repair("find in the Auto Scaling group's activity history why it launches no instance")
     advice: Advice = wait(GROUP, "launch an instance, which then joins", e.policy), if_late(history)
     if joining := [each.instance for each in non_voters if each.agent is not AgentState.DOWN]:
@@ -183,7 +185,19 @@ def of_stopped_instances(s: Summary, e: Evidence) -> Iterator[Problem]:
     stopped = [m.instance for m in staying if m.state in _STOPPED and m.group and m.instance not in rows]
     if stopped and sum(each.expected for each in staying) < (s.voters.wanted or 0):
         what = f"{' and '.join(stopped)} cannot join while stopped"
-        yield Problem(what, entry="EtcdInstanceCannotJoin").advising(start(*stopped))
+        yield Problem(what, entry="EtcdInstanceCannotJoin").advising(*_start_safely(stopped, unfenced(e)))
+
+
+def _start_safely(stopped: list[str], excluded: set[str]) -> Iterator[Step]:
+    """An agent that cannot read the bucket starts etcd on the data that it has."""
+    if others := [each for each in stopped if each not in excluded]:
+        yield start(*others)
+    if names := [each for each in stopped if each in excluded]:
+        yield repair(
+            f"keep {' and '.join(names)} stopped until the bucket can be reached from there, or an excluded member "
+            "may serve the replaced data again. Then start each to let it rejoin, or terminate it for a replacement",
+            *names,
+        )
 
 
 def of_groups(s: Summary, e: Evidence) -> Iterator[Problem]:

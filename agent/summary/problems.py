@@ -16,6 +16,7 @@ from agent.model.units import duration, time_argument
 from agent.summary import members, sites, steps
 from agent.summary.copy import of_copy
 from agent.summary.evidence import Evidence
+from agent.summary.excluded_instances import of_excluded
 from agent.summary.foreign_advice import unconfirmed
 from agent.summary.handover import next_step
 from agent.summary.loss import overdue_after
@@ -75,6 +76,10 @@ def with_verdict(s: Summary, e: Evidence, before: Summary | None) -> Summary:
     )
     agents = tuple(members.of_agents(s))  # without a quorum, its problem has those that matter
     first, later = (agents, ()) if s.no_quorum_since is None else ((), agents)
+    if s.no_quorum_since is None and not s.replaced:
+        of_cluster = (*of_excluded(s, e), *of_cluster)
+    else:
+        later = (*of_excluded(s, e), *later)  # the recovery does not wait for them
     of_repair, awaited = with_ends((*urgent, *of_cluster, *_alarms(s, e), *first, *due_restarts(e)), s, e, before)
     others = (*later, *_nearly_full(s, e), *_backups(s, e), *tls_warnings(s, e), *_log_archive(s, e), *_aws(s, e))
     notes = (

@@ -14,6 +14,7 @@ from agent.model.decision.reasons import Reason
 from agent.model.etcd.cluster import MemberStatus, quorum_of
 from agent.summary import steps
 from agent.summary.evidence import Evidence
+from agent.summary.excluded_instances import unfenced
 from agent.summary.members import lockouts
 from agent.summary.steps import AGENTS, GROUP, wait
 from agent.summary.values import AgentState, EtcdState, Health, Problem, Role, Row, Summary, Volume
@@ -120,9 +121,13 @@ def _missing(s: Summary, e: Evidence) -> list[Row]:
     rows |= {each.instance: each for each in s.members}
     named = (each for each in s.members if each.started or each.ec2 or each.unmanaged)  # others are only an address
     silent = {each.instance for each in named if each.etcd is EtcdState.SILENT or _lacks_its_agent(each)}
+    excluded, head = unfenced(e), e.facts.generation
+    silent -= excluded.union(*(each.excluded for each in e.proofs))
     awaited = silent.union(*(each.waits_for for each in e.proofs))
+    if head is not None and not head.formed and any(not excluded.issuperset(each.waits_for) for each in e.proofs):
+        awaited -= excluded  # it may still form, and then needs no proof of its loss
     new = {each.instance for each in machines if _is_booting(each, rows[each.instance], e)}
-    awaited -= new | {each.instance for each in e.views}
+    awaited -= (new - excluded) | {each.instance for each in e.views}
     found = (rows.get(name, Row(name, Role.NONE)) for name in sorted(awaited))
     helped = (each for each in found if each.agent not in (AgentState.OLDER, AgentState.STARTING))
     return [each for each in helped if not (each.is_gone or each.moving or (each.unmanaged and not _in_handover(s, e)))]
@@ -151,7 +156,7 @@ def _for_an_operator(s: Summary, e: Evidence) -> Advice:
         return repair(check, *stuck), *steps.bring_back(missing)
     if not missing and not _in_handover(s, e):
         return _way_out(e)
-    back = steps.bring_back(missing)
+    back = _ways_back(missing, unfenced(e))
     if _may_be_cut_off(s):
         # Without any agent's view, the facts of EC2 are those that this command has just read.
         if s.ec2_read_at is None or (e.views and s.ec2_read_at < (s.no_quorum_since or s.at)):
@@ -170,6 +175,15 @@ def _for_an_operator(s: Summary, e: Evidence) -> Advice:
     if keeps_all_voters(s):
         return *back, terminate(*names, effect="a volume then moves to the next instance in its zone", only_if=broken)
     return *back, terminate(*names, effect="the agents then recover", only_if=broken, may_lose_writes=True)
+
+
+def _ways_back(missing: Sequence[Row], excluded: set[str]) -> Advice:
+    """An instance that was excluded from the replaced generation is not called back: it may serve that one again."""
+    back = steps.bring_back(each for each in missing if each.instance not in excluded)
+    if names := [each.instance for each in missing if each.instance in excluded]:
+        again = f"terminate {' and '.join(names)}, or run `recover --exclude` again: an exclusion holds for one loss"
+        return *back, repair(again, *names)
+    return back
 
 
 def _way_out(e: Evidence) -> Advice:

@@ -18,7 +18,7 @@ from agent.decide.upkeep.snapshots import newest_snapshot
 from agent.model.aws.dns import endpoint_of
 from agent.model.aws.fleet import FleetDescription
 from agent.model.aws.partial_listing import described
-from agent.model.bucket.generation import Formed, GenerationRecord, ReportedData
+from agent.model.bucket.generation import FIRST_GENERATION, Formed, GenerationRecord, ReportedData
 from agent.model.bucket.handover import UNMANAGED, Handover, applying_to, is_unmanaged
 from agent.model.bucket.kept_volumes import Ledger
 from agent.model.bucket.member_instance import instance_of
@@ -30,7 +30,7 @@ from agent.model.etcd.members import MemberEntry
 from agent.model.etcd.risky_flags import risky_flags
 from agent.model.etcd.versions import minor_of
 from agent.model.hold import Hold
-from agent.model.host.disk import Disk
+from agent.model.host.disk import Data, Disk, EtcdStopped, Stage
 from agent.model.host.tls import Port
 from agent.model.ids import ClientUrl, ClusterId, MemberId
 from agent.model.known import Unknown, known_or
@@ -152,7 +152,19 @@ def view_of(round_: Round, proof: Lost | NotProven | None, policy: Policy) -> vi
         cannot_run=is_damaged or memory.etcd.unexplained_exits >= CRASH_LOOP_EXITS,
         etcd_is_up=o.now - (memory.etcd.running_since or o.now) > policy.leaderless_grace,
         restart=_restart(o, memory, policy),
+        may_serve=_may_serve(o),
     )
+
+
+def _may_serve(o: Observation) -> int:
+    """Return the generation that the local data may serve, or 0. Unidentified data counts as the oldest."""
+    if isinstance(o.disk, Unknown):
+        return FIRST_GENERATION
+    identity = o.disk.identity
+    cannot_start = o.disk.data is not Data.PRESENT if identity is None else identity.stage is Stage.FENCED
+    if cannot_start and isinstance(o.process, EtcdStopped):
+        return 0
+    return FIRST_GENERATION if identity is None else identity.generation
 
 
 def _restart(o: Observation, memory: Memory, policy: Policy) -> views.RestartView:
@@ -216,15 +228,17 @@ def _recovery(proof: Lost | NotProven, round_: Round, policy: Policy) -> views.R
     names = {each.who.split()[0] for each in proof.blockers if each.who.startswith("i-")}  # a member adds its ID
     volumes = [each.volume for each in missing_volumes(round_.observation, round_.memory.bucket.head, policy)]
     awaited = awaited_volumes(round_.observation, round_.memory, policy)
+    excluded = excluded_ids(known_or(round_.observation.exclusions, ()), round_.observation)
     return views.Recovery(
         False,
         generation,
         way_out=way_out(proof, round_.observation, policy),
-        awaits_unmanaged=UNMANAGED not in excluded_ids(known_or(round_.observation.exclusions, ()), round_.observation),
+        awaits_unmanaged=UNMANAGED not in excluded,
         waits_for=tuple(sorted(names)[:MAX_INSTANCES]),
         volumes=(*volumes, *awaited.leaving)[:MAX_INSTANCES],
         places=awaited.places[:MAX_INSTANCES],
         advice=awaited.advice,
+        excluded=tuple(sorted(excluded)[:MAX_INSTANCES]),
     )
 
 
@@ -314,6 +328,7 @@ def generation_fact(head: GenerationRecord, formed: Formed | None, now: datetime
         began_empty=began_empty(head),
         wholly_lost=wholly_lost(head),
         moved_to=None if head.move is None else head.move.to,
+        excluded=head.excluded,
     )
 
 

@@ -96,6 +96,7 @@ class Generation:
     wholly_lost: Count = 0  # the generation before, if the agents found no data of it and restored an older one's
     cluster_id: str | None = None  # None: it has not formed, or the agent that read it does not tell
     moved_to: str | None = None  # the new site, if its record only fences this one
+    excluded: tuple[str, ...] = ()  # from the generation that it replaces
 
 
 @dataclass(frozen=True, slots=True)
@@ -178,6 +179,7 @@ class Recovery:
     volumes: tuple[str, ...] = ()  # the kept volumes that block it
     places: tuple[str, ...] = ()  # where they are, in words
     advice: Advice = ()  # what brings them back; none: the group is expected to
+    excluded: tuple[str, ...] = ()  # what it does without
 
 
 @dataclass(frozen=True, slots=True)
@@ -299,6 +301,7 @@ class AgentView:
     retention: Retention | None = None  # None: its version does not tell
     vanished: Vanished | None = None
     checks_copy: bool = False  # its version can, and its last check has not failed
+    may_serve: Count | None = None  # the generation of its unfenced data; 0: none; None: its version does not tell
 
 
 def has_valid_times(value: object) -> bool:

@@ -37,6 +37,7 @@ ROUTES = {
     "/?paused": "The same page, which does not reload.",
     "/status": "The cluster's summary, and all facts of this agent's last round, as JSON.",
     "/status?fresh": "The same, after waiting some seconds at most for a new summary.",
+    "/status?record": "The same as `/status`. The agent also looks in the bucket for a newer generation.",
     "/metrics": "The agent's metrics, for Prometheus (docs/reference/metrics.md).",
     "/livez": "200 if the agent's loop makes progress, else 503.",
     "/readyz": "200 if this member serves linearizable reads, accepts a new TLS client, and is neither terminating nor "
@@ -94,6 +95,8 @@ class Sources:
     """Has the next round look in the bucket for a request to restart etcd."""
     history: Callable[[], object] = tuple
     """All changes that this agent has kept, oldest first."""
+    expect_record: Callable[[], None] = lambda: None
+    """Has the next round look in the bucket for a newer generation."""
 
 
 class ServerFiles:
@@ -196,6 +199,8 @@ def _respond(sources: Sources, request: bytes) -> bytes | Pending:
     route = _route(target)
     if route in _HEALTH_CHECKS:
         return render()
+    if route == "/status" and _has_flag(target, "record"):
+        sources.expect_record()
     by_operator = (route == "/status" and _has_flag(target, "fresh")) or (
         route == "/" and _FROM_A_BROWSER.search(request)
     )

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
 from dataclasses import replace
@@ -102,6 +102,21 @@ def ask_for_status(settings: Settings, instance: str | None, address: str, *, fr
     except msgspec.ValidationError as error:
         raise Unavailable(UnknownReason.MALFORMED, f"{url}/status is invalid ({error})") from error
     return status
+
+
+def announce_record(settings: Settings, addresses: Sequence[str], own_address: str | None) -> None:
+    """Ask these agents to look in the bucket for a newer record. One that does not hear it finds the record later.
+
+    Releases up to 0.3.0 ignore `record`. If they make summaries, they look for the next record for a fresh one.
+    """
+
+    def tell(address: str) -> None:
+        with suppress(*_FAILURES, Unavailable, Refused):
+            url = _url(settings, loopback_of(settings) or address)
+            _get(settings, f"{url}/status?fresh&record", AGENT_STATUS, operators_patience(settings))
+
+    with ThreadPoolExecutor(32) as pool:
+        list(pool.map(tell, (each for each in addresses if each == own_address or not loopback_of(settings))))
 
 
 def ask_for_history(settings: Settings, address: str) -> tuple[Change, ...] | None:

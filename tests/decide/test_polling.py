@@ -13,11 +13,13 @@ from agent.decide.polling import may_be_last_voter, waiting_interval
 from agent.decide.upkeep.snapshots import RESTORE_TEST_RETRY
 from agent.interfaces import Clients
 from agent.loop.facts import POLLED, Reads, facts_to_read, with_polled_facts
+from agent.model.bucket.log_archive import Shipping, ShippingState
 from agent.model.decision.tasks import RestoreTest, TakeSnapshot, TaskEnded, TaskRunning
 from agent.model.faults import Unavailable
 from agent.model.host.disk import Data, Disk, EtcdStopped, Stage
 from agent.model.ids import InstanceId
 from agent.model.known import NOT_ASKED, Unknown, UnknownReason
+from agent.model.memory import remember
 from tests.kit.examples import cluster
 from tests.kit.examples.cluster import NOW, TIMEOUT, A, B, C, D, Example
 from tests.kit.examples.memories import memory_with
@@ -61,7 +63,7 @@ INTERVALS = {
 @pytest.mark.parametrize(("example", "seconds", "read"), INTERVALS.values(), ids=INTERVALS)
 def test_the_interval_of_a_read(example: Example, seconds: int, read: Reads) -> None:
     assert asked(example, seconds - 1) == frozenset()
-    assert asked(example, seconds) == {read}
+    assert asked(example, seconds) == ({read, Reads.HEAD} if example.memory.cluster.silent_since else {read})
 
 
 def test_a_follower_reads_no_alarms() -> None:
@@ -353,3 +355,21 @@ def test_a_fact_without_a_client_or_a_quorum_is_not_read() -> None:
     clients = SimpleNamespace(etcd=Unreachable(), dns=None, targets=None)
     reads = frozenset({Reads.ALARMS, Reads.DNS, Reads.TARGETS})
     assert with_polled_facts(cast("Clients", clients), example.o, reads, example.policy) == example.o
+
+
+@pytest.mark.parametrize(
+    ("seen", "seconds"),
+    [
+        ({}, 300),
+        ({"head": TIMEOUT}, 1),
+        ({"head": Unknown(UnknownReason.THROTTLED)}, 5),
+        ({"head": Unknown(UnknownReason.MALFORMED)}, 45),
+        ({"answers": ONE_SILENT.o.answers}, 15),
+        ({"fleet": TIMEOUT}, 15),
+        ({"shipping": Shipping(ShippingState.FAILING, trouble=TIMEOUT)}, 15),
+    ],
+)
+def test_a_serving_member_that_may_be_cut_off_looks_for_a_newer_record_sooner(seen: dict, seconds: int) -> None:
+    example = cluster.a_healthy_three().seeing(**seen)
+    memory = remember(example.memory, example.o, example.policy)
+    assert POLLED[Reads.HEAD].interval(example.o, memory, example.policy) == timedelta(seconds=seconds)

@@ -385,6 +385,13 @@ def test_released_agents_follow_once_a_corrupt_alarm_is_disarmed(
     assert read(lab, "state/") == {"state/": "wanted"}
 
 
+@pytest.mark.tier("release")
+def test_a_restore_over_a_living_cluster_does_not_wait_for_the_next_read_of_the_records(make_lab: MakeLab) -> None:
+    lab = started(make_lab)
+    assert not recover(lab, "--from", "latest")["plan"]["stops_writes"]
+    wait_recovered(lab, 2)
+
+
 def test_the_plan_says_that_authentication_goes_off(make_lab: MakeLab, tmp_path: Path) -> None:
     password_file = tmp_path / "password"
     password_file.write_text(PASSWORD)

@@ -214,6 +214,7 @@ LOST_WITHOUT = {
     ("handover", "the cluster is not being handed over"),
     ("hold", "no hold stops this generation"),
     ("hold", "the cluster is not on hold"),
+    ("fleet", "the instance has no hold tag"),
     ("fleet", "the member is a learner dead or terminating"),
     ("fleet", "the member is not the running local etcd"),
     ("fleet", "no newer generation is known"),

@@ -129,6 +129,7 @@ def _recover(shell: Shell, args: Namespace) -> int:
     here = recover.ThisMachine(
         access=Access(),
         ask_agent=Status(shell).ask,
+        announce=Status(shell).announce,
         read_replaced=lambda _: None,
         replay=partial(replay_to, ArchiveTasks(shell)),
         sources=lambda: nullcontext(shell.sources()),

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Sequence
 from concurrent.futures import Future
 from dataclasses import replace
 from typing import TYPE_CHECKING
@@ -65,6 +66,10 @@ class Status:
             return AgentAnswer(AgentState.OLDER)
         view = other.status.summariser.view()
         return AgentAnswer(AgentState.STARTING if view is None else AgentState.RUNNING, view)
+
+    def announce(self, addresses: Sequence[str]) -> None:
+        for view in filter(None, (self.ask(each).view for each in addresses)):
+            self.agent.sim.agents[view.instance].status.summariser.expect_record()
 
 
 class AgentPorts:

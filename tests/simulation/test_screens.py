@@ -91,7 +91,11 @@ def test_a_stopped_instance_is_one_blocker() -> None:
 
 
 def test_a_fact_that_blocks_the_recovery_is_not_listed_again_as_unknown() -> None:
-    status, plan = list(lines_during(Sim(0, has_status=True), aws_fails))[-15:-13]
+    sim = Sim(0, has_status=True)
+    list(lines_during(sim, aws_fails))
+    agent = sim.agents[sim.live()[0]]
+    sim.run_until(lambda: "fleet" in agent.last.observation.failed_reads(), within=30)  # as the round of `plan` has
+    status, plan, *_ = screens_of(agent)
     for fact in ("the newest generation:", "EC2's instance listing:", "the reports:", "exclusions:"):
         assert [sum(fact in line for line in each) for each in (status, plan)] == [1, 1], fact
 

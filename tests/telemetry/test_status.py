@@ -53,6 +53,13 @@ def test_metrics(server: StatusServer) -> None:
     assert "etcd_asg_agent_build_info" in body
 
 
+def test_only_a_status_with_the_flag_has_the_agent_look_for_a_record() -> None:
+    prompts = []
+    with serving(replace(sources(), expect_record=lambda: prompts.append(1))) as server:
+        counts = [(get(server, path)[0].status, len(prompts)) for path in ("/status?fresh", "/status?fresh&record")]
+    assert counts == [(200, 0), (200, 1)]
+
+
 def test_only_a_view_with_the_flag_has_the_agent_look_for_a_restart() -> None:
     prompts = []
     with serving(replace(sources(), view=dict, expect_restart=lambda: prompts.append(1))) as server:

@@ -14,7 +14,7 @@ from __future__ import annotations
 
 import argparse
 import sys
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from contextlib import AbstractContextManager, ExitStack
 from dataclasses import dataclass, replace
 from functools import partial
@@ -126,6 +126,7 @@ class ThisMachine:
     why_unreachable: Callable[[Fleet], str] = lambda _: ""
     elsewhere: Callable[[RecoveryReport, Source], Elsewhere | None] = lambda *_: None
     name_subject: Callable[[], None] = lambda: None
+    announce: Callable[[Sequence[str]], None] = lambda _: None  # a new record, to the agents at these addresses
 
 
 def add_arguments(parser: argparse.ArgumentParser) -> None:
@@ -172,7 +173,7 @@ def _recover(parser: argparse.ArgumentParser, args: argparse.Namespace) -> int:
     from agent.cli.recover.sources import sources_with
     from agent.cli.snapshot.point_replay import replay_with
     from agent.wiring.clients import Wiring
-    from agent.wiring.status_client import ask_for_view
+    from agent.wiring.status_client import announce_record, ask_for_view
 
     check_tls_arguments(parser, args)
     check_copy_arguments(parser, args)
@@ -198,6 +199,7 @@ def _recover(parser: argparse.ArgumentParser, args: argparse.Namespace) -> int:
         why_unreachable=partial(_why_unreachable, clients),
         elsewhere=partial(_elsewhere, clients, accepts_loss=args.replace_living_cluster and settings.named is None),
         name_subject=partial(name_subject, settings),
+        announce=partial(announce_record, settings, own_address=clients.me.private_ip),
     )
     asks = prompt if sys.stdin.isatty() else None
     if backups is None and not args.from_copy:
@@ -254,7 +256,7 @@ def recover_from_backups(
 def _request(args: argparse.Namespace, here: ThisMachine) -> Request:
     exclude = tuple(InstanceId(each) for each in dict.fromkeys(args.exclude) if each != OLD_SITE)
     request = Request(args.source, exclude, args.why, dry_run=args.dry_run, as_json=args.json, access=here.access)
-    return replace(request, read_replaced=here.read_replaced, elsewhere=here.elsewhere)
+    return replace(request, read_replaced=here.read_replaced, elsewhere=here.elsewhere, announce=here.announce)
 
 
 def _operator(args: argparse.Namespace, here: ThisMachine, who: str, asks: Callable[[str], str] | None) -> Operator:

@@ -21,6 +21,7 @@ from agent.cli.recover.output import (
     result_as_json,
 )
 from agent.cli.recover.plan import choice
+from agent.cli.recover.plan.agents import advice_on_excluded, reachable_agents
 from agent.cli.recover.plan.records.without_quorum import lacks_records
 from agent.cli.recover.plan.report import RecoveryReport
 from agent.cli.recover.plan.source_checks import check_backup
@@ -72,7 +73,8 @@ def recover(
         raise
     held = () if plan.stop_first else holds_in_force(report, hold, tags_too=not plan.initial_members)
     asks = None if operator.yes or request.dry_run else operator.prompt
-    plan, locks = _show_plan(replace(plan, warnings=(*plan.warnings, *held)), report, locks, asks, output)
+    to_stop = () if plan.idle or plan.stop_first else advice_on_excluded(report, request.exclude)
+    plan, locks = _show_plan(replace(plan, warnings=(*plan.warnings, *held, *to_stop)), report, locks, asks, output)
 
     if request.dry_run or plan.idle:
         return print_result(report, plan, request, (), "nothing was done" if request.dry_run else "nothing to do")
@@ -103,9 +105,11 @@ def recover(
     plan = _unchanged(plan, fresh if isinstance(fresh, choice.Refusal) else locks.in_plan(fresh, report))
     plan = _plan_or_raise(check_backup(plan, found, report.policy.quota_bytes, request.access))
     if plan.idle or plan.exclusions:
-        return print_result(report, plan, request, write_exclusions(clients, plan), _after_exclusions(plan, held))
+        return print_result(
+            report, plan, request, write_exclusions(clients, plan), _after_exclusions(plan, held, to_stop)
+        )
     written = _write(clients, report, plan, source, request, operator, locks)
-    message = "; ".join((f"generation {plan.generation} is written", *written.notes, *(held or (WATCH,))))
+    message = "; ".join((f"generation {plan.generation} is written", *written.notes, *(held or (WATCH,)), *to_stop))
     print_result(report, plan, request, (record_key(plan.generation), *written.keys), message)
     return written.exit_code
 
@@ -122,8 +126,11 @@ def _write(
     record = next_record(report, plan, source, request, operator)
     create = partial(write_record, clients, report.head, plan=plan, stopper=request.stopper, locks=locks, source=source)
     if request.other is not None and isinstance(source, choice.FromSnapshot):
-        return request.other.write(report, record, source.manifest, operator.name, create)
-    return Written(create(record))
+        written = request.other.write(report, record, source.manifest, operator.name, create)
+    else:
+        written = Written(create(record))
+    request.announce(reachable_agents(report))
+    return written
 
 
 def _show_plan(
@@ -136,9 +143,10 @@ def _show_plan(
     return locks.in_plan(plan, report), locks
 
 
-def _after_exclusions(plan: choice.RecoveryPlan, held: tuple[str, ...]) -> str:
+def _after_exclusions(plan: choice.RecoveryPlan, held: tuple[str, ...], to_stop: tuple[str, ...]) -> str:
     waits = ("the agents still wait: `recover --dry-run` says for what",) if plan.awaits_more else ()
-    return "; ".join((*waits, *held)) or "the agents take it from here"
+    next_steps = (*waits, *held) or ("the agents take it from here",)
+    return "; ".join((*next_steps, *to_stop))
 
 
 def _records_first(report: RecoveryReport, request: Request, output: Output) -> int | None:

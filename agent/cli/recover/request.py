@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Protocol
 
@@ -53,6 +53,7 @@ class Request:
     sources: Sources | None = None
     write_records: Callable[[Mapping[str, object] | None], int] | None = None  # as `--records` does
     other: OtherSource | None = None  # with `--as-of` or `--from-copy`; `source` names those backups
+    announce: Callable[[Sequence[str]], None] = lambda _: None  # a new record, to the agents at these addresses
 
 
 @dataclass(frozen=True, slots=True)

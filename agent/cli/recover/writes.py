@@ -139,7 +139,7 @@ def _evidence(report: RecoveryReport, request: Request, operator: Operator) -> d
         "by": operator.name,
         "why": request.why,
         "from": request.source or "survivor",
-        "excluded": sorted(request.exclude),
+        "excluded": sorted({*request.exclude, *report.excluded_ids}),
         "life": life.value,
         "because": why,
         "reports": {each.report.instance: report_line(each, report.policy) for each in report.filed},

@@ -22,6 +22,7 @@ from agent.model.aws.fleet import Instance
 from agent.model.aws.lifecycle import LifecyclePhase, awaits_a_hook, phase_of
 from agent.model.decision.actions import Decision, MarkUnhealthy, MoveLeader, Outcome
 from agent.model.etcd.cluster import Member, Membership, MemberStatus, quorum_of
+from agent.model.hold import in_force
 from agent.model.ids import InstanceId
 from agent.model.known import Unknown
 from agent.model.memory.health import KEPT_MEANS
@@ -84,7 +85,9 @@ def replace_stalled_voter(s: Situation) -> Decision | None:
     if not all(_waits_as_working_voter(s, each, membership) for each in changing):
         return None
     stalled = s.memory.health.stalled_since(s.o.now)
-    for voter in (each for each in voters if each.id in stalled and fleet.lifecycle_of(each.name) == "InService"):
+    held = {str(each.id) for each in fleet.instances if in_force(each.hold, has_generation=True)}
+    in_service = (each for each in voters if fleet.lifecycle_of(each.name) == "InService")
+    for voter in (each for each in in_service if each.id in stalled and each.name not in held):
         due = stalled[voter.id] + learner_timeout(s)
         if voter.name != s.me.instance and s.o.now >= due and (s.o.local_is_leader or may_stand_in(due, s.o)):
             since = s.o.timestamp(stalled[voter.id])

@@ -7,7 +7,7 @@ that runs in the fleet (its record may be under another prefix).
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Collection, Mapping, Sequence
 
 from agent.decide.formation.initial_members import able_to_start, why_left_out
 from agent.decide.shared.missing_generation import MISSING_RECORDS_ADVICE
@@ -144,10 +144,14 @@ def choose_initial_members(
     return choose_by_peer_url(fleet, {instance: report.peer_url for instance, report in present.items()})
 
 
-def choose_by_peer_url(fleet: Fleet, urls: Mapping[Instance, PeerUrl]) -> dict[InstanceId, PeerUrl] | None:
-    """Like `choose_initial_members`, but from peer URLs, so the instances need not have reported."""
+def choose_by_peer_url(
+    fleet: Fleet, urls: Mapping[Instance, PeerUrl], first: Collection[str] = ()
+) -> dict[InstanceId, PeerUrl] | None:
+    """Like `choose_initial_members`, but from peer URLs, so the instances need not have reported. Prefer `first`."""
     count = voter_target(min(len(urls), max(1, fleet.desired_capacity)))
-    members = {instance.id: urls[instance] for instance in _spread_over_zones(list(urls))[:count]}
+    order = _spread_over_zones(sorted(urls, key=lambda each: each.id not in first))
+    order.sort(key=lambda each: each.id not in first)
+    members = {instance.id: urls[instance] for instance in order[:count]}
     return members if len(set(members.values())) == len(members) else None
 
 

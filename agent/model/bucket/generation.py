@@ -154,6 +154,14 @@ class GenerationRecord:
             return None
 
     @property
+    def excluded(self) -> tuple[InstanceId, ...]:
+        """What an operator had excluded from the generation that this one replaces."""
+        try:
+            return _instances(Document(self.cause.evidence), "excluded")
+        except ValueError:
+            return ()
+
+    @property
     def serving_since(self) -> datetime:
         """When the generation was created. For a record that was written anew: when it is first known to have run."""
         try:

@@ -97,3 +97,12 @@ def exclusion(names: Iterable[str], effect: str = "", only_if: str = "", on: Ite
 
 def repair(what: str, *instances: str, only_if: str = "") -> Step:
     return Step(Do.REPAIR, what.rstrip("."), instances, only_if=only_if)
+
+
+def stop_excluded(*instances: str, only_if: str = "") -> Step:
+    """Return the step for excluded instances that may still run. Only the operator knows whether a disk is needed."""
+    what = (
+        f"stop or terminate {' and '.join(instances)}: an excluded member can accept writes until its agent reads the "
+        "new record. Its disk may hold later writes, which the new generation lacks: to keep them, copy it first"
+    )
+    return repair(what, *instances, only_if=only_if)

@@ -41,6 +41,7 @@ def check_loss(o: Observation, memory: Memory) -> tuple[str, ...]:
     voters = [[each.id for each in members if not each.is_learner] for members in lists if members]
     entries = [each for members in lists for each in members]
     accounted = with_data | absent_unmanaged_members(entries, excluded, o, memory)
+    accounted |= {each.id for each in entries if str(each.id) in excluded}
     named = {each.name for each in entries if each.id not in accounted and each.name}
     may_start = [each.instance for each in reports.values() if each.seat is generation.InitialSlot.OPEN]
     return failing(

@@ -13,6 +13,7 @@ from agent.model.aws.fleet import InstanceState
 from agent.model.decision import actions
 from agent.model.decision.tasks import Defragment
 from agent.model.etcd.cluster import Answers, MemberMetrics
+from agent.model.hold import Hold
 from agent.model.known import NOT_ASKED
 from agent.model.memory import remember_probe
 from agent.model.memory.attempts import Attempt
@@ -276,6 +277,13 @@ def test_the_safety_check_wants_a_reason_for_a_transfer():
 def test_it_is_marked_unhealthy(example):
     assert example.action == actions.MarkUnhealthy(MEMBERS[C], C)
     assert example.action.relies_on_voters()
+
+
+def test_a_hold_tag_keeps_its_instance():
+    tagged = replace(instance(C), hold=Hold("a tag", "its disk is being examined"))
+    example = stalled_for(600).seeing(fleet=fleet(instance(A), instance(B), tagged))
+    assert example.decided.action == actions.NoAction()
+    assert example.checks_against(actions.MarkUnhealthy(MEMBERS[C], C))
 
 
 @for_each(

@@ -23,4 +23,10 @@ MUTANTS = (
         TESTS,
         returns("why_agents_would_not_follow", "None"),
     ),
+    Mutant(
+        "a-standby-replaces-a-living-voter",
+        "It and one voter are a new quorum, beside two voters that have not read the record.",
+        TESTS,
+        returns("living_voters", "frozenset()"),
+    ),
 )

@@ -4,10 +4,13 @@ from __future__ import annotations
 
 from datetime import timedelta
 
+from agent.decide.recovery.loss import known_log_end
 from agent.model.aws.fleet import InstanceState
+from agent.model.bucket.generation import Exclusion
 from agent.model.decision.actions import StopEtcd, StopReason
 from tests.kit.examples.cluster import (
     LONG_AGO,
+    MEMBERS,
     NOW,
     TIMEOUT,
     A,
@@ -47,3 +50,12 @@ class TestStoppingEtcdForARescue:
         assert not is_rejected(self.stop, a_lost_three(A).seeing(location=TIMEOUT)), "EC2 lists both as terminated"
         unread = a_lost_three(A).seeing(location=TIMEOUT, head=TIMEOUT).checks_against(self.stop)
         assert "cannot confirm that the cluster is in this account and region" in unread
+
+    def test_a_member_that_is_excluded_by_its_id_needs_no_location(self) -> None:
+        listed = fleet(
+            instance(A), instance(B, InstanceState.TERMINATED), *map(instance, (D, E)), unheard_of=frozenset({C})
+        )
+        unread = a_lost_three(A).seeing(fleet=listed, location=TIMEOUT)
+        for member, rejected in ((B, True), (C, False)):
+            exclusion = Exclusion(str(MEMBERS[member]), "", "ann", NOW, known_log_end(unread.o))
+            assert is_rejected(self.stop, unread.seeing(exclusions=(exclusion,))) is rejected

@@ -9,14 +9,16 @@ from __future__ import annotations
 
 from collections.abc import Collection, Iterator, Mapping
 
-from agent.cli.recover.plan.report import Obstacle, RecoveryReport
+from agent.cli.recover.plan.report import AgentCondition, Liveness, Obstacle, RecoveryReport, liveness_of
 from agent.cli.shared.holds import cluster_holds
 from agent.model.bucket.generation import Formed
+from agent.model.decision.advice import stop_excluded
 from agent.model.etcd.cluster import quorum_of
 from agent.model.etcd.versions import CORRUPTING_VERSIONS, what_to_install
 from agent.model.hold import in_force
 from agent.model.ids import InstanceId
 from agent.model.known import Unknown
+from agent.summary.last_known_members import last_known_members
 
 DISARM = "cut the clients off, and run `etcdctl alarm disarm`"
 
@@ -55,11 +57,44 @@ def following_warnings(facts: RecoveryReport, members: Collection[InstanceId]) -
         yield f"the agents of {unasked} cannot be asked from here: check in `status` that they run and do not alert"
     if facts.unreachable and set(members) - {each.instance for each in facts.fresh}:
         yield "no agent can be asked from here, so it is unchecked whether they stop the old cluster and start the new"
+    yield from _two_quorums(living_voters(facts), members)
     of_members = in_force(*(each.hold for each in facts.fleet.up if each.id in members), has_generation=True)
     for hold in (*cluster_holds(facts.fleet, has_generation=True), *of_members):
         yield f"initial members start only once this tag is removed: {hold}"
     if _is_corrupt(facts):
         yield "a CORRUPT alarm can come late: choose a source from before the members' data diverged"
+
+
+def living_voters(facts: RecoveryReport) -> frozenset[str]:
+    """Return the voters of a cluster that serves, or its last known ones if this machine cannot ask it."""
+    if not isinstance(facts.o.membership, Unknown):
+        return frozenset(each.name for each in facts.o.membership.voters)
+    state, last = liveness_of(facts)[0], last_known_members(facts.o)
+    if last is not None and (state is Liveness.SERVES or (state is Liveness.UNKNOWN and facts.unreachable)):
+        return frozenset(each.name for each in last.members if not each.is_learner)
+    return frozenset()
+
+
+def _two_quorums(voters: frozenset[str], members: Collection[InstanceId]) -> Iterator[str]:
+    """An initial member fences its old data before it starts. Warn if a new quorum need not end the old one by that."""
+    fenced = max(0, quorum_of(len(members)) - len(set(members) - voters))
+    if len(voters) - fenced >= quorum_of(len(voters)):
+        names = ", ".join(sorted(voters.difference(members) or voters))
+        yield f"both generations may serve until the agents of {names} read the record: stop the clients first"
+
+
+def reachable_agents(facts: RecoveryReport) -> list[str]:
+    """Return the addresses of the agents to tell of a new record. Without a route, they may be other machines'."""
+    return [] if facts.unreachable else [each.private_ip for each in facts.fleet.up if each.private_ip]
+
+
+def advice_on_excluded(facts: RecoveryReport, exclude: Collection[InstanceId]) -> tuple[str, ...]:
+    """Return what to do about excluded instances that may run, unless their agents are known to read the bucket."""
+    following = {name for name, each in facts.agents.items() if isinstance(each, AgentCondition) and not each.obstacle}
+    following |= {each.instance for each in facts.fresh}
+    up = {*(each.id for each in facts.fleet.up), *facts.unlisted}
+    names = sorted((up & {*exclude, *facts.excluded_ids}) - following)
+    return (stop_excluded(*names).what,) if names else ()
 
 
 def _is_corrupt(facts: RecoveryReport) -> bool:

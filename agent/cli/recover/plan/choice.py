@@ -13,7 +13,7 @@ from datetime import timedelta
 from typing import assert_never
 
 from agent.cli.recover.plan import copies, imports, moves, other_backups, own_data, points, suggestions
-from agent.cli.recover.plan.agents import following_warnings, why_agents_would_not_follow
+from agent.cli.recover.plan.agents import following_warnings, living_voters, why_agents_would_not_follow
 from agent.cli.recover.plan.older_snapshot import lost_by, newest_readable
 from agent.cli.recover.plan.report import Liveness, RecoveryReport, liveness_of, silent
 from agent.cli.snapshot.points import Reached, reach_of
@@ -652,7 +652,10 @@ def place_in_history(source: FromSnapshot | FromPoint) -> SnapshotName:
 
 
 def _initial_members(facts: RecoveryReport, without: frozenset[InstanceId]) -> dict[InstanceId, PeerUrl] | Refusal:
-    """Choose among the instances that are up and not terminating. If enough have a fresh report, use only those."""
+    """Choose among the instances that are up and not terminating. If enough have a fresh report, use only those.
+
+    Living voters come first: a standby learner and one of three voters would be a quorum beside the other two.
+    """
     reported = {each.instance: each.peer_url for each in facts.fresh}
     urls = {
         each: url
@@ -669,7 +672,7 @@ def _initial_members(facts: RecoveryReport, without: frozenset[InstanceId]) -> d
         return Refusal(f"no instance can start etcd: {'; '.join(f'{name}: {why}' for name, why in unable.items())}")
     reporting = {each: url for each, url in urls.items() if each.id in reported}
     enough = len(reporting) >= max(1, min(len(urls), facts.fleet.desired_capacity))
-    members = choose_by_peer_url(facts.fleet, reporting if enough else urls)
+    members = choose_by_peer_url(facts.fleet, reporting if enough else urls, first=living_voters(facts))
     return members or Refusal("two instances have the same peer URL: --exclude one of them")
 
 
@@ -743,7 +746,8 @@ def _end_of_old_members(facts: RecoveryReport, number: GenerationNumber, stops: 
         yield "if this command is killed meanwhile, `hold off` brings the cluster back"
     elif number > 1:
         serving = duration(facts.policy.head_interval)
-        yield f"members of older generations stop when their agents read the record: within {serving} if serving"
+        when = f"within seconds if this command reaches them, otherwise within {serving} if serving"
+        yield f"members of older generations stop when their agents read the record: {when}"
     if number > 1:
         kept = "; nothing is deleted" if facts.live is None else ""
         yield f"their data goes to quarantine/ below etcd.data_root on each instance{kept}"

@@ -12,7 +12,7 @@ from agent.model.hold import Hold
 from agent.model.host.disk import Data, Disk, EtcdStopped, Stage
 from agent.model.known import NOT_ASKED, Unknown, UnknownReason
 from tests.kit.examples import cluster
-from tests.kit.examples.cluster import SILENT, A, B, C, Example
+from tests.kit.examples.cluster import SILENT, A, B, C, D, Example
 from tests.kit.examples.points import POINT, living, seeing_too
 
 ALARM = ("memberID:12 alarm:CORRUPT ",)
@@ -112,3 +112,27 @@ def test_an_alert_on_corruption_does_not_keep_a_replaced_member_serving(example:
 
 def test_a_removed_member_is_left_alone_under_the_alarm() -> None:
     assert CORRUPT.seeing(disk=Disk(cluster.identity(A, Stage.FENCED), Data.PRESENT)).rule == "corruption"
+
+
+def with_a_standby(desired: int = 4) -> RecoveryReport:
+    """The learner's zone comes first."""
+    standby = replace(cluster.instance(D), zone="zone-0")
+    fleet = cluster.fleet(*map(cluster.instance, (A, B, C)), standby, desired=desired)
+    members = cluster.membership(*map(cluster.voter, (A, B, C)), cluster.learner(D))
+    report = seeing_too(living(), fleet=fleet, membership=members)
+    return replace(report, fleet=fleet, peer_urls={each: cluster.peer(each) for each in (A, B, C, D)})
+
+
+@pytest.mark.parametrize("has_route", [True, False])
+def test_the_living_voters_are_the_initial_members_and_not_the_standby(has_route: bool) -> None:
+    report = with_a_standby()
+    if not has_route:
+        report = replace(seeing_too(report, membership=SILENT), answers={}, unreachable="no route")
+    plan = plan_recovery(report, FromNothing(), (), None)
+    assert set(plan.initial_members) == {A, B, C}
+    assert not any("both generations" in each for each in plan.warnings)
+
+
+def test_a_new_quorum_that_leaves_the_old_one_is_a_warning() -> None:
+    plan = plan_recovery(with_a_standby(desired=1), FromNothing(), (), None)
+    assert any(f"both generations may serve until the agents of {B}, {C} " in each for each in plan.warnings)

@@ -159,7 +159,8 @@ def _risk(facts: RecoveryReport, excluded: Collection[str], doubtful: Sequence[U
     may_run = {*(each.id for each in facts.fleet.up), *facts.unlisted, *(each.name for each in doubtful)}
     leaderless = {name for name, status in facts.answers.items() if not status.sees_a_leader}
     names = ", ".join(sorted(may_run.intersection(excluded) - leaderless))
-    return names and f"excluded, and possibly running: {names}; if they are serving, their writes are lost"
+    lost = "if they are serving, their writes are lost. Stop or terminate them: their disks may hold later writes"
+    return names and f"excluded, and possibly running: {names}; {lost}"
 
 
 def _unaccounted(

@@ -1,0 +1,49 @@
+"""Finds the instances that were excluded from the replaced generation, and that may still serve it."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+
+from agent.model.aws.fleet import UP
+from agent.model.decision.advice import stop_excluded
+from agent.summary import steps
+from agent.summary.evidence import Evidence
+from agent.summary.values import AgentState, Problem, Summary
+from agent.summary.views import AgentView
+
+
+def fenced(e: Evidence) -> frozenset[tuple[int, str]]:
+    """Return each excluded instance that has rejoined or fenced its data, with the number of the newest generation."""
+    head = e.facts.generation
+    if head is None:
+        return frozenset()
+    names = {name for number, name in e.fenced if number == head.number}
+    names |= e.roster.instances if e.roster.generation == head.number else set()
+    names |= {each.instance for each in e.views if _has_fenced(each, head.number)}
+    return frozenset((head.number, name) for name in head.excluded if name in names)
+
+
+def _has_fenced(view: AgentView, newest: int) -> bool:
+    """An older agent does not tell. It fences in the round after it has heard of the record, if it reads the bucket."""
+    if view.may_serve is None:
+        return view.facts.generation is not None and view.facts.generation.number >= newest and not view.outages
+    return not 0 < view.may_serve < newest
+
+
+def unfenced(e: Evidence) -> set[str]:
+    """Return the excluded instances whose data of a replaced generation is not known to be fenced."""
+    head = e.facts.generation
+    return set(head.excluded if head else ()) - {name for _, name in fenced(e)}
+
+
+def of_excluded(s: Summary, e: Evidence) -> Iterator[Problem]:
+    """Yield one problem for all of them that are up."""
+    machines = e.facts.machines.listed if e.facts.machines else ()
+    names = sorted(unfenced(e).intersection(each.instance for each in machines if each.state in UP))
+    if not names:
+        return
+    what = f"{' and '.join(names)} {'is' if len(names) == 1 else 'are'} excluded, but may still serve the replaced data"
+    can_be_reached = {each.instance for each in s.members if each.agent is AgentState.DOWN}.issuperset(names)
+    start_agents = (steps.start_agent(*names),) if can_be_reached else ()
+    stop = stop_excluded(*names, only_if="that is impossible" if start_agents else "")
+    yield Problem(what, entry="EtcdNewGeneration").advising(*start_agents, stop)
