@@ -88,12 +88,16 @@ class OperatorFaults(Walk):
 
     def type_recover_at(self) -> None:
         """Return to a recent revision or time, and perhaps to the undone state afterwards."""
+        if point := self._recent_point():
+            self._recover(point)
+
+    def _recent_point(self) -> str:
         newest = self.sim.lineage_of(self.sim.newest()) if self.sim.records else None
         if newest is None:
-            return
+            return ""
         revision = self.random.choice([each.revision for each in islice(history(newest.committed), 30)])
         time = self.sim.now - timedelta(seconds=self.random.uniform(0, 40))
-        self._recover(f"--at {self.random.choice((revision, revision, f'{time:%FT%XZ}'))}")
+        return f"--at {self.random.choice((revision, revision, f'{time:%FT%XZ}'))}"
 
     def type_recover_from(self) -> None:
         machine, names = self.any_machine(), [str(each) for each in self.sim.snapshot_names()]

@@ -1,7 +1,7 @@
 """What an operator's commands may do beyond `promises`, and what they guarantee. It shares no code with them.
 
 An operator may give up writes, by naming the source of the next generation. With `--replace-living-cluster`, the
-replaced cluster may also take writes until its agents fence it, unless `--at` has said that it stopped them.
+replaced cluster may also take writes until its agents fence it, unless the plan has said that it stops them.
 
 1. Without that flag, no record is written while the cluster has a leader, and no old member takes a write afterwards.
 2. The next generation has exactly the named source. `--at REVISION` gives the state that the cluster had then.
@@ -10,19 +10,23 @@ replaced cluster may also take writes until its agents fence it, unless `--at` h
 5. A dry run changes nothing, and neither does a command that says so. A `recover` that fails either leaves the hold as
    it was, or tells the operator to run `hold off`.
 6. `restart` stops only the etcd process that a recent request names, and never a leader or one of two voters.
+7. `replace` ends no disk that the quorum needs.
+
+A colleague's `hold on` or `hold off` excuses nothing. Up to release 0.3.0 they overwrite the hold unconditionally, as
+`Sim.hold` and `Sim.release` do. A stopped cluster may then take writes, but the command must not exit with 0.
 """
 
 from __future__ import annotations
 
 from argparse import Namespace
 from dataclasses import dataclass
-from datetime import timedelta
+from datetime import datetime, timedelta
 from typing import TYPE_CHECKING
 
 from agent.model.bucket.generation import REWRITTEN, GenerationRecord
 from agent.model.bucket.log_archive import AtRevision
 from agent.model.ids import GenerationNumber, InstanceId, Nonce
-from tests.simulation.logs import Entry, Lineage, acknowledged
+from tests.simulation.logs import Entry, Lineage, acknowledged, keeps_a_quorum
 from tests.simulation.machines import START, Broken, Machine
 
 if TYPE_CHECKING:
@@ -32,17 +36,19 @@ if TYPE_CHECKING:
 
 UNMANAGED = InstanceId("unmanaged")
 STOPS = '"writer"'  # in hold.json
-WILL_STOP = "stops taking writes, and its last entry is archived"
+WILL_STOP = "stops taking writes"
+WILL_ARCHIVE = "and its last entry is archived"
 STILL_HELD = ("THE CLUSTER IS STILL ON HOLD", "THE CLUSTER MAY STILL REFUSE WRITES")
 
 
-@dataclass(frozen=True, slots=True)
+@dataclass(slots=True)
 class Order:
     """The request behind a record that `recover` writes."""
 
     args: Namespace
     stopped: Lineage | None  # the cluster that it has promised to stop
-    holds: list[str]  # see `Shell.holds`
+    shell: Shell
+    has_succeeded: bool = False
 
 
 class CommandPromises:
@@ -53,6 +59,7 @@ class CommandPromises:
         self.stopping: set[GenerationNumber | None] = set()  # that a hold of `recover --at` has named
         self._replaced: list[Lineage] = []  # all that began before the last ordered generation
         self._source: Entry | None = None  # of that generation
+        self._overwritten_at: datetime | None = None  # the hold, by an older release
 
     def given_up(self) -> set[Entry]:
         """Return the acknowledged writes that the last source which an operator named does not have."""
@@ -64,11 +71,22 @@ class CommandPromises:
     def may_write(self, lineage: Lineage) -> bool:
         """Return whether an operator has replaced this living cluster, and nothing has to stop its writes at once."""
         order = self._replaced_alive.get(lineage)
-        return order is not None and not (order.stopped is lineage and self._has_the_hold(order))
+        return order is not None and (order.stopped is not lineage or self._may_fail_to_stop(order))
 
-    def _has_the_hold(self, order: Order) -> bool:
-        """Return whether no other command has changed the hold. `hold off` lets a stopped cluster go on."""
-        return not order.holds or self.sim.objects.get("hold.json", ("",))[0] in order.holds
+    def at_unconditional_write(self) -> None:
+        self._overwritten_at = self.sim.now
+
+    def _may_fail_to_stop(self, order: Order) -> bool:
+        is_overwritten = self._overwritten_at is not None and self._overwritten_at >= order.shell.round_began
+        return is_overwritten and not order.has_succeeded
+
+    def at_ending(self, machine: Machine) -> None:
+        """Check an instance whose hook `replace` completes."""
+        lineage = machine.data and machine.data.lineage
+        if lineage and lineage.superseded_at is None and machine.volume is None:
+            others = [each.data for each in self.sim.machines.values() if each.exists and each is not machine]
+            if keeps_a_quorum(lineage, [machine.data, *others]) and not keeps_a_quorum(lineage, others):
+                raise Broken(f"`replace` ends {machine.id}, whose disk the quorum needs")
 
     def may_stop(self, agent: Agent) -> bool:
         """Return whether `recover --at` has stopped this agent's generation, and the agent has not read the end."""
@@ -100,7 +118,7 @@ class CommandPromises:
         """Note a record that a command is about to write. One that is only written anew has no exception."""
         if record.cause.kind == "operator" and not record.filed_as and REWRITTEN not in record.cause.evidence:
             stopped = self.sim.lineage_of(self.sim.newest()) if WILL_STOP in shell.screen.getvalue() else None
-            self.orders.setdefault(record.nonce, Order(shell.args, stopped, shell.holds))
+            self.orders.setdefault(record.nonce, Order(shell.args, stopped, shell))
 
     def at_creation(self, record: GenerationRecord) -> None:
         sim, order = self.sim, self.orders[record.nonce]
@@ -110,8 +128,8 @@ class CommandPromises:
             self._replaced_alive |= dict.fromkeys(alive, order)
         elif any(map(sim.leader, alive)):
             raise Broken(f"generation {record.generation} replaces a living cluster without a warning")
-        if order.stopped is not None and self._has_the_hold(order):
-            self._can_return(order.stopped)
+        if order.stopped is not None and not self._may_fail_to_stop(order):
+            self._can_return(order)
         self._has_the_named_source(order.args, record, source)
         self._stands_alone(record, alive)
         served = max((each.committed.revision for each in sim.lineages.values()), default=0)
@@ -119,8 +137,10 @@ class CommandPromises:
             raise Broken(f"generation {record.generation} repeats revisions: {served} was served")
         self._replaced, self._source = list(sim.lineages.values()), source
 
-    def _can_return(self, lineage: Lineage) -> None:
-        sim = self.sim
+    def _can_return(self, order: Order) -> None:
+        sim, lineage = self.sim, order.stopped
+        if WILL_ARCHIVE not in order.shell.screen.getvalue():
+            return
         generation = sim.record_of(lineage).generation
         saved = sim.archive_promises.restorable(generation, sim.now)
         saved |= {each for _, content in sim.sound_snapshots() for each in acknowledged(content)}
@@ -152,6 +172,12 @@ class CommandPromises:
                 raise Broken(f"generation {record.generation} is written beside the unmanaged {each.id}")
 
     def at_exit(self, shell: Shell, command: str, args: Namespace, code: int, text: str) -> None:
+        for order in (each for each in self.orders.values() if each.shell is shell and each.stopped and code == 0):
+            if self._may_fail_to_stop(order):
+                self._can_return(order)
+            if order.stopped.writes != order.stopped.superseded_at:
+                raise Broken("`recover` exits with 0, and the cluster that it stopped took writes after the record")
+            order.has_succeeded = True
         says_so = any(each in text.lower() for each in ("nothing was changed", "nothing was done", "nothing to do"))
         if shell.changes and (says_so or getattr(args, "dry_run", False)):
             raise Broken(f"`{command}` has changed something, and says that it has not")

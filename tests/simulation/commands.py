@@ -20,6 +20,8 @@ from agent.cli import hold
 from agent.cli.main import parser_for
 from agent.cli.recover import command as recover
 from agent.cli.recover.plan.source_checks import Access
+from agent.cli.replace.command import replace_with
+from agent.cli.replace.reading import Reader
 from agent.cli.restart import command as restart
 from agent.cli.shared.exit_codes import EXIT_FAILED, EXIT_INTERRUPTED
 from agent.cli.snapshot.creation import local_voter, take, take_at
@@ -31,7 +33,7 @@ from agent.cli.upgrade import command as upgrade
 from agent.model.faults import CallError
 from agent.model.ids import InstanceId
 from tests.simulation.machines import Broken, Crash
-from tests.simulation.shell import ArchiveTasks, CommandFaults, LockDatabases, Shell, SnapshotTasks
+from tests.simulation.shell import ArchiveTasks, CommandFaults, LockDatabases, Shell, SnapshotTasks, Termination
 from tests.simulation.status import AgentPorts, Status
 
 if TYPE_CHECKING:
@@ -50,6 +52,7 @@ class Ended:
     text: str = ""  # all that it printed
     changes: int = 0  # see `Shell.changes`
     was_killed: bool = False
+    requests: Sequence[bool] = ()  # see `Shell.requests`
 
 
 def type_command(sim: Sim, words: Sequence[str], on: InstanceId | None = None) -> int:
@@ -80,7 +83,7 @@ def run_command(
     sim.tell(f"`{words[1]}` exits with {code}")
     sim.command_promises.at_exit(shell, words[1], args, code, screen.getvalue())
     sim.check()
-    return Ended(code, screen.getvalue(), shell.changes, not shell.alive)
+    return Ended(code, screen.getvalue(), shell.changes, not shell.alive, shell.requests)
 
 
 def _parsed(words: Sequence[str]) -> Namespace:
@@ -143,6 +146,32 @@ def _restart(shell: Shell, args: Namespace) -> int:
     return restart.restart_with(args, shell.tools, AgentPorts(shell), WHO, "the simulated cluster")
 
 
+class _Reader(Reader):
+    """The real reads of `replace`, with the simulated group and the agents' simulated ports."""
+
+    def __init__(self, shell: Shell, instance: InstanceId) -> None:
+        unused = {"aws": None, "settings": SimpleNamespace(autoscaling=SimpleNamespace(hooks=()))}
+        super().__init__(SimpleNamespace(**vars(shell.tools) | unused), instance)
+        self.termination, self.ports = Termination(shell, instance), AgentPorts(shell)
+
+    def _ask_agent(self, address):
+        return self.ports.ask(address)
+
+    def _ask_for_summary(self, fleet):
+        reached = (self.ports.sim.agents[each.id] for each in fleet.up if self.ports.view(each.id).view)
+        return next(filter(None, (each.summary() for each in reached)), None)
+
+    def _ask_for_notices(self, members):
+        return self.ports.spot_notices([each.name for each in members if each.name in self.ports.sim.agents])
+
+    def _why_unseen(self, fleet):
+        return ""
+
+
+def _replace(shell: Shell, args: Namespace) -> int:
+    return replace_with(args, _Reader(shell, args.instance), shell.tools.clock, "the simulated cluster", lambda: None)
+
+
 def _switchover(shell: Shell, args: Namespace) -> int:
     def with_spot_notice(voters):
         noticed = {name for name, each in shell.sim.agents.items() if each.machine.notice is not None}
@@ -173,6 +202,7 @@ def _snapshot_drill(shell: Shell, args: Namespace) -> int:
 COMMANDS: dict[tuple[str, ...], Callable[[Shell, Namespace], int]] = {
     ("hold",): _hold,
     ("recover",): _recover,
+    ("replace",): _replace,
     ("restart",): _restart,
     ("switchover",): _switchover,
     ("upgrade", "back"): _upgrade_back,

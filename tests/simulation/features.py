@@ -25,6 +25,7 @@ class Feature(StrEnum):
     COMMANDS = "commands"  # an operator types them meanwhile
     ADOPT = "adopt"
     RELEASE = "release"
+    MISHAPS = "mishaps"  # of commands; no seed draws it, because it would hide the other faults behind recoveries
 
 
 CHOICES: tuple[Mapping[Feature, float], ...] = (
@@ -41,6 +42,8 @@ CHOICES: tuple[Mapping[Feature, float], ...] = (
     {Feature.ADOPT: 0.12, Feature.RELEASE: 0.12},
 )
 """Each is drawn by itself, and gives at most one of its features, with these probabilities."""
+
+DRAWN = tuple(feature for choice in CHOICES for feature in choice)
 
 HANDOVERS = frozenset({Feature.ADOPT, Feature.RELEASE})
 
@@ -75,7 +78,7 @@ def may_be_combined(features: Collection[Feature]) -> bool:
 
 def table_of_pairs(fleets: Iterable[Collection[Feature]]) -> str:
     """Return how many fleets had each pair of features. The diagonal counts each feature; `-` cannot be combined."""
-    order = list(Feature)
+    order = DRAWN
     seen = Counter((a, b) for fleet in fleets for a in fleet for b in fleet)
     lines = [" " * 9 + "".join(f"{each:>9}" for each in order)]
     for row, a in enumerate(order):

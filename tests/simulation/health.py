@@ -98,13 +98,18 @@ class Health:
             del self.replacement_of[old.id]
             self.terminate(old)
         elif new is None and not (self.launches_first and old.up):
-            self.terminate(old)
-            self._launch(old)
+            self.replace_now(old)
         elif (
             new is None
             and sum(self.sim.machines[each].group == old.group for each in self.replacement_of) < self.at_once
         ):
             self.replacement_of[old.id] = self._launch(old)
+
+    def replace_now(self, old: Machine) -> None:
+        """Terminate the instance, and launch another unless one is launched for it already."""
+        self.terminate(old)
+        if self.replacement_of.pop(old.id, None) is None:
+            self._launch(old)
 
     def _launch(self, old: Machine) -> InstanceId:
         new = self.sim.machines[self.sim.launch(after=BOOT_SECONDS)]

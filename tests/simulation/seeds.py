@@ -27,6 +27,7 @@ from tests.simulation.group_faults import HookFaults, HungFaults, WithoutHooks
 from tests.simulation.handover_faults import HandoverFaults
 from tests.simulation.kept import KeptMixedSim, KeptSim
 from tests.simulation.machines import Broken, TlsSetting
+from tests.simulation.mishaps import Mishaps
 from tests.simulation.scenarios import keep_little
 from tests.simulation.sim import Sim
 from tests.simulation.tls_faults import AuthorityFaults, ChangeFaults, FilesFaults
@@ -37,6 +38,7 @@ from tests.simulation.volume_faults import VolumeFaults
 from tests.simulation.walk import FAULTS, WITHIN, Step, Walk, draw
 
 PARTS: Mapping[Feature, type[Walk]] = {
+    Feature.MISHAPS: Mishaps,
     Feature.COMMANDS: OperatorFaults,
     Feature.VERSIONS: VersionFaults,
     Feature.TLS_CHANGE: ChangeFaults,
@@ -143,6 +145,9 @@ def _steps_of(chance: random.Random, count: int, features: Collection[Feature], 
     for part in parts:
         for step in some(max(1, count // 4), {**part.adds, **(part.adds_if_fatal if is_fatal else {})}):
             steps.insert(chance.randint(0, len(steps)), replace(step, pause=step.pause % 40))
+    for name in (name for part in parts for name in part.adds_each):
+        early = chance.randint(0, chance.randint(0, len(steps)))  # most commands refuse in a damaged cluster
+        steps.insert(early, Step(name, chance.getrandbits(32), chance.uniform(0, 20)))
     is_hurried = HandoverFaults in parts  # its commands take a minute
     return tuple(replace(each, pause=each.pause % 40) if is_hurried else each for each in steps)
 

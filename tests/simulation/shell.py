@@ -27,6 +27,7 @@ from agent.decide.recovery.revisions import IMPLAUSIBLE
 from agent.etcd.files import bolt
 from agent.etcd.files.empty_database import empty_snapshot
 from agent.model.aws.ebs import CREATED_FOR_TAG, Attachment, EbsVolume, VolumeSize, VolumeState
+from agent.model.aws.hazards import Refresh
 from agent.model.bucket.generation import Exclusion, GenerationRecord
 from agent.model.bucket.snapshot import BackupInspection, ImportKind, Manifest, Origin, Rescued, SnapshotName
 from agent.model.bucket.stored_hold import StoredHold
@@ -44,7 +45,7 @@ from tests.simulation.fake_archive import SimChunks, SimDatabase, replayer
 from tests.simulation.fake_bucket import SimBucket
 from tests.simulation.fake_etcd import SimEtcd, entry_of
 from tests.simulation.fake_host import SimTaskRunner
-from tests.simulation.fake_services import Fake, Faults, SimClock, SimCloud, SimMetadata
+from tests.simulation.fake_services import BEHIND_AWS, Fake, Faults, SimClock, SimCloud, SimMetadata
 from tests.simulation.logs import DataDir, Entry
 from tests.simulation.machines import START, Broken, Crash, Machine, number
 
@@ -64,6 +65,8 @@ class CommandFaults(Faults):
 
     changes_left: int | None = None  # the same, but it counts the changes, and comes right after the next one
     is_killed: bool = False  # it gets SIGKILL then, and cleans nothing up
+    before_call: Callable[[Shell], None] = lambda _: None  # it may stall the command; see `Shell.requests`
+    has_expired: bool = False  # its credentials: AWS rejects every request
 
 
 class Shell(Agent):
@@ -72,6 +75,7 @@ class Shell(Agent):
     def __init__(self, sim: Sim, on: InstanceId | None = None, faults: CommandFaults | None = None) -> None:
         self.on, self.slept = on, timedelta(0)
         self.changes = 0  # writes that took effect, except those of snapshots
+        self.requests: list[bool] = []  # to AWS and etcd, with the one that it is about to send; True: a change
         self.args = Namespace()
         self.holds: list[str] = []  # each text that it has written to hold.json
         self.screen = StringIO()
@@ -100,7 +104,7 @@ class Shell(Agent):
             policy=self.policy,
             clock=_Clock(self),
             me=OPERATOR if self.on is None else SimMetadata(self).me(),
-            cloud=self.cloud,
+            cloud=_Cloud(self),
             etcd=_Etcd(self, for_archive=True),
             peer_url=lambda ip: replace(self.machine, ip=ip).peer_url,
             ebs=_Ebs(self),
@@ -111,10 +115,28 @@ class Shell(Agent):
         return _Sources(Path("/nowhere"), self, self.tools.etcd, self.tools.store, self.tools.me.instance, None)
 
 
-class _Command(Fake):
-    """Counts the changes, and ends the process with its instance or at a kill."""
+class _Client(Fake):
+    """Lets the command stall before any request, and its credentials expire."""
 
     agent: Shell
+
+    def read(self) -> None:
+        self.announce(is_change=False)
+        super().read()
+
+    def announce(self, *, is_change: bool) -> None:
+        self.agent.requests.append(is_change)
+        self.agent.faults.before_call(self.agent)
+        if self.agent.faults.has_expired and self.agent.alive and self.name in BEHIND_AWS:
+            raise Unavailable(UnknownReason.OURS, f"{self.name}: ExpiredToken (check your credentials)")
+
+
+class _Cloud(_Client, SimCloud):
+    pass
+
+
+class _Command(_Client):
+    """Counts the changes, and ends the process with its instance or at a kill."""
 
     def begin_request(self) -> float:
         self.agent.alive &= self.machine.up and self.machine.hung_since is None
@@ -126,6 +148,7 @@ class _Command(Fake):
             effect()
             self.agent.changes += 1
 
+        self.announce(is_change=True)
         with self._dying():
             super().write(counted)
             self.agent.faults.count_down("changes_left")
@@ -224,7 +247,49 @@ class _Etcd(_Command, SimEtcd):
         self.write(effect)
 
 
-class _Ebs(SimCloud):
+class Termination(_Command):
+    """`agent.aws.termination.Termination`. The group launches the successor at once, and lists no activities."""
+
+    name = "ec2"
+
+    def __init__(self, shell: Shell, instance: InstanceId) -> None:
+        super().__init__(shell, for_archive=True)
+        self.target = self.sim.machines[instance]
+
+    def has_hook(self) -> bool:
+        self.read()
+        return self.sim.health.hooks
+
+    def refreshes(self) -> tuple[Refresh, ...]:
+        self.read()
+        return self.sim.health.refreshes
+
+    def activities(self) -> tuple[()]:
+        self.read()
+        return ()
+
+    def begin(self) -> None:
+        def effect() -> None:
+            if self.target.ending or self.target.group is None:
+                raise Refused(f"{self.target.id} is not in service in a group")
+            self.sim.health.replace_now(self.target)
+
+        self.write(effect)
+
+    def complete_hook(self) -> bool:
+        waited = []
+
+        def effect() -> None:
+            if self.target.exists and self.target.lifecycle == "Terminating:Wait" and not self.target.may_go:
+                waited.append(self.target)
+                self.sim.command_promises.at_ending(self.target)
+                self.sim.health.end(self.target.id)
+
+        self.write(effect)
+        return bool(waited)
+
+
+class _Ebs(_Cloud):
     def listed(self) -> tuple[EbsVolume, ...]:
         self.read()
         return tuple(
@@ -277,6 +342,7 @@ class _Store:
 
 class _Uploads(_Command, SimBucket):
     def write(self, effect: Callable[[], None]) -> None:
+        self.announce(is_change=False)
         with self._dying():
             SimBucket.write(self, effect)
 

@@ -556,11 +556,15 @@ class Sim:
         return max(ends, default=LogEnd(0, 0))
 
     def hold(self, hold: Hold | None = None) -> None:
+        if hold is None:
+            self.command_promises.at_unconditional_write()
         self.held_since = self.held_since or self.now
         self.objects["hold.json"] = ((hold or Hold("an operator", "a test", self.now)).to_json(), self.now)
         self.tell("the cluster is held")
 
     def release(self, text: str = "") -> None:
+        if not text:
+            self.command_promises.at_unconditional_write()
         self.held_since = None
         self.objects["hold.json"] = (text or released("an operator", "", self.now), self.now)
         self.tell("the cluster is released")

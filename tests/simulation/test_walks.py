@@ -11,7 +11,7 @@ import pytest
 
 from tests.kit.checkout import ROOT
 from tests.kit.selection import only
-from tests.simulation.features import Feature, features_of, may_be_combined, table_of_pairs
+from tests.simulation.features import DRAWN, Feature, features_of, may_be_combined, table_of_pairs
 from tests.simulation.machines import Broken
 from tests.simulation.scenarios import Begin, every_seed, whole
 from tests.simulation.seeds import LONG, PARTS, Ended, Trial, play, shrink, trial_of
@@ -34,7 +34,7 @@ def test_every_fault_has_a_method() -> None:
 
 def test_every_pair_of_features_occurs_often() -> None:
     fleets = [features_of(seed) for seed in range(3000)]
-    for pair in map(set, combinations(Feature, 2)):
+    for pair in map(set, combinations(DRAWN, 2)):
         times = sum(pair <= each for each in fleets)
         assert times >= 40 if may_be_combined(pair) else times == 0, pair
 

@@ -146,6 +146,7 @@ class Walk:
 
     adds: ClassVar[Mapping[str, int]] = {}  # the further faults, with their weights
     adds_if_fatal: ClassVar[Mapping[str, int]] = {}
+    adds_each: ClassVar[tuple[str, ...]] = ()  # further faults that every walk has once
     leaves_out: ClassVar[tuple[str, ...]] = ()  # faults that cannot happen with the feature
     leaves_out_unless_fatal: ClassVar[tuple[str, ...]] = ()
 
@@ -199,7 +200,7 @@ class Walk:
         self.random = random.Random(step.chance)
         self.sim.random.seed(step.chance + 1)
         self.sim.tell(f"step {number + 1}: {step.fault}")
-        if self.machines() or step.fault == "scale":
+        if self.machines() or step.fault in ("scale", *self.adds_each):
             getattr(self, step.fault)()
         elif self.sim.desired:
             self._launch()  # the group replaces its instances

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Sequence
 from dataclasses import replace
 from functools import partial
 
@@ -13,15 +14,16 @@ from agent.cli.shared.holds import cluster_holds
 from agent.cli.shared.on_an_instance import session_line
 from agent.cli.shared.reachability import why_unreachable
 from agent.cli.shared.remote_cluster import ask_agents, with_ipv4
-from agent.cli.shared.spot_notices import notices_of
+from agent.cli.shared.spot_notices import Notices, notices_of
 from agent.model.aws.fleet import Fleet
 from agent.model.bucket.handover import applying_to, may_have_unmanaged_members
+from agent.model.etcd.cluster import Member
 from agent.model.faults import Refused, Unavailable, try_read
 from agent.model.hold import in_force
 from agent.model.ids import InstanceId
 from agent.model.known import Unknown
 from agent.summary.document import summary_in
-from agent.summary.values import AgentState, Row
+from agent.summary.values import AgentState, Row, Summary
 from agent.summary.views import AgentAnswer
 from agent.wiring.clients import Wiring
 from agent.wiring.place import may_be_an_instance
@@ -65,15 +67,14 @@ class Reader:
     def _seen_by_another(self, fleet: Fleet) -> Row | None:
         """Return the instance's row in a new summary of another agent, unless that agent may be cut off itself."""
         others = replace(fleet, instances=tuple(each for each in fleet.instances if each.id != self._instance))
-        status = ask_agents(self._clients.settings, with_ipv4(self._clients, others), fresh=True).deciding
-        summary = None if status is None else summary_in(status)
+        summary = self._ask_for_summary(others)
         if summary is None or summary.no_quorum_since is not None:
             return None
         return next((each for each in summary.members if each.instance == self._instance), None)
 
     def before_a_change(self) -> tuple[State, Setup]:
         """Return all facts, the members last. Raise a CallError unless a quorum of the newest generation answers."""
-        clients, bucket = self._clients, self._clients.bucket
+        bucket = self._clients.bucket
         head = bucket.head(None)
         formed = None if head is None else bucket.formed(head.generation)
         if head is None or formed is None:
@@ -95,7 +96,7 @@ class Reader:
         if membership.cluster_id != formed.cluster_id:
             raise Refused(f"{NOTHING_CHANGED}the members are not those of generation {head.generation}; see `status`")
         others = [each for each in membership.voters if each.name != self._instance]
-        notices = notices_of(clients, others)
+        notices = self._ask_for_notices(others)
         members = replace(state.members, spot_interrupted=notices.members(others))
         return replace(state, members=members), replace(setup, doubts=tuple(notices.doubts))
 
@@ -114,6 +115,13 @@ class Reader:
         clients = self._clients
         there, here = map(clients.agent_address, (address, clients.me.private_ip))
         return ask_for_view(clients.settings, there, own_address=here)
+
+    def _ask_for_summary(self, fleet: Fleet) -> Summary | None:
+        status = ask_agents(self._clients.settings, with_ipv4(self._clients, fleet), fresh=True).deciding
+        return None if status is None else summary_in(status)
+
+    def _ask_for_notices(self, members: Sequence[Member]) -> Notices:
+        return notices_of(self._clients, members)
 
     def _fleet(self) -> Fleet:
         return self._clients.cloud.fleet(frozenset(), desired_capacity_too=True)
