@@ -160,11 +160,19 @@ class Facts:
         for name in _FACTS:
             known = (getattr(news, name), getattr(self, name))
             credible = [each for each in known if each is not None and each.read_at <= now + CLOCK_SKEW]
+            credible = [each for each in credible if not any(_supersedes(other, each) for other in credible)]
             newest[name] = max(credible, key=lambda each: each.read_at, default=None)
         return Facts(**newest)
 
 
 _FACTS = tuple(each.name for each in fields(Facts))
+
+
+def _supersedes(one: object, other: object) -> bool:
+    """Return whether `other` is an earlier generation, and only a clock's error can make it seem the later read."""
+    if not isinstance(one, Generation) or not isinstance(other, Generation):
+        return False
+    return 0 < other.number < one.number and other.read_at <= one.read_at + CLOCK_SKEW
 
 
 @dataclass(frozen=True, slots=True)

@@ -5,6 +5,8 @@ from __future__ import annotations
 from dataclasses import replace
 from datetime import timedelta
 
+import pytest
+
 from agent.loop.facts import Reads
 from agent.model.bucket.handover import Phase
 from agent.model.change import Change
@@ -15,7 +17,7 @@ from agent.model.ids import InstanceId
 from agent.summary.changes import merged
 from agent.summary.evidence import MAX_ROWS
 from agent.summary.values import AgentState, Health, Summary
-from agent.summary.views import BucketHold, Facts
+from agent.summary.views import BucketHold, Facts, Generation
 from tests.kit.examples import cluster as ex
 from tests.kit.examples.cluster import NOW, A, B, C, D
 from tests.kit.examples.handover import RELEASE, handover
@@ -132,6 +134,14 @@ def test_an_agent_of_another_instance_or_cluster_is_not_believed(scene: Scene) -
 def test_a_fact_from_the_future_is_ignored() -> None:
     known = Facts(hold=BucketHold(NOW, None))
     assert known.updated(Facts(hold=BucketHold(NOW + timedelta(hours=1), None)), NOW) == known
+
+
+@pytest.mark.parametrize(("number", "seconds", "shown"), [(1, 3, 2), (1, 6, 1), (0, 3, 0)])
+def test_a_clock_that_is_ahead_brings_no_replaced_generation_back(number: int, seconds: int, shown: int) -> None:
+    """A read that is certainly later, or that finds no record, shows that records were deleted."""
+    later = NOW + timedelta(seconds=seconds)
+    new, other = Facts(generation=Generation(NOW, 2)), Facts(generation=Generation(later, number))
+    assert new.updated(other, later).generation.number == other.updated(new, later).generation.number == shown
 
 
 def test_a_large_fleet_gets_few_rows_and_members_first(scene: Scene) -> None:
