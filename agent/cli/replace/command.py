@@ -36,6 +36,8 @@ follow a termination that has begun. You can interrupt it and run it again. Exit
 
 GOES_ON = "The group and the agents go on: see `status`, or run this command again to follow them"
 HOOK_WAITS = f"its hook gets {duration(plan.ABANDONED_AFTER)}"
+FACTS_LAST = timedelta(minutes=2)
+"""Longer than the checks take if every request to a silent instance times out."""
 
 
 def add_arguments(parser: argparse.ArgumentParser) -> None:
@@ -67,7 +69,7 @@ def _replace(args: argparse.Namespace) -> int:
 
 def replace_with(args: argparse.Namespace, reader: Reader, clock: Clock, cluster: str, ask: Callable[[], None]) -> int:
     """Check, ask, check again, terminate and wait. For an instance that is already terminating, only ask and wait."""
-    state, setup = _checked(reader)
+    state, setup = _checked(*reader.before_a_change())
     screen = sys.stderr if args.json else sys.stdout
     print(one_line(f"Replacing {state.instance} of {cluster}."), file=screen)
     for line in plan.consequences(state, setup):
@@ -76,7 +78,7 @@ def replace_with(args: argparse.Namespace, reader: Reader, clock: Clock, cluster
         return _report(args, state, "Nothing was changed (--dry-run).")
     if state.exists:
         ask()
-        state, _ = _checked(reader)
+        state, _ = _checked(*_read_at_once(reader, clock))
     follower = Follower(reader, clock, state)
     try:
         if not state.has_begun:
@@ -88,8 +90,15 @@ def replace_with(args: argparse.Namespace, reader: Reader, clock: Clock, cluster
     return _report_end(args, state, follower, None if state.has_begun else [each.id for each in state.fleet.up])
 
 
-def _checked(reader: Reader) -> tuple[plan.State, plan.Setup]:
-    state, setup = reader.before_a_change()
+def _read_at_once(reader: Reader, clock: Clock) -> tuple[plan.State, plan.Setup]:
+    """Return the facts for a change. Raise Refused if the command has stalled: Auto Scaling takes no precondition."""
+    began, found = clock.now(), reader.before_a_change()
+    if (took := clock.now() - began) > FACTS_LAST:
+        raise Refused(f"the checks took {duration(took)}, so the cluster may have changed: run this command again")
+    return found
+
+
+def _checked(state: plan.State, setup: plan.Setup) -> tuple[plan.State, plan.Setup]:
     if not state.has_begun and (found := plan.obstacles(state, setup)):
         raise Refused(f"{NOTHING_CHANGED}{state.instance} cannot be replaced now: {'; '.join(found)}")
     return state, setup
@@ -133,7 +142,7 @@ class Follower:
         return [*lines, f"the agent of {self.state.instance} has stopped or is silent: {self.outcome}"]
 
     def _complete_hook(self) -> str:
-        state, setup = self.reader.before_a_change()
+        state, setup = _read_at_once(self.reader, self.clock)
         if found := list(plan.risks(state, setup)):
             raise Refused("; ".join(found))
         if not state.is_abandoned:

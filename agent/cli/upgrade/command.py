@@ -8,6 +8,7 @@ from __future__ import annotations
 import argparse
 import json
 import re
+import sys
 from collections.abc import Callable, Iterator, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass, replace
@@ -61,6 +62,10 @@ Each member's agent checks its own files. Exit code 1 if any step is blocked."""
 _BACK = """Downgrades the cluster by one minor version and keeps all data. It checks the cluster, enables etcd's
 downgrade, and waits while you roll out the older etcd, by an instance refresh or in place. It ends when it has verified
 a snapshot from the older version. You can interrupt it and run it again, on any instance."""
+_CUT_SHORT = (
+    "The downgrade may still be enabled. Run this command again to follow it, or end it with "
+    "`etcd-asg-agent upgrade back --cancel`."
+)
 
 
 def add_arguments(parser: argparse.ArgumentParser) -> None:
@@ -261,7 +266,8 @@ class Downgrader:
             raise Refused(
                 f"etcd {target} is not one minor version back: see `etcd-asg-agent upgrade plan --to {target}`"
             )
-        if plan.downgrade_stage(cluster, older) is not plan.Downgrade.NOT_BEGUN:
+        has_begun = plan.downgrade_stage(cluster, older) is not plan.Downgrade.NOT_BEGUN
+        if has_begun:
             if problem := next(plan.target_problems(target, older, cluster.policy), None):
                 raise Refused(f"do not roll out this version: {problem.fact}; {problem.fix}")
         else:
@@ -270,8 +276,15 @@ class Downgrader:
                 print(pasteable(line))
             if step.problems:
                 raise Refused("the downgrade was not begun, and nothing has changed")
-            self.etcd.enable_downgrade(_endpoint(cluster), older)
-        return self._follow(older, wait=wait)
+        try:
+            if not has_begun:
+                self.etcd.enable_downgrade(_endpoint(cluster), older)
+            return self._follow(older, wait=wait)
+        except Refused:
+            raise
+        except BaseException:
+            print(pasteable(_CUT_SHORT), file=sys.stderr)
+            raise
 
     def _follow(self, older: Minor, *, wait: bool) -> int:
         last = ""

@@ -42,6 +42,7 @@ class Scene:
         self.states, self.while_asking, self.reply, self.history = list(states), while_asking, reply, history
         self.termination, self.time, self.done = self, NOW, []
         self.own_hook_waits = True
+        self.stalls = []  # minutes, of the command during each check
 
     def run(self, *words):
         args = parser_for(["replace"]).parse_args(["replace", B, *words])
@@ -59,6 +60,7 @@ class Scene:
         return self.states[0]
 
     def before_a_change(self):
+        self.time += timedelta(minutes=self.stalls.pop(0) if self.stalls else 0)
         return self.state(), Setup(has_hook=True)
 
     def begin(self):
@@ -129,6 +131,15 @@ def test_a_repeated_run_only_follows(scene, capsys):
     found = json.loads(capsys.readouterr().out)
     assert (found["had_begun"], found["successor"]) == (True, {"instance": D, "member": str(MEMBERS[D])})
     assert "terminate" not in scene.done
+
+
+@pytest.mark.parametrize(("found", "stalls"), [(HEALTHY, (0, 10)), (ABANDONED, (0, 0, 10))])
+def test_a_command_that_stalls_during_its_checks_neither_terminates_nor_completes_the_hook(found, stalls):
+    scene = Scene(found)
+    scene.stalls = list(stalls)
+    with pytest.raises((Refused, Unavailable), match="the checks took 10 min"):
+        scene.run("--timeout", "5m")
+    assert scene.done == ["ask"]
 
 
 def test_a_request_without_a_reply_is_not_repeated():
