@@ -190,8 +190,8 @@ SEEDS ?= 1000
 FIRST ?= 0
 
 .PHONY: simulate
-simulate: setup ## SEEDS=1000 FIRST=0 JOBS=2 STEPS=6: whole fleets in virtual time, each seed a walk through faults
-	@$(BIN)/python -m tests.simulation --seeds $(SEEDS) --first $(FIRST) --jobs $(JOBS) $(STEPS:%=--steps %) $(KEPT)
+simulate: setup ## SEEDS=1000 FIRST=0 JOBS=2 STEPS=6 ALSO=: whole fleets in virtual time, each seed a walk through faults
+	@$(BIN)/python -m tests.simulation --seeds $(SEEDS) --first $(FIRST) --jobs $(JOBS) $(STEPS:%=--steps %) $(if $(ALSO),--also $(ALSO)) $(KEPT)
 
 .PHONY: chaos
 chaos: setup ## real etcd broken in every way we know (CASE=name,name TIMES=3, RANDOM_MINUTES=60 SEED=7, ETCD_LINE=3.7)

@@ -53,6 +53,7 @@ jobs:
           - mutants
           - simulate
           - walks
+          - mishaps
           - scenarios-1
           - scenarios-2
           - scenarios-3

@@ -28,6 +28,7 @@ jobs:
           - versions
           - simulate
           - walks
+          - mishaps
           - mutants
           - chaos
           - drawn

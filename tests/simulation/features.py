@@ -60,6 +60,8 @@ KNOWN_AS = {
 def features_of(seed: int, also: Collection[Feature] = ()) -> frozenset[Feature]:
     """Return the features that the seed draws, and `also` these. Of a refused pair, the one drawn first stays."""
     chance, drawn = random.Random(f"features {seed}"), set(also)
+    if Feature.MISHAPS in drawn:
+        drawn.add(Feature.HOOKS)  # `replace` refuses without them
     for choice in chance.sample(CHOICES, len(CHOICES)):
         (feature,) = chance.choices([*choice, None], [*choice.values(), 1 - sum(choice.values())])
         if feature is not None and may_be_combined({*drawn, feature}):

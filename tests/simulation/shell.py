@@ -280,8 +280,10 @@ class Termination(_Command):
         waited = []
 
         def effect() -> None:
-            if self.target.exists and self.target.lifecycle == "Terminating:Wait" and not self.target.may_go:
+            if self.target.lifecycle == "Terminating:Wait" and not self.target.may_go:
                 waited.append(self.target)
+                self.target.lifecycle = "Terminating:Proceed"
+            if waited and self.target.exists:
                 self.sim.command_promises.at_ending(self.target)
                 self.sim.health.end(self.target.id)
 

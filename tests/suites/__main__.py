@@ -20,7 +20,7 @@ from tests.suites.standing import Standing, is_outdated, report, standing_of
 
 NARROWING = (
     "MAKEFLAGS", "PYTEST_ADDOPTS", "ETCD_LINE",
-    "SEEDS", "FIRST", "STEPS", "SIMULATION_SEEDS_TIMES", "CASE", "TIMES", "MINUTES", "RANDOM_MINUTES", "ONLY",
+    "SEEDS", "FIRST", "STEPS", "ALSO", "SIMULATION_SEEDS_TIMES", "CASE", "TIMES", "MINUTES", "RANDOM_MINUTES", "ONLY",
 )  # fmt: skip
 """Variables that no suite gets from here, because a part of it would then count as the whole."""
 

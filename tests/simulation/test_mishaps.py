@@ -1,0 +1,54 @@
+"""Commands that stall or lose their credentials. `mishaps` lets the walks do the same at random."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+
+import pytest
+
+from tests.simulation.commands import PROGRAM, Ended, run_command
+from tests.simulation.features import Feature
+from tests.simulation.mishaps import IN_EVERY_WALK
+from tests.simulation.seeds import play, trial_of
+from tests.simulation.shell import CommandFaults, Shell
+from tests.simulation.sim import Sim
+
+
+def serving(instances: int = 3, **choices) -> Sim:
+    sim = Sim(1, instances, has_status=True, **choices)
+    sim.run_until(sim.whole, within=300)
+    sim.run(20)
+    return sim
+
+
+def typed(sim: Sim, line: str, before_call: Callable[[Shell], None] = lambda _: None, **faults) -> Ended:
+    return run_command(sim, (PROGRAM, *line.split()), None, CommandFaults(before_call=before_call, **faults))
+
+
+@pytest.mark.parametrize("is_broken", [False, True])
+def test_replace_ends_with_a_whole_cluster(is_broken: bool) -> None:
+    sim = serving()
+    old = sim.live()[0]
+    if is_broken:
+        sim.stop_agent(old)
+        sim.kill_etcd(old)
+        sim.run(5)
+    ended = typed(sim, f"replace {old}")
+    assert (ended.code, ended.changes, sim.voters()) == (0, 1 + is_broken, sim.live())
+    assert old not in sim.live()
+    assert sim.kept() == sim.acknowledged()
+
+
+@pytest.mark.parametrize("faults", [{"lost_replies": 1.0}, {"changes_left": 0}])
+def test_an_upgrade_back_that_is_cut_short_says_how_to_end_the_downgrade(faults) -> None:
+    sim = serving(image="3.6.18")
+    ended = typed(sim, "upgrade back --to 3.5", **faults)
+    assert ended.code != 0
+    assert sim.current().downgrade_to is not None
+    assert "upgrade back --cancel" in ended.text
+
+
+def test_a_walk_has_each_kind_of_mishap() -> None:
+    ended = play(trial_of(0, 0, {Feature.MISHAPS}))
+    assert ended.broke is None
+    assert ended.met >= {*IN_EVERY_WALK}
