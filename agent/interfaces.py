@@ -32,6 +32,7 @@ from agent.model.bucket.snapshot import ListedSnapshot, Manifest, RestoreTestRec
 from agent.model.decision.actions import Launch
 from agent.model.decision.tasks import Task, TaskState
 from agent.model.etcd.cluster import Alarm, MemberMetrics, Membership, MemberStatus
+from agent.model.etcd.installation import Installation
 from agent.model.etcd.members import Damaged, DataInspection, LogEnd, MemberEntry
 from agent.model.etcd.startup import Startup
 from agent.model.etcd.v2_data import V2Data
@@ -644,3 +645,4 @@ class Clients:
     handshakes: Handshakes | None = None  # None: `tls.mode` is "off"
     tls: TlsProbe | None = None  # the same
     hazards: Hazards | None = None  # None: they stay unknown
+    installation: Callable[[str | Unknown], Installation] | None = None  # takes etcd's version; None: it is not told

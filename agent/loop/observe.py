@@ -147,6 +147,7 @@ def _local_facts(clients: Clients, me: Me, memory: Memory, policy: Policy) -> Ob
         clock_step=clock_step,
         disk=disk,
         etcd_version=etcd_version,
+        installation=NOT_ASKED if clients.installation is None else clients.installation(etcd_version),
         process=process,
         work=work,
         shipping=Shipping() if clients.archive is None else clients.archive.shipper.state(),

@@ -32,6 +32,7 @@ from agent.model.bucket.restart_request import RestartRequest
 from agent.model.bucket.snapshot import ListedSnapshot, Manifest, RestoreTestRecord
 from agent.model.decision.tasks import NoTask, TaskState
 from agent.model.etcd.cluster import Alarm, Answers, MemberMetrics, Membership, MemberStatus
+from agent.model.etcd.installation import Installation
 from agent.model.etcd.members import Damaged, DataInspection, MemberEntry
 from agent.model.etcd.startup import Startup
 from agent.model.etcd.v2_data import V2Data
@@ -95,6 +96,7 @@ class Observation:
     clock_step: timedelta = timedelta(0)  # how far the wall clock was set forward since the agent started
     disk: Disk | Unknown = _from("host")
     etcd_version: str | Unknown = _from("host")  # of the installed binary
+    installation: Installation | Unknown = _from("host")  # only passed on, for `recover`
     data_version: str | Unknown | None = _from("host")  # the cluster version in the data, read while etcd is stopped
     last_run: str | Unknown | None = _from("host")  # the etcd version that last ran here; None: not recorded
     v2_requests: int | Unknown = _from("host")  # in the local raft log; counted before an etcd that panics on them

@@ -153,6 +153,7 @@ def view_of(round_: Round, proof: Lost | NotProven | None, policy: Policy) -> vi
         etcd_is_up=o.now - (memory.etcd.running_since or o.now) > policy.leaderless_grace,
         restart=_restart(o, memory, policy),
         may_serve=_may_serve(o),
+        installation=known_or(o.installation, None),
     )
 
 

@@ -13,6 +13,7 @@ from agent.model.bucket.handover import Direction, Phase
 from agent.model.change import Change
 from agent.model.decision.advice import Advice
 from agent.model.documents import YEARS
+from agent.model.etcd.installation import Installation
 from agent.summary.replays import Replay
 from agent.summary.values import (
     ActiveHold,
@@ -310,6 +311,7 @@ class AgentView:
     vanished: Vanished | None = None
     checks_copy: bool = False  # its version can, and its last check has not failed
     may_serve: Count | None = None  # the generation of its unfenced data; 0: none; None: its version does not tell
+    installation: Installation | None = None  # None: its version does not tell
 
 
 def has_valid_times(value: object) -> bool:

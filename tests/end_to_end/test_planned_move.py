@@ -19,7 +19,7 @@ from tests.kit.lab.harness import leader, statuses, wait_until, wait_whole
 from tests.kit.lab.log_archive import SETTINGS, encoded
 from tests.kit.lab.moves import assert_fenced, from_copy, settlements, wait_ready
 from tests.kit.lab.own_authority import issue
-from tests.kit.lab.recovery import PACE, TIMING_UNDER_LOAD, generations, head, on_machine, wait_formed
+from tests.kit.lab.recovery import PACE, TIMING_UNDER_LOAD, generations, head, keys, on_machine, wait_formed
 from tests.kit.lab.two_sites import TwoSites, two_sites
 from tests.kit.load import Writer
 
@@ -139,3 +139,17 @@ def test_a_move_with_tls_authentication_and_kept_volumes(tmp_path, etcd_binary):
         assert "Authentication Status: true" in succeeds(new, "auth", "status")
         assert new.etcdctl("put", "after", "the move", *PATIENT).returncode == 0
         assert all(each.volume for each in sites.new.instances())
+
+
+def test_no_site_is_stopped_for_members_whose_etcd_is_too_old(tmp_path, etcd_binary):
+    older = tmp_path / "etcd"
+    older.write_text("#!/bin/sh\necho 'etcd Version: 3.4.37'\n")
+    older.chmod(0o755)
+    spec = LabSpec(etcd=etcd_binary, settings=UNHURRIED, pace=PACE)
+    with two_sites(tmp_path, spec, instances=1, etcd=str(older)) as sites:
+        wait_whole(sites.old, 3, 120)
+        wait_ready(sites)
+        wait_until(lambda: keys(sites.new, "assembly/"), 120, "the new site's report")
+        done = sites.operator.run(*from_copy(sites, "--planned", "--set", f"etcd.binary={etcd_binary}"), timeout=300)
+        assert (done.returncode, generations(sites.old), keys(sites.old, "hold.json")) == (1, [1], []), done.stderr
+        assert "etcd 3.4.37 is installed" in done.stderr

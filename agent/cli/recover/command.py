@@ -40,9 +40,11 @@ from agent.cli.shared.settings_arguments import add_settings_arguments, load_set
 from agent.cli.shared.snapshot_names import parse_name
 from agent.cli.shared.whoami import whoami
 from agent.cli.snapshot.point_argument import HELP, METAVAR, Selector, is_point, point_argument, selector_argument
+from agent.model.aws.credentials import Expiring
 from agent.model.bucket.sites import OLD_SITE
 from agent.model.ids import InstanceId
 from agent.model.observation import OPERATOR
+from agent.settings.schema import AwsOptions
 
 if TYPE_CHECKING:
     from agent.cli.recover.locks.databases import Databases
@@ -127,6 +129,7 @@ class ThisMachine:
     elsewhere: Callable[[RecoveryReport, Source], Elsewhere | None] = lambda *_: None
     name_subject: Callable[[], None] = lambda: None
     announce: Callable[[Sequence[str]], None] = lambda _: None  # a new record, to the agents at these addresses
+    expiring: Callable[[], Sequence[Expiring]] = tuple
 
 
 def add_arguments(parser: argparse.ArgumentParser) -> None:
@@ -200,6 +203,7 @@ def _recover(parser: argparse.ArgumentParser, args: argparse.Namespace) -> int:
         elsewhere=partial(_elsewhere, clients, accepts_loss=args.replace_living_cluster and settings.named is None),
         name_subject=partial(name_subject, settings),
         announce=partial(announce_record, settings, own_address=clients.me.private_ip),
+        expiring=partial(_expiring, clients, args.old_profile if args.planned else ""),
     )
     asks = prompt if sys.stdin.isatty() else None
     if backups is None and not args.from_copy:
@@ -256,11 +260,19 @@ def recover_from_backups(
 def _request(args: argparse.Namespace, here: ThisMachine) -> Request:
     exclude = tuple(InstanceId(each) for each in dict.fromkeys(args.exclude) if each != OLD_SITE)
     request = Request(args.source, exclude, args.why, dry_run=args.dry_run, as_json=args.json, access=here.access)
-    return replace(request, read_replaced=here.read_replaced, elsewhere=here.elsewhere, announce=here.announce)
+    request = replace(request, announce=here.announce)
+    return replace(request, read_replaced=here.read_replaced, elsewhere=here.elsewhere, expiring=here.expiring)
 
 
 def _operator(args: argparse.Namespace, here: ThisMachine, who: str, asks: Callable[[str], str] | None) -> Operator:
     return Operator(who, asks, args.yes, args.replace_living_cluster, here.name_subject)
+
+
+def _expiring(clients: Wiring, old_profile: str) -> list[Expiring]:
+    sessions = [clients.aws]
+    if old_profile and old_profile != clients.settings.aws.profile:
+        sessions.append(clients.session_elsewhere(AwsOptions(old_profile, clients.aws.region)))
+    return [found for each in sessions if (found := each.expiring(clients.clock.sleep))]
 
 
 def _why_unreachable(clients: Wiring, fleet: Fleet) -> str:

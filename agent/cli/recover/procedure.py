@@ -20,11 +20,10 @@ from agent.cli.recover.output import (
     print_result,
     result_as_json,
 )
-from agent.cli.recover.plan import choice
+from agent.cli.recover.plan import choice, successors
 from agent.cli.recover.plan.agents import advice_on_excluded, reachable_agents
 from agent.cli.recover.plan.records.without_quorum import lacks_records
 from agent.cli.recover.plan.report import RecoveryReport
-from agent.cli.recover.plan.source_checks import check_backup
 from agent.cli.recover.request import Operator, Request, Written
 from agent.cli.recover.source_option import inspect_source, prepare_source, with_running
 from agent.cli.recover.writes import import_empty_snapshot, next_record, verified_source, write_exclusions, write_record
@@ -65,7 +64,7 @@ def recover(
         found = inspect_source(store, source) if prepared is None else prepared.contents
         if found is not None:
             request = replace(request, access=replace(request.access, replaced=request.read_replaced(report)))
-        plan = _plan_or_raise(check_backup(plan, found, report.policy.quota_bytes, request.access))
+        warned = _check_successors(plan, report, source, found, request)
         database = None if prepared is None else prepared.database
         locks = Locks() if plan.stop_first else request.read_locks(report, source, database)
     except Refused as refused:
@@ -74,7 +73,8 @@ def recover(
     held = () if plan.stop_first else holds_in_force(report, hold, tags_too=not plan.initial_members)
     asks = None if operator.yes or request.dry_run else operator.prompt
     to_stop = () if plan.idle or plan.stop_first else advice_on_excluded(report, request.exclude)
-    plan, locks = _show_plan(replace(plan, warnings=(*plan.warnings, *held, *to_stop)), report, locks, asks, output)
+    plan = replace(plan, warnings=(*warned, *plan.warnings, *held, *to_stop))
+    plan, locks = _show_plan(plan, report, locks, asks, output)
 
     if request.dry_run or plan.idle:
         return print_result(report, plan, request, (), "nothing was done" if request.dry_run else "nothing to do")
@@ -82,6 +82,9 @@ def recover(
         print_result(report, plan, request, wrote=(), message="nothing was done: it was not confirmed")
         return EXIT_FAILED
 
+    plan_again = partial(_plan_again, plan, read_report, request, output, exclude=exclude, bumps=bumps, found=found)
+    if successors.is_move_ahead(report):  # its `store` stops and fences the old site
+        plan_again(source, locks)
     if prepared is not None:
         source = _with_manifest(source, prepared.store())
     if isinstance(source, choice.FromNothing) and plan.bump_revision:
@@ -94,16 +97,8 @@ def recover(
         return EXIT_FAILED
     if plan.stops is None and locks.keep:  # it may take minutes, so it comes before the last check
         locks = locks.stored(source, read_report().last_chunk)
-    if (with_size := _with_measured_size(found, source)) is not None:
-        found = with_size
-        sized = _plan_or_raise(check_backup(plan, found, report.policy.quota_bytes, request.access))
-        output.write(f"  ! {line}" for line in sized.warnings if line not in plan.warnings)
 
-    report = read_report()  # the cluster may have changed during the confirmation and the verification
-    report = replace(report, elsewhere=request.elsewhere(report, source))
-    fresh = choice.plan_recovery(report, with_running(source, request), exclude, bumps)
-    plan = _unchanged(plan, fresh if isinstance(fresh, choice.Refusal) else locks.in_plan(fresh, report))
-    plan = _plan_or_raise(check_backup(plan, found, report.policy.quota_bytes, request.access))
+    report, plan = plan_again(source, locks, bumps=bumps)
     if plan.idle or plan.exclusions:
         return print_result(
             report, plan, request, write_exclusions(clients, plan), _after_exclusions(plan, held, to_stop)
@@ -112,6 +107,45 @@ def recover(
     message = "; ".join((f"generation {plan.generation} is written", *written.notes, *(held or (WATCH,)), *to_stop))
     print_result(report, plan, request, (record_key(plan.generation), *written.keys), message)
     return written.exit_code
+
+
+def _plan_again(
+    confirmed: choice.RecoveryPlan,
+    read_report: Callable[[], RecoveryReport],
+    request: Request,
+    output: Output,
+    source: choice.Source,
+    locks: Locks,
+    *,
+    exclude: tuple[Exclusion, ...],
+    bumps: bool | None,
+    found: BackupInspection | None,
+) -> tuple[RecoveryReport, choice.RecoveryPlan]:
+    """Return a fresh report and its plan, or raise Refused. A confirmation or an upload may have taken minutes."""
+    report = read_report()
+    report = replace(report, elsewhere=request.elsewhere(report, source))
+    fresh = choice.plan_recovery(report, with_running(source, request), exclude, bumps)
+    plan = _unchanged(confirmed, fresh if isinstance(fresh, choice.Refusal) else locks.in_plan(fresh, report))
+    warnings = _check_successors(plan, report, source, _with_measured_size(found, source), request)
+    output.write(f"  ! {line}" for line in warnings if line not in confirmed.warnings)
+    return report, replace(plan, warnings=(*warnings, *plan.warnings))
+
+
+def _check_successors(
+    plan: choice.RecoveryPlan,
+    report: RecoveryReport,
+    source: choice.Source,
+    found: BackupInspection | None,
+    request: Request,
+) -> tuple[str, ...]:
+    """Return the warnings, or raise Refused. After a disaster no time goes into looking at credentials."""
+    if found is None:
+        return ()
+    expiring = request.expiring() if successors.stops_a_cluster(plan, report) else ()
+    checked = successors.check_successors(plan, report, source, found, request.access, expiring)
+    if isinstance(checked, choice.Refusal):
+        raise Refused(checked.why)
+    return checked
 
 
 def _write(
@@ -172,9 +206,9 @@ def _with_manifest(source: choice.Source, stored: Manifest) -> choice.Source:
 
 
 def _with_measured_size(found: BackupInspection | None, source: choice.Source) -> BackupInspection | None:
-    """Return the inspection with the size from the verified manifest, or None if that adds nothing."""
+    """Return the inspection with the size from the verified manifest, if it has none."""
     if found is None or found.size_bytes is not None or not isinstance(source, choice.FromSnapshot):
-        return None
+        return found
     return replace(found, size_bytes=source.manifest.size_bytes)
 
 

@@ -94,7 +94,7 @@ def condition_of(instance: InstanceId, answer: AgentAnswer) -> AgentCondition | 
         return AgentCondition()
     if view is None or view.instance != instance:
         return Unknown(UnknownReason.UNREACHABLE)
-    return AgentCondition(next(_obstacles(view), None), always_fences=view.always_fences)
+    return AgentCondition(next(_obstacles(view), None), view.always_fences, view.installation)
 
 
 def _obstacles(view: AgentView) -> Iterator[Obstacle]:

@@ -13,6 +13,7 @@ from agent.cli.recover.plan.report import Elsewhere, RecoveryReport
 from agent.cli.recover.plan.source_checks import Access
 from agent.cli.recover.write_stop import WriteStopper
 from agent.cli.shared.exit_codes import EXIT_FAILED
+from agent.model.aws.credentials import Expiring
 from agent.model.bucket.generation import GenerationRecord
 from agent.model.bucket.snapshot import Manifest
 from agent.model.ids import ClientUrl, InstanceId
@@ -50,6 +51,7 @@ class Request:
     read_locks: Callable[[RecoveryReport, Source, Path | None], Locks] = lambda *_: Locks()
     read_replaced: Callable[[RecoveryReport], Replaced | None] = lambda _: None
     elsewhere: Callable[[RecoveryReport, Source], Elsewhere | None] = lambda *_: None
+    expiring: Callable[[], Sequence[Expiring]] = tuple  # the operator's credentials, of both sites in a planned move
     sources: Sources | None = None
     write_records: Callable[[Mapping[str, object] | None], int] | None = None  # as `--records` does
     other: OtherSource | None = None  # with `--as-of` or `--from-copy`; `source` names those backups

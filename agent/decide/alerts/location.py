@@ -48,7 +48,10 @@ def after_a_move(policy: Policy) -> Advice:
     unprotect = ", and remove any scale-in protection of their instances" if policy.protect_voters else ""
     look = "it shows an instance's last data, which you must save before it terminates"
     return (
-        repair(f"point the clients at the new site. Then scale this site's groups to zero{unprotect}"),
+        repair("check `status` at the new site. Until that site serves, keep this site's instances and its bucket"),
+        repair(
+            f"point the clients at it. Then scale this site's groups to zero{unprotect}", only_if="the new site serves"
+        ),
         run("etcd-asg-agent quarantine list", effect=look, only_if="the new site lacks writes that you need"),
     )
 

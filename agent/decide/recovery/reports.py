@@ -8,7 +8,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
 from dataclasses import replace
 
 from agent.decide.recovery.unused_generation import has_withdrawn
@@ -29,9 +29,11 @@ from agent.model.bucket.generation import (
 )
 from agent.model.decision.actions import Decision, FileReport, Outcome
 from agent.model.etcd.cluster import Membership, MemberStatus
+from agent.model.etcd.installation import Installation
 from agent.model.etcd.members import Damaged, DataInspection, LogPosition, MemberEntry
 from agent.model.etcd.versions import CORRUPTING_VERSIONS
 from agent.model.host.disk import Data, Identity, Stage, StartFailure, StartFailureKind
+from agent.model.host.tls import LocalTls, Port
 from agent.model.ids import GenerationNumber, InstanceId, MemberId
 from agent.model.known import NOT_ASKED, Unknown, UnknownReason
 from agent.model.memory.expected_instances import awaited
@@ -133,7 +135,21 @@ def _base_report(s: Situation, data: ReportedData) -> Report:
     """Return a report with the fields by which initial members are chosen."""
     policy = s.policy
     report = Report(s.me.instance, s.me.peer_url, s.me.boot_id, data, cannot_start=_why_cannot_start(s))
+    if isinstance(found := s.o.installation, Installation):
+        problem = next(filter(None, (found.problem, *_restore_problems(s))), "")
+        report = replace(report, installation=replace(found, problem=problem))
     return replace(report, tls_mode=policy.tls_mode, tls_also=policy.tls_also, client_port=policy.client_port)
+
+
+def _restore_problems(s: Situation) -> Iterator[str]:
+    """Yield what `recover` would find in this agent's view, which it may have no route to. Some are empty."""
+    for read in (s.o.reports, s.o.snapshots):
+        if (
+            isinstance(read, Unknown) and read.why is UnknownReason.DENIED
+        ):  # as by a KMS key that it may only write with
+            yield f"the agent cannot read the bucket: {read.detail}"
+    if isinstance(s.o.tls, LocalTls):
+        yield s.o.tls.files.unusable or s.o.tls.files.why_invalid(s.o.wall, Port.PEER)
 
 
 def _why_cannot_start(s: Situation) -> str:

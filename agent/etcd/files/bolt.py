@@ -74,10 +74,10 @@ def members(path: Path) -> tuple[Member, ...]:
 
 def backup_inspection(path: Path) -> BackupInspection:
     """Return what a cluster would have that is restored from this idle database. Raise as `read` does."""
-    found = accounts(path)
+    found, database = accounts(path), read(path)
     users = tuple(found.users) if found.enabled else None
-    inspection = BackupInspection(used_bytes(path), read(path).revision, users, accounts=found)
-    return replace(inspection, corrupt=has_corrupt_alarm(path))
+    inspection = BackupInspection(used_bytes(path), database.revision, users, accounts=found)
+    return replace(inspection, corrupt=has_corrupt_alarm(path), cluster_version=database.cluster_version or "")
 
 
 def has_corrupt_alarm(path: Path) -> bool:

@@ -7,15 +7,18 @@ newer agent may add some. A missing or invalid field raises `ValueError`.
 from __future__ import annotations
 
 from collections.abc import Iterable, Mapping
-from dataclasses import dataclass, replace
+from dataclasses import asdict, dataclass, field, replace
 from datetime import datetime, timedelta
 from enum import StrEnum
 from typing import Any
+
+import msgspec
 
 from agent.model.aws.location import Location, location_field
 from agent.model.bucket.sites import Move, OldSite
 from agent.model.bucket.snapshot import MANIFEST, SnapshotName
 from agent.model.documents import Document, dump
+from agent.model.etcd.installation import Installation
 from agent.model.etcd.members import LogEnd, LogPosition, MemberEntry, UnmanagedMember
 from agent.model.ids import ClusterId, GenerationNumber, InstanceId, MemberId, Nonce, PeerUrl, VolumeId
 from agent.model.limits import DOCUMENT, clipped
@@ -393,6 +396,7 @@ class Report:
     moved_from: PeerUrl | None = None  # the address of the instance that had its kept volume before
     never_started: bool = False  # it has given up its claim as an initial member, and etcd never ran on that claim
     roll_call: str = ""  # the one that it read before it read its own state (`agent.model.memory.roll_call`)
+    installation: Installation | None = field(default=None, compare=False)  # free space changes all the time
 
     def __post_init__(self) -> None:
         object.__setattr__(self, "trouble", clipped(self.trouble))  # so that it equals what is read back
@@ -434,6 +438,7 @@ class Report:
             **({"moved_from": self.moved_from} if self.moved_from else {}),
             **({"never_started": True} if self.never_started else {}),
             **({"roll_call": self.roll_call} if self.roll_call else {}),
+            **({"installation": asdict(self.installation)} if self.installation else {}),
         )
 
     @classmethod
@@ -471,7 +476,16 @@ class Report:
             moved_from=None if doc.lacks("moved_from") else doc.peer_url("moved_from"),
             never_started=doc.has("never_started") and doc.flag("never_started"),
             roll_call=doc.text("roll_call") if doc.has("roll_call") else "",
+            installation=_installation(doc),
         )
+
+
+def _installation(doc: Document) -> Installation | None:
+    """No proof depends on it, so an invalid one leaves the report valid."""
+    try:
+        return msgspec.convert(doc.value.get("installation"), Installation)
+    except msgspec.ValidationError:
+        return None
 
 
 def _instances(doc: Document, key: str) -> tuple[InstanceId, ...]:

@@ -34,7 +34,7 @@ GUARD = "moves-need-a-newer-agent.json"
 GUARD_TEXT = dump(
     what="This cluster has moved to another site.",
     why="An older agent would start a second cluster here. This object keeps it from recovering.",
-    action="Scale this site's groups to zero.",
+    action="Once the new site serves, scale this site's groups to zero.",
 )
 
 

@@ -332,6 +332,7 @@ class BackupInspection:
     kms_key: str = ""  # the ARN of the key that the instance role needs for it; "": none
     accounts: Accounts = field(default_factory=Accounts)  # meaningless if `users` is unknown
     corrupt: bool = False  # it has a CORRUPT alarm
+    cluster_version: str = ""  # "": unknown
 
 
 class RestoreTestResult(StrEnum):

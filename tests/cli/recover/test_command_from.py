@@ -5,18 +5,24 @@ from __future__ import annotations
 import argparse
 import json
 from dataclasses import dataclass, field, replace
+from datetime import timedelta
+from functools import partial
 from pathlib import Path
+from types import SimpleNamespace
 
 import pytest
 
 from agent.cli.recover.command import access_of_the_agents
+from agent.cli.recover.plan.report import RecoveryReport
 from agent.cli.recover.sources import OpenedSource
 from agent.cli.shared.settings_arguments import load_settings
+from agent.model.aws.credentials import Expiring
 from agent.model.bucket.handover import UNMANAGED
 from agent.model.bucket.snapshot import BackupInspection, Manifest
 from agent.model.faults import Refused
 from tests.kit.examples.imported_data import ANSWERING, IN_HANDOVER, MEMBER_URL, OF_A_MEMBER, an_import
 from tests.kit.examples.recovery import ALIVE, NO_DATA
+from tests.kit.examples.successors import FIT, STATE, new_site
 from tests.kit.recover.desk import CERTAIN, NAME, Desk, typing
 
 
@@ -99,3 +105,23 @@ def test_a_member_that_starts_during_the_confirmation_stops_the_record() -> None
 def test_without_a_source_it_says_how_to_save_the_old_members_writes() -> None:
     with pytest.raises(Refused, match=r"FIRST save the writes .* `recover --from http"):
         Desk([ANSWERING]).recover(dry_run=True)
+
+
+@pytest.mark.parametrize(
+    "changed", [new_site(*[replace(FIT, free_bytes=0)] * 3), replace(new_site(FIT, FIT, FIT), filed=())]
+)
+def test_a_move_looks_again_between_the_prompt_and_the_stop(changed: RecoveryReport) -> None:
+    desk = Desk([new_site(FIT, FIT, FIT), changed])
+    old_site = SimpleNamespace(open=partial(OneSource(desk, STATE).open, ""))
+    with pytest.raises(Refused, match="cannot start"):
+        desk.recover(CERTAIN, other=old_site)
+    assert desk.committed == [], "storing the state stops and fences the old site"
+
+
+def test_credentials_that_run_short_during_the_prompt_refuse_only_the_stop_of_a_cluster() -> None:
+    ending = [Expiring("the AWS credentials", timedelta(seconds=30))]
+    desk = Desk([ALIVE])
+    with pytest.raises(Refused, match="expire in 30 s"):
+        desk.recover(CERTAIN, source="latest", expiring=partial(next, iter([[], ending])))
+    assert desk.written == []
+    assert Desk([NO_DATA]).recover(source="latest", expiring=lambda: ending) == 0

@@ -39,7 +39,13 @@ MUTANTS = (
         "a-move-stops-the-only-site-that-can-serve",
         "The old cluster is fenced although the new site's agents do not run.",
         "test_the_old_site_is_stopped_only_if_the_new_one_can_start",
-        replaces("moves.why_not_ready", "len(reporting) < quorum_of(len(members))", "False"),
+        replaces("successors.check_successors", "len(able) < quorum_of(len(members))", "False"),
+    ),
+    Mutant(
+        "a-move-trusts-what-it-saw-before-the-prompt",
+        "The old cluster is fenced although the new site has failed while the operator read the plan.",
+        "test_a_move_looks_again_between_the_prompt_and_the_stop",
+        replaces("procedure.recover", "successors.is_move_ahead(report)", "False"),
     ),
     Mutant(
         "another-clusters-bucket-is-fenced",

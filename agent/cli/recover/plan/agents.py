@@ -36,22 +36,22 @@ def why_agents_would_not_follow(facts: RecoveryReport, members: Collection[Insta
     """Return why a living generation must not be replaced by one with these initial members, or None."""
     if not has_a_leader(facts):
         return None
-    obstacles = _obstacles(facts, members)
+    found = obstacles(facts, members)
     voters = [name for name, each in facts.answers.items() if not each.is_learner]
     listed = voters if isinstance(facts.o.membership, Unknown) else facts.o.membership.voters
-    unfenced = [name for name in voters if name in obstacles and not obstacles[name].fences]
+    unfenced = [name for name in voters if name in found and not found[name].fences]
     if len(unfenced) >= quorum_of(len(listed)):
         harm = "the agents would not stop the old cluster"
-    elif len(set(members) - set(obstacles)) < quorum_of(len(members)):
+    elif len(set(members) - set(found)) < quorum_of(len(members)):
         harm = "the agents would not start the next generation"
     else:
         return None
-    return f"nothing was changed, because {harm}: {'; '.join(_described(obstacles))}; then run this command again"
+    return f"nothing was changed, because {harm}: {'; '.join(described(found))}; then run this command again"
 
 
 def following_warnings(facts: RecoveryReport, members: Collection[InstanceId]) -> Iterator[str]:
     """Warn of agents that would not follow or cannot be asked, of tags that hold them, and of corrupt data."""
-    yield from (f"these do not follow the record yet: {each}" for each in _described(_obstacles(facts, members)))
+    yield from (f"these do not follow the record yet: {each}" for each in described(obstacles(facts, members)))
     unasked = ", ".join(sorted(name for name in members if isinstance(facts.agents.get(name), Unknown)))
     if unasked:
         yield f"the agents of {unasked} cannot be asked from here: check in `status` that they run and do not alert"
@@ -101,7 +101,7 @@ def _is_corrupt(facts: RecoveryReport) -> bool:
     return any(each.is_corrupt for each in facts.answers.values())
 
 
-def _obstacles(facts: RecoveryReport, members: Collection[InstanceId]) -> dict[InstanceId, Obstacle]:
+def obstacles(facts: RecoveryReport, members: Collection[InstanceId]) -> dict[InstanceId, Obstacle]:
     found = ((name, _obstacle(facts, name)) for name in sorted({*members, *facts.answers}))
     return {name: each for name, each in found if each is not None}
 
@@ -120,7 +120,7 @@ def _obstacle(facts: RecoveryReport, name: InstanceId) -> Obstacle | None:
     return None if known is None else known.obstacle
 
 
-def _described(obstacles: Mapping[InstanceId, Obstacle]) -> Iterator[str]:
-    for obstacle in dict.fromkeys(obstacles.values()):
-        names = ", ".join(name for name, each in obstacles.items() if each == obstacle)
+def described(found: Mapping[InstanceId, Obstacle]) -> Iterator[str]:
+    for obstacle in dict.fromkeys(found.values()):
+        names = ", ".join(name for name, each in found.items() if each == obstacle)
         yield f"on {names}, {obstacle.what} ({obstacle.fix})"

@@ -12,7 +12,7 @@ from dataclasses import dataclass, field, replace
 from datetime import timedelta
 from typing import assert_never
 
-from agent.cli.recover.plan import copies, imports, moves, other_backups, own_data, points, suggestions
+from agent.cli.recover.plan import copies, imports, other_backups, own_data, points, suggestions
 from agent.cli.recover.plan.agents import following_warnings, living_voters, why_agents_would_not_follow
 from agent.cli.recover.plan.older_snapshot import lost_by, newest_readable
 from agent.cli.recover.plan.report import Liveness, RecoveryReport, liveness_of, silent
@@ -368,8 +368,9 @@ def _newer_snapshot(facts: RecoveryReport) -> Iterator[str]:
     """Warn if the agents need a snapshot that no instance is known to be able to read."""
     newest, versions, verdict = facts.o.manifest, facts.etcd_versions, facts.verdict
     is_needed = isinstance(verdict, Lost) and not verdict.with_data
-    if is_needed and isinstance(newest, Manifest) and 0 < len(_too_old_for(newest, versions)) == len(versions):
-        yield f"that may need etcd {newest.etcd_version} or later, which no instance has: the agents then alert"
+    needed = newest.etcd_version if is_needed and isinstance(newest, Manifest) else ""
+    if versions and all(is_newer_minor(needed, each) for each in versions.values()):
+        yield f"that may need etcd {needed} or later, which no instance has: the agents then alert"
 
 
 def _exclusion_warnings(facts: RecoveryReport, exclude: tuple[Exclusion, ...]) -> Iterator[str]:
@@ -440,17 +441,12 @@ def _plan_replacement(
     if (refusal := why_agents_would_not_follow(facts, members)) is not None:
         return Refusal(refusal)
     copy = facts.copy
-    if copy is not None and stored is not None and (refusal := _why_not_from(copy, facts, stored, members, exclude)):
+    if copy is not None and stored is not None and (refusal := _why_not_from(copy, facts, stored, exclude)):
         return Refusal(refusal)
     state, why = liveness_of(facts)
     own_risk = why if state in (Liveness.SERVES, Liveness.UNKNOWN) else ""
     risk = "; ".join(filter(None, (own_risk, "" if copy is None else copies.risk(copy))))
     versions = {name: version for name, version in facts.etcd_versions.items() if name in members}
-    likely = versions or dict.fromkeys(members, facts.last_known_version)
-    too_old = _too_old_for(source.manifest, likely) if isinstance(source, FromSnapshot) else {}
-    if risk and len(members) - len(too_old) < quorum_of(len(members)):
-        why = "; ".join((*too_old.values(), *(() if stored is None or stored.imported else (_by_its_file(stored),))))
-        return Refusal(f"refusing to replace the cluster with one that cannot start: {why}")
     number = next_generation_number(facts, _imported(source))
     is_first = isinstance(source, FromNothing) and number == FIRST_GENERATION and not facts.answers
     step = 0 if is_first else _revision_step(facts, source, tool_bumps, versions.values())
@@ -467,9 +463,7 @@ def _plan_replacement(
             *_end_of_old_members(facts, number, stops),
         ),
         warnings=(
-            *too_old.values(),
             *following_warnings(facts, members),
-            *(_unread_versions(facts, source, members) if risk else ()),
             *(unknown_revisions(facts.o, newest_answers=bool(facts.answers)) if bump else ()),
             *(source.warnings if isinstance(source, FromSnapshot) else ()),
             *_source_warnings(facts, source, members),
@@ -485,16 +479,8 @@ def _plan_replacement(
     )
 
 
-def _why_not_from(
-    copy: copies.Copy, facts: RecoveryReport, source: Manifest, members: Collection[InstanceId], exclude: frozenset[str]
-) -> str | None:
-    is_to_be_stopped = copy.way is copies.OldSiteIs.STOPPED and copy.move is None
-    not_ready = moves.why_not_ready(facts, members, copy.hold) if is_to_be_stopped else None
-    return (
-        copies.why_refused(copy, source, facts.listed)
-        or own_data.why_refused(facts, copy, source, exclude)
-        or not_ready
-    )
+def _why_not_from(copy: copies.Copy, facts: RecoveryReport, source: Manifest, exclude: frozenset[str]) -> str | None:
+    return copies.why_refused(copy, source, facts.listed) or own_data.why_refused(facts, copy, source, exclude)
 
 
 def _source_warnings(
@@ -616,31 +602,6 @@ def _answering_unmanaged(facts: RecoveryReport, source: Source | None = None) ->
 
 def _imported(source: Source) -> Imported | None:
     return source.manifest.imported if isinstance(source, FromSnapshot) else None
-
-
-def _too_old_for(manifest: Manifest, versions: Mapping[InstanceId, str]) -> dict[InstanceId, str]:
-    """Return a warning for each instance whose etcd cannot read this snapshot."""
-    return {
-        name: f"{name} has etcd {version}, and needs {manifest.etcd_version} or later to read this snapshot"
-        for name, version in sorted(versions.items())
-        if is_newer_minor(manifest.etcd_version, version)
-    }
-
-
-def _by_its_file(manifest: Manifest) -> str:
-    """Return the way past a manifest that names too new a version. An import has a manifest of its own."""
-    return (
-        "if release 0.2.0 took it in a half upgraded cluster, "
-        f"`--from` with the s3:// URL of {manifest.name.data_key} goes by the version in the data"
-    )
-
-
-def _unread_versions(facts: RecoveryReport, source: Replacement, members: Collection[InstanceId]) -> Iterator[str]:
-    """Warn of initial members that are not known to be able to read the source."""
-    unread = ", ".join(sorted(set(members) - set(facts.etcd_versions)))
-    if unread and isinstance(source, FromSnapshot | FromPoint):
-        needed = source.manifest.etcd_version if isinstance(source, FromSnapshot) else source.reached.etcd_version
-        yield f"the etcd version of {unread} is unknown: it must be {needed} or later, or the cluster cannot start"
 
 
 def place_in_history(source: FromSnapshot | FromPoint) -> SnapshotName:

@@ -26,6 +26,7 @@ from agent.model.bucket.kept_volumes import Ledger
 from agent.model.bucket.log_archive import ArchiveEnd, ChunkHeader
 from agent.model.bucket.snapshot import ListedSnapshot, Manifest, SnapshotName
 from agent.model.etcd.cluster import Membership, MemberStatus
+from agent.model.etcd.installation import Installation
 from agent.model.ids import ClientUrl, GenerationNumber, InstanceId, PeerUrl
 from agent.model.known import Unknown, UnknownReason, known_or
 from agent.model.memory import Memory
@@ -49,6 +50,7 @@ class AgentCondition:
 
     obstacle: Obstacle | None = None
     always_fences: bool = False  # also under a CORRUPT alarm, and with an etcd that it does not start
+    installation: Installation | None = None  # None: its version does not tell
 
 
 @dataclass(frozen=True, slots=True)
@@ -161,10 +163,18 @@ class RecoveryReport:
         return self.o.log_archive.header if isinstance(self.o.log_archive, ArchiveEnd) else None
 
     @property
+    def installations(self) -> Mapping[InstanceId, Installation]:
+        """What the agents tell of their instances. An answer is newer than a report."""
+        answered = {name: each for name, each in self.agents.items() if isinstance(each, AgentCondition)}
+        told = {each.instance: each for each in self.fresh} | answered
+        return {name: each.installation for name, each in told.items() if each.installation is not None}
+
+    @property
     def etcd_versions(self) -> Mapping[InstanceId, str]:
-        """The etcd of each instance that answered or reported one."""
+        """The etcd of each instance that answered or reported one. The installed one counts, if it is known."""
         known = {each.instance: each.etcd_version for each in self.fresh if each.etcd_version}
-        return known | {name: status.version for name, status in self.answers.items()}
+        known |= {name: status.version for name, status in self.answers.items()}
+        return known | {name: each.etcd_version for name, each in self.installations.items() if each.etcd_version}
 
     @property
     def last_known_version(self) -> str:

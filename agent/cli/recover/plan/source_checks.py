@@ -1,16 +1,12 @@
-"""Checks for what would keep a cluster from working after `recover` restores it from a backup. Pure.
-
-A certain failure refuses the plan if the old cluster may be alive. Otherwise it is only a warning, because a cluster
-that needs a repair is better than none.
-"""
+"""What in a backup would keep a cluster from working, or changes who may use it. `successors` judges it. Pure."""
 
 from __future__ import annotations
 
 from collections.abc import Iterator
-from dataclasses import dataclass, replace
+from dataclasses import dataclass
 
 from agent.cli.recover.plan.access_changes import Replaced, access_changes, some_of
-from agent.cli.recover.plan.choice import RecoveryPlan, Refusal
+from agent.cli.recover.plan.choice import RecoveryPlan
 from agent.model.bucket.snapshot import BackupInspection
 from agent.model.etcd.accounts import Accounts
 from agent.model.etcd.credentials import ROOT, Credentials
@@ -28,26 +24,8 @@ class Access:
     replaced: Replaced | None = None  # None: there is no cluster to compare with
 
 
-def check_backup(
-    plan: RecoveryPlan, found: BackupInspection | None, quota_bytes: int, access: Access
-) -> RecoveryPlan | Refusal:
-    """Add warnings about the backup to the plan, or refuse the plan. `found` is None if it restores no backup."""
-    if found is None:
-        return plan
-    failures = tuple(_failures(found, quota_bytes, access))
-    if failures and plan.risk:
-        return Refusal(f"refusing to replace the cluster with one that cannot work: {'; '.join(failures)}")
-    return replace(
-        plan, warnings=(*failures, *_changes(plan, found, access.replaced), *_warnings(found, access), *plan.warnings)
-    )
-
-
-def _changes(plan: RecoveryPlan, found: BackupInspection, replaced: Replaced | None) -> Iterator[str]:
-    if replaced is not None and not isinstance(found.users, Unknown):
-        yield from access_changes(replaced, found.accounts, may_be_alive=bool(plan.risk))
-
-
-def _failures(found: BackupInspection, quota_bytes: int, access: Access) -> Iterator[str]:
+def failures(found: BackupInspection, quota_bytes: int) -> Iterator[str]:
+    """Yield why etcd would refuse every write."""
     if found.corrupt:
         yield (
             "the backup has a CORRUPT alarm, so etcd would refuse every write until `etcdctl alarm disarm`: choose a "
@@ -59,6 +37,15 @@ def _failures(found: BackupInspection, quota_bytes: int, access: Access) -> Iter
             f"the backup's database has {size(found.size_bytes)} and the quota is {size(quota_bytes)}, "
             "so etcd would refuse every write: raise etcd.quota_backend_bytes on every instance first"
         )
+
+
+def unreadable_login(found: BackupInspection, credentials: Credentials) -> Iterator[str]:
+    """Yield an agent's own problem with its password or certificate, unless the other is an administrator's."""
+    if not _has_root(credentials, found.accounts):
+        yield f"the backup has authentication on, and the agent cannot log in: {credentials.problem}"
+
+
+def login_failures(found: BackupInspection, access: Access) -> Iterator[str]:
     if isinstance(found.users, tuple) and not access.logs_in:
         yield (
             f"{_authentication(found.users)}, and the agents have neither a password nor a certificate: "
@@ -73,10 +60,14 @@ def _failures(found: BackupInspection, quota_bytes: int, access: Access) -> Iter
 
 def _locked_out(credentials: Credentials | None, accounts: Accounts) -> set[str]:
     """Return the agents' users if all are known, and none is an administrator."""
-    if credentials is None or credentials.problem:
+    if credentials is None or credentials.problem or _has_root(credentials, accounts):
         return set()
-    users = set(filter(None, (credentials.certificate_user, credentials.login_user)))
-    return set() if any(ROOT in accounts.users[each].roles for each in users & accounts.users.keys()) else users
+    return set(filter(None, (credentials.certificate_user, credentials.login_user)))
+
+
+def _has_root(credentials: Credentials, accounts: Accounts) -> bool:
+    own = (credentials.certificate_user, credentials.login_user)
+    return any(ROOT in each.roles for name, each in accounts.users.items() if name in own)
 
 
 def _with_unconfirmed_password(access: Access, then: Accounts) -> str | None:
@@ -94,7 +85,9 @@ def _with_unconfirmed_password(access: Access, then: Accounts) -> str | None:
     return None if current is not None and current.password == then.users[user].password else user
 
 
-def _warnings(found: BackupInspection, access: Access) -> Iterator[str]:
+def warnings(plan: RecoveryPlan, found: BackupInspection, access: Access) -> Iterator[str]:
+    if access.replaced is not None and not isinstance(found.users, Unknown):
+        yield from access_changes(access.replaced, found.accounts, may_be_alive=bool(plan.risk))
     if isinstance(found.users, Unknown):
         yield f"the backup was not inspected in TMPDIR, so authentication may go off or on: {found.users.detail}"
     elif found.users is not None and access.logs_in:

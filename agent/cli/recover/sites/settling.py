@@ -27,7 +27,10 @@ def settle(
             wrote = (old.fence(site.old_generation, who),)
             old.require_only_agents()
             how = f"fenced by {wrote[0]}"
-            done = "the old site is fenced: each member stops when its agent reads that record, so scale it to zero"
+            done = (
+                "the old site is fenced: each member stops when its agent reads that record. "
+                "Keep its instances and its bucket until `status` shows that this site serves"
+            )
         settlement = Settlement(how, who, clients.clock.wall().replace(microsecond=0), is_exclusion=old is None)
         if clients.bucket.settle(site.generation, settlement):  # an earlier exclusion stays
             wrote += (settlement_key(site.generation),)

@@ -28,7 +28,7 @@ from agent.model.host.disk import Data, Disk
 from agent.model.ids import GenerationNumber, InstanceId, MemberId
 from agent.model.known import NOT_ASKED, Unknown, UnknownReason
 from agent.model.policy import Policy
-from tests.cli.recover.plan.outcomes import LATEST, planned, refused, text_of
+from tests.cli.recover.plan.outcomes import LATEST, checked, planned, refused, text_of
 from tests.kit.examples.cluster import (
     MEMBERS,
     NOW,
@@ -357,7 +357,7 @@ def test_a_missing_volume_can_be_excluded_and_is_named_before_a_replacement() ->
 
 def test_an_unread_etcd_version_is_named_if_the_cluster_may_be_alive() -> None:
     case = seeing(within=fleet(instance(A), instance(B), instance(C)))
-    assert f"the etcd version of {A}, {B}, {C} is unknown: it must be 3.5.30 or later" in text_of(planned(case, LATEST))
+    assert f"the etcd version of {A}, {B}, {C} is unknown: it must be 3.5.30 or later" in text_of(checked(case, LATEST))
 
 
 def test_only_a_named_source_gets_past_an_invalid_document() -> None:

@@ -17,6 +17,7 @@ from agent.model.bucket.sites import Move, OldSite
 from agent.model.bucket.snapshot import Replayed
 from agent.model.etcd.members import LogEnd
 from agent.model.hold import Hold
+from tests.cli.recover.plan.outcomes import checked
 from tests.kit.examples import cluster
 from tests.kit.examples.cluster import NOW, TIMEOUT, A, B, C, a_snapshot, manifest, record, seed, snapshot_name
 from tests.kit.examples.handover import adopted
@@ -44,7 +45,7 @@ def planned(site=NEW_SITE, source=SOURCE, **copy):
 
 
 def said(site=NEW_SITE, source=SOURCE, **copy):
-    plan = planned(site, source, **copy)
+    plan = checked(replace(site, copy=replace(COPY, **copy)), FromSnapshot(source, is_stored=False))
     return plan.why if isinstance(plan, Refusal) else "\n".join((*plan.consequences, *plan.warnings))
 
 
@@ -214,7 +215,7 @@ def test_a_planned_move_loses_nothing_unless_it_replaces_a_cluster():
 
 def test_the_old_site_is_stopped_only_if_the_new_one_can_start():
     silent = recovery_report_of(cluster.before_the_first_generation(A, A).seeing(exclusions=()))
-    assert "only 1 of this site's 3 initial members" in said(silent, **MOVE)
+    assert f"cannot work: on {B}, {C}, the agent does not report" in said(silent, **MOVE)
     assert "while this one is held by ada" in said(hold=HOLD, **MOVE)
     assert "stops taking writes" not in said(silent, move=Move("s3://new/prod", 9), hold=HOLD, **MOVE)
     assert planned(silent, move=Move("s3://new/prod", 9), **MOVE).is_lossless, "it is stopped already"

@@ -15,6 +15,7 @@ from agent.model.etcd.members import LogEnd
 from agent.model.host.disk import Identity, Stage
 from agent.model.ids import ClientUrl, GenerationNumber, MemberId, Nonce
 from agent.model.known import Unknown, UnknownReason
+from tests.cli.recover.plan.outcomes import checked
 from tests.kit.examples.cluster import (
     CLUSTER,
     MEMBERS,
@@ -143,7 +144,8 @@ def test_without_a_known_source_there_is_no_comparison() -> None:
 
 
 def test_a_living_cluster_is_not_replaced_from_data_of_a_newer_etcd() -> None:
-    assert "cannot start" in why(planned(living(), replace(an_import(), etcd_version="3.6")))
+    newer = FromSnapshot(replace(an_import(), etcd_version="3.6"), is_stored=False)
+    assert "cannot start" in why(checked(living(), newer))
 
 
 # ---- members without an agent ----------------------------------------------------------------------------------------

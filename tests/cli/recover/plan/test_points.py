@@ -24,6 +24,7 @@ from agent.model.bucket.log_archive import AtRevision, AtTime, ChunkHeader
 from agent.model.bucket.snapshot import Manifest, Replayed, SnapshotName
 from agent.model.etcd.members import LogEnd
 from agent.model.ids import GenerationNumber, InstanceId
+from tests.cli.recover.plan.outcomes import checked
 from tests.kit.examples import cluster
 from tests.kit.examples.cluster import NOW, SILENT, TIMEOUT, A, B, C
 from tests.kit.examples.points import LAST, OF_THE_POINT, POINT, SERIES, living, seeing_too, with_archive
@@ -40,7 +41,7 @@ def planned(report: RecoveryReport, source: Source = AT) -> RecoveryPlan:
 
 
 def said(report: RecoveryReport, source: Source = AT) -> str:
-    plan = plan_recovery(report, source, (), None)
+    plan = checked(report, source)
     return plan.why if isinstance(plan, Refusal) else "\n".join((*plan.consequences, *plan.warnings))
 
 
@@ -111,13 +112,13 @@ def test_a_snapshot_that_no_quorum_can_read_replaces_no_living_cluster(stored: M
         listing = replace(report, listed=(*report.listed, cluster.a_snapshot(stored.name)))
         return said(listing, FromSnapshot(replace(stored, etcd_version="3.6.0")))
 
-    warning = f"{C} has etcd 3.5.30, and needs 3.6.0 or later to read this snapshot"
+    warning = f"{C}, etcd 3.5.30 is installed, and this snapshot needs 3.6.0 or later"
     for report in (living(), running("3.6.0", A), replace(living(), answers={})):
         assert saying(report).startswith("refusing to replace the cluster")
         assert warning in saying(report)
         assert f"the s3:// URL of {stored.name.data_key}" in saying(report)
-    assert warning in saying(running("3.6.0", A, B)).splitlines()
-    assert "to read this snapshot" not in saying(running("3.6.0", A, B, C))
+    assert f"\non {warning}" in saying(running("3.6.0", A, B))
+    assert "this snapshot needs" not in saying(running("3.6.0", A, B, C))
     assert saying(LOST).startswith("generation 2 begins")
     assert "needs 3.6.0 or later" in saying(LOST)
 

@@ -8,16 +8,30 @@ import pytest
 
 from agent.cli.recover.plan.access_changes import Replaced
 from agent.cli.recover.plan.choice import RecoveryPlan, Refusal
-from agent.cli.recover.plan.source_checks import Access, check_backup
+from agent.cli.recover.plan.source_checks import Access
+from agent.cli.recover.plan.successors import check_successors
 from agent.model.bucket.generation import FIRST_GENERATION
 from agent.model.bucket.snapshot import BackupInspection
 from agent.model.etcd.accounts import Account, Accounts
 from agent.model.etcd.credentials import Credentials
 from agent.model.known import Unknown, UnknownReason
+from tests.cli.recover.plan.outcomes import LATEST
 from tests.kit.examples.cluster import SILENT, snapshot_name
+from tests.kit.examples.points import living
 
 QUOTA, KEY = 16 << 20, "arn:aws:kms:eu-west-1:123456789012:key/abc"
 LOST, LIVING = RecoveryPlan(FIRST_GENERATION), RecoveryPlan(FIRST_GENERATION, risk="a quorum answers")
+
+
+def check_backup(
+    plan: RecoveryPlan, found: BackupInspection, quota_bytes: int, access: Access
+) -> RecoveryPlan | Refusal:
+    """Check it for released agents, for which the command's settings stand in."""
+    facts = replace(living(), policy=replace(living().policy, quota_bytes=quota_bytes))
+    said = check_successors(plan, facts, LATEST, found, access)
+    if isinstance(said, Refusal):
+        return said
+    return replace(plan, warnings=tuple(each for each in said if "are unchecked" not in each))
 
 
 @pytest.mark.parametrize(
@@ -47,8 +61,8 @@ def test_a_problem_gives_a_warning_and_a_certain_failure_never_replaces_a_servin
 
 
 @pytest.mark.parametrize("key", [KEY, "abc"])
-@pytest.mark.parametrize("found", [None, BackupInspection(QUOTA - 1, kms_key=KEY)])
-def test_a_suitable_backup_gives_no_warning(found: BackupInspection | None, key: str) -> None:
+def test_a_suitable_backup_gives_no_warning(key: str) -> None:
+    found = BackupInspection(QUOTA - 1, kms_key=KEY)
     assert check_backup(LIVING, found, QUOTA, Access(kms_key_id=key)) == LIVING
 
 

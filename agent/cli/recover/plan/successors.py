@@ -1,0 +1,193 @@
+"""Whether the initial members can start from a source, and the operator's credentials last until then. Pure.
+
+- An obstacle is known, and refuses a plan that ends a cluster that may be alive. A minority's obstacles do not.
+- In any other plan it is a warning, because a cluster that needs a repair is better than none.
+- What cannot be known is only ever a warning.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Iterator, Mapping, Sequence
+from dataclasses import replace
+from datetime import timedelta
+
+from agent.cli.recover.plan import agents, source_checks
+from agent.cli.recover.plan.choice import FromNothing, FromPoint, FromSnapshot, RecoveryPlan, Refusal, Source
+from agent.cli.recover.plan.copies import OldSiteIs
+from agent.cli.recover.plan.report import RecoveryReport
+from agent.cli.recover.plan.source_checks import Access
+from agent.cli.shared.holds import cluster_holds
+from agent.model.aws.credentials import Expiring
+from agent.model.aws.kms import is_same_key
+from agent.model.bucket.snapshot import BackupInspection
+from agent.model.etcd.cluster import quorum_of
+from agent.model.etcd.installation import Installation
+from agent.model.etcd.versions import is_newer_minor, minor_of
+from agent.model.hold import in_force
+from agent.model.ids import InstanceId
+from agent.model.units import duration, size
+
+LOG_BYTES = 96 << 20
+"""The least room for etcd's raft log, beside the fetched snapshot and the database that is restored from it."""
+
+SHORTEST_CREDENTIALS = timedelta(minutes=4)
+"""Enough for a stop and its undo. It is below the 5 minutes at which providers with a cache renew."""
+
+RENEW = "renew them first, because without them this command can neither finish nor undo its steps"
+
+
+def is_move_ahead(facts: RecoveryReport) -> bool:
+    """Return whether a planned move has yet to stop and fence the old site."""
+    return facts.copy is not None and facts.copy.way is OldSiteIs.STOPPED and facts.copy.move is None
+
+
+def stops_a_cluster(plan: RecoveryPlan, facts: RecoveryReport) -> bool:
+    """Return whether the plan stops a cluster that is known to serve, other than a standby at a new site."""
+    is_of_this_site = facts.copy is None or facts.copy.way is OldSiteIs.THIS_ONE
+    return is_move_ahead(facts) or (plan.serves and is_of_this_site)
+
+
+def check_successors(
+    plan: RecoveryPlan,
+    facts: RecoveryReport,
+    source: Source,
+    found: BackupInspection,
+    access: Access,
+    expiring: Sequence[Expiring] = (),
+) -> tuple[str, ...] | Refusal:
+    """Return the warnings for a plan that begins a generation, or refuse it."""
+    members = sorted(plan.initial_members or (each.id for each in facts.fleet.up))  # it may only save the source
+    of_all = list(_of_the_cluster(facts, members, found))
+    of_each = {name: list(_of_a_member(name, plan, facts, source, found, access)) for name in members}
+    not_following = agents.obstacles(facts, members) if agents.has_a_leader(facts) else {}
+    able = [name for name in members if not of_each[name] and name not in not_following]
+    obstacles = (*of_all, *_by_instances(of_each))
+
+    is_fenced = facts.copy is not None and facts.copy.way is OldSiteIs.STOPPED and not is_move_ahead(facts)
+    is_at_stake = bool(plan.risk) and not is_fenced
+    if is_at_stake and (of_all or len(able) < quorum_of(len(members))):
+        why = "; ".join((*obstacles, *agents.described(not_following)))
+        return Refusal(f"refusing to replace the cluster with one that cannot start or cannot work: {why}")
+    if ending := [each for each in expiring if each.left is not None and each.left < SHORTEST_CREDENTIALS]:
+        return Refusal(f"refusing to stop the cluster: {_describe_end(ending[0])}")
+
+    accesses = [_access_of(facts.installations.get(name), access) for name in members] or [access]
+    of_backup = (line for each in accesses for line in source_checks.warnings(plan, found, each))
+    doubts = _doubts(facts, members, _needed_version(source, found), access) if is_at_stake else ()
+    return (*obstacles, *map(_describe_end, expiring), *dict.fromkeys(of_backup), *doubts)
+
+
+# ---- obstacles -------------------------------------------------------------------------------------------------------
+
+
+def _of_the_cluster(facts: RecoveryReport, members: Collection[InstanceId], found: BackupInspection) -> Iterator[str]:
+    """One member that exceeds its quota raises the alarm for all."""
+    quotas = (facts.installations.get(name, facts.policy).quota_bytes for name in members)
+    yield from source_checks.failures(found, min(quotas, default=facts.policy.quota_bytes))
+    if facts.copy is not None and is_move_ahead(facts):
+        for hold in (*filter(None, [facts.copy.hold]), *cluster_holds(facts.fleet, has_generation=True)):
+            yield f"the old site is not stopped while this one is {hold}"
+
+
+def _of_a_member(
+    name: InstanceId, plan: RecoveryPlan, facts: RecoveryReport, source: Source, found: BackupInspection, access: Access
+) -> Iterator[str]:
+    told = facts.installations.get(name)
+    if is_move_ahead(facts):
+        if not plan.serves and all(each.instance != name for each in facts.fresh):
+            yield "the agent does not report: see `status`"
+        for hold in in_force(*(each.hold for each in facts.fleet.up if each.id == name), has_generation=True):
+            yield f"the agent is {hold}"
+    if isinstance(source, FromNothing) and not plan.bump_revision:
+        return  # nothing is restored
+    yield from _too_old(name, facts, source, found)
+    if told is not None:
+        yield from _of_an_installation(told, plan, source, found)
+    if told is not None and told.credentials.problem and isinstance(found.users, tuple):
+        yield from source_checks.unreadable_login(found, told.credentials)
+    else:
+        yield from source_checks.login_failures(found, _access_of(told, access))
+
+
+def _too_old(name: InstanceId, facts: RecoveryReport, source: Source, found: BackupInspection) -> Iterator[str]:
+    versions, needed = facts.etcd_versions, _needed_version(source, found)
+    version = versions.get(name, "") if versions else facts.last_known_version
+    if not is_newer_minor(needed, version):
+        return
+    way = ""
+    if isinstance(source, FromSnapshot) and source.is_stored and not source.manifest.imported:
+        way = (
+            " (if release 0.2.0 took it in a half upgraded cluster, "
+            f"`--from` with the s3:// URL of {source.manifest.name.data_key} goes by the version in the data)"
+        )
+    yield f"etcd {version} is installed, and this snapshot needs {needed} or later{way}"
+
+
+def _needed_version(source: Source, found: BackupInspection) -> str:
+    """Return the etcd that can read the source, or "". The manifest of a streamed file names none."""
+    if isinstance(source, FromPoint):
+        return source.reached.etcd_version
+    if isinstance(source, FromSnapshot) and minor_of(source.manifest.etcd_version):
+        return source.manifest.etcd_version
+    return found.cluster_version
+
+
+def _of_an_installation(
+    told: Installation, plan: RecoveryPlan, source: Source, found: BackupInspection
+) -> Iterator[str]:
+    if told.problem:
+        yield told.problem
+    if plan.bump_revision and told.bumps_revisions is False:
+        yield "the restore tool cannot raise revisions: install the etcdutl of that instance's etcd"
+    manifest = source.manifest if isinstance(source, FromSnapshot | FromPoint) else None
+    needed = 2 * max(found.size_bytes or 0, 0 if manifest is None else manifest.size_bytes) + LOG_BYTES
+    if told.free_bytes is not None and told.free_bytes < needed:
+        yield (
+            f"{size(told.free_bytes)} of disk space are free, and the restore needs {size(needed)}: "
+            "enlarge the volume, or see `quarantine list`"
+        )
+
+
+def _access_of(told: Installation | None, by_settings: Access) -> Access:
+    """Return an agent's own access. If it tells none, this command's settings stand in."""
+    if told is None:
+        return by_settings
+    users = told.credentials
+    logs_in = bool(users.certificate_user or users.login_user)
+    return replace(by_settings, logs_in=logs_in, kms_key_id=told.kms_key_id, credentials=users)
+
+
+def _by_instances(found: Mapping[InstanceId, Sequence[str]]) -> Iterator[str]:
+    for line in dict.fromkeys(line for lines in found.values() for line in lines):
+        yield f"on {', '.join(name for name, lines in found.items() if line in lines)}, {line}"
+
+
+# ---- what cannot be known --------------------------------------------------------------------------------------------
+
+
+def _doubts(facts: RecoveryReport, members: Sequence[InstanceId], needed: str, access: Access) -> Iterator[str]:
+    told = {name: facts.installations[name] for name in members if name in facts.installations}
+    if needed and (unread := ", ".join(name for name in members if name not in facts.etcd_versions)):
+        yield f"the etcd version of {unread} is unknown: it must be {needed} or later, or the cluster cannot start"
+    if untold := ", ".join(name for name in members if name not in told):
+        yield (
+            f"the restore tool, disk space, quota and login of {untold} are unchecked: their agents cannot be asked, "
+            "or are of release 0.3.0 or older, which does not tell. Run `doctor` there first"
+        )
+    yield from _by_instances({name: list(_doubts_about(each, access)) for name, each in told.items()})
+
+
+def _doubts_about(told: Installation, access: Access) -> Iterator[str]:
+    if not told.problem and None in (told.free_bytes, told.bumps_revisions):
+        yield "the agent could not check the disk space or the restore tool: run `doctor` there first"
+    if access.kms_key_id and not is_same_key(access.kms_key_id, told.kms_key_id):
+        yield (
+            f"storage.kms_key_id is not {access.kms_key_id}, with which this command writes: "
+            "no member starts unless the instance role may use that KMS key"
+        )
+
+
+def _describe_end(credentials: Expiring) -> str:
+    if credentials.left is None:
+        return f"{credentials.name} are temporary, and do not tell when they expire. If that may be soon, {RENEW}"
+    return f"{credentials.name} expire in {duration(credentials.left)}: {RENEW}"

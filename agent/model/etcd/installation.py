@@ -1,0 +1,23 @@
+"""What an instance has for restoring a backup. Its agent tells `recover`, in its view and in its report.
+
+No rule depends on it. Agents of other versions read it, so a new field needs a default.
+"""
+
+from __future__ import annotations
+
+from dataclasses import dataclass
+
+from agent.model.etcd.credentials import Credentials
+
+
+@dataclass(frozen=True, slots=True)
+class Installation:
+    """One instance's programs, disk and settings."""
+
+    etcd_version: str  # installed, which may not be the one that runs; "": unknown
+    quota_bytes: int
+    credentials: Credentials
+    kms_key_id: str = ""  # storage.kms_key_id
+    free_bytes: int | None = None  # below etcd.data_root; None: unknown
+    bumps_revisions: bool | None = None  # whether its restore tool can; None: unknown
+    problem: str = ""  # why it can start from no backup at all, with the remedy

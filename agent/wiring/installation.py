@@ -1,0 +1,44 @@
+"""Reads this instance's `Installation`. A round calls it, so a program is run only once for each change of its file."""
+
+from __future__ import annotations
+
+import shutil
+from contextlib import suppress
+from functools import lru_cache, partial
+from pathlib import Path
+
+from agent.host.etcd_restore import can_bump_revisions, restore_tool
+from agent.model.etcd.installation import Installation
+from agent.model.faults import Refused, try_read
+from agent.model.known import Unknown, UnknownReason, known_or
+from agent.settings.schema import Settings
+from agent.wiring.credentials import credentials_of
+
+
+def read_installation(settings: Settings, etcd_version: str | Unknown) -> Installation:
+    """It raises nothing: what cannot be read is unknown."""
+    root, free_bytes, bumps, problem = settings.etcd.data_root, None, None, ""
+    with suppress(OSError):  # the first identity file creates the folder
+        free_bytes = shutil.disk_usage(next(each for each in (root, *root.parents) if each.exists())).free
+    try:
+        with suppress(OSError):
+            tool = restore_tool(settings.etcd.binary)
+            bumps = _bumps(tool, tool.stat().st_ctime_ns)
+    except Refused as missing:
+        problem = str(missing)
+    if isinstance(etcd_version, Unknown) and etcd_version.why is not UnknownReason.TIMEOUT:
+        problem = etcd_version.detail
+    return Installation(
+        etcd_version=known_or(etcd_version, ""),
+        quota_bytes=settings.etcd.quota_backend_bytes,
+        credentials=credentials_of(settings),
+        kms_key_id=settings.storage.kms_key_id,
+        free_bytes=free_bytes,
+        bumps_revisions=bumps,
+        problem=problem,
+    )
+
+
+@lru_cache(maxsize=1)
+def _bumps(tool: Path, _changed_at: int) -> bool | None:
+    return known_or(try_read(partial(can_bump_revisions, tool)), None)

@@ -1,0 +1,105 @@
+"""What the initial members lack for a source refuses a stop, and what is unknown does not."""
+
+from __future__ import annotations
+
+from dataclasses import replace
+from datetime import timedelta
+
+import pytest
+
+from agent.cli.recover.plan.choice import FromNothing, FromPoint, FromSnapshot, FromUrl, Refusal
+from agent.cli.recover.plan.copies import OldSiteIs
+from agent.cli.recover.plan.report import AgentCondition, Obstacle
+from agent.cli.recover.plan.source_checks import Access
+from agent.cli.recover.plan.successors import stops_a_cluster
+from agent.model.aws.credentials import Expiring
+from agent.model.bucket.sites import Move
+from agent.model.bucket.snapshot import BackupInspection
+from agent.model.etcd.accounts import Account, Accounts
+from agent.model.etcd.credentials import Credentials
+from agent.model.hold import Hold
+from tests.cli.recover.plan.outcomes import LATEST, checked, planned, text_of
+from tests.kit.examples.cluster import NOW, A, B, C
+from tests.kit.examples.points import POINT, living
+from tests.kit.examples.successors import FIT, STATE, new_site
+
+ROOT = Accounts(True, {"root": Account(b"1", frozenset({"root"}))})
+DATA = BackupInspection(1 << 30, users=("root",), accounts=ROOT, cluster_version="3.5.0")
+MOVED = FromSnapshot(STATE, is_stored=False)
+FULL = replace(FIT, free_bytes=2 << 30)
+
+
+def serving(*told):
+    agents = {name: AgentCondition(installation=each) for name, each in zip((A, B, C), told, strict=True)}
+    return replace(living(), agents=agents)
+
+
+@pytest.mark.parametrize(
+    ("lacks", "text"),
+    [
+        ({"etcd_version": "3.4.37"}, "3.4.37"),
+        ({"problem": "there is no etcdutl"}, "there is no etcdutl"),
+        ({"bumps_revisions": False}, "cannot raise revisions"),
+        ({"free_bytes": 2 << 30}, "of disk space are free"),
+        ({"quota_bytes": 1 << 30}, "raise etcd.quota_backend_bytes"),
+        ({"credentials": Credentials()}, "neither a password nor a certificate"),
+        ({"credentials": Credentials("app")}, "no role root for the agents' user 'app'"),
+        ({"credentials": Credentials(problem="no password file")}, "cannot log in: no password file"),
+    ],
+)
+def test_a_known_obstacle_refuses_each_source_until_the_old_site_is_fenced(lacks, text):
+    told = [replace(FIT, **lacks)] * 3
+    for source in (LATEST, FromPoint(POINT), FromUrl("s3://b/k")):
+        assert text in checked(serving(*told), source, DATA).why
+    assert text in checked(new_site(*told), MOVED, DATA).why
+    assert text in text_of(checked(new_site(*told, move=Move("s3://new/prod", 9)), MOVED, DATA))
+
+
+def test_members_that_are_fit_give_no_warning():
+    assert checked(new_site(FIT, FIT, FIT), MOVED).warnings == ()
+    by_certificate = replace(FIT, credentials=Credentials("root", problem="no password file"))
+    assert "cannot log in" not in text_of(checked(new_site(*[by_certificate] * 3), MOVED, DATA))
+
+
+def test_a_minority_is_named_and_obstacles_of_all_kinds_add_up():
+    report = serving(FULL, FIT, FIT)
+    assert f"on {A}, 2 GiB of disk space" in text_of(checked(report, LATEST, DATA))
+    down = AgentCondition(Obstacle("the agent does not run", "start it"))
+    report = replace(report, agents={**report.agents, B: down})
+    assert f"on {B}, the agent does not run" in checked(report, LATEST, DATA, Access(logs_in=True)).why
+
+
+def test_one_small_quota_stops_the_writes_of_all():
+    assert "quota" in checked(serving(FIT, FIT, replace(FIT, quota_bytes=1 << 20)), LATEST, DATA).why
+
+
+def test_an_empty_start_without_raised_revisions_needs_no_tool():
+    report = serving(*[replace(FIT, problem="there is no etcdutl")] * 3)
+    assert isinstance(checked(report, FromNothing()), Refusal)
+    assert checked(replace(report, policy=replace(report.policy, bump_revision=0)), FromNothing()).warnings == ()
+
+
+def test_tags_that_hold_the_new_members_prevent_a_move():
+    site = new_site(FIT, FIT, FIT)
+    held = tuple(replace(each, hold=Hold("a tag", "true", NOW)) for each in site.fleet.instances)
+    assert "the agent is held by a tag" in checked(replace(site, fleet=replace(site.fleet, instances=held)), MOVED).why
+
+
+@pytest.mark.parametrize("way", [OldSiteIs.STOPPED, OldSiteIs.FENCED])
+def test_what_is_unknown_is_a_warning(way):
+    site = new_site(None, None, replace(FIT, free_bytes=None), way=way)
+    text = text_of(checked(site, MOVED, access=Access(kms_key_id="alias/other")))
+    assert f"login of {A}, {B} are unchecked" in text
+    assert "release 0.3.0 or older" in text
+    assert f"on {C}, the agent could not check the disk space" in text
+    assert f"on {C}, storage.kms_key_id is not alias/other" in text
+    assert stops_a_cluster(planned(site, MOVED), site) is (way is OldSiteIs.STOPPED)
+
+
+def test_only_credentials_that_are_known_to_end_in_minutes_refuse():
+    def having(left):
+        return checked(living(), LATEST, expiring=[Expiring("the AWS credentials", left)])
+
+    assert "credentials expire in 60 s: renew them" in having(timedelta(seconds=60)).why
+    assert "credentials expire in" in text_of(having(timedelta(seconds=400)))
+    assert "do not tell when they expire" in text_of(having(None))

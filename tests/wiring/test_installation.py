@@ -1,0 +1,26 @@
+"""What an agent reads of its own programs and disk."""
+
+from __future__ import annotations
+
+import argparse
+from pathlib import Path
+
+import pytest
+
+from agent.cli.shared.settings_arguments import load_settings
+from agent.model.known import Unknown, UnknownReason
+from agent.wiring.installation import read_installation
+
+
+def test_a_missing_program_is_told_until_it_is_installed(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setenv("PATH", str(tmp_path))
+    config, tool = tmp_path / "agent.toml", tmp_path / "etcdutl"
+    config.write_text('[cluster]\nname = "prod"\n[storage]\nbucket = "backups"\n')
+    settings = load_settings(argparse.Namespace(config=config, settings=[f"etcd.data_root={tmp_path}/not/yet"]))
+    assert read_installation(settings, Unknown(UnknownReason.OURS, "there is no etcd")).problem == "there is no etcd"
+    assert "there is no etcdutl" in read_installation(settings, "3.6.11").problem
+    tool.write_text("#!/bin/sh\necho --bump-revision\n")
+    tool.chmod(0o755)
+    found = read_installation(settings, "3.6.11")
+    assert (found.problem, found.bumps_revisions, found.etcd_version) == ("", True, "3.6.11")
+    assert found.free_bytes
