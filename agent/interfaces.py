@@ -567,6 +567,12 @@ class Handshakes(Protocol):
         ...
 
 
+class InstallationReader(Protocol):
+    def read(self, etcd_version: str | Unknown) -> Installation:
+        """Return what this instance has for a restore. It makes no request."""
+        ...
+
+
 class TlsProbe(Protocol):
     """This instance's TLS files, and new connections that use them. No request is sent."""
 
@@ -645,4 +651,4 @@ class Clients:
     handshakes: Handshakes | None = None  # None: `tls.mode` is "off"
     tls: TlsProbe | None = None  # the same
     hazards: Hazards | None = None  # None: they stay unknown
-    installation: Callable[[str | Unknown], Installation] | None = None  # takes etcd's version; None: it is not told
+    installation: InstallationReader | None = None  # None: it is not told

@@ -127,7 +127,7 @@ def _local_facts(clients: Clients, me: Me, memory: Memory, policy: Policy) -> Ob
     nonce = clients.clock.nonce()
     clock_step = timedelta(seconds=round((clients.clock.wall() - now).total_seconds()))
     disk = try_read(clients.host.disk)
-    etcd_version = try_read(clients.host.etcd_version)
+    etcd_version, installation = try_read(clients.host.etcd_version), clients.installation
     startup: Startup | Unknown = NOT_ASKED
     local: MemberStatus | Unknown = NOT_ASKED
     leader_seen: bool | Unknown = False
@@ -147,7 +147,7 @@ def _local_facts(clients: Clients, me: Me, memory: Memory, policy: Policy) -> Ob
         clock_step=clock_step,
         disk=disk,
         etcd_version=etcd_version,
-        installation=NOT_ASKED if clients.installation is None else clients.installation(etcd_version),
+        installation=NOT_ASKED if installation is None else try_read(partial(installation.read, etcd_version)),
         process=process,
         work=work,
         shipping=Shipping() if clients.archive is None else clients.archive.shipper.state(),

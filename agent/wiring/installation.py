@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import shutil
 from contextlib import suppress
+from dataclasses import dataclass
 from functools import lru_cache, partial
 from pathlib import Path
 
@@ -15,28 +16,34 @@ from agent.settings.schema import Settings
 from agent.wiring.credentials import credentials_of
 
 
-def read_installation(settings: Settings, etcd_version: str | Unknown) -> Installation:
-    """It raises nothing: what cannot be read is unknown."""
-    root, free_bytes, bumps, problem = settings.etcd.data_root, None, None, ""
-    with suppress(OSError):  # the first identity file creates the folder
-        free_bytes = shutil.disk_usage(next(each for each in (root, *root.parents) if each.exists())).free
-    try:
-        with suppress(OSError):
-            tool = restore_tool(settings.etcd.binary)
-            bumps = _bumps(tool, tool.stat().st_ctime_ns)
-    except Refused as missing:
-        problem = str(missing)
-    if isinstance(etcd_version, Unknown) and etcd_version.why is not UnknownReason.TIMEOUT:
-        problem = etcd_version.detail
-    return Installation(
-        etcd_version=known_or(etcd_version, ""),
-        quota_bytes=settings.etcd.quota_backend_bytes,
-        credentials=credentials_of(settings),
-        kms_key_id=settings.storage.kms_key_id,
-        free_bytes=free_bytes,
-        bumps_revisions=bumps,
-        problem=problem,
-    )
+@dataclass(frozen=True, slots=True)
+class LocalInstallation:
+    """Implements `agent.interfaces.InstallationReader`."""
+
+    settings: Settings
+
+    def read(self, etcd_version: str | Unknown) -> Installation:
+        settings = self.settings
+        root, free_bytes, bumps, problem = settings.etcd.data_root, None, None, ""
+        with suppress(OSError):  # the first identity file creates the folder
+            free_bytes = shutil.disk_usage(next(each for each in (root, *root.parents) if each.exists())).free
+        try:
+            with suppress(OSError):
+                tool = restore_tool(settings.etcd.binary)
+                bumps = _bumps(tool, tool.stat().st_ctime_ns)
+        except Refused as missing:
+            problem = str(missing)
+        if isinstance(etcd_version, Unknown) and etcd_version.why is not UnknownReason.TIMEOUT:
+            problem = etcd_version.detail
+        return Installation(
+            etcd_version=known_or(etcd_version, ""),
+            quota_bytes=settings.etcd.quota_backend_bytes,
+            credentials=credentials_of(settings),
+            kms_key_id=settings.storage.kms_key_id,
+            free_bytes=free_bytes,
+            bumps_revisions=bumps,
+            problem=problem,
+        )
 
 
 @lru_cache(maxsize=1)

@@ -7,7 +7,7 @@ from __future__ import annotations
 
 import os
 import threading
-from functools import cached_property, partial
+from functools import cached_property
 from typing import TYPE_CHECKING
 
 from agent import __version__
@@ -39,7 +39,7 @@ from agent.wiring import local_etcd
 from agent.wiring.addressed_cloud import AddressedCloud
 from agent.wiring.call_counter import CallCounter, count_refusals_separately
 from agent.wiring.clients import Wiring
-from agent.wiring.installation import read_installation
+from agent.wiring.installation import LocalInstallation
 from agent.wiring.other_agents import HttpAgents
 from agent.wiring.sessions import new_retries
 from agent.wiring.tls_files import certificate_sets, client_tls_files, operators_authorities, server_tls_files
@@ -107,7 +107,7 @@ class InstanceWiring(Wiring):
             handshakes=None if tls is None else MutualHandshakes(tls, settings.timing.etcd_status_timeout),
             hazards=self._hazards(),
             tls=_tls_probe(settings),
-            installation=partial(read_installation, settings),
+            installation=LocalInstallation(settings),
         )
 
     @cached_property

@@ -6,12 +6,16 @@ from collections import Counter
 from collections.abc import Callable
 from dataclasses import replace
 from datetime import datetime, timedelta
+from types import SimpleNamespace
 from typing import TYPE_CHECKING
 
 from agent.archive.shipper import Shipper
 from agent.interfaces import Clients, LogArchive
 from agent.loop.rounds import run_round, with_due
 from agent.model.decision.names import external_name
+from agent.model.etcd.credentials import Credentials
+from agent.model.etcd.installation import Installation
+from agent.model.etcd.versions import can_bump_revisions
 from agent.model.ids import InstanceId
 from agent.model.memory import Memory
 from agent.model.policy import Policy
@@ -96,6 +100,7 @@ class Agent:
             targets=SimTargets(self),
             certificates=certificates,
             hazards=self.cloud,
+            installation=SimpleNamespace(read=self._installation),
         )
         self.connections: set[tuple[InstanceId, int]] = set()  # to each etcd, by the number of its start
         self.tokens: dict[tuple[InstanceId, int], datetime] = {}  # for each of these, with their last use
@@ -107,6 +112,10 @@ class Agent:
         if self.policy.archive_interval:
             self.shipper = self._new_shipper()
             self.clients = replace(self.clients, archive=LogArchive(SimChunks(self.sim, SimBucket(self)), self.shipper))
+
+    def _installation(self, _version: object) -> Installation:
+        etcd, login = self.machine.etcd, Credentials(login_user=self.policy.login_user or None)
+        return Installation(etcd, self.policy.quota_bytes, login, "", 20 << 30, can_bump_revisions(etcd))
 
     def _new_shipper(self) -> Shipper:
         store = SimChunks(self.sim, SimBucket(self, for_archive=True), "shipper")

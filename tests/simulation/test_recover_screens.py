@@ -6,17 +6,20 @@ import json
 import re
 from collections.abc import Callable
 from contextlib import suppress
+from dataclasses import replace
 from functools import partial
 from types import SimpleNamespace
 
 import pytest
 
+from agent.cli.recover.plan.report import AgentCondition, RecoveryReport
 from agent.cli.recover.procedure import recover
 from agent.cli.recover.reading import read_recovery_report
 from agent.cli.recover.request import Operator, Request
 from agent.model.bucket.snapshot import BackupInspection
 from agent.model.decision.reasons import Reason
 from agent.model.faults import Refused
+from tests.kit.examples.successors import FIT
 from tests.simulation.commands import run_command, type_command
 from tests.simulation.emptied_bucket import Rewriter
 from tests.simulation.kept import KeptSim
@@ -29,7 +32,12 @@ RECOVER = ("etcd-asg-agent", "recover")
 def dry_run(sim: Sim, source: str | None = None, *, as_json: bool = False) -> None:
     clients, store = Rewriter(sim).tools, SimpleNamespace(inspect=lambda *_: BackupInspection())
     request = Request(source, dry_run=True, as_json=as_json)
-    recover(clients, store, lambda: read_recovery_report(clients), lambda: True, request, Operator("alice", None))
+    agents = dict.fromkeys(sim.agents, AgentCondition(installation=FIT))
+
+    def read_report() -> RecoveryReport:
+        return replace(read_recovery_report(clients), agents=agents)
+
+    recover(clients, store, read_report, lambda: True, request, Operator("alice", None))
 
 
 def serving(kind: Callable[[int], Sim]) -> Sim:

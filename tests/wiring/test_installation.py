@@ -9,7 +9,7 @@ import pytest
 
 from agent.cli.shared.settings_arguments import load_settings
 from agent.model.known import Unknown, UnknownReason
-from agent.wiring.installation import read_installation
+from agent.wiring.installation import LocalInstallation
 
 
 def test_a_missing_program_is_told_until_it_is_installed(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
@@ -17,10 +17,12 @@ def test_a_missing_program_is_told_until_it_is_installed(tmp_path: Path, monkeyp
     config, tool = tmp_path / "agent.toml", tmp_path / "etcdutl"
     config.write_text('[cluster]\nname = "prod"\n[storage]\nbucket = "backups"\n')
     settings = load_settings(argparse.Namespace(config=config, settings=[f"etcd.data_root={tmp_path}/not/yet"]))
-    assert read_installation(settings, Unknown(UnknownReason.OURS, "there is no etcd")).problem == "there is no etcd"
-    assert "there is no etcdutl" in read_installation(settings, "3.6.11").problem
+    assert (
+        LocalInstallation(settings).read(Unknown(UnknownReason.OURS, "there is no etcd")).problem == "there is no etcd"
+    )
+    assert "there is no etcdutl" in LocalInstallation(settings).read("3.6.11").problem
     tool.write_text("#!/bin/sh\necho --bump-revision\n")
     tool.chmod(0o755)
-    found = read_installation(settings, "3.6.11")
+    found = LocalInstallation(settings).read("3.6.11")
     assert (found.problem, found.bumps_revisions, found.etcd_version) == ("", True, "3.6.11")
     assert found.free_bytes
