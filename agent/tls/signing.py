@@ -139,7 +139,10 @@ def subject_of(certificate: str) -> bytes:
 
 def common_name_of(certificate: bytes) -> str:
     """Return the common name of a PEM certificate as etcd reads it: the last one, or "" without one."""
-    names = x509.load_pem_x509_certificate(certificate).subject.get_attributes_for_oid(NameOID.COMMON_NAME)
+    try:
+        names = x509.load_pem_x509_certificate(certificate).subject.get_attributes_for_oid(NameOID.COMMON_NAME)
+    except (TypeError, x509.InvalidVersion) as error:
+        raise ValueError(str(error)) from error
     return str(names[-1].value) if names else ""
 
 

@@ -71,7 +71,7 @@ class PlannedMove:
         head, _ = serving_record(self.old.bucket)
         if head is None:
             raise self._refusal("it has no generation")
-        if (fence := self._decided_fence()) is not None:
+        if (fence := self.decided_fence()) is not None:
             state = self._state(self._fenced_end(head.generation, fence))
             self.fenced_by = fence.move
             return replace(state, store=lambda: self._complete(head, fence, state.store))
@@ -88,7 +88,7 @@ class PlannedMove:
         assert last is not None
         return members, last
 
-    def _decided_fence(self) -> GenerationRecord | None:
+    def decided_fence(self) -> GenerationRecord | None:
         """Return the fence that an earlier run has written, or has only put into the hold."""
         decided, (newest, _) = self.old.bucket.stored_hold().decided, self.old.bucket.newest_records()
         last = max(filter(None, (newest, decided)), key=lambda each: each.number, default=None)

@@ -76,6 +76,8 @@ class FromCopy:
         is_probed = old is not None and self.move is None
         reaches = on_a_thread(partial(try_read, old.last_data)) if old is not None and is_probed else None
         head, move = serving_record(clients.bucket)
+        if self.move is not None and (fence := self.move.decided_fence()) is not None:
+            move = fence.move  # it may be only in the hold so far, and cannot be undone either
         earlier = None if head is None else head.old_site
         is_settled = earlier is None or isinstance(
             try_read(partial(clients.bucket.settlement, earlier.generation)), Settlement
