@@ -420,6 +420,10 @@ class Host(Protocol):
 class ChunkStore(Protocol):
     """The chunks of the log archive in S3."""
 
+    def now(self) -> datetime:
+        """Return S3's time. It costs a request."""
+        ...
+
     def generations(self) -> Sequence[GenerationNumber]:
         """Return the generations that have chunks."""
         ...

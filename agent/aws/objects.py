@@ -11,6 +11,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
+from datetime import UTC, datetime
 from email.utils import parsedate_to_datetime
 from functools import partial
 from typing import Any, TypeVar
@@ -39,6 +40,7 @@ class StoredObject:
     size_bytes: int
     age_seconds: float  # by S3's clock
     storage_class: str = "STANDARD"
+    stored_at: datetime | None = None  # by S3's clock
 
 
 class Objects:
@@ -225,7 +227,9 @@ class Objects:
             for each in answer.get("Contents", ()):
                 key = each["Key"].removeprefix(self.root)
                 age_seconds = self.age_seconds(key, answer, each.get("LastModified"))
-                yield StoredObject(key, each.get("Size", 0), age_seconds, each.get("StorageClass", "STANDARD"))
+                yield StoredObject(
+                    key, each.get("Size", 0), age_seconds, each.get("StorageClass", "STANDARD"), each["LastModified"]
+                )
 
     def _pages(self, under: str, **more: str | int) -> Iterator[Mapping[str, Any]]:
         params = {"Bucket": self.bucket, "Prefix": self.root + under, "MaxKeys": 1000, **more}
@@ -238,6 +242,11 @@ class Objects:
             if not answer["IsTruncated"]:
                 return
             params["ContinuationToken"] = answer["NextContinuationToken"]
+
+    def now(self) -> datetime:
+        """Return S3's time, in whole seconds."""
+        answer = next(self._pages("generations/", MaxKeys=1))
+        return datetime.fromtimestamp(self.age_seconds("generations/", answer, datetime.fromtimestamp(0, UTC)), UTC)
 
     def age_seconds(self, key: str, answer: Mapping[str, Any], since: Any) -> float:
         """Return the seconds from `since`, a timestamp in the response, to the response's `Date`; at least 0."""

@@ -10,6 +10,7 @@ import re
 from collections import deque
 from collections.abc import Callable, Generator, Iterator, Sequence
 from concurrent.futures import Future, ThreadPoolExecutor
+from datetime import datetime
 from typing import TypeVar
 
 from agent.aws.errors import AlreadyExists, InArchive, OutOfRange
@@ -46,6 +47,9 @@ class S3ChunkStore:
     def __init__(self, objects: Objects) -> None:
         self._objects = objects
 
+    def now(self) -> datetime:
+        return self._objects.now()
+
     def generations(self) -> Sequence[GenerationNumber]:
         found = (FOLDER.fullmatch(each) for each in self._objects.folders(LOG))
         return [GenerationNumber(int(match[1])) for match in found if match is not None]
@@ -58,7 +62,7 @@ class S3ChunkStore:
         for each in self._objects.listed(folder, after, page_size):
             match = NAME.fullmatch(each.key.removeprefix(folder))
             if match is not None and int(match[1]) < LAST_NUMBER:
-                yield ListedChunk(LAST_NUMBER - int(match[1]), each.age_seconds)
+                yield ListedChunk(LAST_NUMBER - int(match[1]), each.age_seconds, each.stored_at)
 
     def header(
         self, generation: GenerationNumber, number: int, *, trust_404: bool = False

@@ -42,6 +42,7 @@ class _Entry(NamedTuple):
     size_bytes: int
     age_seconds: float
     storage_class: str
+    stored_at: datetime
     changed_at: datetime | None
 
 
@@ -101,7 +102,7 @@ class PastObjects(ReadOnlyObjects):
             each = entries[at]
             if not each.key.startswith(under):
                 return
-            yield StoredObject(each.key, each.size_bytes, each.age_seconds, each.storage_class)
+            yield StoredObject(each.key, each.size_bytes, each.age_seconds, each.storage_class, each.stored_at)
 
     def _entry(self, key: str) -> _Entry | None:
         entries = self._folder_of(key)
@@ -147,8 +148,7 @@ def _as_of(time: datetime, history: Iterable[Version]) -> _Entry | None:
             if each.size_bytes is None:
                 is_behind_a_deletion = True
             elif not each.in_parts or each.key.endswith(DATA):
-                found = _Entry(
-                    each.key, each.id, each.size_bytes, each.age_seconds, intern(each.storage_class), following
-                )
+                tier = intern(each.storage_class)
+                found = _Entry(each.key, each.id, each.size_bytes, each.age_seconds, tier, each.stored_at, following)
         following = each.stored_at
     return found

@@ -58,6 +58,7 @@ def _listed(
         bad=snapshot.BAD in parts,
         archived=tuple(in_archive[key] for key in (name.data_key, name.manifest_key) if key in in_archive),
         undone=snapshot.BAD in parts and snapshot.UNDONE in parts,
+        stored_at=None if data is None else data.stored_at,
     )
 
 

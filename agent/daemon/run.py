@@ -113,7 +113,7 @@ def run(settings: Settings) -> int:
         pulse.alive,
         readiness.ready,
         reporter.status,
-        summariser.view,
+        lambda: summariser.view(clock.wall()),
         watch.request,
         lambda: agent_auth(settings, summariser.view()),
         FilesChecker(partial(_check_files, summariser, root), clock.elapsed, log_exception).result,

@@ -49,7 +49,7 @@ from agent.summary.problems import SAMPLE_EVERY, is_nearly_full
 from agent.summary.rounds import Roster
 from agent.summary.values import AgentState, HandoverPhase, Summary
 from agent.summary.vanished import retention_in_fleet, retention_of
-from agent.summary.views import CLOCK_SKEW, AgentAnswer, AgentView, Facts, LargestPrefix
+from agent.summary.views import CLOCK_SKEW, AgentAnswer, AgentView, Facts, LargestPrefix, clock_ahead
 from agent.summary.waits import LONGEST_GAP
 from agent.system.quoting import quoted
 from agent.system.threads import on_a_thread
@@ -144,7 +144,7 @@ class Summariser:
             facts.machines and facts.machines.listed,
         )
 
-    def view(self) -> AgentView | None:
+    def view(self, sent_at: datetime | None = None) -> AgentView | None:
         """Return what this agent shares with the others, or None before its first round has ended."""
         view = self._view
         rows = () if self.summary is None else self.summary.members
@@ -163,6 +163,7 @@ class Summariser:
             retention=retention_of(self._policy),
             vanished=self._backups.found,
             checks_copy=self._checks_copy,
+            sent_at=sent_at,
         )
 
     def is_listed(self) -> bool:
@@ -270,7 +271,9 @@ class Summariser:
         )
         if not meant:
             return AgentAnswer(AgentState.UNKNOWN)
-        return answer if answer.view is None else replace(answer, view=with_known_commands(answer.view))
+        if answer.view is None:
+            return answer
+        return replace(answer, view=with_known_commands(answer.view), clock_ahead=clock_ahead(answer.view, ask.wall()))
 
     def _absorb(self, news: Sequence[Facts], now: datetime) -> None:
         with self._lock:
@@ -319,7 +322,7 @@ class Summariser:
         if watched:
             wanted = {
                 "hold": (lambda: Facts(hold=rounds.hold_fact(ask.bucket.hold(), now)), HOLD_EVERY),
-                "generation": (partial(_later_generation, ask, memory.bucket.head, now), HOLD_EVERY),
+                "generation": (partial(_later_generation, ask, memory.bucket.head, facts, now), HOLD_EVERY),
                 "groups": (fleet, AWS_EVERY),
                 "snapshots": (snapshots, AWS_EVERY),
                 "restore_test": (restore_test, AWS_EVERY),
@@ -363,10 +366,13 @@ def _changed(before: Facts, after: Facts) -> Iterator[Reads]:
         yield Reads.HOLD
 
 
-def _later_generation(ask: Witnesses, known: GenerationRecord | None, now: datetime) -> Facts:
-    """Return the generation only if it follows the loop's: this read does not notice a record that is gone."""
-    head = known and ask.bucket.head(known)
-    if head is None or head == known:
+def _later_generation(ask: Witnesses, known: GenerationRecord | None, facts: Facts, now: datetime) -> Facts:
+    """Return the generation only if it follows the loop's: this read does not notice a record that is gone.
+
+    If `facts` has lost the generation, because the clock was set back, read it from the start.
+    """
+    head = known and ask.bucket.head(known if facts.generation else None)
+    if head is None or (head == known and facts.generation is not None):
         return Facts()
     return Facts(generation=rounds.generation_fact(head, ask.bucket.formed(head.generation), now))
 

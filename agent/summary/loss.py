@@ -7,7 +7,7 @@ reach the quorum count, and of them those that know the highest chunk.
 
 from __future__ import annotations
 
-from collections.abc import Collection, Sequence
+from collections.abc import Collection, Iterator, Sequence
 from dataclasses import dataclass, replace
 from datetime import datetime, timedelta
 from math import ceil
@@ -54,7 +54,7 @@ def loss(
     before: LogArchive | None,
 ) -> Loss:
     """Return what would be lost now. `statuses` is empty without a quorum: a silent member may have more."""
-    views = [each for each in e.views if each.instance in voters and each.quorum]
+    views = [each for each in _on_own_clock(e) if each.instance in voters and each.quorum]
     known = _best_informed(views, e)
     archive = _archive(known, e)
     if statuses and (is_replaced(e) or e.roster.is_unrecorded):
@@ -87,6 +87,15 @@ def loss(
         archive = replace(archive, behind_since=(before and before.behind_since) or e.now)
     keeps_up = continues and archive.state is State.SHIPPING and archive.behind_since is None
     return Loss(_seconds(lost), archive, is_protected=keeps_up)
+
+
+def _on_own_clock(e: Evidence) -> Iterator[AgentView]:
+    """Yield the views that have a shipper, with its times and the round's by this instance's clock."""
+    for view in e.views:
+        if (shipper := view.shipper) is not None:
+            ahead = e.agents[view.instance].clock_ahead
+            since, saved_at = (each and each - ahead for each in (shipper.unsaved_since, shipper.saved_at))
+            yield replace(view, at=view.at - ahead, shipper=replace(shipper, unsaved_since=since, saved_at=saved_at))
 
 
 def _best_informed(views: Sequence[AgentView], e: Evidence) -> list[tuple[AgentView, Shipper]]:
@@ -123,7 +132,9 @@ def _without_quorum(e: Evidence, snapshots: Snapshots) -> timedelta | None:
     found = e.facts.restorable
     if found is None or found.generation != snapshots.generation or e.now - found.read_at > RESTORABLE_FOR:
         return None if _may_be_a_rescue(e, snapshots) else _age_of_snapshot(e, snapshots)
-    shippers = [each.shipper for each in e.views if each.shipper and each.shipper.generation == found.generation]
+    shippers = [
+        each.shipper for each in _on_own_clock(e) if each.shipper and each.shipper.generation == found.generation
+    ]
     until = found.snapshot_until
     if found.archive_until is not None and not any(each.lacks_chunks for each in shippers):
         backlog = (each.unsaved_since for each in shippers if each.chunk >= found.chunk and each.unsaved_since)

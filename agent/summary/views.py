@@ -312,6 +312,13 @@ class AgentView:
     checks_copy: bool = False  # its version can, and its last check has not failed
     may_serve: Count | None = None  # the generation of its unfenced data; 0: none; None: its version does not tell
     installation: Installation | None = None  # None: its version does not tell
+    sent_at: Time | None = None  # by the same clock as `at`; None: its version does not tell
+
+
+def clock_ahead(view: AgentView, received_at: datetime) -> timedelta:
+    """Return how far the sender's clock is ahead, or 0 within `CLOCK_SKEW`. An older agent shows only a fast clock."""
+    ahead = (view.sent_at or max(view.at, received_at)) - received_at
+    return ahead if abs(ahead) > CLOCK_SKEW else timedelta(0)
 
 
 def has_valid_times(value: object) -> bool:
@@ -330,3 +337,4 @@ class AgentAnswer:
     state: AgentState
     view: AgentView | None = None
     page: str | None = None  # the URL of its status page
+    clock_ahead: timedelta = timedelta(0)  # of this instance's clock

@@ -28,14 +28,19 @@ OF_THE_CLUSTER = (b"members", b"members_removed", b"meta", b"cluster")
 class ArchiveRig(TaskRig):
     """The tasks and the shipper of one member's agent."""
 
-    def __init__(self, server: Server, root: Path, cluster: str = "") -> None:
+    def __init__(self, server: Server, root: Path, cluster: str = "", clock: SystemClock | None = None) -> None:
         super().__init__(
             Placement(root, cluster or next(names), server.binary, server.client_url, InstanceId(server.name))
         )
         root.mkdir(exist_ok=True)
         self.server = server
         self.shipper = Shipper(
-            self.where.instance, timedelta(seconds=1), self.chunks, self.etcd, LogTail(server.data), SystemClock()
+            self.where.instance,
+            timedelta(seconds=1),
+            self.chunks,
+            self.etcd,
+            LogTail(server.data),
+            clock or SystemClock(),
         )
 
     def assign(self, snapshot: Manifest | None = None) -> None:

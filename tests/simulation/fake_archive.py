@@ -109,6 +109,10 @@ class SimChunks:
             raise Refused("s3 denies writes below log/")
         effect() if self._via is None else self._via.write(effect)
 
+    def now(self) -> datetime:
+        self._read()
+        return self._sim.now
+
     def generations(self) -> Sequence[GenerationNumber]:
         self._read()
         return sorted(generation for generation, chunks in self._archive.chunks.items() if chunks)
@@ -120,7 +124,8 @@ class SimChunks:
             self._read()
             stored, now = self._archive.of(generation), self._sim.now
             left = sorted((each for each in stored if up_to is None or each <= up_to), reverse=True)
-            yield from [ListedChunk(each, (now - stored[each].at).total_seconds()) for each in left[:page_size]]
+            page = [(each, stored[each].at) for each in left[:page_size]]
+            yield from (ListedChunk(each, (now - at).total_seconds(), at) for each, at in page)
             if len(left) <= page_size:
                 return
             up_to = left[page_size - 1] - 1

@@ -328,9 +328,9 @@ def _listed(sim: Sim, objects: Objects, name: SnapshotName) -> ListedSnapshot:
     age = (sim.now - max(part[1] for part in parts.values() if part is not None)).total_seconds()
     moved = (sim.archived.get(key) for key in (name.data_key, name.manifest_key)) if sim.archived else ()
     archived = tuple(each for each in moved if each is not None)
-    size = None if parts[DATA] is None else 1
+    size, at = (None, None) if parts[DATA] is None else (1, parts[DATA][1])
     undone = parts[BAD] is not None and name.undone_key in objects
-    return ListedSnapshot(name, age, size, parts[MANIFEST] is not None, parts[BAD] is not None, archived, undone)
+    return ListedSnapshot(name, age, size, parts[MANIFEST] is not None, parts[BAD] is not None, archived, undone, at)
 
 
 def _parsed(key: str, text: str, parse: Callable[[str], T]) -> T:

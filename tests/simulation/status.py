@@ -64,7 +64,7 @@ class Status:
             return AgentAnswer(AgentState.DOWN)
         if other.status is None:
             return AgentAnswer(AgentState.OLDER)
-        view = other.status.summariser.view()
+        view = other.status.summariser.view(other.clients.clock.wall())
         return AgentAnswer(AgentState.STARTING if view is None else AgentState.RUNNING, view)
 
     def announce(self, addresses: Sequence[str]) -> None:

@@ -50,6 +50,7 @@ class Scene:
         self.exceptions: list[Exception] = []
         self.agents: dict[InstanceId, Summariser] = {}
         self.states: dict[InstanceId, AgentState] = {}  # of agents that are not simply running
+        self.clocks: dict[InstanceId, timedelta] = {}  # how far those of the asked agents are ahead
         for each in (A, B, C) if first_rounds else ():
             self.plays(ex.a_healthy_three(each).seeing(hold=None, snapshots=self.listed))
 
@@ -72,6 +73,7 @@ class Scene:
     def plays(self, example: Example, decision: Decision = IDLE, result: Result = DONE) -> bool:
         """Give the example's agent a round at the present time. Return whether it shows news."""
         o, name = replace(example.o, now=self.now), example.o.me.instance
+        o = replace(o, clock_step=self.clocks.get(name, o.clock_step))
         memory = remember(example.memory, o, example.policy)
         played = Round(o, decision, (), decision, result, memory, timedelta(0), timedelta(0))
         if name not in self.agents:
@@ -116,7 +118,8 @@ class Scene:
         state = self.states.get(name, AgentState.RUNNING if name in self.agents else AgentState.DOWN)
         if state not in (AgentState.RUNNING, AgentState.STUCK):
             return AgentAnswer(state)
-        view = msgspec.convert(json.loads(json.dumps(plain(self.agents[name].view()))), AgentView)
+        sent = self.agents[name].view(self.now + self.clocks.get(name, timedelta(0)))
+        view = msgspec.convert(json.loads(json.dumps(plain(sent))), AgentView)
         return AgentAnswer(state, view, f"http://{address}:9379/")
 
     def statuses(self, endpoints: Sequence[ClientUrl]) -> dict[ClientUrl, MemberStatus | Unknown]:

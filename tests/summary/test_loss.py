@@ -73,6 +73,22 @@ def test_every_agent_shows_the_shippers_figure(scene: Scene) -> None:
     assert line(scene, "at risk") == "the writes of the last 2 s would be lost if all disks were lost now"
 
 
+@pytest.mark.parametrize("wrong", [A, C], ids=["a standby's", "the shipper's"])
+@pytest.mark.parametrize("ahead", [-240, 200])
+def test_another_instances_wrong_clock_does_not_change_the_figure(scene: Scene, wrong: InstanceId, ahead: int) -> None:
+    scene.clocks[wrong] = timedelta(seconds=ahead)
+    all_report(scene, State.STANDBY, BEHIND)
+    reports(scene, C, State.SHIPPING, BEHIND, 20)
+    assert found(scene) == (20, State.SHIPPING)
+
+
+def test_the_figure_stays_known_after_this_instances_clock_is_set_back(scene: Scene) -> None:
+    scene.aws.put(ex.a_healthy_three(B).o.head)
+    scene.passes(-240)
+    all_report(scene, State.SHIPPING, BEHIND, 20)
+    assert found(scene) == (20, State.SHIPPING)
+
+
 def test_a_shipper_whose_etcd_is_silent_vouches_for_nothing(scene: Scene) -> None:
     scene.states |= dict.fromkeys((A, B), AgentState.OLDER)
     reports(scene, C, State.SHIPPING, BEHIND, 1)

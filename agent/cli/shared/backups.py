@@ -9,6 +9,7 @@ from dataclasses import dataclass
 from datetime import datetime, timedelta
 from typing import TYPE_CHECKING
 
+from agent.cli.shared.own_clock import own_clock_warnings
 from agent.cli.shared.progress import counting, progress
 from agent.cli.shared.times import EXAMPLES, describe_time, read_time
 from agent.model.bucket.log_archive import AtTime
@@ -92,7 +93,7 @@ def backups_as_of(
         raise Refused(f"{NEEDS}: {refused}") from refused
     past = clients.reading(view)
     doubts = (*_why_incomplete(clients, time), *_deleted_earlier(view, past))
-    for each in doubts:
+    for each in (*doubts, *own_clock_warnings(clients.clock.wall, clients.objects.now)):
         print(one_line(f"warning: {each}"), file=sys.stderr)
     if is_empty:
         why = "that is before the first one, or after their deletion, or their versions are gone"

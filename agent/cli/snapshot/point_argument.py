@@ -85,10 +85,10 @@ def _unix_hint(number: int, now: datetime) -> str:
     return ""
 
 
-def reject_future_time(point: Point, now: datetime) -> None:
-    """Raise Refused for a time after `now`."""
+def reject_future_time(point: Point, now: datetime, doubts: tuple[str, ...] = ()) -> None:
+    """Raise Refused for a time after `now`. `doubts` say why `now` may be wrong."""
     if isinstance(point, AtTime) and point.time > now:
-        raise Refused(f"{describe_point(point)} is in the future: it is {timestamp(now)} now")
+        raise Refused("; ".join((f"{describe_point(point)} is in the future: it is {timestamp(now)} now", *doubts)))
 
 
 def describe_point(point: Point) -> str:

@@ -15,8 +15,10 @@ from typing import TYPE_CHECKING
 
 from agent.cli.shared.local_programs import room_for_etcd
 from agent.cli.shared.progress import progress
-from agent.cli.snapshot.point_argument import describe_point, reject_future_time
+from agent.cli.snapshot import clocks
+from agent.cli.snapshot.point_argument import describe_point
 from agent.cli.snapshot.points import Reached, gap_warnings, generation_at, newest_before
+from agent.model.bucket.generation import FIRST_GENERATION
 from agent.model.bucket.log_archive import AtTime, ChunkHeader, Point
 from agent.model.bucket.snapshot import IMPORTED_GENERATION, BackupInspection, Manifest, Origin
 from agent.model.faults import Refused
@@ -70,20 +72,25 @@ def reach(
     tasks: ArchiveTasks, replayer: Replayer[ScratchDatabase], point: Point
 ) -> tuple[Replay[ScratchDatabase], Reached]:
     """Return the replay to `point`, and its description. Raise Refused if exactly this point cannot be reached."""
-    reject_future_time(point, tasks.clock.wall())
+    doubts = clocks.check_present(point, tasks.clock, tasks.chunks)
     print(f"replaying the log archive to {describe_point(point)} ...", file=sys.stderr)
     generation = generation_at(point.time, tasks.records()) if isinstance(point, AtTime) else None
     try:
         replay = replayer.to_point(point, generation)
     except Refused as refused:
         before = newest_before(point, replayer.listed, generation)
-        if before is None:
-            raise
-        raise Refused(f"{refused}; the newest snapshot up to that point is {before}", refused.unknown.why) from refused
+        hints = () if before is None else (f"the newest snapshot up to that point is {before}",)
+        doubts += clocks.of_backups(point, tasks.chunks, replayer.listed, generation or FIRST_GENERATION)
+        raise Refused("; ".join((str(refused), *hints, *doubts)), refused.unknown.why) from refused
     if replay.stopped:
         nearest = f"the nearest point before it is --at {replay.database.revision}"
         raise Refused(f"{describe_point(point)} cannot be reached: {replay.stopped}; {nearest}")
-    return replay, _describe_result(tasks, point, replayer, replay)
+    reached = _describe_result(tasks, point, replayer, replay)
+    later = [
+        each for each in replayer.listed if each.name.generation > reached.generation
+    ]  # a record's time may be wrong
+    doubts += clocks.of_backups(point, tasks.chunks, later, reached.generation)
+    return replay, replace(reached, warnings=(*doubts, *reached.warnings))
 
 
 def _describe_result(

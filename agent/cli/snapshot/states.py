@@ -18,10 +18,12 @@ from agent.cli.keys.download import Snapshots, Source, indexed
 from agent.cli.keys.index import KeyIndex, describe_state, generation_of
 from agent.cli.shared import scratch
 from agent.cli.shared.local_programs import room_for_etcd
-from agent.cli.snapshot.point_argument import Selector, describe_point, reject_future_time
+from agent.cli.snapshot import clocks
+from agent.cli.snapshot.point_argument import Selector, describe_point
 from agent.cli.snapshot.point_replay import reach
 from agent.cli.snapshot.points import generation_at, newest_before, oldest_after
 from agent.cli.snapshot.reach import has_no_chunk_between, periods
+from agent.model.bucket.generation import FIRST_GENERATION
 from agent.model.bucket.log_archive import AtRevision, AtTime, Point
 from agent.model.bucket.snapshot import ListedSnapshot, Manifest, SnapshotName
 from agent.model.faults import Refused
@@ -43,7 +45,9 @@ def stored(clients: Wiring, selector: Selector) -> Source:
     """Return the snapshot that is named, or else the newest up to the point. Raise Refused if there is none."""
     if isinstance(selector, Source):
         return selector
-    name = _before(clients, selector, _own_snapshots(clients))
+    doubts, listed = clocks.check_present(selector, clients.clock, clients.chunks), _own_snapshots(clients)
+    name = _before(clients, selector, listed)
+    _warn(*doubts, *clocks.of_backups(selector, None, listed, FIRST_GENERATION))
     if name is None:
         why = f"there is no sound snapshot up to {describe_point(selector)}"
         raise Refused(f"{why}: `etcd-asg-agent snapshot list` shows what there is")
@@ -58,7 +62,7 @@ def choose(clients: Wiring, selector: Selector, *, in_history: bool = True) -> S
     """
     if isinstance(selector, Source):
         return selector
-    listed = _own_snapshots(clients)
+    doubts, listed = clocks.check_present(selector, clients.clock, clients.chunks), _own_snapshots(clients)
     before = _before(clients, selector, listed)
     if isinstance(selector, AtRevision) and in_history:
         after = oldest_after(selector, before, listed)
@@ -70,7 +74,8 @@ def choose(clients: Wiring, selector: Selector, *, in_history: bool = True) -> S
         if not has_no_chunk_between(clients.chunks, before.generation, before.taken_at, selector.time):
             return selector
         lacks = f"the log archive has no writes between {timestamp(before.taken_at)} and {describe_point(selector)}"
-        _say(f"warning: {lacks}, so this is the newest snapshot up to then: {before}")
+        doubts += clocks.of_backups(selector, clients.chunks, listed, before.generation)
+        _warn(f"{lacks}, so this is the newest snapshot up to then: {before}", *doubts)
     elif before.revision == selector.revision:
         _say(f"revision {selector.revision} is {before}")
     else:
@@ -85,7 +90,6 @@ def _own_snapshots(clients: Wiring) -> list[ListedSnapshot]:
 
 
 def _before(clients: Wiring, point: Point, listed: list[ListedSnapshot]) -> SnapshotName | None:
-    reject_future_time(point, clients.clock.wall())
     generation = generation_at(point.time, clients.bucket.generations()) if isinstance(point, AtTime) else None
     return newest_before(point, listed, generation)
 
@@ -101,6 +105,11 @@ def _is_continued(clients: Wiring, name: SnapshotName, point: Point) -> bool:
     """Return whether readable headers show that the log archive continues this snapshot by the time of the point."""
     found = periods(clients.chunks, list(valid_manifests(clients.bucket.manifest, [name])))
     return any(isinstance(point, AtRevision) or each.since <= point.time for each in found)
+
+
+def _warn(*warnings: str) -> None:
+    for each in warnings:
+        _say(f"warning: {each}")
 
 
 def _say(line: str) -> None:

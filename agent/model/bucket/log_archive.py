@@ -9,7 +9,7 @@
 from __future__ import annotations
 
 from collections.abc import Iterable, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from datetime import datetime, timedelta
 from enum import StrEnum
 
@@ -128,6 +128,7 @@ class ListedChunk:
 
     number: int
     age_seconds: float  # by S3's clock
+    stored_at: datetime | None = field(default=None, compare=False)  # by S3's clock
 
 
 @dataclass(frozen=True, slots=True)

@@ -312,6 +312,7 @@ class ListedSnapshot:
     bad: bool = False  # it is marked as bad: it failed verification, or is `undone`
     archived: tuple[Archived, ...] = ()  # its data, its manifest or both, if S3 has archived them
     undone: bool = False  # it is `bad` because all disks were rolled back to an earlier state
+    stored_at: datetime | None = field(default=None, compare=False)  # of the data object, by S3's clock
 
     @property
     def sound(self) -> bool:

@@ -13,6 +13,7 @@ from agent.cli import main as cli
 from agent.lab.etcd import members
 from agent.model.bucket.snapshot import IMPORTED_GENERATION, Manifest
 from agent.model.etcd.cluster import STOP_ALARM
+from agent.system.clock import SystemClock
 from tests.kit.archive_rig import ArchiveRig
 from tests.kit.aws.moto_server import REAL, REGION, Gateway
 from tests.kit.etcd.cluster import running
@@ -75,6 +76,32 @@ def test_a_time_and_a_revision_become_imported_snapshots(rig: ArchiveRig, capsys
     out = capsys.readouterr().out
     assert out.count("replay of generation 1 as of") == 2
     assert out.endswith(f"revisions {base.name.revision} to {last}\n")
+
+
+class SteppedClock(SystemClock):
+    step = timedelta(0)
+
+    def wall(self) -> datetime:
+        return super().wall() + self.step
+
+
+def test_a_slow_clock_is_named_with_the_revision_from_before_the_mistake(
+    rig: ArchiveRig, capsys: pytest.CaptureFixture[str]
+) -> None:
+    clock = SteppedClock()
+    rig = ArchiveRig(rig.server, rig.where.root, clock=clock)
+    rig.begin()
+    clock.step = timedelta(minutes=-4)
+    good = write(rig, "good")
+    clock.sleep(timedelta(seconds=1))  # S3's times are in whole seconds
+    between = datetime.now(UTC)
+    ruined = write(rig, "ruined")
+
+    assert snapshot(rig, "take", "--at", between.isoformat()) == 0
+    said = "".join(capsys.readouterr())
+    assert f"revision  {ruined} of generation 1" in said
+    assert f"the clock of {rig.where.instance} was slow" in said
+    assert f"S3 had revision {good} by then" in said
 
 
 @pytest.mark.tier("night")
