@@ -7,6 +7,7 @@ from dataclasses import replace
 
 import pytest
 
+from agent.decide.shared.hold import depends_on_hold
 from agent.loop.facts import Reads, facts_to_read
 from agent.model.decision.actions import Disarm, Launch, StampIdentity, StartEtcd, StopEtcd, StopReason, Wait
 from agent.model.decision.reasons import Blocker
@@ -15,6 +16,7 @@ from agent.model.hold import Hold
 from agent.model.host.disk import Data, Disk, Stage
 from agent.model.ids import GenerationNumber
 from agent.model.known import NOT_ASKED
+from agent.model.memory import remember_hold
 from tests.kit.examples import cluster
 from tests.kit.examples.cluster import NOW, SILENT, TIMEOUT, A, B, C, Example
 
@@ -49,6 +51,14 @@ def test_a_follower_stops_even_if_the_hold_cannot_be_read_again() -> None:
 def test_nothing_else_is_stopped(example: Example) -> None:
     assert example.decided.action != STOP
     assert example.checks_against(STOP)
+
+
+def test_a_voter_that_was_down_at_the_stop_reads_the_hold_before_it_restarts() -> None:
+    down = under(None, cluster.a_stopped_member()).seeing(hold=NOT_ASKED)
+    assert depends_on_hold(down.decided, down.o)
+    assert not depends_on_hold(down.decided, down.seeing(head=TIMEOUT).o)
+    told = down.seeing(hold=STOPPING)
+    assert replace(told, memory=remember_hold(told.memory, told.o)).rule == "stay-stopped"
 
 
 def test_a_learner_keeps_running() -> None:

@@ -7,6 +7,7 @@ AGENTS, COMMAND, PLAN = (
     "tests/cli/recover/test_write_stop.py",
     "tests/cli/recover/plan/test_points.py",
 )
+DECISION = "tests/cli/recover/test_point_of_decision.py"
 
 MUTANTS = (
     Mutant(
@@ -59,6 +60,18 @@ MUTANTS = (
         "An older leader's agent disarms the alarm, and the replaced cluster takes puts again.",
         COMMAND,
         skips("WriteStopper.stop_and_write", "await_fencing"),
+    ),
+    Mutant(
+        "a-decided-stop-is-released",
+        "The stopped cluster goes on, and the stalled command's record then replaces it.",
+        DECISION,
+        returns("_is_unwritten", "False"),
+    ),
+    Mutant(
+        "a-released-hold-off-is-missed",
+        "The command reports success, although the old cluster has later writes.",
+        DECISION,
+        returns("StoredHold.has_held_for", "True"),
     ),
     Mutant(
         "a-point-counts-as-an-import",

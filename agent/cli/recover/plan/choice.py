@@ -704,7 +704,7 @@ def _end_of_old_members(facts: RecoveryReport, number: GenerationNumber, stops: 
         return
     if stops is not None:
         yield "first, the cluster is put on hold and stops taking writes, and its last entry is archived"
-        yield "if this command is killed meanwhile, `hold off` brings the cluster back"
+        yield "if this command is killed meanwhile, `hold off` ends the stop"
     elif number > 1:
         serving = duration(facts.policy.head_interval)
         when = f"within seconds if this command reaches them, otherwise within {serving} if serving"
