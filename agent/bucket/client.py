@@ -11,6 +11,7 @@ import logging
 import re
 from collections.abc import Callable, Collection, Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
+from dataclasses import replace
 from datetime import timedelta
 from functools import partial
 from typing import Any, TypeVar
@@ -376,7 +377,9 @@ class S3Bucket:
         answer = self._objects.get(HOLD)
         if answer is None:
             return StoredHold()
-        return StoredHold.from_json(answer["Body"].decode(errors="replace"), answer.get("ETag"))
+        found = StoredHold.from_json(answer["Body"].decode(errors="replace"), answer.get("ETag"))
+        is_foreign = found.decided is not None and found.decided.cluster != self._objects.cluster
+        return replace(found, decided=None) if is_foreign else found
 
     def swap_hold(self, found: StoredHold, new: StoredHold) -> bool:
         """Write `new`, unless the hold has changed since `found` was read. Return whether it is the hold now."""

@@ -2,7 +2,7 @@
  *
  * Each request to S3 is a step, so a command may stall or be killed between any two. The record of a planned move is
  * its fence. The model has one stop of three voters, whose agents can read the bucket. A client deletes, which needs
- * only a quorum.
+ * only a quorum. The leader never stops, which is the worst case. So one follower decides the quorum, and stands for both.
  *
  *   OLD_RECOVER   `recover` is that of release 0.3.0
  *   OLD_HOLD      one colleague has `hold` of that release
@@ -15,11 +15,10 @@ mtype hold = none;
 byte etag, writer;
 bool completed;     /* in the hold: the stop lasted until the record was written */
 bool record;
-bool up[3] = true;  /* member 0 leads */
+bool has_quorum = true;
 bool lost;          /* a write was acknowledged after the last entry had been read */
 bool has_last_entry, succeeded, are_killed;
 
-#define QUORUM (up[0] + up[1] + up[2] >= 2)
 #define STOPS(h) (h == stops || h == decided)
 #ifdef NO_SECOND_LOOK
 #define HAS_HELD true
@@ -34,16 +33,16 @@ bool has_last_entry, succeeded, are_killed;
 
 inline write_hold(state, by, done) { hold = state; writer = by; completed = done; etag++ }
 
-active [3] proctype agent() {
+active proctype followers_agent() {
   bool saw_record, saw_stop, was_stopped;
   do
   :: saw_record = record;
      d_step { was_stopped = saw_stop; saw_stop = STOPS(hold) }
      atomic {
        if
-       :: saw_record -> up[_pid] = false; saw_stop = false; was_stopped = false; break
-       :: !saw_record && saw_stop && _pid != 0 -> up[_pid] = false
-       :: !saw_record && !saw_stop && !was_stopped -> up[_pid] = true
+       :: saw_record -> has_quorum = false; saw_stop = false; was_stopped = false; break
+       :: !saw_record && saw_stop -> has_quorum = false
+       :: !saw_record && !saw_stop && !was_stopped -> has_quorum = true
        :: else
        fi;
        was_stopped = false
@@ -51,7 +50,7 @@ active [3] proctype agent() {
   od
 }
 
-active proctype client() { end: atomic { QUORUM && has_last_entry -> lost = true } }
+active proctype client() { end: atomic { has_quorum && has_last_entry -> lost = true } }
 
 /* A swap that is tried until it holds is one step. A guard that never holds is a command that fails. */
 active proctype recover() provided (!are_killed) {
@@ -59,14 +58,14 @@ active proctype recover() provided (!are_killed) {
   d_step { write_hold(held, 0, false) }
   hold == held;
   d_step { write_hold(stops, 0, false) }
-  d_step { !QUORUM -> has_last_entry = true }
+  d_step { !has_quorum -> has_last_entry = true }
   hold == stops;
   record = true;
   succeeded = true
 #else
   d_step { write_hold(held, _pid, false) }
   d_step { writer == _pid -> write_hold(stops, _pid, false) }
-  d_step { !QUORUM -> has_last_entry = true }
+  d_step { !has_quorum -> has_last_entry = true }
   if
   :: goto undo
   :: d_step { writer == _pid -> write_hold(decided, _pid, false) }

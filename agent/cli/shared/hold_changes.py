@@ -94,4 +94,4 @@ def broken_stop(record: GenerationRecord) -> Refused:
 
 def _is_unwritten(bucket: S3Bucket, record: GenerationRecord) -> bool:
     head, invalid = bucket.newest_records()
-    return head is not None and head.cluster == record.cluster and max((head.number, *invalid)) < record.number
+    return max((0 if head is None else head.number, *invalid)) < record.number

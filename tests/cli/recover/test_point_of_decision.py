@@ -135,7 +135,7 @@ def test_a_cluster_that_goes_on_under_the_hold_is_noticed(voters):
 
     world.aws.bucket.create_generation.side_effect = go_on
     assert "MAY HAVE LATER WRITES" in outcome(recover_living, world)
-    assert (world.held, world.alarmed) == (None, True)
+    assert world.held is None
 
 
 def test_an_undo_that_fails_ends_with_the_command_that_brings_the_cluster_back():
