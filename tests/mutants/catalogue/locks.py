@@ -21,7 +21,8 @@ MUTANTS = (
         "the-kept-keys-may-be-outdated",
         "The hold ends while the keys are merged, and the record keeps a lock that has moved since.",
         COMMAND,
-        skips("WriteStopper.stopped", "require_stopped"),
+        skips("WriteStopper.stop_and_write", "require_stopped"),
+        returns("_OwnHold._in", "found.hold or self._stamp(CANCELLED)"),
     ),
     Mutant(
         "a-lock-released-during-the-merge-returns",
