@@ -21,7 +21,7 @@ from typing import Any, Protocol, TypeVar
 from agent.daemon.backup_watch import BackupWatch, ChunkCheck, News
 from agent.daemon.copy_watch import CopyWatch
 from agent.daemon.old_site_watch import OldSiteWatch
-from agent.decide.recovery.loss import Lost, NotProven
+from agent.decide.recovery.loss import Lost, NotProven, excluded_ids
 from agent.decide.situation import knows_kept_volumes
 from agent.host import history_file
 from agent.interfaces import Bucket, ChunkStore, Cloud, Etcd
@@ -199,13 +199,16 @@ class Summariser:
         reads: list[Future[Any]] = list(self._start_reads(ask, last, watched=watched))
         head = last.memory.bucket.head
         reads += self._old_site.read(head.old_site if head else None, ask.bucket, ask.begin)
+        exclusions = self._read_exclusions(ask, last) if watched else []
         asked = {
             t.instance: ask.start(partial(self._ask, ask, t)) for t in targets(roster, self._facts) if t.instance != me
         }
         deadline = perf_counter() + ask.timeout_seconds
         roster, statuses = self._ask_members(ask, roster, last, watched=watched)
-        pending: list[Future[Any]] = [*reads, *asked.values()]
+        pending: list[Future[Any]] = [*reads, *exclusions, *asked.values()]
         wait(pending, max(0.0, deadline - perf_counter()))
+        if self._own(self._roster).cluster_id != roster.cluster_id:  # the next generation has formed meanwhile
+            roster, statuses = self._ask_members(ask, self._own(self._roster), last, watched=False)
         agents = {name: each.result() for name, each in asked.items() if each.done()}
         now = ask.wall()
         views = [each.view for each in agents.values() if each.view is not None and each.view.at <= now + CLOCK_SKEW]
@@ -220,7 +223,8 @@ class Summariser:
         evidence = self._with_vanished_backups(evidence, of_backups, ask)
         if self._view is not None and state is not AgentState.STUCK:
             evidence = replace(evidence, own_tls=self._view.tls)
-        evidence = replace(evidence, fenced=self._fenced)
+        excluded = frozenset(name for each in exclusions if each.done() for name in known_or(each.result(), ()))
+        evidence = replace(evidence, excluded=excluded, fenced=self._fenced)
         self._fenced = fenced(evidence)
         summary = summarise(evidence, self.summary)
         if ask.copy is not None:
@@ -228,6 +232,13 @@ class Summariser:
         self._record(summary, [each for view in views for each in view.changes if each.at <= now + CLOCK_SKEW])
         self.summary = replace(summary, changes=self.history[-changes.SHOWN :])
         return self.summary
+
+    def _read_exclusions(self, ask: Witnesses, last: Round) -> list[Future[frozenset[InstanceId] | Unknown]]:
+        """Begin to read them if the rounds do. The round that first acts on a new one may take many seconds."""
+        o, head = last.observation, last.memory.bucket.head
+        if head is None or isinstance(o.exclusions, Unknown):
+            return []
+        return [ask.begin(lambda: excluded_ids(ask.bucket.exclusions(head.generation), o))]
 
     def _with_vanished_backups(self, e: Evidence, news: News, ask: Witnesses) -> Evidence:
         def start(check: Callable[[], ChunkCheck]) -> Future[ChunkCheck | None]:

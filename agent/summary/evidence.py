@@ -47,6 +47,7 @@ class Evidence:
     vanished_unknown: bool = True
     old_site: OldSite | None = None  # in the newest record
     settlement: Settlement | Unknown | None = NOT_ASKED  # of `old_site`; None: it is not fenced
+    excluded: frozenset[str] = frozenset()  # from the generation of the last round; read only for an operator
     fenced: frozenset[tuple[int, str]] = frozenset()  # what `excluded_instances.fenced` returned for the last summary
 
     @property

@@ -123,7 +123,7 @@ def _missing(s: Summary, e: Evidence) -> list[Row]:
     silent = {each.instance for each in named if each.etcd is EtcdState.SILENT or _lacks_its_agent(each)}
     excluded, head = unfenced(e), e.facts.generation
     silent -= excluded.union(*(each.excluded for each in e.proofs))
-    awaited = silent.union(*(each.waits_for for each in e.proofs))
+    awaited = silent.union(*(each.waits_for for each in e.proofs)) - e.excluded
     if head is not None and not head.formed and any(not excluded.issuperset(each.waits_for) for each in e.proofs):
         awaited -= excluded  # it may still form, and then needs no proof of its loss
     new = {each.instance for each in machines if _is_booting(each, rows[each.instance], e)}

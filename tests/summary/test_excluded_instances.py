@@ -6,11 +6,12 @@ from dataclasses import replace
 
 import pytest
 
+from agent.bucket.client import exclusion_key
 from agent.decide.recovery.loss import known_log_end
 from agent.model.aws.fleet import InstanceState
 from agent.model.bucket.generation import Cause, Exclusion
 from agent.model.host.disk import EtcdStopped, Stage
-from agent.summary.values import AgentState
+from agent.summary.values import AgentState, Health
 from tests.kit.examples import cluster as ex
 from tests.kit.examples.cluster import NOW, A, B, C
 from tests.summary.scene import Scene
@@ -68,3 +69,28 @@ def test_it_is_not_called_back_while_the_recovery_waits_for_another() -> None:
         scene.loses(each, InstanceState.RUNNING)
     scene.plays(lost.seeing(fleet=scene.listing, exclusions=(Exclusion(C, "", "ann", NOW, known_log_end(lost.o)),)))
     assert scene.summary(A).todo.startswith(f"Bring back {B}: ")
+
+
+def test_an_operator_sees_an_exclusion_before_the_round_that_acts_on_it_has_ended() -> None:
+    scene, lost = Scene(), ex.a_lost_three(A)
+    for each in (B, C):
+        scene.loses(each, InstanceState.RUNNING)
+    scene.plays(lost.seeing(fleet=scene.listing))
+    exclusion = Exclusion(C, "", "ann", NOW, known_log_end(lost.o))
+    scene.aws.sim.objects[exclusion_key(1, exclusion)] = (exclusion.to_json(), NOW)
+    assert scene.summary(A).todo.startswith(f"Bring back {B}: ")
+
+
+def test_a_generation_that_forms_during_a_refresh_is_not_judged_by_the_old_members() -> None:
+    class Forming(Scene):
+        def statuses(self, endpoints):
+            alone = replace(ex.membership(ex.voter(A)), cluster_id=ex.OTHER_CLUSTER)
+            self.quiet_round(A, membership=alone)
+            return super().statuses(endpoints)
+
+    scene = Forming()
+    for each in (B, C):
+        scene.loses(each, InstanceState.RUNNING)
+    scene.reports(A, cluster_id=ex.OTHER_CLUSTER)
+    s = scene.summary(A)
+    assert (s.health, s.voters.answering, s.voters.present) == (Health.DEGRADED, 1, 1)
