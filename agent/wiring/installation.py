@@ -38,7 +38,7 @@ class LocalInstallation:
         return Installation(
             etcd_version=known_or(etcd_version, ""),
             quota_bytes=settings.etcd.quota_backend_bytes,
-            credentials=credentials_of(settings),
+            users=credentials_of(settings),
             kms_key_id=settings.storage.kms_key_id,
             free_bytes=free_bytes,
             bumps_revisions=bumps,

@@ -5,10 +5,13 @@ from __future__ import annotations
 import argparse
 from pathlib import Path
 
+import msgspec
 import pytest
 
 from agent.cli.shared.settings_arguments import load_settings
+from agent.model.etcd.installation import Installation
 from agent.model.known import Unknown, UnknownReason
+from agent.telemetry.json_values import plain
 from agent.wiring.installation import LocalInstallation
 
 
@@ -26,3 +29,4 @@ def test_a_missing_program_is_told_until_it_is_installed(tmp_path: Path, monkeyp
     found = LocalInstallation(settings).read("3.6.11")
     assert (found.problem, found.bumps_revisions, found.etcd_version) == ("", True, "3.6.11")
     assert found.free_bytes
+    assert msgspec.convert(plain(found), Installation) == found, "/view hides a field whose name suggests a secret"

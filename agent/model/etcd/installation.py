@@ -16,7 +16,7 @@ class Installation:
 
     etcd_version: str  # installed, which may not be the one that runs; "": unknown
     quota_bytes: int
-    credentials: Credentials
+    users: Credentials  # as at `/auth`
     kms_key_id: str = ""  # storage.kms_key_id
     free_bytes: int | None = None  # below etcd.data_root; None: unknown
     bumps_revisions: bool | None = None  # whether its restore tool can; None: unknown

@@ -103,8 +103,8 @@ def _of_a_member(
     yield from _too_old(name, facts, source, found)
     if told is not None:
         yield from _of_an_installation(told, plan, source, found)
-    if told is not None and told.credentials.problem and isinstance(found.users, tuple):
-        yield from source_checks.unreadable_login(found, told.credentials)
+    if told is not None and told.users.problem and isinstance(found.users, tuple):
+        yield from source_checks.unreadable_login(found, told.users)
     else:
         yield from source_checks.login_failures(found, _access_of(told, access))
 
@@ -152,7 +152,7 @@ def _access_of(told: Installation | None, by_settings: Access) -> Access:
     """Return an agent's own access. If it tells none, this command's settings stand in."""
     if told is None:
         return by_settings
-    users = told.credentials
+    users = told.users
     logs_in = bool(users.certificate_user or users.login_user)
     return replace(by_settings, logs_in=logs_in, kms_key_id=told.kms_key_id, credentials=users)
 

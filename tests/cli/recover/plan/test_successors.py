@@ -42,9 +42,9 @@ def serving(*told):
         ({"bumps_revisions": False}, "cannot raise revisions"),
         ({"free_bytes": 2 << 30}, "of disk space are free"),
         ({"quota_bytes": 1 << 30}, "raise etcd.quota_backend_bytes"),
-        ({"credentials": Credentials()}, "neither a password nor a certificate"),
-        ({"credentials": Credentials("app")}, "no role root for the agents' user 'app'"),
-        ({"credentials": Credentials(problem="no password file")}, "cannot log in: no password file"),
+        ({"users": Credentials()}, "neither a password nor a certificate"),
+        ({"users": Credentials("app")}, "no role root for the agents' user 'app'"),
+        ({"users": Credentials(problem="no password file")}, "cannot log in: no password file"),
     ],
 )
 def test_a_known_obstacle_refuses_each_source_until_the_old_site_is_fenced(lacks, text):
@@ -57,7 +57,7 @@ def test_a_known_obstacle_refuses_each_source_until_the_old_site_is_fenced(lacks
 
 def test_members_that_are_fit_give_no_warning():
     assert checked(new_site(FIT, FIT, FIT), MOVED).warnings == ()
-    by_certificate = replace(FIT, credentials=Credentials("root", problem="no password file"))
+    by_certificate = replace(FIT, users=Credentials("root", problem="no password file"))
     assert "cannot log in" not in text_of(checked(new_site(*[by_certificate] * 3), MOVED, DATA))
 
 
