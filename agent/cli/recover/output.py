@@ -10,7 +10,8 @@ from dataclasses import dataclass
 from typing import TYPE_CHECKING, Any, TextIO
 
 from agent.cli.recover.plan import copies
-from agent.cli.recover.plan.choice import RecoveryPlan, describe_outlook
+from agent.cli.recover.plan.choice import RecoveryPlan
+from agent.cli.recover.plan.forecast import describe_outlook
 from agent.cli.recover.plan.points import revisions_after
 from agent.cli.recover.plan.report import Liveness, RecoveryReport, liveness_of, without_fresh_report
 from agent.cli.recover.request import Operator, Request

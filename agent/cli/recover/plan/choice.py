@@ -9,46 +9,37 @@ from __future__ import annotations
 
 from collections.abc import Collection, Iterator, Mapping
 from dataclasses import dataclass, field, replace
-from datetime import timedelta
 from typing import assert_never
 
-from agent.cli.recover.plan import copies, imports, other_backups, own_data, points, suggestions
+from agent.cli.recover.plan import better_data, copies, imports, other_backups, own_data, points, suggestions
 from agent.cli.recover.plan.agents import following_warnings, living_voters, why_agents_would_not_follow
-from agent.cli.recover.plan.older_snapshot import lost_by, newest_readable
+from agent.cli.recover.plan.forecast import describe_outlook
+from agent.cli.recover.plan.older_snapshot import lost_by
 from agent.cli.recover.plan.report import Liveness, RecoveryReport, liveness_of, silent
-from agent.cli.snapshot.points import Reached, reach_of
+from agent.cli.snapshot.points import Reached
 from agent.decide.formation.first_generation import choose_by_peer_url
 from agent.decide.formation.initial_members import left_out
 from agent.decide.recovery import archived_snapshot
-from agent.decide.recovery.loss import Lost, NotProven, member_lists_of, one_for_each
-from agent.decide.recovery.replay import archive_beyond, awaited_snapshot
+from agent.decide.recovery.loss import NotProven, member_lists_of
 from agent.decide.recovery.revisions import NOT_RAISED, RESTART_WATCHERS, known_records, revision_bump
 from agent.decide.recovery.source import (
     best_snapshot,
-    best_survivor,
-    holds_all_of,
     is_in_history,
     unrecorded,
-    what_to_do_about,
 )
-from agent.decide.recovery.volume_rescue import alert_on_unrescued_volume
 from agent.model.bucket.generation import ADOPTED, FIRST_GENERATION, REWRITTEN, Exclusion
 from agent.model.bucket.handover import UNMANAGED, named_members
-from agent.model.bucket.log_archive import ArchiveEnd, ChunkHeader, UnreadEnd
 from agent.model.bucket.snapshot import (
     IMPORTED_GENERATION,
     Imported,
     ImportKind,
-    ListedSnapshot,
     Manifest,
     SnapshotName,
 )
-from agent.model.decision.actions import AlertOperator
-from agent.model.decision.advice import in_words
 from agent.model.etcd.cluster import Membership, quorum_of
-from agent.model.etcd.versions import can_bump_revisions, is_newer_minor
+from agent.model.etcd.versions import can_bump_revisions
 from agent.model.ids import ClientUrl, GenerationNumber, InstanceId, PeerUrl
-from agent.model.known import NOT_ASKED, Unknown, known_or
+from agent.model.known import Unknown, known_or
 from agent.model.observation import Observation
 from agent.model.units import duration, timestamp
 
@@ -281,98 +272,6 @@ def advice_in_handover(facts: RecoveryReport) -> str:
     return f"FIRST save the writes that only the members without an agent may have: {imports.how_to_save_first(facts)}"
 
 
-def describe_outlook(facts: RecoveryReport) -> tuple[str, ...]:
-    """Describe what the agents do next, and the operator's alternative if they wait for an archived snapshot."""
-    doubts = (*_newer_snapshot(facts), *_alternative_to_waiting(facts), *_unread_log_archive(facts))
-    return describe_automatic_recovery(facts), *doubts
-
-
-def describe_automatic_recovery(facts: RecoveryReport) -> str:
-    """Describe what the agents do with the current reports and exclusions."""
-    verdict = facts.verdict
-    if isinstance(verdict, NotProven):
-        return f"the agents still wait for {'; '.join(map(str, one_for_each(verdict)))}"
-    if later := unrecorded(facts.head, facts.listed):
-        return f"the agents recover nothing: a later record is lost. {in_words(what_to_do_about(later)).rstrip('.')}"
-    return _describe_recovery(facts, verdict)
-
-
-def _describe_recovery(facts: RecoveryReport, verdict: Lost) -> str:
-    survivor = best_survivor(verdict.with_data)
-    newest = facts.o.manifest
-    end = _to_be_replayed(facts)
-    if isinstance(end, UnreadEnd):
-        return "the agents search the log archive, whose newest chunks cannot be read, and replay all that is intact"
-    if end is not None:
-        replay = f"the agents replay the log archive {reach_of(end)}, and begin the next generation from it"
-        return f"{replay}: what was written later is lost"
-    archived = _awaited_archive(facts)
-    if archived is not None:
-        return f"the agents wait: {archived_snapshot.because(archived)}; {archived_snapshot.what_to_do(archived)}"
-    stuck = alert_on_unrescued_volume(verdict.with_data, survivor, known_or(newest, None))
-    if stuck is not None and isinstance(stuck.action, AlertOperator):
-        return f"the agents wait: {stuck.because}; {stuck.action.hint}"
-    if survivor is not None and isinstance(newest, Manifest) and holds_all_of(newest, survivor):
-        return f"the agents begin the next generation from {newest.name}, which has all that {survivor.instance} has"
-    if survivor is not None and survivor.position is not None:
-        at = survivor.position
-        log = f"its log, to term {at.last_term}, index {at.last_index}"
-        return f"the agents begin the next generation from {survivor.instance}: nothing is lost that reached {log}"
-    name = None if facts.head is None else best_snapshot(facts.head, facts.listed)
-    if name is None:
-        return "no instance has usable data, and there is no sound snapshot: the agents alert the operator"
-    age = duration(timedelta(seconds=next(each.age_seconds for each in facts.listed if each.name == name)))
-    return f"the agents begin the next generation from {name}, {age} old: what was written since is lost"
-
-
-def _to_be_replayed(facts: RecoveryReport) -> ChunkHeader | UnreadEnd | None:
-    """Return the log archive's end if the agents replay it now."""
-    newest = facts.o.manifest
-    if not facts.policy.archive_interval or not isinstance(newest, Manifest) or awaited_snapshot(newest, facts.listed):
-        return None
-    verdict = facts.verdict
-    return archive_beyond(facts.o, newest, verdict.with_data) if isinstance(verdict, Lost) else None
-
-
-def _unread_log_archive(facts: RecoveryReport) -> Iterator[str]:
-    if isinstance(facts.o.log_archive, Unknown) and facts.o.log_archive != NOT_ASKED:
-        yield f"the log archive may have later writes: its end is {facts.o.log_archive}"
-    elif isinstance(facts.o.log_archive, ArchiveEnd) and facts.o.log_archive.last is None:
-        state = "need an S3 restore, as the agents' alert says" if facts.o.log_archive.has_archived else "are damaged"
-        yield f"the log archive may have later writes: its newest chunks {state}"
-
-
-def _awaited_archive(facts: RecoveryReport) -> ListedSnapshot | None:
-    """Return the archived snapshot that the agents need, to restore it, replay on it, or compare it with a raft log."""
-    if facts.head is None or isinstance(facts.verdict, NotProven):
-        return None
-    archived = archived_snapshot.find(best_snapshot(facts.head, facts.listed), facts.listed)
-    survivor = best_survivor(facts.verdict.with_data)
-    newest = facts.o.manifest
-    if archived is None or survivor is None or not isinstance(newest, Manifest):
-        return archived
-    is_replayed_on = facts.policy.archive_interval and archive_beyond(facts.o, newest, facts.verdict.with_data)
-    return archived if is_replayed_on or holds_all_of(newest, survivor) else None
-
-
-def _alternative_to_waiting(facts: RecoveryReport) -> Iterator[str]:
-    """Yield the command that restores the newest readable snapshot, and what that loses."""
-    archived = None if _to_be_replayed(facts) else _awaited_archive(facts)
-    older = None if archived is None or facts.head is None else newest_readable(facts.head, facts.listed)
-    if archived is not None and older is not None:
-        lost = f"{lost_by(older.name, archived.name)}{suggestions.also_lost(facts)}"
-        yield f"`recover --from {older.name}` does not wait: {lost}"
-
-
-def _newer_snapshot(facts: RecoveryReport) -> Iterator[str]:
-    """Warn if the agents need a snapshot that no instance is known to be able to read."""
-    newest, versions, verdict = facts.o.manifest, facts.etcd_versions, facts.verdict
-    is_needed = isinstance(verdict, Lost) and not verdict.with_data
-    needed = newest.etcd_version if is_needed and isinstance(newest, Manifest) else ""
-    if versions and all(is_newer_minor(needed, each) for each in versions.values()):
-        yield f"that may need etcd {needed} or later, which no instance has: the agents then alert"
-
-
 def _exclusion_warnings(facts: RecoveryReport, exclude: tuple[Exclusion, ...]) -> Iterator[str]:
     """Warn of excluded instances that report data, and of their kept volumes that the agents still wait for."""
     for each in exclude:
@@ -495,7 +394,7 @@ def _source_warnings(
     elif facts.copy is not None and isinstance(source, FromSnapshot):
         yield from copies.warnings(facts.copy, source.manifest)
         better = tuple(own_data.better_than_copy(facts, facts.copy, source.manifest, frozenset()))
-        yield from better or _survivor_warning(facts, FromNothing())
+        yield from better or better_data.survivor_warning(facts, None)
         yield from suggestions.unseen_data_warnings(facts)
     else:
         yield from _replacement_warnings(facts, source, members)
@@ -518,7 +417,7 @@ def _plan_saving(facts: RecoveryReport, source: Replacement, name: SnapshotName,
     """Plan to store a running member's snapshot. No record may be written until that member is stopped."""
     where = _answering_unmanaged(facts, source)
     stop = f"stop every member without an agent for good{f' (etcd runs at {where})' if where else ''}"
-    unread = tuple(_unread_sources(facts)) if imports.is_comparable(facts, imported) else ()
+    unread = tuple(better_data.unread_sources(facts)) if imports.is_comparable(facts, imported) else ()
     if unread:
         again = "Run this command again once that data can be read. Only if it is gone for good"
         stop = f"stop no member yet: {'; '.join(unread)}. {again}, {stop}"
@@ -538,18 +437,6 @@ def _plan_saving(facts: RecoveryReport, source: Replacement, name: SnapshotName,
         ),
         stop_first=imports.step_after_saving(facts, name, imported, stop),
     )
-
-
-def _unread_sources(facts: RecoveryReport) -> Iterator[str]:
-    """Warn of each disk and backup of the group that could not be compared with a member's snapshot."""
-    yield from suggestions.unseen_data_warnings(facts)
-    unheard = {*(each.id for each in facts.own_fleet.up), *facts.unlisted} - {each.instance for each in facts.fresh}
-    uninspected = {each.instance for each in facts.with_data if each.position is None}
-    for name in sorted((unheard | uninspected) - facts.excluded_ids):
-        yield f"{name} reports no end of its data, and may have later writes: check `status` there"
-    if isinstance(facts.o.manifest, Unknown) and facts.o.manifest != NOT_ASKED:
-        yield f"the newest snapshot may have later writes: its manifest is {facts.o.manifest}"
-    yield from _unread_log_archive(facts)
 
 
 def _why_unmanaged_members_forbid_it(
@@ -724,7 +611,7 @@ def _replacement_warnings(
     elif facts.has_unmanaged_members:
         yield from imports.exclusion_warnings(facts)
     if imported is None or facts.head is None:
-        yield from _survivor_warning(facts, source)
+        yield from better_data.survivor_warning(facts, source.manifest if isinstance(source, FromSnapshot) else None)
     yield from suggestions.unseen_data_warnings(facts)
     yield from _record_warnings(facts)
     unreported = sorted(set(members) - {each.instance for each in facts.fresh})
@@ -737,8 +624,8 @@ def _replacement_warnings(
             yield "this snapshot is marked as bad; it is verified again before anything is written"
         if imported is None and facts.head is not None and not is_in_history(place_in_history(source), facts.head):
             yield f"this snapshot is not in the history of generation {facts.head.generation}: check its contents"
-        yield from _archive_warning(facts, source.manifest) if imported is None else ()
-        yield from _unread_log_archive(facts)
+        yield from better_data.archive_warning(facts, source.manifest) if imported is None else ()
+        yield from better_data.unread_log_archive(facts)
 
 
 def _distrust(facts: RecoveryReport, live: other_backups.LiveBucket) -> Iterator[str]:
@@ -748,27 +635,6 @@ def _distrust(facts: RecoveryReport, live: other_backups.LiveBucket) -> Iterator
     yield from other_backups.warnings(live, facts.newest_record, facts.invalid)
     yield from imports.exclusion_warnings(facts) if facts.has_unmanaged_members else ()
     yield from suggestions.unseen_data_warnings(facts)
-
-
-def _survivor_warning(facts: RecoveryReport, source: Replacement) -> Iterator[str]:
-    survivor = suggestions.usable_survivor(facts)
-    if survivor is None or survivor.position is None:
-        return
-    if not (isinstance(source, FromSnapshot) and holds_all_of(source.manifest, survivor)):
-        at, (option, condition) = survivor.position, suggestions.how_to_keep(facts, survivor)
-        data = f"{survivor.instance} reports data to term {at.last_term}, index {at.last_index}"
-        yield f"{data}: {option} would keep it{condition}"
-
-
-def _archive_warning(facts: RecoveryReport, source: Manifest) -> Iterator[str]:
-    """Warn if the log archive has more. It continues only a snapshot of its own generation."""
-    newest = facts.o.manifest
-    base = newest if isinstance(newest, Manifest) and source.name.generation < newest.name.generation else source
-    end = archive_beyond(facts.o, base, ())
-    if isinstance(end, ChunkHeader):
-        option = suggestions.option_to_reach(facts, end)
-        way = "" if option is None else f": `recover {option}` would keep it"
-        yield f"the log archive has more than this snapshot, {reach_of(end)}{way}"
 
 
 def _record_warnings(facts: RecoveryReport) -> Iterator[str]:

@@ -13,10 +13,10 @@ from agent.cli.recover.plan.choice import (
     FromSurvivor,
     FromUrl,
     Refusal,
-    describe_automatic_recovery,
     next_generation_number,
     plan_recovery,
 )
+from agent.cli.recover.plan.forecast import describe_automatic_recovery
 from agent.cli.recover.plan.report import RecoveryReport
 from agent.decide.recovery.loss import Lost
 from agent.model.aws.fleet import InstanceState

@@ -15,9 +15,9 @@ from agent.cli.recover.plan.choice import (
     RecoveryPlan,
     Refusal,
     Source,
-    describe_outlook,
     plan_recovery,
 )
+from agent.cli.recover.plan.forecast import describe_outlook
 from agent.cli.recover.plan.report import RecoveryReport
 from agent.cli.snapshot.points import gap_warnings, newest_before, oldest_after
 from agent.model.bucket.log_archive import AtRevision, AtTime, ChunkHeader

@@ -8,6 +8,7 @@ from datetime import timedelta
 import pytest
 
 from agent.cli.recover.plan import choice
+from agent.cli.recover.plan.forecast import describe_outlook
 from agent.cli.recover.plan.report import RecoveryReport
 from agent.cli.recover.plan.suggestions import also_lost, how_to_end_the_wait
 from agent.cli.snapshot.points import reach_of
@@ -160,10 +161,10 @@ def test_no_launch_is_advised_for_a_volume_that_may_be_deleted() -> None:
 def test_the_outlook_promises_no_recovery_that_ends_in_an_alert() -> None:
     failing = data_report(A, B, C, volume=VOLUMES[A], trouble="its etcd is too old")
     stuck = recovery_report_of(a_lost_three(A).seeing(reports=fresh(failing, empty_report(D), empty_report(E))))
-    assert choice.describe_outlook(stuck)[0].startswith(f"the agents wait: {VOLUMES[A]} on {A}")
+    assert describe_outlook(stuck)[0].startswith(f"the agents wait: {VOLUMES[A]} on {A}")
     old = fresh(*(empty_report(each, etcd_version="3.5.30") for each in (D, E)))
     newer = recovery_report_of(all_terminated().seeing(reports=old, manifest=manifest(etcd_version="3.6.0")))
-    assert "may need etcd 3.6.0 or later" in choice.describe_outlook(newer)[1]
+    assert "may need etcd 3.6.0 or later" in describe_outlook(newer)[1]
 
 
 def test_no_plan_is_made_while_the_ledger_is_invalid() -> None:

@@ -8,6 +8,7 @@ from typing import Any
 import pytest
 
 from agent.cli.recover.plan import choice
+from agent.cli.recover.plan.forecast import describe_outlook
 from agent.cli.recover.plan.records import without_quorum
 from agent.cli.recover.plan.records.with_quorum import Records, Remains
 from agent.cli.recover.plan.report import RecoveryReport
@@ -207,7 +208,7 @@ def test_a_snapshot_of_a_later_generation_stops_the_recovery(lost: Any, later: A
     example = lost.seeing(snapshots=(cluster.a_snapshot(), later))
     alert, facts = example.action_as(AlertOperator), recovery_report_of(example)
     assert (alert.reason, advice in alert.hint) == (Reason.RECORDS_MISSING, True)
-    assert advice in choice.describe_outlook(facts)[0]
+    assert advice in describe_outlook(facts)[0]
     assert facts.unrecorded_snapshot == (later.name if later.sound else None)
     assert not later.sound or any(
         "--records" in each for each in choice.plan_recovery(facts, choice.FromNothing(), (), None).warnings
