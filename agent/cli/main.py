@@ -21,6 +21,7 @@ from pathlib import Path
 from types import ModuleType
 
 from agent import __version__
+from agent.cli.shared import console
 from agent.cli.shared.advice import advising_with, pasteable
 from agent.cli.shared.exit_codes import EXIT_FAILED, EXIT_INTERRUPTED
 from agent.cli.shared.suggestions import SuggestingParser
@@ -118,8 +119,8 @@ def main(argv: Sequence[str] | None = None) -> int:
     """Run one command and return its exit code."""
     with escaping():
         args = parse(sys.argv[1:] if argv is None else argv, owns_process=argv is None)
-        with advising_with(args):
-            return _run(args)
+    with console.running(args), advising_with(args):
+        return _run(args)
 
 
 def parse(argv: Sequence[str], *, owns_process: bool) -> argparse.Namespace:

@@ -34,9 +34,10 @@ KEYS = counting("keys")
 
 @contextmanager
 def progress(
-    label: str, total: int, stream: TextIO, elapsed: Callable[[], float] = perf_counter, unit: Unit = size
+    label: str, total: int, stream: TextIO | None = None, elapsed: Callable[[], float] = perf_counter, unit: Unit = size
 ) -> Iterator[OnBytes]:
     """Yield a callback that takes the number of bytes, or keys, that are done. `total` is 0 if it is unknown."""
+    stream = stream or sys.stderr
     if not stream.isatty():
         yield lambda _: None
         return

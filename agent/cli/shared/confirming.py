@@ -1,0 +1,74 @@
+"""The procedure of every command that asks before it changes something.
+
+The command shows its plan, and a dry run ends there. Otherwise it applies the plan that `confirmed` returns, and never
+the one that it showed: a prompt or an upload may take hours. It writes nothing irreversible before that.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Hashable, Iterable, Sequence
+from dataclasses import dataclass
+from typing import TypeVar
+
+from agent.cli.shared import console
+from agent.model.faults import Refused, try_read
+from agent.model.known import known_or
+from agent.settings.schema import Settings
+
+Plan = TypeVar("Plan")
+
+NO_TERMINAL = "cannot ask for confirmation, because standard input is not a terminal: pass --yes"
+
+
+@dataclass(frozen=True, slots=True)
+class Concern:
+    """A loss or a risk that the operator accepts with a plan."""
+
+    key: Hashable  # compared; it has no figure that moves by itself, such as an age or a revision
+    text: str  # shown if the concern is new
+
+
+def confirmed(
+    shown: Plan,
+    *,
+    ask: Callable[[], None],
+    prepare: Callable[[Plan], Plan] = lambda plan: plan,
+    plan_again: Callable[[Plan], Plan],
+    concerns: Callable[[Plan], Iterable[Concern]] = lambda _: (),
+) -> Plan:
+    """Ask, prepare, plan again, and return the fresh plan. Raise Refused if it has a concern that was not shown.
+
+    `ask` raises unless the operator agrees. `prepare` does what is slow and harmless, such as an upload. `plan_again`
+    gets its result, reads the facts again, and raises Refused for an obstacle. All of this holds with `--yes` too.
+    """
+    accepted = {each.key for each in concerns(shown)}
+    ask()
+    fresh = plan_again(prepare(shown))
+    if new := [each.text for each in concerns(fresh) if each.key not in accepted]:
+        raise Refused(f"things changed meanwhile ({'; '.join(new)}): run this command again and review the plan")
+    return fresh
+
+
+def require_word(word: str, *, yes: bool, warning: Sequence[str] = (), refusal: str = "") -> None:
+    """Return if `--yes` was given, or the operator types the word below the warning. Raise Refused otherwise."""
+    if yes:
+        return
+    if not console.can_ask():
+        raise Refused(refusal or f"nothing was changed: {NO_TERMINAL}")
+    console.note(*warning)
+    if console.ask(f"Type `{word}` to go on: ") != word:
+        raise Refused(refusal or "nothing was changed")
+
+
+def subject(settings: Settings) -> str:
+    """Return the cluster with its account and region, which a destructive command names before it asks."""
+    from agent.wiring.clients import Wiring
+
+    wiring = Wiring(settings)
+    account, region = (known_or(try_read(each), "unknown") for each in (wiring.account, lambda: wiring.aws.region))
+    return f"cluster {settings.cluster.name} in account {account}, region {region}"
+
+
+def name_subject(settings: Settings) -> None:
+    """Say on standard error which cluster is about to change. A command calls this before it asks, also with --yes."""
+    console.note(f"This changes {subject(settings)}.")

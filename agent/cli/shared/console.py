@@ -1,0 +1,155 @@
+"""The console: all that a command prints or asks goes through here. `make lint` allows no other use of the streams.
+
+| what                              | with           | goes to                                         |
+|-----------------------------------|----------------|-------------------------------------------------|
+| plans and results, in sentences   | `say`          | standard output; with `--json`, standard error  |
+| keys, tables, pages, certificates | `rows`, `data` | the same                                        |
+| warnings, progress and errors     | `note`         | standard error                                  |
+| the JSON object                   | `result`       | standard output                                 |
+
+Control characters are escaped, and so is a line break within a line, so that foreign text cannot forge one. A command
+that a sentence advises gets the flags that chose the cluster. Each call flushes, so the two streams stay in order.
+"""
+
+from __future__ import annotations
+
+import argparse
+import json
+import os
+import sys
+from collections.abc import Callable, Iterable, Iterator
+from contextlib import contextmanager, suppress
+from contextvars import ContextVar
+from dataclasses import dataclass, field
+from functools import partial
+from typing import BinaryIO, TextIO
+
+from agent.cli.shared.advice import pasteable
+from agent.model.faults import CallError
+from agent.system.terminal import escaping, one_line
+
+
+@dataclass(frozen=True, slots=True)
+class _Run:
+    args: argparse.Namespace = field(default_factory=argparse.Namespace)
+    recorded: dict[str, object] = field(default_factory=dict)
+
+
+_run = ContextVar[_Run]("run")
+
+
+@contextmanager
+def running(args: argparse.Namespace) -> Iterator[None]:
+    """Print for the command with these arguments."""
+    token = _run.set(_Run(args))
+    try:
+        with escaping():
+            yield
+    finally:
+        _run.reset(token)
+
+
+def _current() -> _Run:
+    return _run.get(_Run())
+
+
+# ---- text ------------------------------------------------------------------------------------------------------------
+
+
+def say(*lines: str) -> None:
+    """Print lines of a plan or a result."""
+    rows(map(_advised, lines))
+
+
+def rows(lines: Iterable[str]) -> None:
+    """Print lines as they come, and add no flags to what looks like advice."""
+    _write((f"{one_line(each)}\n" for each in lines), _text_stream())
+
+
+def data(text: str) -> None:
+    """Print the content of a file."""
+    _write([text], _text_stream())
+
+
+def note(*lines: str) -> None:
+    """Print lines on standard error. It never fails: a closed terminal must not leave a change half done."""
+    with suppress(OSError):
+        _write((f"{one_line(_advised(each))}\n" for each in lines), sys.stderr)
+
+
+def _advised(line: str) -> str:
+    return pasteable(line)
+
+
+def _text_stream() -> TextIO:
+    return sys.stderr if getattr(_current().args, "json", False) else sys.stdout
+
+
+def _write(pieces: Iterable[str], stream: TextIO | None) -> None:
+    if stream is not None:  # None: it was closed before the command started
+        stream.writelines(pieces)
+        stream.flush()
+
+
+# ---- JSON ------------------------------------------------------------------------------------------------------------
+
+
+def result(document: object, *, in_one_line: bool = False) -> None:
+    """Print the command's JSON object."""
+    encoded([json.dumps(document, indent=None if in_one_line else 2), "\n"])
+
+
+def encoded(pieces: Iterable[str]) -> None:
+    """Print JSON that is text already: a stored document, or more lines than fit in memory."""
+    _write(pieces, sys.stdout)
+
+
+def add_recorded_json(parser: argparse.ArgumentParser) -> None:
+    """Add `--json` to a parser whose `command` is set. Its result is `ok`, and all that it passes to `record`."""
+    parser.add_argument("--json", action="store_true", help="print the result as JSON, and the text on standard error")
+    parser.set_defaults(command=partial(_with_recorded_result, parser.get_default("command")))
+
+
+def record(**fields: object) -> None:
+    """Add fields to the result. A later value replaces an earlier one."""
+    _current().recorded.update(fields)
+
+
+def _with_recorded_result(command: Callable[[argparse.Namespace], int], args: argparse.Namespace) -> int:
+    """Print the result after a failed call or Ctrl-C too, because a part of the work may have been done."""
+    if not args.json:
+        return command(args)
+    try:
+        code = command(args)
+    except (CallError, KeyboardInterrupt) as trouble:
+        result({"ok": False, "error": str(trouble) or "interrupted", **_current().recorded})
+        raise
+    result({"ok": code == 0, **_current().recorded})
+    return code
+
+
+# ---- the terminal ----------------------------------------------------------------------------------------------------
+
+
+def can_ask() -> bool:
+    return sys.stdin.isatty()
+
+
+def ask(question: str) -> str:
+    """Ask on standard error, which a script does not read, and return the answer."""
+    _write([question], sys.stderr)
+    return sys.stdin.readline().strip()
+
+
+def raw_output() -> BinaryIO | None:
+    """Return standard output without the escaping, or None if it is a terminal."""
+    return None if sys.stdout.isatty() else sys.stdout.buffer
+
+
+def flush() -> None:
+    sys.stdout.flush()
+
+
+def discard_output() -> None:
+    """Give up standard output after a failed write, or the flush at exit fails again."""
+    os.dup2(os.open(os.devnull, os.O_WRONLY), sys.stdout.fileno())
