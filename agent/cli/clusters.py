@@ -5,7 +5,6 @@ from __future__ import annotations
 import argparse
 import json
 import resource
-import sys
 from collections import Counter
 from collections.abc import Iterator, Mapping, Sequence
 from concurrent.futures import as_completed
@@ -17,6 +16,7 @@ from threading import Semaphore
 
 from agent.aws import tagged_groups
 from agent.aws.session import Aws
+from agent.cli.shared import console
 from agent.cli.shared.colours import print_text
 from agent.cli.shared.remote_cluster import look, read_fleet
 from agent.cli.shared.settings_arguments import add_aws_arguments, aws_options
@@ -69,7 +69,7 @@ def show_clusters(args: argparse.Namespace) -> int:
     elif names or untagged:
         _print_table(found, max(map(len, (overview.COLUMNS[0], *names, *untagged))))
     else:
-        print(f"No Auto Scaling group in {aws.region} has the tag {CLUSTER_TAG}. Check --region and --profile.")
+        console.say(f"No Auto Scaling group in {aws.region} has the tag {CLUSTER_TAG}. Check --region and --profile.")
     return 0
 
 
@@ -128,15 +128,14 @@ def _print_table(found: Iterator[Overview], name_width: int) -> None:
     def line(cells: Sequence[str]) -> str:
         return "  ".join(map(str.ljust, cells, (name_width, *WIDTHS))).rstrip()
 
-    print(line(overview.COLUMNS), flush=True)
+    console.say(line(overview.COLUMNS))
     for each in found:
         print_text(Text(line(overview.cells(each)), overview.tone(each)))
-        sys.stdout.flush()
 
 
 def _print_json(region: str, found: Iterator[Overview]) -> None:
     """Print one document, of which each cluster is a whole line."""
-    print(f'{{"region": {json.dumps(region)}, "clusters": [', flush=True)
+    console.encoded([f'{{"region": {json.dumps(region)}, "clusters": [\n'])
     for number, each in enumerate(found):
-        print("," if number else " ", json.dumps(plain(each)), flush=True)
-    print("]}")
+        console.encoded([", " if number else "  ", json.dumps(plain(each)), "\n"])
+    console.encoded(["]}\n"])

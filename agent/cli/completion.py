@@ -8,7 +8,7 @@ from pathlib import Path
 
 from agent.cli import runbook
 from agent.cli.main import COMMANDS, parser_for
-from agent.cli.shared.json_result import add_json_result, record
+from agent.cli.shared import console
 
 DESCRIPTION = """\
 Print a script that makes the shell complete commands, options, paths and runbook entries.
@@ -23,7 +23,7 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
     parser.formatter_class = argparse.RawDescriptionHelpFormatter
     parser.add_argument("shell", choices=("bash", "zsh"), help="the shell that will run the script")
     parser.set_defaults(command=_completion)
-    add_json_result(parser)
+    console.add_recorded_json(parser)
 
 
 def all_parsers() -> list[argparse.ArgumentParser]:
@@ -49,6 +49,6 @@ def _completion(args: argparse.Namespace) -> int:
         elif action.type is Path or action.metavar in ("PATH", "FILE", "DIR"):
             vars(action)["complete"] = shtab.DIRECTORY if action.metavar == "DIR" else shtab.FILE
     script = shtab.complete(parsers[0], args.shell)
-    record(script=script)
-    print(script)
+    console.record(script=script)
+    console.data(f"{script}\n")
     return 0

@@ -2,10 +2,9 @@
 
 import argparse
 import json
-import sys
 from collections.abc import Iterable
 
-from agent.cli.shared.json_result import add_json_result, record
+from agent.cli.shared import console
 from agent.cli.shared.settings_arguments import add_settings_arguments, load_settings, print_problems
 from agent.model.etcd.risky_flags import risky_flags
 from agent.settings.printing import example
@@ -27,7 +26,7 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
     text = "print a settings file with every setting explained"
     verb = verbs.add_parser("example", help=text, description=text)
     verb.set_defaults(command=config_example)
-    add_json_result(verb)
+    console.add_recorded_json(verb)
 
 
 def config_check(args: argparse.Namespace) -> int:
@@ -38,7 +37,7 @@ def config_check(args: argparse.Namespace) -> int:
         return print_problems(error, as_json=args.json)
     flags, unchecked = _check_etcd_flags(settings)
     for each in () if args.json else unchecked:
-        print(f"etcd.extra was not fully checked: {each}. Run this check on an instance.", file=sys.stderr)
+        console.note(f"etcd.extra was not fully checked: {each}. Run this check on an instance.")
     if problems := (*reserved_names(settings), *flags):
         return print_problems(SettingsError(problems), as_json=args.json)
     given_count = sum(source != "default" for source in settings.origins.values())
@@ -47,16 +46,18 @@ def config_check(args: argparse.Namespace) -> int:
     warnings += map(str, settings.doubts)
     if args.json:
         notes = {name: found for name, found in (("unchecked", unchecked), ("warnings", warnings)) if found}
-        print(json.dumps({"ok": True, "problems": [], **notes}, indent=2))
+        console.result({"ok": True, "problems": [], **notes})
     else:
         _warn(warnings)
-        print(f"The settings are good: {given_count} given, {len(DECLARED) - given_count} left at their defaults.")
+        console.say(
+            f"The settings are good: {given_count} given, {len(DECLARED) - given_count} left at their defaults."
+        )
     return 0
 
 
 def _warn(warnings: Iterable[object]) -> None:
     for each in warnings:
-        print(f"Warning: {each}.", file=sys.stderr)
+        console.note(f"Warning: {each}.")
 
 
 def _check_etcd_flags(settings: Settings) -> tuple[list[Problem], list[str]]:
@@ -98,16 +99,18 @@ def config_show(args: argparse.Namespace) -> int:
     _warn(settings.doubts)
     shown = {key: (settings.toml(key), settings.origins[key]) for key in DECLARED}
     if args.json:
-        print(json.dumps({k: {"value": settings.plain(k), "source": settings.origins[k]} for k in shown}, indent=2))
+        console.result({k: {"value": settings.plain(k), "source": settings.origins[k]} for k in shown})
         return 0
     widest = max(len(f"{key} = {value}") for key, (value, source) in shown.items() if source == "default")
     for key, (value, source) in shown.items():
-        print(f"{f'{key} = {value}':<{widest}}  # {source}")
+        console.rows([f"{f'{key} = {value}':<{widest}}  # {source}"])
     return 0
 
 
 def config_example(_args: argparse.Namespace) -> int:
     """Print a config file that explains every setting."""
-    record(settings={key: {"meaning": each.doc, "expected": each.kind.expected} for key, each in DECLARED.items()})
-    print(example(), end="")
+    console.record(
+        settings={key: {"meaning": each.doc, "expected": each.kind.expected} for key, each in DECLARED.items()}
+    )
+    console.data(example())
     return 0

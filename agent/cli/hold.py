@@ -6,12 +6,11 @@ It uses only the bucket, so it works on any machine with AWS credentials.
 from __future__ import annotations
 
 import argparse
-import json
-import sys
 from collections.abc import Callable
 from datetime import datetime
 from typing import TYPE_CHECKING
 
+from agent.cli.shared import console
 from agent.cli.shared.exit_codes import EXIT_USAGE
 from agent.cli.shared.hold_changes import complete_stop, discard_unreadable_hold, replace_hold
 from agent.cli.shared.settings_arguments import add_settings_arguments, load_settings
@@ -22,7 +21,6 @@ from agent.model.faults import Refused
 from agent.model.hold import HOLD_TAG, Hold
 from agent.model.known import UnknownReason
 from agent.model.units import duration
-from agent.system.terminal import one_line
 from agent.telemetry.json_values import plain
 
 if TYPE_CHECKING:
@@ -74,7 +72,7 @@ def _hold(args: argparse.Namespace) -> int:
 def hold_with(args: argparse.Namespace, connect: Callable[[], S3Bucket], who: str, clock: Clock) -> int:
     """Check the arguments, and run `hold`."""
     if args.state == "on" and not args.why.strip():
-        print("etcd-asg-agent: hold on needs --why, so that other operators see the reason", file=sys.stderr)
+        console.note("etcd-asg-agent: hold on needs --why, so that other operators see the reason")
         return EXIT_USAGE
     return hold(connect(), args.state, who, args.why, clock, as_json=args.json)
 
@@ -87,15 +85,12 @@ def hold(store: S3Bucket, state: str | None, who: str, why: str, clock: Clock, *
         _change(store, StoredHold(stamp) if state == "on" else StoredHold(released_by=stamp), clock.nonce())
     found = store.hold()
     if as_json:
-        print(json.dumps({"held": found is not None, "hold": plain(found)}, indent=2))
+        console.result({"held": found is not None, "hold": plain(found)})
+    elif found is None:
+        console.say("The cluster is not held.")
+        console.note(f"This command reads only the bucket: `status` shows a hold by the tag {HOLD_TAG}.")
     else:
-        print(
-            "The cluster is not held."
-            if found is None
-            else one_line(f"The cluster is {found}{_age_suffix(found, now)}")
-        )
-        if found is None:
-            print(f"This command reads only the bucket: `status` shows a hold by the tag {HOLD_TAG}.", file=sys.stderr)
+        console.rows([f"The cluster is {found}{_age_suffix(found, now)}"])
     return 0
 
 
@@ -110,11 +105,11 @@ def _change(store: S3Bucket, new: StoredHold, nonce: str) -> None:
     if written or replaced.decided:
         newest, _ = store.newest_records()  # another record may have come first
         if newest is not None:
-            print(one_line(_outcome_of(newest)), file=sys.stderr)
+            console.note(_outcome_of(newest))
     elif replaced.is_stop:
-        print(CANCELLED if replaced.writer else NOT_CANCELLED, file=sys.stderr)
+        console.note(CANCELLED if replaced.writer else NOT_CANCELLED)
         if new.hold is not None:
-            print("The cluster may refuse puts until `hold off`.", file=sys.stderr)
+            console.note("The cluster may refuse puts until `hold off`.")
 
 
 def _outcome_of(record: GenerationRecord) -> str:

@@ -4,9 +4,9 @@ from __future__ import annotations
 
 import argparse
 import json
-import sys
 
 from agent.aws.permissions import Holder, policy
+from agent.cli.shared import console
 from agent.cli.shared.settings_arguments import add_settings_arguments, load_settings
 from agent.model.faults import Refused
 from agent.model.known import UnknownReason
@@ -73,15 +73,14 @@ def show_policy(args: argparse.Namespace) -> int:
         why = "cannot tell which instances an operator may terminate and log in to"
         raise Refused(f"{why}: set discovery.tags, or name the cluster's groups with --group", UnknownReason.OURS)
     document = policy(scope, holder)
-    print(json.dumps(document, indent=2))
+    console.result(document)
     if settings.named is not None:
         why = "it is made from published settings, which any instance can write"
-        print(f"etcd-asg-agent: read the policy's resources before you attach it: {why}", file=sys.stderr)
+        console.note(f"etcd-asg-agent: read the policy's resources before you attach it: {why}")
     size = len(json.dumps(document, separators=(",", ":")))
     if holder is not Holder.INSTANCE and size > MANAGED_POLICY_CHARACTERS:
-        print(
+        console.note(
             f"etcd-asg-agent: the policy has {size} characters, and a managed policy may have "
-            f"{MANAGED_POLICY_CHARACTERS}: add it to a role with `aws iam put-role-policy`, or divide its statements",
-            file=sys.stderr,
+            f"{MANAGED_POLICY_CHARACTERS}: add it to a role with `aws iam put-role-policy`, or divide its statements"
         )
     return 0

@@ -11,7 +11,6 @@ from __future__ import annotations
 import argparse
 import errno
 import gc
-import os
 import sys
 from collections.abc import Collection, Sequence
 from functools import cache
@@ -22,12 +21,12 @@ from types import ModuleType
 
 from agent import __version__
 from agent.cli.shared import console
-from agent.cli.shared.advice import advising_with, pasteable
+from agent.cli.shared.advice import advising_with
 from agent.cli.shared.exit_codes import EXIT_FAILED, EXIT_INTERRUPTED
 from agent.cli.shared.suggestions import SuggestingParser
 from agent.model.faults import CallError
 from agent.settings.problems import SettingsError
-from agent.system.terminal import escaping, one_line
+from agent.system.terminal import escaping
 
 DESCRIPTION = """\
 Forms, repairs and backs up an etcd cluster on AWS Auto Scaling groups.
@@ -166,22 +165,22 @@ def _command_first(argv: Sequence[str]) -> list[str]:
 def _run(args: argparse.Namespace) -> int:
     try:
         code: int = args.command(args)
-        sys.stdout.flush()
+        console.flush()  # the lab prints by itself
     except SettingsError as error:
         from agent.cli.shared.settings_arguments import print_problems
 
         return print_problems(error, as_json=getattr(args, "json", False))
     except CallError as trouble:
-        print(one_line(f"etcd-asg-agent: {pasteable(str(trouble))}"), file=sys.stderr)
+        console.note(f"etcd-asg-agent: {trouble}")
         return EXIT_FAILED
     except KeyboardInterrupt:
         return EXIT_INTERRUPTED
     except OSError as error:
         if error.errno in NO_ROOM:
-            print(f"etcd-asg-agent: the output is incomplete: {error.strerror}", file=sys.stderr)
+            console.note(f"etcd-asg-agent: the output is incomplete: {error.strerror}")
         elif not isinstance(error, BrokenPipeError):  # which means that the reader has closed the pipe
             raise
-        os.dup2(os.open(os.devnull, os.O_WRONLY), sys.stdout.fileno())  # or the flush at exit fails again
+        console.discard_output()
         return EXIT_FAILED
     return code
 

@@ -3,12 +3,12 @@
 from __future__ import annotations
 
 import argparse
-import json
 from collections.abc import Mapping, Sequence
 from dataclasses import replace
 from typing import Any
 from urllib.parse import urlsplit
 
+from agent.cli.shared import console
 from agent.cli.shared.planned_round import plan_round
 from agent.cli.shared.remote_cluster import is_outside, look, read_fleet
 from agent.cli.shared.settings_arguments import add_settings_arguments, load_settings
@@ -142,12 +142,12 @@ def _print(
     cluster = None if cluster_id is None else str(cluster_id)
     if as_json:
         found = {"cluster_id": cluster, "confirmed": doubt is None, "source": source, "members": rows}
-        print(json.dumps(found, indent=2), flush=True)
+        console.result(found)
         return
     how = "read through" if doubt is None else f"{doubt}: last known list, from"
     heading = one_line(f"cluster {cluster or 'unknown'}, {how} {source}")
     shown = [_cells(row) for row in rows]
-    print(heading, *table([list(shown[0]), *(list(each.values()) for each in shown)]), sep="\n", flush=True)
+    console.say(heading, *table([list(shown[0]), *(list(each.values()) for each in shown)]))
 
 
 def _cells(row: dict[str, Any]) -> dict[str, Any]:

@@ -8,6 +8,7 @@ from collections.abc import Callable, Iterator, Mapping
 from datetime import timedelta
 from typing import Any
 
+from agent.cli.shared import console
 from agent.cli.shared.planned_round import plan_round
 from agent.cli.shared.remote_cluster import as_observation, ask_agents, is_outside, read_aws, read_fleet, reader_of
 from agent.cli.shared.settings_arguments import add_settings_arguments, load_settings
@@ -61,10 +62,9 @@ def show_plan(args: argparse.Namespace) -> int:
     if args.json:
         status = descriptions.round_status(planned, judge(planned, wiring.policy))
         volumes = kept_volumes(planned, wiring.policy)
-        print(json.dumps(status if volumes is None else {**status, "volumes": plain(volumes)}, indent=2))
+        console.result(status if volumes is None else {**status, "volumes": plain(volumes)})
         return 0
-    for line in plan_lines(planned, wiring.policy, verbose=args.verbose):
-        print(line)
+    console.rows(plan_lines(planned, wiring.policy, verbose=args.verbose))
     return 0
 
 
@@ -82,14 +82,13 @@ def _show_agents(wiring: Wiring, args: argparse.Namespace) -> int:
         volumes = (first.get("summary") or {}).get("volumes")
         top = rounds[first["instance"]] | ({} if volumes is None else {"volumes": volumes})
         top["observation"] = as_observation(read_aws(wiring, agents.fleet)) | top.get("observation", {})
-        print(json.dumps({**top, "agents": rounds, "unanswered": plain(agents.unanswered)}, indent=2))
+        console.result({**top, "agents": rounds, "unanswered": plain(agents.unanswered)})
         return 0
     for name, status in sorted(agents.statuses.items()):
         quoted = [(status.get("hold") or {}).get("why", "")]
         lines = (*labelled("instance", [name]), *_last_round_lines(status, verbose=args.verbose))
-        print(*(reader.text(each, quoted) for each in lines), "", sep="\n")
-    for line in labelled("no answer", (f"{name}: {why.detail}" for name, why in agents.unanswered.items())):
-        print(line)
+        console.rows([*(reader.text(each, quoted) for each in lines), ""])
+    console.say(*labelled("no answer", (f"{name}: {why.detail}" for name, why in agents.unanswered.items())))
     return 0
 
 

@@ -3,13 +3,14 @@
 from __future__ import annotations
 
 import argparse
-import json
 import shutil
 from collections.abc import Sequence
+from functools import partial
 from pathlib import Path
 
+from agent.cli.shared import console
+from agent.cli.shared.confirming import NOT_DELETED, confirmed, name_subject, require_word
 from agent.cli.shared.on_an_instance import refuse_by_name
-from agent.cli.shared.operator_input import has_typed, name_subject
 from agent.cli.shared.settings_arguments import add_settings_arguments, load_settings
 from agent.host import quarantine
 from agent.host.quarantine import Entry
@@ -17,7 +18,6 @@ from agent.model import units
 from agent.model.faults import Refused
 from agent.settings.schema import Settings
 from agent.system import durable_files
-from agent.system.terminal import one_line
 
 DESCRIPTION = """The agent moves data that must not serve again to quarantine/ below etcd.data_root. The name of each
 folder gives the time of the move, the generation and the reason. The agent deletes only older copies on a kept volume
@@ -51,12 +51,12 @@ def _list(args: argparse.Namespace) -> int:
     with durable_files.refusing(f"measuring the disk of {root}"):
         size, _, free = shutil.disk_usage(root)
     if args.json:
-        print(json.dumps({"entries": _as_json(found), "disk_size_bytes": size, "disk_free_bytes": free}, indent=2))
+        console.result({"entries": _as_json(found), "disk_size_bytes": size, "disk_free_bytes": free})
         return 0
     for each in found:
-        print(_line(each))
+        console.say(_line(each))
     content = f"takes {units.size(sum(each.size_bytes for each in found))}" if found else "is empty"
-    print(f"{root / quarantine.NAME} {content}; {units.size(free)} of {units.size(size)} are free.")
+    console.say(f"{root / quarantine.NAME} {content}; {units.size(free)} of {units.size(size)} are free.")
     return 0
 
 
@@ -65,8 +65,13 @@ def _delete(args: argparse.Namespace) -> int:
     settings = _settings(args)
     selected = _select(settings.etcd.data_root, args.names)
     name_subject(settings)
-    if not args.yes and not _confirmed(selected):
-        raise Refused("nothing was deleted: type `delete` on a terminal, or pass --yes")
+    selected = confirmed(
+        selected,
+        ask=partial(
+            require_word, "delete", yes=args.yes, warning=[*map(_line, selected), WARNING], refusal=NOT_DELETED
+        ),
+        plan_again=lambda _: _select(settings.etcd.data_root, args.names),
+    )
     for each in selected:
         with durable_files.refusing(f"deleting {each.path}"):
             if not each.path.is_symlink() and each.path.is_dir():
@@ -74,9 +79,9 @@ def _delete(args: argparse.Namespace) -> int:
             else:
                 each.path.unlink()
         if not args.json:
-            print(f"deleted {_line(each)}")
+            console.say(f"deleted {_line(each)}")
     if args.json:
-        print(json.dumps({"deleted": _as_json(selected)}, indent=2))
+        console.result({"deleted": _as_json(selected)})
     return 0
 
 
@@ -92,13 +97,9 @@ def _select(root: Path, names: Sequence[str]) -> list[Entry]:
     return [by_name[name] for name in wanted]
 
 
-def _confirmed(selected: Sequence[Entry]) -> bool:
-    return has_typed("delete", *map(_line, selected), WARNING)
-
-
 def _as_json(found: Sequence[Entry]) -> list[dict[str, object]]:
     return [{"name": each.path.name, "size_bytes": each.size_bytes} for each in found]
 
 
 def _line(entry: Entry) -> str:
-    return f"{units.size(entry.size_bytes):>11}  {one_line(entry.path.name)}"
+    return f"{units.size(entry.size_bytes):>11}  {entry.path.name}"

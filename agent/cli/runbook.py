@@ -7,7 +7,6 @@ from __future__ import annotations
 
 import argparse
 import shutil
-import sys
 import textwrap
 from collections.abc import Iterator
 from dataclasses import dataclass
@@ -17,11 +16,10 @@ from pathlib import Path
 from typing import TYPE_CHECKING
 from urllib.parse import unquote
 
+from agent.cli.shared import console
 from agent.cli.shared.exit_codes import EXIT_USAGE
-from agent.cli.shared.json_result import add_json_result, record
 from agent.cli.shared.suggestions import did_you_mean
 from agent.model.faults import Refused
-from agent.system.terminal import one_line
 from agent.telemetry.runbook_source import RUNBOOK, files, parse, short_link, words
 
 if TYPE_CHECKING:
@@ -55,7 +53,7 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
     parser.formatter_class = argparse.RawDescriptionHelpFormatter
     parser.add_argument("entry", nargs="?", default="", metavar="ENTRY", help="an entry's name or link, or a page")
     parser.set_defaults(command=_runbook)
-    add_json_result(parser)
+    console.add_recorded_json(parser)
 
 
 def names() -> list[str]:
@@ -70,8 +68,8 @@ def _runbook(args: argparse.Namespace) -> int:
     width = max(40, min(shutil.get_terminal_size().columns, WIDEST))
     given = unquote(args.entry).strip().removeprefix("runbook=").strip("\"'`<>(),.")
     if not given:
-        record(entries=names())
-        print(*_listing(width), sep="\n")
+        console.record(entries=names())
+        console.rows(_listing(width))
         return 0
     page, anchor = _page_and_anchor(given)
     if page.suffix != ".md":
@@ -81,10 +79,10 @@ def _runbook(args: argparse.Namespace) -> int:
     else:
         known = names() if page.name == RUNBOOK else [each.anchor for each in _sections(page)]
         problem = f"{page.name} has no entry '{anchor}'.{did_you_mean(_slug(anchor), known)}"
-        print(one_line(f"etcd-asg-agent: {problem} `etcd-asg-agent runbook` lists the entries."), file=sys.stderr)
+        console.note(f"etcd-asg-agent: {problem} `etcd-asg-agent runbook` lists the entries.")
         return EXIT_USAGE
-    record(page=page.name, text=text)
-    print(text, end="")
+    console.record(page=page.name, text=text)
+    console.data(text)
     return 0
 
 

@@ -6,13 +6,11 @@ can skip it. Line breaks pass the filter; use `one_line` for untrusted text with
 
 from __future__ import annotations
 
-import os
 import re
 import sys
 import unicodedata
 from collections.abc import Iterable, Iterator
 from contextlib import contextmanager, redirect_stderr, redirect_stdout
-from enum import IntEnum
 from typing import Any, TextIO, cast
 
 NOT_PLAIN = re.compile(r"[^\n\t -~]")
@@ -60,31 +58,6 @@ def escaping() -> Iterator[None]:
     out, err = (stream and cast("TextIO", _Escaping(stream)) for stream in (sys.stdout, sys.stderr))  # None: closed
     with redirect_stdout(out), redirect_stderr(err):
         yield
-
-
-class Colour(IntEnum):
-    """ANSI's codes."""
-
-    RED = 31
-    GREEN = 32
-    YELLOW = 33
-
-
-def print_in(colour: Colour | None, line: str) -> None:
-    """Print one escaped line, in colour if standard output is a terminal that has it and `NO_COLOR` is not set."""
-    coloured = colour is not None and _is_screen() and not os.environ.get("NO_COLOR")
-    unfiltered(sys.stdout).write(f"\x1b[{colour}m" if coloured else "")
-    sys.stdout.write(one_line(line))
-    unfiltered(sys.stdout).write("\x1b[0m\n" if coloured else "\n")
-
-
-def clear_screen() -> None:
-    """Clear the terminal. In a pipe, print an empty line instead."""
-    unfiltered(sys.stdout).write("\x1b[H\x1b[J" if _is_screen() else "\n")
-
-
-def _is_screen() -> bool:
-    return sys.stdout.isatty() and os.environ.get("TERM", "dumb") != "dumb"
 
 
 def unfiltered(stream: TextIO | _Escaping) -> TextIO:

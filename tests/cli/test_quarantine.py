@@ -100,6 +100,21 @@ def test_deleting_is_confirmed_on_a_terminal(root: Path, terminal: bool, typed: 
     assert (done.returncode, len(names(root))) == (code, 1 + code)
 
 
+def test_data_that_is_linked_back_during_the_question_is_not_deleted(root: Path) -> None:
+    keyboard, stdin = os.openpty()
+    command = [sys.executable, "-m", "agent.cli", *words(root, "delete", names(root)[0])]
+    with subprocess.Popen(command, stdin=stdin, stderr=subprocess.PIPE) as process:
+        assert any(b"may be the only copy" in line for line in process.stderr)
+        (root / "data").rename(root / "other")
+        (root / "data").symlink_to(root / "quarantine" / names(root)[0] / "data")
+        os.write(keyboard, b"delete\n")
+        said = process.stderr.read()
+    os.close(keyboard)
+    os.close(stdin)
+    assert (root / "data" / "member" / "db").exists()
+    assert b"holds etcd's current data" in said
+
+
 def test_a_folder_with_an_impossible_date_leaves_the_disk_readable(tmp_path: Path) -> None:
     (tmp_path / "quarantine" / "20261399T000000Z-g000001-broken").mkdir(parents=True)
     assert DataRoot(tmp_path, SystemClock(), "b").read().broken_at == ()

@@ -23,6 +23,7 @@ from agent.cli.recover.plan.source_checks import Access
 from agent.cli.replace.command import replace_with
 from agent.cli.replace.reading import Reader
 from agent.cli.restart import command as restart
+from agent.cli.shared import console
 from agent.cli.shared.exit_codes import EXIT_FAILED, EXIT_INTERRUPTED
 from agent.cli.snapshot.creation import local_voter, take, take_at
 from agent.cli.snapshot.point_replay import replay_to
@@ -76,7 +77,7 @@ def run_command(
     shell.args, shell.screen = args, screen
     sim.in_turn.append(shell)
     try:
-        with redirect_stdout(screen), redirect_stderr(screen):
+        with redirect_stdout(screen), redirect_stderr(screen), console.running(args):
             code = _exit_code(partial(run, shell, args))
     finally:
         sim.in_turn.remove(shell)

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import argparse
-import json
 from collections.abc import Iterator, Sequence
 from functools import partial
 from typing import Any
@@ -15,9 +14,10 @@ from agent.cli.adopt.preflight import OldCluster, examine_old_cluster
 from agent.cli.adopt.reading import HandoverClients, read_facts
 from agent.cli.adopt.runner import write_record
 from agent.cli.doctor import finding
+from agent.cli.shared import console
+from agent.cli.shared.confirming import Concern, confirmed, name_subject, require_word
 from agent.cli.shared.etcd_arguments import add_tls_arguments, check_tls_arguments, is_client_url, tls_files
 from agent.cli.shared.on_an_instance import refuse_by_name
-from agent.cli.shared.operator_input import confirm, name_subject
 from agent.cli.shared.reachability import require_members
 from agent.cli.shared.settings_arguments import load_settings
 from agent.model.bucket.generation import GenerationRecord
@@ -120,13 +120,16 @@ def _begin(
     if args.dry_run:
         return finding.exit_code(old.findings)
     _refuse_failures(old)
+
+    def probe(shown: OldCluster) -> OldCluster:
+        fresh = examine(probe=True)
+        console.say(*finding.lines(each for each in fresh.findings if each not in shown.findings))
+        _refuse_failures(fresh)
+        return fresh
+
     name_subject(settings)
-    if not args.yes:
-        confirm("yes", yes=False)
-        before = old.findings
-        old = examine(probe=True)
-        print(*finding.lines(each for each in old.findings if each not in before), sep="\n")
-        _refuse_failures(old)
+    if not args.yes:  # otherwise the probe has just been made
+        old = confirmed(old, ask=partial(require_word, "yes", yes=False), plan_again=probe, concerns=_concerns)
     assert old.membership is not None, "without a member list a check fails"
     clients = handover.handover_clients(operator)
     urls = list(old.client_urls.values())
@@ -138,6 +141,11 @@ def _begin(
     return handover.follow(clients, request, read_facts(clients, urls), args, urls, done=first)
 
 
+def _concerns(old: OldCluster) -> Iterator[Concern]:
+    for each in old.membership.voters if old.membership else ():
+        yield Concern(each.id, f"{each} would be adopted too")
+
+
 def _refuse_failures(old: OldCluster) -> None:
     failed = [each.check for each in old.findings if each.level is finding.Level.FAILURE]
     if failed:
@@ -147,12 +155,12 @@ def _refuse_failures(old: OldCluster) -> None:
 def _print(old: OldCluster, *, as_json: bool) -> None:
     members, steps = list(_members(old)), list(_steps(old))
     if as_json:
-        print(json.dumps({**finding.document(old.findings), "members": members, "steps": steps}, indent=2))
+        console.result({**finding.document(old.findings), "members": members, "steps": steps})
         return
     if members:
         rows = ({**each, "database": each["database"] and size(each["database"])} for each in members)
-        print(*table([[each.upper() for each in members[0]], *(each.values() for each in rows)]), "", sep="\n")
-    print(*finding.lines(old.findings), "", sep="\n")
+        console.say(*table([[each.upper() for each in members[0]], *(each.values() for each in rows)]), "")
+    console.say(*finding.lines(old.findings), "")
     if steps:
         handover.print_outline(steps)
 

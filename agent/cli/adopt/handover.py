@@ -3,20 +3,21 @@
 from __future__ import annotations
 
 import argparse
-import json
 import re
-import sys
 from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
 from datetime import timedelta
+from functools import partial
 
 from agent.cli.adopt.plan.steps import in_order, next_step
 from agent.cli.adopt.plan.values import Alert, Await, Done, Facts, Goal, Next, Refusal, Request, Step
 from agent.cli.adopt.reading import HandoverClients, read_facts
 from agent.cli.adopt.runner import run
 from agent.cli.adopt.status import clients_of
+from agent.cli.shared import console
+from agent.cli.shared.confirming import Concern, confirmed, name_subject, require_word
 from agent.cli.shared.member_clients import MemberClients
 from agent.cli.shared.member_snapshot import snapshot_tasks
-from agent.cli.shared.operator_input import confirm, name_subject, timeout_argument
+from agent.cli.shared.operator_input import timeout_argument
 from agent.cli.shared.progress import progress
 from agent.cli.shared.reachability import require_members
 from agent.cli.shared.settings_arguments import add_settings_arguments
@@ -105,7 +106,7 @@ def handover_clients(clients: Wiring) -> HandoverClients:
 
     def store_snapshot(generation: GenerationNumber, endpoint: ClientUrl) -> None:
         tasks = snapshot_tasks(clients, clients.me.instance, endpoint)
-        with progress("snapshot", clients.etcd.status(endpoint).db_size_bytes, sys.stderr) as on_bytes:
+        with progress("snapshot", clients.etcd.status(endpoint).db_size_bytes) as on_bytes:
             tasks.take(generation, Origin.DEMAND, None, on_bytes)
 
     def alert_of(instance: Instance) -> Alert | None:
@@ -131,19 +132,23 @@ def go_on(
     facts = read_facts(clients, endpoints)
     steps = outline(facts, request)
     if args.json:
-        print(json.dumps({"steps": steps}, indent=2))
+        console.result({"steps": steps})
     elif steps:
         print_outline(steps)
         found = clients_of(_members_to_remove(facts, request), facts, operator.client_tls, via=None)
-        for line in (*still_in_use(found), *too_few_stay(facts, request)):
-            print(one_line(line))
+        console.say(*still_in_use(found), *too_few_stay(facts, request))
     elif args.dry_run:
-        print("Nothing is left to do.")
+        console.say("Nothing is left to do.")
     if args.dry_run:
         return 0
     if steps:
         name_subject(operator.settings)
-        confirm("yes", yes=args.yes)
+        confirmed(  # the steps read their own facts, and compare them with those that were shown
+            facts,
+            ask=partial(require_word, "yes", yes=args.yes),
+            plan_again=lambda _: read_facts(clients, endpoints),
+            concerns=lambda found: concerns(found, request),
+        )
     return follow(clients, request, facts, args, endpoints, how_to_start=how_to_start)
 
 
@@ -175,6 +180,15 @@ def _members_to_remove(facts: Facts, request: Request) -> list[Member]:
     return in_order((each for each in facts.members if each.is_unmanaged == takes_over), facts.statuses)
 
 
+def concerns(facts: Facts, request: Request) -> Iterator[Concern]:
+    """Yield what must have been shown. The group's own members come and go, so they are not compared."""
+    for each in _members_to_remove(facts, request):
+        if each.is_unmanaged:
+            yield Concern(each.id, f"{each} would be removed too")
+    if any(too_few_stay(facts, request)):
+        yield Concern("too few stay", "one more failure would stop the voters that stay")
+
+
 def too_few_stay(facts: Facts, request: Request) -> Iterator[str]:
     """Yield a warning if the members that take the cluster from the group cannot lose another."""
     staying = [each for each in facts.members if each.is_unmanaged and not each.is_learner]
@@ -194,7 +208,7 @@ def still_in_use(found: Mapping[Member, MemberClients]) -> Iterator[str]:
 
 
 def print_outline(lines: Iterable[str]) -> None:
-    print("The steps:", *(one_line(f"  {number}. {line}") for number, line in enumerate(lines, 1)), sep="\n")
+    console.say("The steps:", *(f"  {number}. {line}" for number, line in enumerate(lines, 1)))
 
 
 def follow(
@@ -209,25 +223,25 @@ def follow(
 ) -> int:
     """Run the steps and print each, after those that are `done` already. Raise a CallError if they stop short."""
     for text in done:
-        print(f"step: {text}", flush=True)
+        console.say(f"step: {text}")
     steps = len(done)
     results = _news(clients, run(clients, request, facts, endpoints), args.timeout)
     while steps != args.steps:
         try:
             chosen, now = next(results)
         except KeyboardInterrupt:
-            print(f"\n{STOPPED}", file=sys.stderr)
+            console.note("", STOPPED)
             raise
         if isinstance(chosen, Refusal):
             raise Refused(chosen.text)
         label = "waiting" if isinstance(chosen, Await) else "step" if isinstance(chosen, Step) else "done"
-        print(one_line(f"{label}: {chosen.text}"), flush=True)
+        console.say(f"{label}: {chosen.text}")
         if isinstance(chosen, Await) and chosen.to_start is not None:
-            print(*map(one_line, how_to_start(chosen.to_start, now)), sep="\n", flush=True)
+            console.say(*how_to_start(chosen.to_start, now))
         if isinstance(chosen, Done):
             return 0
         steps += isinstance(chosen, Step)
-    print(STOPPED)
+    console.say(STOPPED)
     return 0
 
 

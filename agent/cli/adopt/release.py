@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import argparse
 import shlex
-import sys
 from collections.abc import Iterator, Sequence
 from contextlib import suppress
 from dataclasses import replace
@@ -16,6 +15,7 @@ from urllib.parse import urlsplit
 from agent.cli.adopt import handover, status
 from agent.cli.adopt.plan.values import Facts, Goal
 from agent.cli.adopt.reading import read_facts
+from agent.cli.shared import console
 from agent.cli.shared.on_an_instance import refuse_by_name
 from agent.cli.shared.settings_arguments import load_settings
 from agent.host.etcd_launch import etcd_environment
@@ -103,7 +103,7 @@ def _refuse_older_agents(settings: Settings, fleet: Fleet) -> None:
     if older and (pair := clash({Feature.HANDOVER}, {Feature.OLDER_AGENT})):
         raise Refused(f"nothing was changed: an older agent runs on {older}, and {pair}")
     if unknown:
-        print(f"Warning: the agent on {unknown} did not answer. It must be newer than release 0.1.0.", file=sys.stderr)
+        console.note(f"Warning: the agent on {unknown} did not answer. It must be newer than release 0.1.0.")
 
 
 def _refuse_unfit_urls(newcomers: Sequence[UnmanagedMember], settings: Settings) -> None:

@@ -2,12 +2,11 @@
 
 from __future__ import annotations
 
-import json
 from collections.abc import Iterable, Iterator, Mapping
 
 from agent.cli.adopt.plan.steps import next_step
 from agent.cli.adopt.plan.values import COMMANDS, Done, Facts, Goal, Request, Step
-from agent.cli.shared import member_clients
+from agent.cli.shared import console, member_clients
 from agent.cli.shared.member_clients import MemberClients
 from agent.etcd.channels import TlsFiles
 from agent.model.bucket.handover import Direction, Phase
@@ -15,7 +14,6 @@ from agent.model.etcd.cluster import Member, MemberStatus
 from agent.model.known import Unknown
 from agent.model.units import timestamp
 from agent.system.layout import table
-from agent.system.terminal import one_line
 
 GOALS = {phase: goal for goal in Goal for phase in goal.value}
 HEADINGS = ("NAME", "ID", "AGENT", "ROLE", "ETCD", "URL")
@@ -25,10 +23,9 @@ def show(facts: Facts, asked: Direction, tls: TlsFiles | None, via: str | None, 
     """Print the status. Return 1 if no quorum answers. `asked` counts only while no handover has begun."""
     clients = clients_of(_members_to_remove(facts, facts.direction or asked), facts, tls, via)
     if as_json:
-        print(json.dumps(_document(facts, clients), indent=2))
+        console.result(_document(facts, clients))
     else:
-        for line in _lines(facts, clients):
-            print(one_line(line))
+        console.say(*_lines(facts, clients))
     return 1 if isinstance(facts.membership, Unknown) else 0
 
 

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import argparse
-import json
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack, closing
@@ -13,10 +12,10 @@ from functools import partial
 
 from agent.cli.auth import clients as auth_clients
 from agent.cli.auth.plan import AuthFacts, auth_blockers, has_quorum_since
-from agent.cli.shared.advice import pasteable
+from agent.cli.shared import console
 from agent.cli.shared.cluster import require_one_quorum
-from agent.cli.shared.json_result import add_json_result, record
-from agent.cli.shared.operator_input import confirm, name_subject, timeout_argument
+from agent.cli.shared.confirming import Concern, confirmed, name_subject, require_word
+from agent.cli.shared.operator_input import timeout_argument
 from agent.cli.shared.reachability import require_members
 from agent.cli.shared.settings_arguments import add_settings_arguments, load_settings
 from agent.cli.tls.plan import gateway_risks
@@ -30,7 +29,6 @@ from agent.model.faults import CallError, Refused, Unavailable, try_read
 from agent.model.ids import ClientUrl
 from agent.model.known import Unknown, UnknownReason
 from agent.settings.schema import Settings
-from agent.system.terminal import one_line
 from agent.telemetry.json_values import plain
 from agent.wiring.clients import Wiring
 from agent.wiring.credentials import credentials_of, login
@@ -75,7 +73,7 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
         add_settings_arguments(verb)
         verb.set_defaults(command=command)
     for verb in (enable, disable):
-        add_json_result(verb)
+        console.add_recorded_json(verb)
 
 
 def _status(args: argparse.Namespace) -> int:
@@ -86,9 +84,9 @@ def _status(args: argparse.Namespace) -> int:
         found = {"enabled": facts.enabled, "users": facts.users, "roles": facts.roles, "agents": agents}
         usage = switch.usage(facts)
         clients = {"clients": usage and auth_clients.document(usage), "warnings": switch.warnings(facts, usage)}
-        print(json.dumps({**found, "obstacles": list(auth_blockers(facts)), **clients}, indent=2))
+        console.result({**found, "obstacles": list(auth_blockers(facts)), **clients})
     else:
-        _say(*switch.described(facts), *(f"problem: {each}" for each in auth_blockers(facts)))
+        console.say(*switch.described(facts), *(f"problem: {each}" for each in auth_blockers(facts)))
     return 0
 
 
@@ -189,30 +187,33 @@ class AuthSwitch:
     def enable(self, ask_operator: Callable[[], None], timeout: timedelta) -> None:
         """Switch authentication on, and return once every agent works with it. Raise a CallError otherwise."""
         facts = self.read()
-        via = facts.membership.via
-        _say(*self.described(facts))
+        console.say(*self.described(facts))
+        if not facts.enabled:
+            facts = confirmed(
+                _checked(facts), ask=ask_operator, plan_again=lambda _: _checked(self.read()), concerns=self._concerns
+            )
         if facts.enabled:
             self._verify(facts, timeout, "authentication was on already, and stays on")
         else:
-            if found := list(auth_blockers(facts)):
-                _say(*(f"problem: {each}" for each in found))
-                raise Refused("nothing was changed: fix each problem above, and repeat the command")
-            ask_operator()
             self._prepare_root(facts)
             self._switch_on(facts, timeout)
-        self.etcd.delete_user(via, FALLBACK_USER)
-        record(enabled=True)
-        _say("Authentication is on, and every agent reaches a quorum.")
+        self.etcd.delete_user(facts.membership.via, FALLBACK_USER)
+        console.record(enabled=True)
+        console.say("Authentication is on, and every agent reaches a quorum.")
 
     def disable(self, ask_operator: Callable[[], None]) -> None:
         """Switch authentication off."""
         via = self._membership().via
         if self.etcd.authenticates(via):
-            ask_operator()
+            via = confirmed(via, ask=ask_operator, plan_again=lambda _: self._membership().via)
             self.etcd.set_authentication(via, enabled=False)
         self.etcd.delete_user(via, FALLBACK_USER)
-        record(enabled=False)
-        _say("Authentication is off. Users and roles are kept.")
+        console.record(enabled=False)
+        console.say("Authentication is off. Users and roles are kept.")
+
+    def _concerns(self, facts: AuthFacts) -> list[Concern]:
+        """Return the warnings that do not depend on the clients' requests, which never stand still."""
+        return [Concern(each, each) for each in self.warnings(facts, usage={})]
 
     def _membership(self) -> Membership:
         try:
@@ -237,10 +238,12 @@ class AuthSwitch:
         if ROOT not in facts.users:
             password = self.login.password() if self.login is not None and facts.root_gets_password else None
             self.etcd.add_user(via, ROOT, password)
-            _say(f"Created the user root with {'the password of auth.password_file' if password else 'no password'}.")
+            console.say(
+                f"Created the user root with {'the password of auth.password_file' if password else 'no password'}."
+            )
         if ROOT not in facts.users.get(ROOT, ()):
             self.etcd.grant_role(via, ROOT, ROOT)
-            _say("Granted the role root to the user root.")
+            console.say("Granted the role root to the user root.")
 
     def _switch_on(self, facts: AuthFacts, timeout: timedelta) -> None:
         """Switch on and verify. Any failure switches off again, also a lost reply or an interrupt."""
@@ -255,7 +258,7 @@ class AuthSwitch:
                 )
             try:
                 self.etcd.set_authentication(via, enabled=True)
-                _say("Switched authentication on. Waiting for a round of each agent.")
+                console.say("Switched authentication on. Waiting for a round of each agent.")
                 self._verify(facts, timeout, "correct the password in its file or in etcd, and repeat the command")
             except BaseException:
                 self._switch_off(undoing, facts.membership)
@@ -270,7 +273,7 @@ class AuthSwitch:
                 failure = error
             else:
                 try_read(partial(etcd.delete_user, url, FALLBACK_USER))  # or the next run deletes it
-                _say("Switched authentication off again.")
+                console.say("Switched authentication off again.")
                 return
         as_user = "" if etcd is self.etcd else f" --set auth.user={FALLBACK_USER}"
         message = f"authentication may be on without being verified ({failure}): run `auth disable{as_user}`"
@@ -296,6 +299,13 @@ class AuthSwitch:
         with ThreadPoolExecutor(AT_ONCE) as pool:
             answers = pool.map(lambda each: try_read(partial(self.ask, each)), instances)
             return dict(zip(instances, answers, strict=True))
+
+
+def _checked(facts: AuthFacts) -> AuthFacts:
+    if not facts.enabled and (found := list(auth_blockers(facts))):
+        console.say(*(f"problem: {each}" for each in found))
+        raise Refused("nothing was changed: fix each problem above, and repeat the command")
+    return facts
 
 
 def _status_of(member: Member, statuses: Mapping[ClientUrl, MemberStatus | Unknown]) -> MemberStatus | Unknown:
@@ -325,10 +335,6 @@ def _agent_document(said: AgentAuth | Unknown) -> object:
 
 
 def _confirm(settings: Settings, word: str, warning: str, *, yes: bool) -> None:
-    print(warning, flush=True)
+    console.say(*warning.splitlines())
     name_subject(settings)
-    confirm(word, yes=yes)
-
-
-def _say(*lines: str) -> None:
-    print(*(one_line(pasteable(each)) for each in lines), sep="\n", flush=True)
+    require_word(word, yes=yes)

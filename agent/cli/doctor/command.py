@@ -3,9 +3,9 @@
 from __future__ import annotations
 
 import argparse
-import json
 from collections.abc import Sequence
 
+from agent.cli.shared import console
 from agent.cli.shared.on_an_instance import refuse_by_name
 from agent.cli.shared.settings_arguments import add_settings_arguments, load_settings
 from agent.settings.problems import Problem, SettingsError
@@ -37,9 +37,9 @@ def _doctor(args: argparse.Namespace) -> int:
     else:
         found = list(examination.examine_instance(settings, args.config))
     if args.json:
-        print(json.dumps(finding.document(found), indent=2))
+        console.result(finding.document(found))
     else:
-        print("\n".join(finding.lines(found)))
+        console.say(*finding.lines(found))
     return finding.exit_code(found)
 
 

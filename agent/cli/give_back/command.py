@@ -5,7 +5,6 @@ from __future__ import annotations
 import argparse
 import os
 import re
-import sys
 import threading
 from collections import Counter
 from collections.abc import Iterator
@@ -27,9 +26,9 @@ from agent.cli.give_back.target import find_target
 from agent.cli.give_back.writer import Outcome, Writer
 from agent.cli.keys.download import Source, add_base64_argument, key_bytes
 from agent.cli.keys.index import KeyIndex
+from agent.cli.shared import console
 from agent.cli.shared.etcd_arguments import add_tls_arguments, check_tls_arguments, is_client_url, tls_files
 from agent.cli.shared.exit_codes import EXIT_INTERRUPTED
-from agent.cli.shared.json_result import add_json_result, record
 from agent.cli.shared.operator_input import number_up_to
 from agent.cli.shared.progress import KEYS, print_above, progress
 from agent.cli.shared.reachability import require_members
@@ -51,7 +50,6 @@ from agent.summary.wording import counted
 from agent.system import signals
 from agent.system.clock import SystemClock
 from agent.system.quoting import abridged, quoted
-from agent.system.terminal import one_line
 from agent.wiring.clients import Wiring
 from agent.wiring.credentials import login
 
@@ -123,7 +121,7 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
     add_base64_argument(parser)
     add_settings_arguments(parser)
     parser.set_defaults(command=partial(_give_back, parser), elapsed=SystemClock().elapsed)
-    add_json_result(parser)
+    console.add_recorded_json(parser)
 
 
 def _endpoint(text: str) -> ClientUrl:
@@ -183,16 +181,14 @@ def _give_back(parser: argparse.ArgumentParser, args: argparse.Namespace) -> int
             plan = Plan(selection.namespace, index, members.get, members.below, args.overwrite, with_leases)
             order = stack.enter_context(closing(plan.order()))
             entries, writer.family, notes = lambda: index.these(order.keys()), order.family, notes + plan.notes
-        with progress("comparing", 0, sys.stderr, unit=KEYS) as on_keys:
+        with progress("comparing", 0, unit=KEYS) as on_keys:
             comparison = Comparison(index, members.get, on_keys, entries)
-        print(f"from {found.copy.describe(index.revision)}")
-        print(f"  to cluster {etcd.cluster_id} at {url}, revision {revision}")
-        record(source_revision=index.revision, cluster_id=str(etcd.cluster_id), written=0)
-        choice = choose(comparison, target, args, notes, settings)
+        console.say(f"from {found.copy.describe(index.revision)}")
+        console.say(f"  to cluster {etcd.cluster_id} at {url}, revision {revision}")
+        console.record(source_revision=index.revision, cluster_id=str(etcd.cluster_id), written=0)
+        choice = choose(comparison, target, args, notes, settings, plan)
         if choice is None:
             return 0
-        if plan is not None:
-            plan.check_again()
         writer.leases = choice.leases
         stop = members.stop
         with signals.set_by_signals(stop):  # the current batch is settled first
@@ -239,7 +235,7 @@ def _follow(outcomes: Iterator[tuple[bytes, Outcome]], total: int, repeat: str, 
     """Run the writes with a progress bar, name each key that is not written, and return the exit code."""
     counts = Counter[Outcome]()
     try:
-        with progress("writing", total, sys.stderr, unit=KEYS) as on_keys:
+        with progress("writing", total, unit=KEYS) as on_keys:
             for done, (key, outcome) in enumerate(outcomes, start=1):
                 counts[outcome] += 1
                 if outcome is not Outcome.WRITTEN:
@@ -248,14 +244,14 @@ def _follow(outcomes: Iterator[tuple[bytes, Outcome]], total: int, repeat: str, 
     except CallError as trouble:
         if not stop.is_set():
             raise Unavailable(UnknownReason.FAILED, f"{trouble}. Once that is fixed: {repeat}") from trouble
-        print(one_line(str(trouble)))
+        console.say(str(trouble))
     finally:
         left_out = {each.name.lower(): counts[each] for each in Outcome if each is not Outcome.WRITTEN}
-        record(written=counts[Outcome.WRITTEN], not_written=left_out)
+        console.record(written=counts[Outcome.WRITTEN], not_written=left_out)
         others = (f"; {counts[each]:,} {each}" for each in Outcome if each is not Outcome.WRITTEN and counts[each])
-        print(f"{counts[Outcome.WRITTEN]:,} of {counted(total, 'key')} written{''.join(others)}.", flush=True)
+        console.say(f"{counts[Outcome.WRITTEN]:,} of {counted(total, 'key')} written{''.join(others)}.")
     if counts.total() < total:
-        print(f"Stopped: {repeat}.")
+        console.say(f"Stopped: {repeat}.")
         return EXIT_INTERRUPTED
     if counts[Outcome.UNKNOWN]:
         what = "a write got no reply. Check the unknown keys: each may be missing, or back although a client deleted it"

@@ -25,7 +25,6 @@ from agent.model.ids import ClientUrl
 from agent.model.known import Unknown, UnknownReason
 from agent.model.units import duration
 from agent.system.clock import SystemClock
-from agent.system.terminal import one_line
 
 T = TypeVar("T")
 
@@ -98,7 +97,7 @@ class Members:
     def move(self, trouble: CallError, since: datetime | None = None) -> None:
         """Go on at a member that serves. Each is asked at least once, and the one that had this trouble last."""
         since = since or self.clock.now()
-        print_above(one_line(f"looking for a member that serves: {trouble}"))
+        print_above(f"looking for a member that serves: {trouble}")
         failures = {self.endpoint: str(trouble)}
         while True:
             self.clock.sleep(PAUSE)

@@ -18,6 +18,7 @@ from agent.cli.give_back.newer_state import Newer
 from agent.cli.give_back.source import Past, Place
 from agent.cli.keys.diff import Kind, differences
 from agent.cli.keys.index import KeyIndex
+from agent.cli.shared import console
 from agent.cli.shared.progress import counting, progress
 from agent.cli.snapshot.points import at_option
 from agent.cli.snapshot.reach import has_no_chunk_between
@@ -148,11 +149,11 @@ class NewerCheck:
                         return
         with (
             closing(self._entries()) as entries,
-            progress("checking for newer values", 0, sys.stderr, unit=counting("entries")) as on_entries,
+            progress("checking for newer values", 0, unit=counting("entries")) as on_entries,
         ):
             for count, (archived, entry) in enumerate(entries):
                 if not count:
-                    print(f"checking the log archive for newer values, for up to {MOST_SECONDS} s ...", file=sys.stderr)
+                    console.note(f"checking the log archive for newer values, for up to {MOST_SECONDS} s ...")
                 on_entries(count)
                 for request in key_requests(entry, self.selection.words):
                     if request.end or self.selection.has(request.key):

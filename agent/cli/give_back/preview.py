@@ -3,23 +3,23 @@
 from __future__ import annotations
 
 import argparse
-import sys
 from collections import Counter
 from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import replace
+from functools import partial
 from itertools import islice
 
 from agent.cli.give_back.comparison import Choice, Compared, Comparison, Leases, State
+from agent.cli.give_back.namespace import Plan
 from agent.cli.give_back.target import Target
-from agent.cli.shared.json_result import record
-from agent.cli.shared.operator_input import confirm, name_subject, prompt
+from agent.cli.shared import console
+from agent.cli.shared.confirming import confirmed, name_subject, require_word
 from agent.etcd.key_value import lease_text
 from agent.model.faults import Refused
 from agent.model.units import size
 from agent.settings.schema import Settings
 from agent.summary.wording import counted
 from agent.system.quoting import abridged
-from agent.system.terminal import one_line
 
 LEASE_CHOICES = {
     Leases.SKIP: "leave them out; right for locks and sessions, which their clients write again",
@@ -37,40 +37,51 @@ SHOWN = 20
 
 
 def choose(
-    comparison: Comparison, target: Target, args: argparse.Namespace, notes: Sequence[str], settings: Settings
+    comparison: Comparison,
+    target: Target,
+    args: argparse.Namespace,
+    notes: Sequence[str],
+    settings: Settings,
+    plan: Plan | None,
 ) -> Choice | None:
     """Show what would change, and ask. Return None if there is nothing to write. Raise Refused without consent."""
-    record(notes=list(notes))
+    console.record(notes=list(notes))
     choice = Choice(args.overwrite, None)
     most = None if args.dry_run else SHOWN
     states = _list_states(comparison, choice, most)
     if count := sum(1 for _ in _leased(comparison, choice)):
         _list("of these had a lease", _leased(comparison, choice), count, most)
         choice = replace(choice, leases=Leases(args.leases) if args.leases else _ask_about_leases(args))
-        print("" if choice.leases is None else f"--leases {choice.leases}: {LEASE_CHOICES[choice.leases]}")
-    for note in notes:
-        print(note)
+        console.say("" if choice.leases is None else f"--leases {choice.leases}: {LEASE_CHOICES[choice.leases]}")
+    console.say(*notes)
     if not states and args.namespace is None:
         raise Refused("the source has no key with this prefix: check it with `space`, or use an older snapshot")
     count = sum(map(choice.selects, comparison))
-    record(keys={str(each): states[each] for each in State}, to_write=count)
+    console.record(keys={str(each): states[each] for each in State}, to_write=count)
     if not count:
-        print("Nothing to write.")
+        console.say("Nothing to write.")
         return None
     stored_bytes = sum(each.entry.stored_bytes for each in comparison if choice.selects(each))
-    print(f"To write: {counted(count, 'key')}, {size(stored_bytes)}, at most {counted(args.rate, 'key')} a second.")
-    for warning in (
-        *map(one_line, target.check(stored_bytes)),
-        *[KUBERNETES] * (comparison.is_of_kubernetes and args.namespace is None),
-    ):
-        print(warning)
+    console.say(
+        f"To write: {counted(count, 'key')}, {size(stored_bytes)}, at most {counted(args.rate, 'key')} a second."
+    )
+    console.say(*target.check(stored_bytes))
+    if comparison.is_of_kubernetes and args.namespace is None:
+        console.say(*KUBERNETES.splitlines())
     if args.dry_run:
-        print("Dry run: nothing was changed.")
+        console.say("Dry run: nothing was changed.")
         return None
+
+    def check_again(chosen: Choice) -> Choice:
+        """The keys are not compared again: each write is conditional on what was shown."""
+        target.check(stored_bytes)
+        if plan is not None:
+            plan.check_again()
+        return chosen
+
     name_subject(settings)
-    confirm("overwrite" if choice.overwrite and states[State.DIFFERS] else "yes", yes=args.yes)
-    target.check(stored_bytes)  # the database may have grown meanwhile
-    return choice
+    word = "overwrite" if choice.overwrite and states[State.DIFFERS] else "yes"
+    return confirmed(choice, ask=partial(require_word, word, yes=args.yes), plan_again=check_again)
 
 
 def _list_states(comparison: Comparison, choice: Choice, most: int | None) -> Counter[State]:
@@ -78,7 +89,7 @@ def _list_states(comparison: Comparison, choice: Choice, most: int | None) -> Co
     fate = "the cluster's values will be lost" if choice.overwrite else "not written without --overwrite"
     for state, text in ((State.MISSING, "missing in the cluster"), (State.DIFFERS, f"with another value ({fate})")):
         _list(text, (each for each in comparison if each.state is state), states[state], most)
-    print(f"{counted(states[State.SAME], 'key')} with the same value")
+    console.say(f"{counted(states[State.SAME], 'key')} with the same value")
     return states
 
 
@@ -87,21 +98,21 @@ def _leased(comparison: Comparison, choice: Choice) -> Iterator[Compared]:
 
 
 def _list(text: str, keys: Iterable[Compared], count: int, most: int | None) -> None:
-    print(f"{counted(count, 'key')} {text}")
+    console.say(f"{counted(count, 'key')} {text}")
     for each in islice(keys, min(count, most or count)):
         lease = f", lease {lease_text(each.lease)}" if each.lease else ""
-        print(f"  {abridged(each.entry.key)}  {size(each.entry.value_bytes)}{lease}")
+        console.rows([f"  {abridged(each.entry.key)}  {size(each.entry.value_bytes)}{lease}"])
     if most is not None and count > most:
-        print(f"  and {count - most:,} more, which --dry-run lists")
+        console.say(f"  and {count - most:,} more, which --dry-run lists")
 
 
 def _ask_about_leases(args: argparse.Namespace) -> Leases | None:
     """Return the operator's choice, or None in a dry run."""
-    print("Choose what to do with them:", *(f"  {each:<5}  {text}" for each, text in LEASE_CHOICES.items()), sep="\n")
+    console.say("Choose what to do with them:", *(f"  {each:<5}  {text}" for each, text in LEASE_CHOICES.items()))
     if args.dry_run:
         return None
     names = " or ".join(Leases)
-    answer = prompt(f"Type {names}: ") if sys.stdin.isatty() and not args.yes else ""
+    answer = console.ask(f"Type {names}: ") if console.can_ask() and not args.yes else ""
     if answer not in list(Leases):
         raise Refused(f"nothing was changed: some keys had a lease, so pass --leases with {names}")
     return Leases(answer)

@@ -17,6 +17,7 @@ from agent.cli.give_back.moment import Moment, Unreadable, moment_in
 from agent.cli.give_back.source import Past, Place
 from agent.cli.give_back.stretches import Stretch
 from agent.cli.keys.download import Source
+from agent.cli.shared import console
 from agent.cli.snapshot.states import Copy
 from agent.etcd.files.key_requests import is_compaction, key_requests
 from agent.model.bucket.log_archive import Point
@@ -86,10 +87,9 @@ class Search:
         return self._found(copy, moment)
 
     def _in_the_past(self, stack: ExitStack) -> Found | None:
-        print(
+        console.note(
             f"searching for the deletion of {self.namespace}, newest first. If the name is wrong, this reads all "
-            "snapshots and the whole log archive. Ctrl-C is safe: the search changes nothing.",
-            file=sys.stderr,
+            "snapshots and the whole log archive. Ctrl-C is safe: the search changes nothing."
         )
         for place, end in self._places():
             with ExitStack() as opened:
@@ -131,7 +131,7 @@ class Search:
 
     def _scan(self, stretch: Stretch) -> tuple[list[int], int | None]:
         if stretch.end is not None:
-            print(f"searching the log archive after {timestamp(stretch.base.name.taken_at)} ...", file=sys.stderr)
+            console.note(f"searching the log archive after {timestamp(stretch.base.name.taken_at)} ...")
         entries = stretch.entries(self.past.snapshots.chunks, revision=self._last_in(stretch.base.name.generation))
         return stops_in(((index, entry) for index, entry, _ in entries), self.namespace.key)
 

@@ -11,12 +11,12 @@ from typing import NamedTuple
 from agent.archive.search import valid_manifests
 from agent.cli.give_back.stretches import Stretch, stretches
 from agent.cli.give_back.undone_past import last_revisions
+from agent.cli.shared import console
 from agent.cli.snapshot.states import Copy, States
 from agent.model.bucket.rollback import not_undone
 from agent.model.bucket.snapshot import IMPORTED_GENERATION
 from agent.model.faults import CallError
 from agent.model.ids import GenerationNumber
-from agent.system.terminal import one_line
 from agent.wiring.clients import Wiring
 
 UNKNOWN_SOURCE = (
@@ -36,7 +36,7 @@ class Past(States):
     """The states of the cluster's past, in the order of its history."""
 
     def __init__(self, clients: Wiring) -> None:
-        super().__init__(clients, warn=print)
+        super().__init__(clients, warn=console.say)
         self._warned_of: set[int] = set()
 
     @cached_property
@@ -53,7 +53,7 @@ class Past(States):
         try:
             return list(stretches(self.snapshots.chunks, manifests))
         except CallError as trouble:
-            print(one_line(f"warning: the log archive may have a newer state, but cannot be read: {trouble}"))
+            console.say(f"warning: the log archive may have a newer state, but cannot be read: {trouble}")
             return [Stretch(each) for each in manifests]
 
     def ends(self, newest: int = sys.maxsize) -> dict[int, int]:
@@ -63,7 +63,7 @@ class Past(States):
         bucket = self.snapshots.bucket
         ends, unknown = last_revisions(bucket.records(numbers) if newest > 1 else (), newest, bucket.manifest)
         for number in sorted({*unknown} - self._warned_of):
-            print(UNKNOWN_SOURCE.format(number))
+            console.say(UNKNOWN_SOURCE.format(number))
         self._warned_of.update(unknown)
         return ends
 
@@ -71,10 +71,10 @@ class Past(States):
     def open(self, place: Place) -> Iterator[Copy]:
         base, end, entry = place.stretch.base, place.stretch.end, place.entry
         if end is None or entry is None:
-            print(f"reading {base.name} ...", file=sys.stderr)
+            console.note(f"reading {base.name} ...")
             with self.snapshots.download(base.name) as (_, file):
                 yield Copy(base, file, base.end.index)
         else:
-            print(f"replaying the log archive on {base.name} ...", file=sys.stderr)
+            console.note(f"replaying the log archive on {base.name} ...")
             with self._replayed(lambda _, replayer: replayer.to_entry(base, end, entry)) as copy:
                 yield copy

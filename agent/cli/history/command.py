@@ -3,8 +3,6 @@
 from __future__ import annotations
 
 import argparse
-import json
-import sys
 from collections.abc import Callable, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
@@ -16,6 +14,7 @@ from agent.cli.history import phases, timeline
 from agent.cli.history.changes import agents_changes
 from agent.cli.history.phases import Recovery
 from agent.cli.history.timeline import Entry
+from agent.cli.shared import console
 from agent.cli.shared.exit_codes import EXIT_FAILED
 from agent.cli.shared.settings_arguments import add_settings_arguments, load_settings
 from agent.cli.shared.times import EXAMPLES, read_time
@@ -27,7 +26,6 @@ from agent.model.known import Unknown, known_or
 from agent.model.units import timestamp
 from agent.system.clock import SystemClock
 from agent.system.layout import table
-from agent.system.terminal import one_line
 from agent.telemetry.json_values import plain
 from agent.wiring.clients import Wiring
 
@@ -93,9 +91,9 @@ def _moment(text: str) -> datetime:
         reading = read_time(text, now, iso_is_utc=True)
     except ValueError as error:
         raise argparse.ArgumentTypeError(str(error)) from error
-    print(reading.echo(now), file=sys.stderr)
+    console.note(reading.echo(now))
     if reading.moment > now:
-        print("warning: nothing can have changed since a time in the future: check the zone", file=sys.stderr)
+        console.note("warning: nothing can have changed since a time in the future: check the zone")
     return reading.moment
 
 
@@ -110,29 +108,28 @@ def show_history(args: argparse.Namespace) -> int:
     if args.json:
         unread = [{"what": what, "why": why.why, "detail": plain(why.detail)} for what, why in history.unread]
         shown = {"changes": plain(entries[older:]), "older": older, "last_recovery": plain(history.last_recovery)}
-        print(json.dumps({**shown, "unread": unread}, indent=2))
+        console.result({**shown, "unread": unread})
     elif history.any_read:
         _print_table(entries[older:], older)
         if (recovery := history.last_recovery) is not None:
             is_narrowed = args.lines or args.since
             if not is_narrowed or any(each.at <= recovery.at for each in entries[older:]):
                 _print_phases(recovery)
-    sys.stdout.flush()
     for what, why in history.unread:
-        print(one_line(f"etcd-asg-agent: not shown: {what}: {why.detail}"), file=sys.stderr)
+        console.note(f"etcd-asg-agent: not shown: {what}: {why.detail}")
     return 0 if history.any_read else EXIT_FAILED
 
 
 def _print_table(entries: Sequence[Entry], older: int) -> None:
     if older:
-        print(f"Older lines are left out ({older}): use -n or --since.")
+        console.say(f"Older lines are left out ({older}): use -n or --since.")
     rows = [(timestamp(each.at), each.text) for each in entries]
-    print(*(table([("time", "change"), *rows]) if rows else ["No change is recorded."]), sep="\n")
+    console.rows(table([("time", "change"), *rows]) if rows else ["No change is recorded."])
 
 
 def _print_phases(recovery: Recovery) -> None:
     heading = ("began", "took", f"phase of the recovery into generation {recovery.generation}")
-    print("", *table([heading, *map(phases.row, recovery.phases)]), sep="\n")
+    console.say("", *table([heading, *map(phases.row, recovery.phases)]))
 
 
 def _read(bucket: S3Bucket | Unknown, changes: Sequence[Change | Unknown]) -> History:

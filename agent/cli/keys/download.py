@@ -5,19 +5,17 @@ from __future__ import annotations
 import argparse
 import base64
 import os
-import sys
 from collections.abc import Callable, Iterator
 from contextlib import closing, contextmanager
 from datetime import datetime
 from typing import IO, TYPE_CHECKING, NamedTuple
 
 from agent.cli.keys.index import KeyIndex
-from agent.cli.shared import scratch
+from agent.cli.shared import console, scratch
 from agent.cli.shared.progress import progress
 from agent.cli.shared.snapshot_names import resolve_name
 from agent.model.bucket.snapshot import Manifest, SnapshotName
 from agent.model.faults import Refused
-from agent.system.terminal import one_line
 
 if TYPE_CHECKING:
     from agent.wiring.clients import Wiring
@@ -71,13 +69,13 @@ class Snapshots:
         if manifest is None:
             raise Refused(f"{name} is unfinished, so it cannot be verified: use another one from `snapshot list`")
         if any(each.name == name and each.bad for each in self.listed):
-            print(one_line(f"warning: {name} is marked as bad: {self.bucket.why_bad(name)}"), file=sys.stderr)
+            console.note(f"warning: {name} is marked as bad: {self.bucket.why_bad(name)}")
         with scratch.temporary_file(manifest.size_bytes) as file:
             self._download_and_verify(manifest, file)
             yield manifest, file
 
     def _download_and_verify(self, manifest: Manifest, file: IO[bytes]) -> None:
-        with scratch.refusing(), progress("downloading", manifest.size_bytes, sys.stderr) as on_bytes:
+        with scratch.refusing(), progress("downloading", manifest.size_bytes) as on_bytes:
             self._store.fetch_into(manifest, file, on_bytes)
 
 
@@ -91,7 +89,7 @@ def indexed(
 ) -> Iterator[KeyIndex]:
     """Provide an index of the wanted keys in a database, at this revision or else its newest."""
     with closing(KeyIndex(manifest, file.fileno(), revision, replayed_until)) as index:
-        with progress("reading keys", index.database.size_bytes, sys.stderr) as on_bytes:
+        with progress("reading keys", index.database.size_bytes) as on_bytes:
             index.build(wanted, on_bytes)
         yield index
 

@@ -3,16 +3,16 @@
 from __future__ import annotations
 
 import argparse
-import sys
-from collections.abc import Callable, Collection
+from collections.abc import Callable, Collection, Iterator
 from dataclasses import dataclass
 from datetime import datetime, timedelta
 
 from agent.cli.replace import plan
 from agent.cli.replace.reading import Reader
+from agent.cli.shared import console
 from agent.cli.shared.cluster import NOTHING_CHANGED
-from agent.cli.shared.operator_input import confirm, subject, timeout_argument
-from agent.cli.shared.output import print_json
+from agent.cli.shared.confirming import Concern, confirmed, require_word, subject
+from agent.cli.shared.operator_input import timeout_argument
 from agent.cli.shared.settings_arguments import add_settings_arguments, load_settings
 from agent.cli.shared.waiting import wait_for
 from agent.interfaces import Clock
@@ -21,7 +21,6 @@ from agent.model.faults import Refused, Unavailable, try_read
 from agent.model.ids import InstanceId, is_instance_id
 from agent.model.known import Unknown, known_or
 from agent.model.units import duration
-from agent.system.terminal import one_line
 from agent.wiring.clients import Wiring
 
 DESCRIPTION = """\
@@ -64,28 +63,27 @@ def _replace(args: argparse.Namespace) -> int:
     settings = load_settings(args, needs=("autoscaling.hooks",))
     clients = Wiring(settings).require_discovery()
     reader = Reader(clients, args.instance)
-    return replace_with(args, reader, clients.clock, subject(settings), lambda: confirm("replace", yes=args.yes))
+    return replace_with(args, reader, clients.clock, subject(settings), lambda: require_word("replace", yes=args.yes))
 
 
 def replace_with(args: argparse.Namespace, reader: Reader, clock: Clock, cluster: str, ask: Callable[[], None]) -> int:
     """Check, ask, check again, terminate and wait. For an instance that is already terminating, only ask and wait."""
     state, setup = _checked(*reader.before_a_change())
-    screen = sys.stderr if args.json else sys.stdout
-    print(one_line(f"Replacing {state.instance} of {cluster}."), file=screen)
-    for line in plan.consequences(state, setup):
-        print(one_line(line), file=screen, flush=True)
+    console.say(f"Replacing {state.instance} of {cluster}.")
+    console.say(*plan.consequences(state, setup))
     if args.dry_run:
         return _report(args, state, "Nothing was changed (--dry-run).")
     if state.exists:
-        ask()
-        state, _ = _checked(*_read_at_once(reader, clock))
+        state, _ = confirmed(
+            (state, setup), ask=ask, plan_again=lambda _: _checked(*_read_at_once(reader, clock)), concerns=_concerns
+        )
     follower = Follower(reader, clock, state)
     try:
         if not state.has_begun:
             _begin(reader)
         follower.wait(args.timeout)
     except KeyboardInterrupt:
-        print(f"Interrupted. {GOES_ON}.", file=sys.stderr)
+        console.note(f"Interrupted. {GOES_ON}.")
         raise
     return _report_end(args, state, follower, None if state.has_begun else [each.id for each in state.fleet.up])
 
@@ -102,6 +100,19 @@ def _checked(state: plan.State, setup: plan.Setup) -> tuple[plan.State, plan.Set
     if not state.has_begun and (found := plan.obstacles(state, setup)):
         raise Refused(f"{NOTHING_CHANGED}{state.instance} cannot be replaced now: {'; '.join(found)}")
     return state, setup
+
+
+def _concerns(found: tuple[plan.State, plan.Setup]) -> Iterator[Concern]:
+    state, setup = found
+    if state.has_begun:  # the command only follows
+        return
+    yield Concern("termination", f"{state.instance} is not terminating")
+    if state.member is not None:
+        yield Concern(state.member.id, f"it has the member {state.member.id}")
+    if state.lacks_agent:
+        yield Concern("agent", "its agent has stopped or is silent")
+    if setup.volume is None:
+        yield Concern("disk", "it has no kept volume, so its disk ends with it")
 
 
 def _begin(reader: Reader) -> None:
@@ -165,14 +176,16 @@ def _report_end(args: argparse.Namespace, first: plan.State, follower: Follower,
 
 def _report(args: argparse.Namespace, first: plan.State, text: str, successor: object = None) -> int:
     if args.json:
-        print_json(
-            instance=first.instance,
-            member=first.member and str(first.member.id),
-            group=first.group,
-            dry_run=args.dry_run,
-            had_begun=first.has_begun,
-            successor=successor,
+        console.result(
+            {
+                "instance": first.instance,
+                "member": first.member and str(first.member.id),
+                "group": first.group,
+                "dry_run": args.dry_run,
+                "had_begun": first.has_begun,
+                "successor": successor,
+            }
         )
     else:
-        print(text)
+        console.say(text)
     return 0

@@ -3,19 +3,20 @@
 from __future__ import annotations
 
 import argparse
-import sys
 from collections.abc import Sequence
+from functools import partial
+from typing import NamedTuple
 
 from agent.cli.restart import plan
 from agent.cli.restart.agents import Agents, HttpAgents, notices_of_members
 from agent.cli.restart.turns import Turns, why_busy
-from agent.cli.shared.operator_input import confirm, subject, timeout_argument
-from agent.cli.shared.output import print_json
+from agent.cli.shared import console
+from agent.cli.shared.confirming import Concern, confirmed, require_word, subject
+from agent.cli.shared.operator_input import timeout_argument
 from agent.cli.shared.settings_arguments import add_settings_arguments, load_settings, same_cluster
 from agent.cli.shared.whoami import whoami
 from agent.model.faults import Refused
 from agent.summary.values import Role, Summary
-from agent.system.terminal import one_line
 from agent.telemetry.json_values import plain
 from agent.wiring.clients import Wiring
 
@@ -49,36 +50,60 @@ def _restart(args: argparse.Namespace) -> int:
 
 def restart_with(args: argparse.Namespace, clients: Wiring, agents: Agents, who: str, cluster: str) -> int:
     """Check the cluster, show the plan, and carry it out. Only the result goes to standard output."""
-    summary = agents.summary()
-    answers = {each.instance: agents.view(each.instance) for each in plan.members_of(summary)}
-    notices = notices_of_members(agents, summary)
-    targets = plan.choose(summary, answers, args.instances, notices.found)
-    if isinstance(targets, plan.NoRestart):
-        raise Refused(f"nothing was changed: {targets.why}")
-    if why := why_busy(clients.bucket.restart_request()):
-        raise Refused(f"nothing was changed: {why}")
-
-    screen = sys.stdout if args.dry_run and not args.json else sys.stderr
-    print("\n".join(map(one_line, (*_plan_lines(cluster, targets, summary), *notices.doubts))), file=screen)
+    order = _read_order(clients, agents, args.instances)
+    if args.dry_run:
+        console.say(*_plan_lines(cluster, order))
+    else:
+        console.note(*_plan_lines(cluster, order))
+        order = confirmed(
+            order,
+            ask=partial(require_word, "restart", yes=args.yes),
+            plan_again=lambda _: _read_order(clients, agents, args.instances),
+            concerns=lambda found: (Concern(it.instance, f"{it.instance} would restart too") for it in found.targets),
+        )
+    targets, summary, _ = order
     turns = Turns(
         agents, clients.bucket, clients.clock, who, clients.clock.nonce(), args.timeout, same_cluster(args), summary
     )
     if not args.dry_run:
-        confirm("restart", yes=args.yes)
         turns.run(targets)
 
     restarted, gone = ([each.instance for each in these] for these in (turns.restarted, turns.gone))
     if args.json:
-        print_json(dry_run=args.dry_run, plan=plain(targets), restarted=restarted, left_the_cluster=gone)
+        console.result(
+            {"dry_run": args.dry_run, "plan": plain(targets), "restarted": restarted, "left_the_cluster": gone}
+        )
     elif args.dry_run:
-        print("Dry run: nothing was changed. Each agent checks flags, disk and ports only when its turn has come.")
+        console.say(
+            "Dry run: nothing was changed. Each agent checks flags, disk and ports only when its turn has come."
+        )
     else:
-        print(one_line(f"Restarted etcd on {', '.join(restarted) or 'no instance'}."))
+        console.say(f"Restarted etcd on {', '.join(restarted) or 'no instance'}.")
     return 0
 
 
-def _plan_lines(cluster: str, targets: Sequence[plan.Target], summary: Summary) -> list[str]:
+class _Order(NamedTuple):
+    targets: Sequence[plan.Target]
+    summary: Summary
+    doubts: Sequence[str]
+
+
+def _read_order(clients: Wiring, agents: Agents, wanted: Sequence[str]) -> _Order:
+    """Return the members to restart, or raise Refused."""
+    summary = agents.summary()
+    answers = {each.instance: agents.view(each.instance) for each in plan.members_of(summary)}
+    notices = notices_of_members(agents, summary)
+    targets = plan.choose(summary, answers, wanted, notices.found)
+    if isinstance(targets, plan.NoRestart):
+        raise Refused(f"nothing was changed: {targets.why}")
+    if why := why_busy(clients.bucket.restart_request()):
+        raise Refused(f"nothing was changed: {why}")
+    return _Order(targets, summary, notices.doubts)
+
+
+def _plan_lines(cluster: str, found: _Order) -> list[str]:
+    targets, summary, doubts = found
     notes = {Role.LEADER: "the leader, which first hands over its leadership", Role.LEARNER: "a learner"}
     order = (f"  {n}. {it.instance}: {notes.get(it.role, 'a follower')}" for n, it in enumerate(targets, start=1))
     left_out = (f"{each.instance} has no agent, and is left out." for each in summary.members if each.unmanaged)
-    return [f"Restart etcd of {cluster}, in this order:", *order, *left_out]
+    return [f"Restart etcd of {cluster}, in this order:", *order, *left_out, *doubts]

@@ -7,7 +7,6 @@ dies leaves no member down.
 from __future__ import annotations
 
 import shlex
-import sys
 from collections.abc import Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field
@@ -17,6 +16,7 @@ from typing import TYPE_CHECKING
 
 from agent.cli.restart import plan
 from agent.cli.restart.agents import Agents, notices_of_members
+from agent.cli.shared import console
 from agent.cli.shared.waiting import wait_for
 from agent.decide.upkeep.certificates import HEALTHY_FOR
 from agent.interfaces import Clock
@@ -26,7 +26,6 @@ from agent.model.ids import Nonce
 from agent.model.units import duration
 from agent.summary.values import AgentState, Role, Summary
 from agent.summary.views import AgentView
-from agent.system.terminal import one_line
 
 if TYPE_CHECKING:
     from agent.bucket.client import S3Bucket
@@ -67,14 +66,14 @@ class Turns:
         try:
             while left:
                 target = plan.next_of(left, self.summary)
-                _say(f"[{len(targets) - len(left) + 1}/{len(targets)}] {target.instance}")
+                console.note(f"[{len(targets) - len(left) + 1}/{len(targets)}] {target.instance}")
                 self._serving = None
                 wait_for(partial(self._awaited, target), self.clock, self.timeout, self._how_to_go_on(left))
                 left.remove(target)
         except _GiveUp as error:
             raise Refused(f"{error}. {self._how_to_go_on(left)}") from None
         except KeyboardInterrupt:
-            _say(f"Interrupted. A restart that has begun ends by itself. {self._how_to_go_on(left)}")
+            console.note(f"Interrupted. A restart that has begun ends by itself. {self._how_to_go_on(left)}")
             raise
         finally:
             self._withdraw()
@@ -86,7 +85,7 @@ class Turns:
         summary = self.summary = self.agents.summary()  # after the view: the old process must not pass for the new
         row, view = plan.row_of(target, summary), answer.view
         if plan.has_left(target, summary):
-            _say(f"{target.instance} has left the cluster, and is skipped")
+            console.note(f"{target.instance} has left the cluster, and is skipped")
             self.gone.append(target)
             return []
         if row is None or view is None or view.restart is None or answer.state is not AgentState.RUNNING:
@@ -142,7 +141,3 @@ class Turns:
 def _trouble(view: AgentView) -> str:
     """Return what the agent waits for or alerts about, as a suffix."""
     return "" if view.activity.entry is None else f" (its agent says: {view.activity.because})"
-
-
-def _say(line: str) -> None:
-    print(one_line(line), file=sys.stderr, flush=True)

@@ -2,9 +2,9 @@
 
 from __future__ import annotations
 
-import sys
 from pathlib import Path
 
+from agent.cli.shared import console
 from agent.system import links
 from agent.tls.certificate_sets import current_set
 
@@ -16,4 +16,4 @@ def distrust_links(data_root: Path) -> None:
     except OSError as error:
         what = f"root cannot be kept from following links in {data_root} ({error.strerror})"
         fix = "That needs Linux 5.14 and CAP_SYS_ADMIN. Without them, run commands as that folder's owner"
-        print(f"etcd-asg-agent: warning: {what}. {fix}", file=sys.stderr)
+        console.note(f"etcd-asg-agent: warning: {what}. {fix}")

@@ -3,12 +3,12 @@
 from __future__ import annotations
 
 import argparse
-import sys
 from collections.abc import Callable, Iterator
 from dataclasses import dataclass
 from datetime import datetime, timedelta
 from typing import TYPE_CHECKING
 
+from agent.cli.shared import console
 from agent.cli.shared.own_clock import own_clock_warnings
 from agent.cli.shared.progress import counting, progress
 from agent.cli.shared.times import EXAMPLES, describe_time, read_time
@@ -17,7 +17,6 @@ from agent.model.faults import Refused, try_read
 from agent.model.known import Unknown, UnknownReason
 from agent.model.units import time_argument, timestamp
 from agent.system.clock import SystemClock
-from agent.system.terminal import one_line
 
 if TYPE_CHECKING:
     from agent.bucket.past_objects import PastObjects
@@ -61,7 +60,7 @@ def _past_time(text: str) -> datetime:
         raise argparse.ArgumentTypeError(
             f"{describe_time(reading.moment)} is in the future: it is {timestamp(now)} now"
         )
-    print(reading.echo(now), file=sys.stderr)
+    console.note(reading.echo(now))
     return reading.moment
 
 
@@ -82,7 +81,7 @@ def backups_as_of(
     view = PastObjects(
         clients.objects,
         time,
-        lambda folder: progress(f"listing {folder}", 0, sys.stderr, unit=counting("versions")),
+        lambda folder: progress(f"listing {folder}", 0, unit=counting("versions")),
         name,
     )
     try:
@@ -94,7 +93,7 @@ def backups_as_of(
     past = clients.reading(view)
     doubts = (*_why_incomplete(clients, time), *_deleted_earlier(view, past))
     for each in (*doubts, *own_clock_warnings(clients.clock.wall, clients.objects.now)):
-        print(one_line(f"warning: {each}"), file=sys.stderr)
+        console.note(f"warning: {each}")
     if is_empty:
         why = "that is before the first one, or after their deletion, or their versions are gone"
         raise Refused(f"{view} has no snapshot: {why}. Try another time", UnknownReason.OURS)

@@ -1,7 +1,7 @@
 """Prints a line of a summary in the colour of its tone."""
 
+from agent.cli.shared.console import Colour, print_in
 from agent.summary.wording import Text, Tone
-from agent.system.terminal import Colour, print_in
 
 COLOURS = {Tone.PLAIN: None, Tone.GOOD: Colour.GREEN, Tone.WARNING: Colour.YELLOW, Tone.BAD: Colour.RED}
 

@@ -18,6 +18,7 @@ from agent.settings.schema import Settings
 Plan = TypeVar("Plan")
 
 NO_TERMINAL = "cannot ask for confirmation, because standard input is not a terminal: pass --yes"
+NOT_DELETED = "nothing was deleted: type `delete` on a terminal, or pass --yes"
 
 
 @dataclass(frozen=True, slots=True)

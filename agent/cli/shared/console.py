@@ -21,12 +21,13 @@ from collections.abc import Callable, Iterable, Iterator
 from contextlib import contextmanager, suppress
 from contextvars import ContextVar
 from dataclasses import dataclass, field
+from enum import IntEnum
 from functools import partial
 from typing import BinaryIO, TextIO
 
 from agent.cli.shared.advice import pasteable
 from agent.model.faults import CallError
-from agent.system.terminal import escaping, one_line
+from agent.system.terminal import escaping, one_line, unfiltered
 
 
 @dataclass(frozen=True, slots=True)
@@ -85,10 +86,14 @@ def _text_stream() -> TextIO:
     return sys.stderr if getattr(_current().args, "json", False) else sys.stdout
 
 
-def _write(pieces: Iterable[str], stream: TextIO | None) -> None:
+def _write(pieces: Iterable[str], stream: TextIO | None) -> int:
+    count = 0
     if stream is not None:  # None: it was closed before the command started
-        stream.writelines(pieces)
+        for each in pieces:
+            stream.write(each)
+            count += 1
         stream.flush()
+    return count
 
 
 # ---- JSON ------------------------------------------------------------------------------------------------------------
@@ -99,9 +104,9 @@ def result(document: object, *, in_one_line: bool = False) -> None:
     encoded([json.dumps(document, indent=None if in_one_line else 2), "\n"])
 
 
-def encoded(pieces: Iterable[str]) -> None:
-    """Print JSON that is text already: a stored document, or more lines than fit in memory."""
-    _write(pieces, sys.stdout)
+def encoded(pieces: Iterable[str]) -> int:
+    """Print JSON that is text already, such as more lines than fit in memory. Return the number of pieces."""
+    return _write(pieces, sys.stdout)
 
 
 def add_recorded_json(parser: argparse.ArgumentParser) -> None:
@@ -139,6 +144,36 @@ def ask(question: str) -> str:
     """Ask on standard error, which a script does not read, and return the answer."""
     _write([question], sys.stderr)
     return sys.stdin.readline().strip()
+
+
+class Colour(IntEnum):
+    """ANSI's codes."""
+
+    RED = 31
+    GREEN = 32
+    YELLOW = 33
+
+
+def print_in(colour: Colour | None, line: str) -> None:
+    """Print one row, in colour if standard output is a terminal that has it and `NO_COLOR` is not set."""
+    coloured = colour is not None and _is_screen() and not os.environ.get("NO_COLOR")
+    unfiltered(sys.stdout).write(f"\x1b[{colour}m" if coloured else "")
+    sys.stdout.write(one_line(line))
+    _write(["\x1b[0m\n" if coloured else "\n"], unfiltered(sys.stdout))
+
+
+def clear_screen() -> None:
+    """Clear the terminal. In a pipe, print an empty line instead."""
+    _write(["\x1b[H\x1b[J" if _is_screen() else "\n"], unfiltered(sys.stdout))
+
+
+def _is_screen() -> bool:
+    return sys.stdout.isatty() and os.environ.get("TERM", "dumb") != "dumb"
+
+
+def bar_stream() -> TextIO | None:
+    """Return standard error without the escaping, for a progress bar. None if it is not a terminal."""
+    return unfiltered(sys.stderr) if sys.stderr.isatty() else None
 
 
 def raw_output() -> BinaryIO | None:

@@ -8,7 +8,7 @@ from collections.abc import Callable
 from datetime import timedelta
 from typing import TypeVar
 
-from agent.model.faults import Refused, try_read
+from agent.model.faults import try_read
 from agent.model.known import known_or
 from agent.settings.kinds import Duration, Integer, InvalidValue
 from agent.settings.schema import Settings
@@ -25,17 +25,6 @@ def prompt(question: str) -> str:
     sys.stdout.flush()
     print(question, end="", file=sys.stderr, flush=True)
     return sys.stdin.readline().strip()
-
-
-def has_typed(word: str, *warning: str) -> bool:
-    """Show the warning, and return whether the operator types the word. False without a terminal."""
-    return sys.stdin.isatty() and prompt("\n".join((*warning, f"Type `{word}` to go on: "))) == word
-
-
-def confirm(word: str, *, yes: bool) -> None:
-    """Return if `--yes` was given, or the operator types the word. Raise Refused otherwise."""
-    if not yes and not has_typed(word):
-        raise Refused("nothing was changed" if sys.stdin.isatty() else f"nothing was changed: {NO_TERMINAL}")
 
 
 def subject(settings: Settings) -> str:

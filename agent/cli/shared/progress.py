@@ -5,12 +5,12 @@ No bar goes to standard output, which a script may be reading. Any thread may re
 
 from __future__ import annotations
 
-import sys
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from time import perf_counter
 from typing import TextIO
 
+from agent.cli.shared import console
 from agent.model.units import size
 from agent.system.terminal import one_line, unfiltered
 
@@ -37,8 +37,8 @@ def progress(
     label: str, total: int, stream: TextIO | None = None, elapsed: Callable[[], float] = perf_counter, unit: Unit = size
 ) -> Iterator[OnBytes]:
     """Yield a callback that takes the number of bytes, or keys, that are done. `total` is 0 if it is unknown."""
-    stream = stream or sys.stderr
-    if not stream.isatty():
+    stream = stream if stream and stream.isatty() else console.bar_stream()
+    if stream is None:
         yield lambda _: None
         return
     stream, label = unfiltered(stream), one_line(label)
@@ -61,9 +61,10 @@ def progress(
 
 def print_above(line: str) -> None:
     """Print a line on standard output while a bar may be shown. The next report draws the bar again."""
-    if sys.stderr.isatty():
-        print(CLEAR, end="", file=unfiltered(sys.stderr), flush=True)
-    print(line, flush=True)
+    if stream := console.bar_stream():
+        stream.write(CLEAR)
+        stream.flush()
+    console.rows([line])
 
 
 def _bar(done: int, total: int, unit: Unit) -> str:

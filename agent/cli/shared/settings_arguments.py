@@ -3,15 +3,14 @@
 from __future__ import annotations
 
 import argparse
-import json
 import os
 import re
-import sys
 from collections.abc import Mapping, Sequence
 from dataclasses import replace
 from datetime import datetime
 from pathlib import Path
 
+from agent.cli.shared import console
 from agent.cli.shared.exit_codes import EXIT_USAGE
 from agent.cli.shared.on_an_instance import session_line
 from agent.model.faults import Refused
@@ -143,8 +142,7 @@ def print_problems(error: SettingsError, *, as_json: bool = False) -> int:
     """Print the problems as lines on standard error, or as JSON on standard output. Return the exit code."""
     if as_json:
         found = [{"key": p.key, "source": p.source, "got": p.got, "expected": p.expected} for p in error.problems]
-        print(json.dumps({"ok": False, "problems": found}, indent=2))
+        console.result({"ok": False, "problems": found})
     else:
-        for problem in error.problems:
-            print(problem, file=sys.stderr)
+        console.note(*map(str, error.problems))
     return EXIT_USAGE

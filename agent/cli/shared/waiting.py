@@ -2,15 +2,14 @@
 
 from __future__ import annotations
 
-import sys
 from collections.abc import Callable, Sequence
 from datetime import timedelta
 
+from agent.cli.shared import console
 from agent.interfaces import Clock
 from agent.model.faults import Unavailable, try_read
 from agent.model.known import Unknown, UnknownReason
 from agent.model.units import duration
-from agent.system.terminal import one_line
 
 PAUSE = timedelta(seconds=2)
 
@@ -29,7 +28,7 @@ def wait_for(awaited: Callable[[], Sequence[str]], clock: Clock, timeout: timede
             return
         waited = clock.now() - began
         for line in (each for each in lines if each not in shown):
-            print(one_line(f"{duration(waited):>7}  {line}"), file=sys.stderr, flush=True)
+            console.note(f"{duration(waited):>7}  {line}")
         if waited >= timeout:
             raise Unavailable(
                 UnknownReason.TIMEOUT, f"not done after {duration(waited)}: {'; '.join(lines)}. {afterwards}"

@@ -11,12 +11,12 @@
 from __future__ import annotations
 
 import argparse
-import sys
 from contextlib import suppress
 from typing import TYPE_CHECKING
 
+from agent.cli.shared import console
 from agent.cli.shared.backups import add_as_of_argument, backups_as_of
-from agent.cli.shared.operator_input import name_subject
+from agent.cli.shared.confirming import name_subject
 from agent.cli.shared.settings_arguments import add_settings_arguments, load_settings
 from agent.cli.snapshot import keys, saving
 from agent.cli.snapshot.creation import local_voter, take, take_at, take_from_a_voter
@@ -143,7 +143,7 @@ def _prune(args: argparse.Namespace) -> int:
 
     clients = Wiring(load_settings(args, needs=RETENTION))
     if clients.settings.named is not None:
-        print(*retention_lines(clients.settings, clients.settings.named.publication), sep="\n", file=sys.stderr)
+        console.note(*retention_lines(clients.settings, clients.settings.named.publication))
     if not args.dry_run:
         name_subject(clients.settings)
     return prune(clients.bucket, clients.policy, chunks=clients.chunks, dry_run=args.dry_run, as_json=args.json)

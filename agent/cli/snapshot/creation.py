@@ -2,10 +2,9 @@
 
 from __future__ import annotations
 
-import sys
 from typing import TYPE_CHECKING
 
-from agent.cli.shared.advice import pasteable
+from agent.cli.shared import console
 from agent.cli.shared.cluster import read_statuses, require_one_quorum
 from agent.cli.shared.progress import progress
 from agent.model.bucket.snapshot import IMPORTED_GENERATION, Manifest, Origin
@@ -16,7 +15,6 @@ from agent.model.host.disk import Disk
 from agent.model.ids import ClientUrl, GenerationNumber, InstanceId
 from agent.model.known import UnknownReason
 from agent.model.units import size, timestamp
-from agent.system.terminal import one_line
 
 if TYPE_CHECKING:
     from agent.cli.snapshot.point_replay import ReplayedPoint
@@ -95,14 +93,14 @@ def take_from_a_voter(clients: Wiring, *, as_json: bool) -> int:
 
 def take(tasks: Tasks | SnapshotTasks, generation: GenerationNumber, expected_bytes: int, *, as_json: bool) -> int:
     """Upload a snapshot of the tasks' member and print its manifest."""
-    with progress("taking a snapshot", expected_bytes, sys.stderr) as on_bytes:
+    with progress("taking a snapshot", expected_bytes) as on_bytes:
         manifest = tasks.take(generation, Origin.DEMAND, None, on_bytes)
     if as_json:
-        print(manifest.to_json(), end="")
+        console.encoded([manifest.to_json()])
         return 0
     _print_manifest(manifest, manifest.name.generation)
     if generation == IMPORTED_GENERATION:
-        print(f"This data has another cluster ID. To adopt it: etcd-asg-agent recover --from {manifest.name}")
+        console.say(f"This data has another cluster ID. To adopt it: etcd-asg-agent recover --from {manifest.name}")
     return 0
 
 
@@ -111,19 +109,19 @@ def take_at(replayed: ReplayedPoint, *, as_json: bool) -> int:
     reached = replayed.reached
     manifest = replayed.store()
     for warning in reached.warnings:
-        print(one_line(f"warning: {warning}"), file=sys.stderr)
+        console.note(f"warning: {warning}")
     if as_json:
-        print(manifest.to_json(), end="")
+        console.encoded([manifest.to_json()])
         return 0
     _print_manifest(manifest, reached.generation)
-    print(f"     as of  {timestamp(reached.at)}, the time of its last chunk in the log archive")
-    command = pasteable(f"etcd-asg-agent recover --from {manifest.name}")
-    print(f"The cluster is unchanged. To return it to this state: {command}")
+    console.say(f"     as of  {timestamp(reached.at)}, the time of its last chunk in the log archive")
+    command = f"etcd-asg-agent recover --from {manifest.name}"
+    console.say(f"The cluster is unchanged. To return it to this state: {command}")
     return 0
 
 
 def _print_manifest(manifest: Manifest, generation: GenerationNumber) -> None:
-    print(manifest.name)
-    print(f"  revision  {manifest.name.revision} of generation {generation}, etcd {manifest.etcd_version}")
-    print(f"      size  {size(manifest.size_bytes)}, {size(manifest.stored_bytes)} in the bucket")
-    print(f"    sha256  {manifest.sha256}")
+    console.say(str(manifest.name))
+    console.say(f"  revision  {manifest.name.revision} of generation {generation}, etcd {manifest.etcd_version}")
+    console.say(f"      size  {size(manifest.size_bytes)}, {size(manifest.stored_bytes)} in the bucket")
+    console.say(f"    sha256  {manifest.sha256}")

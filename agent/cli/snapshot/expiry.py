@@ -2,12 +2,11 @@
 
 from __future__ import annotations
 
-import sys
 from collections.abc import Sequence
 from typing import TYPE_CHECKING
 
 from agent.archive.expiry import expired_chunks
-from agent.cli.shared.output import print_json
+from agent.cli.shared import console
 from agent.interfaces import ChunkStore
 from agent.model.bucket.generation import GenerationRecord
 from agent.model.bucket.retention import expired, kept_for
@@ -16,7 +15,6 @@ from agent.model.faults import Refused, Unavailable
 from agent.model.known import UnknownReason
 from agent.model.policy import Policy
 from agent.model.units import timestamp
-from agent.system.terminal import one_line
 
 if TYPE_CHECKING:
     from agent.bucket.client import S3Bucket
@@ -46,14 +44,16 @@ def prune(bucket: S3Bucket, policy: Policy, *, chunks: ChunkStore | None = None,
     count = None if chunks is None else _prune_chunks(bucket, chunks, left, head, policy, dry_run=dry_run)
     if as_json:
         kept = {str(name): why for name, why in sorted(to_keep.items(), reverse=True)}
-        print_json(dry_run=dry_run, expired=[str(name) for name in to_delete], kept=kept, expired_chunks=count)
+        console.result(
+            {"dry_run": dry_run, "expired": [str(name) for name in to_delete], "kept": kept, "expired_chunks": count}
+        )
         return 0
     names = {each.name for each in listed}
     for name in sorted(names, reverse=True):
-        print(f"{'delete' if name in to_delete else 'keep':<6}  {name}  {to_keep.get(name, 'expired')}")
-    print(f"{len(to_delete)} {'would be deleted' if dry_run else 'deleted'}, {len(names) - len(to_delete)} kept.")
+        console.say(f"{'delete' if name in to_delete else 'keep':<6}  {name}  {to_keep.get(name, 'expired')}")
+    console.say(f"{len(to_delete)} {'would be deleted' if dry_run else 'deleted'}, {len(names) - len(to_delete)} kept.")
     if count is not None:
-        print(f"{count} chunks of the log archive {'would be deleted' if dry_run else 'deleted'}.")
+        console.say(f"{count} chunks of the log archive {'would be deleted' if dry_run else 'deleted'}.")
     return 0
 
 
@@ -74,6 +74,6 @@ def _prune_chunks(
     except (Refused, Unavailable) as trouble:
         if trouble.unknown.why is not UnknownReason.DENIED:
             raise
-        print(one_line(f"warning: the log archive was not pruned: {trouble}"), file=sys.stderr)
+        console.note(f"warning: the log archive was not pruned: {trouble}")
         return None
     return sum(len(each.numbers) for each in found)

@@ -4,13 +4,14 @@ from __future__ import annotations
 
 import argparse
 import json
-import sys
 from collections import Counter
+from collections.abc import Iterable, Iterator
 
 from agent.cli.keys.diff import Difference, Kind, differences
 from agent.cli.keys.download import Snapshots, Source, add_base64_argument, key_bytes, starting_with
 from agent.cli.keys.index import Entry, KeyIndex
 from agent.cli.keys.json_lines import difference_line, pair_line
+from agent.cli.shared import console
 from agent.cli.shared.settings_arguments import add_settings_arguments, load_settings
 from agent.cli.snapshot.point_argument import HISTORY_HELP, SELECTOR_METAVAR, Selector, selector_argument
 from agent.cli.snapshot.states import States, choose
@@ -77,7 +78,8 @@ def _find(args: argparse.Namespace, *selectors: Selector) -> tuple[States, list[
 def _get(args: argparse.Namespace) -> int:
     """Print one key of a snapshot. If it is absent, raise Refused with the reason."""
     key = key_bytes(args.key, args)
-    if args.raw and sys.stdout.isatty():
+    raw = console.raw_output() if args.raw else None
+    if args.raw and raw is None:
         raise Refused("a terminal would interpret the bytes: redirect --raw to a file or a pipe, or leave it out")
     states, (source,) = _find(args, args.source)
     with states.keys(source, key.__eq__) as index:
@@ -85,13 +87,13 @@ def _get(args: argparse.Namespace) -> int:
         if entry is None or entry.deleted:
             raise Refused(f"{abridged(key)} is not in {index}: {_why_absent(entry, index, states.snapshots)}")
         pair = index.read(entry)
-        if args.raw:
-            durable_files.write_fully(sys.stdout.buffer, pair.value)
+        if raw is not None:
+            durable_files.write_fully(raw, pair.value)
         elif args.json:
-            print(json.dumps(json.loads(pair_line(pair)), indent=2))
+            console.result(json.loads(pair_line(pair)))
         else:
             for label, text in _facts(pair, index).items():
-                print(*labelled(label, [text]))
+                console.rows(labelled(label, [text]))
     return 0
 
 
@@ -135,11 +137,8 @@ def _export(args: argparse.Namespace) -> int:
     prefix = key_bytes(args.prefix, args)
     states, (source,) = _find(args, args.source)
     with states.keys(source, starting_with(prefix)) as index:
-        count = 0
-        for pair in index.pairs():
-            sys.stdout.write(pair_line(pair))
-            count += 1
-        _conclude(f"{counted(count, 'key')} of {index}")
+        count = console.encoded(map(pair_line, index.pairs()))
+        console.note(f"{counted(count, 'key')} of {index}")
     return 0
 
 
@@ -152,16 +151,21 @@ def _diff(args: argparse.Namespace) -> int:
         compacted = second.database.compact_revision
         dropped = (first.revision + 1, compacted) if first.revision < compacted else None
         recovered = first.name.generation != second.name.generation
-        for each in differences(first, second):
-            counts[each.kind] += 1
-            if each.kind not in _LISTED:
-                continue
-            if args.json:
-                sys.stdout.write(difference_line(each, dropped))
-            else:
-                print(_line(each, dropped, recovered=recovered))
-        _conclude(f"from {first} to {second}: {', '.join(f'{counts[kind]:,} {kind}' for kind in Kind)}")
+        listed = _listed(differences(first, second), counts)
+        if args.json:
+            console.encoded(difference_line(each, dropped) for each in listed)
+        else:
+            console.rows(_line(each, dropped, recovered=recovered) for each in listed)
+        console.note(f"from {first} to {second}: {', '.join(f'{counts[kind]:,} {kind}' for kind in Kind)}")
     return 0
+
+
+def _listed(found: Iterable[Difference], counts: Counter[Kind]) -> Iterator[Difference]:
+    """Count all, and yield those that get a line."""
+    for each in found:
+        counts[each.kind] += 1
+        if each.kind in _LISTED:
+            yield each
 
 
 def _line(each: Difference, dropped: tuple[int, int] | None, *, recovered: bool) -> str:
@@ -176,9 +180,3 @@ def _line(each: Difference, dropped: tuple[int, int] | None, *, recovered: bool)
         when = f"at a revision from {dropped[0]} to {dropped[1]}{', or lost in a recovery' if recovered else ''}"
     before = "" if each.before is None else f", written before at {each.before.mod_revision}"
     return f"{each.kind:<7}  {abridged(each.key)}  {when}{before}"
-
-
-def _conclude(line: str) -> None:
-    """Print the totals on standard error, so that standard output has one line for each key."""
-    sys.stdout.flush()
-    print(line, file=sys.stderr)

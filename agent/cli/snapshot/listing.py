@@ -9,7 +9,7 @@ from dataclasses import asdict
 from datetime import timedelta
 from typing import TYPE_CHECKING, Any
 
-from agent.cli.shared.output import print_json
+from agent.cli.shared import console
 from agent.cli.shared.snapshot_names import latest
 from agent.cli.snapshot.reach import Period, periods
 from agent.decide.recovery import archived_snapshot
@@ -54,19 +54,20 @@ def show_list(
     if as_json:
         points = [_period_as_json(each) for each in reach] if isinstance(reach, list) else None
         source = {} if of is None else {"source": of.name, "warnings": list(of.doubts)}
-        print_json(head=None if head is None else head.generation, snapshots=rows, points_in_time=points, **source)
+        console.result(
+            {"head": None if head is None else head.generation, "snapshots": rows, "points_in_time": points, **source}
+        )
         return 0
     if not rows:
-        print("There are no snapshots in the bucket.")
+        console.say("There are no snapshots in the bucket.")
         return 0
     where = "" if of is None else f"in {of.name}, "
-    print(f"{where}the newest generation is {head.generation if head else 'none'}; newest snapshots first")
-    for line in table([("name", "age", "size", "state", "note"), *map(_cells, rows)]):
-        print(line)
+    console.say(f"{where}the newest generation is {head.generation if head else 'none'}; newest snapshots first")
+    console.say(*table([("name", "age", "size", "state", "note"), *map(_cells, rows)]))
     if (awaited := archived_snapshot.find(best, listed)) is not None:
-        print(f"\nA recovery would wait for the newest: {archived_snapshot.what_to_do(awaited)}")
+        console.say("", f"A recovery would wait for the newest: {archived_snapshot.what_to_do(awaited)}")
     if reach is not None:
-        print("", *_period_lines(reach), sep="\n")
+        console.say("", *_period_lines(reach))
     return 0
 
 

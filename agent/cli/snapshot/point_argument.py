@@ -7,10 +7,10 @@ from __future__ import annotations
 
 import argparse
 import re
-import sys
 from datetime import datetime, timedelta, tzinfo
 
 from agent.cli.keys.download import Source
+from agent.cli.shared import console
 from agent.cli.shared.snapshot_names import parse_name
 from agent.cli.shared.times import EXAMPLES, NotATime, describe_time, read_time
 from agent.model.bucket.log_archive import AtRevision, AtTime, Point
@@ -36,7 +36,7 @@ def point_argument(text: str) -> Point:
         point, echo = parse_point(text, SystemClock().wall())
     except ValueError as error:
         raise argparse.ArgumentTypeError(str(error)) from error
-    print(echo, file=sys.stderr)
+    console.note(echo)
     return point
 
 

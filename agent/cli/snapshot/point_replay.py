@@ -6,13 +6,13 @@ like a rollback, and agents would treat the newer snapshots as undone.
 
 from __future__ import annotations
 
-import sys
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import TYPE_CHECKING
 
+from agent.cli.shared import console
 from agent.cli.shared.local_programs import room_for_etcd
 from agent.cli.shared.progress import progress
 from agent.cli.snapshot import clocks
@@ -60,7 +60,7 @@ def replay_to(tasks: ArchiveTasks, point: Point) -> Iterator[ReplayedPoint]:
         replay, reached = reach(tasks, replayer, point)
 
         def store() -> Manifest:
-            with progress("storing the snapshot", size_bytes, sys.stderr) as on_bytes:
+            with progress("storing the snapshot", size_bytes) as on_bytes:
                 return tasks.store_snapshot(replay, IMPORTED_GENERATION, Origin.DEMAND, on_bytes)
 
         tasks.release_free_pages(replay)
@@ -73,7 +73,7 @@ def reach(
 ) -> tuple[Replay[ScratchDatabase], Reached]:
     """Return the replay to `point`, and its description. Raise Refused if exactly this point cannot be reached."""
     doubts = clocks.check_present(point, tasks.clock, tasks.chunks)
-    print(f"replaying the log archive to {describe_point(point)} ...", file=sys.stderr)
+    console.note(f"replaying the log archive to {describe_point(point)} ...")
     generation = generation_at(point.time, tasks.records()) if isinstance(point, AtTime) else None
     try:
         replay = replayer.to_point(point, generation)

@@ -4,15 +4,14 @@ from __future__ import annotations
 
 import argparse
 import shlex
-import sys
 from collections.abc import Iterator
 from functools import partial
 from pathlib import Path
 from typing import IO
 
 from agent.cli.keys.download import Source
+from agent.cli.shared import console
 from agent.cli.shared.backups import add_as_of_argument, backups_as_of
-from agent.cli.shared.output import print_json
 from agent.cli.shared.progress import progress
 from agent.cli.shared.settings_arguments import add_settings_arguments, load_settings
 from agent.cli.snapshot.new_file import NewFile
@@ -33,7 +32,6 @@ from agent.model.faults import Refused
 from agent.model.known import UnknownReason
 from agent.model.units import size, timestamp
 from agent.system import durable_files
-from agent.system.terminal import one_line
 
 DESCRIPTION = """Writes a snapshot, or the state at a time or a revision, as a file that `etcdutl snapshot restore`
 accepts. The file is verified, and only its owner may read it. It needs room for a second copy in TMPDIR (default:
@@ -92,32 +90,35 @@ def _save(args: argparse.Namespace) -> int:
                 _verify(file, size_bytes, target.path)
     line = minor_of(version)
     if args.json:
-        print_json(
-            file=str(target.path),
-            dry_run=args.dry_run,
-            cluster=copy.base.cluster,
-            snapshot=str(copy.base.name),
-            replayed=index.is_replayed,
-            generation=copy.generation,
-            revision=index.revision,
-            as_of=index.as_of.isoformat(),
-            keys=keys,
-            size_bytes=size_bytes,
-            etcd_version=line and dotted(line),
+        console.result(
+            {
+                "file": str(target.path),
+                "dry_run": args.dry_run,
+                "cluster": copy.base.cluster,
+                "snapshot": str(copy.base.name),
+                "replayed": index.is_replayed,
+                "generation": copy.generation,
+                "revision": index.revision,
+                "as_of": index.as_of.isoformat(),
+                "keys": keys,
+                "size_bytes": size_bytes,
+                "etcd_version": line and dotted(line),
+            }
         )
         return 0
-    print(one_line(f"{'Would write' if args.dry_run else 'Wrote'} {target.path}: {size(size_bytes)}, verified"))
-    print(f"    source  {index}")
-    print(f"     as of  {timestamp(index.as_of)}")
-    print(f"      keys  {keys:,}")
-    print(f"      etcd  {f'{dotted(line)} or later' if line else 'unknown'}")
-    print("Nothing was written (--dry-run)." if args.dry_run else BY_HAND.format(file=shlex.quote(str(target.path))))
+    console.say(f"{'Would write' if args.dry_run else 'Wrote'} {target.path}: {size(size_bytes)}, verified")
+    console.say(f"    source  {index}")
+    console.say(f"     as of  {timestamp(index.as_of)}")
+    console.say(f"      keys  {keys:,}")
+    console.say(f"      etcd  {f'{dotted(line)} or later' if line else 'unknown'}")
+    last = "Nothing was written (--dry-run)." if args.dry_run else BY_HAND
+    console.say(*(line.format(file=shlex.quote(str(target.path))) for line in last.split("\n")))
     return 0
 
 
 def _write(copy: Copy, file: IO[bytes], size_bytes: int) -> None:
     """A stored snapshot keeps the digest that etcd gave it. The result of a replay has none yet."""
-    with progress("writing", size_bytes, sys.stderr) as on_bytes:
+    with progress("writing", size_bytes) as on_bytes:
         for piece in bolt.snapshot_of(copy.file) if copy.replayed_until else _pieces(copy.file):
             durable_files.write_fully(file, piece)
             on_bytes(file.tell())
@@ -126,7 +127,7 @@ def _write(copy: Copy, file: IO[bytes], size_bytes: int) -> None:
 def _verify(file: IO[bytes], size_bytes: int, path: Path) -> None:
     """Read the file again, and check it as etcdutl does."""
     digest = SnapshotDigest()
-    with progress("verifying", size_bytes, sys.stderr) as on_bytes:
+    with progress("verifying", size_bytes) as on_bytes:
         for piece in _pieces(file):
             digest.update(piece)
             on_bytes(digest.size_bytes)

@@ -6,7 +6,6 @@ will do. If a snapshot stands in for a point, standard error says so.
 
 from __future__ import annotations
 
-import sys
 from collections.abc import Callable, Iterator
 from contextlib import AbstractContextManager, ExitStack, contextmanager
 from dataclasses import dataclass
@@ -16,7 +15,7 @@ from typing import IO, TYPE_CHECKING
 from agent.archive.search import valid_manifests
 from agent.cli.keys.download import Snapshots, Source, indexed
 from agent.cli.keys.index import KeyIndex, describe_state, generation_of
-from agent.cli.shared import scratch
+from agent.cli.shared import console, scratch
 from agent.cli.shared.local_programs import room_for_etcd
 from agent.cli.snapshot import clocks
 from agent.cli.snapshot.point_argument import Selector, describe_point
@@ -51,7 +50,7 @@ def stored(clients: Wiring, selector: Selector) -> Source:
     if name is None:
         why = f"there is no sound snapshot up to {describe_point(selector)}"
         raise Refused(f"{why}: `etcd-asg-agent snapshot list` shows what there is")
-    _say(f"the newest snapshot up to {describe_point(selector)} is {name}")
+    console.note(f"the newest snapshot up to {describe_point(selector)} is {name}")
     return Source(str(name))
 
 
@@ -77,7 +76,7 @@ def choose(clients: Wiring, selector: Selector, *, in_history: bool = True) -> S
         doubts += clocks.of_backups(selector, clients.chunks, listed, before.generation)
         _warn(f"{lacks}, so this is the newest snapshot up to then: {before}", *doubts)
     elif before.revision == selector.revision:
-        _say(f"revision {selector.revision} is {before}")
+        console.note(f"revision {selector.revision} is {before}")
     else:
         return selector
     return Source(str(before))
@@ -109,11 +108,7 @@ def _is_continued(clients: Wiring, name: SnapshotName, point: Point) -> bool:
 
 def _warn(*warnings: str) -> None:
     for each in warnings:
-        _say(f"warning: {each}")
-
-
-def _say(line: str) -> None:
-    print(one_line(line), file=sys.stderr)
+        console.note(f"warning: {each}")
 
 
 # ---- opening --------------------------------------------------------------------------------------------------------
@@ -146,7 +141,7 @@ class Copy:
 class States:
     """The bucket's snapshots and log archive. A replay also needs etcd and its restore tool on this machine."""
 
-    def __init__(self, clients: Wiring, warn: Callable[[str], None] = _say) -> None:
+    def __init__(self, clients: Wiring, warn: Callable[[str], None] = console.note) -> None:
         self._clients, self._warn = clients, warn
         self.snapshots = Snapshots(clients)
 

@@ -2,13 +2,12 @@
 
 from __future__ import annotations
 
-import sys
 from typing import TYPE_CHECKING, Any
 
 from agent import __version__
+from agent.cli.shared import console
 from agent.cli.shared.cluster import NOTHING_CHANGED, require_one_quorum
 from agent.cli.shared.exit_codes import EXIT_FAILED
-from agent.cli.shared.output import print_json
 from agent.cli.shared.progress import progress
 from agent.cli.shared.snapshot_names import resolve_name
 from agent.model.bucket.snapshot import RestoreTestRecord, RestoreTestResult, SnapshotName
@@ -16,7 +15,6 @@ from agent.model.faults import CallError, Refused, Unavailable, try_read
 from agent.model.ids import ClientUrl, InstanceId
 from agent.model.known import Unknown, UnknownReason, known_or
 from agent.model.units import size
-from agent.system.terminal import one_line
 
 if TYPE_CHECKING:
     from agent.bucket.client import S3Bucket
@@ -35,11 +33,11 @@ def verify(bucket: S3Bucket, store: SnapshotStore, which: str | None, *, mark: b
     for name in names:
         results.append(_verify_one(bucket, store, name, mark=mark))
         if not as_json:
-            print(_result_line(results[-1]))
+            console.say(_result_line(results[-1]))
     if as_json:
-        print_json(snapshots=results)
+        console.result({"snapshots": results})
     elif not names:
-        print("There are no snapshots in the bucket.")
+        console.say("There are no snapshots in the bucket.")
     return 0 if all(each["state"] == "sound" for each in results) else EXIT_FAILED
 
 
@@ -51,7 +49,7 @@ def _verify_one(bucket: S3Bucket, store: SnapshotStore, name: SnapshotName, *, m
         manifest = bucket.manifest(name)
         if manifest is None:
             return result | {"state": "unread", "why": "it has no manifest"}
-        with progress(str(name), manifest.size_bytes, sys.stderr) as on_bytes:
+        with progress(str(name), manifest.size_bytes) as on_bytes:
             store.verify(manifest, on_bytes)
     except CallError as trouble:
         final = (Refused, Unavailable) if manifest is None else Refused  # unavailable data is not proven bad
@@ -73,7 +71,7 @@ def restore_test(bucket: S3Bucket, tasks: Tasks, which: str, me: InstanceId, *, 
     """Run a restore test and print the result that it recorded in the bucket."""
     name = resolve_name(which, bucket.head(None), bucket.snapshots())
     manifest = bucket.manifest(name)
-    with progress("fetching the snapshot", 0 if manifest is None else manifest.size_bytes, sys.stderr) as on_bytes:
+    with progress("fetching the snapshot", 0 if manifest is None else manifest.size_bytes) as on_bytes:
         tasks.restore_test(name, on_bytes)
     record = bucket.last_restore_test()
     if record is None or (record.name, record.instance) != (name, me):
@@ -108,13 +106,13 @@ def restore_test_here(clients: Wiring, which: str, *, is_copy: bool, as_json: bo
         archive = clients.archive_tasks(folder) if clients.policy.archive_interval else None
         root = DataRoot(folder, clients.clock, "")
         tests = RestoreTests(context, bucket, clients.store, clients.etcd, root, archive, is_copy=is_copy)
-        with progress("fetching the snapshot", manifest.size_bytes, sys.stderr) as on_bytes:
+        with progress("fetching the snapshot", manifest.size_bytes) as on_bytes:
             record = tests.result_for(manifest, on_bytes)
     if is_copy:
         note = "This bucket is a copy, so no member is compared, and nothing is recorded."
     else:
         note = f"This used this machine's etcd, so `status` does not count it. {run_it_there(clients, 'For that, run')}"
-    print(note, file=sys.stderr)
+    console.note(note)
     return _print_result(record, as_json=as_json)
 
 
@@ -124,13 +122,13 @@ def _member_to_compare(clients: Wiring) -> ClientUrl:
 
     serving = try_read(lambda: require_one_quorum(clients.etcd, reached_urls(clients, "the comparison")).via)
     if isinstance(serving, Unknown):
-        print(one_line(f"No member is compared: {serving.detail.removeprefix(NOTHING_CHANGED)}"), file=sys.stderr)
+        console.note(f"No member is compared: {serving.detail.removeprefix(NOTHING_CHANGED)}")
     return known_or(serving, ClientUrl(""))
 
 
 def _print_result(record: RestoreTestRecord, *, as_json: bool) -> int:
     if as_json:
-        print(record.to_json(), end="")
+        console.encoded([record.to_json()])
     else:
-        print(f"{record.result.value}  {record.name}  in {record.duration_seconds:.1f} s: {one_line(record.detail)}")
+        console.say(f"{record.result.value}  {record.name}  in {record.duration_seconds:.1f} s: {record.detail}")
     return 0 if record.result is RestoreTestResult.PASSED else EXIT_FAILED

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import argparse
-import json
 import os
 import re
 from collections import Counter
@@ -14,6 +13,7 @@ from datetime import datetime
 from typing import TYPE_CHECKING, Any
 
 from agent.cli.keys.download import Snapshots, Source, add_base64_argument, key_bytes, starting_with
+from agent.cli.shared import console
 from agent.cli.shared.operator_input import number_up_to
 from agent.cli.shared.settings_arguments import add_settings_arguments, load_settings
 from agent.cli.snapshot.point_argument import SELECTOR_HELP, SELECTOR_METAVAR, Selector, selector_argument
@@ -108,9 +108,9 @@ def _space(args: argparse.Namespace) -> int:
         report = space_report(now, then, prefix, shape, quota)
     present = read_present(clients)
     if args.json:
-        print(json.dumps(_document(report, present), indent=2))
+        console.result(_document(report, present))
     else:
-        print(*lines(report, SystemClock().wall(), present), *separator_hint(report.tree, shape.separator), sep="\n")
+        console.say(*lines(report, SystemClock().wall(), present), *separator_hint(report.tree, shape.separator))
     return 0
 
 

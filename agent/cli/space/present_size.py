@@ -5,7 +5,6 @@ from __future__ import annotations
 from dataclasses import dataclass
 from typing import TYPE_CHECKING
 
-from agent.cli.shared.advice import pasteable
 from agent.cli.space.pace import Size
 from agent.model.units import size
 from agent.summary.document import summary_in
@@ -53,8 +52,8 @@ def present_in(summary: Summary, quota_bytes: int) -> Present | None:
 def compared(present: Present | None, then: Size, quota_bytes: int) -> list[str]:
     """Return the lines that say whether the snapshot still describes the database."""
     if present is None:
-        return ["unknown, because no agent here tells it; all below is as of the snapshot", pasteable(TAKE)]
+        return ["unknown, because no agent here tells it; all below is as of the snapshot", TAKE]
     found = f"the largest database has {size(present.size_bytes)}{', and is full' if present.is_full else ''}"
     if present.differs_from(then, quota_bytes):
-        return [f"{found}: THE SNAPSHOT IS OUTDATED, and so is all below", pasteable(TAKE)]
+        return [f"{found}: THE SNAPSHOT IS OUTDATED, and so is all below", TAKE]
     return [f"{found}, and a member's is about as in the snapshot; all below is as of the snapshot"]

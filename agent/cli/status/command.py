@@ -7,12 +7,11 @@ fails.
 from __future__ import annotations
 
 import argparse
-import json
-import sys
 from collections.abc import Iterator
 from datetime import timedelta
 from typing import Any
 
+from agent.cli.shared import console
 from agent.cli.shared.colours import print_text
 from agent.cli.shared.exit_codes import EXIT_FAILED
 from agent.cli.shared.settings_arguments import add_settings_arguments, load_settings
@@ -22,7 +21,6 @@ from agent.settings.schema import Settings
 from agent.summary.document import summary_in
 from agent.summary.values import Health
 from agent.system.clock import SystemClock
-from agent.system.terminal import clear_screen, one_line
 from agent.wiring.status_client import read_agent_status
 
 DESCRIPTION = """Shows whether the cluster is healthy, what is wrong and what to do; then its members and backups, what
@@ -49,7 +47,6 @@ def show_status(args: argparse.Namespace) -> int:
     statuses = _statuses(load_settings(args), args)
     while args.watch:
         _show(next(statuses), args)
-        sys.stdout.flush()
         SystemClock().sleep(WATCH_INTERVAL)
     return _show(next(statuses), args)
 
@@ -58,18 +55,16 @@ def _show(shown: Shown, args: argparse.Namespace) -> int:
     """Print the status, and return the exit code."""
     status, lines, trouble, warning = shown
     if args.watch and not args.json:
-        clear_screen()
+        console.clear_screen()
     if status is not None and args.json:
-        print(json.dumps(status, indent=None if args.watch else 2))
+        console.result(status, in_one_line=args.watch)
     elif status is not None:
         for line in lines:
             print_text(line)
     if warning:
-        sys.stdout.flush()
-        print(one_line(f"warning: {warning}"), file=sys.stderr)
+        console.note(f"warning: {warning}")
     if status is None or trouble:
-        sys.stdout.flush()
-        print(one_line(f"etcd-asg-agent: {trouble}"), file=sys.stderr)
+        console.note(f"etcd-asg-agent: {trouble}")
         return EXIT_FAILED
     summary = summary_in(status)
     return CHECK_EXITS[Health.UNKNOWN if summary is None else summary.health] if args.check else 0

@@ -3,13 +3,12 @@
 from __future__ import annotations
 
 import argparse
-import json
-import sys
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass, replace
 from datetime import timedelta
 from functools import partial
 
+from agent.cli.shared import console
 from agent.cli.shared.cluster import client_urls, read_statuses, require_one_quorum
 from agent.cli.shared.fitness import Fitness
 from agent.cli.shared.holds import cluster_holds
@@ -25,7 +24,6 @@ from agent.model.faults import Refused, Unavailable, try_read
 from agent.model.hold import Hold
 from agent.model.ids import ClientUrl, MemberId
 from agent.model.known import Unknown, UnknownReason
-from agent.system.terminal import one_line
 from agent.telemetry.json_values import plain
 from agent.wiring.clients import Wiring
 
@@ -80,11 +78,11 @@ def switchover_with(
 
     # The hold is read last, so that an S3 outage delays neither the transfer nor its message.
     if args.json:
-        print(json.dumps(_as_json(transfer, _read_hold(clients, fleet)), indent=2))
+        console.result(_as_json(transfer, _read_hold(clients, fleet)))
         return 0
-    print(one_line(_result(transfer)), flush=True)
+    console.say(_result(transfer))
     if isinstance(hold := _read_hold(clients, fleet), Hold):
-        print(one_line(f"The hold stays on, and does not apply to this command: {hold}"))
+        console.say(f"The hold stays on, and does not apply to this command: {hold}")
     return 0
 
 
@@ -170,4 +168,4 @@ def _named(member: Member) -> dict[str, str]:
 
 
 def _warn(text: str) -> None:
-    print(one_line(f"etcd-asg-agent: {text}"), file=sys.stderr)
+    console.note(f"etcd-asg-agent: {text}")

@@ -6,20 +6,18 @@ The instance role may read the authority. A rotation needs an operator's AWS cre
 from __future__ import annotations
 
 import argparse
-import json
 import re
-import sys
 from collections.abc import Callable, Mapping, Sequence
 from datetime import datetime, timedelta
 from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
+from agent.cli.shared import console
 from agent.cli.shared.cluster import require_one_quorum, urls_of
+from agent.cli.shared.confirming import name_subject
 from agent.cli.shared.exit_codes import EXIT_USAGE
-from agent.cli.shared.json_result import add_json_result, record
 from agent.cli.shared.on_an_instance import require_an_instance
-from agent.cli.shared.operator_input import name_subject
 from agent.cli.shared.reachability import reached_urls, run_it_there, why_unreachable
 from agent.cli.shared.settings_arguments import add_settings_arguments, load_settings
 from agent.cli.shared.whoami import whoami
@@ -107,7 +105,7 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
     init = verb("init", _init, "create the authority for a cluster that has none or has lost it")
     init.add_argument("--number", type=int, metavar="N", help=NUMBER_HELP)
     for each in (bundle, issue, rotate, init):
-        add_json_result(each)
+        console.add_recorded_json(each)
 
 
 STEP_TEXT = {
@@ -148,12 +146,12 @@ def clients_need(step: str, number: int, issuer: Keys, now: datetime) -> str:
 def _print_clients_need(when: str, step: str | None, authorities: Authorities, keys: Mapping[int, Keys]) -> None:
     if step in ("issues", "alone"):
         number = authorities.issuer
-        print(f"{when}, {clients_need(step, number, keys[number], SystemClock().wall())}")
+        console.say(f"{when}, {clients_need(step, number, keys[number], SystemClock().wall())}")
 
 
 def _print_warnings(warnings: Sequence[str]) -> None:
     for each in warnings:
-        print(f"warning: {each}")
+        console.say(f"warning: {each}")
 
 
 def _status(args: argparse.Namespace) -> int:
@@ -175,18 +173,18 @@ def _status(args: argparse.Namespace) -> int:
             "change": change and {"step": change[0], "waits": list(change[1]), "refused": list(refused)},
             "warnings": warnings,
         }
-        print(json.dumps(found, indent=2))
+        console.result(found)
         return 0
-    print(authorities or 'tls.mode is "files": the cluster has no authority of its own')
+    console.say(str(authorities or 'tls.mode is "files": the cluster has no authority of its own'))
     for each, pairs in sorted(keys.items()):
-        print(f"authority {each} expires at {timestamp(_expiry(pairs))}")
+        console.say(f"authority {each} expires at {timestamp(_expiry(pairs))}")
     for member in members:
-        print(_line(member, numbered=authorities is not None))
+        console.say(_line(member, numbered=authorities is not None))
     _print_warnings(warnings)
     if change is not None:
         _print_step(f"next step of the change of mode: {change[0]}", change[1])
         for text in refused:
-            print(f"  refused: {text}")
+            console.say(f"  refused: {text}")
     elif authorities is not None:
         number, step, waits = plan.next_step(authorities, members)
         _print_step(f"next step of a rotation: {STEP_TEXT[step].format(number)}", waits)
@@ -195,7 +193,7 @@ def _status(args: argparse.Namespace) -> int:
 
 
 def _print_step(step: str, waits: Sequence[str]) -> None:
-    print(step + "".join(f"\n  waits: {each}" for each in waits))
+    console.say(step, *(f"  waits: {each}" for each in waits))
 
 
 def _line(member: plan.Handshakes | plan.Unchecked, *, numbered: bool) -> str:
@@ -233,8 +231,8 @@ def _member_as_json(member: plan.Handshakes | plan.Unchecked) -> dict[str, Any]:
 def _bundle(args: argparse.Namespace) -> int:
     clients = _wiring(args)
     bundle = _clients_bundle(clients.settings, *_read(clients.authorities))
-    record(bundle=bundle)
-    print(bundle, end="")
+    console.record(bundle=bundle)
+    console.data(bundle)
     return 0
 
 
@@ -267,13 +265,13 @@ def _issue(args: argparse.Namespace) -> int:
     bundle = _clients_bundle(settings, authorities, keys)
     wanted = CertificateSpec(args.client, has_common_name=not args.no_common_name)
     until = issue_client(keys[authorities.issuer], bundle, wanted, args.out, SystemClock().wall(), life)
-    print(f"{args.out}/{args.client}.crt, .key and {args.out}/ca.crt: valid until {timestamp(until)}")
+    console.say(f"{args.out}/{args.client}.crt, .key and {args.out}/ca.crt: valid until {timestamp(until)}")
     files = {"certificate": f"{args.client}.crt", "key": f"{args.client}.key", "bundle": "ca.crt"}
-    record(**{what: str(args.out / name) for what, name in files.items()}, expires_at=until.isoformat())
+    console.record(**{what: str(args.out / name) for what, name in files.items()}, expires_at=until.isoformat())
     if args.no_common_name:
-        print(NAMES_NO_USER)
+        console.say(NAMES_NO_USER)
     if authorities.issuer != authorities.trusted[-1]:
-        print(ENDS_WITH_ROTATION)
+        console.say(ENDS_WITH_ROTATION)
     return 0
 
 
@@ -308,8 +306,8 @@ def _rotate(args: argparse.Namespace) -> int:
     authorities, keys = _read(store)
     members = check_members(_membership(clients), settings.etcd.peer_port, keys)
     number, step, waits = plan.next_step(authorities, members)
-    record(authority=number, step=step, waits=list(waits), changed=False)
-    print(f"{authorities}\nnext step: {STEP_TEXT[step].format(number)}")
+    console.record(authority=number, step=step, waits=list(waits), changed=False)
+    console.say(str(authorities), f"next step: {STEP_TEXT[step].format(number)}")
     _print_warnings(plan.missing_chains(members))
     if step == "authority":
         _check_key(clients, authorities)
@@ -318,7 +316,7 @@ def _rotate(args: argparse.Namespace) -> int:
     if waits:
         raise Unavailable(UnknownReason.FAILED, "not yet, and nothing was changed: " + "; ".join(waits))
     if args.dry_run:
-        print("It is safe now for the members; nothing was changed.")
+        console.say("It is safe now for the members; nothing was changed.")
         return 0
     name_subject(settings)
     if step == "authority":
@@ -326,8 +324,8 @@ def _rotate(args: argparse.Namespace) -> int:
     else:
         chain = chain_to(keys[authorities.issuer], keys[number], SystemClock().wall()) if step == "issues" else ()
         written = store.record_step(number, step, whoami(), chain)
-    record(changed=written)
-    print(f"{'Done' if written else DONE_BEFORE}. {AFTER_STEP[step]}")
+    console.record(changed=written)
+    console.say(f"{'Done' if written else DONE_BEFORE}. {AFTER_STEP[step]}")
     _print_clients_need("Before you rotate again", NEXT_STEP.get(step), authorities, keys)
     return 0
 
@@ -347,7 +345,7 @@ def _check_key(clients: Wiring, authorities: Authorities) -> None:
         raise Refused(f"nothing was changed: {why}", UnknownReason.OURS)
     if not isinstance(publication, Unknown):
         _print_warnings(plan.key_warnings(own, published, is_in_use=is_in_use))
-    print(f"The new authority is encrypted with {plan.key_text(own)}.")
+    console.say(f"The new authority is encrypted with {plan.key_text(own)}.")
 
 
 def _init(args: argparse.Namespace) -> int:
@@ -369,10 +367,10 @@ def _init(args: argparse.Namespace) -> int:
     number = first_unused(None if root is None else read_issued(root), args.number)
     name_subject(settings)
     written = store.create(number, whoami())
-    record(authority=number, changed=written)
-    print(f"{'Done' if written else DONE_BEFORE}: authority {number}. The agents now issue certificates from it.")
+    console.record(authority=number, changed=written)
+    console.say(f"{'Done' if written else DONE_BEFORE}: authority {number}. The agents now issue certificates from it.")
     if written:
-        print(f"It is encrypted with {plan.key_text(settings.tls.kms_key_id)}.")
+        console.say(f"It is encrypted with {plan.key_text(settings.tls.kms_key_id)}.")
     return 0
 
 
@@ -456,5 +454,5 @@ def _expiry(keys: Keys) -> datetime:
 
 
 def _usage(message: str) -> int:
-    print(f"etcd-asg-agent: {message}", file=sys.stderr)
+    console.note(f"etcd-asg-agent: {message}")
     return EXIT_USAGE

@@ -6,9 +6,7 @@ Neither command installs etcd or replaces an instance. The operator builds the i
 from __future__ import annotations
 
 import argparse
-import json
 import re
-import sys
 from collections.abc import Callable, Iterator, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass, replace
@@ -18,10 +16,9 @@ from typing import TYPE_CHECKING
 from urllib.parse import urlsplit
 
 from agent.cli.recover.reading import read_recovery_report
-from agent.cli.shared.advice import pasteable
+from agent.cli.shared import console
+from agent.cli.shared.confirming import name_subject
 from agent.cli.shared.exit_codes import EXIT_FAILED
-from agent.cli.shared.json_result import add_json_result, record
-from agent.cli.shared.operator_input import name_subject
 from agent.cli.shared.settings_arguments import add_settings_arguments, load_settings
 from agent.cli.upgrade import plan
 from agent.decide.upgrade.checks import Problem
@@ -81,7 +78,7 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
     what.add_argument("--cancel", action="store_true", help="end a downgrade and stay on the newer version")
     back.add_argument("--no-wait", action="store_true", help="return as soon as the older etcd may be rolled out")
     back.set_defaults(command=_back)
-    add_json_result(back)
+    console.add_recorded_json(back)
     for verb in (ahead, back):
         add_settings_arguments(verb)
 
@@ -208,15 +205,17 @@ def show_plan(cluster: plan.Running, target: str, *, as_json: bool) -> int:
     downgrade_to = cluster.downgrade_to and dotted(cluster.downgrade_to)
     if as_json:
         found = {"members": versions, "snapshot_age_seconds": seconds, "to": target, "steps": plain(steps)}
-        print(json.dumps({**found, "downgrade_to": downgrade_to, "ready": ready}, indent=2))
+        console.result({**found, "downgrade_to": downgrade_to, "ready": ready})
     else:
         for name, version in versions.items():
-            print(f"{name}  {_state_of(version)}")
+            console.say(f"{name}  {_state_of(version)}")
         if downgrade_to:
-            back = pasteable("`etcd-asg-agent upgrade back`")
-            print(f"a downgrade to {downgrade_to} is enabled: {back} follows or cancels it")
-        print(f"newest snapshot: {'none' if seconds is None else f'{duration(timedelta(seconds=seconds))} old'}\n")
-        print(pasteable("\n".join(_plan_lines(cluster, target, steps))))
+            back = "`etcd-asg-agent upgrade back`"
+            console.say(f"a downgrade to {downgrade_to} is enabled: {back} follows or cancels it")
+        console.say(
+            f"newest snapshot: {'none' if seconds is None else f'{duration(timedelta(seconds=seconds))} old'}", ""
+        )
+        console.say(*_plan_lines(cluster, target, steps))
     return 0 if ready else EXIT_FAILED
 
 
@@ -237,15 +236,16 @@ def _plan_lines(cluster: plan.Running, target: str, steps: Sequence[plan.Step]) 
         yield f"{number}. {first}roll out etcd {step.to}{' or a later patch' if step.or_later else ''}"
         yield from _problem_lines(step)
     if steps[0].problems:
-        yield f"\nDo first: {steps[0].problems[0].fix}"
+        yield from ("", f"Do first: {steps[0].problems[0].fix}")
     else:
-        yield "\nStep 1 can begin. Run this command again when it is done."
+        yield from ("", "Step 1 can begin. Run this command again when it is done.")
 
 
 def _problem_lines(step: plan.Step) -> Iterator[str]:
     for label, problems in (("in the way", step.problems), ("warning", step.warnings)):
         for each in problems:
-            yield f"{label:>13}: {each.fact}\n{'fix':>13}: {each.fix}"
+            yield f"{label:>13}: {each.fact}"
+            yield f"{'fix':>13}: {each.fix}"
 
 
 @dataclass(frozen=True, slots=True)
@@ -272,8 +272,7 @@ class Downgrader:
                 raise Refused(f"do not roll out this version: {problem.fact}; {problem.fix}")
         else:
             (step,) = plan.plan(probed(cluster, self.etcd), target)
-            for line in _problem_lines(step):
-                print(pasteable(line))
+            console.say(*_problem_lines(step))
             if step.problems:
                 raise Refused("the downgrade was not begun, and nothing has changed")
         try:
@@ -283,7 +282,7 @@ class Downgrader:
         except Refused:
             raise
         except BaseException:
-            print(pasteable(_CUT_SHORT), file=sys.stderr)
+            console.note(_CUT_SHORT)
             raise
 
     def _follow(self, older: Minor, *, wait: bool) -> int:
@@ -291,13 +290,13 @@ class Downgrader:
         while True:
             cluster = try_read(self.read)
             stage = None if isinstance(cluster, Unknown) else plan.downgrade_stage(cluster, older)
-            record(to=dotted(older), stage=stage and stage.name.lower())
+            console.record(to=dotted(older), stage=stage and stage.name.lower())
             if stage is plan.Downgrade.NOT_BEGUN:
                 raise Refused("the downgrade has ended early: it was cancelled, or no member of the older etcd is left")
             if isinstance(cluster, plan.Running) and stage is plan.Downgrade.DONE:
                 return self._verify(cluster)
             if (progress := _progress(cluster, stage, older)) != last:
-                print(last := progress, flush=True)
+                console.say(last := progress)
             if not wait and stage in (plan.Downgrade.REPLACING, plan.Downgrade.SNAPSHOT_DUE):
                 return 0
             self.pause()
@@ -306,8 +305,8 @@ class Downgrader:
         manifest = cluster.o.manifest
         assert isinstance(manifest, Manifest)
         self.store.verify(manifest, lambda _: None)
-        print(f"Done: every member runs etcd {dotted(min(cluster.lines))}.")
-        print(f"Verified: {manifest.name}, for etcd {manifest.etcd_version}.")
+        console.say(f"Done: every member runs etcd {dotted(min(cluster.lines))}.")
+        console.say(f"Verified: {manifest.name}, for etcd {manifest.etcd_version}.")
         return 0
 
     def cancel(self) -> int:
@@ -317,9 +316,9 @@ class Downgrader:
         self.pause()
         if self.read().downgrade_to is not None:
             raise Refused("a member still reports the downgrade: check `members`, and run this command again")
-        record(to=None, stage="cancelled")
-        print("No downgrade is enabled now.")
-        print(f"The cluster's version is {dotted(max(cluster.lines))} once every member runs it.")
+        console.record(to=None, stage="cancelled")
+        console.say("No downgrade is enabled now.")
+        console.say(f"The cluster's version is {dotted(max(cluster.lines))} once every member runs it.")
         return 0
 
 

@@ -7,11 +7,12 @@ import json
 import os
 from collections.abc import Iterator, Sequence
 from datetime import timedelta
+from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING
 
-from agent.cli.shared.json_result import add_json_result, record
-from agent.cli.shared.operator_input import has_typed, name_subject
+from agent.cli.shared import console
+from agent.cli.shared.confirming import NOT_DELETED, Concern, confirmed, name_subject, require_word
 from agent.cli.shared.settings_arguments import add_settings_arguments, load_settings
 from agent.cli.volumes.new_volume import seconds, volume_id
 from agent.model.faults import Refused
@@ -19,7 +20,6 @@ from agent.model.ids import VolumeId
 from agent.model.known import UnknownReason
 from agent.system import durable_files
 from agent.system.layout import table
-from agent.system.terminal import one_line
 
 if TYPE_CHECKING:
     from agent.cli.volumes.inventory import Item
@@ -62,14 +62,10 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
     for verb, command in ((attach, _attach), (detach, _detach), (listing, _list), (delete, _delete)):
         add_settings_arguments(verb, for_units=verb in (attach, detach))
         verb.set_defaults(command=command)
-    add_json_result(delete)
+    console.add_recorded_json(delete)
 
 
 # ---- on an instance --------------------------------------------------------------------------------------------------
-
-
-def _say(line: str) -> None:
-    print(one_line(line), flush=True)
 
 
 def _note(me: Newcomer) -> Note | None:
@@ -91,17 +87,17 @@ def _attach(args: argparse.Namespace) -> int:
     id_file = settings.volumes.id_file
     with durable_files.refusing(f"creating {id_file.parent}"):
         id_file.parent.mkdir(mode=0o755, parents=True, exist_ok=True)
-    me, clients = volume_clients(settings, _say)
+    me, clients = volume_clients(settings, console.say)
     note = _note(me)
     attaching = Attaching(me, new_volume_size(settings), clients, None if note is None else note.volume())
     volume = attaching.run()
     durable_files.write(id_file, f"{volume}\n")
-    _say(f"{volume} is attached to {me.instance}")
+    console.say(f"{volume} is attached to {me.instance}")
     try:
         if note is not None:
             note.write(volume)
     except Refused as refusal:
-        _say(f"the next boot will need an answer from EC2: {refusal}")
+        console.say(f"the next boot will need an answer from EC2: {refusal}")
     attaching.correct_tags()
     attaching.add_user_tags(volume)
     return 0
@@ -116,11 +112,11 @@ def _detach(args: argparse.Namespace) -> int:
     from agent.cli.volumes.wiring import volume_clients
     from agent.host.kept_volume import attached
 
-    me, clients = volume_clients(settings, _say)
+    me, clients = volume_clients(settings, console.say)
     wait = timedelta(seconds=args.wait)
     if args.dry_run:
         confirm_termination(me.instance, clients, wait)
-        _say(f"{me.instance} is terminating")
+        console.say(f"{me.instance} is terminating")
         return 0
 
     def release() -> VolumeId | None:
@@ -148,12 +144,12 @@ def _list(args: argparse.Namespace) -> int:
     total, retired = _cost(found), _cost([each for each in found if each.use is Use.RETIRED])
     if args.json:
         costs = {"usd_per_month": total, "retired_usd_per_month": retired, "price_basis": PRICE_BASIS}
-        print(json.dumps({"volumes": [_as_json(each) for each in found], **costs}, indent=2))
+        console.result({"volumes": [_as_json(each) for each in found], **costs})
     elif not found:
-        print("The cluster has no kept volumes.")
+        console.say("The cluster has no kept volumes.")
     else:
-        print(*_table(found), sep="\n")
-        print(f"About {total:.2f} USD a month, {retired:.2f} of it for retired volumes ({PRICE_BASIS}).")
+        console.say(*_table(found))
+        console.say(f"About {total:.2f} USD a month, {retired:.2f} of it for retired volumes ({PRICE_BASIS}).")
     return 0
 
 
@@ -165,13 +161,18 @@ def _delete(args: argparse.Namespace) -> int:
     names = list(dict.fromkeys(args.volumes))
     selected = _deletable(read_inventory(clients).items(), names, "nothing was deleted")
     name_subject(clients.settings)
-    if not args.yes and not _confirmed(selected):
-        raise Refused("nothing was deleted: type `delete` on a terminal, or pass --yes")
-    for done, name in enumerate(names, start=1):  # an instance may have used a volume since the last read
-        _deletable(read_inventory(clients).items(), [name], "it was not deleted")
+    confirmed(
+        selected,
+        ask=partial(require_word, "delete", yes=args.yes, warning=[*_table(selected), WARNING], refusal=NOT_DELETED),
+        plan_again=lambda _: _deletable(read_inventory(clients).items(), names, "nothing was deleted"),
+        concerns=lambda found: (Concern((each.id, each.use), f"the ledger of {each.id} has changed") for each in found),
+    )
+    for done, name in enumerate(names, start=1):
+        if done > 1:  # an instance may have used it during the last deletion
+            _deletable(read_inventory(clients).items(), [name], "it was not deleted")
         clients.ebs.delete(name)
-        record(deleted=names[:done])
-        print(f"deleted {name}")
+        console.record(deleted=names[:done])
+        console.say(f"deleted {name}")
     return 0
 
 
@@ -183,10 +184,6 @@ def _deletable(found: Sequence[Item], names: Sequence[VolumeId], consequence: st
         if why is not None:
             raise Refused(f"{name} cannot be deleted: {why}; {consequence}. See `etcd-asg-agent volumes list`")
     return [by_id[name] for name in names]
-
-
-def _confirmed(selected: Sequence[Item]) -> bool:
-    return has_typed("delete", *_table(selected), WARNING)
 
 
 def _cost(found: Sequence[Item]) -> float:

@@ -9,10 +9,10 @@ from __future__ import annotations
 import argparse
 import math
 import re
-import sys
 from contextlib import suppress
 from pathlib import Path
 
+from agent.cli.shared import console
 from agent.cli.shared.settings_arguments import add_settings_arguments, load_settings
 from agent.model.faults import Refused, Unavailable
 from agent.model.ids import VOLUME_ID, InstanceId, VolumeId
@@ -85,7 +85,7 @@ def _new_volume(args: argparse.Namespace) -> int:
         verdict = f"was created for this launch of {found.launch.instance}"
     if why is not None:
         raise Refused(f"{args.volume} may hold data: {why}")
-    sys.stdout.write(f"{args.volume} {verdict}\n")
+    console.say(f"{args.volume} {verdict}")
     return 0
 
 

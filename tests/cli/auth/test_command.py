@@ -127,6 +127,16 @@ def test_a_refusal_changes_nothing(rig: Rig, capsys: pytest.CaptureFixture[str])
 
 
 @pytest.mark.etcd
+def test_a_client_that_loses_its_user_during_the_question_is_not_locked_out(rig: Rig) -> None:
+    etcd = rig.client()
+    etcd.add_user(rig.url, "app", "secret")
+    etcd.grant_role(rig.url, "app", "root")
+    with pytest.raises(Refused, match=r"things changed meanwhile .no user but root"):
+        rig.switch(rig.login("right")).enable(lambda: etcd.delete_user(rig.url, "app"), LONG)
+    assert not rig.is_on()
+
+
+@pytest.mark.etcd
 def test_if_root_has_another_password_the_switch_is_undone_and_root_keeps_it(rig: Rig) -> None:
     rig.client().add_user(rig.url, "root", "older")
     with pytest.raises(Unavailable, match="m1 confirmed no quorum"):

@@ -9,6 +9,7 @@ import pytest
 from agent.cli.main import parser_for
 from agent.cli.replace.command import replace_with
 from agent.cli.replace.plan import ABANDONED_AFTER, Setup
+from agent.cli.shared import console
 from agent.model.faults import Refused, Unavailable
 from agent.model.hold import Hold
 from agent.model.known import UnknownReason
@@ -42,11 +43,13 @@ class Scene:
         self.states, self.while_asking, self.reply, self.history = list(states), while_asking, reply, history
         self.termination, self.time, self.done = self, NOW, []
         self.own_hook_waits = True
+        self.setup = self.setup_after = Setup(has_hook=True)  # before and after the question
         self.stalls = []  # minutes, of the command during each check
 
     def run(self, *words):
         args = parser_for(["replace"]).parse_args(["replace", B, *words])
-        return replace_with(args, self, self, "cluster prod in account 1, region r", self.ask)
+        with console.running(args):
+            return replace_with(args, self, self, "cluster prod in account 1, region r", self.ask)
 
     def ask(self):
         self.done.append("ask")
@@ -61,7 +64,7 @@ class Scene:
 
     def before_a_change(self):
         self.time += timedelta(minutes=self.stalls.pop(0) if self.stalls else 0)
-        return self.state(), Setup(has_hook=True)
+        return self.state(), self.setup_after if self.done else self.setup
 
     def begin(self):
         self.done.append("terminate")
@@ -92,6 +95,14 @@ def test_it_asks_terminates_once_and_shows_each_stage_once(capsys):
     assert out.startswith(f"Replacing {B} of cluster prod in account 1, region r.\n")
     assert out.endswith(f"Done: {D} has replaced {B}, with the member {MEMBERS[D]}. The cluster is whole.\n")
     assert [err.count(each) for each in ("Terminating:Wait", "cannot tell: no answer", "2 of 3 members")] == [1, 1, 1]
+
+
+def test_a_disk_that_was_shown_as_kept_does_not_end_unasked():
+    scene = Scene(HEALTHY, REPLACED)
+    scene.setup = Setup(has_hook=True, volume="vol-1")
+    with pytest.raises(Refused, match=r"things changed meanwhile .*no kept volume"):
+        scene.run()
+    assert scene.done == ["ask"]
 
 
 def test_a_moved_member_is_called_the_same(capsys):

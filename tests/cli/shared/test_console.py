@@ -1,14 +1,13 @@
-"""`--json` on every command."""
+"""The streams, and `--json` on every command."""
 
 import argparse
 import json
-import sys
 
 import pytest
 
 from agent.cli.completion import all_parsers
 from agent.cli.main import main
-from agent.cli.shared.json_result import add_json_result, record
+from agent.cli.shared import console
 from agent.model.faults import Refused
 
 
@@ -24,15 +23,16 @@ def test_every_command_of_an_operator_has_it() -> None:
 def run(command, *words):
     parser = argparse.ArgumentParser()
     parser.set_defaults(command=command)
-    add_json_result(parser)
+    console.add_recorded_json(parser)
     args = parser.parse_args(words)
-    return args.command(args)
+    with console.running(args):
+        return args.command(args)
 
 
 def test_the_text_moves_to_standard_error(capsys) -> None:
     def command(_):
-        sys.stdout.write("deleted one\n")
-        record(deleted=["one"])
+        console.say("deleted one")
+        console.record(deleted=["one"])
         return 0
 
     assert run(command) == 0
@@ -45,7 +45,7 @@ def test_the_text_moves_to_standard_error(capsys) -> None:
 @pytest.mark.parametrize(("trouble", "said"), [(Refused("in use"), "in use"), (KeyboardInterrupt(), "interrupted")])
 def test_a_failure_keeps_what_was_done(trouble, said, capsys) -> None:
     def command(_):
-        record(deleted=["one"])
+        console.record(deleted=["one"])
         raise trouble
 
     with pytest.raises(type(trouble)):
