@@ -25,6 +25,7 @@ from agent.archive.search import (
 )
 from agent.interfaces import ChunkStore, Database
 from agent.model.aws.archived_objects import restore_commands
+from agent.model.bucket.catalogue import is_archive_undone, newest_first
 from agent.model.bucket.log_archive import CLEARLY_AFTER, ArchiveEnd, AtRevision, AtTime, ChunkHeader, Point, UnreadEnd
 from agent.model.bucket.snapshot import IMPORTED_GENERATION, ListedSnapshot, Manifest, Replayed, SnapshotName
 from agent.model.etcd.members import LogEnd
@@ -127,9 +128,9 @@ class Replayer(Generic[D]):
         """Make the test for a rollback that the rules could not make without this header."""
         chunk = next(self.store.listed(last.generation, last.number, 1), None)
         newest = next((base for _, base in self._snapshots(last.generation) if base is not None), None)
-        if chunk is None or newest is None or last.end <= newest.end:
+        if chunk is None or newest is None:
             return False
-        return not ArchiveEnd(chunk, last).extends(newest, self.listed)
+        return is_archive_undone(ArchiveEnd(chunk, last), newest, self.listed)
 
     def to_point(self, point: Point, only: GenerationNumber | None = None) -> Replay[D]:
         """Replay to this point in this generation, or else the newest that has it. Raise Refused if there is none."""
@@ -198,8 +199,7 @@ class Replayer(Generic[D]):
         self, generation: GenerationNumber, fits: Callable[[SnapshotName], bool] = lambda _: True
     ) -> Iterator[tuple[ListedSnapshot, Manifest | None]]:
         """Yield the generation's sound snapshots, newest first, with their manifests unless S3 has archived those."""
-        sound = (each for each in self.listed if each.sound and each.name.generation == generation and fits(each.name))
-        for each in sorted(sound, key=lambda each: each.name, reverse=True):
+        for each in newest_first((each for each in self.listed if fits(each.name)), generation):
             found = (None,) if each.manifest_archived else valid_manifests(self.manifest, [each.name])
             yield from ((each, base) for base in found)
 

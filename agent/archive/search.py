@@ -12,6 +12,7 @@ from itertools import chain, islice, tee
 
 from agent.interfaces import ChunkStore
 from agent.model.aws.archived_objects import Archived
+from agent.model.bucket.catalogue import newest_first
 from agent.model.bucket.log_archive import ArchiveEnd, ChunkHeader
 from agent.model.bucket.snapshot import ListedSnapshot, Manifest, SnapshotName
 from agent.model.etcd.members import Damaged
@@ -170,5 +171,4 @@ def newest_manifests(
     read: Callable[[SnapshotName], Manifest | None], listed: Iterable[ListedSnapshot], generation: GenerationNumber
 ) -> Iterator[Manifest]:
     """Yield the valid manifests of the generation's sound snapshots, newest first."""
-    own = (each.name for each in listed if each.sound and each.name.generation == generation)
-    return valid_manifests(read, sorted(own, reverse=True))
+    return valid_manifests(read, (each.name for each in newest_first(listed, generation)))

@@ -13,7 +13,7 @@ from agent.cli.shared.planned_round import plan_round
 from agent.cli.shared.remote_cluster import is_outside, look, read_fleet
 from agent.cli.shared.settings_arguments import add_settings_arguments, load_settings
 from agent.decide.situation import current_handover
-from agent.decide.upkeep.snapshots import newest_snapshot
+from agent.model.bucket.catalogue import newest_snapshot
 from agent.model.bucket.handover import Handover, is_unmanaged
 from agent.model.etcd.cluster import Member, Membership, MemberStatus
 from agent.model.etcd.members import MemberEntry

@@ -13,6 +13,7 @@ from agent.cli.shared.planned_round import plan_round
 from agent.cli.shared.remote_cluster import as_observation, ask_agents, is_outside, read_aws, read_fleet, reader_of
 from agent.cli.shared.settings_arguments import add_settings_arguments, load_settings
 from agent.decide.shared.hold import current_hold
+from agent.model.bucket.catalogue import newest_first
 from agent.model.decision import plain_names
 from agent.model.hold import Hold
 from agent.model.known import NOT_ASKED, Unknown
@@ -158,11 +159,9 @@ def _evidence_lines(o: Observation, name: str, value: Any, policy: Policy) -> li
     if name == "reports" and not isinstance(o.reports, Unknown) and o.reports:
         return [report_line(each, policy) for each in o.reports]
     if name == "snapshots" and not isinstance(o.snapshots, Unknown) and o.snapshots:
-        sound = [each for each in o.snapshots if each.sound]
+        sound = newest_first(o.snapshots)
         newest = (
-            f"; the newest is {sound[-1].name}, {duration(timedelta(seconds=sound[-1].age_seconds))} old"
-            if sound
-            else ""
+            f"; the newest is {sound[0].name}, {duration(timedelta(seconds=sound[0].age_seconds))} old" if sound else ""
         )
         return [f"{len(sound)} of {len(o.snapshots)} are sound{newest}"]
     return _as_json(value)

@@ -16,6 +16,7 @@ from agent.archive.search import archive_end, chunk_with, end_of_series_after
 from agent.bucket.chunk_store import chunk_key
 from agent.interfaces import Bucket, ChunkStore, Replication
 from agent.model.aws.replication import Arrival, SourceObject
+from agent.model.bucket.catalogue import newest_first
 from agent.model.bucket.generation import GenerationRecord
 from agent.model.bucket.log_archive import ChunkHeader
 from agent.model.bucket.snapshot import IMPORTED_GENERATION, ListedSnapshot, Manifest, SnapshotName
@@ -67,7 +68,7 @@ class CopyCheck:
     def measure(self, head: GenerationRecord, now: datetime) -> Copy:
         """Return how far the copy is behind the bucket, and a needed object that will not arrive by itself."""
         self._seen, self._asked = {}, 0
-        sound = sorted((each for each in self._bucket.snapshots() if each.sound), key=lambda each: each.name)[::-1]
+        sound = newest_first(self._bucket.snapshots())
         own = [each for each in sound if IMPORTED_GENERATION < each.name.generation <= head.generation]
         base = next((each for each in own if self._have_arrived(_keys(each))), None)
         behind = None if base is None else self._behind(base.name, own[0].name, head, now)

@@ -25,6 +25,7 @@ from agent.decide.situation import without_a_cluster
 from agent.decide.upgrade.installed_version import changes_version
 from agent.decide.upkeep import snapshots
 from agent.decide.volumes.copy_expiry import may_expire_copies
+from agent.model.bucket.catalogue import newest_snapshot
 from agent.model.bucket.handover import applying_to
 from agent.model.bucket.log_archive import ShippingState, check_every
 from agent.model.decision.tasks import TaskEnded, TaskRunning, blocking_task
@@ -200,7 +201,7 @@ def snapshots_every(o: Observation, memory: Memory, policy: Policy) -> timedelta
     head, listed = memory.bucket.head, memory.snapshots.listed
     if head is None or listed is None or memory.snapshots.read_at is None:
         return _interval_without_snapshot(o, memory, policy)
-    newest = snapshots.newest_snapshot(head, listed)
+    newest = newest_snapshot(head, listed)
     age = snapshots.last_snapshot_age(head, listed)
     read = memory.snapshots.manifest  # a late initial member has only its source's, and cannot ship with that
     if newest is None or age is None or (read is not None and read.name.generation != head.generation):

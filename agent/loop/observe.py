@@ -23,7 +23,7 @@ from agent.decide.polling import (
 )
 from agent.decide.recovery.loss import missing_volumes
 from agent.decide.recovery.revisions import generations_without_snapshot
-from agent.decide.recovery.source import manifest_wanted, unrecorded
+from agent.decide.recovery.source import manifest_wanted
 from agent.decide.recovery.unused_generation import may_begin_empty
 from agent.decide.recovery.volume_whereabouts import DESCRIBE_EVERY
 from agent.decide.shared.failover import has_unhealthy_member, polls_other_members
@@ -38,6 +38,7 @@ from agent.loop.new_connections import with_local_tls, with_peers_tls
 from agent.loop.other_members import with_metrics, with_others
 from agent.model.aws.fleet import Fleet
 from agent.model.aws.partial_listing import described
+from agent.model.bucket.catalogue import unrecorded
 from agent.model.bucket.generation import FIRST_GENERATION, Claim, FiledReport, GenerationRecord
 from agent.model.bucket.handover import may_have_unmanaged_members
 from agent.model.bucket.kept_volumes import entry_of

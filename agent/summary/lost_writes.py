@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from contextlib import suppress
 
-from agent.decide.recovery.source import source_snapshot_of
+from agent.model.bucket.catalogue import source_snapshot_of
 from agent.model.bucket.generation import GenerationRecord, ReportedData
 
 EMPTY_DIGEST = "f6fc8ab6357abf85003a56c5c62683fc0d7b8be6a3ac371f05e11f43bb853268"

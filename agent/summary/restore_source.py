@@ -6,7 +6,7 @@ from collections.abc import Collection
 from datetime import timedelta
 
 from agent.decide.recovery.replay import archive_beyond
-from agent.decide.recovery.source import best_snapshot, source_snapshot_of
+from agent.model.bucket.catalogue import best_snapshot, source_snapshot_of
 from agent.model.bucket.generation import ADOPTED, REWRITTEN, GenerationRecord
 from agent.model.bucket.log_archive import ArchiveEnd, ChunkHeader
 from agent.model.bucket.snapshot import ListedSnapshot, Manifest

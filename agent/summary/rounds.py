@@ -9,15 +9,14 @@ from datetime import datetime, timedelta
 from agent.decide.lifecycle.requested_restart import why_it_would_stay_down, why_not_now
 from agent.decide.recovery.loss import Lost, NotProven, excluded_ids, missing_volumes
 from agent.decide.recovery.operator_steps import way_out
-from agent.decide.recovery.source import unrecorded
 from agent.decide.recovery.volume_whereabouts import awaited_volumes
 from agent.decide.shared.voters import voters_wanted
 from agent.decide.table import build_situation
 from agent.decide.upkeep.certificates import other_minor_installed, why_restart_would_fail
-from agent.decide.upkeep.snapshots import newest_snapshot
 from agent.model.aws.dns import endpoint_of
 from agent.model.aws.fleet import FleetDescription
 from agent.model.aws.partial_listing import described
+from agent.model.bucket.catalogue import newest_snapshot, unrecorded
 from agent.model.bucket.generation import FIRST_GENERATION, Formed, GenerationRecord, ReportedData
 from agent.model.bucket.handover import UNMANAGED, Handover, applying_to, is_unmanaged
 from agent.model.bucket.kept_volumes import Ledger

@@ -15,8 +15,8 @@ from enum import Enum
 from typing import get_args
 
 from agent.decide.shared.hold import current_hold
-from agent.decide.upkeep.snapshots import newest_snapshot
 from agent.model.aws.spot import SpotAction
+from agent.model.bucket.catalogue import newest_snapshot
 from agent.model.bucket.log_archive import ShippingState
 from agent.model.bucket.snapshot import ListedSnapshot, RestoreTestRecord, RestoreTestResult
 from agent.model.decision.names import external_name

@@ -17,10 +17,10 @@ from agent.cli.recover.plan.report import RecoveryReport
 from agent.cli.shared.cluster import read_membership
 from agent.decide.recovery.loss import member_lists_of
 from agent.decide.recovery.revisions import generations_without_snapshot
-from agent.decide.recovery.source import best_snapshot, newest_unrecorded
 from agent.decide.shared.unmanaged import unmanaged_urls
 from agent.interfaces import Bucket
 from agent.model.aws.fleet import Fleet
+from agent.model.bucket.catalogue import best_snapshot, newest_unrecorded
 from agent.model.bucket.generation import FIRST_GENERATION, FiledReport, Formed, GenerationRecord
 from agent.model.bucket.handover import applying_to, may_have_unmanaged_members
 from agent.model.bucket.snapshot import IMPORTED_GENERATION, ListedSnapshot, Manifest

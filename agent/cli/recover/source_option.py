@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING
 
 from agent.cli.keys.download import Source
 from agent.cli.recover.plan import choice, suggestions
-from agent.cli.recover.plan.older_snapshot import lost_by, newest_readable
+from agent.cli.recover.plan.older_snapshot import lost_by
 from agent.cli.recover.plan.report import Liveness, RecoveryReport, liveness_of
 from agent.cli.recover.request import Request, Rewind
 from agent.cli.shared.on_an_instance import session_line
@@ -19,6 +19,7 @@ from agent.cli.snapshot.point_argument import is_point, point_argument
 from agent.cli.snapshot.points import Reached
 from agent.cli.snapshot.states import choose
 from agent.decide.recovery import archived_snapshot
+from agent.model.bucket.catalogue import newest_readable
 from agent.model.bucket.log_archive import Point
 from agent.model.bucket.snapshot import BackupInspection, SnapshotName
 from agent.model.etcd.cluster import Membership

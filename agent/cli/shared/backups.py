@@ -12,6 +12,7 @@ from agent.cli.shared import console
 from agent.cli.shared.own_clock import own_clock_warnings
 from agent.cli.shared.progress import counting, progress
 from agent.cli.shared.times import EXAMPLES, describe_time, read_time
+from agent.model.bucket.catalogue import newest_first
 from agent.model.bucket.log_archive import AtTime
 from agent.model.faults import Refused, try_read
 from agent.model.known import Unknown, UnknownReason
@@ -107,7 +108,7 @@ def _deleted_earlier(view: PastObjects, past: Wiring) -> Iterator[str]:
     """
     from agent.bucket.chunk_store import chunk_folder
 
-    newest = max((each.name for each in past.bucket.snapshots() if each.sound), default=None)
+    newest = next((each.name for each in newest_first(past.bucket.snapshots())), None)
     if newest is not None and (began := view.first_deletion(chunk_folder(newest.generation), newest.taken_at)):
         why = "chunks of the log archive that follow the newest snapshot were deleted before that time"
         yield f"WRITES MAY BE MISSING: {why}. To keep them, use --as-of {time_argument(began)}"

@@ -4,9 +4,8 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
-from agent.decide.recovery.source import best_snapshot, newest_unrecorded
+from agent.model.bucket.catalogue import best_snapshot, newest_first, newest_unrecorded
 from agent.model.bucket.generation import GenerationRecord
-from agent.model.bucket.rollback import not_undone
 from agent.model.bucket.snapshot import SUFFIXES, ListedSnapshot, SnapshotName
 from agent.model.faults import Refused
 
@@ -18,7 +17,7 @@ def latest(head: GenerationRecord | None, listed: Sequence[ListedSnapshot]) -> S
     """
     if head is not None:
         return None if newest_unrecorded(head, listed) else best_snapshot(head, listed)
-    return max((each.name for each in not_undone(listed)), default=None)
+    return next((each.name for each in newest_first(listed)), None)
 
 
 def parse_name(text: str) -> SnapshotName | None:

@@ -16,6 +16,7 @@ from agent.cli.shared.settings_arguments import add_settings_arguments, load_set
 from agent.cli.snapshot.point_argument import HISTORY_HELP, SELECTOR_METAVAR, Selector, selector_argument
 from agent.cli.snapshot.states import States, choose
 from agent.etcd.key_value import KeyValue, lease_text
+from agent.model.bucket.catalogue import newest_first
 from agent.model.bucket.log_archive import Point
 from agent.model.faults import Refused
 from agent.model.units import duration
@@ -108,8 +109,8 @@ def _why_absent(deletion: Entry | None, index: KeyIndex, snapshots: Snapshots) -
         return f"it was never written up to that revision{later}"
     sound = (
         each.name
-        for each in snapshots.listed
-        if each.sound and (each.name < index.name or (index.is_replayed and each.name == index.name))
+        for each in newest_first(snapshots.listed)
+        if each.name < index.name or (index.is_replayed and each.name == index.name)
     )
     older = max((each for each in sound if each.revision < compacted), default=None)
     hint = "the bucket has no snapshot from before that" if older is None else f"try --from {older}"

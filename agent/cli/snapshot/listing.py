@@ -13,8 +13,8 @@ from agent.cli.shared import console
 from agent.cli.shared.snapshot_names import latest
 from agent.cli.snapshot.reach import Period, periods
 from agent.decide.recovery import archived_snapshot
-from agent.decide.recovery.source import source_snapshot_of
 from agent.interfaces import ChunkStore
+from agent.model.bucket.catalogue import source_snapshot_of
 from agent.model.bucket.generation import GenerationRecord
 from agent.model.bucket.snapshot import DATA, MANIFEST, ListedSnapshot, Manifest, SnapshotName
 from agent.model.etcd.versions import is_newer_minor

@@ -6,6 +6,7 @@ from collections.abc import Iterable
 from dataclasses import dataclass
 from datetime import UTC, datetime
 
+from agent.model.bucket.catalogue import newest_first
 from agent.model.bucket.generation import GenerationRecord
 from agent.model.bucket.log_archive import CLEARLY_AFTER, AtRevision, AtTime, ChunkHeader, Point
 from agent.model.bucket.rollback import not_undone
@@ -106,7 +107,7 @@ def gap_warnings(
         warnings.append(f"the next chunk of the log archive is damaged: {missing} may be missing")
     if following is not None and following.series != used.series:
         warnings.append(f"the log archive has a gap until {timestamp(following.at)}: {missing} may be missing")
-    earlier = (each.name for each in listed if each.sound and each.name.taken_at <= point.time)
+    earlier = (each.name for each in newest_first(each for each in listed if each.name.taken_at <= point.time))
     ahead = [each for each in earlier if (each.generation, each.revision) > (used.generation, revision)]
     if ahead and (following is None or warnings or following.at - point.time > CLEARLY_AFTER):
         warnings.append(f"{missing} are missing: `recover --from {max(ahead)}` is nearer to it")

@@ -22,7 +22,7 @@ from agent.cli.shared.exit_codes import EXIT_FAILED
 from agent.cli.shared.settings_arguments import add_settings_arguments, load_settings
 from agent.cli.upgrade import plan
 from agent.decide.upgrade.checks import Problem
-from agent.decide.upkeep.snapshots import newest_snapshot
+from agent.model.bucket.catalogue import newest_snapshot
 from agent.model.bucket.snapshot import Manifest
 from agent.model.decision.reasons import Blocker
 from agent.model.etcd.cluster import Member, Membership

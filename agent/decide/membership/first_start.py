@@ -22,9 +22,10 @@ from agent.decide.recovery import archived_snapshot
 from agent.decide.recovery.backup_versions import version_in_file
 from agent.decide.recovery.outage import describe_outage
 from agent.decide.recovery.reports import was_reported_as_spent
-from agent.decide.recovery.source import from_snapshot, source_snapshot_of
+from agent.decide.recovery.source import from_snapshot
 from agent.decide.recovery.stuck_tasks import alert_if_stuck
 from agent.decide.situation import Situation, do, wait
+from agent.model.bucket.catalogue import source_snapshot_of
 from agent.model.bucket.generation import Claim, GenerationRecord, SourceSnapshot
 from agent.model.bucket.snapshot import IMPORTED_GENERATION, Manifest
 from agent.model.decision import actions

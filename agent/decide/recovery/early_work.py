@@ -19,9 +19,9 @@ from dataclasses import replace
 from agent.decide.recovery import archived_snapshot
 from agent.decide.recovery.loss import Lost, judge_loss
 from agent.decide.recovery.replay import replay_first
-from agent.decide.recovery.source import best_snapshot
 from agent.decide.situation import Situation, do
 from agent.model.aws.fleet import InstanceState
+from agent.model.bucket.catalogue import best_snapshot
 from agent.model.bucket.generation import LeaderView
 from agent.model.bucket.snapshot import Manifest
 from agent.model.decision.actions import BeginTask, Decision

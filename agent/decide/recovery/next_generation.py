@@ -33,14 +33,7 @@ from agent.decide.recovery.backup_versions import stands_in_for, version_to_reco
 from agent.decide.recovery.loss import Lost, NotProven, judge_loss
 from agent.decide.recovery.replay import replay_first
 from agent.decide.recovery.revisions import NOT_RAISED, generations_without_snapshot, revision_bump
-from agent.decide.recovery.source import (
-    best_snapshot,
-    best_survivors,
-    from_snapshot,
-    holds_all_of,
-    unrecorded,
-    what_to_do_about,
-)
+from agent.decide.recovery.source import best_survivors, from_snapshot, holds_all_of, what_to_do_about
 from agent.decide.recovery.stuck_tasks import alert_if_stuck, describe_progress
 from agent.decide.recovery.unused_generation import never_served
 from agent.decide.recovery.volume_rescue import alert_on_older_agent, alert_on_unrescued_volume
@@ -48,6 +41,7 @@ from agent.decide.shared.hold import current_hold
 from agent.decide.shared.hooks import hook_is_due, pending_hook
 from agent.decide.shared.large_fleet import min_fleet_interval
 from agent.decide.situation import Situation, do, wait
+from agent.model.bucket.catalogue import best_snapshot, unrecorded
 from agent.model.bucket.generation import (
     PASSED_OVER,
     PROVEN_AT,

@@ -19,6 +19,7 @@ from agent.decide.recovery.backup_versions import no_instance_reads
 from agent.decide.recovery.source import best_survivor, best_survivors, has_every_write
 from agent.decide.recovery.stuck_tasks import alert_if_stuck, describe_progress, stuck
 from agent.decide.situation import Situation, do, wait
+from agent.model.bucket.catalogue import reach_beyond
 from agent.model.bucket.generation import GenerationRecord, Report, fresh_reports
 from agent.model.bucket.log_archive import ArchiveEnd, ChunkHeader, UnreadEnd
 from agent.model.bucket.snapshot import ListedSnapshot, Manifest
@@ -76,18 +77,17 @@ def replay_first(s: Situation, newest: Manifest | None, with_data: Sequence[Repo
 
 def archive_beyond(o: Observation, newest: Manifest, with_data: Sequence[Report]) -> ChunkHeader | UnreadEnd | None:
     """Return the archive's end if it may be ahead of both other sources by raft's rule, and was not replayed yet."""
-    archive, listed = o.log_archive, known_or(o.snapshots, ())
-    if not isinstance(archive, ArchiveEnd):
+    archive = o.log_archive
+    reach = reach_beyond(newest, archive, known_or(o.snapshots, ())) if isinstance(archive, ArchiveEnd) else None
+    if reach is None:
         return None
-    end = archive.last or UnreadEnd(newest.name.generation, archive.newest.number)
+    end = reach.at_most
     if isinstance(end, UnreadEnd):
-        is_ahead = isinstance(o.head, GenerationRecord) and o.head.generation == end.generation
-        is_ahead = is_ahead and not has_every_write(with_data)
-    else:
-        survivor = best_survivor(with_data)
-        is_covered = survivor is not None and survivor.position is not None and survivor.position.end >= end.end
-        is_ahead = archive.extends(newest, listed) and not is_covered
-    return end if is_ahead and (newest.replayed is None or newest.replayed.chunk < end.number) else None
+        is_own = isinstance(o.head, GenerationRecord) and o.head.generation == end.generation
+        return end if is_own and not has_every_write(with_data) else None
+    survivor = best_survivor(with_data)
+    is_covered = survivor is not None and survivor.position is not None and survivor.position.end >= end.end
+    return None if is_covered else end
 
 
 def awaited_snapshot(newest: Manifest, listed: Iterable[ListedSnapshot]) -> ListedSnapshot | None:

@@ -4,22 +4,18 @@ Surviving members come first, because a raft log has writes that no snapshot has
 higher last term wins, then the longer log. The log must also have every entry that any member knows to be committed,
 because an uncommitted branch can have a later term. The current term is no guide: a member that was partitioned for an
 hour has the highest term and the shortest log.
-
-A snapshot qualifies only if it is in the generation's history: its own, its source snapshot, or one older than that.
-What a fenced generation wrote after its successor started never qualifies, whatever its revision.
 """
 
 from __future__ import annotations
 
 from collections.abc import Iterable, Sequence
 
+from agent.model.bucket.catalogue import best_snapshot, source_snapshot_of
 from agent.model.bucket.generation import Claim, GenerationRecord, Report, ReportedData
-from agent.model.bucket.rollback import not_undone
-from agent.model.bucket.snapshot import IMPORTED_GENERATION, MANIFEST, ListedSnapshot, Manifest, SnapshotName
+from agent.model.bucket.snapshot import ListedSnapshot, Manifest, SnapshotName
 from agent.model.decision.advice import Advice, Step, repair, run
 from agent.model.etcd.members import LogEnd
 from agent.model.host.disk import Data, Disk
-from agent.model.ids import GenerationNumber
 from agent.model.known import Unknown
 from agent.model.observation import Observation
 
@@ -69,35 +65,6 @@ def holds_all_of(manifest: Manifest, survivor: Report) -> bool:
     return same_cluster and committed and manifest.end >= survivor.position.end
 
 
-def source_snapshot_of(record: GenerationRecord) -> SnapshotName | None:
-    """Return the name of the generation's source snapshot, or None if it has none or its key is no snapshot name."""
-    return None if record.seed is None else SnapshotName.parse(record.seed.manifest.removesuffix(MANIFEST))
-
-
-def best_snapshot(record: GenerationRecord, listed: Iterable[ListedSnapshot]) -> SnapshotName | None:
-    """Return the newest snapshot that this generation can be restored from.
-
-    If an operator started it from an undone snapshot, the other snapshots of older generations are rejected history.
-    """
-    listed = tuple(listed)
-    source = source_snapshot_of(record)
-    if any(each.name == source and (each.undone or (each.sound and each not in not_undone(listed))) for each in listed):
-        listed = tuple(each for each in listed if each.name.generation == record.generation or each.name == source)
-    usable = (each for each in not_undone(listed) if is_in_history(each.name, record))
-    newest = max(usable, key=history_order, default=None)
-    return None if newest is None else newest.name
-
-
-def unrecorded(head: GenerationRecord | None, listed: Iterable[ListedSnapshot]) -> tuple[ListedSnapshot, ...]:
-    """Return the snapshots of later generations than the newest record's. Even a bad one shows that its cluster ran."""
-    newest = IMPORTED_GENERATION if head is None else head.generation
-    return tuple(each for each in listed if each.name.generation > newest)
-
-
-def newest_unrecorded(head: GenerationRecord | None, listed: Iterable[ListedSnapshot]) -> SnapshotName | None:
-    return max((each.name for each in unrecorded(head, listed) if each.sound), default=None)
-
-
 def what_to_do_about(later: Iterable[ListedSnapshot]) -> Advice:
     """Return the advice for snapshots that are `unrecorded`."""
     is_sound = any(each.sound for each in later)
@@ -112,22 +79,6 @@ def what_to_do_about(later: Iterable[ListedSnapshot]) -> Advice:
 def from_snapshot(only_if: str) -> Step:
     """Return the step that recovers from a snapshot of the operator's choice, without any later write."""
     return run("etcd-asg-agent recover --from MANIFEST", only_if=only_if, may_lose_writes=True)
-
-
-def history_order(listed: ListedSnapshot) -> tuple[GenerationNumber, int, float, SnapshotName]:
-    """Return a sort key: by generation, then by revision, then by the time of storage in the bucket.
-
-    A later snapshot of the same revision can have newer leases, users and members. The time in its name is unreliable,
-    because it comes from the clock of the instance that took it.
-    """
-    return listed.name.generation, listed.name.revision, -listed.age_seconds, listed.name
-
-
-def is_in_history(name: SnapshotName, record: GenerationRecord) -> bool:
-    """Return whether the snapshot is in this generation's history. An unused import is not: it may be abandoned."""
-    source = source_snapshot_of(record)
-    older = source is not None and name <= source and name.generation != IMPORTED_GENERATION
-    return name.generation == record.generation or name == source or older
 
 
 def manifest_wanted(record: GenerationRecord, o: Observation) -> SnapshotName | None:

@@ -19,8 +19,9 @@ from collections.abc import Iterator
 from typing import Any
 
 from agent.decide.recovery.loss import Lost
-from agent.decide.recovery.source import has_every_write, holds_all_of, is_in_history
+from agent.decide.recovery.source import has_every_write, holds_all_of
 from agent.decide.situation import Situation
+from agent.model.bucket.catalogue import is_in_history
 from agent.model.bucket.generation import PASSED_OVER, GenerationRecord
 from agent.model.bucket.log_archive import ArchiveEnd
 from agent.model.bucket.snapshot import ListedSnapshot, Manifest

@@ -6,7 +6,7 @@ from collections.abc import Iterator, Mapping
 from dataclasses import dataclass
 from datetime import timedelta
 
-from agent.decide.upkeep.snapshots import newest_snapshot
+from agent.model.bucket.catalogue import newest_snapshot
 from agent.model.bucket.generation import GenerationRecord
 from agent.model.bucket.rollback import is_current
 from agent.model.bucket.snapshot import Manifest

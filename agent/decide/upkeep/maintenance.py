@@ -25,8 +25,8 @@ from datetime import timedelta
 
 from agent.decide.shared.voters import has_enough_voters
 from agent.decide.situation import Situation, do, wait
-from agent.decide.upkeep.snapshots import newest_snapshot
 from agent.model.aws.fleet import Fleet
+from agent.model.bucket.catalogue import newest_snapshot
 from agent.model.decision.actions import AlertOperator, BeginTask, Compact, Decision, Disarm
 from agent.model.decision.advice import terminate
 from agent.model.decision.reasons import Blocker, Reason

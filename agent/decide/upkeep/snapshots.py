@@ -20,13 +20,13 @@ from collections.abc import Collection
 from datetime import datetime, timedelta
 
 from agent.decide.recovery import archived_snapshot
-from agent.decide.recovery.source import best_snapshot, history_order
 from agent.decide.shared.failover import STAND_IN_AFTER
 from agent.decide.situation import Situation, do
+from agent.model.bucket.catalogue import best_snapshot, newest_first, newest_snapshot
 from agent.model.bucket.generation import GenerationRecord
 from agent.model.bucket.log_archive import ShippingState
 from agent.model.bucket.retention import expired
-from agent.model.bucket.rollback import above_revision, is_ahead, is_current, not_undone
+from agent.model.bucket.rollback import above_revision, is_ahead, is_current
 from agent.model.bucket.snapshot import ListedSnapshot, Manifest, Origin
 from agent.model.decision.actions import BeginTask, Decision, ExpireSnapshots
 from agent.model.decision.tasks import RestoreTest, TakeSnapshot, TaskRunning
@@ -107,22 +107,13 @@ def snapshot_turn(membership: Membership | Unknown, local: MemberStatus | Unknow
     return order.index(local.member_id) if local.member_id in order else None
 
 
-def newest_snapshot(record: GenerationRecord, listed: tuple[ListedSnapshot, ...]) -> ListedSnapshot | None:
-    """Return this generation's newest sound snapshot. Snapshots of other generations do not protect its writes."""
-    return max(_sound_snapshots(record, listed), key=history_order, default=None)
-
-
 def last_snapshot_age(record: GenerationRecord, listed: tuple[ListedSnapshot, ...]) -> timedelta | None:
     """Return the age of this generation's last stored sound snapshot by the bucket's clock, or None if there is none.
 
     The last one stored need not be the newest, because a lagging voter may have taken it. If the age of the newest
     counted, another snapshot would be due right away.
     """
-    return min((timedelta(seconds=each.age_seconds) for each in _sound_snapshots(record, listed)), default=None)
-
-
-def _sound_snapshots(record: GenerationRecord, listed: tuple[ListedSnapshot, ...]) -> list[ListedSnapshot]:
-    return [each for each in not_undone(listed) if each.name.generation == record.generation]
+    return min((timedelta(seconds=each.age_seconds) for each in newest_first(listed, record.generation)), default=None)
 
 
 def _is_due(s: Situation, record: GenerationRecord, listed: tuple[ListedSnapshot, ...], turn: int) -> bool:

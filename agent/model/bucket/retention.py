@@ -9,8 +9,9 @@ from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from dataclasses import replace
 from datetime import timedelta
 
+from agent.model.bucket.catalogue import source_snapshot_of
 from agent.model.bucket.generation import GenerationRecord
-from agent.model.bucket.snapshot import IMPORTED_GENERATION, MANIFEST, ListedSnapshot, SnapshotName
+from agent.model.bucket.snapshot import IMPORTED_GENERATION, ListedSnapshot, SnapshotName
 from agent.model.policy import Policy
 
 KEEP_UNUSABLE_FOR = timedelta(days=1)
@@ -86,7 +87,7 @@ def _by_counts(stored: Collection[SnapshotName], policy: Policy) -> set[Snapshot
 def _always_kept(sound: Sequence[SnapshotName], head: GenerationRecord) -> Iterator[tuple[SnapshotName, str]]:
     for name in {name.generation: name for name in sorted(sound)}.values():
         yield name, f"the newest sound snapshot of generation {name.generation}"
-    source = None if head.seed is None else SnapshotName.parse(head.seed.manifest.removesuffix(MANIFEST))
+    source = source_snapshot_of(head)
     if source is not None:
         yield source, f"generation {head.generation} was restored from it"
 

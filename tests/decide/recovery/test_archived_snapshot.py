@@ -9,10 +9,11 @@ from typing import Any
 import pytest
 
 from agent.cli.recover.plan.choice import FromSnapshot, FromSurvivor, RecoveryPlan, Source, plan_recovery
-from agent.cli.recover.plan.older_snapshot import lost_by, newest_readable
+from agent.cli.recover.plan.older_snapshot import lost_by
 from agent.cli.recover.plan.report import RecoveryReport
 from agent.loop.facts import Reads, facts_to_read
 from agent.model.aws.archived_objects import Archived
+from agent.model.bucket.catalogue import newest_readable
 from agent.model.bucket.snapshot import ListedSnapshot
 from agent.model.decision.actions import AlertOperator, BeginTask, NoAction, Wait
 from agent.model.decision.reasons import Blocker, Reason

@@ -7,8 +7,8 @@ from typing import Any
 
 import pytest
 
-from agent.decide.recovery.source import best_snapshot, best_survivor, manifest_wanted, source_snapshot_of
-from agent.decide.upkeep.snapshots import newest_snapshot
+from agent.decide.recovery.source import best_survivor, manifest_wanted
+from agent.model.bucket.catalogue import best_snapshot, newest_snapshot, source_snapshot_of
 from agent.model.bucket.generation import ReportedData
 from agent.model.host.disk import Data, Disk, Stage
 from agent.model.ids import GenerationNumber

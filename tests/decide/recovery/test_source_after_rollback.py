@@ -9,8 +9,8 @@ import pytest
 
 from agent.cli.recover.plan.choice import FromSnapshot, RecoveryPlan, plan_recovery
 from agent.decide.recovery.loss import excluded_ids, known_log_end
-from agent.decide.recovery.source import best_snapshot
 from agent.loop.facts import Reads, facts_to_read
+from agent.model.bucket.catalogue import best_snapshot
 from agent.model.bucket.generation import FIRST_GENERATION, FiledReport
 from agent.model.bucket.retention import expired
 from agent.model.bucket.rollback import above_revision, not_undone

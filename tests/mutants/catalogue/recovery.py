@@ -119,7 +119,7 @@ MUTANTS = (
         "the-oldest-snapshot",
         "All writes since the first snapshot are lost.",
         WALKS,
-        replaces("best_snapshot", "max", "min"),
+        replaces("best_snapshot", "candidates(...)", "reversed(candidates(record, listed))"),
         times=MANY,
     ),
     Mutant(
@@ -132,7 +132,7 @@ MUTANTS = (
         "revisions-of-two-generations-are-compared",
         "A generation began at a lower revision, so its predecessor's snapshot seems newer than its own.",
         "tests/decide/recovery/test_source.py",
-        sets("best_snapshot", "key", "lambda each: each.name.revision"),
+        sets("newest_first", "key", "lambda each: each.name.revision"),
     ),
     Mutant(
         "an-abandoned-import-is-restored",

@@ -49,7 +49,7 @@ MUTANTS = (
         "uploads-that-broke-off-count",
         "Data without a manifest counts as the newest snapshot, which delays the next one.",
         "tests/decide/upkeep/test_snapshots.py",
-        replaces("_sound_snapshots", "not_undone(...)", "..."),
+        replaces("newest_first", "not_undone(...)", "..."),
     ),
     Mutant(
         "a-failed-snapshot-is-tried-again-at-once",
@@ -81,11 +81,7 @@ MUTANTS = (
         "an-archived-snapshot-is-passed-over",
         "Recovery takes an older snapshot without asking, and later writes are lost.",
         "tests/decide/recovery/test_archived_snapshot.py",
-        replaces(
-            "best_snapshot",
-            "(each for each in not_undone(listed) if ...)",
-            "(each for each in listed if each.sound and not each.archived and ...)",
-        ),
+        replaces("best_snapshot", "candidates(...)", "filter(None, [newest_readable(record, listed)])"),
     ),
     Mutant(
         "an-archived-manifest-is-not-waited-for",

@@ -20,6 +20,7 @@ from agent.cli.shared.scratch import scratch_directory
 from agent.etcd.files import bolt, kept_keys
 from agent.host.scratch import translate_copy_errors, working_folder
 from agent.host.scratch_database import require_room
+from agent.model.bucket.catalogue import newest_first
 from agent.model.bucket.snapshot import IMPORTED_GENERATION, Manifest, Origin, SnapshotName
 from agent.model.faults import Refused
 from agent.model.known import UnknownReason
@@ -84,8 +85,8 @@ class Databases:
             if replay is not None:
                 yield replay.database.path
                 return
-            names = [each.name for each in replayer.listed if each.sound and each.name.generation == generation]
-            newest = self.tasks.manifest(max(names)) if names else None
+            names = [each.name for each in newest_first(replayer.listed, generation)]
+            newest = self.tasks.manifest(names[0]) if names else None
             if newest is None or (last is not None and newest.end.index < last.end.index):
                 raise Refused(f"no snapshot has the last state of generation {generation}", UnknownReason.FAILED)
             yield files.enter_context(self.of_snapshot(newest))

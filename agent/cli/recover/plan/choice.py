@@ -22,11 +22,7 @@ from agent.decide.formation.initial_members import left_out
 from agent.decide.recovery import archived_snapshot
 from agent.decide.recovery.loss import NotProven, member_lists_of
 from agent.decide.recovery.revisions import NOT_RAISED, RESTART_WATCHERS, known_records, revision_bump
-from agent.decide.recovery.source import (
-    best_snapshot,
-    is_in_history,
-    unrecorded,
-)
+from agent.model.bucket.catalogue import best_snapshot, is_in_history, unrecorded
 from agent.model.bucket.generation import ADOPTED, FIRST_GENERATION, REWRITTEN, Exclusion
 from agent.model.bucket.handover import UNMANAGED, named_members
 from agent.model.bucket.snapshot import (

@@ -15,9 +15,8 @@ from datetime import datetime, timedelta
 from enum import Enum, auto
 
 from agent.cli.recover.plan.other_backups import MOST_REVISIONS, MOST_SKIPPED
-from agent.decide.recovery.source import history_order, source_snapshot_of
+from agent.model.bucket.catalogue import newest_first, source_snapshot_of
 from agent.model.bucket.generation import GenerationRecord
-from agent.model.bucket.rollback import not_undone
 from agent.model.bucket.sites import OLD_SITE, Move, OldSite
 from agent.model.bucket.snapshot import IMPORTED_GENERATION, ListedSnapshot, Manifest, SnapshotName
 from agent.model.etcd.members import LogEnd
@@ -103,8 +102,7 @@ class Copy:
 
 def newest_snapshot(head: GenerationRecord | None, listed: Sequence[ListedSnapshot]) -> SnapshotName | None:
     """Return the newest generation's best snapshot that has arrived: one of its own, or else its source."""
-    sound = not_undone(listed)
-    own = max((each for each in sound if each.name.generation != IMPORTED_GENERATION), key=history_order, default=None)
+    own = next((each for each in newest_first(listed) if each.name.generation != IMPORTED_GENERATION), None)
     source = None if head is None else source_snapshot_of(head)
     is_behind = head is not None and (own is None or own.name.generation < head.generation)
     if is_behind and any(each.sound and each.name == source for each in listed):
@@ -124,7 +122,7 @@ def why_refused(copy: Copy, source: Manifest, own: Sequence[ListedSnapshot]) -> 
             f"{copy.name} shows generation {copy.highest_generation}, which is forged: add --as-of, with a time before"
         )
     assert source.replayed is not None
-    better = max((each.name for each in own if each.sound and each.name >= source.replayed.base), default=None)
+    better = next((each.name for each in newest_first(own) if each.name >= source.replayed.base), None)
     if copy.way is OldSiteIs.THIS_ONE and better is not None and not copy.is_past:
         return (
             f"the copy is made of this cluster's own bucket, which still has {better}: `recover` without --from-copy "

@@ -6,20 +6,15 @@ from collections.abc import Iterator
 from datetime import timedelta
 
 from agent.cli.recover.plan import better_data, suggestions
-from agent.cli.recover.plan.older_snapshot import lost_by, newest_readable
+from agent.cli.recover.plan.older_snapshot import lost_by
 from agent.cli.recover.plan.report import RecoveryReport
 from agent.cli.snapshot.points import reach_of
 from agent.decide.recovery import archived_snapshot
 from agent.decide.recovery.loss import Lost, NotProven, one_for_each
 from agent.decide.recovery.replay import archive_beyond, awaited_snapshot
-from agent.decide.recovery.source import (
-    best_snapshot,
-    best_survivor,
-    holds_all_of,
-    unrecorded,
-    what_to_do_about,
-)
+from agent.decide.recovery.source import best_survivor, holds_all_of, what_to_do_about
 from agent.decide.recovery.volume_rescue import alert_on_unrescued_volume
+from agent.model.bucket.catalogue import best_snapshot, newest_readable, unrecorded
 from agent.model.bucket.log_archive import ChunkHeader, UnreadEnd
 from agent.model.bucket.snapshot import (
     ListedSnapshot,

@@ -6,6 +6,7 @@ from collections.abc import Iterator
 
 from agent.cli.recover.plan.report import Liveness, RecoveryReport, liveness_of
 from agent.cli.snapshot.points import Reached
+from agent.model.bucket.catalogue import newest_first
 from agent.model.bucket.generation import Formed
 from agent.model.bucket.snapshot import Manifest
 from agent.model.etcd.cluster import Membership
@@ -70,9 +71,9 @@ def why_the_end_is_not_kept(facts: RecoveryReport, revision: int) -> str | None:
 def last_known_revision(facts: RecoveryReport, generation: GenerationNumber) -> int:
     """Return the highest revision that this generation is known to have reached."""
     known = [each.report.revision or 0 for each in facts.filed if each.report.generation == generation]
-    known += [each.name.revision for each in facts.listed if each.sound and each.name.generation == generation]
+    known += [each.name.revision for each in newest_first(facts.listed, generation)]
     if facts.head is not None and facts.head.generation == generation:
-        known += [] if facts.last_chunk is None else [facts.last_chunk.revision]
+        known += [] if facts.current_chunk is None else [facts.current_chunk.revision]
         known += [each.revision for each in facts.answers.values()] if living_cluster(facts) else []
     return max(known, default=0)
 

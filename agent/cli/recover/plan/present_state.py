@@ -7,6 +7,7 @@ from collections.abc import Iterator
 from agent.cli.recover.plan.choice import FromPoint, FromSnapshot, place_in_history
 from agent.cli.recover.plan.points import last_known_revision, living_cluster
 from agent.cli.recover.plan.report import Liveness, RecoveryReport, liveness_of
+from agent.model.bucket.catalogue import newest_snapshot
 from agent.model.bucket.snapshot import IMPORTED_GENERATION, SnapshotName
 from agent.model.ids import GenerationNumber
 from agent.model.units import duration
@@ -33,17 +34,11 @@ def seed_as_present(facts: RecoveryReport) -> SnapshotName | None:
     An operator's source may have older locks than the clients last saw, unless they were kept.
     """
     head = facts.head
-    if head is None or head.seed is None or facts.last_chunk is not None or _newest_snapshot(facts) is not None:
+    if head is None or head.seed is None or facts.last_chunk is not None or newest_snapshot(head, facts.listed):
         return None
     if head.seed.source == "operator" and not head.cause.evidence.get("kept", {}).get("locks"):
         return None
     return next((each.name for each in facts.listed if each.name.manifest_key == head.seed.manifest), None)
-
-
-def _newest_snapshot(facts: RecoveryReport) -> SnapshotName | None:
-    assert facts.head is not None
-    names = (each.name for each in facts.listed if each.sound and each.name.generation == facts.head.generation)
-    return max(names, default=None)
 
 
 def generation_of_source(source: FromSnapshot | FromPoint) -> GenerationNumber | None:
@@ -85,7 +80,9 @@ def doubts(facts: RecoveryReport, present_revision: int) -> Iterator[str]:
     has_archive = facts.last_chunk is not None and bool(facts.policy.archive_interval)
     if facts.head is None or living_cluster(facts) is not None or has_archive:
         return
-    newest = _newest_snapshot(facts) or (None if facts.o.formed is None else seed_as_present(facts))
+    own = newest_snapshot(facts.head, facts.listed)
+    seed = None if facts.o.formed is None else seed_as_present(facts)
+    newest = seed if own is None else own.name
     if newest is not None:
         age = duration(facts.o.wall - newest.taken_at)
         yield f"without a log archive, THE LOCKS MAY BE STALE: the newest snapshot is {age} old. Check their holders"

@@ -9,9 +9,9 @@ from enum import StrEnum
 from agent.cli.recover.plan.copies import Copy
 from agent.cli.recover.plan.other_backups import LiveBucket
 from agent.decide.recovery.loss import Lost, NotProven, excluded_ids, judge_loss
-from agent.decide.recovery.source import newest_unrecorded
 from agent.decide.situation import current_handover
 from agent.model.aws.fleet import Fleet
+from agent.model.bucket.catalogue import is_archive_undone, newest_unrecorded
 from agent.model.bucket.generation import (
     Exclusion,
     FiledReport,
@@ -161,6 +161,14 @@ class RecoveryReport:
     def last_chunk(self) -> ChunkHeader | None:
         """The newest readable chunk of the newest generation's log archive, if one is known."""
         return self.o.log_archive.header if isinstance(self.o.log_archive, ArchiveEnd) else None
+
+    @property
+    def current_chunk(self) -> ChunkHeader | None:
+        """`last_chunk`, unless a rollback has undone it."""
+        archive, newest = self.o.log_archive, self.o.manifest
+        if isinstance(archive, ArchiveEnd) and isinstance(newest, Manifest):
+            return None if is_archive_undone(archive, newest, self.listed) else archive.header
+        return self.last_chunk
 
     @property
     def installations(self) -> Mapping[InstanceId, Installation]:

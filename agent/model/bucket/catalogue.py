@@ -1,0 +1,122 @@
+"""The catalogue of backups: which snapshots can be restored, in which order, and how far each reaches.
+
+- A snapshot can be restored if it is sound, and no rollback has undone it (see `rollback`).
+- A generation is restored only from its history: its own snapshots, its source snapshot, or one older than that. What a
+  fenced generation wrote after its successor started never qualifies, whatever its revision.
+- Retention and the revision bump read the listing itself, because undone snapshots count for them.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Iterable
+from dataclasses import dataclass
+
+from agent.model.bucket.generation import GenerationRecord
+from agent.model.bucket.log_archive import ArchiveEnd, ChunkHeader, UnreadEnd
+from agent.model.bucket.rollback import not_undone
+from agent.model.bucket.snapshot import IMPORTED_GENERATION, MANIFEST, ListedSnapshot, Manifest, SnapshotName
+from agent.model.ids import GenerationNumber
+
+# ---- the order -------------------------------------------------------------------------------------------------------
+
+
+def newest_first(listed: Iterable[ListedSnapshot], generation: GenerationNumber | None = None) -> list[ListedSnapshot]:
+    """Return the snapshots that can be restored: those of one generation, or all."""
+    usable = (each for each in not_undone(listed) if generation is None or each.name.generation == generation)
+    return sorted(usable, key=history_order, reverse=True)
+
+
+def history_order(listed: ListedSnapshot) -> tuple[GenerationNumber, int, float, SnapshotName]:
+    """Return a sort key: by generation, then by revision, then by the time of storage in the bucket.
+
+    A later snapshot of the same revision can have newer leases, users and members. The time in its name is unreliable,
+    because it comes from the clock of the instance that took it.
+    """
+    return listed.name.generation, listed.name.revision, -listed.age_seconds, listed.name
+
+
+def newest_snapshot(record: GenerationRecord, listed: Iterable[ListedSnapshot]) -> ListedSnapshot | None:
+    """Return this generation's own newest snapshot. Snapshots of other generations do not protect its writes."""
+    return next(iter(newest_first(listed, record.generation)), None)
+
+
+def is_undone(name: SnapshotName | None, listed: Collection[ListedSnapshot]) -> bool:
+    """Return whether a rollback has undone this snapshot, with or without a mark."""
+    return any(each.undone or (each.sound and each not in not_undone(listed)) for each in listed if each.name == name)
+
+
+# ---- a generation's history ------------------------------------------------------------------------------------------
+
+
+def candidates(record: GenerationRecord, listed: Collection[ListedSnapshot]) -> list[ListedSnapshot]:
+    """Return the snapshots that this generation can be restored from, the best first.
+
+    If an operator started it from an undone snapshot, the other snapshots of older generations are rejected history.
+    """
+    source = source_snapshot_of(record)
+    if is_undone(source, listed):
+        listed = [each for each in listed if each.name.generation == record.generation or each.name == source]
+    return [each for each in newest_first(listed) if is_in_history(each.name, record)]
+
+
+def best_snapshot(record: GenerationRecord, listed: Collection[ListedSnapshot]) -> SnapshotName | None:
+    return next((each.name for each in candidates(record, listed)), None)
+
+
+def newest_readable(record: GenerationRecord, listed: Collection[ListedSnapshot]) -> ListedSnapshot | None:
+    """Return the best snapshot that needs no S3 restore."""
+    return next((each for each in candidates(record, listed) if not each.archived), None)
+
+
+def source_snapshot_of(record: GenerationRecord) -> SnapshotName | None:
+    """Return the name of the generation's source snapshot, or None if it has none or its key is no snapshot name."""
+    return None if record.seed is None else SnapshotName.parse(record.seed.manifest.removesuffix(MANIFEST))
+
+
+def is_in_history(name: SnapshotName, record: GenerationRecord) -> bool:
+    """Return whether the snapshot is in this generation's history. An unused import is not: it may be abandoned."""
+    source = source_snapshot_of(record)
+    older = source is not None and name <= source and name.generation != IMPORTED_GENERATION
+    return name.generation == record.generation or name == source or older
+
+
+def unrecorded(head: GenerationRecord | None, listed: Iterable[ListedSnapshot]) -> tuple[ListedSnapshot, ...]:
+    """Return the snapshots of later generations than the newest record's. Even a bad one shows that its cluster ran."""
+    newest = IMPORTED_GENERATION if head is None else head.generation
+    return tuple(each for each in listed if each.name.generation > newest)
+
+
+def newest_unrecorded(head: GenerationRecord | None, listed: Iterable[ListedSnapshot]) -> SnapshotName | None:
+    return next((each.name for each in newest_first(unrecorded(head, listed))), None)
+
+
+# ---- the log archive after a snapshot --------------------------------------------------------------------------------
+
+
+@dataclass(frozen=True, slots=True)
+class Reach:
+    """How far the log archive leads beyond a snapshot. A replay tries `at_most`; a forecast promises `expected`."""
+
+    base: Manifest
+    at_most: ChunkHeader | UnreadEnd
+
+    @property
+    def expected(self) -> ChunkHeader | None:
+        """The last chunk, if its header shows no gap after the snapshot. A header proves no chunk intact."""
+        end = self.at_most
+        return end if isinstance(end, ChunkHeader) and end.series.continues(self.base) else None
+
+
+def reach_beyond(base: Manifest, archive: ArchiveEnd, listed: Iterable[ListedSnapshot]) -> Reach | None:
+    """Return None if the archive adds nothing to the snapshot, or if that is already its replay."""
+    end = archive.last or UnreadEnd(base.name.generation, archive.newest.number)
+    if isinstance(end, ChunkHeader) and not archive.extends(base, listed):
+        return None
+    return Reach(base, end) if base.replayed is None or base.replayed.chunk < end.number else None
+
+
+def is_archive_undone(archive: ArchiveEnd, newest: Manifest, listed: Iterable[ListedSnapshot]) -> bool:
+    """Return whether the archive's entries after the generation's newest snapshot are from before a rollback."""
+    last = archive.header
+    is_ahead = last is not None and last.generation == newest.name.generation and last.end > newest.end
+    return is_ahead and not archive.extends(newest, listed)
