@@ -5,11 +5,10 @@ from __future__ import annotations
 from collections.abc import Collection
 from datetime import timedelta
 
-from agent.decide.recovery.replay import archive_beyond
-from agent.model.bucket.catalogue import best_snapshot, source_snapshot_of
+from agent.decide.recovery.source_choice import Restore, choose
+from agent.model.bucket.catalogue import Reach, best_snapshot, source_snapshot_of
 from agent.model.bucket.generation import ADOPTED, REWRITTEN, GenerationRecord
-from agent.model.bucket.log_archive import ArchiveEnd, ChunkHeader
-from agent.model.bucket.snapshot import ListedSnapshot, Manifest
+from agent.model.bucket.snapshot import ListedSnapshot
 from agent.model.known import Unknown
 from agent.model.observation import Observation
 from agent.summary.views import Restorable
@@ -20,16 +19,18 @@ def restorable_in(o: Observation, head: GenerationRecord | None) -> Restorable |
 
     A time counts only as far as S3's clock agrees: the instance that named it may be ahead.
     """
-    newest, archive = o.manifest, o.log_archive
-    if head is None or not isinstance(newest, Manifest) or isinstance(archive, Unknown):
+    archive = o.log_archive
+    if head is None or isinstance(archive, Unknown) or isinstance(o.snapshots, Unknown):
         return None
-    if isinstance(o.snapshots, Unknown) or newest.name.generation != head.generation:
+    choice = choose(o, head)
+    if not isinstance(choice.source, Restore) or choice.source.snapshot.name.generation != head.generation:
         return None
+    newest = choice.source.snapshot
     age = max((each.age_seconds for each in o.snapshots if each.name == newest.name), default=0.0)
     named = newest.name.taken_at if newest.replayed is None else newest.replayed.at
     until = None if newest.rescued else min(named, o.wall - timedelta(seconds=age))  # a rescued log may be old
-    end = archive_beyond(o, newest, ())
-    if not isinstance(archive, ArchiveEnd) or not isinstance(end, ChunkHeader) or not end.series.continues(newest):
+    end = choice.replay.expected if isinstance(choice.replay, Reach) else None
+    if archive is None or end is None:
         return Restorable(o.wall, head.generation, until)
     stored_at = o.wall - timedelta(seconds=archive.newest.age_seconds)
     return Restorable(o.wall, head.generation, until, min(end.at, stored_at), end.number)

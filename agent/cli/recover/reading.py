@@ -8,6 +8,7 @@ An invalid document of the newest generation is named instead, because a later g
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Mapping, Sequence
+from dataclasses import replace
 from functools import partial
 from typing import TYPE_CHECKING, TypeVar
 
@@ -17,6 +18,7 @@ from agent.cli.recover.plan.report import RecoveryReport
 from agent.cli.shared.cluster import read_membership
 from agent.decide.recovery.loss import member_lists_of
 from agent.decide.recovery.revisions import generations_without_snapshot
+from agent.decide.recovery.unused_generation import may_begin_empty
 from agent.decide.shared.unmanaged import unmanaged_urls
 from agent.interfaces import Bucket
 from agent.model.aws.fleet import Fleet
@@ -77,6 +79,9 @@ def read_recovery_report(clients: Wiring, *, with_reports: bool = True) -> Recov
         log_archive=None if head is None else try_read(lambda: archive_end(clients.chunks, generation)),
         membership=_membership(clients, answers),
     )
+    if head is not None and may_begin_empty(o, head):
+        claims = (bucket.claim(generation, each) for each in sorted(head.founders))
+        o = replace(o, claims=try_read(lambda: tuple(filter(None, claims))))
     return RecoveryReport(
         o=o,
         memory=Memory(

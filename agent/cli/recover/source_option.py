@@ -8,7 +8,7 @@ from dataclasses import replace
 from typing import TYPE_CHECKING
 
 from agent.cli.keys.download import Source
-from agent.cli.recover.plan import choice, suggestions
+from agent.cli.recover.plan import better_data, choice
 from agent.cli.recover.plan.older_snapshot import lost_by
 from agent.cli.recover.plan.report import Liveness, RecoveryReport, liveness_of
 from agent.cli.recover.request import Request, Rewind
@@ -134,5 +134,5 @@ def _older_hint(report: RecoveryReport, name: SnapshotName) -> str:
     older = None if report.head is None else newest_readable(report.head, report.listed)
     if older is None or older.name > name:
         return ""
-    lost = lost_by(older.name, name) + suggestions.also_lost(report)
+    lost = lost_by(older.name, name) + better_data.also_lost(report)
     return f"; or use an older one, --from {older.name}: {lost}"

@@ -37,9 +37,10 @@ from agent.decide.membership.join import join
 from agent.decide.membership.removal import quorum_survives_without
 from agent.decide.recovery.backup_versions import version_in_file
 from agent.decide.recovery.loss import Lost, judge_loss, missing_volumes
-from agent.decide.recovery.next_generation import fetch_snapshot, snapshot_to_restore
+from agent.decide.recovery.next_generation import fetch_snapshot
 from agent.decide.recovery.outage import with_last_known_facts
 from agent.decide.recovery.source import best_survivor
+from agent.decide.recovery.source_choice import snapshot_to_restore
 from agent.decide.shared.hold import reason_to_pause
 from agent.decide.situation import Situation, do, wait
 from agent.decide.upgrade.installed_version import check_join_version
@@ -232,7 +233,7 @@ def _secure_source(s: Situation, deadlock: _Deadlock) -> actions.Decision | None
     """Return None if a disk survives or the snapshot is verified. Until then no termination is advised or announced."""
     if deadlock.keeps_volumes or best_survivor(deadlock.with_data) is not None:
         return None
-    snapshot, installed = snapshot_to_restore(s, deadlock.record), s.o.etcd_version
+    snapshot, installed = snapshot_to_restore(s.o, deadlock.record), s.o.etcd_version
     if snapshot is None:
         save = f"bring back {' or '.join(deadlock.hung)}, or save its disk: terminating it ends the only data"
         alert = actions.AlertOperator.advising(Reason.HUNG_INSTANCES, repair(save, *deadlock.hung))

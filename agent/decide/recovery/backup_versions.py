@@ -6,6 +6,8 @@ half upgraded cluster. The fetched file has the cluster's version.
 
 from __future__ import annotations
 
+from collections.abc import Sequence
+
 from agent.decide.situation import Situation
 from agent.model.bucket.generation import Report, fresh_reports
 from agent.model.bucket.snapshot import Manifest
@@ -18,11 +20,15 @@ def version_in_file(s: Situation, manifest: Manifest) -> str:
     return version_needed(manifest.etcd_version, dict(s.disk.source_versions).get(manifest.sha256))
 
 
-def no_instance_reads(s: Situation, version: str) -> bool:
-    """Return whether every reporting instance has an older etcd than this."""
+def reporting(s: Situation) -> Sequence[Report]:
+    """Return the reports of the instances that can take part in the recovery."""
     assert not isinstance(s.o.reports, Unknown)
-    reports = fresh_reports(s.o.reports, s.policy.report_max_age)
-    return all(is_newer_minor(version, each.etcd_version) for each in reports)
+    return fresh_reports(s.o.reports, s.policy.report_max_age)
+
+
+def no_instance_reads(fresh: Sequence[Report], version: str) -> bool:
+    """Return whether every reporting instance has an older etcd than this."""
+    return all(is_newer_minor(version, each.etcd_version) for each in fresh)
 
 
 def version_to_recover(s: Situation, manifest: Manifest) -> str | None:
@@ -30,16 +36,16 @@ def version_to_recover(s: Situation, manifest: Manifest) -> str | None:
 
     The manifest decides if any instance has its version, because an older agent would not start against it.
     """
-    if not no_instance_reads(s, manifest.etcd_version):
+    if not no_instance_reads(reporting(s), manifest.etcd_version):
         return manifest.etcd_version
     return version_in_file(s, manifest) if manifest.sha256 in s.disk.seeds else None
 
 
-def stands_in_for(s: Situation, manifest: Manifest, survivor: Report) -> bool:
+def stands_in_for(fresh: Sequence[Report], manifest: Manifest, survivor: Report) -> bool:
     """Return whether no instance can read the snapshot, and this member's raft log has exactly the same entries.
 
     A running member's snapshot never qualifies: it may have more entries than its manifest says.
     """
     assert survivor.position is not None
     is_equal = not manifest.is_of_a_running_member and manifest.end == survivor.position.end
-    return is_equal and no_instance_reads(s, manifest.etcd_version)
+    return is_equal and no_instance_reads(fresh, manifest.etcd_version)

@@ -18,7 +18,7 @@ from dataclasses import replace
 
 from agent.decide.recovery import archived_snapshot
 from agent.decide.recovery.loss import Lost, judge_loss
-from agent.decide.recovery.replay import replay_first
+from agent.decide.recovery.replay import replay_first, replay_needed
 from agent.decide.situation import Situation, do
 from agent.model.aws.fleet import InstanceState
 from agent.model.bucket.catalogue import best_snapshot
@@ -33,7 +33,7 @@ from agent.model.known import Unknown, known_or
 def replay_early(s: Situation) -> Decision | None:
     """Begin the replay of the log archive when all instances have reported, and none has data."""
     newest = _newest_snapshot(s)
-    decision = None if newest is None else replay_first(s, newest, ())
+    decision = None if newest is None else replay_first(s, replay_needed(s.o, newest, ()), ())
     if decision is None or not isinstance(decision.action, BeginTask):
         return None
     return decision if _will_be_lost_without_data(s, ()) else None
@@ -44,7 +44,7 @@ def fetch_early(s: Situation) -> Decision | None:
     newest = _newest_snapshot(s)
     if newest is None or newest.sha256 in s.disk.seeds or not s.task_is_due or s.memory.tasks.failures:
         return None
-    replaying = replay_first(s, newest, ())
+    replaying = replay_first(s, replay_needed(s.o, newest, ()), ())
     if replaying is not None and not isinstance(replaying.action, BeginTask):
         return None  # another agent's replay will give a newer one
     if archived_snapshot.find(newest.name, known_or(s.o.snapshots, ())) is not None:

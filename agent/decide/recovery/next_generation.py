@@ -1,6 +1,6 @@
 """Recovery of a lost generation: save the best remaining data, verify it, and create the next generation.
 
-Without a proof of loss the agents wait and name the blockers. With one, the best source decides:
+Without a proof of loss the agents wait and name the blockers. With one, the best source (`source_choice`) decides:
 
     best source                           agent        action
     the log archive                       by turns     replay it, which gives the newest snapshot (see `replay`)
@@ -25,23 +25,23 @@ from __future__ import annotations
 
 from dataclasses import replace
 from datetime import timedelta
+from functools import partial
 
 from agent.decide.formation.first_generation import choose_initial_members, new_record, reporting_instances
 from agent.decide.formation.initial_members import able_to_start, why_left_out
 from agent.decide.recovery import archived_snapshot, turns, unused_data
-from agent.decide.recovery.backup_versions import stands_in_for, version_to_recover
+from agent.decide.recovery.backup_versions import reporting, version_to_recover
 from agent.decide.recovery.loss import Lost, NotProven, judge_loss
 from agent.decide.recovery.replay import replay_first
 from agent.decide.recovery.revisions import NOT_RAISED, generations_without_snapshot, revision_bump
-from agent.decide.recovery.source import best_survivors, from_snapshot, holds_all_of, what_to_do_about
+from agent.decide.recovery.source import best_survivors, from_snapshot
+from agent.decide.recovery.source_choice import BeginEmpty, Rescue, Restore, choose, rescued_from, same_log
 from agent.decide.recovery.stuck_tasks import alert_if_stuck, describe_progress
-from agent.decide.recovery.unused_generation import never_served
-from agent.decide.recovery.volume_rescue import alert_on_older_agent, alert_on_unrescued_volume
+from agent.decide.recovery.volume_rescue import alert_on_older_agent
 from agent.decide.shared.hold import current_hold
 from agent.decide.shared.hooks import hook_is_due, pending_hook
 from agent.decide.shared.large_fleet import min_fleet_interval
 from agent.decide.situation import Situation, do, wait
-from agent.model.bucket.catalogue import best_snapshot, unrecorded
 from agent.model.bucket.generation import (
     PASSED_OVER,
     PROVEN_AT,
@@ -49,11 +49,10 @@ from agent.model.bucket.generation import (
     GenerationRecord,
     Report,
     SourceSnapshot,
-    fresh_reports,
 )
 from agent.model.bucket.snapshot import Manifest, Origin, Rescued
 from agent.model.decision import actions, tasks
-from agent.model.decision.advice import exclusion, repair, run
+from agent.model.decision.advice import exclusion, repair
 from agent.model.decision.reasons import Blocker, Reason
 from agent.model.etcd.cluster import MemberStatus
 from agent.model.etcd.members import LogPosition
@@ -66,13 +65,6 @@ from agent.model.units import duration
 
 STAY_DOWN = timedelta(minutes=2)
 """How long etcd stays stopped after a proof of loss that cannot be repeated."""
-
-NOTHING_TO_RESTORE = actions.AlertOperator.advising(
-    Reason.NOTHING_TO_RESTORE,
-    repair("look for data directories, for backup files, and with `etcd-asg-agent quarantine list` on every instance"),
-    run("etcd-asg-agent recover --from SOURCE", effect="name the newest", only_if="you find any", may_lose_writes=True),
-    run("etcd-asg-agent recover --from empty", only_if="you find none", may_lose_writes=True),
-)
 
 
 def await_log_rescue(s: Situation) -> actions.Decision | None:
@@ -92,27 +84,19 @@ def recover(s: Situation) -> actions.Decision | None:
     verdict = judge_loss(s.o, s.memory, s.policy)
     if isinstance(verdict, NotProven):
         return None
-    newest = snapshot_to_restore(s, record)
-    if isinstance(newest, actions.Decision):
-        return newest
-    survivor = _survivor_to_rescue(s, record, verdict, newest)
-    replaying = replay_first(s, newest, verdict.with_data)
+    choice = choose(s.o, record, verdict.with_data, reporting(s), partial(_survivor_to_rescue, s, record, verdict))
+    replaying = replay_first(s, choice.replay, verdict.with_data)
     if replaying is not None:
         return replaying
-    stuck = alert_on_unrescued_volume(verdict.with_data, survivor, newest)
-    if stuck is not None:
-        return stuck
-    if survivor is not None and not _snapshot_supersedes(s, newest, survivor):
-        return _rescue(s, record, verdict, survivor)
-    if newest is not None:
-        return _restore(s, record, verdict, newest)
-    had_no_data = False if verdict.with_data else never_served(s.o, record)
-    if isinstance(had_no_data, Unknown):
-        return wait(Blocker.UNKNOWN_FACT, f"generation lost, and which of its members have started is {had_no_data}")
-    if had_no_data:
-        return _create(s, record, verdict, None, None, "no quorum of its members ever started, so it had no data")
-    why = f"generation {record.generation} is lost, and there is nothing to restore it from"
-    return do(NOTHING_TO_RESTORE, why)
+    match choice.source:
+        case Rescue(survivor):
+            return _rescue(s, record, verdict, survivor)
+        case Restore(snapshot):
+            return _restore(s, record, verdict, snapshot)
+        case BeginEmpty():
+            return _create(s, record, verdict, None, None, "no quorum of its members ever started, so it had no data")
+        case blocked:
+            return blocked
 
 
 def proof_needs_fresh_listing(o: Observation, memory: Memory, policy: Policy) -> bool:
@@ -149,44 +133,6 @@ def _has_other_generation(s: Situation, record: GenerationRecord) -> bool:
     return s.identity is not None and s.identity.generation != record.generation and s.holds_data
 
 
-def snapshot_to_restore(s: Situation, record: GenerationRecord) -> Manifest | actions.Decision | None:
-    """Return the manifest of the snapshot that a recovery would restore, or None if there is no sound snapshot.
-
-    Return a decision instead if the listing or that manifest is not available. An older snapshot is no substitute
-    until this one is marked as bad.
-    """
-    if isinstance(s.o.snapshots, Unknown):
-        return wait(Blocker.UNKNOWN_FACT, f"generation lost, and the snapshot listing is {s.o.snapshots}")
-    if later := unrecorded(record, s.o.snapshots):
-        why = f"the newest record is of generation {record.generation}, but the bucket has {later[-1].name}"
-        return do(actions.AlertOperator.advising(Reason.RECORDS_MISSING, *what_to_do_about(later)), why)
-    name = best_snapshot(record, s.o.snapshots)
-    if name is None:
-        return None
-
-    manifest = s.o.manifest
-    if manifest is None:
-        return wait(Blocker.UNKNOWN_FACT, f"the manifest of the newest snapshot, {name}, is missing")
-    if isinstance(manifest, Manifest):
-        if manifest.name == name:
-            return manifest
-        return wait(Blocker.UNKNOWN_FACT, f"the newest snapshot is {name}, but the manifest read is of {manifest.name}")
-
-    if manifest.why is UnknownReason.MALFORMED:
-        return do(actions.MarkBad(name, manifest.detail), f"the manifest of {name} is invalid: {manifest.detail}")
-    archived = archived_snapshot.find(name, s.o.snapshots)
-    if archived is not None and archived.manifest_archived:
-        return archived_snapshot.await_s3_restore(archived)
-    return wait(Blocker.UNKNOWN_FACT, f"the manifest of the newest snapshot, {name}, is {manifest}")
-
-
-def _snapshot_supersedes(s: Situation, newest: Manifest | None, survivor: Report) -> bool:
-    """Return whether the snapshot has everything in this member's raft log, and was not made from that log."""
-    if newest is None or not holds_all_of(newest, survivor) or stands_in_for(s, newest, survivor):
-        return False
-    return newest.rescued is None or not _same_log(newest.rescued, _rescued_from(survivor))
-
-
 # ---- from a surviving member's raft log ------------------------------------------------------------------------------
 
 
@@ -197,20 +143,14 @@ def _survivor_to_rescue(s: Situation, record: GenerationRecord, lost: Lost, newe
     return equal[s.me.instance if s.me.instance in begun else begun[0]] if begun else None
 
 
-def _rescued_from(survivor: Report) -> Rescued:
-    assert survivor.position is not None
-    assert survivor.member_id is not None, "a report with a log position has a member ID"
-    return Rescued(survivor.instance, survivor.member_id, survivor.position)
-
-
 def _rescue(s: Situation, record: GenerationRecord, lost: Lost, survivor: Report) -> actions.Decision:
     """Take the next step from the survivor's raft log to a snapshot and a new generation. Other instances wait."""
-    rescued = _rescued_from(survivor)
+    rescued = rescued_from(survivor)
     position = rescued.position
     log = f"log (term {position.last_term}, index {position.last_index})"
     if survivor.instance != s.me.instance:
         rescuing = wait(Blocker.RESCUE, f"{survivor.instance} has the most complete {log}, and is rescuing it")
-        return alert_on_older_agent(s, record, survivor) or rescuing
+        return alert_on_older_agent(s.o, record, survivor) or rescuing
     manifest = _snapshot_of_log(s, rescued)
     if manifest is not None:
         source = _source(s, record, manifest, f"survivor {s.me.instance}")
@@ -257,13 +197,9 @@ def _snapshot_of_log(s: Situation, rescued: Rescued) -> Manifest | None:
     """Return the manifest of a snapshot made from exactly this raft log, by this agent or before its restart."""
     ended = s.o.work.manifest if isinstance(s.o.work, tasks.TaskEnded) and s.o.work.trouble is None else None
     for manifest in (ended, s.o.manifest):
-        if isinstance(manifest, Manifest) and manifest.rescued is not None and _same_log(manifest.rescued, rescued):
+        if isinstance(manifest, Manifest) and manifest.rescued is not None and same_log(manifest.rescued, rescued):
             return manifest
     return None
-
-
-def _same_log(one: Rescued, other: Rescued) -> bool:
-    return (one.instance, one.member_id, one.position.end) == (other.instance, other.member_id, other.position.end)
 
 
 # ---- from a snapshot ------------------------------------------------------------------------------------------------
@@ -319,7 +255,7 @@ def _source(
     if bump and _awaits_earlier_records(s.o, record):
         return wait(Blocker.UNKNOWN_FACT, f"the revisions of earlier generations are {s.o.earlier_records}")
     key, revision = manifest.name.manifest_key, manifest.name.revision
-    all_can_bump = can_bump is True and all(can_bump_revisions(each) for each in _versions_reported(s))
+    all_can_bump = can_bump is True and all(can_bump_revisions(each.etcd_version) for each in reporting(s))
     bump = revision_bump(s.o, record.successor, revision, bump, s.o.statuses)
     return SourceSnapshot(key, revision, manifest.sha256, origin, bump if all_can_bump else 0)
 
@@ -327,12 +263,6 @@ def _source(
 def _awaits_earlier_records(o: Observation, head: GenerationRecord) -> bool:
     assert not isinstance(o.snapshots, Unknown)
     return isinstance(o.earlier_records, Unknown) and bool(generations_without_snapshot(head, o.snapshots))
-
-
-def _versions_reported(s: Situation) -> list[str]:
-    """Return the etcd versions of the possible initial members."""
-    assert not isinstance(s.o.reports, Unknown)
-    return [each.etcd_version for each in fresh_reports(s.o.reports, s.policy.report_max_age)]
 
 
 def _create(

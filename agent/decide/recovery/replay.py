@@ -15,12 +15,12 @@ from __future__ import annotations
 from collections.abc import Iterable, Sequence
 
 from agent.decide.recovery import archived_snapshot, turns
-from agent.decide.recovery.backup_versions import no_instance_reads
+from agent.decide.recovery.backup_versions import no_instance_reads, reporting
 from agent.decide.recovery.source import best_survivor, best_survivors, has_every_write
 from agent.decide.recovery.stuck_tasks import alert_if_stuck, describe_progress, stuck
 from agent.decide.situation import Situation, do, wait
-from agent.model.bucket.catalogue import reach_beyond
-from agent.model.bucket.generation import GenerationRecord, Report, fresh_reports
+from agent.model.bucket.catalogue import Reach, reach_beyond
+from agent.model.bucket.generation import GenerationRecord, Report
 from agent.model.bucket.log_archive import ArchiveEnd, ChunkHeader, UnreadEnd
 from agent.model.bucket.snapshot import ListedSnapshot, Manifest
 from agent.model.decision.actions import AlertOperator, BeginTask, Decision
@@ -41,15 +41,22 @@ WAY_OUT = Step(
 )
 
 
-def replay_first(s: Situation, newest: Manifest | None, with_data: Sequence[Report]) -> Decision | None:
+def replay_needed(o: Observation, newest: Manifest | None, with_data: Sequence[Report]) -> Reach | Unknown | None:
+    """Return how far a replay can lead, or None if it can add nothing to the snapshot and the raft logs."""
+    if isinstance(o.log_archive, Unknown):
+        return o.log_archive
+    end = None if newest is None else archive_beyond(o, newest, with_data)
+    return None if newest is None or end is None else Reach(newest, end)
+
+
+def replay_first(s: Situation, reach: Reach | Unknown | None, with_data: Sequence[Report]) -> Decision | None:
     """Return the next step of the replay, or None if the recovery can go on without one."""
-    archive = s.o.log_archive
-    if isinstance(archive, Unknown):
-        why = f"generation lost, and the end of its log archive is {archive}"
-        return stuck(why, WAY_OUT) if archive.why in TRANSIENT_REASONS else wait(Blocker.UNKNOWN_FACT, why)
-    end = None if newest is None else _to_replay(s, newest, with_data)
-    if end is None or newest is None:
+    if isinstance(reach, Unknown):
+        why = f"generation lost, and the end of its log archive is {reach}"
+        return stuck(why, WAY_OUT) if reach.why in TRANSIENT_REASONS else wait(Blocker.UNKNOWN_FACT, why)
+    if reach is None or not _to_replay(s, reach):
         return None
+    newest, end = reach.base, reach.at_most
     what, needed = "the newest chunks of the log archive cannot be read", newest.etcd_version
     if isinstance(end, ChunkHeader):
         what, needed = f"the log archive reaches term {end.end.term}, index {end.end.index}", end.series.etcd_version
@@ -61,7 +68,7 @@ def replay_first(s: Situation, newest: Manifest | None, with_data: Sequence[Repo
         return archived_snapshot.await_s3_restore(archived)
     able = _able_to_replay(s, needed, with_data)
     failed_again = s.memory.tasks.failures and not s.memory.tasks.awaits_retry
-    if no_instance_reads(s, needed) and failed_again and not s.task_is_due:
+    if no_instance_reads(reporting(s), needed) and failed_again and not s.task_is_due:
         install = repair(f"install etcd {needed} or later for the log archive")
         alert = AlertOperator.advising(Reason.NEWER_SNAPSHOT, install, WAY_OUT)
         return do(alert, f"{what}, and was not replayed: {s.task_problem}")
@@ -96,14 +103,13 @@ def awaited_snapshot(newest: Manifest, listed: Iterable[ListedSnapshot]) -> List
     return archived_snapshot.find(newest.name, ours) if all(each.archived for each in ours) else None
 
 
-def _to_replay(s: Situation, newest: Manifest, with_data: Sequence[Report]) -> ChunkHeader | UnreadEnd | None:
-    """Return the archive's end if it is to be replayed, unless this agent has done so or has proof that none can."""
-    end, own = archive_beyond(s.o, newest, with_data), s.memory.recovery.replay
-    if end is None or own is None or not isinstance(own.task, ReplayArchive) or own.task.end != end:
-        return end
+def _to_replay(s: Situation, reach: Reach) -> bool:
+    """Return False if this agent has made that replay, or has proof that none can."""
+    own = s.memory.recovery.replay
+    if own is None or not isinstance(own.task, ReplayArchive) or own.task.end != reach.at_most:
+        return True
     relied_on = own.task.newest if own.manifest is None else own.manifest.name
-    went_bad = all(each.name != relied_on for each in known_or(s.o.snapshots, ()) if each.sound)
-    return end if went_bad else None
+    return all(each.name != relied_on for each in known_or(s.o.snapshots, ()) if each.sound)  # it has gone bad since
 
 
 def _able_to_replay(s: Situation, version: str, with_data: Sequence[Report]) -> list[InstanceId]:
@@ -111,8 +117,7 @@ def _able_to_replay(s: Situation, version: str, with_data: Sequence[Report]) -> 
 
     If there is none, all of them try: a series of release 0.2.0 may name a newer version than its entries need.
     """
-    assert not isinstance(s.o.reports, Unknown)
-    reports = fresh_reports(s.o.reports, s.policy.report_max_age)
+    reports = reporting(s)
     able = [each for each in reports if not is_newer_minor(version, each.etcd_version)]
     best = [each.instance for each in best_survivors(with_data)]
     names = {each.instance for each in able or reports}

@@ -1,4 +1,4 @@
-"""The choice of what a lost generation is restored from: a surviving member or a snapshot.
+"""Compares the raft logs of a lost generation's surviving members with each other, and with a snapshot.
 
 Surviving members come first, because a raft log has writes that no snapshot has yet. Raft's own rule ranks them: the
 higher last term wins, then the longer log. The log must also have every entry that any member knows to be committed,

@@ -11,7 +11,7 @@ from agent.decide.situation import Situation
 from agent.model.bucket.generation import Claim, GenerationRecord
 from agent.model.etcd.cluster import quorum_of
 from agent.model.host.disk import Data, Stage
-from agent.model.known import Unknown
+from agent.model.known import Unknown, known_or
 from agent.model.observation import Observation
 
 
@@ -26,8 +26,7 @@ def never_served(o: Observation, record: GenerationRecord) -> bool | Unknown:
         return False
     if isinstance(o.claims, Unknown):
         return o.claims
-    assert not isinstance(o.reports, Unknown), "the loss is proven"
-    withdrawn = {each.report.instance for each in o.reports if each.report.never_started}
+    withdrawn = {each.report.instance for each in known_or(o.reports, ()) if each.report.never_started}
     return sum(each.instance not in withdrawn for each in o.claims) < quorum_of(len(record.founders))
 
 

@@ -15,6 +15,7 @@ from agent.model.decision.advice import exclusion, repair, run
 from agent.model.decision.reasons import Reason
 from agent.model.etcd.cluster import quorum_of
 from agent.model.known import known_or
+from agent.model.observation import Observation
 
 
 def alert_on_unrescued_volume(
@@ -46,9 +47,9 @@ def alert_on_unrescued_volume(
     return None
 
 
-def alert_on_older_agent(s: Situation, record: GenerationRecord, survivor: Report) -> Decision | None:
+def alert_on_older_agent(o: Observation, record: GenerationRecord, survivor: Report) -> Decision | None:
     """Alert when the best log belongs to an agent of release 0.1.0, which kept volumes keep from proving the loss."""
-    is_guarded = any(each.generation == record.generation for each in known_or(s.o.volumes, ()))
+    is_guarded = any(each.generation == record.generation for each in known_or(o.volumes, ()))
     if survivor.tls_mode or not is_guarded:
         return None
     why = (

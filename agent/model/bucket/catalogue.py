@@ -103,8 +103,12 @@ class Reach:
     @property
     def expected(self) -> ChunkHeader | None:
         """The last chunk, if its header shows no gap after the snapshot. A header proves no chunk intact."""
-        end = self.at_most
-        return end if isinstance(end, ChunkHeader) and end.series.continues(self.base) else None
+        end, replayed = self.at_most, self.base.replayed
+        if isinstance(end, UnreadEnd):
+            return None
+        was_reached = replayed is not None and not replayed.stopped and replayed.chunk >= end.series.first_chunk
+        is_own = self.base.name.generation == end.generation
+        return end if is_own and (was_reached or end.series.continues(self.base)) else None
 
 
 def reach_beyond(base: Manifest, archive: ArchiveEnd, listed: Iterable[ListedSnapshot]) -> Reach | None:

@@ -84,7 +84,7 @@ MUTANTS = (
         "a-replay-relies-on-a-corrupt-snapshot",
         "The archive is given up because it is behind a snapshot that then turns out corrupt.",
         "test_the_archive_is_searched_again_if_the_snapshot_that_was_ahead_of_it_is_corrupt",
-        never("_to_replay", "went_bad"),
+        replaces("_to_replay", "all(...)", "False"),
     ),
     Mutant(
         "a-search-revives-an-undone-archive",

@@ -31,7 +31,7 @@ MUTANTS = (
         "an-unread-archive-is-none",
         "A recovery goes on without the log archive because one request failed.",
         "test_an_archive_that_cannot_be_read_is_not_taken_for_none",
-        never("replay_first", "isinstance(archive, Unknown)"),
+        never("replay_needed", "isinstance(o.log_archive, Unknown)"),
         UNCHECKED,
     ),
     Mutant(
@@ -50,7 +50,7 @@ MUTANTS = (
         "a-corrupt-replay-counts",
         "The replayed snapshot is corrupt, and the recovery falls back to the one before the archive.",
         "test_a_corrupt_replay_is_made_again",
-        never("_to_replay", "went_bad"),
+        replaces("_to_replay", "all(...)", "False"),
     ),
     Mutant(
         "any-data-is-shipped",

@@ -13,7 +13,7 @@ from typing import assert_never
 
 from agent.cli.recover.plan import better_data, copies, imports, other_backups, own_data, points, suggestions
 from agent.cli.recover.plan.agents import following_warnings, living_voters, why_agents_would_not_follow
-from agent.cli.recover.plan.forecast import describe_outlook
+from agent.cli.recover.plan.forecast import agents_choice, describe_outlook
 from agent.cli.recover.plan.older_snapshot import lost_by
 from agent.cli.recover.plan.report import Liveness, RecoveryReport, liveness_of, silent
 from agent.cli.snapshot.points import Reached
@@ -22,7 +22,8 @@ from agent.decide.formation.initial_members import left_out
 from agent.decide.recovery import archived_snapshot
 from agent.decide.recovery.loss import NotProven, member_lists_of
 from agent.decide.recovery.revisions import NOT_RAISED, RESTART_WATCHERS, known_records, revision_bump
-from agent.model.bucket.catalogue import best_snapshot, is_in_history, unrecorded
+from agent.decide.recovery.source_choice import BeginEmpty
+from agent.model.bucket.catalogue import best_snapshot, is_in_history, is_undone, unrecorded
 from agent.model.bucket.generation import ADOPTED, FIRST_GENERATION, REWRITTEN, Exclusion
 from agent.model.bucket.handover import UNMANAGED, named_members
 from agent.model.bucket.snapshot import (
@@ -157,8 +158,10 @@ def why_a_source_is_needed(facts: RecoveryReport) -> str:
         way = f"run `recover --records` to keep the log archive too, or {sources}"
     elif facts.head is None:
         way = "; ".join((*suggestions.unseen_data_warnings(facts), sources))
-    elif isinstance(facts.verdict, NotProven):
+    elif isinstance(chosen := agents_choice(facts), NotProven):
         way = f"{suggestions.how_to_end_the_wait(facts)}. To do without that, and lose what it would keep, {sources}"
+    elif isinstance(chosen.source, BeginEmpty):
+        way = f"the cluster never had any, and the agents form it again without this command. To import data, {sources}"
     elif best_snapshot(facts.head, facts.listed) is None or unrecorded(facts.head, facts.listed):
         way = sources
     else:
@@ -614,7 +617,7 @@ def _replacement_warnings(
     if unreported and facts.fresh and liveness_of(facts)[0] is not Liveness.SERVES:
         yield f"no recent report from {', '.join(unreported)}: check that their agents are running"
     if isinstance(source, FromSnapshot):
-        if any(each.undone and each.name == source.manifest.name for each in facts.listed):
+        if is_undone(source.manifest.name, facts.listed):
             yield "this snapshot was undone when the disks were rolled back: everything written since then is lost"
         elif source.marked_bad:
             yield "this snapshot is marked as bad; it is verified again before anything is written"

@@ -1,111 +1,127 @@
-"""Describes what the agents do about a lost generation without an operator. Pure."""
+"""Puts into words what the agents choose for a lost generation (`source_choice`). Pure."""
 
 from __future__ import annotations
 
 from collections.abc import Iterator
+from dataclasses import replace
 from datetime import timedelta
 
-from agent.cli.recover.plan import better_data, suggestions
+from agent.cli.recover.plan import better_data
 from agent.cli.recover.plan.older_snapshot import lost_by
 from agent.cli.recover.plan.report import RecoveryReport
 from agent.cli.snapshot.points import reach_of
 from agent.decide.recovery import archived_snapshot
-from agent.decide.recovery.loss import Lost, NotProven, one_for_each
-from agent.decide.recovery.replay import archive_beyond, awaited_snapshot
-from agent.decide.recovery.source import best_survivor, holds_all_of, what_to_do_about
-from agent.decide.recovery.volume_rescue import alert_on_unrescued_volume
-from agent.model.bucket.catalogue import best_snapshot, newest_readable, unrecorded
-from agent.model.bucket.log_archive import ChunkHeader, UnreadEnd
-from agent.model.bucket.snapshot import (
-    ListedSnapshot,
-    Manifest,
-)
-from agent.model.decision.actions import AlertOperator
-from agent.model.decision.advice import in_words
+from agent.decide.recovery.loss import NotProven, one_for_each
+from agent.decide.recovery.replay import awaited_snapshot
+from agent.decide.recovery.source_choice import BeginEmpty, Choice, Rescue, Restore, choose
+from agent.decide.recovery.volume_rescue import alert_on_older_agent
+from agent.model.bucket.catalogue import Reach, best_snapshot, candidates, newest_readable
+from agent.model.bucket.log_archive import UnreadEnd
+from agent.model.bucket.snapshot import ListedSnapshot
+from agent.model.decision.actions import AlertOperator, Decision, MarkBad, Wait
+from agent.model.decision.reasons import Blocker, Reason
 from agent.model.etcd.versions import is_newer_minor
-from agent.model.known import known_or
 from agent.model.units import duration
+
+BEGIN = "the agents begin the next generation"
+
+
+def agents_choice(facts: RecoveryReport) -> Choice | NotProven:
+    """Return what the agents choose with the current reports and exclusions."""
+    verdict = facts.verdict
+    if isinstance(verdict, NotProven):
+        return verdict
+    assert facts.head is not None, "its loss is proven"
+    o = facts.o if facts.policy.archive_interval else replace(facts.o, log_archive=None)
+    return choose(replace(o, snapshots=facts.listed), facts.head, verdict.with_data, facts.fresh)
 
 
 def describe_outlook(facts: RecoveryReport) -> tuple[str, ...]:
-    """Describe what the agents do next, and the operator's alternative if they wait for an archived snapshot."""
-    doubts = (*_newer_snapshot(facts), *_alternative_to_waiting(facts), *better_data.unread_log_archive(facts))
-    return describe_automatic_recovery(facts), *doubts
+    """Describe what the agents do next, and then what may change that."""
+    choice = agents_choice(facts)
+    if isinstance(choice, NotProven):
+        lines = [f"the agents still wait for {'; '.join(map(str, one_for_each(choice)))}"]
+    elif (archived := _awaited(facts, choice)) is not None:
+        lines = [*_describe_wait(facts, archived), *_newer_etcd(facts, choice)]
+    else:
+        lines = [_describe(facts, choice), *_newer_etcd(facts, choice)]
+    return *lines, *better_data.unread_log_archive(facts)
 
 
-def describe_automatic_recovery(facts: RecoveryReport) -> str:
-    """Describe what the agents do with the current reports and exclusions."""
-    verdict = facts.verdict
-    if isinstance(verdict, NotProven):
-        return f"the agents still wait for {'; '.join(map(str, one_for_each(verdict)))}"
-    if later := unrecorded(facts.head, facts.listed):
-        return f"the agents recover nothing: a later record is lost. {in_words(what_to_do_about(later)).rstrip('.')}"
-    return _describe_recovery(facts, verdict)
-
-
-def _describe_recovery(facts: RecoveryReport, verdict: Lost) -> str:
-    survivor = best_survivor(verdict.with_data)
-    newest = facts.o.manifest
-    end = _to_be_replayed(facts)
-    if isinstance(end, UnreadEnd):
-        return "the agents search the log archive, whose newest chunks cannot be read, and replay all that is intact"
-    if end is not None:
-        replay = f"the agents replay the log archive {reach_of(end)}, and begin the next generation from it"
+def _describe(facts: RecoveryReport, choice: Choice) -> str:
+    reach = choice.replay
+    if not isinstance(reach, Reach):
+        return _describe_source(facts, choice)
+    if reach.expected is not None:
+        replay = f"the agents replay the log archive {reach_of(reach.expected)}, and begin the next generation from it"
         return f"{replay}: what was written later is lost"
-    archived = _awaited_archive(facts)
-    if archived is not None:
-        return f"the agents wait: {archived_snapshot.because(archived)}; {archived_snapshot.what_to_do(archived)}"
-    stuck = alert_on_unrescued_volume(verdict.with_data, survivor, known_or(newest, None))
-    if stuck is not None and isinstance(stuck.action, AlertOperator):
-        return f"the agents wait: {stuck.because}; {stuck.action.hint}"
-    if survivor is not None and isinstance(newest, Manifest) and holds_all_of(newest, survivor):
-        return f"the agents begin the next generation from {newest.name}, which has all that {survivor.instance} has"
-    if survivor is not None and survivor.position is not None:
-        at = survivor.position
-        log = f"its log, to term {at.last_term}, index {at.last_index}"
-        return f"the agents begin the next generation from {survivor.instance}: nothing is lost that reached {log}"
-    name = None if facts.head is None else best_snapshot(facts.head, facts.listed)
-    if name is None:
-        return "no instance has usable data, and there is no sound snapshot: the agents alert the operator"
-    age = duration(timedelta(seconds=next(each.age_seconds for each in facts.listed if each.name == name)))
-    return f"the agents begin the next generation from {name}, {age} old: what was written since is lost"
+    if isinstance(reach.at_most, UnreadEnd):
+        tries = "whose newest chunks cannot be read, and replay all that is intact"
+    else:
+        tries = "whose newest chunks do not continue the newest snapshot, and replay it up to its first gap"
+    return f"the agents search the log archive, {tries}. If that adds nothing, {_describe_source(facts, choice)}"
 
 
-def _to_be_replayed(facts: RecoveryReport) -> ChunkHeader | UnreadEnd | None:
-    """Return the log archive's end if the agents replay it now."""
-    newest = facts.o.manifest
-    if not facts.policy.archive_interval or not isinstance(newest, Manifest) or awaited_snapshot(newest, facts.listed):
-        return None
-    verdict = facts.verdict
-    return archive_beyond(facts.o, newest, verdict.with_data) if isinstance(verdict, Lost) else None
+def _describe_source(facts: RecoveryReport, choice: Choice) -> str:
+    assert facts.head is not None
+    match choice.source:
+        case Rescue(survivor):
+            if (stuck := alert_on_older_agent(facts.o, facts.head, survivor)) is not None:
+                return _describe_obstacle(facts, stuck)
+            assert survivor.position is not None
+            log = f"its log, to term {survivor.position.last_term}, index {survivor.position.last_index}"
+            return f"{BEGIN} from {survivor.instance}: nothing is lost that reached {log}"
+        case Restore(snapshot, behind):
+            if behind is not None:
+                return f"{BEGIN} from {snapshot.name}, which has all that {behind.instance} has"
+            age = timedelta(seconds=next(each.age_seconds for each in facts.listed if each.name == snapshot.name))
+            return f"{BEGIN} from {snapshot.name}, {duration(age)} old: what was written since is lost"
+        case BeginEmpty():
+            return f"{BEGIN} empty: no quorum of its members ever started, so nothing is lost"
+        case blocked:
+            return _describe_obstacle(facts, blocked)
 
 
-def _awaited_archive(facts: RecoveryReport) -> ListedSnapshot | None:
-    """Return the archived snapshot that the agents need, to restore it, replay on it, or compare it with a raft log."""
-    if facts.head is None or isinstance(facts.verdict, NotProven):
-        return None
-    archived = archived_snapshot.find(best_snapshot(facts.head, facts.listed), facts.listed)
-    survivor = best_survivor(facts.verdict.with_data)
-    newest = facts.o.manifest
-    if archived is None or survivor is None or not isinstance(newest, Manifest):
-        return archived
-    is_replayed_on = facts.policy.archive_interval and archive_beyond(facts.o, newest, facts.verdict.with_data)
-    return archived if is_replayed_on or holds_all_of(newest, survivor) else None
+def _describe_obstacle(facts: RecoveryReport, blocked: Decision) -> str:
+    assert facts.head is not None
+    match blocked.action:
+        case AlertOperator(hint, Reason.RECORDS_MISSING):
+            return f"the agents recover nothing: a later record is lost. {hint.rstrip('.')}"
+        case AlertOperator(_, Reason.NOTHING_TO_RESTORE):
+            return "no instance has usable data, and there is no sound snapshot: the agents alert the operator"
+        case AlertOperator(hint):
+            return f"the agents wait: {blocked.because}; {hint}"
+        case MarkBad():
+            older = candidates(facts.head, facts.listed)[1:]
+            then = f"the next snapshot is {older[0].name}" if older else "there is no other snapshot"
+            return f"{blocked.because}; the agents mark it as bad, and choose again: {then}"
+        case _:  # a read has failed here, which may work for the agents
+            return f"it is unknown what the agents recover from: {blocked.because}"
 
 
-def _alternative_to_waiting(facts: RecoveryReport) -> Iterator[str]:
-    """Yield the command that restores the newest readable snapshot, and what that loses."""
-    archived = None if _to_be_replayed(facts) else _awaited_archive(facts)
-    older = None if archived is None or facts.head is None else newest_readable(facts.head, facts.listed)
-    if archived is not None and older is not None:
-        lost = f"{lost_by(older.name, archived.name)}{suggestions.also_lost(facts)}"
+def _awaited(facts: RecoveryReport, choice: Choice) -> ListedSnapshot | None:
+    """Return the archived snapshot that the agents need, to replay on it, restore it, or read its manifest."""
+    if isinstance(choice.replay, Reach):
+        return awaited_snapshot(choice.replay.base, facts.listed)
+    match choice.source:
+        case Restore() | Decision(action=AlertOperator(reason=Reason.ARCHIVED_SNAPSHOT) | Wait(Blocker.RESTORE)):
+            assert facts.head is not None
+            return archived_snapshot.find(best_snapshot(facts.head, facts.listed), facts.listed)
+        case _:
+            return None
+
+
+def _describe_wait(facts: RecoveryReport, archived: ListedSnapshot) -> Iterator[str]:
+    """Also name the command that restores the newest readable snapshot, and what that loses."""
+    assert facts.head is not None
+    yield f"the agents wait: {archived_snapshot.because(archived)}; {archived_snapshot.what_to_do(archived)}"
+    if (older := newest_readable(facts.head, facts.listed)) is not None:
+        lost = f"{lost_by(older.name, archived.name)}{better_data.also_lost(facts)}"
         yield f"`recover --from {older.name}` does not wait: {lost}"
 
 
-def _newer_snapshot(facts: RecoveryReport) -> Iterator[str]:
+def _newer_etcd(facts: RecoveryReport, choice: Choice) -> Iterator[str]:
     """Warn if the agents need a snapshot that no instance is known to be able to read."""
-    newest, versions, verdict = facts.o.manifest, facts.etcd_versions, facts.verdict
-    is_needed = isinstance(verdict, Lost) and not verdict.with_data
-    needed = newest.etcd_version if is_needed and isinstance(newest, Manifest) else ""
-    if versions and all(is_newer_minor(needed, each) for each in versions.values()):
+    needed = choice.source.snapshot.etcd_version if isinstance(choice.source, Restore) else ""
+    if facts.etcd_versions and all(is_newer_minor(needed, each) for each in facts.etcd_versions.values()):
         yield f"that may need etcd {needed} or later, which no instance has: the agents then alert"

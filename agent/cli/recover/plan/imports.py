@@ -7,11 +7,10 @@ replaces all of it.
 from __future__ import annotations
 
 from collections.abc import Collection, Iterator
-from dataclasses import dataclass
 
+from agent.cli.recover.plan.better_data import Holding, Place, holdings
 from agent.cli.recover.plan.report import Liveness, RecoveryReport, liveness_of
-from agent.cli.recover.plan.suggestions import how_to_keep, option_to_reach, replacing, usable_survivor
-from agent.decide.recovery import archived_snapshot
+from agent.cli.recover.plan.suggestions import usable_survivor
 from agent.decide.recovery.loss import member_lists_of
 from agent.model.bucket.generation import Formed
 from agent.model.bucket.handover import UNMANAGED, named_members
@@ -43,28 +42,6 @@ FROM_THEIR_FILES = (
     f"`recover --from PATH --exclude {UNMANAGED}` keeps them, with a copy of the most complete member's data "
     "directory, or its file from `etcdctl snapshot save`"
 )
-
-
-@dataclass(frozen=True, slots=True)
-class KnownSource:
-    """Data of the newest generation that a recovery could use instead."""
-
-    what: str
-    option: str | None  # of `recover`; None: none is accepted now
-    revision: int
-    end: LogEnd | None = None  # None: its revision says all
-    condition: str = ""  # a suffix with what the option needs first
-    takes_the_best: bool = False  # the agents choose among all sources
-    must_run: bool = False  # it is a member, which gives a snapshot only until it is stopped
-
-    def has_more_than(self, end: LogEnd, revision: int) -> bool:
-        """A database of etcd 3.4 has no term, and an index that lags. Only its revision can be compared."""
-        return self.revision > revision or (self.end is not None and end.term > 0 and self.end > end)
-
-    def is_behind(self, other: KnownSource) -> bool:
-        if self.end is not None and other.end is not None:
-            return self.end < other.end
-        return self.revision < other.revision
 
 
 def generation_of(
@@ -100,7 +77,7 @@ def describe(imported: Imported, revision: int) -> str:
 def import_warnings(facts: RecoveryReport, imported: Imported, revision: int) -> Iterator[str]:
     """Warn of what this kind of data lacks, and of each known source that has more."""
     if facts.head is not None:
-        known = sorted(_known_sources(facts, facts.head.generation), key=lambda each: -each.revision)
+        known = sorted(holdings(facts), key=lambda each: -each.revision)
         if imported.generation == facts.head.generation:
             yield from _with_more(known, imported.end, revision)
             if not imported.end.term and (disk := usable_survivor(facts)) is not None:
@@ -115,7 +92,7 @@ def import_warnings(facts: RecoveryReport, imported: Imported, revision: int) ->
         yield LACKS[imported.kind]
 
 
-def _with_more(known: list[KnownSource], end: LogEnd, revision: int) -> Iterator[str]:
+def _with_more(known: list[Holding], end: LogEnd, revision: int) -> Iterator[str]:
     for each in (each for each in known if each.has_more_than(end, revision)):
         if each.end is None or each.revision > revision:
             more = f"at least {each.revision - revision} later revisions, which are LOST"
@@ -127,37 +104,12 @@ def _with_more(known: list[KnownSource], end: LogEnd, revision: int) -> Iterator
         yield f"{each.what} has {more}{way}"
 
 
-def _replaces_all(newest: GenerationNumber, imported: Imported, known: list[KnownSource]) -> str:
+def _replaces_all(newest: GenerationNumber, imported: Imported, known: list[Holding]) -> str:
     whose = f"of generation {imported.generation}"
     if imported.generation is None:
         whose = f"not known to be of generation {newest}, and may be another cluster's"
     best = f", which {known[0].what} has to revision {known[0].revision} or later" if known else ""
     return f"this data is {whose}: it replaces ALL of generation {newest}{best}"
-
-
-def _known_sources(facts: RecoveryReport, generation: GenerationNumber) -> Iterator[KnownSource]:
-    survivor = usable_survivor(facts)
-    if survivor is not None and survivor.position is not None:
-        option, condition = how_to_keep(facts, survivor)
-        revision, end = survivor.revision or 0, survivor.position.end
-        yield KnownSource(survivor.instance, option, revision, end, condition, not facts.invalid_documents)
-    formed = facts.o.formed
-    own = {
-        name: status.revision
-        for name, status in facts.answers.items()
-        if isinstance(formed, Formed) and status.cluster_id == formed.cluster_id
-    }
-    if own:
-        name = max(sorted(own), key=own.__getitem__)
-        option = f"--from {facts.client_urls.get(name, name)}"
-        yield KnownSource(f"the running member {name}", option, own[name], must_run=True)
-    if (last := facts.last_chunk) is not None:
-        yield KnownSource("the log archive", option_to_reach(facts, last), last.revision, last.end)
-    newest = facts.o.manifest
-    if isinstance(newest, Manifest) and newest.name.generation == generation:
-        option = replacing(facts, f"--from {newest.name}")
-        condition = ", after an S3 restore" if archived_snapshot.find(newest.name, facts.listed) else ""
-        yield KnownSource(str(newest.name), option, newest.name.revision, newest.end, condition)
 
 
 # ---- members without an agent ----------------------------------------------------------------------------------------
@@ -177,7 +129,7 @@ def step_after_saving(facts: RecoveryReport, name: SnapshotName, imported: Impor
     if best is None:
         return f"{stop}, and run `etcd-asg-agent recover --from {name} --exclude {UNMANAGED}`"
     why = f"{best.what} has more than this snapshot"
-    if best.must_run:
+    if best.place is Place.MEMBER:
         return f"run `etcd-asg-agent recover {best.option}` before you stop any member: {why}"
     if best.takes_the_best:
         return f"{stop}, and run `etcd-asg-agent recover --exclude {UNMANAGED}`: {why}"
@@ -190,13 +142,12 @@ def is_comparable(facts: RecoveryReport, imported: Imported) -> bool:
     return is_own and liveness_of(facts)[0] is not Liveness.SERVES
 
 
-def _best_beyond(facts: RecoveryReport, imported: Imported, revision: int) -> KnownSource | None:
+def _best_beyond(facts: RecoveryReport, imported: Imported, revision: int) -> Holding | None:
     """Return the best source that has more than the import."""
-    head = facts.head
-    if head is None or not is_comparable(facts, imported):
+    if not is_comparable(facts, imported):
         return None
     useless = (None, "--records", f"--from {imported.source}")
-    usable = (each for each in _known_sources(facts, head.generation) if each.option not in useless)
+    usable = (each for each in holdings(facts) if each.option not in useless)
     more = [each for each in usable if each.has_more_than(imported.end, revision)]
     return min(more, key=lambda each: sum(map(each.is_behind, more)), default=None)
 

@@ -12,9 +12,9 @@ from agent.cli.recover.plan.points import living_cluster, why_the_end_is_not_kep
 from agent.cli.recover.plan.report import Liveness, RecoveryReport, liveness_of, without_fresh_report
 from agent.cli.snapshot.points import at_option
 from agent.decide.recovery.loss import BLOCKING_LEADER_VIEWS, NotProven, missing_volumes
-from agent.decide.recovery.replay import archive_beyond
 from agent.decide.recovery.source import best_survivor
 from agent.model.aws.fleet import InstanceState
+from agent.model.bucket.catalogue import Reach
 from agent.model.bucket.generation import LeaderView, Report
 from agent.model.bucket.handover import UNMANAGED
 from agent.model.bucket.kept_volumes import VolumeEntry
@@ -104,15 +104,10 @@ def replacing(facts: RecoveryReport, option: str) -> str:
 
 
 def option_to_reach(facts: RecoveryReport, end: ChunkHeader) -> str | None:
-    """Return the option that replays the log archive to its end, or None if `recover` would refuse it."""
-    is_refused = facts.invalid or (living_cluster(facts) is not None and why_the_end_is_not_kept(facts, end.revision))
-    return None if is_refused else replacing(facts, at_option(end))
-
-
-def also_lost(facts: RecoveryReport) -> str:
-    """Return a suffix that names what has more than the newest snapshot, for the suggestion of an older one."""
-    newest, survivor = facts.o.manifest, usable_survivor(facts)
-    more = archive_beyond(facts.o, newest, ()) if isinstance(newest, Manifest) else facts.last_chunk
-    sources = [] if more is None else ["in the log archive"]
-    sources += [] if survivor is None else [f"on {survivor.instance}"]
-    return f"; any later writes {' and '.join(sources)} are lost too" if sources else ""
+    """Return the option that replays the log archive to its end, or None if `recover` may refuse it."""
+    newest = facts.o.manifest
+    if facts.invalid or not isinstance(newest, Manifest) or Reach(newest, end).expected is None:
+        return None
+    if living_cluster(facts) is not None and why_the_end_is_not_kept(facts, end.revision):
+        return None
+    return replacing(facts, at_option(end))

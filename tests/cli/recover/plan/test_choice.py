@@ -16,7 +16,7 @@ from agent.cli.recover.plan.choice import (
     next_generation_number,
     plan_recovery,
 )
-from agent.cli.recover.plan.forecast import describe_automatic_recovery
+from agent.cli.recover.plan.forecast import describe_outlook
 from agent.cli.recover.plan.report import RecoveryReport
 from agent.decide.recovery.loss import Lost
 from agent.model.aws.fleet import InstanceState
@@ -155,14 +155,14 @@ def test_excluding_an_instance_with_data_gives_a_warning() -> None:
 def test_the_automatic_recovery_is_described() -> None:
     behind = LogPosition(last_term=7, last_index=800, committed_index=800)
     case = recovery_report_of(a_lost_three(A))
-    assert "nothing is lost that reached its log" in describe_automatic_recovery(case)
+    assert "nothing is lost that reached its log" in describe_outlook(case)[0]
     returned = recovery_report_of(
         a_lost_three(A).seeing(reports=fresh(data_report(A, B, C, position=behind), empty_report(D), empty_report(E)))
     )
-    assert f"from {snapshot_name()}, which has all that {A} has" in describe_automatic_recovery(returned)
+    assert f"from {snapshot_name()}, which has all that {A} has" in describe_outlook(returned)[0]
     no_data = recovery_report_of(all_terminated())
-    assert f"from {snapshot_name()}, 4 min old: what was written since is lost" in describe_automatic_recovery(no_data)
-    assert "alert the operator" in describe_automatic_recovery(replace(no_data, listed=()))
+    assert f"from {snapshot_name()}, 4 min old: what was written since is lost" in describe_outlook(no_data)[0]
+    assert "alert the operator" in describe_outlook(replace(no_data, listed=()))[0]
 
 
 # ---- a new generation

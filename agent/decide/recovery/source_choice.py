@@ -1,0 +1,144 @@
+"""Chooses what a lost generation is recovered from, out of the facts that every agent and command can read.
+
+The rule (`next_generation`) adds turns and tasks. `recover` and `status` put the same choice into words.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Sequence
+from dataclasses import dataclass
+
+from agent.decide.recovery import archived_snapshot
+from agent.decide.recovery.backup_versions import stands_in_for
+from agent.decide.recovery.replay import replay_needed
+from agent.decide.recovery.source import best_survivor, holds_all_of, what_to_do_about
+from agent.decide.recovery.unused_generation import never_served
+from agent.decide.recovery.volume_rescue import alert_on_unrescued_volume
+from agent.decide.situation import do, wait
+from agent.model.bucket.catalogue import Reach, best_snapshot, unrecorded
+from agent.model.bucket.generation import (
+    GenerationRecord,
+    Report,
+)
+from agent.model.bucket.snapshot import Manifest, Rescued
+from agent.model.decision import actions
+from agent.model.decision.advice import repair, run
+from agent.model.decision.reasons import Blocker, Reason
+from agent.model.known import Unknown, UnknownReason
+from agent.model.observation import Observation
+
+NOTHING_TO_RESTORE = actions.AlertOperator.advising(
+    Reason.NOTHING_TO_RESTORE,
+    repair("look for data directories, for backup files, and with `etcd-asg-agent quarantine list` on every instance"),
+    run("etcd-asg-agent recover --from SOURCE", effect="name the newest", only_if="you find any", may_lose_writes=True),
+    run("etcd-asg-agent recover --from empty", only_if="you find none", may_lose_writes=True),
+)
+
+
+@dataclass(frozen=True, slots=True)
+class Rescue:
+    survivor: Report
+
+
+@dataclass(frozen=True, slots=True)
+class Restore:
+    snapshot: Manifest
+    supersedes: Report | None = None  # the best surviving member, which has no more
+
+
+@dataclass(frozen=True, slots=True)
+class BeginEmpty:
+    """No quorum of the lost generation ever started, so it had no data."""
+
+
+@dataclass(frozen=True, slots=True)
+class Choice:
+    """A replay comes first, and the agents choose again with its result. So `source` is the least that is recovered."""
+
+    replay: Reach | Unknown | None
+    source: Rescue | Restore | BeginEmpty | actions.Decision  # a decision: no source can be used yet
+
+
+def choose(
+    o: Observation,
+    record: GenerationRecord,
+    with_data: Sequence[Report] = (),
+    fresh: Sequence[Report] = (),
+    by_turns: Callable[[Manifest | None], Report | None] | None = None,
+) -> Choice:
+    """Return the best source. Without the reports of the disks (`with_data`), that is the best of the bucket.
+
+    `fresh` tells the etcd versions. `by_turns` gets the newest snapshot, and picks one of the equally good raft logs.
+    """
+    newest = snapshot_to_restore(o, record)
+    if isinstance(newest, actions.Decision):
+        return Choice(None, newest)
+    replay = replay_needed(o, newest, with_data)
+    survivor = best_survivor(with_data) if by_turns is None else by_turns(newest)
+    stuck = alert_on_unrescued_volume(with_data, survivor, newest)
+    if stuck is not None:
+        return Choice(replay, stuck)
+    if survivor is not None and not _snapshot_supersedes(fresh, newest, survivor):
+        return Choice(replay, Rescue(survivor))
+    if newest is not None:
+        return Choice(replay, Restore(newest, survivor))
+    return Choice(replay, _without_source(o, record, with_data))
+
+
+def _without_source(
+    o: Observation, record: GenerationRecord, with_data: Sequence[Report]
+) -> BeginEmpty | actions.Decision:
+    had_no_data = False if with_data else never_served(o, record)
+    if isinstance(had_no_data, Unknown):
+        return wait(Blocker.UNKNOWN_FACT, f"generation lost, and which of its members have started is {had_no_data}")
+    if had_no_data:
+        return BeginEmpty()
+    return do(NOTHING_TO_RESTORE, f"generation {record.generation} is lost, and there is nothing to restore it from")
+
+
+def snapshot_to_restore(o: Observation, record: GenerationRecord) -> Manifest | actions.Decision | None:
+    """Return the manifest of the snapshot that a recovery would restore, or None if there is no sound snapshot.
+
+    Return a decision instead if the listing or that manifest is not available. An older snapshot is no substitute
+    until this one is marked as bad.
+    """
+    if isinstance(o.snapshots, Unknown):
+        return wait(Blocker.UNKNOWN_FACT, f"generation lost, and the snapshot listing is {o.snapshots}")
+    if later := unrecorded(record, o.snapshots):
+        why = f"the newest record is of generation {record.generation}, but the bucket has {later[-1].name}"
+        return do(actions.AlertOperator.advising(Reason.RECORDS_MISSING, *what_to_do_about(later)), why)
+    name = best_snapshot(record, o.snapshots)
+    if name is None:
+        return None
+
+    manifest = o.manifest
+    if manifest is None:
+        return wait(Blocker.UNKNOWN_FACT, f"the manifest of the newest snapshot, {name}, is missing")
+    if isinstance(manifest, Manifest):
+        if manifest.name == name:
+            return manifest
+        return wait(Blocker.UNKNOWN_FACT, f"the newest snapshot is {name}, but the manifest read is of {manifest.name}")
+
+    if manifest.why is UnknownReason.MALFORMED:
+        return do(actions.MarkBad(name, manifest.detail), f"the manifest of {name} is invalid: {manifest.detail}")
+    archived = archived_snapshot.find(name, o.snapshots)
+    if archived is not None and archived.manifest_archived:
+        return archived_snapshot.await_s3_restore(archived)
+    return wait(Blocker.UNKNOWN_FACT, f"the manifest of the newest snapshot, {name}, is {manifest}")
+
+
+def _snapshot_supersedes(fresh: Sequence[Report], newest: Manifest | None, survivor: Report) -> bool:
+    """Return whether the snapshot has everything in this member's raft log, and was not made from that log."""
+    if newest is None or not holds_all_of(newest, survivor) or stands_in_for(fresh, newest, survivor):
+        return False
+    return newest.rescued is None or not same_log(newest.rescued, rescued_from(survivor))
+
+
+def rescued_from(survivor: Report) -> Rescued:
+    assert survivor.position is not None
+    assert survivor.member_id is not None, "a report with a log position has a member ID"
+    return Rescued(survivor.instance, survivor.member_id, survivor.position)
+
+
+def same_log(one: Rescued, other: Rescued) -> bool:
+    return (one.instance, one.member_id, one.position.end) == (other.instance, other.member_id, other.position.end)
