@@ -296,7 +296,8 @@ class SimBucket(Fake):
             for key in (
                 key for name in names for key in (name.manifest_key, name.data_key, name.bad_key, name.undone_key)
             ):
-                self.agent.objects.pop(key, None)
+                if key in self.agent.objects:
+                    self.sim.versions.setdefault(key, self.agent.objects.pop(key))
 
         self.agent.s3.call(3 * len(names) - 1)  # one request for each object
         self.write(effect)

@@ -6,6 +6,7 @@ import random
 from collections.abc import Sequence
 
 from agent.model.aws.fleet import InstanceState
+from agent.model.bucket.snapshot import DATA, MANIFEST
 from agent.model.decision.advice import Step
 from agent.model.etcd.cluster import STOP_ALARM
 from agent.model.host.certificates import Authorities
@@ -104,6 +105,8 @@ class Repairs:
         elif entry == "no-authority" and sim.authorities is None:
             sim.authorities = Authorities((1,), 1)
             sim.tell("the operator creates the certificate authority")
+        elif what.startswith("restore the snapshot from the bucket's versions"):
+            self._restore_source()
         elif what == "stop every member without an agent for good":
             lose(sim, *(each.id for each in sim.unmanaged if each.exists))
         elif "flags that `release` prints" in what:
@@ -118,6 +121,15 @@ class Repairs:
                 self.walk.mend(each)
                 self._connect(each)
         return len(sim.story) > before
+
+    def _restore_source(self) -> None:
+        """Bring back a snapshot that an operator has named. The agents must not choose one that needs this."""
+        sim, record = self.sim, self.sim.newest()
+        keys = (record.seed.manifest, record.seed.manifest.removesuffix(MANIFEST) + DATA)
+        if record.nonce in sim.command_promises.orders and sim.versions.keys() & keys:
+            sim.objects |= {key: sim.versions.pop(key) for key in keys if key in sim.versions}
+            for name in sorted(sim.agents):
+                sim.kill_agent(name)
 
     def _connect(self, machine: Machine) -> None:
         """End a partition that keeps this machine from a leader, or without one from any etcd, on either side."""

@@ -128,6 +128,7 @@ class Sim:
         self.now = START
         self.furthest_ahead = timedelta(0)  # of all clocks so far
         self.objects: dict[str, tuple[str, datetime]] = {}
+        self.versions: dict[str, tuple[str, datetime]] = {}  # of snapshots that have expired, or were corrupted
         self.archived: dict[str, Archived] = {}  # objects that cannot be read until S3 restores them
         self.scratch_failure: Callable[[Machine], bytes | None] = lambda _: None  # the output of an etcd on a copy
         self.contents: dict[str, Entry] = {}  # the log in each snapshot, by digest

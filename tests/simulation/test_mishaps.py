@@ -8,7 +8,9 @@ import pytest
 
 from tests.simulation.commands import PROGRAM, Ended, run_command
 from tests.simulation.features import Feature
+from tests.simulation.final_state import follows_status
 from tests.simulation.mishaps import IN_EVERY_WALK
+from tests.simulation.scenarios import keep_little
 from tests.simulation.seeds import play, trial_of
 from tests.simulation.shell import CommandFaults, Shell
 from tests.simulation.sim import Sim
@@ -46,6 +48,31 @@ def test_an_upgrade_back_that_is_cut_short_says_how_to_end_the_downgrade(faults)
     assert ended.code != 0
     assert sim.current().downgrade_to is not None
     assert "upgrade back --cancel" in ended.text
+
+
+def recover_while_its_source_expires(sim: Sim, flags: str, is_the_moment: Callable[[Shell], bool]) -> Ended:
+    source = sim.newest_manifest().name
+
+    def stall(shell: Shell) -> None:
+        if source.manifest_key in sim.objects and is_the_moment(shell):
+            sim.run_until(lambda: source.manifest_key not in sim.objects, within=600)
+
+    return typed(sim, f"recover --from latest --replace-living-cluster {flags}", stall)
+
+
+@pytest.mark.parametrize("flags", ["", "--keep-locks"])
+def test_no_record_names_a_source_that_has_expired_since_its_verification(flags: str) -> None:
+    undisturbed = recover_while_its_source_expires(serving(1, tune=keep_little), flags, lambda _: False)
+    sim, moment = serving(1, tune=keep_little), undisturbed.requests.index(True)  # the last read before any change
+    ended = recover_while_its_source_expires(sim, flags, lambda shell: len(shell.requests) == moment)
+    assert (ended.code, max(sim.records), sim.held_since) == (1, 1, None)
+    assert "is not in the bucket any more" in ended.text
+
+
+def test_status_ends_the_outage_if_the_source_expires_after_the_last_check() -> None:
+    sim = serving(1, tune=keep_little)
+    recover_while_its_source_expires(sim, "", lambda shell: shell.requests[-1])
+    assert "advice: repair" in follows_status(sim)
 
 
 def test_a_walk_has_each_kind_of_mishap() -> None:

@@ -719,6 +719,7 @@ class Walk:
         names = [name for name, _ in self.sim.sound_snapshots() if seed is None or name.manifest_key != seed.manifest]
         if names and any(map(self._leaves_a_quorum, self.machines())):
             name = self.random.choice(names)
+            self.sim.versions[name.data_key] = self.sim.objects[name.data_key]
             self.sim.objects[name.data_key] = ("rotten", self.sim.objects[name.data_key][1])
             self.corrupted.add(str(name))
             self.sim.tell(f"{name} is corrupted")

@@ -19,6 +19,7 @@ from agent.cli.shared.progress import progress
 from agent.decide.formation.first_generation import record_of
 from agent.decide.recovery.loss import Lost
 from agent.decide.recovery.revisions import NOT_RAISED
+from agent.decide.recovery.source import source_snapshot_of
 from agent.etcd.files.empty_database import empty_snapshot
 from agent.model.bucket.generation import Cause, GenerationRecord, SourceSnapshot
 from agent.model.bucket.snapshot import IMPORTED_GENERATION, UNKNOWN_VERSION, Manifest, Origin, SnapshotName
@@ -42,20 +43,29 @@ def write_record(
 ) -> tuple[str, ...]:
     """Write the record, after stopping the cluster if the plan says so. Return what the operator should know of it."""
     if plan.stops is None:
-        if not clients.bucket.create_generation(locks.in_record(record)):
+        if not clients.bucket.create_generation(_with_stored_source(clients, locks.in_record(record))):
             raise written_first(record)
         return ()
     assert before is not None
     assert stopper is not None
 
     def with_kept(stopped: Stopped, kept: Locks) -> GenerationRecord:
-        return replace(kept.in_record(record), created_at=stopped.earliest_record(stopper.clock.wall()))
+        checked = _with_stored_source(clients, kept.in_record(record))
+        return replace(checked, created_at=stopped.earliest_record(stopper.clock.wall()))
 
     old, is_point, prepare = before.generation, plan.point is not None, partial(locks.stored, source)
     archives = is_point or locks.from_archive
     stopped, _ = stopper.stop_and_write(old, plan.stops, prepare, with_kept, archives=archives, is_point=is_point)
     notes = (f"`recover {stopped.end_option}` returns to the end of generation {old}",) if stopped.is_archived else ()
     return (*notes, f"it kept its quorum, and such a cluster {DELETES_GO_ON}") if stopped.takes_deletes else notes
+
+
+def _with_stored_source(clients: Wiring, record: GenerationRecord) -> GenerationRecord:
+    """Return the record, or raise Refused if its snapshot is gone. Until a record names it, retention may delete it."""
+    name = source_snapshot_of(record)
+    if name is not None and clients.bucket.manifest(name) is None:
+        raise Refused(f"things changed meanwhile ({name} is not in the bucket any more): run this command again")
+    return record
 
 
 def write_exclusions(clients: Wiring, plan: RecoveryPlan) -> tuple[str, ...]:

@@ -148,7 +148,9 @@ class Follower:
             since, self.outcome = self.clock.now(), HOOK_WAITS
         elif self.clock.now() - since >= plan.ABANDONED_AFTER:
             since, found = self.clock.now(), try_read(self._complete_hook)
-            self.outcome = f"the hook was not completed: {found.detail}" if isinstance(found, Unknown) else found
+            if isinstance(found, Unknown):
+                found = f"the hook was not completed: {found.detail.removeprefix(NOTHING_CHANGED)}"
+            self.outcome = found
         self.abandoned_since = since
         return [*lines, f"the agent of {self.state.instance} has stopped or is silent: {self.outcome}"]
 

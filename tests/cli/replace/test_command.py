@@ -196,6 +196,17 @@ def test_the_hook_keeps_an_instance_that_has_become_needed(risky):
     assert scene.done == ["ask", "terminate"]
 
 
+def test_after_the_termination_no_failed_check_says_that_nothing_was_changed():
+    class WithoutQuorum(Scene):
+        def before_a_change(self):
+            if "terminate" in self.done:
+                raise Unavailable(UnknownReason.UNREACHABLE, "nothing was changed: no quorum answers")
+            return super().before_a_change()
+
+    with pytest.raises(Unavailable, match="the hook was not completed: no quorum answers"):
+        WithoutQuorum(BROKEN, ABANDONED).run("--timeout", "5m")
+
+
 def test_an_instance_that_is_silent_only_to_this_machine_is_left_to_its_agent():
     scene = Scene(BROKEN, WITHOUT_A_ROUTE)
     with pytest.raises(Unavailable, match="no other agent confirms"):

@@ -11,6 +11,12 @@ DECISION = "tests/cli/recover/test_point_of_decision.py"
 
 MUTANTS = (
     Mutant(
+        "a-record-names-an-expired-source",
+        "A serving cluster is replaced by a generation that cannot start.",
+        "test_no_record_names_a_source_that_has_expired_since_its_verification",
+        returns("_with_stored_source", "record"),
+    ),
+    Mutant(
         "the-leader-stops-too",
         "No member is left that knows the last committed entry, so it is never archived.",
         AGENTS,
