@@ -78,8 +78,36 @@ def move(sites: TwoSites) -> None:
     assert done.returncode == 0, done.stdout + done.stderr
 
 
+@pytest.mark.tier("release")
 def test_a_move_loses_no_put_and_no_delete(sites):
     with moving_under_load(sites):
+        move(sites)
+
+
+@pytest.mark.tier("release")
+def test_hold_off_cancels_a_move_that_has_stalled_before_its_fence(sites):
+    awaited = [rb"PUT \S+/snapshots/000000/\S+\.json", rb"GET \S+/hold\.json", rb"GET "]
+    with moving_under_load(sites) as load:
+        with sites.operator.running(*from_copy(sites, "--planned")) as run:
+
+            def suspend_after_the_import_and_a_look_at_the_hold(request: bytes) -> None:
+                if awaited and re.match(awaited[0], request):
+                    del awaited[0]
+                    if not awaited:
+                        run.send_signal(signal.SIGSTOP)
+
+            sites.router.before_request = suspend_after_the_import_and_a_look_at_the_hold
+            wait_until(lambda: not awaited, 240, "the command to be suspended")
+            colleague = sites.operator.run("hold", "off", "--cluster", "lab", "--region", sites.old.region)
+            assert colleague.returncode == 0, colleague.stderr
+            wait_whole(sites.old, 3, 120)
+            load.grows()
+            run.send_signal(signal.SIGCONT)
+            _, err = run.communicate(timeout=240)
+        assert (run.returncode, generations(sites.old), generations(sites.new)) == (1, [1], []), err
+        assert "is cancelled" in colleague.stderr
+        assert "is cancelled" in err
+        load.grows()
         move(sites)
 
 

@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING
 
 from agent.cli.keys.download import Source
 from agent.cli.recover.backup_states import BackupStates
-from agent.cli.recover.output import STARTS_LATER
+from agent.cli.recover.output import REPEAT_UNLESS_IT_STARTS, STARTS_LATER
 from agent.cli.recover.plan.other_backups import LiveBucket
 from agent.cli.recover.plan.report import RecoveryReport
 from agent.cli.recover.reading import read_recovery_report
@@ -100,8 +100,8 @@ class AsOf:
                 if not bucket.write_handover(Handover(entry, old, Direction.ADOPT, Phase.TAKEN_OVER, (), who, now)):
                     raise Refused(f"another entry {entry} was written meanwhile")
         except CallError as trouble:
-            why = f"generation {number} is written, but a hold or an entry about a handover still pauses the agents"
-            raise Refused(f"{why} ({trouble}): run this command again, or see docs/tasks/recovery.md") from trouble
+            why = f"generation {number} is written, but a hold or an entry about a handover may still pause the agents"
+            raise Refused(f"{why} ({trouble}). {REPEAT_UNLESS_IT_STARTS}") from trouble
         return Written(notes)
 
     def _release(self, shown: str, by: Hold) -> tuple[str, ...]:

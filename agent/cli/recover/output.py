@@ -29,11 +29,23 @@ if TYPE_CHECKING:
     from agent.wiring.clients import Wiring
 
 STARTS_LATER = "the next generation starts only after `hold off`"
+REPEAT_UNLESS_IT_STARTS = (
+    "Run this command again, unless `status` shows that this generation starts or serves: a repeat would replace it"
+)
 
 
 def say(line: str) -> None:
     with suppress(OSError):  # a closed terminal must not leave the cluster stopped
         print(one_line(pasteable(line)), file=sys.stderr, flush=True)
+
+
+def say_may_be_written(report: RecoveryReport, plan: RecoveryPlan) -> None:
+    """Say how to go on after an interruption of the last writes. The steps that stop a cluster say that themselves."""
+    state, old_site = f"GENERATION {plan.generation} MAY BE WRITTEN", None if report.copy is None else report.copy.way
+    if old_site is copies.OldSiteIs.FENCED:
+        say(f"{state}, AND BOTH SITES MAY SERVE. Run this command again: it does only what is missing")
+    elif old_site is not copies.OldSiteIs.STOPPED and plan.stops is None:
+        say(f"{state}. {REPEAT_UNLESS_IT_STARTS}")
 
 
 def holds_in_force(report: RecoveryReport, hold: Hold | None, *, tags_too: bool) -> tuple[str, ...]:

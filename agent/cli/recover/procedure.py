@@ -19,6 +19,7 @@ from agent.cli.recover.output import (
     print_refusal,
     print_result,
     result_as_json,
+    say_may_be_written,
 )
 from agent.cli.recover.plan import choice, successors
 from agent.cli.recover.plan.agents import advice_on_excluded, reachable_agents
@@ -31,7 +32,7 @@ from agent.cli.shared.exit_codes import EXIT_FAILED
 from agent.decide.recovery.loss import known_log_end
 from agent.model.bucket.generation import Exclusion
 from agent.model.bucket.snapshot import BackupInspection, Manifest
-from agent.model.faults import Refused
+from agent.model.faults import Refused, Unavailable
 
 if TYPE_CHECKING:
     from agent.bucket.snapshot_store import SnapshotStore
@@ -159,11 +160,15 @@ def _write(
 ) -> Written:
     record = next_record(report, plan, source, request, operator)
     create = partial(write_record, clients, report.head, plan=plan, stopper=request.stopper, locks=locks, source=source)
-    if request.other is not None and isinstance(source, choice.FromSnapshot):
-        written = request.other.write(report, record, source.manifest, operator.name, create)
-    else:
-        written = Written(create(record))
-    request.announce(reachable_agents(report))
+    try:
+        if request.other is not None and isinstance(source, choice.FromSnapshot):
+            written = request.other.write(report, record, source.manifest, operator.name, create)
+        else:
+            written = Written(create(record))
+        request.announce(reachable_agents(report))
+    except (Unavailable, KeyboardInterrupt):
+        say_may_be_written(report, plan)
+        raise
     return written
 
 

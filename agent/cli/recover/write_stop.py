@@ -54,6 +54,7 @@ if TYPE_CHECKING:
 BY_FROM = " (this time the command is `recover --from`, which keeps keys)"
 BY_MOVE = " (this time the command is `recover --planned`, which moves it to another site)"
 CANCELLED = "this command is cancelled: the hold was released or replaced while it stopped the cluster"
+STILL_HELD = "IS STILL ON HOLD, AND REFUSES WRITES: it is stopped for good"
 MOST_PREPARATIONS = 3
 FREE_THE_LOCKS = "stop the clients that hold them, wait until their leases have ended, and run this command again"
 POLL = timedelta(milliseconds=250)
@@ -171,9 +172,14 @@ class WriteStopper:
             has_lasted = is_written and self._has_lasted(cluster, stopped, record)
             if stopped.has_quorum:
                 cluster.await_fencing()
-            hold.release(record, has_lasted=has_lasted)
         except BaseException:
             self._say_still_stopped(record)
+            raise
+
+        try:
+            hold.release(record, has_lasted=has_lasted)
+        except BaseException:
+            self._say_still_stopped(record, "MAY STILL REFUSE WRITES, because its hold may not have been released")
             raise
         if not is_written:
             raise written_first(record)
@@ -211,10 +217,10 @@ class WriteStopper:
         else:
             self.say(f"generation {cluster.generation} takes writes again")
 
-    def _say_still_stopped(self, record: GenerationRecord) -> None:
+    def _say_still_stopped(self, record: GenerationRecord, state: str = STILL_HELD) -> None:
         way = f"`{self.hold_off}` starts generation {record.generation}"
         way = "Run this command again to complete the move" if self.moves else way
-        self.say(f"THE CLUSTER IS STILL ON HOLD, AND REFUSES WRITES: it is stopped for good. {way}")
+        self.say(f"THE CLUSTER {state}. {way}")
 
 
 def written_first(record: GenerationRecord) -> Unavailable:

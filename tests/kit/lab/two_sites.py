@@ -15,7 +15,7 @@ import signal
 import socket
 import socketserver
 import threading
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack, contextmanager, suppress
 from dataclasses import dataclass, replace
@@ -51,6 +51,7 @@ class Router(socketserver.ThreadingTCPServer):
         self.url = f"http://127.0.0.1:{self.server_address[1]}"
         self.gone: Lab | None = None
         self.asked: set[Lab | None] = set()
+        self.before_request: Callable[[bytes], None] = lambda _head: None
         self._labs = {old.region: old, new.region: new, OLD_KEY: old, NEW_KEY: new}
 
     def finish_request(self, request, _address) -> None:
@@ -59,6 +60,7 @@ class Router(socketserver.ThreadingTCPServer):
             head = b""
             while b"\r\n\r\n" not in head and (more := request.recv(65536)):
                 head += more
+            self.before_request(head)
             key, region = (each.decode() for each in found.groups()) if (found := SCOPE.search(head)) else ("", "")
             lab = self._labs.get(key) or self._labs.get(region)
             self.asked.add(lab)

@@ -13,7 +13,7 @@ from __future__ import annotations
 
 import shlex
 from collections.abc import Callable
-from contextlib import ExitStack, suppress
+from contextlib import ExitStack
 from dataclasses import dataclass, replace
 from typing import TYPE_CHECKING
 
@@ -109,14 +109,20 @@ class PlannedMove:
     def _complete(self, head: GenerationRecord, fence: GenerationRecord, store: Callable[[], Manifest]) -> Manifest:
         """Finish step 3 of an earlier run. Its hold would keep the old instances in their terminating hooks."""
         bucket, clock = self.old.writing_like(head), self.old.new_site.clock
-        complete_stop(bucket, clock.nonce(), fence)
-        if bucket.newest_records()[0] != fence:
-            raise Refused(f"things changed meanwhile {self._there}: run this command again", UnknownReason.OURS)
-        self._fenced_end(head.generation, fence)
+        try:
+            complete_stop(bucket, clock.nonce(), fence)
+            if bucket.newest_records()[0] != fence:
+                raise Refused(f"things changed meanwhile {self._there}: run this command again", UnknownReason.OURS)
+            self._fenced_end(head.generation, fence)
+        except BaseException:
+            say("THE MOVE IS NOT COMPLETE, AND BOTH SITES MAY BE DOWN. Unless told otherwise, run this command again")
+            raise
         self.cleanup.push(_say_if_unfinished)
         release = StoredHold(released_by=Hold(self.who, "the cluster has moved", clock.wall().replace(microsecond=0)))
-        with suppress(CallError):  # the move comes first, and `status` there shows the hold
+        try:
             replace_hold(bucket, release, only=lambda found: found.decided == fence)
+        except CallError as trouble:  # the move comes first
+            say(f"warning: a hold may keep the old instances from terminating ({trouble}): run `{self._hold_off}`")
         return store()
 
     def _state(self, last: ChunkHeader) -> OpenedSource:
@@ -142,8 +148,7 @@ class PlannedMove:
             return record
 
         parts = (clients.bucket, clients.chunks, clients.etcd, clients.clock, clients.policy, self.who)
-        hold_off = f"etcd-asg-agent hold off {self._options}"
-        stopper = WriteStopper(*parts, lambda line: say(f"{self._there}: {line}"), moves=True, hold_off=hold_off)
+        stopper = WriteStopper(*parts, lambda line: say(f"{self._there}: {line}"), moves=True, hold_off=self._hold_off)
         try:
             _, imported = stopper.stop_and_write(generation, members, import_state, fence, archives=True, is_point=True)
         except CallError as trouble:
@@ -154,6 +159,10 @@ class PlannedMove:
     @property
     def _options(self) -> str:
         return shlex.join(("--cluster", self.old.objects.url, *self.old.options.arguments))
+
+    @property
+    def _hold_off(self) -> str:
+        return f"etcd-asg-agent hold off {self._options}"
 
     @property
     def _there(self) -> str:

@@ -221,7 +221,8 @@ class FromCopy:
         if self.gives_up:
             evidence[GAVE_UP] = self.gives_up
         notes = create(replace(record, cause=Cause(record.cause.kind, evidence)))
-        settled = settle(self.live, site, self.old, who, str(record.cause.evidence.get("why", "")))
+        why = str(record.cause.evidence.get("why", ""))
+        settled = settle(self.live, site, self.old, who, why, is_fenced=self.way is OldSiteIs.STOPPED)
         return replace(settled, notes=(began, *notes, *settled.notes))
 
 

@@ -16,9 +16,16 @@ if TYPE_CHECKING:
 
 
 def settle(
-    clients: Wiring, site: OldSite, old: OldBucket | None, who: str, why: str, *, was_excluded: bool = False
+    clients: Wiring,
+    site: OldSite,
+    old: OldBucket | None,
+    who: str,
+    why: str,
+    *,
+    was_excluded: bool = False,
+    is_fenced: bool = False,
 ) -> Written:
-    """Fence `old`, or without it note the exclusion. A failure is in the result."""
+    """Fence `old`, or without it note the exclusion. A failure is in the result. `is_fenced`: by a planned move."""
     wrote: tuple[str, ...] = ()
     how, done = f"excluded: {why or 'no reason given'}", "the old site is excluded"
     try:
@@ -26,7 +33,7 @@ def settle(
             old.require_marks(site)
             wrote = (old.fence(site.old_generation, who),)
             old.require_only_agents()
-            how = f"fenced by {wrote[0]}"
+            how, is_fenced = f"fenced by {wrote[0]}", True
             done = (
                 "the old site is fenced: each member stops when its agent reads that record. "
                 "Keep its instances and its bucket until `status` shows that this site serves"
@@ -45,6 +52,10 @@ def settle(
             command += f" --old-profile {shlex.quote(old.options.profile)}"
         else:
             options += f", or {OTHER_ACCOUNT}"
-        way = f"Run `{command}` again when that is mended, {options}"
-        return Written((f"THE OLD SITE IS NOT FENCED, AND BOTH SITES MAY SERVE ({trouble}). {way}",), wrote, False)
+        way = f"Run `{command}` again when that is mended"
+        if is_fenced:
+            state = "the old site is fenced, but `status` here warns of it until that is noted"
+        else:
+            state, way = "THE OLD SITE COUNTS AS NOT FENCED, AND BOTH SITES MAY SERVE", f"{way}, {options}"
+        return Written((f"{state} ({trouble}). {way}",), wrote, False)
     return Written((done,), wrote)
