@@ -1,0 +1,77 @@
+"""`recover --from-copy` takes the newest data that it can reach, at either site."""
+
+from __future__ import annotations
+
+import pytest
+
+from agent.model.bucket.sites import COPY_TAG
+from tests.simulation.fake_s3 import SimS3, s3_error
+from tests.simulation.logs import Entry, acknowledged
+from tests.simulation.sites import ACCOUNT, Process, Site, Sites
+
+
+@pytest.fixture
+def sites() -> Sites:
+    """The old site has more than its copy."""
+    old = Site("old", "eu-west-1")
+    old.run_until(old.whole, within=120)
+    old.archive_promises.catches_up(within=120)
+    found = Sites(old, Site("new", "eu-north-1", old))
+    found.buckets["copy"] = SimS3(old, {COPY_TAG: f"{ACCOUNT}/eu-west-1/old"})
+    found.run(10)
+    return found
+
+
+def recover(sites: Sites, *words: str, code: int = 0) -> str:
+    sure = ("--yes", "--replace-living-cluster")
+    done = Process(sites, "ann").run(sites.new, "recover", "--from-copy", "s3://copy/etcd/prod", *sure, *words)
+    assert done.code == code, done.screen.getvalue()
+    sites.run(30)
+    return done.screen.getvalue()
+
+
+def writes(site: Site) -> set[Entry]:
+    return acknowledged([*site.lineages.values()][-1].committed)
+
+
+def archived(site: Site) -> set[Entry]:
+    return site.archive_promises.restorable(1, site.now)
+
+
+def test_the_old_bucket_is_used_if_it_has_more_also_after_its_fence(sites):
+    before = archived(sites.old)
+    recover(sites)
+    assert before <= writes(sites.new)
+
+    assert archived(sites.old) - writes(sites.new), "its members served until they read the fence"
+    assert "--give-up generation-2" in recover(sites)
+    recover(sites, "--give-up", "generation-2")
+    assert archived(sites.old) <= writes(sites.new)
+
+
+class WithoutSnapshotData(SimS3):
+    def get_object(self, asked):
+        if asked["Key"].endswith(".db.zst"):
+            raise s3_error("SlowDown", 503)
+        return super().get_object(asked)
+
+
+def test_the_copy_is_restored_if_the_old_bucket_fails(sites):
+    sites.buckets["old"] = WithoutSnapshotData(sites.old)
+    said = recover(sites)
+    assert ("only the copy is used" in said, "own bucket has MORE" in said) == (True, True)
+
+
+def test_the_copy_is_restored_if_the_old_bucket_has_an_earlier_gap(sites):
+    for number in sorted(sites.old.archive.chunks[1])[:-1]:
+        sites.old.archive.harm(1, number, "missing")
+    assert "with the log archive, from the copy" in recover(sites)
+
+
+def test_a_planned_move_after_a_rehearsal_loses_nothing(sites):
+    recover(sites, "--exclude", "old-site")
+    assert "add --give-up generation-2" in recover(sites, "--planned", code=1)
+    for _ in range(2):
+        recover(sites, "--planned", "--give-up", "generation-2")
+    assert writes(sites.old) <= writes(sites.new)
+    assert sorted(sites.new.records) == [2, 3]
