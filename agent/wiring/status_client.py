@@ -107,7 +107,7 @@ def ask_for_status(settings: Settings, instance: str | None, address: str, *, fr
 def announce_record(settings: Settings, addresses: Sequence[str], own_address: str | None) -> None:
     """Ask these agents to look in the bucket for a newer record. One that does not hear it finds the record later.
 
-    Releases up to 0.3.0 ignore `record`. If they make summaries, they look for the next record for a fresh one.
+    Older agents ignore `record`, but `fresh` makes release 0.3.0 look for the next record.
     """
 
     def tell(address: str) -> None:

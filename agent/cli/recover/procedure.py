@@ -184,8 +184,7 @@ def _show_plan(
 
 def _after_exclusions(plan: choice.RecoveryPlan, held: tuple[str, ...], to_stop: tuple[str, ...]) -> str:
     waits = ("the agents still wait: `recover --dry-run` says for what",) if plan.awaits_more else ()
-    next_steps = (*waits, *held) or ("the agents take it from here",)
-    return "; ".join((*next_steps, *to_stop))
+    return ". Now ".join(("; ".join((*waits, *held)) or "the agents take it from here", *to_stop))
 
 
 def _records_first(report: RecoveryReport, request: Request, output: Output) -> int | None:

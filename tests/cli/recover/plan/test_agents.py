@@ -6,6 +6,7 @@ from dataclasses import replace
 
 import pytest
 
+from agent.cli.recover.plan.agents import advice_on_excluded, reachable_agents
 from agent.cli.recover.plan.choice import FromNothing, FromPoint, FromSnapshot, Refusal, Source, plan_recovery
 from agent.cli.recover.plan.report import AgentCondition, Obstacle, RecoveryReport
 from agent.model.hold import Hold
@@ -136,3 +137,14 @@ def test_the_living_voters_are_the_initial_members_and_not_the_standby(has_route
 def test_a_new_quorum_that_leaves_the_old_one_is_a_warning() -> None:
     plan = plan_recovery(with_a_standby(desired=1), FromNothing(), (), None)
     assert any(f"both generations may serve until the agents of {B}, {C} " in each for each in plan.warnings)
+
+
+def test_only_an_excluded_instance_whose_agent_may_not_follow_must_be_stopped() -> None:
+    report = with_agents(NEW, DOWN, SILENT)
+    assert advice_on_excluded(report, (A,)) == ()
+    assert advice_on_excluded(report, (A, B, C))[0].startswith(f"stop or terminate {B} and {C}: ")
+
+
+def test_without_a_route_no_address_is_told_of_a_record() -> None:
+    assert reachable_agents(living()) == [cluster.IPS[each] for each in (A, B, C)]
+    assert reachable_agents(replace(living(), unreachable="no route")) == []
