@@ -40,7 +40,7 @@ class SimulatedAws:
         for each in values:
             match each:
                 case Fleet():
-                    self._shell.cloud.frozen = each
+                    self._shell.tools.cloud.frozen = each
                 case GenerationRecord():
                     self.place(f"generations/{each.number:06d}.json", each.to_json())
                 case Handover():
